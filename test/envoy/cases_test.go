@@ -34,7 +34,7 @@ func steps(hits uint32, descriptor string, wants ...string) (all []step) {
 
 // The answers are those of the reference server, through any node, except that who is denied loses nothing.
 func TestAnswers(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: []string{"--envoy-config", configFile(t, config)}})
+	c := startCluster(t, configFile(t, config))
 	ask := callersOf(t, c.Nodes()...)
 	user := func(of string, hits uint32, left ...int) (all []step) { // left below 0 is a denial
 		for _, n := range left {
@@ -174,10 +174,10 @@ func overHTTP(t *testing.T, nodes []*harness.Node) {
 	}
 }
 
-// A changed file counts within seconds, and what was used stays used. A faulty one changes nothing.
+// Cases 27 to 29: a changed file counts within seconds, and what was used stays used. A faulty one changes nothing.
 func TestChangedRules(t *testing.T) {
 	path := configFile(t, config)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: []string{"--envoy-config", filepath.Dir(path)}})
+	c := startCluster(t, filepath.Dir(path))
 	ask := callersOf(t, c.Nodes()...)
 	for range 3 {
 		ask.ask(0, "user=u1")
@@ -201,8 +201,7 @@ func TestChangedRules(t *testing.T) {
 	refused := func(what string) {
 		t.Helper()
 		for _, n := range c.Nodes() {
-			before := strings.Count(n.Log(), what)
-			wait.For(t, harness.Slow, n.ID+" to refuse "+what, func() bool { return strings.Count(n.Log(), what) > before || before > 0 })
+			wait.For(t, harness.Slow, n.ID+" to refuse "+what, func() bool { return strings.Contains(n.Log(), what) })
 		}
 		if got := ask.ask(0, "user=u1 own=0"); got != "OK: OK 5/8 DAY per-user" {
 			t.Errorf("after %s was refused: %s", what, got)
@@ -223,7 +222,7 @@ func TestChangedRules(t *testing.T) {
 	everywhere("other rules", "user=u1", "OK: OK")
 }
 
-// Nodes that run under the name of the reference server take its variables.
+// Cases 18, 25, 26 and 28: nodes that run under the name of the reference server take its variables.
 func TestVariables(t *testing.T) {
 	dir := filepath.Dir(configFile(t, config))
 	more := "domain: shop\ndescriptors: [{key: colour, rate_limit: {unit: day, requests_per_unit: 3}}]"
@@ -240,8 +239,7 @@ func TestVariables(t *testing.T) {
 		{"RESPONSE_DYNAMIC_METADATA=true", "user=u12", `"dynamicMetadata":{"descriptors":\[{"entries":\["user=u12"\]}\],"domain":"shop"}`},
 	} {
 		t.Run(c.variable, func(t *testing.T) {
-			addr := startReference(t, dir, c.variable, "MERGE_DOMAIN_CONFIG=true")
-			ask := &callers{t: t, conns: []rlsv3.RateLimitServiceClient{dial(t, addr)}}
+			ask := startReplicas(t, dir, c.variable, "MERGE_DOMAIN_CONFIG=true")
 			m, err := ask.call(requestOf(t, 0, c.descriptor))
 			if err != nil {
 				t.Fatal(err)
@@ -250,13 +248,18 @@ func TestVariables(t *testing.T) {
 			if got := strings.ReplaceAll(string(text), " ", ""); !regexp.MustCompile(c.want).MatchString(got) {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
+			for left := 4; left > 1; left-- {
+				if got, want := ask.ask(0, "user=everywhere"), fmt.Sprintf("OK: OK %d/5 DAY per-user", left); got != want {
+					t.Errorf("the replicas do not count together: got %s, want %s", got, want)
+				}
+			}
 		})
 	}
 }
 
 // Callers bring different limits for one key, as routes of one Envoy may. What was used counts for both.
 func TestLimitsBroughtByTurns(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: []string{"--envoy-config", configFile(t, config)}})
+	c := startCluster(t, configFile(t, config))
 	ask := callersOf(t, c.Nodes()...)
 	allowed := 0
 	for i := range 60 {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/wait"
 )
 
 // config has a rule of each kind. They count by days, so nothing comes back during a test.
@@ -36,6 +37,23 @@ func configFile(t *testing.T, text string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// startCluster starts three nodes with the rules at this path. They wait long for each other, so that a busy machine
+// causes no answers of the failure policy.
+func startCluster(t *testing.T, path string) *harness.Cluster {
+	t.Helper()
+	passMidnight(t)
+	return harness.Start(t, harness.Config{Nodes: 3, Flags: []string{"--envoy-config", path, "--forward-timeout", "5s"}})
+}
+
+// passMidnight waits for the next day if that begins within a minute, since all tokens would come back during the test.
+func passMidnight(t *testing.T) {
+	t.Helper()
+	wait.For(t, 2*time.Minute, "the next day", func() bool {
+		now := time.Now().UTC()
+		return now.Day() == now.Add(time.Minute).Day()
+	})
 }
 
 // callers ask the nodes of a cluster by turns.

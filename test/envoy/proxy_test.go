@@ -1,26 +1,23 @@
 package envoy
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"time"
 
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 
 	"github.com/tokenring/tokenring/test/harness"
 )
 
-// proxy stands in for an Envoy with the filter of the manual. It asks about the header x-user within 20 ms, refuses
-// the requests that are over a limit, and lets through those that it gets no answer for.
-func proxy(t *testing.T, limiter rlsv3.RateLimitServiceClient) string {
+// proxy stands in for an Envoy with the filter of the manual. It asks about the header x-user, refuses the requests
+// that are over a limit, and lets through those that it gets no answer for. It waits longer than Envoy's 20 ms, which a
+// busy machine can miss: TestAnswersInTimeWhileANodeDies measures those.
+func proxy(t *testing.T, nodes *callers) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), 20*time.Millisecond)
-		defer cancel()
-		m, err := limiter.ShouldRateLimit(ctx, requestOf(t, 0, "user="+r.Header.Get("x-user")))
+		m, err := nodes.call(requestOf(t, 0, "user="+r.Header.Get("x-user")))
 		if err == nil && m.GetOverallCode() == rlsv3.RateLimitResponse_OVER_LIMIT {
 			w.Header().Set("x-envoy-ratelimited", "true")
 			w.WriteHeader(http.StatusTooManyRequests)
@@ -32,13 +29,10 @@ func proxy(t *testing.T, limiter rlsv3.RateLimitServiceClient) string {
 	return s.URL
 }
 
+// Case 30: five requests pass and the sixth does not. Without the nodes, all pass.
 func TestBehindEnvoy(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 1, Flags: []string{"--envoy-config", configFile(t, config)}})
-	limiter := dial(t, c.Nodes()[0].GRPC)
-	if _, err := limiter.ShouldRateLimit(t.Context(), requestOf(t, 0, "user=first")); err != nil { // opens the connection
-		t.Fatal(err)
-	}
-	url := proxy(t, limiter)
+	c := startCluster(t, configFile(t, config))
+	url := proxy(t, callersOf(t, c.Nodes()...))
 	visit := func(want int) {
 		t.Helper()
 		got, err := harness.Do(t.Context(), "GET", url, nil, http.Header{"X-User": {"u1"}})
@@ -50,7 +44,9 @@ func TestBehindEnvoy(t *testing.T) {
 		visit(200)
 	}
 	visit(429)
-	c.Nodes()[0].Leave()
+	for _, n := range c.Nodes() {
+		n.Leave()
+	}
 	for range 3 {
 		visit(200)
 	}

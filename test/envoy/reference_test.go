@@ -16,9 +16,23 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
+// startReplicas starts three replicas in place of the reference server, which find each other by TOKENRING_JOIN.
+func startReplicas(t *testing.T, dir string, variables ...string) *callers {
+	t.Helper()
+	passMidnight(t)
+	ask, seed := &callers{t: t}, ""
+	for i := range 3 {
+		own := []string{"TOKENRING_ID=replica-" + strconv.Itoa(i), "TOKENRING_JOIN=" + seed, "TOKENRING_FORWARD_TIMEOUT=5s"}
+		var addr string
+		addr, seed = startReference(t, dir, append(own, variables...)...)
+		ask.conns = append(ask.conns, dial(t, addr))
+	}
+	return ask
+}
+
 // startReference starts the program as the reference server is started: under its name, and with its variables
-// alone. It returns the gRPC address.
-func startReference(t *testing.T, dir string, variables ...string) string {
+// alone. It returns two of its addresses.
+func startReference(t *testing.T, dir string, variables ...string) (grpc, gossip string) {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "ratelimit")
 	if err := os.Symlink(harness.Binary(t), program); err != nil {
@@ -52,7 +66,7 @@ func startReference(t *testing.T, dir string, variables ...string) string {
 		got, err := harness.Do(t.Context(), "GET", "http://"+host+":"+port(0)+"/healthcheck", nil, nil)
 		return err == nil && got.Status == 200
 	})
-	return host + ":" + port(1)
+	return host + ":" + port(1), host + ":" + port(3)
 }
 
 // A lockedBuffer is written by a process while the test reads it.
