@@ -101,7 +101,7 @@ func TestNodesInContainers(t *testing.T) {
 }
 
 // testConfined makes sure that an attacker who takes over a node finds little there: no root, no file to
-// write to, no shell.
+// write to, no shell. /bin has only the program, under the name that Envoy Gateway calls.
 func testConfined(t *testing.T, container string) {
 	t.Helper()
 	const format = "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}"
@@ -112,6 +112,9 @@ func testConfined(t *testing.T, container string) {
 	_, err := command(t.Context(), askLimit, nil, "docker", "exec", container, "/bin/sh", "-c", "true")
 	if err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("a shell in a node ended with %v", err)
+	}
+	if help := docker(t, "exec", container, "/bin/ratelimit", "--help"); !strings.Contains(help, "envoyproxy/ratelimit") {
+		t.Errorf("/bin/ratelimit --help says %s", help)
 	}
 }
 

@@ -141,6 +141,8 @@ func buildFromHere(t *testing.T) {
 	if err := errors.Join(
 		os.MkdirAll(filepath.Dir(filepath.Join(dir, authorities)), 0o755),
 		os.WriteFile(filepath.Join(dir, authorities), nil, 0o644),
+		os.MkdirAll(filepath.Join(dir, "out/bin"), 0o755),
+		os.Symlink("/tokenring", filepath.Join(dir, "out/bin/ratelimit")),
 		os.MkdirAll(filepath.Join(dir, "out/data"), 0o755),
 		os.MkdirAll(filepath.Join(dir, "out/licenses"), 0o755),
 		os.WriteFile(filepath.Join(dir, "Dockerfile"), file, 0o644),

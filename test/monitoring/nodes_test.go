@@ -30,7 +30,7 @@ var appearing = map[string]string{
 // expiring is the one alert for which the nodes give a reason: certificates of tests are valid for a day.
 const expiring = "TokenringCertificateExpires firing"
 
-// startNodes starts three nodes with all that has metrics: certificates, a directory and Redis. It returns
+// startNodes starts three nodes with all that has metrics: certificates, a directory, Envoy's rules and Redis. It returns
 // the addresses of their metrics. They answer checks until the test ends.
 func startNodes(t *testing.T) (targets []string) {
 	t.Helper()
@@ -42,6 +42,7 @@ func startNodes(t *testing.T) (targets []string) {
 	}
 	c := harness.New(t, harness.Config{Nodes: 3, Data: true, Flags: []string{
 		"--gossip-keys", gossip, "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca,
+		"--envoy-config", "../../transport/envoy/rules/testdata/shop.yaml",
 		"--redis-url", redistest.Start(t).URL(),
 		"--forward-timeout", "20s", // on a busy machine, too, all checks get a decision
 	}})
