@@ -176,7 +176,7 @@ if held[1] then
   -- full by now counts as a new one, with the limit of this check.
   if on == 0 or now - at < math.ceil(missing / on) then
     missing = missing - on * (now - at)
-    if replace and not charge and n == 1000 and on == 1000 then
+    if replace and n == 1000 and on == 1000 then
       -- A unit is a nanosecond, and the time until the bucket is full stays. It keeps the limit with the largest
       -- capacity, or it would forget what was used beyond a smaller one.
       if oburst * od > burst * d then kept = {oburst, od, oburst * od} end
@@ -194,10 +194,11 @@ local capacity = burst * d
 
 local allowed, retry = 1, 0
 if charge then
+  local deepest = math.min(level, -capacity) -- the bucket may lack more by a larger limit
   if cost > 2 * burst then
-    level = -capacity
+    level = deepest
   else
-    level = math.min(math.max(level - cost * d, -capacity), capacity)
+    level = math.min(math.max(level - cost * d, deepest), capacity)
   end
   if level < 0 then allowed, retry = 0, wait(d - level) end -- until one token is there
 elseif cost > burst then

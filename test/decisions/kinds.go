@@ -153,6 +153,11 @@ func replaced() []Case {
 			{Rule: perSecond(2, 10), Replace: true, Cost: -1, Want: yes(10, 5, 2500*ms)},
 			{Rule: perSecond(1, 20), Replace: true, Want: yes(20, 17, 2500*ms)},
 		}},
+		{"a charge by a smaller rate forgives nothing", []Step{
+			{Rule: perSecond(1, 20), Replace: true, Cost: 10, Want: yes(20, 10, 10*sec)},
+			{Rule: perSecond(1, 2), Replace: true, Charge: true, Cost: 1, Want: no(2, 0, 9*sec, 10*sec)},
+			{Rule: perSecond(2, 30), Replace: true, Charge: true, Cost: 2, Want: yes(30, 8, 11*sec)},
+		}},
 		{"quotas that replace each other by turns forget nothing", []Step{
 			{Kind: minutes, Rule: burst(9), Replace: true, Cost: 8, Want: yes(9, 1, time.Minute)},
 			{Kind: minutes, Rule: burst(3), Replace: true, Cost: 1, Want: no(3, 0, time.Minute, time.Minute)},
