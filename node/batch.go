@@ -208,6 +208,9 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 // rememberDenial notes a check that another node has denied: for the case that the node has no time for the next
 // one, and for the case that many follow.
 func (n *Node) rememberDenial(t *bucket.Take, o *bucket.Outcome, node string) {
+	if t.Cost < 0 {
+		n.floods.forget(t) // the denials before it in the same call were noted just now
+	}
 	if o.Allowed || t.Cost <= 0 || t.Charge {
 		return
 	}

@@ -33,8 +33,9 @@ const (
 type flood struct {
 	id      bucketID
 	version uint64 // of the rule
-	cost    int64  // that was denied last
-	denied  int    // how many checks in a row, from begin on
+	limit   bucket.Limit
+	cost    int64 // that was denied last
+	denied  int   // how many checks in a row, from begin on
 	// The times count from floods.start.
 	begin, at, until time.Duration
 	decision         bucket.Decision // at the time at
@@ -49,7 +50,8 @@ func (f *floods) slot(t *bucket.Take) *atomic.Pointer[flood] {
 
 // of returns the flood in a slot if it is one of the bucket of a take, under the same rule.
 func (f *floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
-	if now := slot.Load(); now != nil && now.version == t.Version && now.id == (bucketID{t.Name, t.Key}) {
+	now := slot.Load()
+	if now != nil && now.version == t.Version && now.limit == t.Limit && now.id == (bucketID{t.Name, t.Key}) {
 		return now
 	}
 	return nil
@@ -58,7 +60,7 @@ func (f *floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
 // add notes that another node has denied a take.
 func (f *floods) add(t *bucket.Take, o *bucket.Outcome, node string) {
 	slot, now := f.slot(t), time.Since(f.start)
-	next := &flood{version: t.Version, cost: t.Cost, denied: 1, begin: now, at: now, decision: o.Decision, node: node}
+	next := &flood{version: t.Version, limit: t.Limit, cost: t.Cost, denied: 1, begin: now, at: now, decision: o.Decision, node: node}
 	switch before := f.of(slot, t); {
 	case before == nil:
 		next.id = bucketID{strings.Clone(t.Name), strings.Clone(t.Key)} // they may be parts of a whole request
@@ -99,7 +101,8 @@ func (f *floods) answer(t *bucket.Take) (d bucket.Decision, node string, ok bool
 
 // forget drops what is known of a bucket that gets tokens back.
 func (f *floods) forget(t *bucket.Take) {
-	if slot := f.slot(t); f.of(slot, t) != nil {
+	slot := f.slot(t)
+	if now := slot.Load(); now != nil && now.id == (bucketID{t.Name, t.Key}) {
 		slot.Store(nil)
 	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -38,9 +39,14 @@ func TestFloods(t *testing.T) {
 	if !ok || node != "b" || got.Allowed || got.Burst != 20 || got.RetryAfter > time.Minute-floodHolds/2 || got.RetryAfter < 50*time.Second {
 		t.Errorf("the answer from memory is %+v of %q, %t", got, node, ok)
 	}
+	larger, err := bucket.NewLimit(1, time.Second, 50)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for what, other := range map[string]bucket.Take{
 		"key": {Name: "api", Key: "y", Cost: 1, Version: 7}, "limit": {Name: "apo", Key: "x", Cost: 1, Version: 7},
 		"version": {Name: "api", Key: "x", Cost: 1, Version: 8}, "cost": {Name: "api", Key: "x", Cost: 2, Version: 7},
+		"burst": {Name: "api", Key: "x", Cost: 1, Version: 7, Limit: larger, Replace: true},
 	} {
 		if known(other) {
 			t.Errorf("the denial counts for another %s", what)
@@ -91,4 +97,23 @@ func TestFloodStaysHere(t *testing.T) {
 		t.Errorf("the holder was asked %d times for 5000 checks", asked)
 	}
 	t.Logf("the holder was asked %d times for 5000 checks", asked)
+}
+
+// A bucket that is filled behind many denials, in the same call, is asked again at once.
+func TestFloodEndsWithinACall(t *testing.T) {
+	p, filled := newPeers(), false
+	p.set("b", func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+		for i := range outs {
+			filled = filled || takes[i].Cost < 0
+			outs[i] = bucket.Outcome{Decision: bucket.Decision{Allowed: filled, RetryAfter: bucket.Never}}
+		}
+	})
+	n := cluster(t, Config{Peers: p}, "b")
+	checks := slices.Repeat([]Check{{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1}}, 2*floodAfter)
+	checks[len(checks)-1].Cost = bucket.Reset
+	answers := make([]Answer, len(checks))
+	n.Check(t.Context(), 0, checks, answers)
+	if n.Check(t.Context(), 0, checks[:1], answers[:1]); !answers[0].Allowed {
+		t.Errorf("after the bucket was filled: %+v", answers[0])
+	}
 }
