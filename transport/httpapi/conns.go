@@ -3,7 +3,6 @@ package httpapi
 import (
 	"crypto/tls"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -14,13 +13,7 @@ import (
 
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/secure"
-)
-
-// After a refusal, the server goes on reading for a while before it closes the connection. Some clients read
-// the reply only after they have sent everything, and would see a reset instead.
-const (
-	lingerTime  = 2 * time.Second
-	lingerBytes = 16 << 20
+	"github.com/tokenring/tokenring/transport/sockets"
 )
 
 // conns knows the open connections of a server. When the server closes, fasthttp waits for them, but it
@@ -95,33 +88,18 @@ type listener struct {
 	err         error // of closing
 }
 
-// Accept tries again after an error, for example when the process has no file descriptors left. fasthttp
-// would stop accepting connections for good.
+// Accept fails only when the listener is closed. After any error, fasthttp would stop accepting connections for good.
 func (l *listener) Accept() (net.Conn, error) {
-	const first, most = 5 * time.Millisecond, time.Second
-	said := ""
-	for wait := first; ; wait = min(2*wait, most) {
-		nc, err := l.Listener.Accept()
-		if err == nil {
-			c := &conn{Conn: nc, owner: l}
-			l.running.Add(1)
-			l.conns.add(c)
-			return c, nil
-		}
-		if errors.Is(err, net.ErrClosed) {
-			return nil, net.ErrClosed
-		}
-		select {
-		case <-l.stopped:
-			return nil, net.ErrClosed
-		case <-time.After(wait):
-			if said != err.Error() {
-				said = err.Error()
-				l.log.Error("no connection over HTTP can be accepted, so clients wait: this node tries again until it can",
-					"error", err)
-			}
-		}
+	nc, err := sockets.Accept(l.Listener, l.stopped, func(err error) {
+		l.log.Error("no connection over HTTP can be accepted, so clients wait: this node tries again until it can", "error", err)
+	})
+	if err != nil {
+		return nil, err
 	}
+	c := &conn{Conn: nc, owner: l}
+	l.running.Add(1)
+	l.conns.add(c)
+	return c, nil
 }
 
 func (l *listener) Close() error {
@@ -235,21 +213,11 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		if c.lingers.Load() {
-			c.linger()
+			sockets.Linger(c.Conn)
 		}
 		c.err = c.Conn.Close()
 		c.owner.conns.remove(c)
 		c.owner.running.Done()
 	})
 	return c.err
-}
-
-// linger ends the reply, and reads and discards what the client still sends, up to lingerTime and
-// lingerBytes. Errors do not matter, since the connection is closed next.
-func (c *conn) linger() {
-	half, ok := c.Conn.(interface{ CloseWrite() error })
-	if !ok || half.CloseWrite() != nil || c.Conn.SetReadDeadline(time.Now().Add(lingerTime)) != nil {
-		return
-	}
-	_, _ = io.CopyN(io.Discard, c.Conn, lingerBytes)
 }

@@ -33,14 +33,11 @@ package identity
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -267,12 +264,7 @@ func (r *Resolver) Named(gateway netip.Addr, value string) string {
 	if _, ok := parsePrefix(value); ok {
 		return ""
 	}
-	if len(value) > bucket.MaxKeyBytes || !utf8.ValidString(value) {
-		// Signed tokens, for example, can be longer than keys may be.
-		sum := sha256.Sum256([]byte(value))
-		return "sha256:" + hex.EncodeToString(sum[:])
-	}
-	return value
+	return bucket.KeyOf(value) // signed tokens, for example, can be longer than keys may be
 }
 
 // normalize returns an address in the form in which addresses are compared and printed.

@@ -7,7 +7,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 )
 
-// Figures are the numbers of an answer, as both ports send them.
+// Figures are the numbers of an answer, as all ports send them.
 type Figures struct {
 	Burst      int64         // tokens; -1 when unlimited
 	Remaining  int64         // tokens; -1 when unlimited

@@ -1,4 +1,4 @@
-// Package request has the rules that the HTTP port and the gRPC port of a node share: which checks a client
+// Package request has the rules that the ports for clients share: which checks a client
 // may ask for, the errors for all others, and the figures of an answer.
 //
 //	what was sent ─ Request.Check ─> node.Check ─ Limiter ─> node.Answer ─ NewFigures ─> the wire
@@ -176,22 +176,23 @@ func (r *Request) validate() error {
 	return nil
 }
 
-// permit returns an error if the client has sent a field for trusted callers and is none. The message names
-// the settings that would make it one.
+// permit returns an error if the client has sent a field for trusted callers and is none.
 func (r *Request) permit(client identity.Client) error {
-	var what string
 	switch {
 	case client.Trusted:
-		return nil
 	case r.Key != nil:
-		what = "a key"
+		return Untrusted(client, "a key")
 	case r.inline():
-		what = "an inline limit"
+		return Untrusted(client, "an inline limit")
 	case r.Cost != nil && *r.Cost < 0:
-		what = "a negative cost"
-	default:
-		return nil
+		return Untrusted(client, "a negative cost")
 	}
+	return nil
+}
+
+// Untrusted returns the error for a client that has sent what only trusted callers may send. The message names the
+// settings that would make it one.
+func Untrusted(client identity.Client, what string) error {
 	lacking := "--trust-client-id is off"
 	if client.Bearer {
 		lacking = "its token lacks the right key"
