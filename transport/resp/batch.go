@@ -1,0 +1,84 @@
+package resp
+
+import (
+	"sync"
+
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// A batch has the checks of commands that follow each other, until they are decided together. Batches come from a pool,
+// so that idle connections need no memory for them.
+type batch struct {
+	checks   []node.Check
+	answers  []node.Answer
+	commands []waiting
+}
+
+var batches = sync.Pool{New: func() any { return new(batch) }}
+
+// A waiting is a command that waits for the answers to its checks.
+type waiting struct {
+	checks int
+	form   form
+}
+
+// A form writes the answer to a command from the answers to its checks, none of which has an error.
+type form func(*reply, []node.Answer)
+
+// checkBytes is how much room a check takes in the queue, which counts in bytes of a batch over HTTP.
+const checkBytes = 20
+
+// ask adds the checks of one command to the batch.
+func (c *conn) ask(f form, checks ...node.Check) {
+	if c.batch == nil {
+		c.batch = batches.Get().(*batch)
+	}
+	b := c.batch
+	b.checks, b.commands = append(b.checks, checks...), append(b.commands, waiting{len(checks), f})
+	if len(b.checks) >= request.MaxChecks {
+		c.decide()
+	}
+}
+
+// reply returns where to write the answer to a command without checks. It answers the commands before that one first.
+func (c *conn) reply() *reply {
+	c.decide()
+	return &c.out
+}
+
+// decide decides the batch and writes the answers to its commands.
+func (c *conn) decide() {
+	b, s := c.batch, c.server
+	if b == nil {
+		return
+	}
+	c.batch = nil
+	turn, err := s.config.Queue.Wait(s.ctx, c.caller.Addr, checkBytes*len(b.checks))
+	if err != nil { // the server has closed the connection
+		c.ended = true
+		return
+	}
+	defer turn.End()
+	b.answers = append(b.answers, make([]node.Answer, len(b.checks))...)
+	s.config.Limiter.Check(s.ctx, turn.Waited, b.checks, b.answers)
+	rest := b.answers
+	for _, w := range b.commands {
+		w.write(&c.out, rest[:w.checks])
+		rest = rest[w.checks:]
+	}
+	clear(b.checks)
+	clear(b.answers)
+	*b = batch{b.checks[:0], b.answers[:0], b.commands[:0]}
+	batches.Put(b)
+}
+
+func (w waiting) write(r *reply, answers []node.Answer) {
+	for i := range answers {
+		if err := answers[i].Err; err != nil {
+			r.fail(coded(err))
+			return
+		}
+	}
+	w.form(r, answers)
+}

@@ -1,0 +1,80 @@
+package resp
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
+	"github.com/tokenring/tokenring/transport/secure"
+)
+
+// A caller is the client of a connection with its rights. They are looked up once for all commands that arrive together.
+type caller struct {
+	identity.Client
+	known    bool  // Client and refusal are up to date
+	refusal  error // why it may not ask; nil if it may
+	evidence identity.Evidence
+}
+
+var errNoAuth = errors.New("NOAUTH Authentication required: want a token from the file of --tokens as the password")
+
+// admit returns an error if the client may not ask.
+func (c *conn) admit() error {
+	who := &c.caller
+	if who.known {
+		return who.refusal
+	}
+	if !who.evidence.Peer.IsValid() { // not known earlier: a load balancer may name the client in the first bytes
+		who.evidence = identity.Evidence{Peer: identity.Peer(c.net.RemoteAddr()), Local: identity.Peer(c.net.LocalAddr())}
+		if t, ok := c.net.(*tls.Conn); ok {
+			who.evidence.Certified = secure.Known(t.ConnectionState())
+		}
+	}
+	who.known, who.evidence.Authorization = true, c.authorization
+	switch who.Client, who.refusal = c.server.config.Identity.Admit(who.evidence); {
+	case who.refusal == nil:
+	case c.authorization == "":
+		who.refusal = errNoAuth
+	case errors.Is(who.refusal, identity.ErrToken):
+		who.refusal = errors.New("WRONGPASS invalid username-password pair: want a token from the file of --tokens as the password")
+	default:
+		who.refusal = coded(who.refusal)
+	}
+	return who.refusal
+}
+
+// admitKeys returns an error if the client may not name keys. It is that of the other ports.
+func (c *conn) admitKeys() error {
+	if err := c.admit(); err != nil || c.caller.Trusted {
+		return err
+	}
+	err := coded(request.Untrusted(c.caller.Client, "a key"))
+	if c.server.config.Identity.WantsTokens() && !c.caller.Bearer {
+		return fmt.Errorf("%w; AUTH with a token from --tokens that has the right key also helps", err)
+	}
+	return err
+}
+
+// auth takes a token where Redis takes a password. The name of the user does not matter: tokens have names of their own.
+func auth(c *conn, cmd command) error {
+	if len(cmd) == 2 && !c.server.config.Identity.WantsTokens() {
+		return errors.New("ERR AUTH <password> called without any password configured for the default user: this node has no --tokens")
+	}
+	if err := c.authenticate(cmd[len(cmd)-1]); err != nil {
+		return err
+	}
+	return c.say(okay)
+}
+
+// authenticate gives the connection a token. After an error it has the one that it had before.
+func (c *conn) authenticate(token []byte) error {
+	before := c.authorization
+	c.authorization, c.caller.known = "Bearer "+string(token), false
+	err := c.admit()
+	if err != nil {
+		c.authorization, c.caller.known = before, false
+	}
+	return err
+}

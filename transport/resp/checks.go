@@ -1,0 +1,144 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+var throttleArguments = [...]string{"max_burst", "count", "period", "quantity"}
+
+// throttle is CL.THROTTLE of redis-cell: count tokens come back in period seconds, and the bucket holds max_burst + 1.
+func throttle(c *conn, cmd command) (err error) {
+	numbers := [len(throttleArguments)]int64{3: 1}
+	for i, arg := range cmd[2:] {
+		if numbers[i], err = integer(throttleArguments[i], arg); err != nil {
+			return err
+		}
+	}
+	limit, err := rateOf(numbers[0], numbers[1], numbers[2])
+	if err != nil {
+		return err
+	}
+	// All quantities beyond the size of the bucket have the same answer.
+	quantity := min(max(numbers[3], -bucket.MaxCost), bucket.MaxCost)
+	if quantity != numbers[3] && limit.Burst() >= bucket.MaxCost {
+		return fmt.Errorf("ERR quantity is %d: want -%d to %[2]d", numbers[3], bucket.MaxCost)
+	}
+	c.ask(asThrottle, c.checkOf(cmd[1], limit, quantity))
+	return nil
+}
+
+func integer(name string, arg []byte) (int64, error) {
+	n, err := strconv.ParseInt(string(arg), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("ERR %s is not an integer or out of range: %s", name, request.Quote(string(arg)))
+	}
+	return n, nil
+}
+
+// rateOf returns the limit of a CL.THROTTLE. One token comes back in a whole number of nanoseconds, as with redis-cell.
+// Buckets decide such limits by time, so the figures may change from check to check: see bucket.Take.Replace.
+func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
+	const longest = 70 * 365 * 24 * time.Hour // in which a bucket fills
+	switch most := int64(longest / time.Second); {
+	case count == 0 || period == 0:
+		return bucket.Limit{}, errors.New("ERR zero rates are not supported: want a count and a period of 1 or more")
+	case period < 0 || period > most:
+		return bucket.Limit{}, fmt.Errorf("ERR period is %d: want 1 to %d seconds", period, most)
+	case count < 0 || count > period*int64(time.Second):
+		return bucket.Limit{}, fmt.Errorf("ERR count is %d: want 1 to %d in this period", count, period*int64(time.Second))
+	}
+	each := time.Duration(period) * time.Second / time.Duration(count)
+	if most := int64(longest/each) - 1; maxBurst < 0 || maxBurst > most {
+		return bucket.Limit{}, fmt.Errorf("ERR max_burst is %d: want 0 to %d at this rate", maxBurst, most)
+	}
+	limit, _ := bucket.NewLimit(1, each, maxBurst+1) // cannot fail: a limit holds 73 years
+	return limit, nil
+}
+
+// checkLimit is TOKENRING.CHECK, for the limits that have a name.
+func checkLimit(c *conn, cmd command) (err error) {
+	f, options, cost, key := asCheck, cmd[3:], int64(1), string(cmd[2])
+	if last := len(options) - 1; last >= 0 && keyword(options[last]) == "WITHLEASE" {
+		f, options = withLease, options[:last]
+	}
+	if len(options) > 1 {
+		return fmt.Errorf("ERR syntax error at %s: want the cost, and then WITHLEASE", request.Quote(string(options[1])))
+	}
+	if len(options) == 1 {
+		if cost, err = integer("cost", options[0]); err != nil {
+			return err
+		}
+	}
+	if key == "" {
+		return fmt.Errorf("ERR key: is empty: want 1 to %d bytes", bucket.MaxKeyBytes)
+	}
+	check, err := (&request.Request{Limit: string(cmd[1]), Key: &key, Cost: &cost}).Check(c.caller.Client)
+	if err != nil {
+		return coded(err)
+	}
+	c.ask(f, check)
+	return nil
+}
+
+// asThrottle drops what is less than a millisecond before times are rounded up, as redis-cell does.
+func asThrottle(r *reply, answers []node.Answer) {
+	a := &answers[0]
+	if a.RetryAfter != bucket.Never {
+		a.RetryAfter = a.RetryAfter.Truncate(time.Millisecond)
+	}
+	a.ResetAfter = a.ResetAfter.Truncate(time.Millisecond)
+	asCheck(r, answers)
+}
+
+func asCheck(r *reply, answers []node.Answer) {
+	r.array(5)
+	r.figures(&answers[0])
+}
+
+func withLease(r *reply, answers []node.Answer) {
+	r.array(6)
+	r.figures(&answers[0])
+	if lease := answers[0].Lease; lease != "" {
+		r.value(lease)
+	} else {
+		r.value(nil)
+	}
+}
+
+// figures writes the five numbers of redis-cell: limited or not, the limit, what remains, and the seconds until a retry
+// can succeed and until the bucket is full.
+func (r *reply) figures(a *node.Answer) {
+	f := request.NewFigures(a)
+	limited, retry := int64(0), int64(-1)
+	if !a.Allowed {
+		limited, retry = 1, request.InUnits(f.RetryAfter, time.Second)
+	}
+	for _, n := range [...]int64{limited, f.Burst, f.Remaining, retry, request.InUnits(f.ResetAfter, time.Second)} {
+		r.int(n)
+	}
+}
+
+func release(c *conn, cmd command) error { return c.useLease(c.server.config.Leases.Release, cmd[1]) }
+func renew(c *conn, cmd command) error   { return c.useLease(c.server.config.Leases.Renew, cmd[1]) }
+
+// useLease ends or renews a lease. It answers 1, or 0 if the lease has run out.
+func (c *conn) useLease(use func(context.Context, string) error, lease []byte) error {
+	r := c.reply() // the checks before this command are decided first
+	switch err := use(c.server.ctx, string(lease)); {
+	case err == nil:
+		r.int(1)
+	case errors.Is(err, node.ErrNoLease):
+		r.int(0)
+	default:
+		return coded(err)
+	}
+	return nil
+}

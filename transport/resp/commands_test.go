@@ -1,0 +1,146 @@
+package resp
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/transport/identity"
+)
+
+// Each script has the same answers as one pipeline and one command after another.
+func TestCommands(t *testing.T) {
+	long := strings.Repeat("k", 40_000)
+	for name, script := range map[string][]string{
+		"keys": {
+			"TTL a -> -2", "cl.throttle a 4 2 1 3 -> [0 5 2 -1 2]", "PTTL a -> 1500", "TTL a -> 2", "EXISTS a b a -> 2",
+			"DEL a b a -> 1", "PTTL a -> -2", "CL.THROTTLE a 4 2 1 -> [0 5 4 -1 1]", "UNLINK a -> 1", "EXISTS a -> 0",
+		},
+		"keys are bytes": {
+			"CL.THROTTLE \xff\r\n 0 1 1 -> [0 1 0 -1 1]", "CL.THROTTLE \xfe\r\n 0 1 1 -> [0 1 0 -1 1]", "CL.THROTTLE  0 1 1 -> [0 1 0 -1 1]",
+			"CL.THROTTLE " + long + " 0 1 1 -> [0 1 0 -1 1]", "EXISTS " + long + "x -> 0", "EXISTS \xff\r\n  " + long + " -> 3",
+		},
+		"large and small figures": {
+			"CL.THROTTLE a 4 1 1 9223372036854775807 -> [1 5 5 -1 0]", "CL.THROTTLE a 4 1 1 -9223372036854775808 -> [0 5 5 -1 0]",
+			"CL.THROTTLE b 9999999999 1000000 1 1000000000 -> [0 10000000000 9000000000 -1 1000]",
+			"CL.THROTTLE b 9999999999 1000000 1 1000000001 -> -ERR quantity is 1000000001: want…",
+			"CL.THROTTLE c 0 1 2207520000 -> [0 1 0 -1 2207520000]", "CL.THROTTLE d 9 2000 1 -> [0 10 9 -1 0]",
+		},
+		"wrong figures": {
+			"CL.THROTTLE a -1 1 1 -> -ERR max_burst is -1: want 0 to…", "CL.THROTTLE a 9223372036854775807 1 1 -> -ERR max_burst is…",
+			"CL.THROTTLE a 1 -1 1 -> -ERR count is -1…", "CL.THROTTLE a 1 1000000001 1 -> -ERR count is…", "CL.THROTTLE a 1 1 0 -> -ERR zero rates…",
+			"CL.THROTTLE a 1 1 9223372036854775807 -> -ERR period is…", "CL.THROTTLE a 1 1 1 1.5 -> -ERR quantity is not an integer…",
+			"NO\r\n+OK -> -ERR unknown command 'NO  +OK'…", "EXISTS a -> 0",
+		},
+		"named limits": {
+			"TOKENRING.CHECK api a -> [0 3 2 -1 1]", "TOKENRING.CHECK api a 3 -> [1 3 2 1 1]", "TOKENRING.CHECK api a -1 -> [0 3 3 -1 0]",
+			"TOKENRING.CHECK nope a -> -ERR limit \"nope\" is not defined", "TOKENRING.CHECK api a x -> -ERR cost is not an integer…",
+			"TOKENRING.CHECK daily a 2 -> [0 2 0 -1 86400]", "TOKENRING.CHECK daily a -> [1 2 0 86400 86400]",
+			"TOKENRING.CHECK reports a -> [0 1 0 -1 60]", "TOKENRING.CHECK reports a 1 withlease -> [1 1 0 60 60 $-1]",
+			"TOKENRING.CHECK free a -> [0 -1 -1 -1 0]", "TOKENRING.CHECK once a -> [0 1 0 -1 -1]", "TOKENRING.RELEASE x -> 0",
+		},
+		"databases": {
+			"CL.THROTTLE a 0 1 1 -> [0 1 0 -1 1]", "SELECT 15 -> +OK", "EXISTS a -> 0", "SELECT 16 -> -ERR DB index is out of range…",
+			"RESET -> +RESET", "EXISTS a -> 1",
+		},
+		"transactions": {
+			"MULTI -> +OK", "CL.THROTTLE a 0 1 1 -> +QUEUED", "CL.THROTTLE a x 1 1 -> +QUEUED", "MULTI -> -ERR MULTI calls can not be nested",
+			"TTL a -> +QUEUED", "EXEC -> [[0 1 0 -1 1] -ERR max_burst… 1]", "EXEC -> -ERR EXEC without MULTI",
+			"MULTI -> +OK", "DEL a -> +QUEUED", "DISCARD -> +OK", "MULTI -> +OK", "DEL a -> +QUEUED", "GET a -> -ERR unknown…", "EXEC -> -EXECABORT…",
+			"EXISTS a -> 1",
+		},
+		"a transaction that is too large": slices.Concat([]string{"MULTI -> +OK"}, slices.Repeat([]string{"TTL " + long + " -> +QUEUED"}, 26),
+			[]string{"TTL " + long + " -> -ERR the transaction is too large…", "EXEC -> -EXECABORT…"}),
+		"sessions": {
+			"CLIENT GETNAME -> $-1", "HELLO -> ['server' 'redis' … 'proto' 2 …]", "HELLO 3 AUTH default any -> {…}", "CLIENT GETNAME -> _",
+			"HELLO 2 SETNAME -> -ERR Syntax error…", "HELLO x -> -ERR Protocol version…", "HELLO 3 SETNAME x -> {…}", "CLIENT GETNAME -> 'x'",
+			"AUTH any -> -ERR AUTH <password> called without…--tokens", "CLIENT TRACKING ON -> -ERR unknown subcommand…",
+			"ECHO a -> 'a'", "RESET -> +RESET", "CLIENT GETNAME -> $-1", "QUIT -> +OK", "PING -> EOF",
+		},
+		"for cluster clients": {
+			"COMMAND INFO cl.throttle get -> [['cl.throttle' -1 [+write] 1 1 1 [] [] [] []] $-1]",
+			"COMMAND GETKEYS TOKENRING.CHECK api a 2 -> ['a']", "COMMAND GETKEYS del a b -> ['a' 'b']", "COMMAND GETKEYS TTL -> -ERR…",
+			"CLUSTER SLOTS -> [[0 8191 ['10.0.0.1' 6379 '…']] [8192 16383 ['10.0.0.2' 6379 '…']]]",
+			"CLUSTER NODES -> '… 10.0.0.2:6379@0 myself,master - 0 0 1 connected 8192-16383\n'",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, nil, func(_ *testing.T, r *rig) { r.dial(trusted).Expect(script...) })
+			simulate(t, nil, func(_ *testing.T, r *rig) {
+				w := r.dial(trusted)
+				for _, line := range script {
+					w.Expect(line)
+				}
+			})
+		})
+	}
+}
+
+// The figures change with each call. The answers follow from the time at which the bucket is full, as those of redis-cell.
+func TestChangingFigures(t *testing.T) {
+	simulate(t, nil, func(t *testing.T, r *rig) {
+		w, random, full := r.dial(trusted), rand.New(rand.NewPCG(1, 2)), time.Now()
+		seconds := func(d time.Duration) int64 { return (d.Milliseconds() + 999) / 1000 }
+		for i := 0; i < 5000 && !t.Failed(); i++ {
+			time.Sleep(time.Duration(random.Int64N(3e9)))
+			limit, count, period, quantity := 1+random.Int64N(12), 1+random.Int64N(20), 1+random.Int64N(20), random.Int64N(9)-2
+			each := time.Duration(period * 1e9 / count)
+			room, lacks := each*time.Duration(limit), max(time.Until(full), 0)
+			limited, retry := 1, int64(-1)
+			if next := lacks + each*time.Duration(quantity); next <= room || quantity <= 0 {
+				limited, lacks = 0, max(next, 0)
+			} else if quantity <= limit {
+				retry = seconds(next - room)
+			}
+			full = time.Now().Add(lacks)
+			w.Expect(fmt.Sprintf("CL.THROTTLE k %d %d %d %d -> [%d %d %d %d %d]",
+				limit-1, count, period, quantity, limited, limit, max(room-lacks, 0)/each, retry, seconds(lacks)),
+				fmt.Sprintf("EXISTS k -> %d", min(lacks, 1)))
+		}
+	})
+}
+
+func TestBatches(t *testing.T) {
+	simulate(t, nil, func(t *testing.T, r *rig) {
+		w := r.dial(trusted)
+		w.Do("CL.THROTTLE a 1 1 1", "TOKENRING.CHECK api a", "DEL a", "TTL a", "PING", "MULTI", "TTL a", "TTL b", "EXEC")
+		w.Do(slices.Concat([]string{"MULTI"}, slices.Repeat([]string{"TTL a"}, 2500), []string{"EXEC"})...)
+		if want := []int{5, 2, 1000, 1000, 500}; !slices.Equal(r.batches, want) {
+			t.Errorf("the batches had %v checks, want %v", r.batches, want)
+		}
+	})
+}
+
+func TestWithoutAHolder(t *testing.T) {
+	simulate(t, nil, func(_ *testing.T, r *rig) {
+		r.down = true
+		r.dial(trusted).Expect("CL.THROTTLE a 4 1 1 -> [0 5 0 -1 0]", "TTL a -> -TRYAGAIN…", "DEL a -> -TRYAGAIN…", "EXISTS a -> -TRYAGAIN…")
+	})
+}
+
+func TestWhoMayAsk(t *testing.T) {
+	simulate(t, nil, func(_ *testing.T, r *rig) {
+		const refused = " -> -NOPERM…192.0.2.7 is not in --trusted-callers…"
+		r.dial(stranger).Expect("PING -> +PONG", "AUTH default any -> +OK", "CL.THROTTLE a 1 1 1"+refused, "TOKENRING.CHECK api a"+refused,
+			"TTL a"+refused, "PTTL a"+refused, "EXISTS a"+refused, "UNLINK a"+refused, "MULTI -> +OK", "DEL a"+refused, "EXEC -> -EXECABORT…")
+	})
+	const keys, checks = "3f9a1c7e5b2d8046e1a7c39b", "8d2e6b0a4c7f1935d8b2e6a0"
+	const file = "anonymous: false\ntokens:\n- {name: a, token: " + checks + ", may: [check]}\n"
+	tokens, err := identity.ParseTokens([]byte(file + "- {name: b, token: " + keys + ", may: [key]}\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	simulate(t, tokens, func(t *testing.T, r *rig) {
+		w := r.dial(stranger)
+		w.Expect("PING -> -NOAUTH…--tokens…", "HELLO 3 -> -NOAUTH…", "HELLO 3 AUTH default x -> -WRONGPASS…", "TTL a -> -NOAUTH…",
+			"AUTH "+checks+" -> +OK", "TTL a -> -NOPERM…its token lacks the right key", "AUTH ann "+keys+" -> +OK", "AUTH x -> -WRONGPASS…",
+			"TTL a -> -2", "RESET -> +RESET", "TTL a -> -NOAUTH…", "HELLO 3 AUTH default "+keys+" -> {…}", "TTL a -> -2")
+		if err := tokens.Replace([]byte(file)); err != nil {
+			t.Fatal(err)
+		}
+		w.Expect("TTL a -> -WRONGPASS…")
+	})
+}

@@ -1,0 +1,88 @@
+package resp
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// databases are the names under which the buckets of CL.THROTTLE are kept, by the number that SELECT takes. With their
+// spaces they are no names of limits. They are stored and sent to other nodes, so they must not change.
+var databases = func() (names [16]string) {
+	for i := range names {
+		names[i] = "redis db " + strconv.Itoa(i)
+	}
+	return names
+}()
+
+// emptyKey stands for the empty key, which Redis allows and nodes do not.
+const emptyKey = "sha256:"
+
+// checkOf returns a check of the bucket that CL.THROTTLE has for a key.
+func (c *conn) checkOf(key []byte, limit bucket.Limit, cost int64) node.Check {
+	return node.Check{
+		Inline: true, Bucket: databases[c.database], Key: cmp.Or(bucket.KeyOf(string(key)), emptyKey), Rule: limit, Cost: cost,
+	}
+}
+
+// anyRate is the limit of checks that look at a bucket or fill it. The time until a bucket is full is the same by all
+// rates. A key exists for that time, as with redis-cell.
+var anyRate, _ = bucket.NewLimit(1, time.Second, 1)
+
+var errUnreachable = errors.New("TRYAGAIN the node that decides for this key could not be asked")
+
+// fromHolder returns a form that answers with a number, or with an error if a failure policy has answered, since that
+// knows nothing of the bucket.
+func fromHolder(number func([]node.Answer) int64) form {
+	return func(r *reply, answers []node.Answer) {
+		if slices.ContainsFunc(answers, func(a node.Answer) bool { return a.Degraded }) {
+			r.fail(errUnreachable)
+			return
+		}
+		r.int(number(answers))
+	}
+}
+
+// timeToLive returns the command that says in this unit when a bucket is full: TTL or PTTL.
+func timeToLive(unit time.Duration) func(*conn, command) error {
+	const missing = -2
+	f := fromHolder(func(a []node.Answer) int64 { return cmp.Or(request.InUnits(a[0].ResetAfter, unit), missing) })
+	return func(c *conn, cmd command) error {
+		c.ask(f, c.checkOf(cmd[1], anyRate, 0))
+		return nil
+	}
+}
+
+// countKeys returns a command that makes checks with these costs for each key. It answers how many of them have left
+// a bucket that is not full.
+func countKeys(costs ...int64) func(*conn, command) error {
+	f := fromHolder(func(answers []node.Answer) (n int64) {
+		for i := range answers {
+			if answers[i].ResetAfter > 0 {
+				n++
+			}
+		}
+		return n
+	})
+	return func(c *conn, cmd command) error {
+		var checks []node.Check
+		for _, key := range cmd[1:] {
+			for _, cost := range costs {
+				checks = append(checks, c.checkOf(key, anyRate, cost))
+			}
+		}
+		c.ask(f, checks...)
+		return nil
+	}
+}
+
+var (
+	exists = countKeys(0)
+	del    = countKeys(0, bucket.Reset) // looks at each bucket, and then fills it
+)

@@ -1,0 +1,65 @@
+package resp
+
+import (
+	"errors"
+	"fmt"
+)
+
+// maxTransaction bounds the commands between MULTI and EXEC, in bytes. It is the size of a batch over HTTP. A client that
+// is not trusted can make no checks, and gets the room of one command.
+const maxTransaction = 1 << 20
+
+// A transaction has the commands between MULTI and EXEC. Some clients put these around every pipeline. The commands
+// keep their order, but those of other clients may come between them.
+type transaction struct {
+	raw      []byte // the commands as they were sent
+	commands int
+	broken   bool // a command was refused, so EXEC carries out none
+}
+
+func multi(c *conn, _ command) error {
+	if c.queue != nil {
+		return errors.New("ERR MULTI calls can not be nested")
+	}
+	c.queue = &transaction{}
+	return c.say(okay)
+}
+
+func (c *conn) enqueue(raw []byte) error {
+	most := maxCommand
+	if c.admit() == nil && c.caller.Trusted {
+		most = maxTransaction
+	}
+	if len(c.queue.raw)+len(raw) > most {
+		return fmt.Errorf("ERR the transaction is too large: want at most %d bytes, or a pipeline without MULTI", most)
+	}
+	c.queue.raw = append(c.queue.raw, raw...)
+	c.queue.commands++
+	return c.say(status("QUEUED"))
+}
+
+func discard(c *conn, _ command) error {
+	if c.queue == nil {
+		return errors.New("ERR DISCARD without MULTI")
+	}
+	c.queue = nil
+	return c.say(okay)
+}
+
+func exec(c *conn, _ command) error {
+	t := c.queue
+	c.queue = nil
+	switch {
+	case t == nil:
+		return errors.New("ERR EXEC without MULTI")
+	case t.broken:
+		return errors.New("EXECABORT Transaction discarded because of previous errors")
+	}
+	c.reply().array(t.commands)
+	for rest := t.raw; len(rest) > 0 && !c.ended; {
+		cmd, n, _ := parse(rest, c.words[:0]) // cannot fail: it was read before
+		c.carryOut(cmd, rest[:n])
+		rest = rest[n:]
+	}
+	return nil
+}
