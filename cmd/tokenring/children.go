@@ -136,6 +136,9 @@ func (l *localCluster) announce() {
 		n := c.node
 		fmt.Fprintf(l.stdout, "%s  http %s  grpc %s  admin %s\n%*s  gossip %s  peer %s  pid %d\n",
 			n.id, n.http, n.grpc, n.admin, len(n.id), "", n.gossip, n.peer, c.cmd.Process.Pid)
+		if n.resp != "" {
+			fmt.Fprintf(l.stdout, "%*s  resp %s\n", len(n.id), "", n.resp)
+		}
 	}
 	fmt.Fprintf(l.stdout, "\nTry one of these; every node gives the same answer:\n\n")
 	for _, c := range l.children {

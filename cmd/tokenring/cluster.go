@@ -24,6 +24,7 @@ const (
 type localNode struct {
 	id                              string
 	http, grpc, admin, gossip, peer string // addresses
+	resp                            string // address for Redis clients; "" for none
 	args                            []string
 }
 
@@ -34,7 +35,8 @@ func newCluster() *cobra.Command {
 		Use:   "cluster [flags] [-- flags of serve]",
 		Short: "Run a few nodes on this machine",
 		Long: `Run a few nodes on this machine, each in its own process. They form one cluster.
-All flags after -- are passed to every node.
+All flags after -- are passed to every node. With --resp, each further node has
+a port 10 higher.
 
 The logs of all nodes are printed here, and each line begins with the id of its
 node. The first Ctrl-C stops all nodes cleanly, and a second one kills them.`,
@@ -86,6 +88,13 @@ func clusterFlagError(c *cobra.Command, err error) error {
 // perNode are the flags of serve that have another value for each node, so that cluster sets them.
 var perNode = []string{"id", "http", "grpc", "admin", "gossip", "peer", "join", "data"}
 
+func serveFlags() *pflag.FlagSet {
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	flags.Usage = func() {}
+	addFlags(flags)
+	return flags
+}
+
 // extraFlags returns the arguments after --, for serve. It returns an error if serve would refuse them.
 func extraFlags(dash int, args []string) ([]string, error) {
 	if dash < 0 {
@@ -94,9 +103,7 @@ func extraFlags(dash int, args []string) ([]string, error) {
 	if dash > 0 {
 		return nil, noArguments(nil, args[:dash])
 	}
-	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	flags.Usage = func() {}
-	addFlags(flags)
+	flags := serveFlags()
 	if err := flags.Parse(args); errors.Is(err, pflag.ErrHelp) {
 		return nil, errors.New("--help after --: want settings, which tokenring serve --help lists")
 	} else if err != nil {
@@ -147,7 +154,30 @@ func planCluster(nodes, basePort, gossipBase int, extra []string) ([]localNode, 
 	for i := range local {
 		local[i].args = serveArgs(local, i, extra)
 	}
-	return local, nil
+	return local, spreadRESP(local, extra)
+}
+
+// spreadRESP gives each node its own port for Redis clients, if the flags for all nodes name one.
+func spreadRESP(local []localNode, extra []string) error {
+	flags := serveFlags()
+	if err := flags.Parse(extra); err != nil {
+		return fmt.Errorf("after --: %w", err)
+	}
+	first := flags.Lookup("resp").Value.String()
+	if first == "" {
+		return nil
+	}
+	host, port, _ := net.SplitHostPort(first) // after an error the port is empty
+	base, err := strconv.Atoi(port)
+	if most := 65535 - portStep*(len(local)-1); err != nil || base < 1 || base > most {
+		return fmt.Errorf("--resp: %q is no address for %d nodes: want host:port or :port, port 1 to %d", first, len(local), most)
+	}
+	for i := range local {
+		n := &local[i]
+		n.resp = net.JoinHostPort(cmp.Or(host, "127.0.0.1"), strconv.Itoa(base+portStep*i))
+		n.args = append(n.args, "--resp", n.resp) // the last value counts
+	}
+	return nil
 }
 
 // loopback returns an address of node i, of which node 0 has the port base.

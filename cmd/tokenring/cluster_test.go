@@ -32,6 +32,23 @@ func TestPlanCluster(t *testing.T) {
 	}
 }
 
+func TestPlanClusterForRedisClients(t *testing.T) {
+	local, err := planCluster(3, 8080, 7946, []string{"--resp", ":6379"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"127.0.0.1:6379", "127.0.0.1:6389", "127.0.0.1:6399"} {
+		if s, err := loadFrom(t, local[i].args[1:], nil); err != nil || s.RESP != want {
+			t.Errorf("node %d listens at %q, %v, want %s", i+1, s.RESP, err, want)
+		}
+	}
+	for _, addr := range []string{"6379", ":0", ":65530", ":redis"} {
+		if _, err := planCluster(3, 8080, 7946, []string{"--resp", addr}); !strings.Contains(message(err), "port 1 to 65515") {
+			t.Errorf("--resp %s: %v", addr, err)
+		}
+	}
+}
+
 func TestPlanClusterErrors(t *testing.T) {
 	for _, c := range []struct {
 		nodes, base, gossip int

@@ -31,7 +31,7 @@ func (s *Settings) loadTokens(all values) error {
 			return fmt.Errorf("%s: %w", all["tokens"].origin, err)
 		}
 	}
-	port := reachable("http", s.HTTP, "grpc", s.GRPC, "admin", s.Admin)
+	port := reachable("http", s.HTTP, "grpc", s.GRPC, "resp", s.RESP, "admin", s.Admin)
 	switch {
 	case s.RequireSecure && s.Tokens != nil && (s.clients == nil || s.PlainHTTP) && port != "":
 		return fmt.Errorf("%s: tokens would be sent to the --%s port in plain text: "+
@@ -153,7 +153,7 @@ func (s *Settings) openPort() string { return reachable("gossip", s.Gossip, "pee
 // machines can reach, or "" if there is none.
 func reachable(ports ...string) string {
 	for i := 0; i+1 < len(ports); i += 2 {
-		if host, _, _ := net.SplitHostPort(ports[i+1]); !isLoopback(host) {
+		if host, _, _ := net.SplitHostPort(ports[i+1]); ports[i+1] != "" && !isLoopback(host) {
 			return ports[i]
 		}
 	}
@@ -171,6 +171,9 @@ func (s *Settings) securedPorts() string {
 		ports = append(ports, "grpc")
 	case s.clients != nil:
 		ports = append(ports, "http", "grpc", "admin")
+		if s.RESP != "" {
+			ports = append(ports, "resp")
+		}
 	}
 	return cmp.Or(strings.Join(ports, ","), "none")
 }

@@ -85,7 +85,7 @@ func serve(ctx context.Context, s Settings, stderr io.Writer) error {
 		}
 		s.warn(ctx, log)
 		log.Info("started", "version", c.Version, "http", listenAddrs(c.Ports.HTTP), "grpc", listenAddrs(c.Ports.GRPC),
-			"admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
+			"resp", listenAddrs(c.Ports.RESP), "admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
 			"backend", s.Backend, "secure", s.securedPorts())
 		go manager.tellReady(ctx, n.Ready)
 		go giveMemoryBack(ctx)
@@ -158,7 +158,7 @@ func (s *Settings) listen(ports *embedded.Ports) error {
 		to         *net.Listener
 	}{
 		{"--http", s.HTTP, &ports.HTTP}, {"--grpc", grpc, &ports.GRPC}, {"--admin", s.Admin, &ports.Admin},
-		{"--metrics", s.Metrics, &ports.Metrics}, {"--peer", s.Peer, &ports.Peer},
+		{"--resp", s.RESP, &ports.RESP}, {"--metrics", s.Metrics, &ports.Metrics}, {"--peer", s.Peer, &ports.Peer},
 	} {
 		if l.addr == "" {
 			continue
@@ -207,6 +207,9 @@ func whyNotListen(err error) error {
 
 // listenAddrs returns the addresses of a listener, for the log. A listener at [::] also accepts IPv4.
 func listenAddrs(l net.Listener) string {
+	if l == nil {
+		return "none"
+	}
 	addr := l.Addr().String()
 	if port, all := strings.CutPrefix(addr, "[::]"); all {
 		return "0.0.0.0" + port + "," + addr

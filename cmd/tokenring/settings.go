@@ -17,8 +17,9 @@ import (
 type Settings struct {
 	embedded.Config // its ports and certificates are set later, by config
 
-	HTTP          string // this and the next four are listen addresses, host:port
+	HTTP          string // this and the next five are listen addresses, host:port
 	GRPC          string
+	RESP          string // "" for none
 	Admin         string
 	Metrics       string // "" for none
 	Peer          string
@@ -87,6 +88,9 @@ var settings = []setting{
 	{name: "grpc", kind: "address", value: ":8081",
 		usage: "listen address for clients over gRPC",
 		set:   func(s *Settings, v string) error { return setListen(&s.GRPC, v) }},
+	{name: "resp", kind: "address",
+		usage: "listen address for clients that speak the Redis protocol, such as :6379 (default off)",
+		set:   func(s *Settings, v string) error { return setOptional(&s.RESP, v, setListen) }},
 	{name: "admin", kind: "address", value: "127.0.0.1:8082",
 		usage: "listen address for operators: metrics, members, limits, keys and pprof",
 		set:   func(s *Settings, v string) error { return setListen(&s.Admin, v) }},
@@ -162,7 +166,7 @@ var settings = []setting{
 		usage: "most buckets that this node holds, and most buckets in its copies for other nodes",
 		set:   func(s *Settings, v string) error { return setNumber(&s.MaxKeys, v, 1, 1<<31-1) }},
 	{name: "max-conns", kind: "number", value: "20000",
-		usage: "open connections over HTTP, and a quarter as many over gRPC; " +
+		usage: "open connections over HTTP, as many of Redis clients, and a quarter as many over gRPC; " +
 			"an address that is no trusted proxy or caller gets a tenth, and over gRPC a 200th",
 		set: func(s *Settings, v string) error { return setNumber(&s.MaxConns, v, 1, 1<<31-1) }},
 	{name: "idle-ttl", kind: "duration", value: "1h",

@@ -78,7 +78,7 @@ func TestDefaults(t *testing.T) {
 // everySetting gives each setting a value of its own.
 var everySetting = map[string]string{
 	"id": "node-1", "cluster": "eu.west", "http": "127.0.0.1:0", "grpc": "[::1]:9000", "admin": "localhost:9001",
-	"metrics": ":9002", "gossip": "10.0.0.1:0", "peer": ":0", "advertise": "node-1.example.org",
+	"resp": ":6379", "metrics": ":9002", "gossip": "10.0.0.1:0", "peer": ":0", "advertise": "node-1.example.org",
 	"join": "a:7946, [2001:db8::1]:7946,,10.0.0.2:1", "limits": "", "backend": "redis", "redis-url": "redis://a,redis://b:1/2",
 	"on-failure": "local", "forward-timeout": "1m", "replicas": "0", "max-keys": "2147483647", "max-conns": "1", "idle-ttl": "1ns",
 	"trusted-proxies": "10.0.0.0/8,192.0.2.1,2001:db8::/32", "trusted-callers": "", "trust-client-id": "true", "drain": "0s",
@@ -99,7 +99,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 			ForwardTimeout: time.Minute, Snapshot: time.Second, MaxKeys: 1<<31 - 1, MaxConns: 1, IdleTTL: 1,
 			TrustedProxies: prefixes("10.0.0.0/8", "192.0.2.1/32", "2001:db8::/32"), TrustClientID: true,
 		},
-		HTTP: "127.0.0.1:0", GRPC: "[::1]:9000", Admin: "localhost:9001", Metrics: ":9002", Peer: ":0", DataDir: "state",
+		HTTP: "127.0.0.1:0", GRPC: "[::1]:9000", Admin: "localhost:9001", RESP: ":6379", Metrics: ":9002", Peer: ":0", DataDir: "state",
 		EnvoyCallers: prefixes("10.1.0.0/16", "10.2.0.3/32"),
 		GossipKeys:   "gossip.keys", PeerCert: "tls.crt", PeerKey: "tls.key", PeerCA: "ca.crt", RequireSecure: true,
 		TokensFile: "tokens.yaml", TLSCert: "tls.crt", TLSKey: "tls.key", TLSClientCA: "clients/ca.crt",

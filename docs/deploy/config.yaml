@@ -22,6 +22,9 @@ limits: /etc/tokenring/limits.yaml
 #grpc: :8081
 #admin: 127.0.0.1:8082
 
+# Listen address for Redis clients. There is none by default.
+#resp: :6379
+
 # Listen addresses for other nodes. Any machine that reaches them can join: keep them inside, or set the keys
 # and certificates below.
 #gossip: :7946

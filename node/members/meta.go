@@ -25,7 +25,7 @@ type meta struct {
 	MaxProtocol int    `json:"w"`
 	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; programs that speak only version 3 never set it
 	Guest       bool   `json:"g,omitempty"` // went on alone, and no other node has connected to it since
-	RESP        int    `json:"r,omitempty"` // port that speaks the Redis protocol
+	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 }
 
 // metaPrefix is how encoded metadata begins, in every version.

@@ -30,7 +30,7 @@ func TestSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := strings.Fields("config id cluster http grpc metrics gossip peer advertise join limits data drain gossip-keys " +
+	own := strings.Fields("config id cluster http grpc resp metrics gossip peer advertise join limits data drain gossip-keys " +
 		"peer-cert peer-key peer-ca tls-cert tls-key tls-client-ca tokens")
 	flags := regexp.MustCompile(`(?m)^ +--([a-z-]+)`).FindAllStringSubmatch(string(help), -1)
 	if len(flags) <= len(own) {

@@ -27,6 +27,7 @@ import (
 	"github.com/tokenring/tokenring/transport/httpapi"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/peer"
+	"github.com/tokenring/tokenring/transport/resp"
 )
 
 // A decider knows which node decides for which key. Gossip tells it which nodes there are.
@@ -148,6 +149,7 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		Bind:        c.Gossip,
 		Advertise:   c.Advertise,
 		PeerPort:    c.Ports.Peer.Addr().(*net.TCPAddr).Port,
+		RESP:        addrOf(c.Ports.RESP),
 		Seeds:       c.Join,
 		Prober:      n.pool,
 		Shared:      n.limits,
@@ -206,7 +208,9 @@ func (n *Node) buildServers() {
 		secured = nil
 	}
 	queue, streams := fairqueue.ForBatches(c.Registry), c.Ports.limitConns(c.MaxConns, who, c.Registry, n.log)
-	c.Ports.HTTP, c.Ports.GRPC = c.forClients(c.Ports.HTTP, who, n.log), c.forClients(c.Ports.GRPC, who, n.log)
+	for _, port := range []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP} {
+		*port = c.forClients(*port, who, n.log)
+	}
 	n.buildEnvoy(who)
 	http := httpapi.Config{
 		Limiter:     n.node,
@@ -250,6 +254,10 @@ func (n *Node) buildServers() {
 		grpc.Guest = &grpcapi.Guest{Name: envoy.Name, Health: "ratelimit", Register: n.envoy.Register, Decode: envoy.Decode}
 	}
 	n.http, n.grpc = httpapi.New(http), grpcapi.New(grpc)
+	n.resp = resp.New(resp.Config{
+		Limiter: n.node, Leases: n.node, Identity: who, Queue: queue, TLS: secured, IdleTimeout: c.KeepAlive, Logger: n.log,
+		ID: c.ID, Others: func() []resp.Node { return respNodes(n.members.View()) },
+	})
 	n.admin = admin.NewServer(admin.Handler(operators), secured, n.log)
 	if c.Ports.Metrics != nil {
 		n.metrics = admin.NewServer(admin.MetricsOnly(c.Registry, c.MetricsPath), secured, n.log)

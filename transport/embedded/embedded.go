@@ -36,6 +36,7 @@ import (
 	"github.com/tokenring/tokenring/transport/httpapi"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/peer"
+	"github.com/tokenring/tokenring/transport/resp"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 
@@ -135,6 +136,7 @@ type Node struct {
 	members *members.Members
 	http    *httpapi.Server
 	grpc    *grpcapi.Server
+	resp    *resp.Server
 	envoy   *envoy.Service // nil without Config.Envoy
 	admin   *admin.Server
 	metrics *admin.Server       // nil without Ports.Metrics
@@ -180,6 +182,9 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	if ports.GRPC != nil {
 		n.grpc.Start(ports.GRPC)
+	}
+	if ports.RESP != nil {
+		n.resp.Start(ports.RESP)
 	}
 	if err := n.members.Start(ctx); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
@@ -249,7 +254,7 @@ func (n *Node) closeClientPorts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	var closing sync.WaitGroup
-	for _, server := range []closer{n.http, n.grpc, n.admin} {
+	for _, server := range []closer{n.http, n.grpc, n.resp, n.admin} {
 		closing.Go(func() {
 			if err := server.Close(ctx); err != nil {
 				n.log.Warn("connections of clients were closed before their last requests had an answer", "error", err)

@@ -16,12 +16,13 @@ import (
 type Ports struct {
 	Peer                       net.Listener // for other nodes
 	HTTP, GRPC, Admin, Metrics net.Listener // nil if the node has no such port
+	RESP                       net.Listener // speaks the Redis protocol; nil if the node has no such port
 }
 
 // Close closes the listeners that are open.
 func (p *Ports) Close() error {
 	var errs []error
-	for _, l := range []net.Listener{p.HTTP, p.GRPC, p.Admin, p.Metrics, p.Peer} {
+	for _, l := range []net.Listener{p.HTTP, p.GRPC, p.RESP, p.Admin, p.Metrics, p.Peer} {
 		if l != nil {
 			errs = append(errs, l.Close())
 		}
@@ -47,7 +48,7 @@ func (p *Ports) limitConns(mostHTTP int, who *identity.Resolver, r prometheus.Re
 		most, perAddress int
 		listener         *net.Listener
 	}{
-		{"http", mostHTTP, 0, &p.HTTP}, {"grpc", mostHTTP / 4, max(1, mostHTTP/200), &p.GRPC},
+		{"http", mostHTTP, 0, &p.HTTP}, {"resp", mostHTTP, 0, &p.RESP}, {"grpc", mostHTTP / 4, max(1, mostHTTP/200), &p.GRPC},
 		{"operators", maxOperatorConns, 0, &p.Admin}, {"metrics", maxOperatorConns, 0, &p.Metrics},
 	} {
 		if *port.listener != nil {

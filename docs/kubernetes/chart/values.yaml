@@ -51,6 +51,9 @@ clients:
   authoritySecret: ""       # has ca.crt; clients with a certificate from it are trusted
   tokensSecret: ""          # has tokens.yaml
 
+# Answers Redis clients at port 6379. They must be trusted callers: docs/redis-clients.md.
+resp: false
+
 # How clients reach the nodes. The types NodePort and LoadBalancer are for clients outside the cluster.
 service:
   type: ClusterIP
@@ -60,7 +63,7 @@ service:
 # NetworkPolicy, and an empty one lets everybody in.
 networkPolicy:
   enabled: true
-  clients: []               # who may ask over HTTP and gRPC
+  clients: []               # who may ask over HTTP, gRPC and the Redis protocol
   metrics: []               # who may read the metrics
 
 # For the Prometheus operator.

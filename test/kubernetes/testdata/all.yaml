@@ -11,6 +11,7 @@ settings:
   require-secure: true
   forward-timeout: 50ms
 env: [{name: TOKENRING_REDIS_URL, valueFrom: {secretKeyRef: {name: redis, key: url}}}]
+resp: true
 drainSeconds: 15
 persistence: {enabled: true, size: 10Gi, storageClassName: fast}
 nodes: {gossipKeysSecret: tokenring-gossip, certificateSecret: tokenring-nodes}

@@ -40,6 +40,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 - --cluster={{ include "tokenring.cluster" . }}
 - --join={{ include "tokenring.name" . }}-nodes:7946
 - --metrics=:9090
+{{- if .Values.resp }}
+- --resp=:6379
+{{- end }}
 - --limits=/etc/tokenring/limits/limits.yaml
 - --data=/data
 - --drain={{ .Values.drainSeconds }}s

@@ -20,6 +20,9 @@ spec:
     - ports:
         - {protocol: TCP, port: 8080}
         - {protocol: TCP, port: 8081}
+        {{- if .Values.resp }}
+        - {protocol: TCP, port: 6379}
+        {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -18,6 +18,9 @@ spec:
   ports:
     - {name: http, port: 8080, targetPort: http}
     - {name: grpc, port: 8081, targetPort: grpc}
+    {{- if .Values.resp }}
+    - {name: resp, port: 6379, targetPort: resp}
+    {{- end }}
 ---
 # For nodes, which find each other by its name.
 apiVersion: v1

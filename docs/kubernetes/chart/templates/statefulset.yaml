@@ -64,6 +64,9 @@ spec:
           ports:
             - {name: http, containerPort: 8080}
             - {name: grpc, containerPort: 8081}
+            {{- if .Values.resp }}
+            - {name: resp, containerPort: 6379}
+            {{- end }}
             - {name: metrics, containerPort: 9090}
             - {name: gossip, containerPort: 7946}
             - {name: peer, containerPort: 7947}
