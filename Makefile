@@ -58,13 +58,14 @@ test: ## Runs the tests in at most five minutes, the long ones in a short form o
 .PHONY: test-all
 test-all: ## Runs what make test leaves out: long tests, and all packages with the race detector; fifteen minutes
 	@test/deps.sh
+	@test/deps.sh clients
 	CGO_ENABLED=1 go test -race -timeout 5m $(UNIT)
 	go test -count=1 -p 1 -timeout 20m -run "$$(test/long/tests.sh)" $(PARTS)
 
 .PHONY: upgrade
 upgrade: ## Upgrades clusters of each release to this program and back, under load, and switches encryption on and off
 	@test/deps.sh
-	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|TestKindsBesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/released ./cmd/tokenring
+	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/resp ./test/released ./cmd/tokenring
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep

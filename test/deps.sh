@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Installs the programs that the tests need beside Go, with the system's package manager. For each program
 # that cannot be installed it names the tests that are skipped. With CI=true this script fails instead. With
-# the argument "model" or "page" it only installs the programs that this target of make needs.
+# the argument "model" or "page" it only installs the programs that this target of make needs, and with "clients"
+# the Redis clients of Debian.
 set -euo pipefail
 
-# In each line: a command, its packages for apt, dnf and brew, and what is not tested without it.
+# In each line: a command or a path, its packages for apt, dnf and brew, and what is not tested without it.
 needs='redis-server redis-server redis      redis       Redis mode and the policy redis
        nginx        nginx-light  nginx      nginx       nginx as a gateway
        caddy        caddy        caddy      caddy       Caddy as a gateway
@@ -16,6 +17,14 @@ case "${1:-}" in
 model)
 	needs='spin spin spin spin the model
 	       gcc  gcc  gcc  gcc  the model'
+	;;
+clients)
+	command -v apt-get >/dev/null || exit 0
+	needs='/usr/share/doc/python3-redis python3-redis - - redis-py
+	       /usr/share/doc/node-redis    node-redis    - - node-redis
+	       node                         nodejs        - - node-redis
+	       /usr/share/doc/php-redis     php-redis     - - phpredis
+	       php                          php-cli       - - phpredis'
 	;;
 page)
 	needs='chromium chromium chromium chromium the page of the admin port
@@ -57,7 +66,7 @@ install() { # packages
 each_missing() { # function
 	local command apt dnf brew what package
 	while read -r command apt dnf brew what; do
-		command -v "$command" >/dev/null || [ -x "/usr/sbin/$command" ] && continue
+		command -v "$command" >/dev/null || [ -x "/usr/sbin/$command" ] || [[ $command == /* && -e $command ]] && continue
 		package=$brew
 		if command -v apt-get >/dev/null; then package=$apt; elif command -v dnf >/dev/null; then package=$dnf; fi
 		"$1" "$package" "$what" </dev/null

@@ -38,6 +38,8 @@ type Config struct {
 	Relayed bool
 	// Data gives each node a directory in which it keeps its state.
 	Data bool
+	// RESP gives each node a port for Redis clients.
+	RESP bool
 }
 
 // Cluster is a set of nodes that know each other.
@@ -118,6 +120,9 @@ func (c *Cluster) Add() *Node {
 	if c.bridge != "" {
 		n.moveTo(addHost(c.tb, c.bridge, len(c.nodes)+1))
 	}
+	if c.config.RESP {
+		n.RESP = freeAddr(c.tb)
+	}
 	if c.config.Data {
 		n.Data = filepath.Join(c.dir, n.ID)
 	}
@@ -158,6 +163,8 @@ type Node struct {
 	HTTP, GRPC, Admin, Gossip, Peer string // host:port
 	host                            *host  // nil on loopback
 	Relay                           *Relay // stands before the peer port; nil if there is none
+	// RESP is the address for Redis clients after the next start, "" for none.
+	RESP string
 	// Program is the path of the program for the next start, "" for that of the cluster.
 	Program string
 	// Data is the directory in which the node keeps its state after the next start, "" if it keeps none.
@@ -181,6 +188,9 @@ func (n *Node) args(flags ...string) []string {
 	}
 	if n.Relay != nil {
 		args = append(args, "--advertise", relayHost)
+	}
+	if n.RESP != "" {
+		args = append(args, "--resp", n.RESP)
 	}
 	if n.Data != "" {
 		args = append(args, "--data", n.Data)
