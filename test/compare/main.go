@@ -33,7 +33,7 @@ func main() {
 	out := flag.String("out", "", "file to write the table to, as Markdown")
 	rounds := flag.Int("rounds", 5, "rounds of each contest")
 	duration := flag.Duration("duration", 3*time.Second, "measured time of a contestant in a round")
-	only := flag.String("only", "", "comma-separated goals, such as F5,F11, of F1 to F20; F6 to F10 are measured together")
+	only := flag.String("only", "", "comma-separated goals, such as F5,F11, of F1 to F21; F6 to F10 are measured together")
 	dir := flag.String("dir", "", "directory with the binaries tokenring, tokenring-released, gubernator and ratelimit; logs go there")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -74,6 +74,7 @@ var parts = []part{
 	{"F6,F7,F8,F9,F10", (*run).atGRPC}, {"F11", (*run).withRedis}, {"F12", (*run).withCopies},
 	{"F13", (*run).placement}, {"F14", (*run).starting}, {"F15,F18", (*run).asking},
 	{"F16", (*run).idle}, {"F17", (*run).state}, {"F19", (*run).exactness}, {"F20", (*run).behindEnvoy},
+	{"F21", (*run).asRedis},
 }
 
 // chosen returns the parts that measure any of some goals, all for none.
@@ -85,7 +86,7 @@ func chosen(only string) ([]part, error) {
 	for goal := range strings.SplitSeq(only, ",") {
 		i := slices.IndexFunc(parts, func(p part) bool { return slices.Contains(strings.Split(p.goals, ","), goal) })
 		if i < 0 {
-			return nil, fmt.Errorf("-only: there is no goal %q: want F1 to F20, with commas between them", goal)
+			return nil, fmt.Errorf("-only: there is no goal %q: want F1 to F21, with commas between them", goal)
 		}
 		if !slices.ContainsFunc(some, func(p part) bool { return p.goals == parts[i].goals }) {
 			some = append(some, parts[i])

@@ -61,6 +61,15 @@ func (r *Redis) Allow(ctx context.Context, client string) (allowed bool, tokens,
 	return got[0] == 1, int(got[1]), int(got[2]), nil
 }
 
+// Load gives the script to Redis, and returns the digest by which EVALSHA calls it.
+func (r *Redis) Load(ctx context.Context) (string, error) {
+	digest, err := script.Load(ctx, r.client).Result()
+	if err != nil {
+		return "", fmt.Errorf("load script: %w", err)
+	}
+	return digest, nil
+}
+
 // Careless keeps buckets in Redis as well, and reads, checks and writes them in three steps. People write this first.
 // Two servers that read at the same moment both take the same token.
 type Careless struct{ *Redis }
