@@ -231,10 +231,11 @@ func (c *call) add(at int) {
 	c.order, c.checks = append(c.order, at), append(c.checks, check)
 }
 
-// budgetOf returns how long other nodes may take. The rest of the caller's time is for the way back.
+// budgetOf returns how long other nodes may take. The rest of the caller's time is for both ways between it
+// and this node. They take longest just when the budget is used up: while nodes take over from one that has died.
 func budgetOf(ctx context.Context) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
-		return time.Until(end) / 4 * 3
+		return time.Until(end) / 2
 	}
 	return math.MaxInt64
 }

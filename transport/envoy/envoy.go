@@ -11,7 +11,7 @@
 // number of hits of their own, which were mostly spent already, and rules in shadow or quota mode, which deny no
 // request alone.
 //
-// Envoy waits 20 ms for an answer unless told otherwise. So a check gets three quarters of the time that the caller
+// Envoy waits 20 ms for an answer unless told otherwise. So a check gets half of the time that the caller
 // has left, and the failure policy answers after that.
 package envoy
 

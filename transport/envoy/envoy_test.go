@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -298,4 +300,26 @@ func BenchmarkAnswer(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// silent is a limiter whose other nodes never answer.
+type silent struct{ Limiter }
+
+func (s silent) CheckWithin(ctx context.Context, budget time.Duration, checks []node.Check, answers []node.Answer) {
+	time.Sleep(budget)
+	s.Limiter.CheckWithin(ctx, 0, checks, answers)
+}
+
+func TestHalfOfTheCallersTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, begin := service(t, Config{}), time.Now()
+		s.config.Limiter = silent{s.config.Limiter}
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		code, _, answer := s.JSON(ctx, identity.Evidence{Peer: netip.IPv6Loopback()},
+			[]byte(`{"domain":"shop","descriptors":[{"entries":[{"key":"user","value":"a"}]}]}`))
+		if code != 200 || time.Since(begin) != 10*time.Millisecond {
+			t.Errorf("%d %s after %v", code, answer, time.Since(begin))
+		}
+	})
 }
