@@ -28,10 +28,11 @@ type ownShare struct {
 
 type bucketID struct{ name, key string }
 
-// An owedID names what is owed to a bucket: all tokens together, or one place.
+// An owedID names what is owed to a bucket: all tokens of the same worth together, or one place.
 type owedID struct {
 	bucketID
 	lease bucket.LeaseID
+	limit bucket.Limit // of checks whose rate replaces that of the bucket, since it says how much time a token is worth
 }
 
 func newOwnShare(maxKeys int, clock *bucket.Clock) *ownShare {
@@ -40,12 +41,12 @@ func newOwnShare(maxKeys int, clock *bucket.Clock) *ownShare {
 }
 
 // take reports whether this node's share of the limit allows a take, and owes its tokens. A charge is owed in any
-// case.
+// case. A reset never is: its caller is told to try again, and it would forgive what is taken after it.
 func (l *ownShare) take(t *bucket.Take, among *peers) bool {
 	share := *t
 	share.Limit, share.Version = t.Limit.Share(among.nodes), among.version
 	allowed := l.buckets.Take(&share).Allowed
-	if (allowed || t.Charge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
+	if (allowed || t.Charge) && t.Cost != 0 && t.Cost != bucket.Reset && !t.Limit.Concurrent() { // places that are taken here end here
 		l.owe(*t)
 	}
 	return allowed
@@ -65,7 +66,10 @@ func (n *Node) takeAllFromOwnShare(_ context.Context, b *batch) {
 func (l *ownShare) owe(t bucket.Take) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	id := owedID{bucketID{t.Name, t.Key}, t.Lease}
+	id := owedID{bucketID: bucketID{t.Name, t.Key}, lease: t.Lease}
+	if t.Replace && kindOf(t.Limit) == Rate {
+		id.limit = t.Limit
+	}
 	if before, ok := l.owed[id]; ok && t.Limit.Concurrent() {
 		t.Cost = min(t.Cost, before.Cost) // a place that is to be given back is not renewed
 	} else if ok {
