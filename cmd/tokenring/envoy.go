@@ -124,8 +124,11 @@ func (s *Settings) loadEnvoy(all values) error {
 	return err
 }
 
-// warnOfRules warns if there are no rules, since then Envoy lets every request pass.
+// warnOfRules warns of probable mistakes, and if there are no rules, since then Envoy lets every request pass.
 func warnOfRules(set *rules.Set, from string, log *slog.Logger) {
+	for _, w := range set.Warnings() {
+		log.Warn("limits for Envoy: " + w.Error())
+	}
 	for range set.Rules() {
 		return
 	}

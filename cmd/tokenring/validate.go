@@ -125,10 +125,11 @@ func validate(c *cobra.Command, format, path string) error {
 
 // A rulesVerdict is the result in JSON for files in the format of envoyproxy/ratelimit.
 type rulesVerdict struct {
-	Valid   bool        `json:"valid"`
-	Domains int         `json:"domains"`
-	Limits  int         `json:"limits"`
-	Faults  []fileFault `json:"faults,omitempty"`
+	Valid    bool        `json:"valid"`
+	Domains  int         `json:"domains"`
+	Limits   int         `json:"limits"`
+	Faults   []fileFault `json:"faults,omitempty"`
+	Warnings []fileFault `json:"warnings,omitempty"`
 }
 
 type fileFault struct {
@@ -168,6 +169,12 @@ func validateRules(c *cobra.Command, format, path string, paths []string, data [
 	}
 	if err == nil {
 		v.Valid, v.Domains = true, set.Domains()
+		for _, w := range set.Warnings() {
+			v.Warnings = append(v.Warnings, fileFault{w.File, w.Faults[0]})
+			if format != formatJSON {
+				fmt.Fprintf(c.ErrOrStderr(), "warning: %v\n", w)
+			}
+		}
 		for range set.Rules() {
 			v.Limits++
 		}

@@ -36,6 +36,9 @@ func New(domains []*Domain, merge bool) (*Set, error) {
 		if len(b.faults) > 0 {
 			return nil, fileError(from.Source, b.faults)
 		}
+		for _, w := range from.Warnings {
+			s.warnings = append(s.warnings, &limits.FileError{File: from.Source, Faults: []limits.Fault{w}})
+		}
 	}
 	return s, nil
 }

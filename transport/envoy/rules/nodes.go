@@ -55,6 +55,10 @@ func (p *parser) unused(f fields, path string, here []string) {
 	for _, name := range allFields {
 		if n := f[name]; n != nil && name != "metadata" && !slices.Contains(here, name) {
 			p.anything(n, path+"."+name)
+			generated := path == "" && name == "name" // tools write a name beside the domain
+			if here != nil && !isAbsent(n) && !generated {
+				p.warn(n, path+"."+name, "has no effect here: check its indentation")
+			}
 		}
 	}
 }

@@ -1,9 +1,11 @@
 package rules
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strconv"
@@ -22,6 +24,7 @@ const (
 	nodeBytes   = 16
 	maxNested   = 100 // lists and mappings in one another; a level of descriptors takes two
 	maxFaults   = 1000
+	maxWarnings = 20
 )
 
 // The fields that have an effect in each kind of mapping. The last two of a descriptor only name the statistics of the
@@ -50,6 +53,7 @@ func Parse(file string, data []byte) (*Domain, error) {
 	if len(p.faults) > 0 {
 		return nil, fileError(file, p.faults)
 	}
+	d.Warnings = p.warnings
 	return d, nil
 }
 
@@ -60,9 +64,10 @@ func fileError(file string, faults []limits.Fault) error {
 
 // A parser reads YAML nodes, since only they know their lines.
 type parser struct {
-	faults []limits.Fault
-	left   int  // bytes that aliases may still add
-	isJSON bool // all text is in quotes, though the nodes do not say so
+	faults   []limits.Fault
+	warnings []limits.Fault
+	left     int  // bytes that aliases may still add
+	isJSON   bool // all text is in quotes, though the nodes do not say so
 }
 
 // isFull reports whether so much is wrong that the rest of the file is not read.
@@ -78,6 +83,26 @@ func (p *parser) fault(n *yaml.Node, field, format string, args ...any) {
 	p.faults = append(p.faults, limits.Fault{Line: n.Line, Field: strings.TrimPrefix(field, "."), Message: fmt.Sprintf(format, args...)})
 }
 
+// warn notes what the reference server accepts, though it is probably a mistake.
+func (p *parser) warn(n *yaml.Node, field, message string) {
+	if len(p.warnings) < maxWarnings {
+		p.warnings = append(p.warnings, limits.Fault{Line: n.Line, Field: strings.TrimPrefix(field, "."), Message: message})
+	}
+}
+
+// first decodes the first document of a text, and warns of another one.
+func (p *parser) first(text []byte, into *yaml.Node) error {
+	documents := yaml.NewDecoder(bytes.NewReader(text))
+	if err := documents.Decode(into); err != nil && err != io.EOF {
+		return err
+	}
+	var next yaml.Node
+	if documents.Decode(&next) == nil && len(next.Content) > 0 && !isAbsent(next.Content[0]) {
+		p.warn(&next, "", "what follows --- is not read: want a file for each domain")
+	}
+	return nil
+}
+
 // document returns the root of the first document in the file, or nil if there is none.
 func (p *parser) document(data []byte) *yaml.Node {
 	top := &yaml.Node{Line: 1}
@@ -88,7 +113,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	var doc yaml.Node
 	text, err := input.YAML(data)
 	if err == nil {
-		err = yaml.Unmarshal(text, &doc)
+		err = p.first(text, &doc)
 	}
 	if err != nil {
 		// Document knows JSON that the library does not, and finds out what is wrong with a text.

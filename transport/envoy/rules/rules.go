@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // A Unit is the time after which all tokens of a rule come back. The numbers are those of Envoy's protocol.
@@ -57,6 +59,7 @@ type Domain struct {
 	Line        int    // of the name; 0 if there is none
 	Name        string
 	Descriptors []Descriptor
+	Warnings    []limits.Fault // about what is valid, but probably a mistake
 }
 
 // A Descriptor is one rule as it was written, with the rules below it.

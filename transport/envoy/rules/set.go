@@ -3,12 +3,15 @@ package rules
 import (
 	"fmt"
 	"iter"
+
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // A Set has the rules of all domains. It never changes.
 type Set struct {
-	domains map[string]*domain
-	order   []*domain
+	domains  map[string]*domain
+	order    []*domain
+	warnings []*limits.FileError
 }
 
 type domain struct {
@@ -53,6 +56,9 @@ func (s *Set) Has(domain string) bool { return s.domains[domain] != nil }
 
 // Domains returns how many domains there are.
 func (s *Set) Domains() int { return len(s.domains) }
+
+// Warnings returns what is valid in the files, but probably a mistake. Each has one fault.
+func (s *Set) Warnings() []*limits.FileError { return s.warnings }
 
 // Match returns the rule that limits a descriptor, or nil if none does. At each level, the first hit decides: there is
 // no way back if the next entry does not fit below it.
