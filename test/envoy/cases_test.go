@@ -136,6 +136,14 @@ func TestAnswers(t *testing.T) {
 		if got := ask.ask(0, "user=u14"); got != "OK: OK 4/5 DAY per-user" {
 			t.Errorf("after a reset: %s", got)
 		}
+		ask.ask(0, "path=/pool/a own=3")
+		if got := n.Command("key", "show", "envoy:shop.path_/pool/*", "shop path=/pool/z"); !strings.Contains(got, "0 of 3") {
+			t.Errorf("a bucket that all values share: %s", got)
+		}
+		got, err := harness.Do(t.Context(), "DELETE", "http://"+n.Admin+"/v1/keys/envoy:shop.user?key=u14", nil, nil)
+		if err != nil || got.Status != 400 || !strings.Contains(string(got.Body), "want the domain and the entries") {
+			t.Errorf("a key that no descriptor has: %d %s, %v", got.Status, got.Body, err)
+		}
 		for range 7 {
 			ask.ask(0, "user=u15")
 		}
@@ -161,7 +169,7 @@ func overHTTP(t *testing.T, nodes []*harness.Node) {
 		{"POST", "/json", user, 200, `"limitRemaining":1`},
 		{"POST", "/json", user, 200, `"unit":"DAY"},"durationUntilReset"`},
 		{"POST", "/json", user, 429, `^{"overallCode":"OVER_LIMIT"`},
-		{"POST", "/json", "{", 400, "Bad Request"},
+		{"POST", "/json", "{", 400, `Bad Request.*want JSON such as {"domain"`},
 		{"POST", "/json", `{"domain":"","descriptors":[{}]}`, 400, "Bad Request"},
 		{"POST", "/json", `{"domain":"shop","apo":1}`, 400, "Bad Request"},
 		{"GET", "/healthcheck", "", 200, "^OK$"},

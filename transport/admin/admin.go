@@ -51,8 +51,8 @@ type Connections interface {
 
 // Envoy knows the rules of Envoy's rate limit service.
 type Envoy interface {
-	WriteRules(io.Writer) error                                    // a line for each
-	CheckOf(limit, key string, cost int64) (c node.Check, ok bool) // of one bucket
+	WriteRules(io.Writer) error                                               // a line for each
+	CheckOf(limit, key string, cost int64) (c node.Check, ok bool, err error) // of one bucket
 }
 
 // Config has the parts of a node that the admin port shows and changes.

@@ -37,16 +37,16 @@ func bucketKeys(key string) []string {
 }
 
 // checksOf returns a check for each bucket that an operator may mean.
-func (h keyHandler) checksOf(limit, key string, cost int64) (checks []node.Check) {
+func (h keyHandler) checksOf(limit, key string, cost int64) (checks []node.Check, err error) {
 	if h.envoy != nil {
-		if c, ok := h.envoy.CheckOf(limit, key, cost); ok {
-			return []node.Check{c}
+		if c, ok, err := h.envoy.CheckOf(limit, key, cost); ok {
+			return []node.Check{c}, err
 		}
 	}
 	for _, key := range bucketKeys(key) {
 		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost})
 	}
-	return checks
+	return checks, nil
 }
 
 func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
@@ -55,7 +55,11 @@ func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
 		respondError(w, err)
 		return
 	}
-	checks := h.checksOf(r.PathValue("limit"), key, cost)
+	checks, err := h.checksOf(r.PathValue("limit"), key, cost)
+	if err != nil {
+		respondError(w, err)
+		return
+	}
 	answers := make([]node.Answer, len(checks))
 	h.limiter.Check(r.Context(), 0, checks, answers)
 	// If there are two buckets, the answer is about the one that has less left.

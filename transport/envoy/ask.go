@@ -125,7 +125,7 @@ func (d *descriptor) countHits(all uint32) {
 func (d *descriptor) bring(l *ratelimitv3.RateLimitDescriptor_RateLimitOverride) error {
 	unit := rules.Unit(l.GetUnit())
 	if _, known := lengths[unit]; !known {
-		return status.Errorf(codes.InvalidArgument, "a descriptor has a limit with the unit %v: want SECOND to WEEK", l.GetUnit())
+		return status.Errorf(codes.InvalidArgument, "a descriptor has a limit with the unit %v: want SECOND, MINUTE, HOUR, DAY, WEEK, MONTH or YEAR", l.GetUnit())
 	}
 	if m := l.GetUnitMultiplier(); m != nil {
 		d.multiple = m.GetValue()

@@ -22,6 +22,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,6 +30,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // Config says how a Service answers. Most names follow the environment variables of envoyproxy/ratelimit.
@@ -126,14 +128,23 @@ func (s *Service) SetRules(set *rules.Set) {
 }
 
 // CheckOf returns a check of the bucket that a rule has for a key, for operators. The limit is the name of the rule in
-// lists. It reports whether there is such a rule.
-func (s *Service) CheckOf(limit, key string, cost int64) (node.Check, bool) {
+// lists. It reports whether there is such a rule, and returns an error if the rule does not limit this key.
+func (s *Service) CheckOf(limit, key string, cost int64) (node.Check, bool, error) {
 	set := s.rules.Load()
 	if set == nil || set.byName[limit] == nil {
-		return node.Check{}, false
+		return node.Check{}, false, nil
 	}
 	t := set.byName[limit]
-	return node.Check{Inline: true, Rule: t.limit, Bucket: t.bucket, Limit: limit, Key: key, Cost: cost}, true
+	if !strings.HasPrefix(key, hashed) {
+		domain, entries := parseKey(key)
+		rule := set.Match(domain, entries)
+		if rule == nil || set.terms[rule].name != limit {
+			return node.Check{}, true, request.Invalid("key: %s is not limited by %s: want the domain and the entries of a descriptor, "+
+				"such as 'shop user=ann'", request.Quote(key), limit)
+		}
+		key = string(appendKey(nil, domain, entries, rule.Patterns))
+	}
+	return node.Check{Inline: true, Rule: t.limit, Bucket: t.bucket, Limit: limit, Key: key, Cost: cost}, true, nil
 }
 
 // NotReady returns why the node should get no calls, or "".

@@ -4,11 +4,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"net/url"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
+
+// hashed is how the key of a long descriptor begins.
+const hashed = "sha256:"
 
 // appendKey appends the key of a descriptor: the domain, and each entry behind a space. Entries with a pattern share
 // their tokens. What is longer than a key may be counts by its SHA-256.
@@ -23,7 +28,7 @@ func appendKey(to []byte, domain string, entries []rules.Entry, patterns []strin
 	}
 	if len(to) > bucket.MaxKeyBytes {
 		sum := sha256.Sum256(to)
-		return hex.AppendEncode(append(to[:0], "sha256:"...), sum[:])
+		return hex.AppendEncode(append(to[:0], hashed...), sum[:])
 	}
 	return to
 }
@@ -45,4 +50,20 @@ func escape(to []byte, part string) []byte {
 		i += size
 	}
 	return to
+}
+
+// parseKey reads a key as appendKey writes it.
+func parseKey(key string) (domain string, entries []rules.Entry) {
+	unescape := func(part string) string {
+		if plain, err := url.PathUnescape(part); err == nil {
+			return plain
+		}
+		return part // an operator has typed a % as it is
+	}
+	parts := strings.Split(key, " ")
+	for _, entry := range parts[1:] {
+		name, value, _ := strings.Cut(entry, "=")
+		entries = append(entries, rules.Entry{Key: unescape(name), Value: unescape(value)})
+	}
+	return unescape(parts[0]), entries
 }

@@ -77,7 +77,8 @@ func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []b
 	}
 	r := &rlsv3.RateLimitRequest{}
 	if err := protojson.Unmarshal(body, r); err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
+		return nil, status.Errorf(codes.InvalidArgument, "%v: want JSON such as %s, and units in capitals", err,
+			`{"domain":"shop","descriptors":[{"entries":[{"key":"user","value":"ann"}]}]}`)
 	}
 	return s.answer(ctx, r)
 }
