@@ -78,15 +78,15 @@ func storeKey(t *bucket.Take) string {
 // far as that is known.
 func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	n, d, err := units(t.Limit)
-	if err != nil {
-		return nil, err
-	}
 	if tokens, per := t.Limit.Rate(); t.Replace && t.Limit.Kind() == "" && tokens == 1 {
 		// The script compares such limits by time, so all of them have nanoseconds as their units.
-		if most := maxUnits / int64(per); t.Limit.Burst() > most {
-			return nil, fmt.Errorf("%w in redis: burst %d is too large for this rate, at most %d", bucket.ErrLimit, t.Limit.Burst(), most)
+		if n, d = nanosecond, int64(per); t.Limit.FillTime() > maxUnits {
+			err = fmt.Errorf("%w in redis: the bucket fills in %v: want at most 26 days, by a smaller burst or a higher rate",
+				bucket.ErrLimit, t.Limit.FillTime())
 		}
-		n, d = nanosecond, int64(per)
+	}
+	if err != nil {
+		return nil, err
 	}
 	charge := 0
 	if t.Charge {

@@ -77,6 +77,9 @@ func TestAnswersOfRedisCell(t *testing.T) {
 			if got := wires[0].Next(); got != "+PONG" {
 				t.Errorf("PING with LF alone: %s", got)
 			}
+			if backend == "redis" {
+				run("CL.THROTTLE k5 25 1 86400 -> [0 26 25 -1 86400]", "DEL k5 -> 1", "CL.THROTTLE k5 26 1 86400 -> -ERR …want at most 26 days…")
+			}
 			// Keys that are no text, and large figures, reach other nodes too.
 			run("CL.THROTTLE \xff 9999999999 1000000 1 1000000000 -> [0 10000000000 … -1 1000]", "CL.THROTTLE  0 1 9 -> [0 1 0 -1 9]", "DEL  \xff -> 2")
 		})

@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"github.com/tokenring/tokenring/node"
-	"github.com/tokenring/tokenring/transport/request"
 )
 
 // A batch has the checks of commands that follow each other, until they are decided together. Batches come from a pool,
@@ -26,8 +25,12 @@ type waiting struct {
 // A form writes the answer to a command from the answers to its checks, none of which has an error.
 type form func(*reply, []node.Answer)
 
-// checkBytes is how much room a check takes in the queue, which counts in bytes of a batch over HTTP.
-const checkBytes = 20
+const (
+	// maxBatch is the number of checks from which a batch is decided at once. So many fit into a message to another node.
+	maxBatch = 512
+	// checkBytes is how much room a check takes in the queue, which counts in bytes of a batch over HTTP.
+	checkBytes = 40
+)
 
 // ask adds the checks of one command to the batch.
 func (c *conn) ask(f form, checks ...node.Check) {
@@ -36,7 +39,7 @@ func (c *conn) ask(f form, checks ...node.Check) {
 	}
 	b := c.batch
 	b.checks, b.commands = append(b.checks, checks...), append(b.commands, waiting{len(checks), f})
-	if len(b.checks) >= request.MaxChecks {
+	if len(b.checks) >= maxBatch {
 		c.decide()
 	}
 }

@@ -51,8 +51,8 @@ func (c *conn) admitKeys() error {
 		return err
 	}
 	err := coded(request.Untrusted(c.caller.Client, "a key"))
-	if c.server.config.Identity.WantsTokens() && !c.caller.Bearer {
-		return fmt.Errorf("%w; AUTH with a token from --tokens that has the right key also helps", err)
+	if c.server.config.Identity.WantsTokens() {
+		return fmt.Errorf("%w; a token with may: [key] in the file of --tokens makes a trusted caller", err)
 	}
 	return err
 }

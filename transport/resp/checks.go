@@ -9,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -77,10 +78,14 @@ func checkLimit(c *conn, cmd command) (err error) {
 			return err
 		}
 	}
+	limit := string(cmd[1])
+	if !limits.ValidName(limit) {
+		return fmt.Errorf("ERR limit is %s: want the name of one limit, such as default", request.Quote(limit))
+	}
 	if key == "" {
 		return fmt.Errorf("ERR key: is empty: want 1 to %d bytes", bucket.MaxKeyBytes)
 	}
-	check, err := (&request.Request{Limit: string(cmd[1]), Key: &key, Cost: &cost}).Check(c.caller.Client)
+	check, err := (&request.Request{Limit: limit, Key: &key, Cost: &cost}).Check(c.caller.Client)
 	if err != nil {
 		return coded(err)
 	}

@@ -64,6 +64,9 @@ func init() {
 func (c *conn) carryOut(cmd command, raw []byte) {
 	h, err := c.find(cmd)
 	switch {
+	case c.queue != nil && err != nil && (h == handlers["EXEC"] || h == handlers["DISCARD"]):
+		// The client takes its transaction for ended, whatever the answer is.
+		c.queue, err = nil, fmt.Errorf("EXECABORT Transaction discarded because of: %w", err)
 	case c.queue != nil && (err != nil || !h.atOnce):
 		if err == nil {
 			err = c.enqueue(raw)
@@ -80,7 +83,7 @@ func (c *conn) carryOut(cmd command, raw []byte) {
 	}
 }
 
-// find returns the handler of a command, or an error if there is none, or the client may not use it.
+// find returns the handler of a command, or nil, and an error if the command cannot be carried out.
 func (c *conn) find(cmd command) (*handler, error) {
 	h := handlers[string(cmd[0])]
 	if h == nil {
@@ -90,7 +93,7 @@ func (c *conn) find(cmd command) (*handler, error) {
 	case h == nil:
 		return nil, unknown(cmd)
 	case n < h.least || n > h.most:
-		return nil, fmt.Errorf("ERR wrong number of arguments for '%s' command. Usage: %s",
+		return h, fmt.Errorf("ERR wrong number of arguments for '%s' command. Usage: %s",
 			strings.ToLower(h.name), strings.TrimSpace(h.name+" "+h.usage))
 	case h.open:
 		return h, nil

@@ -38,6 +38,7 @@ func TestCommands(t *testing.T) {
 		"named limits": {
 			"TOKENRING.CHECK api a -> [0 3 2 -1 1]", "TOKENRING.CHECK api a 3 -> [1 3 2 1 1]", "TOKENRING.CHECK api a -1 -> [0 3 3 -1 0]",
 			"TOKENRING.CHECK nope a -> -ERR limit \"nope\" is not defined", "TOKENRING.CHECK api a x -> -ERR cost is not an integer…",
+			"TOKENRING.CHECK  a -> -ERR limit is \"\": want the name of one limit…", "TOKENRING.CHECK api,daily a -> -ERR limit is…",
 			"TOKENRING.CHECK daily a 2 -> [0 2 0 -1 86400]", "TOKENRING.CHECK daily a -> [1 2 0 86400 86400]",
 			"TOKENRING.CHECK reports a -> [0 1 0 -1 60]", "TOKENRING.CHECK reports a 1 withlease -> [1 1 0 60 60 $-1]",
 			"TOKENRING.CHECK free a -> [0 -1 -1 -1 0]", "TOKENRING.CHECK once a -> [0 1 0 -1 -1]", "TOKENRING.RELEASE x -> 0",
@@ -50,7 +51,7 @@ func TestCommands(t *testing.T) {
 			"MULTI -> +OK", "CL.THROTTLE a 0 1 1 -> +QUEUED", "CL.THROTTLE a x 1 1 -> +QUEUED", "MULTI -> -ERR MULTI calls can not be nested",
 			"TTL a -> +QUEUED", "EXEC -> [[0 1 0 -1 1] -ERR max_burst… 1]", "EXEC -> -ERR EXEC without MULTI",
 			"MULTI -> +OK", "DEL a -> +QUEUED", "DISCARD -> +OK", "MULTI -> +OK", "DEL a -> +QUEUED", "GET a -> -ERR unknown…", "EXEC -> -EXECABORT…",
-			"EXISTS a -> 1",
+			"MULTI -> +OK", "DEL a -> +QUEUED", "EXEC x -> -EXECABORT…", "EXISTS a -> 1",
 		},
 		"a transaction that is too large": slices.Concat([]string{"MULTI -> +OK"}, slices.Repeat([]string{"TTL " + long + " -> +QUEUED"}, 26),
 			[]string{"TTL " + long + " -> -ERR the transaction is too large…", "EXEC -> -EXECABORT…"}),
@@ -107,8 +108,8 @@ func TestBatches(t *testing.T) {
 	simulate(t, nil, func(t *testing.T, r *rig) {
 		w := r.dial(trusted)
 		w.Do("CL.THROTTLE a 1 1 1", "TOKENRING.CHECK api a", "DEL a", "TTL a", "PING", "MULTI", "TTL a", "TTL b", "EXEC")
-		w.Do(slices.Concat([]string{"MULTI"}, slices.Repeat([]string{"TTL a"}, 2500), []string{"EXEC"})...)
-		if want := []int{5, 2, 1000, 1000, 500}; !slices.Equal(r.batches, want) {
+		w.Do(slices.Concat([]string{"MULTI"}, slices.Repeat([]string{"TTL a"}, 1200), []string{"EXEC"})...)
+		if want := []int{5, 2, 512, 512, 176}; !slices.Equal(r.batches, want) {
 			t.Errorf("the batches had %v checks, want %v", r.batches, want)
 		}
 	})
@@ -136,11 +137,12 @@ func TestWhoMayAsk(t *testing.T) {
 	simulate(t, tokens, func(t *testing.T, r *rig) {
 		w := r.dial(stranger)
 		w.Expect("PING -> -NOAUTH…--tokens…", "HELLO 3 -> -NOAUTH…", "HELLO 3 AUTH default x -> -WRONGPASS…", "TTL a -> -NOAUTH…",
-			"AUTH "+checks+" -> +OK", "TTL a -> -NOPERM…its token lacks the right key", "AUTH ann "+keys+" -> +OK", "AUTH x -> -WRONGPASS…",
+			"AUTH "+checks+" -> +OK", "TTL a -> -NOPERM…its token lacks the right key…may: [key]…", "AUTH ann "+keys+" -> +OK", "AUTH x -> -WRONGPASS…",
 			"TTL a -> -2", "RESET -> +RESET", "TTL a -> -NOAUTH…", "HELLO 3 AUTH default "+keys+" -> {…}", "TTL a -> -2")
+		w.Expect("MULTI -> +OK", "TTL a -> +QUEUED")
 		if err := tokens.Replace([]byte(file)); err != nil {
 			t.Fatal(err)
 		}
-		w.Expect("TTL a -> -WRONGPASS…")
+		w.Expect("EXEC -> -EXECABORT…WRONGPASS…", "TTL a -> -WRONGPASS…", "AUTH "+checks+" -> +OK")
 	})
 }

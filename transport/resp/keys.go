@@ -35,7 +35,7 @@ func (c *conn) checkOf(key []byte, limit bucket.Limit, cost int64) node.Check {
 // rates. A key exists for that time, as with redis-cell.
 var anyRate, _ = bucket.NewLimit(1, time.Second, 1)
 
-var errUnreachable = errors.New("TRYAGAIN the node that decides for this key could not be asked")
+var errUnreachable = errors.New("TRYAGAIN the node that decides for this key has not answered in time")
 
 // fromHolder returns a form that answers with a number, or with an error if a failure policy has answered, since that
 // knows nothing of the bucket.
