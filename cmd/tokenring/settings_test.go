@@ -78,7 +78,7 @@ func TestDefaults(t *testing.T) {
 // everySetting gives each setting a value of its own.
 var everySetting = map[string]string{
 	"id": "node-1", "cluster": "eu.west", "http": "127.0.0.1:0", "grpc": "[::1]:9000", "admin": "localhost:9001",
-	"resp": ":6379", "metrics": ":9002", "gossip": "10.0.0.1:0", "peer": ":0", "advertise": "node-1.example.org",
+	"resp": ":6379", "resp-advertise": "limits:6379", "metrics": ":9002", "gossip": "10.0.0.1:0", "peer": ":0", "advertise": "node-1.example.org",
 	"join": "a:7946, [2001:db8::1]:7946,,10.0.0.2:1", "limits": "", "backend": "redis", "redis-url": "redis://a,redis://b:1/2",
 	"on-failure": "local", "forward-timeout": "1m", "replicas": "0", "max-keys": "2147483647", "max-conns": "1", "idle-ttl": "1ns",
 	"trusted-proxies": "10.0.0.0/8,192.0.2.1,2001:db8::/32", "trusted-callers": "", "trust-client-id": "true", "drain": "0s",
@@ -94,7 +94,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 		Config: embedded.Config{
 			ID: "node-1", Cluster: "eu.west", Gossip: "10.0.0.1:0", Advertise: "node-1.example.org",
 			Join: []string{"a:7946", "[2001:db8::1]:7946", "10.0.0.2:1"}, UnreadyAlone: true,
-			ClientIPHeader: "CF-Connecting-IP", ProxyProtocol: true, KeepAlive: time.Minute,
+			ClientIPHeader: "CF-Connecting-IP", ProxyProtocol: true, KeepAlive: time.Minute, RESPAdvertise: "limits:6379",
 			Limits: limits.Default(limits.Local), Backend: "redis", RedisURL: "redis://a,redis://b:1/2", OnFailure: limits.Local,
 			ForwardTimeout: time.Minute, Snapshot: time.Second, MaxKeys: 1<<31 - 1, MaxConns: 1, IdleTTL: 1,
 			TrustedProxies: prefixes("10.0.0.0/8", "192.0.2.1/32", "2001:db8::/32"), TrustClientID: true,

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,6 +51,32 @@ func TestGoClients(t *testing.T) {
 	if shards, err := cluster.ClusterShards(ctx).Result(); err != nil || len(shards) != 3 {
 		t.Errorf("the shards are %v, %v, want one for each node", shards, err)
 	}
+}
+
+// A cluster client that was given the address of a load balancer goes on when a node leaves.
+func TestClusterClientAtOneAddress(t *testing.T) {
+	const balancer = "limits.test:6379"
+	nodes := harness.Start(t, config(2, "--resp-advertise", balancer)).Nodes()
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{
+		Addrs: []string{balancer},
+		Dialer: func(_ context.Context, network, addr string) (net.Conn, error) {
+			if addr != balancer {
+				return nil, fmt.Errorf("the client connects to %s", addr)
+			}
+			return net.Dial(network, nodes[slices.IndexFunc(nodes, (*harness.Node).Running)].RESP)
+		},
+	})
+	defer cluster.Close()
+	take := func(left int64) {
+		for _, key := range forKeys("KEY") {
+			if got, err := cluster.Do(t.Context(), "CL.THROTTLE", key, 9, 1, 3600).Int64Slice(); err != nil || got[2] != left {
+				t.Fatalf("%s: %v, %v, want %d left", key, got, err, left)
+			}
+		}
+	}
+	take(9)
+	nodes[0].Leave()
+	take(8)
 }
 
 // Case 40 with the clients of Debian. Each script asks as a plain client, in a transaction, and ten times as a cluster client.

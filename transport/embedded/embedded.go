@@ -79,6 +79,7 @@ type Config struct {
 
 	MaxConns       int           // open HTTP connections; the limits for gRPC follow from it
 	KeepAlive      time.Duration // how long an idle HTTP connection stays open
+	RESPAdvertise  string        // host:port that clients of Redis Cluster get in place of the addresses of all nodes
 	ProxyProtocol  bool
 	ClientIPHeader string
 	TrustedProxies []netip.Prefix

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -28,7 +29,10 @@ func (n Node) onLoopback() bool { return net.ParseIP(n.Host).IsLoopback() }
 const slots = 16384
 
 // A shard is a node with the slots that clients of Redis Cluster ask it for. Every node answers for every key, so the
-// slots only spread the load, and no client is ever redirected. A client that knows all nodes goes on when one fails.
+// slots only spread the load, and no client is ever redirected.
+//
+// Some clients ask for the nodes again only after a redirection. A node that leaves cannot send one, since it cannot tell
+// them from plain clients, for which that is an error. Config.Advertise gives them an address that stays.
 type shard struct {
 	Node
 	first, last int
@@ -37,6 +41,11 @@ type shard struct {
 // shards returns the nodes that the client can use. This one has the address at which the client has reached it. A
 // client that came over loopback stays there, since other addresses may not trust it.
 func (c *conn) shards() (self Node, all []shard) {
+	if host, port, err := net.SplitHostPort(c.server.config.Advertise); err == nil {
+		self = Node{ID: c.server.config.Advertise, Host: host}
+		self.Port, _ = strconv.Atoi(port) // the setting was checked
+		return self, []shard{{self, 0, slots - 1}}
+	}
 	self.ID = c.server.config.ID
 	if addr, ok := c.net.LocalAddr().(*net.TCPAddr); ok {
 		self.Host, self.Port = addr.IP.String(), addr.Port

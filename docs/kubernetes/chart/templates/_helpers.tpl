@@ -42,6 +42,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 - --metrics=:9090
 {{- if .Values.resp }}
 - --resp=:6379
+{{- if not (hasKey .Values.settings "resp-advertise") }}
+- --resp-advertise={{ include "tokenring.name" . }}.$(POD_NAMESPACE).svc:6379
+{{- end }}
 {{- end }}
 - --limits=/etc/tokenring/limits/limits.yaml
 - --data=/data
