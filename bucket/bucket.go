@@ -61,13 +61,16 @@ var ErrKey = errors.New("invalid key")
 // MaxKeyBytes is the longest key, in bytes.
 const MaxKeyBytes = 1024
 
+// DigestPrefix is how a key begins that stands for another text: see KeyOf.
+const DigestPrefix = "sha256:"
+
 // KeyOf returns a text as a key. One that is too long or is not UTF-8 is replaced by its SHA-256 digest.
 func KeyOf(text string) string {
 	if len(text) <= MaxKeyBytes && utf8.ValidString(text) {
 		return text
 	}
 	sum := sha256.Sum256([]byte(text))
-	return "sha256:" + hex.EncodeToString(sum[:])
+	return DigestPrefix + hex.EncodeToString(sum[:])
 }
 
 // A Take is one check as a store sees it. It carries the limit itself: the node that was asked has looked up

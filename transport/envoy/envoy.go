@@ -27,6 +27,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 	"github.com/tokenring/tokenring/transport/identity"
@@ -135,7 +136,7 @@ func (s *Service) CheckOf(limit, key string, cost int64) (node.Check, bool, erro
 		return node.Check{}, false, nil
 	}
 	t := set.byName[limit]
-	if !strings.HasPrefix(key, hashed) {
+	if !strings.HasPrefix(key, bucket.DigestPrefix) {
 		domain, entries := parseKey(key)
 		rule := set.Match(domain, entries)
 		if rule == nil || set.terms[rule].name != limit {

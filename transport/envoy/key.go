@@ -1,8 +1,6 @@
 package envoy
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net/url"
 	"strings"
@@ -11,9 +9,6 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
-
-// hashed is how the key of a long descriptor begins.
-const hashed = "sha256:"
 
 // appendKey appends the key of a descriptor: the domain, and each entry behind a space. Entries with a pattern share
 // their tokens. What is longer than a key may be counts by its SHA-256.
@@ -27,8 +22,7 @@ func appendKey(to []byte, domain string, entries []rules.Entry, patterns []strin
 		to = escape(append(to, '='), e.Value)
 	}
 	if len(to) > bucket.MaxKeyBytes {
-		sum := sha256.Sum256(to)
-		return hex.AppendEncode(append(to[:0], hashed...), sum[:])
+		return append(to[:0], bucket.KeyOf(string(to))...)
 	}
 	return to
 }

@@ -22,7 +22,7 @@ var databases = func() (names [16]string) {
 }()
 
 // emptyKey stands for the empty key, which Redis allows and nodes do not.
-const emptyKey = "sha256:"
+const emptyKey = bucket.DigestPrefix
 
 // checkOf returns a check of the bucket that CL.THROTTLE has for a key.
 func (c *conn) checkOf(key []byte, limit bucket.Limit, cost int64) node.Check {
