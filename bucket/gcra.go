@@ -12,7 +12,7 @@ func (b *entry) keepsTime(t *Take) bool {
 // bucket lacks is the time until it is full, and that stays as it is. So the answers are those of the generic cell
 // rate algorithm (GCRA), which keeps nothing but this time.
 //
-// Of the checks that took tokens since the bucket was full, it keeps the limit with the largest capacity. Otherwise it
+// Of the checks that took tokens since it was full, the bucket keeps the limit with the largest capacity. Otherwise it
 // would forget what was used beyond a smaller one. decideByTime returns the level as the check's own limit sees it.
 func (b *entry) decideByTime(t *Take, now moment) (own Limit, left level, allowed bool) {
 	r, own := b.rule.Value(), t.Limit
@@ -23,9 +23,6 @@ func (b *entry) decideByTime(t *Take, now moment) (own Limit, left level, allowe
 		allowed = left.charge(own, t.Cost)
 	} else {
 		allowed = left.take(own, t.Cost)
-	}
-	if t.Cost >= 0 { // the deepest debt of a small limit may be less than the bucket lacks already
-		left.units = min(left.units, own.capacity()-before)
 	}
 	lacks := own.capacity() - left.units
 	if lacks > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {

@@ -118,13 +118,14 @@ func (v *level) give(l Limit, tokens int64) {
 // charge takes tokens even if the bucket has too few, since they were already spent. The debt ends at one full
 // bucket. Tokens below zero are given back. It reports whether the bucket owes nothing.
 func (v *level) charge(l Limit, tokens int64) bool {
-	switch capacity := l.capacity(); {
+	deepest := min(v.units, -l.capacity()) // the bucket may lack more by a larger limit: see decideByTime
+	switch {
 	case tokens < 0:
 		v.give(l, -tokens)
 	case tokens > 2*l.burst:
-		v.units = -capacity
+		v.units = deepest
 	default:
-		v.units = max(v.units-tokens*l.d, -capacity)
+		v.units = max(v.units-tokens*l.d, deepest)
 	}
 	return v.units >= 0
 }
