@@ -64,15 +64,11 @@ func init() {
 func (c *conn) carryOut(cmd command, raw []byte) {
 	h, err := c.find(cmd)
 	switch {
-	case c.queue != nil && err != nil && (h == handlers["EXEC"] || h == handlers["DISCARD"]):
-		// The client takes its transaction for ended, whatever the answer is.
-		c.queue, err = nil, fmt.Errorf("EXECABORT Transaction discarded because of: %w", err)
-	case c.queue != nil && (err != nil || !h.atOnce):
-		if err == nil {
-			err = c.enqueue(raw)
-		}
-		c.queue.broken = c.queue.broken || err != nil
-	case err == nil:
+	case err != nil:
+		err = c.abort(h, err)
+	case c.queue != nil && !h.atOnce:
+		err = c.enqueue(raw)
+	default:
 		err = h.run(c, cmd)
 	}
 	if err != nil {

@@ -31,11 +31,26 @@ func (c *conn) enqueue(raw []byte) error {
 		most = maxTransaction
 	}
 	if len(c.queue.raw)+len(raw) > most {
+		c.queue.broken = true
 		return fmt.Errorf("ERR the transaction is too large: want at most %d bytes, or a pipeline without MULTI", most)
 	}
 	c.queue.raw = append(c.queue.raw, raw...)
 	c.queue.commands++
 	return c.say(status("QUEUED"))
+}
+
+// abort makes an open transaction fail because a command was refused, and returns the error for the client. A refused
+// EXEC or DISCARD ends the transaction, since clients do not send them again.
+func (c *conn) abort(h *handler, refusal error) error {
+	switch {
+	case c.queue == nil:
+	case h == handlers["EXEC"] || h == handlers["DISCARD"]:
+		c.queue = nil
+		return fmt.Errorf("EXECABORT Transaction discarded because of: %w", refusal)
+	default:
+		c.queue.broken = true
+	}
+	return refusal
 }
 
 func discard(c *conn, _ command) error {
