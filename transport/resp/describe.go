@@ -10,7 +10,7 @@ import (
 // redisVersion is the release of Redis whose answers these are. Clients choose their commands by it.
 const redisVersion = "7.4.0"
 
-// info has what clients look for before they send anything else, whatever section they ask for. A node never says that it
+// info has what clients look for before they send anything else. It always sends all sections. A node never says that it
 // is loading: it answers checks also while it joins or leaves.
 func info(c *conn, _ command) error {
 	return c.say(verbatim(strings.Join([]string{
