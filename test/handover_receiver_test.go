@@ -88,11 +88,9 @@ func (h *handovers) kill(c *catch) fall {
 	h.t.Helper()
 	caught := c.wait(h.t)
 	victim := h.node(caught.from)
+	f := bringDown(h.t, victim, (*harness.Node).Kill)
 	// Decisions that the victim makes while its stream is held up have no copy.
-	f := fall{victim: victim.ID, window: crashWindow + lagOf(h.t, victim)}
-	f.at = time.Now()
 	f.window += f.at.Sub(caught.at)
-	victim.Kill()
 	h.l.ask(slices.DeleteFunc(*h.l.nodes.Load(), func(n *harness.Node) bool { return n == victim })...)
 	c.release()
 	h.t.Logf("%s died while its answer to %s was held up, an acknowledgement of %d partitions; it had told others that it holds %d", victim.ID, caught.to.ID,
@@ -199,7 +197,7 @@ func (c *catch) lost() int {
 func (h *handovers) within(samples []sample, falls []fall) {
 	h.t.Helper()
 	spent, may, unsure := maps.Clone(h.spent), map[string]int{}, map[string]int{}
-	byVictims, beyond, bound, short := 0, 0, 0, 0
+	beyond, bound, short := 0, 0, 0
 	for _, s := range samples {
 		if s.cost == 0 {
 			continue
@@ -211,11 +209,7 @@ func (h *handovers) within(samples []sample, falls []fall) {
 			unsure[s.key]++
 		}
 		for _, f := range falls {
-			recent := s.answer.Node == f.victim && s.at.Before(f.at) && s.at.After(f.at.Add(-f.window))
-			if recent {
-				byVictims++
-			}
-			if f.open(s) || recent {
+			if f.mayForget(s) {
 				may[s.key]++
 				bound++
 			}
@@ -242,6 +236,6 @@ func (h *handovers) within(samples []sample, falls []fall) {
 	for _, f := range falls {
 		h.t.Logf("%s fell: its answers of the last %v may be forgotten", f.victim, f.window.Round(100*time.Microsecond))
 	}
-	h.t.Logf("%d falls; %d of %d tokens given beyond, want at most %d (%d answers of dead nodes, others in flight); %d charged and not answered",
-		len(falls), beyond, churnKeys*churnBurst, bound, byVictims, short)
+	h.t.Logf("%d falls; %d of %d tokens given beyond, want at most %d; %d charged and not answered",
+		len(falls), beyond, churnKeys*churnBurst, bound, short)
 }

@@ -84,13 +84,12 @@ func (k killing) one(t *testing.T, c *harness.Cluster, l *load, victim *harness.
 			keys = append(keys, key)
 		}
 	}
-	f := fall{victim: victim.ID, window: always, probes: make([]sample, len(keys))}
-	if k.replicas > 0 {
-		f.window = crashWindow + lagOf(t, victim)
+	f := bringDown(t, victim, (*harness.Node).Kill)
+	if k.replicas == 0 {
+		f.window = always
 	}
-	f.at = time.Now()
-	victim.Kill()
 	l.ask(running(c)...)
+	f.probes = make([]sample, len(keys))
 	var probes sync.WaitGroup
 	for i, key := range keys {
 		probes.Go(func() {

@@ -28,8 +28,7 @@ func TestStandstillUnderLoad(t *testing.T) {
 	l := startLoad(t, loadClients, nodes, g.check)
 	l.await(t, 2000)
 
-	f := fall{victim: victim.ID, window: crashWindow + lagOf(t, victim), at: time.Now()}
-	victim.Stop()
+	f := bringDown(t, victim, (*harness.Node).Stop)
 	l.ask(survivors...)
 	states := map[string][]string{} // states in which each of the others has listed the node
 	watch := func() {

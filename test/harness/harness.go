@@ -305,8 +305,12 @@ func (n *Node) Kill() {
 	<-n.ended
 }
 
-// Stop stops the process with SIGSTOP: it keeps its connections and does nothing.
-func (n *Node) Stop() { n.signal(syscall.SIGSTOP) }
+// Stop stops the process with SIGSTOP and waits for that. It then keeps its connections and does nothing.
+func (n *Node) Stop() {
+	n.tb.Helper()
+	pid := n.signal(syscall.SIGSTOP)
+	wait.Stopped(n.tb, Slow, pid)
+}
 
 // Continue lets a stopped process go on.
 func (n *Node) Continue() { n.signal(syscall.SIGCONT) }
@@ -335,7 +339,7 @@ func (n *Node) Wait() error {
 	}
 }
 
-func (n *Node) signal(s syscall.Signal) {
+func (n *Node) signal(s syscall.Signal) (pid int) {
 	n.tb.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -345,6 +349,7 @@ func (n *Node) signal(s syscall.Signal) {
 	if err := n.cmd.Process.Signal(s); err != nil {
 		n.tb.Fatalf("send %v to %s: %v", s, n.ID, err)
 	}
+	return n.cmd.Process.Pid
 }
 
 // NoLimit lets files become as large as the disk allows.

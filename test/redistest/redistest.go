@@ -133,8 +133,12 @@ func (s *Server) Kill() {
 	s.cmd = nil
 }
 
-// Pause stops the server with SIGSTOP: its connections stay open, and it does not answer.
-func (s *Server) Pause() { s.signal(syscall.SIGSTOP) }
+// Pause stops the server with SIGSTOP and waits for that. Its connections stay open, and it does not answer.
+func (s *Server) Pause() {
+	s.tb.Helper()
+	s.signal(syscall.SIGSTOP)
+	wait.Stopped(s.tb, startTime, s.cmd.Process.Pid)
+}
 
 // Resume lets a paused server go on.
 func (s *Server) Resume() { s.signal(syscall.SIGCONT) }
