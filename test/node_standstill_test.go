@@ -23,7 +23,7 @@ func TestStandstillUnderLoad(t *testing.T) {
 	c.WaitSettled(true)
 	nodes := c.Nodes()
 	victim, survivors := nodes[1], []*harness.Node{nodes[0], nodes[2]}
-	before := epochs(t, c)
+	before, movesBefore := epochs(t, c), movesOf(victim, survivors)
 	var g generations
 	l := startLoad(t, loadClients, nodes, g.check)
 	l.await(t, 2000)
@@ -57,7 +57,11 @@ func TestStandstillUnderLoad(t *testing.T) {
 		}
 	}
 	checkDegraded(t, samples, f, back)
-	checkEpochs(t, before, epochs(t, c), victim.ID)
+	want := movesBefore
+	want.claims += float64(checkEpochs(t, before, epochs(t, c), victim.ID))
+	if got := movesOf(victim, survivors); got != want {
+		t.Errorf("the nodes count %+v, want %+v: one claim of each partition, and handovers to %s alone", got, want, victim.ID)
+	}
 	assessLosses(t, samples, []fall{f})
 }
 
@@ -160,14 +164,31 @@ func epochs(t *testing.T, c *harness.Cluster) map[int]era {
 	return held
 }
 
-// checkEpochs wants partitions of the victim to be claimed once and handed back once, and no others to move.
-func checkEpochs(t *testing.T, before, after map[int]era, victim string) {
+// moves are counters that grow if a partition takes a detour on its way back to the victim.
+type moves struct {
+	claims   float64 // by all nodes
+	offered  float64 // partitions that the victim froze to hand them over
+	received float64 // buckets that were handed over to other nodes
+}
+
+func movesOf(victim *harness.Node, others []*harness.Node) moves {
+	m := moves{claims: victim.Metric("tokenring_claims_total"), offered: victim.Metric("tokenring_handoff_freeze_seconds_count")}
+	for _, n := range others {
+		m.claims += n.Metric("tokenring_claims_total")
+		m.received += n.Metric(`tokenring_handoff_buckets_total{direction="in"}`)
+	}
+	return m
+}
+
+// checkEpochs wants partitions of the victim to be claimed and handed back, and no others to move. It returns
+// how many have moved.
+func checkEpochs(t *testing.T, before, after map[int]era, victim string) (moved int) {
 	t.Helper()
-	moved := 0
 	for i, was := range before {
 		is := after[i]
-		// A claim has the next even counter, a handover the next odd one.
-		claimedAndBack := ((was.epoch|1)+1+1)|1 == is.epoch
+		// A claim has the next even counter, and each offer of a handover the next odd one. The victim refuses
+		// offers until the sender has merged what it had spent, so epochs do not tell the number of handovers.
+		claimedAndBack := is.epoch%2 == 1 && is.epoch > (was.epoch|1)+1
 		switch {
 		case is.holder != was.holder:
 			t.Errorf("partition %d of %s is now held by %q", i, was.holder, is.holder)
@@ -178,8 +199,9 @@ func checkEpochs(t *testing.T, before, after map[int]era, victim string) {
 			t.Errorf("partition %d of %s went from epoch %d to %d", i, was.holder, was.epoch, is.epoch)
 		}
 	}
-	t.Logf("%d of %d partitions were claimed once and handed back once", moved, len(before))
+	t.Logf("%d of %d partitions were claimed and handed back", moved, len(before))
 	if moved == 0 {
 		t.Error("no partition was claimed: the test has not seen a standstill")
 	}
+	return moved
 }
