@@ -1,6 +1,10 @@
 package test
 
 import (
+	"bufio"
+	"io"
+	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -28,6 +32,30 @@ func TestLeaveUnderLoad(t *testing.T) {
 		if s.err != nil || s.answer.Degraded {
 			t.Errorf("a caller of %s got %+v, %v", s.asked, s.answer, s.err)
 		}
+	}
+}
+
+// A client that never completes its request uses up the time that a leaving node has for clients. The node
+// still says goodbye to the others.
+func TestLeaveWithASlowClient(t *testing.T) {
+	long.Only(t)
+	c := harness.Start(t, harness.Config{Nodes: 2, Limits: loadLimits})
+	c.WaitSettled(true)
+	leaver := c.Nodes()[0]
+	conn, err := net.Dial("tcp", leaver.HTTP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := io.WriteString(conn, "POST /v1/check HTTP/1.1\r\nHost: node\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	if line, err := bufio.NewReader(conn).ReadString('\n'); !strings.Contains(line, "100 Continue") {
+		t.Fatalf("the node does not wait for the body: %q, error %v", line, err)
+	}
+	leaver.Leave()
+	if log := leaver.Log(); !strings.Contains(log, "connections of clients were closed") || strings.Contains(log, "could be told") {
+		t.Error("want a warning of the client in the log, and none of the goodbye")
 	}
 }
 

@@ -49,6 +49,8 @@ const (
 const (
 	// closeTimeout bounds each of the two halves of Close.
 	closeTimeout = 5 * time.Second
+	// goodbyeTime is the part of the first half that slow clients cannot use up.
+	goodbyeTime = time.Second
 	// handoverTimeout is how long a leaving node waits for others to take over its partitions.
 	handoverTimeout = 10 * time.Second
 )
@@ -254,10 +256,12 @@ func (n *Node) close(ctx context.Context) error {
 func (n *Node) closeClientPorts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+	forClients, cancel := context.WithTimeout(ctx, closeTimeout-goodbyeTime)
+	defer cancel()
 	var closing sync.WaitGroup
 	for _, server := range []closer{n.http, n.grpc, n.resp, n.admin} {
 		closing.Go(func() {
-			if err := server.Close(ctx); err != nil {
+			if err := server.Close(forClients); err != nil {
 				n.log.Warn("connections of clients were closed before their last requests had an answer", "error", err)
 			}
 		})
