@@ -86,6 +86,9 @@ func (n *Node) place(b *batch, i int) {
 		if lease, a.Err = leaseFor(c, rule); a.Err != nil {
 			return
 		}
+	} else if lease != (bucket.LeaseID{}) {
+		a.Err = ErrNoLease // a rate or a quota would read a release as a refund
+		return
 	}
 	switch {
 	case rule.Unlimited:

@@ -50,7 +50,9 @@ func parseLease(s string) (lease, error) {
 	if err != nil || len(b) <= len(l.id) {
 		return lease{}, ErrNoLease
 	}
-	copy(l.id[:], b)
+	if copy(l.id[:], b); l.id == (bucket.LeaseID{}) {
+		return lease{}, ErrNoLease // without an id, a release would be a refund
+	}
 	b = b[len(l.id):]
 	count, size := binary.Uvarint(b)
 	b = b[max(size, 0):]
