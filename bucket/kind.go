@@ -115,6 +115,10 @@ func (s *shard) rated(i int, t *Take) bool {
 // the replicas, and fills in the decision.
 func (s *shard) judge(i int, t *Take, now moment, d *Decision) {
 	b := &s.entries[i]
+	if l := b.rule.Value().Limit; !t.Op().Fits(l) && !b.follows(t, l) { // it has a newer limit of another kind
+		*d = Mismatch(l)
+		return
+	}
 	before := *b
 	s.refresh(i, now)
 	if l := b.rule.Value().Limit; b.keepsQuota(t, l) {

@@ -69,20 +69,18 @@ func (all leases) level(l Limit) level {
 	return v
 }
 
-// take decides a check of a concurrent limit. Cost 1 takes a place and 0 looks. With a lease, 0 renews it and a
-// cost below 0 gives it back: both are denied if there is no such lease any more. Without one, a cost below 0
-// gives everything back. It returns the leases that remain, and whether any has changed.
+// take applies an operation that fits a concurrency limit. Renew and release are denied if there is no such lease
+// any more. It returns the leases that remain, and whether any has changed.
 func (all leases) take(l Limit, t *Take, now int64) (left leases, allowed, changed bool) {
-	named := t.Lease != LeaseID{}
-	known := named && all.find(t.Lease) >= 0
-	switch {
-	case t.Cost < 0 && !named:
+	known := t.Lease != LeaseID{} && all.find(t.Lease) >= 0
+	switch op := t.Op(); {
+	case op == OpReset:
 		return nil, true, len(all) > 0
-	case t.Cost < 0:
+	case op == OpRelease:
 		return all.without(t.Lease), known, known
-	case t.Cost == 0 && !named:
+	case op == OpPeek:
 		return all, true, false
-	case t.Cost > 1, t.Cost == 1 && !known && int64(len(all)) >= l.burst, t.Cost == 0 && !known:
+	case op == OpRenew && !known, op == OpAcquire && (t.Cost > 1 || !known && int64(len(all)) >= l.burst):
 		return all, false, false
 	}
 	return all.with(lease{t.Lease, now + int64(l.kind.Value().hold)}), true, true
@@ -223,7 +221,7 @@ func (s *shard) judgePlace(i int, l Limit, t *Take, put bool, now moment, d *Dec
 	}
 	switch {
 	case s.tracked == 0 || !changed && !put && !t.Charge:
-	case put || t.Lease == (LeaseID{}): // all leases were given back
+	case put || t.Op() == OpReset:
 		s.note(i, now.mono, true)
 	default:
 		s.noteLease(i, t.Lease, left, now.mono)

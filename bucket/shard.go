@@ -76,8 +76,7 @@ func (s *shard) decide(i int, t *Take, now moment) (l Limit, left level, allowed
 	return l, left, allowed
 }
 
-// decide charges a check and returns the limit that the bucket obeys. The answer is worked out later from the
-// level, without the lock.
+// decide charges a check and returns the limit that the bucket obeys.
 func (b *entry) decide(t *Take, now moment) (l Limit, allowed bool) {
 	l = b.rule.Value().Limit // copying the whole rule would take longer than deciding
 	b.level.flow(l, now.mono)

@@ -100,36 +100,50 @@ func (s *Store) hash(key string) uint32 {
 	return uint32(h ^ h>>32)
 }
 
-// Take decides one check and charges it. With the error ErrNotHeld or ErrFrozen it has decided nothing.
+// Take decides one check and charges it. With the error ErrNotHeld or ErrFrozen it has decided nothing. It denies
+// an operation that does not fit the limit: see Mismatch.
 func (s *Store) Take(t *Take) (o Outcome) {
-	hash := s.hash(t.Key)
-	sh := &s.shards[t.Partition]
-	sh.mu.Lock()
-	// The clock is read under the lock, so that times never go back from one check of a bucket to the next.
-	now := s.now()
-	if err := s.refuses(sh, now); err != nil {
-		sh.mu.Unlock()
-		return Outcome{Err: err}
+	if !t.Op().Fits(t.Limit) {
+		return Outcome{Decision: Mismatch(t.Limit)}
 	}
-	if i := sh.find(hash, t.Name, t.Key); i >= 0 {
-		if !sh.rated(i, t) {
-			sh.judge(i, t, now, &o.Decision)
-			sh.mu.Unlock()
-			return o
-		}
-		l, left, allowed := sh.decide(i, t, now)
-		sh.mu.Unlock()
-		left.answer(l, t.waitsFor(), allowed, &o.Decision)
+	hash := s.hash(t.Key)
+	if s.takeKnown(t, hash, &o) {
 		return o
 	}
-	sh.mu.Unlock()
 	return s.takeNew(t, hash)
+}
+
+// takeKnown writes the outcome of a check and reports true, unless its bucket does not exist.
+func (s *Store) takeKnown(t *Take, hash uint32, o *Outcome) bool {
+	sh := &s.shards[t.Partition]
+	sh.mu.Lock()
+	defer sh.mu.Unlock() // front ends recover from panics, which must not leave the partition locked
+	// The clock is read under the lock, so that times never go back from one check of a bucket to the next.
+	now := s.now()
+	if o.Err = s.refuses(sh, now); o.Err != nil {
+		return true
+	}
+	i := sh.find(hash, t.Name, t.Key)
+	if i >= 0 {
+		sh.apply(i, t, now, &o.Decision)
+	}
+	return i >= 0
+}
+
+// apply decides a check of the bucket at position i. The caller holds the lock.
+func (s *shard) apply(i int, t *Take, now moment, d *Decision) {
+	if !s.rated(i, t) {
+		s.judge(i, t, now, d)
+		return
+	}
+	l, left, allowed := s.decide(i, t, now)
+	left.answer(l, t.waitsFor(), allowed, d)
 }
 
 // takeNew decides a check of a bucket that was not found. It reserves a place without a lock and then
 // searches again, since another check may have made the bucket meanwhile.
 func (s *Store) takeNew(t *Take, hash uint32) (o Outcome) {
-	if !t.Charge && (t.Cost <= 0 || t.Cost > t.Limit.burst) {
+	if op := t.Op(); !op.Consumes() || op != OpCharge && t.Cost > t.Limit.burst {
 		s.answerFull(t, &o.Decision)
 		return o
 	}
@@ -151,12 +165,7 @@ func (s *Store) takeNew(t *Take, hash uint32) (o Outcome) {
 		sh.insert(fresh)
 		i = len(sh.entries) - 1
 	}
-	if !sh.rated(i, t) {
-		sh.judge(i, t, now, &o.Decision)
-		return o
-	}
-	l, left, allowed := sh.decide(i, t, now)
-	left.answer(l, t.waitsFor(), allowed, &o.Decision)
+	sh.apply(i, t, now, &o.Decision)
 	return o
 }
 

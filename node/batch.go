@@ -81,13 +81,8 @@ func (n *Node) place(b *batch, i int) {
 		Limit: rule.Name, Key: c.Key, Node: n.config.ID,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit),
 	}
-	lease := c.lease
-	if a.Kind == Concurrent {
-		if lease, a.Err = leaseFor(c, rule); a.Err != nil {
-			return
-		}
-	} else if lease != (bucket.LeaseID{}) {
-		a.Err = ErrNoLease // a rate or a quota would read a release as a refund
+	var lease bucket.LeaseID
+	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
 		return
 	}
 	switch {
@@ -119,8 +114,8 @@ func (n *Node) place(b *batch, i int) {
 // denyFlood answers a check from memory if its bucket, which another node holds, denies one check after another.
 // It reports whether it has.
 func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
-	if t.Cost <= 0 || t.Charge || t.Limit.Concurrent() {
-		if t.Cost < 0 {
+	if op := t.Op(); !op.MayUseCache() {
+		if op.Restores() {
 			n.floods.forget(t)
 		}
 		return false
@@ -211,10 +206,10 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 // rememberDenial notes a check that another node has denied: for the case that the node has no time for the next
 // one, and for the case that many follow.
 func (n *Node) rememberDenial(t *bucket.Take, o *bucket.Outcome, node string) {
-	if t.Cost < 0 {
+	if t.Op().Restores() {
 		n.floods.forget(t) // the denials before it in the same call were noted just now
 	}
-	if o.Allowed || t.Cost <= 0 || t.Charge {
+	if o.Allowed || !t.Op().MayUseCache() {
 		return
 	}
 	n.denied.add(t, o)

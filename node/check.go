@@ -38,6 +38,9 @@ type Check struct {
 	lease bucket.LeaseID // of a concurrent limit
 }
 
+// Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
+func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
+
 // An Answer is the reply to one check. Every check gets one, even if nodes have failed. Err is set only if
 // the client has asked for something impossible or has given up.
 type Answer struct {

@@ -42,17 +42,17 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided 
 		if !b.givesBack { // otherwise no client gets this answer
 			n.metrics.countDegraded(rule)
 		}
-		if !b.givesBack && take.Limit.Concurrent() && take.Cost > 0 && (isLate(g.outs[i].Err) || errors.Is(g.outs[i].Err, ErrLost)) {
+		if take.Op() == bucket.OpAcquire && (isLate(g.outs[i].Err) || errors.Is(g.outs[i].Err, ErrLost)) {
 			n.giveBackLater(take)
 		}
 		a.Degraded = true
 		a.Decision = bucket.Decision{Burst: rule.Limit.Burst(), Allowed: true}
 		switch {
-		case take.Charge && (rule.OnFailure == limits.Allow || rule.OnFailure == limits.Deny):
+		case take.Op() == bucket.OpCharge && (rule.OnFailure == limits.Allow || rule.OnFailure == limits.Deny):
 			n.ownShare.owe(*take)
 			a.Allowed = rule.OnFailure == limits.Allow
 		case rule.OnFailure == limits.Deny:
-			a.Allowed = take.Cost <= 0
+			a.Allowed = !take.Op().Consumes()
 		case maybeGivenBack(take, g.outs[i].Err):
 		case isLate(g.outs[i].Err) && n.denied.has(take):
 			a.Allowed = false

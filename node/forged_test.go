@@ -2,7 +2,11 @@ package node
 
 import (
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -24,5 +28,60 @@ func TestForgedLeaseRefundsNothing(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// An older node forwards a forged release, and repeats it as a charge if the owner was unreachable. An error
+// would open that node's circuit breaker, so the owner denies it.
+func TestForwardedOperationsOfAnotherKind(t *testing.T) {
+	n := cluster(t, Config{})
+	id := bucket.LeaseID{1}
+	for i, c := range []struct {
+		take    bucket.Take
+		allowed bool
+		used    int64
+	}{
+		{bucket.Take{Name: "api", Cost: -1, Lease: id}, false, 1},
+		{bucket.Take{Name: "daily", Cost: -7, Lease: id, Charge: true}, false, 1},
+		{bucket.Take{Name: "reports", Cost: -1}, false, 1},
+		// The sender has a limits file with another kind. Its clients are still counted.
+		{bucket.Take{Name: "api", Cost: 1, Lease: id}, true, 2},
+		{bucket.Take{Name: "reports", Cost: 1}, true, 2},
+	} {
+		c.take.Key = fmt.Sprint(i)
+		n.one(t.Context(), Check{Limit: c.take.Name, Key: c.take.Key, Cost: 1})
+		outs := make([]bucket.Outcome, 1)
+		n.Take(t.Context(), []bucket.Take{c.take}, outs)
+		a := n.one(t.Context(), Check{Limit: c.take.Name, Key: c.take.Key})
+		if outs[0].Err != nil || outs[0].Allowed != c.allowed || a.Burst-a.Remaining != c.used {
+			t.Errorf("%v of %s: %+v, then %+v, want allowed %t and %d used", c.take.Op(), c.take.Name, outs[0], a, c.allowed, c.used)
+		}
+	}
+}
+
+func TestOversizedLeaseIsNotForwarded(t *testing.T) {
+	n, peers := pair(t, Config{})
+	var long []bucketID
+	for i := range 10 {
+		long = append(long, bucketID{"reports", strings.Repeat("k", bucket.MaxKeyBytes+1+i)})
+	}
+	many := slices.Repeat([]bucketID{{"reports", keyOf(t, n, "reports", "other")}}, 5000)
+	for _, places := range [][]bucketID{long, many} {
+		err := n.Release(t.Context(), lease{bucket.LeaseID{1}, places}.String())
+		if !errors.Is(err, ErrNoLease) || peers.count("other") > 0 {
+			t.Errorf("%d slots: %v after %d calls to the owner, want ErrNoLease after none", len(places), err, peers.count("other"))
+		}
+	}
+}
+
+func TestForgedLeasesDisplaceNoOwedTokens(t *testing.T) {
+	share := newOwnShare(10, nil)
+	slots, _ := bucket.NewConcurrent(1, time.Hour)
+	for i := range byte(100) {
+		share.owe(bucket.Take{Name: "reports", Limit: slots, Cost: -1, Lease: bucket.LeaseID{1, i}})
+	}
+	share.owe(bucket.Take{Name: "api", Key: "k", Cost: 3})
+	if owed := share.takeOwed(); len(owed) != 11 || owed[owedID{bucketID: bucketID{"api", "k"}}].Cost != 3 {
+		t.Errorf("owed %v, want 10 releases and the tokens", owed)
 	}
 }

@@ -84,9 +84,7 @@ func (n *Node) canRetry(g *group, i int) bool {
 	err := g.outs[i].Err
 	switch {
 	case errors.Is(err, ErrLost):
-		// It may have been charged, so it is sent again only once. Tokens are never given back twice, since
-		// that would allow more than the limit. A place can be: its lease ends once.
-		return !g.lost[i] && (g.takes[i].Cost >= 0 || g.takes[i].Lease != bucket.LeaseID{})
+		return !g.lost[i] && g.takes[i].Op().MayRetry() // it may have been applied, so it is sent again only once
 	case errors.Is(err, errBreakerOpen):
 		return n.holders.Route(g.takes[i].Partition) != g.routes[i]
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // A joint check takes from several limits. It is allowed by all of them, or nothing is taken from any. Each
@@ -144,10 +146,10 @@ func (c *jointCall) record(at []int) {
 			part := at[0]
 			at = at[1:]
 			switch a := &c.answers[part]; {
-			case c.checks[part].Charge && a.Err == nil: // the tokens were spent, whatever the answer
+			case c.checks[part].Op() == bucket.OpCharge && a.Err == nil: // the tokens were spent, whatever the answer
 			case a.Err != nil || !a.Allowed:
 				j.ended = true
-			case c.checks[part].Cost > 0 && !a.Unlimited && !a.ShadowDenied:
+			case c.checks[part].Op().Consumes() && !a.Unlimited && !a.ShadowDenied:
 				j.taken = append(j.taken, part)
 			}
 		}

@@ -44,7 +44,7 @@ func (c *jointCall) nameLeases() {
 	for at := range c.jointChecks {
 		j, size, id := &c.jointChecks[at], 0, bucket.LeaseID{}
 		for _, i := range j.parts {
-			if c.answers[i].Kind != Concurrent || c.checks[i].Cost != 1 {
+			if c.answers[i].Kind != Concurrent || c.checks[i].Op() != bucket.OpTake || c.checks[i].Cost != 1 {
 				continue
 			}
 			if size == 0 {

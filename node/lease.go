@@ -79,6 +79,9 @@ func parseLease(s string) (lease, error) {
 // the first line of a request, and gateways have to pass it on.
 const maxLease = 8 << 10
 
+// maxLeaseText bounds the work for a made-up lease, in bytes. It is maxLease plus lengths and the encoding.
+const maxLeaseText = 2 * maxLease
+
 var errLongLease = fmt.Errorf("the keys are too long for one lease: want at most %d bytes together with the names of their limits, or "+
 	"several checks", maxLease)
 
@@ -100,18 +103,29 @@ func newLeaseID() (id bucket.LeaseID) {
 	return id
 }
 
-// leaseFor returns the id for the place of a check, or an error if the cost is none of those that a concurrent
-// limit has.
+// leaseFor returns the lease id for the take of a check, or an error if the operation does not fit the limit.
 func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
-	none := c.lease == bucket.LeaseID{}
-	switch {
-	case c.Cost == bucket.Reset, c.Cost == 0 && !c.Charge, c.Cost == -1 && !none:
-	case c.Cost != 1 || c.Charge:
-		return c.lease, &CostError{r.Name}
-	case none:
-		return newLeaseID(), nil
+	switch op := c.Op(); {
+	case op.Fits(r.Limit):
+		return c.lease, nil
+	case op == bucket.OpTake && c.Cost == 1:
+		return newLeaseID(), nil // it becomes an acquire
+	case op.Needs() == bucket.LeaseHolder:
+		return c.lease, ErrNoLease
 	}
-	return c.lease, nil
+	return c.lease, &CostError{r.Name}
+}
+
+// refit turns a forwarded take into an acquire, or the reverse, if the owner's limit has another kind than the
+// sender's. Clients send the same request for both, so it is counted while a new limits file is rolled out.
+func refit(t *bucket.Take) {
+	switch op := t.Op(); {
+	case op.Fits(t.Limit):
+	case op == bucket.OpTake:
+		t.Lease = newLeaseID()
+	case op == bucket.OpAcquire:
+		t.Lease = bucket.LeaseID{}
+	}
 }
 
 // Release gives the places of a lease back. The error is ErrNoLease, or that of ctx.
@@ -123,12 +137,18 @@ func (n *Node) Renew(ctx context.Context, lease string) error { return n.endLeas
 // endLease gives places back at a cost of -1, and renews them at 0. If a holder does not answer in time, it or its
 // successor is told later. Like a check, this is no error then.
 func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
+	if len(text) > maxLeaseText {
+		return ErrNoLease
+	}
 	l, err := parseLease(text)
 	if err != nil {
 		return err
 	}
 	checks := make([]Check, 0, len(l.places))
 	for _, p := range l.places {
+		if len(p.key) > bucket.MaxKeyBytes {
+			return ErrNoLease // the owner would respond with an error, which counts towards its circuit breaker
+		}
 		c := Check{Limit: p.name, Key: p.key, Cost: cost, lease: l.id}
 		if kind, found := strings.CutPrefix(p.name, InlineLimit+" "); found {
 			if c.Rule, err = limitNamed(kind); err != nil {
@@ -171,10 +191,10 @@ func (n *Node) giveBackLater(t *bucket.Take) {
 // finishPlace finishes the answer of a bucket about a place. Again says that the holder was asked twice, and
 // may have ended the lease the first time.
 func (a *Answer) finishPlace(t *bucket.Take, again bool) {
-	switch {
-	case t.Cost < 0:
+	switch op := t.Op(); {
+	case op == bucket.OpRelease:
 		a.Allowed = a.Allowed || again
-	case t.Cost > 0 && a.Allowed:
+	case op == bucket.OpAcquire && a.Allowed:
 		a.Lease = lease{t.Lease, []bucketID{{t.Name, t.Key}}}.String()
 	}
 }

@@ -21,9 +21,10 @@ const settleEvery = 250 * time.Millisecond
 type ownShare struct {
 	buckets *bucket.Store
 
-	mu   sync.Mutex // guards owed
-	owed map[owedID]bucket.Take
-	most int // most keys in owed
+	mu     sync.Mutex // guards owed and leases
+	owed   map[owedID]bucket.Take
+	leases int // entries of owed that renew or release a lease
+	most   int // bound for leases, and for the other entries of owed
 }
 
 type bucketID struct{ name, key string }
@@ -41,12 +42,12 @@ func newOwnShare(maxKeys int, clock *bucket.Clock) *ownShare {
 }
 
 // take reports whether this node's share of the limit allows a take, and owes its tokens. A charge is owed in any
-// case. A reset never is: its caller is told to try again, and it would forgive what is taken after it.
+// case.
 func (l *ownShare) take(t *bucket.Take, among *peers) bool {
 	share := *t
 	share.Limit, share.Version = t.Limit.Share(among.nodes), among.version
 	allowed := l.buckets.Take(&share).Allowed
-	if (allowed || t.Charge) && t.Cost != 0 && t.Cost != bucket.Reset && !t.Limit.Concurrent() { // places that are taken here end here
+	if (allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
 		l.owe(*t)
 	}
 	return allowed
@@ -64,6 +65,9 @@ func (n *Node) takeAllFromOwnShare(_ context.Context, b *batch) {
 // owe remembers the tokens of a take, to be charged later, or given back later if its cost is negative. If
 // owed is full, the tokens of other keys are forgotten, so tokens that were spent are free for the client.
 func (l *ownShare) owe(t bucket.Take) {
+	if !t.Op().MayOwe() {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id := owedID{bucketID: bucketID{t.Name, t.Key}, lease: t.Lease}
@@ -74,11 +78,24 @@ func (l *ownShare) owe(t bucket.Take) {
 		t.Cost = min(t.Cost, before.Cost) // a place that is to be given back is not renewed
 	} else if ok {
 		t.Cost = min(max(t.Cost+before.Cost, -bucket.MaxCost), bucket.MaxCost)
-	} else if len(l.owed) >= l.most {
+	} else if !l.reserve(t.Op()) {
 		return
 	}
 	t.Charge = !t.Limit.Concurrent()
 	l.owed[id] = t
+}
+
+// reserve reports whether owed has room for a new entry. Any client can make up leases, so they have a separate
+// bound and cannot displace owed tokens. The caller holds the lock.
+func (l *ownShare) reserve(op bucket.Op) bool {
+	if op.Needs() != bucket.LeaseHolder {
+		return len(l.owed)-l.leases < l.most
+	}
+	if l.leases >= l.most {
+		return false
+	}
+	l.leases++
+	return true
 }
 
 func (l *ownShare) takeOwed() map[owedID]bucket.Take {
@@ -88,7 +105,7 @@ func (l *ownShare) takeOwed() map[owedID]bucket.Take {
 		return nil
 	}
 	owed := l.owed
-	l.owed = map[owedID]bucket.Take{}
+	l.owed, l.leases = map[owedID]bucket.Take{}, 0
 	return owed
 }
 
@@ -149,5 +166,5 @@ func (n *Node) charge(ctx context.Context, g *group) {
 // maybeGivenBack reports whether a failed take may have given tokens back. It must not be repeated then,
 // since to give back twice would allow more than the limit.
 func maybeGivenBack(t *bucket.Take, err error) bool {
-	return t.Cost < 0 && t.Lease == bucket.LeaseID{} && (errors.Is(err, ErrLost) || errors.Is(err, ErrLate))
+	return !t.Op().MayRetry() && (errors.Is(err, ErrLost) || errors.Is(err, ErrLate))
 }

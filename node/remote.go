@@ -24,6 +24,7 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 		// sent. So it still knows what was used when the holder's limit needs a bucket again.
 		if r := set.Resolve(t.Name, t.Key); r != nil && !r.Unlimited && r.Limit.Burst() > 0 && r.Version >= t.Version {
 			t.Limit, t.Version, t.Own = r.Limit, r.Version, true
+			refit(t)
 		}
 	}
 	n.takeHere(ctx, takes, outs)

@@ -171,7 +171,10 @@ func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outc
 	groups := make(map[*server][]*job, 1)
 	for i := range takes {
 		j := &job{call: c, index: i, key: storeKey(&takes[i])}
-		if sv, err := s.prepare(j, &takes[i]); err != nil {
+		// Each kind has its own keys, so a bucket always has the kind of its take.
+		if t := &takes[i]; !t.Op().Fits(t.Limit) {
+			j.finish(bucket.Outcome{Decision: bucket.Mismatch(t.Limit)})
+		} else if sv, err := s.prepare(j, t); err != nil {
 			j.finish(bucket.Outcome{Err: err})
 		} else {
 			groups[sv] = append(groups[sv], j)

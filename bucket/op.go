@@ -1,0 +1,131 @@
+package bucket
+
+// An Op is what a take does to its bucket. The released Go API and the peer protocol carry it in the fields
+// Cost, Charge and Lease. [OpOf] decodes them, and the methods of Op read one table of rules.
+type Op uint8
+
+// The operations.
+const (
+	OpTake    Op = iota // takes tokens if the bucket has enough
+	OpPeek              // reads the bucket
+	OpRefund            // puts tokens back
+	OpCharge            // takes tokens that were already spent, and may leave a debt
+	OpReset             // fills the bucket, or releases all of its slots
+	OpAcquire           // takes a slot under a new lease
+	OpRenew             // extends a lease
+	OpRelease           // ends a lease
+	numOps
+)
+
+// A Permission is what a client needs for an operation.
+type Permission uint8
+
+// The permissions.
+const (
+	AnyClient     Permission = iota + 1 // admission to the port
+	TrustedCaller                       // admission as a trusted caller
+	LeaseHolder                         // only the lease, which cannot be guessed
+)
+
+// kinds is a set of kinds of limits.
+type kinds uint8
+
+const (
+	rateKind kinds = 1 << iota
+	quotaKind
+	concurrencyKind
+
+	tokenKinds = rateKind | quotaKind
+	allKinds   = tokenKinds | concurrencyKind
+)
+
+// opRules has the rules of each operation. The methods of Op explain the columns.
+var opRules = [numOps]struct {
+	name                                   string
+	kinds                                  kinds
+	needs                                  Permission
+	retry, owe, cached, consumes, restores bool
+}{
+	OpTake:    {name: "take", kinds: tokenKinds, needs: AnyClient, retry: true, owe: true, cached: true, consumes: true},
+	OpPeek:    {name: "peek", kinds: allKinds, needs: AnyClient, retry: true},
+	OpRefund:  {name: "refund", kinds: tokenKinds, needs: TrustedCaller, owe: true, restores: true},
+	OpCharge:  {name: "charge", kinds: tokenKinds, needs: AnyClient, retry: true, owe: true, consumes: true},
+	OpReset:   {name: "reset", kinds: allKinds, needs: TrustedCaller, restores: true},
+	OpAcquire: {name: "acquire", kinds: concurrencyKind, needs: AnyClient, retry: true, consumes: true},
+	OpRenew:   {name: "renew", kinds: concurrencyKind, needs: LeaseHolder, retry: true, owe: true},
+	OpRelease: {name: "release", kinds: concurrencyKind, needs: LeaseHolder, retry: true, owe: true, restores: true},
+}
+
+// Ops returns all operations.
+func Ops() (all []Op) {
+	for op := range numOps {
+		all = append(all, op)
+	}
+	return all
+}
+
+// OpOf returns the operation that the fields of a take stand for. A lease takes precedence, so a take with one
+// is never a refund.
+func OpOf(cost int64, charge bool, lease LeaseID) Op {
+	leased := lease != LeaseID{}
+	switch {
+	case leased && cost > 0:
+		return OpAcquire
+	case leased && cost == 0:
+		return OpRenew
+	case leased:
+		return OpRelease
+	case cost == Reset:
+		return OpReset
+	case cost < 0:
+		return OpRefund
+	case charge:
+		return OpCharge
+	case cost == 0:
+		return OpPeek
+	}
+	return OpTake
+}
+
+// Op returns the operation of the take.
+func (t *Take) Op() Op { return OpOf(t.Cost, t.Charge, t.Lease) }
+
+func (op Op) String() string { return opRules[op].name }
+
+// Fits reports whether a limit of this kind accepts the operation. Stores respond to a mismatch with [Mismatch].
+func (op Op) Fits(l Limit) bool {
+	kind := rateKind
+	if l.kind != rated {
+		if kind = quotaKind; l.kind.Value().hold > 0 {
+			kind = concurrencyKind
+		}
+	}
+	return opRules[op].kinds&kind != 0
+}
+
+// Needs returns the permission that a client must have.
+func (op Op) Needs() Permission { return opRules[op].needs }
+
+// MayRetry reports whether the operation may be sent again when its outcome is unknown. A repeated refund or
+// reset would allow more than the limit.
+func (op Op) MayRetry() bool { return opRules[op].retry }
+
+// MayOwe reports whether the operation may be applied later if the owner is unreachable. A late reset would
+// forgive later usage, and a late acquire would take a slot that no client can release.
+func (op Op) MayOwe() bool { return opRules[op].owe }
+
+// MayUseCache reports whether a cached denial may answer the operation without a call to the owner. A charge has
+// to be counted, and a slot can become free at any moment.
+func (op Op) MayUseCache() bool { return opRules[op].cached }
+
+// Consumes reports whether the operation uses tokens or a slot. Only such operations are denied by a failure
+// policy, or by a recent denial while the owner is slow.
+func (op Op) Consumes() bool { return opRules[op].consumes }
+
+// Restores reports whether the operation frees tokens or slots, which invalidates cached denials.
+func (op Op) Restores() bool { return opRules[op].restores }
+
+// Mismatch returns the decision for an operation that does not fit the limit l. The bucket stays unchanged. It is
+// a denial and not an error, because nodes of every release take an error for a failed owner: they retry, open the
+// circuit breaker and fail open.
+func Mismatch(l Limit) Decision { return Decision{Burst: l.burst} }
