@@ -123,6 +123,7 @@ func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
 	denial, by, ok := n.floods.answer(t)
 	if ok {
 		a.Decision, a.Node = denial, by
+		n.denied.repeat(t)
 	}
 	return ok
 }
@@ -172,7 +173,7 @@ func (n *Node) decideAll(ctx context.Context, b *batch) {
 func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 	begin := time.Now()
 	n.askUntilDecided(ctx, b, g, begin)
-	id := n.idOf(g.to)
+	id, path := n.idOf(g.to), n.pathTo(g.to)
 	var undecided []int
 	for i, at := range g.index {
 		a := &b.answers[at]
@@ -186,8 +187,12 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 		}
 		if a.Kind == Concurrent {
 			a.finishPlace(&g.takes[i], g.lost[i])
-		} else if g.to != n.config.Boot {
-			n.rememberDenial(&g.takes[i], &g.outs[i], a.Node)
+		}
+		if path != pathLocal {
+			n.denied.add(&g.takes[i], &g.outs[i])
+		}
+		if path == pathForwarded {
+			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
 		}
 	}
 	switch {
@@ -200,20 +205,17 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 	default:
 		n.applyPolicies(ctx, b, g, undecided, begin.Add(b.budget))
 	}
-	n.metrics.observeDuration(n.pathTo(g.to), time.Since(begin))
+	n.metrics.observeDuration(path, time.Since(begin))
 }
 
-// rememberDenial notes a check that another node has denied: for the case that the node has no time for the next
-// one, and for the case that many follow.
-func (n *Node) rememberDenial(t *bucket.Take, o *bucket.Outcome, node string) {
-	if t.Op().Restores() {
+// trackFlood records a decision of another node for denyFlood.
+func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
+	switch op := t.Op(); {
+	case op.Restores():
 		n.floods.forget(t) // the denials before it in the same call were noted just now
+	case op.MayUseCache() && !o.Allowed:
+		n.floods.add(t, o, node)
 	}
-	if o.Allowed || !t.Op().MayUseCache() {
-		return
-	}
-	n.denied.add(t, o)
-	n.floods.add(t, o, node)
 }
 
 // applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers.

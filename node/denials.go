@@ -1,68 +1,126 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/maphash"
-	"sync/atomic"
+	"math"
+	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// denials remembers for a moment what other nodes have denied. Without it a client could send more checks
-// than the holder can decide in time, and the failure policy would allow them.
+// denials remembers what other nodes or Redis have denied. Without it a client could send more checks than the
+// owner can decide in time, and the failure policy would allow them.
 //
-// Each bucket has one slot, which it shares with other buckets. A slot is one integer, so it needs no lock.
-// Its highest 24 bits are a hash of the bucket, with a random seed, so clients cannot choose keys that
-// collide. The next 16 bits are the cost that was denied, and the last 24 the time when the denial ends, in
-// milliseconds.
+// It is a set-associative cache. The hash has a random seed, so clients cannot choose keys that evict each other.
 type denials struct {
 	seed  maphash.Seed
 	start time.Time
-	slots [1 << 14]atomic.Uint64
+	sets  [1 << 12]denialSet
 }
 
-// denialTTL is how long a denial is remembered at most. A holder that has not answered for longer may have
-// failed, and then the failure policy decides.
+type denialSet struct {
+	mu      sync.Mutex // guards entries
+	entries [8]denial
+}
+
+// A denial is the latest one of a bucket. Its times count from denials.start.
+type denial struct {
+	hash    uint64
+	cost    int64         // the smallest that is known to be denied; 0 if the bucket is in debt
+	expires time.Duration // when the entry is forgotten; never after retry
+	retry   time.Duration // when the bucket may allow this cost again
+}
+
+// denialTTL is how long a denial is remembered after the client was last denied.
 const denialTTL = time.Second
 
 func newDenials() *denials { return &denials{seed: maphash.MakeSeed(), start: time.Now()} }
 
-// slot returns the slot of a bucket, and the hash by which the slot names the bucket.
-func (d *denials) slot(t *bucket.Take) (slot *atomic.Uint64, tag uint64) {
-	h := maphash.Comparable(d.seed, bucketID{t.Name, t.Key})
-	return &d.slots[h%uint64(len(d.slots))], h >> 40
+// set returns the set and the hash of a bucket. The rule is part of the hash, so an edit invalidates denials.
+func (d *denials) set(t *bucket.Take) (*denialSet, uint64) {
+	h := maphash.Comparable(d.seed, bucketID{t.Name, t.Key}) + t.Version
+	return &d.sets[h%uint64(len(d.sets))], h
 }
 
-// add remembers the outcome of a take if it was denied. A denial of the same or a smaller cost that is
-// already there says more, so it stays.
+// find returns the entry with a hash, which may have expired, or nil. The caller holds the lock.
+func (s *denialSet) find(hash uint64) *denial {
+	for i := range s.entries {
+		if s.entries[i].hash == hash {
+			return &s.entries[i]
+		}
+	}
+	return nil
+}
+
+// oldest returns the entry that expires first. The caller holds the lock.
+func (s *denialSet) oldest() *denial {
+	e := &s.entries[0]
+	for i := range s.entries {
+		if s.entries[i].expires < e.expires {
+			e = &s.entries[i]
+		}
+	}
+	return e
+}
+
+func (e *denial) covers(cost int64, now time.Duration) bool {
+	return e != nil && now < e.expires && cost >= e.cost
+}
+
+func (e *denial) extend(now time.Duration) { e.expires = min(now+denialTTL, e.retry) }
+
+// add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
 func (d *denials) add(t *bucket.Take, o *bucket.Outcome) {
-	if o.Allowed || t.Cost <= 0 || d.has(t) {
+	s, hash := d.set(t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	op, e := t.Op(), s.find(hash)
+	if o.Allowed && e != nil && (op.Restores() || op.Consumes() && t.Cost >= e.cost) {
+		*e = denial{}
+	}
+	if o.Allowed || !op.Consumes() {
 		return
 	}
-	holds := denialTTL
+	now := time.Since(d.start)
+	next := denial{hash: hash, cost: t.Cost, retry: math.MaxInt64}
 	if o.RetryAfter != bucket.Never {
-		holds = min(holds, o.RetryAfter)
+		next.retry = now + min(o.RetryAfter, math.MaxInt64-now)
 	}
-	slot, tag := d.slot(t)
-	slot.Store(tag<<40 | uint64(min(t.Cost, 1<<16-1))<<24 | d.ms(holds))
+	switch op {
+	case bucket.OpCharge:
+		next.cost = 0
+	case bucket.OpAcquire: // slots are released at any time, through any node
+		next.retry = min(next.retry, now+denialTTL)
+	}
+	if !e.covers(next.cost-1, now) { // otherwise the denial of a smaller cost says more
+		e = cmp.Or(e, s.oldest())
+		*e = next
+	}
+	e.extend(now)
 }
 
 // has reports whether the bucket of a take has denied the same or a smaller cost within denialTTL, and would
 // still deny it.
 func (d *denials) has(t *bucket.Take) bool {
-	slot, tag := d.slot(t)
-	v := slot.Load()
-	left := (v - d.ms(0)) % (1 << 24)
-	return t.Cost > 0 && v>>40 == tag && uint64(t.Cost) >= v>>24%(1<<16) &&
-		left > 0 && left <= uint64(denialTTL/time.Millisecond)
+	s, hash := d.set(t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return t.Op().Consumes() && s.find(hash).covers(t.Cost, time.Since(d.start))
 }
 
-// ms returns the time that lies so far ahead, in milliseconds since the start. It starts again at 0 every 4.6
-// hours.
-func (d *denials) ms(from time.Duration) uint64 {
-	return uint64((time.Since(d.start)+from)/time.Millisecond) % (1 << 24)
+// repeat records that this node has repeated a denial without the owner. So a client that keeps calling stays
+// denied until its tokens return, however long the owner is slow.
+func (d *denials) repeat(t *bucket.Take) {
+	s, hash := d.set(t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Cost, now) {
+		e.extend(now)
+	}
 }
 
 // isLate reports whether a take failed for lack of time alone. Its holder probably lives.

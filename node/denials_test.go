@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,4 +82,83 @@ func TestNotLetThroughForAskingTooMuch(t *testing.T) {
 	if a := n.one(t.Context(), c); !a.Allowed || !a.Degraded {
 		t.Errorf("b is gone: %+v, want the failure policy", a)
 	}
+}
+
+// A denied client stays denied while the owner or Redis is slow, also with the circuit breaker open and under
+// each failure policy. Other clients get the failure policy.
+func TestDeniedWhileTheOwnerIsSlow(t *testing.T) {
+	for _, shared := range []bool{false, true} {
+		for _, c := range []struct {
+			check Check
+			stall time.Duration
+		}{
+			{Check{Limit: "api"}, 5 * time.Second}, {Check{Limit: "local"}, 5 * time.Second}, {Check{Limit: "redis"}, 5 * time.Second},
+			{Check{Limit: "daily"}, 5 * time.Second}, {Check{Limit: "daily", Charge: true}, 5 * time.Second},
+			{Check{Limit: "reports"}, 900 * time.Millisecond},
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				n, peers := pair(t, Config{})
+				c.check.Key, c.check.Cost = keyOf(t, n, c.check.Limit, "other"), 1
+				other := Check{Limit: "slow", Key: keyOf(t, n, "slow", "other"), Cost: 1}
+				if shared {
+					n = cluster(t, Config{Store: Guard(peerAsStore{peers}, 100*time.Millisecond)})
+				}
+				for n.one(t.Context(), c.check).Allowed {
+				}
+				time.Sleep(900 * time.Millisecond)
+				n.one(t.Context(), c.check) // the latest denial counts, not the first
+				peers.set("other", silent)
+				for begin := time.Now(); time.Since(begin) < c.stall; time.Sleep(10 * time.Millisecond) {
+					if a := n.one(t.Context(), c.check); a.Allowed || !a.Degraded {
+						t.Fatalf("shared store %t, after %v: %+v, want a degraded denial", shared, time.Since(begin), a)
+					}
+				}
+				begin := time.Now()
+				if a := n.one(t.Context(), other); !a.Allowed || time.Since(begin) > 0 {
+					t.Errorf("another bucket: %+v after %v, want an open breaker that fails open", a, time.Since(begin))
+				}
+			})
+		}
+	}
+}
+
+type peerAsStore struct{ peers *fakePeers }
+
+func (s peerAsStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+	s.peers.Take(ctx, time.Hour, Peer{ID: "other"}, takes, outs)
+}
+
+func TestDenialsAreInvalidated(t *testing.T) {
+	denied := &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}
+	for cost, stays := range map[int64]bool{-1: false, bucket.Reset: false, 5: false, 4: true, 0: true} {
+		synctest.Test(t, func(t *testing.T) {
+			d, take := newDenials(), bucket.Take{Cost: 5}
+			d.add(&take, denied)
+			if d.has(&bucket.Take{Cost: 5, Version: 1}) {
+				t.Error("the denial survives an edit of the limit")
+			}
+			d.add(&bucket.Take{Cost: cost}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true}})
+			if d.has(&take) != stays {
+				t.Errorf("after cost %d was allowed, cost 5 is denied: %t", cost, !stays)
+			}
+		})
+	}
+}
+
+func TestDenialsOfManyClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clients = 5000
+		d, lost := newDenials(), 0
+		for i := range clients {
+			d.add(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}, &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}})
+		}
+		for i := range clients {
+			if !d.has(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}) {
+				lost++
+			}
+		}
+		if lost > clients/500 {
+			t.Errorf("%d of %d denials were evicted", lost, clients)
+		}
+	})
 }

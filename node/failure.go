@@ -48,14 +48,18 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided 
 		a.Degraded = true
 		a.Decision = bucket.Decision{Burst: rule.Limit.Burst(), Allowed: true}
 		switch {
+		case !errors.Is(g.outs[i].Err, ErrDown) && n.denied.has(take): // the owner may only be slow
+			a.Allowed = false
+			n.denied.repeat(take)
+			if take.Op() == bucket.OpCharge {
+				n.ownShare.owe(*take)
+			}
 		case take.Op() == bucket.OpCharge && (rule.OnFailure == limits.Allow || rule.OnFailure == limits.Deny):
 			n.ownShare.owe(*take)
 			a.Allowed = rule.OnFailure == limits.Allow
 		case rule.OnFailure == limits.Deny:
 			a.Allowed = !take.Op().Consumes()
 		case maybeGivenBack(take, g.outs[i].Err):
-		case isLate(g.outs[i].Err) && n.denied.has(take):
-			a.Allowed = false
 		case rule.OnFailure == limits.Local, rule.OnFailure == limits.Allow && g.outs[i].Err == errBudget:
 			// errBudget means that this node was too busy to ask the holder. The policy allow then works like
 			// local, so that no client gets past a limit by sending too many checks.
