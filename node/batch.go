@@ -22,11 +22,16 @@ const overdue = time.Second
 // overloaded. It then decides only for the partitions that it holds, which costs little, and asks no other
 // node. The other checks go to the failure policies at once, see applyPolicies.
 func (n *Node) Check(ctx context.Context, waited time.Duration, checks []Check, answers []Answer) {
-	budget := n.config.Budget
+	n.check(ctx, BudgetAfter(waited, n.config.Budget), math.MaxInt64, checks, answers)
+}
+
+// BudgetAfter returns how long checks that have waited in a queue may wait for other nodes: the whole budget, or
+// no time if this node is overloaded.
+func BudgetAfter(waited, budget time.Duration) time.Duration {
 	if waited >= overdue {
-		budget = 0
+		return 0
 	}
-	n.check(ctx, budget, math.MaxInt64, checks, answers)
+	return budget
 }
 
 // CheckWithin is Check for a caller with a time budget of its own. That of this node is the longest wait for

@@ -211,7 +211,7 @@ func (n *Node) buildServers() {
 	for _, port := range []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP} {
 		*port = c.forClients(*port, who, n.log)
 	}
-	n.buildEnvoy(who)
+	n.buildEnvoy(who, queue)
 	http := httpapi.Config{
 		Limiter:     n.node,
 		Leases:      n.node,
@@ -265,13 +265,17 @@ func (n *Node) buildServers() {
 }
 
 // buildEnvoy builds Envoy's rate limit service, if it is on.
-func (n *Node) buildEnvoy(who *identity.Resolver) {
+func (n *Node) buildEnvoy(who *identity.Resolver, queue *fairqueue.Queue) {
 	if n.config.Envoy == nil {
 		return
 	}
 	c := *n.config.Envoy
-	c.Limiter, c.Identity, c.Metrics, c.Logger = n.node, who, n.config.Registry, n.log
+	c.Limiter, c.Identity, c.Queue, c.Metrics, c.Logger = n.node, who, queue, n.config.Registry, n.log
 	c.OnRules = func() { n.grpc.SetReady(n.cluster.NotReady() == "") }
+	if !who.Anonymous() {
+		n.log.Warn("with anonymous: false, an Envoy needs a token with the permission key, a client certificate, or an address "+
+			"in an explicitly set --envoy-callers: other Envoys are refused and fail open", "envoy-callers", c.Callers)
+	}
 	n.envoy = envoy.New(c)
 	n.cluster.envoy = n.envoy
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
+	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -29,15 +30,17 @@ type figures struct {
 	reset  durationpb.Duration
 }
 
-// answer decides a request of a caller that may ask.
-func (s *Service) answer(ctx context.Context, r *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
+// answer decides a request of a caller that may ask. waited is its time in the queue.
+func (s *Service) answer(
+	ctx context.Context, client identity.Client, waited time.Duration, r *rlsv3.RateLimitRequest,
+) (*rlsv3.RateLimitResponse, error) {
 	c := calls.Get().(*call)
 	defer c.release()
 	c.service = s
 	if err := c.read(r); err != nil {
 		return nil, err
 	}
-	if err := c.ask(ctx); err != nil {
+	if err := c.ask(ctx, client, waited); err != nil {
 		return nil, err
 	}
 	m := &rlsv3.RateLimitResponse{OverallCode: ok, Statuses: make([]*descriptorStatus, len(c.asked))}

@@ -2,7 +2,6 @@ package envoy
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
+	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -155,7 +155,7 @@ func (c *call) replace() {
 
 // ask decides all descriptors that have a limit. Those that are charged by themselves come first, and then the joint
 // check.
-func (c *call) ask(ctx context.Context) error {
+func (c *call) ask(ctx context.Context, client identity.Client, waited time.Duration) error {
 	joint := c.chooseJoint()
 	for i := range c.asked {
 		if d := &c.asked[i]; d.rule != nil && !d.rule.Unlimited && !joint[i] && d.first == nil {
@@ -175,7 +175,7 @@ func (c *call) ask(ctx context.Context) error {
 		return nil
 	}
 	c.answers = append(c.answers, make([]node.Answer, len(c.checks))...)
-	c.service.config.Limiter.CheckWithin(ctx, budgetOf(ctx), c.checks, c.answers)
+	c.service.gate.Decide(ctx, client, waited, c.checks, c.answers)
 	for i, at := range c.order {
 		c.asked[at].answer = &c.answers[i]
 		if err := c.answers[i].Err; err != nil {
@@ -229,13 +229,4 @@ func (c *call) add(at int) {
 		check.Cost, check.Charge = -d.hits, false
 	}
 	c.order, c.checks = append(c.order, at), append(c.checks, check)
-}
-
-// budgetOf returns how long other nodes may take. The rest of the caller's time is for both ways between it
-// and this node. They take longest just when the budget is used up: while nodes take over from one that has died.
-func budgetOf(ctx context.Context) time.Duration {
-	if end, ok := ctx.Deadline(); ok {
-		return time.Until(end) / 2
-	}
-	return math.MaxInt64
 }

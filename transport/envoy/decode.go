@@ -13,6 +13,12 @@ import (
 // sends such texts, since headers may have them, and lets a request through that the service refuses. So any client
 // could get past its limit.
 func Decode(data []byte, v any) (isRequest bool, err error) {
+	if in, ok := v.(*incoming); ok {
+		if err := in.wait(len(data)); err != nil {
+			return true, err
+		}
+		v = &in.RateLimitRequest
+	}
 	r, ok := v.(*rlsv3.RateLimitRequest)
 	if !ok {
 		return false, nil

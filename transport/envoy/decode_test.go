@@ -50,7 +50,7 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 		Entries: []*ratelimitv3.RateLimitDescriptor_Entry{{Key: text[:4], Value: text[5:]}},
 	}}}
 	for want := uint32(99); want > 97; want-- {
-		m, err := s.answer(t.Context(), r)
+		m, err := s.ShouldRateLimit(t.Context(), r)
 		if err != nil || m.GetStatuses()[0].GetLimitRemaining() != want {
 			t.Errorf("%v, %v, want %d left", m, err, want)
 		}

@@ -30,13 +30,16 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
+	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
 // Config says how a Service answers. Most names follow the environment variables of envoyproxy/ratelimit.
 type Config struct {
-	// Callers are the networks whose calls are answered. If nil, these are loopback and private networks.
+	// Callers are the networks whose calls are answered. If nil, these are loopback and private networks, unless
+	// tokens are required. A client certificate or a token with the right key admits a caller from any network.
 	Callers []netip.Prefix
 	// Certified returns an error if the certificate of a caller does not allow it to ask over gRPC. If it is set,
 	// networks do not matter there.
@@ -57,7 +60,8 @@ type Config struct {
 	// The node sets what follows.
 	Limiter  Limiter
 	Identity *identity.Resolver
-	OnRules  func() // is called after the rules have changed
+	Queue    *fairqueue.Queue // where large requests wait for their turn; may be nil
+	OnRules  func()           // is called after the rules have changed
 	Metrics  prometheus.Registerer
 	Logger   *slog.Logger
 }
@@ -67,11 +71,11 @@ type Headers struct{ Limit, Remaining, Reset string }
 
 // A Service answers the calls of Envoy. Its methods may be called concurrently.
 type Service struct {
-	config    Config
-	callers   []netip.Prefix
-	rules     atomic.Pointer[ruleSet] // nil until SetRules
-	strangers strangers
-	metrics   *metrics
+	config  Config
+	gate    *admission.Gate
+	callers admission.EnvoyCallers
+	rules   atomic.Pointer[ruleSet] // nil until SetRules
+	metrics *metrics
 }
 
 // A ruleSet has the rules, and what follows from each.
@@ -96,11 +100,10 @@ func New(c Config) *Service {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{config: c, callers: c.Callers, metrics: newMetrics(c.Metrics), strangers: strangers{log: c.Logger}}
-	if s.callers == nil {
-		s.callers = nearby
+	return &Service{
+		config: c, callers: admission.EnvoyCallers{Networks: c.Callers, Certified: c.Certified}, metrics: newMetrics(c.Metrics),
+		gate: admission.New(admission.Config{Limiter: admission.ForEnvoy(c.Limiter), Identity: c.Identity, Queue: c.Queue, Logger: c.Logger}),
 	}
-	return s
 }
 
 // SetRules replaces the rules. What was used stays used. Calls must not overlap.

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -20,6 +21,7 @@ import (
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 )
 
 const config = `domain: shop
@@ -44,7 +46,7 @@ func service(t testing.TB, c Config) *Service {
 		t.Fatal(err)
 	}
 	n := node.New(node.Config{ID: "self", Boot: 1, Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
-	c.Limiter = n
+	c.Limiter = cmp.Or[Limiter](c.Limiter, n)
 	s := New(c)
 	s.SetRules(set)
 	return s
@@ -192,6 +194,8 @@ func TestCallers(t *testing.T) {
 		{"a header of no proxy", "", "", "198.51.100.1", []string{"10.1.2.3"}, false},
 		{"a client of a proxy", "", "10.0.0.5", "10.0.0.5", []string{"198.51.100.1"}, false},
 		{"an Envoy that names itself", "", "127.0.0.0/8", "127.0.0.1", []string{"10.1.2.3"}, true},
+		{"a client that its proxy cannot name", "", "10.0.0.5", "10.0.0.5", []string{"unknown"}, false},
+		{"the same from a proxy that is given", "10.0.0.5", "10.0.0.5", "10.0.0.5", []string{"unknown"}, false},
 		{"given", "198.51.100.0/24", "", "198.51.100.1", nil, true},
 		{"others are given", "198.51.100.0/24", "", "10.1.2.3", nil, false},
 		{"a proxy that is given", "10.0.0.5", "10.0.0.5", "10.0.0.5", []string{"198.51.100.1"}, true},
@@ -210,7 +214,7 @@ func TestCallers(t *testing.T) {
 			}
 			s := New(config)
 			for range 3 {
-				if err := s.admitFrom(netip.MustParseAddr(c.from), c.forwardedFor); (err == nil) != c.want {
+				if _, err := s.gate.AdmitEnvoy(&s.callers, identity.Evidence{Peer: netip.MustParseAddr(c.from), ForwardedFor: c.forwardedFor}); (err == nil) != c.want {
 					t.Errorf("got %v, want admitted %v", err, c.want)
 				}
 			}
@@ -296,7 +300,7 @@ func BenchmarkAnswer(b *testing.B) {
 	}}
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := s.answer(b.Context(), r); err != nil {
+		if _, err := s.answer(b.Context(), admission.InProcess, 0, r); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -312,8 +316,7 @@ func (s silent) CheckWithin(ctx context.Context, budget time.Duration, checks []
 
 func TestHalfOfTheCallersTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, begin := service(t, Config{}), time.Now()
-		s.config.Limiter = silent{s.config.Limiter}
+		s, begin := service(t, Config{Limiter: silent{service(t, Config{}).config.Limiter}}), time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		defer cancel()
 		code, _, answer := s.JSON(ctx, identity.Evidence{Peer: netip.IPv6Loopback()},

@@ -10,19 +10,17 @@ import (
 	"strings"
 
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 )
 
 // Name is the full name of the service.
 const Name = "envoy.service.ratelimit.v3.RateLimitService"
-
-// Register adds the service to a gRPC server.
-func (s *Service) Register(to grpc.ServiceRegistrar) { rlsv3.RegisterRateLimitServiceServer(to, s) }
 
 // WriteRules writes a line for each rule, as the reference server lists them.
 func (s *Service) WriteRules(to io.Writer) error {
@@ -40,22 +38,15 @@ func (s *Service) WriteRules(to io.Writer) error {
 	return nil
 }
 
-// ShouldRateLimit answers a call over gRPC.
-func (s *Service) ShouldRateLimit(ctx context.Context, r *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
-	err := s.admit(ctx)
-	var m *rlsv3.RateLimitResponse
-	if err == nil {
-		m, err = s.answer(ctx, r)
-	}
-	s.metrics.countError(err)
-	return m, err
-}
-
 // JSON answers a request over HTTP, whose body is a RateLimitRequest in JSON.
 func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte) (code int, mediaType string, answer []byte) {
-	m, err := s.fromJSON(ctx, from, body)
+	var turn fairqueue.Turn
+	defer turn.End() // encoding takes as long as decoding
+	m, err := s.fromJSON(ctx, from, body, &turn)
 	s.metrics.countError(err)
 	switch {
+	case status.Code(err) == codes.Unauthenticated:
+		return 401, "text/plain", []byte(status.Convert(err).Message() + "\n")
 	case status.Code(err) == codes.PermissionDenied:
 		return 403, "text/plain", []byte(status.Convert(err).Message() + "\n")
 	case err != nil:
@@ -71,16 +62,20 @@ func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte)
 	return code, "application/json", compact.Bytes()
 }
 
-func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []byte) (*rlsv3.RateLimitResponse, error) {
-	if err := s.admitFrom(from.Peer, from.ForwardedFor); err != nil {
-		return nil, err
+func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []byte, turn *fairqueue.Turn) (*rlsv3.RateLimitResponse, error) {
+	client, err := s.gate.AdmitEnvoy(&s.callers, from)
+	if err != nil {
+		return nil, admission.Status(err)
+	}
+	if *turn, err = s.gate.Wait(ctx, from.Peer, len(body)); err != nil {
+		return nil, status.FromContextError(err).Err()
 	}
 	r := &rlsv3.RateLimitRequest{}
 	if err := protojson.Unmarshal(body, r); err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "%v: want JSON such as %s, and units in capitals", err,
 			`{"domain":"shop","descriptors":[{"entries":[{"key":"user","value":"ann"}]}]}`)
 	}
-	return s.answer(ctx, r)
+	return s.answer(ctx, client, turn.Waited, r)
 }
 
 // countError counts a call without an answer.

@@ -3,21 +3,16 @@ package grpcapi
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
-	"github.com/tokenring/tokenring/transport/secure"
 )
 
 // check answers a call of Check.
@@ -30,7 +25,7 @@ func (s *Server) check(
 	}
 	res := s.decide(ctx, waited, client, []*tokenringv1.CheckRequest{m})[0]
 	if e := res.GetError(); e != nil {
-		return nil, status.Error(statusOf(request.Code(e.GetCode())), e.GetMessage())
+		return nil, admission.Status(&request.Error{Code: request.Code(e.GetCode()), Message: e.GetMessage()})
 	}
 	return res, nil
 }
@@ -54,28 +49,11 @@ func (s *Server) client(ctx context.Context) (identity.Client, error) {
 	if known, ok := ctx.Value(clientKey{}).(identity.Client); ok {
 		return known, nil
 	}
-	c := peerOf(ctx)
-	info, _ := c.AuthInfo.(credentials.TLSInfo)
-	e := identity.Evidence{
-		Peer: identity.Peer(c.Addr), Local: identity.Peer(c.LocalAddr),
-		ForwardedFor: valuesOf(ctx, s.identity.Header()), Certified: secure.Known(info.State),
-	}
-	e.Passed = len(e.ForwardedFor) == 0 && s.identity.PassedOn(func(header string) bool { return len(valuesOf(ctx, header)) > 0 })
-	if s.identity.WantsTokens() {
-		if values := metadata.ValueFromIncomingContext(ctx, "authorization"); len(values) > 0 {
-			e.Authorization = values[0]
-		}
-	}
-	client, err := s.identity.Admit(e)
+	client, err := s.gate.Admit(s.gate.EvidenceOf(ctx))
 	if err != nil {
-		return client, status.Error(statusOf(request.AsError(err).Code), err.Error())
+		return client, admission.Status(err)
 	}
 	return client, nil
-}
-
-// valuesOf returns the values of an HTTP header. gRPC has them as metadata, under names in lower case.
-func valuesOf(ctx context.Context, header string) []string {
-	return metadata.ValueFromIncomingContext(ctx, strings.ToLower(header))
 }
 
 // peerOf returns the addresses and the TLS state of a call's connection.
@@ -88,14 +66,19 @@ func peerOf(ctx context.Context) peer.Peer {
 
 // Decide decides checks of this process itself, which may name any key.
 func (s *Server) Decide(ctx context.Context, checks []*tokenringv1.CheckRequest) []*tokenringv1.CheckResponse {
-	return s.decide(ctx, 0, identity.Client{Trusted: true}, checks)
+	return s.decide(ctx, 0, admission.InProcess, checks)
 }
 
 // decide decides checks together and returns an answer or an error for each, in order.
 func (s *Server) decide(
 	ctx context.Context, waited time.Duration, client identity.Client, checks []*tokenringv1.CheckRequest,
-) []*tokenringv1.CheckResponse {
+) (results []*tokenringv1.CheckResponse) {
 	messages, results := make([]tokenringv1.CheckResponse, len(checks)), make([]*tokenringv1.CheckResponse, len(checks))
+	defer s.gate.Recover(func(e *request.Error) { // streams decide in goroutines of their own
+		for i, m := range checks {
+			results[i] = &tokenringv1.CheckResponse{Id: m.GetId(), Error: errorOf(e)}
+		}
+	})
 	a := askeds.Get().(*asked)
 	defer a.drop()
 	for i, m := range checks {
@@ -113,7 +96,7 @@ func (s *Server) decide(
 		return results
 	}
 	a.answers = slices.Grow(a.answers, len(a.checks))[:len(a.checks)]
-	s.limiter.Check(ctx, waited, a.checks, a.answers)
+	s.gate.Decide(ctx, client, waited, a.checks, a.answers)
 	for i := range a.answers {
 		fill(results[a.places[i]], &a.answers[i])
 	}
@@ -178,16 +161,4 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 func errorOf(err error) *tokenringv1.Error {
 	e := request.AsError(err)
 	return &tokenringv1.Error{Code: string(e.Code), Message: e.Message}
-}
-
-func statusOf(c request.Code) codes.Code {
-	switch c {
-	case request.PermissionDenied:
-		return codes.PermissionDenied
-	case request.UnknownLimit, request.NotFound:
-		return codes.NotFound
-	case request.Unauthenticated:
-		return codes.Unauthenticated
-	}
-	return codes.InvalidArgument
 }

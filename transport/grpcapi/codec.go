@@ -15,6 +15,7 @@ import (
 	"github.com/tokenring/tokenring/transport/codec"
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -23,7 +24,7 @@ import (
 // it as the client's mistake.
 type incoming struct {
 	ctx     context.Context // of the call or stream
-	queue   *fairqueue.Queue
+	gate    *admission.Gate
 	message any
 	turn    fairqueue.Turn // of the message; the caller of receive ends it
 	err     error
@@ -32,7 +33,7 @@ type incoming struct {
 // receive reads a message by recv, a function of the gRPC library. A large message waits for its turn before
 // it is decoded. The caller must end the turn.
 func (s *Server) receive(ctx context.Context, recv func(any) error, message any) (fairqueue.Turn, error) {
-	in := incoming{ctx: ctx, queue: s.queue, message: message}
+	in := incoming{ctx: ctx, gate: s.gate, message: message}
 	if err := recv(&in); err != nil {
 		return in.turn, err
 	}
@@ -54,7 +55,7 @@ func (c messages) Unmarshal(data mem.BufferSlice, v any) error {
 		return c.unmarshalOther(data, v)
 	}
 	var err error
-	if in.turn, err = in.queue.Wait(in.ctx, identity.Peer(peerOf(in.ctx).Addr), data.Len()); err != nil {
+	if in.turn, err = in.gate.Wait(in.ctx, identity.Peer(peerOf(in.ctx).Addr), data.Len()); err != nil {
 		return err
 	}
 	in.err = c.unmarshal(data, in.message)
@@ -118,7 +119,8 @@ func (s *Server) service() *grpc.ServiceDesc {
 func method[Q, A any](name string, s *Server, answer func(context.Context, time.Duration, *Q) (*A, error)) grpc.MethodDesc {
 	return grpc.MethodDesc{MethodName: name, Handler: func(
 		_ any, ctx context.Context, recv func(any) error, _ grpc.UnaryServerInterceptor,
-	) (any, error) {
+	) (_ any, err error) {
+		defer s.gate.Recover(func(e *request.Error) { err = admission.Status(e) })
 		m := new(Q)
 		turn, err := s.receive(ctx, recv, m)
 		defer turn.End()

@@ -14,6 +14,7 @@ import (
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/transport/codec"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -46,7 +47,7 @@ func FuzzBatch(f *testing.F) {
 		var in incoming
 		batch := new(tokenringv1.CheckBatchRequest)
 		alloc.Within(t, readBytes(len(data)), "a batch", func() {
-			in = incoming{ctx: t.Context(), message: batch}
+			in = incoming{ctx: t.Context(), gate: admission.New(admission.Config{}), message: batch}
 			if err := c.Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, &in); err != nil {
 				t.Error(err)
 			}

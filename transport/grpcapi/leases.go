@@ -4,11 +4,9 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/status"
-
-	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/bucket"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/transport/request"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 )
 
 // Release gives the places of a lease back. Like Renew, it also serves callers in the same process.
@@ -22,22 +20,21 @@ func (s *Server) Renew(ctx context.Context, m *tokenringv1.LeaseRequest) (*token
 }
 
 func (s *Server) release(ctx context.Context, _ time.Duration, m *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error) {
-	if s.leases == nil {
-		return lease(node.ErrNoLease)
-	}
-	return lease(s.leases.Release(ctx, m.GetLease()))
+	return lease(s.gate.Lease(ctx, bucket.OpRelease, m.GetLease()))
 }
 
 func (s *Server) renew(ctx context.Context, _ time.Duration, m *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error) {
-	if s.leases == nil {
-		return lease(node.ErrNoLease)
-	}
-	return lease(s.leases.Renew(ctx, m.GetLease()))
+	return lease(s.gate.Lease(ctx, bucket.OpRenew, m.GetLease()))
 }
 
 func lease(err error) (*tokenringv1.LeaseResponse, error) {
 	if err != nil {
-		return nil, status.Error(statusOf(request.AsError(err).Code), err.Error())
+		return nil, admission.Status(err)
 	}
 	return new(tokenringv1.LeaseResponse), nil
+}
+
+// isLeaseMethod reports whether a method takes a lease, and so needs no token.
+func isLeaseMethod(name string) bool {
+	return name == tokenringv1.RateLimitService_Release_FullMethodName || name == tokenringv1.RateLimitService_Renew_FullMethodName
 }

@@ -1,7 +1,7 @@
 // Package grpcapi is the gRPC port of a node. Clients ask there whether a request may continue. The service
 // and its messages are described in proto/tokenring/v1/ratelimit.proto.
 //
-//	call ─ CheckRequest ─ request.Check ─> Limiter ─> node.Answer ─ CheckResponse ─> client
+//	call ─ CheckRequest ─ request.Check ─> admission ─> node.Answer ─ CheckResponse ─> client
 //
 // A stream has one goroutine that reads and one that writes. The checks of each message are decided in a
 // goroutine of their own, so that a slow check does not delay the messages behind it. The number of messages
@@ -41,6 +41,7 @@ import (
 	"github.com/tokenring/tokenring/transport/connlimit"
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -91,10 +92,8 @@ type Guest struct {
 type Server struct {
 	tokenringv1.UnimplementedRateLimitServiceServer
 	header   metadata.MD // of each stream of checks
-	limiter  request.Limiter
-	leases   request.Leaser
+	gate     *admission.Gate
 	identity *identity.Resolver
-	queue    *fairqueue.Queue
 	streams  *connlimit.Limiter
 	log      *slog.Logger
 
@@ -120,8 +119,8 @@ func New(c Config) *Server {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		limiter: c.Limiter, leases: c.Leases, identity: c.Identity, queue: c.Queue, streams: c.Streams, log: c.Logger,
-		health: health.NewServer(),
+		gate:     admission.New(admission.Config{Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger}),
+		identity: c.Identity, streams: c.Streams, log: c.Logger, health: health.NewServer(),
 	}
 	s.callTimeout, s.sendTimeout = cmp.Or(c.CallTimeout, 5*time.Second), cmp.Or(c.SendTimeout, 10*time.Second)
 	if c.Node != "" {
@@ -177,7 +176,8 @@ func (s *Server) greet(ctx context.Context, call *tap.Info) (context.Context, er
 	single := strings.HasPrefix(call.FullMethodName, "/"+tokenringv1.RateLimitService_ServiceDesc.ServiceName+"/") &&
 		call.FullMethodName != tokenringv1.RateLimitService_CheckStream_FullMethodName
 	guest := s.guest.Name != "" && strings.HasPrefix(call.FullMethodName, "/"+s.guest.Name+"/")
-	if s.identity.WantsTokens() && !guest && !strings.HasPrefix(call.FullMethodName, "/"+healthv1.Health_ServiceDesc.ServiceName+"/") {
+	if s.identity.WantsTokens() && !guest && !isLeaseMethod(call.FullMethodName) &&
+		!strings.HasPrefix(call.FullMethodName, "/"+healthv1.Health_ServiceDesc.ServiceName+"/") {
 		client, err := s.client(ctx)
 		if err != nil {
 			return ctx, err

@@ -14,6 +14,7 @@ import (
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -88,6 +89,7 @@ func (c *conversation) read() error {
 
 // accept reads the next message and starts deciding it. It reports whether another one may follow.
 func (c *conversation) accept() (more bool, err error) {
+	defer c.server.gate.Recover(func(e *request.Error) { more, err = false, admission.Status(e) })
 	m, started := new(tokenringv1.CheckBatchRequest), false
 	turn, err := c.server.receive(c.stream.Context(), c.stream.RecvMsg, m)
 	defer func() {

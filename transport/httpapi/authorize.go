@@ -4,7 +4,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/transport/identity"
@@ -20,7 +19,7 @@ const authorizePath = "/v1/authorize/"
 // their client's request. So if there is a further slash, everything after it is ignored, and so is the
 // query.
 func (s *Server) authorize(x *exchange, names string) error {
-	if err := s.identity.AdmitGateway(x.peer); err != nil {
+	if err := s.gate.AdmitGateway(x.peer); err != nil {
 		return err
 	}
 	deny := 429
@@ -31,24 +30,11 @@ func (s *Server) authorize(x *exchange, names string) error {
 			return err
 		}
 	}
-	r := request.Request{Limits: strings.Split(names, ",")}
-	address := sync.OnceValue(func() string { return s.identity.ResolveFor(x.evidence()).Key() })
-	for _, name := range r.Limits {
-		key := ""
-		if header := s.identify(name); header != "" {
-			key = s.identity.NamedBy(header, x.peer, string(x.sent.Peek(header)))
-		}
-		if key == "" {
-			key = address()
-		}
-		r.Keys = append(r.Keys, key)
-	}
-	// The keys were chosen above and not by the client, so it need not be a trusted caller.
 	var err error
-	if x.checks, err = r.Append(x.checks, identity.Client{Trusted: true}); err != nil {
+	if x.checks, err = s.gate.AppendForGateway(x.checks, x.evidence(), x.sent, strings.Split(names, ",")); err != nil {
 		return err
 	}
-	a, _, err := s.ask(x)
+	a, _, err := s.ask(x, identity.Client{})
 	if err != nil {
 		s.complain("a gateway sent a request that is invalid, so no limit was checked", "error", err)
 		return err

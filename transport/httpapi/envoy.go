@@ -20,7 +20,10 @@ func (s *Server) askEnvoy(x *exchange) error {
 			" bytes: want at most " + strconv.Itoa(maxCheckBody)}
 	}
 	var answer []byte
-	x.status, x.mediaType, answer = s.envoy.JSON(s.ctx, x.evidence(), x.body)
+	x.status, x.mediaType, answer = s.envoy.JSON(s.ctx, s.evidenceWithToken(x), x.body)
+	if x.status == 401 {
+		x.challenge()
+	}
 	x.out = append(x.out, answer...)
 	return nil
 }

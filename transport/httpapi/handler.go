@@ -9,6 +9,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -26,11 +27,11 @@ type exchange struct {
 	body         []byte         // belongs to the exchange
 	bodyTurn     fairqueue.Turn // of a large body; others may wait for its end
 	peer         netip.Addr
-	local        netip.Addr // this end of the connection
-	certified    bool       // the peer has shown a certificate
-	forwardedFor []string   // values of the header in which proxies name the client
-	passed       bool       // the request came through a proxy that did not set that header
-	sent         sentHeaders
+	local        netip.Addr        // this end of the connection
+	certified    bool              // the peer has shown a certificate
+	forwardedFor []string          // values of the header in which proxies name the client
+	passed       bool              // the request came through a proxy that did not set that header
+	sent         admission.Headers // belong to fasthttp
 
 	reply
 
@@ -38,11 +39,6 @@ type exchange struct {
 	checks  []node.Check
 	answers []node.Answer
 	wrong   []error // what is wrong with each entry of a batch; nil for the entries that are in checks
-}
-
-// sentHeaders are the headers of the request. Like the path, they belong to fasthttp.
-type sentHeaders interface {
-	Peek(name string) []byte // the first value
 }
 
 // A reply is the response to a request. The values of all headers are in one buffer, one after another.
@@ -102,6 +98,8 @@ func statusOf(c request.Code) int {
 		return 413
 	case request.UnsupportedMediaType:
 		return 415
+	case request.Internal:
+		return 500
 	}
 	return 400
 }
@@ -132,7 +130,7 @@ func (s *Server) route(x *exchange) error {
 	if limit, found := bytes.CutPrefix(x.path, []byte(authorizePath)); found {
 		return s.authorize(x, string(limit))
 	}
-	if lease, found := bytes.CutPrefix(x.path, []byte(leasesPath)); found && s.leases != nil {
+	if lease, found := bytes.CutPrefix(x.path, []byte(leasesPath)); found && s.leases {
 		return s.lease(x, string(lease))
 	}
 	const known = "/v1/check, /v1/checks, /v1/authorize/LIMIT, /v1/leases/LEASE, /healthz or /readyz"
@@ -222,7 +220,7 @@ func (s *Server) check(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	a, f, err := s.ask(x)
+	a, f, err := s.ask(x, client)
 	if err != nil {
 		return err
 	}
@@ -237,26 +235,36 @@ func (x *exchange) evidence() identity.Evidence {
 	return identity.Evidence{Peer: x.peer, Local: x.local, ForwardedFor: x.forwardedFor, Passed: x.passed, Certified: x.certified}
 }
 
-// admit returns the client that sent the request, or an error if that client may not ask at all.
-func (s *Server) admit(x *exchange) (identity.Client, error) {
+// evidenceWithToken is for all senders but gateways, whose Authorization header belongs to their client.
+func (s *Server) evidenceWithToken(x *exchange) identity.Evidence {
 	e := x.evidence()
 	if s.identity.WantsTokens() {
 		e.Authorization = string(x.sent.Peek("Authorization"))
 	}
-	client, err := s.identity.Admit(e)
+	return e
+}
+
+// admit returns the client that sent the request, or an error if that client may not ask at all.
+func (s *Server) admit(x *exchange) (identity.Client, error) {
+	client, err := s.gate.Admit(s.evidenceWithToken(x))
 	if err != nil {
-		x.values = append(x.values, "Bearer"...)
-		x.header(headerAuthenticate)
+		x.challenge()
 	}
 	return client, err
+}
+
+// challenge adds the header that requests a token.
+func (r *reply) challenge() {
+	r.values = append(r.values, "Bearer"...)
+	r.header(headerAuthenticate)
 }
 
 // ask decides the check of a request that is no batch, and adds the headers of the answer. If the request
 // names several limits, there is a joint check for each. All of them have the same answer, so the first one
 // is returned.
-func (s *Server) ask(x *exchange) (*node.Answer, request.Figures, error) {
+func (s *Server) ask(x *exchange, client identity.Client) (*node.Answer, request.Figures, error) {
 	x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
-	s.limiter.Check(s.ctx, 0, x.checks, x.answers)
+	s.gate.Decide(s.ctx, client, 0, x.checks, x.answers)
 	a := &x.answers[0]
 	if a.Err != nil {
 		return nil, request.Figures{}, a.Err
@@ -274,7 +282,7 @@ func (s *Server) postChecks(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	turn, err := s.queue.Wait(s.ctx, x.peer, len(x.body))
+	turn, err := s.gate.Wait(s.ctx, x.peer, len(x.body))
 	defer turn.End()
 	if err != nil {
 		return err
@@ -294,7 +302,7 @@ func (s *Server) postChecks(x *exchange) error {
 	}
 	if len(x.checks) > 0 {
 		x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
-		s.limiter.Check(s.ctx, turn.Waited, x.checks, x.answers)
+		s.gate.Decide(s.ctx, client, turn.Waited, x.checks, x.answers)
 	}
 	x.results()
 	return nil

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -8,19 +9,18 @@ import (
 // token is asked for.
 const leasesPath = "/v1/leases/"
 
+var leaseOps = map[string]bucket.Op{"DELETE": bucket.OpRelease, "PUT": bucket.OpRenew}
+
 // lease gives the places of a lease back (DELETE) or renews it (PUT).
 func (s *Server) lease(x *exchange, lease string) error {
-	end := map[string]func() error{
-		"DELETE": func() error { return s.leases.Release(s.ctx, lease) },
-		"PUT":    func() error { return s.leases.Renew(s.ctx, lease) },
-	}[string(x.method)]
-	if end == nil {
+	op, ok := leaseOps[string(x.method)]
+	if !ok {
 		const allowed = "DELETE, PUT"
 		x.values = append(x.values, allowed...)
 		x.header(headerAllow)
 		return &request.Error{Code: request.MethodNotAllowed, Message: "want " + allowed}
 	}
-	if err := end(); err != nil {
+	if err := s.gate.Lease(s.ctx, op, lease); err != nil {
 		return err
 	}
 	return s.health(x)

@@ -1,7 +1,7 @@
 // Package httpapi is the HTTP port of a node. Clients and gateways ask there whether a request may continue,
 // and load balancers ask for the health of the node. docs/api.md lists the paths, fields and headers.
 //
-//	connection ─ fasthttp ─> exchange ─ route ─ decode ─ request.Check ─> Limiter
+//	connection ─ fasthttp ─> exchange ─ route ─ decode ─ request.Check ─> admission
 //	                          reply  <─ headers, JSON ─ request.NewFigures ─┘
 //
 // Only server.go and body.go call fasthttp, the library that speaks HTTP. The rest of the package turns the
@@ -21,7 +21,6 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +29,7 @@ import (
 
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -84,14 +84,12 @@ func (c Config) withDefaults() Config {
 
 // Server answers checks over HTTP.
 type Server struct {
-	limiter  request.Limiter
-	leases   request.Leaser
+	gate     *admission.Gate
+	leases   bool // the path for leases exists
 	identity *identity.Resolver
-	identify func(limit string) string
 	notReady func() string
 	warning  func() string
 	envoy    Envoy
-	queue    *fairqueue.Queue
 	bodies   *fairqueue.Queue // where large bodies wait to be read
 	log      *slog.Logger
 
@@ -112,14 +110,14 @@ type Server struct {
 func New(c Config) *Server {
 	c = c.withDefaults()
 	s := &Server{
-		limiter:  c.Limiter,
-		leases:   c.Leases,
+		gate: admission.New(admission.Config{
+			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger, Identify: c.Identify,
+		}),
+		leases:   c.Leases != nil,
 		identity: c.Identity,
-		identify: c.Identify,
 		notReady: c.Ready,
 		warning:  c.Warning,
 		envoy:    c.Envoy,
-		queue:    c.Queue,
 		bodies:   fairqueue.New(fairqueue.Config{Room: largeBodies, Longest: time.Second}),
 		log:      c.Logger,
 		tls:      c.TLS,
@@ -182,7 +180,7 @@ func (s *Server) Close(ctx context.Context) error {
 
 // serve answers one request.
 func (s *Server) serve(ctx *fasthttp.RequestCtx) {
-	defer s.rescue(ctx)
+	defer s.gate.Recover(func(e *request.Error) { abort(ctx, e) })
 	x := s.exchanges.Get().(*exchange)
 	x.read(ctx, s.identity)
 	if err := s.receive(ctx, x); err != nil {
@@ -276,17 +274,11 @@ func (s *Server) refuse(ctx *fasthttp.RequestCtx, err error) {
 	}
 }
 
-// rescue recovers from a panic in a handler, so that a bug costs one request and not the process.
-func (s *Server) rescue(ctx *fasthttp.RequestCtx) {
-	v := recover()
-	if v == nil {
-		return
-	}
-	s.log.Error("http handler panicked", "panic", v, "stack", string(debug.Stack()))
+// abort replaces a partly written response with an error, and closes the connection after it.
+func abort(ctx *fasthttp.RequestCtx, e *request.Error) {
 	ctx.Response.Reset()
-	r := reply{status: fasthttp.StatusInternalServerError}
-	r.out = append(request.AppendError(nil,
-		&request.Error{Code: "internal", Message: "a mistake in the program, see its log"}), '\n')
+	var r reply
+	r.fail(e)
 	r.write(ctx)
 	ctx.SetConnectionClose()
 }

@@ -162,8 +162,8 @@ func (r *Resolver) ResolveFor(e Evidence) Client {
 	return c
 }
 
-// resolve returns the client that has sent a request, and whether its address is certain.
-func (r *Resolver) resolve(e Evidence) (c Client, sure bool) {
+// resolve returns the client that has sent a request, and why its address is uncertain, or nil.
+func (r *Resolver) resolve(e Evidence) (c Client, uncertain error) {
 	peer := normalize(e.Peer)
 	o := origin{addr: peer, known: true, here: SameMachine(e.Peer, e.Local)}
 	switch proxied := contains(r.proxies, peer); {
@@ -186,7 +186,7 @@ func (r *Resolver) resolve(e Evidence) (c Client, sure bool) {
 	default:
 		c.Trusted = true
 	}
-	return c, o.doubt == nil
+	return c, o.doubt
 }
 
 // Trusts reports whether a TCP peer has the address of a trusted proxy or of a trusted caller.
@@ -200,6 +200,9 @@ func (r *Resolver) IsProxy(peer netip.Addr) bool { return contains(r.proxies, no
 
 // WantsTokens reports whether [Resolver.Admit] looks at Authorization headers.
 func (r *Resolver) WantsTokens() bool { return r.tokens != nil }
+
+// Anonymous reports whether clients without a token may send checks.
+func (r *Resolver) Anonymous() bool { return r.tokens == nil || r.tokens.Anonymous() }
 
 // Evidence is what a request shows about its sender.
 type Evidence struct {
@@ -216,8 +219,15 @@ type Evidence struct {
 // relies on the rights of the token. A certificate makes only the peer itself a trusted caller, and not the
 // clients of a proxy.
 func (r *Resolver) Admit(e Evidence) (Client, error) {
-	c, sure := r.resolve(e)
-	certified := e.Certified && sure && c.Addr == normalize(e.Peer)
+	c, doubt := r.resolve(e)
+	return r.authenticate(c, e, doubt == nil && e.certifies(c))
+}
+
+// certifies reports whether the peer has presented a client certificate and is the client itself.
+func (e *Evidence) certifies(c Client) bool { return e.Certified && c.Addr == normalize(e.Peer) }
+
+// authenticate gives a client the rights of its certificate and its token.
+func (r *Resolver) authenticate(c Client, e Evidence, certified bool) (Client, error) {
 	c.Trusted = c.Trusted || certified
 	if r.tokens == nil || certified && e.Authorization == "" {
 		return c, nil
@@ -231,11 +241,36 @@ func (r *Resolver) Admit(e Evidence) (Client, error) {
 	return c, nil
 }
 
+// Networks are the addresses that one service trusts, in place of Config.TrustedCallers.
+type Networks struct {
+	Prefixes []netip.Prefix
+	// Explicit says that an operator has listed them. Then they need no token, and a listed proxy may forward the
+	// calls of any client.
+	Explicit bool
+}
+
+// AdmitFrom is [Resolver.Admit] for a service with its own trusted networks. A client is a trusted caller by its
+// certificate, by a token with the right MayKey, or by an address in these networks. A client that a proxy has
+// failed to identify has no such address.
+func (r *Resolver) AdmitFrom(e Evidence, from Networks) (Client, error) {
+	if from.Explicit && contains(from.Prefixes, normalize(e.Peer)) {
+		e.Passed = false // a listed peer need not name a client
+	}
+	c, doubt := r.resolve(e)
+	inside := doubt == nil && (contains(from.Prefixes, c.Addr) || from.Explicit && contains(from.Prefixes, normalize(e.Peer)))
+	if inside && from.Explicit {
+		return Client{Addr: c.Addr, Trusted: true}, nil
+	}
+	// If tokens are required, default networks give no more rights than the client has on the other ports.
+	c.Trusted, c.Doubt = inside && (c.Trusted || r.Anonymous()), doubt
+	return r.authenticate(c, e, doubt == nil && e.certifies(c))
+}
+
 // AdmitGateway returns an error if a gateway may not ask about its clients. If clients need a token, the
 // gateway has to be a trusted proxy. It cannot show a token, since the Authorization headers that it forwards
 // are those of its clients, for the application behind it.
 func (r *Resolver) AdmitGateway(gateway netip.Addr) error {
-	if r.tokens == nil || r.tokens.Anonymous() || r.IsProxy(gateway) {
+	if r.Anonymous() || r.IsProxy(gateway) {
 		return nil
 	}
 	r.refused(normalize(gateway), ErrToken)

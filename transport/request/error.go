@@ -21,6 +21,8 @@ const (
 	MethodNotAllowed     Code = "method_not_allowed"
 	BodyTooLarge         Code = "body_too_large"
 	UnsupportedMediaType Code = "unsupported_media_type"
+
+	Internal Code = "internal" // the request has panicked, on any port
 )
 
 // An Error tells a client what is wrong with its request.

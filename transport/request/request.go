@@ -117,12 +117,12 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 	if err := r.validate(); err != nil {
 		return node.Check{}, err
 	}
-	if err := r.permit(client); err != nil {
-		return node.Check{}, err
-	}
 	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge}
 	if r.Cost != nil {
 		c.Cost = *r.Cost
+	}
+	if err := Permit(client, Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline()}); err != nil {
+		return node.Check{}, err
 	}
 	if r.Key != nil {
 		c.Key = *r.Key
@@ -176,15 +176,22 @@ func (r *Request) validate() error {
 	return nil
 }
 
-// permit returns an error if the client has sent a field for trusted callers and is none.
-func (r *Request) permit(client identity.Client) error {
+// A Use has the parts of a request that may need a permission.
+type Use struct {
+	Op     bucket.Op
+	Key    bool // the client has chosen the key
+	Inline bool // the client has sent the limit's parameters
+}
+
+// Permit returns an error if an admitted client lacks the permission for a request.
+func Permit(client identity.Client, u Use) error {
 	switch {
 	case client.Trusted:
-	case r.Key != nil:
+	case u.Key:
 		return Untrusted(client, "a key")
-	case r.inline():
+	case u.Inline:
 		return Untrusted(client, "an inline limit")
-	case r.Cost != nil && *r.Cost < 0:
+	case u.Op.Needs() == bucket.TrustedCaller:
 		return Untrusted(client, "a negative cost")
 	}
 	return nil

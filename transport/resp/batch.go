@@ -4,11 +4,13 @@ import (
 	"sync"
 
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/identity"
 )
 
 // A batch has the checks of commands that follow each other, until they are decided together. Batches come from a pool,
 // so that idle connections need no memory for them.
 type batch struct {
+	client   identity.Client // as admitted for these commands; an AUTH behind them does not change it
 	checks   []node.Check
 	answers  []node.Answer
 	commands []waiting
@@ -36,6 +38,7 @@ const (
 func (c *conn) ask(f form, checks ...node.Check) {
 	if c.batch == nil {
 		c.batch = batches.Get().(*batch)
+		c.batch.client = c.caller.Client
 	}
 	b := c.batch
 	b.checks, b.commands = append(b.checks, checks...), append(b.commands, waiting{len(checks), f})
@@ -57,14 +60,14 @@ func (c *conn) decide() {
 		return
 	}
 	c.batch = nil
-	turn, err := s.config.Queue.Wait(s.ctx, c.caller.Addr, checkBytes*len(b.checks))
+	turn, err := s.gate.Wait(s.ctx, b.client.Addr, checkBytes*len(b.checks))
 	if err != nil { // the server has closed the connection
 		c.ended = true
 		return
 	}
 	defer turn.End()
 	b.answers = append(b.answers, make([]node.Answer, len(b.checks))...)
-	s.config.Limiter.Check(s.ctx, turn.Waited, b.checks, b.answers)
+	s.gate.Decide(s.ctx, b.client, turn.Waited, b.checks, b.answers)
 	rest := b.answers
 	for _, w := range b.commands {
 		w.write(&c.out, rest[:w.checks])
@@ -72,7 +75,7 @@ func (c *conn) decide() {
 	}
 	clear(b.checks)
 	clear(b.answers)
-	*b = batch{b.checks[:0], b.answers[:0], b.commands[:0]}
+	*b = batch{checks: b.checks[:0], answers: b.answers[:0], commands: b.commands[:0]}
 	batches.Put(b)
 }
 

@@ -33,7 +33,7 @@ func (c *conn) admit() error {
 		}
 	}
 	who.known, who.evidence.Authorization = true, c.authorization
-	switch who.Client, who.refusal = c.server.config.Identity.Admit(who.evidence); {
+	switch who.Client, who.refusal = c.server.gate.Admit(who.evidence); {
 	case who.refusal == nil:
 	case c.authorization == "":
 		who.refusal = errNoAuth
@@ -47,11 +47,14 @@ func (c *conn) admit() error {
 
 // admitKeys returns an error if the client may not name keys. It is that of the other ports.
 func (c *conn) admitKeys() error {
-	if err := c.admit(); err != nil || c.caller.Trusted {
+	if err := c.admit(); err != nil {
 		return err
 	}
-	err := coded(request.Untrusted(c.caller.Client, "a key"))
-	if c.server.config.Identity.WantsTokens() {
+	err := request.Permit(c.caller.Client, request.Use{Key: true})
+	if err == nil {
+		return nil
+	}
+	if err = coded(err); c.server.config.Identity.WantsTokens() {
 		return fmt.Errorf("%w; a token with may: [key] in the file of --tokens makes a trusted caller", err)
 	}
 	return err

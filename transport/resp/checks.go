@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -131,13 +130,13 @@ func (r *reply) figures(a *node.Answer) {
 	}
 }
 
-func release(c *conn, cmd command) error { return c.useLease(c.server.config.Leases.Release, cmd[1]) }
-func renew(c *conn, cmd command) error   { return c.useLease(c.server.config.Leases.Renew, cmd[1]) }
+func release(c *conn, cmd command) error { return c.useLease(bucket.OpRelease, cmd[1]) }
+func renew(c *conn, cmd command) error   { return c.useLease(bucket.OpRenew, cmd[1]) }
 
 // useLease ends or renews a lease. It answers 1, or 0 if the lease has run out.
-func (c *conn) useLease(use func(context.Context, string) error, lease []byte) error {
+func (c *conn) useLease(op bucket.Op, lease []byte) error {
 	r := c.reply() // the checks before this command are decided first
-	switch err := use(c.server.ctx, string(lease)); {
+	switch err := c.server.gate.Lease(c.server.ctx, op, string(lease)); {
 	case err == nil:
 		r.int(1)
 	case errors.Is(err, node.ErrNoLease):

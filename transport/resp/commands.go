@@ -36,8 +36,8 @@ func init() {
 
 		{name: "TOKENRING.CHECK", usage: "limit key [cost] [WITHLEASE]", least: 2, most: 4, run: checkLimit, firstKey: 2, lastKey: 2, writes: true},
 		// A lease counts as a key, since some clients of Redis Cluster cannot send a command without one.
-		{name: "TOKENRING.RELEASE", usage: "lease", least: 1, most: 1, run: release, firstKey: 1, lastKey: 1, writes: true},
-		{name: "TOKENRING.RENEW", usage: "lease", least: 1, most: 1, run: renew, firstKey: 1, lastKey: 1, writes: true},
+		{name: "TOKENRING.RELEASE", usage: "lease", least: 1, most: 1, run: release, firstKey: 1, lastKey: 1, writes: true, open: true},
+		{name: "TOKENRING.RENEW", usage: "lease", least: 1, most: 1, run: renew, firstKey: 1, lastKey: 1, writes: true, open: true},
 
 		{name: "MULTI", run: multi, atOnce: true},
 		{name: "EXEC", run: exec, atOnce: true},

@@ -8,9 +8,9 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime/debug"
 	"time"
 
+	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/secure"
 	"github.com/tokenring/tokenring/transport/sockets"
 )
@@ -52,11 +52,10 @@ func (s *Server) serve(socket net.Conn, id int64) {
 	defer context.AfterFunc(s.ctx, func() { _ = socket.Close() })()
 	defer context.AfterFunc(s.serving, func() { _ = socket.SetReadDeadline(time.Now()) })()
 	defer c.net.Close()
-	defer func() {
-		if v := recover(); v != nil { // a bug costs one connection and not the process
-			s.config.Logger.Error("a command of a Redis client panicked", "panic", v, "stack", string(debug.Stack()))
-		}
-	}()
+	defer s.gate.Recover(func(e *request.Error) { // later responses would not match their commands, so none follows
+		c.out.fail(coded(e))
+		c.send()
+	})
 	c.since = time.Now()
 	if c.wakeAt(c.since.Add(readTimeout)) != nil || c.handshake() != nil {
 		return

@@ -24,6 +24,7 @@ import (
 
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/sockets"
 )
@@ -48,6 +49,7 @@ type Config struct {
 // Server answers Redis clients.
 type Server struct {
 	config  Config
+	gate    *admission.Gate
 	ctx     context.Context // of all checks; ends when Close stops waiting
 	cancel  context.CancelFunc
 	serving context.Context // ends when Close begins
@@ -63,6 +65,7 @@ func New(c Config) *Server {
 		c.Others = func() []Node { return nil }
 	}
 	s := &Server{config: c}
+	s.gate = admission.New(admission.Config{Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.serving, s.stop = context.WithCancel(context.Background())
 	return s

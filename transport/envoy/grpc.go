@@ -1,0 +1,74 @@
+package envoy
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/tokenring/tokenring/transport/fairqueue"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// Register adds the service to a gRPC server. If the server decodes with [Decode] and has no interceptor, a call
+// is admitted and queued before its message is decoded.
+func (s *Service) Register(to grpc.ServiceRegistrar) {
+	desc := rlsv3.RateLimitService_ServiceDesc
+	generated := desc.Methods[0]
+	desc.Methods = []grpc.MethodDesc{{MethodName: generated.MethodName, Handler: func(
+		server any, ctx context.Context, receive func(any) error, intercept grpc.UnaryServerInterceptor,
+	) (any, error) {
+		if intercept != nil {
+			return generated.Handler(server, ctx, receive, intercept)
+		}
+		in := &incoming{ctx: ctx, gate: s.gate}
+		return s.serve(in, &in.RateLimitRequest, func() error { return receive(in) })
+	}}}
+	to.RegisterService(&desc, s)
+}
+
+// ShouldRateLimit answers a call over gRPC.
+func (s *Service) ShouldRateLimit(ctx context.Context, r *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
+	in := incoming{ctx: ctx, gate: s.gate}
+	return s.serve(&in, r, func() error { return in.wait(proto.Size(r)) })
+}
+
+// An incoming is a request that Decode queues before it decodes it. To other codecs it is the plain request.
+type incoming struct {
+	rlsv3.RateLimitRequest
+	ctx  context.Context // of the call
+	gate *admission.Gate
+	turn fairqueue.Turn
+}
+
+// wait blocks until a message of this size in bytes has its turn.
+func (in *incoming) wait(size int) (err error) {
+	var from netip.Addr
+	if p, ok := peer.FromContext(in.ctx); ok {
+		from = identity.Peer(p.Addr)
+	}
+	in.turn, err = in.gate.Wait(in.ctx, from, size)
+	return err
+}
+
+// serve responds to a call. After receive, the call has its turn and r is decoded.
+func (s *Service) serve(in *incoming, r *rlsv3.RateLimitRequest, receive func() error) (_ *rlsv3.RateLimitResponse, err error) {
+	defer func() { s.metrics.countError(err) }()
+	defer s.gate.Recover(func(e *request.Error) { err = admission.Status(e) })
+	client, err := s.gate.AdmitEnvoyCall(in.ctx, &s.callers)
+	if err != nil {
+		return nil, admission.Status(err)
+	}
+	defer in.turn.End()
+	if err := receive(); err != nil {
+		return nil, cmp.Or(status.FromContextError(in.ctx.Err()).Err(), err)
+	}
+	return s.answer(in.ctx, client, in.turn.Waited, r)
+}

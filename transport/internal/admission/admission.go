@@ -1,0 +1,94 @@
+// Package admission is the one path from a front end to the node. HTTP, gRPC, RESP and Envoy's service collect
+// evidence about the sender, decode and encode. A Gate has all rules in between:
+//
+//	evidence ─ Admit ─> client ─ Wait ─> decode ─ Decide ─> encode      all under Recover
+//	           identity          fair queue       permission, timeout
+//
+// Three differences between callers are intended:
+//
+//   - A gateway forwards the Authorization header of its client, so it cannot present a token: see AdmitGateway.
+//   - Envoy is also trusted by its network (AdmitEnvoy), and its deadline shortens the wait for owners (ForEnvoy).
+//   - A lease is its own credential, so gateways can release one without a token: see Lease.
+package admission
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/netip"
+	"runtime/debug"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/fairqueue"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// Config has the parts that all front ends of a node share.
+type Config struct {
+	Limiter  request.Limiter
+	Leases   request.Leaser // nil if there are none
+	Identity *identity.Resolver
+	Queue    *fairqueue.Queue // nil lets no message wait
+	Logger   *slog.Logger     // nil logs nothing
+
+	// Identify returns the header that identifies the clients of a limit, or "". Only gateways need it.
+	Identify func(limit string) string
+}
+
+// A Gate admits the requests of one front end. It is safe for concurrent use.
+type Gate struct{ config Config }
+
+// New returns a gate.
+func New(c Config) *Gate {
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	return &Gate{c}
+}
+
+// InProcess is the client of a call that does not come over a connection.
+var InProcess = identity.Client{Trusted: true}
+
+// Admit returns the sender of a request, or an error if it may not send checks.
+func (g *Gate) Admit(e identity.Evidence) (identity.Client, error) { return g.config.Identity.Admit(e) }
+
+// Wait blocks until a message of this size in bytes has its turn in the fair queue. The caller ends the turn.
+func (g *Gate) Wait(ctx context.Context, peer netip.Addr, size int) (fairqueue.Turn, error) {
+	return g.config.Queue.Wait(ctx, peer, size)
+}
+
+// Decide sets answers[i] to the response to checks[i]. waited is the time that they spent in the queue. If the
+// client lacks the permission for one check, none is applied. Front ends that report errors per check call
+// request.Permit earlier.
+func (g *Gate) Decide(ctx context.Context, client identity.Client, waited time.Duration, checks []node.Check, answers []node.Answer) {
+	for i := range checks {
+		if err := request.Permit(client, request.Use{Op: checks[i].Op(), Inline: checks[i].Inline}); err != nil {
+			for j := range answers {
+				answers[j] = node.Answer{Err: err}
+			}
+			return
+		}
+	}
+	g.config.Limiter.Check(ctx, waited, checks, answers)
+}
+
+// Lease applies an operation with the permission bucket.LeaseHolder. It needs no admitted client.
+func (g *Gate) Lease(ctx context.Context, op bucket.Op, lease string) error {
+	switch {
+	case g.config.Leases == nil || op.Needs() != bucket.LeaseHolder:
+		return node.ErrNoLease
+	case op == bucket.OpRenew:
+		return g.config.Leases.Renew(ctx, lease)
+	}
+	return g.config.Leases.Release(ctx, lease)
+}
+
+// Recover is deferred by each goroutine that serves a request. A panic is logged and fails only that request: a
+// process that exits loses buckets, and the same request could end the next node. fail encodes the response.
+func (g *Gate) Recover(fail func(*request.Error)) {
+	if v := recover(); v != nil {
+		g.config.Logger.Error("a request panicked", "panic", v, "stack", string(debug.Stack()))
+		fail(&request.Error{Code: request.Internal, Message: "a mistake in the program, see its log"})
+	}
+}

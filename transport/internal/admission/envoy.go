@@ -1,0 +1,128 @@
+package admission
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"math"
+	"net/netip"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// nearby are the networks whose calls are answered unless others are given: loopback, private and link-local ones.
+var nearby = prefixes("127.0.0.0/8", "::1/128", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10",
+	"169.254.0.0/16", "fc00::/7", "fe80::/10")
+
+func prefixes(list ...string) (all []netip.Prefix) {
+	for _, p := range list {
+		all = append(all, netip.MustParsePrefix(p))
+	}
+	return all
+}
+
+// EnvoyCallers says which callers Envoy's service accepts, besides those with a token or a client certificate.
+type EnvoyCallers struct {
+	Networks []netip.Prefix // nil for loopback and private networks
+	// Certified verifies the client certificate of a gRPC call. If it is set, nothing else admits such a call.
+	Certified func(tls.ConnectionState) error
+
+	strangers strangers
+}
+
+// AdmitEnvoy returns the sender of a request to Envoy's service. Descriptors name keys, so the result is a trusted
+// caller or an error.
+func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.Client, error) {
+	from := identity.Networks{Prefixes: callers.Networks, Explicit: true}
+	if callers.Networks == nil {
+		from = identity.Networks{Prefixes: nearby}
+	}
+	client, err := g.config.Identity.AdmitFrom(e, from)
+	switch {
+	case err != nil:
+		err = fmt.Errorf("%w, a client certificate, or an address in --envoy-callers", err)
+	case client.Trusted:
+		return client, nil
+	case client.Doubt != nil:
+		err = &request.Error{Code: request.PermissionDenied, Message: "the caller cannot be identified: " + client.Doubt.Error()}
+	default:
+		err = &request.Error{Code: request.PermissionDenied, Message: fmt.Sprintf("%v is not in --envoy-callers", client.Addr)}
+	}
+	callers.strangers.note(g.config.Logger, client.Addr)
+	return identity.Client{}, err
+}
+
+// AdmitEnvoyCall is AdmitEnvoy for a gRPC call.
+func (g *Gate) AdmitEnvoyCall(ctx context.Context, callers *EnvoyCallers) (identity.Client, error) {
+	p, connected := peer.FromContext(ctx)
+	switch {
+	case !connected:
+		return InProcess, nil
+	case p.Addr.Network() == "unix" && g.config.Identity.Anonymous():
+		return identity.Client{Trusted: true}, nil // the permissions of the socket file decide who can connect
+	case callers.Certified != nil:
+		info, _ := p.AuthInfo.(credentials.TLSInfo)
+		if err := callers.Certified(info.State); err != nil {
+			return identity.Client{}, &request.Error{Code: request.Unauthenticated, Message: err.Error()}
+		}
+		return identity.Client{Addr: identity.Peer(p.Addr), Trusted: true}, nil
+	}
+	return g.AdmitEnvoy(callers, g.EvidenceOf(ctx))
+}
+
+// A TimedLimiter decides checks within the time that a caller has, as node.Node does.
+type TimedLimiter interface {
+	CheckWithin(ctx context.Context, budget time.Duration, checks []node.Check, answers []node.Answer)
+}
+
+// ForEnvoy returns a limiter that responds before the deadline of a call, since Envoy fails open after it. Other
+// front ends do not use it: an untrusted client could force the failure policy with a short deadline.
+func ForEnvoy(l TimedLimiter) request.Limiter { return beforeDeadline{l} }
+
+type beforeDeadline struct{ limiter TimedLimiter }
+
+// Check gives other nodes half of the remaining time. The rest is for the round trip between the caller and this
+// node, which is slowest just when the timeout is used up: during a failover.
+func (l beforeDeadline) Check(ctx context.Context, waited time.Duration, checks []node.Check, answers []node.Answer) {
+	budget := time.Duration(math.MaxInt64)
+	if end, ok := ctx.Deadline(); ok {
+		budget = time.Until(end) / 2
+	}
+	l.limiter.CheckWithin(ctx, node.BudgetAfter(waited, budget), checks, answers)
+}
+
+// strangers logs who was refused, once for each network.
+type strangers struct {
+	mu    sync.Mutex // guards known
+	known map[netip.Prefix]bool
+}
+
+// mostStrangers bounds how many lines refused callers can cause.
+const mostStrangers = 100
+
+func (s *strangers) note(log *slog.Logger, caller netip.Addr) {
+	bits := 24
+	if caller.Is6() {
+		bits = 64
+	}
+	network, _ := caller.Prefix(bits) // the zero value for an unknown address
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.known[network] || len(s.known) >= mostStrangers {
+		return
+	}
+	if s.known == nil {
+		s.known = map[netip.Prefix]bool{}
+	}
+	s.known[network] = true
+	log.Warn("refused a call of Envoy's rate limit service: if the caller is an Envoy of yours, "+
+		"add its network to --envoy-callers, which then has to name all of them", "caller", caller, "network", network)
+}

@@ -1,0 +1,35 @@
+package admission
+
+import (
+	"cmp"
+	"net/netip"
+
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// AdmitGateway returns an error if a gateway may not send checks for its clients.
+func (g *Gate) AdmitGateway(gateway netip.Addr) error { return g.config.Identity.AdmitGateway(gateway) }
+
+// Headers are those of the request that a gateway forwards.
+type Headers interface {
+	Peek(name string) []byte // the first value
+}
+
+// AppendForGateway appends a check of each named limit for the client of a gateway. The key is the value of the
+// header that the limit names, or else the address of the client.
+func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Headers, names []string) ([]node.Check, error) {
+	r, address := request.Request{Limits: names}, ""
+	for _, name := range names {
+		key := ""
+		if header := g.config.Identify(name); header != "" {
+			key = g.config.Identity.NamedBy(header, e.Peer, string(sent.Peek(header)))
+		}
+		if key == "" && address == "" {
+			address = g.config.Identity.ResolveFor(e).Key()
+		}
+		r.Keys = append(r.Keys, cmp.Or(key, address))
+	}
+	return r.Append(to, InProcess) // the node has chosen the keys, so the client needs no trust
+}
