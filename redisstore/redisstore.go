@@ -120,6 +120,9 @@ type shared struct {
 // now returns what time it is in Redis, as far as that is known.
 func (s *shared) now() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
 
+// silenceLibrary writes a global variable, which running stores read.
+var silenceLibrary = sync.OnceFunc(logging.Disable)
+
 // New returns a store for the servers of the URL. It does not connect: the first checks do. It also turns off
 // go-redis's own log for the whole process, since callers get every error.
 func New(c Config) (*Store, error) {
@@ -128,7 +131,7 @@ func New(c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	logging.Disable()
+	silenceLibrary()
 	s := &Store{
 		idle:   max(1, c.IdleTTL.Milliseconds()),
 		shared: &shared{timeout: c.Timeout, script: redis.NewScript(source), failures: failureLog{log: c.Logger}},

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"os"
 	"regexp"
@@ -20,6 +19,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/input"
 )
 
 const (
@@ -146,12 +147,7 @@ var wrongName = regexp.MustCompile(`x509: (cannot validate certificate for|certi
 // local reports whether the address is on this machine.
 func (a *address) local() bool {
 	host, _, _ := net.SplitHostPort(a.addr)
-	return host == "" || isLoopback(host)
-}
-
-func isLoopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
+	return host == "" || input.IsLoopback(host)
 }
 
 // A refusedError is the error that a node has answered with.

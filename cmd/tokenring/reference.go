@@ -18,6 +18,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/tokenring/tokenring/input"
 )
 
 // referenceName is the name of the command, and of the program that it takes the place of.
@@ -139,7 +141,7 @@ func (r *reference) values(own values) (values, error) {
 // mayDebug reports whether the debug port can be open where DEBUG_HOST says. Operators can change limits there, so
 // other machines need a token.
 func (r *reference) mayDebug(own values) bool {
-	return r.debug.host == "" || isLoopback(r.debug.host) || own["tokens"].value != ""
+	return r.debug.host == "" || input.IsLoopback(r.debug.host) || own["tokens"].value != ""
 }
 
 // certified returns the check of a caller's certificate. Its authority was already checked in the handshake.

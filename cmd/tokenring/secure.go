@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"strings"
 
 	"github.com/tokenring/tokenring/input"
@@ -18,8 +17,8 @@ import (
 // needed together: gossip keys protect the gossip port, and certificates protect the peer port.
 var joinSettings = []string{"gossip-keys", "peer-cert", "peer-key", "peer-ca"}
 
-// loadTokens reads the tokens file. It returns an error if other machines can reach the admin port and no
-// token may admin, and with --require-secure also if tokens would be sent in plain text.
+// loadTokens reads the tokens file. With --require-secure, it returns an error
+// if tokens would be sent in plain text.
 func (s *Settings) loadTokens(all values) error {
 	if s.TokensFile != "" {
 		data, err := readFile(s.TokensFile)
@@ -32,13 +31,10 @@ func (s *Settings) loadTokens(all values) error {
 		}
 	}
 	port := reachable("http", s.HTTP, "grpc", s.GRPC, "resp", s.RESP, "admin", s.Admin)
-	switch {
-	case s.RequireSecure && s.Tokens != nil && (s.clients == nil || s.PlainHTTP) && port != "":
+	if s.RequireSecure && s.Tokens != nil && (s.clients == nil || s.PlainHTTP) && port != "" {
 		return fmt.Errorf("%s: tokens would be sent to the --%s port in plain text: "+
 			"want --tls-cert and --tls-key, or addresses on 127.0.0.1",
 			all["require-secure"].origin, port)
-	case reachable("admin", s.Admin) != "" && (s.Tokens == nil || !s.Tokens.Grant(identity.MayAdmin)):
-		return fmt.Errorf("%s: %w", all["admin"].origin, errNoOperator)
 	}
 	return nil
 }
@@ -52,16 +48,15 @@ func (s *Settings) parseTokens(data []byte) (*identity.Tokens, error) {
 	return tokens, err
 }
 
-var errNoOperator = errors.New("other machines can reach this port: " +
-	"want --tokens with a token that may admin, or an address on 127.0.0.1")
-
 // watchTokens returns the watcher of the tokens file.
 func (s *Settings) watchTokens(log *slog.Logger) *watcher {
 	replace := func(data [][]byte) error {
 		// Tokens with which the node would not start are refused here too.
 		next, err := s.parseTokens(data[0])
-		if err == nil && reachable("admin", s.Admin) != "" && !next.Grant(identity.MayAdmin) {
-			err = fmt.Errorf("--admin: %w", errNoOperator)
+		if err == nil {
+			with := *s
+			with.Tokens = next
+			err = with.validate(nil)
 		}
 		if err != nil {
 			return err
@@ -124,8 +119,6 @@ func (s *Settings) loadSecurity(all values) error {
 	case s.AcceptPlain && s.RequireSecure:
 		return fmt.Errorf("%s: nodes without keys could join, which %s forbids: want only one of the two",
 			all["accept-plain"].origin, all["require-secure"].origin)
-	case s.AcceptPlain && len(given) == 0:
-		return fmt.Errorf("%s: this node itself has no keys: want %s too", all["accept-plain"].origin, strings.Join(missing, ", "))
 	case len(given) == 0 && s.RequireSecure && s.openPort() != "":
 		return fmt.Errorf("%s: other machines can reach the --%s port: want %s, or addresses on 127.0.0.1",
 			all["require-secure"].origin, s.openPort(), strings.Join(missing, ", "))
@@ -153,7 +146,7 @@ func (s *Settings) openPort() string { return reachable("gossip", s.Gossip, "pee
 // machines can reach, or "" if there is none.
 func reachable(ports ...string) string {
 	for i := 0; i+1 < len(ports); i += 2 {
-		if host, _, _ := net.SplitHostPort(ports[i+1]); ports[i+1] != "" && !isLoopback(host) {
+		if input.Exposed(ports[i+1]) {
 			return ports[i]
 		}
 	}

@@ -73,7 +73,7 @@ func serve(ctx context.Context, s Settings, stderr io.Writer) error {
 	}
 	n, err := embedded.New(c)
 	if err != nil {
-		return errors.Join(err, c.Ports.Close())
+		return errors.Join(values{}.locate(err), c.Ports.Close())
 	}
 	watchers := append(s.watchers(n.Limits(), c.Registry, log), s.useRules(n.Envoy(), c.Registry, log)...)
 	manager := serviceManager(os.Getenv(managerVariable))
@@ -83,7 +83,7 @@ func serve(ctx context.Context, s Settings, stderr io.Writer) error {
 		for _, w := range watchers {
 			w.Start()
 		}
-		s.warn(ctx, log)
+		s.warn(log)
 		log.Info("started", "version", c.Version, "http", listenAddrs(c.Ports.HTTP), "grpc", listenAddrs(c.Ports.GRPC),
 			"resp", listenAddrs(c.Ports.RESP), "admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
 			"backend", s.Backend, "secure", s.securedPorts())
@@ -119,17 +119,11 @@ func (s *Settings) logger(stderr io.Writer) *slog.Logger {
 
 // config returns the configuration of the node. It opens the ports, except that of gossip.
 func (s *Settings) config(log *slog.Logger) (embedded.Config, error) {
-	c := s.Config
+	c := s.withCertificates()
 	c.Version, c.Registry, c.Logger = buildInfo().Version, prometheus.NewRegistry(), log
 	// A quarter of the files that this process may open is left for connections with other nodes. Without
 	// them, the others would take this node for dead.
 	c.MaxConns = min(c.MaxConns, openFiles()/4*3)
-	if s.clients != nil {
-		c.ClientCerts = s.clients.Certificates
-	}
-	if s.peers != nil {
-		c.PeerCerts = s.peers.Certificates
-	}
 	if err := s.listen(&c.Ports); err != nil {
 		return c, errors.Join(err, c.Ports.Close())
 	}

@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"log/slog"
 	"net/netip"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -64,6 +66,7 @@ type Settings struct {
 // text.
 type setting struct {
 	name  string
+	field string // of embedded.Config, if its validator checks the value
 	kind  string // what the value is, for the help
 	value string // default
 	usage string
@@ -75,12 +78,12 @@ type setting struct {
 const switchKind = "bool"
 
 var settings = []setting{
-	{name: "id", kind: "name",
+	{name: "id", field: "ID", kind: "name",
 		usage: "name of the node; keep it across restarts, so that the node gets its keys back (default host name)",
-		set:   func(s *Settings, v string) error { return setID(&s.ID, v) }},
-	{name: "cluster", kind: "name", value: "tokenring",
+		set:   func(s *Settings, v string) error { s.ID = v; return nil }},
+	{name: "cluster", field: "Cluster", kind: "name", value: nodeDefaults.Cluster,
 		usage: "name of the cluster; nodes with another one are refused, so each cluster needs its own",
-		set:   func(s *Settings, v string) error { return setName(&s.Cluster, v) }},
+		set:   func(s *Settings, v string) error { s.Cluster = v; return nil }},
 
 	{name: "http", kind: "address", value: ":8080",
 		usage: "listen address for clients over HTTP, and for /healthz and /readyz",
@@ -91,26 +94,26 @@ var settings = []setting{
 	{name: "resp", kind: "address",
 		usage: "listen address for clients that speak the Redis protocol, such as :6379 (default none)",
 		set:   func(s *Settings, v string) error { return setOptional(&s.RESP, v, setListen) }},
-	{name: "resp-advertise", kind: "address",
+	{name: "resp-advertise", field: "RESPAdvertise", kind: "address",
 		usage: "host:port of a load balancer, which clients of Redis Cluster are told to use (default the addresses of all nodes)",
-		set:   func(s *Settings, v string) error { return setOptional(&s.RESPAdvertise, v, setServer) }},
-	{name: "admin", kind: "address", value: "127.0.0.1:8082",
+		set:   func(s *Settings, v string) error { s.RESPAdvertise = strings.Join(entries(v), ","); return nil }},
+	{name: "admin", field: "Ports.Admin", kind: "address", value: "127.0.0.1:8082",
 		usage: "listen address for operators: metrics, members, limits, keys and pprof",
 		set:   func(s *Settings, v string) error { return setListen(&s.Admin, v) }},
 	{name: "metrics", kind: "address",
 		usage: "listen address for /metrics alone, for scrapers that must not reach the admin port (default off)",
 		set:   func(s *Settings, v string) error { return setOptional(&s.Metrics, v, setListen) }},
-	{name: "gossip", kind: "address", value: ":7946",
+	{name: "gossip", kind: "address", value: nodeDefaults.Gossip,
 		usage: "listen address for gossip, by which nodes find each other; TCP and UDP",
 		set:   func(s *Settings, v string) error { return setListen(&s.Gossip, v) }},
-	{name: "peer", kind: "address", value: ":7947",
+	{name: "peer", kind: "address", value: embedded.DefaultPeer,
 		usage: "listen address for checks and buckets that other nodes send",
 		set:   func(s *Settings, v string) error { return setListen(&s.Peer, v) }},
-	{name: "advertise", kind: "host",
+	{name: "advertise", field: "Advertise", kind: "host",
 		usage: "address, without a port, at which other nodes reach this one; " +
 			"for a container with published ports, that of its machine (default found)",
-		set: func(s *Settings, v string) error { return setOptional(&s.Advertise, v, setAdvertise) }},
-	{name: "join", kind: "host:port,...", list: true,
+		set: func(s *Settings, v string) error { s.Advertise = v; return nil }},
+	{name: "join", field: "Join", kind: "host:port,...", list: true,
 		usage: "gossip addresses of some nodes of the cluster (seeds); a DNS name stands for all its addresses (default none)",
 		set:   func(s *Settings, v string) error { return setJoin(&s.Join, v) }},
 	{name: "unready-alone", kind: switchKind, value: "false",
@@ -132,7 +135,7 @@ var settings = []setting{
 	{name: "require-secure", kind: switchKind, value: "false",
 		usage: "do not start if other machines could join without keys, or if tokens would be sent in plain text (default false)",
 		set:   func(s *Settings, v string) error { return setSwitch(&s.RequireSecure, v) }},
-	{name: "accept-plain", kind: switchKind, value: "false",
+	{name: "accept-plain", field: "AcceptPlain", kind: switchKind, value: "false",
 		usage: "also talk to nodes without keys and certificates, " +
 			"while a running cluster is switched to them or back (default false)",
 		set: func(s *Settings, v string) error { return setSwitch(&s.AcceptPlain, v) }},
@@ -143,53 +146,54 @@ var settings = []setting{
 		usage: "file or directory with limits in the format of envoyproxy/ratelimit, read again when it changes; " +
 			"turns on Envoy's rate limit service (default none)",
 		set: func(s *Settings, v string) error { s.EnvoyConfig = v; return nil }},
-	{name: "backend", kind: "name", value: embedded.BackendCluster,
+	{name: "backend", field: "Backend", kind: "name", value: nodeDefaults.Backend,
 		usage: "where buckets are kept: cluster (in the memory of the nodes) or redis",
-		set: func(s *Settings, v string) error {
-			return setOneOf(&s.Backend, v, embedded.BackendCluster, embedded.BackendRedis)
-		}},
-	{name: "redis-url", kind: "url,...", list: true,
+		set:   func(s *Settings, v string) error { s.Backend = v; return nil }},
+	{name: "redis-url", field: "RedisURL", kind: "url,...", list: true,
 		usage: "URL of a Redis: redis://, rediss:// with TLS, or unix://; several share the keys; " +
 			"redis+cluster:// for a Redis Cluster (default none)",
-		set: func(s *Settings, v string) error { return setRedisURL(&s.RedisURL, v) }},
-	{name: "on-failure", kind: "policy", value: limits.Allow.String(),
+		set: func(s *Settings, v string) error { s.RedisURL = strings.Join(entries(v), ","); return nil }},
+	{name: "on-failure", field: "OnFailure", kind: "policy", value: nodeDefaults.OnFailure.String(),
 		usage: "how to answer if the node that decides for a key does not: " +
 			"allow, deny, local (by a share of the limit) or redis; a limit can have its own policy",
 		set: func(s *Settings, v string) (err error) { s.OnFailure, err = limits.ParsePolicy(v); return err }},
-	{name: "data", kind: "dir", usage: "directory where this node keeps its buckets and the edits of limits, so that they outlive a stop of all nodes (default none)",
-		set: func(s *Settings, v string) error { s.DataDir = v; return nil }},
-	{name: "snapshot", kind: "duration", value: "30s", usage: "how often the buckets are written there; a power cut of all nodes forgets what was spent since",
-		set: func(s *Settings, v string) error { return setDuration(&s.Snapshot, v, time.Second, noMaximum) }},
-	{name: "forward-timeout", kind: "duration", value: "100ms", usage: "the whole time budget for asking another node or Redis",
-		set: func(s *Settings, v string) error { return setDuration(&s.ForwardTimeout, v, 1, time.Minute) }},
-	{name: "replicas", kind: "number", value: "1",
+	{name: "data", field: "Data", kind: "dir",
+		usage: "directory where this node keeps its buckets and the edits of limits, so that they outlive a stop of all nodes (default none)",
+		set:   func(s *Settings, v string) error { s.DataDir = v; return nil }},
+	{name: "snapshot", field: "Snapshot", kind: "duration", value: durationText(nodeDefaults.Snapshot),
+		usage: "how often the buckets are written there; a power cut of all nodes forgets what was spent since",
+		set:   func(s *Settings, v string) error { return parseDuration(&s.Snapshot, v) }},
+	{name: "forward-timeout", field: "ForwardTimeout", kind: "duration", value: durationText(nodeDefaults.ForwardTimeout),
+		usage: "the whole time budget for asking another node or Redis",
+		set:   func(s *Settings, v string) error { return parseDuration(&s.ForwardTimeout, v) }},
+	{name: "replicas", field: "Replicas", kind: "number", value: strconv.Itoa(nodeDefaults.Replicas),
 		usage: "copies of each bucket on another node: 0 or 1",
-		set:   func(s *Settings, v string) error { return setNumber(&s.Replicas, v, 0, 1) }},
-	{name: "max-keys", kind: "number", value: "1000000",
+		set:   func(s *Settings, v string) error { return parseNumber(&s.Replicas, v) }},
+	{name: "max-keys", field: "MaxKeys", kind: "number", value: strconv.Itoa(nodeDefaults.MaxKeys),
 		usage: "most buckets that this node holds, and most buckets in its copies for other nodes",
-		set:   func(s *Settings, v string) error { return setNumber(&s.MaxKeys, v, 1, 1<<31-1) }},
-	{name: "max-conns", kind: "number", value: "20000",
+		set:   func(s *Settings, v string) error { return parseNumber(&s.MaxKeys, v) }},
+	{name: "max-conns", field: "MaxConns", kind: "number", value: strconv.Itoa(nodeDefaults.MaxConns),
 		usage: "open connections over HTTP, as many of Redis clients, and a quarter as many over gRPC; " +
 			"an address that is no trusted proxy or caller gets a tenth, and over gRPC a 200th",
-		set: func(s *Settings, v string) error { return setNumber(&s.MaxConns, v, 1, 1<<31-1) }},
-	{name: "idle-ttl", kind: "duration", value: "1h",
+		set: func(s *Settings, v string) error { return parseNumber(&s.MaxConns, v) }},
+	{name: "idle-ttl", field: "IdleTTL", kind: "duration", value: durationText(nodeDefaults.IdleTTL),
 		usage: "how long a bucket with rate 0, which never refills, is kept after its last check",
-		set:   func(s *Settings, v string) error { return setDuration(&s.IdleTTL, v, 1, noMaximum) }},
+		set:   func(s *Settings, v string) error { return parseDuration(&s.IdleTTL, v) }},
 
-	{name: "trusted-proxies", kind: "prefix,...", value: "127.0.0.0/8,::1/128", list: true,
+	{name: "trusted-proxies", kind: "prefix,...", value: prefixesText(nodeDefaults.TrustedProxies), list: true,
 		usage: "proxies and gateways that are believed when they say who their client is, in X-Forwarded-For and other headers",
 		set:   func(s *Settings, v string) error { return setPrefixes(&s.TrustedProxies, v) }},
-	{name: "client-ip-header", kind: "name", value: "X-Forwarded-For",
+	{name: "client-ip-header", field: "ClientIPHeader", kind: "name", value: nodeDefaults.ClientIPHeader,
 		usage: "header in which trusted proxies send the address of the client; " +
 			"also Forwarded, or one with a single address such as CF-Connecting-IP",
-		set: func(s *Settings, v string) error { return setHeader(&s.ClientIPHeader, v) }},
+		set: func(s *Settings, v string) error { s.ClientIPHeader = v; return nil }},
 	{name: "proxy-protocol", kind: switchKind, value: "false",
 		usage: "trusted proxies may begin connections with the PROXY protocol, version 1 or 2 (default false)",
 		set:   func(s *Settings, v string) error { return setSwitch(&s.ProxyProtocol, v) }},
-	{name: "keepalive-timeout", kind: "duration", value: "620s",
+	{name: "keepalive-timeout", field: "KeepAlive", kind: "duration", value: durationText(nodeDefaults.KeepAlive),
 		usage: "how long an idle connection over HTTP stays open; load balancers must close theirs earlier",
-		set:   func(s *Settings, v string) error { return setDuration(&s.KeepAlive, v, 1, noMaximum) }},
-	{name: "trusted-callers", kind: "prefix,...", value: "127.0.0.0/8,::1/128", list: true,
+		set:   func(s *Settings, v string) error { return parseDuration(&s.KeepAlive, v) }},
+	{name: "trusted-callers", kind: "prefix,...", value: prefixesText(nodeDefaults.TrustedCallers), list: true,
 		usage: "clients that may send a key, an inline limit or a negative cost; " +
 			"the two default networks stand for processes on this machine",
 		set: func(s *Settings, v string) error { return setPrefixes(&s.TrustedCallers, v) }},

@@ -62,7 +62,7 @@ func (s Settings) with(all values, hostname func() (string, error)) (Settings, e
 		}
 	}
 	for _, step := range []func(values) error{
-		s.checkRedis, s.loadSecurity, s.loadTLS, s.loadTokens, s.loadLimits, s.loadEnvoy,
+		s.loadSecurity, s.loadTLS, s.loadTokens, s.validate, s.loadLimits, s.loadEnvoy,
 	} {
 		if err := step(all); err != nil {
 			return Settings{}, err
@@ -260,22 +260,8 @@ func setHostname(to *string, hostname func() (string, error)) error {
 	if err != nil {
 		return fmt.Errorf("--id: read host name: %w: give the node a name with --id", err)
 	}
-	if setID(to, name) != nil {
+	if *to = name; (&embedded.Config{ID: name}).Validate() != nil {
 		return fmt.Errorf("--id: the host name %q does not fit: give the node a name with --id, %s", name, nameWanted)
-	}
-	return nil
-}
-
-// checkRedis returns an error if a setting needs --redis-url, or if Redis would have to stand in for itself.
-func (s *Settings) checkRedis(all values) error {
-	byFailure := s.OnFailure == limits.Redis
-	switch {
-	case s.Backend == embedded.BackendRedis && s.RedisURL == "":
-		return fmt.Errorf("%s: redis needs --redis-url", all["backend"].origin)
-	case byFailure && s.Backend == embedded.BackendRedis:
-		return fmt.Errorf("%s: redis cannot stand in for --backend redis: want allow, deny or local", all["on-failure"].origin)
-	case byFailure && s.RedisURL == "":
-		return fmt.Errorf("%s: redis needs --redis-url", all["on-failure"].origin)
 	}
 	return nil
 }

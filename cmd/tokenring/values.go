@@ -1,20 +1,17 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/redisstore"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -39,14 +36,6 @@ func checkLimitName(v string) error {
 	return setName(&v, v)
 }
 
-// setID is setName for the id of a node. It refuses the names that stand for a kind of limit in answers.
-func setID(to *string, v string) error {
-	if v == limits.InlineName || v == limits.UnknownName {
-		return fmt.Errorf("%q is reserved: want another name", v)
-	}
-	return setName(to, v)
-}
-
 func setOneOf(to *string, v string, allowed ...string) error {
 	if !slices.Contains(allowed, v) {
 		return fmt.Errorf("%q is unknown: want %s", v, strings.Join(allowed, " or "))
@@ -66,16 +55,8 @@ func setOptional(to *string, v string, set func(*string, string) error) error {
 
 func setListen(to *string, v string) error {
 	host, port, err := net.SplitHostPort(v)
-	if err != nil || !validPort(port, 0) || host != "" && !validHost(host) {
+	if err != nil || !input.ValidPort(port, 0) || host != "" && !input.ValidHost(host) {
 		return fmt.Errorf("%q is not an address: want host:port or :port, port 0 to 65535", v)
-	}
-	*to = v
-	return nil
-}
-
-func setAdvertise(to *string, v string) error {
-	if ip, err := netip.ParseAddr(v); !validHost(v) || err == nil && ip.IsUnspecified() {
-		return fmt.Errorf("%q is not a host: want an IP address or a name that others can reach, without a port", v)
 	}
 	*to = v
 	return nil
@@ -83,14 +64,8 @@ func setAdvertise(to *string, v string) error {
 
 // setHeader accepts the name of an HTTP header.
 func setHeader(to *string, v string) error {
-	if v == "" || strings.ContainsFunc(v, func(r rune) bool {
-		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
-		return !letter && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
-	}) {
-		return fmt.Errorf("%q is not the name of a header: want such as X-Forwarded-For, without a colon", v)
-	}
 	*to = v
-	return nil
+	return input.HeaderName(v)
 }
 
 func setJoin(to *[]string, v string) error {
@@ -98,41 +73,8 @@ func setJoin(to *[]string, v string) error {
 	if len(seeds) == 0 && v != "" {
 		return fmt.Errorf("%q names no seed: want host:port, or leave it out for a cluster of its own", v)
 	}
-	for _, seed := range seeds {
-		if host, port, err := net.SplitHostPort(seed); err != nil || !validHost(host) || !validPort(port, 1) {
-			return fmt.Errorf("%q is not a seed: want host:port, port 1 to 65535", seed)
-		}
-	}
 	*to = seeds
 	return nil
-}
-
-func validHost(s string) bool {
-	if _, err := netip.ParseAddr(s); err == nil {
-		return true
-	}
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return r <= ' ' || r >= 0x7f || strings.ContainsRune(`:/[]@?#,%"\`, r)
-	})
-}
-
-func validPort(s string, lowest uint64) bool {
-	n, err := strconv.ParseUint(s, 10, 16)
-	return err == nil && n >= lowest
-}
-
-// setRedisURL has the URLs checked by creating a store, which does not connect yet. The errors of the store
-// do not repeat the URL, since it may have a password.
-func setRedisURL(to *string, v string) error {
-	*to = strings.Join(entries(v), ",")
-	if *to == "" {
-		return nil
-	}
-	store, err := redisstore.New(redisstore.Config{URL: *to})
-	if err != nil {
-		return err
-	}
-	return store.Close(context.Background())
 }
 
 // setDuration accepts durations from least to most. least is 0, or 1 ns if the duration must be above 0.

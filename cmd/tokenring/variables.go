@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/transport/envoy"
 	"github.com/tokenring/tokenring/transport/envoy/xds"
 )
@@ -181,7 +182,7 @@ func readReference(environ []string) (*reference, error) {
 }
 
 func setHost(to *string, v string) error {
-	if !validHost(v) {
+	if !input.ValidHost(v) {
 		return fmt.Errorf("%q is not a host: want an IP address or a name, without a port", v)
 	}
 	*to = v
@@ -189,7 +190,7 @@ func setHost(to *string, v string) error {
 }
 
 func setPort(to *string, v string) error {
-	if !validPort(v, 0) {
+	if !input.ValidPort(v, 0) {
 		return fmt.Errorf("%q is not a port: want 0 to 65535", v)
 	}
 	*to = v
@@ -230,8 +231,8 @@ func setLevel(to *slog.Level, v string) error {
 
 // setServer accepts the address of an xDS server, which has no scheme although its variable is called a URL.
 func setServer(to *string, v string) error {
-	var one []string
-	if err := setJoin(&one, v); err != nil || len(one) != 1 {
+	one := entries(v)
+	if len(one) != 1 || !input.ValidServer(one[0]) {
 		return fmt.Errorf("%q is not a server: want host:port", v)
 	}
 	*to = one[0]

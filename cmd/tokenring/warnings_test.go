@@ -24,7 +24,7 @@ func TestWarningsAtTheStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out bytes.Buffer
-		s.warn(t.Context(), logTo(&out))
+		s.warn(logTo(&out))
 		if !strings.Contains(out.String(), c.want) || (c.want == "") != (out.Len() == 0) {
 			t.Errorf("%q %q: want %q, logged\n%s", c.args, c.environ, c.want, &out)
 		}

@@ -67,8 +67,7 @@ type Config struct {
 	Reports     Reports
 	Counts      func(limit string) bool // whether checks are counted under this name
 	Envoy       Envoy                   // nil if Envoy's service is off
-	// Tokens are the tokens that operators may show. It may be nil if no other machine can reach the port:
-	// then operators need none.
+	// Tokens are the tokens that operators may show. With nil, other machines may only read the metrics.
 	Tokens *identity.Tokens
 }
 

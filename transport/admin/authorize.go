@@ -36,6 +36,9 @@ func authorize(tokens *identity.Tokens, next http.Handler) http.Handler {
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
 				"this request has come through a service mesh, perhaps from another machine: "+
 					"start the node with --tokens, and send a token that may admin"))
+		case tokens == nil && isRemote(r) && r.URL.Path != "/metrics":
+			respond(w, http.StatusForbidden, errorBody("permission_denied",
+				"this node has no tokens, so other machines may only read /metrics: give it a token that may admin"))
 		case !mayAdmin && isName(r.Host):
 			// A web page can have its own host name resolve to this machine. Its browser then takes this port
 			// for the server of the page, and lets the page read all answers.
@@ -63,6 +66,13 @@ func isLocal(r *http.Request) bool {
 func isLoopback(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && from.Addr().Unmap().IsLoopback()
+}
+
+// isRemote reports whether a request comes over TCP from an address other than loopback. The permissions of its
+// file protect a Unix socket.
+func isRemote(r *http.Request) bool {
+	_, overTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return overTCP && !isLoopback(r)
 }
 
 // isName reports whether a Host header has a host name, to which anybody can give the address of this machine

@@ -3,7 +3,6 @@ package embedded
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -43,7 +42,31 @@ type decider interface {
 }
 
 // New builds a node. Nothing of it runs before Start. If New fails, the caller has to close the ports.
-func New(c Config) (*Node, error) {
+//
+// ID and Ports.Peer are required. Other zero values stand for those of DefaultConfig, except that Cluster, Replicas,
+// TrustedProxies and TrustedCallers count as they are. New returns a [*ConfigError] for settings with which no node
+// can work, and logs a warning for the others that Validate refuses.
+func New(c Config) (n *Node, err error) {
+	c = c.completed()
+	found := c.problems(tcpAddr(c.Ports.Admin))
+	if c.Ports.Peer == nil {
+		found.add(fatal, "Ports.Peer", "it is nil", "a TCP listener for other nodes")
+	}
+	if err := found.from(fatal); err != nil {
+		return nil, err
+	}
+	c.warn(found)
+	if c.Replicas != 0 {
+		c.Replicas = 1
+	}
+	// The parts register their metrics with MustRegister, and a registry cannot list the names that are taken.
+	if conflict := panicOf(func() { n, err = assemble(c) }); conflict != nil {
+		return nil, &ConfigError{Field: "Registry", Problem: "build the node with it: " + conflict.Error(), Want: wantRegistry}
+	}
+	return n, err
+}
+
+func assemble(c Config) (*Node, error) {
 	n := &Node{config: c, events: &report.Events{}, recorder: report.New(c.Registry), stop: func() {}}
 	n.log = slog.New(n.events.Handler(c.Logger.Handler()))
 	boot := 1 + rand.Uint64N(1<<63)
@@ -85,7 +108,7 @@ func New(c Config) (*Node, error) {
 	registerMembership(c.Registry, n.members)
 	n.buildServers()
 	if err := n.restore(); err != nil {
-		return nil, fmt.Errorf("--data: %w", err)
+		return nil, &ConfigError{Field: "Data", Problem: err.Error(), cause: err}
 	}
 	return n, nil
 }

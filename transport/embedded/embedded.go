@@ -56,6 +56,7 @@ const (
 )
 
 // Config has the settings of a node. `tokenring serve --help` explains them: its flags have the same names.
+// [DefaultConfig] has the defaults, and [Config.Validate] the rules.
 type Config struct {
 	ID      string
 	Cluster string
@@ -200,6 +201,9 @@ func (n *Node) Start(ctx context.Context) error {
 	n.stop = stop
 	n.background.Go(func() { n.logReadiness(untilLeave) })
 	n.background.Go(func() { n.requireVersions(untilLeave) })
+	if n.config.AcceptPlain {
+		n.background.Go(func() { warnOfPlainNodes(untilLeave, n.config.Logger) })
+	}
 	if n.redis != nil {
 		n.background.Go(func() { watchMemory(untilLeave, n.redis, n.evicted, n.log) })
 	}

@@ -1,18 +1,12 @@
 package embedded
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
-	"net/netip"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/client"
 )
 
@@ -30,11 +24,11 @@ import (
 // Run fails, it has closed the ports.
 func Run(ctx context.Context, c Config) (*Node, error) {
 	c = c.withDefaults()
-	if err := c.check(); err != nil {
+	if err := c.problems(tcpAddr(c.Ports.Admin)).from(invalid); err != nil {
 		return nil, errors.Join(fmt.Errorf("run a node: %w", err), c.Ports.Close())
 	}
 	if c.Ports.Peer == nil {
-		l, err := net.Listen("tcp", ":7947")
+		l, err := net.Listen("tcp", DefaultPeer)
 		if err != nil {
 			err = fmt.Errorf("run a node: open the port for other nodes (Ports.Peer can be another one): %w", err)
 			return nil, errors.Join(err, c.Ports.Close())
@@ -74,32 +68,6 @@ func (n *Node) awaitReady(ctx context.Context) error {
 			return fmt.Errorf("it is not ready: %s: %w", reason, context.Cause(ctx))
 		}
 	}
-}
-
-// withDefaults fills in what tokenring serve has without flags.
-func (c Config) withDefaults() Config {
-	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
-	c.Cluster = cmp.Or(c.Cluster, "tokenring")
-	c.Version = cmp.Or(c.Version, "embedded")
-	c.Gossip = cmp.Or(c.Gossip, ":7946")
-	c.Limits = cmp.Or(c.Limits, limits.Default(c.OnFailure))
-	c.Backend = cmp.Or(c.Backend, BackendCluster)
-	c.ForwardTimeout = cmp.Or(c.ForwardTimeout, 100*time.Millisecond)
-	c.Replicas = 1
-	c.MaxKeys = cmp.Or(c.MaxKeys, 1_000_000)
-	c.IdleTTL = cmp.Or(c.IdleTTL, time.Hour)
-	c.Snapshot = cmp.Or(c.Snapshot, 30*time.Second)
-	c.MaxConns = cmp.Or(c.MaxConns, 20_000)
-	c.KeepAlive = cmp.Or(c.KeepAlive, 620*time.Second)
-	if c.TrustedProxies == nil {
-		c.TrustedProxies = loopback
-	}
-	if c.TrustedCallers == nil {
-		c.TrustedCallers = loopback
-	}
-	c.Registry = cmp.Or(c.Registry, prometheus.NewRegistry())
-	c.Logger = cmp.Or(c.Logger, slog.Default())
-	return c
 }
 
 // Client returns a client of this node, with middleware for net/http and interceptors for gRPC. It needs no
