@@ -3,6 +3,8 @@ package harness
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
+	binenc "encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -108,6 +110,15 @@ func (n *Node) Release(ctx context.Context, lease string) (bool, error) {
 		err = fmt.Errorf("status %d: %s", reply.Status, reply.Body)
 	}
 	return reply.Status == http.StatusOK, err
+}
+
+// ForgedLease returns a lease text that no node has issued, for pairs of a limit and a key.
+func ForgedLease(id [16]byte, limitsAndKeys ...string) string {
+	b := binenc.AppendUvarint(id[:], uint64(len(limitsAndKeys)/2))
+	for _, s := range limitsAndKeys {
+		b = append(binenc.AppendUvarint(b, uint64(len(s))), s...)
+	}
+	return base64.RawURLEncoding.EncodeToString(b)
 }
 
 // Command runs a command of the program against the admin port of the node, and returns what it prints. The
