@@ -105,7 +105,7 @@ func (n *Node) place(b *batch, i int) {
 			Limit: rule.Limit, Version: rule.Version, Own: true, Cost: c.Cost,
 			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease,
 		}
-		if a.Kind != Rate && n.mixed.Load() {
+		if int64(rule.Needs) > n.protocol.Load() {
 			b.add(ownership.Route{To: tooOld}, i, take)
 			return
 		}
@@ -141,7 +141,7 @@ func (n *Node) resolve(b *batch, c *Check) (rule *limits.Rule, name string) {
 		return b.limits.Resolve(name, c.Key), name
 	}
 	rule = b.newRule()
-	*rule = limits.Rule{Name: InlineLimit, Limit: c.Rule, OnFailure: n.config.InlinePolicy}
+	*rule = limits.Rule{Name: InlineLimit, Limit: c.Rule, OnFailure: n.config.InlinePolicy, Needs: limits.KindNeeds(c.Rule)}
 	if c.Bucket == "" {
 		return rule, inlineName(c.Rule)
 	}

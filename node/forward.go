@@ -22,7 +22,7 @@ var (
 	errTooOld   = errors.New("some members are too old for this kind of limit")
 )
 
-// tooOld stands in place of a node in the group of checks that no node may decide: see SetMixed.
+// tooOld stands in place of a node in the group of checks that no node may decide: see SetProtocol.
 const tooOld = math.MaxUint64
 
 // askUntilDecided asks the node of a group for its takes. Partitions may move meanwhile, so it then asks the

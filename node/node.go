@@ -34,6 +34,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -70,7 +71,7 @@ type Node struct {
 	limits   atomic.Pointer[countedLimits]
 	holders  Holders
 	peers    atomic.Pointer[peers]
-	mixed    atomic.Bool // see SetMixed
+	protocol atomic.Int64 // see SetProtocol
 	ownShare *ownShare
 	denied   *denials
 	floods   *floods
@@ -103,6 +104,7 @@ func New(c Config) *Node {
 	if n.holders == nil {
 		n.holders = sharedStoreHolders{c.Boot}
 	}
+	n.SetProtocol(math.MaxInt)
 	n.SetLimits(c.Limits)
 	n.peers.Store(&peers{nodes: 1})
 	n.metrics.registerGauges(n)
@@ -133,9 +135,18 @@ func (n *Node) SetOthers(names []string) {
 // Counts reports whether the checks of a limit are counted under this name.
 func (n *Node) Counts(limit string) bool { return n.limits.Load().counts[limit] != nil }
 
-// SetMixed says whether some members are too old for quotas and concurrent limits. The failure policies then
-// answer for these limits: otherwise older nodes would decide them as other limits.
-func (n *Node) SetMixed(mixed bool) { n.mixed.Store(mixed) }
+// SetProtocol sets the highest version of the peer protocol that all members speak. The failure policies answer
+// for rules that need a higher one: older nodes would decide them as other limits.
+func (n *Node) SetProtocol(version int) { n.protocol.Store(int64(version)) }
+
+// SetMixed is SetProtocol for callers that only know whether some members are too old for quotas.
+func (n *Node) SetMixed(mixed bool) {
+	version := math.MaxInt
+	if mixed {
+		version = limits.KindsSince - 1
+	}
+	n.SetProtocol(version)
+}
 
 // Identify returns the header by which gateways tell the clients of a limit apart, or "" for their IP
 // address.

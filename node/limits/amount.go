@@ -217,10 +217,9 @@ func (t *Terms) kindOf() string {
 var nouns = map[string]string{"rate": "rate", "quota": "quota", "concurrent": "number of concurrent checks"}
 
 // fits reports whether an override with these terms can belong to a limit with others.
-func (t *Terms) fits(of *Terms) bool {
-	mine, its := t.kindOf(), of.kindOf()
-	return mine == its || mine == "" || its == ""
-}
+func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) }
+
+func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
 // ofOneKind returns an error if a limit would get another kind than an override that it keeps.
 func ofOneKind(now *Set, made []Entry) error {

@@ -28,11 +28,11 @@ const minCompact = 1 << 20
 // Restore adopts what the journals have from an earlier run, and from then on writes to them. Call it before
 // the node starts. If a later edit cannot be written, it counts all the same, and onError gets the reason.
 func (r *Registry) Restore(j Journals, onError func(error)) error {
-	edits, err := readJournal(j.Edits)
+	edits, err := r.readJournal(j.Edits)
 	if err != nil {
 		return fmt.Errorf("read edits of limits: %w", err)
 	}
-	before, err := readJournal(j.File)
+	before, err := r.readJournal(j.File)
 	if err != nil {
 		return fmt.Errorf("read limits file of the last run: %w", err)
 	}
@@ -57,14 +57,14 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 
 func sameTerms(a, b *Entry) bool { return a.ID == b.ID && a.Terms == b.Terms }
 
-func readJournal(j Journal) ([]Entry, error) {
+func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	records, err := j.Read()
 	if err != nil {
 		return nil, err
 	}
 	var all []Entry
 	for _, data := range records {
-		entries, err := readEdits(data)
+		entries, err := r.readEdits(data)
 		if err != nil {
 			return nil, err
 		}

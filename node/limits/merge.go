@@ -45,23 +45,25 @@ func messages(entries iter.Seq[Entry]) [][]byte {
 	return all
 }
 
-// Messages returns all edits that this node knows, to be sent to another node.
+// Messages returns all edits that this node knows and all members understand, to be sent to another node.
 func (r *Registry) Messages() [][]byte {
-	return messages(r.Set().edits())
+	return messages(r.sendable())
 }
 
 // Digest returns a number that is the same on two nodes if they know the same edits, and hardly ever
 // otherwise.
 func (r *Registry) Digest() uint64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.digest
+	digest := uint64(0)
+	for _, l := range r.Set().limits {
+		digest ^= l.digest
+	}
+	return digest
 }
 
 // Merge adopts those edits from another node that are newer than the ones here, and reports whether there
 // were any. If one edit in the message is invalid, nothing changes.
 func (r *Registry) Merge(data []byte) (news bool, err error) {
-	edits, err := readEdits(data)
+	edits, err := r.readEdits(data)
 	if err != nil {
 		return false, fmt.Errorf("read edits of limits: %w", err)
 	}
@@ -92,9 +94,9 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 
 // readEdits reads a message up to the first invalid edit. Anyone who reaches the gossip port can send
 // messages. One with six million empty edits would take gigabytes.
-func readEdits(data []byte) ([]Entry, error) {
-	var edits []Entry
-	seen := map[ID]bool{}
+func (r *Registry) readEdits(data []byte) ([]Entry, error) {
+	var edits, skipped []Entry
+	seen, ofLaterKind := map[ID]bool{}, laterKinds()
 	d := json.NewDecoder(bytes.NewReader(data))
 	err := enclosed(d, '{', '}', func() error {
 		if name, err := d.Token(); err != nil || name != "edits" {
@@ -103,6 +105,7 @@ func readEdits(data []byte) ([]Entry, error) {
 		}
 		return enclosed(d, '[', ']', func() error {
 			var e Entry
+			begin := d.InputOffset()
 			if err := cmp.Or(d.Decode(&e), e.validate()); err != nil {
 				return err
 			}
@@ -110,10 +113,19 @@ func readEdits(data []byte) ([]Entry, error) {
 				return fmt.Errorf("two edits of limit %q for one key", e.Limit)
 			}
 			seen[e.ID] = true
-			edits = append(edits, e)
+			if ofLaterKind(&e, data[begin:d.InputOffset()]) {
+				skipped = append(skipped, e)
+			} else {
+				edits = append(edits, e)
+			}
 			return nil
 		})
 	})
+	if len(skipped) > 0 {
+		names, overrides := summarize(skipped)
+		r.config.Logger.Warn("ignored edits of a later release, whose kind of limit this node does not know: "+
+			"upgrade it, or set these limits again", "limits", names, "overrides", overrides)
+	}
 	return edits, err
 }
 

@@ -30,7 +30,7 @@ type RegistryConfig struct {
 	// Tell sends messages to all other nodes, which pass them to Merge. It may block.
 	Tell func(messages [][]byte)
 	// Older returns the ids of members that do not speak a version of the protocol between nodes. Require
-	// refuses such nodes if they want to join later.
+	// refuses such nodes if they want to join later. It gets a lower version when the edits in force need less.
 	Older   func(version int) []string
 	Require func(version int)
 	Logger  *slog.Logger
@@ -47,7 +47,6 @@ type Registry struct {
 	heard   map[ID][]Terms // edits that other nodes have made from their files, and this node not yet from its own
 	version uint64         // highest version of all entries
 	needs   int            // version of the protocol that all members must speak to understand the edits
-	digest  uint64         // of all edits; see Digest
 
 	journals  Journals    // none without Restore
 	compacted int64       // size of the journal of edits when it was last written anew
@@ -369,20 +368,15 @@ func (r *Registry) next() (uint64, error) {
 // adopt adds entries to the set if they are newer. The caller holds the lock.
 func (r *Registry) adopt(entries []Entry) {
 	for i := range entries {
-		e := &entries[i]
-		r.version = max(r.version, e.Version)
-		if version := needs(&e.Terms, newFields); version > r.needs {
-			r.needs = version
-			r.config.Require(version)
-		}
-		if old := r.set.written(e.ID); old != nil {
-			r.digest ^= old.hash()
-		}
-		r.digest ^= e.hash()
+		r.version = max(r.version, entries[i].Version)
 	}
 	r.warnOfDeletions(entries)
 	before := r.set
 	r.set = r.set.With(entries)
+	if version := r.set.needs(true); version != r.needs {
+		r.needs = version
+		r.config.Require(version)
+	}
 	r.warnOfKinds(before, entries)
 	r.config.OnChange(r.set)
 	r.report(entries)

@@ -46,4 +46,6 @@ type Rule struct {
 	// Identify is the canonical name of the header by which gateways tell clients apart, or "" for their IP
 	// address.
 	Identify string
+	// Needs is the version of the peer protocol that all members must speak to decide the rule; 0 for any.
+	Needs int
 }

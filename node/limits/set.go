@@ -24,7 +24,13 @@
 // Nodes of different releases exchange edits. An older node drops fields that it does not know, and passes on
 // the rest. So a new field of Terms needs a tag such as `since:"5"`, with the version of the protocol between
 // nodes that introduces it. A command that uses the field is refused until all members speak this version,
-// and the error names those that do not. Once the field is in use, older nodes cannot join.
+// and the error names those that do not. While a limit in force has the field, older nodes cannot join. Each Rule
+// states its version, so a limit from a file is not decided beside them either.
+//
+// An older program may still read the field from a journal after a rollback. Released programs take an entry
+// without a known amount for a burst of 0, so a new kind of limit must also store a fallback in fields that they
+// know. TestOlderReadersAllowSomething needs a row for each new field. This program skips an entry that has unknown
+// fields and no known amount.
 //
 // A new field of Entry, which only informs, is written under the same condition, and stands last. A node of an
 // older release may have dropped it from a copy that it sends back. Of two copies that differ in this alone,
@@ -63,7 +69,9 @@ type limit struct {
 	entry     Entry
 	rule      *Rule // nil if the limit is deleted or was never defined
 	overrides map[string]*override
-	networks  *networks // overrides for networks; nil if there are none
+	networks  *networks      // overrides for networks; nil if there are none
+	demands   map[demand]int // number of overrides with each
+	digest    uint64         // of all entries; see Registry.Digest
 }
 
 type override struct {
@@ -115,7 +123,9 @@ func (l *limit) clone() *limit {
 	if l == nil {
 		return &limit{overrides: map[string]*override{}}
 	}
-	return &limit{entry: l.entry, rule: l.rule, overrides: maps.Clone(l.overrides), networks: l.networks}
+	next := *l
+	next.overrides, next.demands = maps.Clone(l.overrides), maps.Clone(l.demands)
+	return &next
 }
 
 // put stores an entry and returns true if it is newer than the present one. The caller then calls build.
@@ -124,15 +134,26 @@ func (l *limit) put(e Entry) bool {
 		if l.entry.Limit != "" && !e.replaces(&l.entry) {
 			return false
 		}
-		l.entry = e
+		l.entry, l.digest = e, l.digest^l.entry.hash()^e.hash()
 		return true
 	}
 	old := l.overrides[e.Key]
 	if old != nil && !e.replaces(&old.entry) {
 		return false
 	}
-	l.overrides[e.Key] = &override{entry: e}
+	if old != nil {
+		l.account(&old.entry, -1)
+	}
+	o := &override{entry: e}
+	l.overrides[e.Key] = o
+	l.account(&o.entry, +1)
 	return true
+}
+
+// account adds an override to the sums of the limit if n is +1, and removes it if n is -1.
+func (l *limit) account(e *Entry, n int) {
+	l.digest ^= e.hash()
+	l.countDemand(e, n)
 }
 
 // build makes the rules for the changed keys, or for all keys if the limit itself has changed.
@@ -188,6 +209,9 @@ func (t *Terms) ruleFor(of *Entry, onFailure Policy) *Rule {
 	r := &Rule{
 		Name: of.Limit, Limit: amount, Version: of.Version, Unlimited: t.Unlimited,
 		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow,
+	}
+	if version := max(t.needs(), of.needs()); version > firstVersion {
+		r.Needs = version
 	}
 	if of.OnFailure != "" {
 		r.OnFailure, _ = ParsePolicy(of.OnFailure)

@@ -1,10 +1,15 @@
 package limits
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"iter"
 	"reflect"
 	"strconv"
 	"strings"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // firstVersion is the lowest version of the protocol between nodes that knows all fields of Terms without a
@@ -18,15 +23,65 @@ var newFields = fieldsSince(reflect.TypeFor[Terms]())
 // KindsSince is the first version that knows quotas and concurrent limits.
 const KindsSince = 4
 
-// Needs returns the version of the protocol that all members must speak to decide these limits.
-func (s *Set) Needs() int {
-	for e := range s.all() {
-		if e.Quota != "" || e.Concurrent != 0 { // quicker than needs, since there may be a million entries
-			return KindsSince
-		}
+// KindNeeds returns the protocol version that introduces the kind of an inline limit.
+func KindNeeds(l bucket.Limit) int {
+	if l.IsQuota() || l.Concurrent() {
+		return KindsSince
 	}
 	return firstVersion
 }
+
+// Needs returns the version of the protocol that all members must speak to decide these limits.
+func (s *Set) Needs() int { return s.needs(false) }
+
+// needs returns the highest version that an entry in force needs. editsOnly leaves out the entries that are only
+// in this node's file, since they are never sent.
+func (s *Set) needs(editsOnly bool) int {
+	version := firstVersion
+	for _, l := range s.limits {
+		if l.rule == nil {
+			continue
+		}
+		if !editsOnly || l.entry.Version > 0 {
+			version = max(version, l.rule.Needs)
+		}
+		version = max(version, l.overridesNeed(&l.entry.Terms, editsOnly))
+	}
+	return version
+}
+
+// A demand describes overrides that need a newer protocol than firstVersion. A limit counts its overrides by
+// demand, so that an edit does not have to visit a million of them.
+type demand struct {
+	version int
+	kind    string // see Terms.kindOf
+	edit    bool
+}
+
+// countDemand adds n to the count for an override.
+func (l *limit) countDemand(e *Entry, n int) {
+	if d := (demand{e.needs(), e.kindOf(), e.Version > 0}); d.version > firstVersion {
+		if l.demands == nil {
+			l.demands = map[demand]int{}
+		}
+		if l.demands[d] += n; l.demands[d] == 0 {
+			delete(l.demands, d)
+		}
+	}
+}
+
+// overridesNeed returns the highest version among the overrides that are in force if the limit has these terms.
+func (l *limit) overridesNeed(of *Terms, editsOnly bool) int {
+	version := firstVersion
+	for d := range l.demands {
+		if (d.edit || !editsOnly) && kindsFit(d.kind, of.kindOf()) {
+			version = max(version, d.version)
+		}
+	}
+	return version
+}
+
+func (t *Terms) needs() int { return needs(t, newFields) }
 
 // fieldsSince reads the tags of a struct type, such as `since:"5"`.
 func fieldsSince(t reflect.Type) map[int]int {
@@ -72,12 +127,49 @@ func (e *OlderNodesError) Error() string {
 func (r *Registry) understood(entries []Entry) error {
 	version, newest := 0, ""
 	for i := range entries {
-		if v := needs(&entries[i].Terms, newFields); v > version {
-			version, newest = v, entries[i].Limit
+		e := &entries[i]
+		v := e.needs()
+		if l := r.set.limits[e.Limit]; l != nil && e.Key == "" && !e.Deleted {
+			v = max(v, l.overridesNeed(&e.Terms, true)) // the edit may bring overrides back into force
+		}
+		if v > version {
+			version, newest = v, e.Limit
 		}
 	}
 	if older := r.config.Older(version); len(older) > 0 {
 		return &OlderNodesError{newest, older}
 	}
 	return nil
+}
+
+// sendable returns the edits that all members understand. A quota override that is not in force does not keep
+// older nodes out, and they would read it as a burst of 0.
+func (r *Registry) sendable() iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		understood := map[int]bool{firstVersion: true}
+		for e := range r.Set().edits() {
+			version := e.needs()
+			if _, known := understood[version]; !known {
+				understood[version] = len(r.config.Older(version)) == 0
+			}
+			if understood[version] && !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// laterKinds returns a function that reports whether an entry, decoded from this JSON, has its amount only in
+// fields of a later release. Without them it would read as a burst of 0, which denies everything.
+func laterKinds() func(e *Entry, text []byte) bool {
+	var in bytes.Buffer
+	strict := json.NewDecoder(&in) // shared, since a message may have a million entries
+	strict.DisallowUnknownFields()
+	return func(e *Entry, text []byte) bool {
+		if e.Deleted || e.Unlimited || e.kindOf() != "" {
+			return false
+		}
+		in.Write(bytes.TrimLeft(text, ", \t\r\n"))
+		return strict.Decode(e) != nil
+	}
 }

@@ -3,6 +3,7 @@ package limits
 import (
 	"bytes"
 	"errors"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -108,5 +109,80 @@ func TestEditsNameTheirAuthor(t *testing.T) {
 	}
 	if b.Digest() != n.Digest() || by("second") != "" {
 		t.Errorf("after the old node, the nodes have %q and %q", by("second"), b.Set().Find(ID{Limit: "second"}).By)
+	}
+}
+
+func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
+	required, oldest := firstVersion, math.MaxInt
+	r := NewRegistry(RegistryConfig{Node: "a", Require: func(v int) { required = v }, Older: func(v int) []string {
+		if v > oldest {
+			return []string{"old"}
+		}
+		return nil
+	}})
+	want := func(step string, version int) {
+		t.Helper()
+		if required != version || r.Set().Needs() != version {
+			t.Errorf("%s: version %d is required and %d needed, want %d", step, required, r.Set().Needs(), version)
+		}
+	}
+	must(t, r.PutLimit("", "api", []byte(`{"quota":"5/day"}`)))
+	want("a quota", KindsSince)
+	must(t, r.Delete("", ID{Limit: "api"}))
+	want("deleted", firstVersion)
+	must(t, r.PutLimit("", "api", []byte(`{"unlimited":true,"overrides":[{"key":"k","quota":"5/day"}]}`)))
+	want("an override with a quota", KindsSince)
+	if own, other := r.Set().Resolve("api", "k").Needs, r.Set().Resolve("api", "j").Needs; own != KindsSince || other != 0 {
+		t.Errorf("the override needs %d and the limit %d", own, other)
+	}
+	r.Reload(parse(t, "limits: [{name: api, rate: 1/s}]"))
+	want("the override is not in force", firstVersion)
+	oldest = firstVersion
+	if sent := string(bytes.Join(r.Messages(), nil)); strings.Contains(sent, "quota") || !strings.Contains(sent, "1/s") {
+		t.Errorf("an older node is sent %s", sent)
+	}
+	if _, ok := errors.AsType[*OlderNodesError](r.PutLimit("", "api", []byte(`{"unlimited":true}`))); !ok {
+		t.Error("the override came back into force beside an older node")
+	}
+}
+
+// e8f5857, the first release with journals, drops the fields that it does not know. The rest of an entry must not
+// deny everything.
+func TestOlderReadersAllowSomething(t *testing.T) {
+	limitWith := map[string]string{}
+	for field, since := range newFields {
+		name := reflect.TypeFor[Terms]().Field(field).Name
+		if since <= KindsSince {
+			continue
+		}
+		used := false
+		for e := range parse(t, "limits: ["+limitWith[name]+"]").Entries() {
+			old := e.Terms
+			fields := reflect.ValueOf(&old).Elem()
+			used = used || !fields.Field(field).IsZero()
+			for unknown, since := range newFields {
+				if since > KindsSince {
+					fields.Field(unknown).SetZero()
+				}
+			}
+			if l, err := old.limit(&old); err != nil || l.Burst() == 0 && !old.Unlimited {
+				t.Errorf("an older node reads %+v as %+v: %v", e, old, err)
+			}
+		}
+		if !used {
+			t.Errorf("Terms.%s has no row", name)
+		}
+	}
+}
+
+func TestEditsOfALaterRelease(t *testing.T) {
+	r := newNode(t, "a", "limits: [{name: login, rate: 5/h}]")
+	_, err := r.Merge([]byte(`{"edits":[{"limit":"login","window":"5/15m","version":9}, {"limit":"login","key":"k","plan":"pro","version":9},
+		{"limit":"login","key":"banned","version":9},{"limit":"login","key":"fallback","rate":"7/h","burst":7,"plan":"pro","version":9}]}`))
+	must(t, err)
+	for key, want := range map[string]int64{"any": 5, "k": 5, "banned": 0, "fallback": 7} {
+		if got := r.Set().Resolve("login", key).Limit.Burst(); got != want {
+			t.Errorf("%s has a burst of %d, want %d", key, got, want)
+		}
 	}
 }

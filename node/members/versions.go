@@ -13,20 +13,29 @@ func (m *Members) Older(version int) (ids []string) {
 	return ids
 }
 
+// Protocol returns the highest version of the peer protocol that all members speak.
+func (m *Members) Protocol() int {
+	version := MaxProtocol
+	for _, other := range m.record.present() {
+		version = min(version, other.Protocol)
+	}
+	return version
+}
+
 // Require makes this node refuse nodes that do not speak this version of the protocol between nodes. It also
 // tells the others, so that an older node refuses this one in turn, and does not take over partitions from
-// it.
+// it. A lower version than before lets older nodes join again.
 func (m *Members) Require(version int) {
 	if m.record.require(version) && m.list != nil { // before Start nobody has to be told
 		m.running.Go(m.tellState)
 	}
 }
 
-// require reports whether the version is higher than the one that was required before.
+// require reports whether the version differs from the one that was required before.
 func (r *record) require(version int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	higher := version > r.self.MinProtocol
-	r.self.MinProtocol = max(r.self.MinProtocol, version)
-	return higher
+	before := r.self.MinProtocol
+	r.self.MinProtocol = max(MinProtocol, version)
+	return r.self.MinProtocol != before
 }

@@ -105,6 +105,7 @@ func assemble(c Config) (*Node, error) {
 	peers.Report = reports{n}.Report
 	n.peers = peer.NewServer(peers)
 	n.members = n.newMembers(boot, refused)
+	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
 	registerMembership(c.Registry, n.members)
 	n.buildServers()
 	if err := n.restore(); err != nil {
@@ -154,10 +155,10 @@ func (n *Node) newLimits() *limits.Registry {
 		Read:      c.Limits,
 		OnFailure: c.OnFailure,
 		Keep:      c.CheckRule,
-		OnChange:  n.node.SetLimits,
+		OnChange:  n.onLimits,
 		Tell:      func(messages [][]byte) { n.members.Tell(messages) },
 		Older:     func(version int) []string { return n.members.Older(version) },
-		Require:   func(version int) { n.members.Require(version) },
+		Require:   func(version int) { n.versions.setEdits(version) },
 		Logger:    n.log,
 	})
 }
@@ -315,9 +316,15 @@ func (t teller) Gone(boot uint64) {
 	t.Keeper.Gone(boot)
 }
 
+// onLimits passes new limits on to the parts that need them.
+func (n *Node) onLimits(set *limits.Set) {
+	n.node.SetLimits(set)
+	n.versions.setNeeded(set.Needs())
+}
+
 // onView passes a new list of the members on to the parts that need it.
 func (n *Node) onView(v members.View) {
-	n.node.SetMixed(len(n.members.Older(limits.KindsSince)) > 0)
+	n.node.SetProtocol(n.members.Protocol())
 	n.pool.SetMembers(v)
 	n.cluster.SetView(v)
 	n.grpc.SetReady(n.cluster.NotReady() == "")

@@ -147,6 +147,7 @@ type Node struct {
 	keeper  *replication.Keeper // nil if the buckets are in Redis
 	data    *dataMetrics        // nil without Config.Data
 
+	versions *versionGate
 	recorder *report.Recorder
 	events   *report.Events
 
@@ -200,7 +201,7 @@ func (n *Node) Start(ctx context.Context) error {
 	untilLeave, stop := context.WithCancel(context.Background())
 	n.stop = stop
 	n.background.Go(func() { n.logReadiness(untilLeave) })
-	n.background.Go(func() { n.requireVersions(untilLeave) })
+	n.background.Go(func() { n.versions.run(untilLeave) })
 	if n.config.AcceptPlain {
 		n.background.Go(func() { warnOfPlainNodes(untilLeave, n.config.Logger) })
 	}

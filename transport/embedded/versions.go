@@ -2,48 +2,96 @@ package embedded
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
 )
 
 // requireAfter is for how long no older node must have been there before new ones are refused. Until then, an
 // upgrade may still be undone.
 const requireAfter = 10 * time.Second
 
-// requireVersions looks after limits of the limits file that only newer nodes understand, until ctx ends.
-// While older nodes are there, such limits are not decided: see node.SetMixed. Once they have been gone for a
-// while, no older node may join any more, since it would stop these limits again.
-func (n *Node) requireVersions(ctx context.Context) {
+// features names what each version of the peer protocol adds to limits, for the log.
+var features = map[int]string{limits.KindsSince: "quotas and concurrent limits"}
+
+// A versionGate refuses nodes that are too old for the limits in force, and admits them again when those limits
+// are gone. Edits raise the requirement at once, since they are sent to every member. A limit that is only in this
+// node's file is not decided beside older nodes (see node.SetProtocol), and raises it after requireAfter.
+type versionGate struct {
+	members *members.Members
+	log     *slog.Logger
+
+	mu       sync.Mutex // guards what follows
+	edits    int        // version that the edits need
+	needed   int        // version that all limits need
+	settled  int        // version that all members have spoken for requireAfter; at most needed
+	required int        // version that was announced last
+	since    time.Time  // when an older node was last seen
+	older    []string   // the nodes of the last warning
+}
+
+func (g *versionGate) setEdits(version int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.edits = version
+	g.announce()
+}
+
+func (g *versionGate) setNeeded(version int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.needed, g.settled = version, min(g.settled, version)
+	g.announce()
+}
+
+// announce passes a changed requirement on to gossip, without blocking. The caller holds the lock.
+func (g *versionGate) announce() {
+	before := max(g.required, members.MinProtocol)
+	g.required = max(g.edits, g.settled, members.MinProtocol)
+	g.members.Require(g.required)
+	switch {
+	case g.required > before:
+		g.log.Info("nodes that do not know "+features[g.required]+" are refused from now on", "protocol", g.required)
+	case g.required < before:
+		g.log.Info("nodes that do not know "+features[before]+" may join again", "protocol", g.required)
+	}
+}
+
+// run watches for older members until ctx ends.
+func (g *versionGate) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	var set *limits.Set
-	var warned []string // of these nodes
-	version, required, since := 0, 0, time.Now()
+	g.mu.Lock()
+	g.since = time.Now()
+	g.mu.Unlock()
 	for {
-		if now := n.limits.Set(); now != set {
-			set, version = now, now.Needs()
-		}
-		older := n.members.Older(version)
-		if len(older) > 0 {
-			since = time.Now()
-			if !slices.Equal(older, warned) {
-				n.log.Warn("quotas and concurrent limits are not decided yet, since some nodes do not know them: their failure "+
-					"policies answer. Upgrade these nodes", "older", strings.Join(older, ","))
-			}
-		} else if time.Since(since) >= requireAfter && version > required {
-			n.members.Require(version)
-			if required = version; version >= limits.KindsSince {
-				n.log.Info("nodes that do not know quotas and concurrent limits are refused from now on")
-			}
-		}
-		warned = older
+		g.inspect()
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
 	}
+}
+
+func (g *versionGate) inspect() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	older := g.members.Older(g.needed)
+	if len(older) > 0 {
+		g.since = time.Now()
+		if !slices.Equal(older, g.older) {
+			g.log.Warn(features[g.needed]+" are not decided yet, since some nodes do not know them: their failure "+
+				"policies answer. Upgrade these nodes", "older", strings.Join(older, ","))
+		}
+	} else if time.Since(g.since) >= requireAfter {
+		g.settled = g.needed
+		g.announce()
+	}
+	g.older = older
 }
