@@ -26,6 +26,10 @@ func (d *admission) NotifyAlive(n *memberlist.Node) error { return (*record)(d).
 
 func (d *admission) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
+		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter.
+		if !isLiving(n) {
+			continue
+		}
 		if err := (*record)(d).admit(n); err != nil {
 			return err
 		}

@@ -108,6 +108,10 @@ func (r *record) encode(limit int) ([]byte, error) {
 	if told.Guest && told.State == Active {
 		told.State = Joining
 	}
+	if told.State == Leaving {
+		// This metadata outlives the node, and older releases refuse a cluster that lists a higher requirement.
+		told.MinProtocol = MinProtocol
+	}
 	return told.encode(limit)
 }
 

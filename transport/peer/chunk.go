@@ -45,11 +45,20 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 				w.Commons = append(w.Commons, uint64(s.Common))
 			}
 			w.Details = detailOf(s, len(w.Deficits), w.Details)
-			w.Deficits = append(w.Deficits, uint64(s.Deficit))
+			w.Deficits = append(w.Deficits, deficitToWire(s))
 		}
 	}
 	w.Buckets = buckets.wire
 	return w
+}
+
+// deficitToWire leaves out the slots of a concurrency limit, which the receiver counts from the leases. A node of
+// protocol 3, which may join once that limit is gone, would read them as used tokens.
+func deficitToWire(s *bucket.State) uint64 {
+	if s.Limit.Concurrent() {
+		return 0
+	}
+	return uint64(s.Deficit)
 }
 
 // forksToWire returns the forks of all chunks, or nil if no chunk has one, which is nearly always the case.
