@@ -52,6 +52,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -69,8 +70,20 @@ func KeyOf(text string) string {
 	if len(text) <= MaxKeyBytes && utf8.ValidString(text) {
 		return text
 	}
+	return Digest(text)
+}
+
+const digestBytes = len(DigestPrefix) + 2*sha256.Size
+
+// Digest returns the key that stands for a text: DigestPrefix and its SHA-256 in lower-case hexadecimal.
+func Digest(text string) string {
 	sum := sha256.Sum256([]byte(text))
-	return DigestPrefix + hex.EncodeToString(sum[:])
+	return string(hex.AppendEncode(append(make([]byte, 0, digestBytes), DigestPrefix...), sum[:]))
+}
+
+// IsDigest reports whether a key has the form that Digest returns.
+func IsDigest(key string) bool {
+	return len(key) == digestBytes && strings.TrimRight(key, "0123456789abcdef") == DigestPrefix
 }
 
 // A Take is one check as a store sees it. It carries the limit itself: the node that was asked has looked up

@@ -75,7 +75,7 @@ func (n *Node) decideBatch(
 // no bucket, it answers the check at once.
 func (n *Node) place(b *batch, i int) {
 	c, a := &b.checks[i], &b.answers[i]
-	rule, name := n.resolve(b, c)
+	rule, name, key := n.resolve(b, c)
 	if rule == nil {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
 		return
@@ -83,7 +83,7 @@ func (n *Node) place(b *batch, i int) {
 	b.rules[i] = rule
 	b.shadows = b.shadows || rule.Shadow
 	*a = Answer{
-		Limit: rule.Name, Key: c.Key, Node: n.config.ID,
+		Limit: rule.Name, Key: key, Node: n.config.ID,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit),
 	}
 	var lease bucket.LeaseID
@@ -99,9 +99,9 @@ func (n *Node) place(b *batch, i int) {
 			a.RetryAfter = bucket.Never
 		}
 	default:
-		partition := ring.Partition(name, c.Key)
+		partition := ring.Partition(name, key)
 		take := bucket.Take{
-			Partition: partition, Name: name, Key: c.Key,
+			Partition: partition, Name: name, Key: key,
 			Limit: rule.Limit, Version: rule.Version, Own: true, Cost: c.Cost,
 			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease,
 		}
@@ -133,23 +133,29 @@ func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
 	return ok
 }
 
-// resolve returns the rule of a check, or nil if its limit is not defined, and the name that belongs to its
+// resolve returns the rule of a check, or nil if its limit is not defined, and the name and key of its
 // bucket.
-func (n *Node) resolve(b *batch, c *Check) (rule *limits.Rule, name string) {
+func (n *Node) resolve(b *batch, c *Check) (rule *limits.Rule, name, key string) {
 	if !c.Inline {
 		name = limitOf(c)
-		return b.limits.Resolve(name, c.Key), name
+		if rule = b.limits.Resolve(name, c.Key); rule == nil {
+			return nil, name, c.Key
+		}
+		if key = c.keyUnder(rule); key != c.Key {
+			rule = b.limits.Resolve(name, key)
+		}
+		return rule, name, key
 	}
 	rule = b.newRule()
 	*rule = limits.Rule{Name: InlineLimit, Limit: c.Rule, OnFailure: n.config.InlinePolicy, Needs: limits.KindNeeds(c.Rule)}
 	if c.Bucket == "" {
-		return rule, inlineName(c.Rule)
+		return rule, inlineName(c.Rule), c.Key
 	}
 	rule.Shadow = c.Shadow
 	if b.limits.counts[c.Limit] != nil {
 		rule.Name = c.Limit
 	}
-	return rule, c.Bucket
+	return rule, c.Bucket, c.Key
 }
 
 // decideAll decides the groups of a batch. It asks all other nodes at the same time, and meanwhile decides

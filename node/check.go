@@ -34,19 +34,34 @@ type Check struct {
 	// Apart is set for all or none of the checks that belong together. Each then has an answer of its own: what
 	// its limit says, and what that has left.
 	Apart bool
+	// Literal says that an untrusted client has chosen Key. A secret limit then hashes it even if it is a digest,
+	// so that the digests which operators see do not work as credentials.
+	Literal bool
 
-	lease bucket.LeaseID // of a concurrent limit
+	lease  bucket.LeaseID // of a concurrent limit
+	stored bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
 }
 
 // Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
 func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
 
+// keyUnder returns the key of the check's bucket.
+func (c *Check) keyUnder(r *limits.Rule) string {
+	switch {
+	case c.stored:
+		return c.Key
+	case c.Literal && r.Secret && bucket.IsDigest(c.Key):
+		return bucket.Digest(c.Key)
+	}
+	return r.Key(c.Key)
+}
+
 // An Answer is the reply to one check. Every check gets one, even if nodes have failed. Err is set only if
 // the client has asked for something impossible or has given up.
 type Answer struct {
 	bucket.Decision
-	Limit     string // name of the limit, or InlineLimit or UnknownLimit
-	Key       string
+	Limit     string        // name of the limit, or InlineLimit or UnknownLimit
+	Key       string        // of the bucket: a digest if the limit is secret
 	Node      string        // id of the node that decided
 	Unlimited bool          // the limit allows everything, so Decision has no figures
 	FillTime  time.Duration // in which an empty bucket of the limit fills, or bucket.Never

@@ -51,7 +51,7 @@ func (c *jointCall) nameLeases() {
 				id = newLeaseID()
 			}
 			c.checks[i].lease = id
-			if size += len(limitOf(&c.checks[i])) + len(c.checks[i].Key); size > maxLease {
+			if size += len(limitOf(&c.checks[i])) + len(c.answers[i].Key); size > maxLease {
 				c.answers[i].Err, j.ended = errLongLease, true
 			}
 		}

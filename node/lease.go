@@ -149,7 +149,7 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 		if len(p.key) > bucket.MaxKeyBytes {
 			return ErrNoLease // the owner would respond with an error, which counts towards its circuit breaker
 		}
-		c := Check{Limit: p.name, Key: p.key, Cost: cost, lease: l.id}
+		c := Check{Limit: p.name, Key: p.key, Cost: cost, lease: l.id, stored: true}
 		if kind, found := strings.CutPrefix(p.name, InlineLimit+" "); found {
 			if c.Rule, err = limitNamed(kind); err != nil {
 				return ErrNoLease

@@ -21,12 +21,13 @@ const (
 // metrics has the counters of a node. To find a counter by its labels takes time, so the counters that every
 // check needs are looked up beforehand.
 type metrics struct {
-	checks    *prometheus.CounterVec
-	shadowed  *prometheus.CounterVec
-	durations [paths]prometheus.Observer
-	failures  *prometheus.CounterVec
-	forwards  *prometheus.CounterVec
-	registry  prometheus.Registerer
+	checks     *prometheus.CounterVec
+	shadowed   *prometheus.CounterVec
+	durations  [paths]prometheus.Observer
+	headerless *prometheus.CounterVec
+	failures   *prometheus.CounterVec
+	forwards   *prometheus.CounterVec
+	registry   prometheus.Registerer
 }
 
 // checkCounts counts the checks of one limit.
@@ -65,6 +66,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			"Checks that this node was asked by clients, by limit and result (allowed, denied, error).", "limit", "result"),
 		shadowed: counter("tokenring_shadow_denied_total",
 			"Checks that were allowed, and that a limit in shadow mode would have denied.", "limit"),
+		headerless: counter("tokenring_identify_missing_total",
+			"Requests of gateways that lacked the identify header of a limit, and were limited by address.", "limit"),
 		failures: counter("tokenring_degraded_total",
 			"Checks answered by a failure policy because no holder could be asked in time.", "limit", "policy"),
 		forwards: counter("tokenring_forwards_total",
@@ -97,6 +100,15 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 	}
 	for name := range set.Names() {
 		keep(name)
+		rule := set.Resolve(name, "")
+		if rule.Identify != "" {
+			m.headerless.WithLabelValues(name)
+		}
+		if rule.Secret && before.Set != nil {
+			if old := before.Resolve(name, ""); old != nil && !old.Secret {
+				now.counts[name] = m.countsOf(name) // drops the readable keys that were denied most
+			}
+		}
 	}
 	for _, name := range others {
 		keep(name)
@@ -107,6 +119,7 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 		if now.counts[name] == nil {
 			m.checks.DeletePartialMatch(prometheus.Labels{"limit": name})
 			m.failures.DeletePartialMatch(prometheus.Labels{"limit": name})
+			m.headerless.DeleteLabelValues(name)
 			m.shadowed.DeleteLabelValues(name)
 		}
 	}

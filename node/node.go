@@ -157,6 +157,9 @@ func (n *Node) Identify(limit string) string {
 	return ""
 }
 
+// CountMissingHeader counts a request of a gateway that lacks the header that Identify has returned for a limit.
+func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabelValues(limit).Inc() }
+
 // Start begins the background work: it charges tokens that could not be charged in time, and probes nodes and
 // stores that have stopped answering.
 func (n *Node) Start() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
 )
@@ -18,14 +19,7 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 	for i := range takes {
 		t := &takes[i]
 		t.Partition = ring.Partition(t.Name, t.Key)
-		// The node that asks may not know the latest edit of the limit yet. Limits that were read from files
-		// all have the same version, and may differ while a new file is deployed node by node: then the limit
-		// of the holder counts. If the holder's limit needs no bucket, the bucket keeps the limit that was
-		// sent. So it still knows what was used when the holder's limit needs a bucket again.
-		if r := set.Resolve(t.Name, t.Key); r != nil && !r.Unlimited && r.Limit.Burst() > 0 && r.Version >= t.Version {
-			t.Limit, t.Version, t.Own = r.Limit, r.Version, true
-			refit(t)
-		}
+		applyOwnRule(set.Set, t)
 	}
 	n.takeHere(ctx, takes, outs)
 	for i := range outs {
@@ -37,6 +31,24 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 		} else {
 			outs[i].Err = &MovedError{r.Epoch}
 		}
+	}
+}
+
+// applyOwnRule gives a forwarded take the rule of this node, unless the sender has a newer one.
+//
+// The node that asks may not know the latest edit of the limit yet. Limits that were read from files
+// all have the same version, and may differ while a new file is deployed node by node: then the limit
+// of the holder counts. If the holder's limit needs no bucket, the bucket keeps the limit that was
+// sent. So it still knows what was used when the holder's limit needs a bucket again.
+func applyOwnRule(set *limits.Set, t *bucket.Take) {
+	r := set.Resolve(t.Name, t.Key)
+	switch {
+	case r == nil || r.Unlimited || r.Limit.Burst() == 0 || r.Version < t.Version:
+	case r.Version == t.Version && (r.Key(t.Key) != t.Key || !r.Secret && bucket.IsDigest(t.Key)):
+		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
+	default:
+		t.Limit, t.Version, t.Own = r.Limit, r.Version, true
+		refit(t)
 	}
 }
 

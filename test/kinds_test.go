@@ -144,7 +144,7 @@ func TestKindsBesideAnOldNode(t *testing.T) {
 			}
 			old.Start("--limits", limitsFile(t, "limits: []"))
 			wait.For(t, harness.Slow, "the old node to say why it is refused", func() bool {
-				return strings.Contains(old.Log(), "versions 4 to 4")
+				return strings.Contains(old.Log(), "it speaks versions 4 to ")
 			})
 			if a, err := n.Check(inTime(t), harness.Check{Limit: "reports", Key: "k"}); err != nil || a.Degraded || a.Lease == "" {
 				t.Errorf("a place once all nodes are new: %+v, %v", a, err)

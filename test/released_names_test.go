@@ -47,6 +47,7 @@ var operatorRequests = []request{
 	{"GET", "/v1/members", "", 200},
 	{"GET", "/v1/ring", "", 200},
 	{"PUT", "/v1/limits/new", `{"rate":"10/h","burst":15,"on_failure":"deny","identify":"ip","shadow":true}`, 200},
+	{"PUT", "/v1/limits/secret", `{"rate":"10/h","identify":"header:X-Api-Key","secret":true}`, 200},
 	{"PUT", "/v1/limits/new/overrides?key=k", `{"rate":"20/h","burst":30}`, 200},
 	{"PUT", "/v1/limits/daily", `{"quota":"5/day","timezone":"Europe/Berlin"}`, 200},
 	{"PUT", "/v1/limits/slots", `{"concurrent":2,"hold":"1h"}`, 200},

@@ -38,6 +38,7 @@ type checkAnswer struct {
 	Shadowed   bool   `json:"shadow_denied"`
 	Node       string `json:"node"`
 	Lease      string `json:"lease"`
+	Key        string `json:"key"`
 	Override   string `json:"override"` // key of the override that the check fell under; only the admin port sends it
 }
 

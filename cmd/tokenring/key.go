@@ -45,11 +45,11 @@ func askKey(c *cobra.Command, p *adminPort, method, limit, key string) error {
 	case err != nil:
 		return err
 	case a.Degraded:
-		return fmt.Errorf("the node that decides for %s cannot be asked: try again, or see tokenring members", printable(key))
+		return fmt.Errorf("the node that decides for %s cannot be asked: try again, or see tokenring members", shownKey(key, a.Key))
 	}
 	rule := "" // names the override for the key, if there is one
 	if a.Override != "" {
 		rule = ", by the override for " + printable(a.Override)
 	}
-	return show(c, p.format, answer, fmt.Sprintf("%s in %s%s: %s (node %s)\n", printable(key), limit, rule, a.figures(), a.Node))
+	return show(c, p.format, answer, fmt.Sprintf("%s in %s%s: %s (node %s)\n", shownKey(key, a.Key), limit, rule, a.figures(), a.Node))
 }

@@ -216,6 +216,9 @@ func options(l *admin.Limit) string {
 	if l.Identify != "" {
 		all = append(all, "identify: "+l.Identify)
 	}
+	if l.Secret {
+		all = append(all, "secret: true")
+	}
 	if l.Shadow {
 		all = append(all, "shadow: true")
 	}
@@ -256,6 +259,22 @@ func ago(d time.Duration) string {
 		return fmt.Sprintf("%dh ago", d/time.Hour)
 	}
 	return fmt.Sprintf("%dd ago", d/(24*time.Hour))
+}
+
+// storedKey returns the key under which a limit stores an override: its digest if the limit is secret.
+func storedKey(l *admin.Limit, key string) string {
+	if !l.Secret {
+		return key
+	}
+	return (&limits.Rule{Secret: true, Identify: strings.TrimPrefix(l.Identify, "header:")}).Key(key)
+}
+
+// shownKey returns the key to print for one that the operator has typed: the node's digest, if it has sent one.
+func shownKey(typed, fromNode string) string {
+	if bucket.IsDigest(fromNode) {
+		return fromNode
+	}
+	return printable(typed)
 }
 
 // printable returns a key for a terminal. The key gets quotes if it has characters that a terminal does not

@@ -39,7 +39,10 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 	if err != nil {
 		return err
 	}
-	var body struct{ Deleted bool }
+	var body struct {
+		Key     string
+		Deleted bool
+	}
 	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &body, func() bool { return body.Deleted })
 	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
 		return fmt.Errorf("%w: %s shows its overrides", err, p.command("limits get "+name))
@@ -50,7 +53,7 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 	switch {
 	case key != "":
 		text = fmt.Sprintf("%s for %s is deleted: %s shows what holds instead\n",
-			name, printable(key), p.command("limits get "+name))
+			name, shownKey(key, body.Key), p.command("limits get "+name))
 	case name == limits.DefaultName:
 		text = "default has its built-in rate and burst again: see " + p.command("limits get default") + "\n"
 	}

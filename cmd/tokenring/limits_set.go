@@ -26,7 +26,7 @@ type edit struct {
 	rate, onFailure, identify string
 	quota, timezone, hold     string
 	burst, concurrent         int64
-	unlimited, shadow         bool
+	unlimited, shadow, secret bool
 }
 
 func newLimitsSet() *cobra.Command {
@@ -71,6 +71,7 @@ quota or a number of concurrent checks, with its time zone or hold.`,
 		append(policies(), noPolicy)...)
 	c.Flags().StringVar(&e.identify, "identify", "", "`identity` by which gateways tell clients apart: ip, or header:Name")
 	complete(c, "identify", "ip", "header:")
+	c.Flags().BoolVar(&e.secret, "secret", false, "keys are credentials: store and show only their digests; a change starts new buckets")
 	c.Flags().BoolVar(&e.shadow, "shadow", false, "deny nothing, and only count what would be denied")
 	return c
 }
@@ -110,7 +111,7 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 // validate checks the flags without the present limit.
 func (e *edit) validate() error {
 	given := e.flags.Changed
-	ofLimit := given("on-failure") || given("identify") || given("shadow") || given("timezone") || given("hold")
+	ofLimit := given("on-failure") || given("identify") || given("secret") || given("shadow") || given("timezone") || given("hold")
 	switch {
 	case e.unlimited && (given("rate") || given("burst")):
 		return errors.New("--unlimited goes with neither --rate nor --burst")
@@ -118,6 +119,8 @@ func (e *edit) validate() error {
 		return errors.New("--key is empty: want the key that the override is for")
 	case given("identify") && e.identify == "":
 		return errors.New("--identify is empty: want ip or header:Name")
+	case given("key") && given("secret"):
+		return errors.New("--secret is for the whole limit: leave out --key")
 	case given("key") && ofLimit:
 		return errors.New("--on-failure, --identify, --shadow, --timezone and --hold are for the whole limit: leave out --key")
 	case given("quota") && e.quota == "", given("timezone") && e.timezone == "", given("hold") && e.hold == "":
@@ -135,7 +138,7 @@ func (e *edit) validate() error {
 
 // apply returns the limit as it will be after the edit.
 func (e *edit) apply(name string, old admin.Limit, isNew bool) (admin.Limit, error) {
-	now := admin.Limit{Name: name, Terms: e.terms(&old.Terms), OnFailure: old.OnFailure, Identify: old.Identify, Shadow: old.Shadow}
+	now := admin.Limit{Name: name, Terms: e.terms(&old.Terms), OnFailure: old.OnFailure, Identify: old.Identify, Secret: old.Secret, Shadow: old.Shadow}
 	if now.Rate == "" && now.Quota == "" && now.Concurrent == 0 && !now.Unlimited && (now.Burst == nil || *now.Burst != 0) {
 		state := "has no rate"
 		if isNew {
@@ -154,6 +157,9 @@ func (e *edit) apply(name string, old admin.Limit, isNew bool) (admin.Limit, err
 	}
 	if e.flags.Changed("identify") {
 		now.Identify = e.identify
+	}
+	if e.flags.Changed("secret") {
+		now.Secret = e.secret
 	}
 	if e.flags.Changed("shadow") {
 		now.Shadow = e.shadow
@@ -196,13 +202,13 @@ func burstIsDefault(t *admin.Terms) bool {
 
 func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) error {
 	var old, now admin.Override
-	was := ""
+	key, was := storedKey(of, e.key), ""
 	for _, o := range of.Overrides {
-		if o.Key == e.key {
+		if o.Key == key {
 			old, was = o, terms(&o.Terms)
 		}
 	}
-	answer, err := p.put(c, of.Name, e.key, admin.Override{Key: e.key, Terms: e.terms(&old.Terms)}, &now,
+	answer, err := p.put(c, of.Name, key, admin.Override{Key: key, Terms: e.terms(&old.Terms)}, &now,
 		func() bool { return now.Origin != "" })
 	if err != nil {
 		return err
@@ -210,7 +216,7 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 	if doubt := limits.KeyWarning(e.key); doubt != "" {
 		fmt.Fprintf(c.ErrOrStderr(), "warning: --key %s\n", doubt)
 	}
-	return show(c, p.format, answer, compare(of.Name+" for "+printable(e.key), was, terms(&now.Terms))+"\n")
+	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, terms(&now.Terms))+"\n")
 }
 
 // put sends a limit, or the override for a key, in the format of the limits file. It decodes the answer,

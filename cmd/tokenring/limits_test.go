@@ -34,7 +34,7 @@ const someLimits = `limits:
   - {name: banned, burst: 0}
   - {name: blocked, rate: 100/m, burst: 0}
   - {name: never, rate: 0, burst: 5}
-  - {name: open, unlimited: true, identify: "header:X-Api-Key", shadow: true}
+  - {name: open, unlimited: true, identify: "header:X-User-Id", shadow: true}
   - {name: plain, rate: 10/s}
 `
 
@@ -57,8 +57,8 @@ func TestLimitsSet(t *testing.T) {
 		{"plain --unlimited", "plain: unlimited (before: 10/s, burst 10)"},
 		{"plain --unlimited=false", "plain: 10/s, burst 10 (as before)"},
 		{"plain --shadow --identify header:x-key", "plain: 10/s, burst 10, identify: header:X-Key, shadow: true\n  before: 10/s, burst 10"},
-		{"open --rate 5/s", "open: 5/s, burst 5, identify: header:X-Api-Key, shadow: true\n  before: unlimited, identify: header:X-Api-Key, shadow: true"},
-		{"open --shadow=false --identify ip", "open: unlimited (before: unlimited, identify: header:X-Api-Key, shadow: true)"},
+		{"open --rate 5/s", "open: 5/s, burst 5, identify: header:X-User-Id, shadow: true\n  before: unlimited, identify: header:X-User-Id, shadow: true"},
+		{"open --shadow=false --identify ip", "open: unlimited (before: unlimited, identify: header:X-User-Id, shadow: true)"},
 		{"default --rate 100/s", "default: 100/s, burst 100 (before: 1/s, burst 10)"},
 		{"never --rate 1/s", "never: 1/s, burst 5 (before: 0, burst 5)"},
 		// If the burst is 0, a new rate has no effect, and the user may not know that.
@@ -142,7 +142,7 @@ func TestLimitsGet(t *testing.T) {
 		"default  1/s                 10          0  built-in\n" +
 		"never    0                    5          0  file\n" +
 		"open     unlimited            -          0  file\n" +
-		"  identify: header:X-Api-Key, shadow: true\n" +
+		"  identify: header:X-User-Id, shadow: true\n" +
 		"plain    7/s                  7          0  command at node-1, Ns ago\n" +
 		"reports  concurrent 4         -          0  file\n" +
 		"  hold: 10m\n"

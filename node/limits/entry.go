@@ -35,6 +35,7 @@ type Terms struct {
 	Shadow    bool   `json:"shadow,omitempty"`
 	Timezone  string `json:"timezone,omitempty" since:"4"` // of a quota; "" for UTC
 	Hold      string `json:"hold,omitempty" since:"4"`     // of a concurrent limit, such as 10m; "" for a minute
+	Secret    bool   `json:"secret,omitempty" since:"5"`   // keys are credentials, and are replaced with digests
 }
 
 // builtIn is the limit default, unless a file or a command defines it.
@@ -70,6 +71,9 @@ const (
 func (e *Entry) replaces(old *Entry) bool {
 	if e.Version != old.Version || *e == *old { // most entries arrive repeatedly, so they skip the slow comparison
 		return e.Version > old.Version
+	}
+	if e.Deleted != old.Deleted && bucket.IsDigest(e.Key) {
+		return old.Deleted // one edit has replaced the override for a digest with one for its key, or the reverse
 	}
 	return e.text() > old.text()
 }

@@ -42,6 +42,8 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 		r.adopt(edits)
 	}
 	r.journals, r.onError, r.compacted = j, onError, j.Edits.Size()
+	r.unwritten = slices.ContainsFunc(edits, r.set.exposes)
+	r.keepAll()
 	if len(before) > 0 {
 		for i := range before {
 			before[i].Version = 0

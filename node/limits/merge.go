@@ -69,7 +69,7 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	newer := slices.DeleteFunc(edits, func(e Entry) bool {
+	newer := slices.DeleteFunc(r.set.concealed(edits), func(e Entry) bool {
 		old := r.set.written(e.ID)
 		return old != nil && !e.replaces(old)
 	})

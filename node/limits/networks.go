@@ -126,6 +126,11 @@ func (l *limit) covering(key string) (all []*override) {
 	if own != nil {
 		all = append(all, own)
 	}
+	for _, alias := range l.aliasesOf(key) {
+		if alias != key {
+			all = append(all, l.overrides[alias])
+		}
+	}
 	if l.networks == nil {
 		return all
 	}

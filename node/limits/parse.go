@@ -22,7 +22,7 @@ const (
 
 var (
 	fileFields     = []string{"limits"}
-	limitFields    = []string{"name", "rate", "burst", "quota", "timezone", "concurrent", "hold", "unlimited", "on_failure", "identify", "shadow", "overrides"}
+	limitFields    = []string{"name", "rate", "burst", "quota", "timezone", "concurrent", "hold", "unlimited", "on_failure", "identify", "secret", "shadow", "overrides"}
 	overrideFields = []string{"key", "rate", "burst", "quota", "concurrent", "unlimited"}
 )
 
@@ -117,6 +117,10 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 		p.check(err, f["identify"], path+".identify")
 		e.Identify = header
 	}
+	e.Secret = p.truth(f["secret"], path+".secret")
+	if advice := e.secretAdvice(); advice != "" && f["secret"] == nil {
+		p.warn(f["identify"], path+".identify", advice)
+	}
 	e.Shadow = p.truth(f["shadow"], path+".shadow")
 	a, ok := p.amount(f, path)
 	ok = ok && p.build(n, f, path, a, &e, &e)
@@ -165,7 +169,7 @@ func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKey
 	if f == nil {
 		return
 	}
-	key := p.key(n, f["key"], path+".key")
+	key := of.overrideKey(p.key(n, f["key"], path+".key"))
 	if keys.given[key] && key != "" {
 		p.fault(f["key"], path+".key", "is given twice in this limit")
 	} else if clients, ok := clientsOf(key); ok {
@@ -279,7 +283,7 @@ func (p *parser) build(n *yaml.Node, f fields, path string, a Amount, e, of *Ent
 		return false
 	}
 	if err == nil {
-		t.OnFailure, t.Identify, t.Shadow = e.OnFailure, e.Identify, e.Shadow
+		t.OnFailure, t.Identify, t.Shadow, t.Secret = e.OnFailure, e.Identify, e.Shadow, e.Secret
 		e.Terms = t
 		if !t.fits(&of.Terms) {
 			err = fmt.Errorf("the limit has a %s: want an override with one too, or unlimited", nouns[of.kindOf()])

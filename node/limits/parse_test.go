@@ -123,7 +123,7 @@ func TestParseGivesTheDefaultAway(t *testing.T) {
 }
 
 func TestParseErrors(t *testing.T) {
-	limit := "want name, rate, burst, quota, timezone, concurrent, hold, unlimited, on_failure, identify, shadow, overrides"
+	limit := "want name, rate, burst, quota, timezone, concurrent, hold, unlimited, on_failure, identify, secret, shadow, overrides"
 	override := "want key, rate, burst, quota, concurrent, unlimited"
 	for _, c := range []struct {
 		name, file string

@@ -127,7 +127,7 @@ func (r *Registry) PutOverride(by string, id ID, body []byte) error {
 			return nil, &NotDefinedError{ID{Limit: id.Limit}}
 		}
 		if root != nil {
-			p.bodyOverride(root, of, id.Key)
+			p.bodyOverride(root, of, of.overrideKey(id.Key))
 		}
 		return p.entries, p.bodyError()
 	})
@@ -146,8 +146,8 @@ func (p *parser) body(data []byte) *yaml.Node {
 // bodyOverride reads a request body with one override. The request has named its key.
 func (p *parser) bodyOverride(root *yaml.Node, of *Entry, key string) {
 	f := p.fields(root, "", overrideFields)
-	if other, ok := p.text(f["key"], "key"); ok && other != key {
-		p.fault(f["key"], "key", "%s is another key: want %s, or no key", quote(other), quote(key))
+	if other, ok := p.text(f["key"], "key"); ok && of.overrideKey(other) != key {
+		p.fault(f["key"], "key", "%s is another key: want %s, or no key", quote(of.overrideKey(other)), quote(key))
 	}
 	if f != nil {
 		p.overrideOf(root, f, "", of, key)
@@ -184,6 +184,7 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 		return err
 	}
 	return r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
+		now = now.keyedFor(wanted.all())
 		var entries []Entry
 		for e := range wanted.Entries() {
 			if old := now.Find(e.ID); (e.Origin != FromNobody || prune) && (old == nil || old.Terms != e.Terms) {
@@ -200,53 +201,15 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 // Delete removes an override, or a limit with all its overrides. The limit default becomes the built-in one.
 func (r *Registry) Delete(by string, id ID) error {
 	return r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
-		if now.Find(id) == nil {
-			return nil, &NotDefinedError{id}
+		var entries []Entry
+		for _, id := range now.spellings(id) {
+			entries = append(entries, deletions(now, id)...)
 		}
-		return deletions(now, id), nil
+		if entries == nil {
+			return nil, &NotDefinedError{now.Locate(id)}
+		}
+		return entries, nil
 	})
-}
-
-// deletions returns the edits that delete a limit with its overrides, or one override.
-func deletions(now *Set, id ID) []Entry {
-	e := Entry{ID: id, Terms: Terms{Deleted: true}}
-	if id == (ID{Limit: DefaultName}) {
-		e.Terms, e.Origin = builtIn, FromNobody
-	}
-	entries := []Entry{e}
-	if l := now.limits[id.Limit]; id.Key == "" && l != nil {
-		for key, o := range l.overrides {
-			if !o.entry.Deleted {
-				entries = append(entries, Entry{ID: ID{id.Limit, key}, Terms: Terms{Deleted: true}})
-			}
-		}
-	}
-	return entries
-}
-
-// missing returns the edits that delete all present entries which are in the set from but not in the set to.
-func missing(from, to, now *Set) []Entry {
-	var entries []Entry
-	for e := range from.Entries() {
-		gone := to.Find(e.ID) == nil
-		withLimit := e.Key != "" && to.Find(ID{Limit: e.Limit}) == nil
-		if gone && !withLimit {
-			entries = append(entries, deletions(now, e.ID)...)
-		}
-	}
-	return entries
-}
-
-// differences returns an edit for each limit and override that differs between two limits files. The set now has
-// the present limits: a deletion includes the overrides that were added to them since.
-func differences(from, to, now *Set) []Entry {
-	changes := missing(from, to, now)
-	for e := range to.Entries() {
-		if old := from.Find(e.ID); old == nil || old.Terms != e.Terms {
-			changes = append(changes, *e)
-		}
-	}
-	return changes
 }
 
 // Reload makes edits of all changes in the limits file since it was read last. Entries that have not changed
@@ -258,7 +221,7 @@ func (r *Registry) Reload(file *Set) {
 	before := r.file
 	err := r.edit(FromFile, "", func(now *Set) ([]Entry, error) {
 		changes := differences(r.file, file, now)
-		r.file = file
+		r.file, now = file, now.keyedFor(each(changes))
 		return slices.DeleteFunc(changes, func(e Entry) bool {
 			heard := r.heard[e.ID]
 			delete(r.heard, e.ID)
@@ -301,11 +264,13 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	made, err := entries(r.set)
+	made = r.set.concealed(made)
+	now := r.set.keyedFor(each(made))
 	if err == nil {
 		err = r.understood(made)
 	}
 	if err == nil && origin == FromCommand {
-		err = ofOneKind(r.set, made)
+		err = ofOneKind(now, made)
 	}
 	if err != nil || len(made) == 0 {
 		return nil, err
@@ -314,7 +279,7 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	if err != nil {
 		return nil, err
 	}
-	made = append(made, leftovers(r.set, made)...)
+	made = append(made, leftovers(now, made)...)
 	by = input.Cut(strings.ToValidUTF8(by, ""), mostBy)
 	if len(r.config.Older(namesAuthors)) > 0 {
 		by = ""
@@ -328,29 +293,6 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	}
 	r.adopt(made)
 	return made, nil
-}
-
-// leftovers returns the edits that delete old overrides of a limit that is made again after its deletion.
-// Another node may have made such an override at the moment of the deletion. It was not visible since, and
-// must not come back.
-func leftovers(now *Set, made []Entry) []Entry {
-	wanted := map[ID]bool{}
-	for i := range made {
-		wanted[made[i].ID] = true
-	}
-	var entries []Entry
-	for _, e := range made {
-		l := now.limits[e.Limit]
-		if e.Key != "" || e.Deleted || l == nil || !l.entry.Deleted {
-			continue
-		}
-		for key, o := range l.overrides {
-			if id := (ID{e.Limit, key}); !o.entry.Deleted && !wanted[id] {
-				entries = append(entries, Entry{ID: id, Terms: Terms{Deleted: true}})
-			}
-		}
-	}
-	return entries
 }
 
 // A version has a counter, which is higher than in all edits that this node knows. Its lower bits are random,
@@ -377,7 +319,10 @@ func (r *Registry) adopt(entries []Entry) {
 		r.needs = version
 		r.config.Require(version)
 	}
-	r.warnOfKinds(before, entries)
+	keyed := before.keyedFor(each(entries))
+	r.unwritten = r.unwritten || keyed != before // a limit became secret, and the journal has its readable keys
+	r.warnOfKinds(keyed, entries)
+	r.warnOfCredentials(before, entries)
 	r.config.OnChange(r.set)
 	r.report(entries)
 	r.keep(entries)

@@ -61,13 +61,25 @@ func (r *Registry) warnOfKinds(before *Set, entries []Entry) {
 		}
 		lost := 0
 		for o := range before.EntriesOf(e.Limit) {
-			if o.Key != "" && r.set.Find(o.ID) == nil && !r.set.written(o.ID).Deleted {
+			if now := r.set.written(o.ID); o.Key != "" && now != nil && !now.Deleted && r.set.Find(o.ID) == nil {
 				lost++
 			}
 		}
 		if lost > 0 {
 			r.config.Logger.Warn("overrides do not count any more, since their limit has got another kind: make them again",
 				"limit", e.Limit, "overrides", lost)
+		}
+	}
+}
+
+// warnOfCredentials logs commands that make credentials readable. Files have their own warnings.
+func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
+	for e := range each(entries) {
+		if e.Key != "" || e.Origin != FromCommand || r.set.written(e.ID).Version != e.Version {
+			continue
+		}
+		if old, advice := before.Find(e.ID), e.secretAdvice(); advice != "" && (old == nil || old.secretAdvice() != advice) {
+			r.config.Logger.Warn(advice, "limit", e.Limit)
 		}
 	}
 }

@@ -43,6 +43,7 @@ type Rule struct {
 	Unlimited bool   // every check is allowed, and Limit has no meaning
 	OnFailure Policy
 	Shadow    bool // checks that Limit denies are counted, but allowed
+	Secret    bool // keys are credentials: see Key
 	// Identify is the canonical name of the header by which gateways tell clients apart, or "" for their IP
 	// address.
 	Identify string

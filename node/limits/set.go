@@ -69,9 +69,10 @@ type limit struct {
 	entry     Entry
 	rule      *Rule // nil if the limit is deleted or was never defined
 	overrides map[string]*override
-	networks  *networks      // overrides for networks; nil if there are none
-	demands   map[demand]int // number of overrides with each
-	digest    uint64         // of all entries; see Registry.Digest
+	networks  *networks           // overrides for networks; nil if there are none
+	aliases   map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
+	demands   map[demand]int      // number of overrides with each
+	digest    uint64              // of all entries; see Registry.Digest
 }
 
 type override struct {
@@ -97,14 +98,20 @@ func (s *Set) Warnings() []Fault { return s.warnings }
 // everything that does not change.
 func (s *Set) With(entries []Entry) *Set {
 	next := &Set{onFailure: s.onFailure, limits: maps.Clone(s.limits)}
-	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
-	for _, e := range entries {
-		if _, ours := changed[e.Limit]; !ours {
-			next.limits[e.Limit] = next.limits[e.Limit].clone()
-			changed[e.Limit] = nil
-		}
-		if next.limits[e.Limit].put(e) {
-			changed[e.Limit] = append(changed[e.Limit], e.Key)
+	changed := map[string][]string{}                // changed keys of each limit; "" stands for the limit itself
+	for _, overrides := range []bool{false, true} { // limits first, since they say whether keys are secret
+		for _, e := range entries {
+			if (e.Key != "") != overrides {
+				continue
+			}
+			if _, ours := changed[e.Limit]; !ours {
+				next.limits[e.Limit] = next.limits[e.Limit].clone()
+				changed[e.Limit] = nil
+			}
+			l := next.limits[e.Limit]
+			if e.Key = l.entry.overrideKey(e.Key); l.put(e) {
+				changed[e.Limit] = append(changed[e.Limit], e.Key)
+			}
 		}
 	}
 	for name, keys := range changed {
@@ -163,6 +170,12 @@ func (l *limit) build(onFailure Policy, changed []string) {
 		if !l.entry.Deleted {
 			l.rule = l.entry.ruleFor(&l.entry, onFailure)
 		}
+		if l.entry.Secret {
+			l.conceal(&l.entry.Terms)
+		}
+	}
+	if slices.Contains(changed, "") || slices.ContainsFunc(changed, l.isAlias) {
+		l.indexAliases()
 		changed = slices.Collect(maps.Keys(l.overrides))
 	}
 	if slices.ContainsFunc(changed, func(key string) bool { _, ok := networkOf(key); return ok }) {
@@ -208,7 +221,7 @@ func (t *Terms) ruleFor(of *Entry, onFailure Policy) *Rule {
 	amount, _ := t.limit(&of.Terms)
 	r := &Rule{
 		Name: of.Limit, Limit: amount, Version: of.Version, Unlimited: t.Unlimited,
-		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow,
+		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret,
 	}
 	if version := max(t.needs(), of.needs()); version > firstVersion {
 		r.Needs = version
@@ -231,7 +244,8 @@ func (s *Set) Override(name, key string) string {
 	return ""
 }
 
-// Resolve returns the rule for a key in the limit with this name, or nil if there is no such limit.
+// Resolve returns the rule for a key in the limit with this name, or nil if there is no such limit. The key is
+// one that Rule.Key has returned.
 func (s *Set) Resolve(name, key string) *Rule {
 	l := s.limits[name]
 	if l == nil || l.rule == nil {
@@ -239,6 +253,9 @@ func (s *Set) Resolve(name, key string) *Rule {
 	}
 	if o := l.overrides[key]; o != nil {
 		return &o.rule
+	}
+	if aliases := l.aliasesOf(key); aliases != nil {
+		return &l.overrides[aliases[0]].rule
 	}
 	if l.networks != nil {
 		if r := l.networks.find(key); r != nil {

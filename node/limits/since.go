@@ -23,6 +23,9 @@ var newFields = fieldsSince(reflect.TypeFor[Terms]())
 // KindsSince is the first version that knows quotas and concurrent limits.
 const KindsSince = 4
 
+// SecretSince is the first version that knows secret limits.
+const SecretSince = 5
+
 // KindNeeds returns the protocol version that introduces the kind of an inline limit.
 func KindNeeds(l bucket.Limit) int {
 	if l.IsQuota() || l.Concurrent() {

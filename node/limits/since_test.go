@@ -149,7 +149,7 @@ func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
 // e8f5857, the first release with journals, drops the fields that it does not know. The rest of an entry must not
 // deny everything.
 func TestOlderReadersAllowSomething(t *testing.T) {
-	limitWith := map[string]string{}
+	limitWith := map[string]string{"Secret": "{name: a, quota: 5/day, secret: true, overrides: [{key: k, quota: 9/day}]}"}
 	for field, since := range newFields {
 		name := reflect.TypeFor[Terms]().Field(field).Name
 		if since <= KindsSince {

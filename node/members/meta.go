@@ -10,7 +10,9 @@ import (
 // The versions of the protocol between nodes that this program speaks.
 const (
 	MinProtocol = 3
-	MaxProtocol = 4 // since 4, nodes ask over gRPC and report what they did, and gossip names the boot that it is for
+	// Since 4, nodes ask over gRPC and report what they did, and gossip names the boot that it is for. Since 5,
+	// limits can be secret.
+	MaxProtocol = 5
 )
 
 // meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.

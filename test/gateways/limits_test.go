@@ -29,6 +29,8 @@ limits:
     rate: 1/h
     burst: 5
     identify: header:X-Api-Key
+    secret: true
+  - {name: per-token, rate: 1/h, burst: 5, identify: "header:Authorization", secret: true}
   - name: places
     concurrent: 1
     hold: 1h
@@ -55,6 +57,9 @@ func TestLimits(t *testing.T) {
 			t.Run("the application's answers", func(t *testing.T) { testAnswers(t, s.start(t, nodes, s.patient, s.limit("large"))) })
 			t.Run("by key", func(t *testing.T) {
 				testKeys(t, s.start(t, nodes, s.patient, s.limit("per-key")), nodes, s.program, addr(3))
+			})
+			t.Run("by token", func(t *testing.T) {
+				testTokens(t, s.start(t, nodes, s.patient, s.limit("per-token")), s.program, addr(6))
 			})
 			t.Run("an unknown limit", func(t *testing.T) {
 				open, closed := s.start(t, nodes, s.patient, s.limit("apo")), s.start(t, nodes, s.patient, s.limit("apo"), s.closed)
@@ -190,6 +195,25 @@ func testKeys(t *testing.T, g *gateway, nodes []string, name, addr string) {
 		got := c.get("http://"+node+"/v1/authorize/per-key", "X-Api-Key", name+"-c", "X-Forwarded-For", "203.0.113.7")
 		if got.Status != http.StatusTooManyRequests {
 			t.Errorf("a node that was asked directly answered %d", got.Status)
+		}
+	}
+}
+
+// Each token has its own bucket. Neither another spelling nor padding in another header evades it.
+func testTokens(t *testing.T, g *gateway, name, addr string) {
+	c := newClient(t, addr)
+	spend(t, g, c, "Authorization", "Bearer other-"+name)
+	spend(t, g, c, "Authorization", "Bearer "+name)
+	for _, padding := range []int{1, 4000, 7000, 7500, 7600, 7700, 8000, 8150, 20_000} {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, g.url("/"), nil) // the URL is valid
+		req.Header = http.Header{"Authorization": {"bEARER" + strings.Repeat(" ", padding) + name}, "X-Api-Key": {strings.Repeat("k", padding)}}
+		status := 0 // a gateway may close the connection of an oversized request
+		if got, err := c.http.Do(req); err == nil {
+			status = got.StatusCode
+			got.Body.Close()
+		}
+		if len(g.app.taken()) > 0 || padding == 1 && status != http.StatusTooManyRequests {
+			t.Errorf("with %d bytes of padding the client got %d", padding, status)
 		}
 	}
 }

@@ -5,8 +5,8 @@
 
 local nodes = "http://127.0.0.1:8079/v1/" -- "listen tokenring" in haproxy.cfg
 
--- The header by which a limit with "identify: header:X-Api-Key" tells clients apart.
-local identity = "x-api-key"
+-- For limits with "identify: header:NAME" and "secret: true". Add other headers that your limits name.
+local identities = {"x-api-key", "authorization"}
 
 local shown = {
     "x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset",
@@ -16,9 +16,11 @@ local shown = {
 core.register_action("tokenring", {"http-req"}, function(txn, limit)
     -- The client's address alone: whatever X-Forwarded-For it has sent stays behind.
     local headers = {["x-forwarded-for"] = {txn.sf:src()}}
-    local sent = txn.http:req_get_headers()[identity]
-    if sent then
-        headers[identity] = {sent[0]}
+    local sent = txn.http:req_get_headers()
+    for _, name in ipairs(identities) do
+        if sent[name] then
+            headers[name] = {sent[name][0]}
+        end
     end
 
     local answer = core.httpclient():get{url = nodes .. "authorize/" .. limit, headers = headers, timeout = 600}

@@ -20,7 +20,7 @@ http:
       forwardAuth:
         address: http://127.0.0.1:8079/v1/authorize/default # the limit's name
         trustForwardHeader: false # what clients send there counts for nothing
-        authRequestHeaders: [X-Api-Key] # for limits with identify: header:X-Api-Key
+        authRequestHeaders: [X-Api-Key, Authorization] # for limits with "identify: header:NAME" and "secret: true"
     # Pages of other sites: with "middlewares: [pages, limited]" above, this answers what their
     # browsers ask first, which then costs nothing, and lets them read a denial. The application
     # has to leave both to it.

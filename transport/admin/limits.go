@@ -31,6 +31,7 @@ type Limit struct {
 	Terms     `yaml:",inline"`
 	OnFailure string     `json:"on_failure,omitempty" yaml:"on_failure,omitempty"`
 	Identify  string     `json:"identify,omitempty" yaml:"identify,omitempty"`
+	Secret    bool       `json:"secret,omitempty" yaml:"secret,omitempty"`
 	Shadow    bool       `json:"shadow,omitempty" yaml:"shadow,omitempty"`
 	Overrides []Override `json:"overrides,omitempty" yaml:"overrides,omitempty"`
 }
@@ -83,7 +84,7 @@ func showLimits(entries iter.Seq[*limits.Entry]) Limits {
 			l.Overrides = append(l.Overrides, Override{Key: e.Key, Terms: termsOf(e)})
 			continue
 		}
-		l := Limit{Name: e.Limit, Terms: termsOf(e), OnFailure: e.OnFailure, Shadow: e.Shadow}
+		l := Limit{Name: e.Limit, Terms: termsOf(e), OnFailure: e.OnFailure, Secret: e.Secret, Shadow: e.Shadow}
 		if e.Identify != "" {
 			l.Identify = "header:" + e.Identify
 		}
@@ -134,6 +135,7 @@ func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
 // million overrides.
 func (h limitHandlers) show(w http.ResponseWriter, id limits.ID) {
 	set := h.registry.Set()
+	id = set.Locate(id)
 	e := set.Find(id)
 	switch {
 	case set.Find(limits.ID{Limit: id.Limit}) == nil:
@@ -180,7 +182,7 @@ func (h limitHandlers) delete(w http.ResponseWriter, r *http.Request) {
 		Name    string `json:"name"`
 		Key     string `json:"key,omitempty"`
 		Deleted bool   `json:"deleted"`
-	}{id.Limit, id.Key, true})
+	}{id.Limit, h.registry.Set().Locate(id).Key, true})
 }
 
 // apply edits all limits that differ in a limits file. With prune=true it also deletes what the file does not

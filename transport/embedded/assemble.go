@@ -237,16 +237,17 @@ func (n *Node) buildServers() {
 	}
 	n.buildEnvoy(who, queue)
 	http := httpapi.Config{
-		Limiter:     n.node,
-		Leases:      n.node,
-		Identity:    who,
-		Queue:       queue,
-		Identify:    n.node.Identify,
-		Ready:       n.cluster.NotReady,
-		Warning:     n.cluster.warning,
-		TLS:         secured,
-		IdleTimeout: c.KeepAlive,
-		Logger:      n.log,
+		Limiter:       n.node,
+		Leases:        n.node,
+		Identity:      who,
+		Queue:         queue,
+		Identify:      n.node.Identify,
+		MissingHeader: n.reportMissingHeader(),
+		Ready:         n.cluster.NotReady,
+		Warning:       n.cluster.warning,
+		TLS:           secured,
+		IdleTimeout:   c.KeepAlive,
+		Logger:        n.log,
 	}
 	grpc := grpcapi.Config{
 		Node:        c.ID,

@@ -26,6 +26,23 @@ func (c *Config) resolver(registry prometheus.Registerer, log *slog.Logger) *ide
 	})
 }
 
+// reportMissingHeader returns a function that counts requests without the identify header of their limit. Anonymous
+// visitors cause them too, so it logs at most one line per header in ten minutes.
+func (n *Node) reportMissingHeader() func(limit, header string) {
+	var mu sync.Mutex // guards logged
+	logged := map[string]time.Time{}
+	return func(limit, header string) {
+		n.node.CountMissingHeader(limit)
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(logged[header]) >= 10*time.Minute {
+			logged[header] = time.Now()
+			n.log.Warn("a request lacks the identify header of its limit, so it is limited by address: if clients send the header, "+
+				"make the gateway forward it. tokenring_identify_missing_total counts these requests", "limit", limit, "header", header)
+		}
+	}
+}
+
 // mostAdvice bounds how many different pieces of advice are logged. Untrusted clients can cause some of them,
 // and must not fill the log.
 const mostAdvice = 100

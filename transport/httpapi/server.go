@@ -45,6 +45,8 @@ type Config struct {
 	// Identify returns the header by which the clients of a limit are told apart when a gateway asks, or ""
 	// if their IP address is the key. If nil, the address always is.
 	Identify func(limit string) (header string)
+	// MissingHeader is called for each request of a gateway that lacks that header. It may be nil.
+	MissingHeader func(limit, header string)
 	// Ready returns why the node is not ready, or "" if it is. If nil, the node is always ready.
 	Ready func() (reason string)
 	// Warning returns a problem that does not keep the node from being ready, or "". If nil, there is none.
@@ -111,7 +113,8 @@ func New(c Config) *Server {
 	c = c.withDefaults()
 	s := &Server{
 		gate: admission.New(admission.Config{
-			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger, Identify: c.Identify,
+			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger,
+			Identify: c.Identify, MissingHeader: c.MissingHeader,
 		}),
 		leases:   c.Leases != nil,
 		identity: c.Identity,

@@ -36,6 +36,8 @@ type Config struct {
 
 	// Identify returns the header that identifies the clients of a limit, or "". Only gateways need it.
 	Identify func(limit string) string
+	// MissingHeader is called for each request of a gateway that lacks that header. It may be nil.
+	MissingHeader func(limit, header string)
 }
 
 // A Gate admits the requests of one front end. It is safe for concurrent use.

@@ -1,0 +1,67 @@
+package limits
+
+// deletions returns the edits that delete a limit with its overrides, or one override.
+func deletions(now *Set, id ID) []Entry {
+	e := Entry{ID: id, Terms: Terms{Deleted: true}}
+	if id == (ID{Limit: DefaultName}) {
+		e.Terms, e.Origin = builtIn, FromNobody
+	}
+	entries := []Entry{e}
+	if l := now.limits[id.Limit]; id.Key == "" && l != nil {
+		for key, o := range l.overrides {
+			if !o.entry.Deleted {
+				entries = append(entries, Entry{ID: ID{id.Limit, key}, Terms: Terms{Deleted: true}})
+			}
+		}
+	}
+	return entries
+}
+
+// missing returns the edits that delete all present entries which are in the set from but not in the set to.
+func missing(from, to, now *Set) []Entry {
+	var entries []Entry
+	for e := range from.Entries() {
+		gone := to.Find(e.ID) == nil
+		withLimit := e.Key != "" && to.Find(ID{Limit: e.Limit}) == nil
+		if gone && !withLimit {
+			entries = append(entries, deletions(now, e.ID)...)
+		}
+	}
+	return entries
+}
+
+// differences returns an edit for each limit and override that differs between two limits files. The set now has
+// the present limits: a deletion includes the overrides that were added to them since.
+func differences(from, to, now *Set) []Entry {
+	from = from.keyedFor(to.all())
+	changes := missing(from, to, now)
+	for e := range to.Entries() {
+		if old := from.Find(e.ID); old == nil || old.Terms != e.Terms {
+			changes = append(changes, *e)
+		}
+	}
+	return now.concealed(changes)
+}
+
+// leftovers returns the edits that delete old overrides of a limit that is made again after its deletion.
+// Another node may have made such an override at the moment of the deletion. It was not visible since, and
+// must not come back.
+func leftovers(now *Set, made []Entry) []Entry {
+	wanted := map[ID]bool{}
+	for i := range made {
+		wanted[made[i].ID] = true
+	}
+	var entries []Entry
+	for _, e := range made {
+		l := now.limits[e.Limit]
+		if e.Key != "" || e.Deleted || l == nil || !l.entry.Deleted {
+			continue
+		}
+		for key, o := range l.overrides {
+			if id := (ID{e.Limit, key}); !o.entry.Deleted && !wanted[id] {
+				entries = append(entries, Entry{ID: id, Terms: Terms{Deleted: true}})
+			}
+		}
+	}
+	return entries
+}
