@@ -184,6 +184,7 @@ func (n *Node) decideAll(ctx context.Context, b *batch) {
 func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 	begin := time.Now()
 	n.askUntilDecided(ctx, b, g, begin)
+	took := time.Since(begin)
 	id, path := n.idOf(g.to), n.pathTo(g.to)
 	var undecided []int
 	for i, at := range g.index {
@@ -199,8 +200,9 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 		if a.Kind == Concurrent {
 			a.finishPlace(&g.takes[i], g.lost[i])
 		}
-		if path != pathLocal {
-			n.denied.add(&g.takes[i], &g.outs[i])
+		// Local denials matter when the partition moves. Allowed local takes are the fast path, and skip the cache.
+		if path != pathLocal || !a.Allowed || g.takes[i].Op().Restores() {
+			n.denied.add(&g.takes[i], &g.outs[i], begin.Add(took))
 		}
 		if path == pathForwarded {
 			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
@@ -215,8 +217,9 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 		n.owe(g, undecided)
 	default:
 		n.applyPolicies(ctx, b, g, undecided, begin.Add(b.budget))
+		took = time.Since(begin)
 	}
-	n.metrics.observeDuration(path, time.Since(begin))
+	n.metrics.observeDuration(path, took)
 }
 
 // trackFlood records a decision of another node for denyFlood.

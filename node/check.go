@@ -70,7 +70,8 @@ type Answer struct {
 	Degraded  bool          // the failure policy answered, since the holder did not answer in time
 	// ShadowDenied says that the limit would have denied the check, but is in shadow mode.
 	ShadowDenied bool
-	fromOwnShare bool // the tokens were taken from this node's share of the limit
+	deniedFrom   int64 // of a degraded peek: the smallest cost that was denied lately, or 0
+	fromOwnShare bool  // the tokens were taken from this node's share of the limit
 	Err          error
 }
 

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"hash/maphash"
@@ -12,7 +11,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// denials remembers what other nodes or Redis have denied. Without it a client could send more checks than the
+// denials remembers what owners or Redis have denied. Without it a client could send more checks than the
 // owner can decide in time, and the failure policy would allow them.
 //
 // It is a set-associative cache. The hash has a random seed, so clients cannot choose keys that evict each other.
@@ -74,7 +73,7 @@ func (e *denial) covers(cost int64, now time.Duration) bool {
 func (e *denial) extend(now time.Duration) { e.expires = min(now+denialTTL, e.retry) }
 
 // add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
-func (d *denials) add(t *bucket.Take, o *bucket.Outcome) {
+func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +84,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome) {
 	if o.Allowed || !op.Consumes() {
 		return
 	}
-	now := time.Since(d.start)
+	now := at.Sub(d.start)
 	next := denial{hash: hash, cost: t.Cost, retry: math.MaxInt64}
 	if o.RetryAfter != bucket.Never {
 		next.retry = now + min(o.RetryAfter, math.MaxInt64-now)
@@ -97,7 +96,9 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome) {
 		next.retry = min(next.retry, now+denialTTL)
 	}
 	if !e.covers(next.cost-1, now) { // otherwise the denial of a smaller cost says more
-		e = cmp.Or(e, s.oldest())
+		if e == nil {
+			e = s.oldest()
+		}
 		*e = next
 	}
 	e.extend(now)
@@ -110,6 +111,17 @@ func (d *denials) has(t *bucket.Take) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return t.Op().Consumes() && s.find(hash).covers(t.Cost, time.Since(d.start))
+}
+
+// from returns the smallest cost of a take that the bucket is known to deny, or 0.
+func (d *denials) from(t *bucket.Take) int64 {
+	s, hash := d.set(t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.find(hash); e.covers(math.MaxInt64, time.Since(d.start)) {
+		return max(e.cost, 1)
+	}
+	return 0
 }
 
 // repeat records that this node has repeated a denial without the owner. So a client that keeps calling stays

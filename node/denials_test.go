@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,7 +32,7 @@ func TestDenials(t *testing.T) {
 		} {
 			d := newDenials()
 			take := bucket.Take{Name: "api", Key: "k", Cost: c.cost}
-			d.add(&take, &c.outcome)
+			d.add(&take, &c.outcome, time.Now())
 			take.Cost = c.asked
 			if other := (bucket.Take{Name: "ap", Key: "ik", Cost: 1}); d.has(&other) {
 				t.Errorf("%s: another bucket counts as empty, too", c.name)
@@ -52,14 +53,14 @@ func TestDenials(t *testing.T) {
 func TestSmallerDenialStays(t *testing.T) {
 	d, denied := newDenials(), &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}
 	one, two := bucket.Take{Name: "api", Key: "k", Cost: 1}, bucket.Take{Name: "api", Key: "k", Cost: 2}
-	d.add(&one, denied)
-	if d.add(&two, denied); !d.has(&one) || !d.has(&two) {
+	d.add(&one, denied, time.Now())
+	if d.add(&two, denied, time.Now()); !d.has(&one) || !d.has(&two) {
 		t.Errorf("of one token denied: %t, of two: %t, want both", d.has(&one), d.has(&two))
 	}
 }
 
 // A client may send so many checks that the holder has no time for them. If the holder has just denied the
-// client, the failure policy does not allow it. It does if the holder has died.
+// client, the failure policy does not allow it.
 func TestNotLetThroughForAskingTooMuch(t *testing.T) {
 	p := newPeers()
 	n := cluster(t, Config{Peers: p}, "b")
@@ -79,8 +80,8 @@ func TestNotLetThroughForAskingTooMuch(t *testing.T) {
 		t.Errorf("b has no time for another bucket: %+v, want the failure policy", a)
 	}
 	p.set("b", failing(ErrDown))
-	if a := n.one(t.Context(), c); !a.Allowed || !a.Degraded {
-		t.Errorf("b is gone: %+v, want the failure policy", a)
+	if a := n.one(t.Context(), c); a.Allowed || !a.Degraded {
+		t.Errorf("b is not connected: %+v, want a denial as before", a)
 	}
 }
 
@@ -133,11 +134,11 @@ func TestDenialsAreInvalidated(t *testing.T) {
 	for cost, stays := range map[int64]bool{-1: false, bucket.Reset: false, 5: false, 4: true, 0: true} {
 		synctest.Test(t, func(t *testing.T) {
 			d, take := newDenials(), bucket.Take{Cost: 5}
-			d.add(&take, denied)
+			d.add(&take, denied, time.Now())
 			if d.has(&bucket.Take{Cost: 5, Version: 1}) {
 				t.Error("the denial survives an edit of the limit")
 			}
-			d.add(&bucket.Take{Cost: cost}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true}})
+			d.add(&bucket.Take{Cost: cost}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true}}, time.Now())
 			if d.has(&take) != stays {
 				t.Errorf("after cost %d was allowed, cost 5 is denied: %t", cost, !stays)
 			}
@@ -150,7 +151,7 @@ func TestDenialsOfManyClients(t *testing.T) {
 		const clients = 5000
 		d, lost := newDenials(), 0
 		for i := range clients {
-			d.add(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}, &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}})
+			d.add(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}, &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}, time.Now())
 		}
 		for i := range clients {
 			if !d.has(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}) {
@@ -159,6 +160,43 @@ func TestDenialsOfManyClients(t *testing.T) {
 		}
 		if lost > clients/500 {
 			t.Errorf("%d of %d denials were evicted", lost, clients)
+		}
+	})
+}
+
+// A stalled owner returns and gets its partitions back, before it is connected again.
+func TestDeniedAfterThePartitionHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, peers := pair(t, Config{})
+		c := Check{Limit: "api", Key: keyOf(t, n, "api", "other"), Cost: 1}
+		place(n)
+		for n.one(t.Context(), c).Allowed {
+		}
+		place(n, "other")
+		peers.set("other", failing(ErrDown))
+		if a := n.one(t.Context(), c); a.Allowed || !a.Degraded {
+			t.Errorf("%+v, want a degraded denial", a)
+		}
+	})
+}
+
+// A slow owner applies takes late. A client that is known to be denied must not spend its other limits that way.
+func TestRememberedDenialSparesOtherLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, peers := pair(t, Config{})
+		checks := []Check{
+			{Limit: "api", Key: keyOf(t, n, "api", "other"), Cost: 1, Joint: true}, {Limit: "daily", Key: keyOf(t, n, "daily", "other"), Cost: 1},
+		}
+		for n.all(t.Context(), checks)[0].Allowed {
+		}
+		peers.set("other", func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			if slices.ContainsFunc(takes, func(t bucket.Take) bool { return t.Name == "api" && t.Cost > 0 }) {
+				t.Error("the other limit was charged")
+			}
+			setErr(outs, ErrLate)
+		})
+		if a := n.all(t.Context(), checks)[0]; a.Allowed {
+			t.Errorf("%+v, want a denial", a)
 		}
 	})
 }

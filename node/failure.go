@@ -47,8 +47,11 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided 
 		}
 		a.Degraded = true
 		a.Decision = bucket.Decision{Burst: rule.Limit.Burst(), Allowed: true}
+		if take.Op() == bucket.OpPeek {
+			a.deniedFrom = n.denied.from(take)
+		}
 		switch {
-		case !errors.Is(g.outs[i].Err, ErrDown) && n.denied.has(take): // the owner may only be slow
+		case n.denied.has(take):
 			a.Allowed = false
 			n.denied.repeat(take)
 			if take.Op() == bucket.OpCharge {

@@ -98,8 +98,11 @@ func turnName(c *Check) string {
 }
 
 // available returns how many tokens a look has found. If the holder did not answer, or the limit is
-// unlimited, it returns a number that is enough for every check.
+// unlimited, it returns a number that is enough for every check, unless a denial is remembered.
 func available(a *Answer) int64 {
+	if a.deniedFrom > 0 {
+		return a.deniedFrom - 1
+	}
 	if a.Unlimited || a.Degraded {
 		return math.MaxInt64 / 2
 	}
