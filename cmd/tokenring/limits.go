@@ -111,6 +111,10 @@ func limitPath(name, key string) (string, error) {
 }
 
 func keyQuery(key string) (string, error) {
+	if len(key) > bucket.MaxKeyBytes { // probably a signed token, so it is not quoted
+		return "", fmt.Errorf("a text of %d bytes is not a key: want 1 to %d bytes of UTF-8, or its digest, %s",
+			len(key), bucket.MaxKeyBytes, bucket.Digest(key))
+	}
 	if !limits.ValidKey(key) {
 		return "", fmt.Errorf("%.64q is not a key: want 1 to %d bytes of UTF-8", key, bucket.MaxKeyBytes)
 	}
@@ -261,11 +265,8 @@ func ago(d time.Duration) string {
 	return fmt.Sprintf("%dd ago", d/(24*time.Hour))
 }
 
-// storedKey returns the key under which a limit stores an override: its digest if the limit is secret.
-func storedKey(l *admin.Limit, key string) string {
-	if !l.Secret {
-		return key
-	}
+// digestIn returns the form that a key has if the limit is secret. It is the same for all spellings of the key.
+func digestIn(l *admin.Limit, key string) string {
 	return (&limits.Rule{Secret: true, Identify: strings.TrimPrefix(l.Identify, "header:")}).Key(key)
 }
 

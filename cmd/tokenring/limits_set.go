@@ -71,7 +71,7 @@ quota or a number of concurrent checks, with its time zone or hold.`,
 		append(policies(), noPolicy)...)
 	c.Flags().StringVar(&e.identify, "identify", "", "`identity` by which gateways tell clients apart: ip, or header:Name")
 	complete(c, "identify", "ip", "header:")
-	c.Flags().BoolVar(&e.secret, "secret", false, "keys are credentials: store and show only their digests; a change starts new buckets")
+	c.Flags().BoolVar(&e.secret, "secret", false, "keys are credentials: store and show only their digests, which have their own buckets")
 	c.Flags().BoolVar(&e.shadow, "shadow", false, "deny nothing, and only count what would be denied")
 	return c
 }
@@ -202,9 +202,12 @@ func burstIsDefault(t *admin.Terms) bool {
 
 func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) error {
 	var old, now admin.Override
-	key, was := storedKey(of, e.key), ""
+	key, digest, was := e.key, digestIn(of, e.key), ""
+	if of.Secret {
+		key = digest
+	}
 	for _, o := range of.Overrides {
-		if o.Key == key {
+		if digestIn(of, o.Key) == digest {
 			old, was = o, terms(&o.Terms)
 		}
 	}

@@ -1,68 +1,113 @@
 package limits
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// In a limit that is not secret, the key of an override may be an alias for the key of a bucket: another spelling
-// of an Authorization value, or a digest from the time when the limit was secret. Such overrides apply too.
+// Several keys can stand for one client: the spellings of an Authorization value, and the digest from a time when
+// the limit was secret. Their overrides are aliases, of which only the newest is in force. A limit that is not
+// secret keeps all of them, since older nodes take them for separate overrides.
 
+// identity returns what all aliases of a key have in common.
+func (l *limit) identity(key string) string { return storedKey(l.entry.Identify, true, key) }
+
+// isAlias reports whether a key differs in form from those that checks of the limit have.
 func (l *limit) isAlias(key string) bool {
-	return !l.entry.Secret && (bucket.IsDigest(key) || CanonicalValue(l.entry.Identify, key) != key)
+	return storedKey(l.entry.Identify, l.entry.Secret, key) != key || !l.entry.Secret && bucket.IsDigest(key)
 }
 
-// aliasesOf returns the keys of the overrides that are aliases for a key, sorted.
+// aliasesOf returns the keys of all overrides for the same client as a key. It is nil if none of them is an alias.
 func (l *limit) aliasesOf(key string) []string {
 	if l.aliases == nil {
 		return nil
 	}
-	return l.aliases[storedKey(l.entry.Identify, true, key)]
+	return l.aliases[l.identity(key)]
 }
 
-// indexAliases builds l.aliases from the keys of all overrides.
+// indexAliases builds l.aliases and l.superseded from all overrides.
 func (l *limit) indexAliases() {
-	l.aliases = nil
+	l.aliases, l.superseded = nil, nil
 	for key := range l.overrides {
-		if !l.isAlias(key) {
-			continue
+		if l.isAlias(key) {
+			if l.aliases == nil {
+				l.aliases, l.superseded = map[string][]string{}, map[string]bool{}
+			}
+			l.aliases[l.identity(key)] = []string{}
 		}
-		if l.aliases == nil {
-			l.aliases = map[string][]string{}
+	}
+	for key := range l.overrides {
+		if keys := l.aliasesOf(key); keys != nil {
+			l.aliases[l.identity(key)] = append(keys, key)
 		}
-		digest := storedKey(l.entry.Identify, true, key)
-		l.aliases[digest] = append(l.aliases[digest], key)
-		slices.Sort(l.aliases[digest])
+	}
+	for _, keys := range l.aliases {
+		winner := l.newest(keys)
+		for _, key := range keys {
+			l.superseded[key] = key != winner.Key
+		}
 	}
 }
 
-// Locate returns the ID of the limit or override that an operator means. The operator may name a secret key or its
-// digest.
+// newest sorts aliases, the newest first, and returns the entry that decides for them. The deletion of one spelling
+// leaves the other spellings in force, as it did in the releases that kept them apart. Only that of the usual
+// spelling also covers limits files, since the node that deletes does not know how others spell the key.
+func (l *limit) newest(keys []string) *Entry {
+	entry := func(key string) *Entry { return &l.overrides[key].entry }
+	slices.SortFunc(keys, func(a, b string) int {
+		return cmp.Or(cmp.Compare(entry(b).Version, entry(a).Version), strings.Compare(a, b))
+	})
+	for _, key := range keys {
+		replaced := func(by string) bool {
+			overridesFile := entry(key).Version == 0 && CanonicalValue(l.entry.Identify, by) == by
+			return entry(by).Version > entry(key).Version && (overridesFile || bucket.IsDigest(by) != bucket.IsDigest(key))
+		}
+		if !entry(key).Deleted && !slices.ContainsFunc(keys, replaced) {
+			return entry(key)
+		}
+	}
+	return entry(keys[0])
+}
+
+// finder returns a function like Find that also finds an override by an alias. It is not safe for concurrent use.
+func (s *Set) finder() func(ID) *Entry {
+	byIdentity := map[*limit]map[string]*Entry{} // built when a digest is sought among readable keys
+	return func(id ID) *Entry {
+		l := s.limits[id.Limit]
+		if e := s.Find(id); e != nil || id.Key == "" || l == nil || l.rule == nil {
+			return e
+		}
+		for _, key := range append([]string{l.rule.Key(id.Key)}, l.aliasesOf(id.Key)...) {
+			if e := s.Find(ID{id.Limit, key}); e != nil {
+				return e
+			}
+		}
+		if l.entry.Secret || !bucket.IsDigest(id.Key) {
+			return nil
+		}
+		if byIdentity[l] == nil {
+			byIdentity[l] = map[string]*Entry{}
+			for key, o := range l.overrides {
+				if l.counts(&o.entry) {
+					byIdentity[l][l.identity(key)] = &o.entry
+				}
+			}
+		}
+		return byIdentity[l][id.Key]
+	}
+}
+
+// Locate returns the ID of the limit or override that an operator means, who may name a key in any spelling or by
+// its digest.
 func (s *Set) Locate(id ID) ID {
-	if all := s.spellings(id); len(all) > 0 {
-		return all[0]
+	if e := s.finder()(id); e != nil {
+		return e.ID
 	}
 	if l := s.limits[id.Limit]; l != nil {
 		id.Key = l.entry.overrideKey(id.Key)
 	}
 	return id
-}
-
-// spellings returns the IDs of all entries in force that an operator means by one ID.
-func (s *Set) spellings(id ID) (all []ID) {
-	l := s.limits[id.Limit]
-	if l == nil {
-		return nil
-	}
-	keys := []string{l.entry.overrideKey(id.Key)}
-	if id.Key != "" {
-		keys = append(append(keys, CanonicalValue(l.entry.Identify, id.Key)), l.aliasesOf(id.Key)...)
-	}
-	for _, key := range keys {
-		if id := (ID{id.Limit, key}); s.Find(id) != nil && !slices.Contains(all, id) {
-			all = append(all, id)
-		}
-	}
-	return all
 }

@@ -223,9 +223,11 @@ func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
 // ofOneKind returns an error if a limit would get another kind than an override that it keeps.
 func ofOneKind(now *Set, made []Entry) error {
-	replaced := map[ID]bool{}
+	replaced, find := map[ID]bool{}, now.finder()
 	for i := range made {
-		replaced[made[i].ID] = true
+		if e := find(made[i].ID); e != nil {
+			replaced[e.ID] = true
+		}
 	}
 	for i := range made {
 		e := &made[i]

@@ -1,11 +1,5 @@
 package limits
 
-import (
-	"iter"
-	"maps"
-	"slices"
-)
-
 // The overrides of a secret limit are stored under digests. When a limit becomes secret, each node renames its
 // overrides itself and keeps their versions. Edits could not do that: the deletion of the old key would spread the
 // credential and keep it for ever.
@@ -18,26 +12,31 @@ func (t *Terms) overrideKey(key string) string {
 	return storedKey(t.Identify, true, key)
 }
 
-// conceal renames all overrides for a limit with these terms. The caller then calls build for the whole limit.
-func (l *limit) conceal(of *Terms) {
-	for _, key := range slices.Collect(maps.Keys(l.overrides)) {
-		if digest := of.overrideKey(key); digest != key {
-			e := l.overrides[key].entry
-			l.account(&e, -1)
+// conceal replaces each group of aliases with one override under its digest. That gets the highest version of the
+// group, so that no member changes it by arriving again.
+func (l *limit) conceal() {
+	for digest, keys := range l.aliases {
+		e := *l.newest(keys)
+		for _, key := range keys {
+			e.Version = max(e.Version, l.overrides[key].entry.Version)
+			l.account(&l.overrides[key].entry, -1)
 			delete(l.overrides, key)
-			e.Key = digest
-			l.put(e)
 		}
+		e.Key = digest
+		l.put(&e)
 	}
+	l.aliases, l.superseded = nil, nil
 }
 
-// concealed returns entries with the keys that they will have in s.With(entries), to be sent and journaled.
-// Entries of version 0 are about to become edits.
+// concealed returns entries with the keys that they will have in s.With(entries), to be sent and journaled,
+// and each ID once. Entries of version 0 are about to become edits.
 func (s *Set) concealed(entries []Entry) []Entry {
-	secret := map[string]*Entry{}
+	secret, aliased := map[string]*Entry{}, false
 	for i := range entries {
 		if l := s.limits[entries[i].Limit]; l != nil && l.entry.Secret {
 			secret[l.entry.Limit] = &l.entry
+		} else if l != nil && entries[i].Deleted && (l.aliases != nil || l.isAlias(entries[i].Key)) {
+			aliased = true // the deletion of one alias includes others, which may be listed too
 		}
 	}
 	for i := range entries {
@@ -50,7 +49,7 @@ func (s *Set) concealed(entries []Entry) []Entry {
 			delete(secret, e.Limit)
 		}
 	}
-	if len(secret) == 0 {
+	if len(secret) == 0 && !aliased {
 		return entries
 	}
 	all, positions := make([]Entry, 0, len(entries)), map[ID]int{}
@@ -60,34 +59,17 @@ func (s *Set) concealed(entries []Entry) []Entry {
 		}
 		if at, again := positions[e.ID]; !again {
 			positions[e.ID], all = len(all), append(all, e)
-		} else if e.replaces(&all[at]) {
+		} else if old := &all[at]; e.Version > old.Version || e.Version == old.Version && old.Deleted {
 			all[at] = e
 		}
 	}
 	return all
 }
 
-// keyedFor returns s with digests for the overrides of those limits that the entries make secret. It is only for
-// comparing s with these entries.
-func (s *Set) keyedFor(entries iter.Seq[*Entry]) *Set {
-	next := s
-	for e := range entries {
-		if l := s.limits[e.Limit]; e.Secret && l != nil && !l.entry.Secret {
-			if next == s {
-				next = &Set{onFailure: s.onFailure, limits: maps.Clone(s.limits), names: s.names}
-			}
-			next.limits[e.Limit] = l.clone()
-			next.limits[e.Limit].conceal(&e.Terms)
-		}
-	}
-	return next
-}
-
-func each(entries []Entry) iter.Seq[*Entry] {
-	return func(yield func(*Entry) bool) {
-		for i := 0; i < len(entries) && yield(&entries[i]); i++ {
-		}
-	}
+// becomesSecret reports whether an entry makes a limit of s secret.
+func (s *Set) becomesSecret(e Entry) bool {
+	l := s.limits[e.Limit]
+	return e.Secret && l != nil && !l.entry.Secret
 }
 
 // exposes reports whether an entry has a readable key of a limit that is secret in s.

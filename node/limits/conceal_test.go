@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -105,6 +106,81 @@ func TestSecretIsSuggested(t *testing.T) {
 			if strings.Contains(said, "secret: true") != want {
 				t.Errorf("%s: %q, want a suggestion: %t", limit, said, want)
 			}
+		}
+	}
+}
+
+// In any sequence of commands, file changes, restarts and switches of secret, the last change of a client's override
+// applies, whichever alias it has named.
+func TestLastChangeOfAnOverrideApplies(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		alias := func() string {
+			return []string{credential, "bearer made-up", "BEARER  made-up", bucket.Digest(credential)}[random.IntN(4)]
+		}
+		secret, inFile, want, j := seed%2 == 0, fmt.Sprintf("{key: %q, concurrent: 2}", alias()), int64(2), disk()
+		r, other := start(t, "a", fileWith(secret, inFile), j), start(t, "b", fileWith(secret, inFile), disk())
+		var steps []int
+		for next := int64(3); next < 25; next++ {
+			step := random.IntN(7)
+			switch steps = append(steps, step); {
+			case step == 0:
+				want = next
+				must(t, r.PutOverride("", ID{"api", alias()}, fmt.Appendf(nil, `{"concurrent":%d}`, want)))
+			case step == 1 && want != 1:
+				want = 1
+				must(t, r.Delete("", ID{"api", alias()}))
+			case step == 2:
+				must(t, r.PutLimit("", "api", fmt.Appendf(nil, `{"concurrent":1,"identify":"header:Authorization","secret":%t}`, random.IntN(2) == 0)))
+			case step == 3:
+				secret = !secret
+			case step == 4:
+				want, inFile = next, fmt.Sprintf("{key: %q, concurrent: %d}", alias(), next)
+			case step == 5 && inFile != "":
+				want, inFile = 1, ""
+			}
+			// A file override that is removed while its node is stopped becomes no edit, so other nodes keep theirs.
+			if file := fileWith(secret, inFile); step != 5 && random.IntN(2) == 0 {
+				r, steps = start(t, "a", file, j), append(steps, -1)
+			} else {
+				r.Reload(parse(t, file))
+			}
+			for _, pair := range [][2]*Registry{{r, other}, {other, r}} {
+				for _, m := range pair[0].Messages() {
+					_, err := pair[1].Merge(m)
+					must(t, err)
+				}
+			}
+			for _, n := range []*Registry{r, other} {
+				if got, listed := burstFor(n, credential), len(slices.Collect(n.Set().EntriesOf("api"))); got != want || listed > 2 || n.Digest() != r.Digest() {
+					t.Fatalf("seed %d, steps %v, node %s: burst %d, want %d; edits %s", seed, steps, n.config.Node, got, want, n.Messages())
+				}
+			}
+		}
+	}
+}
+
+// Earlier releases kept spellings apart, so the deletion of a mistyped one must not delete the other.
+func TestDeletedSpellingOfAnEarlierRelease(t *testing.T) {
+	for _, secret := range []bool{false, true} {
+		j := disk()
+		must(t, j.Edits.Append([]byte(`{"edits":[{"limit":"api","key":"Bearer made-up","concurrent":2,"version":1},
+			{"limit":"api","key":"bearer made-up","deleted":true,"version":2}]}`)))
+		if got := burstFor(start(t, "a", fileWith(secret, ""), j), credential); got != 2 {
+			t.Errorf("secret %t: burst %d, want 2", secret, got)
+		}
+	}
+}
+
+func TestMistakesWithCredentials(t *testing.T) {
+	for _, overrides := range []string{credential, "{made-up: 5}", "{key: Bearer made-up, burst: 0}, {key: bearer made-up, burst: 0}"} {
+		if _, err := Parse([]byte(fileWith(true, overrides)), Allow); err == nil || strings.Contains(err.Error(), "made-up") {
+			t.Errorf("%s: %v, want an error without the credential", overrides, err)
+		}
+	}
+	for _, key := range []string{"bearer made-up", strings.ToUpper(bucket.Digest("a")), bucket.Digest("a")[:60]} {
+		if got := parse(t, fileWith(false, fmt.Sprintf("{key: Bearer made-up, burst: 0}, {key: %q, burst: 0}", key))).Warnings(); len(got) != 1 {
+			t.Errorf("%s: warnings %v, want one", key, got)
 		}
 	}
 }

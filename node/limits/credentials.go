@@ -69,3 +69,12 @@ func (t *Terms) secretAdvice() string {
 	}
 	return t.Identify + " usually holds a credential, which operators can then read in top, leases and stored state: add secret: true"
 }
+
+var misplaced = regexp.MustCompile(`^".* (is not a (mapping|field|list):)`)
+
+// redact removes quoted input from the faults from this position on, where it may be a misplaced credential.
+func (p *parser) redact(from int) {
+	for i := from; i < len(p.faults); i++ {
+		p.faults[i].Message = misplaced.ReplaceAllString(p.faults[i].Message, "the text here $1")
+	}
+}

@@ -1,17 +1,30 @@
 package limits
 
-// deletions returns the edits that delete a limit with its overrides, or one override.
+import (
+	"maps"
+	"slices"
+)
+
+// deletions returns the edits that delete a limit with its overrides, or one override with its aliases.
 func deletions(now *Set, id ID) []Entry {
 	e := Entry{ID: id, Terms: Terms{Deleted: true}}
 	if id == (ID{Limit: DefaultName}) {
 		e.Terms, e.Origin = builtIn, FromNobody
 	}
 	entries := []Entry{e}
-	if l := now.limits[id.Limit]; id.Key == "" && l != nil {
-		for key, o := range l.overrides {
-			if !o.entry.Deleted {
-				entries = append(entries, Entry{ID: ID{id.Limit, key}, Terms: Terms{Deleted: true}})
-			}
+	l := now.limits[id.Limit]
+	if l == nil {
+		return entries
+	}
+	keys, usual := l.aliasesOf(id.Key), CanonicalValue(l.entry.Identify, id.Key)
+	if id.Key == "" {
+		keys = slices.Collect(maps.Keys(l.overrides))
+	} else if usual != id.Key {
+		entries = append(entries, Entry{ID: ID{id.Limit, usual}, Terms: Terms{Deleted: true}}) // see limit.newest
+	}
+	for _, key := range keys {
+		if key != id.Key && key != usual && !l.overrides[key].entry.Deleted {
+			entries = append(entries, Entry{ID: ID{id.Limit, key}, Terms: Terms{Deleted: true}})
 		}
 	}
 	return entries
@@ -20,8 +33,9 @@ func deletions(now *Set, id ID) []Entry {
 // missing returns the edits that delete all present entries which are in the set from but not in the set to.
 func missing(from, to, now *Set) []Entry {
 	var entries []Entry
+	find := to.finder()
 	for e := range from.Entries() {
-		gone := to.Find(e.ID) == nil
+		gone := find(e.ID) == nil
 		withLimit := e.Key != "" && to.Find(ID{Limit: e.Limit}) == nil
 		if gone && !withLimit {
 			entries = append(entries, deletions(now, e.ID)...)
@@ -33,10 +47,9 @@ func missing(from, to, now *Set) []Entry {
 // differences returns an edit for each limit and override that differs between two limits files. The set now has
 // the present limits: a deletion includes the overrides that were added to them since.
 func differences(from, to, now *Set) []Entry {
-	from = from.keyedFor(to.all())
-	changes := missing(from, to, now)
+	changes, find := missing(from, to, now), from.finder()
 	for e := range to.Entries() {
-		if old := from.Find(e.ID); old == nil || old.Terms != e.Terms {
+		if old := find(e.ID); old == nil || old.Terms != e.Terms {
 			changes = append(changes, *e)
 		}
 	}

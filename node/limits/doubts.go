@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
 )
 
@@ -47,6 +48,8 @@ func KeyWarning(key string) string {
 	case nearlyAddress.MatchString(key):
 		return "looks like an IP address but is not one, " + alone + "a client with exactly this key: " +
 			"write one address without a port, or a network such as 10.20.0.0/16"
+	case strings.HasPrefix(strings.ToLower(key), bucket.DigestPrefix) && !bucket.IsDigest(key):
+		return "looks like a digest but is not one, " + alone + "a client with exactly this key: write sha256: and 64 lower-case hex digits"
 	case unfilled.MatchString(key):
 		return "looks like a placeholder, " + alone + "a client with exactly this key: write the key in its place"
 	}

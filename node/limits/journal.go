@@ -78,8 +78,9 @@ func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 // adoptFile makes edits of all changes in the limits file since the last run. They count more than all edits
 // that this node knew then, and less than each edit that others have made since: those have a higher counter.
 func (r *Registry) adoptFile(before *Set) {
+	find := r.set.finder()
 	changes := slices.DeleteFunc(differences(before, r.file, r.set), func(e Entry) bool {
-		is := r.set.Find(e.ID)
+		is := find(e.ID)
 		return is == nil && e.Deleted || is != nil && is.Terms == e.Terms && is.Version > 0
 	})
 	if len(changes) == 0 {

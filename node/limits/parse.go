@@ -125,7 +125,10 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 	a, ok := p.amount(f, path)
 	ok = ok && p.build(n, f, path, a, &e, &e)
 	p.entries = append(p.entries, e)
-	keys := overrideKeys{given: map[string]bool{}, clients: map[netip.Prefix]int{}}
+	keys := overrideKeys{given: map[string]bool{}, respelled: map[string]bool{}, clients: map[netip.Prefix]int{}}
+	if e.Secret {
+		defer p.redact(len(p.faults))
+	}
 	for i, o := range p.list(f["overrides"], path+".overrides") {
 		// If the limit has a fault, its overrides cannot be checked.
 		if ok {
@@ -160,8 +163,9 @@ func (p *parser) name(n, value *yaml.Node, path string) string {
 
 // overrideKeys are the keys of one limit that were read so far.
 type overrideKeys struct {
-	given   map[string]bool
-	clients map[netip.Prefix]int // line of the first override for these addresses
+	given     map[string]bool
+	respelled map[string]bool      // canonical spellings of those that were given in another one
+	clients   map[netip.Prefix]int // line of the first override for these addresses
 }
 
 func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKeys) {
@@ -180,7 +184,13 @@ func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKey
 			keys.clients[clients] = f["key"].Line
 		}
 	}
-	keys.given[key] = true
+	spelled := CanonicalValue(of.Identify, key)
+	if keys.respelled[spelled] || spelled != key && keys.given[spelled] {
+		p.warn(f["key"], path+".key", "is another spelling of an earlier key, and only one of the two applies: remove one")
+	}
+	if keys.given[key] = true; spelled != key {
+		keys.respelled[spelled] = true
+	}
 	p.overrideOf(n, f, path, of, key)
 }
 

@@ -184,7 +184,6 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 		return err
 	}
 	return r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
-		now = now.keyedFor(wanted.all())
 		var entries []Entry
 		for e := range wanted.Entries() {
 			if old := now.Find(e.ID); (e.Origin != FromNobody || prune) && (old == nil || old.Terms != e.Terms) {
@@ -201,14 +200,11 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 // Delete removes an override, or a limit with all its overrides. The limit default becomes the built-in one.
 func (r *Registry) Delete(by string, id ID) error {
 	return r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
-		var entries []Entry
-		for _, id := range now.spellings(id) {
-			entries = append(entries, deletions(now, id)...)
+		id := now.Locate(id)
+		if now.Find(id) == nil {
+			return nil, &NotDefinedError{id}
 		}
-		if entries == nil {
-			return nil, &NotDefinedError{now.Locate(id)}
-		}
-		return entries, nil
+		return deletions(now, id), nil
 	})
 }
 
@@ -221,7 +217,8 @@ func (r *Registry) Reload(file *Set) {
 	before := r.file
 	err := r.edit(FromFile, "", func(now *Set) ([]Entry, error) {
 		changes := differences(r.file, file, now)
-		r.file, now = file, now.keyedFor(each(changes))
+		r.file = file
+		find := now.finder()
 		return slices.DeleteFunc(changes, func(e Entry) bool {
 			heard := r.heard[e.ID]
 			delete(r.heard, e.ID)
@@ -231,7 +228,7 @@ func (r *Registry) Reload(file *Set) {
 				}
 				return true
 			}
-			is := now.Find(e.ID)
+			is := find(e.ID)
 			return is == nil && e.Deleted || is != nil && is.Terms == e.Terms
 		}), nil
 	})
@@ -244,7 +241,7 @@ func (r *Registry) Reload(file *Set) {
 	} else {
 		// The next change of the file is compared with the last one that was taken over.
 		r.file = before
-		r.config.Logger.Error("the changed limits file is not taken over: save it again once this is mended", "error", err)
+		r.config.Logger.Error("the changed limits file is not taken over: once this is mended, change it again or run tokenring limits apply", "error", err)
 	}
 }
 
@@ -264,13 +261,11 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	made, err := entries(r.set)
-	made = r.set.concealed(made)
-	now := r.set.keyedFor(each(made))
 	if err == nil {
 		err = r.understood(made)
 	}
 	if err == nil && origin == FromCommand {
-		err = ofOneKind(now, made)
+		err = ofOneKind(r.set, made)
 	}
 	if err != nil || len(made) == 0 {
 		return nil, err
@@ -279,7 +274,7 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	if err != nil {
 		return nil, err
 	}
-	made = append(made, leftovers(now, made)...)
+	made = r.set.concealed(append(made, leftovers(r.set, made)...))
 	by = input.Cut(strings.ToValidUTF8(by, ""), mostBy)
 	if len(r.config.Older(namesAuthors)) > 0 {
 		by = ""
@@ -319,9 +314,8 @@ func (r *Registry) adopt(entries []Entry) {
 		r.needs = version
 		r.config.Require(version)
 	}
-	keyed := before.keyedFor(each(entries))
-	r.unwritten = r.unwritten || keyed != before // a limit became secret, and the journal has its readable keys
-	r.warnOfKinds(keyed, entries)
+	r.unwritten = r.unwritten || slices.ContainsFunc(entries, before.becomesSecret) // the journal has its readable keys
+	r.warnOfKinds(before, entries)
 	r.warnOfCredentials(before, entries)
 	r.config.OnChange(r.set)
 	r.report(entries)

@@ -74,7 +74,7 @@ func (r *Registry) warnOfKinds(before *Set, entries []Entry) {
 
 // warnOfCredentials logs commands that make credentials readable. Files have their own warnings.
 func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
-	for e := range each(entries) {
+	for _, e := range entries {
 		if e.Key != "" || e.Origin != FromCommand || r.set.written(e.ID).Version != e.Version {
 			continue
 		}

@@ -66,13 +66,14 @@ type Set struct {
 
 // A limit has everything that was written under one name.
 type limit struct {
-	entry     Entry
-	rule      *Rule // nil if the limit is deleted or was never defined
-	overrides map[string]*override
-	networks  *networks           // overrides for networks; nil if there are none
-	aliases   map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
-	demands   map[demand]int      // number of overrides with each
-	digest    uint64              // of all entries; see Registry.Digest
+	entry      Entry
+	rule       *Rule // nil if the limit is deleted or was never defined
+	overrides  map[string]*override
+	networks   *networks           // overrides for networks; nil if there are none
+	aliases    map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
+	superseded map[string]bool     // keys of aliases that are not in force
+	demands    map[demand]int      // number of overrides with each
+	digest     uint64              // of all entries; see Registry.Digest
 }
 
 type override struct {
@@ -98,20 +99,15 @@ func (s *Set) Warnings() []Fault { return s.warnings }
 // everything that does not change.
 func (s *Set) With(entries []Entry) *Set {
 	next := &Set{onFailure: s.onFailure, limits: maps.Clone(s.limits)}
-	changed := map[string][]string{}                // changed keys of each limit; "" stands for the limit itself
-	for _, overrides := range []bool{false, true} { // limits first, since they say whether keys are secret
-		for _, e := range entries {
-			if (e.Key != "") != overrides {
-				continue
-			}
-			if _, ours := changed[e.Limit]; !ours {
-				next.limits[e.Limit] = next.limits[e.Limit].clone()
-				changed[e.Limit] = nil
-			}
-			l := next.limits[e.Limit]
-			if e.Key = l.entry.overrideKey(e.Key); l.put(e) {
-				changed[e.Limit] = append(changed[e.Limit], e.Key)
-			}
+	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
+	for i := range entries {
+		e := &entries[i]
+		if _, ours := changed[e.Limit]; !ours {
+			next.limits[e.Limit] = next.limits[e.Limit].clone()
+			changed[e.Limit] = nil
+		}
+		if next.limits[e.Limit].put(e) {
+			changed[e.Limit] = append(changed[e.Limit], e.Key)
 		}
 	}
 	for name, keys := range changed {
@@ -136,12 +132,12 @@ func (l *limit) clone() *limit {
 }
 
 // put stores an entry and returns true if it is newer than the present one. The caller then calls build.
-func (l *limit) put(e Entry) bool {
+func (l *limit) put(e *Entry) bool {
 	if e.Key == "" {
 		if l.entry.Limit != "" && !e.replaces(&l.entry) {
 			return false
 		}
-		l.entry, l.digest = e, l.digest^l.entry.hash()^e.hash()
+		l.entry, l.digest = *e, l.digest^l.entry.hash()^e.hash()
 		return true
 	}
 	old := l.overrides[e.Key]
@@ -151,7 +147,7 @@ func (l *limit) put(e Entry) bool {
 	if old != nil {
 		l.account(&old.entry, -1)
 	}
-	o := &override{entry: e}
+	o := &override{entry: *e}
 	l.overrides[e.Key] = o
 	l.account(&o.entry, +1)
 	return true
@@ -170,12 +166,11 @@ func (l *limit) build(onFailure Policy, changed []string) {
 		if !l.entry.Deleted {
 			l.rule = l.entry.ruleFor(&l.entry, onFailure)
 		}
-		if l.entry.Secret {
-			l.conceal(&l.entry.Terms)
-		}
 	}
-	if slices.Contains(changed, "") || slices.ContainsFunc(changed, l.isAlias) {
-		l.indexAliases()
+	if slices.ContainsFunc(changed, func(key string) bool { return key == "" || l.isAlias(key) || l.aliasesOf(key) != nil }) {
+		if l.indexAliases(); l.entry.Secret {
+			l.conceal()
+		}
 		changed = slices.Collect(maps.Keys(l.overrides))
 	}
 	if slices.ContainsFunc(changed, func(key string) bool { _, ok := networkOf(key); return ok }) {
@@ -194,9 +189,11 @@ func (l *limit) build(onFailure Policy, changed []string) {
 	}
 }
 
-// counts reports whether an override of the limit is in force. It is not if it was deleted, or if the limit has got
-// another kind since.
-func (l *limit) counts(e *Entry) bool { return !e.Deleted && e.fits(&l.entry.Terms) }
+// counts reports whether an override of the limit is in force. It is not if it was deleted, if it has a newer
+// alias, or if the limit has got another kind since.
+func (l *limit) counts(e *Entry) bool {
+	return !e.Deleted && !l.superseded[e.Key] && e.fits(&l.entry.Terms)
+}
 
 // ruleOf returns the rule for a key, by the limit and all overrides that match the key.
 func (l *limit) ruleOf(key string, onFailure Policy) Rule {
