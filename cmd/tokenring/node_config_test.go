@@ -46,6 +46,7 @@ func TestOneValidator(t *testing.T) {
 		{"--client-ip-header=X:", "ClientIPHeader", config{ClientIPHeader: "X:"}, true},
 		{"--resp-advertise=lb", "RESPAdvertise", config{RESPAdvertise: "lb"}, true},
 		{"--advertise=0.0.0.0", "Advertise", config{Advertise: "0.0.0.0"}, true},
+		{"--gossip=x", "Gossip", config{Gossip: "x"}, true},
 		{"--join=a:0", "Join", config{Join: []string{"a:0"}}, true},
 		{"--replicas=2", "Replicas", config{Replicas: 2}, true},
 		{"--snapshot=1ms", "Snapshot", config{Snapshot: time.Millisecond}, true},

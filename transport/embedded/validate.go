@@ -174,6 +174,9 @@ func (p *problems) names(c *Config) {
 }
 
 func (p *problems) addresses(c *Config) {
+	if _, port, _ := net.SplitHostPort(c.Gossip); !input.ValidPort(port, 0) {
+		p.add(invalid, "Gossip", fmt.Sprintf("%q is not an address", c.Gossip), "host:port or :port, port 0 to 65535")
+	}
 	for _, seed := range c.Join {
 		if input.ValidServer(seed) {
 			continue

@@ -27,9 +27,7 @@ type versionGate struct {
 	log     *slog.Logger
 
 	mu       sync.Mutex // guards what follows
-	edits    int        // version that the edits need
 	needed   int        // version that all limits need
-	settled  int        // version that all members have spoken for requireAfter; at most needed
 	required int        // version that was announced last
 	since    time.Time  // when an older node was last seen
 	older    []string   // the nodes of the last warning
@@ -38,21 +36,20 @@ type versionGate struct {
 func (g *versionGate) setEdits(version int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.edits = version
-	g.announce()
+	g.announce(max(g.required, version)) // only setNeeded lowers it, since the file may need as much
 }
 
 func (g *versionGate) setNeeded(version int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.needed, g.settled = version, min(g.settled, version)
-	g.announce()
+	g.needed = version
+	g.announce(min(g.required, version))
 }
 
 // announce passes a changed requirement on to gossip, without blocking. The caller holds the lock.
-func (g *versionGate) announce() {
+func (g *versionGate) announce(version int) {
 	before := max(g.required, members.MinProtocol)
-	g.required = max(g.edits, g.settled, members.MinProtocol)
+	g.required = max(version, members.MinProtocol)
 	g.members.Require(g.required)
 	switch {
 	case g.required > before:
@@ -90,8 +87,7 @@ func (g *versionGate) inspect() {
 				"policies answer. Upgrade these nodes", "older", strings.Join(older, ","))
 		}
 	} else if time.Since(g.since) >= requireAfter {
-		g.settled = g.needed
-		g.announce()
+		g.announce(max(g.required, g.needed))
 	}
 	g.older = older
 }

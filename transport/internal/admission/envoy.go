@@ -53,10 +53,12 @@ func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.
 		return client, nil
 	case client.Doubt != nil:
 		err = &request.Error{Code: request.PermissionDenied, Message: "the caller cannot be identified: " + client.Doubt.Error()}
+	case client.Bearer:
+		err = fmt.Errorf("%w, or an address in --envoy-callers", &identity.RightError{Wanted: identity.MayKey})
 	default:
 		err = &request.Error{Code: request.PermissionDenied, Message: fmt.Sprintf("%v is not in --envoy-callers", client.Addr)}
 	}
-	callers.strangers.note(g.config.Logger, client.Addr)
+	callers.strangers.note(g.config.Logger, client)
 	return identity.Client{}, err
 }
 
@@ -108,8 +110,8 @@ type strangers struct {
 // mostStrangers bounds how many lines refused callers can cause.
 const mostStrangers = 100
 
-func (s *strangers) note(log *slog.Logger, caller netip.Addr) {
-	bits := 24
+func (s *strangers) note(log *slog.Logger, client identity.Client) {
+	caller, bits := client.Addr, 24
 	if caller.Is6() {
 		bits = 64
 	}
@@ -123,6 +125,11 @@ func (s *strangers) note(log *slog.Logger, caller netip.Addr) {
 		s.known = map[netip.Prefix]bool{}
 	}
 	s.known[network] = true
+	if client.Doubt != nil {
+		log.Warn("refused a call of Envoy's rate limit service, since its proxy does not identify the caller: correct the header. "+
+			"An Envoy that sends none has to be in --envoy-callers", "proxy", caller, "error", client.Doubt)
+		return
+	}
 	log.Warn("refused a call of Envoy's rate limit service: if the caller is an Envoy of yours, "+
 		"add its network to --envoy-callers, which then has to name all of them", "caller", caller, "network", network)
 }
