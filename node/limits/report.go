@@ -85,12 +85,13 @@ func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 }
 
 // warnOfFile logs if edits from before the start of this node override the limits file that it read then. A
-// user who deploys a new file by replacing processes expects the file to count.
+// user who deploys a new file by replacing processes expects the file to count. Times are whole seconds, so the
+// second of the start counts as before it.
 func (r *Registry) warnOfFile(newer []Entry) {
 	var overruled []Entry
 	for _, e := range newer {
 		old := r.set.written(e.ID)
-		if old != nil && old.Version == 0 && old.Origin == FromFile && old.Terms != e.Terms && e.Time < r.started {
+		if old != nil && old.Version == 0 && old.Origin == FromFile && old.Terms != e.Terms && e.Time <= r.started {
 			overruled = append(overruled, e)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // A changed file that has lost limits is reported at each node that had them. A command that deletes a limit
@@ -31,4 +32,16 @@ func TestDeletedLimitsAreReported(t *testing.T) {
 	if strings.Contains(lateLog.String(), "WARN") {
 		t.Errorf("a node that never had the limits warns:\n%s", &lateLog)
 	}
+}
+
+func TestEditInTheSecondOfTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the clock stands still
+		author := newNode(t, "a", oneLimit)
+		must(t, author.PutLimit("", "api", []byte(`{"rate":"5/m"}`)))
+		var log strings.Builder
+		_, err := NewRegistry(RegistryConfig{Read: parse(t, oneLimit), Logger: slog.New(slog.NewTextHandler(&log, nil))}).Merge(author.told[0])
+		if err != nil || !strings.Contains(log.String(), "edits count more than the limits file") {
+			t.Errorf("%v, logged %s", err, &log)
+		}
+	})
 }
