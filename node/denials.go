@@ -29,6 +29,7 @@ type denialSet struct {
 // A denial is the latest one of a bucket. Its times count from denials.start.
 type denial struct {
 	hash    uint64
+	burst   int64         // of the rule that was denied; the rules of Envoy and CL.THROTTLE change without a version
 	cost    int64         // the smallest that is known to be denied; 0 if the bucket is in debt
 	expires time.Duration // when the entry is forgotten; never after retry
 	retry   time.Duration // when the bucket may allow this cost again
@@ -39,7 +40,7 @@ const denialTTL = time.Second
 
 func newDenials() *denials { return &denials{seed: maphash.MakeSeed(), start: time.Now()} }
 
-// set returns the set and the hash of a bucket. The rule is part of the hash, so an edit invalidates denials.
+// set returns the set and the hash of a bucket. The rule's version is part of the hash, so an edit invalidates denials.
 func (d *denials) set(t *bucket.Take) (*denialSet, uint64) {
 	h := maphash.Comparable(d.seed, bucketID{t.Name, t.Key}) + t.Version
 	return &d.sets[h%uint64(len(d.sets))], h
@@ -66,8 +67,9 @@ func (s *denialSet) oldest() *denial {
 	return e
 }
 
-func (e *denial) covers(cost int64, now time.Duration) bool {
-	return e != nil && now < e.expires && cost >= e.cost
+// covers reports whether the denial still holds for this cost under the limit l.
+func (e *denial) covers(l bucket.Limit, cost int64, now time.Duration) bool {
+	return e != nil && now < e.expires && cost >= e.cost && l.Burst() <= e.burst
 }
 
 func (e *denial) extend(now time.Duration) { e.expires = min(now+denialTTL, e.retry) }
@@ -85,7 +87,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 		return
 	}
 	now := at.Sub(d.start)
-	next := denial{hash: hash, cost: t.Cost, retry: math.MaxInt64}
+	next := denial{hash: hash, burst: t.Limit.Burst(), cost: t.Cost, retry: math.MaxInt64}
 	if o.RetryAfter != bucket.Never {
 		next.retry = now + min(o.RetryAfter, math.MaxInt64-now)
 	}
@@ -95,7 +97,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	case bucket.OpAcquire: // slots are released at any time, through any node
 		next.retry = min(next.retry, now+denialTTL)
 	}
-	if !e.covers(next.cost-1, now) { // otherwise the denial of a smaller cost says more
+	if !e.covers(t.Limit, next.cost-1, now) { // otherwise the denial of a smaller cost says more
 		if e == nil {
 			e = s.oldest()
 		}
@@ -110,7 +112,7 @@ func (d *denials) has(t *bucket.Take) bool {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return t.Op().Consumes() && s.find(hash).covers(t.Cost, time.Since(d.start))
+	return t.Op().Consumes() && s.find(hash).covers(t.Limit, t.Cost, time.Since(d.start))
 }
 
 // from returns the smallest cost of a take that the bucket is known to deny, or 0.
@@ -118,7 +120,7 @@ func (d *denials) from(t *bucket.Take) int64 {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.find(hash); e.covers(math.MaxInt64, time.Since(d.start)) {
+	if e := s.find(hash); e.covers(t.Limit, math.MaxInt64, time.Since(d.start)) {
 		return max(e.cost, 1)
 	}
 	return 0
@@ -130,7 +132,7 @@ func (d *denials) repeat(t *bucket.Take) {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Cost, now) {
+	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Limit, t.Cost, now) {
 		e.extend(now)
 	}
 }

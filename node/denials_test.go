@@ -200,3 +200,20 @@ func TestRememberedDenialSparesOtherLimits(t *testing.T) {
 		}
 	})
 }
+
+// The rules of Envoy and CL.THROTTLE have no version. A denial does not hold for a rule with a larger bucket.
+func TestDenialOfARaisedInlineLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, peers := pair(t, Config{})
+		c := Check{Inline: true, Rule: daily(t, 2), Bucket: "envoy day", Key: keyOf(t, n, "envoy day", "other"), Cost: 1}
+		for n.one(t.Context(), c).Allowed {
+		}
+		peers.set("other", failing(ErrLate))
+		for quota, want := range map[int64]bool{1: false, 2: false, 100: true} {
+			c.Rule = daily(t, quota)
+			if a := n.one(t.Context(), c); a.Allowed != want {
+				t.Errorf("a quota of %d after 2 were used: %+v, want allowed %t", quota, a, want)
+			}
+		}
+	})
+}
