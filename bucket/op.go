@@ -95,10 +95,10 @@ func (op Op) String() string { return opRules[op].name }
 // Fits reports whether a limit of this kind accepts the operation. Stores respond to a mismatch with [Mismatch].
 func (op Op) Fits(l Limit) bool {
 	kind := rateKind
-	if l.kind != rated {
-		if kind = quotaKind; l.kind.Value().hold > 0 {
-			kind = concurrencyKind
-		}
+	if l.Concurrent() {
+		kind = concurrencyKind
+	} else if l.IsQuota() {
+		kind = quotaKind
 	}
 	return opRules[op].kinds&kind != 0
 }

@@ -55,7 +55,7 @@ func (s *Settings) watchTokens(log *slog.Logger) *watcher {
 		next, err := s.parseTokens(data[0])
 		if err == nil {
 			with := *s
-			with.Tokens = next
+			with.Tokens, with.Limits = next, nil // the limits were checked at the start, and may have a million overrides
 			err = with.validate(nil)
 		}
 		if err != nil {

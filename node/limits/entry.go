@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
 )
 
 // An ID names a limit, or its override for one key.
@@ -101,7 +101,7 @@ func (e *Entry) validate() error {
 		return fmt.Errorf("an override has no valid key: want at most %d bytes of UTF-8", bucket.MaxKeyBytes)
 	case e.Deleted && e.ID == (ID{Limit: DefaultName}):
 		return fmt.Errorf("limit %q cannot be deleted", e.Limit)
-	case strings.ContainsFunc(e.Identify, notInHeaderName):
+	case e.Identify != "" && input.HeaderName(e.Identify) != nil:
 		return fmt.Errorf("%s does not identify a client: want the name of a header", quote(e.Identify))
 	case e.Node != "" && !ValidName(e.Node):
 		return fmt.Errorf("%s is not the id of a node: %s", quote(e.Node), nameAllowed)

@@ -313,12 +313,8 @@ func parseIdentify(s string) (string, error) {
 		return "", nil
 	}
 	header, found := strings.CutPrefix(s, "header:")
-	if !found || header == "" || strings.ContainsFunc(header, notInHeaderName) {
+	if !found || input.HeaderName(header) != nil {
 		return "", fmt.Errorf("%s does not identify a client: %s", quote(s), identifyAllowed)
 	}
 	return textproto.CanonicalMIMEHeaderKey(header), nil
-}
-
-func notInHeaderName(r rune) bool {
-	return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
 }

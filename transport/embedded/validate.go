@@ -66,6 +66,7 @@ func (c *Config) ValidateExactly(adminAddr string) error {
 
 // tcpAddr returns the address of a TCP listener, and "" for any other one or for nil.
 func tcpAddr(l net.Listener) string {
+	// A nil pointer in the interface panics, and New must not.
 	if l == nil || panicOf(func() { _ = l.Addr().(*net.TCPAddr).Port }) != nil {
 		return ""
 	}

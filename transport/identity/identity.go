@@ -253,11 +253,12 @@ type Networks struct {
 // certificate, by a token with the right MayKey, or by an address in these networks. A client that a proxy has
 // failed to identify has no such address.
 func (r *Resolver) AdmitFrom(e Evidence, from Networks) (Client, error) {
-	if from.Explicit && contains(from.Prefixes, normalize(e.Peer)) {
+	listedPeer := from.Explicit && contains(from.Prefixes, normalize(e.Peer))
+	if listedPeer {
 		e.Passed = false // a listed peer need not name a client
 	}
 	c, doubt := r.resolve(e)
-	inside := doubt == nil && (contains(from.Prefixes, c.Addr) || from.Explicit && contains(from.Prefixes, normalize(e.Peer)))
+	inside := doubt == nil && (listedPeer || contains(from.Prefixes, c.Addr))
 	if inside && from.Explicit {
 		return Client{Addr: c.Addr, Trusted: true}, nil
 	}
