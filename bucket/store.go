@@ -246,3 +246,6 @@ func (s *Store) Close(context.Context) error {
 
 // MaxKeys returns how many buckets the store keeps at most.
 func (s *Store) MaxKeys() int { return int(s.maxKeys) }
+
+// Shards returns the number of partitions.
+func (s *Store) Shards() int { return len(s.shards) }

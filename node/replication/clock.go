@@ -30,6 +30,9 @@ func (k *Keeper) runClock() {
 		case <-k.woken:
 			timer.Stop()
 		case <-timer.C:
+			if k.config.BeforeTick != nil {
+				k.config.BeforeTick()
+			}
 			k.tick(pause)
 		}
 	}

@@ -30,6 +30,8 @@ type Config struct {
 	OnState  func(State)   // called by one goroutine, for the first state and each new one
 	Metrics  prometheus.Registerer
 	Logger   *slog.Logger
+	// BeforeTick, if set, is called without a lock before each tick. A simulation blocks in it to stall the node.
+	BeforeTick func()
 }
 
 // State is what streams, gossip and load balancers have to follow.
@@ -86,17 +88,18 @@ func New(c Config) *Keeper {
 	if c.Metrics == nil {
 		c.Metrics = prometheus.NewRegistry()
 	}
+	partitions := c.Buckets.Shards()
 	k := &Keeper{
 		config: c, buckets: c.Buckets, start: time.Now(), daytime: newDaytime(c),
 		poked: make(chan struct{}, 1), woken: make(chan struct{}, 1),
 		machine: ownership.New(ownership.Config{
 			Self:       ownership.Member{ID: c.ID, Boot: c.Boot, State: ownership.Joining},
-			Partitions: ring.Partitions, Replicas: c.Replicas, Keeps: c.Keeps,
-			Place: placing(ring.NewPlacer()), Rand: rand.New(rand.NewPCG(c.Boot, rand.Uint64())),
+			Partitions: partitions, Replicas: c.Replicas, Keeps: c.Keeps,
+			Place: placing(ring.NewPlacer(), partitions), Rand: rand.New(rand.NewPCG(c.Boot, rand.Uint64())),
 		}),
 		boxes: map[uint64]*outbox{}, hearings: map[uint64]*hearing{},
-		replicas: make([][bucket.Slots]*replica, ring.Partitions),
-		inPass:   make([]bool, ring.Partitions), frozen: make([]time.Duration, ring.Partitions),
+		replicas: make([][bucket.Slots]*replica, partitions),
+		inPass:   make([]bool, partitions), frozen: make([]time.Duration, partitions),
 		held: newHistories(c.Buckets), stash: newHistories(stashStore(c)), sentStash: newHistories(stashStore(c)),
 		offered: map[int]*fork{}, drained: make(chan struct{}), stop: make(chan struct{}),
 	}
@@ -108,9 +111,9 @@ func New(c Config) *Keeper {
 }
 
 // placing returns a function that places partitions by the ids of nodes.
-func placing(p *ring.Placer) func([]string, string) (owners, heirs []string) {
+func placing(p *ring.Placer, partitions int) func([]string, string) (owners, heirs []string) {
 	ids := func(p *ring.Placement) []string {
-		all := make([]string, ring.Partitions)
+		all := make([]string, partitions)
 		for i := range all {
 			if at := p.Owner(i); at >= 0 {
 				all[i] = p.Members()[at]
@@ -323,7 +326,7 @@ type Place struct {
 func (k *Keeper) Places() []Place {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	places := make([]Place, ring.Partitions)
+	places := make([]Place, k.buckets.Shards())
 	for i := range places {
 		places[i] = Place{k.machine.Place(i), k.buckets.Len(i)}
 	}

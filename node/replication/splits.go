@@ -3,7 +3,6 @@ package replication
 import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
-	"github.com/tokenring/tokenring/ring"
 )
 
 // This file moves and merges what was spent on the sides of a split. docs/splits.md explains it.
@@ -11,7 +10,7 @@ import (
 // stashStore returns a store for buckets that other holders have to merge.
 func stashStore(c Config) *bucket.Store {
 	return bucket.New(bucket.Config{
-		Shards: ring.Partitions, MaxKeys: c.Buckets.MaxKeys(), Clock: c.Buckets.Clock(), Passive: true,
+		Shards: c.Buckets.Shards(), MaxKeys: c.Buckets.MaxKeys(), Clock: c.Buckets.Clock(), Passive: true,
 	})
 }
 

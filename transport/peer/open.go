@@ -41,12 +41,7 @@ func (p *Pool) dial(ctx context.Context, addr string, s Speech, t *tls.Config) (
 	case p.config.AcceptPlain && s.Plain:
 		t = nil
 	}
-	return dial(ctx, addr, t)
-}
-
-func dial(ctx context.Context, addr string, t *tls.Config) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: keepAlive}
-	tcp, err := d.DialContext(ctx, "tcp", addr)
+	tcp, err := p.config.Dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +27,12 @@ type PoolConfig struct {
 	AcceptPlain bool
 	// Refused counts and logs answers that no correct node sends. It may be nil.
 	Refused *refusals.Log
+	Dialer  Dialer // nil uses TCP
+}
+
+// A Dialer opens connections to the peer ports of other nodes.
+type Dialer interface {
+	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 // A Pool sends checks and notes to other nodes. It keeps connections open to every boot that SetPeers has
@@ -59,7 +66,12 @@ func (l *link) close() {
 }
 
 // NewPool returns a pool without connections.
-func NewPool(c PoolConfig) *Pool { return &Pool{config: c, links: map[uint64]*link{}} }
+func NewPool(c PoolConfig) *Pool {
+	if c.Dialer == nil {
+		c.Dialer = &net.Dialer{KeepAliveConfig: keepAlive}
+	}
+	return &Pool{config: c, links: map[uint64]*link{}}
+}
 
 // callsSince is the first version of the protocol in which checks travel over gRPC.
 const callsSince = 4
