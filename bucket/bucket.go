@@ -18,12 +18,12 @@
 // as long, since it waits for memory: for the shard, the index and the bucket. That is why a bucket and its
 // key fit into one cache line.
 //
-// Only buckets that are not full are kept. A full bucket can be made again from its limit, so the sweep drops
-// it without loss. A bucket that never refills is dropped after a time without checks. At its maximum of keys
+// A full bucket can be made again from its limit, so the sweep drops it, unless it is a tombstone that a merge
+// may need. A bucket that never refills is dropped after a time without checks. At its maximum of keys
 // the store samples a few buckets and drops the one that would be full first. So a flood of new keys evicts
 // mostly itself, and a new client is never refused for lack of room. A new bucket reserves its place in the
-// count of keys before its shard is locked. So the maximum holds at every moment, and no two shards are ever
-// locked together.
+// count of keys before its shard is locked. So the maximum holds at every moment, and no two shards of a store
+// are ever locked together.
 //
 // Each partition has a role at a node: held, frozen, or a copy. Only a held one decides, and the role is read
 // under the same lock as the bucket. For each of up to two copies at other nodes, the partition notes which
@@ -42,10 +42,16 @@
 // else (see kind), and the leases of a concurrent limit stand in a map beside the slice. Quotas alone follow
 // the time of day, by a Clock.
 //
-// # Two histories
+// # Merging
 //
-// If two nodes could not reach each other, both may have decided for the same partition. Merge then adds up
-// what both have spent.
+// Several copies of a bucket can meet: from the sides of a network partition, from replicas and from disks. So a bucket
+// is a state-based CRDT. Its ledger has a counter for each [Writer], and [Store.Join] takes the later value of each
+// counter. Usage is their sum. Most buckets have one writer, which their rule names, and need no ledger.
+//
+// Counters in each bucket were chosen over a record of sequence numbers in each partition. Such a record only says
+// whether two copies have diverged; to add them up takes their common ancestor too, which would have to be replicated and
+// stored. It also holds only for a whole partition, whereas transfers are cut short and buckets are evicted.
+// docs/splits.md has the rules.
 package bucket
 
 import (
@@ -105,10 +111,26 @@ type Take struct {
 	// quota its tokens, and of a rate the time until the bucket is full.
 	Replace bool
 	Lease   LeaseID // of a concurrent limit: names the place that is taken, renewed (cost 0) or given back (below 0)
+
+	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
+	Period PeriodID // of a refund: the only period that it may change; 0 for the current one
+	ID     OpID     // lets another node or Redis apply the take once, however often it arrives
+	Repeat bool     // the take may have been applied already, so only a receiver that knows ids may get it
+}
+
+// An OpID names one operation that is sent over the network. The zero OpID names none.
+type OpID struct {
+	Stream uint64 // random, for one sender and one receiver
+	Seq    uint64 // counts the operations of the stream from 1
+
+	// Only the sender knows these.
+	To   uint64 // boot of the receiver
+	Sent int64  // of a Repeat: Unix nanoseconds, no later than the first attempt
 }
 
 // An Outcome is the answer of a store to one check: a decision, or an error that says why there is none.
 type Outcome struct {
 	Decision
 	Err error
+	Usage
 }

@@ -37,7 +37,7 @@ func (s *Store) install(sh *shard, st *State, now moment) bool {
 	}
 	i := sh.find(hash, st.Name, st.Key)
 	switch {
-	case i >= 0 && (st.Gone || st.Deficit <= 0):
+	case i >= 0 && st.Empty():
 		sh.remove(i)
 		s.copies.Add(-1)
 	case i >= 0:
@@ -47,7 +47,7 @@ func (s *Store) install(sh *shard, st *State, now moment) bool {
 		}
 		b.mark = sh.pass
 		sh.set(i, st, now)
-	case !st.Gone && st.Deficit > 0:
+	case !st.Empty():
 		sh.mu.Unlock()
 		return s.installNew(sh, st, hash, now)
 	}
@@ -111,7 +111,12 @@ func (s *Store) Room(partition int) int {
 	defer sh.mu.Unlock()
 	room := len(sh.entries)
 	for _, held := range sh.held {
-		room += len(held) / leasesInRoom
+		room += len(held)
+	}
+	for i := range sh.entries {
+		if b := &sh.entries[i]; b.more != nil {
+			room += len(b.released()) + len(b.more.ledger)/roomBytes
+		}
 	}
 	return room
 }
@@ -129,7 +134,7 @@ func (s *Store) Export(partition, cursor, most int, into []State) ([]State, int)
 	for cursor > 0 && most > 0 {
 		cursor--
 		into = append(into, sh.state(cursor, now))
-		most -= into[len(into)-1].room()
+		most -= into[len(into)-1].Room()
 	}
 	return into, cursor
 }

@@ -15,6 +15,7 @@ func TestDecisions(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(time.Until(decisions.Start))
 				s := bucket.New(bucket.Config{IdleTTL: decisions.IdleTTL})
+				s.Claim(0)
 				for i, step := range c.Steps {
 					take, err := step.Take("api", "key")
 					if err != nil {

@@ -45,22 +45,26 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 // Follow carries out steps on the copies that are in order. It returns the partitions whose steps have ended,
 // and those that are copies here and not in order, so that the sender has to send their buckets again.
 func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
-	now, put, leased := s.now(), steps.Put, steps.Leased
+	now, put, leased := s.now(), steps.Put, 0
 	for i := range steps.All {
 		t := &steps.All[i]
 		var bucket *State
-		var id LeaseID
+		var l lease
 		switch t.Kind() {
 		case Put:
 			bucket, put = &put[0], put[1:]
 		case Leased:
-			id, leased = leased[0], leased[1:]
+			l = lease{id: steps.Leased[leased], until: now.mono + t.Deficit}
+			if leased < len(steps.Stamps) {
+				l.stamp = steps.Stamps[leased]
+			}
+			leased++
 		}
 		partition := int(t.Partition)
 		switch {
 		case t.Kind() == Ended:
 			ended = append(ended, partition)
-		case !s.follow(&s.shards[partition], sender, t, bucket, id, now) && !slices.Contains(lost, partition):
+		case !s.follow(&s.shards[partition], sender, t, bucket, l, now) && !slices.Contains(lost, partition):
 			lost = append(lost, partition)
 		}
 	}
@@ -68,7 +72,7 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 }
 
 // follow carries out one step. It returns false if the copy is out of order.
-func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, id LeaseID, now moment) bool {
+func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l lease, now moment) bool {
 	if t.Kind() == Put {
 		return s.followPut(sh, sender, t, put, now)
 	}
@@ -78,7 +82,7 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, id LeaseID
 	switch {
 	case sh.role != copied:
 		return true
-	case sh.sender != sender || i >= len(sh.entries):
+	case sh.sender != sender || i >= len(sh.entries) || t.Kind() == Leased && !sh.entries[i].rule.Value().Concurrent():
 		sh.sender = 0
 		return false
 	case t.Kind() == Removed:
@@ -86,13 +90,14 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, id LeaseID
 		sh.sender = sender
 		s.copies.Add(-1)
 	case t.Kind() == Leased:
-		sh.followLease(i, id, t.Deficit, now.mono)
+		sh.setLease(i, sh.entries[i].id(), l, now)
 	default:
 		b := &sh.entries[i]
 		l := b.rule.Value().Limit
-		if b.level.units = max(l.capacity()-t.Deficit, -l.capacity()); l.kind == rated {
-			b.level.at = now.mono
+		if l.kind == rated {
+			b.level.flow(l, now.mono)
 		}
+		b.record(OpTake, now, func() { b.level.units = l.unitsAt(t.Deficit) })
 	}
 	return true
 }
@@ -118,9 +123,6 @@ func (s *Store) followPut(sh *shard, sender uint64, t *Step, put *State, now mom
 	case sh.sender != sender || i >= len(sh.entries) || !sh.entries[i].is(st.Name, st.Key):
 		sh.sender = 0
 		return false
-	}
-	if sh.held != nil {
-		delete(sh.held, bucketID{st.Name, st.Key})
 	}
 	sh.entries[i].rule = fresh.rule
 	sh.set(i, &st, now)

@@ -33,15 +33,14 @@ func TestRatesThatReplaceEachOther(t *testing.T) {
 				t.Fatal(err)
 			}
 			if i == 0 {
-				s.entries[0] = newEntry(0, rule{l, 0, "api"}, "k")
+				s.entries[0] = newEntry(0, rule{Limit: l, name: "api"}, "k")
 				s.entries[0].level = full(l, moment{})
 			}
 			now += r.Int64N(2000)
 			take := &Take{Limit: l, Cost: r.Int64N(12) - 2, Replace: true}
 			allowed, remaining, reset := want.take(now, interval, burst, take.Cost)
-			var got Decision
-			own, left, ok := s.decide(0, take, moment{mono: now})
-			left.answer(own, take.Cost, ok, &got)
+			var got Outcome
+			s.apply(0, take, moment{mono: now}, &got)
 			if got.Allowed != allowed || got.Remaining != remaining || int64(got.ResetAfter) != reset || got.Burst != burst {
 				t.Fatalf("seed %d, check %d, %d of %d every %d ns: got %+v, want allowed %v, %d left, full after %d ns",
 					seed, i, take.Cost, burst, interval, got, allowed, remaining, reset)

@@ -28,7 +28,7 @@ type journalPart struct {
 	mu    sync.Mutex // guards what follows; it may be taken while a shard is locked
 	steps []Step
 	put   []putBucket // the buckets of the steps of kind Put
-	lease []LeaseID   // those of the steps of kind Leased
+	lease []lease     // those of the steps of kind Leased
 	since int64       // time of the first step
 	ended []int       // partitions that are not in order any more since the journal was full
 }
@@ -36,7 +36,9 @@ type journalPart struct {
 // A putBucket is a bucket as it was when its step was noted.
 type putBucket struct {
 	entry
-	leases Leases
+	leases  Leases
+	ledger  Ledger
+	written int64
 }
 
 // maxSteps is how many steps a part of a journal takes before it is read. A bucket that changes again has its
@@ -85,6 +87,7 @@ type Steps struct {
 	Put    []State   // the buckets of the steps of kind Put, in their order; the deficits stand in the steps
 	Leased []LeaseID // the leases of the steps of kind Leased, in their order
 	Seq    uint64    // see Changes
+	Stamps []int64   // one for each of Leased; none from older releases
 }
 
 // Read moves all steps into a slice that may be used again, and says how old the first one is. It also returns
@@ -92,6 +95,7 @@ type Steps struct {
 func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 	now := j.store.now().mono
 	into.All, into.Put, into.Leased, into.Seq = into.All[:0], into.Put[:0], into.Leased[:0], uint64(now)
+	into.Stamps = into.Stamps[:0]
 	for i := range j.parts {
 		p := &j.parts[i]
 		p.mu.Lock()
@@ -103,12 +107,15 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 			b := &p.put[k]
 			r := b.rule.Value()
 			st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version, Leases: b.leases}
+			st.Writer, st.Written, st.Ledger = r.writer, b.written, b.ledger
 			if r.IsQuota() {
 				st.End = b.level.at
 			}
 			into.Put = append(into.Put, st)
 		}
-		into.Leased = append(into.Leased, p.lease...)
+		for _, l := range p.lease {
+			into.Leased, into.Stamps = append(into.Leased, l.id), append(into.Stamps, l.stamp)
+		}
 		ended = append(ended, p.ended...)
 		clear(p.put)
 		p.steps, p.put, p.lease, p.ended = p.steps[:0], p.put[:0], p.lease[:0], nil
@@ -175,11 +182,11 @@ func (s *shard) tellNew(last int, now int64) {
 // step adds a step about the bucket at position i to the journal.
 func (s *shard) step(i int, kind StepKind, now int64) {
 	b := &s.entries[i]
-	s.add(i, kind, b.rule.Value().capacity()-b.level.units, LeaseID{}, now)
+	s.add(i, kind, b.rule.Value().capacity()-b.level.units, lease{}, now)
 }
 
-// add adds a step to the journal. Only a Leased one has an id.
-func (s *shard) add(i int, kind StepKind, deficit int64, id LeaseID, now int64) {
+// add adds a step to the journal. Only a Leased one has a lease.
+func (s *shard) add(i int, kind StepKind, deficit int64, l lease, now int64) {
 	b := &s.entries[i]
 	p := &s.journal.parts[s.number%journalParts]
 	p.mu.Lock()
@@ -203,13 +210,12 @@ func (s *shard) add(i int, kind StepKind, deficit int64, id LeaseID, now int64) 
 	}
 	switch kind {
 	case Put:
-		put := putBucket{entry: *b}
-		if s.held != nil {
-			put.leases = s.held[b.id()].send(now)
-		}
+		put := putBucket{entry: *b, written: b.written()}
+		held := s.leasesOf(b)
+		put.leases, put.ledger = held.send(now), b.exportLedger(held)
 		p.put = append(p.put, put)
 	case Leased:
-		p.lease = append(p.lease, id)
+		p.lease = append(p.lease, l)
 	}
 	b.mark = uint16(len(p.steps))
 	t := NewStep(int(s.number), i, kind, deficit)

@@ -100,74 +100,15 @@ func (v *level) turn(l Limit, now moment) {
 
 // open begins the present period of a quota.
 func (v *level) open(l Limit, now moment) {
-	p := l.kind.Value().period
-	present := p.at(now.clock.in(p))
+	present := l.present(now)
 	v.at = present.end
 	now.clock.Heard(present.begin)
 }
 
-// rated reports whether both the limit of a check and that of the bucket at position i have a rate.
-func (s *shard) rated(i int, t *Take) bool {
-	return t.Limit.kind == rated && s.entries[i].rule.Value().kind == rated
-}
-
-// judge decides a check of the bucket at position i if the limit of either is no rate. It notes the change for
-// the replicas, and fills in the decision.
-func (s *shard) judge(i int, t *Take, now moment, d *Decision) {
-	b := &s.entries[i]
-	if l := b.rule.Value().Limit; !t.Op().Fits(l) && !b.follows(t, l) { // it has a newer limit of another kind
-		*d = Mismatch(l)
-		return
-	}
-	before := *b
-	s.refresh(i, now)
-	if l := b.rule.Value().Limit; b.keepsQuota(t, l) {
-		spare := l.burst - t.Limit.burst
-		allowed := b.level.takeBut(spare, l, t)
-		if s.tracked != 0 && (t.Charge || *b != before) {
-			s.note(i, now.mono, b.level.at != before.level.at)
-		}
-		seen := b.level
-		seen.units -= spare
-		seen.explain(t.Limit, t, allowed, now, d)
-		return
-	} else if b.follows(t, l) {
-		s.adopt(i, t.Limit, t.Version, now)
-	}
-	l := b.rule.Value().Limit
-	if l.Concurrent() {
-		s.judgePlace(i, l, t, b.rule != before.rule, now, d)
-		return
-	}
-	var allowed bool
-	if t.Charge {
-		allowed = b.level.charge(l, t.Cost)
-	} else {
-		allowed = b.level.take(l, t.Cost)
-	}
-	if s.tracked != 0 && (t.Charge || *b != before) {
-		s.note(i, now.mono, b.rule != before.rule || b.level.at != before.level.at)
-	}
-	b.level.explain(l, t, allowed, now, d)
-}
-
-// keepsQuota reports whether the bucket keeps its quota l, though a check replaces it by a smaller one. It does so
-// until the period ends, and decides such checks by their own quota. Otherwise it would forget what was used beyond
-// the smaller one, and checks with the larger one would get that again and again while both come.
-func (b *entry) keepsQuota(t *Take, l Limit) bool {
-	return t.Replace && l.IsQuota() && l.kind == t.Limit.kind && t.Limit.burst < l.burst && b.level.units < l.capacity()
-}
-
-// takeBut is take or charge for a check that must leave some tokens of the quota l, beyond its own.
-func (v *level) takeBut(spare int64, l Limit, t *Take) bool {
-	switch {
-	case t.Charge:
-		v.charge(l, t.Cost)
-		return v.units >= spare
-	case t.Cost > 0 && v.units-spare < t.Cost:
-		return false
-	}
-	return v.take(l, t.Cost)
+// present returns the current period of a quota.
+func (l Limit) present(now moment) span {
+	p := l.kind.Value().period
+	return p.at(now.clock.in(p))
 }
 
 // waitsFor returns how many tokens the bucket needs for the next check like this one. After a charge that is one.
@@ -179,13 +120,14 @@ func (t *Take) waitsFor() int64 {
 }
 
 // explain fills in the decision for a check that was allowed or denied.
-func (v level) explain(l Limit, t *Take, allowed bool, now moment, d *Decision) {
-	cost := t.waitsFor()
+func (v level) explain(l Limit, t *Take, allowed bool, now moment, o *Outcome) {
+	cost, d := t.waitsFor(), &o.Decision
 	if l.kind == rated {
 		v.answer(l, cost, allowed, d)
 		return
 	}
 	left := time.Duration(v.at - now.clock.in(l.kind.Value().period))
+	o.Usage = Usage{Used: l.burst - v.units, Period: l.PeriodAt(time.Unix(0, v.at-1))}
 	*d = Decision{Allowed: allowed, Burst: l.burst, Remaining: max(v.units, 0), ResetAfter: max(left, 0)}
 	switch {
 	case allowed:

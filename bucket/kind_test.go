@@ -54,7 +54,7 @@ func TestQuotasAreExact(t *testing.T) {
 			take := &Take{Name: "api", Key: "k", Limit: l, Cost: rapid.Int64Range(-3, 7).Draw(t, "cost"), Charge: rapid.IntRange(0, 5).Draw(t, "charge") == 0}
 			allowed := take.Charge || take.Cost <= max(left, 0)
 			if allowed {
-				left = min(max(left-take.Cost, -burst), burst)
+				left = min(left-take.Cost, burst)
 			}
 			if take.Charge {
 				allowed = left >= 0
@@ -112,8 +112,8 @@ func TestPlacesAreExact(t *testing.T) {
 }
 
 // Two sides of a split had some leases in common. After the merge those count that neither has given back,
-// and all new ones.
-func TestMergeOfLeases(t *testing.T) {
+// and all new ones. This is the merge of the released Go API, which nodes do not use.
+func TestReleasedMergeOfLeases(t *testing.T) {
 	l, err := NewConcurrent(9, time.Minute)
 	if err != nil {
 		t.Fatal(err)

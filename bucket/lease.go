@@ -20,6 +20,9 @@ type LeaseID [16]byte
 type lease struct {
 	id    LeaseID
 	until int64 // when it runs out, on the store's clock
+	// Who acquired or renewed it last, and when: see lease_ledger.go. Both are 0 from older releases.
+	writer Writer
+	stamp  int64
 }
 
 // compare orders leases by the time when they run out.
@@ -67,23 +70,6 @@ func (all leases) level(l Limit) level {
 		v.at = all[len(all)-1].until
 	}
 	return v
-}
-
-// take applies an operation that fits a concurrency limit. Renew and release are denied if there is no such lease
-// any more. It returns the leases that remain, and whether any has changed.
-func (all leases) take(l Limit, t *Take, now int64) (left leases, allowed, changed bool) {
-	known := t.Lease != LeaseID{} && all.find(t.Lease) >= 0
-	switch op := t.Op(); {
-	case op == OpReset:
-		return nil, true, len(all) > 0
-	case op == OpRelease:
-		return all.without(t.Lease), known, known
-	case op == OpPeek:
-		return all, true, false
-	case op == OpRenew && !known, op == OpAcquire && (t.Cost > 1 || !known && int64(len(all)) >= l.burst):
-		return all, false, false
-	}
-	return all.with(lease{t.Lease, now + int64(l.kind.Value().hold)}), true, true
 }
 
 // answer fills in the decision for a check that take has allowed or denied.
@@ -136,24 +122,6 @@ func (s Leases) receive(now int64) leases {
 	return leasesOf(ends)
 }
 
-// merge returns the leases of a bucket after two histories of it have met. A place that both had when the
-// histories forked counts only if neither has given it back since.
-func (all leases) merge(theirs, common leases) leases {
-	ends := map[LeaseID]int64{}
-	mine, forked := all.ids(), common.ids()
-	for _, l := range all {
-		if !forked[l.id] {
-			ends[l.id] = l.until
-		}
-	}
-	for _, l := range theirs {
-		if !forked[l.id] || mine[l.id] {
-			ends[l.id] = max(l.until, ends[l.id])
-		}
-	}
-	return leasesOf(ends)
-}
-
 func (all leases) ids() map[LeaseID]bool {
 	ids := make(map[LeaseID]bool, len(all))
 	for _, l := range all {
@@ -166,22 +134,10 @@ func (all leases) ids() map[LeaseID]bool {
 func leasesOf(ends map[LeaseID]int64) leases {
 	all := make(leases, 0, len(ends))
 	for id, until := range ends {
-		all = append(all, lease{id, until})
+		all = append(all, lease{id: id, until: until})
 	}
 	slices.SortFunc(all, lease.compare)
 	return all[max(0, len(all)-MaxPlaces):]
-}
-
-// refresh brings the bucket at position i up to date.
-func (s *shard) refresh(i int, now moment) {
-	b := &s.entries[i]
-	l := b.rule.Value().Limit
-	if !l.Concurrent() {
-		b.level.refill(l, now)
-		return
-	}
-	id := b.id()
-	s.hold(i, id, s.held[id].after(now.mono))
 }
 
 // hold gives the bucket at position i these leases.
@@ -198,59 +154,60 @@ func (s *shard) hold(i int, id bucketID, all leases) {
 	}
 }
 
-// adopt gives the bucket at position i another limit. A concurrent limit keeps its leases.
-func (s *shard) adopt(i int, l Limit, version uint64, now moment) {
+// judgePlace is judge for the bucket of a concurrent limit. Put says that its rule is new. Renew and release are
+// denied if there is no such lease.
+func (s *shard) judgePlace(i int, t *Take, put bool, now moment, d *Decision) {
 	b := &s.entries[i]
-	before := b.rule.Value().Limit
-	b.adopt(l, version, now)
-	switch {
-	case l.Concurrent():
-		id := b.id()
-		s.hold(i, id, s.held[id])
-	case before.Concurrent():
-		delete(s.held, b.id())
+	id, l := b.id(), b.rule.Value().Limit
+	held := s.held[id]
+	at := held.find(t.Lease)
+	allowed, changed, next := true, false, lease{id: t.Lease}
+	switch op := t.Op(); op {
+	case OpPeek:
+	case OpReset:
+		b.record(op, now, func() { s.hold(i, id, nil) })
+		put = true
+	case OpRelease:
+		allowed = at >= 0
+		changed = allowed || s.writer != 0 && b.released().find(t.Lease) < 0 && s.strays.admit(1, now)
+	default:
+		// A release can overtake an acquire that has timed out.
+		allowed = t.Cost <= 1 && (at >= 0 || op == OpAcquire && int64(len(held)) < l.burst && b.released().find(t.Lease) < 0)
+		if at >= 0 {
+			next = held[at]
+		}
+		if changed = allowed; changed && s.writer != 0 {
+			next.stamp = b.stamp(next.stamp, now)
+		}
+		next.until = now.mono + int64(l.kind.Value().hold)
 	}
-}
-
-// judgePlace is judge for the bucket of a concurrent limit. Put says that the limit is new.
-func (s *shard) judgePlace(i int, l Limit, t *Take, put bool, now moment, d *Decision) {
-	id := s.entries[i].id()
-	left, allowed, changed := s.held[id].take(l, t, now.mono)
 	if changed {
-		s.hold(i, id, left)
+		s.setLease(i, id, next, now)
 	}
 	switch {
-	case s.tracked == 0 || !changed && !put && !t.Charge:
-	case put || t.Op() == OpReset:
+	case s.tracked == 0 || !changed && !put:
+	case put || s.tracked&inOrder == 0 || i >= s.told:
 		s.note(i, now.mono, true)
 	default:
-		s.noteLease(i, t.Lease, left, now.mono)
+		s.add(i, Leased, max(next.until-now.mono, 0), next, now.mono)
+		s.noteNamed(i, now.mono)
 	}
-	left.answer(l, t.Cost, allowed, now.mono, d)
+	s.held[id].answer(l, t.Cost, allowed, now.mono, d)
 }
 
-// noteLease tells all replicas that a lease of the bucket at position i is new, renewed or gone.
-func (s *shard) noteLease(i int, id LeaseID, all leases, now int64) {
-	if s.tracked&inOrder == 0 || i >= s.told {
-		s.note(i, now, true)
+// setLease adds or renews a lease of the bucket at position i, or releases it if it does not run beyond now. The
+// owner and its replica both do so.
+func (s *shard) setLease(i int, id bucketID, l lease, now moment) {
+	b, held := &s.entries[i], s.held[id].after(now.mono)
+	if l.writer = b.rule.Value().writer; l.until > now.mono {
+		if l.stamp != 0 {
+			b.annex().written = l.stamp
+		}
+		s.hold(i, id, held.with(l))
 		return
 	}
-	left := int64(0)
-	if at := all.find(id); at >= 0 {
-		left = all[at].until - now
+	if l.writer != 0 {
+		b.bury(l.id, held, now)
 	}
-	s.add(i, Leased, left, id, now)
-	s.noteNamed(i, now)
-}
-
-// followLease does in a copy what noteLease has noted.
-func (s *shard) followLease(i int, id LeaseID, left, now int64) {
-	bucket := s.entries[i].id()
-	all := s.held[bucket].after(now)
-	if left > 0 {
-		all = all.with(lease{id, now + left})
-	} else {
-		all = all.without(id)
-	}
-	s.hold(i, bucket, all)
+	s.hold(i, id, held.without(l.id))
 }

@@ -31,7 +31,7 @@ func full(l Limit, now moment) level {
 
 // levelOf returns the level of a bucket that lacks so many units from now on.
 func levelOf(l Limit, deficit int64, now moment) level {
-	v := level{units: max(l.capacity()-deficit, -l.capacity()), at: now.mono}
+	v := level{units: l.unitsAt(deficit), at: now.mono}
 	if l.IsQuota() {
 		v.open(l, now)
 	}
@@ -115,13 +115,15 @@ func (v *level) give(l Limit, tokens int64) {
 	}
 }
 
-// charge takes tokens even if the bucket has too few, since they were already spent. The debt ends at one full
+// charge takes tokens even if the bucket has too few, since they were already spent. The debt of a rate ends at one full
 // bucket. Tokens below zero are given back. It reports whether the bucket owes nothing.
 func (v *level) charge(l Limit, tokens int64) bool {
 	deepest := min(v.units, -l.capacity()) // the bucket may lack more by a larger limit: see decideByTime
 	switch {
 	case tokens < 0:
 		v.give(l, -tokens)
+	case l.IsQuota():
+		v.units = l.unitsAt(add(l.capacity()-v.units, min(tokens, maxDeficit)))
 	case tokens > 2*l.burst:
 		v.units = deepest
 	default:

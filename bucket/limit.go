@@ -3,7 +3,6 @@ package bucket
 import (
 	"errors"
 	"fmt"
-	"math"
 	"math/bits"
 	"time"
 	"unique"
@@ -18,6 +17,9 @@ const Reset = -1 << 62
 // maxCapacity bounds the capacity of a bucket in units. A bucket can be in debt by as much again, and even
 // the distance between full and the deepest debt then fits into an int64.
 const maxCapacity = 1 << 61
+
+// maxDeficit bounds what any bucket lacks, in units.
+const maxDeficit = 2 * maxCapacity
 
 // Never stands for a time that will not come: that of a cost above the burst, or of a full bucket that does
 // not refill.
@@ -146,22 +148,32 @@ func (l Limit) wait(units int64) time.Duration {
 	return time.Duration((units-1)/l.n + 1)
 }
 
-// convert turns a deficit in units of another limit into units of l. It is rounded up by less than a unit,
-// and at most the capacity of l.
-func (l Limit) convert(deficit int64, from Limit) int64 {
-	if l.d == from.d || deficit <= 0 {
-		return min(deficit, l.capacity())
+// unitsAt returns the level of a bucket with a deficit. The debt of a rate ends at one full bucket, whereas a quota
+// keeps all its usage.
+func (l Limit) unitsAt(deficit int64) int64 {
+	if l.IsQuota() {
+		return l.capacity() - min(deficit, maxDeficit)
 	}
-	hi, lo := bits.Mul64(uint64(deficit), uint64(l.d))
+	return max(l.capacity()-deficit, -l.capacity())
+}
+
+// convert turns a deficit in units of another limit into units of l. For a rate it is at most the capacity.
+func (l Limit) convert(deficit int64, from Limit) int64 {
+	if l.IsQuota() {
+		return l.scale(deficit, from)
+	}
+	return min(l.scale(deficit, from), l.capacity())
+}
+
+// scale turns units of another limit into units of l, rounded up, and at most maxDeficit.
+func (l Limit) scale(units int64, from Limit) int64 {
+	if l.d == from.d || units <= 0 {
+		return units
+	}
+	hi, lo := bits.Mul64(uint64(units), uint64(l.d))
 	if hi >= uint64(from.d) {
-		return l.capacity()
+		return maxDeficit
 	}
 	q, r := bits.Div64(hi, lo, uint64(from.d))
-	if r > 0 {
-		q++
-	}
-	if q > math.MaxInt64 {
-		return l.capacity()
-	}
-	return min(int64(q), l.capacity())
+	return int64(min(min(q, maxDeficit)+min(r, 1), maxDeficit))
 }

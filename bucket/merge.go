@@ -2,6 +2,8 @@ package bucket
 
 import "slices"
 
+// This file has the three-way merge of the released Go API. Nodes do not use it: see join.go.
+
 // A Base holds the buckets of a partition as they were when its history forked: while the holder was silent,
 // a second node began to decide, from its copy or from nothing. Both histories have these buckets in common,
 // so Merge must not count them twice.
@@ -13,11 +15,6 @@ type Base struct {
 func newBase(buckets int) *Base {
 	return &Base{make(map[bucketID]entry, buckets), map[bucketID]leases{}}
 }
-
-// A bucketID names a bucket in any store.
-type bucketID struct{ name, key string }
-
-func (b *entry) id() bucketID { return bucketID{b.rule.Value().name, b.key()} }
 
 // Snapshot returns the present buckets of a partition.
 func (s *Store) Snapshot(partition int) *Base {
@@ -159,46 +156,22 @@ func (s *Store) Returned(partition int, base *Base, into []State) []State {
 //
 // Leases are merged in the same way, but each for itself. A place that one history had given back, and of which
 // the other one knows nothing, may count as taken until its lease runs out.
+//
+// Deprecated: Merge counts a history twice if it arrives twice. Use [Store.Join], which needs no [Base].
 func (s *Store) Merge(partition int, states []State, base *Base, age int) {
 	for i := range states {
-		if st := &states[i]; !st.Gone && !st.empty() {
-			s.merge(&s.shards[partition], st, base, age)
+		st, sh := &states[i], &s.shards[partition]
+		if st.Gone || st.Deficit <= 0 && st.Forked == "" {
+			continue
 		}
+		s.update(sh, st, func(at int, now moment) {
+			if st.Version > sh.entries[at].rule.Value().version {
+				sh.adopt(at, &Take{Limit: st.Limit, Version: st.Version}, now)
+			}
+			sh.join(at, st, base, age, now)
+			sh.note(at, now.mono, true)
+		})
 	}
-}
-
-func (s *Store) merge(sh *shard, st *State, base *Base, age int) {
-	hash := s.hash(st.Key)
-	fresh := newEntry(hash, st.rule(), st.Key)
-	sh.mu.Lock()
-	i := sh.find(hash, st.Name, st.Key)
-	role := sh.role
-	sh.mu.Unlock()
-	if i < 0 {
-		s.reserve(role)
-	}
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	now := s.now()
-	again := sh.find(hash, st.Name, st.Key)
-	switch {
-	case i < 0 && (again >= 0 || sh.role != role):
-		s.places(role).Add(-1)
-	case again < 0 && i < 0:
-		fresh.level = full(st.Limit, now)
-		sh.insert(fresh)
-		again = len(sh.entries) - 1
-	}
-	if again < 0 {
-		return // another check or the sweep has dropped it, or the partition has changed its role
-	}
-	sh.refresh(again, now)
-	b := &sh.entries[again]
-	if st.Version > b.rule.Value().version {
-		sh.adopt(again, st.Limit, st.Version, now)
-	}
-	sh.join(again, st, base, age, now)
-	sh.note(again, now.mono, true)
 }
 
 // join adds the other history of a bucket to the one at position i.
@@ -216,8 +189,7 @@ func (s *shard) join(i int, st *State, base *Base, age int, now moment) {
 		theirs, common = 0, 0 // its period is over
 	}
 	a, c := l.capacity()-b.level.units, l.debt(theirs, st.Limit)
-	deficit := min(max(a, c, a+c-base.join(b, l.debt(common, st.Limit), age, now)), 2*l.capacity())
-	b.level.units = l.capacity() - deficit
+	b.level.units = l.unitsAt(max(a, c, a+c-base.join(b, l.debt(common, st.Limit), age, now)))
 }
 
 // join updates one bucket of the base for the merged history. It returns the deficit that both histories have
@@ -267,4 +239,22 @@ func (l Limit) debt(deficit int64, from Limit) int64 {
 		return l.convert(from.capacity(), from) + l.convert(over, from)
 	}
 	return l.convert(deficit, from)
+}
+
+// merge returns the leases of a bucket after two histories of it have met. A place that both had when the
+// histories forked counts only if neither has given it back since.
+func (all leases) merge(theirs, common leases) leases {
+	ends := map[LeaseID]int64{}
+	mine, other, forked := all.ids(), theirs.ids(), common.ids()
+	for _, l := range all {
+		if !forked[l.id] || other[l.id] {
+			ends[l.id] = l.until
+		}
+	}
+	for _, l := range theirs {
+		if !forked[l.id] || mine[l.id] {
+			ends[l.id] = max(l.until, ends[l.id])
+		}
+	}
+	return leasesOf(ends)
 }

@@ -49,7 +49,7 @@ var opRules = [numOps]struct {
 	OpTake:    {name: "take", kinds: tokenKinds, needs: AnyClient, retry: true, owe: true, cached: true, consumes: true},
 	OpPeek:    {name: "peek", kinds: allKinds, needs: AnyClient, retry: true},
 	OpRefund:  {name: "refund", kinds: tokenKinds, needs: TrustedCaller, owe: true, restores: true},
-	OpCharge:  {name: "charge", kinds: tokenKinds, needs: AnyClient, retry: true, owe: true, consumes: true},
+	OpCharge:  {name: "charge", kinds: tokenKinds, needs: AnyClient, owe: true, consumes: true},
 	OpReset:   {name: "reset", kinds: allKinds, needs: TrustedCaller, restores: true},
 	OpAcquire: {name: "acquire", kinds: concurrencyKind, needs: AnyClient, retry: true, consumes: true},
 	OpRenew:   {name: "renew", kinds: concurrencyKind, needs: LeaseHolder, retry: true, owe: true},
@@ -106,9 +106,12 @@ func (op Op) Fits(l Limit) bool {
 // Needs returns the permission that a client must have.
 func (op Op) Needs() Permission { return opRules[op].needs }
 
-// MayRetry reports whether the operation may be sent again when its outcome is unknown. A repeated refund or
-// reset would allow more than the limit.
+// MayRetry reports whether the operation may be sent again without an id when its outcome is unknown. A repeated
+// refund or reset would allow more than the limit, and a repeated charge less.
 func (op Op) MayRetry() bool { return opRules[op].retry }
+
+// NeedsID reports whether the operation adds or subtracts tokens, so that only an [OpID] makes it idempotent.
+func (op Op) NeedsID() bool { return opRules[op].kinds == tokenKinds }
 
 // MayOwe reports whether the operation may be applied later if the owner is unreachable. A late reset would
 // forgive later usage, and a late acquire would take a slot that no client can release.

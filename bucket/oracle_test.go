@@ -342,8 +342,10 @@ func TestLimitsThatCannotBe(t *testing.T) {
 	}
 }
 
-func (b *entry) answer(t *Take, now int64) (d Decision) {
-	l, allowed := b.decide(t, moment{mono: now})
-	b.level.explain(l, t, allowed, moment{}, &d)
-	return d
+func (b *entry) answer(t *Take, now int64) Decision {
+	var o Outcome
+	s := shard{entries: []entry{*b}}
+	s.apply(0, t, moment{mono: now}, &o)
+	*b = s.entries[0]
+	return o.Decision
 }

@@ -105,7 +105,7 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	for k.unseen = min(k.unseen, len(sh.entries)); k.unseen > 0 && most > 0; {
 		k.unseen--
 		into = append(into, sh.state(k.unseen, now))
-		most -= into[len(into)-1].room()
+		most -= into[len(into)-1].Room()
 	}
 	if len(k.changed)+len(k.gone) > 0 && most > 0 {
 		c.Since = time.Duration(now.mono - k.since)
@@ -123,7 +123,7 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 		if i := sh.dirty(k.changed[told], 1<<slot); i >= 0 {
 			sh.entries[i].dirty &^= 1 << slot
 			into = append(into, sh.state(i, now))
-			most -= into[len(into)-1].room()
+			most -= into[len(into)-1].Room()
 		}
 	}
 	k.changed = slices.Delete(k.changed, 0, told)

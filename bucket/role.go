@@ -49,6 +49,9 @@ func (s *Store) setRole(partition int, r role) {
 		s.frozen.Add(1)
 	}
 	sh.role, sh.sender = r, 0
+	if r == copied {
+		sh.writer = 0
+	}
 }
 
 // Tick says that this process is running. If the last tick is longer ago than MaxGap, the store decides

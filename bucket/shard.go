@@ -12,6 +12,7 @@ type rule struct {
 	Limit
 	version uint64
 	name    string // of the limit
+	writer  Writer // who changed the bucket last
 }
 
 // shortKey is the longest key that a bucket has in itself. The key of an IPv6 network fits.
@@ -27,7 +28,7 @@ type entry struct {
 	dirty uint8  // a bit for each replica that has noted a change and not sent it yet
 	size  uint8  // length of the key, or longKey
 	short [shortKey]byte
-	long  *string
+	more  *annex // nil for most rates
 }
 
 const longKey = 255
@@ -39,79 +40,29 @@ func keyed(hash uint32, r unique.Handle[rule], key string) entry {
 	if len(key) <= shortKey {
 		b.size = uint8(copy(b.short[:], key))
 	} else {
-		b.size, b.long = longKey, new(strings.Clone(key)) // a copy, since key may be part of a large message
+		b.size, b.more = longKey, &annex{key: strings.Clone(key)} // a copy, since key may be part of a large message
 	}
 	return b
 }
 
 func (b *entry) key() string {
 	if b.size == longKey {
-		return *b.long
+		return b.more.key
 	}
 	return string(b.short[:b.size])
 }
 
+// A bucketID names a bucket in any store.
+type bucketID struct{ name, key string }
+
+func (b *entry) id() bucketID { return bucketID{b.rule.Value().name, b.key()} }
+
 // is reports whether b is the bucket of this limit and key.
 func (b *entry) is(name, key string) bool {
 	if b.size == longKey {
-		return *b.long == key && b.rule.Value().name == name
+		return b.more.key == key && b.rule.Value().name == name
 	}
 	return string(b.short[:b.size]) == key && b.rule.Value().name == name
-}
-
-// decide charges a check to the bucket at position i and notes the change for the replicas. The limit of the
-// bucket and that of the check have rates: see judge for others.
-func (s *shard) decide(i int, t *Take, now moment) (l Limit, left level, allowed bool) {
-	b := &s.entries[i]
-	before := b.rule
-	if b.keepsTime(t) {
-		l, left, allowed = b.decideByTime(t, now)
-	} else {
-		l, allowed = b.decide(t, now)
-		left = b.level
-	}
-	if s.tracked != 0 && (t.Charge || allowed && t.Cost != 0 || b.rule != before) {
-		s.note(i, now.mono, b.rule != before)
-	}
-	return l, left, allowed
-}
-
-// decide charges a check and returns the limit that the bucket obeys.
-func (b *entry) decide(t *Take, now moment) (l Limit, allowed bool) {
-	l = b.rule.Value().Limit // copying the whole rule would take longer than deciding
-	b.level.flow(l, now.mono)
-	if b.follows(t, l) {
-		l = b.adopt(t.Limit, t.Version, now)
-	}
-	if t.Charge {
-		return l, b.level.charge(l, t.Cost)
-	}
-	return l, b.level.take(l, t.Cost)
-}
-
-// follows reports whether the bucket takes over the limit of a check in place of its own, which is l.
-func (b *entry) follows(t *Take, l Limit) bool {
-	v := b.rule.Value().version
-	return t.Version > v || (t.Own && t.Version == v || t.Replace) && t.Limit != l
-}
-
-// adopt gives the bucket another limit and returns it. Until now the bucket refills by the old limit. What was
-// used stays used, except that places and tokens do not become each other.
-func (b *entry) adopt(l Limit, version uint64, now moment) Limit {
-	r := b.rule.Value()
-	b.level.refill(r.Limit, now)
-	switch {
-	case l == r.Limit:
-	case l.Concurrent() || r.Concurrent():
-		b.level = full(l, now)
-	case l.kind == r.kind: // the time of the level stays
-		b.level.units = l.capacity() - l.convert(r.capacity()-b.level.units, r.Limit)
-	default:
-		b.level = levelOf(l, l.convert(r.capacity()-b.level.units, r.Limit), now)
-	}
-	r.Limit, r.version = l, version
-	b.rule = unique.Make(r)
-	return l
 }
 
 // slot is an element of the index: the hash of a bucket, and its position in entries plus one. A free slot
@@ -141,7 +92,8 @@ type shard struct {
 
 	held map[bucketID]leases // of concurrent limits; nil if there are none
 
-	_ [16]byte
+	writer Writer  // of the partition while it is owned here; 0 if it keeps no ledgers
+	strays *strays // of the store
 }
 
 // inOrder is a bit of shard.tracked: one replica is kept in order.

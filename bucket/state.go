@@ -6,27 +6,53 @@ type State struct {
 	Key     string
 	Limit   Limit
 	Version uint64 // of Limit
-	Deficit int64  // units below full; more than the capacity is a debt, of one capacity at most
+	Deficit int64  // units below full; more than the capacity is a debt
 	Common  int64  // part of Deficit that the sender's Base has too; see Merge
 	Gone    bool   // the bucket was dropped; only Name and Key count then
 	End     int64  // of the period of a quota, in Unix nanoseconds
 	Leases  Leases // of a concurrent limit; Deficit is how many there are
 	Forked  Leases // those that the sender's Base has, in place of Common
+
+	Writer  Writer // has taken what Deficit has beyond Ledger
+	Written int64  // Unix nanoseconds of its last write to a quota or a concurrency limit
+	Ledger  Ledger
 }
 
 // state returns the bucket at position i as it is now, to be sent to another store.
 func (s *shard) state(i int, now moment) State {
 	b := &s.entries[i]
-	if s.held == nil {
-		return b.state(nil, now)
+	held := s.leasesOf(b)
+	st := b.state(held, now)
+	if st.Deficit > 0 || b.remembers(now) {
+		st.Written, st.Ledger = b.written(), b.exportLedger(held)
 	}
-	return b.state(s.held[b.id()], now)
+	return st
+}
+
+func (s *shard) leasesOf(b *entry) leases {
+	if s.held == nil {
+		return nil
+	}
+	return s.held[b.id()]
+}
+
+// exportLedger returns the ledger of the bucket with these leases.
+func (b *entry) exportLedger(held leases) Ledger {
+	if b.more == nil || b.rule.Value().writer == 0 {
+		return ""
+	}
+	if len(held) == 0 && b.more.released == nil {
+		return b.more.ledger
+	}
+	g, _ := b.more.ledger.decode() // setLedger has written it
+	g.held, g.released = held, b.released()
+	return g.encode()
 }
 
 // state returns the bucket with these leases. It changes nothing, since replicas would not hear of it.
 func (b *entry) state(held leases, now moment) State {
 	r := b.rule.Value()
-	st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version}
+	st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version, Writer: r.writer}
 	switch {
 	case r.Concurrent():
 		st.Leases = held.send(now.mono)
@@ -39,11 +65,11 @@ func (b *entry) state(held leases, now moment) State {
 	return st
 }
 
-func (st *State) rule() rule { return rule{st.Limit, st.Version, st.Name} }
+func (st *State) rule() rule { return rule{st.Limit, st.Version, st.Name, st.Writer} }
 
 // level turns the deficit of a state into the level of a bucket that counts from now on.
 func (st *State) level(now moment) level {
-	v := level{units: max(st.Limit.capacity()-st.Deficit, -st.Limit.capacity()), at: now.mono}
+	v := level{units: st.Limit.unitsAt(st.Deficit), at: now.mono}
 	if st.Limit.IsQuota() {
 		v.at = st.End
 	}
@@ -53,18 +79,42 @@ func (st *State) level(now moment) level {
 // set gives the bucket at position i the level and the leases of a state. It has the limit of the state already.
 func (s *shard) set(i int, st *State, now moment) {
 	b := &s.entries[i]
-	if st.Limit.Concurrent() {
-		s.hold(i, b.id(), st.Leases.receive(now.mono))
-		return
+	if held := b.load(st, now); st.Limit.Concurrent() {
+		s.hold(i, b.id(), held)
+	} else {
+		delete(s.held, bucketID{st.Name, st.Key})
 	}
-	b.level = st.level(now)
 }
 
-// leasesInRoom is how many leases take about as much room in a message as a bucket without any.
-const leasesInRoom = 4
+// load gives the bucket the level and the ledger of a state, and returns its leases.
+func (b *entry) load(st *State, now moment) leases {
+	b.clearLedger()
+	if st.Written != 0 || st.Ledger != "" {
+		b.annex().written, b.annex().ledger = st.Written, st.Ledger
+	}
+	if !st.Limit.Concurrent() {
+		b.level = st.level(now)
+		if b.sharesRefill() { // a journal adds later takes to the deficit alone
+			b.setLedger(b.ledger(now))
+		}
+		return nil
+	}
+	g, held := b.ledger(now), st.Leases.receive(now.mono)
+	stamped := g.held.byID()
+	for i, l := range held {
+		held[i].writer, held[i].stamp = stamped[l.id].writer, stamped[l.id].stamp
+	}
+	b.level = held.level(st.Limit)
+	b.setReleased(g.released, now)
+	b.setLedger(g)
+	return held
+}
 
-// room returns how many buckets without leases would take as much room in a message.
-func (st *State) room() int { return 1 + st.Leases.Len()/leasesInRoom }
+// roomBytes is about the size of a plain bucket in a message.
+const roomBytes = 96
 
-// empty reports whether the bucket has nothing that another store needs to know.
-func (st *State) empty() bool { return st.Deficit <= 0 && st.Forked == "" }
+// Room returns how many plain buckets would take as much room in a message.
+func (st *State) Room() int { return 1 + (len(st.Leases)+len(st.Ledger))/roomBytes }
+
+// Empty reports whether the bucket has nothing that another store needs to know.
+func (st *State) Empty() bool { return st.Gone || st.Deficit <= 0 && st.Ledger == "" }

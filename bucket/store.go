@@ -38,6 +38,8 @@ type Store struct {
 	clock   *Clock
 	seed    maphash.Seed
 	shards  []shard
+	writers *writers
+	strays  *strays
 
 	keys   counted // places of buckets in held partitions; above maxKeys only for a moment, as after Hold
 	copies counted // places of buckets in copies; above maxKeys only for a moment, as after Release
@@ -69,6 +71,8 @@ func New(c Config) *Store {
 		clock:   c.Clock,
 		seed:    maphash.MakeSeed(),
 		shards:  make([]shard, c.Shards),
+		writers: newWriters(c.Shards),
+		strays:  newStrays(c.MaxKeys),
 		maxGap:  int64(c.MaxGap),
 		stop:    make(chan struct{}),
 		changed: make(chan struct{}, 1),
@@ -76,8 +80,9 @@ func New(c Config) *Store {
 	for slot := range s.pending {
 		s.pending[slot] = make([]atomic.Uint64, c.Shards/64+1)
 	}
-	if c.Passive {
-		for i := range s.shards {
+	for i := range s.shards {
+		s.shards[i].strays = s.strays
+		if c.Passive {
 			s.shards[i].role = copied
 		}
 	}
@@ -125,29 +130,18 @@ func (s *Store) takeKnown(t *Take, hash uint32, o *Outcome) bool {
 	}
 	i := sh.find(hash, t.Name, t.Key)
 	if i >= 0 {
-		sh.apply(i, t, now, &o.Decision)
+		sh.apply(i, t, now, o)
 	}
 	return i >= 0
-}
-
-// apply decides a check of the bucket at position i. The caller holds the lock.
-func (s *shard) apply(i int, t *Take, now moment, d *Decision) {
-	if !s.rated(i, t) {
-		s.judge(i, t, now, d)
-		return
-	}
-	l, left, allowed := s.decide(i, t, now)
-	left.answer(l, t.waitsFor(), allowed, d)
 }
 
 // takeNew decides a check of a bucket that was not found. It reserves a place without a lock and then
 // searches again, since another check may have made the bucket meanwhile.
 func (s *Store) takeNew(t *Take, hash uint32) (o Outcome) {
-	if op := t.Op(); !op.Consumes() || op != OpCharge && t.Cost > t.Limit.burst {
-		s.answerFull(t, &o.Decision)
+	if !s.needsBucket(t) {
+		s.answerFull(t, &o)
 		return o
 	}
-	fresh := newEntry(hash, rule{t.Limit, t.Version, t.Name}, t.Key)
 	s.reserve(holding)
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
@@ -161,24 +155,42 @@ func (s *Store) takeNew(t *Take, hash uint32) (o Outcome) {
 	if i >= 0 {
 		s.keys.Add(-1)
 	} else {
+		fresh := newEntry(hash, rule{t.Limit, t.Version, t.Name, sh.writer}, t.Key)
 		fresh.level = full(t.Limit, now)
 		sh.insert(fresh)
 		i = len(sh.entries) - 1
 	}
-	sh.apply(i, t, now, &o.Decision)
+	sh.apply(i, t, now, &o)
 	return o
 }
 
+// needsBucket reports whether an operation on a full bucket leaves something to keep. One that frees tokens or slots
+// does, since a copy with earlier usage may still arrive.
+func (s *Store) needsBucket(t *Take) bool {
+	switch op := t.Op(); {
+	case !op.Restores():
+		return op == OpCharge || op.Consumes() && t.Cost <= t.Limit.burst
+	case !s.writers.used.Load() || s.crowded():
+		return false
+	case op == OpRelease:
+		return s.strays.admit(0, s.now())
+	default:
+		return op == OpReset || t.Limit.IsQuota()
+	}
+}
+
+// crowded reports whether tombstones have to make room for buckets with usage.
+func (s *Store) crowded() bool { return s.keys.Load() >= s.maxKeys-s.maxKeys/10 }
+
 // answerFull decides a check that leaves its bucket full, so that there is no need to keep it.
-func (s *Store) answerFull(t *Take, d *Decision) {
+func (s *Store) answerFull(t *Take, o *Outcome) {
 	now := s.now()
 	if t.Limit.Concurrent() {
-		_, allowed, _ := leases(nil).take(t.Limit, t, now.mono)
-		leases(nil).answer(t.Limit, t.Cost, allowed, now.mono, d)
+		leases(nil).answer(t.Limit, t.Cost, t.Lease == LeaseID{}, now.mono, &o.Decision)
 		return
 	}
 	v := full(t.Limit, now)
-	v.explain(t.Limit, t, v.take(t.Limit, t.Cost), now, d)
+	v.explain(t.Limit, t, v.take(t.Limit, t.Cost), now, o)
 }
 
 // reserve reserves a place for a new bucket in a shard of the given role. If no place is free, it drops

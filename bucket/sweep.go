@@ -10,7 +10,7 @@ const (
 )
 
 // Sweep visits the given number of shards, starting after those of the last call. It drops each bucket that
-// is full, and each one that never refills and got no check for IdleTTL. It returns how many it dropped.
+// is full and no tombstone, and each one that never refills and got no check for IdleTTL. It returns how many it dropped.
 func (s *Store) Sweep(shards int) int {
 	dropped := 0
 	for range min(shards, len(s.shards)) {
@@ -33,6 +33,9 @@ func (s *Store) sweepShard(sh *shard) int {
 		l := b.rule.Value().Limit
 		lossless := b.over(l, now)
 		if !lossless && (l.Refills() || now.mono-b.level.at < s.idleTTL) {
+			continue
+		}
+		if lossless && b.remembers(now) && !s.crowded() {
 			continue
 		}
 		s.count(lossless)

@@ -12,6 +12,9 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
+// periodsSince is the first version of the peer protocol in which a refund can name its period.
+const periodsSince = 5
+
 // overdue is how long checks may have waited before Node.Check and still be sent to other nodes.
 const overdue = time.Second
 
@@ -103,7 +106,10 @@ func (n *Node) place(b *batch, i int) {
 		take := bucket.Take{
 			Partition: partition, Name: name, Key: key,
 			Limit: rule.Limit, Version: rule.Version, Own: true, Cost: c.Cost,
-			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease,
+			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease, Since: rule.Since, Period: c.Period,
+		}
+		if c.Period != 0 && n.protocol.Load() < periodsSince && take.Misses(rule.Limit, time.Now()) {
+			take.Cost = 0 // an older owner would refund it in the current period
 		}
 		if int64(rule.Needs) > n.protocol.Load() {
 			b.add(ownership.Route{To: tooOld}, i, take)
@@ -127,7 +133,7 @@ func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
 	}
 	denial, by, ok := n.floods.answer(t)
 	if ok {
-		a.Decision, a.Node = denial, by
+		a.Decision, a.Usage, a.Node = denial.Decision, denial.Usage, by
 		n.denied.repeat(t)
 	}
 	return ok
@@ -193,7 +199,15 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 			undecided = append(undecided, i)
 			continue
 		}
-		a.Decision, a.Node = g.outs[i].Decision, id
+		if g.takes[i].Repeat {
+			n.standIn(b, g, i)
+			continue
+		}
+		a.Decision, a.Usage, a.Node = g.outs[i].Decision, g.outs[i].Usage, id
+		if a.Kind == Quota && a.Period == 0 { // from an older owner
+			a.Usage = bucket.Usage{Used: a.Burst - a.Remaining, Period: g.takes[i].Limit.PeriodAt(begin)}
+			g.outs[i].Usage = a.Usage
+		}
 		if other, ok := g.decidedBy[i]; ok {
 			a.Node = other
 		}
@@ -213,8 +227,8 @@ func (n *Node) decide(ctx context.Context, b *batch, g *group) {
 	case b.givesBack:
 		for _, i := range undecided {
 			b.answers[g.index[i]].Degraded = true
+			n.ownShare.owe(g.takes[i])
 		}
-		n.owe(g, undecided)
 	default:
 		n.applyPolicies(ctx, b, g, undecided, begin.Add(b.budget))
 		took = time.Since(begin)

@@ -77,7 +77,7 @@ func healthOf(ctx context.Context, outs []bucket.Outcome) error {
 		switch {
 		case outs[i].Err == nil, isMoved(outs[i].Err):
 			return nil
-		case !errors.Is(outs[i].Err, bucket.ErrLimit):
+		case !errors.Is(outs[i].Err, bucket.ErrLimit) && outs[i].Err != ErrNoIDs:
 			err = outs[i].Err
 		}
 	}

@@ -37,6 +37,8 @@ type Check struct {
 	// Literal says that an untrusted client has chosen Key. A secret limit then hashes it even if it is a digest,
 	// so that the digests which operators see do not work as credentials.
 	Literal bool
+	// Period is that of an earlier answer. A refund with it changes no other period of a quota.
+	Period bucket.PeriodID
 
 	lease  bucket.LeaseID // of a concurrent limit
 	stored bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
@@ -60,18 +62,20 @@ func (c *Check) keyUnder(r *limits.Rule) string {
 // the client has asked for something impossible or has given up.
 type Answer struct {
 	bucket.Decision
-	Limit     string        // name of the limit, or InlineLimit or UnknownLimit
-	Key       string        // of the bucket: a digest if the limit is secret
-	Node      string        // id of the node that decided
-	Unlimited bool          // the limit allows everything, so Decision has no figures
-	FillTime  time.Duration // in which an empty bucket of the limit fills, or bucket.Never
-	Kind      Kind          // of the limit
-	Lease     string        // by which the places of a concurrent limit are given back: see Node.Release
-	Degraded  bool          // the failure policy answered, since the holder did not answer in time
+	bucket.Usage               // of a quota, unless the answer is degraded
+	Limit        string        // name of the limit, or InlineLimit or UnknownLimit
+	Key          string        // of the bucket: a digest if the limit is secret
+	Node         string        // id of the node that decided
+	Unlimited    bool          // the limit allows everything, so Decision has no figures
+	FillTime     time.Duration // in which an empty bucket of the limit fills, or bucket.Never
+	Kind         Kind          // of the limit
+	Lease        string        // by which the places of a concurrent limit are given back: see Node.Release
+	Degraded     bool          // the failure policy answered, since the holder did not answer in time
 	// ShadowDenied says that the limit would have denied the check, but is in shadow mode.
 	ShadowDenied bool
 	deniedFrom   int64 // of a degraded peek: the smallest cost that was denied lately, or 0
 	fromOwnShare bool  // the tokens were taken from this node's share of the limit
+	owed         bool  // the tokens are owed to the owner: see standIn
 	Err          error
 }
 

@@ -50,27 +50,27 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided 
 		if take.Op() == bucket.OpPeek {
 			a.deniedFrom = n.denied.from(take)
 		}
+		// The client does not repeat a charge or a refund, so it is owed whatever the policy says.
+		owed := take.Op() == bucket.OpCharge || take.Op() == bucket.OpRefund && !b.givesBack
 		switch {
 		case n.denied.has(take):
 			a.Allowed = false
 			n.denied.repeat(take)
-			if take.Op() == bucket.OpCharge {
-				n.ownShare.owe(*take)
-			}
-		case take.Op() == bucket.OpCharge && (rule.OnFailure == limits.Allow || rule.OnFailure == limits.Deny):
-			n.ownShare.owe(*take)
-			a.Allowed = rule.OnFailure == limits.Allow
 		case rule.OnFailure == limits.Deny:
 			a.Allowed = !take.Op().Consumes()
-		case maybeGivenBack(take, g.outs[i].Err):
-		case rule.OnFailure == limits.Local, rule.OnFailure == limits.Allow && g.outs[i].Err == errBudget:
+		case rule.OnFailure == limits.Local, rule.OnFailure == limits.Allow && g.outs[i].Err == errBudget && !take.Charge:
 			// errBudget means that this node was too busy to ask the holder. The policy allow then works like
 			// local, so that no client gets past a limit by sending too many checks.
 			a.Allowed = n.ownShare.take(take, n.peers.Load())
-			a.fromOwnShare = a.Allowed
+			a.fromOwnShare, owed = a.Allowed, false // take owes it
 		case rule.OnFailure == limits.Redis && n.config.Redis != nil:
 			// Without Redis the check is allowed. The limit may come from a node that has one.
-			redis.add(g.routes[i], g.index[i], *take)
+			fallback := *take
+			fallback.ID, fallback.Repeat = bucket.OpID{}, false
+			redis.add(g.routes[i], g.index[i], fallback)
+		}
+		if owed {
+			n.ownShare.owe(*take)
 		}
 		a.RetryAfter = retryAfter(a.Allowed)
 	}

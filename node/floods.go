@@ -38,8 +38,8 @@ type flood struct {
 	denied  int   // how many checks in a row, from begin on
 	// The times count from floods.start.
 	begin, at, until time.Duration
-	decision         bucket.Decision // at the time at
-	node             string          // id of the holder
+	decision         bucket.Outcome // at the time at
+	node             string         // id of the holder
 }
 
 func newFloods() *floods { return &floods{seed: maphash.MakeSeed(), start: time.Now()} }
@@ -60,7 +60,7 @@ func (f *floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
 // add notes that another node has denied a take.
 func (f *floods) add(t *bucket.Take, o *bucket.Outcome, node string) {
 	slot, now := f.slot(t), time.Since(f.start)
-	next := &flood{version: t.Version, limit: t.Limit, cost: t.Cost, denied: 1, begin: now, at: now, decision: o.Decision, node: node}
+	next := &flood{version: t.Version, limit: t.Limit, cost: t.Cost, denied: 1, begin: now, at: now, decision: *o, node: node}
 	switch before := f.of(slot, t); {
 	case before == nil:
 		next.id = bucketID{strings.Clone(t.Name), strings.Clone(t.Key)} // they may be parts of a whole request
@@ -81,7 +81,7 @@ func (f *floods) add(t *bucket.Take, o *bucket.Outcome, node string) {
 }
 
 // answer returns the denial of a take by the holder of its bucket, if that is known to hold still.
-func (f *floods) answer(t *bucket.Take) (d bucket.Decision, node string, ok bool) {
+func (f *floods) answer(t *bucket.Take) (d bucket.Outcome, node string, ok bool) {
 	known := f.of(f.slot(t), t)
 	if known == nil || known.until == 0 || t.Cost != known.cost {
 		return d, "", false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -31,6 +32,9 @@ const tooOld = math.MaxUint64
 func (n *Node) askUntilDecided(ctx context.Context, b *batch, g *group, begin time.Time) {
 	// The channel is read before the node is asked, so a change in the meantime is not missed.
 	changed, budget := n.holders.Changed(), n.askBudget(b, g)
+	if n.config.Holders == nil {
+		g.mayOwe = slices.ContainsFunc(g.index, func(at int) bool { return b.rules[at].OnFailure == limits.Local })
+	}
 	n.ask(ctx, budget, g)
 	if !n.canRetryAny(g) {
 		return
@@ -84,7 +88,7 @@ func (n *Node) canRetry(g *group, i int) bool {
 	err := g.outs[i].Err
 	switch {
 	case errors.Is(err, ErrLost):
-		return !g.lost[i] && g.takes[i].Op().MayRetry() // it may have been applied, so it is sent again only once
+		return !g.lost[i] && (g.takes[i].Repeat && n.mayRepeat() || g.takes[i].Op().MayRetry())
 	case errors.Is(err, errBreakerOpen):
 		return n.holders.Route(g.takes[i].Partition) != g.routes[i]
 	}
@@ -113,7 +117,7 @@ func (n *Node) askAgain(g *group, changed bool) (again batch, down bool) {
 				g.markLost(i)
 			}
 			g.routes[i] = r
-			again.add(r, i, g.takes[i])
+			again.add(r, i, forOwner(&g.takes[i], r.To))
 		}
 		down = down || isDown
 	}
@@ -142,6 +146,13 @@ func (n *Node) ask(ctx context.Context, budget time.Duration, g *group) {
 		setErr(g.outs, errBudget)
 		return
 	}
+	if n.pathTo(g.to) == pathRedis {
+		begin := time.Now()
+		n.storeIDs.number(g.takes, g.to, g.mayOwe) // ids take memory in Redis
+		n.takeHere(ctx, g.takes, g.outs)
+		noteDoubts(g.takes, g.outs, begin.UnixNano())
+		return
+	}
 	if g.to == n.config.Boot {
 		n.takeHere(ctx, g.takes, g.outs)
 		return
@@ -160,7 +171,9 @@ func (n *Node) ask(ctx context.Context, budget time.Duration, g *group) {
 		p.counts.count(errBreakerOpen)
 		return
 	}
+	p.ids.number(g.takes, g.to, true)
 	n.config.Peers.Take(ctx, budget, p.Peer, g.takes, g.outs)
+	noteDoubts(g.takes, g.outs, 0)
 	err := healthOf(ctx, g.outs)
 	if err == nil || budget >= min(fairBudget, n.config.Budget/2) {
 		p.breaker.learn(err)

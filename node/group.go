@@ -31,6 +31,7 @@ type group struct {
 	routes    []ownership.Route // by take: where it was last sent
 	index     []int             // by take: the position of its check in the batch
 	decidedBy map[int]string    // by take: the id of the node that decided it, if that is not the node in to
+	mayOwe    bool              // a plain take is owed if it is not decided in time
 	lost      map[int]bool      // takes that were sent again because their connection was lost
 }
 
@@ -98,6 +99,9 @@ func (g *group) adopt(again *group, id string) {
 	}
 	for j, i := range again.index {
 		g.outs[i], g.decidedBy[i] = again.outs[j], id
+		if again.takes[j].Op() != bucket.OpPeek { // a peek may stand in for a take that stays in doubt
+			g.takes[i] = again.takes[j]
+		}
 	}
 }
 

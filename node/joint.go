@@ -28,8 +28,7 @@ import (
 // joint check has limits, however many checks there are.
 //
 // Tokens to give back are sent to the present holder. If it cannot be reached, they are owed, and settle
-// gives them back later. If they were sent and no answer came, they are not sent again, since to give back
-// twice would allow more than the limit. The client may lose these tokens.
+// gives them back later.
 
 // A jointCheck has the checks of a call that belong together, which are its parts. A check that stands alone
 // is a jointCheck with one part.
@@ -159,17 +158,19 @@ func (c *jointCall) record(at []int) {
 // giveBackDenied gives back the tokens that were taken for denied joint checks. They go back to where they
 // came from: to the holders, to this node's own share of a limit, or to the failure policies.
 func (c *jointCall) giveBackDenied(ctx context.Context) {
-	var toHolders, toOwnShare, toPolicies []Check
+	var toHolders, toOwed, toOwnShare, toPolicies []Check
 	for i := range c.jointChecks {
 		if !c.jointChecks[i].ended {
 			continue
 		}
 		for _, part := range c.jointChecks[i].taken {
 			back := c.checks[part]
-			back.Cost = -back.Cost
+			back.Cost, back.Period = -back.Cost, c.answers[part].Period
 			switch a := &c.answers[part]; {
 			case a.fromOwnShare:
 				toOwnShare = append(toOwnShare, back)
+			case a.owed:
+				toOwed = append(toOwed, back)
 			case a.Degraded:
 				toPolicies = append(toPolicies, back)
 			default:
@@ -179,11 +180,14 @@ func (c *jointCall) giveBackDenied(ctx context.Context) {
 	}
 	n, budget := c.node, c.budget
 	if c.left() < fairBudget {
-		// The tokens are owed instead. If they were sent and the answer came late, they could be lost.
+		// The tokens are owed instead.
 		budget = 0
 	}
 	if len(toHolders) > 0 {
 		n.giveBack(ctx, c.limits, budget, toHolders, n.decideAll)
+	}
+	if len(toOwed) > 0 {
+		n.giveBack(ctx, c.limits, budget, toOwed, n.oweAll)
 	}
 	if len(toOwnShare) > 0 {
 		n.giveBack(ctx, c.limits, budget, toOwnShare, n.takeAllFromOwnShare)

@@ -11,6 +11,9 @@ import (
 func (j *jointCheck) conclude(set *countedLimits, answers []Answer) {
 	best := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
 	answer := answers[best]
+	for _, part := range j.parts {
+		answer.Period = max(answer.Period, answers[part].Period) // so that one refund fits all quotas
+	}
 	if answer.Lease = ""; answer.Allowed {
 		answer.Lease = j.lease(answers)
 	}
@@ -28,7 +31,7 @@ func (c *jointCall) tellApart(j *jointCheck) {
 		switch {
 		case a.Err != nil || !j.ended || !a.Allowed:
 		case slices.Contains(j.taken, part):
-			a.Remaining = min(a.Remaining+check.Cost, a.Burst)
+			a.Remaining, a.Used = min(a.Remaining+check.Cost, a.Burst), max(a.Used-check.Cost, 0)
 		case !c.parts[part].asked && c.parts[part].empty:
 			a.Allowed, a.RetryAfter = false, a.ResetAfter
 		}

@@ -314,7 +314,7 @@ func TestManyJointChecksInOneCall(t *testing.T) {
 }
 
 // To give tokens back twice would allow more than the limit. So a message that gives back tokens and may have
-// arrived is not repeated, neither at once nor later.
+// arrived is not repeated, neither at once nor later, unless the receiver is a Deduplicator.
 func TestGivenBackOnce(t *testing.T) {
 	for _, err := range []error{ErrLost, ErrLate} {
 		for _, limit := range []string{"api", "local"} {
@@ -359,7 +359,7 @@ func TestGivenBackOnceToASharedStore(t *testing.T) {
 func TestJointCheckThatAPolicyDenies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers()
-		n := jointCluster(t, Config{Peers: p}, "b")
+		n := jointCluster(t, Config{Peers: peersWithIDs{p}}, "b")
 		defer n.Close(context.Background())
 		key := n.keyWhere(map[string]string{"large": "b", "small": "b"})
 		p.set("b", silent)

@@ -137,6 +137,14 @@ func (m *metrics) countsOf(limit string) *checkCounts {
 
 // registerGauges registers metrics that are read from the node each time they are collected.
 func (m *metrics) registerGauges(n *Node) {
+	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "tokenring_unconfirmed_operations_total",
+		Help: "Owed charges, refunds and releases that were dropped: their owner never confirmed them, or too many were owed.",
+	}, func() float64 { return float64(n.ownShare.dropped.Load()) }))
+	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "tokenring_owed_operations",
+		Help: "Charges, refunds and releases that wait in this node's memory for their owner. Those of one key may count as one.",
+	}, func() float64 { return float64(n.ownShare.len()) }))
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tokenring_members", Help: "Active members, which share what is to be decided.",
 	}, func() float64 { return float64(n.peers.Load().nodes) }))

@@ -24,15 +24,14 @@
 // other node has claimed it yet. The check then waits for the next change of a route or a role, within its
 // time budget.
 //
-// A check is charged once, with one exception. If the connection ends before the answer, the check is sent
-// once more, and may be charged twice. A check that gives tokens back is not sent again, since to give back
-// twice would allow more than the limit. The answer of a holder counts, even if the partition has moved to
-// another node meanwhile.
+// An operation applies once, even if it is sent again after a timeout or a lost connection: see once.go. The
+// answer of a holder counts, even if the partition has moved to another node meanwhile.
 package node
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"slices"
@@ -73,6 +72,9 @@ type Node struct {
 	peers    atomic.Pointer[peers]
 	protocol atomic.Int64 // see SetProtocol
 	ownShare *ownShare
+	settling chan struct{} // holds one while Settle runs
+	receipts receipts
+	storeIDs *idStream // for a shared store
 	denied   *denials
 	floods   *floods
 	metrics  *metrics
@@ -95,6 +97,9 @@ func New(c Config) *Node {
 		config:   c,
 		holders:  c.Holders,
 		ownShare: newOwnShare(c.MaxKeys, c.Clock),
+		settling: make(chan struct{}, 1),
+		receipts: receipts{books: map[uint64]*receiptBook{}},
+		storeIDs: newIDStream(),
 		denied:   newDenials(),
 		floods:   newFloods(),
 		metrics:  newMetrics(c.Metrics),
@@ -196,6 +201,10 @@ var ErrLate = errors.New("no answer in time")
 
 // ErrDown says that a node was not asked, since it cannot be reached.
 var ErrDown = errors.New("not connected")
+
+// ErrNoIDs says that an operation in doubt was not sent again, since the node is not known to recognize its id. It
+// wraps ErrDown.
+var ErrNoIDs = fmt.Errorf("%w to a node that knows the ids of operations", ErrDown)
 
 // Memory makes a Store of buckets in memory.
 func Memory(s *bucket.Store) Store { return memory{s} }

@@ -2,43 +2,52 @@ package node
 
 import (
 	"context"
-	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/ring"
 )
 
-// settleEvery is how often owed tokens are charged to the buckets of their holders.
-const settleEvery = 250 * time.Millisecond
-
 // ownShare decides for the failure policy local. It has a bucket of its own for each limit and key, with this
 // node's share of the limit. Tokens that are taken from it are owed to the holder's bucket, and are charged
 // there when the holder answers again.
 //
-// It also remembers tokens of denied joint checks that could not be given back in time.
+// It also remembers the charges, refunds and releases that no owner has confirmed.
 type ownShare struct {
 	buckets *bucket.Store
+	paying  atomic.Int64  // debts that takeOwed has handed to Settle
+	dropped atomic.Uint64 // owed operations that were given up
 
 	mu     sync.Mutex // guards owed and leases
-	owed   map[owedID]bucket.Take
+	owed   map[owedID]debt
 	leases int // entries of owed that renew or release a lease
 	most   int // bound for leases, and for the other entries of owed
 }
 
 type bucketID struct{ name, key string }
 
-// An owedID names what is owed to a bucket: all tokens of the same worth together, or one place.
+// An owedID names what is owed to a bucket: all tokens of the same worth together, one place, or one operation
+// in doubt.
 type owedID struct {
 	bucketID
-	lease bucket.LeaseID
-	limit bucket.Limit // of checks whose rate replaces that of the bucket, since it says how much time a token is worth
+	lease  bucket.LeaseID
+	period bucket.PeriodID
+	op     bucket.OpID
+	limit  bucket.Limit // of checks whose rate replaces that of the bucket, since it says how much time a token is worth
+}
+
+// A debt is the sum of some owed operations.
+type debt struct {
+	bucket.Take
+	operations uint64
+	expires    time.Time // if it is in doubt
 }
 
 func newOwnShare(maxKeys int, clock *bucket.Clock) *ownShare {
 	buckets := bucket.New(bucket.Config{Shards: ring.Partitions, MaxKeys: maxKeys, Clock: clock})
-	return &ownShare{buckets: buckets, owed: map[owedID]bucket.Take{}, most: buckets.MaxKeys()}
+	return &ownShare{buckets: buckets, owed: map[owedID]debt{}, most: buckets.MaxKeys()}
 }
 
 // take reports whether this node's share of the limit allows a take, and owes its tokens. A charge is owed in any
@@ -46,6 +55,7 @@ func newOwnShare(maxKeys int, clock *bucket.Clock) *ownShare {
 func (l *ownShare) take(t *bucket.Take, among *peers) bool {
 	share := *t
 	share.Limit, share.Version = t.Limit.Share(among.nodes), among.version
+	share.Since = 0 // it belongs to the other version
 	allowed := l.buckets.Take(&share).Allowed
 	if (allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
 		l.owe(*t)
@@ -62,28 +72,49 @@ func (n *Node) takeAllFromOwnShare(_ context.Context, b *batch) {
 	}
 }
 
-// owe remembers the tokens of a take, to be charged later, or given back later if its cost is negative. If
-// owed is full, the tokens of other keys are forgotten, so tokens that were spent are free for the client.
+// oweAll owes all takes of a batch, so that they follow what is owed to their buckets already.
+func (n *Node) oweAll(_ context.Context, b *batch) {
+	for _, g := range b.groups {
+		for _, t := range g.takes {
+			n.ownShare.owe(t)
+		}
+	}
+}
+
+// owe remembers an operation, so that Settle sends it later.
 func (l *ownShare) owe(t bucket.Take) {
-	if !t.Op().MayOwe() {
-		return
+	if t.Op().MayOwe() {
+		t.Charge = !t.Limit.Concurrent()
+		l.add(debt{Take: t, operations: 1})
+	}
+}
+
+// add adds a debt to what is owed to its bucket. If there is no room, the debt is dropped.
+func (l *ownShare) add(d debt) {
+	id := owedID{bucketID: bucketID{d.Name, d.Key}, lease: d.Lease, period: d.Period, op: d.ID}
+	if d.Replace && kindOf(d.Limit) == Rate {
+		id.limit = d.Limit
+	}
+	if !d.Repeat {
+		d.expires = time.Time{}
+	} else if d.expires.IsZero() {
+		d.expires = time.Now().Add(doubtFor)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	id := owedID{bucketID: bucketID{t.Name, t.Key}, lease: t.Lease}
-	if t.Replace && kindOf(t.Limit) == Rate {
-		id.limit = t.Limit
-	}
-	if before, ok := l.owed[id]; ok && t.Limit.Concurrent() {
-		t.Cost = min(t.Cost, before.Cost) // a place that is to be given back is not renewed
+	if before, ok := l.owed[id]; ok && d.Limit.Concurrent() {
+		d.Cost = min(d.Cost, before.Cost) // a place that is to be given back is not renewed
 	} else if ok {
-		t.Cost = min(max(t.Cost+before.Cost, -bucket.MaxCost), bucket.MaxCost)
-	} else if !l.reserve(t.Op()) {
+		const most = bucket.MaxCost * bucket.MaxCost
+		d.Cost, d.operations = min(max(d.Cost+before.Cost, -most), most), d.operations+before.operations
+	} else if !l.reserve(d.Op()) {
+		l.drop(d)
 		return
 	}
-	t.Charge = !t.Limit.Concurrent()
-	l.owed[id] = t
+	l.owed[id] = d
 }
+
+func (l *ownShare) drop(d debt) { l.dropped.Add(d.operations) }
 
 // reserve reports whether owed has room for a new entry. Any client can make up leases, so they have a separate
 // bound and cannot displace owed tokens. The caller holds the lock.
@@ -98,73 +129,20 @@ func (l *ownShare) reserve(op bucket.Op) bool {
 	return true
 }
 
-func (l *ownShare) takeOwed() map[owedID]bucket.Take {
+func (l *ownShare) takeOwed() map[owedID]debt {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.owed) == 0 {
 		return nil
 	}
 	owed := l.owed
-	l.owed, l.leases = map[owedID]bucket.Take{}, 0
+	l.paying.Store(int64(len(owed)))
+	l.owed, l.leases = map[owedID]debt{}, 0
 	return owed
 }
 
-// owe notes the undecided takes of a group that gives tokens back or renews leases, so that settle repeats them. It leaves out
-// takes that may have arrived.
-func (n *Node) owe(g *group, undecided []int) {
-	for _, i := range undecided {
-		if !maybeGivenBack(&g.takes[i], g.outs[i].Err) {
-			n.ownShare.owe(g.takes[i])
-		}
-	}
-}
-
-// settle charges owed tokens to the buckets of their holders, until this node closes.
-func (n *Node) settle() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	tick := time.NewTicker(settleEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-n.stop:
-			return
-		case <-tick.C:
-			n.settleOnce(ctx)
-		}
-	}
-}
-
-// settleOnce charges everything that is owed, in messages of up to 512 takes. What could not be charged stays
-// owed.
-func (n *Node) settleOnce(ctx context.Context) {
-	const atOnce = 512
-	var b batch
-	for _, take := range n.ownShare.takeOwed() {
-		b.add(n.holders.Route(take.Partition), 0, take)
-	}
-	for i := range b.groups {
-		g := &b.groups[i]
-		for from := 0; from < len(g.takes); from += atOnce {
-			to := min(from+atOnce, len(g.takes))
-			n.charge(ctx, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
-		}
-	}
-}
-
-func (n *Node) charge(ctx context.Context, g *group) {
-	n.ask(ctx, n.config.Budget, g)
-	for i := range g.outs {
-		err := g.outs[i].Err
-		if err == nil || errors.Is(err, bucket.ErrLimit) || maybeGivenBack(&g.takes[i], err) {
-			continue // a store that cannot represent the limit never will
-		}
-		n.ownShare.owe(g.takes[i])
-	}
-}
-
-// maybeGivenBack reports whether a failed take may have given tokens back. It must not be repeated then,
-// since to give back twice would allow more than the limit.
-func maybeGivenBack(t *bucket.Take, err error) bool {
-	return !t.Op().MayRetry() && (errors.Is(err, ErrLost) || errors.Is(err, ErrLate))
+func (l *ownShare) len() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.owed) + int(l.paying.Load())
 }

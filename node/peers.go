@@ -19,6 +19,7 @@ type peers struct {
 // A peer is another node, with what this node has learned about it.
 type peer struct {
 	Peer
+	ids     *idStream
 	breaker *breaker
 	counts  forwardCounts
 }
@@ -33,7 +34,7 @@ func (n *Node) SetPeers(named []Peer, nodes int) {
 			next.byBoot[p.Boot] = known
 		} else {
 			next.byBoot[p.Boot] = &peer{
-				Peer: p, breaker: newBreaker(max(n.config.Budget, breakAfter)), counts: n.metrics.forwardsTo(p.ID),
+				Peer: p, ids: newIDStream(), breaker: newBreaker(max(n.config.Budget, breakAfter)), counts: n.metrics.forwardsTo(p.ID),
 			}
 		}
 	}

@@ -21,6 +21,13 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 		t.Partition = ring.Partition(t.Name, t.Key)
 		applyOwnRule(set.Set, t)
 	}
+	for done := 0; done < len(takes); {
+		done += n.takeOnce(ctx, takes[done:], outs[done:])
+	}
+}
+
+// takeOwned decides the takes whose partitions this node owns, and says why it cannot decide the others.
+func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	n.takeHere(ctx, takes, outs)
 	for i := range outs {
 		if outs[i].Err != bucket.ErrNotHeld {
@@ -47,7 +54,7 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	case r.Version == t.Version && (r.Key(t.Key) != t.Key || !r.Secret && bucket.IsDigest(t.Key)):
 		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
 	default:
-		t.Limit, t.Version, t.Own = r.Limit, r.Version, true
+		t.Limit, t.Version, t.Since, t.Own = r.Limit, r.Version, r.Since, true
 		refit(t)
 	}
 }

@@ -8,7 +8,8 @@
 // charges, and sets when the key expires. That takes one round trip, and Redis runs no other command
 // meanwhile. Each new connection loads the script first. If Redis still does not know it, the check is sent
 // again with the whole script (EVAL), since nothing was charged. No other check is sent twice, because the
-// first one may have been charged. So the retries of go-redis are off, and the caller gets the error.
+// first one may have been charged. So the retries of go-redis are off, and the caller gets the error. The
+// caller may repeat a take that has an id: the script applies each id once.
 //
 // Checks share round trips without a timer. Each server has a queue and two connections. If a connection is
 // idle, a check is sent at once. Checks that arrive while both are busy leave together in the next pipeline.
@@ -173,7 +174,7 @@ func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outc
 	}
 	groups := make(map[*server][]*job, 1)
 	for i := range takes {
-		j := &job{call: c, index: i, key: storeKey(&takes[i])}
+		j := &job{call: c, index: i, key: storeKey(&takes[i]), repeat: takes[i].Repeat}
 		// Each kind has its own keys, so a bucket always has the kind of its take.
 		if t := &takes[i]; !t.Op().Fits(t.Limit) {
 			j.finish(bucket.Outcome{Decision: bucket.Mismatch(t.Limit)})
@@ -193,16 +194,20 @@ func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outc
 	}
 }
 
+// Deduplicates tells a node that the store applies each bucket.OpID once.
+func (*Store) Deduplicates() {}
+
 func (s *Store) prepare(j *job, t *bucket.Take) (*server, error) {
 	if err := j.call.ctx.Err(); err != nil {
 		return nil, err
 	}
 	var err error
-	if j.args, err = scriptArgs(t, s.idle, s.shared.now()); err != nil {
+	now := s.shared.now()
+	if j.args, err = scriptArgs(t, s.idle, now); err != nil {
 		return nil, err
 	}
 	if t.Limit.IsQuota() {
-		j.quota = new(*t)
+		j.quota, j.period = new(*t), t.Limit.PeriodAt(now)
 	}
 	return s.router.server(j.call.ctx, j.key)
 }
@@ -236,10 +241,12 @@ type job struct {
 	call   *call
 	index  int // of the check in the call
 	key    string
-	args   []any        // arguments of the script
-	quota  *bucket.Take // the check itself if its limit is a quota: see retime
-	asking bool         // sent with ASKING, to a cluster node that is still importing the slot
-	hops   int          // how many redirections it has followed
+	args   []any           // arguments of the script
+	quota  *bucket.Take    // the check itself if its limit is a quota: see retime
+	period bucket.PeriodID // of a quota, as in args
+	repeat bool            // see Take.Repeat
+	asking bool            // sent with ASKING, to a cluster node that is still importing the slot
+	hops   int             // how many redirections it has followed
 }
 
 // finish answers the check. It is called once for each job.
@@ -257,6 +264,7 @@ func (j *job) finish(o bucket.Outcome) {
 
 // retime prepares a check of a quota for another time than the one that it was sent with.
 func (j *job) retime(now time.Time) {
+	j.period = j.quota.Limit.PeriodAt(now)
 	j.args, _ = scriptArgs(j.quota, 0, now) // there was no error the first time
 	j.quota = nil                           // so that it is sent again only once
 }

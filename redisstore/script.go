@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -93,8 +94,13 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		charge = 1
 	}
 	version := fmt.Sprintf("%020d", t.Version)
-	args := []any{n, d, t.Limit.Burst(), version, t.Cost, charge, idle}
-	if !t.Replace && t.Limit.Kind() == "" {
+	cost := t.Cost
+	if t.Misses(t.Limit, now) {
+		cost = 0
+	}
+	args := []any{n, d, t.Limit.Burst(), version, cost, charge, idle}
+	more := t.Since != 0 || t.ID.Seq != 0
+	if !t.Replace && t.Limit.Kind() == "" && !more {
 		return args, nil
 	}
 	replace := 0
@@ -112,8 +118,42 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	case t.Limit.IsQuota():
 		begin, end := t.Limit.Period(now)
 		args = append(args, "quota", begin.UnixMicro(), min(end.UnixMicro(), maxTime))
+	case more:
+		args = append(args, "", "", "")
+	}
+	if more {
+		id, age := idArgs(t)
+		args = append(args, t.Since/int64(time.Microsecond), id, age)
 	}
 	return args, nil
+}
+
+func idArgs(t *bucket.Take) (id, age string) {
+	if t.ID.Seq != 0 {
+		id = fmt.Sprintf("%016x", t.ID.Stream+t.ID.Seq) // streams are random, so their ranges do not meet
+	}
+	if t.Repeat {
+		age = strconv.FormatInt(max(time.Since(time.Unix(0, t.ID.Sent)).Milliseconds(), 0)+1, 10)
+	}
+	return id, age
+}
+
+// errForgotten wraps bucket.ErrLimit, since Redis works and another attempt would not help.
+var errForgotten = fmt.Errorf("%w in redis: too many operations on the key to tell whether this one was applied", bucket.ErrLimit)
+
+// outcome reads the reply to a job.
+func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome) {
+	values, ok := reply.Val().([]any)
+	if ok && len(values) == 0 && j.repeat {
+		return bucket.Outcome{Err: errForgotten}
+	}
+	if j.period != 0 && len(values) == 6 {
+		used, _ := values[5].(int64)
+		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period}
+		reply.SetVal(values[:5])
+	}
+	o.Decision, o.Err = decision(reply)
+	return o
 }
 
 // otherTime returns what time it is in Redis if the script has only answered that: then it is in another

@@ -194,8 +194,7 @@ func (s *server) ask(client *redis.Client, jobs []*job, load bool) (again []*job
 			again = append(again, j)
 			continue
 		case err == nil:
-			d, err := decision(replies[i])
-			j.finish(bucket.Outcome{Decision: d, Err: err})
+			j.finish(j.outcome(replies[i]))
 			continue
 		case !replied:
 			broken = fmt.Errorf("ask redis %s: %w", s.name, err)

@@ -10,10 +10,15 @@
 --         charge   1 to take the tokens whether the bucket has them or not
 --         idle     milliseconds without checks after which a bucket that never refills expires
 --         replace  1 if the limit replaces that of the bucket, whatever its version
---         kind     missing for a rate; see quota and places below, which have two more
+--         kind     empty for a rate; see quota and places below, which have two more
+--         since    microseconds of the limit's last edit, rounded down to seconds; 0 if not known
+--         id       of an operation that must apply once, 16 characters; or empty
+--         age      if the operation is a repeat, milliseconds since its first attempt; or empty
+--         Those from replace on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
--- reset_after, -1 standing for never.
+-- reset_after, -1 standing for never. For a quota, its usage follows. It returns nothing if
+-- it cannot tell whether a repeat was applied before.
 --
 -- Every number is an integer that a double holds exactly: burst * d is at most 2^51, so
 -- that a level, a debt and what is between them stay far below 2^53.
@@ -22,6 +27,8 @@ local n, d, burst = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local version, cost = ARGV[4], tonumber(ARGV[5])
 local charge, idle = ARGV[6] == '1', tonumber(ARGV[7])
 local replace, kind = ARGV[8] == '1', ARGV[9]
+local since, id, age = tonumber(ARGV[12] or 0), ARGV[13] or '', tonumber(ARGV[14] or '')
+local peek = cost == 0 and not charge
 
 -- A version has 64 bits, more than a number holds, so its halves are compared.
 local function newer(a, b)
@@ -32,32 +39,64 @@ end
 
 local function digits(number) return string.format('%.0f', number) end
 
+-- The field ops of a hash has the operations that were applied lately, the oldest first: of
+-- each a space, its id, and its time in 13 digits of milliseconds. Nodes repeat an operation
+-- for half as long as it is remembered.
+local record, most, remembered = 30, 512, 120000
+local ops
+
+local function applied(last) return tonumber(ops:sub(last - 12, last)) end
+
+-- Reads the field, and takes the cost from an operation that is in it. Returns false if the
+-- operation may have been pushed out.
+local function recall(stored, now)
+  ops = stored or ''
+  if id ~= '' and ops:find(' ' .. id, 1, true) then
+    cost, id = 0, ''
+  elseif age and #ops >= most * record and applied(record) >= now / 1000 - age - 1 then
+    return false
+  end
+  return true
+end
+
+-- Ends an operation on a hash, which expires at gone, or now if that is nil. The field ops
+-- outlives the bucket.
+local function finish(exists, changed, now, gone)
+  if not gone and exists then redis.call('DEL', KEYS[1]) end
+  local ms, before = math.floor(now / 1000), ops
+  if changed and id ~= '' then ops = ops .. ' ' .. id .. string.format('%013.0f', ms) end
+  local old = math.max(#ops - most * record, 0)
+  while old < #ops and applied(old + record) + remembered < ms do old = old + record end
+  if old > 0 then ops = ops:sub(old + 1) end
+  if gone and ops ~= before or not gone and ops ~= '' then redis.call('HSET', KEYS[1], 'ops', ops) end
+  if ops ~= '' then gone = math.max(gone or 0, applied(#ops) + remembered) end
+  if gone then redis.call('PEXPIREAT', KEYS[1], digits(gone)) end
+end
+
 -- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
--- and the time when the period ends.
+-- and the time when the period ends. The field at is the time of the last write, in the period
+-- that ends at the field of. Older releases write neither.
 -- ARGV    begin, end  of the present period by the clock of the asking node, in microseconds
 -- Returns only the time if that is in another period.
 local function quota(now)
   local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
   if now < begin or now >= stop then return {now} end
-  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end')
-  -- A smaller quota that replaces the one of the bucket decides, but the bucket keeps its own until the period
-  -- ends. Otherwise what was used beyond the smaller one would be forgotten while both come by turns.
-  local level, own = burst, burst
+  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of')
+  if not recall(held[5], now) then return {} end
+  local level = burst
   if held[1] and tonumber(held[4]) > now then
-    local before, same = tonumber(held[1]), tonumber(held[4]) == stop
-    local missing = before - tonumber(held[3])
-    if replace and same and before > burst and missing > 0 then
-      own = before
-    elseif replace or newer(version, held[2]) then
-      if before ~= burst or not same then missing = math.min(missing, burst) end
-    else
-      burst, own, version, stop = before, before, held[2], tonumber(held[4])
+    local used = tonumber(held[1]) - tonumber(held[3])
+    local at = held[7] == held[4] and tonumber(held[6])
+    if not replace and not newer(version, held[2]) then
+      burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
+    elseif (at or since > 0 and tonumber(held[4]) ~= stop) and math.max(since, at or 0) < begin then
+      used = 0 -- the period was edited, and that of the edit is over
     end
-    level = burst - missing
+    level = burst - used
   end
   local allowed, retry, reset = 1, 0, stop - now
   if charge then
-    level = math.min(math.max(level - cost, burst - 2 * own), burst)
+    level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
     if level < 0 then allowed, retry = 0, reset end
   elseif cost > burst then
     allowed, retry = 0, -1
@@ -66,13 +105,16 @@ local function quota(now)
   else
     allowed, retry = 0, reset
   end
-  if level < burst then
-    redis.call('HSET', KEYS[1], 'burst', digits(own), 'version', version, 'level', digits(level + own - burst), 'end', digits(stop))
-    redis.call('PEXPIREAT', KEYS[1], digits(math.ceil(stop / 1000)))
-  elseif held[1] then
-    redis.call('DEL', KEYS[1])
+  if not peek then
+    local gone
+    if level < burst then
+      redis.call('HSET', KEYS[1], 'burst', digits(burst), 'version', version, 'level', digits(level), 'end', digits(stop),
+        'at', digits(now), 'of', digits(stop))
+      gone = math.ceil(stop / 1000)
+    end
+    finish(held[1], charge or allowed == 1, now, gone)
   end
-  return {allowed, burst, math.max(level, 0), retry, reset}
+  return {allowed, burst, math.max(level, 0), retry, reset, burst - level}
 end
 
 -- A concurrent limit has burst places. Its bucket is a sorted set of leases, by the time when
@@ -163,10 +205,13 @@ local now = time[1] * 1000000 + time[2]
 if kind == 'quota' then return quota(now) end
 if kind == 'concurrent' then return places(now) end
 
-local held = redis.call('HMGET', KEYS[1], 'n', 'd', 'burst', 'version', 'level', 'at')
+local held = redis.call('HMGET', KEYS[1], 'n', 'd', 'burst', 'version', 'level', 'at', 'ops')
+if not recall(held[7], now) then return {} end
 local level = burst * d
 -- The limit that the bucket keeps, if that is not the one of the check: its burst, d and capacity.
 local kept
+-- A peek does not give the bucket another limit.
+local preview
 if held[1] then
   local on, od, oburst = tonumber(held[1]), tonumber(held[2]), tonumber(held[3])
   local units, at = tonumber(held[5]), tonumber(held[6])
@@ -182,7 +227,12 @@ if held[1] then
       if oburst * od > burst * d then kept = {oburst, od, oburst * od} end
     elseif replace or newer(version, held[4]) then
       if n ~= on or d ~= od or burst ~= oburst then
-        missing = convert(missing, od)
+        -- The old rate refills until the edit, and the new one from then on.
+        local edit = now
+        if since > 0 and since <= now + 1e6 then
+          edit, preview = math.min(math.max(since + 1e6, at), now), peek
+        end
+        missing = math.max(convert(missing + on * (now - edit), od) - n * (now - edit), 0)
       end
     else
       n, d, burst, version = on, od, oburst, held[4]
@@ -220,16 +270,16 @@ end
 local remaining, reset = 0, wait(capacity - level)
 if level > 0 then remaining = math.floor(level / d) end
 
+if preview then return {allowed, burst, remaining, retry, reset} end
+local gone
 if level < capacity then
-  local gone = math.ceil(now / 1000) + idle
+  gone = math.ceil(now / 1000) + idle
   if reset >= 0 then gone = math.ceil((now + reset) / 1000) end
   redis.call('HSET', KEYS[1], 'n', digits(n), 'd', digits(d), 'burst', digits(burst),
     'version', version, 'level', digits(level), 'at', digits(now))
   if kept then
     redis.call('HSET', KEYS[1], 'd', digits(kept[2]), 'burst', digits(kept[1]), 'level', digits(level + kept[3] - capacity))
   end
-  redis.call('PEXPIREAT', KEYS[1], digits(gone))
-elseif held[1] then
-  redis.call('DEL', KEYS[1])
 end
+finish(held[1], charge or allowed == 1, now, gone)
 return {allowed, burst, remaining, retry, reset}

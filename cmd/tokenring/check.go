@@ -23,7 +23,8 @@ type checkRequest struct {
 	Key   string `json:"key"`
 	Cost  int64  `json:"cost"`
 
-	Charge bool `json:"charge,omitempty"`
+	Charge bool   `json:"charge,omitempty"`
+	Period string `json:"period,omitempty"`
 }
 
 // A checkAnswer is the answer to a check.
@@ -32,6 +33,7 @@ type checkAnswer struct {
 	Limit      string `json:"limit"`
 	Burst      int64  `json:"burst"`
 	Remaining  int64  `json:"remaining"`
+	Used       int64  `json:"used"`
 	RetryAfter int64  `json:"retry_after_ms"`
 	ResetAfter int64  `json:"reset_after_ms"`
 	Degraded   bool   `json:"degraded"`
@@ -84,6 +86,7 @@ place back, send DELETE /v1/leases/LEASE to any node.`,
 	addNumber(c.Flags(), &request.Cost, "cost", 1,
 		"`tokens` to take; 0 takes none and shows what is left, below 0 puts tokens back")
 	c.Flags().BoolVar(&request.Charge, "charge", false, "take the tokens even if there are too few, since they were already spent; the exit code is then 0")
+	c.Flags().StringVar(&request.Period, "period", "", "with a negative cost, refund only in the period with this `id`, which -o json shows")
 	addOutput(c, &format)
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return &exitError{codeFailed, flagError(c, err)} })
 	return c
@@ -158,6 +161,8 @@ func (a checkAnswer) figures() string {
 		line = "by the failure policy"
 	case a.Burst < 0:
 		line = "unlimited"
+	case a.Used > a.Burst:
+		line = fmt.Sprintf("0 of %d left, %d used", a.Burst, a.Used)
 	default:
 		line = fmt.Sprintf("%d of %d left", a.Remaining, a.Burst)
 	}

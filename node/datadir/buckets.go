@@ -18,8 +18,7 @@ type Head struct {
 // WriteBuckets replaces the file of buckets.
 //
 // It asks parts for one partition after another. The caller may use the memory of a partition again for the
-// next one. Buckets count from the moment when parts hands them over. Those that are full, or marked as gone,
-// are left out.
+// next one. Buckets count from the moment when parts hands them over. Empty ones are left out.
 func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
 	if err := d.use(); err != nil {
 		return err

@@ -41,12 +41,13 @@ func FuzzReadBuckets(f *testing.F) {
 
 func checkPartition(t *testing.T, p *Partition) {
 	t.Helper()
+	p.Age = 0 // it is not stored
 	if p.Number < 0 || p.Number >= ring.Partitions {
 		t.Fatalf("partition %d", p.Number)
 	}
 	for _, st := range p.Buckets {
 		_, per := st.Limit.Rate()
-		if most := 2 * st.Limit.Burst() * int64(per); st.Deficit <= 0 || st.Deficit > most || st.Common > st.Deficit ||
+		if most := 2 * st.Limit.Burst() * int64(per); st.Empty() || st.Deficit > most && !st.Limit.IsQuota() || st.Common > st.Deficit ||
 			len(st.Key) > bucket.MaxKeyBytes {
 			t.Fatalf("%+v", st)
 		}

@@ -44,8 +44,8 @@ func (e *otherEncoder) append(b []byte) []byte {
 	return append(binary.AppendUvarint(b, e.count), e.buckets...)
 }
 
-// others reads what an otherEncoder has written. It leaves out buckets of limits that this machine cannot have,
-// such as those of a time zone that it does not know, and those that are full again.
+// others reads what an otherEncoder has written. It marks as gone the buckets of limits that this machine cannot have,
+// such as those of a time zone that it does not know.
 func (f *fields) others(age time.Duration) []bucket.State {
 	if f.bad || len(f.rest) == 0 {
 		return nil // an earlier release has written the file
@@ -67,10 +67,10 @@ func (f *fields) others(age time.Duration) []bucket.State {
 		}
 		if r := rules[by]; r != nil {
 			st.Name, st.Limit, st.Version = r.name, r.limit, r.version
-			if st = st.After(age); st.Deficit > 0 {
-				states = append(states, st)
-			}
+		} else {
+			st.Gone = true
 		}
+		states = append(states, st.After(age))
 	}
 	return states
 }

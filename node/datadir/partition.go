@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -15,6 +16,7 @@ type Partition struct {
 	Last    ownership.Epoch   // the newest epoch that the node has heard of
 	Version ownership.Version // how much the buckets have; the zero Version if there are none
 	Buckets []bucket.State
+	Age     time.Duration // how long ago it was written; only ReadBuckets sets it
 }
 
 // A rule is a limit as a bucket refers to it.
@@ -26,11 +28,12 @@ type rule struct {
 
 // An encoder writes the bodies of partitions. It is used again for each of them, and so is its memory.
 type encoder struct {
-	body, rules, buckets []byte
-	known                map[rule]uint64 // positions of the rules in the table
-	last                 rule            // of the previous bucket; most have the same as the one before
-	at                   uint64          // position of last
-	others               otherEncoder
+	body, rules, buckets  []byte
+	known                 map[rule]uint64 // positions of the rules in the table
+	last                  rule            // of the previous bucket; most have the same as the one before
+	at                    uint64          // position of last
+	others                otherEncoder
+	ledgers, otherLedgers ledgerEncoder
 }
 
 func newEncoder() *encoder {
@@ -42,14 +45,18 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	e.rules, e.buckets = e.rules[:0], e.buckets[:0]
 	clear(e.known)
 	e.others.reset()
+	e.ledgers.reset()
+	e.otherLedgers.reset()
 	count := uint64(0)
 	for i := range p.Buckets {
 		switch st := &p.Buckets[i]; {
-		case st.Gone || st.Deficit <= 0:
+		case st.Empty():
 		case st.Limit.Kind() != "":
 			e.others.bucket(st)
+			e.otherLedgers.bucket(st)
 		default:
 			e.bucket(st)
+			e.ledgers.bucket(st)
 			count++
 		}
 	}
@@ -64,7 +71,7 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	b = binary.AppendUvarint(b, uint64(after))
 	b = append(binary.AppendUvarint(b, uint64(len(e.known))), e.rules...)
 	b = append(binary.AppendUvarint(b, count), e.buckets...)
-	e.body = e.others.append(b)
+	e.body = append(append(e.others.append(b), e.ledgers.body...), e.otherLedgers.body...)
 	return e.body
 }
 
@@ -118,14 +125,17 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	for i := range rules {
 		rules[i] = f.rule()
 	}
-	p.Buckets = make([]bucket.State, 0, f.count(3))
-	for range cap(p.Buckets) {
-		// A bucket that is full again needs no memory.
-		if st := f.bucket(rules).After(age); st.Deficit > 0 {
-			p.Buckets = append(p.Buckets, st)
-		}
+	p.Buckets, p.Age = make([]bucket.State, f.count(3)), age
+	for i := range p.Buckets {
+		p.Buckets[i] = f.bucket(rules).After(age)
 	}
-	p.Buckets = append(p.Buckets, f.others(age)...)
+	others := f.others(age)
+	if len(f.rest) > 0 { // not in files of earlier releases
+		f.ledgers(p.Buckets)
+		f.ledgers(others)
+	}
+	// A bucket that is full again needs no memory.
+	p.Buckets = slices.DeleteFunc(append(p.Buckets, others...), func(st bucket.State) bool { return st.Empty() })
 	if f.bad || p.Number >= ring.Partitions {
 		return nil
 	}

@@ -57,7 +57,7 @@ type Entry struct {
 	Version uint64 `json:"version,omitempty"`
 	Origin  string `json:"origin,omitempty"`
 	Node    string `json:"node,omitempty"` // id of the node that made the edit
-	Time    int64  `json:"time,omitempty"` // of the edit, in Unix seconds by the clock of that node; only informs
+	Time    int64  `json:"time,omitempty"` // of the edit, in Unix seconds by the clock of that node; see Rule.Since
 	By      string `json:"by,omitempty"`   // name of the token of who made it, if there was one; only informs
 }
 

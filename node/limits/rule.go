@@ -49,4 +49,15 @@ type Rule struct {
 	Identify string
 	// Needs is the version of the peer protocol that all members must speak to decide the rule; 0 for any.
 	Needs int
+	// Since is the time of the last edit in Unix nanoseconds, or 0 for a file that was read at the start. Edits that
+	// keep the period of a quota do not count.
+	Since int64
+}
+
+// keepSince carries the time of the last edit over if a quota keeps its period. Otherwise each edit would bring back
+// what idle keys had used under an earlier period.
+func (r *Rule) keepSince(before *Rule) {
+	if before != nil && r.Limit.IsQuota() && before.Limit.Kind() == r.Limit.Kind() {
+		r.Since = before.Since
+	}
 }

@@ -41,6 +41,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -162,9 +163,11 @@ func (l *limit) account(e *Entry, n int) {
 // build makes the rules for the changed keys, or for all keys if the limit itself has changed.
 func (l *limit) build(onFailure Policy, changed []string) {
 	if slices.Contains(changed, "") {
+		before := l.rule
 		l.rule = nil
 		if !l.entry.Deleted {
 			l.rule = l.entry.ruleFor(&l.entry, onFailure)
+			l.rule.keepSince(before)
 		}
 	}
 	if slices.ContainsFunc(changed, func(key string) bool { return key == "" || l.isAlias(key) || l.aliasesOf(key) != nil }) {
@@ -198,7 +201,10 @@ func (l *limit) counts(e *Entry) bool {
 // ruleOf returns the rule for a key, by the limit and all overrides that match the key.
 func (l *limit) ruleOf(key string, onFailure Policy) Rule {
 	terms, version := &l.entry.Terms, l.entry.Version
-	found := false
+	found, since := false, l.entry.Time*int64(time.Second)
+	if l.rule != nil {
+		since = l.rule.Since
+	}
 	for _, o := range l.covering(key) {
 		if !found && l.counts(&o.entry) {
 			terms, found = &o.entry.Terms, true
@@ -206,9 +212,10 @@ func (l *limit) ruleOf(key string, onFailure Policy) Rule {
 		// A bucket adopts a rule only if its version is higher. The sum of the versions grows with each edit
 		// of any matching override, whatever the order in which the edits arrive.
 		version += o.entry.Version
+		since = max(since, o.entry.Time*int64(time.Second))
 	}
 	rule := *terms.ruleFor(&l.entry, onFailure)
-	rule.Version = version
+	rule.Version, rule.Since = version, since
 	return rule
 }
 
@@ -218,7 +225,7 @@ func (t *Terms) ruleFor(of *Entry, onFailure Policy) *Rule {
 	amount, _ := t.limit(&of.Terms)
 	r := &Rule{
 		Name: of.Limit, Limit: amount, Version: of.Version, Unlimited: t.Unlimited,
-		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret,
+		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret, Since: of.Time * int64(time.Second),
 	}
 	if version := max(t.needs(), of.needs()); version > firstVersion {
 		r.Needs = version

@@ -11,7 +11,7 @@ import (
 const (
 	MinProtocol = 3
 	// Since 4, nodes ask over gRPC and report what they did, and gossip names the boot that it is for. Since 5,
-	// limits can be secret.
+	// limits can be secret, buckets have ledgers, and operations have ids.
 	MaxProtocol = 5
 )
 

@@ -137,6 +137,8 @@ func (m *Machine) decide(c *claim) {
 		case !ok || !m.isOut(p.last):
 			m.giveUp(i)
 		case at != 0:
+			p.kept = p.version != Version{}
+			m.retire(i)
 			p.fetch, p.deadline = at, m.now+fetching
 			fetches[at] = append(fetches[at], i)
 		default:
@@ -172,6 +174,7 @@ func (m *Machine) win(i int) {
 	if x != nil && x.silent || len(m.missing()) > 0 {
 		m.emit(Snapshot{i, p.last})
 	}
+	p.stashed = p.stashed || p.retained != 0
 	m.hold(i, p.last.claimed(m.self.Boot), Claimed)
 	m.settle(i)
 }

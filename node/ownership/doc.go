@@ -61,8 +61,6 @@
 //     stay frozen.
 //   - While A hands a partition over to B, A may hear that C holds it. B may have taken it and passed it on. A
 //     still waits for B's answer.
-//   - A node that gave a partition up to a newer holder takes no handover of it until that holder has merged
-//     what was spent here. Only one of the two has the base of that merge: see docs/splits.md.
 //
 // # Proofs
 //

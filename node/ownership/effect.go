@@ -75,10 +75,14 @@ type StopReplica struct {
 // explains stashes.
 type Stash struct{ Partition int }
 
-// MergeStash merges the stash into the partition here, and empties it.
+// Retire puts a replica into the stash before it is dropped or replaced. Unlike after Stash, the owner probably has
+// all of it.
+type Retire struct{ Partition int }
+
+// MergeStash merges the stash into the partition here.
 type MergeStash struct{ Partition int }
 
-// Unstash drops the part of the stash that was exported, since another node has it.
+// Unstash drops the stash, since the owner has had the time to replicate and save it.
 type Unstash struct{ Partition int }
 
 // Export sends the replica of a partition to a node that claims it. With Merge, it sends the stash to the
@@ -92,7 +96,7 @@ type Export struct {
 	Merge     bool
 }
 
-// Snapshot remembers the replica of a partition as it is now, as the base of a later merge. The holder has
+// Snapshot says that the history of a partition forks, so that RecallFrom has to name it. The holder has
 // fallen silent, and may have gone on deciding.
 type Snapshot struct {
 	Partition int
@@ -100,7 +104,7 @@ type Snapshot struct {
 }
 
 // RecallFrom recalls kept replicas from a boot whose stream is new, for the partitions whose history has a
-// fork.
+// fork. Only nodes of older releases wait for that.
 type RecallFrom struct{ Boot uint64 }
 
 // Route sends checks of a partition to a boot. 0 is no node.
@@ -128,6 +132,7 @@ func (Forget) effect()       {}
 func (StartReplica) effect() {}
 func (StopReplica) effect()  {}
 func (Export) effect()       {}
+func (Retire) effect()       {}
 func (Stash) effect()        {}
 func (MergeStash) effect()   {}
 func (Unstash) effect()      {}

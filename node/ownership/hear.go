@@ -91,7 +91,7 @@ func (m *Machine) announced(x *member, held []Holding) {
 		switch {
 		case p.role == Frozen && p.to != 0 && h.Epoch.After(p.epoch):
 			// The next holder may have taken the partition, and have passed it on. Then it has what was spent
-			// here, and a stash would make that count twice. The answer to the handover will tell.
+			// here, and needs no stash. The answer to the handover will tell.
 		case p.role.holds() && h.Epoch.After(p.epoch):
 			m.yield(i, h.Epoch)
 		case p.role.holds() && p.epoch.After(h.Epoch):
@@ -148,8 +148,6 @@ func (m *Machine) takes(x *member, part Holding, from Epoch) bool {
 	switch {
 	case !part.Epoch.After(x.taken[i]), !part.Epoch.After(x.refused[i]):
 		return false
-	case p.hasStash():
-		return false // the sender has to merge the stash first, since only it has the base
 	case part.Epoch.Counter <= p.last.Counter, m.hasNewerHolder(p, from):
 		return false // there is a newer holder: this node, or one that will tell the sender
 	}
@@ -187,6 +185,10 @@ func (m *Machine) dropCopies(x *member, d Drop) {
 		p := &m.parts[h.Partition]
 		if p.role.holds() || p.version.Epoch.After(h.Epoch) {
 			continue
+		}
+		if p.kept || !m.keepsAll() {
+			m.retire(h.Partition)
+			m.sendStash(h.Partition)
 		}
 		if m.keepsAll() {
 			p.keep = false

@@ -12,8 +12,8 @@ import (
 //
 // For this, the nodes that were there before the stop should be there again. A node waits for them before it
 // claims anything, but not for ever. If one comes later, its replica may be newer than the one that the
-// holder went on from. So the holder remembers what it had, as after a split, and recalls the replica: the
-// node sends it as a stash. docs/splits.md explains what is merged then.
+// holder went on from. So it sends that replica to the holder as a stash: see splits.go. A node of an older release
+// does so only when the holder recalls it.
 
 // gathering is how long a node waits for nodes that were in the cluster when it stopped.
 const gathering = 10 * time.Second

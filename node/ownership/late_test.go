@@ -38,7 +38,7 @@ func TestCopyAfterALateAnswer(t *testing.T) {
 }
 
 // A node hands a partition over and meets a third holder before the answer arrives. If the next holder has
-// taken the partition, it has everything that was spent here. A stash would make that count twice.
+// taken the partition, it has everything that was spent here. So no stash is needed.
 func TestThirdHolderDuringAHandover(t *testing.T) {
 	const self, next, third = 1, 2, 3
 	for answer, want := range map[string]bool{"accepted": false, "refused": true} {

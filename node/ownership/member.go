@@ -167,6 +167,7 @@ func (m *Machine) judge(x *member) {
 	}
 	if !x.in && (x.gone || x.State == Left || silent) {
 		x.out, x.silent = true, !x.gone && x.State != Left
+		m.distrust(x)
 		m.moved = true
 		m.emit(Dial{})
 	}

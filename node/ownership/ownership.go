@@ -40,6 +40,9 @@ type Config struct {
 	// Keeps says that the node keeps its buckets on disk. It then drops none while it leaves.
 	Keeps bool
 	Rand  *rand.Rand
+	// Retain is how long another node may need to save what it has received. A stash stays for so long after its
+	// delivery.
+	Retain time.Duration
 }
 
 // A replica is a copy of a partition's buckets that another node keeps and the holder keeps up to date.
@@ -70,12 +73,13 @@ type partition struct {
 	pass    uint64  // the boot from which that replica takes changes
 	inOrder bool    // it is kept in order, so copyOf tells its version
 	keep    bool    // this node was the holder, and keeps the replica until it is told to drop it
-	kept    bool    // the replica is from an earlier run of this node
+	kept    bool    // the replica may have what the owner lacks: it is from disk, or from a node that is out
 
 	// What this node has spent beside another holder: see docs/splits.md.
-	stashed    bool   // the stash has something to send
-	sentTo     uint64 // the boot to which a part of the stash is on its way, or 0
-	sentNumber uint64 // number of that part
+	stashed    bool          // the stash has something to send
+	sentTo     uint64        // the boot to which a part of the stash is on its way, or 0
+	sentNumber uint64        // number of that part
+	retained   time.Duration // the stash stays at least until then; 0 if there is none
 
 	since  time.Duration // when this node gave the partition up, or was placed to hold it
 	after  time.Duration // no claim and no offer before this time

@@ -36,9 +36,11 @@ func (m *Machine) release(i int, why Cause) {
 	m.adopt(i, next)
 	m.tell = m.tell || m.isOut(next) // no other node knows that this one gave it up
 	p.version, p.pass = Version{Complete: true, Epoch: held, Seq: 1<<64 - 1}, to
+	p.kept = m.isOut(next)
 	// If the next holder has passed the partition on, it keeps the replica itself.
 	passed := m.hasNewerHolder(p, next)
 	if p.keep = !passed && (m.config.Replicas > 0 || m.isOut(next)); !p.keep && !m.keepsAll() {
+		m.retire(i)
 		p.version = Version{}
 		m.emit(Forget{i})
 	}
@@ -104,6 +106,7 @@ func (m *Machine) settle(i int) {
 		m.handOver(i)
 	}
 	m.sendStash(i)
+	m.expireStash(i)
 	m.routeTo(i)
 }
 

@@ -27,26 +27,21 @@ func (s *simulation) do(n *simNode, effects []Effect) {
 				spent: maps.Clone(n.stores[e.Partition].spent),
 			}
 			if e.Merge {
-				st := &n.stores[e.Partition]
-				st.sentStash.add(st.stash)
-				st.stash = simStash{}
-				c.stash.add(st.sentStash)
+				c.spent = maps.Clone(n.stores[e.Partition].stash)
 			}
 			s.push(n.Boot, e.To, c)
 		case Stash:
-			s.yields++
 			held := n.machine.parts[e.Partition].version.Epoch
 			if by := s.taken[Holding{e.Partition, held}]; by != 0 && n.machine.usable(by) {
 				s.fail("%d stashes what %d has taken over with partition %d", n.Boot, by, e.Partition)
 			}
-			n.stores[e.Partition].stash.add(simStash{n.stores[e.Partition].spent, []int{s.yields}})
+			n.stores[e.Partition].addStash(n.stores[e.Partition].spent)
+		case Retire:
+			n.stores[e.Partition].addStash(n.stores[e.Partition].spent)
 		case MergeStash:
-			st := &n.stores[e.Partition]
-			s.mergeInto(n, e.Partition, st.sentStash)
-			s.mergeInto(n, e.Partition, st.stash)
-			st.sentStash, st.stash = simStash{}, simStash{}
+			s.mergeInto(n, e.Partition, n.stores[e.Partition].stash)
 		case Unstash:
-			n.stores[e.Partition].sentStash = simStash{}
+			n.stores[e.Partition].stash = nil
 		case Snapshot:
 			s.forked[e.Partition] = true
 		case RecallFrom:

@@ -32,10 +32,7 @@ type simulation struct {
 	disks  map[string]simDisk  // by id, what nodes have kept; nil if they keep nothing
 	forked [simPartitions]bool // a history of the partition has a fork
 
-	yields  int                // how often a node has stashed what it had spent
-	counted map[int]int        // by number of a stash, how often it was merged
-	unsure  map[int]bool       // by number of a stash, whether its sender may not have heard that it arrived
-	taken   map[Holding]uint64 // by partition and epoch of a holder, the boot that took over from it
+	taken map[Holding]uint64 // by partition and epoch of a holder, the boot that took over from it
 
 	crashed, split, broken, quiet bool // has happened at some time
 	handed, won, merged           int  // handovers, claims and merges so far
@@ -62,18 +59,11 @@ func (s spending) merge(t spending) {
 	}
 }
 
-// A simStash is what was spent beside another holder and has to be merged, with the numbers of its stashes.
-type simStash struct {
-	spent  spending
-	yields []int
-}
-
-func (p *simStash) add(q simStash) {
-	if p.spent == nil {
-		p.spent = spending{}
+func (st *simStore) addStash(spent spending) {
+	if st.stash == nil {
+		st.stash = spending{}
 	}
-	p.spent.merge(q.spent)
-	p.yields = append(p.yields, q.yields...)
+	st.stash.merge(spent)
 }
 
 type simNode struct {
@@ -86,14 +76,13 @@ type simNode struct {
 }
 
 type simStore struct {
-	role      Role
-	epoch     Epoch
-	spent     spending
-	purse     uint64 // of the present time of holding
-	stash     simStash
-	sentStash simStash // the part of the stash that was sent
-	replicas  [2]simReplica
-	line      *simLink // from which the replica here takes steps, or nil
+	role     Role
+	epoch    Epoch
+	spent    spending
+	purse    uint64 // of the present time of holding
+	stash    spending
+	replicas [2]simReplica
+	line     *simLink // from which the replica here takes steps, or nil
 }
 
 type simReplica struct {
@@ -119,7 +108,6 @@ type simChunk struct {
 	number     uint64
 	merge      bool
 	spent      spending
-	stash      simStash // of a merge
 	seq        uint64
 	inOrder    bool // steps follow
 }
@@ -136,7 +124,7 @@ func newSimulation(seed uint64, f faults) *simulation {
 	s := &simulation{
 		rand: rand.New(rand.NewPCG(seed, 1)), faults: f, nodes: map[uint64]*simNode{}, links: map[[2]uint64]*simLink{},
 		cut: map[[2]uint64]bool{}, epochs: make([]Epoch, simPartitions),
-		counted: map[int]int{}, unsure: map[int]bool{}, taken: map[Holding]uint64{},
+		taken: map[Holding]uint64{},
 	}
 	for range simPartitions {
 		s.spent, s.floor = append(s.spent, spending{}), append(s.floor, spending{})

@@ -1,12 +1,72 @@
 package ownership
 
+import (
+	"slices"
+	"time"
+)
+
 // Two nodes can hold the same partition after a split. The one with the newest epoch stays the holder. The
 // other one gives the partition up, and puts what it has spent into a stash, which it sends to the holder to
 // be merged. docs/splits.md explains what is merged.
 //
-// A stash goes to one node at a time, even if another one holds the partition by now: merged by both, it
-// would count twice. It is sent again only if the stream has ended before the receiver acknowledged it. What
-// is stashed meanwhile is sent afterwards.
+// A merge is idempotent, so the rule is to send whatever might be missing, and to drop nothing early. A replica from
+// disk, or from a node that is out, goes to the owner before it is dropped or replaced. A stash stays after its delivery
+// until the owner has had the time to replicate and save it, and is sent again if a node fails meanwhile.
+
+// replicating is how long an owner may need to pass a merged stash on to its replica.
+const replicating = 2 * time.Second
+
+func (m *Machine) retain(p *partition) {
+	if p.retained = m.now + replicating; m.config.Keeps {
+		p.retained += m.config.Retain
+	}
+}
+
+// retire sets the replica of a partition aside, since it is about to be dropped or replaced. It does so even if the
+// owner seems to have all of it: a failure may not be known yet, and this node's next snapshot may come before the
+// owner's.
+func (m *Machine) retire(i int) {
+	if p := &m.parts[i]; p.version != (Version{}) {
+		p.stashed, p.kept = p.stashed || p.kept, false
+		m.retain(p)
+		m.emit(Retire{i})
+	}
+}
+
+// Replacing says that a boot begins to send all buckets of a partition in an epoch. It comes before TakesCopy.
+func (m *Machine) Replacing(from uint64, i int, e Epoch) []Effect {
+	if p := &m.parts[i]; m.TakesBase(from, i, e) && (p.kept || p.version.Epoch != e) {
+		m.retire(i)
+		m.sendStash(i)
+	}
+	return m.finish()
+}
+
+// distrust notes what may have been lost with a member that is out.
+func (m *Machine) distrust(x *member) {
+	for i := range m.parts {
+		p := &m.parts[i]
+		current := p.pass == p.last.Boot && !m.isOut(p.last)
+		p.kept = p.kept || p.version != (Version{}) && !current
+		p.stashed = p.stashed || p.retained != 0 && (x.State != Left || p.last.Boot == x.Boot)
+	}
+}
+
+// expireStash drops a stash that was delivered, once all members have outlived the retention or are out.
+func (m *Machine) expireStash(i int) {
+	p := &m.parts[i]
+	if p.retained == 0 || m.now < p.retained || p.hasStash() {
+		return
+	}
+	unheard := func(boot uint64) bool {
+		x := m.members[boot]
+		return !x.hasNothing() && (!x.in || x.heard < p.retained)
+	}
+	if m.holder(i) != 0 && !slices.ContainsFunc(m.order, unheard) {
+		p.retained = 0
+		m.emit(Unstash{i})
+	}
+}
 
 // hasStash reports whether this node has a stash that the holder may not have merged yet.
 func (p *partition) hasStash() bool { return p.stashed || p.sentTo != 0 }
@@ -26,7 +86,7 @@ func (m *Machine) Stashed(i int) []Effect {
 func (m *Machine) Delivered(i int, number uint64) []Effect {
 	if p := &m.parts[i]; p.sentTo != 0 && p.sentNumber == number {
 		p.sentTo = 0
-		m.emit(Unstash{i})
+		m.retain(p)
 		m.settle(i)
 	}
 	return m.finish()
@@ -36,11 +96,12 @@ func (m *Machine) Delivered(i int, number uint64) []Effect {
 func (m *Machine) sendStash(i int) {
 	p := &m.parts[i]
 	switch to := p.last.Boot; {
-	case !p.stashed || p.sentTo != 0:
+	case !p.hasStash():
 	case p.role == Holds:
-		p.stashed = false
+		p.stashed, p.sentTo = false, 0
+		m.retain(p)
 		m.emit(MergeStash{i})
-	case !p.role.holds() && m.usable(to):
+	case (p.sentTo == 0 || !m.usable(p.sentTo)) && !p.role.holds() && m.usable(to):
 		p.stashed, p.sentTo = false, to
 		p.sentNumber++
 		m.emit(Export{To: to, Partition: i, Merge: true, Number: p.sentNumber})
@@ -89,7 +150,7 @@ func (m *Machine) prevail(i int, x *member) {
 }
 
 // TakesBase reports whether a boot that holds a partition in an epoch may hand it over to this node. If so,
-// it may also send the base for later merges first.
+// it may also send its writer first.
 func (m *Machine) TakesBase(from uint64, i int, e Epoch) bool {
 	p := &m.parts[i]
 	return m.Hears(from) && !p.role.holds() && !p.last.After(e)

@@ -145,23 +145,22 @@ func (s *simulation) deliverChunk(n *simNode, l *simLink, c simChunk) {
 	switch {
 	case c.merge:
 		if n.machine.TakesMerge(from, c.partition) {
-			s.mergeInto(n, c.partition, c.stash)
+			s.mergeInto(n, c.partition, c.spent)
 			s.do(n, n.machine.Merged(c.partition))
 		} else {
-			st.stash.add(c.stash)
+			st.addStash(c.spent)
 			s.do(n, n.machine.Stashed(c.partition))
 		}
-		if !s.heard(from, n.Boot, func(m *Machine) []Effect { return m.Delivered(c.partition, c.number) }) {
-			for _, yield := range c.stash.yields {
-				s.unsure[yield] = true
-			}
-		}
+		s.heard(from, n.Boot, func(m *Machine) []Effect { return m.Delivered(c.partition, c.number) })
 	case c.number != 0:
 		if n.machine.TakesFetched(from, c.partition, c.number) {
 			st.spent = maps.Clone(c.spent)
 			s.do(n, n.machine.Fetched(from, c.partition, c.number))
 		}
 	default:
+		if c.start {
+			s.do(n, n.machine.Replacing(from, c.partition, c.epoch))
+		}
 		if n.machine.TakesCopy(from, c.partition, c.epoch, c.seq, c.start, c.end) {
 			if c.start {
 				st.spent, st.line = spending{}, nil
@@ -188,16 +187,10 @@ func (s *simulation) heard(from, to uint64, event func(*Machine) []Effect) bool 
 	return false
 }
 
-// mergeInto merges a stash into a partition. No stash may be merged twice, unless its sender could not know
-// that it had arrived.
-func (s *simulation) mergeInto(n *simNode, i int, what simStash) {
+// mergeInto merges a stash into a partition, which is idempotent.
+func (s *simulation) mergeInto(n *simNode, i int, stash spending) {
 	s.merged++
-	for _, yield := range what.yields {
-		if s.counted[yield]++; s.counted[yield] > 1 && !s.unsure[yield] {
-			s.fail("a stash of partition %d is merged %d times", i, s.counted[yield])
-		}
-	}
-	n.stores[i].spent.merge(what.spent)
+	n.stores[i].spent.merge(stash)
 	s.changed(&n.stores[i])
 }
 

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/ownership"
-	"github.com/tokenring/tokenring/ring"
 )
 
 // An idle node spends most of its processor time on waking up. So its clocks slow down when nothing goes on:
@@ -15,14 +14,12 @@ const (
 	restingTick = 100 * time.Millisecond // a fifth of MaxGap
 	// The machine rests so long after the last event. All that it waits for without an event is shorter.
 	restAfter = 5 * time.Second
-	fadeRound = 20 * time.Second // in which the bases of all partitions are looked at
 )
 
 // runClock ticks the machine until Close.
 func (k *Keeper) runClock() {
 	for {
-		pause := k.pause()
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(k.pause())
 		select {
 		case <-k.stop:
 			timer.Stop()
@@ -33,7 +30,7 @@ func (k *Keeper) runClock() {
 			if k.config.BeforeTick != nil {
 				k.config.BeforeTick()
 			}
-			k.tick(pause)
+			k.tick()
 		}
 	}
 }
@@ -61,17 +58,13 @@ func (k *Keeper) wake() {
 	}
 }
 
-// tick lets the machine know what time it is. The last tick was a pause ago.
-func (k *Keeper) tick(pause time.Duration) {
+// tick lets the machine know what time it is.
+func (k *Keeper) tick() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.carryOut(func() []ownership.Effect {
 		k.report()
 		k.daytime.look(k.now())
-		for range ring.Partitions * int(pause) / int(fadeRound) {
-			k.faded = (k.faded + 1) % ring.Partitions
-			k.held.fade(k.faded)
-		}
 		effects := k.machine.Tick(k.now())
 		if !onlyBeats(effects) {
 			k.wake()

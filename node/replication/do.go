@@ -30,13 +30,17 @@ func (k *Keeper) do(effects []ownership.Effect) {
 		case ownership.Export:
 			k.export(e)
 		case ownership.Stash:
-			k.stashHeld(e.Partition)
+			k.join(e.Partition, k.buckets, k.stash)
+			k.older.diverged[e.Partition] = true
+		case ownership.Retire:
+			k.join(e.Partition, k.buckets, k.stash)
 		case ownership.MergeStash:
-			k.mergeStash(e.Partition)
+			k.join(e.Partition, k.stash, k.buckets)
 		case ownership.Unstash:
-			k.sentStash.forget(e.Partition)
+			k.stash.Forget(e.Partition)
+			delete(k.older.diverged, e.Partition)
 		case ownership.Snapshot:
-			k.held.forks[e.Partition] = &fork{e.Silent, k.buckets.Snapshot(e.Partition)}
+			k.older.forked[e.Partition] = true
 		case ownership.RecallFrom:
 			k.recallFrom(e.Boot)
 		case ownership.Cut:
@@ -54,7 +58,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 	}
 }
 
-// setRole gives a partition of the store its role, and keeps or drops the fork of its history.
+// setRole gives a partition of the store its role.
 func (k *Keeper) setRole(e ownership.SetRole) {
 	i := e.Partition
 	k.moved, k.inPass[i] = true, false
@@ -64,11 +68,8 @@ func (k *Keeper) setRole(e ownership.SetRole) {
 	}
 	switch e.Role {
 	case ownership.Holds:
+		k.setWriter(e)
 		k.buckets.Hold(i)
-		if at := k.offered[i]; at != nil && e.Cause == ownership.Received {
-			k.held.forks[i] = at
-		}
-		delete(k.offered, i)
 	case ownership.Frozen:
 		k.buckets.Freeze(i)
 		k.frozen[i] = k.now()
@@ -76,9 +77,7 @@ func (k *Keeper) setRole(e ownership.SetRole) {
 		k.buckets.Freeze(i)
 	default:
 		k.buckets.Release(i)
-		if e.Cause != ownership.Yielded { // the stash still needs the fork
-			delete(k.held.forks, i)
-		}
+		delete(k.older.forked, i)
 	}
 	k.note(e)
 }
@@ -174,7 +173,7 @@ func (k *Keeper) pushTail(box *outbox, partition int) {
 			var p parcel
 			k.addChanges(&p, r, noteStates)
 			if more = !p.last().End; !more {
-				k.addBase(box, &p, r)
+				k.addWriter(&p, r)
 			}
 			box.push(p)
 		}

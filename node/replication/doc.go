@@ -22,8 +22,8 @@
 // yet dealt with a certain number of notes, no more buckets are sent to it. So a slow node delays its own
 // replicas and nothing else.
 //
-// Before a handover, the last changes of its partitions go into the outbox in the order of messages. The base
-// of a later merge goes with them: docs/splits.md explains it.
+// Before a handover, the last changes of its partitions go into the outbox in the order of messages. Their writers
+// go with them: see docs/splits.md.
 //
 // Most changes travel as steps: the bucket at this position has this level. order.go says which replicas are kept
 // in the order that this needs. The others are sent changes by name.

@@ -3,17 +3,19 @@ package replication
 import (
 	"errors"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
 // A hearing is an open stream from another node.
 type hearing struct {
-	boot   uint64
-	number uint64 // of this stream, among all that this node has heard
-	lost   []int  // replicas that the last note has found out of order
-	notes  chan received
-	over   chan struct{} // closed when the stream was cut, or Hear has returned
-	cut    bool          // nothing that was read from it counts any more; guarded by the keeper's lock
+	boot    uint64
+	number  uint64                // of this stream, among all that this node has heard
+	lost    []int                 // replicas that the last note has found out of order
+	writers map[int]bucket.Writer // by partition, for the handovers that follow
+	notes   chan received
+	over    chan struct{} // closed when the stream was cut, or Hear has returned
+	cut     bool          // nothing that was read from it counts any more; guarded by the keeper's lock
 }
 
 type received struct {
@@ -34,7 +36,7 @@ func (h *hearing) end() {
 // Hear listens to another node until the stream ends or is cut. A new stream from the same boot cuts the old
 // one.
 func (k *Keeper) Hear(boot uint64, in Incoming) error {
-	h := &hearing{boot: boot, notes: make(chan received), over: make(chan struct{})}
+	h := &hearing{boot: boot, writers: map[int]bucket.Writer{}, notes: make(chan received), over: make(chan struct{})}
 	if !k.welcome(h, in) {
 		return errCut
 	}
@@ -123,6 +125,7 @@ func (k *Keeper) deal(h *hearing, n Note) bool {
 		if n.Message != (ownership.Beat{}) {
 			k.wake()
 		}
+		k.offered = h.writers
 		k.carryOut(func() []ownership.Effect { return k.machine.Hear(k.now(), h.boot, n.Message) })
 		return true
 	}
@@ -141,13 +144,16 @@ func (k *Keeper) deal(h *hearing, n Note) bool {
 		case Merged:
 			k.takeMerge(h.boot, c)
 		case Based:
-			k.takeBase(h.boot, c)
+			h.writers[c.Partition] = bucket.Writer(c.Number)
 		}
 	}
 	return true
 }
 
 func (k *Keeper) takeCopy(h *hearing, c *Chunk) {
+	if c.Start {
+		k.carryOut(func() []ownership.Effect { return k.machine.Replacing(h.boot, c.Partition, c.Epoch) })
+	}
 	switch {
 	case !k.machine.TakesCopy(h.boot, c.Partition, c.Epoch, c.Seq, c.Start, c.End):
 	case c.InOrder:

@@ -27,6 +27,7 @@ type Config struct {
 	Replicas int           // of each partition: 0 or 1
 	Buckets  *bucket.Store // Passive, with MaxGap and one shard for each partition
 	Keeps    bool          // the node keeps its buckets on disk: see Kept and Restore
+	Snapshot time.Duration // between two snapshots, with Keeps
 	OnState  func(State)   // called by one goroutine, for the first state and each new one
 	Metrics  prometheus.Registerer
 	Logger   *slog.Logger
@@ -72,11 +73,9 @@ type Keeper struct {
 	closed    bool
 
 	// What is added up after splits: see docs/splits.md. Guarded by mu too.
-	held      histories     // of the partitions of the store
-	stash     histories     // for other holders to merge
-	sentStash histories     // the part of the stash that was sent
-	offered   map[int]*fork // by partition, the fork that came with a handover
-	faded     int           // the partition whose base was looked at last
+	stash   *bucket.Store         // for the owners to merge
+	offered map[int]bucket.Writer // by partition, the writers of the node whose message is being dealt with
+	older   older
 
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -94,14 +93,13 @@ func New(c Config) *Keeper {
 		poked: make(chan struct{}, 1), woken: make(chan struct{}, 1),
 		machine: ownership.New(ownership.Config{
 			Self:       ownership.Member{ID: c.ID, Boot: c.Boot, State: ownership.Joining},
-			Partitions: partitions, Replicas: c.Replicas, Keeps: c.Keeps,
+			Partitions: partitions, Replicas: c.Replicas, Keeps: c.Keeps, Retain: 2 * c.Snapshot,
 			Place: placing(ring.NewPlacer(), partitions), Rand: rand.New(rand.NewPCG(c.Boot, rand.Uint64())),
 		}),
 		boxes: map[uint64]*outbox{}, hearings: map[uint64]*hearing{},
 		replicas: make([][bucket.Slots]*replica, partitions),
 		inPass:   make([]bool, partitions), frozen: make([]time.Duration, partitions),
-		held: newHistories(c.Buckets), stash: newHistories(stashStore(c)), sentStash: newHistories(stashStore(c)),
-		offered: map[int]*fork{}, drained: make(chan struct{}), stop: make(chan struct{}),
+		stash: c.Buckets.NewStash(), older: newOlder(), drained: make(chan struct{}), stop: make(chan struct{}),
 	}
 	k.routes.init()
 	signal := make(chan struct{})
@@ -229,7 +227,10 @@ func (k *Keeper) SetView(v members.View) {
 			Dead:   m.State == members.Dead,
 		})
 	}
-	k.event(func() []ownership.Effect { return k.machine.Gossip(k.now(), g) })
+	k.event(func() []ownership.Effect {
+		k.older.setView(v)
+		return k.machine.Gossip(k.now(), g)
+	})
 	k.poke()
 }
 

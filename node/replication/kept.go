@@ -1,10 +1,9 @@
 package replication
 
 import (
+	"cmp"
 	"iter"
-	"maps"
 	"math"
-	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/datadir"
@@ -16,6 +15,11 @@ func (k *Keeper) Restore(p *datadir.Partition) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.machine.Restore(p.Number, ownership.Kept{Last: p.Last, Version: p.Version})
+	// Usage that an older release has counted cannot include that of writers who began after the snapshot.
+	unknown := bucket.WritersUntil(k.buckets.Clock().Machine().Add(-p.Age))
+	for i := range p.Buckets {
+		p.Buckets[i].Writer = cmp.Or(p.Buckets[i].Writer, unknown)
+	}
 	if p.Version.Seq != math.MaxUint64 {
 		k.buckets.Install(p.Number, p.Buckets)
 		return
@@ -23,7 +27,7 @@ func (k *Keeper) Restore(p *datadir.Partition) {
 	// This node held the partition. Its buckets count as held here while they come in, so that they and the
 	// copies for other nodes do not drive each other out.
 	k.buckets.Freeze(p.Number)
-	k.buckets.Merge(p.Number, p.Buckets, nil, 0)
+	k.buckets.Join(p.Number, p.Buckets)
 	k.buckets.Release(p.Number)
 }
 
@@ -43,26 +47,42 @@ func (k *Keeper) Kept() (datadir.Head, iter.Seq[*datadir.Partition]) {
 	return datadir.Head{Members: k.machine.Companions(), Latest: k.buckets.Clock().Latest()}, func(yield func(*datadir.Partition) bool) {
 		var states []bucket.State
 		for i := range k.replicas {
-			var p *datadir.Partition
-			if p, states = k.keep(i, states[:0]); !yield(p) {
+			p, stashed := k.keep(i, states[:0])
+			k.addStash(p, stashed)
+			if states = p.Buckets; !yield(p) {
 				return
 			}
 		}
 	}
 }
 
-// keep reads a partition, with the lock held, so that its epoch and its buckets belong together.
+// keep reads a partition and its stash, with the lock held, so that its epoch and its buckets belong together.
 func (k *Keeper) keep(i int, into []bucket.State) (*datadir.Partition, []bucket.State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	kept := k.machine.Keep(i)
 	states, _ := k.buckets.Export(i, -1, math.MaxInt, into)
-	return &datadir.Partition{Number: i, Last: kept.Last, Version: kept.Version, Buckets: states}, states
+	var stashed []bucket.State
+	if k.machine.Place(i).Role != ownership.Holds && !k.older.withholds(i, kept.Last.Boot) {
+		stashed, _ = k.stash.Export(i, -1, math.MaxInt, nil)
+	}
+	return &datadir.Partition{Number: i, Last: kept.Last, Version: kept.Version, Buckets: states}, stashed
 }
 
-// recallFrom asks a node for replicas that it has kept, of the partitions whose history has a fork.
-func (k *Keeper) recallFrom(boot uint64) {
-	if parts := slices.Sorted(maps.Keys(k.held.forks)); len(parts) > 0 {
-		k.send(ownership.Send{To: boot, Message: ownership.Fetch{Claim: ownership.Recall, Parts: parts}})
+// addStash merges a stash into a partition that is about to be saved. Older releases would add up a bucket that is in
+// the file twice.
+func (k *Keeper) addStash(p *datadir.Partition, stashed []bucket.State) {
+	if len(stashed) == 0 {
+		return
 	}
+	if p.Version == (ownership.Version{}) {
+		p.Version.Seq = 1 // an incomplete replica
+	}
+	if len(p.Buckets) == 0 {
+		p.Buckets = stashed
+		return
+	}
+	both := bucket.New(bucket.Config{MaxKeys: math.MaxInt, Clock: k.buckets.Clock(), Passive: true})
+	both.Join(0, append(p.Buckets, stashed...))
+	p.Buckets, _ = both.Export(0, -1, math.MaxInt, p.Buckets[:0])
 }

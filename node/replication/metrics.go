@@ -13,6 +13,7 @@ type metrics struct {
 	freezes   prometheus.Histogram
 	claims    prometheus.Counter
 	failovers prometheus.Counter
+	inexact   prometheus.Counter
 	moved     struct{ in, out prometheus.Counter }
 	lag       prometheus.Histogram
 
@@ -37,6 +38,10 @@ func newMetrics(k *Keeper) *metrics {
 			Name: "tokenring_failovers_total",
 			Help: "Partitions taken over from a node that is gone.",
 		}),
+		inexact: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "tokenring_inexact_merges_total",
+			Help: "Merges of two copies of a bucket whose common usage was not known, so that the larger one counts.",
+		}),
 		lag: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "tokenring_replication_lag_seconds",
 			Help:    "Age of the oldest change of a message when the copy had it.",
@@ -48,7 +53,7 @@ func newMetrics(k *Keeper) *metrics {
 		Help: "Buckets in partitions that were handed over, by direction (in, out).",
 	}, []string{"direction"})
 	m.moved.in, m.moved.out = moved.WithLabelValues("in"), moved.WithLabelValues("out")
-	r.MustRegister(m.freezes, m.claims, m.failovers, moved, m.lag, newCurrent(k))
+	r.MustRegister(m.freezes, m.claims, m.failovers, m.inexact, moved, m.lag, newCurrent(k))
 	return m
 }
 

@@ -30,7 +30,7 @@ const (
 	Copied  ChunkKind = iota // from the holder, for a replica
 	Fetched                  // a replica, for a node that claims the partition
 	Merged                   // a stash, for the holder to merge
-	Based                    // the base of a partition whose history has forked, for the next holder
+	Based                    // the writer of a partition, for the next holder; older nodes send a merge base
 )
 
 // A Chunk is some buckets of one partition.
@@ -42,8 +42,8 @@ type Chunk struct {
 	Start     bool            // it is the first of all buckets of the partition
 	End       bool            // with it, the receiver has everything that the sender has
 	InOrder   bool            // these are all buckets, in the order of the holder, and steps follow
-	Number    uint64          // of the claim that Fetched answers, or of the stash that is Merged
-	Fork      ownership.Epoch // of Merged and Based: from which their history has forked, or the zero Epoch
+	Number    uint64          // of the claim that Fetched answers, of the stash that is Merged, or the writer of Based
+	Fork      ownership.Epoch // only older nodes read it: see markAsCommon
 	States    []bucket.State
 }
 

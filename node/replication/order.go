@@ -13,7 +13,7 @@ import (
 
 const (
 	noteSteps  = 2048   // most steps in a note
-	noteLeases = 50_000 // about as many leases may stand in its buckets
+	noteRoom   = 10_000 // about as much room may its buckets take: see State.Room
 	mostInLine = 2048   // most buckets of a partition whose replica is kept in order; they travel in one note
 )
 
@@ -48,10 +48,10 @@ func (k *Keeper) addUnsent(box *outbox, p *parcel) bool {
 		return false
 	}
 	n, put, leased, size := 0, 0, 0, 0
-	for n < min(len(u.All), noteSteps) && size < noteLeases {
+	for n < min(len(u.All), noteSteps) && size < noteRoom {
 		switch u.All[n].Kind() {
 		case bucket.Put:
-			size += u.Put[put].Leases.Len()
+			size += u.Put[put].Room()
 			put++
 		case bucket.Leased:
 			leased++
@@ -59,6 +59,7 @@ func (k *Keeper) addUnsent(box *outbox, p *parcel) bool {
 		n++
 	}
 	p.note.Steps, p.begun = &bucket.Steps{All: u.All[:n], Put: u.Put[:put], Leased: u.Leased[:leased], Seq: u.Seq}, u.begun
+	p.note.Steps.Stamps, u.Stamps = u.Stamps[:leased], u.Stamps[leased:]
 	u.All, u.Put, u.Leased = u.All[n:], u.Put[put:], u.Leased[leased:]
 	return true
 }
@@ -83,12 +84,15 @@ func (k *Keeper) ordered(box *outbox, p *parcel, r *replica) bool {
 	if r.inOrder || r.unruly || k.replicas[r.partition][1-r.index] != nil {
 		return false
 	}
+	if n := k.buckets.Len(r.partition); n > mostInLine || !r.start && (r.passing || r.named <= n || box.lined) {
+		return false // before Room, which reads every bucket
+	}
 	size := k.buckets.Room(r.partition)
 	if size > p.room() && (len(p.states) > 0 || size > mostInLine) {
 		return false
 	}
 	switch {
-	case r.start && size > passStates, !r.start && (r.passing || r.named <= size || box.lined):
+	case r.start && size > passStates, !r.start && r.named <= size:
 		return false
 	case box.journal == nil && !box.stream.TakesSteps():
 		return false

@@ -5,80 +5,47 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// This file moves and merges what was spent on the sides of a split. docs/splits.md explains it.
+// This file moves stashes and writers between nodes. docs/splits.md explains both.
 
-// stashStore returns a store for buckets that other holders have to merge.
-func stashStore(c Config) *bucket.Store {
-	return bucket.New(bucket.Config{
-		Shards: c.Buckets.Shards(), MaxKeys: c.Buckets.MaxKeys(), Clock: c.Buckets.Clock(), Passive: true,
-	})
-}
-
-// stashHeld adds what this node has spent of a partition to the stash.
-func (k *Keeper) stashHeld(partition int) {
-	k.held.mergeInto(partition, &k.stash)
-	delete(k.held.forks, partition)
-}
-
-// mergeStash merges the stash of a partition here, since this node holds the partition now.
-func (k *Keeper) mergeStash(partition int) {
-	for _, from := range []*histories{&k.sentStash, &k.stash} { // the part that was sent may not have arrived
-		from.mergeInto(partition, &k.held)
-		from.forget(partition)
-	}
-}
+// LedgersSince is the first version of the peer protocol in which buckets have ledgers and operations have ids.
+const LedgersSince = 5
 
 // takeMerge merges the stash of another node if this node holds the partition. Otherwise it adds it to its
 // own stash.
 func (k *Keeper) takeMerge(from uint64, c *Chunk) {
 	i := c.Partition
-	if k.machine.TakesMerge(from, i) {
-		k.held.merge(i, c.States, c.Fork, c.End)
-		if c.End {
-			k.eventLocked(func() []ownership.Effect { return k.machine.Merged(i) })
-		}
-		if c.End && k.stash.buckets.Len(i) > 0 {
-			// This node became the holder after the first part had gone to its own stash.
+	if !k.machine.TakesMerge(from, i) {
+		if len(c.States) > 0 {
+			k.metrics.inexact.Add(float64(k.stash.Join(i, c.States)))
+			k.older.diverged[i] = k.older.diverged[i] || k.older.boots[from]
 			k.eventLocked(func() []ownership.Effect { return k.machine.Stashed(i) })
 		}
 		return
 	}
-	k.stash.merge(i, c.States, c.Fork, c.End)
+	k.metrics.inexact.Add(float64(k.buckets.Join(i, c.States)))
 	if c.End {
-		k.eventLocked(func() []ownership.Effect { return k.machine.Stashed(i) })
+		k.eventLocked(func() []ownership.Effect { return k.machine.Merged(i) })
 	}
 }
 
-// addBase adds the fork and the base of a partition to its last changes before a handover. If the base is too
-// large for one note, its first buckets go into notes before that.
-func (k *Keeper) addBase(box *outbox, p *parcel, r *replica) {
-	base := Chunk{Kind: Based, Partition: r.partition, Epoch: r.epoch, Start: true, Fork: k.held.forkedFrom(r.partition)}
-	if at := k.held.forks[r.partition]; at != nil {
-		base.States = k.buckets.Based(at.base)
-	}
-	for len(base.States) > noteStates {
-		part := base
-		part.States, base.States, base.Start = base.States[:noteStates], base.States[noteStates:], false
-		box.push(parcel{note: Note{Chunks: []Chunk{part}}})
-	}
-	p.note.Chunks = append(p.note.Chunks, base)
+// join merges a partition of one store into another.
+func (k *Keeper) join(partition int, from, to *bucket.Store) {
+	k.metrics.inexact.Add(float64(from.JoinInto(partition, to)))
 }
 
-// takeBase keeps a fork and its base for the handover that follows.
-func (k *Keeper) takeBase(from uint64, c *Chunk) {
-	if !k.machine.TakesBase(from, c.Partition, c.Epoch) {
-		return
+// addWriter adds the writer of a partition to its last changes before a handover.
+func (k *Keeper) addWriter(p *parcel, r *replica) {
+	p.note.Chunks = append(p.note.Chunks, Chunk{
+		Kind: Based, Partition: r.partition, Epoch: r.epoch, Start: true, Number: uint64(k.buckets.Writer(r.partition)),
+	})
+}
+
+// setWriter gives a partition its writer when this node becomes its owner.
+func (k *Keeper) setWriter(e ownership.SetRole) {
+	switch e.Cause {
+	case ownership.Claimed:
+		k.buckets.Claim(e.Partition)
+	case ownership.Received:
+		k.buckets.Inherit(e.Partition, k.offered[e.Partition])
 	}
-	if c.Start {
-		delete(k.offered, c.Partition)
-	}
-	if c.Fork == (ownership.Epoch{}) {
-		return
-	}
-	at := k.offered[c.Partition]
-	if at == nil {
-		at = &fork{from: c.Fork}
-		k.offered[c.Partition] = at
-	}
-	at.base = k.buckets.Rebase(at.base, c.States)
 }

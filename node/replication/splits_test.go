@@ -29,13 +29,13 @@ func TestHolderBetweenPartsOfAStash(t *testing.T) {
 	part("first", false)
 	k.SetView(members.View{{ID: "a", Boot: 1, State: members.Active, Self: true, Cleared: true}})
 	wait.For(t, 10*time.Second, "this node to hold the partition", func() bool {
-		k.tick(tickEvery)
+		k.tick()
 		return k.Places()[partition].Role == ownership.Holds
 	})
 	hello := ownership.Hello{Members: []ownership.Member{{ID: "b", Boot: other, State: ownership.Joining}}}
 	k.event(func() []ownership.Effect { return k.machine.Hear(k.now(), other, hello) })
 	part("second", true)
-	if held, stashed := buckets.Len(partition), k.stash.buckets.Len(partition); held != 2 || stashed != 0 {
-		t.Errorf("%d buckets are merged and %d are left in the stash, want 2 and 0", held, stashed)
+	if held := buckets.Len(partition); held != 2 {
+		t.Errorf("%d buckets are merged, want 2", held)
 	}
 }

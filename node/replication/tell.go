@@ -47,6 +47,8 @@ type outbox struct {
 type parcel struct {
 	note      Note
 	states    []bucket.State // of all its chunks, one after another
+	weighed   int            // how many of them are in weight
+	weight    int            // see State.Room
 	loaded    bool           // it has buckets
 	pass      time.Duration  // when it was sent, if it belongs to a pass
 	number    uint64         // on its stream, from 1
@@ -207,10 +209,13 @@ func (p *parcel) room() int {
 	if len(p.note.Chunks) >= noteChunks {
 		return 0
 	}
-	if p.pass > 0 {
-		return passStates - len(p.states)
+	for ; p.weighed < len(p.states); p.weighed++ {
+		p.weight += p.states[p.weighed].Room()
 	}
-	return noteStates - len(p.states)
+	if p.pass > 0 {
+		return passStates - p.weight
+	}
+	return noteStates - p.weight
 }
 
 func (p *parcel) last() *Chunk { return &p.note.Chunks[len(p.note.Chunks)-1] }
@@ -262,10 +267,6 @@ func (k *Keeper) addChunk(p *parcel, r *replica, c bucket.Changes, before int) {
 
 // export queues buckets that another node has asked for, or a stash that it has to merge.
 func (k *Keeper) export(e ownership.Export) {
-	if e.Merge {
-		k.stash.mergeInto(e.Partition, &k.sentStash)
-		k.stash.forget(e.Partition)
-	}
 	if box := k.boxes[e.To]; box != nil {
 		box.exports = append(box.exports, &export{Export: e, cursor: -1})
 		box.poke()
@@ -275,13 +276,18 @@ func (k *Keeper) export(e ownership.Export) {
 func (k *Keeper) addExport(p *parcel, e *export) {
 	c := Chunk{Kind: Fetched, Partition: e.Partition, Epoch: e.Epoch, Seq: e.Seq, Number: e.Number, Start: e.cursor < 0}
 	before := len(p.states)
-	if e.Merge {
-		c.Kind, c.Fork = Merged, k.sentStash.forkedFrom(e.Partition)
-		p.states, e.cursor = k.sentStash.export(e.Partition, e.cursor, p.room(), p.states)
-	} else {
+	switch {
+	case !e.Merge:
 		p.states, e.cursor = k.buckets.Export(e.Partition, e.cursor, p.room(), p.states)
+	case k.older.withholds(e.Partition, e.To):
+		e.cursor = 0
+	default:
+		p.states, e.cursor = k.stash.Export(e.Partition, e.cursor, p.room(), p.states)
 	}
-	c.States = p.states[before:]
+	if c.States = p.states[before:]; e.Merge {
+		c.Kind = Merged
+		markAsCommon(&c)
+	}
 	c.End = e.cursor == 0
 	if c.End && e.Merge {
 		p.delivered = append(p.delivered, e)

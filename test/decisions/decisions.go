@@ -28,6 +28,9 @@ type Step struct {
 	Replace bool
 	Lease   byte // 0 for none
 	Want    bucket.Decision
+
+	Edited time.Duration // after Start, when Rule was made; 0 if that is not known
+	Period time.Duration // after Start, a time in the period that a refund names; 0 for none
 }
 
 // A Rule is a limit: a bucket holds up to Burst tokens, and gets Tokens of them back every Per.
@@ -42,8 +45,15 @@ func (s Step) Take(name, key string) (bucket.Take, error) {
 	l, err := bucket.LimitOf(s.Kind, s.Rule.Tokens, s.Rule.Per, s.Rule.Burst)
 	return bucket.Take{
 		Name: name, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
-		Lease: bucket.LeaseID{s.Lease},
+		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: bucket.PeriodID(unixAfterStart(s.Period)),
 	}, err
+}
+
+func unixAfterStart(d time.Duration) int64 {
+	if d == 0 {
+		return 0
+	}
+	return Start.Add(d).UnixNano()
 }
 
 // Start is when the cases of Kinds begin. It is a Tuesday.

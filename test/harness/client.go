@@ -26,6 +26,7 @@ type Check struct {
 	Burst *int64 `json:"burst,omitempty"`
 
 	Charge bool     `json:"charge,omitempty"`
+	Period string   `json:"period,omitempty"`
 	Limits []string `json:"limits,omitempty"`
 	Keys   []string `json:"keys,omitempty"`
 }
@@ -41,6 +42,8 @@ type Answer struct {
 	ResetAfterMS int64  `json:"reset_after_ms"`
 	Degraded     bool   `json:"degraded"`
 	Node         string `json:"node"`
+	Used         int64  `json:"used"`
+	Period       string `json:"period"`
 	Lease        string `json:"lease"`
 	Error        *Error `json:"error"`
 }

@@ -120,6 +120,9 @@ type Check struct {
 	Limits []string
 	// Keys has one key for each of Limits. If it is empty, Key is used for all.
 	Keys []string
+
+	// Period is that of an earlier Answer. A refund with it does nothing to a quota whose period has ended since.
+	Period string
 }
 
 // request returns the message for a check. It copies the check, since the message may still be on its way
@@ -130,6 +133,7 @@ func (c *Check) request() *tokenringv1.CheckRequest {
 		cost = 0
 	}
 	r := &tokenringv1.CheckRequest{Cost: &cost, Charge: c.Charge && !c.Look, Limits: slices.Clone(c.Limits), Keys: slices.Clone(c.Keys)}
+	r.Period = c.Period
 	if len(c.Limits) == 0 {
 		r.Limit = c.Limit
 	}
@@ -155,6 +159,8 @@ type Answer struct {
 	Node         string        // id of the node that decided
 	Lease        string        // of a concurrent limit: see Client.Release
 	Err          error         // an *Error if this check was invalid: see Client.CheckAll
+	Used         int64         // tokens of a quota that are used in this period; may be above Burst
+	Period       string        // opaque id of that period: see Check.Period
 
 	kind tokenringv1.Kind
 }
@@ -167,6 +173,7 @@ func answerOf(r *tokenringv1.CheckResponse) Answer {
 		Allowed: r.Allowed, Limit: r.Limit, Key: r.Key, Burst: r.Burst, Remaining: r.Remaining,
 		RetryAfter: milliseconds(r.RetryAfterMs), ResetAfter: milliseconds(r.ResetAfterMs), FillTime: milliseconds(r.FillTimeMs),
 		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
+		Used: r.Used, Period: r.Period,
 	}
 }
 

@@ -141,6 +141,7 @@ func (n *Node) newKeeper(boot uint64) *replication.Keeper {
 		Boot:     boot,
 		Replicas: c.Replicas,
 		Keeps:    c.Data != nil,
+		Snapshot: c.Snapshot,
 		Buckets:  n.buckets,
 		OnState:  n.onState,
 		Metrics:  c.Registry,

@@ -272,6 +272,9 @@ func (n *Node) closeClientPorts(ctx context.Context) {
 		})
 	}
 	closing.Wait()
+	if left := n.node.Settle(forClients); left > 0 {
+		n.log.Warn("owed charges, refunds or releases are dropped, since their owners are unreachable", "operations", left)
+	}
 	if err := n.cluster.Goodbye(ctx); err != nil {
 		n.log.Warn("not all other nodes could be told that this node ends: they will notice it within seconds", "error", err)
 	}

@@ -123,7 +123,7 @@ func (a *asked) drop() {
 func requestOf(m *tokenringv1.CheckRequest) *request.Request {
 	r := &request.Request{
 		Limit: m.GetLimit(), Key: m.Key, Cost: m.Cost, Charge: m.GetCharge(), Burst: m.Burst, Concurrent: m.Concurrent,
-		Limits: m.Limits, Keys: m.Keys,
+		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(),
 	}
 	r.Rate, r.Quota, r.Timezone, r.Hold = given(&m.Rate), given(&m.Quota), given(&m.Timezone), given(&m.Hold)
 	return r
@@ -155,6 +155,7 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.ShadowDenied = a.ShadowDenied
 	m.Node = a.Node
 	m.Lease = a.Lease
+	m.Used, m.Period = a.Used, a.Period.String()
 	m.Kind = tokenringv1.Kind(a.Kind) // the numbers are the same
 }
 

@@ -11,8 +11,8 @@ import (
 
 const (
 	notWhole  = ` is not a whole number from -2^63 to 2^63-1`
-	allFields = `: want limit, key, cost, charge, rate, burst, quota, timezone, concurrent, hold, limits or keys`
-	allParams = `: want limit, key, cost, charge, rate, burst, quota, timezone, concurrent, hold or limits`
+	allFields = `: want limit, key, cost, charge, period, rate, burst, quota, timezone, concurrent, hold, limits or keys`
+	allParams = `: want limit, key, cost, charge, period, rate, burst, quota, timezone, concurrent, hold or limits`
 )
 
 func TestBadBodies(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	paramsAllowed = "want limit, key, cost, charge, rate, burst, quota, timezone, concurrent, hold or limits"
-	fieldsAllowed = "want limit, key, cost, charge, rate, burst, quota, timezone, concurrent, hold, limits or keys"
+	paramsAllowed = "want limit, key, cost, charge, period, rate, burst, quota, timezone, concurrent, hold or limits"
+	fieldsAllowed = "want limit, key, cost, charge, period, rate, burst, quota, timezone, concurrent, hold, limits or keys"
 )
 
 // fields is a check as a client sent it. The optional fields of the Request are pointers: they point to the
@@ -76,6 +76,8 @@ func (f *fields) field(name []byte) (bit int, at place) {
 	case "hold":
 		f.Hold = &f.hold
 		return 11, place{text: f.Hold}
+	case "period":
+		return 12, place{text: &f.Period}
 	}
 	return -1, place{}
 }

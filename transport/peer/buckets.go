@@ -16,6 +16,7 @@ type rule struct {
 	name    string
 	limit   bucket.Limit
 	version uint64
+	writer  bucket.Writer
 }
 
 // A bucketsWriter writes the columns that name the buckets of a message.
@@ -48,7 +49,7 @@ func (n *bucketsWriter) position(r rule) uint32 {
 		tokens, per := r.limit.Rate()
 		n.wire.Rules = append(n.wire.Rules, &peerv1.Rule{
 			Limit: r.name, Tokens: uint64(tokens), Per: uint64(per), Burst: uint64(r.limit.Burst()), Version: r.version,
-			Kind: r.limit.Kind(),
+			Kind: r.limit.Kind(), Writer: uint64(r.writer),
 		})
 	}
 	return at
@@ -101,7 +102,7 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 		return rule{}, fmt.Errorf("limit %q is out of range", r.GetLimit())
 	}
 	l, err := bucket.LimitOf(r.GetKind(), int64(r.GetTokens()), time.Duration(r.GetPer()), int64(r.GetBurst()))
-	return rule{r.GetLimit(), l, r.GetVersion()}, err
+	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter())}, err
 }
 
 // next returns the rule and the key of the next bucket, or the reason why that bucket cannot be used. It may

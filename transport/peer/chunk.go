@@ -37,7 +37,7 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 			if s.Gone {
 				w.Gone = append(w.Gone, uint32(len(w.Deficits)))
 			}
-			buckets.add(rule{s.Name, s.Limit, s.Version}, s.Key)
+			buckets.add(rule{s.Name, s.Limit, s.Version, s.Writer}, s.Key)
 			if s.Common > 0 && w.Commons == nil {
 				w.Commons = make([]uint64, len(w.Deficits), states)
 			}
@@ -140,7 +140,7 @@ func statesFromWire(w *peerv1.Chunks) ([]bucket.State, error) {
 		if deficit > math.MaxInt64 {
 			return nil, fmt.Errorf("a deficit of %d units is out of range", deficit)
 		}
-		states[i] = bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Deficit: int64(deficit)}
+		states[i] = bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Writer: r.writer, Deficit: int64(deficit)}
 	}
 	for i, common := range w.GetCommons() {
 		if common > uint64(states[i].Deficit) {

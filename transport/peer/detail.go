@@ -7,14 +7,15 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// detailOf appends what only quotas and concurrent limits have to the details of a message. The bucket has the
+// detailOf appends what a plain rate does not have to the details of a message. The bucket has the
 // given position there.
 func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
-	if st.End == 0 && st.Leases == "" && st.Forked == "" {
+	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" {
 		return all
 	}
 	return append(all, &peerv1.Detail{
 		At: uint32(at), EndUnixNs: st.End, Leases: []byte(st.Leases), Forked: []byte(st.Forked),
+		WrittenUnixNs: st.Written, Ledger: []byte(st.Ledger),
 	})
 }
 
@@ -29,6 +30,9 @@ func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 		if !st.Leases.Valid() || !st.Forked.Valid() {
 			return fmt.Errorf("leases of %d and %d bytes in a bucket: want whole ones, at most %d",
 				len(st.Leases), len(st.Forked), bucket.MaxPlaces)
+		}
+		if st.Written, st.Ledger = d.GetWrittenUnixNs(), bucket.Ledger(d.GetLedger()); !st.Ledger.Valid() {
+			return fmt.Errorf("the ledger of bucket %d is malformed", d.At)
 		}
 		if st.Limit.Concurrent() {
 			st.Deficit = int64(st.Leases.Len())

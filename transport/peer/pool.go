@@ -13,6 +13,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/refusals"
+	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/transport/mux"
 )
@@ -161,6 +162,10 @@ var takeBufferPool = sync.Pool{New: func() any { return new(takeBuffers) }}
 
 // Take asks a node to decide takes, and waits for the given time at most. outs[i] is the answer to takes[i].
 func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
+	if anyRepeat(takes) && p.speech(to.Boot).Version < replication.LedgersSince {
+		p.takeAtOlder(ctx, within, to, takes, outs)
+		return
+	}
 	l := p.use(to.Boot)
 	if l == nil {
 		for i := range outs {

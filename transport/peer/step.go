@@ -18,6 +18,7 @@ func stepsToWire(s *bucket.Steps) *peerv1.Steps {
 	n := len(s.All)
 	w := &peerv1.Steps{
 		Partitions: make([]uint32, n), Positions: make([]uint32, n), Kinds: make([]byte, n), Deficits: make([]uint64, n), Seq: s.Seq,
+		Stamps: s.Stamps,
 	}
 	for i, t := range s.All {
 		w.Partitions[i], w.Positions[i] = uint32(t.Partition), uint32(t.Position())
@@ -27,7 +28,7 @@ func stepsToWire(s *bucket.Steps) *peerv1.Steps {
 		buckets := newBucketsWriter(len(s.Put))
 		for i := range s.Put {
 			b := &s.Put[i]
-			buckets.add(rule{b.Name, b.Limit, b.Version}, b.Key)
+			buckets.add(rule{b.Name, b.Limit, b.Version, b.Writer}, b.Key)
 			w.Details = detailOf(b, i, w.Details)
 		}
 		w.Put = buckets.wire
@@ -46,7 +47,7 @@ func stepsFromWire(w *peerv1.Steps) (*bucket.Steps, error) {
 	if len(w.GetPositions()) != n || len(w.GetKinds()) != n || len(w.GetDeficits()) != n {
 		return nil, errors.New("read steps: the columns differ in length")
 	}
-	s := &bucket.Steps{All: make([]bucket.Step, n), Seq: w.GetSeq()}
+	s := &bucket.Steps{All: make([]bucket.Step, n), Seq: w.GetSeq(), Stamps: w.GetStamps()}
 	put, leased := 0, 0
 	for i, partition := range w.Partitions {
 		kind := bucket.StepKind(w.Kinds[i])
@@ -74,7 +75,7 @@ func stepsFromWire(w *peerv1.Steps) (*bucket.Steps, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read steps: %w", err)
 		}
-		s.Put = append(s.Put, bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version})
+		s.Put = append(s.Put, bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Writer: r.writer})
 	}
 	if s.Leased, err = readLeaseIDs(w.GetLeases(), leased); err == nil {
 		err = readDetails(w.GetDetails(), s.Put)

@@ -86,7 +86,7 @@ func checksToWire(questions []question) *peerv1.Checks {
 	buckets := newBucketsWriter(n)
 	for i := range questions {
 		q := &questions[i]
-		buckets.add(rule{q.take.Name, q.take.Limit, q.take.Version}, q.take.Key)
+		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version}, q.take.Key)
 		w.Seqs[i], w.Costs[i] = q.seq, q.take.Cost
 		w.BudgetsUs[i] = uint32(min(q.left.Microseconds(), math.MaxUint32))
 		if q.take.Charge {
@@ -100,6 +100,7 @@ func checksToWire(questions []question) *peerv1.Checks {
 		}
 	}
 	w.Buckets = buckets.wire
+	writeIDs(w, questions)
 	return w
 }
 
@@ -150,7 +151,7 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	for i, at := range w.GetLeased() {
 		into[at].take.Lease = leases[i]
 	}
-	return into, wrong, nil
+	return into, wrong, readIDs(w, into)
 }
 
 // outcomes collects the answers to the checks of a message.
@@ -173,6 +174,10 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 		w.Undecided = append(w.Undecided, undecided)
 		return
 	}
+	if out.Period != 0 {
+		others := make([]int64, len(w.Seqs)-len(w.Used))
+		w.Used, w.Periods = append(append(w.Used, others...), out.Used), append(append(w.Periods, others...), int64(out.Period))
+	}
 	w.Seqs, w.Allowed = append(w.Seqs, seq), append(w.Allowed, out.Allowed)
 	w.Bursts, w.Remaining = append(w.Bursts, uint64(out.Burst)), append(w.Remaining, uint64(out.Remaining))
 	w.RetriesAfterNs = append(w.RetriesAfterNs, int64(out.RetryAfter))
@@ -192,7 +197,7 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 			n, len(w.GetUndecided()), maxChecks)
 	}
 	if len(w.GetAllowed()) != n || len(w.GetBursts()) != n || len(w.GetRemaining()) != n ||
-		len(w.GetRetriesAfterNs()) != n || len(w.GetResetsAfterNs()) != n {
+		len(w.GetRetriesAfterNs()) != n || len(w.GetResetsAfterNs()) != n || len(w.GetUsed()) != len(w.GetPeriods()) {
 		return nil, errors.New("read outcomes: the columns differ in length")
 	}
 	into = into[:0]
@@ -206,6 +211,9 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 			Allowed: w.Allowed[i], Burst: int64(w.Bursts[i]), Remaining: int64(w.Remaining[i]),
 			RetryAfter: time.Duration(w.RetriesAfterNs[i]), ResetAfter: time.Duration(w.ResetsAfterNs[i]),
 		}}})
+		if i < len(w.Used) {
+			into[i].outcome.Usage = bucket.Usage{Used: max(w.Used[i], 0), Period: bucket.PeriodID(w.Periods[i])}
+		}
 	}
 	for _, u := range w.GetUndecided() {
 		into = append(into, reply{u.GetSeq(), bucket.Outcome{Err: undecidedFromWire(u)}})

@@ -29,6 +29,12 @@ func AppendAnswer(b []byte, a *node.Answer, f Figures) []byte {
 	if a.ShadowDenied {
 		b = append(b, `,"shadow_denied":true`...)
 	}
+	if a.Kind == node.Quota && a.Period != 0 && !a.Degraded {
+		b = strconv.AppendInt(append(b, `,"used":`...), a.Used, 10)
+	}
+	if a.Period != 0 {
+		b = append(a.Period.Append(append(b, `,"period":"`...)), '"')
+	}
 	if a.Lease != "" {
 		b = append(b, `,"lease":`...)
 		b = AppendString(b, a.Lease)

@@ -45,6 +45,7 @@ type Request struct {
 	Key    *string
 	Cost   *int64 // tokens
 	Charge bool   // the tokens were already spent
+	Period string // of a refund, from an earlier response; "" for the current one
 
 	// Of an inline limit: see limits.Amount.
 	Rate       *string
@@ -74,7 +75,7 @@ func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check,
 	first := len(to)
 	all := to
 	for i, name := range r.Limits {
-		one := Request{Limit: name, Key: r.Key, Cost: r.Cost, Charge: r.Charge}
+		one := Request{Limit: name, Key: r.Key, Cost: r.Cost, Charge: r.Charge, Period: r.Period}
 		if r.Keys != nil {
 			one.Key = &r.Keys[i]
 		}
@@ -120,6 +121,15 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge}
 	if r.Cost != nil {
 		c.Cost = *r.Cost
+	}
+	if r.Period != "" {
+		var ok bool
+		if c.Period, ok = bucket.ParsePeriodID(r.Period); !ok {
+			return node.Check{}, Invalid("period: %s is not the id of a period: want the period of an earlier response, unchanged", Quote(r.Period))
+		}
+		if c.Cost > 0 {
+			return node.Check{}, Invalid("period: only a refund can name a period: want a negative cost, or no period")
+		}
 	}
 	if err := Permit(client, Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline()}); err != nil {
 		return node.Check{}, err

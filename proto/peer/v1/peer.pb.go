@@ -399,7 +399,8 @@ type Rule struct {
 	Per           uint64                 `protobuf:"varint,3,opt,name=per,proto3" json:"per,omitempty"`       // nanoseconds
 	Burst         uint64                 `protobuf:"varint,4,opt,name=burst,proto3" json:"burst,omitempty"`   // tokens
 	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	Kind          string                 `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"` // "" for a rate, else such as "quota day Europe/Berlin" or "hold 1m0s"; from version 4 on
+	Kind          string                 `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`       // "" for a rate, else such as "quota day Europe/Berlin" or "hold 1m0s"; from version 4 on
+	Writer        uint64                 `protobuf:"fixed64,7,opt,name=writer,proto3" json:"writer,omitempty"` // of buckets that are sent: see bucket.Writer; from version 5 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,13 +477,22 @@ func (x *Rule) GetKind() string {
 	return ""
 }
 
-// Detail is what only the buckets of quotas and concurrent limits have.
+func (x *Rule) GetWriter() uint64 {
+	if x != nil {
+		return x.Writer
+	}
+	return 0
+}
+
+// Detail is what only the buckets of quotas and concurrent limits have, and those with a ledger.
 type Detail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            uint32                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`                                   // position of the bucket
 	EndUnixNs     int64                  `protobuf:"fixed64,2,opt,name=end_unix_ns,json=endUnixNs,proto3" json:"end_unix_ns,omitempty"` // of the period of a quota
 	Leases        []byte                 `protobuf:"bytes,3,opt,name=leases,proto3" json:"leases,omitempty"`                            // of each its id in 16 bytes, and in 8 bytes how many ns it still runs
 	Forked        []byte                 `protobuf:"bytes,4,opt,name=forked,proto3" json:"forked,omitempty"`                            // the leases that other histories have too
+	WrittenUnixNs int64                  `protobuf:"fixed64,5,opt,name=written_unix_ns,json=writtenUnixNs,proto3" json:"written_unix_ns,omitempty"`
+	Ledger        []byte                 `protobuf:"bytes,6,opt,name=ledger,proto3" json:"ledger,omitempty"` // see bucket.Ledger
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,17 +555,35 @@ func (x *Detail) GetForked() []byte {
 	return nil
 }
 
+func (x *Detail) GetWrittenUnixNs() int64 {
+	if x != nil {
+		return x.WrittenUnixNs
+	}
+	return 0
+}
+
+func (x *Detail) GetLedger() []byte {
+	if x != nil {
+		return x.Ledger
+	}
+	return nil
+}
+
 // Checks are takes of tokens, with everything that is needed to decide them.
 type Checks struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Buckets       *Buckets               `protobuf:"bytes,1,opt,name=buckets,proto3" json:"buckets,omitempty"`
-	Seqs          []uint64               `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`                            // given back in the outcomes
-	Costs         []int64                `protobuf:"zigzag64,3,rep,packed,name=costs,proto3" json:"costs,omitempty"`                        // tokens
-	BudgetsUs     []uint32               `protobuf:"varint,4,rep,packed,name=budgets_us,json=budgetsUs,proto3" json:"budgets_us,omitempty"` // microseconds that are left for the answer
-	Charged       []uint32               `protobuf:"varint,5,rep,packed,name=charged,proto3" json:"charged,omitempty"`                      // positions of those that are charged in any case: their tokens were spent already
-	Replaced      []uint32               `protobuf:"varint,6,rep,packed,name=replaced,proto3" json:"replaced,omitempty"`                    // positions of those whose rule replaces that of their bucket
-	Leased        []uint32               `protobuf:"varint,7,rep,packed,name=leased,proto3" json:"leased,omitempty"`                        // positions of those that have a lease
-	Leases        []byte                 `protobuf:"bytes,8,opt,name=leases,proto3" json:"leases,omitempty"`                                // ids of the leases, 16 bytes each
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Buckets   *Buckets               `protobuf:"bytes,1,opt,name=buckets,proto3" json:"buckets,omitempty"`
+	Seqs      []uint64               `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`                            // given back in the outcomes
+	Costs     []int64                `protobuf:"zigzag64,3,rep,packed,name=costs,proto3" json:"costs,omitempty"`                        // tokens
+	BudgetsUs []uint32               `protobuf:"varint,4,rep,packed,name=budgets_us,json=budgetsUs,proto3" json:"budgets_us,omitempty"` // microseconds that are left for the answer
+	Charged   []uint32               `protobuf:"varint,5,rep,packed,name=charged,proto3" json:"charged,omitempty"`                      // positions of those that are charged in any case: their tokens were spent already
+	Replaced  []uint32               `protobuf:"varint,6,rep,packed,name=replaced,proto3" json:"replaced,omitempty"`                    // positions of those whose rule replaces that of their bucket
+	Leased    []uint32               `protobuf:"varint,7,rep,packed,name=leased,proto3" json:"leased,omitempty"`                        // positions of those that have a lease
+	Leases    []byte                 `protobuf:"bytes,8,opt,name=leases,proto3" json:"leases,omitempty"`                                // ids of the leases, 16 bytes each
+	// From version 5 on. The receiver applies an operation once, however often its stream and id arrive.
+	Ids           []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`           // one for each check, 0 if it has none; or no column
+	Streams       []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"` // one for each id, or one for all
+	Periods       []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"` // that refunds name: one for each check, or no column
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,6 +674,27 @@ func (x *Checks) GetLeases() []byte {
 	return nil
 }
 
+func (x *Checks) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *Checks) GetStreams() []uint64 {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+func (x *Checks) GetPeriods() []int64 {
+	if x != nil {
+		return x.Periods
+	}
+	return nil
+}
+
 // Outcomes are what was decided, as columns of one length, and what was not.
 type Outcomes struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -656,8 +705,11 @@ type Outcomes struct {
 	RetriesAfterNs []int64                `protobuf:"zigzag64,5,rep,packed,name=retries_after_ns,json=retriesAfterNs,proto3" json:"retries_after_ns,omitempty"` // -1 is never
 	ResetsAfterNs  []int64                `protobuf:"zigzag64,6,rep,packed,name=resets_after_ns,json=resetsAfterNs,proto3" json:"resets_after_ns,omitempty"`    // -1 is never
 	Undecided      []*Undecided           `protobuf:"bytes,7,rep,name=undecided,proto3" json:"undecided,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Of quotas, from version 5 on. Both columns end with the last quota.
+	Used          []int64 `protobuf:"varint,8,rep,packed,name=used,proto3" json:"used,omitempty"` // tokens
+	Periods       []int64 `protobuf:"varint,9,rep,packed,name=periods,proto3" json:"periods,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcomes) Reset() {
@@ -735,6 +787,20 @@ func (x *Outcomes) GetResetsAfterNs() []int64 {
 func (x *Outcomes) GetUndecided() []*Undecided {
 	if x != nil {
 		return x.Undecided
+	}
+	return nil
+}
+
+func (x *Outcomes) GetUsed() []int64 {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
+func (x *Outcomes) GetPeriods() []int64 {
+	if x != nil {
+		return x.Periods
 	}
 	return nil
 }
@@ -1773,12 +1839,12 @@ func (x *Fetch) GetPartitions() []uint32 {
 type Chunks struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Parts   *Holdings              `protobuf:"bytes,1,opt,name=parts,proto3" json:"parts,omitempty"`
-	Kinds   []uint32               `protobuf:"varint,2,rep,packed,name=kinds,proto3" json:"kinds,omitempty"` // 0 a copy, 1 a copy that a claim asked for, 2 to be merged, 3 the base of a merge
+	Kinds   []uint32               `protobuf:"varint,2,rep,packed,name=kinds,proto3" json:"kinds,omitempty"` // 0 a copy, 1 a copy that a claim asked for, 2 to be merged, 3 before a handover
 	Seqs    []uint64               `protobuf:"varint,3,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
 	Starts  []bool                 `protobuf:"varint,4,rep,packed,name=starts,proto3" json:"starts,omitempty"`
 	Ends    []bool                 `protobuf:"varint,5,rep,packed,name=ends,proto3" json:"ends,omitempty"`
-	Numbers []uint64               `protobuf:"varint,6,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
-	Sizes   []uint32               `protobuf:"varint,7,rep,packed,name=sizes,proto3" json:"sizes,omitempty"` // how many buckets
+	Numbers []uint64               `protobuf:"varint,6,rep,packed,name=numbers,proto3" json:"numbers,omitempty"` // of kind 3, from version 5 on: the writer of the partition
+	Sizes   []uint32               `protobuf:"varint,7,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`     // how many buckets
 	// The holders whose histories those of the chunks have parted from. None if no chunk has any.
 	Forks         *Holdings `protobuf:"bytes,11,opt,name=forks,proto3" json:"forks,omitempty"`
 	Buckets       *Buckets  `protobuf:"bytes,8,opt,name=buckets,proto3" json:"buckets,omitempty"`
@@ -1931,6 +1997,7 @@ type Steps struct {
 	Seq           uint64    `protobuf:"varint,6,opt,name=seq,proto3" json:"seq,omitempty"`                  // as in Chunks, for all copies in order
 	Leases        []byte    `protobuf:"bytes,7,opt,name=leases,proto3" json:"leases,omitempty"`             // ids of those of kind 4, 16 bytes each
 	Details       []*Detail `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`           // of the buckets in put
+	Stamps        []int64   `protobuf:"fixed64,9,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`    // one for each lease, from version 5 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2021,6 +2088,13 @@ func (x *Steps) GetDetails() []*Detail {
 	return nil
 }
 
+func (x *Steps) GetStamps() []int64 {
+	if x != nil {
+		return x.Stamps
+	}
+	return nil
+}
+
 var File_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_peer_v1_peer_proto_rawDesc = "" +
@@ -2045,19 +2119,22 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x14\n" +
-	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\x8a\x01\n" +
+	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xa2\x01\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\x04R\x06tokens\x12\x10\n" +
 	"\x03per\x18\x03 \x01(\x04R\x03per\x12\x14\n" +
 	"\x05burst\x18\x04 \x01(\x04R\x05burst\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04kind\x18\x06 \x01(\tR\x04kind\"h\n" +
+	"\x04kind\x18\x06 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06writer\x18\a \x01(\x06R\x06writer\"\xa8\x01\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
 	"\x06leases\x18\x03 \x01(\fR\x06leases\x12\x16\n" +
-	"\x06forked\x18\x04 \x01(\fR\x06forked\"\xed\x01\n" +
+	"\x06forked\x18\x04 \x01(\fR\x06forked\x12&\n" +
+	"\x0fwritten_unix_ns\x18\x05 \x01(\x10R\rwrittenUnixNs\x12\x16\n" +
+	"\x06ledger\x18\x06 \x01(\fR\x06ledger\"\xb3\x02\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2067,7 +2144,11 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\acharged\x18\x05 \x03(\rR\acharged\x12\x1a\n" +
 	"\breplaced\x18\x06 \x03(\rR\breplaced\x12\x16\n" +
 	"\x06leased\x18\a \x03(\rR\x06leased\x12\x16\n" +
-	"\x06leases\x18\b \x01(\fR\x06leases\"\xfc\x01\n" +
+	"\x06leases\x18\b \x01(\fR\x06leases\x12\x10\n" +
+	"\x03ids\x18\t \x03(\x04R\x03ids\x12\x18\n" +
+	"\astreams\x18\n" +
+	" \x03(\x06R\astreams\x12\x18\n" +
+	"\aperiods\x18\v \x03(\x10R\aperiods\"\xaa\x02\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +
@@ -2075,7 +2156,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tremaining\x18\x04 \x03(\x04R\tremaining\x12(\n" +
 	"\x10retries_after_ns\x18\x05 \x03(\x12R\x0eretriesAfterNs\x12&\n" +
 	"\x0fresets_after_ns\x18\x06 \x03(\x12R\rresetsAfterNs\x12:\n" +
-	"\tundecided\x18\a \x03(\v2\x1c.tokenring.peer.v1.UndecidedR\tundecided\"c\n" +
+	"\tundecided\x18\a \x03(\v2\x1c.tokenring.peer.v1.UndecidedR\tundecided\x12\x12\n" +
+	"\x04used\x18\b \x03(\x03R\x04used\x12\x18\n" +
+	"\aperiods\x18\t \x03(\x03R\aperiods\"c\n" +
 	"\tUndecided\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12.\n" +
@@ -2161,7 +2244,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	" \x03(\rR\x04gone\x12\x18\n" +
 	"\acommons\x18\f \x03(\x04R\acommons\x12\x19\n" +
 	"\bin_order\x18\r \x03(\rR\ainOrder\x123\n" +
-	"\adetails\x18\x0e \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails\"\x84\x02\n" +
+	"\adetails\x18\x0e \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails\"\x9c\x02\n" +
 	"\x05Steps\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\rR\n" +
@@ -2172,7 +2255,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x03put\x18\x05 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\x03put\x12\x10\n" +
 	"\x03seq\x18\x06 \x01(\x04R\x03seq\x12\x16\n" +
 	"\x06leases\x18\a \x01(\fR\x06leases\x123\n" +
-	"\adetails\x18\b \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails*=\n" +
+	"\adetails\x18\b \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails\x12\x16\n" +
+	"\x06stamps\x18\t \x03(\x10R\x06stamps*=\n" +
 	"\aPurpose\x12\b\n" +
 	"\x04NONE\x10\x00\x12\a\n" +
 	"\x03ASK\x10\x01\x12\b\n" +

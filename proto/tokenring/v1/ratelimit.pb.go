@@ -99,7 +99,7 @@ type CheckRequest struct {
 	// Who is being limited by each of limits, one for each, in place of key.
 	Keys []string `protobuf:"bytes,8,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The tokens were already spent: they are taken even if the bucket has fewer. It then owes
-	// tokens, at most as many as it holds when full, and denies until they have come back.
+	// tokens, a rate at most its burst, and denies until they have come back.
 	Charge bool `protobuf:"varint,9,opt,name=charge,proto3" json:"charge,omitempty"`
 	// An inline limit of another kind, in place of rate and burst. Either so many tokens in each
 	// period, such as 10000/day, with the time zone of the day, such as Europe/Berlin.
@@ -107,8 +107,11 @@ type CheckRequest struct {
 	Timezone string `protobuf:"bytes,11,opt,name=timezone,proto3" json:"timezone,omitempty"`
 	// Or so many checks at the same time. A place that was neither given back nor renewed is free
 	// again after hold, such as 60s.
-	Concurrent    *int64 `protobuf:"varint,12,opt,name=concurrent,proto3,oneof" json:"concurrent,omitempty"`
-	Hold          string `protobuf:"bytes,13,opt,name=hold,proto3" json:"hold,omitempty"`
+	Concurrent *int64 `protobuf:"varint,12,opt,name=concurrent,proto3,oneof" json:"concurrent,omitempty"`
+	Hold       string `protobuf:"bytes,13,opt,name=hold,proto3" json:"hold,omitempty"`
+	// With a negative cost: the period of the response that took the tokens. The refund does
+	// nothing to a quota whose period has ended since.
+	Period        string `protobuf:"bytes,14,opt,name=period,proto3" json:"period,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -234,6 +237,13 @@ func (x *CheckRequest) GetHold() string {
 	return ""
 }
 
+func (x *CheckRequest) GetPeriod() string {
+	if x != nil {
+		return x.Period
+	}
+	return ""
+}
+
 // LeaseRequest names the lease in the answer to a check.
 type LeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -353,7 +363,12 @@ type CheckResponse struct {
 	// do so. Degraded answers have none.
 	Lease string `protobuf:"bytes,14,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Kind of the limit.
-	Kind          Kind `protobuf:"varint,15,opt,name=kind,proto3,enum=tokenring.v1.Kind" json:"kind,omitempty"`
+	Kind Kind `protobuf:"varint,15,opt,name=kind,proto3,enum=tokenring.v1.Kind" json:"kind,omitempty"`
+	// Tokens of a quota that are used in this period. It is above burst after a charge, or after
+	// the quota was lowered. 0 for other limits and in degraded responses.
+	Used int64 `protobuf:"varint,16,opt,name=used,proto3" json:"used,omitempty"`
+	// Opaque id of the current period, for a later refund. Of several limits it covers all quotas.
+	Period        string `protobuf:"bytes,17,opt,name=period,proto3" json:"period,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -491,6 +506,20 @@ func (x *CheckResponse) GetKind() Kind {
 		return x.Kind
 	}
 	return Kind_RATE
+}
+
+func (x *CheckResponse) GetUsed() int64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *CheckResponse) GetPeriod() string {
+	if x != nil {
+		return x.Period
+	}
+	return ""
 }
 
 // Error says what is wrong with a check, as over HTTP.
@@ -644,7 +673,7 @@ var File_tokenring_v1_ratelimit_proto protoreflect.FileDescriptor
 
 const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\n" +
-	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xec\x02\n" +
+	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\x84\x03\n" +
 	"\fCheckRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x17\n" +
@@ -661,14 +690,15 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\n" +
 	"concurrent\x18\f \x01(\x03H\x03R\n" +
 	"concurrent\x88\x01\x01\x12\x12\n" +
-	"\x04hold\x18\r \x01(\tR\x04holdB\x06\n" +
+	"\x04hold\x18\r \x01(\tR\x04hold\x12\x16\n" +
+	"\x06period\x18\x0e \x01(\tR\x06periodB\x06\n" +
 	"\x04_keyB\a\n" +
 	"\x05_costB\b\n" +
 	"\x06_burstB\r\n" +
 	"\v_concurrent\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\xc1\x03\n" +
+	"\rLeaseResponse\"\xed\x03\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -686,7 +716,9 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\ffill_time_ms\x18\r \x01(\x03R\n" +
 	"fillTimeMs\x12\x14\n" +
 	"\x05lease\x18\x0e \x01(\tR\x05lease\x12&\n" +
-	"\x04kind\x18\x0f \x01(\x0e2\x12.tokenring.v1.KindR\x04kind\"5\n" +
+	"\x04kind\x18\x0f \x01(\x0e2\x12.tokenring.v1.KindR\x04kind\x12\x12\n" +
+	"\x04used\x18\x10 \x01(\x03R\x04used\x12\x16\n" +
+	"\x06period\x18\x11 \x01(\tR\x06period\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +

@@ -1,0 +1,178 @@
+package bucket
+
+import (
+	"slices"
+	"time"
+)
+
+// longestMemory is how long a rate remembers a refund or reset at most, also one that never refills.
+const longestMemory = 31 * 24 * time.Hour
+
+// An annex has what does not fit into an entry. A rate with a short key and one writer needs none.
+type annex struct {
+	key string // if it is longer than shortKey; it never changes, so journals read it without the lock
+	// The ledger is rewritten only when it has to be. What the level lacks beyond it was taken by the writer in the
+	// bucket's rule, so a take changes neither it nor the copy of it at a replica. It has no leases here.
+	ledger   Ledger
+	written  int64   // Unix nanoseconds of the last take of a quota, or the writer's last stamp of a lease
+	released *leases // of a concurrency limit; they run on Unix time
+}
+
+func (b *entry) annex() *annex {
+	if b.more == nil {
+		b.more = new(annex)
+	}
+	return b.more
+}
+
+func (b *entry) hasLedger() bool { return b.more != nil && b.more.ledger != "" }
+
+func (b *entry) written() int64 {
+	if b.more == nil {
+		return 0
+	}
+	return b.more.written
+}
+
+func (b *entry) head() (shares, reset, keep int64) {
+	if !b.hasLedger() {
+		return 0, 0, 0
+	}
+	return b.more.ledger.head()
+}
+
+// deficit returns the units that the bucket lacked at its last refill.
+func (b *entry) deficit() int64 { return b.rule.Value().capacity() - b.level.units }
+
+// detached returns a copy of the bucket that shares no mutable memory with it.
+func (b entry) detached() entry {
+	if b.more != nil {
+		if b.more = new(*b.more); b.more.released != nil {
+			b.more.released = new(slices.Clone(*b.more.released))
+		}
+	}
+	return b
+}
+
+// clearLedger begins a new history, as for a new period.
+func (b *entry) clearLedger() {
+	if b.more != nil {
+		b.more.ledger, b.more.written, b.more.released = "", 0, nil
+	}
+}
+
+// ledger returns the ledger of a bucket that has just been refilled, without its leases.
+func (b *entry) ledger(now moment) (g ledger) {
+	r := b.rule.Value()
+	if b.hasLedger() {
+		g, _ = b.more.ledger.decode() // setLedger has written it
+	}
+	if r.kind == rated && g.keep != 0 && g.keep <= now.clock.now() {
+		g.expire()
+	}
+	if !r.Concurrent() {
+		g.reach(b.deficit(), r.writer, b.written())
+	} else if at := b.written(); at != 0 {
+		g.of(r.writer).last = at
+	}
+	return g
+}
+
+// setLedger stores a ledger without its leases, unless the bucket implies all of it.
+func (b *entry) setLedger(g ledger) {
+	r := b.rule.Value()
+	g.held, g.released = nil, nil
+	if !r.Concurrent() {
+		g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.spent.units == 0 && !s.refunded() && s.writer != r.writer })
+	} else if i, found := g.find(r.writer); found {
+		b.annex().written = g.shares[i].last
+	} else {
+		b.annex().written = 0
+	}
+	if over := len(g.shares) - maxShares; over > 0 {
+		g.fold(g.shares[over].writer | tagMask)
+	}
+	if g.reset != 0 || slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != r.writer || s.refunded() }) {
+		if r.n > 0 && len(g.shares) < maxShares {
+			g.of(r.writer) // see sharesRefill
+		}
+		b.annex().ledger = g.encode()
+	} else if b.more != nil {
+		b.more.ledger = ""
+	}
+}
+
+// sharesRefill reports whether the bucket is a rate that refills the shares of other writers. Its level alone cannot
+// tell that from takes, so its ledger is rewritten with each change.
+func (b *entry) sharesRefill() bool {
+	if b.rule.Value().n == 0 {
+		return false
+	}
+	shares, _, _ := b.head()
+	return shares > 1
+}
+
+// sign makes w the writer of a bucket that has just been refilled.
+func (b *entry) sign(w Writer, now moment) {
+	if b.rule.Value().writer != w {
+		g := b.ledger(now)
+		b.setWriter(w)
+		b.setLedger(g)
+	}
+}
+
+// record runs a change of a bucket that has just been refilled, and enters it into the ledger.
+func (b *entry) record(op Op, now moment, change func()) {
+	r, before := b.rule.Value(), b.deficit()
+	if r.writer == 0 || !op.Restores() && !b.sharesRefill() {
+		if change(); r.writer != 0 && r.IsQuota() && op.Consumes() {
+			b.annex().written = max(b.written(), now.clock.now())
+		}
+		return
+	}
+	g := b.ledger(now)
+	change()
+	switch wall := now.clock.now(); {
+	case op == OpReset:
+		g.clear(wall)
+		g.keep = max(g.keep, wall+int64(r.memory()))
+	case op == OpRefund && b.deficit() < before:
+		if r.n > 0 {
+			g.revoke(r.writer, before-b.deficit(), wall)
+		} else {
+			g.write(r.writer, b.deficit()-before, wall)
+		}
+		g.keep = max(g.keep, wall+int64(r.memory()))
+	default:
+		g.reach(b.deficit(), r.writer, 0)
+	}
+	b.setLedger(g)
+}
+
+// memory returns how long any copy of a bucket may take to become full, from the deepest debt.
+func (l Limit) memory() time.Duration {
+	fill := l.FillTime()
+	switch {
+	case l.Concurrent():
+		return fill
+	case fill == Never || fill > longestMemory/2:
+		return longestMemory
+	}
+	return 2 * fill
+}
+
+// remembers reports whether the bucket is needed even if it is full: as a tombstone, it keeps an older copy from
+// undoing a refund, a reset or a release.
+func (b *entry) remembers(now moment) bool {
+	if b.more == nil || b.more.ledger == "" && b.more.released == nil {
+		return false
+	}
+	if l := b.rule.Value().Limit; l.IsQuota() {
+		return now.clock.in(l.kind.Value().period) < b.level.at
+	}
+	_, _, keep := b.head()
+	if released := b.released(); len(released) > 0 {
+		keep = max(keep, released[len(released)-1].until)
+	}
+	return now.clock.now() < keep
+}

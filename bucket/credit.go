@@ -1,0 +1,65 @@
+package bucket
+
+// A credit is what a writer could not refund of a quota, because the bucket had less usage. The tokens may have been
+// taken under another writer whose copy has yet to arrive. So the credit offsets such usage, and nothing else.
+type credit struct {
+	tally
+	seen int64 // usage of the other writers that it does not offset
+}
+
+// others returns the usage of the other writers that had begun when a share got its credit.
+func (g *ledger) others(of *share) (units int64) {
+	for i := range g.shares {
+		if s := &g.shares[i]; s != of && s.writer.began() < of.credit.refunded {
+			units = add(units, g.value(s))
+		}
+	}
+	return units
+}
+
+// redeemed returns how much usage the credit of a share offsets.
+func (g *ledger) redeemed(s *share) int64 {
+	if s.credit.refunded <= g.reset {
+		return 0
+	}
+	return max(min(add(g.others(s), -s.credit.seen), s.credit.units), 0)
+}
+
+// addCredit records the part of a refund that has found no usage.
+func (g *ledger) addCredit(w Writer, units, now int64) {
+	g.write(w, 0, now)
+	s := g.of(w)
+	if s.credit.refunded <= g.reset {
+		s.credit = credit{}
+	}
+	redeemed := g.redeemed(s)
+	s.credit.tally = tally{max(s.last, s.credit.refunded+1), add(s.credit.units, units)}
+	s.credit.seen = add(g.others(s), -redeemed)
+}
+
+// outgrow raises the share of w until the shares add up to a deficit. What is left of a credit after a merge would
+// otherwise offset the takes that follow.
+func (g *ledger) outgrow(w Writer, deficit int64) {
+	if g.sum() >= deficit {
+		return
+	}
+	spent := &g.of(w).spent.units
+	low, high := *spent, add(*spent, maxDeficit)
+	for high-low > 1 {
+		if *spent = low + (high-low)/2; g.sum() < deficit {
+			low = *spent
+		} else {
+			high = *spent
+		}
+	}
+	*spent = high
+}
+
+// credit records the part of a refund that exceeds the usage that the bucket had before it.
+func (b *entry) credit(t *Take, used int64, now moment) {
+	if r := b.rule.Value(); r.writer != 0 && r.IsQuota() && -t.Cost > used && !b.misses(t) {
+		g := b.ledger(now)
+		g.addCredit(r.writer, -t.Cost-used, now.clock.now())
+		b.setLedger(g)
+	}
+}

@@ -1,0 +1,156 @@
+package bucket
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// Join merges other copies of buckets into a partition, whatever its role. It is idempotent, and the order in which
+// copies arrive does not matter: see the package comment. It returns for how many buckets the common part was not
+// known, so that the larger amount counts instead of the sum.
+func (s *Store) Join(partition int, states []State) (inexact int) {
+	sh, own := &s.shards[partition], s.Writer(partition)
+	for _, st := range states {
+		if st.Empty() || own.supersedes(st.Writer) {
+			continue
+		}
+		now := s.now()
+		if st.Writer == 0 {
+			st.Writer = WritersUntil(time.Unix(0, now.clock.now()))
+		}
+		other := newEntry(s.hash(st.Key), st.rule(), st.Key)
+		held := other.load(&st, now)
+		if other.over(st.Limit, now) && !other.remembers(now) {
+			continue
+		}
+		s.update(sh, &st, func(i int, now moment) {
+			if !sh.joinBucket(i, other, held, now) {
+				inexact++
+			}
+		})
+	}
+	return inexact
+}
+
+// update calls f with the lock held, and with the position of the refilled bucket that a state names. A missing
+// bucket is added as a full one.
+func (s *Store) update(sh *shard, st *State, f func(i int, now moment)) {
+	hash := s.hash(st.Key)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	i := sh.find(hash, st.Name, st.Key)
+	for i < 0 {
+		role := sh.role
+		sh.mu.Unlock()
+		s.reserve(role) // it may lock any shard
+		sh.mu.Lock()
+		if i = sh.find(hash, st.Name, st.Key); i >= 0 || sh.role != role {
+			s.places(role).Add(-1)
+			continue
+		}
+		fresh := newEntry(hash, st.rule(), st.Key)
+		fresh.level = full(st.Limit, s.now())
+		sh.insert(fresh)
+		i = len(sh.entries) - 1
+	}
+	now := s.now()
+	if sh.refresh(i, now) {
+		sh.note(i, now.mono, true)
+	}
+	f(i, now)
+}
+
+// joinBucket merges another copy, which has these leases, into the bucket at position i.
+func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact bool) {
+	b := &s.entries[i]
+	before := s.state(i, now)
+	other.refill(now)
+	mine, theirs := b.ledger(now), other.ledger(now)
+	mine.held, mine.released = s.held[bucketID{before.Name, before.Key}], b.released()
+	theirs.held, theirs.released = held, other.released()
+	if other.obeysNewer(b) {
+		b.rule, other.rule = other.rule, b.rule
+		b.level, mine, theirs = other.level, theirs, mine
+	}
+	l := b.rule.Value().Limit
+	theirs.outdate(other.rule.Value().Limit, l, now)
+	exact = mine.join(theirs)
+	written := max(b.written(), other.written())
+	b.clearLedger()
+	if id := (bucketID{before.Name, before.Key}); l.Concurrent() {
+		s.hold(i, id, mine.held)
+		b.setReleased(mine.released, now)
+	} else {
+		delete(s.held, id)
+		b.level.units = l.unitsAt(max(mine.sum(), 0))
+	}
+	if l.IsQuota() {
+		b.annex().written = written
+	}
+	if b.setLedger(mine); s.tracked != 0 && s.state(i, now) != before {
+		s.note(i, now.mono, true)
+	}
+	return exact
+}
+
+// obeysNewer reports whether the limit of b replaces that of another copy. Limits from files all have one version.
+func (b *entry) obeysNewer(other *entry) bool {
+	r, o := b.rule.Value(), other.rule.Value()
+	return cmp.Or(cmp.Compare(r.version, o.version), cmp.Compare(r.writer, o.writer), cmp.Compare(b.written(), other.written())) > 0
+}
+
+// outdate converts the ledger of a copy that has missed an edit of its limit. It drops what the new limit has
+// refilled meanwhile.
+func (g *ledger) outdate(from, to Limit, now moment) {
+	g.convert(from, to)
+	switch {
+	case !from.IsQuota() || from.kind == to.kind:
+	case to.IsQuota():
+		begin := to.present(now).begin
+		g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.last < begin })
+	case to.Refills():
+		g.shares = nil
+	}
+}
+
+// NewStash returns a passive store for buckets that s sets aside. It has room for all buckets and replicas of s.
+func (s *Store) NewStash() *Store {
+	stash := New(Config{Shards: len(s.shards), MaxKeys: int(2 * min(s.maxKeys, math.MaxInt/2)), Clock: s.clock, Passive: true})
+	stash.seed, stash.start = s.seed, s.start
+	return stash
+}
+
+// JoinInto merges a partition into that of another store, as [Store.Join] does. Calls for the same two stores must
+// not overlap, since it locks both.
+func (s *Store) JoinInto(partition int, to *Store) (inexact int) {
+	if s.cloneInto(partition, to) {
+		return 0
+	}
+	states, _ := s.Export(partition, -1, math.MaxInt, nil)
+	return to.Join(partition, states)
+}
+
+// cloneInto is a shortcut for an empty partition of a stash. Thousands of partitions may be set aside at once.
+func (s *Store) cloneInto(partition int, stash *Store) bool {
+	from, to := &s.shards[partition], &stash.shards[partition]
+	from.mu.Lock()
+	defer from.mu.Unlock()
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	n := int64(len(from.entries))
+	if s.seed != stash.seed || to.role != copied || len(to.entries) > 0 || stash.copies.Load()+n > stash.maxKeys {
+		return false
+	}
+	stash.copies.Add(n)
+	to.entries, to.index, to.held = make([]entry, n), slices.Clone(from.index), maps.Clone(from.held)
+	for i, b := range from.entries {
+		to.entries[i] = b.detached()
+	}
+	for id, held := range to.held {
+		to.held[id] = slices.Clone(held)
+	}
+	return true
+}

@@ -1,0 +1,201 @@
+package bucket
+
+import (
+	"cmp"
+	"slices"
+)
+
+// maxShares bounds the ledger of a bucket. A key gains a share with each failover or full restart after which it
+// is used.
+const maxShares = 32
+
+// A ledger says which writer has used how much of a bucket. All of its times are Unix nanoseconds.
+type ledger struct {
+	shares []share // sorted by writer; only the first can be collective
+	reset  int64   // time of the last reset, or 0
+	keep   int64   // until then an older copy could undo a refund or reset; quotas go by their period instead
+
+	held, released leases // of a concurrency limit
+}
+
+// A share is what one writer has used.
+type share struct {
+	writer  Writer
+	spent   tally // only the writer changes it, unless the limit is a rate that refills
+	cleared tally // the value of spent that a reset has seen
+	credit  credit
+	last    int64 // time of the last write; for a rate, of the first one since the last reset
+}
+
+func (s *share) refunded() bool { return s.spent.refunded != 0 || s.credit.refunded != 0 }
+
+// A tally is a net amount. It only grows between two refunds, so two tallies of one writer show which is later.
+type tally struct {
+	refunded int64 // time of the last refund, or 0
+	units    int64 // negative if the writer has refunded what others took
+}
+
+func (t tally) later(u tally) tally {
+	if cmp.Or(cmp.Compare(t.refunded, u.refunded), cmp.Compare(t.units, u.units)) < 0 {
+		return u
+	}
+	return t
+}
+
+// add returns a+b, bounded by maxDeficit in both directions. Both are within that bound.
+func add(a, b int64) int64 {
+	if a > 0 && b > maxDeficit-a {
+		return maxDeficit
+	}
+	return max(a+b, -maxDeficit)
+}
+
+// value returns how many units of a share count. A reset also voids the earlier shares that it has not seen.
+func (g *ledger) value(s *share) int64 {
+	if s.last <= g.reset {
+		return 0
+	}
+	return add(s.spent.units, -s.cleared.units)
+}
+
+// sum is negative if two sides of a network partition have refunded the same tokens.
+func (g *ledger) sum() (units int64) {
+	for i := range g.shares {
+		units = add(add(units, g.value(&g.shares[i])), -g.redeemed(&g.shares[i]))
+	}
+	return units
+}
+
+func (g *ledger) find(w Writer) (int, bool) {
+	return slices.BinarySearchFunc(g.shares, w, func(s share, w Writer) int { return cmp.Compare(s.writer, w) })
+}
+
+// floor returns the collective writer, or 0.
+func (g *ledger) floor() Writer {
+	if len(g.shares) > 0 && g.shares[0].writer.collective() {
+		return g.shares[0].writer
+	}
+	return 0
+}
+
+// of returns the share of a writer, and adds it if it is missing.
+func (g *ledger) of(w Writer) *share {
+	i, found := g.find(max(w, g.floor()))
+	if !found {
+		g.shares = slices.Insert(g.shares, i, share{writer: w})
+	}
+	return &g.shares[i]
+}
+
+// write adds units to the share of a writer at a time, which is 0 if it is not known.
+func (g *ledger) write(w Writer, units, at int64) {
+	s := g.of(w)
+	if s.last <= g.reset {
+		s.cleared = s.spent
+	}
+	s.last = max(s.last, cmp.Or(at, w.began()), g.reset+1)
+	if s.spent.units = add(s.spent.units, units); units < 0 {
+		s.spent.refunded = max(at, s.spent.refunded+1)
+	}
+}
+
+// reach makes the shares add up to the deficit of their bucket. An increase is usage of the writer w, at the given
+// time. A decrease is refill, which all copies take from the oldest writer first: so no share of an old copy is
+// larger than that of a newer one.
+func (g *ledger) reach(deficit int64, w Writer, at int64) {
+	excess := add(g.sum(), -deficit)
+	if excess < 0 && deficit > 0 {
+		g.write(w, -excess, at)
+		g.outgrow(w, deficit)
+	}
+	for i := 0; i < len(g.shares) && excess > 0; i++ {
+		refill := min(excess, max(g.value(&g.shares[i]), 0))
+		g.shares[i].spent.units -= refill
+		excess -= refill
+	}
+}
+
+// revoke records the refund of a rate that refills: from the share of w, then from the newest writer back. A negative
+// share would not do here, since it would stop the refill of the others in a copy that is full.
+func (g *ledger) revoke(w Writer, units, now int64) {
+	from := func(s *share) {
+		if part := min(units, g.value(s)); part > 0 {
+			s.spent, units = tally{max(now, s.spent.refunded+1), s.spent.units - part}, units-part
+		}
+	}
+	from(g.of(w))
+	for i := range slices.Backward(g.shares) {
+		from(&g.shares[i])
+	}
+}
+
+// clear records a reset.
+func (g *ledger) clear(now int64) {
+	g.reset = max(now, g.reset)
+	for i := range g.shares {
+		s := &g.shares[i]
+		s.cleared, g.reset = s.spent, max(g.reset, s.last, s.credit.refunded)
+	}
+}
+
+// expire drops the record of a rate's refunds and resets.
+func (g *ledger) expire() {
+	for i := range g.shares {
+		s := &g.shares[i]
+		*s = share{writer: s.writer, spent: tally{units: max(g.value(s), 0)}, last: s.last}
+	}
+	g.reset, g.keep = 0, 0
+}
+
+// fold replaces the shares up to a collective writer with one. It reports whether a single writer was among them.
+func (g *ledger) fold(floor Writer) (blurred bool) {
+	n, folded := g.find(floor)
+	if n == 0 || folded {
+		return false
+	}
+	all := share{writer: floor}
+	for i := range n {
+		s := &g.shares[i]
+		all.spent.units, all.last = add(add(all.spent.units, g.value(s)), -g.redeemed(s)), max(all.last, s.last)
+		blurred = blurred || !s.writer.collective()
+	}
+	g.shares = slices.Replace(g.shares, 0, n, all)
+	return blurred
+}
+
+// join merges another ledger of the same limit into g. It reports whether the common part of both was known. If
+// not, the larger amount counts.
+func (g *ledger) join(other ledger) (exact bool) {
+	g.reset, g.keep = max(g.reset, other.reset), max(g.keep, other.keep)
+	other.reset = g.reset
+	g.joinLeases(&other)
+	floor := max(g.floor(), other.floor())
+	mine, theirs := g.fold(floor), other.fold(floor)
+	for _, o := range other.shares {
+		s := g.of(o.writer)
+		if s.last == 0 {
+			*s = o
+		}
+		if o.credit.refunded > s.credit.refunded {
+			s.credit = o.credit
+		}
+		s.spent, s.cleared, s.last = s.spent.later(o.spent), s.cleared.later(o.cleared), max(s.last, o.last)
+	}
+	return !mine && !theirs
+}
+
+// convert expresses the shares in the units of another limit.
+func (g *ledger) convert(from, to Limit) {
+	if from.Concurrent() != to.Concurrent() {
+		*g = ledger{}
+	}
+	if from.d == to.d {
+		return
+	}
+	for i := range g.shares {
+		g.shares[i].credit = credit{}
+		for _, t := range [...]*tally{&g.shares[i].spent, &g.shares[i].cleared} {
+			t.units = to.scale(max(t.units, 0), from) - to.scale(max(-t.units, 0), from)
+		}
+	}
+}

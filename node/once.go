@@ -1,0 +1,112 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// An operation that is sent to another node or to Redis gets an id, and its receiver applies each id once. If no
+// response comes, the operation is in doubt (Take.Repeat). It is then sent again only to the same run of the same node,
+// even if the partition has moved, because only that one knows the outcome:
+//
+//	it has applied the id             it says so, and changes nothing
+//	it has not, and is the owner      it applies the operation
+//	it has not, and is not the owner  it refuses the id for good, and the operation goes to the new owner
+//	it does not respond for a minute  the operation is dropped and counted in a metric
+//
+// So ids are neither replicated nor saved.
+
+// doubtFor is how long an operation in doubt is sent again. Receivers remember ids for longer.
+const doubtFor = time.Minute
+
+// An idStream numbers the operations for one receiver.
+type idStream struct {
+	id   uint64
+	last atomic.Uint64
+}
+
+func newIDStream() *idStream { return &idStream{id: rand.Uint64() | 1} }
+
+// number gives a new id to each take that is not in doubt and would count twice if it were repeated. Plain takes get one
+// only if all is set.
+func (s *idStream) number(takes []bucket.Take, to uint64, all bool) {
+	seq := s.last.Add(uint64(len(takes))) - uint64(len(takes))
+	for i := range takes {
+		t := &takes[i]
+		if op := t.Op(); !t.Repeat && op.NeedsID() && (all || op != bucket.OpTake) {
+			t.ID = bucket.OpID{Stream: s.id, Seq: seq + 1 + uint64(i), To: to}
+		}
+	}
+}
+
+// noteDoubts marks the takes that may have been applied, and clears the mark of those whose outcome is known now.
+// Sent is for OpID.Sent, which only Redis needs.
+func noteDoubts(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
+	for i := range takes {
+		switch t, err := &takes[i], outs[i].Err; {
+		case err == nil || isMoved(err):
+			t.ID, t.Repeat = bucket.OpID{}, false
+		case t.Repeat || t.ID.Seq == 0:
+		case isLate(err) || errors.Is(err, ErrLost) || errors.Is(err, context.Canceled):
+			t.Repeat, t.ID.Sent = true, sent
+		default:
+			t.ID = bucket.OpID{}
+		}
+	}
+}
+
+// forOwner returns what to send to the present owner in place of a take that is undecided. If the take is in doubt at
+// another node, that is a peek, from which standIn answers. A plain take of a rate is repeated instead: the old owner
+// has nearly always died without passing it on, and refill makes up for the other cases.
+func forOwner(t *bucket.Take, owner uint64) bucket.Take {
+	switch {
+	case !t.Repeat || t.ID.To == owner:
+	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate:
+		t.ID, t.Repeat = bucket.OpID{}, false
+	default:
+		return peekOf(*t)
+	}
+	return *t
+}
+
+func peekOf(t bucket.Take) bucket.Take {
+	t.Cost, t.Charge, t.ID, t.Repeat = 0, false, bucket.OpID{}, false
+	return t
+}
+
+// standIn answers take i of a group, which is still in doubt, from a peek at the new owner.
+func (n *Node) standIn(b *batch, g *group, i int) {
+	t, a := &g.takes[i], &b.answers[g.index[i]]
+	left := g.outs[i].Remaining
+	for j := range i {
+		if before := &g.takes[j]; before.Repeat && before.Key == t.Key && before.Name == t.Name && b.answers[g.index[j]].Allowed {
+			left -= before.Cost
+		}
+	}
+	allowed := t.Cost <= max(left, 0)
+	a.Decision, a.Degraded = bucket.Decision{Allowed: allowed, Burst: g.outs[i].Burst, RetryAfter: retryAfter(allowed)}, true
+	if a.owed = allowed || t.Op() == bucket.OpCharge; a.owed {
+		n.ownShare.owe(*t)
+	}
+	if !b.givesBack {
+		n.metrics.countDegraded(b.rules[g.index[i]])
+	}
+}
+
+// A Deduplicator is a [Peers] or a shared [Store] that applies each [bucket.OpID] once. Others are not sent charges and
+// refunds again.
+type Deduplicator interface{ Deduplicates() }
+
+func (n *Node) mayRepeat() (ok bool) {
+	if g, guarded := n.config.Store.(*guarded); guarded {
+		_, ok = g.store.(Deduplicator)
+	} else if n.config.Holders != nil {
+		_, ok = n.config.Peers.(Deduplicator)
+	}
+	return ok
+}

@@ -1,0 +1,55 @@
+package node
+
+import (
+	"context"
+	"testing"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/ownership"
+)
+
+func TestReceipts(t *testing.T) {
+	n := cluster(t, Config{Peers: newPeers()})
+	l := n.limits.Load().Resolve("api", "k").Limit
+	send := func(stream uint64, seqs ...uint64) bucket.Outcome {
+		takes, outs := make([]bucket.Take, len(seqs)), make([]bucket.Outcome, len(seqs))
+		for i, seq := range seqs {
+			takes[i] = bucket.Take{Name: "api", Key: "k", Limit: l, Cost: 1, ID: bucket.OpID{Stream: stream, Seq: seq}}
+		}
+		n.Take(t.Context(), takes, outs)
+		return outs[len(outs)-1]
+	}
+	if got := send(1, 5, 0, 5, 4, 5); !got.Allowed || got.Remaining != 17 {
+		t.Errorf("one id three times in a message: %+v, want 17 remaining", got)
+	}
+	if got := send(2, 5); got.Remaining != 16 {
+		t.Errorf("the same number in another stream: %+v, want 16 remaining", got)
+	}
+	if got := send(1, 5+mostPages*pageIDs, 5); got.Err != errForgotten {
+		t.Errorf("an id beyond the window: %+v", got)
+	}
+}
+
+// The connection to an owner ends after it has applied a take and passed it on to the next owner.
+func TestQuotaIsNotTakenAgainAtTheNextOwner(t *testing.T) {
+	p := newPeers()
+	n := cluster(t, Config{Peers: p}, "b")
+	key := keyOf(t, n, "daily", "b")
+	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+		n.config.Store.Take(ctx, takes[:1], outs)
+		n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
+		setErr(outs, ErrLost)
+	})
+	check := Check{Limit: "daily", Key: key, Cost: 2}
+	got := n.all(t.Context(), []Check{check, check})
+	if !got[0].Degraded || !got[0].Allowed || got[1].Allowed {
+		t.Errorf("%+v: want degraded answers that allow only what the 3 remaining tokens cover", got)
+	}
+	if a := n.one(t.Context(), Check{Limit: "daily", Key: key}); a.Used != 2 {
+		t.Errorf("%d used, want 2", a.Used)
+	}
+}
+
+type peersWithIDs struct{ Peers }
+
+func (peersWithIDs) Deduplicates() {}

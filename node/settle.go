@@ -1,0 +1,93 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/ownership"
+)
+
+// settleEvery is how often owed operations are sent.
+const settleEvery = 250 * time.Millisecond
+
+// settle sends what this node owes, until it closes.
+func (n *Node) settle() {
+	tick := time.NewTicker(settleEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-n.stop:
+			return
+		case <-tick.C:
+			n.receipts.age()
+			n.Settle(context.Background())
+		}
+	}
+}
+
+// Settle sends the charges, refunds and releases that their owners have not confirmed, and returns how many are still
+// owed. The node does so in the background. Call it after the last check, while other nodes can still be reached.
+func (n *Node) Settle(ctx context.Context) (left int) {
+	select {
+	case n.settling <- struct{}{}:
+		defer func() { <-n.settling }()
+	case <-ctx.Done():
+		return n.ownShare.len()
+	}
+	var refunds, others []debt
+	for _, d := range n.ownShare.takeOwed() {
+		switch {
+		case d.Repeat && (!n.mayRepeat() || time.Now().After(d.expires)):
+			n.ownShare.drop(d)
+		case d.Op() == bucket.OpRefund:
+			refunds = append(refunds, d)
+		default:
+			others = append(others, d)
+		}
+	}
+	// A refund that overtook the usage that it refunds would find nothing to refund.
+	n.pay(ctx, refunds, n.pay(ctx, others, nil))
+	n.ownShare.paying.Store(0)
+	return n.ownShare.len()
+}
+
+// pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.
+func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
+	const atOnce = 512
+	var b batch
+	unpaid = map[bucketID]bool{}
+	for i, d := range debts {
+		switch {
+		case d.Repeat:
+			b.add(ownership.Route{To: d.ID.To}, i, d.Take)
+		case blocked[bucketID{d.Name, d.Key}]:
+			n.ownShare.add(d)
+		default:
+			if most := min(max(d.Cost, -bucket.MaxCost), bucket.MaxCost); most != d.Cost {
+				rest := d
+				rest.Cost, d.Cost = d.Cost-most, most
+				n.ownShare.add(rest)
+			}
+			b.add(n.holders.Route(d.Partition), i, d.Take)
+		}
+	}
+	for _, g := range b.groups {
+		for from := 0; from < len(g.takes); from += atOnce {
+			to := min(from+atOnce, len(g.takes))
+			n.ask(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
+		}
+		for j, i := range g.index {
+			d := debts[i]
+			d.Take = g.takes[j]
+			if err := g.outs[j].Err; errors.Is(err, bucket.ErrLimit) { // the store will never apply it
+				n.ownShare.drop(d)
+			} else if err != nil {
+				unpaid[bucketID{d.Name, d.Key}] = true
+				n.ownShare.add(d)
+			}
+		}
+	}
+	return unpaid
+}

@@ -1,0 +1,39 @@
+package redisstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/redistest"
+)
+
+func TestOperationsApplyOnce(t *testing.T) {
+	s := newStore(t, redistest.Start(t).URL())
+	for _, kind := range []string{"", "quota 876000h0m0s"} {
+		l, _ := bucket.LimitOf(kind, 0, 0, 1000)
+		take := bucket.Take{Name: "api", Key: "k", Limit: l, ID: bucket.OpID{Stream: 7, Sent: time.Now().UnixNano()}}
+		for i, step := range []struct {
+			seq        uint64
+			cost, left int64
+			charge     bool
+		}{
+			{1, 100, 900, true}, {1, 100, 900, true},
+			{2, -100, 1000, false}, {1, 100, 1000, true}, // the ids outlive a full bucket
+			{0, 950, 50, false}, {2, -100, 50, false},
+			{3, 60, 50, false}, {3, 60, 0, true}, // a denied take has not used its id
+		} {
+			take.ID.Seq, take.Cost, take.Charge = step.seq, step.cost, step.charge
+			if got := mustTake(t, s, take); got.Remaining != step.left {
+				t.Fatalf("%q, step %d: %+v, want %d remaining", kind, i, got, step.left)
+			}
+		}
+		for take.ID.Seq = 4; take.ID.Seq < 600; take.ID.Seq++ {
+			mustTake(t, s, take)
+		}
+		take.ID.Seq, take.Repeat = 4, true
+		if got := takeOne(t.Context(), s, take); got.Err != errForgotten {
+			t.Errorf("%q: the repeat of an id that was pushed out got %+v", kind, got)
+		}
+	}
+}
