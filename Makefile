@@ -60,6 +60,7 @@ test-all: ## Runs what make test leaves out: long tests, and all packages with t
 	@test/deps.sh
 	@test/deps.sh clients
 	CGO_ENABLED=1 go test -race -timeout 5m $(UNIT)
+	CGO_ENABLED=1 go test -race -count=1 -timeout 5m ./test/simulation -args -seed 1001 -seeds 6
 	go test -count=1 -p 1 -timeout 20m -run "$$(test/long/tests.sh)" $(PARTS)
 
 .PHONY: upgrade
@@ -78,6 +79,7 @@ ifdef SEED
 	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/nemesis
 else
 	go test -count=1 -timeout 20m -run TestSchedules ./node/ownership -v -args -schedules 6000
+	go test -count=1 -timeout 40m ./test/simulation -args -seeds 2000
 	FUZZED=1000000 go test -count=1 -timeout 20m -run TestFuzzedStream -v ./transport/peer
 	CHAOS=full go test -count=1 -p 1 -timeout 120m -v ./test ./test/harness
 	CHAOS=full go test -count=1 -timeout 30m -v -run TestNemesis ./test/nemesis

@@ -165,7 +165,7 @@ func (j *judge) spare(answers []Answer, denied Answer) float64 {
 		if a.Start > denied.End {
 			continue
 		}
-		taken += j.taken(a) * j.counted(a)
+		taken += j.taken(a)
 		from := min(a.End, denied.Start)
 		back := limit.Rate * (denied.Start - from).Seconds()
 		for _, f := range j.faults {
@@ -178,19 +178,6 @@ func (j *judge) spare(answers []Answer, denied Answer) float64 {
 		}
 	}
 	return least
-}
-
-// counted returns how many times a token may count that was taken before a firewall began to reject packets.
-// Each side then takes the other nodes for dead, and does not remember which tokens both sides had counted
-// before.
-func (j *judge) counted(a Answer) int {
-	times := 1
-	for _, f := range j.faults {
-		if f.Kind == reject && a.Start < f.Begin {
-			times = max(times, f.Sides)
-		}
-	}
-	return times
 }
 
 // taken returns how many tokens a check may have taken: none if it has reached no node, and twice its cost if

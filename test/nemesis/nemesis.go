@@ -17,6 +17,7 @@
 //   - Not too little: when a bucket denies a check, there must be a window up to then in which
 //     enough tokens may have been taken to empty an exact bucket. A check whose answer is
 //     unknown may have taken a token, and a second one if its stream broke.
+//   - After the last fault, quotas and leases have the usage that clients were told: see audit.go.
 //   - No error from a live node, no answer after the time budget, no degraded answer
 //     unless a fault explains it, and a cluster that heals in time after each fault.
 //
@@ -30,8 +31,7 @@
 // their state on disk, so it costs nothing if all of them leave. If all crash, that costs what they decided
 // since their last snapshots. Callers get errors while no node runs. Each further side of a split costs a
 // burst. All times have a margin for a busy machine. If a node logs that it stood still, it counts as
-// stopped, since that is the machine's fault. One thing is not proved: after firewalls have rejected packets,
-// a bucket may be emptier than it should be, since each side counts the tokens that were spent before.
+// stopped, since that is the machine's fault.
 //
 // # Reading the picture
 //

@@ -38,7 +38,9 @@ func Run(t testing.TB, s Schedule, unsteady bool) History {
 	}
 	faults := append(r.faults, r.stalls()...)
 	slices.SortFunc(faults, func(a, b Fault) int { return int(a.Begin - b.Begin) })
-	return History{Answers: r.w.end(), Faults: faults}
+	h := History{Answers: r.w.end(), Faults: faults}
+	r.audit(faults)
+	return h
 }
 
 // stalls returns a fault for each time at which a node found that it had stood still, although the schedule

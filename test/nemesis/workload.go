@@ -38,6 +38,8 @@ limits:
   - {name: fast, rate: 20/s, burst: 15}
   - {name: quota, quota: 20/87600h}
   - {name: places, concurrent: 20, hold: 87600h}
+  - {name: plan, quota: 100000000000/87600h}
+  - {name: jobs, concurrent: 1, hold: 87600h}
 `
 
 // viaGo stands for the node that was asked, if the Go client has chosen it.
@@ -53,6 +55,7 @@ type workload struct {
 	answers [][]Answer                      // of each client; read after end
 	count   atomic.Int64                    // of all answers
 	dark    atomic.Int64                    // when the failure policy answered last
+	ledgers [4]ledger                       // of further clients; read after end
 	stop    context.CancelFunc
 	clients sync.WaitGroup
 }
@@ -79,6 +82,9 @@ func startWorkload(t testing.TB, clients int, nodes []*harness.Node) *workload {
 		answers: make([][]Answer, clients),
 	}
 	w.ask(nodes)
+	for i := range w.ledgers {
+		w.clients.Go(func() { w.ledgers[i].keep(ctx, w, i) })
+	}
 	// One client alone asks 200 times a second, and 64 together 1600 times.
 	pace := max(5*time.Millisecond, time.Duration(clients)*time.Second/1600)
 	for client := range clients {

@@ -1,0 +1,208 @@
+package simulation
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/test/long"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "the first seed")
+	seeds     = flag.Uint64("seeds", 0, "the number of seeds; by default about a minute's worth")
+)
+
+const (
+	stepEvery = 25 * time.Millisecond // on average
+	turmoil   = 30 * time.Second
+)
+
+// A cluster is one run of the simulation. All of its times are virtual.
+type cluster struct {
+	t          *testing.T
+	rand       *rand.Rand
+	begin      time.Time
+	replicas   int
+	net        *network
+	machines   []*machine
+	processes  []*process // ended ones too
+	registry   *limits.Registry
+	edits      []*limits.Set // each version of the limits
+	ledger     *ledger
+	trace      []string
+	background sync.WaitGroup
+}
+
+func TestUsageCountsOnce(t *testing.T) {
+	var sum totals
+	t.Run("seed", func(t *testing.T) {
+		for i := range cmp.Or(*seeds, long.Form[uint64](10, 200)) {
+			seed := *firstSeed + i
+			t.Run(fmt.Sprint(seed), func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) { newCluster(t, seed).run(&sum) })
+			})
+		}
+	})
+	t.Logf("%d operations had to count, %d more were destroyed with all their copies, %d owed ones were dropped and reported",
+		sum.required.Load(), sum.excused.Load(), sum.dropped.Load())
+	if *seeds == 0 && sum.excused.Load() > sum.required.Load()/2 {
+		t.Error("so many operations are excused that the audit shows little")
+	}
+}
+
+func newCluster(t *testing.T, seed uint64) *cluster {
+	r := rand.New(rand.NewPCG(seed, 0))
+	c := &cluster{t: t, rand: r, begin: time.Now(), replicas: min(r.IntN(5), 1), ledger: newLedger()}
+	c.net = &network{latency: c.upTo(8 * time.Millisecond), ports: map[string]*port{}, sides: map[string]int{}}
+	set, err := limits.Parse([]byte(limitsFile), limits.Allow)
+	c.must(err)
+	c.registry, c.edits = limits.NewRegistry(limits.RegistryConfig{Read: set}), []*limits.Set{set}
+	disks := r.IntN(5) > 0
+	for i := range 3 + r.IntN(4) {
+		m := &machine{id: fmt.Sprint("n", i)}
+		if disks {
+			dir := t.TempDir()
+			m.path = filepath.Join(dir, "buckets")
+			m.disk, err = datadir.Open(datadir.Config{
+				Path: dir, Cluster: "simulation", ID: m.id, Clock: func() datadir.Clock { return datadir.Clock{Wall: time.Now()} },
+			})
+			c.must(err)
+			t.Cleanup(func() { c.must(m.disk.Close()) })
+		}
+		c.machines = append(c.machines, m)
+	}
+	c.logf("%d nodes, %d replicas, disks %t, latency %v", len(c.machines), c.replicas, disks, c.net.latency)
+	return c
+}
+
+func (c *cluster) run(sum *totals) {
+	defer c.close()
+	c.heal()
+	c.prepay()
+	// Each seed has its own mix of faults, so that rare combinations come up.
+	mix := slices.DeleteFunc(slices.Clone(faults), func(fault) bool { return c.rand.IntN(2) == 0 })
+	mix = append(mix, repairs...)
+	pace := 15 + c.rand.IntN(60)
+	for end := time.Now().Add(turmoil); time.Now().Before(end); c.step() {
+		if c.rand.IntN(pace) == 0 {
+			pick(c.rand, mix)(c)
+		}
+		c.call()
+	}
+	c.heal()
+	c.audit(sum)
+}
+
+func (c *cluster) close() {
+	for _, p := range c.running() {
+		c.end(p, false)
+	}
+	c.background.Wait()
+	if c.t.Failed() {
+		c.t.Log("\n" + strings.Join(c.trace, "\n"))
+	}
+}
+
+// step advances the virtual clock, and does what is due.
+func (c *cluster) step() {
+	c.advance(c.upTo(2 * stepEvery))
+	for _, p := range c.running() {
+		if time.Now().Before(p.resumes) {
+			continue
+		}
+		p.resume()
+		switch {
+		case p.left.Load():
+			c.logf("%s has stopped", p.id)
+			c.destroy(func() { c.save(p); c.end(p, false) })
+		case time.Since(p.saved) >= snapshotEvery:
+			c.save(p)
+		default:
+			c.gossip(p)
+		}
+	}
+}
+
+// advance moves the virtual clock, and returns when all other goroutines are blocked.
+func (c *cluster) advance(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+	for len(c.ledger.responses) > 0 {
+		(<-c.ledger.responses)()
+	}
+}
+
+func (c *cluster) play(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		c.step()
+	}
+}
+
+// heal lifts all faults, and waits until the cluster has been settled for two seconds.
+func (c *cluster) heal() {
+	c.reconnect()
+	for begin, unsettled := time.Now(), time.Now(); time.Since(unsettled) < 2*time.Second; c.step() {
+		if !c.settled() {
+			unsettled = time.Now()
+			c.startOne()
+		}
+		if time.Since(begin) > time.Minute {
+			for _, p := range c.running() {
+				c.logf("%s: %q %+v", p.id, p.keeper.NotReady(), p.keeper.Counts())
+			}
+			c.t.Fatal("the cluster does not settle")
+		}
+	}
+	c.logf("settled")
+}
+
+func (c *cluster) settled() bool {
+	held, copied := 0, 0
+	for _, m := range c.machines {
+		p := m.process
+		if p == nil || p.stalled() || p.leaving() || p.keeper.NotReady() != "" {
+			return false
+		}
+		counts := p.keeper.Counts()
+		held, copied = held+counts.Roles[ownership.Holds], copied+counts.Copied
+	}
+	return held == partitions && copied == c.replicas*partitions
+}
+
+func (c *cluster) running() (all []*process) {
+	for _, m := range c.machines {
+		if m.process != nil {
+			all = append(all, m.process)
+		}
+	}
+	return all
+}
+
+func (c *cluster) upTo(d time.Duration) time.Duration {
+	return 1 + time.Duration(c.rand.Int64N(int64(d)))
+}
+
+func pick[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }
+
+func (c *cluster) logf(format string, args ...any) {
+	c.trace = append(c.trace, fmt.Sprintf("%7.3fs ", time.Since(c.begin).Seconds())+fmt.Sprintf(format, args...))
+}
+
+func (c *cluster) must(err error) {
+	if err != nil {
+		c.t.Error(err)
+	}
+}

@@ -1,0 +1,162 @@
+package simulation
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// A fault strikes without waiting for earlier ones to end. A node that has ended stays down until a repair starts
+// it, which gives late starts and restarts during a split.
+type fault func(*cluster)
+
+var (
+	faults = []fault{
+		(*cluster).kill, (*cluster).cutPower, (*cluster).stop, (*cluster).stall, (*cluster).pause, (*cluster).split,
+		(*cluster).reject, (*cluster).resetConnections, (*cluster).replaceDisk, (*cluster).editLimit, (*cluster).lateStart,
+	}
+	repairs = []fault{(*cluster).startOne, (*cluster).startAll, (*cluster).startAll, (*cluster).reconnect}
+)
+
+// victims returns one running process, or sometimes several or all.
+func (c *cluster) victims(what string) []*process {
+	all := c.running()
+	c.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	all = all[:min(len(all), pick(c.rand, []int{1, 1, 1, 1, 2, 2, 6}))]
+	for _, p := range all {
+		c.logf("%s: %s", p.id, what)
+	}
+	return all
+}
+
+func (c *cluster) kill()     { c.crash(c.victims("kill"), false) }
+func (c *cluster) cutPower() { c.crash(c.victims("power loss"), true) }
+
+func (c *cluster) crash(victims []*process, powerLoss bool) {
+	c.catchCalls()
+	c.destroy(func() {
+		for _, p := range victims {
+			c.end(p, powerLoss)
+		}
+	})
+}
+
+// catchCalls puts calls in flight, so that the next fault hits requests and responses.
+func (c *cluster) catchCalls() {
+	for range 8 {
+		c.call()
+	}
+	c.advance(c.upTo(2 * c.net.latency))
+}
+
+func (c *cluster) stop() {
+	for _, p := range c.victims("SIGTERM") {
+		c.leave(p)
+	}
+}
+
+// lateStart stops all nodes, and lets one run alone until it has given up waiting for the others.
+func (c *cluster) lateStart() {
+	c.logf("all: SIGTERM")
+	for _, p := range c.running() {
+		c.leave(p)
+	}
+	for len(c.running()) > 0 {
+		c.step()
+	}
+	c.startOne()
+	c.play(10 * time.Second)
+}
+
+// stall mostly leads to a failover, and pause to timeouts alone.
+func (c *cluster) stall() { c.stallFor(c.upTo(6 * time.Second)) }
+func (c *cluster) pause() { c.stallFor(c.upTo(600 * time.Millisecond)) }
+
+func (c *cluster) stallFor(d time.Duration) {
+	c.catchCalls()
+	for _, p := range c.victims("stall for " + d.String()) {
+		p.stall(d)
+	}
+}
+
+func (c *cluster) split()  { c.partition(false) }
+func (c *cluster) reject() { c.partition(true) }
+
+func (c *cluster) partition(rejects bool) {
+	c.catchCalls()
+	c.net.change(func() {
+		sides := 2 + c.rand.IntN(2)
+		for _, m := range c.machines {
+			c.net.sides[m.addr()] = c.rand.IntN(sides)
+		}
+		c.net.rejects = rejects
+		c.logf("split %v, rejecting %t", c.net.sides, rejects)
+	})
+}
+
+func (c *cluster) reconnect() {
+	c.confirmRenewals()
+	c.logf("the network is whole")
+	c.net.change(func() { clear(c.net.sides); c.net.rejects = false })
+}
+
+func (c *cluster) resetConnections() {
+	c.catchCalls()
+	c.logf("connections are reset")
+	c.net.change(func() {
+		for _, conn := range c.net.conns {
+			conn.err = syscall.ECONNRESET
+			conn.wake()
+		}
+	})
+}
+
+// replaceDisk kills a node, and gives it an old backup or an empty disk. The present snapshot is the next backup.
+func (c *cluster) replaceDisk() {
+	m := pick(c.rand, c.machines[:2])
+	present, err := os.ReadFile(m.path)
+	if err != nil {
+		return // it has no snapshot
+	}
+	c.logf("%s: kill, and a backup of %d bytes", m.id, len(m.backup))
+	c.destroy(func() {
+		if m.process != nil {
+			c.end(m.process, false)
+		}
+		c.must(os.Remove(m.path))
+	})
+	if m.backup != nil {
+		c.must(os.WriteFile(m.path, m.backup, 0o600))
+	}
+	m.backup = present
+}
+
+// editLimit lowers a quota below the usage of most keys, or raises it.
+func (c *cluster) editLimit() {
+	for _, p := range c.victims("limit edit") {
+		c.setQuota(p, pick(c.rand, policies), pick(c.rand, []int64{100, quota, 2 * quota}))
+	}
+}
+
+func (c *cluster) setQuota(at *process, limit string, tokens int64) {
+	c.must(c.registry.PutLimit("", limit, fmt.Appendf(nil, "{quota: %d/month, on_failure: %s}", tokens, limit)))
+	c.edits = append(c.edits, c.registry.Set())
+	c.setLimits(at, len(c.edits)-1)
+}
+
+func (c *cluster) startOne() {
+	down := slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.process != nil })
+	if len(down) > 0 {
+		m := pick(c.rand, down)
+		c.logf("%s: start", m.id)
+		c.start(m)
+	}
+}
+
+func (c *cluster) startAll() {
+	for range c.machines {
+		c.startOne()
+	}
+}

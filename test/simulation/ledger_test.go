@@ -1,0 +1,178 @@
+package simulation
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/ring"
+)
+
+// A ledger records what clients were told.
+type ledger struct {
+	responses chan func() // each enters one response; only the goroutine of the test touches the accounts
+	accounts  []*account
+	prepaid   map[string][]bucket.State // by key, before any refund
+}
+
+// An account has the operations on one key. They do not overlap.
+type account struct {
+	limit, key string
+	entries    []*entry
+	reset      *entry
+	emptied    bool // a fault has destroyed every copy of the prepaid tokens
+	busy       bool // the last entry has no response yet
+}
+
+// knowledge is what a response says about the effect of an operation.
+type knowledge string
+
+const (
+	confirmed knowledge = "confirmed"
+	refused   knowledge = "refused"
+	owed      knowledge = "owed"
+	unknown   knowledge = "unknown"
+)
+
+// An entry is one operation.
+type entry struct {
+	*account
+	position int
+	op       bucket.Op
+	origin   *process // the node that was called
+	at       time.Time
+	known    knowledge
+	cleared  int64 // the usage that a reset saw
+	lease    *lease
+	excused  bool // a fault has destroyed every copy
+}
+
+type lease struct {
+	text, id string
+	released bool
+}
+
+type totals struct{ required, excused, dropped atomic.Int64 }
+
+// newLedger returns accounts for each limit in each partition.
+func newLedger() *ledger {
+	l := &ledger{responses: make(chan func(), len(keys()))}
+	for _, id := range keys() {
+		l.accounts = append(l.accounts, &account{limit: id.Limit, key: id.Key})
+	}
+	return l
+}
+
+var keys = sync.OnceValue(func() (all []limits.ID) {
+	for _, limit := range append([]string{"refunds", "resets", "jobs"}, policies...) {
+		for i, partition := 0, 0; partition < partitions; i++ {
+			if key := fmt.Sprintf("%s-%d-%d", limit, partition, i); ring.Partition(limit, key) == partition {
+				all, partition = append(all, limits.ID{Limit: limit, Key: key}), partition+1
+			}
+		}
+	}
+	return all
+})
+
+func (e *entry) cost() int64 { return 1 << (2 * e.position) }
+
+// times returns how often the operation counts in the usage of its key.
+func (e *entry) times(used int64) int64 {
+	if e.op == bucket.OpRefund && used > 0 {
+		used = prepaid - used
+	}
+	return used / e.cost() & 3
+}
+
+// in reports whether a copy of the bucket has the effect of the operation.
+func (e *entry) in(st bucket.State) bool {
+	if e.limit != "jobs" {
+		return e.times(st.Deficit) > 0
+	}
+	if e.lease == nil { // the response is still on its way, so the newest lease stands in
+		return len(st.Leases) > 0 && e.lasts(string(st.Leases[len(st.Leases)-8:]))
+	}
+	_, left, held := strings.Cut(string(st.Leases), e.lease.id)
+	if e.op == bucket.OpRelease {
+		return !held && strings.Contains(fmt.Sprint(st), e.lease.id)
+	}
+	return held && e.lasts(left)
+}
+
+// lasts reports whether a lease with this encoded remaining time was acquired or renewed no earlier than e.
+func (e *entry) lasts(left string) bool {
+	return time.Duration(binary.BigEndian.Uint64([]byte(left))) >= hold-time.Since(e.at)
+}
+
+// withPrepaid makes the refunds in a copy visible, even if it lacks the usage that they refund.
+func (l *ledger) withPrepaid(st bucket.State) bucket.State {
+	if l.prepaid[st.Key] == nil || st.Deficit > 0 {
+		return st
+	}
+	s := bucket.New(bucket.Config{})
+	s.Join(0, append([]bucket.State{st}, l.prepaid[st.Key]...))
+	joined, _ := s.Export(0, -1, 1, nil)
+	joined[0].Gone = true // see destroy
+	return joined[0]
+}
+
+// copies returns by key what all memories and disks hold.
+func (c *cluster) copies() map[string][]bucket.State {
+	synctest.Wait()
+	all := map[string][]bucket.State{}
+	add := func(p *datadir.Partition) {
+		for _, st := range p.Buckets {
+			all[st.Key] = append(all[st.Key], c.ledger.withPrepaid(st))
+		}
+	}
+	for _, m := range c.machines {
+		if m.process != nil {
+			_, kept := m.process.keeper.Kept()
+			for p := range kept {
+				add(p)
+			}
+		}
+		if m.disk != nil {
+			_, err := m.disk.ReadBuckets(add)
+			c.must(err)
+		}
+	}
+	return all
+}
+
+// destroy runs a fault that destroys state, and excuses the operations of which it took the last copy.
+func (c *cluster) destroy(fault func()) {
+	before, running := c.copies(), c.running()
+	fault()
+	after := c.copies()
+	for _, a := range c.ledger.accounts {
+		a.emptied = a.emptied || a.limit == "refunds" && !slices.ContainsFunc(after[a.key], func(st bucket.State) bool { return !st.Gone })
+		for _, e := range a.entries {
+			pending := e.known != confirmed || e.op == bucket.OpRelease
+			orphaned := pending && slices.Contains(running, e.origin) && e.origin.machine.process == nil
+			if (orphaned || slices.ContainsFunc(before[a.key], e.in)) && !slices.ContainsFunc(after[a.key], e.in) {
+				e.excused = true
+			}
+		}
+	}
+}
+
+// confirmRenewals notes the renewals that a store has applied.
+func (c *cluster) confirmRenewals() {
+	all := c.copies()
+	for _, a := range c.ledger.accounts {
+		for _, e := range a.entries {
+			if e.op == bucket.OpRenew && slices.ContainsFunc(all[a.key], e.in) {
+				e.known = confirmed
+			}
+		}
+	}
+}

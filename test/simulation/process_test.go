@@ -1,0 +1,217 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/replication"
+	"github.com/tokenring/tokenring/transport/peer"
+)
+
+const (
+	partitions    = 16
+	snapshotEvery = 4 * time.Second
+	suspicion     = 1500 * time.Millisecond // until gossip calls a silent member dead
+)
+
+// A machine outlives its processes.
+type machine struct {
+	id      string
+	path    string       // of its snapshot
+	disk    *datadir.Dir // nil without --data
+	backup  []byte       // an earlier snapshot
+	process *process     // nil while none runs
+}
+
+func (m *machine) addr() string { return m.id + ":7947" }
+
+// A process is one run of a node, wired as package embedded does it.
+type process struct {
+	*machine
+	boot    uint64
+	port    *port
+	metrics *prometheus.Registry
+	buckets *bucket.Store
+	keeper  *replication.Keeper
+	node    *node.Node
+	pool    *peer.Pool
+	server  *peer.Server
+
+	active, left atomic.Bool
+	resumed      atomic.Pointer[chan struct{}] // set during a stall, and closed at its end
+	calls        sync.WaitGroup                // of clients
+	cancel       context.CancelFunc            // ends a graceful stop; nil before one
+
+	// Only the goroutine of the test uses what follows.
+	started, saved, resumes time.Time
+	heard                   map[*process]sighting
+	view                    members.View
+	limits                  int // position in cluster.edits
+}
+
+// A sighting is the last gossip from a member.
+type sighting struct {
+	at    time.Time
+	state members.State
+}
+
+func (c *cluster) start(m *machine) {
+	p := &process{
+		machine: m, boot: 1 + c.rand.Uint64N(1<<63), port: c.net.open(m.addr()), metrics: prometheus.NewRegistry(),
+		started: time.Now(), saved: time.Now(), heard: map[*process]sighting{},
+	}
+	p.buckets = bucket.New(bucket.Config{Shards: partitions, Passive: true, MaxGap: replication.MaxGap})
+	p.keeper = replication.New(replication.Config{
+		ID: m.id, Boot: p.boot, Replicas: c.replicas, Keeps: m.disk != nil, Buckets: p.buckets, OnState: p.onState,
+		Metrics: p.metrics, Logger: slog.New(slog.DiscardHandler), Snapshot: snapshotEvery, BeforeTick: p.awaitResume,
+	})
+	p.pool = peer.NewPool(peer.PoolConfig{ID: m.id, Boot: p.boot, Teller: p.keeper, Dialer: p.port})
+	p.node = node.New(node.Config{
+		ID: m.id, Boot: p.boot, Store: smallStore{node.Memory(p.buckets)}, Holders: p.keeper, Peers: p.pool, Limits: c.edits[0],
+		Clock: p.buckets.Clock(), Metrics: p.metrics,
+	})
+	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper})
+	if m.disk != nil {
+		head, err := m.disk.ReadBuckets(p.keeper.Restore)
+		c.must(err)
+		p.keeper.Await(head)
+	}
+	p.buckets.Start()
+	p.node.Start()
+	p.keeper.Start()
+	p.server.Start(p.port)
+	m.process, c.processes = p, append(c.processes, p)
+}
+
+func (p *process) onState(s replication.State) {
+	p.active.Store(s.Active)
+	var others []node.Peer
+	for _, m := range s.Peers {
+		if m.Addr != "" {
+			others = append(others, node.Peer{ID: m.ID, Boot: m.Boot, Addr: m.Addr})
+		}
+	}
+	p.pool.SetPeers(others)
+	p.node.SetPeers(others, s.Nodes)
+}
+
+func (p *process) stalled() bool { return p.resumed.Load() != nil }
+func (p *process) leaving() bool { return p.cancel != nil }
+
+func (p *process) stall(d time.Duration) {
+	p.resumes = time.Now().Add(d)
+	p.resumed.CompareAndSwap(nil, new(make(chan struct{})))
+	p.port.net.change(func() { p.port.stalled = true })
+}
+
+func (p *process) resume() {
+	if resumed := p.resumed.Swap(nil); resumed != nil {
+		p.port.net.change(func() { p.port.stalled = false })
+		close(*resumed)
+	}
+}
+
+func (p *process) awaitResume() {
+	if resumed := p.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
+}
+
+// leave begins a graceful stop, which cluster.step completes.
+func (c *cluster) leave(p *process) {
+	if p.leaving() {
+		return
+	}
+	var ctx context.Context
+	ctx, p.cancel = context.WithTimeout(context.Background(), 10*time.Second)
+	c.background.Go(func() {
+		_ = p.keeper.Leave(ctx) // after a timeout the node ends all the same
+		p.calls.Wait()
+		p.node.Settle(ctx)
+		_ = p.keeper.Goodbye(ctx)
+		p.left.Store(true)
+	})
+}
+
+// end cuts a process off at once. Nothing that it does while its parts close has an effect.
+func (c *cluster) end(p *process, powerLoss bool) {
+	c.net.change(func() { p.port.silent = powerLoss })
+	c.must(p.port.Close())
+	p.machine.process = nil
+	p.resume()
+	if p.leaving() {
+		p.cancel()
+	}
+	c.background.Go(func() {
+		ctx := context.Background()
+		c.must(errors.Join(p.pool.Close(ctx), p.server.Close(ctx), p.keeper.Close(ctx), p.node.Close(ctx), p.buckets.Close(ctx)))
+	})
+}
+
+func (c *cluster) save(p *process) {
+	if p.saved = time.Now(); p.disk != nil {
+		c.must(p.disk.WriteBuckets(p.keeper.Kept()))
+	}
+}
+
+func (p *process) state() members.State {
+	switch {
+	case p.leaving():
+		return members.Leaving
+	case p.active.Load():
+		return members.Active
+	}
+	return members.Joining
+}
+
+func (p *process) member(state members.State) members.Member {
+	return members.Member{ID: p.id, Boot: p.boot, State: state, Peer: p.addr(), Protocol: members.MaxProtocol}
+}
+
+// gossip gives a process the members that it has heard lately, and their newest limits.
+func (c *cluster) gossip(p *process) {
+	view := members.View{p.member(p.state())}
+	view[0].Self, view[0].Cleared = true, time.Since(p.started) > 300*time.Millisecond
+	for _, other := range c.processes {
+		if other != p && c.net.talks(p.port, other.port) {
+			p.heard[other] = sighting{time.Now(), other.state()}
+			c.setLimits(p, other.limits)
+		}
+		if last := p.heard[other]; time.Since(last.at) < suspicion {
+			view = append(view, other.member(last.state))
+		}
+	}
+	if !slices.Equal(view, p.view) {
+		p.view = view
+		p.pool.SetMembers(view)
+		p.keeper.SetView(view)
+	}
+}
+
+func (c *cluster) setLimits(p *process, edit int) {
+	if edit > p.limits {
+		p.limits = edit
+		p.node.SetLimits(c.edits[edit])
+	}
+}
+
+// A smallStore maps the probes of circuit breakers into the partitions that exist here.
+type smallStore struct{ node.Store }
+
+func (s smallStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+	for i := range takes {
+		takes[i].Partition %= partitions
+	}
+	s.Store.Take(ctx, takes, outs)
+}
