@@ -117,8 +117,13 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 	keep(UnknownLimit)
 	for name := range before.counts {
 		if now.counts[name] == nil {
-			m.checks.DeletePartialMatch(prometheus.Labels{"limit": name})
-			m.failures.DeletePartialMatch(prometheus.Labels{"limit": name})
+			// DeletePartialMatch would read the series of all limits.
+			for _, result := range [...]string{"allowed", "denied", "error"} {
+				m.checks.DeleteLabelValues(name, result)
+			}
+			for policy := limits.Allow; policy <= limits.Redis; policy++ {
+				m.failures.DeleteLabelValues(name, policy.String())
+			}
 			m.headerless.DeleteLabelValues(name)
 			m.shadowed.DeleteLabelValues(name)
 		}
