@@ -290,12 +290,12 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	return made, nil
 }
 
-// A version has a counter, which is higher than in all edits that this node knows. Its lower bits are random,
-// so that edits at the same moment hardly ever get the same version.
-const randomBits = 20
-
+// next returns a version that is higher than all that this node knows. It is at least the Unix time in microseconds,
+// so that of two edits on the sides of a network partition the newer one wins. A random part keeps edits at the same
+// moment apart.
 func (r *Registry) next() (uint64, error) {
-	version := (r.version>>randomBits+1)<<randomBits | rand.Uint64N(1<<randomBits)
+	now := min(max(time.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
+	version := max(r.version+1, uint64(now)) + rand.Uint64N(256)
 	if version > maxVersion {
 		return 0, errors.New("the version numbers of edits are used up: stop all nodes, then start them again")
 	}
