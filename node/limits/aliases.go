@@ -31,7 +31,7 @@ func (l *limit) aliasesOf(key string) []string {
 // indexAliases builds l.aliases and l.superseded from all overrides.
 func (l *limit) indexAliases() {
 	l.aliases, l.superseded = nil, nil
-	for key := range l.overrides {
+	for key := range l.overrides.all {
 		if l.isAlias(key) {
 			if l.aliases == nil {
 				l.aliases, l.superseded = map[string][]string{}, map[string]bool{}
@@ -39,7 +39,7 @@ func (l *limit) indexAliases() {
 			l.aliases[l.identity(key)] = []string{}
 		}
 	}
-	for key := range l.overrides {
+	for key := range l.overrides.all {
 		if keys := l.aliasesOf(key); keys != nil {
 			l.aliases[l.identity(key)] = append(keys, key)
 		}
@@ -56,7 +56,7 @@ func (l *limit) indexAliases() {
 // leaves the other spellings in force, as it did in the releases that kept them apart. Only that of the usual
 // spelling also covers limits files, since the node that deletes does not know how others spell the key.
 func (l *limit) newest(keys []string) *Entry {
-	entry := func(key string) *Entry { return &l.overrides[key].entry }
+	entry := func(key string) *Entry { return &l.overrides.get(key).entry }
 	slices.SortFunc(keys, func(a, b string) int {
 		return cmp.Or(cmp.Compare(entry(b).Version, entry(a).Version), strings.Compare(a, b))
 	})
@@ -90,7 +90,7 @@ func (s *Set) finder() func(ID) *Entry {
 		}
 		if byIdentity[l] == nil {
 			byIdentity[l] = map[string]*Entry{}
-			for key, o := range l.overrides {
+			for key, o := range l.overrides.all {
 				if l.counts(&o.entry) {
 					byIdentity[l][l.identity(key)] = &o.entry
 				}

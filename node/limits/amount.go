@@ -235,7 +235,7 @@ func ofOneKind(now *Set, made []Entry) error {
 		if e.Key != "" || e.Deleted || l == nil {
 			continue
 		}
-		for key, o := range l.overrides {
+		for key, o := range l.overrides.all {
 			if l.counts(&o.entry) && !replaced[ID{e.Limit, key}] && !o.entry.fits(&e.Terms) {
 				return fmt.Errorf("limit %q has overrides with a %s, and would have a %s: delete them first, or apply a limits file that "+
 					"changes both", e.Limit, nouns[o.entry.kindOf()], nouns[e.kindOf()])

@@ -18,9 +18,9 @@ func (l *limit) conceal() {
 	for digest, keys := range l.aliases {
 		e := *l.newest(keys)
 		for _, key := range keys {
-			e.Version = max(e.Version, l.overrides[key].entry.Version)
-			l.account(&l.overrides[key].entry, -1)
-			delete(l.overrides, key)
+			e.Version = max(e.Version, l.overrides.get(key).entry.Version)
+			l.account(&l.overrides.get(key).entry, -1)
+			l.overrides.set(key, nil)
 		}
 		e.Key = digest
 		l.put(&e)

@@ -1,7 +1,6 @@
 package limits
 
 import (
-	"maps"
 	"slices"
 )
 
@@ -18,12 +17,12 @@ func deletions(now *Set, id ID) []Entry {
 	}
 	keys, usual := l.aliasesOf(id.Key), CanonicalValue(l.entry.Identify, id.Key)
 	if id.Key == "" {
-		keys = slices.Collect(maps.Keys(l.overrides))
+		keys = slices.Collect(l.overrides.keys)
 	} else if usual != id.Key {
 		entries = append(entries, Entry{ID: ID{id.Limit, usual}, Terms: Terms{Deleted: true}}) // see limit.newest
 	}
 	for _, key := range keys {
-		if key != id.Key && key != usual && !l.overrides[key].entry.Deleted {
+		if key != id.Key && key != usual && !l.overrides.get(key).entry.Deleted {
 			entries = append(entries, Entry{ID: ID{id.Limit, key}, Terms: Terms{Deleted: true}})
 		}
 	}
@@ -70,7 +69,7 @@ func leftovers(now *Set, made []Entry) []Entry {
 		if e.Key != "" || e.Deleted || l == nil || !l.entry.Deleted {
 			continue
 		}
-		for key, o := range l.overrides {
+		for key, o := range l.overrides.all {
 			if id := (ID{e.Limit, key}); !o.entry.Deleted && !wanted[id] {
 				entries = append(entries, Entry{ID: id, Terms: Terms{Deleted: true}})
 			}

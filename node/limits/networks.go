@@ -61,9 +61,9 @@ func addressesOf(key string) (netip.Prefix, bool) {
 
 // networksIn returns the overrides for networks, or nil if there are none, so that checks need not search
 // them.
-func networksIn(all map[string]*override) *networks {
+func networksIn(overrides overrideTable) *networks {
 	n := &networks{rules: map[netip.Prefix]*Rule{}, covers: map[netip.Prefix][]*override{}}
-	for key, o := range all {
+	for key, o := range overrides.all {
 		if p, ok := networkOf(key); ok {
 			n.covers[p] = append(n.covers[p], o)
 			if !slices.Contains(n.lengths, p.Bits()) {
@@ -119,7 +119,7 @@ func (n *networks) find(key string) *Rule {
 // covering returns all overrides that match a key. The first one that is not deleted counts. A network can be
 // written in several ways, such as 10.20.0.7/16. Of those, the newest edit counts.
 func (l *limit) covering(key string) (all []*override) {
-	own := l.overrides[key]
+	own := l.overrides.get(key)
 	if _, isNetwork := networkOf(key); isNetwork {
 		own = nil
 	}
@@ -128,7 +128,7 @@ func (l *limit) covering(key string) (all []*override) {
 	}
 	for _, alias := range l.aliasesOf(key) {
 		if alias != key {
-			all = append(all, l.overrides[alias])
+			all = append(all, l.overrides.get(alias))
 		}
 	}
 	if l.networks == nil {

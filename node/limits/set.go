@@ -69,7 +69,7 @@ type Set struct {
 type limit struct {
 	entry      Entry
 	rule       *Rule // nil if the limit is deleted or was never defined
-	overrides  map[string]*override
+	overrides  overrideTable
 	networks   *networks           // overrides for networks; nil if there are none
 	aliases    map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
 	superseded map[string]bool     // keys of aliases that are not in force
@@ -125,10 +125,10 @@ func (s *Set) With(entries []Entry) *Set {
 
 func (l *limit) clone() *limit {
 	if l == nil {
-		return &limit{overrides: map[string]*override{}}
+		return new(limit)
 	}
 	next := *l
-	next.overrides, next.demands = maps.Clone(l.overrides), maps.Clone(l.demands)
+	next.overrides, next.demands = l.overrides.clone(), maps.Clone(l.demands)
 	return &next
 }
 
@@ -141,7 +141,7 @@ func (l *limit) put(e *Entry) bool {
 		l.entry, l.digest = *e, l.digest^l.entry.hash()^e.hash()
 		return true
 	}
-	old := l.overrides[e.Key]
+	old := l.overrides.get(e.Key)
 	if old != nil && !e.replaces(&old.entry) {
 		return false
 	}
@@ -149,7 +149,7 @@ func (l *limit) put(e *Entry) bool {
 		l.account(&old.entry, -1)
 	}
 	o := &override{entry: *e}
-	l.overrides[e.Key] = o
+	l.overrides.set(e.Key, o)
 	l.account(&o.entry, +1)
 	return true
 }
@@ -174,16 +174,18 @@ func (l *limit) build(onFailure Policy, changed []string) {
 		if l.indexAliases(); l.entry.Secret {
 			l.conceal()
 		}
-		changed = slices.Collect(maps.Keys(l.overrides))
+		changed = slices.Collect(l.overrides.keys)
 	}
-	if slices.ContainsFunc(changed, func(key string) bool { _, ok := networkOf(key); return ok }) {
+	ofNetworks := slices.ContainsFunc(changed, func(key string) bool { _, ok := networkOf(key); return ok })
+	if ofNetworks {
 		l.networks = networksIn(l.overrides)
-		changed = slices.Collect(maps.Keys(l.overrides)) // a changed network may contain any of them
+		changed = slices.Collect(l.overrides.keys) // a changed network may contain any of them
 	}
 	for _, key := range changed {
-		l.overrides[key] = &override{entry: l.overrides[key].entry, rule: l.ruleOf(key, onFailure)}
+		l.overrides.set(key, &override{entry: l.overrides.get(key).entry, rule: l.ruleOf(key, onFailure)})
 	}
-	if l.networks != nil && len(changed) > 0 {
+	l.overrides.settle()
+	if l.networks != nil && ofNetworks {
 		l.networks = networksIn(l.overrides) // with the new rules
 		for p := range l.networks.covers {
 			rule := l.ruleOf(p.String(), onFailure)
@@ -255,11 +257,11 @@ func (s *Set) Resolve(name, key string) *Rule {
 	if l == nil || l.rule == nil {
 		return nil
 	}
-	if o := l.overrides[key]; o != nil {
+	if o := l.overrides.get(key); o != nil {
 		return &o.rule
 	}
 	if aliases := l.aliasesOf(key); aliases != nil {
-		return &l.overrides[aliases[0]].rule
+		return &l.overrides.get(aliases[0]).rule
 	}
 	if l.networks != nil {
 		if r := l.networks.find(key); r != nil {
@@ -292,8 +294,8 @@ func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 		if l == nil || l.rule == nil || !yield(&l.entry) {
 			return
 		}
-		for _, key := range slices.Sorted(maps.Keys(l.overrides)) {
-			if e := &l.overrides[key].entry; l.counts(e) && !yield(e) {
+		for _, key := range slices.Sorted(l.overrides.keys) {
+			if e := &l.overrides.get(key).entry; l.counts(e) && !yield(e) {
 				return
 			}
 		}
@@ -307,7 +309,7 @@ func (s *Set) all() iter.Seq[*Entry] {
 			if l.entry.Limit != "" && !yield(&l.entry) {
 				return
 			}
-			for _, o := range l.overrides {
+			for _, o := range l.overrides.all {
 				if !yield(&o.entry) {
 					return
 				}
@@ -334,7 +336,7 @@ func (s *Set) written(id ID) *Entry {
 	case l == nil:
 		return nil
 	case id.Key != "":
-		if o := l.overrides[id.Key]; o != nil {
+		if o := l.overrides.get(id.Key); o != nil {
 			return &o.entry
 		}
 		return nil

@@ -1,0 +1,65 @@
+package limits
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func mustPut(t *testing.T, r *Registry, body string) *Rule {
+	t.Helper()
+	if err := r.PutLimit("", "api", []byte(body)); err != nil {
+		t.Fatal(err)
+	}
+	return r.Set().Resolve("api", "")
+}
+
+func TestNewestEditWinsAfterASplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		busy, later := NewRegistry(RegistryConfig{}), NewRegistry(RegistryConfig{})
+		for range 100 {
+			mustPut(t, busy, "rate: 1/s")
+		}
+		time.Sleep(time.Second)
+		mustPut(t, later, "rate: 99/s")
+		if got := busy.Set().With(slices.Collect(later.Set().edits())).Find(ID{Limit: "api"}); got.Rate != "99/s" {
+			t.Errorf("%+v is in force, want 99/s", got)
+		}
+	})
+}
+
+func TestRuleIsDatedByItsPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRegistry(RegistryConfig{})
+		first := mustPut(t, r, "quota: 5/day").Since
+		time.Sleep(time.Hour)
+		number, period := mustPut(t, r, "quota: 9/day").Since, mustPut(t, r, "quota: 9/hour").Since
+		if number != first || period != time.Now().UnixNano() {
+			t.Errorf("since %d, then %d for another number and %d for another period", first, number, period)
+		}
+	})
+}
+
+func TestClonesOfATableStayApart(t *testing.T) {
+	tables, models := []overrideTable{{}}, []map[string]*override{{}}
+	for i := range 40 {
+		table, model := tables[i].clone(), maps.Clone(models[i])
+		for j := range 100 {
+			key := fmt.Sprint((i*100 + j) * 7 % 1500)
+			if model[key] = new(override); (i+j)%4 == 0 {
+				delete(model, key)
+			}
+			table.set(key, model[key])
+		}
+		table.settle()
+		tables, models = append(tables, table), append(models, model)
+	}
+	for i, table := range tables {
+		if !maps.Equal(maps.Collect(table.all), models[i]) || table.get("7") != models[i]["7"] || len(table.recent) > mostRecent {
+			t.Errorf("version %d differs from its model", i)
+		}
+	}
+}
