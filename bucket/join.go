@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Join merges other copies of buckets into a partition, whatever its role. It is idempotent, and the order in which
+// Join merges other copies of buckets into an owned partition or a replica. Join is idempotent, and the order in which
 // copies arrive does not matter: see the package comment. It returns for how many buckets the common part was not
 // known, so that the larger amount counts instead of the sum.
 func (s *Store) Join(partition int, states []State) (inexact int) {
@@ -67,9 +67,10 @@ func (s *Store) update(sh *shard, st *State, f func(i int, now moment)) {
 func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact bool) {
 	b := &s.entries[i]
 	before := s.state(i, now)
+	id := bucketID{before.Name, before.Key}
 	other.refill(now)
 	mine, theirs := b.ledger(now), other.ledger(now)
-	mine.held, mine.released = s.held[bucketID{before.Name, before.Key}], b.released()
+	mine.held, mine.released = s.held[id], b.released()
 	theirs.held, theirs.released = held, other.released()
 	if other.obeysNewer(b) {
 		b.rule, other.rule = other.rule, b.rule
@@ -80,7 +81,7 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	exact = mine.join(theirs)
 	written := max(b.written(), other.written())
 	b.clearLedger()
-	if id := (bucketID{before.Name, before.Key}); l.Concurrent() {
+	if l.Concurrent() {
 		s.hold(i, id, mine.held)
 		b.setReleased(mine.released, now)
 	} else {

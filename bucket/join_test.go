@@ -261,7 +261,7 @@ func TestMadeUpLeasesAreBounded(t *testing.T) {
 	})
 }
 
-// A peek leaves the bucket as it is, whatever limit it carries (I10).
+// A peek leaves the bucket unchanged, even if the peek carries another limit (I10).
 func TestPeekChangesNothing(t *testing.T) {
 	forKinds(t, func(t *testing.T, l Limit) {
 		o := claim(l)

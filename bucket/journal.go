@@ -182,7 +182,7 @@ func (s *shard) tellNew(last int, now int64) {
 // step adds a step about the bucket at position i to the journal.
 func (s *shard) step(i int, kind StepKind, now int64) {
 	b := &s.entries[i]
-	s.add(i, kind, b.rule.Value().capacity()-b.level.units, lease{}, now)
+	s.add(i, kind, b.deficit(), lease{}, now)
 }
 
 // add adds a step to the journal. Only a Leased one has a lease.

@@ -13,7 +13,7 @@ import (
 // release. That does not cover a lease that was acquired or renewed on the other side of a network partition, so a
 // bucket also lists some released leases by id.
 
-// mostReleased returns the length of that list.
+// mostReleased returns how many released leases a bucket lists at most.
 func (l Limit) mostReleased() int { return int(min(2*l.burst+8, MaxPlaces)) }
 
 func (b *entry) released() leases {

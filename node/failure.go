@@ -50,7 +50,7 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided 
 		if take.Op() == bucket.OpPeek {
 			a.deniedFrom = n.denied.from(take)
 		}
-		// The client does not repeat a charge or a refund, so it is owed whatever the policy says.
+		// The client does not repeat a charge or a refund, so this node owes both under every failure policy.
 		owed := take.Op() == bucket.OpCharge || take.Op() == bucket.OpRefund && !b.givesBack
 		switch {
 		case n.denied.has(take):

@@ -169,9 +169,25 @@ func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabel
 // stores that have stopped answering.
 func (n *Node) Start() {
 	n.ownShare.buckets.Start()
-	n.running.Go(n.settle)
+	n.every(settleEvery, n.settle)
 	n.running.Go(n.probeLoop)
-	n.running.Go(n.turnTop)
+	n.every(topTurn, n.turnTop)
+}
+
+// every calls f at an interval in the background, until the node closes.
+func (n *Node) every(interval time.Duration, f func()) {
+	n.running.Go(func() {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-n.stop:
+				return
+			case <-tick.C:
+				f()
+			}
+		}
+	})
 }
 
 // Close ends the background work and waits for it. It may be called twice.

@@ -12,19 +12,10 @@ import (
 // settleEvery is how often owed operations are sent.
 const settleEvery = 250 * time.Millisecond
 
-// settle sends what this node owes, until it closes.
+// settle ages the receipts and sends what this node owes.
 func (n *Node) settle() {
-	tick := time.NewTicker(settleEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-n.stop:
-			return
-		case <-tick.C:
-			n.receipts.age()
-			n.Settle(context.Background())
-		}
-	}
+	n.receipts.age()
+	n.Settle(context.Background())
 }
 
 // Settle sends the charges, refunds and releases that their owners have not confirmed, and returns how many are still

@@ -119,19 +119,10 @@ func (n *Node) TopDenied(limit string) []DeniedKey {
 	return MostDenied(all, topKeys)
 }
 
-// turnTop lets the denials of old turns be forgotten, until the node is closed.
+// turnTop lets the denials of old turns be forgotten.
 func (n *Node) turnTop() {
-	tick := time.NewTicker(topTurn)
-	defer tick.Stop()
-	for {
-		select {
-		case <-n.stop:
-			return
-		case <-tick.C:
-			for _, counts := range n.limits.Load().counts {
-				counts.top.turn()
-			}
-		}
+	for _, counts := range n.limits.Load().counts {
+		counts.top.turn()
 	}
 }
 

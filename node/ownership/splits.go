@@ -9,7 +9,7 @@ import (
 // other one gives the partition up, and puts what it has spent into a stash, which it sends to the holder to
 // be merged. docs/splits.md explains what is merged.
 //
-// A merge is idempotent, so the rule is to send whatever might be missing, and to drop nothing early. A replica from
+// A merge is idempotent, so a node sends every bucket that the owner might lack. A replica from
 // disk, or from a node that is out, goes to the owner before it is dropped or replaced. A stash stays after its delivery
 // until the owner has had the time to replicate and save it, and is sent again if a node fails meanwhile.
 
@@ -38,8 +38,9 @@ func (m *Machine) Replacing(from uint64, i int, e Epoch) []Effect {
 	if p := &m.parts[i]; m.TakesBase(from, i, e) && (p.kept || p.version.Epoch != e) {
 		m.retire(i)
 		m.sendStash(i)
+		return m.finish()
 	}
-	return m.finish()
+	return nil
 }
 
 // distrust notes what may have been lost with a member that is out.
@@ -149,8 +150,8 @@ func (m *Machine) prevail(i int, x *member) {
 	}
 }
 
-// TakesBase reports whether a boot that holds a partition in an epoch may hand it over to this node. If so,
-// it may also send its writer first.
+// TakesBase reports whether a boot that holds a partition in an epoch may replace the replica here, or hand
+// the partition over to this node.
 func (m *Machine) TakesBase(from uint64, i int, e Epoch) bool {
 	p := &m.parts[i]
 	return m.Hears(from) && !p.role.holds() && !p.last.After(e)
