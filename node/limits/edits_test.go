@@ -31,6 +31,19 @@ func TestNewestEditWinsAfterASplit(t *testing.T) {
 	})
 }
 
+// A bucket adopts only a rule with a higher version, so the winner of two simultaneous edits needs one.
+func TestSimultaneousEditsHaveDifferentVersions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := NewRegistry(RegistryConfig{Node: "node-1"}), NewRegistry(RegistryConfig{Node: "node-2"})
+		for range 5000 {
+			time.Sleep(time.Second)
+			if va, vb := mustPut(t, a, "rate: 1/s").Version, mustPut(t, b, "rate: 2/s").Version; va == vb {
+				t.Fatalf("both edits have the version %d", va)
+			}
+		}
+	})
+}
+
 func TestRuleIsDatedByItsPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRegistry(RegistryConfig{})

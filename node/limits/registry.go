@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -290,12 +290,15 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	return made, nil
 }
 
-// next returns a version that is higher than all that this node knows. It is at least the Unix time in microseconds,
-// so that of two edits on the sides of a network partition the newer one wins. A random part keeps edits at the same
-// moment apart.
+// nodeMask has the low bits of a version, which are a hash of the node's id. So nodes that edit at the same moment give
+// their edits different versions, and a bucket can tell which rule is the newer one.
+const nodeMask = 1<<12 - 1
+
+// next returns a version that is higher than all that this node knows. It is the Unix time in microseconds, rounded up
+// to 4 ms, so that of two edits on the sides of a network partition the newer one wins.
 func (r *Registry) next() (uint64, error) {
 	now := min(max(time.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
-	version := max(r.version+1, uint64(now)) + rand.Uint64N(256)
+	version := (max(r.version, uint64(now)) | nodeMask) + 1 + xxhash.Sum64String(r.config.Node)&nodeMask
 	if version > maxVersion {
 		return 0, errors.New("the version numbers of edits are used up: stop all nodes, then start them again")
 	}
