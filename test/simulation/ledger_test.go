@@ -124,7 +124,8 @@ func (l *ledger) withPrepaid(st bucket.State) bucket.State {
 	return joined[0]
 }
 
-// copies returns by key what all memories and disks hold.
+// copies returns by key what the memories of running nodes and the disks of stopped ones hold. A running node does not
+// read its disk again: its next snapshot replaces what it has dropped from memory.
 func (c *cluster) copies() map[string][]bucket.State {
 	synctest.Wait()
 	all := map[string][]bucket.State{}
@@ -139,8 +140,7 @@ func (c *cluster) copies() map[string][]bucket.State {
 			for p := range kept {
 				add(p)
 			}
-		}
-		if m.disk != nil {
+		} else if m.disk != nil {
 			_, err := m.disk.ReadBuckets(add)
 			c.must(err)
 		}
