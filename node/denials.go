@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -18,6 +19,7 @@ import (
 type denials struct {
 	seed  maphash.Seed
 	start time.Time
+	empty atomic.Int64 // from then on all entries have expired, so an allowed operation need not look for one
 	sets  [1 << 12]denialSet
 }
 
@@ -72,10 +74,20 @@ func (e *denial) covers(l bucket.Limit, cost int64, now time.Duration) bool {
 	return e != nil && now < e.expires && cost >= e.cost && l.Burst() <= e.burst
 }
 
-func (e *denial) extend(now time.Duration) { e.expires = min(now+denialTTL, e.retry) }
+// extend keeps an entry for another denialTTL. The caller holds the lock of its set.
+func (d *denials) extend(e *denial, now time.Duration) {
+	e.expires = min(now+denialTTL, e.retry)
+	for empty := d.empty.Load(); empty < int64(e.expires); empty = d.empty.Load() {
+		d.empty.CompareAndSwap(empty, int64(e.expires+denialTTL)) // with a margin, so that it is rarely written
+	}
+}
 
 // add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
 func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
+	now := at.Sub(d.start)
+	if o.Allowed && int64(now) >= d.empty.Load() {
+		return
+	}
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +98,6 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	if o.Allowed || !op.Consumes() {
 		return
 	}
-	now := at.Sub(d.start)
 	next := denial{hash: hash, burst: t.Limit.Burst(), cost: t.Cost, retry: math.MaxInt64}
 	if o.RetryAfter != bucket.Never {
 		next.retry = now + min(o.RetryAfter, math.MaxInt64-now)
@@ -103,7 +114,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 		}
 		*e = next
 	}
-	e.extend(now)
+	d.extend(e, now)
 }
 
 // has reports whether the bucket of a take has denied the same or a smaller cost within denialTTL, and would
@@ -133,7 +144,7 @@ func (d *denials) repeat(t *bucket.Take) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Limit, t.Cost, now) {
-		e.extend(now)
+		d.extend(e, now)
 	}
 }
 

@@ -85,7 +85,8 @@ func (s *Server) decide(
 		results[i] = &messages[i]
 		results[i].Id = m.GetId()
 		var err error
-		if a.checks, err = requestOf(m).Append(a.checks, client); err != nil {
+		r := requestOf(m)
+		if a.checks, err = r.Append(a.checks, client); err != nil {
 			results[i].Error = errorOf(err)
 		}
 		for len(a.places) < len(a.checks) {
@@ -120,8 +121,8 @@ func (a *asked) drop() {
 	askeds.Put(a)
 }
 
-func requestOf(m *tokenringv1.CheckRequest) *request.Request {
-	r := &request.Request{
+func requestOf(m *tokenringv1.CheckRequest) request.Request {
+	r := request.Request{
 		Limit: m.GetLimit(), Key: m.Key, Cost: m.Cost, Charge: m.GetCharge(), Burst: m.Burst, Concurrent: m.Concurrent,
 		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(),
 	}

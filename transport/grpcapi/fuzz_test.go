@@ -60,7 +60,7 @@ func FuzzBatch(f *testing.F) {
 		}
 		wantAsLibrary(t, data, batch)
 		for _, m := range batch.GetChecks() {
-			checks, err := requestOf(m).Append(nil, identity.Client{Trusted: true})
+			checks, err := new(requestOf(m)).Append(nil, identity.Client{Trusted: true})
 			if err != nil && (len(checks) > 0 || request.AsError(err).Message == "") {
 				t.Errorf("%v asks for %v and gets %v", m, checks, err)
 			}
