@@ -56,6 +56,27 @@ func TestRuleIsDatedByItsPeriod(t *testing.T) {
 	})
 }
 
+// An override with another number must not bring back what an idle key had used before the period was shortened.
+func TestOverrideIsDatedByItsPeriod(t *testing.T) {
+	for override, key := range map[string]string{"vip": "vip", "10.0.0.0/8": "10.1.2.3"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := NewRegistry(RegistryConfig{})
+			first := mustPut(t, r, "quota: 5/hour").Since
+			put := func(body string) int64 {
+				time.Sleep(3 * time.Hour)
+				must(t, r.PutOverride("", ID{"api", override}, []byte(body)))
+				return r.Set().Resolve("api", key).Since
+			}
+			if added, raised := put("quota: 7/hour"), put("quota: 9/hour"); added != first || raised != first {
+				t.Errorf("%s: since %d and %d, want %d", override, added, raised, first)
+			}
+			if got := put("quota: 9/1m"); got != time.Now().UnixNano() {
+				t.Errorf("%s: since %d for another period, want the time of that edit", override, got)
+			}
+		})
+	}
+}
+
 func TestClonesOfATableStayApart(t *testing.T) {
 	tables, models := []overrideTable{{}}, []map[string]*override{{}}
 	for i := range 40 {

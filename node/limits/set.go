@@ -112,7 +112,7 @@ func (s *Set) With(entries []Entry) *Set {
 		}
 	}
 	for name, keys := range changed {
-		next.limits[name].build(s.onFailure, keys)
+		next.limits[name].build(s, keys)
 	}
 	for name, l := range next.limits {
 		if l.rule != nil {
@@ -160,14 +160,14 @@ func (l *limit) account(e *Entry, n int) {
 	l.countDemand(e, n)
 }
 
-// build makes the rules for the changed keys, or for all keys if the limit itself has changed.
-func (l *limit) build(onFailure Policy, changed []string) {
+// build makes the rules for the changed keys, or for all keys if the limit itself has changed. Before is the set
+// without these changes.
+func (l *limit) build(before *Set, changed []string) {
 	if slices.Contains(changed, "") {
-		before := l.rule
 		l.rule = nil
 		if !l.entry.Deleted {
-			l.rule = l.entry.ruleFor(&l.entry, onFailure)
-			l.rule.keepSince(before)
+			l.rule = l.entry.ruleFor(&l.entry, before.onFailure)
+			l.rule.keepSince(before.Resolve(l.entry.Limit, ""))
 		}
 	}
 	if slices.ContainsFunc(changed, func(key string) bool { return key == "" || l.isAlias(key) || l.aliasesOf(key) != nil }) {
@@ -182,13 +182,13 @@ func (l *limit) build(onFailure Policy, changed []string) {
 		changed = slices.Collect(l.overrides.keys) // a changed network may contain any of them
 	}
 	for _, key := range changed {
-		l.overrides.set(key, &override{entry: l.overrides.get(key).entry, rule: l.ruleOf(key, onFailure)})
+		l.overrides.set(key, &override{entry: l.overrides.get(key).entry, rule: l.ruleOf(key, before)})
 	}
 	l.overrides.settle()
 	if l.networks != nil && ofNetworks {
 		l.networks = networksIn(l.overrides) // with the new rules
 		for p := range l.networks.covers {
-			rule := l.ruleOf(p.String(), onFailure)
+			rule := l.ruleOf(p.String(), before)
 			l.networks.rules[p] = &rule
 		}
 	}
@@ -201,7 +201,7 @@ func (l *limit) counts(e *Entry) bool {
 }
 
 // ruleOf returns the rule for a key, by the limit and all overrides that match the key.
-func (l *limit) ruleOf(key string, onFailure Policy) Rule {
+func (l *limit) ruleOf(key string, before *Set) Rule {
 	terms, version := &l.entry.Terms, l.entry.Version
 	found, since := false, l.entry.Time*int64(time.Second)
 	if l.rule != nil {
@@ -216,8 +216,9 @@ func (l *limit) ruleOf(key string, onFailure Policy) Rule {
 		version += o.entry.Version
 		since = max(since, o.entry.Time*int64(time.Second))
 	}
-	rule := *terms.ruleFor(&l.entry, onFailure)
+	rule := *terms.ruleFor(&l.entry, before.onFailure)
 	rule.Version, rule.Since = version, since
+	rule.keepSince(before.Resolve(l.entry.Limit, key))
 	return rule
 }
 
