@@ -2,9 +2,15 @@ package datadir
 
 import (
 	"encoding/binary"
+	"maps"
+	"math"
 	"os"
 	"reflect"
+	"slices"
 	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // The files below testdata were written when the format was new. Every release has to read them: if this test
@@ -59,5 +65,35 @@ func TestUnknownRecordsAndFields(t *testing.T) {
 	}
 	if kept := aside(t, d.config.Path); len(kept) > 0 {
 		t.Errorf("set aside as damaged: %q", kept)
+	}
+}
+
+// The file has three copies of the same keys, as partitions 0 to 2. The first is the oldest, and the others went on from
+// it on two sides of a network partition:
+//
+//	        oldest        one side      other side
+//	quota   takes 400     takes 50      takes 7, refunds 100
+//	reset   takes 400     resets        -
+//	leases  acquires 1, 2 releases 1    acquires 3
+func TestFirstLedgers(t *testing.T) {
+	m := newMachine()
+	c := m.config(t.TempDir())
+	if err := os.CopyFS(c.Path, os.DirFS("testdata/ledgers")); err != nil {
+		t.Fatal(err)
+	}
+	copies, _ := read(t, open(t, c))
+	s := bucket.New(bucket.Config{Clock: bucket.NewClock(func() time.Time { return m.Wall })})
+	for _, p := range slices.Concat(copies, copies) {
+		if inexact := s.Join(0, p.Buckets); inexact > 0 {
+			t.Errorf("%d buckets of copy %d have lost their writers", inexact, p.Number)
+		}
+	}
+	merged, _ := s.Export(0, -1, math.MaxInt, nil)
+	used := map[string]int64{}
+	for _, st := range merged {
+		used[st.Key] = st.Deficit
+	}
+	if want := map[string]int64{"quota": 357, "reset": 0, "leases": 2}; !maps.Equal(used, want) {
+		t.Errorf("used: %v, want %v", used, want)
 	}
 }
