@@ -1,16 +1,23 @@
 package test
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
 	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/transport/client"
 )
 
 const onceLimits = "limits: [{name: quota, quota: 1000/876000h}, {name: local, rate: 0, burst: 1000, on_failure: local}]"
@@ -67,6 +74,106 @@ func callDuringStall(t *testing.T, n *harness.Node, stall, resume func()) {
 		quota, local := mustCheck(t, n, harness.Check{Limit: "quota", Key: key}, 0), mustCheck(t, n, harness.Check{Limit: "local", Key: key}, 0)
 		if envoy := hits(key, 0); quota.Used != 593 || local.Remaining != 970 || !strings.Contains(envoy, `"limitRemaining":40,`) {
 			t.Errorf("%+v, %+v, %s: want 593 used, 970 and 40 remaining", quota, local, envoy)
+		}
+	}
+}
+
+// The Go client goes on with other nodes while the owner stalls, and sends them no charge or take of a quota again.
+func TestGoClientCountsOnce(t *testing.T) {
+	long.Only(t)
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits})
+	c.WaitSettled(true)
+	cl, owner := goClient(t, 2*time.Second, c.Nodes()...), c.Nodes()[0]
+	var keys []string
+	for i := 0; len(keys) < 16; i++ {
+		if a, err := cl.Allow(inTime(t), "quota", fmt.Sprint(i)); err != nil {
+			t.Fatal(err)
+		} else if a.Node == owner.ID && !a.Degraded {
+			keys = append(keys, a.Key)
+		}
+	}
+	owner.Stop()
+	var calls sync.WaitGroup
+	for _, key := range keys {
+		for _, check := range []client.Check{{Limit: "quota", Key: key, Cost: 100, Charge: true}, {Limit: "quota", Key: key, Cost: 10}} {
+			calls.Go(func() {
+				if a, err := cl.Check(inTime(t), check); err != nil || !a.Allowed {
+					t.Errorf("%+v: %+v, %v", check, a, err)
+				}
+			})
+		}
+	}
+	calls.Wait()
+	owner.Continue()
+	for _, key := range keys {
+		var used int64
+		wait.For(t, harness.Slow, "the charge of key "+key, func() bool {
+			owed := slices.ContainsFunc(c.Nodes(), func(n *harness.Node) bool { return n.Metric("tokenring_owed_operations") > 0 })
+			used = mustCheck(t, owner, harness.Check{Limit: "quota", Key: key}, 0).Used
+			return !owed && used > 100
+		})
+		if used != 101 && used != 111 { // a take that the policy allow has answered need not count
+			t.Errorf("key %s has used %d tokens, want 101 or 111", key, used)
+		}
+	}
+}
+
+// goClient returns a started client that fails if no node answers.
+func goClient(t *testing.T, timeout time.Duration, nodes ...*harness.Node) *client.Client {
+	t.Helper()
+	config := client.Config{Timeout: timeout, OnFailure: client.Fail}
+	for _, n := range nodes {
+		config.Addrs = append(config.Addrs, n.GRPC)
+	}
+	cl, err := client.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cl.Start()
+	t.Cleanup(func() { cl.Close(context.Background()) })
+	return cl
+}
+
+// Each way to call a node returns the period of a quota, takes it in a refund, and refuses a text that is none.
+func TestPeriodThroughEachCaller(t *testing.T) {
+	n := harness.Start(t, harness.Config{Nodes: 1, Flags: patient, Limits: onceLimits}).Nodes()[0]
+	cl := goClient(t, harness.Slow, n)
+	for key, call := range map[string]func(key string, cost int64, period string) (harness.Answer, error){
+		"http": func(key string, cost int64, period string) (harness.Answer, error) {
+			return n.Check(inTime(t), harness.Check{Limit: "quota", Key: key, Cost: &cost, Period: period})
+		},
+		"grpc": func(key string, cost int64, period string) (harness.Answer, error) {
+			a, err := cl.Check(inTime(t), client.Check{Limit: "quota", Key: key, Cost: cost, Period: period})
+			return harness.Answer{Used: a.Used, Period: a.Period}, err
+		},
+		"command": func(key string, cost int64, period string) (a harness.Answer, err error) {
+			out, _ := exec.Command(harness.Binary(t), "check", key, "--addr", n.HTTP, "--limit", "quota",
+				fmt.Sprint("--cost=", cost), "--period", period, "-o", "json").CombinedOutput()
+			if json.Unmarshal(out, &a) != nil || a.Error != nil {
+				err = errors.New(string(out))
+			}
+			return a, err
+		},
+	} {
+		estimate, err := call(key, 500, "")
+		if err != nil || estimate.Used != 500 || estimate.Period == "" {
+			t.Fatalf("%s: %+v, %v, want 500 used and a period", key, estimate, err)
+		}
+		other := bucket.PeriodID(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()).String()
+		for _, c := range []struct {
+			cost        int64
+			period, err string
+			used        int64
+		}{
+			{-100, other, "", 500},
+			{-100, "2026-12", "is not the id of a period", 0},
+			{-100, estimate.Period + strings.Repeat("z", 100), "is not the id of a period", 0},
+			{100, estimate.Period, "only a refund can name a period", 0},
+			{-100, estimate.Period, "", 400},
+		} {
+			if a, err := call(key, c.cost, c.period); a.Used != c.used || (err != nil) != (c.err != "") || !strings.Contains(fmt.Sprint(err), c.err) {
+				t.Errorf("%s: cost %d in %.20q: %d used, error %v, want %d and %q", key, c.cost, c.period, a.Used, err, c.used, c.err)
+			}
 		}
 	}
 }

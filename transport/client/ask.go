@@ -53,6 +53,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	refunds := slices.ContainsFunc(g.open, func(at int) bool { return checks[at].Cost < 0 })
 	open = g.open
 	var tried []*link
+	var doubtful []int // places of checks that a node may have applied
 	for range len(c.links) + 1 {
 		l, pace := g.first, &c.router.turns
 		if l != nil {
@@ -69,16 +70,22 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 		}
 		asked := time.Now()
 		var err error
-		open, err = l.ask(ctx, left, checks, answers, open)
+		open, err = l.ask(ctx, left, withPeeks(checks, doubtful), answers, open)
 		pace.learn(time.Since(asked))
-		switch {
-		case err == nil, ctx.Err() != nil:
-			return open
-		case refunds && !errors.Is(err, mux.ErrDown):
-			return open // tokens may have been put back already, and doing so twice would allow too much
-		case !errors.Is(err, mux.ErrLost): // if it was lost, the node may only have restarted
+		sent := errors.Is(err, mux.ErrLost) || errors.Is(err, mux.ErrLate)
+		// Tokens may have been put back already, and doing so twice would allow too much.
+		if err == nil || ctx.Err() != nil || sent && refunds {
+			break
+		}
+		if sent {
+			doubtful = c.addDoubtful(doubtful, checks, open)
+		}
+		if !errors.Is(err, mux.ErrLost) && !errors.Is(err, mux.ErrUnread) { // otherwise the node may only have restarted
 			tried = append(tried, l)
 		}
+	}
+	if len(doubtful) > 0 {
+		c.answerFromPeeks(checks, answers, doubtful)
 	}
 	return open
 }

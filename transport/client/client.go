@@ -30,8 +30,16 @@
 // Any node answers for any key. The client learns which node decides for a key, and asks that one. For other
 // keys it asks the nodes in turn. Another node is asked for the missing answers if a node cannot be reached, if
 // its stream ends, or if it does not answer within a quarter of Config.Timeout. Calls avoid such a node until it
-// is heard from again. A check whose answer was lost may have taken its tokens. So asking again can take them
-// twice, but never allows more than the limit. A check that puts tokens back is not sent again.
+// is heard from again.
+//
+// A check whose answer was lost may have been applied. What the client does then depends on the check:
+//
+//   - A charge, or a take of a limit that earlier answers have shown to be a quota, is not sent again. The client
+//     reads the bucket at another node, and answers from that with Degraded set. If the owner of the key is
+//     unreachable too, it allows the check unless Config.OnFailure is Deny.
+//   - A refund is not sent again either. Config.OnFailure answers.
+//   - Other checks are sent again. That can take tokens of a rate twice until they refill, or a second slot until
+//     its lease expires, but never allows more than the limit.
 //
 // If no node answers in time, Config.OnFailure decides. By default, the check is allowed.
 //
@@ -210,6 +218,7 @@ type Client struct {
 	links   []*link
 	next    atomic.Uint64 // counts calls, to choose the link whose turn it is
 	router  router
+	quotas  quotas
 	started atomic.Bool
 	settled chan struct{} // closed when one node is connected, or when all attempts have failed
 	settle  func()        // closes settled

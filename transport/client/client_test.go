@@ -31,6 +31,8 @@ type fakeNode struct {
 	messages atomic.Int64
 	last     atomic.Pointer[tokenringv1.CheckRequest]
 	restarts atomic.Int64 // streams that end instead of an answer
+	farewell string       // the message with which they end
+	spent    atomic.Int64 // sum of all costs
 	stopped  sync.RWMutex // locked while the node is stopped
 }
 
@@ -48,7 +50,7 @@ func (n *fakeNode) CheckStream(s grpc.BidiStreamingServer[tokenringv1.CheckBatch
 		n.messages.Add(1)
 		resp := n.answerAll(req)
 		if n.restarts.Add(-1) >= 0 {
-			return status.Error(codes.Unavailable, "restarting")
+			return status.Error(codes.Unavailable, cmp.Or(n.farewell, "restarting"))
 		}
 		if err := s.Send(resp); err != nil {
 			return err
@@ -62,6 +64,7 @@ func (n *fakeNode) answerAll(req *tokenringv1.CheckBatchRequest) *tokenringv1.Ch
 	resp := &tokenringv1.CheckBatchResponse{}
 	for _, r := range slices.Backward(req.Checks) {
 		n.last.Store(r)
+		n.spent.Add(r.GetCost())
 		resp.Results = append(resp.Results, n.answer(r))
 	}
 	return resp
@@ -88,6 +91,8 @@ func (n *fakeNode) answer(r *tokenringv1.CheckRequest) *tokenringv1.CheckRespons
 		a.Allowed, a.Degraded, a.RetryAfterMs, a.Remaining, a.ResetAfterMs = false, true, 1000, 0, 0
 	case "shadow":
 		a.ShadowDenied = true
+	case "quota", "shadow quota":
+		a.Kind, a.Remaining, a.ShadowDenied = tokenringv1.Kind_QUOTA, 10, r.Limit == "shadow quota" && r.GetCost() > 10
 	case "apo":
 		return &tokenringv1.CheckResponse{Id: r.Id, Error: &tokenringv1.Error{Code: "unknown_limit", Message: "no such limit"}}
 	case "a b":

@@ -42,6 +42,7 @@ type link struct {
 	addr    string
 	conn    *grpc.ClientConn
 	learned func(a *Answer, from *link) // called with each answer
+	quotas  *quotas
 
 	node   atomic.Pointer[string] // id of the node at the end of the stream; nil if that is not known
 	direct pace                   // of answers to checks for which this node decides
@@ -74,7 +75,7 @@ func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	l := &link{addr: addr, conn: conn, born: time.Now(), learned: c.learn}
+	l := &link{addr: addr, conn: conn, born: time.Now(), learned: c.learn, quotas: &c.quotas}
 	l.Mux = mux.New(mux.Config[*tokenringv1.CheckRequest, *tokenringv1.CheckResponse]{
 		Open: func(ctx context.Context) (mux.Stream[*tokenringv1.CheckRequest, *tokenringv1.CheckResponse], error) {
 			s, err := l.open(ctx)
@@ -117,6 +118,7 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 		if answered[i] {
 			answers[at] = answerOf(responses[i])
 			l.learned(&answers[at], l)
+			l.quotas.learn(&checks[at], &answers[at])
 		} else {
 			missing = append(missing, at)
 		}
@@ -185,6 +187,9 @@ func (s *stream) Recv() ([]*tokenringv1.CheckResponse, error) {
 	r, err := s.BidiStreamingClient.Recv()
 	if err != nil {
 		s.link.fail(reason(err))
+		if status.Convert(err).Message() == tokenringv1.StoppingMessage {
+			err = mux.ErrUnread
+		}
 		return nil, err
 	}
 	s.link.hear()

@@ -65,7 +65,7 @@ func (s *Server) CheckStream(stream checkStream) error {
 	select {
 	case err = <-read:
 	case <-s.leaving.Done():
-		err = status.Error(codes.Unavailable, "the node is stopping: open another stream")
+		err = status.Error(codes.Unavailable, tokenringv1.StoppingMessage)
 	case <-c.stuck:
 		// The writer is stuck in sending until this method returns. Then it takes the remaining results, so
 		// that end can finish.

@@ -23,7 +23,7 @@
 // stream cannot be opened, the mux is down: all questions that wait fail at once with ErrDown, and so do new
 // ones until an attempt in the background succeeds. If a stream ends, questions that were sent and not
 // answered fail with ErrLost, and the other side may have acted on them. Questions that are still queued are
-// sent on the next stream.
+// sent on the next stream. If Recv returns ErrUnread, the unanswered questions fail with that instead of ErrLost.
 package mux
 
 import (
@@ -40,6 +40,7 @@ import (
 var (
 	ErrDown   = errors.New("not connected")                     // the question was not sent
 	ErrClosed = errors.New("closed")                            // the question was not sent
+	ErrUnread = errors.New("stream ended by the other side")    // the other side has not acted on the question
 	ErrLost   = errors.New("connection lost before the answer") // the other side may have acted on the question
 	ErrLate   = errors.New("no answer in time")                 // the other side may have acted on the question
 )

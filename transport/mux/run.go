@@ -2,6 +2,7 @@ package mux
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"runtime"
 	"time"
@@ -37,12 +38,15 @@ func (m *Mux[Q, A]) serve(ctx context.Context) bool {
 	}
 	m.enter(up, nil, nil)
 	m.config.OnState(true)
-	read := make(chan struct{})
+	read, unanswered := make(chan struct{}), ErrLost
 	m.running.Go(func() {
 		defer close(read)
 		defer cancel()
 		for {
 			answers, err := s.Recv()
+			if errors.Is(err, ErrUnread) {
+				unanswered = ErrUnread
+			}
 			if err != nil {
 				return
 			}
@@ -53,7 +57,7 @@ func (m *Mux[Q, A]) serve(ctx context.Context) bool {
 	m.write(ctx, s)
 	// Answers that arrived before the stream ended still count.
 	<-read
-	m.enter(connecting, nil, ErrLost)
+	m.enter(connecting, nil, unanswered)
 	m.config.OnState(false)
 	return true
 }

@@ -6,3 +6,7 @@ package tokenringv1
 // out which of their streams leads to the node that decides for a key, since each answer names that node. Older
 // nodes do not send it.
 const NodeHeader = "tokenring-node"
+
+// StoppingMessage is the message of the status UNAVAILABLE with which a node ends CheckStream at a graceful stop. The
+// node has applied none of the checks that it has not answered, so they can be sent again.
+const StoppingMessage = "the node is stopping: open another stream"

@@ -1,0 +1,45 @@
+package client
+
+import (
+	"slices"
+	"testing"
+
+	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+)
+
+// A node applies some checks, and its stream ends before the answers. Its quotas have 10 tokens left.
+func TestLostAnswers(t *testing.T) {
+	quota, shadow := Check{Limit: "quota", Cost: 6}, Check{Limit: "shadow quota", Cost: 11}
+	for name, test := range map[string]struct {
+		checks   []Check
+		farewell string
+		sent     int64
+		allowed  []bool
+	}{
+		"a charge":                 {[]Check{{Limit: "half", Cost: 6, Charge: true}}, "", 1, []bool{true}},
+		"takes of a quota":         {[]Check{quota, quota}, "", 1, []bool{true, false}},
+		"a quota in shadow mode":   {[]Check{shadow}, "", 1, []bool{true}},
+		"a rate":                   {[]Check{{Limit: "api", Cost: 6}}, "", 2, []bool{true}},
+		"a quota at a clean stop":  {[]Check{quota}, tokenringv1.StoppingMessage, 2, []bool{true}},
+		"a refund at a clean stop": {[]Check{{Limit: "quota", Cost: -6}}, tokenringv1.StoppingMessage, 2, []bool{true}},
+	} {
+		n := &fakeNode{name: "a", farewell: test.farewell}
+		addr, _ := serve(t, listen(t, "127.0.0.1:0"), n)
+		c := start(t, patient(addr))
+		if _, err := c.CheckAll(t.Context(), test.checks); err != nil {
+			t.Fatal(err)
+		}
+		costs := n.spent.Swap(0)
+		n.restarts.Store(1)
+		answers, err := c.CheckAll(t.Context(), test.checks)
+		var allowed []bool
+		for _, a := range answers {
+			if allowed = append(allowed, a.Allowed); a.Degraded != (test.sent == 1) || a.Node != "a" {
+				t.Errorf("%s: %+v, want an answer of the node that is degraded if it comes from a peek", name, a)
+			}
+		}
+		if sent := n.spent.Load() / costs; err != nil || sent != test.sent || !slices.Equal(allowed, test.allowed) {
+			t.Errorf("%s: sent %d times, allowed %v, error %v, want %d times and %v", name, sent, allowed, err, test.sent, test.allowed)
+		}
+	}
+}
