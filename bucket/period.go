@@ -106,6 +106,8 @@ func parsePeriod(s string) (Period, error) {
 // A span is one period, in Unix nanoseconds. It ends before end.
 type span struct{ begin, end int64 }
 
+func (s span) has(t int64) bool { return s.begin <= t && t < s.end }
+
 // spans has the last span that was asked for, by calendar Period. To find one takes ten times as long as a
 // decision, and nearly all checks ask for the present one.
 var spans sync.Map
@@ -120,7 +122,7 @@ func (p Period) at(t int64) span {
 		return span{t - since, t - since + int64(p.every)}
 	}
 	if last, ok := spans.Load(p); ok {
-		if s := last.(span); s.begin <= t && t < s.end {
+		if s := last.(span); s.has(t) {
 			return s
 		}
 	}

@@ -12,23 +12,53 @@ type Usage struct {
 	Period PeriodID
 }
 
-// A PeriodID names a period by a time just after its begin, in Unix nanoseconds. So of the current periods of several
-// quotas, the greatest id names them all. Zero names none.
+// A PeriodID names a period by a time in its first millisecond, in Unix nanoseconds. So of the current periods of several
+// quotas, the greatest id names them all. The low bits have the length of the period, since the quota may have another
+// one when the id comes back. Zero names none.
 type PeriodID int64
 
-// PeriodAt returns the id of the period of a quota in which a time lies.
-func (l Limit) PeriodAt(t time.Time) PeriodID {
-	return PeriodID(l.kind.Value().period.at(t.UnixNano()).begin + 1)
+const (
+	// The length is a count of one of lengthUnits, rounded up. The largest one stands for any longer period.
+	lengthMask = 1<<19 - 1
+	mostUnits  = lengthMask / int64(len(lengthUnits))
+	// earliestID is before the time of any working clock. So a cut id or a word is no period.
+	earliestID = int64(10 * 365 * 24 * time.Hour)
+)
+
+var lengthUnits = [...]time.Duration{time.Millisecond, time.Second, time.Minute, time.Hour}
+
+func (s span) id() PeriodID {
+	length := int64(lengthMask)
+	for i, unit := range lengthUnits {
+		if count := (s.end-s.begin-1)/int64(unit) + 1; count <= mostUnits {
+			length = count*int64(len(lengthUnits)) + int64(i)
+			break
+		}
+	}
+	begin := max(s.begin, earliestID)
+	return PeriodID(begin + (length-begin)&lengthMask)
 }
 
-// Misses reports whether the take is a refund for another period of the quota l than the one at now. It then
+// endedBy reports whether the period was over at a time, or in its last millisecond.
+func (p PeriodID) endedBy(t int64) bool {
+	length, units := int64(p&lengthMask), int64(len(lengthUnits))
+	return length != lengthMask && t-int64(p)+lengthMask >= length/units*int64(lengthUnits[length%units])
+}
+
+// PeriodAt returns the id of the period of a quota in which a time lies.
+func (l Limit) PeriodAt(t time.Time) PeriodID { return l.kind.Value().period.at(t.UnixNano()).id() }
+
+// Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
 // changes nothing.
 func (t *Take) Misses(l Limit, now time.Time) bool {
 	if t.Period == 0 || t.Op() != OpRefund || !l.IsQuota() {
 		return false
 	}
 	present := l.kind.Value().period.at(now.UnixNano())
-	return int64(t.Period) < present.begin || int64(t.Period) >= present.end
+	if t.Period != present.id() && t.Since > int64(t.Period) && present.has(t.Since) {
+		return t.Period.endedBy(t.Since) // otherwise the edit has carried its usage into this period
+	}
+	return !present.has(int64(t.Period))
 }
 
 // misses is Misses for the limit and period of a bucket.
@@ -50,7 +80,5 @@ func (p PeriodID) String() string {
 // ParsePeriodID reads a text that [PeriodID.String] has returned for a period, and reports whether it is one.
 func ParsePeriodID(s string) (PeriodID, bool) {
 	n, err := strconv.ParseInt(strings.TrimPrefix(s, "p"), 36, 64)
-	// Periods begin in 1970 or, by any working clock, years later. So a cut id or a word is no period.
-	const earliest = int64(10 * 365 * 24 * time.Hour)
-	return PeriodID(n), err == nil && (n == 1 || n > earliest) && PeriodID(n).String() == s
+	return PeriodID(n), err == nil && n >= earliestID && PeriodID(n).String() == s
 }

@@ -6,6 +6,7 @@
 package decisions
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -31,6 +32,7 @@ type Step struct {
 
 	Edited time.Duration // after Start, when Rule was made; 0 if that is not known
 	Period time.Duration // after Start, a time in the period that a refund names; 0 for none
+	Named  string        // kind of the quota that had this period, if that is not Kind
 }
 
 // A Rule is a limit: a bucket holds up to Burst tokens, and gets Tokens of them back every Per.
@@ -43,9 +45,16 @@ type Rule struct {
 // Take returns the step's check of a bucket.
 func (s Step) Take(name, key string) (bucket.Take, error) {
 	l, err := bucket.LimitOf(s.Kind, s.Rule.Tokens, s.Rule.Per, s.Rule.Burst)
+	var period bucket.PeriodID
+	if s.Period != 0 && err == nil {
+		var named bucket.Limit
+		if named, err = bucket.LimitOf(cmp.Or(s.Named, s.Kind), 0, 0, 1); err == nil {
+			period = named.PeriodAt(Start.Add(s.Period))
+		}
+	}
 	return bucket.Take{
 		Name: name, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
-		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: bucket.PeriodID(unixAfterStart(s.Period)),
+		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: period,
 	}, err
 }
 

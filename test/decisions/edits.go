@@ -39,5 +39,18 @@ func edits() []Case {
 			{Kind: minutes, Rule: burst(10), Cost: 10, After: minute, Want: yes(10, 0, minute)},
 			{Kind: minutes, Rule: burst(10), Cost: -9, Period: us, Want: yes(10, 0, minute)},
 		}},
+		{"a refund follows its usage into a shortened period, and no further", []Step{
+			{Kind: hours, Rule: burst(100), Version: 1, Cost: 80, Want: yes(100, 20, time.Hour)},
+			{Kind: minutes, Rule: burst(100), Version: 2, Edited: 5 * minute, After: 5 * minute, Cost: -30, Period: us, Named: hours, Want: yes(100, 50, minute)},
+			{Kind: minutes, Rule: burst(100), Version: 2, Edited: 5 * minute, After: minute, Cost: 60, Want: yes(100, 40, minute)},
+			{Kind: minutes, Rule: burst(100), Version: 2, Edited: 5 * minute, Cost: -30, Period: us, Named: hours, Want: yes(100, 40, minute)},
+		}},
+		{"a lengthened period takes no refund for one that had ended before", []Step{
+			{Kind: minutes, Rule: burst(100), Version: 1, Cost: 80, Want: yes(100, 20, minute)},
+			{Kind: minutes, Rule: burst(100), Version: 1, After: minute, Cost: 90, Want: yes(100, 10, minute)},
+			{Kind: hours, Rule: burst(100), Version: 2, Edited: minute, Cost: -80, Period: us, Named: minutes, Want: yes(100, 10, 59*minute)},
+			{Kind: hours, Rule: burst(100), Version: 2, Edited: minute, Cost: -5, Period: minute, Named: minutes, Want: yes(100, 15, 59*minute)},
+			{Kind: hours, Rule: burst(100), Version: 2, Edited: minute, Cost: -5, Period: minute, Want: yes(100, 20, 59*minute)},
+		}},
 	}
 }
