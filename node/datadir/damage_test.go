@@ -139,7 +139,7 @@ func TestDamagedFileSurvivesACrash(t *testing.T) {
 }
 
 // A log keeps all records whose bytes are whole, and those that are added later. A record that is cut off at
-// the end is not worth a word.
+// the end gets a warning, but the file is not set aside.
 func TestDamagedLog(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	d := open(t, newMachine().config(t.TempDir()))
@@ -182,6 +182,20 @@ func TestDamagedLog(t *testing.T) {
 				t.FailNow()
 			}
 		}
+	}
+}
+
+func TestTruncatedLogWarns(t *testing.T) {
+	var said bytes.Buffer
+	c := newMachine().config(t.TempDir())
+	c.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	d := open(t, c)
+	appendTo(t, openLog(t, d), "first", "second")
+	if err := os.Truncate(d.path("edits"), openLog(t, d).Size()-3); err != nil || said.Len() > 0 {
+		t.Fatal(err, said.String())
+	}
+	if checkLog(t, openLog(t, d), "first"); !strings.Contains(said.String(), "is cut off") {
+		t.Errorf("no warning in %q", &said)
 	}
 }
 
