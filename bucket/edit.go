@@ -34,10 +34,12 @@ func (s *shard) adopt(i int, t *Take, now moment) {
 func (b *entry) adopt(t *Take, now moment) {
 	r, l := b.rule.Value(), t.Limit
 	edit := now
-	if t.dated(now) && l.kind == rated {
+	if t.dated(now) && !l.Concurrent() {
 		edit.mono -= max(0, now.clock.now()-max(t.Since+sinceRounding, b.written()))
 	}
-	b.refill(edit)
+	if editedInPeriod := r.IsQuota() && l.IsQuota() && l.kind != r.kind && t.dated(now) && t.Since < b.level.at; !editedInPeriod {
+		b.refill(edit)
+	}
 	var g ledger
 	if b.hasLedger() {
 		g = b.ledger(now)
@@ -59,6 +61,22 @@ func (b *entry) adopt(t *Take, now moment) {
 		b.setLedger(g)
 	}
 	b.refill(now)
+}
+
+// FollowEdits gives the store a function that sets the current limit of a take's key. It is called with the lock of a
+// partition. A bucket adopts an edit with its next take, so without this function the sweep drops the usage of an idle
+// key by its old limit, although it counts in a longer period now.
+func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
+
+// prolong gives the bucket at position i its current limit, if that is a quota with another period.
+func (s *shard) prolong(i int, current func(*Take), now moment) {
+	b := &s.entries[i]
+	r := b.rule.Value()
+	t := Take{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version}
+	if current(&t); t.Limit.IsQuota() && t.Limit.kind != r.kind && b.follows(&t, r.Limit) {
+		s.adopt(i, &t, now)
+		s.note(i, now.mono, true)
+	}
 }
 
 // outlived reports whether the bucket gets a quota with another period, and the period of that edit is over.

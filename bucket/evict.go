@@ -64,7 +64,7 @@ func (s *Store) evict(r role) eviction {
 	}
 	b := &sh.entries[i]
 	now = s.now()
-	s.count(b.over(b.rule.Value().Limit, now))
+	s.count(b, now)
 	sh.drop(i, now.mono)
 	return evicted
 }
@@ -142,11 +142,13 @@ func (b *entry) over(l Limit, now moment) bool {
 	return true
 }
 
-// count adds a dropped bucket to the statistics. It was lossless if the bucket was full.
-func (s *Store) count(lossless bool) {
-	if lossless {
-		s.full.Add(1)
-	} else {
+// count adds a dropped bucket to the statistics.
+func (s *Store) count(b *entry, now moment) {
+	if !b.over(b.rule.Value().Limit, now) {
 		s.lossy.Add(1)
+		return
+	}
+	if s.full.Add(1); b.remembers(now) {
+		s.tombs.Add(1)
 	}
 }

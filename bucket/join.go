@@ -117,10 +117,11 @@ func (g *ledger) outdate(from, to Limit, now moment) {
 	}
 }
 
-// NewStash returns a passive store for buckets that s sets aside. It has room for all buckets and replicas of s.
+// NewStash returns a passive store for buckets that s sets aside. It has room for all buckets and replicas of s,
+// and its evictions count as those of s.
 func (s *Store) NewStash() *Store {
 	stash := New(Config{Shards: len(s.shards), MaxKeys: int(2 * min(s.maxKeys, math.MaxInt/2)), Clock: s.clock, Passive: true})
-	stash.seed, stash.start = s.seed, s.start
+	stash.seed, stash.start, stash.lossy = s.seed, s.start, s.lossy
 	return stash
 }
 

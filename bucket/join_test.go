@@ -258,6 +258,9 @@ func TestMadeUpLeasesAreBounded(t *testing.T) {
 		if s.Sweep(1); kept != 10 || s.Len(0) != 0 {
 			t.Errorf("%d tombstones, and %d after their life: want 10 and 0", kept, s.Len(0))
 		}
+		if got := s.Stats().Tombstones; got != 4990 {
+			t.Errorf("%d releases are reported as not remembered, want 4990", got)
+		}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -109,7 +110,8 @@ const strayLife = time.Hour
 
 // strays limits how many releases of unknown leases a store remembers, since any client can make them up.
 type strays struct {
-	limit Limit
+	limit   Limit
+	refused atomic.Uint64
 
 	mu    sync.Mutex // guards level; it may be taken while a shard is locked
 	level level
@@ -126,5 +128,9 @@ func (s *strays) admit(cost int64, now moment) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.level.flow(s.limit, now.mono)
-	return s.level.units >= s.limit.d && s.level.take(s.limit, cost)
+	if s.level.units < s.limit.d {
+		s.refused.Add(1)
+		return false
+	}
+	return s.level.take(s.limit, cost)
 }

@@ -40,6 +40,7 @@ type Store struct {
 	shards  []shard
 	writers *writers
 	strays  *strays
+	current atomic.Pointer[func(*Take)] // see FollowEdits
 
 	keys   counted // places of buckets in held partitions; above maxKeys only for a moment, as after Hold
 	copies counted // places of buckets in copies; above maxKeys only for a moment, as after Release
@@ -53,8 +54,9 @@ type Store struct {
 	changed chan struct{} // ends that; holds one
 
 	full   atomic.Uint64
-	lossy  atomic.Uint64
-	cursor atomic.Uint64 // next shard of the sweep
+	lossy  *atomic.Uint64 // shared with stashes
+	tombs  atomic.Uint64  // see Stats.Tombstones
+	cursor atomic.Uint64  // next shard of the sweep
 
 	stop     chan struct{}
 	stopOnce sync.Once
@@ -73,6 +75,7 @@ func New(c Config) *Store {
 		shards:  make([]shard, c.Shards),
 		writers: newWriters(c.Shards),
 		strays:  newStrays(c.MaxKeys),
+		lossy:   new(atomic.Uint64),
 		maxGap:  int64(c.MaxGap),
 		stop:    make(chan struct{}),
 		changed: make(chan struct{}, 1),
@@ -170,12 +173,13 @@ func (s *Store) needsBucket(t *Take) bool {
 	switch op := t.Op(); {
 	case !op.Restores():
 		return op == OpCharge || op.Consumes() && t.Cost <= t.Limit.burst
-	case !s.writers.used.Load() || s.crowded():
+	case !s.writers.used.Load() || op == OpRefund && !t.Limit.IsQuota():
 		return false
-	case op == OpRelease:
-		return s.strays.admit(0, s.now())
+	case s.crowded():
+		s.tombs.Add(1)
+		return false
 	default:
-		return op == OpReset || t.Limit.IsQuota()
+		return op != OpRelease || s.strays.admit(0, s.now())
 	}
 }
 
@@ -225,11 +229,17 @@ type Stats struct {
 	Copies int    // buckets of copies, for which other nodes decide
 	Full   uint64 // dropped buckets that were full, so nothing was lost
 	Lossy  uint64 // dropped buckets that were not full: at MaxKeys, or after IdleTTL
+	// Tombstones counts refunds, resets and releases whose record was dropped for lack of room, so that an older copy
+	// of their bucket can undo them.
+	Tombstones uint64
 }
 
 // Stats returns the store's counts.
 func (s *Store) Stats() Stats {
-	return Stats{Keys: int(s.keys.Load()), Copies: int(s.copies.Load()), Full: s.full.Load(), Lossy: s.lossy.Load()}
+	return Stats{
+		Keys: int(s.keys.Load()), Copies: int(s.copies.Load()), Full: s.full.Load(), Lossy: s.lossy.Load(),
+		Tombstones: s.tombs.Load() + s.strays.refused.Load(),
+	}
 }
 
 // Start runs the sweep in the background until Close.

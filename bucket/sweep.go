@@ -26,10 +26,13 @@ func (s *Store) sweepShard(sh *shard) int {
 	if sh.role != holding {
 		return 0 // a frozen partition must not change, and the holder decides what a copy drops
 	}
-	now, dropped := s.now(), 0
+	now, dropped, current := s.now(), 0, s.current.Load()
 	// It goes backwards: removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
+		if current != nil && b.endsSoon(now) {
+			sh.prolong(i, *current, now)
+		}
 		l := b.rule.Value().Limit
 		lossless := b.over(l, now)
 		if !lossless && (l.Refills() || now.mono-b.level.at < s.idleTTL) {
@@ -38,10 +41,16 @@ func (s *Store) sweepShard(sh *shard) int {
 		if lossless && b.remembers(now) && !s.crowded() {
 			continue
 		}
-		s.count(lossless)
+		s.count(b, now)
 		sh.drop(i, now.mono)
 		s.keys.Add(-1)
 		dropped++
 	}
 	return dropped
+}
+
+// endsSoon reports whether a rate or a quota has usage that may be gone before the sweep comes again.
+func (b *entry) endsSoon(now moment) bool {
+	l := b.rule.Value().Limit
+	return !l.Concurrent() && b.deficit() > 0 && (!l.Refills() || b.fullAt(l, now) <= now.mono+int64(2*sweepRound))
 }

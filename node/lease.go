@@ -18,7 +18,7 @@ import (
 // and no node has to remember it.
 
 // ErrNoLease says that a lease has run out, was given back, or never was one.
-var ErrNoLease = errors.New("there is no such lease: it has run out, was given back, or is not complete")
+var ErrNoLease = errors.New("there is no such lease: it has expired or was released, or its text is truncated")
 
 // A CostError says that a check of a concurrent limit has a cost that makes no sense there.
 type CostError struct{ Limit string }

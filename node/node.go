@@ -111,6 +111,9 @@ func New(c Config) *Node {
 	}
 	n.SetProtocol(math.MaxInt)
 	n.SetLimits(c.Limits)
+	if m, ok := c.Store.(memory); ok {
+		m.buckets.FollowEdits(func(t *bucket.Take) { applyOwnRule(n.limits.Load().Set, t) })
+	}
 	n.peers.Store(&peers{nodes: 1})
 	n.metrics.registerGauges(n)
 	return n

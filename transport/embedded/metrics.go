@@ -34,6 +34,10 @@ func registerProcess(r prometheus.Registerer, version string, buckets *bucket.St
 		}, func() float64 { return float64(buckets.Stats().Copies) }),
 		dropped("full", func(s bucket.Stats) uint64 { return s.Full }),
 		dropped("lossy", func(s bucket.Stats) uint64 { return s.Lossy }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "tokenring_dropped_tombstones_total",
+			Help: "Refunds, resets and releases whose record was dropped for lack of room, so that an old snapshot can undo them.",
+		}, func() float64 { return float64(buckets.Stats().Tombstones) }),
 	)
 }
 
