@@ -14,7 +14,7 @@ import (
 
 const (
 	digits     = 15 // operations on a key
-	keysAtOnce = 20 // of a client, so that each key lives through a fault or two
+	keysAtOnce = 5  // of a client, so that each key lives through a fault or two
 )
 
 // A ledger has what one client was told about a quota that is only partly used, and about leases.
@@ -29,13 +29,13 @@ type entry struct {
 
 // keep makes calls until ctx ends.
 func (l *ledger) keep(ctx context.Context, w *workload, client int) {
-	tick := time.NewTicker(50 * time.Millisecond)
+	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	var leases []harness.Answer
 	for i := 0; ctx.Err() == nil; i++ {
 		<-tick.C
 		nodes := *w.nodes.Load()
-		n, round := nodes[(i+i/keysAtOnce)%len(nodes)], i/keysAtOnce
+		n, round := nodes[(client+i+i/keysAtOnce)%len(nodes)], i/keysAtOnce
 		key := fmt.Sprintf("%d-%d-%d", client, round/digits, i%keysAtOnce)
 		e, _ := call(w, n, harness.Check{Limit: "plan", Key: key, Cost: new(int64(1) << (round % digits * 2)), Charge: i%3 > 0})
 		l.entries = append(l.entries, e)
@@ -45,7 +45,7 @@ func (l *ledger) keep(ctx context.Context, w *workload, client int) {
 		e, got := call(w, n, harness.Check{Limit: "jobs", Key: fmt.Sprint(client, "-", i), Cost: new(int64(1))})
 		if got.Lease == "" || i%2 == 0 {
 			l.entries = append(l.entries, e)
-		} else if leases = append(leases, got); len(leases) > 5 { // some snapshots have the oldest one by now
+		} else if leases = append(leases, got); len(leases) > 1 { // some snapshots have the oldest one by now
 			l.entries, leases = append(l.entries, release(w, n, leases[0])), leases[1:]
 		}
 	}
@@ -81,10 +81,33 @@ func (f Fault) destroys(e *entry) bool {
 	return (e.released || slices.Contains(f.Nodes, e.Decided)) && e.meets(f.Begin-behind, f.lifting())
 }
 
+// orphans reports whether a fault may have lost a charge that a node owed. It has if it ended that node, or the owner
+// soon after the charge was paid.
+func (f Fault) orphans(e *entry, paid time.Duration) bool {
+	ends := slices.Contains([]kind{leave, restart, kill, killTwo, leaveAll, killAll, vanish}, f.Kind)
+	endsOwner := !rules[f.Kind].planned && f.Begin < paid+snapshot+margin
+	return ends && f.healed() > e.Start && (slices.Contains(f.Nodes, e.Asked) || endsOwner)
+}
+
+// owed reports whether a node has promised to apply an operation later, and no fault excuses it.
+func (e *entry) owed(faults []Fault) bool {
+	paid := e.End
+	for _, f := range faults {
+		if f.Begin < e.End {
+			paid = max(paid, f.healed())
+		}
+	}
+	return e.charged && e.Degraded && !slices.ContainsFunc(faults, func(f Fault) bool { return f.orphans(e, paid) })
+}
+
 // audit reads every key of the ledgers, and checks both directions.
 func (r *run) audit(faults []Fault) {
 	n, used := r.running()[0], map[string]int64{}
-	exact, excused := 0, 0
+	exact, excused, owed, unpaid, reported := 0, 0, 0, 0, 0
+	for _, n := range r.running() { // in this order, since a debt that is dropped moves from one to the other
+		reported += int(n.Metric("tokenring_owed_operations"))
+		reported += int(n.Metric("tokenring_unconfirmed_operations_total"))
+	}
 	for _, l := range r.w.ledgers {
 		for _, e := range l.entries {
 			if _, read := used[e.Key]; !read {
@@ -100,9 +123,14 @@ func (r *run) audit(faults []Fault) {
 				times = 1 - times
 			}
 			destroyed := slices.ContainsFunc(faults, func(f Fault) bool { return f.destroys(&e) })
+			if e.owed(faults) {
+				owed++
+			}
 			switch {
 			case times == 1:
 				exact++
+			case times == 0 && e.owed(faults):
+				unpaid++
 			case times == 0 && (e.Err != nil || e.Degraded || destroyed):
 				excused++
 			default:
@@ -111,4 +139,8 @@ func (r *run) audit(faults []Fault) {
 		}
 	}
 	r.t.Logf("audit: %d operations count once; %d that failed, were degraded or died with their nodes do not count", exact, excused)
+	r.t.Logf("audit: %d of %d owed charges do not count, and the metrics report %d", unpaid, owed, reported)
+	if unpaid > reported {
+		r.t.Error("owed charges were lost without a report")
+	}
 }

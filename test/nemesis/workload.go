@@ -55,7 +55,7 @@ type workload struct {
 	answers [][]Answer                      // of each client; read after end
 	count   atomic.Int64                    // of all answers
 	dark    atomic.Int64                    // when the failure policy answered last
-	ledgers [4]ledger                       // of further clients; read after end
+	ledgers [20]ledger                      // of further clients; read after end
 	stop    context.CancelFunc
 	clients sync.WaitGroup
 }
