@@ -90,7 +90,7 @@ func (b *entry) setLedger(g ledger) {
 		b.annex().written = 0
 	}
 	if over := len(g.shares) - maxShares; over > 0 {
-		g.fold(g.shares[over].writer | tagMask)
+		g.fold(g.shares[over].writer|tagMask, true)
 	}
 	if g.reset != 0 || slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != r.writer || s.refunded() }) {
 		if r.n > 0 && len(g.shares) < maxShares {

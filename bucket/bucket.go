@@ -59,6 +59,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -111,11 +112,16 @@ type Take struct {
 	// quota its tokens, and of a rate the time until the bucket is full.
 	Replace bool
 	Lease   LeaseID // of a concurrent limit: names the place that is taken, renewed (cost 0) or given back (below 0)
+	Repeat  bool    // the take may have been applied already, so only a receiver that knows ids may get it
 
 	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
 	Period PeriodID // of a refund: the only period that it may change; 0 for the current one
 	ID     OpID     // lets another node or Redis apply the take once, however often it arrives
-	Repeat bool     // the take may have been applied already, so only a receiver that knows ids may get it
+
+	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
+	Age time.Duration
+	// Applied is what an earlier attempt of a charge has cost. Cost is 0 then.
+	Applied int64
 }
 
 // An OpID names one operation that is sent over the network. The zero OpID names none.

@@ -1,7 +1,8 @@
 package bucket
 
 // A credit is what a writer could not refund of a quota, because the bucket had less usage. The tokens may have been
-// taken under another writer whose copy has yet to arrive. So the credit offsets such usage, and nothing else.
+// taken under another writer whose copy has yet to arrive, or a node may still owe them. So the credit offsets such usage,
+// and nothing else.
 type credit struct {
 	tally
 	seen int64 // usage of the other writers that it does not offset
@@ -57,9 +58,29 @@ func (g *ledger) outgrow(w Writer, deficit int64) {
 
 // credit records the part of a refund that exceeds the usage that the bucket had before it.
 func (b *entry) credit(t *Take, used int64, now moment) {
-	if r := b.rule.Value(); r.writer != 0 && r.IsQuota() && -t.Cost > used && !b.misses(t) {
+	if r := b.rule.Value(); r.writer != 0 && r.IsQuota() && -t.Cost > used && !b.misses(t, now) {
 		g := b.ledger(now)
 		g.addCredit(r.writer, -t.Cost-used, now.clock.now())
 		b.setLedger(g)
 	}
+}
+
+// redeem refunds a charge that has just been applied, as far as a refund has overtaken it and has become a credit. It
+// reports whether the bucket has changed.
+func (b *entry) redeem(t *Take, now moment) bool {
+	r := b.rule.Value()
+	if t.Age <= 0 || !r.IsQuota() || !b.hasLedger() || b.misses(t, now) {
+		return false
+	}
+	g := b.ledger(now)
+	s := g.of(r.writer)
+	units := min(t.Cost+t.Applied, s.credit.units-g.redeemed(s), b.deficit())
+	if units <= 0 || s.credit.refunded <= max(t.owedSince(now), g.reset) {
+		return false
+	}
+	s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
+	g.write(r.writer, -units, now.clock.now())
+	b.level.units += units
+	b.setLedger(g)
+	return true
 }

@@ -52,7 +52,8 @@ func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
 	if op == OpRefund {
 		b.credit(t, used, now)
 	}
-	if put := turned || b.rule != before || op.Restores(); s.tracked != 0 && (put || t.Charge || b.deficit() != used) {
+	redeemed := op == OpCharge && b.redeem(t, now)
+	if put := turned || redeemed || b.rule != before || op.Restores(); s.tracked != 0 && (put || t.Charge || b.deficit() != used) {
 		s.note(i, now.mono, put)
 	}
 }
@@ -65,7 +66,7 @@ func (b *entry) spend(t *Take, byTime bool, now moment, o *Outcome) {
 		own, left, allowed := b.decideByTime(t, now)
 		left.explain(own, t, allowed, now, o)
 		return
-	case b.misses(t):
+	case b.misses(t, now):
 	case t.Charge:
 		allowed = b.level.charge(l, t.Cost)
 	default:

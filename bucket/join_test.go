@@ -201,6 +201,58 @@ func TestLedgerIsBounded(t *testing.T) {
 	})
 }
 
+func TestRefundOutlivesTheBoundOfALedger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := LimitOf("quota month UTC", 0, 0, 1000)
+		o := claim(l)
+		o.take(900, 0)
+		backup := o.copy()
+		o.take(-700, 0)
+		for range 2 * maxShares {
+			o = claim(l, o.copy())
+			o.take(1, 0)
+		}
+		if a, b := claim(l, o.copy(), backup).used(), claim(l, backup, o.copy()).used(); a != 264 || b != 264 {
+			t.Errorf("%d and %d used with a backup from before the refund, want 264", a, b)
+		}
+	})
+}
+
+// A node has owed a charge of 500 for ten seconds. What has overtaken it has the effect that it would have had in order.
+func TestOwedChargeIsOvertaken(t *testing.T) {
+	l, _ := LimitOf("quota month UTC", 0, 0, 1000)
+	for name, c := range map[string]struct {
+		cost    int64
+		ago     time.Duration
+		applied bool // an earlier attempt has arrived, which did not say that it was owed
+		want    int64
+	}{
+		"a refund":                 {-300, time.Second, false, 207},
+		"a refund and an attempt":  {-300, time.Second, true, 207},
+		"a larger refund":          {-900, time.Second, false, 7},
+		"a refund that came first": {-300, time.Minute, false, 507},
+		"a reset":                  {Reset, time.Second, false, 7},
+		"a reset that came first":  {Reset, time.Minute, false, 507},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o := claim(l)
+			o.take(c.cost, 0)
+			time.Sleep(c.ago)
+			o.take(7, 0)
+			before := o.copy()
+			owed := Take{Name: "api", Key: "k", Limit: l, Cost: 500, Charge: true, Age: 10 * time.Second}
+			if c.applied {
+				o.take(500, 0)
+				owed.Cost, owed.Applied = 0, 500
+			}
+			o.Take(&owed)
+			if merged := claim(l, before, o.copy()).used(); o.used() != c.want || merged != c.want {
+				t.Errorf("%s: %d used, and %d after a merge, want %d", name, o.used(), merged, c.want)
+			}
+		})
+	}
+}
+
 // Two sides of a network partition start with the lease a, which runs for a minute.
 func TestMergeOfLeases(t *testing.T) {
 	l, _ := NewConcurrent(3, time.Minute)

@@ -147,8 +147,9 @@ func (g *ledger) expire() {
 	g.reset, g.keep = 0, 0
 }
 
-// fold replaces the shares up to a collective writer with one. It reports whether a single writer was among them.
-func (g *ledger) fold(floor Writer) (blurred bool) {
+// fold replaces the shares up to a collective writer with one. It reports whether a single writer was among them. With
+// dated, that share has the time of their last refund, so that it wins against a larger one from before the refund.
+func (g *ledger) fold(floor Writer, dated bool) (blurred bool) {
 	n, folded := g.find(floor)
 	if n == 0 || folded {
 		return false
@@ -157,10 +158,18 @@ func (g *ledger) fold(floor Writer) (blurred bool) {
 	for i := range n {
 		s := &g.shares[i]
 		all.spent.units, all.last = add(add(all.spent.units, g.value(s)), -g.redeemed(s)), max(all.last, s.last)
+		if dated {
+			all.spent.refunded = max(all.spent.refunded, s.spent.refunded, s.credit.refunded)
+		}
 		blurred = blurred || !s.writer.collective()
 	}
 	g.shares = slices.Replace(g.shares, 0, n, all)
 	return blurred
+}
+
+// datedAt reports whether the ledger has a share of this collective writer that knows of a refund.
+func (g *ledger) datedAt(floor Writer) bool {
+	return floor != 0 && g.floor() == floor && g.shares[0].refunded()
 }
 
 // join merges another ledger of the same limit into g. It reports whether the common part of both was known. If
@@ -170,7 +179,8 @@ func (g *ledger) join(other ledger) (exact bool) {
 	other.reset = g.reset
 	g.joinLeases(&other)
 	floor := max(g.floor(), other.floor())
-	mine, theirs := g.fold(floor), other.fold(floor)
+	dated := g.datedAt(floor) || other.datedAt(floor) // usage from an older release is not
+	mine, theirs := g.fold(floor, dated), other.fold(floor, dated)
 	for _, o := range other.shares {
 		s := g.of(o.writer)
 		if s.last == 0 {

@@ -61,10 +61,18 @@ func (t *Take) Misses(l Limit, now time.Time) bool {
 	return !present.has(int64(t.Period))
 }
 
-// misses is Misses for the limit and period of a bucket.
-func (b *entry) misses(t *Take) bool {
+// misses reports whether an operation changes nothing in a bucket: by Misses, or because it was owed before a reset.
+func (b *entry) misses(t *Take, now moment) bool {
+	if t.Age > 0 {
+		if _, reset, _ := b.head(); reset != 0 && t.owedSince(now) < reset {
+			return true
+		}
+	}
 	return t.Period != 0 && t.Misses(b.rule.Value().Limit, time.Unix(0, b.level.at-1))
 }
+
+// owedSince returns the Unix time of Age in nanoseconds. Time on the network makes it later, never earlier.
+func (t *Take) owedSince(now moment) int64 { return now.clock.now() - int64(t.Age) }
 
 // Append appends the text that clients see.
 func (p PeriodID) Append(b []byte) []byte { return strconv.AppendInt(append(b, 'p'), int64(p), 36) }

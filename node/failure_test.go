@@ -180,7 +180,7 @@ func TestOwedToAStoreThatCannotHoldIt(t *testing.T) {
 	})})
 	n.ownShare.owe(bucket.Take{Name: "api", Key: "k", Cost: 1})
 	for range 3 {
-		n.Settle(t.Context())
+		n.payAll(t.Context())
 	}
 	if asked != 1 {
 		t.Errorf("the store was asked %d times, want once", asked)

@@ -72,7 +72,7 @@ type Node struct {
 	peers    atomic.Pointer[peers]
 	protocol atomic.Int64 // see SetProtocol
 	ownShare *ownShare
-	settling chan struct{} // holds one while Settle runs
+	settling chan struct{} // holds one while payAll runs
 	receipts receipts
 	storeIDs *idStream // for a shared store
 	denied   *denials

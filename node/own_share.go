@@ -17,7 +17,7 @@ import (
 // It also remembers the charges, refunds and releases that no owner has confirmed.
 type ownShare struct {
 	buckets *bucket.Store
-	paying  atomic.Int64  // debts that takeOwed has handed to Settle
+	paying  atomic.Int64  // debts that takeOwed has handed to payAll
 	dropped atomic.Uint64 // owed operations that were given up
 
 	mu     sync.Mutex // guards owed and leases
@@ -42,6 +42,7 @@ type owedID struct {
 type debt struct {
 	bucket.Take
 	operations uint64
+	since      time.Time // when the last of them was owed
 	expires    time.Time // if it is in doubt
 }
 
@@ -85,7 +86,7 @@ func (n *Node) oweAll(_ context.Context, b *batch) {
 func (l *ownShare) owe(t bucket.Take) {
 	if t.Op().MayOwe() {
 		t.Charge = !t.Limit.Concurrent()
-		l.add(debt{Take: t, operations: 1})
+		l.add(debt{Take: t, operations: 1, since: time.Now()})
 	}
 }
 
@@ -107,6 +108,9 @@ func (l *ownShare) add(d debt) {
 	} else if ok {
 		const most = bucket.MaxCost * bucket.MaxCost
 		d.Cost, d.operations = min(max(d.Cost+before.Cost, -most), most), d.operations+before.operations
+		if before.since.After(d.since) {
+			d.since = before.since
+		}
 	} else if !l.reserve(d.Op()) {
 		l.drop(d)
 		return

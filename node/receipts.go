@@ -155,7 +155,7 @@ func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.
 		outs[0] = bucket.Outcome{Err: &MovedError{n.holders.Route(t.Partition).Epoch}}
 	default:
 		// A charge of nothing says whether the bucket is in debt, as the first response did.
-		t.Cost = 0
+		t.Cost, t.Applied = 0, t.Cost
 		if n.takeOwned(ctx, []bucket.Take{t}, outs[:1]); outs[0].Err != nil {
 			outs[0] = bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: t.Limit.Burst()}}
 		}

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
@@ -53,3 +55,24 @@ func TestQuotaIsNotTakenAgainAtTheNextOwner(t *testing.T) {
 type peersWithIDs struct{ Peers }
 
 func (peersWithIDs) Deduplicates() {}
+
+// A node that stops waits for an owner that is unreachable for a moment, and no longer than it may.
+func TestSettleWaitsForTheOwner(t *testing.T) {
+	for outage, want := range map[time.Duration]int{2 * time.Second: 0, time.Minute: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			p, back := newPeers(), time.Now().Add(outage)
+			n := cluster(t, Config{Peers: p}, "b")
+			p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+				if setErr(outs, ErrDown); time.Now().After(back) {
+					n.config.Store.Take(ctx, takes, outs)
+				}
+			})
+			n.one(t.Context(), Check{Limit: "daily", Key: keyOf(t, n, "daily", "b"), Cost: 2, Charge: true})
+			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+			defer cancel()
+			if left := n.Settle(ctx); left != want {
+				t.Errorf("%d operations are left after an outage of %v, want %d", left, outage, want)
+			}
+		})
+	}
+}

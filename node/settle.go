@@ -15,12 +15,24 @@ const settleEvery = 250 * time.Millisecond
 // settle ages the receipts and sends what this node owes.
 func (n *Node) settle() {
 	n.receipts.age()
-	n.Settle(context.Background())
+	n.payAll(context.Background())
 }
 
-// Settle sends the charges, refunds and releases that their owners have not confirmed, and returns how many are still
-// owed. The node does so in the background. Call it after the last check, while other nodes can still be reached.
+// Settle sends the charges, refunds and releases that their owners have not confirmed, until none is left or ctx ends. It
+// returns how many are still owed. Call it after the last check, while other nodes can still be reached.
 func (n *Node) Settle(ctx context.Context) (left int) {
+	for left = n.payAll(ctx); left > 0; left = n.payAll(ctx) {
+		select {
+		case <-time.After(settleEvery):
+		case <-ctx.Done():
+			return n.ownShare.len()
+		}
+	}
+	return 0
+}
+
+// payAll sends all that is owed once, and returns how many operations are still owed.
+func (n *Node) payAll(ctx context.Context) (left int) {
 	select {
 	case n.settling <- struct{}{}:
 		defer func() { <-n.settling }()
@@ -67,6 +79,9 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 	for _, g := range b.groups {
 		for from := 0; from < len(g.takes); from += atOnce {
 			to := min(from+atOnce, len(g.takes))
+			for j := from; j < to; j++ {
+				g.takes[j].Age = time.Since(debts[g.index[j]].since)
+			}
 			n.ask(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
 		}
 		for j, i := range g.index {

@@ -37,3 +37,25 @@ func TestOperationsApplyOnce(t *testing.T) {
 		}
 	}
 }
+
+// The credit of a refund offsets a charge that was owed before it, and nothing else.
+func TestRefundOvertakesAnOwedCharge(t *testing.T) {
+	s := newStore(t, redistest.Start(t).URL())
+	l, _ := bucket.LimitOf("quota 876000h0m0s", 0, 0, 1000)
+	for i, step := range []struct {
+		seq        uint64
+		cost, used int64
+		age        time.Duration
+	}{
+		{1, -300, 0, 0}, {2, 7, 7, 0},
+		{3, 100, 7, time.Minute},
+		{4, 500, 507, 0}, {4, 500, 307, time.Minute}, {4, 500, 307, time.Minute}, // the first attempt has no age
+		{5, -900, 0, 0}, {6, bucket.Reset, 0, 0}, {7, 20, 20, time.Minute},
+	} {
+		take := bucket.Take{Name: "api", Key: "k", Limit: l, Cost: step.cost, Charge: step.cost > 0, Age: step.age}
+		take.ID = bucket.OpID{Stream: 7, Seq: step.seq}
+		if got := takeOne(t.Context(), s, take); got.Err != nil || got.Used != step.used {
+			t.Fatalf("step %d: %+v, want %d used", i, got, step.used)
+		}
+	}
+}

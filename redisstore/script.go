@@ -123,7 +123,7 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	}
 	if more {
 		id, age := idArgs(t)
-		args = append(args, t.Since/int64(time.Microsecond), id, age)
+		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
 	}
 	return args, nil
 }

@@ -14,6 +14,7 @@
 --         since    microseconds of the limit's last edit, rounded down to seconds; 0 if not known
 --         id       of an operation that must apply once, 16 characters; or empty
 --         age      if the operation is a repeat, milliseconds since its first attempt; or empty
+--         owed     microseconds for which a node has owed the operation, or 0
 --         Those from replace on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
@@ -28,6 +29,7 @@ local version, cost = ARGV[4], tonumber(ARGV[5])
 local charge, idle = ARGV[6] == '1', tonumber(ARGV[7])
 local replace, kind = ARGV[8] == '1', ARGV[9]
 local since, id, age = tonumber(ARGV[12] or 0), ARGV[13] or '', tonumber(ARGV[14] or '')
+local owed, asked = tonumber(ARGV[15] or 0), cost
 local peek = cost == 0 and not charge
 
 -- A version has 64 bits, more than a number holds, so its halves are compared.
@@ -75,13 +77,14 @@ end
 
 -- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
 -- and the time when the period ends. The field at is the time of the last write, in the period
--- that ends at the field of. Older releases write neither.
+-- that ends at the field of. The field credit is what refunds have found no usage for, the last
+-- one at the time credited. It offsets charges that were owed by then. Older releases write none of these.
 -- ARGV    begin, end  of the present period by the clock of the asking node, in microseconds
 -- Returns only the time if that is in another period.
 local function quota(now)
   local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
   if now < begin or now >= stop then return {now} end
-  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of')
+  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited')
   if not recall(held[5], now) then return {} end
   local level = burst
   if held[1] and tonumber(held[4]) > now then
@@ -94,9 +97,20 @@ local function quota(now)
     end
     level = burst - used
   end
+  local credit, credited = tonumber(held[8] or 0), tonumber(held[9] or 0)
+  if credited < math.max(begin, now - remembered * 1000) then credit = 0 end
+  if cost < -2 ^ 52 then -- a reset
+    credit = 0
+  elseif level - cost > burst then
+    credit, credited = credit + level - cost - burst, now
+  end
   local allowed, retry, reset = 1, 0, stop - now
   if charge then
     level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
+    if asked > 0 and owed > 0 and now - owed < credited then
+      local offset = math.min(asked, credit, burst - level)
+      level, credit = level + offset, credit - offset
+    end
     if level < 0 then allowed, retry = 0, reset end
   elseif cost > burst then
     allowed, retry = 0, -1
@@ -113,6 +127,9 @@ local function quota(now)
       gone = math.ceil(stop / 1000)
     end
     finish(held[1], charge or allowed == 1, now, gone)
+    if (credit > 0 or held[8]) and (gone or ops ~= '') then
+      redis.call('HSET', KEYS[1], 'credit', digits(credit), 'credited', digits(credited))
+    end
   end
   return {allowed, burst, math.max(level, 0), retry, reset, burst - level}
 end

@@ -138,7 +138,9 @@ func (c *cluster) leave(p *process) {
 	c.background.Go(func() {
 		_ = p.keeper.Leave(ctx) // after a timeout the node ends all the same
 		p.calls.Wait()
-		p.node.Settle(ctx)
+		settling, cancel := context.WithTimeout(ctx, 4*time.Second)
+		defer cancel()
+		p.node.Settle(settling)
 		_ = p.keeper.Goodbye(ctx)
 		p.left.Store(true)
 	})

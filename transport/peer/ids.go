@@ -11,17 +11,13 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// writeIDs adds the optional columns with the ids and periods of checks.
+// writeIDs adds the optional columns with the ids, periods and ages of checks.
 func writeIDs(w *peerv1.Checks, questions []question) {
 	n, mixed := len(questions), false
 	for i := range questions {
 		t := &questions[i].take
-		if t.Period != 0 {
-			if w.Periods == nil {
-				w.Periods = make([]int64, n)
-			}
-			w.Periods[i] = int64(t.Period)
-		}
+		setOptional(&w.Periods, n, i, int64(t.Period))
+		setOptional(&w.AgesNs, n, i, int64(t.Age))
 		if t.ID.Seq == 0 {
 			continue
 		}
@@ -39,10 +35,21 @@ func writeIDs(w *peerv1.Checks, questions []question) {
 	}
 }
 
+// setOptional writes row i of n into a column that is left out while all its rows are 0.
+func setOptional(column *[]int64, n, i int, value int64) {
+	if value == 0 {
+		return
+	}
+	if *column == nil {
+		*column = make([]int64, n)
+	}
+	(*column)[i] = value
+}
+
 func readIDs(w *peerv1.Checks, into []question) error {
-	n, ids, streams, periods := len(into), len(w.GetIds()), len(w.GetStreams()), len(w.GetPeriods())
-	if ids > 0 && (ids != n || streams != 1 && streams != n) || periods > 0 && periods != n {
-		return fmt.Errorf("%d checks with %d ids, %d streams and %d periods: want one for each, or none", n, ids, streams, periods)
+	n, ids, streams, periods, ages := len(into), len(w.GetIds()), len(w.GetStreams()), len(w.GetPeriods()), len(w.GetAgesNs())
+	if ids > 0 && (ids != n || streams != 1 && streams != n) || periods > 0 && periods != n || ages > 0 && ages != n {
+		return fmt.Errorf("%d checks with %d ids, %d streams, %d periods and %d ages: want one for each, or none", n, ids, streams, periods, ages)
 	}
 	for i, seq := range w.GetIds() {
 		if seq != 0 {
@@ -51,6 +58,9 @@ func readIDs(w *peerv1.Checks, into []question) error {
 	}
 	for i, period := range w.GetPeriods() {
 		into[i].take.Period = bucket.PeriodID(period)
+	}
+	for i, age := range w.GetAgesNs() {
+		into[i].take.Age = time.Duration(age)
 	}
 	return nil
 }

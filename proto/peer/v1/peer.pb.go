@@ -581,9 +581,10 @@ type Checks struct {
 	Leased    []uint32               `protobuf:"varint,7,rep,packed,name=leased,proto3" json:"leased,omitempty"`                        // positions of those that have a lease
 	Leases    []byte                 `protobuf:"bytes,8,opt,name=leases,proto3" json:"leases,omitempty"`                                // ids of the leases, 16 bytes each
 	// From version 5 on. The receiver applies an operation once, however often its stream and id arrive.
-	Ids           []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`           // one for each check, 0 if it has none; or no column
-	Streams       []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"` // one for each id, or one for all
-	Periods       []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"` // that refunds name: one for each check, or no column
+	Ids           []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`                      // one for each check, 0 if it has none; or no column
+	Streams       []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"`            // one for each id, or one for all
+	Periods       []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"`            // that refunds name: one for each check, or no column
+	AgesNs        []int64  `protobuf:"varint,12,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"` // of operations that the sender has owed, else 0: one for each check, or no column
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -691,6 +692,13 @@ func (x *Checks) GetStreams() []uint64 {
 func (x *Checks) GetPeriods() []int64 {
 	if x != nil {
 		return x.Periods
+	}
+	return nil
+}
+
+func (x *Checks) GetAgesNs() []int64 {
+	if x != nil {
+		return x.AgesNs
 	}
 	return nil
 }
@@ -2134,7 +2142,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x06leases\x18\x03 \x01(\fR\x06leases\x12\x16\n" +
 	"\x06forked\x18\x04 \x01(\fR\x06forked\x12&\n" +
 	"\x0fwritten_unix_ns\x18\x05 \x01(\x10R\rwrittenUnixNs\x12\x16\n" +
-	"\x06ledger\x18\x06 \x01(\fR\x06ledger\"\xb3\x02\n" +
+	"\x06ledger\x18\x06 \x01(\fR\x06ledger\"\xcc\x02\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2148,7 +2156,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x03ids\x18\t \x03(\x04R\x03ids\x12\x18\n" +
 	"\astreams\x18\n" +
 	" \x03(\x06R\astreams\x12\x18\n" +
-	"\aperiods\x18\v \x03(\x10R\aperiods\"\xaa\x02\n" +
+	"\aperiods\x18\v \x03(\x10R\aperiods\x12\x17\n" +
+	"\aages_ns\x18\f \x03(\x03R\x06agesNs\"\xaa\x02\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +

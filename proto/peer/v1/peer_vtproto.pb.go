@@ -489,6 +489,27 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.AgesNs) > 0 {
+		var pksize2 int
+		for _, num := range m.AgesNs {
+			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num1 := range m.AgesNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x62
+	}
 	if len(m.Periods) > 0 {
 		for iNdEx := len(m.Periods) - 1; iNdEx >= 0; iNdEx-- {
 			i -= 8
@@ -508,22 +529,22 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x52
 	}
 	if len(m.Ids) > 0 {
-		var pksize2 int
+		var pksize4 int
 		for _, num := range m.Ids {
-			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize2
-		j1 := i
+		i -= pksize4
+		j3 := i
 		for _, num := range m.Ids {
 			for num >= 1<<7 {
-				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j1++
+				j3++
 			}
-			dAtA[j1] = uint8(num)
-			j1++
+			dAtA[j3] = uint8(num)
+			j3++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -535,33 +556,13 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x42
 	}
 	if len(m.Leased) > 0 {
-		var pksize4 int
-		for _, num := range m.Leased {
-			pksize4 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize4
-		j3 := i
-		for _, num := range m.Leased {
-			for num >= 1<<7 {
-				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j3++
-			}
-			dAtA[j3] = uint8(num)
-			j3++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
-		i--
-		dAtA[i] = 0x3a
-	}
-	if len(m.Replaced) > 0 {
 		var pksize6 int
-		for _, num := range m.Replaced {
+		for _, num := range m.Leased {
 			pksize6 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize6
 		j5 := i
-		for _, num := range m.Replaced {
+		for _, num := range m.Leased {
 			for num >= 1<<7 {
 				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -572,16 +573,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
 		i--
-		dAtA[i] = 0x32
+		dAtA[i] = 0x3a
 	}
-	if len(m.Charged) > 0 {
+	if len(m.Replaced) > 0 {
 		var pksize8 int
-		for _, num := range m.Charged {
+		for _, num := range m.Replaced {
 			pksize8 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize8
 		j7 := i
-		for _, num := range m.Charged {
+		for _, num := range m.Replaced {
 			for num >= 1<<7 {
 				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -592,16 +593,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
 		i--
-		dAtA[i] = 0x2a
+		dAtA[i] = 0x32
 	}
-	if len(m.BudgetsUs) > 0 {
+	if len(m.Charged) > 0 {
 		var pksize10 int
-		for _, num := range m.BudgetsUs {
+		for _, num := range m.Charged {
 			pksize10 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize10
 		j9 := i
-		for _, num := range m.BudgetsUs {
+		for _, num := range m.Charged {
 			for num >= 1<<7 {
 				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -612,46 +613,66 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
 		i--
-		dAtA[i] = 0x22
+		dAtA[i] = 0x2a
 	}
-	if len(m.Costs) > 0 {
+	if len(m.BudgetsUs) > 0 {
 		var pksize12 int
-		for _, num := range m.Costs {
-			pksize12 += protohelpers.SizeOfZigzag(uint64(num))
+		for _, num := range m.BudgetsUs {
+			pksize12 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize12
 		j11 := i
-		for _, num := range m.Costs {
-			x13 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x13 >= 1<<7 {
-				dAtA[j11] = uint8(uint64(x13)&0x7f | 0x80)
+		for _, num := range m.BudgetsUs {
+			for num >= 1<<7 {
+				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
 				j11++
-				x13 >>= 7
 			}
-			dAtA[j11] = uint8(x13)
+			dAtA[j11] = uint8(num)
 			j11++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
 		i--
+		dAtA[i] = 0x22
+	}
+	if len(m.Costs) > 0 {
+		var pksize14 int
+		for _, num := range m.Costs {
+			pksize14 += protohelpers.SizeOfZigzag(uint64(num))
+		}
+		i -= pksize14
+		j13 := i
+		for _, num := range m.Costs {
+			x15 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x15 >= 1<<7 {
+				dAtA[j13] = uint8(uint64(x15)&0x7f | 0x80)
+				j13++
+				x15 >>= 7
+			}
+			dAtA[j13] = uint8(x15)
+			j13++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
+		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Seqs) > 0 {
-		var pksize15 int
+		var pksize17 int
 		for _, num := range m.Seqs {
-			pksize15 += protohelpers.SizeOfVarint(uint64(num))
+			pksize17 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize15
-		j14 := i
+		i -= pksize17
+		j16 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j14] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j16] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j14++
+				j16++
 			}
-			dAtA[j14] = uint8(num)
-			j14++
+			dAtA[j16] = uint8(num)
+			j16++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize15))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize17))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -2671,6 +2692,13 @@ func (m *Checks) SizeVT() (n int) {
 	}
 	if len(m.Periods) > 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Periods)*8)) + len(m.Periods)*8
+	}
+	if len(m.AgesNs) > 0 {
+		l = 0
+		for _, e := range m.AgesNs {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5244,6 +5272,82 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Periods", wireType)
+			}
+		case 12:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.AgesNs = append(m.AgesNs, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.AgesNs) == 0 {
+					m.AgesNs = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.AgesNs = append(m.AgesNs, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field AgesNs", wireType)
 			}
 		default:
 			iNdEx = preIndex
