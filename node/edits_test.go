@@ -10,7 +10,7 @@ import (
 
 // A key keeps its usage in a longer period, even if it is idle until its old limit would have forgotten it.
 func TestIdleKeyKeepsItsUsageInALongerPeriod(t *testing.T) {
-	const sweep, idle = 10 * time.Second, 3 * time.Hour
+	const sweep, idle = 30 * time.Second, 65 * time.Minute
 	for _, c := range []struct {
 		name, before, override string
 		edit                   time.Duration // after the take

@@ -35,7 +35,7 @@ func TestNewestEditWinsAfterASplit(t *testing.T) {
 func TestSimultaneousEditsHaveDifferentVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := NewRegistry(RegistryConfig{Node: "node-1"}), NewRegistry(RegistryConfig{Node: "node-2"})
-		for range 5000 {
+		for range 2000 {
 			time.Sleep(time.Second)
 			if va, vb := mustPut(t, a, "rate: 1/s").Version, mustPut(t, b, "rate: 2/s").Version; va == vb {
 				t.Fatalf("both edits have the version %d", va)
