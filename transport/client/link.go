@@ -41,8 +41,7 @@ type link struct {
 	*mux.Mux[*tokenringv1.CheckRequest, *tokenringv1.CheckResponse]
 	addr    string
 	conn    *grpc.ClientConn
-	learned func(a *Answer, from *link) // called with each answer
-	quotas  *quotas
+	learned func(check *Check, a *Answer, from *link) // called with each answer
 
 	node   atomic.Pointer[string] // id of the node at the end of the stream; nil if that is not known
 	direct pace                   // of answers to checks for which this node decides
@@ -75,7 +74,7 @@ func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	l := &link{addr: addr, conn: conn, born: time.Now(), learned: c.learn, quotas: &c.quotas}
+	l := &link{addr: addr, conn: conn, born: time.Now(), learned: c.learned}
 	l.Mux = mux.New(mux.Config[*tokenringv1.CheckRequest, *tokenringv1.CheckResponse]{
 		Open: func(ctx context.Context) (mux.Stream[*tokenringv1.CheckRequest, *tokenringv1.CheckResponse], error) {
 			s, err := l.open(ctx)
@@ -95,6 +94,12 @@ func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
 		OnState: func(bool) { c.settle() },
 	})
 	return l, nil
+}
+
+// learned records what an answer shows: the owner of its key, and whether its limit is a quota.
+func (c *Client) learned(check *Check, a *Answer, from *link) {
+	c.learn(a, from)
+	c.quotas.learn(check, a)
 }
 
 // ask asks the node for the answers that are missing: open has their places in answers. It returns the places
@@ -117,8 +122,7 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 	for i, at := range open {
 		if answered[i] {
 			answers[at] = answerOf(responses[i])
-			l.learned(&answers[at], l)
-			l.quotas.learn(&checks[at], &answers[at])
+			l.learned(&checks[at], &answers[at], l)
 		} else {
 			missing = append(missing, at)
 		}
