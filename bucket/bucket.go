@@ -115,7 +115,7 @@ type Take struct {
 	Repeat  bool    // the take may have been applied already, so only a receiver that knows ids may get it
 
 	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
-	Period PeriodID // of a refund: the only period that it may change; 0 for the current one
+	Period PeriodID // of a refund: the period in which its tokens were taken; 0 for the current one
 	ID     OpID     // lets another node or Redis apply the take once, however often it arrives
 
 	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.

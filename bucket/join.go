@@ -10,7 +10,7 @@ import (
 
 // Join merges other copies of buckets into an owned partition or a replica. Join is idempotent, and the order in which
 // copies arrive does not matter: see the package comment. It returns for how many buckets the common part was not
-// known, so that the larger amount counts instead of the sum.
+// known, so that one of the amounts counts instead of their sum.
 func (s *Store) Join(partition int, states []State) (inexact int) {
 	sh, own := &s.shards[partition], s.Writer(partition)
 	for _, st := range states {

@@ -111,7 +111,7 @@ const strayLife = time.Hour
 // strays limits how many releases of unknown leases a store remembers, since any client can make them up.
 type strays struct {
 	limit   Limit
-	refused atomic.Uint64
+	refused atomic.Uint64 // releases that found no room
 
 	mu    sync.Mutex // guards level; it may be taken while a shard is locked
 	level level

@@ -173,13 +173,13 @@ func (g *ledger) datedAt(floor Writer) bool {
 }
 
 // join merges another ledger of the same limit into g. It reports whether the common part of both was known. If
-// not, the larger amount counts.
+// not, the amount with the later refund counts, or else the larger one.
 func (g *ledger) join(other ledger) (exact bool) {
 	g.reset, g.keep = max(g.reset, other.reset), max(g.keep, other.keep)
 	other.reset = g.reset
 	g.joinLeases(&other)
 	floor := max(g.floor(), other.floor())
-	dated := g.datedAt(floor) || other.datedAt(floor) // usage from an older release is not
+	dated := g.datedAt(floor) || other.datedAt(floor) // false for usage from an older release, which takes the maximum
 	mine, theirs := g.fold(floor, dated), other.fold(floor, dated)
 	for _, o := range other.shares {
 		s := g.of(o.writer)

@@ -77,8 +77,9 @@ end
 
 -- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
 -- and the time when the period ends. The field at is the time of the last write, in the period
--- that ends at the field of. The field credit is what refunds have found no usage for, the last
--- one at the time credited. It offsets charges that were owed by then. Older releases write none of these.
+-- that ends at the field of. The field credit has the tokens by which refunds exceeded the usage,
+-- and credited is the time of the last such refund. The credit offsets charges that a node owed
+-- before that time. Older releases write none of these four fields.
 -- ARGV    begin, end  of the present period by the clock of the asking node, in microseconds
 -- Returns only the time if that is in another period.
 local function quota(now)

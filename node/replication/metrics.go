@@ -40,7 +40,7 @@ func newMetrics(k *Keeper) *metrics {
 		}),
 		inexact: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "tokenring_inexact_merges_total",
-			Help: "Merges of two copies of a bucket whose common usage was not known, so that the larger one counts.",
+			Help: "Merges of two copies of a bucket whose common usage was not known, so that only one of them counts.",
 		}),
 		lag: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "tokenring_replication_lag_seconds",
