@@ -47,6 +47,10 @@ type Request struct {
 	Charge bool   // the tokens were already spent
 	Period string // of a refund, from an earlier response; "" for the current one
 
+	// For all limits of the check.
+	Plan      string // "" for none
+	AnchorDay *int64 // billing day of monthly quotas
+
 	// Of an inline limit: see limits.Amount.
 	Rate       *string
 	Burst      *int64 // tokens
@@ -57,6 +61,7 @@ type Request struct {
 
 	Limits []string // in place of Limit: all of them have to allow the check
 	Keys   []string // one for each of Limits, in place of Key
+	Costs  []int64  // one for each of Limits, in place of Cost
 }
 
 // Append appends the check that the client asks for. If it names several limits, there is a joint check for

@@ -111,7 +111,16 @@ type CheckRequest struct {
 	Hold       string `protobuf:"bytes,13,opt,name=hold,proto3" json:"hold,omitempty"`
 	// With a negative cost: the period of the response that took the tokens. The refund does
 	// nothing to a quota whose period has ended since.
-	Period        string `protobuf:"bytes,14,opt,name=period,proto3" json:"period,omitempty"`
+	Period string `protobuf:"bytes,14,opt,name=period,proto3" json:"period,omitempty"`
+	// The customer's plan, at most 64 bytes, for all limits of the check. Only trusted callers may
+	// send one. An override wins over it, and a limit without this plan uses its own parameters.
+	Plan string `protobuf:"bytes,15,opt,name=plan,proto3" json:"plan,omitempty"`
+	// The customer's billing day, 1 to 31, for the monthly quotas of the check that have an
+	// anchor_day. Only trusted callers may send one.
+	AnchorDay *int64 `protobuf:"varint,16,opt,name=anchor_day,json=anchorDay,proto3,oneof" json:"anchor_day,omitempty"`
+	// Tokens to take from each of limits, one for each, in place of cost. Positive and negative
+	// costs cannot be mixed.
+	Costs         []int64 `protobuf:"varint,17,rep,packed,name=costs,proto3" json:"costs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +253,27 @@ func (x *CheckRequest) GetPeriod() string {
 	return ""
 }
 
+func (x *CheckRequest) GetPlan() string {
+	if x != nil {
+		return x.Plan
+	}
+	return ""
+}
+
+func (x *CheckRequest) GetAnchorDay() int64 {
+	if x != nil && x.AnchorDay != nil {
+		return *x.AnchorDay
+	}
+	return 0
+}
+
+func (x *CheckRequest) GetCosts() []int64 {
+	if x != nil {
+		return x.Costs
+	}
+	return nil
+}
+
 // LeaseRequest names the lease in the answer to a check.
 type LeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -368,7 +398,12 @@ type CheckResponse struct {
 	// the quota was lowered. 0 for other limits and in degraded responses.
 	Used int64 `protobuf:"varint,16,opt,name=used,proto3" json:"used,omitempty"`
 	// Opaque id of the current period, for a later refund. Of several limits it covers all quotas.
-	Period        string `protobuf:"bytes,17,opt,name=period,proto3" json:"period,omitempty"`
+	Period string `protobuf:"bytes,17,opt,name=period,proto3" json:"period,omitempty"`
+	// The plan that applied. Empty if the parameters are those of the limit or of an override.
+	Plan string `protobuf:"bytes,18,opt,name=plan,proto3" json:"plan,omitempty"`
+	// For a request with limits: one response for each limit, in order. There, allowed is the
+	// verdict of that limit, and the numbers are those after the check.
+	Results       []*CheckResponse `protobuf:"bytes,19,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -522,6 +557,20 @@ func (x *CheckResponse) GetPeriod() string {
 	return ""
 }
 
+func (x *CheckResponse) GetPlan() string {
+	if x != nil {
+		return x.Plan
+	}
+	return ""
+}
+
+func (x *CheckResponse) GetResults() []*CheckResponse {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // Error says what is wrong with a check, as over HTTP.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -673,7 +722,7 @@ var File_tokenring_v1_ratelimit_proto protoreflect.FileDescriptor
 
 const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\n" +
-	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\x84\x03\n" +
+	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xe1\x03\n" +
 	"\fCheckRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x17\n" +
@@ -691,14 +740,19 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"concurrent\x18\f \x01(\x03H\x03R\n" +
 	"concurrent\x88\x01\x01\x12\x12\n" +
 	"\x04hold\x18\r \x01(\tR\x04hold\x12\x16\n" +
-	"\x06period\x18\x0e \x01(\tR\x06periodB\x06\n" +
+	"\x06period\x18\x0e \x01(\tR\x06period\x12\x12\n" +
+	"\x04plan\x18\x0f \x01(\tR\x04plan\x12\"\n" +
+	"\n" +
+	"anchor_day\x18\x10 \x01(\x03H\x04R\tanchorDay\x88\x01\x01\x12\x14\n" +
+	"\x05costs\x18\x11 \x03(\x03R\x05costsB\x06\n" +
 	"\x04_keyB\a\n" +
 	"\x05_costB\b\n" +
 	"\x06_burstB\r\n" +
-	"\v_concurrent\"$\n" +
+	"\v_concurrentB\r\n" +
+	"\v_anchor_day\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\xed\x03\n" +
+	"\rLeaseResponse\"\xb8\x04\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -718,7 +772,9 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\x05lease\x18\x0e \x01(\tR\x05lease\x12&\n" +
 	"\x04kind\x18\x0f \x01(\x0e2\x12.tokenring.v1.KindR\x04kind\x12\x12\n" +
 	"\x04used\x18\x10 \x01(\x03R\x04used\x12\x16\n" +
-	"\x06period\x18\x11 \x01(\tR\x06period\"5\n" +
+	"\x06period\x18\x11 \x01(\tR\x06period\x12\x12\n" +
+	"\x04plan\x18\x12 \x01(\tR\x04plan\x125\n" +
+	"\aresults\x18\x13 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +
@@ -764,25 +820,26 @@ var file_tokenring_v1_ratelimit_proto_goTypes = []any{
 	(*CheckBatchResponse)(nil), // 7: tokenring.v1.CheckBatchResponse
 }
 var file_tokenring_v1_ratelimit_proto_depIdxs = []int32{
-	5, // 0: tokenring.v1.CheckResponse.error:type_name -> tokenring.v1.Error
-	0, // 1: tokenring.v1.CheckResponse.kind:type_name -> tokenring.v1.Kind
-	1, // 2: tokenring.v1.CheckBatchRequest.checks:type_name -> tokenring.v1.CheckRequest
-	4, // 3: tokenring.v1.CheckBatchResponse.results:type_name -> tokenring.v1.CheckResponse
-	1, // 4: tokenring.v1.RateLimitService.Check:input_type -> tokenring.v1.CheckRequest
-	6, // 5: tokenring.v1.RateLimitService.CheckBatch:input_type -> tokenring.v1.CheckBatchRequest
-	6, // 6: tokenring.v1.RateLimitService.CheckStream:input_type -> tokenring.v1.CheckBatchRequest
-	2, // 7: tokenring.v1.RateLimitService.Release:input_type -> tokenring.v1.LeaseRequest
-	2, // 8: tokenring.v1.RateLimitService.Renew:input_type -> tokenring.v1.LeaseRequest
-	4, // 9: tokenring.v1.RateLimitService.Check:output_type -> tokenring.v1.CheckResponse
-	7, // 10: tokenring.v1.RateLimitService.CheckBatch:output_type -> tokenring.v1.CheckBatchResponse
-	7, // 11: tokenring.v1.RateLimitService.CheckStream:output_type -> tokenring.v1.CheckBatchResponse
-	3, // 12: tokenring.v1.RateLimitService.Release:output_type -> tokenring.v1.LeaseResponse
-	3, // 13: tokenring.v1.RateLimitService.Renew:output_type -> tokenring.v1.LeaseResponse
-	9, // [9:14] is the sub-list for method output_type
-	4, // [4:9] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5,  // 0: tokenring.v1.CheckResponse.error:type_name -> tokenring.v1.Error
+	0,  // 1: tokenring.v1.CheckResponse.kind:type_name -> tokenring.v1.Kind
+	4,  // 2: tokenring.v1.CheckResponse.results:type_name -> tokenring.v1.CheckResponse
+	1,  // 3: tokenring.v1.CheckBatchRequest.checks:type_name -> tokenring.v1.CheckRequest
+	4,  // 4: tokenring.v1.CheckBatchResponse.results:type_name -> tokenring.v1.CheckResponse
+	1,  // 5: tokenring.v1.RateLimitService.Check:input_type -> tokenring.v1.CheckRequest
+	6,  // 6: tokenring.v1.RateLimitService.CheckBatch:input_type -> tokenring.v1.CheckBatchRequest
+	6,  // 7: tokenring.v1.RateLimitService.CheckStream:input_type -> tokenring.v1.CheckBatchRequest
+	2,  // 8: tokenring.v1.RateLimitService.Release:input_type -> tokenring.v1.LeaseRequest
+	2,  // 9: tokenring.v1.RateLimitService.Renew:input_type -> tokenring.v1.LeaseRequest
+	4,  // 10: tokenring.v1.RateLimitService.Check:output_type -> tokenring.v1.CheckResponse
+	7,  // 11: tokenring.v1.RateLimitService.CheckBatch:output_type -> tokenring.v1.CheckBatchResponse
+	7,  // 12: tokenring.v1.RateLimitService.CheckStream:output_type -> tokenring.v1.CheckBatchResponse
+	3,  // 13: tokenring.v1.RateLimitService.Release:output_type -> tokenring.v1.LeaseResponse
+	3,  // 14: tokenring.v1.RateLimitService.Renew:output_type -> tokenring.v1.LeaseResponse
+	10, // [10:15] is the sub-list for method output_type
+	5,  // [5:10] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_tokenring_v1_ratelimit_proto_init() }
