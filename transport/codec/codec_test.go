@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,6 +34,19 @@ func TestBothCodecsAgree(t *testing.T) {
 				t.Errorf("%v arrived as %v (%v)", want, got, err)
 			}
 			data.Free()
+		}
+	}
+}
+
+func TestWeighsMessagesThatContainTheirOwnType(t *testing.T) {
+	for results, fits := range map[int]bool{MaxParts/messageSize - 1: true, MaxParts / messageSize: false} {
+		m := &tokenringv1.CheckResponse{Results: slices.Repeat([]*tokenringv1.CheckResponse{{Limit: "api"}}, results)}
+		data, err := proto.Marshal(&tokenringv1.CheckBatchResponse{Results: []*tokenringv1.CheckResponse{m}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := Decode(data, new(tokenringv1.CheckBatchResponse)); (err == nil) != fits {
+			t.Errorf("%d results: error %v, expected them to fit: %t", results, err, fits)
 		}
 	}
 }

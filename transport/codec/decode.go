@@ -68,6 +68,8 @@ func shapeOf(d protoreflect.MessageDescriptor) shape {
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		switch kind := f.Kind(); {
+		case f.Message() == d: // the results of a CheckResponse
+			s[f.Number()] = part{messageSize, s}
 		case f.Message() != nil:
 			s[f.Number()] = part{messageSize, shapeOf(f.Message())}
 		case f.IsList() && (kind == protoreflect.StringKind || kind == protoreflect.BytesKind):
