@@ -13,9 +13,15 @@ type annex struct {
 	key string // if it is longer than shortKey; it never changes, so journals read it without the lock
 	// The ledger is rewritten only when it has to be. What the level lacks beyond it was taken by the writer in the
 	// bucket's rule, so a take changes neither it nor the copy of it at a replica. It has no leases here.
-	ledger   Ledger
-	written  int64   // Unix nanoseconds of the last take of a quota, or the writer's last stamp of a lease
-	released *leases // of a concurrency limit; they run on Unix time
+	ledger  Ledger
+	written int64 // Unix nanoseconds of the last take of a quota, or the writer's last stamp of a lease
+	rare    *rare
+}
+
+// rare has what few annexes need. It has one of the two.
+type rare struct {
+	released leases   // of a concurrency limit; they run on Unix time
+	history  *History // a pointer keeps the struct within 32 bytes
 }
 
 func (b *entry) annex() *annex {
@@ -47,17 +53,20 @@ func (b *entry) deficit() int64 { return b.rule.Value().capacity() - b.level.uni
 // detached returns a copy of the bucket that shares no mutable memory with it.
 func (b entry) detached() entry {
 	if b.more != nil {
-		if b.more = new(*b.more); b.more.released != nil {
-			b.more.released = new(slices.Clone(*b.more.released))
+		if b.more = new(*b.more); b.released() != nil {
+			b.more.rare = &rare{released: slices.Clone(b.released())}
 		}
 	}
 	return b
 }
 
-// clearLedger begins a new history, as for a new period.
+// clearLedger begins a new ledger, as for a new period.
 func (b *entry) clearLedger() {
-	if b.more != nil {
-		b.more.ledger, b.more.written, b.more.released = "", 0, nil
+	if b.more == nil {
+		return
+	}
+	if b.more.ledger, b.more.written = "", 0; !b.hasHistory() {
+		b.more.rare = nil
 	}
 }
 
@@ -74,9 +83,7 @@ func (b *entry) setLedger(g ledger) {
 	r := b.rule.Value()
 	g.held, g.released = nil, nil
 	*b, g = r.kind().trimLedger(*b, g)
-	if over := len(g.shares) - maxShares; over > 0 {
-		g.fold(g.shares[over].writer|tagMask, true)
-	}
+	g.bound()
 	if g.reset != 0 || slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != r.writer || s.refunded() }) {
 		if r.n > 0 && len(g.shares) < maxShares {
 			g.of(r.writer) // see sharesRefill
@@ -132,8 +139,13 @@ func (b *entry) record(op Op, now moment, change func()) {
 	b.setLedger(g)
 }
 
-// remembers reports whether the bucket is needed even if it is full: as a tombstone, it keeps an older copy from
-// undoing a refund, a reset or a release.
+// remembers reports whether the bucket is needed even if it is full: for its History, or as a tombstone.
 func (b *entry) remembers(now moment) bool {
-	return b.more != nil && (b.more.ledger != "" || b.more.released != nil) && b.kind().remembers(*b, now)
+	needed, _ := b.retains(now)
+	return needed || b.guards(now)
+}
+
+// guards reports whether the bucket keeps an older copy from undoing a refund, a reset or a release.
+func (b *entry) guards(now moment) bool {
+	return (b.hasLedger() || b.released() != nil) && b.kind().remembers(*b, now)
 }

@@ -71,6 +71,8 @@
 //
 // Its name is stored and sent to peers. Older releases reject it in [LimitOf], so it needs a new protocol version.
 //
+// A bucket's plan and billing day can change with each take: see plan.go and billing.go.
+//
 // # Merging
 //
 // Several copies of a bucket can meet: from the sides of a network partition, from replicas and from disks. So a bucket
@@ -142,6 +144,13 @@ type Take struct {
 	Replace bool
 	Lease   LeaseID // of a concurrent limit: names the place that is taken, renewed (cost 0) or given back (below 0)
 	Repeat  bool    // the take may have been applied already, so only a receiver that knows ids may get it
+	// Planned says that Limit can change without a new version: by a plan, a billing day or an override that expires. The
+	// bucket adopts it, and keeps the tokens that were used.
+	Planned bool
+
+	// What the caller has named. Stores ignore both; an owner with a newer limit applies them to that.
+	AnchorDay uint8
+	Plan      string
 
 	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
 	Period PeriodID // of a refund: the period in which its tokens were taken; 0 for the current one

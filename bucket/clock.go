@@ -53,6 +53,14 @@ func (c *Clock) Forget() bool {
 	return known-c.now() > int64(mostBehind) && c.latest.CompareAndSwap(known, 0)
 }
 
+// stopped returns a clock that keeps showing the present time.
+func (c *Clock) stopped() *Clock {
+	now := time.Unix(0, c.now())
+	still := NewClock(func() time.Time { return now })
+	still.latest.Store(c.latest.Load())
+	return still
+}
+
 func (c *Clock) now() int64 { return c.wall().UnixNano() - c.ahead.Load() }
 
 // in returns the time that counts for quotas with this period, in Unix nanoseconds. It does not go back by less

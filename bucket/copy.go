@@ -128,7 +128,7 @@ func (s *Store) Room(partition int) int {
 	}
 	for i := range sh.entries {
 		if b := &sh.entries[i]; b.more != nil {
-			room += len(b.released()) + (len(b.more.key)+len(b.more.ledger))/roomBytes
+			room += len(b.released()) + (len(b.more.key)+len(b.more.ledger)+len(b.history()))/roomBytes
 		}
 	}
 	return room

@@ -21,7 +21,7 @@ func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
 	case op == OpPeek && s.preview(i, t, now, o):
 		return
 	default:
-		s.adopt(i, t, now)
+		p.put = s.adopt(i, t, now)
 	}
 	if op != OpPeek {
 		b.sign(s.writer, now)
@@ -35,7 +35,9 @@ func (b *entry) kind() *kindInfo { return b.rule.Value().kind() }
 // refill brings the level and the ledger of a bucket up to date, but not its leases.
 func (b *entry) refill(now moment) {
 	l, ended := b.rule.Value().Limit, false
-	if b.level, ended = l.kind().refill(l, b.level, now); ended {
+	if l.billed() {
+		b.turnBilled(now)
+	} else if b.level, ended = l.kind().refill(l, b.level, now); ended {
 		b.clearLedger()
 	}
 }

@@ -8,37 +8,48 @@ import (
 // follows reports whether the bucket takes over the limit of a check in place of its own, which is l.
 func (b *entry) follows(t *Take, l Limit) bool {
 	v := b.rule.Value().version
-	return t.Version > v || (t.Own && t.Version == v || t.Replace || b.isTombstone()) && t.Limit != l
+	planned := t.Planned && (t.Version == v || t.Limit.sameParams(l))
+	return t.Version > v || (t.Own && t.Version == v || t.Replace || planned || b.isTombstone()) && t.Limit != l
 }
 
 // isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
 func (b *entry) isTombstone() bool { return (b.hasLedger() || b.released() != nil) && b.deficit() == 0 }
 
 // adopt gives the bucket at position i the limit of a take, and refreshes it. It keeps its leases if the new limit
-// counts the same.
-func (s *shard) adopt(i int, t *Take, now moment) {
+// counts the same. Changed says that replicas need the whole bucket again, even if its rule is the same.
+func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
 	b := &s.entries[i]
 	if !t.Limit.sameUnits(b.rule.Value().Limit) {
 		delete(s.held, b.id())
 	}
+	end := b.kind().exportTime(b.level)
+	b.adopt(t, now)
+	return t.Limit.kind().refresh(s, i, now) || b.kind().exportTime(b.level) != end
+}
+
+// adopt gives the bucket the limit of a take, and refills it.
+func (b *entry) adopt(t *Take, now moment) {
 	r, c := b.rule.Value(), b.convert(t, now)
+	if r.kind() == t.Limit.kind() {
+		c = r.kind().inherit(*b, c, *t, now)
+	}
 	if b.level = c.before; c.ended {
 		b.clearLedger()
 	}
 	var g ledger
 	if b.hasLedger() {
 		g = b.ledger(now)
-		g.convert(r.Limit, t.Limit)
+		g.convert(r.Limit, c.limit)
 	}
 	if b.level = c.after; c.fresh {
 		b.clearLedger()
 	}
-	r.Limit, r.version = t.Limit, t.Version
+	r.Limit, r.version = c.limit, t.Version
 	b.rule = unique.Make(r)
-	if b.hasLedger() {
+	if b.setHistory(c.history); b.hasLedger() {
 		b.setLedger(g)
 	}
-	t.Limit.kind().refresh(s, i, now)
+	b.refill(now)
 }
 
 // A conversion is what an edit does to a bucket.
@@ -46,6 +57,8 @@ type conversion struct {
 	before, after level // at the time of the edit, under the old limit and under the new one
 	ended         bool  // a period of the old limit had ended by then
 	fresh         bool  // no usage is carried over
+	limit         Limit // that the bucket gets
+	history       History
 }
 
 // convert works out the level under the limit of a take, as if the bucket had got it at the time of the edit. What was
@@ -53,8 +66,12 @@ type conversion struct {
 func (b *entry) convert(t *Take, now moment) (c conversion) {
 	from, l, written := b.rule.Value().Limit, t.Limit, b.written()
 	edit := now
+	c.limit = l
 	if t.dated(now) {
 		edit.mono -= max(0, now.clock.now()-max(t.Since+sinceRounding, written))
+	}
+	if t.Planned && edit.mono < b.level.at {
+		edit = now // the bucket has seen that edit, so this is a change of plan
 	}
 	if c.before = b.level; !l.kind().continues(*t, from, b.level, now) {
 		if c.before, c.ended = from.kind().refill(from, b.level, edit); c.ended {
@@ -105,8 +122,9 @@ func (s *shard) preview(i int, t *Take, now moment, o *Outcome) (ok bool) {
 	return ok
 }
 
-// levelAfterEdit returns the level that the bucket at position i would have under the limit of a take.
-func (s *shard) levelAfterEdit(i int, t *Take, now moment) level {
-	v, _ := t.Limit.kind().refill(t.Limit, s.entries[i].convert(t, now).after, now)
-	return v
+// afterEdit returns a copy of the bucket that has adopted the limit of a take.
+func (b *entry) afterEdit(t *Take, now moment) *entry {
+	edited := b.detached()
+	edited.adopt(t, now)
+	return &edited
 }

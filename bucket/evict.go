@@ -177,11 +177,11 @@ func (s *Store) evict(r role, d demand) eviction {
 
 // count adds a dropped bucket to the statistics, and reports whether it had usage.
 func (s *Store) count(b *entry, now moment) (lossy bool) {
-	if !b.over(b.rule.Value().Limit, now) {
+	if !b.over(b.rule.Value().Limit, now) || b.reported(now) {
 		s.lossy.Add(1)
 		return true
 	}
-	if s.full.Add(1); b.remembers(now) {
+	if s.full.Add(1); b.guards(now) {
 		s.tombs.Add(1)
 	}
 	return false

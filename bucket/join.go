@@ -71,19 +71,25 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	before := s.state(i, now)
 	id := bucketID{before.Name, before.Key}
 	other.refill(now)
+	b.agreeOnPeriod(&other)
 	mine, theirs := b.ledger(now), other.ledger(now)
+	history, otherHistory := b.history(), other.history()
 	mine.held, mine.released = s.held[id], b.released()
 	theirs.held, theirs.released = held, other.released()
 	if other.obeysNewer(b) {
 		b.rule, other.rule = other.rule, b.rule
-		b.level, mine, theirs = other.level, theirs, mine
+		b.level, mine, theirs, history, otherHistory = other.level, theirs, mine, otherHistory, history
 	}
 	l, old := b.rule.Value().Limit, other.rule.Value().Limit
 	theirs.convert(old, l) // the other copy may have missed an edit
 	theirs = old.kind().outdate(theirs, old, l, now)
 	exact = mine.join(theirs)
 	written := max(b.written(), other.written())
+	if l.kind() == old.kind() {
+		history = l.kind().joinHistory(history, otherHistory, now)
+	}
 	b.clearLedger()
+	b.setHistory(history)
 	l.kind().merge(s, i, id, mine, written, now)
 	if b.setLedger(mine); s.tracked != 0 && s.state(i, now) != before {
 		s.note(i, now.mono, true)
@@ -91,9 +97,13 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	return exact
 }
 
-// obeysNewer reports whether the limit of b replaces that of another copy. Limits from files all have one version.
+// obeysNewer reports whether the limit of b replaces that of another copy. Limits from files all have one version, and so
+// have the plans of a limit.
 func (b *entry) obeysNewer(other *entry) bool {
 	r, o := b.rule.Value(), other.rule.Value()
+	if wins := r.kind().outranks(r.Limit, o.Limit); r.version == o.version && (wins || o.kind().outranks(o.Limit, r.Limit)) {
+		return wins
+	}
 	return cmp.Or(cmp.Compare(r.version, o.version), cmp.Compare(r.writer, o.writer), cmp.Compare(b.written(), other.written())) > 0
 }
 

@@ -43,6 +43,7 @@ type putBucket struct {
 	leases  Leases
 	ledger  Ledger
 	written int64
+	history History
 }
 
 // putBytes is about what a putBucket and the State that it becomes take, without key, leases and ledger.
@@ -114,7 +115,7 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 			b := &p.put[k]
 			r := b.rule.Value()
 			st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version, Leases: b.leases}
-			st.Writer, st.Written, st.Ledger = r.writer, b.written, b.ledger
+			st.Writer, st.Written, st.Ledger, st.History = r.writer, b.written, b.ledger, b.history
 			st.End = r.kind().exportTime(b.level)
 			into.Put = append(into.Put, st)
 		}
@@ -215,11 +216,11 @@ func (s *shard) add(i int, kind StepKind, deficit int64, l lease, now int64) {
 	}
 	switch kind {
 	case Put:
-		put := putBucket{entry: *b, written: b.written()}
+		put := putBucket{entry: *b, written: b.written(), history: b.history()}
 		held := s.leasesOf(b)
 		put.leases, put.ledger = held.send(now), b.exportLedger(held)
 		p.put = append(p.put, put)
-		if p.bytes += putBytes + int64(len(put.leases)+len(put.ledger)); b.more != nil {
+		if p.bytes += putBytes + int64(len(put.leases)+len(put.ledger)+len(put.history)); b.more != nil {
 			p.bytes += int64(len(b.more.key))
 		}
 	case Leased:

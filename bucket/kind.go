@@ -25,6 +25,7 @@ type kind interface {
 	editedKind
 	replicatedKind
 	mergedKind
+	historyKind
 }
 
 // limitKind is the part of a kind that describes its limits.
@@ -126,7 +127,7 @@ type kindInfo struct {
 type params struct {
 	kind     *kindInfo
 	period   Period
-	duration time.Duration
+	duration time.Duration // the hold of a concurrency limit, or Billing.Keep
 }
 
 // noParams is what rates have, the zero Limit among them. So the fast path recognizes a rate without reading memory.
@@ -140,8 +141,18 @@ func (l Limit) kind() *kindInfo {
 	return l.params.Value().kind
 }
 
-// sameParams reports whether two limits differ at most in rate and burst.
-func (l Limit) sameParams(other Limit) bool { return l.params == other.params }
+// sameParams reports whether two limits differ at most in rate, burst and Billing.
+func (l Limit) sameParams(other Limit) bool {
+	if l.params == other.params {
+		return true
+	}
+	if !l.IsQuota() || !other.IsQuota() {
+		return false
+	}
+	p, o := l.period(), other.period()
+	p.day = o.day
+	return p == o
+}
 
 // sameUnits reports whether usage under one limit means anything under the other. Slots and tokens do not become each
 // other.

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// Each kind has one file, and only those files and kind.go can tell kinds apart.
+// Each kind has one file, a second one for its History, and only those files and kind.go can tell kinds apart.
 func TestKindsStayInTheirFiles(t *testing.T) {
 	allowed := map[string][]string{} // the files that may use a name
 	kindFiles := []string{"kind.go"}
@@ -20,6 +20,9 @@ func TestKindsStayInTheirFiles(t *testing.T) {
 		kindFiles = append(kindFiles, name+".go")
 		allowed[name+"Kind"] = []string{name + ".go"}
 		allowed[name+"Info"] = []string{name + ".go", "kind.go"}
+	}
+	for name, file := range map[string]string{"rateKind": "plan.go", "quotaKind": "billing.go"} {
+		kindFiles, allowed[name] = append(kindFiles, file), append(allowed[name], file)
 	}
 	for _, name := range []string{"IsQuota", "Concurrent", "params", "noParams", "kinds"} {
 		allowed[name] = kindFiles

@@ -18,10 +18,10 @@ import (
 func (l Limit) mostReleased() int { return int(min(2*l.burst+8, MaxPlaces)) }
 
 func (b *entry) released() leases {
-	if b.more == nil || b.more.released == nil {
+	if b.more == nil || b.more.rare == nil {
 		return nil
 	}
-	return *b.more.released
+	return b.more.rare.released
 }
 
 // setReleased stores the list. If it is too long, the newest leases go, which another side is least likely to have.
@@ -37,11 +37,11 @@ func (b *entry) setReleased(all leases, now moment) {
 	}
 	switch a := b.annex(); {
 	case len(all) == 0:
-		a.released = nil
-	case a.released == nil:
-		a.released = new(all)
+		a.rare = nil
+	case a.rare == nil || b.hasHistory():
+		a.rare = &rare{released: all}
 	default:
-		*a.released = all
+		a.rare.released = all
 	}
 }
 

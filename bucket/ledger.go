@@ -167,6 +167,13 @@ func (g *ledger) fold(floor Writer, dated bool) (blurred bool) {
 	return blurred
 }
 
+// bound folds the oldest shares if there are more than maxShares.
+func (g *ledger) bound() {
+	if over := len(g.shares) - maxShares; over > 0 {
+		g.fold(g.shares[over].writer|tagMask, true)
+	}
+}
+
 // datedAt reports whether the ledger has a share of this collective writer that knows of a refund.
 func (g *ledger) datedAt(floor Writer) bool {
 	return floor != 0 && g.floor() == floor && g.shares[0].refunded()

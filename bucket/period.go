@@ -17,6 +17,7 @@ type Period struct {
 	every time.Duration // counted from 1970-01-01 UTC; 0 if the calendar counts
 	unit  string        // one of calendarUnits
 	zone  string        // name of the time zone whose calendar counts
+	day   uint8         // see Billing.AnchorDay
 }
 
 // calendarUnits are the periods whose length depends on the calendar.
@@ -131,6 +132,14 @@ func (p Period) at(t int64) span {
 	return s
 }
 
+// around is at for a time that may not be the present, whose period would displace the present one from spans.
+func (p Period) around(t int64) span {
+	if last, ok := spans.Load(p); ok && last.(span).has(t) {
+		return last.(span)
+	}
+	return p.find(t)
+}
+
 // find returns the calendar period in which a time lies.
 func (p Period) find(t int64) span {
 	loc, err := zoneNamed(p.zone)
@@ -143,7 +152,9 @@ func (p Period) find(t int64) span {
 	case "week":
 		date = date.AddDate(0, 0, -(int(date.Weekday())+6)%7)
 	case "month":
-		date = date.AddDate(0, 0, 1-day)
+		if date = p.dayIn(year, month); date.Day() > day {
+			date = p.dayIn(year, month-1)
+		}
 	case "year":
 		date = date.AddDate(0, 0, 1-date.YearDay())
 	}
@@ -165,9 +176,15 @@ func (p Period) after(first time.Time) time.Time {
 	case "week":
 		return first.AddDate(0, 0, 7)
 	case "month":
-		return first.AddDate(0, 1, 0)
+		return p.dayIn(first.Year(), first.Month()+1)
 	}
 	return first.AddDate(1, 0, 0)
+}
+
+// dayIn returns the date on which a monthly period begins in a month.
+func (p Period) dayIn(year int, month time.Month) time.Time {
+	last := time.Date(year, month+1, 0, 0, 0, 0, 0, time.UTC)
+	return last.AddDate(0, 0, min(max(int(p.day), 1)-last.Day(), 0))
 }
 
 // lastYear is the last one whose end can be written in Unix nanoseconds.
@@ -206,6 +223,9 @@ func (p Period) length() time.Duration {
 	case "week":
 		return 8 * day
 	case "month":
+		if p.day != 0 {
+			return 63 * day // after a change of the billing day
+		}
 		return 32 * day
 	case "year":
 		return 367 * day

@@ -74,8 +74,10 @@ func (*quotaKind) refill(l Limit, v level, now moment) (_ level, ended bool) {
 
 func (*quotaKind) refresh(s *shard, i int, now moment) (turned bool) {
 	b := &s.entries[i]
-	end := b.level.at
-	if b.level.turn(b.rule.Value().Limit, now); b.level.at > end {
+	end, l := b.level.at, b.rule.Value().Limit
+	if l.billed() {
+		b.turnBilled(now)
+	} else if b.level.turn(l, now); b.level.at > end {
 		b.clearLedger()
 	}
 	return b.level.at != end
@@ -135,7 +137,7 @@ func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Ou
 		default:
 			allowed = b.level.take(l, t.Cost)
 		}
-		k.answer(l, b.level, t.waitsFor(), allowed, now, &o)
+		k.answer(l, b.level, b.span(), t.waitsFor(), allowed, now, &o)
 	})
 	if op == OpRefund {
 		b.credit(&t, used, now)
@@ -148,12 +150,13 @@ func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Ou
 func (k *quotaKind) answerFull(t Take, now moment) (o Outcome) {
 	v := k.newLevel(t.Limit, 0, now)
 	allowed := v.take(t.Limit, t.Cost)
-	k.answer(t.Limit, v, t.waitsFor(), allowed, now, &o)
+	k.answer(t.Limit, v, t.Limit.period().at(v.at-1), t.waitsFor(), allowed, now, &o)
 	return o
 }
 
 func (k *quotaKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	k.answer(t.Limit, s.levelAfterEdit(i, &t, now), 0, true, now, &o)
+	b := s.entries[i].afterEdit(&t, now)
+	k.answer(t.Limit, b.level, b.span(), 0, true, now, &o)
 	return o, true
 }
 
@@ -176,9 +179,9 @@ func (*quotaKind) charge(l Limit, v *level, tokens int64) bool {
 }
 
 // answer fills in the outcome of a check that was allowed or denied.
-func (*quotaKind) answer(l Limit, v level, cost int64, allowed bool, now moment, o *Outcome) {
+func (*quotaKind) answer(l Limit, v level, period span, cost int64, allowed bool, now moment, o *Outcome) {
 	left := time.Duration(v.at - now.clock.in(l.period()))
-	o.Usage = Usage{Used: l.burst - v.units, Period: l.PeriodAt(time.Unix(0, v.at-1))}
+	o.Usage = Usage{Used: l.burst - v.units, Period: period.id()}
 	o.Decision = Decision{Allowed: allowed, Burst: l.burst, Remaining: max(v.units, 0), ResetAfter: max(left, 0)}
 	switch {
 	case allowed:
@@ -192,10 +195,13 @@ func (*quotaKind) answer(l Limit, v level, cost int64, allowed bool, now moment,
 // Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
 // changes nothing.
 func (t *Take) Misses(l Limit, now time.Time) bool {
-	if t.Period == 0 || t.Op() != OpRefund || !l.IsQuota() {
+	return t.Period != 0 && l.IsQuota() && t.missesSpan(l.period().at(now.UnixNano()))
+}
+
+func (t *Take) missesSpan(present span) bool {
+	if t.Op() != OpRefund {
 		return false
 	}
-	present := l.period().at(now.UnixNano())
 	if t.Period != present.id() && t.Since > int64(t.Period) && present.has(t.Since) {
 		return t.Period.endedBy(t.Since) // otherwise the edit has carried its usage into this period
 	}
@@ -204,7 +210,7 @@ func (t *Take) Misses(l Limit, now time.Time) bool {
 
 // misses reports whether an operation changes nothing in a bucket: by Misses, or because it was owed before a reset.
 func (b *entry) misses(t *Take, now moment) bool {
-	return b.overtaken(t, now) || t.Period != 0 && t.Misses(b.rule.Value().Limit, time.Unix(0, b.level.at-1))
+	return b.overtaken(t, now) || t.Period != 0 && t.missesSpan(b.span())
 }
 
 // credit records the part of a refund that exceeds the usage that the bucket had before it.
@@ -246,7 +252,10 @@ func (*quotaKind) outlived(l, from Limit, edit int64, now moment) bool {
 	return !l.sameParams(from) && edit != 0 && edit < l.present(now).begin
 }
 
-func (*quotaKind) prolongs(l, from Limit) bool { return !l.sameParams(from) }
+func (*quotaKind) prolongs(l, from Limit) bool {
+	now, was := l.Billing(), from.Billing()
+	return !l.sameParams(from) || now.Keep > was.Keep || now.AnchorDay != 0 && was.AnchorDay == 0
+}
 
 func (*quotaKind) outdate(g ledger, l, to Limit, now moment) ledger {
 	switch {

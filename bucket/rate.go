@@ -78,7 +78,7 @@ func (s *shard) apply(i int, t *Take, now moment, o *Outcome) (grown int64) {
 	b := &s.entries[i]
 	l := b.rule.Value().Limit // copying the whole rule would take longer than deciding
 	if l != t.Limit || l.params != noParams || t.Version > b.rule.Value().version || b.rule.Value().writer != s.writer ||
-		t.Cost < 0 || b.hasLedger() {
+		t.Cost < 0 || b.more != nil && (b.more.ledger != "" || b.more.rare != nil) {
 		before := s.size(i)
 		s.judge(i, t, now, o)
 		return s.resized(i, before)
@@ -115,6 +115,10 @@ func (*rateKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outco
 		}
 		b.level.answer(l, t.waitsFor(), allowed, &o.Decision)
 	})
+	if b.hasHistory() && (b.deficit() != used || t.Cost < 0 && !b.overtaken(&t, now)) {
+		b.followExcess(&t, b.deficit()-used, now)
+		p.put = true
+	}
 	s.noteTokens(i, &t, used, p.put || b.rule != before, now)
 	return o
 }
@@ -127,12 +131,12 @@ func (*rateKind) answerFull(t Take, now moment) (o Outcome) {
 }
 
 // preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
-// wait for ever.
+// wait for ever. A peek never changes the plan, though.
 func (*rateKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	if !t.dated(now) {
+	if !t.dated(now) && !t.Planned {
 		return o, false
 	}
-	s.levelAfterEdit(i, &t, now).answer(t.Limit, 0, true, &o.Decision)
+	s.entries[i].afterEdit(&t, now).level.answer(t.Limit, 0, true, &o.Decision)
 	return o, true
 }
 

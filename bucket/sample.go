@@ -55,6 +55,8 @@ func (b *entry) rank(t *terms, now moment) rank {
 	}
 	switch {
 	case v.units < t.capacity():
+	case b.reported(now):
+		return rankUsed
 	case b.remembers(now):
 		return rankTombstone
 	default:

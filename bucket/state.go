@@ -18,6 +18,7 @@ type State struct {
 	Writer  Writer // has taken what Deficit has beyond Ledger
 	Written int64  // Unix nanoseconds of its last write to a quota or a concurrency limit
 	Ledger  Ledger
+	History History
 }
 
 // state returns the bucket at position i as it is now, to be sent to another store.
@@ -25,8 +26,11 @@ func (s *shard) state(i int, now moment) State {
 	b := &s.entries[i]
 	held := s.leasesOf(b)
 	st := b.state(held, now)
-	if st.Deficit > 0 || b.remembers(now) {
+	if st.Deficit > 0 || b.guards(now) {
 		st.Written, st.Ledger = b.written(), b.exportLedger(held)
+	}
+	if needed, _ := b.retains(now); needed || st.Deficit > 0 && b.hasHistory() {
+		st.History = b.kind().exportHistory(*b, st.Deficit, now)
 	}
 	return st
 }
@@ -43,7 +47,7 @@ func (b *entry) exportLedger(held leases) Ledger {
 	if b.more == nil || b.rule.Value().writer == 0 {
 		return ""
 	}
-	if len(held) == 0 && b.more.released == nil {
+	if len(held) == 0 && b.released() == nil {
 		return b.more.ledger
 	}
 	g, _ := b.more.ledger.decode() // setLedger has written it
@@ -84,6 +88,7 @@ func (s *shard) set(i int, st *State, now moment) {
 // load gives the bucket the level and the ledger of a state, and returns its leases.
 func (b *entry) load(st *State, now moment) (held leases) {
 	b.clearLedger()
+	b.setHistory(st.History)
 	if st.Written != 0 || st.Ledger != "" {
 		b.annex().written, b.annex().ledger = st.Written, st.Ledger
 	}
@@ -96,7 +101,11 @@ func (b *entry) load(st *State, now moment) (held leases) {
 const roomBytes = 96
 
 // Room returns how many plain buckets would take as much room in a message.
-func (st *State) Room() int { return 1 + (len(st.Key)+len(st.Leases)+len(st.Ledger))/roomBytes }
+func (st *State) Room() int {
+	return 1 + (len(st.Key)+len(st.Leases)+len(st.Ledger)+len(st.History))/roomBytes
+}
 
 // Empty reports whether the bucket has nothing that another store needs to know.
-func (st *State) Empty() bool { return st.Gone || st.Deficit <= 0 && st.Ledger == "" }
+func (st *State) Empty() bool {
+	return st.Gone || st.Deficit <= 0 && st.Ledger == "" && st.History == ""
+}

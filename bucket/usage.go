@@ -27,6 +27,9 @@ const (
 
 var lengthUnits = [...]time.Duration{time.Millisecond, time.Second, time.Minute, time.Hour}
 
+// PeriodOf returns the id of the period between two times.
+func PeriodOf(begin, end time.Time) PeriodID { return span{begin.UnixNano(), end.UnixNano()}.id() }
+
 func (s span) id() PeriodID {
 	length := int64(lengthMask)
 	for i, unit := range lengthUnits {

@@ -57,7 +57,8 @@
 //	            rules: number, then each rule, buckets: number, then each bucket,
 //	            other rules: number, then each, other buckets: number, then each,
 //	            a ledger for each bucket, then for each other bucket
-//	ledger      flags: number, then writer: number (flag 1), written: number (2), [bucket.Ledger]: text (4)
+//	ledger      flags: number, then writer: number (flag 1), written: number (2), [bucket.Ledger]: text (4),
+//	            billing day: number and nanoseconds for which usage is kept: number (8), [bucket.History]: text (16)
 //	epoch       counter: number, boot: number
 //	version     complete: 0 or 1, epoch, seq: number
 //	rule        limit: text, tokens: number, per: number, burst: number, version: number
@@ -73,7 +74,7 @@
 // reduced fraction. Deficits are counted in units, so that nothing is rounded. A token has per units, and in
 // each nanosecond as many units come back as the rule has tokens. With 5 tokens a second, which is 1 in 200
 // 000 000 ns, a token has 200 000 000 units. If tokens is 0, nothing comes back, and per is 1. A bucket
-// without a deficit is full, and is in the file only if it has a ledger. Without flag 1, the writer is that of the
+// without a deficit is full, and is in the file only if it has a ledger or a history. Without flag 1, the writer is that of the
 // bucket before in the same list, or 0. Files of e8f5857 end before the ledgers.
 //
 // Other buckets are those of quotas and concurrent limits. Their kind is that of [bucket.Limit], and a token

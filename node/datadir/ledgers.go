@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -14,6 +15,8 @@ const (
 	hasWriter = 1 << iota // otherwise it is that of the bucket before
 	hasWritten
 	hasLedger
+	hasBilling
+	hasHistory
 )
 
 // A ledgerEncoder writes the ledgers of one list of buckets.
@@ -39,6 +42,14 @@ func (e *ledgerEncoder) bucket(st *bucket.State) {
 		e.body[flags] |= hasLedger
 		e.body = appendText(e.body, string(st.Ledger))
 	}
+	if b := st.Limit.Billing(); b != (bucket.Billing{}) {
+		e.body[flags] |= hasBilling
+		e.body = binary.AppendUvarint(binary.AppendUvarint(e.body, uint64(b.AnchorDay)), uint64(b.Keep))
+	}
+	if st.History != "" {
+		e.body[flags] |= hasHistory
+		e.body = appendText(e.body, string(st.History))
+	}
 }
 
 // ledgers reads what a ledgerEncoder has written for these buckets.
@@ -55,7 +66,14 @@ func (f *fields) ledgers(states []bucket.State) {
 		if flags&hasLedger != 0 {
 			st.Ledger = bucket.Ledger(f.text())
 		}
-		if !st.Ledger.Valid() {
+		var err error
+		if flags&hasBilling != 0 {
+			st.Limit, err = st.Limit.WithBilling(bucket.Billing{AnchorDay: int(f.signed()), Keep: time.Duration(f.signed())})
+		}
+		if flags&hasHistory != 0 {
+			st.History = bucket.History(f.text())
+		}
+		if !st.Ledger.Valid() || !st.Gone && (err != nil || !st.History.Valid(st.Limit)) {
 			f.fail()
 		}
 	}

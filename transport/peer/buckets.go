@@ -17,6 +17,18 @@ type rule struct {
 	limit   bucket.Limit
 	version uint64
 	writer  bucket.Writer
+	choice
+}
+
+// A choice has the fields of a take that concern plans.
+type choice struct {
+	planned   bool
+	anchorDay uint8
+	plan      string
+}
+
+func ruleOf(st *bucket.State) rule {
+	return rule{name: st.Name, limit: st.Limit, version: st.Version, writer: st.Writer}
 }
 
 // A bucketsWriter writes the columns that name the buckets of a message.
@@ -50,6 +62,8 @@ func (n *bucketsWriter) position(r rule) uint32 {
 		n.wire.Rules = append(n.wire.Rules, &peerv1.Rule{
 			Limit: r.name, Tokens: uint64(tokens), Per: uint64(per), Burst: uint64(r.limit.Burst()), Version: r.version,
 			Kind: r.limit.Kind(), Writer: uint64(r.writer),
+			AnchorDay: uint32(r.limit.Billing().AnchorDay), KeepNs: int64(r.limit.Billing().Keep),
+			Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
 		})
 	}
 	return at
@@ -98,11 +112,16 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 	case len(r.GetLimit()) > maxName || strings.Contains(r.GetLimit(), "\x00"):
 		return rule{}, fmt.Errorf("the name of a limit has %d bytes or contains a zero byte: want at most %d, and none",
 			len(r.GetLimit()), maxName)
-	case r.GetTokens() > math.MaxInt64 || r.GetPer() > math.MaxInt64 || r.GetBurst() > math.MaxInt64:
+	case r.GetTokens() > math.MaxInt64 || r.GetPer() > math.MaxInt64 || r.GetBurst() > math.MaxInt64,
+		len(r.GetNamedPlan()) > maxName || max(r.GetAnchorDay(), r.GetNamedAnchorDay()) > bucket.MaxAnchorDay:
 		return rule{}, fmt.Errorf("limit %q is out of range", r.GetLimit())
 	}
 	l, err := bucket.LimitOf(r.GetKind(), int64(r.GetTokens()), time.Duration(r.GetPer()), int64(r.GetBurst()))
-	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter())}, err
+	if err == nil {
+		l, err = l.WithBilling(bucket.Billing{AnchorDay: int(r.GetAnchorDay()), Keep: time.Duration(r.GetKeepNs())})
+	}
+	named := choice{r.GetPlanned(), uint8(r.GetNamedAnchorDay()), string(r.GetNamedPlan())}
+	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter()), named}, err
 }
 
 // next returns the rule and the key of the next bucket, or the reason why that bucket cannot be used. It may

@@ -37,7 +37,7 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 			if s.Gone {
 				w.Gone = append(w.Gone, uint32(len(w.Deficits)))
 			}
-			buckets.add(rule{s.Name, s.Limit, s.Version, s.Writer}, s.Key)
+			buckets.add(ruleOf(s), s.Key)
 			if s.Common > 0 && w.Commons == nil {
 				w.Commons = make([]uint64, len(w.Deficits), states)
 			}

@@ -10,12 +10,12 @@ import (
 // detailOf appends what a plain rate does not have to the details of a message. The bucket has the
 // given position there.
 func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
-	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" {
+	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" && st.History == "" {
 		return all
 	}
 	return append(all, &peerv1.Detail{
 		At: uint32(at), EndUnixNs: st.End, Leases: []byte(st.Leases), Forked: []byte(st.Forked),
-		WrittenUnixNs: st.Written, Ledger: []byte(st.Ledger),
+		WrittenUnixNs: st.Written, Ledger: []byte(st.Ledger), History: []byte(st.History),
 	})
 }
 
@@ -33,6 +33,9 @@ func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 		}
 		if st.Written, st.Ledger = d.GetWrittenUnixNs(), bucket.Ledger(d.GetLedger()); !st.Ledger.Valid() {
 			return fmt.Errorf("the ledger of bucket %d is malformed", d.At)
+		}
+		if st.History = bucket.History(d.GetHistory()); !st.History.Valid(st.Limit) {
+			return fmt.Errorf("the history of bucket %d is malformed", d.At)
 		}
 		if st.Limit.Concurrent() {
 			st.Deficit = int64(st.Leases.Len())

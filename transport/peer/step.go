@@ -28,7 +28,7 @@ func stepsToWire(s *bucket.Steps) *peerv1.Steps {
 		buckets := newBucketsWriter(len(s.Put))
 		for i := range s.Put {
 			b := &s.Put[i]
-			buckets.add(rule{b.Name, b.Limit, b.Version, b.Writer}, b.Key)
+			buckets.add(ruleOf(b), b.Key)
 			w.Details = detailOf(b, i, w.Details)
 		}
 		w.Put = buckets.wire

@@ -86,7 +86,8 @@ func checksToWire(questions []question) *peerv1.Checks {
 	buckets := newBucketsWriter(n)
 	for i := range questions {
 		q := &questions[i]
-		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version}, q.take.Key)
+		named := choice{q.take.Planned, q.take.AnchorDay, q.take.Plan}
+		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version, choice: named}, q.take.Key)
 		w.Seqs[i], w.Costs[i] = q.seq, q.take.Cost
 		w.BudgetsUs[i] = uint32(min(q.left.Microseconds(), math.MaxUint32))
 		if q.take.Charge {
@@ -127,7 +128,9 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 		case (cost > bucket.MaxCost || cost < -bucket.MaxCost) && cost != bucket.Reset:
 			err = fmt.Errorf("cost %d is out of range", cost)
 		default:
-			q.take = bucket.Take{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Cost: cost}
+			q.take = bucket.Take{
+				Name: r.name, Key: key, Limit: r.limit, Version: r.version, Cost: cost, Planned: r.planned, AnchorDay: r.anchorDay, Plan: r.plan,
+			}
 		}
 		into, wrong = append(into, q), append(wrong, err)
 	}

@@ -45,6 +45,7 @@ const (
 	// To learn what a node has done. The opener sends an Inquiry and gets a Report, and the connection ends. Nodes
 	// serve it from version 4 on.
 	Purpose_INQUIRE Purpose = 4
+	Purpose_USAGE   Purpose = 5 // to list the usage of a quota, from version 5 on
 )
 
 // Enum value maps for Purpose.
@@ -55,6 +56,7 @@ var (
 		2: "TELL",
 		3: "MEET",
 		4: "INQUIRE",
+		5: "USAGE",
 	}
 	Purpose_value = map[string]int32{
 		"NONE":    0,
@@ -62,6 +64,7 @@ var (
 		"TELL":    2,
 		"MEET":    3,
 		"INQUIRE": 4,
+		"USAGE":   5,
 	}
 )
 
@@ -393,16 +396,23 @@ func (x *Buckets) GetSizes() []uint32 {
 }
 
 type Rule struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Limit         string                 `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`    // its name; with the key it names the bucket
-	Tokens        uint64                 `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"` // that come back in per
-	Per           uint64                 `protobuf:"varint,3,opt,name=per,proto3" json:"per,omitempty"`       // nanoseconds
-	Burst         uint64                 `protobuf:"varint,4,opt,name=burst,proto3" json:"burst,omitempty"`   // tokens
-	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	Kind          string                 `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`       // "" for a rate, else such as "quota day Europe/Berlin" or "hold 1m0s"; from version 4 on
-	Writer        uint64                 `protobuf:"fixed64,7,opt,name=writer,proto3" json:"writer,omitempty"` // of buckets that are sent: see bucket.Writer; from version 5 on
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Limit   string                 `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`    // its name; with the key it names the bucket
+	Tokens  uint64                 `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"` // that come back in per
+	Per     uint64                 `protobuf:"varint,3,opt,name=per,proto3" json:"per,omitempty"`       // nanoseconds
+	Burst   uint64                 `protobuf:"varint,4,opt,name=burst,proto3" json:"burst,omitempty"`   // tokens
+	Version uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Kind    string                 `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`       // "" for a rate, else such as "quota day Europe/Berlin" or "hold 1m0s"; from version 4 on
+	Writer  uint64                 `protobuf:"fixed64,7,opt,name=writer,proto3" json:"writer,omitempty"` // of buckets that are sent: see bucket.Writer; from version 5 on
+	// From version 5 on: see bucket.Billing. Older nodes take such a bucket for a plain quota.
+	AnchorDay uint32 `protobuf:"varint,8,opt,name=anchor_day,json=anchorDay,proto3" json:"anchor_day,omitempty"`
+	KeepNs    int64  `protobuf:"varint,9,opt,name=keep_ns,json=keepNs,proto3" json:"keep_ns,omitempty"`
+	// Of checks, from version 5 on: see bucket.Take.
+	Planned        bool   `protobuf:"varint,10,opt,name=planned,proto3" json:"planned,omitempty"`
+	NamedPlan      []byte `protobuf:"bytes,11,opt,name=named_plan,json=namedPlan,proto3" json:"named_plan,omitempty"`
+	NamedAnchorDay uint32 `protobuf:"varint,12,opt,name=named_anchor_day,json=namedAnchorDay,proto3" json:"named_anchor_day,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Rule) Reset() {
@@ -484,6 +494,41 @@ func (x *Rule) GetWriter() uint64 {
 	return 0
 }
 
+func (x *Rule) GetAnchorDay() uint32 {
+	if x != nil {
+		return x.AnchorDay
+	}
+	return 0
+}
+
+func (x *Rule) GetKeepNs() int64 {
+	if x != nil {
+		return x.KeepNs
+	}
+	return 0
+}
+
+func (x *Rule) GetPlanned() bool {
+	if x != nil {
+		return x.Planned
+	}
+	return false
+}
+
+func (x *Rule) GetNamedPlan() []byte {
+	if x != nil {
+		return x.NamedPlan
+	}
+	return nil
+}
+
+func (x *Rule) GetNamedAnchorDay() uint32 {
+	if x != nil {
+		return x.NamedAnchorDay
+	}
+	return 0
+}
+
 // Detail is what only the buckets of quotas and concurrent limits have, and those with a ledger.
 type Detail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -492,7 +537,8 @@ type Detail struct {
 	Leases        []byte                 `protobuf:"bytes,3,opt,name=leases,proto3" json:"leases,omitempty"`                            // of each its id in 16 bytes, and in 8 bytes how many ns it still runs
 	Forked        []byte                 `protobuf:"bytes,4,opt,name=forked,proto3" json:"forked,omitempty"`                            // the leases that other histories have too
 	WrittenUnixNs int64                  `protobuf:"fixed64,5,opt,name=written_unix_ns,json=writtenUnixNs,proto3" json:"written_unix_ns,omitempty"`
-	Ledger        []byte                 `protobuf:"bytes,6,opt,name=ledger,proto3" json:"ledger,omitempty"` // see bucket.Ledger
+	Ledger        []byte                 `protobuf:"bytes,6,opt,name=ledger,proto3" json:"ledger,omitempty"`   // see bucket.Ledger
+	History       []byte                 `protobuf:"bytes,7,opt,name=history,proto3" json:"history,omitempty"` // see bucket.History
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,6 +611,13 @@ func (x *Detail) GetWrittenUnixNs() int64 {
 func (x *Detail) GetLedger() []byte {
 	if x != nil {
 		return x.Ledger
+	}
+	return nil
+}
+
+func (x *Detail) GetHistory() []byte {
+	if x != nil {
+		return x.History
 	}
 	return nil
 }
@@ -2160,7 +2213,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x14\n" +
-	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xa2\x01\n" +
+	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xbd\x02\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\x04R\x06tokens\x12\x10\n" +
@@ -2168,14 +2221,23 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05burst\x18\x04 \x01(\x04R\x05burst\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04kind\x18\x06 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06writer\x18\a \x01(\x06R\x06writer\"\xa8\x01\n" +
+	"\x06writer\x18\a \x01(\x06R\x06writer\x12\x1d\n" +
+	"\n" +
+	"anchor_day\x18\b \x01(\rR\tanchorDay\x12\x17\n" +
+	"\akeep_ns\x18\t \x01(\x03R\x06keepNs\x12\x18\n" +
+	"\aplanned\x18\n" +
+	" \x01(\bR\aplanned\x12\x1d\n" +
+	"\n" +
+	"named_plan\x18\v \x01(\fR\tnamedPlan\x12(\n" +
+	"\x10named_anchor_day\x18\f \x01(\rR\x0enamedAnchorDay\"\xc2\x01\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
 	"\x06leases\x18\x03 \x01(\fR\x06leases\x12\x16\n" +
 	"\x06forked\x18\x04 \x01(\fR\x06forked\x12&\n" +
 	"\x0fwritten_unix_ns\x18\x05 \x01(\x10R\rwrittenUnixNs\x12\x16\n" +
-	"\x06ledger\x18\x06 \x01(\fR\x06ledger\"\xcc\x02\n" +
+	"\x06ledger\x18\x06 \x01(\fR\x06ledger\x12\x18\n" +
+	"\ahistory\x18\a \x01(\fR\ahistory\"\xcc\x02\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2306,13 +2368,14 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x03seq\x18\x06 \x01(\x04R\x03seq\x12\x16\n" +
 	"\x06leases\x18\a \x01(\fR\x06leases\x123\n" +
 	"\adetails\x18\b \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails\x12\x16\n" +
-	"\x06stamps\x18\t \x03(\x10R\x06stamps*=\n" +
+	"\x06stamps\x18\t \x03(\x10R\x06stamps*H\n" +
 	"\aPurpose\x12\b\n" +
 	"\x04NONE\x10\x00\x12\a\n" +
 	"\x03ASK\x10\x01\x12\b\n" +
 	"\x04TELL\x10\x02\x12\b\n" +
 	"\x04MEET\x10\x03\x12\v\n" +
-	"\aINQUIRE\x10\x042L\n" +
+	"\aINQUIRE\x10\x04\x12\t\n" +
+	"\x05USAGE\x10\x052L\n" +
 	"\x04Peer\x12D\n" +
 	"\x06Decide\x12\x19.tokenring.peer.v1.Checks\x1a\x1b.tokenring.peer.v1.Outcomes(\x010\x01B5Z3github.com/tokenring/tokenring/proto/peer/v1;peerv1b\x06proto3"
 

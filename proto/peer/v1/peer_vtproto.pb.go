@@ -345,6 +345,38 @@ func (m *Rule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.NamedAnchorDay != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NamedAnchorDay))
+		i--
+		dAtA[i] = 0x60
+	}
+	if len(m.NamedPlan) > 0 {
+		i -= len(m.NamedPlan)
+		copy(dAtA[i:], m.NamedPlan)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NamedPlan)))
+		i--
+		dAtA[i] = 0x5a
+	}
+	if m.Planned {
+		i--
+		if m.Planned {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
+	if m.KeepNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeepNs))
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.AnchorDay != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AnchorDay))
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.Writer != 0 {
 		i -= 8
 		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Writer))
@@ -417,6 +449,13 @@ func (m *Detail) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.History) > 0 {
+		i -= len(m.History)
+		copy(dAtA[i:], m.History)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.History)))
+		i--
+		dAtA[i] = 0x3a
 	}
 	if len(m.Ledger) > 0 {
 		i -= len(m.Ledger)
@@ -2639,6 +2678,22 @@ func (m *Rule) SizeVT() (n int) {
 	if m.Writer != 0 {
 		n += 9
 	}
+	if m.AnchorDay != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AnchorDay))
+	}
+	if m.KeepNs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.KeepNs))
+	}
+	if m.Planned {
+		n += 2
+	}
+	l = len(m.NamedPlan)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.NamedAnchorDay != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.NamedAnchorDay))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2667,6 +2722,10 @@ func (m *Detail) SizeVT() (n int) {
 		n += 9
 	}
 	l = len(m.Ledger)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.History)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -4388,6 +4447,117 @@ func (m *Rule) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Writer = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AnchorDay", wireType)
+			}
+			m.AnchorDay = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AnchorDay |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeepNs", wireType)
+			}
+			m.KeepNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.KeepNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Planned", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Planned = bool(v != 0)
+		case 11:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NamedPlan", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.NamedPlan = append(m.NamedPlan[:0], dAtA[iNdEx:postIndex]...)
+			if m.NamedPlan == nil {
+				m.NamedPlan = []byte{}
+			}
+			iNdEx = postIndex
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NamedAnchorDay", wireType)
+			}
+			m.NamedAnchorDay = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NamedAnchorDay |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4578,6 +4748,40 @@ func (m *Detail) UnmarshalVT(dAtA []byte) error {
 			m.Ledger = append(m.Ledger[:0], dAtA[iNdEx:postIndex]...)
 			if m.Ledger == nil {
 				m.Ledger = []byte{}
+			}
+			iNdEx = postIndex
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field History", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.History = append(m.History[:0], dAtA[iNdEx:postIndex]...)
+			if m.History == nil {
+				m.History = []byte{}
 			}
 			iNdEx = postIndex
 		default:

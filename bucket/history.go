@@ -1,0 +1,70 @@
+package bucket
+
+// A History is what a bucket keeps beside its level and ledger: the previous period of a quota (billing.go), or the usage
+// of a rate under a larger plan (plan.go). Most buckets have none. It is stored on disk, so a later release may only append
+// to its formats:
+//
+//	quota  begin, end, used, and a [Ledger] for the rest
+//	rate   n, d and burst of the larger plan, its deficit, and the time of that
+//
+// All numbers are signed varints, and all times are Unix nanoseconds.
+type History string
+
+// historyKind is the part of a kind that interprets a History.
+type historyKind interface {
+	validHistory(h History) bool
+	// inherit completes the conversion of a bucket to another limit of the same kind.
+	inherit(b entry, c conversion, t Take, now moment) conversion
+	// outranks reports whether a merged bucket gets the limit l rather than another one of the same version.
+	outranks(l, other Limit) bool
+	// joinHistory merges the histories of two copies. It is idempotent and commutative.
+	joinHistory(a, b History, now moment) History
+	// exportHistory returns the history of a bucket that is sent with this deficit.
+	exportHistory(b entry, deficit int64, now moment) History
+	// retains reports whether the history of a full bucket is still needed, and whether a usage report would miss it.
+	retains(b entry, now moment) (needed, reported bool)
+}
+
+func (*kindDefaults) inherit(_ entry, c conversion, _ Take, _ moment) conversion { return c }
+func (*kindDefaults) outranks(_, _ Limit) bool                                   { return false }
+func (*kindDefaults) validHistory(History) bool                                  { return false }
+func (*kindDefaults) joinHistory(_, _ History, _ moment) History                 { return "" }
+func (*kindDefaults) exportHistory(b entry, _ int64, _ moment) History           { return b.history() }
+func (*kindDefaults) retains(entry, moment) (needed, reported bool)              { return false, false }
+
+// Valid reports whether the text can have come from a bucket with this limit.
+func (h History) Valid(l Limit) bool { return h == "" || l.kind().validHistory(h) }
+
+func (b *entry) hasHistory() bool {
+	return b.more != nil && b.more.rare != nil && b.more.rare.history != nil
+}
+
+func (b *entry) history() History {
+	if !b.hasHistory() {
+		return ""
+	}
+	return *b.more.rare.history
+}
+
+// setHistory replaces the history. Only concurrency limits have released leases, and they have no history.
+func (b *entry) setHistory(h History) {
+	if h != "" {
+		b.annex().rare = &rare{history: new(h)}
+	} else if b.hasHistory() {
+		b.more.rare = nil
+	}
+}
+
+// retains is historyKind.retains. It spares plain buckets the call.
+func (b *entry) retains(now moment) (needed, reported bool) {
+	if !b.hasHistory() && !b.rule.Value().billed() {
+		return false, false
+	}
+	return b.kind().retains(*b, now)
+}
+
+// reported reports whether a full bucket still has usage for a report.
+func (b *entry) reported(now moment) bool {
+	_, reported := b.retains(now)
+	return reported
+}
