@@ -84,6 +84,18 @@ func (a Amount) terms() (Terms, error) {
 	return Terms{}, &fieldError{"rate", errors.New("is missing: " + ratesAllowed)}
 }
 
+// completeBy gives the amount of an override or a plan the rate of its limit, if it only has a burst.
+func (a *Amount) completeBy(of *Terms) error {
+	switch kind := of.kindOf(); {
+	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil:
+	case of.Rate != "" && !a.Unlimited:
+		a.Rate = new(of.Rate)
+	case a.Burst != nil && *a.Burst > 0 && kind != "":
+		return fmt.Errorf("goes with a rate, and the limit has a %s: want %s", nouns[kind], kind)
+	}
+	return nil
+}
+
 func quotaTerms(quota string, timezone *string) (Terms, error) {
 	t := Terms{Quota: quota}
 	if timezone != nil {
@@ -220,6 +232,10 @@ func (t *Terms) String() string {
 		return "deleted"
 	case t.Unlimited:
 		return "unlimited"
+	case t.Extras.Terms().Plan != "":
+		return "plan " + t.Extras.Terms().Plan
+	case t.inherits():
+		return "as the limit"
 	case t.Quota != "":
 		return strings.TrimSpace("quota " + t.Quota + " " + t.Timezone)
 	case t.Concurrent != 0:
@@ -251,8 +267,8 @@ func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) 
 
 func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
-// ofOneKind returns an error if a limit would get another kind than an override that it keeps.
-func ofOneKind(now *Set, made []Entry) error {
+// fitsOverrides returns an error if a limit would get another kind than an override that it keeps, or lose its plan.
+func fitsOverrides(now *Set, made []Entry) error {
 	replaced, find := map[ID]bool{}, now.finder()
 	for i := range made {
 		replaced[made[i].ID] = true // find misses a dormant override
@@ -266,8 +282,15 @@ func ofOneKind(now *Set, made []Entry) error {
 		if e.Key != "" || e.Deleted || l == nil {
 			continue
 		}
+		next := e.catalog()
 		for key, o := range l.overrides.all {
-			if l.counts(&o.entry) && !replaced[ID{e.Limit, key}] && !o.entry.fits(&e.Terms) {
+			if !l.counts(&o.entry) || replaced[ID{e.Limit, key}] {
+				continue
+			}
+			if plan := o.entry.Extras.Terms().Plan; l.catalog.has(plan) && !next.has(plan) && !o.entry.Expired(time.Now()) {
+				return fmt.Errorf("plans: overrides of limit %q name the plan %q: keep it, or change those overrides first", e.Limit, plan)
+			}
+			if !o.entry.fits(&e.Terms) {
 				which := "overrides"
 				if l.rule == nil {
 					which = "dormant overrides"

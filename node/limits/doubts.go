@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -25,7 +26,12 @@ func (s *Spec) Warnings(of *Spec) []Fault {
 }
 
 // warnings is Spec.Warnings for an entry. Of is the entry of the limit: e itself, unless e is an override.
-func (e *Entry) warnings(of *Entry) []Fault { return zoneWarnings(e.Quota, of.Timezone, e != of) }
+func (e *Entry) warnings(of *Entry) []Fault {
+	if e.Expired(time.Now()) {
+		return []Fault{{Field: "expires", Message: "has passed, so the override no longer applies: remove it"}}
+	}
+	return zoneWarnings(e.Quota, of.Timezone, e != of)
+}
 
 // zoneWarnings returns the warnings for a quota and the time zone of its limit.
 func zoneWarnings(quota, zone string, isOverride bool) []Fault {

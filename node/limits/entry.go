@@ -36,6 +36,8 @@ type Terms struct {
 	Timezone  string `json:"timezone,omitempty" since:"4"` // of a quota; "" for UTC
 	Hold      string `json:"hold,omitempty" since:"4"`     // of a concurrent limit, such as 10m; "" for a minute
 	Secret    bool   `json:"secret,omitempty" since:"5"`   // keys are credentials, and are replaced with digests
+
+	Extras Extras `json:"extras,omitzero" since:"5"` // of limits and overrides
 }
 
 // builtIn is the limit default, unless a file or a command defines it.
@@ -118,5 +120,5 @@ func (e *Entry) validate() error {
 	case e.Version == 0 || e.Version > maxVersion:
 		return fmt.Errorf("version %d is out of range", e.Version)
 	}
-	return cmp.Or(err, policy)
+	return cmp.Or(err, policy, e.validateExtras())
 }

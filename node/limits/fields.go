@@ -10,9 +10,10 @@ import (
 type Scope uint8
 
 const (
-	InLimit    Scope = 1 << iota // a named limit; every field is valid there
+	InLimit    Scope = 1 << iota // a named limit
 	InOverride                   // an override for one key
 	InCheck                      // the inline limit of a check
+	InPlan                       // a plan of a limit
 )
 
 // A Field describes one setting of a limit. The limits file, the admin API, inline checks over HTTP and the flags of
@@ -31,12 +32,13 @@ type Field struct {
 	Unset       string   // a further choice of the flag, which removes the field
 	Completions []string // what shells offer if there are no Choices
 
-	noun      string                       // for errors, such as "a rate"
-	canonical func(string) (string, error) // returns the spelling that older nodes parse; nil if there is only one
-	store     func(*Spec, *Terms) error    // for a field without a Kind; Amount.terms stores the others
+	noun      string                                 // for errors, such as "a rate"
+	canonical func(string) (string, error)           // returns the spelling that older nodes parse; nil if there is only one
+	store     func(*Spec, *Terms) error              // for a field without a Kind; Amount.terms stores the others
+	extra     func(*Spec, *ExtraTerms, *Terms) error // in place of store; it gets the valid terms of the limit
 }
 
-const everywhere = InLimit | InOverride | InCheck
+const everywhere = InLimit | InOverride | InCheck | InPlan
 
 var fieldTable = [...]Field{
 	{
@@ -76,7 +78,7 @@ var fieldTable = [...]Field{
 		noun:  "a duration", Allowed: holdsAllowed, canonical: canonicalHold,
 	},
 	{
-		Name: "unlimited", Kind: "unlimited", Scope: InLimit | InOverride,
+		Name: "unlimited", Kind: "unlimited", Scope: InLimit | InOverride | InPlan,
 		Of:    func(s *Spec) Value { return Value{Switch: &s.Unlimited} },
 		Usage: "allow every request",
 	},
@@ -112,6 +114,42 @@ var fieldTable = [...]Field{
 		Of:    func(s *Spec) Value { return Value{Switch: &s.Shadow} },
 		Usage: "shadow mode: allow every request, and count those that would be denied",
 		store: func(s *Spec, t *Terms) error { t.Shadow = s.Shadow; return nil },
+	},
+	{
+		Name: "plans", Scope: InLimit,
+		Of:      func(s *Spec) Value { return Value{Text: &s.Plans, JSON: true} },
+		Usage:   "all plans as a JSON `object`, such as {\"pro\":{\"quota\":\"100k/month\"}}",
+		Allowed: plansAllowed, extra: storePlans,
+	},
+	{
+		Name: "plan_from", Scope: InLimit,
+		Of:      func(s *Spec) Value { return Value{Text: &s.PlanFrom} },
+		Usage:   "`source` of the plan in requests from trusted gateways: header:Name",
+		Allowed: planFromAllowed, Completions: []string{"header:"}, extra: storePlanFrom,
+	},
+	{
+		Name: "plan", Scope: InOverride,
+		Of:    func(s *Spec) Value { return Value{Text: &s.Plan} },
+		Usage: "`name` of the plan that applies to the key",
+		noun:  "a name", Allowed: "expected the name of one of the limit's plans", extra: storePlan,
+	},
+	{
+		Name: "anchor_day", Scope: InLimit | InOverride,
+		Of:    func(s *Spec) Value { return Value{Number: &s.AnchorDay} },
+		Usage: "billing `day` on which the periods of a monthly quota begin, from 1 to 31",
+		noun:  "a day of the month", Allowed: AnchorDaysAllowed, extra: storeAnchorDay,
+	},
+	{
+		Name: "keep_usage", Scope: InLimit,
+		Of:    func(s *Spec) Value { return Value{Text: &s.KeepUsage} },
+		Usage: "`duration` for which the usage of a quota's previous period stays readable, such as 7d",
+		noun:  "a duration", Allowed: keepAllowed, extra: storeKeepUsage,
+	},
+	{
+		Name: "expires", Scope: InOverride,
+		Of:    func(s *Spec) Value { return Value{Text: &s.Expires} },
+		Usage: "`time` at which the override stops applying, such as 2027-03-01T00:00:00Z",
+		noun:  "a time", Allowed: expiresAllowed, extra: storeExpires,
 	},
 }
 

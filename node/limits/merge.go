@@ -25,12 +25,18 @@ type message struct {
 }
 
 func (m message) encode() []byte {
+	for i := range m.Edits {
+		// After a rollback, an older release would read an override without numbers as a burst of 0.
+		m.Edits[i].Deleted = m.Edits[i].Deleted || m.Edits[i].inherits()
+	}
 	data, _ := json.Marshal(m) // cannot fail for this type
 	return data
 }
 
 // size returns about how many bytes an entry takes in a message.
-func (e *Entry) size() int { return len(e.Key) + len(e.Earlier) + len(e.Displaced) + 150 }
+func (e *Entry) size() int {
+	return len(e.Key) + len(e.Earlier) + len(e.Displaced) + 2*len(e.Extras.Terms().Plans) + 150
+}
 
 func messages(entries iter.Seq[Entry]) [][]byte {
 	var all [][]byte
@@ -96,7 +102,7 @@ func (r *Registry) merge(edits []Entry) []Entry {
 			heard := append(r.heard[e.ID], e.Terms)
 			r.heard[e.ID] = heard[max(0, len(heard)-maxHeard):]
 		}
-		if err := r.config.Keep(e.ruleFor(&e, r.config.OnFailure)); err != nil && !e.Deleted {
+		if err := r.config.Keep(e.ruleFor(&e, e.catalog(), r.config.OnFailure)); err != nil && !e.Deleted {
 			r.config.Logger.Warn("this node cannot apply a limit as other nodes do, so its callers may get different answers: "+
 				"give it the same settings as the others", "limit", e.Limit, "error", err)
 		}
@@ -133,6 +139,7 @@ func (r *Registry) readEdits(data []byte) ([]Entry, error) {
 				if len(edits) == cap(edits) {
 					edits = append(make([]Entry, 0, 2*len(edits)), edits...) // append alone would leave more garbage
 				}
+				e.Deleted = e.Deleted && !e.inherits() // see encode
 				edits = append(edits, e)
 			}
 			return nil

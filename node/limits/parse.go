@@ -53,6 +53,9 @@ type parser struct {
 	warnings  []Fault
 	byProgram bool // a program wrote the text, so that 20.000 in it is 20; people may mean 20000
 	ofCommand bool // the text came with a command, for which warnOfCredentials gives the advice on secret
+
+	catalogued Terms // the limit that catalog belongs to
+	catalog    *catalog
 }
 
 func newParser(onFailure Policy, keep func(*Rule) error) *parser {
@@ -111,6 +114,7 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 	s, ok := p.spec(f, path)
 	ok = ok && p.terms(n, f, path, &s, &e)
 	p.options(f, path, &s, &e)
+	ok = ok && p.extras(f, path, &s, &e, &e)
 	if advice := e.secretAdvice(); advice != "" && f["secret"] == nil && !p.ofCommand {
 		p.warn(f["identify"], path+".identify", advice)
 	}
@@ -191,19 +195,19 @@ func (p *parser) overrideOf(n *yaml.Node, f fields, path string, of *Entry, key 
 	if !ok {
 		return
 	}
-	if a == (Spec{}) {
-		p.fault(n, path, "changes nothing: want %s", orList(FieldNames(InOverride)))
-		return
-	}
-	if a.Rate == nil && a.Quota == nil && a.Concurrent == nil && !a.Unlimited && of.Rate != "" {
-		a.Rate = &of.Rate
-	}
-	if kind := of.kindOf(); a.Burst != nil && *a.Burst > 0 && a.Rate == nil && a.Quota == nil && a.Concurrent == nil && kind != "" {
-		p.fault(f["burst"], path+".burst", "goes with a rate, and the limit has a %s: want %s", nouns[kind], kind)
+	if a == (Spec{Expires: a.Expires}) {
+		p.fault(n, path, "changes nothing: want %s", orList(append(FieldNames(InPlan), "plan", "anchor_day")))
 		return
 	}
 	e := Entry{ID: ID{of.Limit, key}, Origin: FromFile}
-	if p.terms(n, f, path, &a, &e) {
+	if a.Amount != (Amount{}) {
+		if err := a.completeBy(&of.Terms); err != nil {
+			p.fault(f["burst"], path+".burst", "%v", err)
+			return
+		}
+		ok = p.terms(n, f, path, &a, &e)
+	}
+	if ok && p.extras(f, path, &a, &e, of) {
 		p.verify(n, f, path, &e, of)
 	}
 	p.entries = append(p.entries, e)
@@ -237,7 +241,7 @@ func (p *parser) warn(n *yaml.Node, path, doubt string) {
 // spec reads the fields of the table, and reports whether those of the amount have the right types.
 func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 	ok = true
-	for field := range Fields(InLimit) {
+	for field := range Fields(InLimit | InOverride) {
 		n := f[field.Name]
 		if n == nil {
 			continue
@@ -248,7 +252,9 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 			*v.Switch = p.truth(n, path)
 		case v.Number != nil:
 			*v.Number = p.count(n, path, field)
-		case field.Kind == "":
+		case v.JSON:
+			*v.Text = p.plans(n, path)
+		case field.noun == "":
 			if text, ok := p.text(n, path); ok {
 				*v.Text = &text
 			}
@@ -257,7 +263,7 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 		default:
 			*v.Text = &n.Value // also if it is a number to YAML, as 0 is
 		}
-		ok = ok && (field.Kind == "" || len(p.faults) == before)
+		ok = ok && (field.Kind == "" && field.extra == nil || len(p.faults) == before)
 	}
 	return s, ok
 }
@@ -292,11 +298,48 @@ func (p *parser) terms(n *yaml.Node, f fields, path string, s *Spec, e *Entry) b
 
 // options adds the fields that belong to no kind to the terms of e.
 func (p *parser) options(f fields, path string, s *Spec, e *Entry) {
-	for field := range Fields(InLimit) {
+	for field := range Fields(InLimit | InOverride) {
 		if field.store != nil && field.Of(s).Given() {
 			p.check(field.store(s, &e.Terms), f[field.Name], path+"."+field.Name)
 		}
 	}
+}
+
+// extras adds the fields of ExtraTerms to e, and reports whether they are valid. Of is as for verify.
+func (p *parser) extras(f fields, path string, s *Spec, e, of *Entry) bool {
+	x, before := ExtraTerms{Inherits: e != of && s.Amount == Amount{}}, len(p.faults)
+	for field := range Fields(InLimit | InOverride) {
+		if field.extra == nil || !field.Of(s).Given() {
+			continue
+		}
+		n, path := f[field.Name], path+"."+field.Name
+		err := field.extra(s, &x, &of.Terms)
+		if wrong, ok := errors.AsType[*planError](err); ok {
+			n, path, err = planNode(n, wrong.plan), path+"."+wrong.plan, wrong.err
+			if fe, ok := errors.AsType[*fieldError](err); ok {
+				path, err = path+"."+fe.field, fe.err
+			}
+		}
+		p.check(err, n, path)
+	}
+	if len(p.faults) > before {
+		return false
+	}
+	e.Extras = extrasOf(x)
+	if e != of {
+		if wrong := p.catalogOf(of).admit(x); wrong != nil {
+			p.fault(f[wrong.field], path+"."+wrong.field, "%v", wrong.err)
+		}
+	}
+	return len(p.faults) == before
+}
+
+// catalogOf is Terms.catalog, which it calls once for all overrides of a limit.
+func (p *parser) catalogOf(of *Entry) *catalog {
+	if p.catalogued != of.Terms {
+		p.catalogued, p.catalog = of.Terms, of.catalog()
+	}
+	return p.catalog
 }
 
 // verify reports whether this node can apply the entry e, and warns of fields without an effect. Of is the entry of
@@ -304,7 +347,7 @@ func (p *parser) options(f fields, path string, s *Spec, e *Entry) {
 func (p *parser) verify(n *yaml.Node, f fields, path string, e, of *Entry) bool {
 	var err error
 	if e.fits(&of.Terms) {
-		err = p.keep(e.ruleFor(of, p.onFailure))
+		err = p.keep(e.ruleFor(of, p.catalogOf(of), p.onFailure))
 	} else {
 		err = fmt.Errorf("the limit has a %s: want an override with one too, or unlimited", nouns[of.kindOf()])
 	}

@@ -48,8 +48,8 @@ func (w *rewriter) open(n *yaml.Node, id string, known []string) fields {
 	written, _ := w.spec(f, "")
 	s, err := written.Canonical()
 	w.check(err, n, "")
-	for field := range Fields(InLimit) {
-		if v := field.Of(&s); v.Switch == nil && v.Given() && v.String() != f[field.Name].Value {
+	for field := range Fields(InLimit | InOverride) {
+		if v := field.Of(&s); v.Switch == nil && !v.JSON && v.Given() && v.String() != f[field.Name].Value {
 			w.respelled = true
 		}
 	}

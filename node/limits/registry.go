@@ -143,6 +143,9 @@ func (r *Registry) PutOverride(by string, id ID, body []byte) error {
 		if root != nil {
 			p.bodyOverride(root, of, of.overrideKey(id.Key))
 		}
+		if len(p.entries) > 0 && p.entries[0].Expired(time.Now()) {
+			return nil, fmt.Errorf("expires: %s has passed: expected a time in the future", p.entries[0].Extras.Terms().Expires)
+		}
 		return p.entries, p.bodyError()
 	})
 	if err == nil {
@@ -271,7 +274,7 @@ func (r *Registry) prepare(origin, by string, made []Entry) ([]Entry, error) {
 	made = append(made, leftovers(r.set, made)...)
 	err := r.understood(made)
 	if err == nil && origin == FromCommand {
-		err = ofOneKind(r.set, made)
+		err = fitsOverrides(r.set, made)
 	}
 	if err != nil || len(made) == 0 {
 		return nil, err

@@ -38,7 +38,7 @@ func (e *Entry) Describe() string {
 	if e.Shadow {
 		parts = append(parts, "shadow")
 	}
-	return strings.Join(parts, ", ")
+	return strings.Join(append(parts, e.Extras.Terms().describe()...), ", ")
 }
 
 // logWarnings logs the parts of a command that are valid, but probably a mistake. The messages quote no secret key.

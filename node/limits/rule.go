@@ -40,18 +40,24 @@ type Rule struct {
 	Name      string
 	Limit     bucket.Limit
 	Version   uint64 // higher for a newer rule of the same key
-	Unlimited bool   // every check is allowed, and Limit has no meaning
+	Unlimited bool   // every check is allowed, and Limit has no meaning unless the rule is Metered
 	OnFailure Policy
 	Shadow    bool // checks that Limit denies are counted, but allowed
 	Secret    bool // keys are credentials: see Key
+	// Needs is the version of the peer protocol that all members must speak to decide the rule; 0 for any.
+	Needs uint8
+	// Planned says that the rule of a key can change without an edit: see [bucket.Take].
+	Planned bool
+	// Metered says that the rule denies nothing, and that its quota counts all usage nevertheless.
+	Metered bool
 	// Identify is the canonical name of the header by which gateways tell clients apart, or "" for their IP
 	// address.
 	Identify string
-	// Needs is the version of the peer protocol that all members must speak to decide the rule; 0 for any.
-	Needs int
 	// Since is the time of the last edit in Unix nanoseconds, or 0 for a file that was read at the start. Edits that
 	// keep the period of a quota do not count.
 	Since int64
+
+	options *options // nil if the rule has no Extras
 }
 
 // keepSince carries the time of the last edit over if a quota keeps its period. Otherwise each edit would bring back

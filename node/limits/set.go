@@ -25,7 +25,7 @@
 // # New fields
 //
 // A field is a row of the table in fields.go, with a member of Spec for what was written and one of Terms for what is
-// stored. The row adds it to the limits file, the admin API, inline checks over HTTP and the flags of limits set.
+// stored, or of ExtraTerms if few entries use it. The row adds it to the limits file, the admin API, inline checks over HTTP and the flags of limits set.
 //
 // Nodes of different releases exchange edits. An older node drops fields that it does not know, and passes on
 // the rest. So a new field of Terms needs a tag such as `since:"5"`, with the version of the protocol between
@@ -74,7 +74,8 @@ type Set struct {
 // A limit has everything that was written under one name.
 type limit struct {
 	entry      Entry
-	rule       *Rule // nil if the limit is deleted or was never defined
+	rule       *Rule    // nil if the limit is deleted or was never defined
+	catalog    *catalog // nil if the limit has no Extras
 	overrides  overrideTable
 	networks   *networks           // overrides for networks; nil if there are none
 	aliases    map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
@@ -171,9 +172,9 @@ func (l *limit) account(o *override, n int) {
 // without these changes.
 func (l *limit) build(before *Set, changed []string) {
 	if slices.Contains(changed, "") {
-		l.rule = nil
+		l.rule, l.catalog = nil, l.entry.catalog()
 		if !l.entry.Deleted {
-			l.rule = l.entry.ruleFor(&l.entry, before.onFailure)
+			l.rule = l.entry.ruleFor(&l.entry, l.catalog, before.onFailure)
 			l.rule.keepSince(before.Resolve(l.entry.Limit, ""))
 		}
 	}
@@ -211,39 +212,65 @@ func (l *limit) counts(e *Entry) bool {
 
 // ruleOf returns the rule for a key, by the limit and all overrides that match the key.
 func (l *limit) ruleOf(key string, before *Set) Rule {
-	terms, version := &l.entry.Terms, l.entry.Version
-	found, since := false, l.entry.Time*int64(time.Second)
+	version, since := l.entry.Version, l.entry.Time*int64(time.Second)
 	if l.rule != nil {
 		since = l.rule.Since
 	}
-	for _, o := range l.covering(key) {
-		if !found && l.counts(&o.entry) {
-			terms, found = &o.entry.Terms, true
-		}
+	covering := l.covering(key)
+	for _, o := range covering {
 		// A bucket adopts a rule only if its version is higher. The sum of the versions grows with each edit
 		// of any matching override, whatever the order in which the edits arrive.
 		version += o.entry.Version
 		since = max(since, o.entry.Time*int64(time.Second))
 	}
-	rule := *terms.ruleFor(&l.entry, before.onFailure)
-	rule.Version, rule.Since = version, since
-	rule.keepSince(before.Resolve(l.entry.Limit, key))
-	return rule
+	// An expiry keeps the version, or an override that a later limits file prolongs would have the lower one.
+	first := l.ruleAfter(0, covering, before.onFailure)
+	first.Version, first.Since = version, since
+	first.keepSince(before.Resolve(l.entry.Limit, key))
+	for r := first; r.expires() != 0; r = r.options.then {
+		next := l.ruleAfter(r.expires(), covering, before.onFailure)
+		next.Version, next.Since, next.Planned, r.options.then = version, max(since, r.expires()), true, next
+		if next.keepSince(r); r.expires() <= time.Now().UnixNano() {
+			next.keepSince(before.Resolve(l.entry.Limit, key))
+		}
+	}
+	return *first
 }
 
-// ruleFor returns the rule with these terms. Of is the entry of the limit that they belong to.
-func (t *Terms) ruleFor(of *Entry, onFailure Policy) *Rule {
+// ruleAfter returns the rule by the first of the overrides that is in force after a Unix time in nanoseconds.
+func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rule {
+	terms := &l.entry.Terms
+	for _, o := range covering {
+		if l.counts(&o.entry) && !o.entry.Expired(time.Unix(0, at)) {
+			terms = &o.entry.Terms
+			break
+		}
+	}
+	return terms.ruleFor(&l.entry, l.catalog, onFailure)
+}
+
+// ruleFor returns the rule with these terms. Of is the entry of the limit that they belong to, and c its catalog.
+func (t *Terms) ruleFor(of *Entry, c *catalog, onFailure Policy) *Rule {
+	numbers := t
+	if t.inherits() {
+		numbers = &of.Terms
+	}
 	// There is no error: entries are validated when they are read.
-	amount, _ := t.limit(&of.Terms)
+	amount, _ := numbers.limit(&of.Terms)
 	r := &Rule{
-		Name: of.Limit, Limit: amount, Version: of.Version, Unlimited: t.Unlimited,
+		Name: of.Limit, Limit: amount, Version: of.Version, Unlimited: numbers.Unlimited, Metered: of.Shadow && amount.IsQuota(),
 		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret, Since: of.Time * int64(time.Second),
 	}
 	if version := max(t.needs(), of.needs()); version > firstVersion {
-		r.Needs = version
+		r.Needs = uint8(version)
 	}
 	if of.OnFailure != "" {
 		r.OnFailure, _ = ParsePolicy(of.OnFailure)
+	}
+	if t == &of.Terms {
+		r.addOptions(c, nil)
+	} else {
+		r.addOptions(c, new(t.Extras.Terms()))
 	}
 	return r
 }
@@ -252,7 +279,7 @@ func (t *Terms) ruleFor(of *Entry, onFailure Policy) *Rule {
 func (s *Set) Override(name, key string) string {
 	if l := s.limits[name]; l != nil {
 		for _, o := range l.covering(key) {
-			if l.counts(&o.entry) {
+			if l.counts(&o.entry) && !o.entry.Expired(time.Now()) {
 				return o.entry.Key
 			}
 		}
@@ -267,6 +294,15 @@ func (s *Set) Resolve(name, key string) *Rule {
 	if l == nil || l.rule == nil {
 		return nil
 	}
+	r := l.find(key)
+	for r.expires() != 0 && r.expires() <= time.Now().UnixNano() {
+		r = r.options.then
+	}
+	return r
+}
+
+// find returns the rule for a key before any override has expired.
+func (l *limit) find(key string) *Rule {
 	if o := l.overrides.get(key); o != nil {
 		return &o.rule
 	}
@@ -368,10 +404,13 @@ func (s *Set) Find(id ID) *Entry {
 // ValidKey reports whether a limit can have a bucket for the key s.
 func ValidKey(s string) bool { return s != "" && len(s) <= bucket.MaxKeyBytes && utf8.ValidString(s) }
 
+// MaxNameBytes is the length of the longest name.
+const MaxNameBytes = 64
+
 // ValidName reports whether s can be the name of a limit, a node or a cluster:
 // [A-Za-z0-9][A-Za-z0-9._-]{0,63}.
 func ValidName(s string) bool {
-	if s == "" || len(s) > 64 {
+	if s == "" || len(s) > MaxNameBytes {
 		return false
 	}
 	for i := range len(s) {

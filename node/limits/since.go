@@ -27,7 +27,7 @@ const KindsSince = 4
 const SecretSince = 5
 
 // KindNeeds returns the protocol version that introduces the kind of an inline limit.
-func KindNeeds(l bucket.Limit) int {
+func KindNeeds(l bucket.Limit) uint8 {
 	if l.IsQuota() || l.Concurrent() {
 		return KindsSince
 	}
@@ -46,7 +46,7 @@ func (s *Set) needs(editsOnly bool) int {
 			continue
 		}
 		if !editsOnly || l.entry.Version > 0 {
-			version = max(version, l.rule.Needs)
+			version = max(version, int(l.rule.Needs))
 		}
 		version = max(version, l.overridesNeed(&l.entry.Terms, editsOnly))
 	}

@@ -2,6 +2,7 @@ package limits
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"math"
 	"reflect"
@@ -149,14 +150,23 @@ func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
 // e8f5857, the first release with journals, drops the fields that it does not know. The rest of an entry must not
 // deny everything.
 func TestOlderReadersAllowSomething(t *testing.T) {
-	limitWith := map[string]string{"Secret": "{name: a, quota: 5/day, secret: true, overrides: [{key: k, quota: 9/day}]}"}
+	limitWith := map[string]string{
+		"Secret": "{name: a, quota: 5/day, secret: true, overrides: [{key: k, quota: 9/day}]}",
+		"Extras": `{name: a, quota: 5/month, plans: {pro: {quota: 9/month}}, anchor_day: 1, keep_usage: 7d, overrides: [
+			{key: k, plan: pro}, {key: j, anchor_day: 17}, {key: i, quota: 7/month, expires: 2200-01-01}]}`,
+	}
 	for field, since := range newFields {
 		name := reflect.TypeFor[Terms]().Field(field).Name
 		if since <= KindsSince {
 			continue
 		}
 		used := false
+		var stored message
 		for e := range parse(t, "limits: ["+limitWith[name]+"]").Entries() {
+			stored.Edits = append(stored.Edits, *e)
+		}
+		must(t, json.Unmarshal(stored.encode(), &stored))
+		for _, e := range stored.Edits {
 			old := e.Terms
 			fields := reflect.ValueOf(&old).Elem()
 			used = used || !fields.Field(field).IsZero()
@@ -165,7 +175,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 					fields.Field(unknown).SetZero()
 				}
 			}
-			if l, err := old.limit(&old); err != nil || l.Burst() == 0 && !old.Unlimited {
+			if l, err := old.limit(&old); err != nil || l.Burst() == 0 && !old.Unlimited && !old.Deleted {
 				t.Errorf("an older node reads %+v as %+v: %v", e, old, err)
 			}
 		}

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -14,6 +15,13 @@ type Spec struct {
 	Identify  *string
 	Secret    bool
 	Shadow    bool
+
+	Plans     *string // see ParsePlans
+	PlanFrom  *string
+	KeepUsage *string
+	AnchorDay *int64
+	Plan      *string
+	Expires   *string
 }
 
 // A Value points to one field of a Spec. Exactly one of the pointers is set, which gives the type of the field.
@@ -21,6 +29,7 @@ type Value struct {
 	Text   **string
 	Number **int64
 	Switch *bool
+	JSON   bool // the text is a JSON object
 }
 
 // Given reports whether the field has a value. A switch that is off has none.
@@ -47,7 +56,7 @@ func (v Value) Clear() {
 		number *int64
 		off    bool
 	)
-	v.Set(Value{&text, &number, &off})
+	v.Set(Value{Text: &text, Number: &number, Switch: &off})
 }
 
 // String returns the value without quotes, or "" if there is none.
@@ -76,7 +85,7 @@ func (v Value) target() any {
 
 // Canonical returns the spec in the spellings that older nodes parse too. The error names the invalid field.
 func (s Spec) Canonical() (Spec, error) {
-	for f := range Fields(InLimit) {
+	for f := range Fields(InLimit | InOverride) {
 		if v := f.Of(&s); f.canonical != nil && v.Given() {
 			text, err := f.canonical(**v.Text)
 			if err != nil {
@@ -93,12 +102,15 @@ func (s Spec) MarshalJSON() ([]byte, error) { return append(s.appendMembers([]by
 
 // appendMembers continues a JSON object with the fields that have a value.
 func (s *Spec) appendMembers(b []byte) []byte {
-	for f := range Fields(InLimit) {
+	for f := range Fields(InLimit | InOverride) {
 		if v := f.Of(s); v.Given() {
 			if b[len(b)-1] != '{' {
 				b = append(b, ',')
 			}
 			value, _ := json.Marshal(v.target()) // cannot fail for these types
+			if v.JSON && json.Valid([]byte(**v.Text)) {
+				value = []byte(**v.Text)
+			}
 			b = fmt.Appendf(b, "%q:%s", f.Name, value)
 		}
 	}
@@ -111,8 +123,12 @@ func (s *Spec) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &members); err != nil {
 		return err
 	}
-	for f := range Fields(InLimit) {
-		if raw := members[f.Name]; raw != nil {
+	for f := range Fields(InLimit | InOverride) {
+		if raw, v := members[f.Name], f.Of(s); v.JSON && bytes.HasPrefix(raw, []byte("{")) {
+			var text bytes.Buffer
+			_ = json.Compact(&text, raw) // cannot fail, since it has been parsed
+			*v.Text = new(text.String())
+		} else if raw != nil {
 			if err := json.Unmarshal(raw, f.Of(s).target()); err != nil {
 				return &fieldError{f.Name, err}
 			}

@@ -129,10 +129,12 @@ func (c *Config) CheckRule(r *limits.Rule) error {
 	} else if !inRedis {
 		return nil
 	}
-	if r.Unlimited {
-		return nil
+	for l := range r.Limits() {
+		if err := redisstore.Supports(l); err != nil {
+			return err
+		}
 	}
-	return redisstore.Supports(r.Limit)
+	return nil
 }
 
 // A Node is one running member of a cluster, with all its parts.

@@ -1,0 +1,213 @@
+package limits
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/textproto"
+	"slices"
+	"strings"
+	"time"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
+)
+
+// AnchorDaysAllowed ends an error about a billing day.
+const AnchorDaysAllowed = "expected a day of the month from 1 to 31"
+
+const (
+	planFromAllowed = "expected header:Name"
+	keepAllowed     = "expected a duration such as 7d, from 1ms to 100 years"
+	expiresAllowed  = "expected a time with its zone such as 2027-03-01T00:00:00Z, or a date for 00:00 UTC"
+)
+
+// ExtraTerms are the terms for plans, billing and expiry.
+type ExtraTerms struct {
+	// Of limits:
+	Plans     string `json:"plans,omitempty"`     // see ParsePlans
+	PlanFrom  string `json:"plan_from,omitempty"` // canonical name of a header
+	KeepUsage string `json:"keep_usage,omitempty"`
+
+	AnchorDay int64 `json:"anchor_day,omitempty"`
+
+	// Of overrides:
+	Plan     string `json:"plan,omitempty"`
+	Expires  string `json:"expires,omitempty"`  // RFC 3339, in UTC
+	Inherits bool   `json:"inherits,omitempty"` // the override has no numbers of its own
+}
+
+// Extras holds ExtraTerms in one word, since a million overrides may have none. It can be compared with ==.
+type Extras struct{ terms unique.Handle[ExtraTerms] }
+
+func extrasOf(x ExtraTerms) Extras {
+	if x == (ExtraTerms{}) {
+		return Extras{}
+	}
+	return Extras{unique.Make(x)}
+}
+
+// Terms returns what e holds.
+func (e Extras) Terms() ExtraTerms {
+	if e == (Extras{}) {
+		return ExtraTerms{}
+	}
+	return e.terms.Value()
+}
+
+// MarshalJSON writes the terms.
+func (e Extras) MarshalJSON() ([]byte, error) { return json.Marshal(e.Terms()) }
+
+// UnmarshalJSON reads the terms.
+func (e *Extras) UnmarshalJSON(data []byte) error {
+	var x ExtraTerms
+	err := json.Unmarshal(data, &x)
+	*e = extrasOf(x)
+	return err
+}
+
+func (t *Terms) inherits() bool { return t.Extras.Terms().Inherits }
+
+// Expired reports whether an override has stopped applying by a time.
+func (t *Terms) Expired(now time.Time) bool {
+	at := t.Extras.Terms().expiry()
+	return at != 0 && at <= now.UnixNano()
+}
+
+// expiry returns Expires in Unix nanoseconds, or 0.
+func (x ExtraTerms) expiry() int64 {
+	if x.Expires == "" {
+		return 0
+	}
+	at, _ := parseExpires(x.Expires) // entries are validated when they are read
+	return at.UnixNano()
+}
+
+func (x ExtraTerms) describe() (parts []string) {
+	plans, _ := ParsePlans(x.Plans)
+	for _, name := range slices.Sorted(maps.Keys(plans)) {
+		t, _ := plans[name].terms()
+		parts = append(parts, fmt.Sprintf("plan %s (%v)", name, &t))
+	}
+	if x.PlanFrom != "" {
+		parts = append(parts, "plan_from header:"+x.PlanFrom)
+	}
+	if x.AnchorDay != 0 {
+		parts = append(parts, fmt.Sprint("anchor_day ", x.AnchorDay))
+	}
+	if x.KeepUsage != "" {
+		parts = append(parts, "keep_usage "+x.KeepUsage)
+	}
+	if x.Expires != "" {
+		parts = append(parts, "expires "+x.Expires)
+	}
+	return parts
+}
+
+// validateExtras checks the extras of an edit that another node has sent.
+func (e *Entry) validateExtras() error {
+	if e.Extras == (Extras{}) {
+		return nil
+	}
+	x := e.Extras.Terms()
+	_, err := e.readCatalog()
+	switch {
+	case e.Key == "" && (x.Plan != "" || x.Expires != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage != "":
+		return errors.New("an edit mixes the fields of limits and overrides")
+	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
+		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))
+	case x.Plan != "" && !ValidName(x.Plan):
+		return fmt.Errorf("plan: %s is not a name: %s", quote(x.Plan), nameAllowed)
+	case x.AnchorDay < 0 || x.AnchorDay > bucket.MaxAnchorDay:
+		return fmt.Errorf("anchor_day: %d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
+	case x.Expires != "":
+		_, err = parseExpires(x.Expires)
+	}
+	return err
+}
+
+func storePlanFrom(s *Spec, x *ExtraTerms, of *Terms) error {
+	header, found := strings.CutPrefix(*s.PlanFrom, "header:")
+	x.PlanFrom = textproto.CanonicalMIMEHeaderKey(header)
+	switch {
+	case !found || input.HeaderName(header) != nil:
+		return fmt.Errorf("%s is not a header: %s", quote(*s.PlanFrom), planFromAllowed)
+	case s.Plans == nil:
+		return errors.New("has no plan to choose from: expected plans too")
+	case x.PlanFrom == of.Identify:
+		return errors.New("is the header of identify, so clients would choose their own plan: expected one that the gateway sets")
+	}
+	return nil
+}
+
+func storePlan(s *Spec, x *ExtraTerms, _ *Terms) error {
+	switch x.Plan = *s.Plan; {
+	case !ValidName(x.Plan):
+		return fmt.Errorf("%s is not a name: expected one of the limit's plans", quote(x.Plan))
+	case !x.Inherits:
+		return errors.New("excludes rate, burst, quota, concurrent and unlimited: expected a plan or numbers")
+	}
+	return nil
+}
+
+func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
+	l, _ := of.limit(of)
+	switch x.AnchorDay = *s.AnchorDay; {
+	case x.AnchorDay < 1 || x.AnchorDay > bucket.MaxAnchorDay:
+		return fmt.Errorf("%d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
+	case !l.Monthly():
+		return errors.New("only applies to a monthly quota: expected a limit with a quota such as 1000/month")
+	}
+	if s.Quota != nil {
+		if l, _ = (&Terms{Quota: *s.Quota}).limit(of); !l.Monthly() {
+			return fmt.Errorf("does not apply to the quota %s: expected one per month", quote(*s.Quota))
+		}
+	}
+	return nil
+}
+
+func storeKeepUsage(s *Spec, x *ExtraTerms, of *Terms) error {
+	const day = 24 * time.Hour
+	keep, err := parseKeep(*s.KeepUsage)
+	if x.KeepUsage = shortDuration(keep); keep%day == 0 {
+		x.KeepUsage = fmt.Sprintf("%dd", keep/day)
+	}
+	if of.Quota == "" {
+		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month")
+	}
+	return err
+}
+
+func parseKeep(s string) (time.Duration, error) {
+	keep, err := parseHold(s) // it has the same spellings and bounds
+	if err != nil {
+		return 0, fmt.Errorf("%s is not a valid duration: %s", quote(s), keepAllowed)
+	}
+	return keep, nil
+}
+
+func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) error {
+	at, err := parseExpires(*s.Expires)
+	x.Expires = at.UTC().Format(time.RFC3339Nano)
+	return err
+}
+
+// The years of an expiry are those that Unix nanoseconds can hold.
+const firstYear, lastYear = 1971, 2261
+
+func parseExpires(s string) (time.Time, error) {
+	text := strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1)
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		at, err = time.Parse(time.DateOnly, text)
+	}
+	switch year := at.UTC().Year(); {
+	case err != nil:
+		return time.Time{}, fmt.Errorf("%s is not a time: %s", quote(s), expiresAllowed)
+	case year < firstYear || year > lastYear:
+		return time.Time{}, fmt.Errorf("%s is out of range: expected a year from %d to %d, or no expires", quote(s), firstYear, lastYear)
+	}
+	return at, nil
+}
