@@ -87,18 +87,28 @@ func (n *Node) place(b *batch, i int) {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
 		return
 	}
+	var choice limits.Choice
+	if rule.Planned || c.Plan != "" {
+		chosen := b.newRule()
+		*chosen, choice = rule.Choose(c.Plan, c.AnchorDay)
+		rule = chosen
+	}
 	b.rules[i] = rule
-	b.shadows = b.shadows || rule.Shadow
+	b.shadows = b.shadows || rule.Shadow || rule.Metered
 	*a = Answer{
-		Limit: rule.Name, Key: key, Node: n.config.ID,
+		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
+	}
+	if c.AnchorDay != 0 && (!rule.Anchored() || c.AnchorDay < 0 || c.AnchorDay > bucket.MaxAnchorDay) {
+		a.Err = &AnchorError{rule.Name}
+		return
 	}
 	var lease bucket.LeaseID
 	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
 		return
 	}
 	switch {
-	case rule.Unlimited:
+	case rule.Unlimited && !rule.Metered:
 		a.Allowed = true
 	case rule.Limit.Burst() == 0:
 		a.Allowed = c.Cost <= 0
@@ -111,7 +121,12 @@ func (n *Node) place(b *batch, i int) {
 			Partition: partition, Name: name, Key: key,
 			Limit: rule.Limit, Version: rule.Version, Own: true, Cost: c.Cost,
 			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease, Since: rule.Since, Period: c.Period,
+			Planned: rule.Planned, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay),
 		}
+		if len(c.Plan) > limits.MaxNameBytes {
+			take.Plan = "" // no limit has such a plan
+		}
+		meter(&take, rule)
 		if c.Period != 0 && n.protocol.Load() < periodsSince && take.Misses(rule.Limit, time.Now()) {
 			take.Cost = 0 // an older owner would refund it in the current period
 		}
@@ -123,6 +138,13 @@ func (n *Node) place(b *batch, i int) {
 		if route.To == n.config.Boot || c.uncached || !n.denyFlood(a, &take) {
 			b.add(route, i, take)
 		}
+	}
+}
+
+// meter turns a take that its rule will not deny into a charge, so that it also counts beyond the quota.
+func meter(t *bucket.Take, r *limits.Rule) {
+	if r.Metered && t.Op() == bucket.OpTake {
+		t.Charge = true
 	}
 }
 
@@ -267,10 +289,15 @@ func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
 	}
 }
 
-// applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers.
+// applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers. It also allows
+// unlimited ones that a quota has only counted.
 func (b *batch) applyShadowMode() {
 	for i, r := range b.rules {
-		if a := &b.answers[i]; r != nil && r.Shadow && !a.Allowed && a.Err == nil {
+		switch a := &b.answers[i]; {
+		case r == nil || a.Err != nil:
+		case r.Unlimited:
+			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
+		case r.Shadow && !a.Allowed:
 			a.Allowed, a.ShadowDenied, a.RetryAfter = true, true, 0
 		}
 	}

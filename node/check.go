@@ -30,17 +30,23 @@ type Check struct {
 	// denied if the bucket then owes tokens.
 	Charge bool
 	// Joint says that the next check of the call belongs to this one. Checks that belong together are all
-	// allowed, or nothing is taken for any of them, and they get the same answer. They must have the same
-	// cost and different buckets, and inline ones need a Bucket.
+	// allowed, or nothing is taken for any of them, and they get the same answer. They must have different
+	// buckets, inline ones need a Bucket, and a refund does not go with a take.
 	Joint bool
 	// Apart is set for all or none of the checks that belong together. Each then has an answer of its own: what
 	// its limit says, and what that has left.
 	Apart bool
+	// Itemized is like Apart, but the checks count as one, and [Verdict] gives the answer that they would have shared.
+	Itemized bool
 	// Literal says that an untrusted client has chosen Key. A secret limit then hashes it even if it is a digest,
 	// so that the digests which operators see do not work as credentials.
 	Literal bool
 	// Period is that of an earlier answer. A refund with it changes no other period of a quota.
 	Period bucket.PeriodID
+	// Plan and AnchorDay choose among the plans and billing days of a named limit, unless an override does. They may be ""
+	// and 0.
+	Plan      string
+	AnchorDay int
 
 	lease  bucket.LeaseID // of a concurrent limit
 	stored bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
@@ -69,6 +75,7 @@ type Answer struct {
 	bucket.Usage               // of a quota, unless the answer is degraded
 	Limit        string        // name of the limit, or InlineLimit or UnknownLimit
 	Key          string        // of the bucket: a digest if the limit is secret
+	Plan         string        // that applied, or ""
 	Node         string        // id of the node that decided
 	Unlimited    bool          // the limit allows everything, so Decision has no figures
 	FillTime     time.Duration // in which an empty bucket of the limit fills, or bucket.Never
@@ -81,6 +88,9 @@ type Answer struct {
 	fromOwnShare bool  // the tokens were taken from this node's share of the limit
 	owed         bool  // the tokens are owed to the owner: see standIn
 	unenforced   bool  // see Check.Unenforced
+	metered      bool  // the tokens were taken whatever the verdict: see [limits.Rule]
+	unknownPlan  bool
+	decisive     bool // see Verdict
 	Err          error
 }
 
@@ -127,6 +137,14 @@ type UnknownLimitError struct{ Name string }
 
 func (e *UnknownLimitError) Error() string {
 	return fmt.Sprintf("limit %q is not defined", e.Name)
+}
+
+// An AnchorError says that a check has named a billing day, and that none of its limits has such a day.
+type AnchorError struct{ Limit string }
+
+func (e *AnchorError) Error() string {
+	return fmt.Sprintf("anchor_day: limit %q has no such billing day: expected a monthly quota that sets anchor_day, "+
+		"and a day from 1 to %d", e.Limit, bucket.MaxAnchorDay)
 }
 
 // inlineName returns the name under which a store keeps the buckets of an inline limit. It is made of the

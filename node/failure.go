@@ -37,6 +37,24 @@ func (n *Node) applyAllPolicies(ctx context.Context, b *batch) {
 // failure policy of its limit. No policy knows the bucket, so these answers have no figures. If the caller
 // has given up, or the store cannot represent the limit, no node has failed: then the answer is that error.
 func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided []int, deadline time.Time) {
+	n.askPolicies(ctx, b, g, undecided, deadline)
+	for _, i := range undecided {
+		switch a, t := &b.answers[g.index[i]], &g.takes[i]; {
+		case !a.Degraded || a.fromOwnShare:
+		case t.Op() == bucket.OpCharge:
+			a.owed = true
+		case t.Op() == bucket.OpTake && a.Allowed && keepsUsage(t.Limit):
+			a.owed = true
+			n.ownShare.owe(*t)
+		}
+	}
+}
+
+// keepsUsage reports whether customers may be billed by a limit, so that what fails open has to be counted too.
+func keepsUsage(l bucket.Limit) bool { return l.Billing().Keep > 0 }
+
+// askPolicies writes the answers for applyPolicies.
+func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []int, deadline time.Time) {
 	var redis group
 	var inGroup []int // for each take of redis, its position in g
 	for _, i := range undecided {

@@ -31,7 +31,9 @@ func (n *Node) askFirst(ctx context.Context, b *batch, g *group) {
 	// The channel is read before the node is asked, so a change in the meantime is not missed.
 	g.begin, g.changed = time.Now(), n.holders.Changed()
 	if n.config.Holders == nil {
-		g.mayOwe = slices.ContainsFunc(g.index, func(at int) bool { return b.rules[at].OnFailure == limits.Local })
+		g.mayOwe = slices.ContainsFunc(g.index, func(at int) bool {
+			return b.rules[at].OnFailure == limits.Local || keepsUsage(b.rules[at].Limit)
+		})
 	}
 	n.ask(ctx, n.askBudget(b, g), g)
 }

@@ -17,8 +17,8 @@ type batch struct {
 	budget    time.Duration  // longest wait for other nodes
 	givesBack bool           // tokens or places are given back, or leases renewed: what is not decided in time is owed
 	rules     []*limits.Rule // by check; nil if its limit is not defined
-	inline    []limits.Rule  // of checks that bring their limit along
-	shadows   bool           // at least one rule is in shadow mode
+	inline    []limits.Rule  // of checks that bring their limit along or choose a plan
+	shadows   bool           // at least one rule is in shadow mode, or metered
 	groups    []group        // one for each node to ask; the groups beyond its length are spare
 }
 
@@ -46,7 +46,7 @@ func (n *Node) newBatch(l *countedLimits, budget time.Duration, checks []Check, 
 	return b
 }
 
-// newRule returns memory for the rule of an inline limit. It is valid until recycle.
+// newRule returns memory for the rule of an inline limit or a plan. It is valid until recycle.
 func (b *batch) newRule() *limits.Rule {
 	if len(b.inline) == cap(b.inline) {
 		b.inline = make([]limits.Rule, 0, len(b.checks)) // the rules before stay where they are

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // A joint check takes from several limits. It is allowed by all of them, or nothing is taken from any. Each
@@ -107,7 +108,7 @@ func (n *Node) checkJoint(
 		if j := &c.all[i]; checks[j.parts[0]].Apart {
 			c.tellApart(j)
 		} else {
-			j.conclude(set, answers)
+			c.conclude(j)
 		}
 	}
 }
@@ -125,6 +126,26 @@ func (c *jointCall) divide(checks []Check) {
 	}
 	for i := range c.all {
 		c.open = append(c.open, &c.all[i])
+		if last := &checks[c.all[i].parts[len(c.all[i].parts)-1]]; last.Plan != "" || last.AnchorDay != 0 {
+			c.narrow(&c.all[i], (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
+			c.narrow(&c.all[i], (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
+		}
+	}
+}
+
+// narrow drops a plan or a billing day from the parts whose limits offer none, if it is meant for another part.
+func (c *jointCall) narrow(j *jointCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
+	offered := func(part int) bool {
+		r := c.limits.Resolve(limitOf(&c.checks[part]), "")
+		return r != nil && offers(r)
+	}
+	if !slices.ContainsFunc(j.parts, offered) {
+		return
+	}
+	for _, part := range j.parts {
+		if !offered(part) {
+			drop(&c.checks[part])
+		}
 	}
 }
 
@@ -156,6 +177,7 @@ func (c *jointCall) takeAtOnce(ctx context.Context, b *batch) {
 	for _, g := range b.groups {
 		for at, i := range g.index {
 			g.takes[at].Cost = c.checks[i].Cost
+			meter(&g.takes[at], b.rules[i])
 		}
 	}
 	c.take(ctx, b, c.positions)
@@ -231,7 +253,7 @@ func (c *jointCall) record(at []int) {
 			case c.checks[part].Op() == bucket.OpPeek && a.Err == nil: // the other parts need their figures, too
 			case a.Err != nil || !a.Allowed:
 				j.ended = true
-			case c.checks[part].Op().Consumes() && !a.Unlimited && !a.ShadowDenied:
+			case c.checks[part].Op().Consumes() && (a.metered || !a.Unlimited && !a.ShadowDenied):
 				c.parts[part].taken = true
 			}
 		}

@@ -7,39 +7,65 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// conclude gives all parts the same answer, the one with the lowest rank, and counts it once. Each limit in
-// shadow mode that would have denied an allowed check counts a shadow denial.
-func (j *jointCheck) conclude(set *countedLimits, answers []Answer) {
-	best := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
-	answer := answers[best]
-	for _, part := range j.parts {
-		answer.Period = max(answer.Period, answers[part].Period) // so that one refund fits all quotas
+// Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
+// of the one that is closest to denying, with the lease and the period of all.
+func Verdict(parts []Answer) Answer {
+	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
+	answer.decisive = false
+	for i := range parts {
+		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
+		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
 	}
-	if answer.Lease = ""; answer.Allowed {
-		answer.Lease = j.lease(answers)
-	}
-	for _, part := range j.parts {
-		if a := &answers[part]; a.ShadowDenied && part != best && answer.Allowed && answer.Err == nil {
-			set.counts[a.Limit].countShadowDenial(a.Key)
-		}
-		answers[part] = answer
-	}
-	set.count(answers[j.parts[0]:][:1])
+	return answer
 }
 
-// tellApart gives each part the answer of its own limit. If another limit has denied the joint check, nothing is
-// taken: then the figures are those of a look.
+// conclude finds the part with the lowest rank, and counts the check once under its limit. Unless the parts are Itemized,
+// they all get its answer.
+func (c *jointCall) conclude(j *jointCheck) {
+	answers, first := c.answers, j.parts[0]
+	best := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
+	allowed, lease := answers[best].Allowed && answers[best].Err == nil, ""
+	if allowed {
+		lease = j.lease(answers)
+	}
+	for _, part := range j.parts {
+		a := &answers[part]
+		if a.Lease != "" {
+			a.Lease = lease
+		}
+		if a.decisive = part == best && len(j.parts) > 1; part != best {
+			c.undo(j, part)
+			c.limits.countBeside(a, allowed, j.ended)
+		}
+	}
+	c.limits.count(answers[best:][:1])
+	if parts := answers[first:][:len(j.parts)]; !c.checks[first].Itemized {
+		verdict := Verdict(parts)
+		for i := range parts {
+			parts[i] = verdict
+		}
+	}
+}
+
+// tellApart gives each part the answer of its own limit, and counts it as a check.
 func (c *jointCall) tellApart(j *jointCheck) {
 	for _, part := range j.parts {
-		a, check := &c.answers[part], &c.checks[part]
-		switch {
-		case a.Err != nil || !j.ended || !a.Allowed:
-		case c.parts[part].taken:
-			a.Remaining, a.Used = min(a.Remaining+check.Cost, a.Burst), max(a.Used-check.Cost, 0)
-		case !c.parts[part].asked && c.parts[part].empty:
-			a.Allowed, a.RetryAfter = false, a.ResetAfter
-		}
+		c.undo(j, part)
 		c.limits.count(c.answers[part:][:1])
+	}
+}
+
+// undo gives a part the figures of a peek if another limit has denied the joint check, since nothing stays taken.
+func (c *jointCall) undo(j *jointCheck, part int) {
+	switch a, p, cost := &c.answers[part], &c.parts[part], c.checks[part].Cost; {
+	case a.Err != nil || !j.ended || !a.Allowed:
+	case p.taken && a.Kind == Quota && !a.Degraded:
+		a.Used = max(a.Used-cost, 0)
+		a.Remaining = max(a.Burst-a.Used, 0)
+	case p.taken:
+		a.Remaining = min(a.Remaining+cost, a.Burst)
+	case !p.asked && p.empty:
+		a.Allowed, a.RetryAfter = false, a.ResetAfter
 	}
 }
 

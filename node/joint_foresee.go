@@ -47,7 +47,7 @@ func (c *jointCall) foresee(b *batch, before map[int]int) {
 			default:
 				balance[i] = a.Remaining
 			}
-			if shared && a.Err == nil && !a.Degraded && c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow {
+			if shared && a.Err == nil && !a.Degraded && c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow && !a.Unlimited {
 				p.tokens, p.empty = balance[i], balance[i] < c.checks[i].Cost
 			}
 		}

@@ -25,6 +25,7 @@ type metrics struct {
 	shadowed   *prometheus.CounterVec
 	durations  [paths]prometheus.Observer
 	headerless *prometheus.CounterVec
+	planless   *prometheus.CounterVec
 	failures   *prometheus.CounterVec
 	forwards   *prometheus.CounterVec
 	registry   prometheus.Registerer
@@ -34,6 +35,7 @@ type metrics struct {
 type checkCounts struct {
 	allowed, denied, failed, shadowed prometheus.Counter
 	top, shadowTop                    topDenied
+	beside                            *besideCounts
 }
 
 type forwardCounts struct{ answered, failed prometheus.Counter }
@@ -68,6 +70,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			"Checks that were allowed, and that a limit in shadow mode would have denied.", "limit"),
 		headerless: counter("tokenring_identify_missing_total",
 			"Requests of gateways that lacked the identify header of a limit, and were limited by address.", "limit"),
+		planless: counter("tokenring_unknown_plan_total",
+			"Checks whose caller or override named a plan that the limit lacks, and that got the limit's own numbers.", "limit"),
 		failures: counter("tokenring_degraded_total",
 			"Checks answered by a failure policy because the owner did not respond in time.", "limit", "policy"),
 		forwards: counter("tokenring_forwards_total",
@@ -86,12 +90,13 @@ type countedLimits struct {
 	counts map[string]*checkCounts
 
 	undefined *topDenied // counts the names of undefined limits in place of keys; all sets share it
+	planless  *prometheus.CounterVec
 }
 
 // withCounts returns a set of limits with their counters. It deletes the counters of limits that only the set
 // before had.
 func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []string) *countedLimits {
-	now := &countedLimits{Set: set, others: others, counts: map[string]*checkCounts{}}
+	now := &countedLimits{Set: set, others: others, counts: map[string]*checkCounts{}, planless: m.planless}
 	if before == nil {
 		before = &countedLimits{undefined: &topDenied{}}
 	}
@@ -107,9 +112,13 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 		if rule.Identify != "" {
 			m.headerless.WithLabelValues(name)
 		}
+		if rule.HasPlans() {
+			m.planless.WithLabelValues(name)
+		}
 		if rule.Secret && before.Set != nil {
 			if old := before.Resolve(name, ""); old != nil && !old.Secret {
 				now.counts[name] = m.countsOf(name) // drops the readable keys that were denied most
+				now.counts[name].beside = before.counts[name].beside
 			}
 		}
 	}
@@ -129,6 +138,7 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 			}
 			m.headerless.DeleteLabelValues(name)
 			m.shadowed.DeleteLabelValues(name)
+			m.planless.DeleteLabelValues(name)
 		}
 	}
 	return now
@@ -140,11 +150,13 @@ func (m *metrics) countsOf(limit string) *checkCounts {
 		denied:   m.checks.WithLabelValues(limit, "denied"),
 		failed:   m.checks.WithLabelValues(limit, "error"),
 		shadowed: m.shadowed.WithLabelValues(limit),
+		beside:   new(besideCounts),
 	}
 }
 
 // registerGauges registers metrics that are read from the node each time they are collected.
 func (m *metrics) registerGauges(n *Node) {
+	m.registry.MustRegister(limitChecks{&n.limits})
 	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "tokenring_unconfirmed_operations_total",
 		Help: "Owed charges, refunds and releases that were dropped: their owner never confirmed them, or too many were owed.",
@@ -166,6 +178,7 @@ func (l *countedLimits) count(answers []Answer) {
 		if i == 0 || a.Limit != answers[i-1].Limit {
 			of = l.counts[a.Limit]
 		}
+		l.countUnknownPlan(a)
 		switch {
 		case a.Err != nil:
 			of.failed.Inc()
@@ -179,6 +192,12 @@ func (l *countedLimits) count(answers []Answer) {
 			of.denied.Inc()
 			of.top.add(a.Key)
 		}
+	}
+}
+
+func (l *countedLimits) countUnknownPlan(a *Answer) {
+	if a.unknownPlan {
+		l.planless.WithLabelValues(a.Limit).Inc()
 	}
 }
 

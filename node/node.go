@@ -168,6 +168,14 @@ func (n *Node) Identify(limit string) string {
 	return ""
 }
 
+// PlanFrom returns the header in which gateways name the plan of a limit, or "".
+func (n *Node) PlanFrom(limit string) string {
+	if r := n.limits.Load().Resolve(limit, ""); r != nil {
+		return r.PlanFrom()
+	}
+	return ""
+}
+
 // CountMissingHeader counts a request of a gateway that lacks the header that Identify has returned for a limit.
 func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabelValues(limit).Inc() }
 

@@ -69,6 +69,8 @@ func (l *ownShare) take(t *bucket.Take, among *peers) bool {
 	share := *t
 	share.Limit, share.Version = t.Limit.Share(max(among.nodes, among.healthy)), among.version
 	share.Since = 0 // it belongs to the other version
+	// No report reads these buckets. The day is valid already.
+	share.Limit, _ = share.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
 	allowed := l.buckets.Take(&share).Allowed
 	if (allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
 		l.owe(*t)

@@ -49,12 +49,17 @@ func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket
 // sent. So it still knows what was used when the holder's limit needs a bucket again.
 func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	r := set.Resolve(t.Name, t.Key)
+	if r != nil && r.Planned {
+		chosen, _ := r.Choose(t.Plan, int(t.AnchorDay))
+		r = &chosen
+	}
 	switch {
-	case r == nil || r.Unlimited || r.Limit.Burst() == 0 || r.Version < t.Version:
+	case r == nil || r.Limit.Burst() == 0 || r.Version < t.Version:
+	case r.Unlimited && t.Op() == bucket.OpTake: // its quota only counts, and must not deny
 	case r.Version == t.Version && (r.Key(t.Key) != t.Key || !r.Secret && bucket.IsDigest(t.Key)):
 		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
 	default:
-		t.Limit, t.Version, t.Since, t.Own = r.Limit, r.Version, r.Since, true
+		t.Limit, t.Version, t.Since, t.Planned, t.Own = r.Limit, r.Version, r.Since, r.Planned, true
 		refit(t)
 	}
 }
