@@ -29,6 +29,10 @@ type Check struct {
 	Period string   `json:"period,omitempty"`
 	Limits []string `json:"limits,omitempty"`
 	Keys   []string `json:"keys,omitempty"`
+	Costs  []int64  `json:"costs,omitempty"`
+
+	Plan      string `json:"plan,omitempty"`
+	AnchorDay int    `json:"anchor_day,omitempty"`
 }
 
 // Answer is the answer to a check.
@@ -45,7 +49,10 @@ type Answer struct {
 	Used         int64  `json:"used"`
 	Period       string `json:"period"`
 	Lease        string `json:"lease"`
+	Plan         string `json:"plan"`
 	Error        *Error `json:"error"`
+
+	Results []Answer `json:"results"` // one for each of Check.Limits
 }
 
 // Error is what an answer has if the check was refused.
