@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -31,11 +32,23 @@ type Limits struct {
 type Limit struct {
 	Name      string `json:"name" yaml:"name"`
 	Terms     `yaml:",inline"`
-	OnFailure string     `json:"on_failure,omitempty" yaml:"on_failure,omitempty"`
-	Identify  string     `json:"identify,omitempty" yaml:"identify,omitempty"`
-	Secret    bool       `json:"secret,omitempty" yaml:"secret,omitempty"`
-	Shadow    bool       `json:"shadow,omitempty" yaml:"shadow,omitempty"`
-	Overrides []Override `json:"overrides,omitempty" yaml:"overrides,omitempty"`
+	OnFailure string          `json:"on_failure,omitempty" yaml:"on_failure,omitempty"`
+	Identify  string          `json:"identify,omitempty" yaml:"identify,omitempty"`
+	Secret    bool            `json:"secret,omitempty" yaml:"secret,omitempty"`
+	Shadow    bool            `json:"shadow,omitempty" yaml:"shadow,omitempty"`
+	Plans     map[string]Plan `json:"plans,omitempty" yaml:"plans,omitempty"`
+	PlanFrom  string          `json:"plan_from,omitempty" yaml:"plan_from,omitempty"`
+	KeepUsage string          `json:"keep_usage,omitempty" yaml:"keep_usage,omitempty"`
+	Overrides []Override      `json:"overrides,omitempty" yaml:"overrides,omitempty"`
+}
+
+// A Plan has the parameters of one tier of a limit.
+type Plan struct {
+	Rate       string `json:"rate,omitempty" yaml:"rate,omitempty"`
+	Burst      *int64 `json:"burst,omitempty" yaml:"burst,omitempty"`
+	Quota      string `json:"quota,omitempty" yaml:"quota,omitempty"`
+	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
+	Unlimited  bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
 }
 
 // An Override has the rate and the burst of one key, in place of those of the limit.
@@ -56,6 +69,11 @@ type Terms struct {
 	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
 	Hold       string `json:"hold,omitempty" yaml:"hold,omitempty"`
 
+	Plan      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of an override, in place of all of the above
+	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
+	Expires   string `json:"expires,omitempty" yaml:"expires,omitempty"` // of an override, in RFC 3339
+	Expired   bool   `json:"expired,omitempty" yaml:"-"`                 // by the clock of the node that responds
+
 	Version uint64 `json:"version" yaml:"-"`           // the edit with the highest one counts; 0 if there was none
 	Origin  string `json:"origin" yaml:"-"`            // built-in, file or command
 	Node    string `json:"node,omitempty" yaml:"-"`    // id of the node where the last edit was made
@@ -64,12 +82,16 @@ type Terms struct {
 }
 
 func termsOf(e *limits.Entry) Terms {
+	extra := e.Extras.Terms()
 	t := Terms{
-		Rate: e.Rate, Unlimited: e.Unlimited, Quota: e.Quota, Timezone: e.Timezone, Concurrent: e.Concurrent, Hold: e.Hold,
+		Plan: extra.Plan, AnchorDay: extra.AnchorDay, Expires: extra.Expires, Expired: extra.Expires != "" && e.Expired(time.Now()),
 		Version: e.Version, Origin: e.Origin, Node: e.Node, By: e.By,
 	}
-	if !e.Unlimited && e.Quota == "" && e.Concurrent == 0 {
-		t.Burst = &e.Burst
+	if !extra.Inherits {
+		t.Rate, t.Unlimited, t.Quota, t.Timezone, t.Concurrent, t.Hold = e.Rate, e.Unlimited, e.Quota, e.Timezone, e.Concurrent, e.Hold
+		if !e.Unlimited && e.Quota == "" && e.Concurrent == 0 {
+			t.Burst = &e.Burst
+		}
 	}
 	if e.Time != 0 {
 		t.Changed = time.Unix(e.Time, 0).UTC().Format(time.RFC3339)
@@ -96,6 +118,14 @@ func limitOf(e *limits.Entry) Limit {
 	l := Limit{Name: e.Limit, Terms: termsOf(e), OnFailure: e.OnFailure, Secret: e.Secret, Shadow: e.Shadow}
 	if e.Identify != "" {
 		l.Identify = "header:" + e.Identify
+	}
+	extra := e.Extras.Terms()
+	l.KeepUsage = extra.KeepUsage
+	if extra.PlanFrom != "" {
+		l.PlanFrom = "header:" + extra.PlanFrom
+	}
+	if extra.Plans != "" {
+		_ = json.Unmarshal([]byte(extra.Plans), &l.Plans) // cannot fail, since the registry has written the text
 	}
 	return l
 }
@@ -161,7 +191,10 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	id, err := idOf(r)
 	var body []byte
 	if err == nil {
-		body, err = readBody(w, r)
+		body, err = readLimits(w, r)
+	}
+	if err == nil && fromReleasedCLI(r, body) {
+		err = wouldDropFields(h.registry.Set(), id)
 	}
 	switch {
 	case err != nil:
@@ -215,7 +248,7 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 // fileOf returns the limits file in a request, and its parameter prune.
 func fileOf(w http.ResponseWriter, r *http.Request) (body []byte, prune bool, err error) {
 	if prune, err = pruneOf(r); err == nil {
-		body, err = readBody(w, r)
+		body, err = readLimits(w, r)
 	}
 	return body, prune, err
 }
@@ -274,4 +307,10 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	// The body is complete, so its timeout ends. This fails only in tests, which have no connection.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 	return body, nil
+}
+
+// readLimits returns a body with a limits file, a limit or an override.
+func readLimits(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := readBody(w, r)
+	return withoutReadOnly(body), err
 }

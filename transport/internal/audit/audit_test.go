@@ -2,6 +2,7 @@ package audit
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"net"
 	"reflect"
 	"testing"
@@ -14,22 +15,39 @@ import (
 func TestEveryFieldIsDescribed(t *testing.T) {
 	kinds := []limits.Terms{{Rate: "1/s", Burst: 1}, {Quota: "1/day"}, {Concurrent: 1}}
 	for f := range reflect.TypeFor[limits.Terms]().Fields() {
+		if f.Name == "Extras" {
+			continue
+		}
 		described := false
 		for _, terms := range kinds {
 			changed := terms
-			switch v := reflect.ValueOf(&changed).Elem().FieldByIndex(f.Index); v.Kind() {
-			case reflect.Bool:
-				v.SetBool(true)
-			case reflect.String:
-				v.SetString("x")
-			default:
-				v.SetInt(7)
-			}
+			setField(&changed, f, "x")
 			described = described || describe(&limits.Entry{Terms: terms}) != describe(&limits.Entry{Terms: changed})
 		}
 		if !described {
 			t.Errorf("the audit log does not show a change of %s", f.Name)
 		}
+	}
+	for f := range reflect.TypeFor[limits.ExtraTerms]().Fields() {
+		var extra limits.ExtraTerms
+		var changed limits.Entry
+		setField(&extra, f, `{"pro":{"unlimited":true}}`)
+		text, _ := json.Marshal(extra)
+		if err := json.Unmarshal(text, &changed.Extras); err != nil || describe(&changed) == describe(&limits.Entry{}) {
+			t.Errorf("the audit log does not show a change of %s (%v)", f.Name, err)
+		}
+	}
+}
+
+// setField gives a field of a struct a value other than zero.
+func setField(of any, f reflect.StructField, text string) {
+	switch v := reflect.ValueOf(of).Elem().FieldByIndex(f.Index); v.Kind() {
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.String:
+		v.SetString(text)
+	default:
+		v.SetInt(7)
 	}
 }
 
