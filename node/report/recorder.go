@@ -41,10 +41,23 @@ type Recorder struct {
 }
 
 // A history counts the checks of one limit by result and step.
-type history struct{ allowed, denied, degraded, shadowed [Steps]float64 }
+type history struct{ allowed, denied, deniedByOther, degraded, shadowed [Steps]float64 }
 
 func (h *history) clear(at int) {
-	h.allowed[at], h.denied[at], h.degraded[at], h.shadowed[at] = 0, 0, 0, 0
+	h.allowed[at], h.denied[at], h.deniedByOther[at], h.degraded[at], h.shadowed[at] = 0, 0, 0, 0, 0
+}
+
+// of returns the counts for a value of the label result, or nil if it has no history.
+func (h *history) of(result string) *[Steps]float64 {
+	switch result {
+	case "allowed":
+		return &h.allowed
+	case "denied":
+		return &h.denied
+	case "denied_by_other":
+		return &h.deniedByOther
+	}
+	return nil
 }
 
 // A series is one time series of a counter that the recorder reads.
@@ -113,7 +126,7 @@ func (r *Recorder) Report() Report {
 	sums := map[string]float64{}
 	for name, h := range r.limits {
 		for i := range Steps {
-			sums[name] += max(h.allowed[i], h.shadowed[i]) + h.denied[i] // a check of several limits is allowed under one of them
+			sums[name] += h.allowed[i] + h.denied[i] + h.deniedByOther[i]
 		}
 	}
 	names := slices.SortedFunc(maps.Keys(r.limits), func(a, b string) int {
@@ -134,6 +147,9 @@ func (r *Recorder) show(name string, h *history) Limit {
 	l := Limit{Name: name, Allowed: r.inOrder(&h.allowed), Denied: r.inOrder(&h.denied), Degraded: r.inOrder(&h.degraded)}
 	if h.shadowed != [Steps]float64{} {
 		l.ShadowDenied = r.inOrder(&h.shadowed)
+	}
+	if h.deniedByOther != [Steps]float64{} {
+		l.DeniedByOther = r.inOrder(&h.deniedByOther)
 	}
 	return l
 }
@@ -206,13 +222,17 @@ func (r *Recorder) count(m *dto.Metric, kind string, of func(*history) *[Steps]f
 	if n == 0 {
 		return
 	}
+	of(r.historyOf(limit))[r.slot(0)] += n
+	of(&r.total)[r.slot(0)] += n
+}
+
+func (r *Recorder) historyOf(limit string) *history {
 	h := r.limits[limit]
 	if h == nil {
 		h = &history{}
 		r.limits[limit] = h
 	}
-	of(h)[r.slot(0)] += n
-	of(&r.total)[r.slot(0)] += n
+	return h
 }
 
 // trouble adds the growth of a counter to the troubles of one kind, which may have several counters.
@@ -256,18 +276,25 @@ func (r *Recorder) recentTroubles() map[string]int {
 
 // readers has what to do with each metric that a report needs.
 var readers = map[string]func(r *Recorder, m *dto.Metric){
+	// This one counts a check of several limits once, and the next one under each of them.
 	"tokenring_checks_total": func(r *Recorder, m *dto.Metric) {
-		switch result := label(m, "result"); result {
-		case "allowed":
-			r.count(m, result, func(h *history) *[Steps]float64 { return &h.allowed })
-		case "denied":
-			r.count(m, result, func(h *history) *[Steps]float64 { return &h.denied })
-		case "error":
-			if label(m, "limit") == "unknown" {
-				r.trouble(UnknownLimit, "", m)
-			}
+		limit, result := label(m, "limit"), label(m, "result")
+		if counts := r.total.of(result); counts != nil {
+			counts[r.slot(0)] += r.added(series{"checks", limit, result, 0}, m.GetCounter().GetValue())
+		} else if limit == node.UnknownLimit {
+			r.trouble(UnknownLimit, "", m)
 		}
 	},
+	"tokenring_limit_checks_total": func(r *Recorder, m *dto.Metric) {
+		limit, result := label(m, "limit"), label(m, "result")
+		if r.total.of(result) == nil {
+			return
+		}
+		if n := r.added(series{"limit checks", limit, result, 0}, m.GetCounter().GetValue()); n > 0 {
+			r.historyOf(limit).of(result)[r.slot(0)] += n
+		}
+	},
+	"tokenring_unknown_plan_total": func(r *Recorder, m *dto.Metric) { r.trouble(UnknownPlan+label(m, "limit"), "", m) },
 	"tokenring_degraded_total": func(r *Recorder, m *dto.Metric) {
 		r.count(m, "degraded by "+label(m, "policy"), func(h *history) *[Steps]float64 { return &h.degraded })
 	},

@@ -39,6 +39,9 @@ const (
 // Lost is followed by the name of a limit, and is the kind of trouble for its evicted buckets with usage.
 const Lost = "lost "
 
+// UnknownPlan is followed by the name of a limit, and is the kind of trouble for its checks with a plan that it lacks.
+const UnknownPlan = "unknown plan "
+
 // LacksHeadroom reports whether operators should act on a node's Load and FailoverLoad.
 func LacksHeadroom(load, failoverLoad float64) bool { return load >= 0.9 || failoverLoad >= 1 }
 
@@ -103,7 +106,8 @@ const (
 	RulesEmpty   RulesState = "empty"   // the configuration is valid and has no rule
 )
 
-// A Limit has the history of the checks that clients sent to this node for a limit.
+// A Limit has the history of the checks that clients sent to this node for a limit. A check of several limits
+// counts under each of them, but only once in a total. Releases up to e8f5857 report it under one limit.
 type Limit struct {
 	Name     string `json:"name"`
 	Allowed  []int  `json:"allowed"`
@@ -111,6 +115,8 @@ type Limit struct {
 	Degraded []int  `json:"degraded"` // answered by the failure policy; they are allowed or denied as well
 	// ShadowDenied counts the checks that only shadow mode allowed. It is nil if there were none.
 	ShadowDenied []int `json:"shadow_denied,omitempty"`
+	// DeniedByOther counts the checks that only another of their limits denied. It is nil if there were none.
+	DeniedByOther []int `json:"denied_by_other,omitempty"`
 }
 
 // An Event is something that the node has logged.

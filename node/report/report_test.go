@@ -13,8 +13,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/ring"
 )
 
 // A clocked recorder reads the metrics of a real node, and its time is that of the test.
@@ -31,7 +33,8 @@ func newClocked(t *testing.T, file string) *clocked {
 		t.Fatal(err)
 	}
 	registry := prometheus.NewRegistry()
-	c := &clocked{node: node.New(node.Config{ID: "node-1", Boot: 1, Limits: set, Metrics: registry}), now: time.Now()}
+	store := node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))
+	c := &clocked{node: node.New(node.Config{ID: "node-1", Boot: 1, Store: store, Limits: set, Metrics: registry}), now: time.Now()}
 	c.Recorder = newAt(registry, func() time.Time { return c.now })
 	return c
 }

@@ -81,6 +81,7 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 	a.onCapacity(all)
 	a.onEnvoyRules(all)
 	a.onTroubles(all)
+	a.onUnknownPlans(all)
 	sortAdvice(a)
 	return a
 }

@@ -36,16 +36,19 @@ func (a *adviser) onCapacity(all []told) {
 }
 
 // limitsWithLosses lists the limits that have lost the most buckets with usage to eviction.
-func limitsWithLosses(all []told) string {
-	lost := map[string]int{}
+func limitsWithLosses(all []told) string { return listHighest(troublesByLimit(all, report.Lost)) }
+
+// troublesByLimit adds up the troubles whose kind is a prefix and the name of a limit.
+func troublesByLimit(all []told, prefix string) map[string]int {
+	counts := map[string]int{}
 	for _, t := range all {
 		for kind, n := range t.Troubles {
-			if name, ok := strings.CutPrefix(kind, report.Lost); ok {
-				lost[name] += n
+			if name, ok := strings.CutPrefix(kind, prefix); ok {
+				counts[name] += n
 			}
 		}
 	}
-	return listHighest(lost)
+	return counts
 }
 
 // listHighest lists the names with the highest counts.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,6 +74,30 @@ type LimitFigures struct {
 	Shadow     bool   `json:"shadow,omitempty"`
 	Overridden bool   `json:"overridden,omitempty"` // some keys have terms of their own
 	Deleted    bool   `json:"deleted,omitempty"`    // it had checks, but this node does not know it now
+
+	Plans     map[string]Plan `json:"plans,omitempty"`
+	PlanFrom  string          `json:"plan_from,omitempty"`
+	KeepUsage string          `json:"keep_usage,omitempty"`
+
+	Expiring   int    `json:"expiring,omitempty"`    // overrides that will expire
+	Expired    int    `json:"expired,omitempty"`     // overrides that have expired
+	NextExpiry string `json:"next_expiry,omitempty"` // RFC 3339
+}
+
+// A knownLimit is what the overview shows of a limit, as far as it does not change with time.
+type knownLimit struct {
+	LimitFigures
+	expiries []time.Time // of its overrides, sorted
+}
+
+// at returns the limit with the state of its overrides at a time.
+func (k *knownLimit) at(now time.Time) LimitFigures {
+	l := k.LimitFigures
+	l.Expired = sort.Search(len(k.expiries), func(i int) bool { return k.expiries[i].After(now) })
+	if l.Expiring = len(k.expiries) - l.Expired; l.Expiring > 0 {
+		l.NextExpiry = k.expiries[l.Expired].Format(time.RFC3339Nano)
+	}
+	return l
 }
 
 // A ClusterEvent is what one or more nodes have logged.
@@ -99,7 +124,7 @@ type overviewer struct {
 	// Only collect uses these, and it runs once at a time.
 	silent map[string]time.Time // since when nodes have not told
 	set    *limits.Set          // of which terms are known
-	terms  map[string]LimitFigures
+	terms  map[string]*knownLimit
 }
 
 type timedOverview struct {
@@ -223,7 +248,7 @@ func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigur
 		for i := range l.Allowed {
 			sums[name] += l.Allowed[i] + l.Denied[i]
 		}
-		sums[name] = max(sums[name], sum(l.ShadowDenied)) // a check of several limits is allowed under one of them
+		sums[name] = max(sums[name]+sum(l.DeniedByOther), sum(l.ShadowDenied)) // older nodes count a check under one of its limits
 	}
 	names := slices.Collect(maps.Keys(checks))
 	for name := range set.Names() {
@@ -235,7 +260,7 @@ func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigur
 	more = max(0, len(names)-mostShown)
 	shown = []LimitFigures{}
 	for _, name := range names[:len(names)-more] {
-		l := o.termsOf(set, name)
+		l := o.termsOf(set, name).at(time.Now())
 		if checks[name] != nil {
 			l.Limit, l.Deleted = *checks[name], !o.config.Counts(name)
 		}
@@ -246,22 +271,28 @@ func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigur
 
 // termsOf returns a limit without its checks. A set never changes, so it is enough to look once for overrides,
 // of which there may be many.
-func (o *overviewer) termsOf(set *limits.Set, name string) LimitFigures {
+func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
 	if o.set != set {
-		o.set, o.terms = set, map[string]LimitFigures{}
+		o.set, o.terms = set, map[string]*knownLimit{}
 	}
 	if known, ok := o.terms[name]; ok {
 		return known
 	}
-	l := LimitFigures{Limit: report.Limit{Name: name}}
+	l := &knownLimit{LimitFigures: LimitFigures{Limit: report.Limit{Name: name}}}
 	for e := range set.EntriesOf(name) {
-		if e.Key != "" {
-			l.Overridden = true
-			break
+		if e.Key == "" {
+			shown := limitOf(e)
+			l.Terms, l.Shadow = &shown.Terms, shown.Shadow
+			l.Plans, l.PlanFrom, l.KeepUsage = shown.Plans, shown.PlanFrom, shown.KeepUsage
+			continue
 		}
-		terms := termsOf(e)
-		l.Terms, l.Shadow = &terms, e.Shadow
+		l.Overridden = true
+		if expires := e.Extras.Terms().Expires; expires != "" {
+			at, _ := time.Parse(time.RFC3339, expires) // cannot fail, since the registry has validated it
+			l.expiries = append(l.expiries, at)
+		}
 	}
+	slices.SortFunc(l.expiries, time.Time.Compare)
 	o.terms[name] = l
 	return l
 }
@@ -304,7 +335,7 @@ func (o *overviewer) nodes(all []told) []NodeFigures {
 // addLimit adds the checks of one node to those of others. Each history has the newest figure last.
 func addLimit(to, from *report.Limit) {
 	to.Allowed, to.Denied, to.Degraded = addUp(to.Allowed, from.Allowed), addUp(to.Denied, from.Denied), addUp(to.Degraded, from.Degraded)
-	to.ShadowDenied = addUp(to.ShadowDenied, from.ShadowDenied)
+	to.ShadowDenied, to.DeniedByOther = addUp(to.ShadowDenied, from.ShadowDenied), addUp(to.DeniedByOther, from.DeniedByOther)
 }
 
 func sum(counts []int) (total int) {

@@ -3,8 +3,12 @@
 
 const everyMs = 5000;
 const recent = 12; // steps of a minute
-const labels = { allowed: 'Allowed', denied: 'Denied', shadow_denied: 'Shadow denied', degraded: 'Degraded' }; // by field of a history
-const results = Object.keys(labels);
+const labels = { // by field of a history
+  allowed: 'Allowed', denied: 'Denied', denied_by_other: 'Denied by another limit', shadow_denied: 'Shadow denied', degraded: 'Degraded',
+};
+const limitResults = Object.keys(labels);
+const results = limitResults.filter((r) => r !== 'denied_by_other'); // the total counts such a check as denied
+const mostPlans = 6; // that are shown of one limit
 const none = '–';
 const digestPrefix = 'sha256:';
 
@@ -37,6 +41,10 @@ function span(seconds) {
   return n + ' ' + name + (n === 1 ? '' : 's');
 }
 
+function moment(time) {
+  return new Date(time).toLocaleString(undefined, { timeZoneName: 'short' });
+}
+
 function bytes(n) {
   return number(n / 2 ** 20) + ' MiB';
 }
@@ -67,17 +75,20 @@ function rate(history, steps, stepS) {
 }
 
 // chart draws allowed and denied checks above each other, and in front of them the shadow denials and the degraded
-// checks, which are part of those.
+// checks, which are part of those. The checks that another limit denied are on top.
 function chart(limit, stepS, label) {
   const [allowed, denied, shadowDenied, degraded] = results.map((r) => whole(limit[r]));
-  const total = allowed.map((n, i) => n + denied[i]);
-  const most = Math.max(1, ...total, ...shadowDenied); // a check of several limits is allowed under one of them
+  const byOther = whole(limit.denied_by_other);
+  const decided = allowed.map((n, i) => n + denied[i]);
+  const total = decided.map((n, i) => n + (byOther[i] ?? 0));
+  const most = Math.max(1, ...total, ...shadowDenied); // older nodes count a check under one of its limits
+  const layers = [['denied_by_other', total], ['denied', decided], ['allowed', allowed], ['shadow_denied', shadowDenied], ['degraded', degraded]];
   const svg = document.createElementNS('http://www.w3.org/2000/svg', 'svg');
   svg.setAttribute('viewBox', `0 0 ${Math.max(1, total.length)} 100`);
   svg.setAttribute('preserveAspectRatio', 'none');
   svg.setAttribute('role', 'img');
   svg.setAttribute('aria-label', label);
-  for (const [name, heights] of [['denied', total], ['allowed', allowed], ['shadow_denied', shadowDenied], ['degraded', degraded]]) {
+  for (const [name, heights] of layers.slice(byOther.length ? 0 : 1)) {
     const path = document.createElementNS('http://www.w3.org/2000/svg', 'path');
     // A few degraded checks among many others would be too low to be seen.
     const least = name === 'degraded' ? 4 : 0;
@@ -90,7 +101,7 @@ function chart(limit, stepS, label) {
 }
 
 function spoken(limit, stepS) {
-  return results.map((r) => `${number(rate(limit[r], recent, stepS))} ${labels[r].toLowerCase()}`).join(', ') + ' per second in the last minute';
+  return (limit.denied_by_other ? limitResults : results).map((r) => `${number(rate(limit[r], recent, stepS))} ${labels[r].toLowerCase()}`).join(', ') + ' per second in the last minute';
 }
 
 let advised = '';
@@ -126,15 +137,34 @@ function showChecks(o) {
     tile('Latency p99', duration(latest(o.percentile_99_s))));
 }
 
+// amount describes the parameters of a limit or a plan.
+function amount(t) {
+  return t.unlimited ? 'unlimited'
+    : t.quota ? `quota ${t.quota}` + (t.timezone ? ` in ${t.timezone}` : '')
+    : t.concurrent ? `${t.concurrent} concurrent`
+    : t.rate && t.rate !== '0' ? `${t.rate}, burst ${t.burst}` : `burst ${t.burst}, never refills`;
+}
+
 function rule(limit) {
   const t = limit.terms;
   if (limit.name.startsWith('envoy:')) return limit.deleted ? 'Envoy rule, no longer loaded' : 'Envoy rule';
   if (!t) return limit.name === 'inline' ? 'inline, sent with each check' : 'deleted';
-  const text = t.unlimited ? 'unlimited'
-    : t.quota ? `quota ${t.quota}` + (t.timezone ? ` in ${t.timezone}` : '')
-    : t.concurrent ? `${t.concurrent} concurrent`
-    : t.rate && t.rate !== '0' ? `${t.rate}, burst ${t.burst}` : `burst ${t.burst}, never refills`;
-  return text + (limit.overridden ? ', with overrides' : '');
+  return amount(t) + (limit.overridden ? ', with overrides' : '');
+}
+
+// details returns the lines below a rule: its plans, its billing and the expiry of its overrides.
+function details(limit) {
+  const plans = Object.entries(limit.plans ?? {});
+  const overrides = (n) => `${number(n)} ${n === 1 ? 'override' : 'overrides'}`;
+  return [
+    ...plans.slice(0, mostPlans).map(([name, plan]) => `plan ${name}: ${amount(plan)}`),
+    plans.length > mostPlans && `${plans.length - mostPlans} more: see tokenring limits get ${limit.name}`,
+    limit.plan_from && `plan from ${limit.plan_from}`,
+    limit.terms?.anchor_day && `default billing day ${limit.terms.anchor_day}`,
+    limit.keep_usage && `usage kept for ${limit.keep_usage}`,
+    limit.expiring && `${overrides(limit.expiring)} expiring, next at ${moment(limit.next_expiry)}`,
+    limit.expired && `${overrides(limit.expired)} expired`,
+  ].filter(Boolean).map((text) => element('small', 'detail', text));
 }
 
 function source(t, now) {
@@ -166,8 +196,8 @@ function row(heading, ...cells) {
 
 function showLimits(o, now) {
   showRows('limits', o.limits.map((l) => {
-    const terms = element('td', '', rule(l), ...l.shadow ? [' ', element('span', 'badge', 'shadow mode')] : []);
-    const rates = results.map((r) => l[r] ? number(rate(l[r], recent, o.step_s)) : none);
+    const terms = element('td', '', rule(l), ...l.shadow ? [' ', element('span', 'badge', 'shadow mode')] : [], ...details(l));
+    const rates = limitResults.map((r) => l[r] ? number(rate(l[r], recent, o.step_s)) : none);
     const trend = l.allowed ? chart(l, o.step_s, spoken(l, o.step_s)).svg : element('span', 'soft', 'No checks');
     return row(element('th', '', l.name), terms, ...rates, trend, element('td', 'soft', source(l.terms, now)));
   }));
@@ -270,11 +300,12 @@ function describeBucket(b) {
   const key = (k) => element('bdi', 'key', printable(k));
   const tiles = [tile('Key', key(b.key)), tile('Limit', b.limit)];
   if (b.override) tiles.push(tile('Override', key(b.override)));
-  if (b.burst < 0) return [...tiles, tile('Remaining', 'unlimited')];
-  tiles.push(tile('Remaining', `${number(b.remaining)} of ${number(b.burst)}`));
+  if (b.plan) tiles.push(tile('Plan', b.plan));
+  tiles.push(tile('Remaining', b.burst < 0 ? 'unlimited' : `${number(b.remaining)} of ${number(b.burst)}`));
   if (b.used !== undefined) tiles.push(tile('Used', number(b.used)));
+  if (b.burst < 0) return tiles;
   if (b.reset_after_ms) {
-    tiles.push(tile('Resets', b.reset_after_ms < 0 ? 'never' : new Date(Date.now() + b.reset_after_ms).toLocaleString(undefined, { timeZoneName: 'short' })));
+    tiles.push(tile('Resets', b.reset_after_ms < 0 ? 'never' : moment(Date.now() + b.reset_after_ms)));
   }
   return inRedis ? tiles : [...tiles, tile('Owner', b.node)];
 }
