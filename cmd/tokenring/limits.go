@@ -43,8 +43,8 @@ func newLimitsGet() *cobra.Command {
 	return newAdminCommand(&cobra.Command{
 		Use:   "get [NAME]",
 		Short: "Show all limits, or one with its overrides",
-		Long: `Show all limits, or one with its overrides. With -o yaml, the output is a limits
-file for serve --limits and limits apply.`,
+		Long: `Show all limits, or one with its plans and overrides. With -o yaml, the output
+is a limits file for serve --limits and limits apply.`,
 		Example: `  tokenring limits get
   tokenring limits get api
   tokenring limits get -o yaml > limits.yaml`,
@@ -153,6 +153,9 @@ func limitsTable(all []admin.Limit, source func(*admin.Terms) string) *table {
 		if more := options(l); more != "" {
 			t.note(more)
 		}
+		for _, name := range planNames(l) {
+			t.note("plan " + name + ": " + describePlan(l, name))
+		}
 	}
 	return t
 }
@@ -182,7 +185,7 @@ func explain(p *adminPort, l *admin.Limit) string {
 	if l.Changed != "" {
 		fmt.Fprintf(&b, " (%s)", l.Changed)
 	}
-	b.WriteString("\n")
+	b.WriteString("\n" + listPlans(l))
 	if len(l.Overrides) == 0 {
 		return b.String()
 	}
@@ -191,10 +194,16 @@ func explain(p *adminPort, l *admin.Limit) string {
 		o := &l.Overrides[i]
 		rate, burst := amounts(&o.Terms)
 		t.row(printable(o.Key), rate, burst, origin(&o.Terms))
+		if more := options(&admin.Limit{Terms: o.Terms}); more != "" {
+			t.note(more)
+		}
 	}
 	fmt.Fprintf(&b, "\n%s", t)
 	if more := len(l.Overrides) - mostOverrides; more > 0 {
 		fmt.Fprintf(&b, "and %d more: %s shows all\n", more, p.command("limits get "+l.Name+" -o yaml"))
+	}
+	if n := countExpired(l.Overrides); n > 0 {
+		fmt.Fprintf(&b, "%s expired: %s deletes one\n", count(n, "override"), p.command("limits rm "+l.Name+" --key KEY"))
 	}
 	return b.String()
 }
@@ -207,8 +216,12 @@ func amounts(t *admin.Terms) (rate string, burst any) {
 		return "quota " + t.Quota, "-"
 	case t.Concurrent != 0:
 		return fmt.Sprintf("concurrent %d", t.Concurrent), "-"
-	case t.Unlimited || t.Burst == nil:
+	case t.Plan != "":
+		return "plan " + t.Plan, "-"
+	case t.Unlimited:
 		return "unlimited", "-"
+	case t.Burst == nil: // an override that leaves the parameters to the limit, or to the caller's plan
+		return "as the limit", "-"
 	case t.Rate == "":
 		return "-", int(*t.Burst)
 	}
@@ -229,25 +242,37 @@ func terms(t *admin.Terms) string {
 	return fmt.Sprintf("%s, burst %d", rate, burst)
 }
 
-// options returns the other settings of a limit, as a limits file has them.
+// options returns the other settings of a limit or an override, as a limits file has them. It omits plans.
 func options(l *admin.Limit) string {
 	var all []string
 	s := specOf(l)
-	for f := range limits.Fields(limits.InLimit) {
-		if v := f.Of(&s); v.Given() && f.Scope&limits.InOverride == 0 { // terms shows the others
+	s.Plans, s.Plan = nil, nil
+	for f := range limits.Fields(anyScope) {
+		if v := f.Of(&s); v.Given() && f.Scope&limits.InPlan == 0 { // terms shows the others
 			all = append(all, f.Name+": "+v.String())
 		}
+	}
+	if l.Expired {
+		all = append(all, "expired")
 	}
 	return strings.Join(all, ", ")
 }
 
-// describe returns all settings of a limit but its name and overrides. Two limits are equal if their texts
+// describe returns all settings of a limit but its name, plans and overrides. These settings are equal if their texts
 // are.
 func describe(l *admin.Limit) string {
 	if more := options(l); more != "" {
 		return terms(&l.Terms) + ", " + more
 	}
 	return terms(&l.Terms)
+}
+
+// describeOverride returns all settings of an override but its key.
+func describeOverride(o *admin.Override) string {
+	if o.AnchorDay == 0 && o.Expires == "" {
+		return terms(&o.Terms) // options is slow, and there may be a million overrides
+	}
+	return describe(&admin.Limit{Terms: o.Terms})
 }
 
 // origin returns where a limit or an override comes from: the kind of source, the node and the age.

@@ -54,7 +54,7 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 	answer, err := p.read(c.Context(), http.MethodPut, fmt.Sprintf("%s?prune=%t", limitsPath, prune), data, &after,
 		func() bool { return after.Limits != nil })
 	if err != nil {
-		return err
+		return p.explainOldNode(err)
 	}
 	text := changes(before.Limits, after.Limits)
 	if prune {
@@ -147,32 +147,37 @@ func changes(before, after []admin.Limit) string {
 
 // change returns the differences of one limit, or "" if there are none. was is nil if the limit is new.
 func change(was, is *admin.Limit) string {
-	text := ""
+	lines := limitChanges(is.Name, was, is)
 	if was == nil {
 		was = &admin.Limit{}
-		text = compare(is.Name, "", describe(is))
-	} else if describe(was) != describe(is) {
-		text = compare(is.Name, describe(was), describe(is))
 	}
 	old := map[string]string{}
 	for i := range was.Overrides {
-		old[was.Overrides[i].Key] = terms(&was.Overrides[i].Terms)
+		old[was.Overrides[i].Key] = describeOverride(&was.Overrides[i])
 	}
 	added, changed := 0, 0
 	for i := range is.Overrides {
 		o := &is.Overrides[i]
 		if before, there := old[o.Key]; !there {
 			added++
-		} else if before != terms(&o.Terms) {
+		} else if before != describeOverride(o) {
 			changed++
 		}
 		delete(old, o.Key)
 	}
-	if added+changed+len(old) == 0 {
-		return text
+	if added+changed+len(old) > 0 {
+		lines = append(lines, fmt.Sprintf("%s: overrides: %d new, %d changed, %d deleted", is.Name, added, changed, len(old)))
 	}
-	if text != "" {
-		text += "\n"
+	return strings.Join(lines, "\n")
+}
+
+// limitChanges returns a line if the limit itself has changed, and one for each plan that has. was is nil if the limit
+// is new.
+func limitChanges(name string, was, is *admin.Limit) (lines []string) {
+	if was == nil {
+		was, lines = &admin.Limit{}, []string{compare(name, "", describe(is))}
+	} else if describe(was) != describe(is) {
+		lines = []string{compare(name, describe(was), describe(is))}
 	}
-	return text + fmt.Sprintf("%s: overrides: %d new, %d changed, %d deleted", is.Name, added, changed, len(old))
+	return append(lines, planChanges(name, was, is)...)
 }

@@ -50,5 +50,8 @@ func describeChange(c *admin.Change) string {
 	if c.After == nil {
 		return compare(name, was, "deleted")
 	}
+	if lines := limitChanges(name, c.Before, c.After); len(lines) > 0 && !c.Dormant {
+		return strings.Join(lines, "\n")
+	}
 	return compare(name, was, describe(c.After))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -12,15 +13,20 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// fieldFlags has a flag for each field of a limit.
+// anyScope selects all fields.
+const anyScope = limits.InLimit | limits.InOverride
+
+// fieldFlags has a flag for each field of a limit or an override, and one that removes fields.
 type fieldFlags struct {
 	flags  *pflag.FlagSet
 	values limits.Spec
+	unset  []string     // names of fields, or of their flags
+	scope  limits.Scope // what the flags change
 }
 
 func (ff *fieldFlags) addTo(c *cobra.Command) {
 	ff.flags = c.Flags()
-	for f := range limits.Fields(limits.InLimit) {
+	for f := range limits.Fields(anyScope) {
 		switch v := f.Of(&ff.values); {
 		case v.Switch != nil:
 			ff.flags.BoolVar(v.Switch, f.Flag(), false, f.Usage)
@@ -41,6 +47,15 @@ func (ff *fieldFlags) addTo(c *cobra.Command) {
 			}
 		}
 	}
+	ff.flags.StringSliceVar(&ff.unset, "unset", nil, "remove these `fields`, such as anchor-day or expires")
+	complete(c, "unset", flagNames(anyScope)...)
+}
+
+func flagNames(in limits.Scope) (names []string) {
+	for f := range limits.Fields(in) {
+		names = append(names, f.Flag())
+	}
+	return names
 }
 
 // A fieldNumber is the value of a flag that accepts numbers as the limits file does.
@@ -57,9 +72,27 @@ func (n *fieldNumber) Set(s string) error {
 	return err
 }
 
-// given returns the fields whose flags are on the command line.
+// given returns the fields whose flags are on the command line. For a plan, --plan is its name and not a field.
 func (ff *fieldFlags) given() []*limits.Field {
-	return slices.DeleteFunc(slices.Collect(limits.Fields(limits.InLimit)), func(f *limits.Field) bool { return !ff.flags.Changed(f.Flag()) })
+	return slices.DeleteFunc(slices.Collect(limits.Fields(anyScope)), func(f *limits.Field) bool {
+		return !ff.flags.Changed(f.Flag()) || f.Name == "plan" && ff.scope == limits.InPlan
+	})
+}
+
+// removes reports whether --unset names a field.
+func (ff *fieldFlags) removes(f *limits.Field) bool {
+	return slices.Contains(ff.unset, f.Name) || slices.Contains(ff.unset, f.Flag())
+}
+
+// changes returns the names of the fields that are set or removed.
+func (ff *fieldFlags) changes() (names []string) {
+	given := ff.given()
+	for f := range limits.Fields(anyScope) {
+		if slices.Contains(given, f) || ff.removes(f) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
 }
 
 // selectsKind reports whether the flag of a given field makes the limit one of that field's kind. --burst does, since a
@@ -69,21 +102,34 @@ func (ff *fieldFlags) selectsKind(f *limits.Field) bool {
 }
 
 // validate checks the flags without the current limit.
-func (ff *fieldFlags) validate(in limits.Scope) error {
+func (ff *fieldFlags) validate() error {
+	for _, name := range ff.unset {
+		if known := flagNames(ff.scope); !slices.Contains(known, strings.ReplaceAll(name, "_", "-")) {
+			return fmt.Errorf("--unset: %q is not a field of %s: expected %s", name, scopeNouns[ff.scope], strings.Join(known, ", "))
+		}
+	}
 	given := ff.given()
-	if len(given) == 0 {
+	switch {
+	case len(given)+len(ff.unset) > 0:
+	case ff.scope == limits.InPlan:
+		return errors.New("nothing to change: expected --quota, --rate or another parameter of the plan, or --key to assign it to a key")
+	default:
 		return errors.New("nothing to change: want --rate, --burst or another flag, see tokenring limits set --help")
 	}
 	var selector *limits.Field
 	for _, f := range given {
 		switch v := f.Of(&ff.values); {
-		case f.Scope&in == 0:
-			return fmt.Errorf("--%s applies to the whole limit: remove --key", f.Flag())
+		case f.Scope&ff.scope == 0:
+			return ff.misplaced(f)
+		case ff.removes(f):
+			return fmt.Errorf("--%[1]s and --unset %[1]s are mutually exclusive", f.Flag())
 		case v.Text != nil && **v.Text == "" && f.Name != "rate": // an empty --rate removes the rate
 			return fmt.Errorf("--%s is empty: %s", f.Flag(), f.Allowed)
 		case f.Name == "concurrent" && **v.Number < 1:
 			return errors.New("--concurrent: want at least 1; to deny everything, use --burst 0")
 		case !ff.selectsKind(f):
+		case ff.assignsPlan():
+			return fmt.Errorf("--plan and --%s are mutually exclusive with --key: an override has a plan or its own parameters", f.Flag())
 		case selector != nil && selector.Kind != f.Kind:
 			return fmt.Errorf("--%s and --%s are mutually exclusive: they belong to different kinds of limit", selector.Flag(), f.Flag())
 		default:
@@ -93,19 +139,48 @@ func (ff *fieldFlags) validate(in limits.Scope) error {
 	return nil
 }
 
-// applyTo returns a limit or an override after the edit. Selecting a kind removes the fields of all other kinds.
+var scopeNouns = map[limits.Scope]string{limits.InLimit: "a limit", limits.InOverride: "an override", limits.InPlan: "a plan"}
+
+// misplaced returns the error for a flag that does not apply to what is changed.
+func (ff *fieldFlags) misplaced(f *limits.Field) error {
+	switch {
+	case f.Scope&limits.InLimit == 0:
+		return fmt.Errorf("--%s applies to an override: add --key", f.Flag())
+	case ff.scope == limits.InOverride:
+		return fmt.Errorf("--%s applies to the whole limit: remove --key", f.Flag())
+	case f.Scope&limits.InOverride != 0:
+		return fmt.Errorf("--%s does not apply to a plan: remove --plan, or add --key", f.Flag())
+	}
+	return fmt.Errorf("--%s applies to the whole limit: remove --plan", f.Flag())
+}
+
+func (ff *fieldFlags) assignsPlan() bool {
+	return ff.scope == limits.InOverride && ff.flags.Changed("plan")
+}
+
+// applyTo returns a limit, a plan or an override after the edit. Selecting a kind removes the fields of all other kinds.
+// In an override, a plan and parameters replace each other.
 func (ff *fieldFlags) applyTo(s limits.Spec) (limits.Spec, error) {
 	given := ff.given()
 	if at := slices.IndexFunc(given, ff.selectsKind); at >= 0 {
-		for f := range limits.Fields(limits.InLimit) {
+		for f := range limits.Fields(anyScope) {
 			if f.Kind != "" && f.Kind != given[at].Kind {
 				f.Of(&s).Clear()
 			}
 		}
+		s.Plan = nil
+	}
+	if ff.assignsPlan() {
+		s.Amount = limits.Amount{}
+	}
+	for f := range limits.Fields(ff.scope) {
+		if ff.removes(f) {
+			f.Of(&s).Clear()
+		}
 	}
 	for _, f := range given {
 		v := f.Of(&s)
-		if v.Set(f.Of(&ff.values)); v.String() == f.Unset {
+		if v.Set(f.Of(&ff.values)); v.String() == f.Unset || f.Name == "expires" && v.String() == never {
 			v.Clear()
 		}
 	}
@@ -119,7 +194,7 @@ func (ff *fieldFlags) applyTo(s limits.Spec) (limits.Spec, error) {
 
 // kindOf returns the name of the field that selects the kind of a limit, or "" if it has none.
 func kindOf(s *limits.Spec) string {
-	for f := range limits.Fields(limits.InLimit) {
+	for f := range limits.Fields(anyScope) {
 		if f.Name == f.Kind && f.Of(s).Given() {
 			return f.Kind
 		}

@@ -11,23 +11,32 @@ import (
 )
 
 func newLimitsRemove() *cobra.Command {
-	var key string
+	var key, plan string
 	c := newAdminCommand(&cobra.Command{
 		Use:   "rm NAME",
-		Short: "Delete a limit with its overrides, or one override",
+		Short: "Delete a limit, or one of its overrides or plans",
 		Long: `Delete a limit with its overrides, or one override. Checks that name a deleted
 limit get an error. Deleting the limit "default" restores its built-in rate and
 burst. The command also deletes dormant overrides, whose limit was removed from
-the limits file.`,
+the limits file.
+
+With --plan it deletes one plan, unless an override names it. Checks that still
+name the plan get the limit's own parameters, and keys keep their usage.`,
 		Example: `  tokenring limits rm api
-  tokenring limits rm api --key user:123`,
+  tokenring limits rm api --key user:123
+  tokenring limits rm api --plan pro`,
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
 		SuggestFor:        []string{"delete", "del", "remove"},
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
+		if c.Flags().Changed("plan") {
+			return removePlan(c, p, args[0], plan)
+		}
 		return removeLimit(c, p, args[0], key)
 	})
 	c.Flags().StringVar(&key, "key", "", "delete only the override for this `key`")
+	c.Flags().StringVar(&plan, "plan", "", "delete only the plan with this `name`")
+	completePlans(c)
 	return c
 }
 

@@ -5,6 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,7 +16,7 @@ import (
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
-// An edit has the values of the flags, which change a limit or an override.
+// An edit has the values of the flags, which change a limit, a plan or an override.
 type edit struct {
 	fieldFlags
 	key string // "" to change the limit itself
@@ -22,9 +26,10 @@ func newLimitsSet() *cobra.Command {
 	var e edit
 	c := newAdminCommand(&cobra.Command{
 		Use:   "set NAME",
-		Short: "Create or update a limit or an override",
-		Long: `Create or update a limit, or with --key the override for one key. Fields that
-you omit keep their values.
+		Short: "Create or update a limit, a plan or an override",
+		Long: `Create or update a limit, with --plan one of its plans, or with --key the
+override for one key. Fields that you omit keep their values, and --unset
+removes them.
 
 A limit has one of --rate, --quota, --concurrent and --unlimited. Setting one
 removes the fields of the others.
@@ -35,12 +40,25 @@ If the burst equals the count of the current rate, it follows a new --rate:
 --burst 0 denies every request. It keeps a rate, so a later --burst restores the
 limit, but it removes a quota or a concurrency limit.
 
+A plan has the kind and period of its limit. With --key, --plan assigns a plan
+to the key. An override has a plan or its own parameters: setting one removes
+the other.
+
+--expires takes a duration from now, a date for 00:00 UTC, an RFC 3339 time, or
+never. Then the whole override ends. Later edits keep the expiry. An expired
+override is replaced as if it were new, unless you change only its expiry.
+
 Rates and quotas accept forms such as 100/m, 100/minute, 10_000/day, 1.5k/hour
 and "1000/30 days". Settings that have no effect cause a warning on stderr.`,
 		Example: `  tokenring limits set api --rate 100/minute --burst 20
   tokenring limits set api --key user:123 --rate 1000/minute
   tokenring limits set free --quota 10k/day --timezone Europe/Berlin
   tokenring limits set reports --concurrent 4 --hold 10m
+  tokenring limits set saas --quota 1000/month --anchor-day 1 --keep-usage 7d
+  tokenring limits set saas --plan pro --quota 200000/month
+  tokenring limits set saas --key acme --plan pro --anchor-day 17
+  tokenring limits set saas --key spammer --burst 0 --expires 24h
+  tokenring limits set saas --unset keep-usage
   tokenring limits set api --burst 0
   tokenring limits set api --shadow=false`,
 		Args:              exactArguments,
@@ -49,6 +67,11 @@ and "1000/30 days". Settings that have no effect cause a warning on stderr.`,
 	}, func(c *cobra.Command, p *adminPort, args []string) error { return e.run(c, p, args[0]) })
 	c.Flags().StringVar(&e.key, "key", "", "set the override for this `key` instead of the limit")
 	e.addTo(c)
+	completePlans(c)
+	// These flags accept more than their fields.
+	c.Flag("plan").Usage = "`name` of the plan to change, or with --key of the plan to assign"
+	c.Flag("expires").Usage = "`time` at which the override ends, such as 24h, 2027-03-01, 2027-03-01T12:00:00Z or never"
+	complete(c, "expires", "1h", "24h", "7d", never)
 	return c
 }
 
@@ -58,12 +81,14 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	}
 	old, _, err := p.limit(c, name)
 	refused, _ := errors.AsType[*refusedError](err)
-	isNew := refused != nil && refused.code == "unknown_limit" && e.key == ""
+	isNew := refused != nil && refused.code == "unknown_limit" && e.scope == limits.InLimit
 	switch {
 	case err != nil && !isNew:
 		return err
 	case e.key != "":
 		return e.putOverride(c, p, &old)
+	case e.scope == limits.InPlan:
+		return e.putPlan(c, p, &old)
 	}
 	wanted, err := e.apply(name, &old, isNew)
 	if err != nil {
@@ -72,28 +97,71 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	var now admin.Limit
 	answer, err := p.put(c, name, "", wanted, &now, func() bool { return now.Origin != "" })
 	if err != nil {
-		return err
+		return e.explainConflict(err, p, &old)
 	}
 	warnOfFields(c, wanted.Warnings(nil))
+	was := &old
 	if isNew {
-		return show(c, p.format, answer, compare(name, "", describe(&now))+"\n")
+		was = nil
 	}
-	text := compare(name, describe(&old), describe(&now)) + "\n"
-	if n := len(old.Overrides); n > 0 && terms(&old.Terms) != terms(&now.Terms) {
-		text += fmt.Sprintf("%s not changed: see %s\n", count(n, "override"), p.command("limits get "+name))
+	text := strings.Join(limitChanges(name, was, &now), "\n")
+	if text == "" {
+		text = compare(name, describe(&old), describe(&now))
 	}
-	return show(c, p.format, answer, text)
+	if kept := keptParts(&old, &now); kept != "" && terms(&old.Terms) != terms(&now.Terms) {
+		text += fmt.Sprintf("\n%s not changed: see %s", kept, p.command("limits get "+name))
+	}
+	return show(c, p.format, answer, text+"\n")
 }
 
-// validate checks the flags without the present limit.
+// explainConflict adds what to do if the node has refused an edit of a limit because of fields that the edit has kept.
+func (e *edit) explainConflict(err error, p *adminPort, old *admin.Limit) error {
+	var kept []string
+	was, changes := specOf(old), e.changes()
+	for f := range limits.Fields(limits.InLimit) {
+		faulty := regexp.MustCompile(`(^|; )` + f.Name + `[.:]`).MatchString(err.Error())
+		if faulty && f.Kind == "" && f.Of(&was).Given() && !slices.Contains(changes, f.Name) {
+			kept = append(kept, f.Flag())
+		}
+	}
+	if kept == nil {
+		return err
+	}
+	advice := "remove them with --unset " + strings.Join(kept, ",")
+	if slices.Contains(kept, "plans") {
+		advice += ", or change the limit and its plans together with --plans or " + p.command("limits apply FILE")
+	}
+	return fmt.Errorf("%w\nFields that you omit keep their values: %s", err, advice)
+}
+
+// keptParts counts the plans and overrides that an edit of their limit has left as they were. It is "" if there are none.
+func keptParts(old, now *admin.Limit) string {
+	var parts []string
+	if len(old.Plans) > 0 && planChanges("", old, now) == nil {
+		parts = append(parts, count(len(old.Plans), "plan"))
+	}
+	if len(old.Overrides) > 0 {
+		parts = append(parts, count(len(old.Overrides), "override"))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// validate finds out what the flags change, and checks them without the present limit.
 func (e *edit) validate() error {
 	switch {
 	case e.key != "":
-		return e.fieldFlags.validate(limits.InOverride)
+		e.scope = limits.InOverride
 	case e.flags.Changed("key"):
 		return errors.New("--key is empty: want the key that the override is for")
+	case e.flags.Changed("plan"):
+		e.scope = limits.InPlan
+		if err := checkPlanName(*e.values.Plan); err != nil {
+			return err
+		}
+	default:
+		e.scope = limits.InLimit
 	}
-	return e.fieldFlags.validate(limits.InLimit)
+	return e.fieldFlags.validate()
 }
 
 // apply returns the limit as it will be after the edit.
@@ -113,7 +181,7 @@ func (e *edit) apply(name string, old *admin.Limit, isNew bool) (limits.Spec, er
 	return now, fmt.Errorf("limit %q %s: give it one, such as --rate 100/m, or --unlimited, --quota or --concurrent", name, state)
 }
 
-// edited applies the flags to a limit, or to the terms of an override.
+// edited applies the flags to a limit, or to the terms of a plan or an override.
 func (e *edit) edited(old *admin.Limit) (limits.Spec, error) {
 	s := specOf(old)
 	if e.flags.Changed("rate") && *e.values.Rate != "0" && burstIsDefault(&old.Terms) {
@@ -145,6 +213,9 @@ func burstIsDefault(t *admin.Terms) bool {
 }
 
 func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) error {
+	if err := e.resolveExpiry(time.Now()); err != nil {
+		return err
+	}
 	var old, now admin.Override
 	key, digest, was := e.key, digestIn(of, e.key), ""
 	if of.Secret {
@@ -152,12 +223,18 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 	}
 	for _, o := range of.Overrides {
 		if digestIn(of, o.Key) == digest {
-			old, was = o, terms(&o.Terms)
+			old, was = o, describeOverride(&o)
 		}
 	}
-	wanted, err := e.edited(&admin.Limit{Terms: old.Terms})
+	wanted, err := e.edited(&admin.Limit{Terms: e.inherited(&old.Terms)})
 	if err != nil {
 		return err
+	}
+	if wanted == (limits.Spec{Expires: wanted.Expires}) {
+		if was == "" {
+			return errors.New("the override would change nothing: expected --plan, --anchor-day, or a parameter such as --rate")
+		}
+		return fmt.Errorf("the override would change nothing: delete it with %s", p.command("limits rm "+of.Name+" --key KEY"))
 	}
 	answer, err := p.put(c, of.Name, key, wanted, &now, func() bool { return now.Origin != "" })
 	if err != nil {
@@ -167,7 +244,10 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 		fmt.Fprintf(c.ErrOrStderr(), "warning: --key %s\n", doubt)
 	}
 	warnOfFields(c, wanted.Warnings(new(specOf(of))))
-	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, terms(&now.Terms))+"\n")
+	if doubt := e.expiryWarning(&old, &now); doubt != "" {
+		fmt.Fprintf(c.ErrOrStderr(), "warning: %s\n", doubt)
+	}
+	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now))+"\n")
 }
 
 // put sends a limit, or the override for a key, in the format of the limits file. It decodes the answer,
@@ -181,7 +261,22 @@ func (p *adminPort) put(c *cobra.Command, name, key string, wanted limits.Spec, 
 	if err != nil {
 		return nil, fmt.Errorf("encode limit: %w", err)
 	}
-	return p.read(c.Context(), http.MethodPut, path, body, now, filled)
+	answer, err := p.read(c.Context(), http.MethodPut, path, body, now, filled)
+	return answer, p.explainOldNode(err)
+}
+
+// unknownField matches a node's error about a field that it does not know.
+var unknownField = regexp.MustCompile(`"(\w+)" is not a field`)
+
+// explainOldNode rewords the refusal of a field. Except inside --plans, this command sends only valid ones, so the node
+// is older than it.
+func (p *adminPort) explainOldNode(err error) error {
+	if refused, ok := errors.AsType[*refusedError](err); ok && !strings.HasPrefix(refused.message, "plans.") {
+		if m := unknownField.FindStringSubmatch(refused.message); m != nil && slices.Contains(limits.FieldNames(anyScope), m[1]) {
+			return fmt.Errorf("the node at %s is too old for %s, and nothing was changed: upgrade all nodes first", p.addr, m[1])
+		}
+	}
+	return err
 }
 
 // compare returns a text that says what a limit is and what it was. was is "" if it is new.

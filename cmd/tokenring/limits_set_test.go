@@ -23,26 +23,36 @@ var fieldSamples = map[string]struct{ typed, shown, with string }{
 	"identify":   {"header:x-user", "header:X-User", "rate=1/s"},
 	"secret":     {"true", "true", "rate=1/s"},
 	"shadow":     {"true", "true", "rate=1/s"},
+	"plans":      {`{"pro":{"quota":"1k/Day"}}`, `{"pro":{"quota":"1000/day"}}`, "quota=5/day"},
+	"plan_from":  {"header:x-plan", "header:X-Plan", `rate=1/s plans={"pro":{"unlimited":true}}`},
+	"plan":       {"pro", "pro", ""},
+	"anchor_day": {"17", "17", "quota=5/month"},
+	"keep_usage": {"1w", "7d", "quota=5/day"},
+	"expires":    {"2099-03-01", "2099-03-01T00:00:00Z", "quota=5/month"},
 }
 
 // Each row of the field table works in a file, in JSON and as a flag, for limits and, if its scope allows, for overrides.
 func TestEveryField(t *testing.T) {
-	for f := range limits.Fields(limits.InLimit) {
+	for f := range limits.Fields(anyScope) {
 		t.Run(f.Name, func(t *testing.T) {
 			sample, ok := fieldSamples[f.Name]
 			if !ok {
 				t.Fatal("the field has no sample")
 			}
-			members, flags := map[string]string{f.Name: sample.typed}, []string{"--" + f.Flag() + "=" + sample.typed}
-			text := f.Name + ": " + sample.typed
-			if name, value, ok := strings.Cut(sample.with, "="); ok {
-				members[name], flags, text = value, append(flags, "--"+sample.with), text+", "+name+": "+value
+			members, flags, text := map[string]any{}, []string{}, ""
+			for _, field := range append(strings.Fields(sample.with), f.Name+"="+sample.typed) {
+				name, value, _ := strings.Cut(field, "=")
+				if members[name] = value; name == "plans" {
+					members[name] = json.RawMessage(value)
+				}
+				flags, text = append(flags, "--"+strings.ReplaceAll(name, "_", "-")+"="+value), text+", "+name+": "+value
 			}
 			body, _ := json.Marshal(members)
-			addr, r := startRegistry(t, "limits: [{name: file, "+text+"}, {name: open, unlimited: true}]")
-			if err := r.PutLimit("", "json", body); err != nil {
-				t.Fatal(err)
+			of := "unlimited: true" // the limit of the overrides
+			if f.Kind == "" {
+				of = "quota: 1/month, anchor_day: 1, plans: {pro: {unlimited: true}}"
 			}
+			addr, r := startRegistry(t, "limits: [{name: open, "+of+"}]")
 			cli := func(args ...string) (int, string, string) {
 				return runAt(t, addr, "--admin", append([]string{"limits"}, args...)...)
 			}
@@ -53,23 +63,29 @@ func TestEveryField(t *testing.T) {
 					t.Errorf("%s: %s (%v), want %s", what, answer, err, sample.shown)
 				}
 			}
-			if code, out, errs := cli(append([]string{"set", "flag"}, flags...)...); code != 0 || errs != "" ||
-				!strings.Contains(out, sample.shown) && !strings.Contains(out, f.Name) {
-				t.Errorf("exit code %d, output %q, errors %q", code, out, errs)
-			}
-			for _, name := range []string{"file", "json", "flag"} {
-				_, answer, _ := cli("get", name, "-o", "json")
-				shows(name, answer)
-			}
-			other := "--shadow"
-			if f.Name == "shadow" {
-				other = "--secret"
-			}
-			_, answer, _ := cli("set", "file", other, "-o", "json")
-			shows("after an edit of another field", answer)
 
-			_, fileErr := limits.Parse(fmt.Appendf(nil, "limits: [{name: a, unlimited: true, overrides: [{key: k, %s}]}]", text), limits.Allow)
-			jsonErr := r.PutOverride("", limits.ID{Limit: "open", Key: "json"}, body)
+			fileErr, jsonErr := r.Apply("", []byte("limits: [{name: file"+text+"}]"), false), r.PutLimit("", "json", body)
+			code, out, errs := cli(append([]string{"set", "flag"}, flags...)...)
+			if valid := f.Scope&limits.InLimit != 0; (fileErr == nil) != valid || (jsonErr == nil) != valid || (code == 0) != valid {
+				t.Fatalf("in a limit: file %v, JSON %v, exit code %d, errors %q, want valid: %t", fileErr, jsonErr, code, errs, valid)
+			} else if valid {
+				if errs != "" || !strings.Contains(out, sample.shown) && !strings.Contains(out, strings.TrimSuffix(f.Name, "s")) {
+					t.Errorf("output %q, errors %q", out, errs)
+				}
+				for _, name := range []string{"file", "json", "flag"} {
+					_, answer, _ := cli("get", name, "-o", "json")
+					shows(name, answer)
+				}
+				other := "--shadow"
+				if f.Name == "shadow" {
+					other = "--secret"
+				}
+				_, answer, _ := cli("set", "file", other, "-o", "json")
+				shows("after an edit of another field", answer)
+			}
+
+			_, fileErr = limits.Parse(fmt.Appendf(nil, "limits: [{name: a, %s, overrides: [{key: k%s}]}]", of, text), limits.Allow)
+			jsonErr = r.PutOverride("", limits.ID{Limit: "open", Key: "json"}, body)
 			code, answer, _ := cli(append([]string{"set", "open", "--key", "flag", "-o", "json"}, flags...)...)
 			if valid := f.Scope&limits.InOverride != 0; (fileErr == nil) != valid || (jsonErr == nil) != valid || (code == 0) != valid {
 				t.Errorf("in an override: file %v, JSON %v, exit code %d, want valid: %t", fileErr, jsonErr, code, valid)
