@@ -1,0 +1,37 @@
+package kubernetes
+
+import (
+	"testing"
+
+	"github.com/tokenring/tokenring/test/harness"
+)
+
+// Plans, billing days and expiry reach the pods in a form that they accept, and Helm refuses mistakes in them.
+func TestPlansInValues(t *testing.T) {
+	file := decode(t, rendered(t, parse(t, `limits:
+- name: api
+  quota: 1000/month
+  plans: {pro: {quota: 100000/month}, staff: {unlimited: true}, "1": {burst: 0}}
+  plan_from: header:X-Plan
+  anchor_day: 31
+  keep_usage: 7d
+  overrides:
+  - {key: acme, plan: "1", anchor_day: 17, expires: 2099-03-01T00:00:00Z}
+  - {key: spam, burst: 0, expires: 2099-03-01}
+- {name: fast, rate: 10/s, plans: {pro: {rate: 100/s, burst: 12345678}}}
+`))).limits.Data["limits.yaml"]
+	if out, err := validateRules(t, harness.Binary(t), file); err != nil || out != "valid: 2 limits, 2 overrides\n" {
+		t.Errorf("tokenring validate: %v, %s for\n%s", err, out, file)
+	}
+	for fields, want := range map[string]string{
+		"plans: {pro: {shadow: true}}":                  "shadow",
+		"plans: {pro: {}}":                              "/limits/0/plans/pro",
+		"plans: {a b: {unlimited: true}}":               "a b",
+		"plan_from: X-Plan":                             "/limits/0/plan_from",
+		"anchor_day: 32":                                "/limits/0/anchor_day",
+		"keep_usage: 7":                                 "/limits/0/keep_usage",
+		"overrides: [{key: a, burst: 0, expires: 24h}]": "/limits/0/overrides/0/expires",
+	} {
+		needRefusal(t, "limits: [{name: api, quota: 5/month, "+fields+"}]", want)
+	}
+}
