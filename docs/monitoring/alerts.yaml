@@ -179,6 +179,15 @@ groups:
           description: >-
             Gateways fail open for these requests. The gateway's log and the error response name the limit. Define
             it, or correct the name in the caller.
+      - alert: TokenringPlanUnknown
+        expr: sum by (namespace, job, limit) (rate(tokenring_unknown_plan_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} is receiving checks with a plan that {{ $labels.limit }} does not have"
+          description: >-
+            They get the limit's own parameters without an error, so paying customers may be denied too early. Add the
+            plan with tokenring limits set, or correct its name in the caller or gateway.
 
       # Only reloads are counted, so this alert resolves after 30 minutes or after a successful reload.
       - alert: TokenringLimitsFileRefused

@@ -228,6 +228,16 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="TokenringLimitUnknown", job="failing"}', value: 1}]
 
+  - name: Checks keep naming an unknown plan, but not only until it is added
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_unknown_plan_total{job="failing", limit="api"}', values: 0+100x20}
+      - {series: 'tokenring_unknown_plan_total{job="healthy", limit="api"}', values: 0x5 100+100x2 300x12}
+    promql_expr_test:
+      - expr: group by (alertname, job, limit) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="TokenringPlanUnknown", job="failing", limit="api"}', value: 1}]
+
   - name: A limits file is rejected, but not a successful reload
     interval: 1m
     input_series:

@@ -41,7 +41,8 @@ func startNodes(t *testing.T) (targets []string) {
 	if err := os.WriteFile(gossip, []byte(base64.StdEncoding.EncodeToString(make([]byte, 32))), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := harness.New(t, harness.Config{Nodes: 3, Data: true, Flags: []string{
+	const withPlans = "limits: [{name: default, rate: 1/s, burst: 10, plans: {pro: {rate: 5/s}}}]"
+	c := harness.New(t, harness.Config{Nodes: 3, Data: true, Limits: withPlans, Flags: []string{
 		"--gossip-keys", gossip, "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca,
 		"--envoy-config", "../../transport/envoy/rules/testdata/shop.yaml",
 		"--redis-url", redistest.Start(t).URL(),
@@ -53,6 +54,9 @@ func startNodes(t *testing.T) (targets []string) {
 		n.Start("--metrics", addr)
 	}
 	c.WaitReady()
+	if _, err := c.Nodes()[0].Check(t.Context(), harness.Check{Key: "once", Plan: "unknown"}); err != nil {
+		t.Fatal(err)
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	var asking sync.WaitGroup
 	for _, n := range c.Nodes() {
