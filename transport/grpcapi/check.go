@@ -38,7 +38,9 @@ func (s *Server) checkBatch(
 	if err != nil {
 		return nil, err
 	}
-	return &tokenringv1.CheckBatchResponse{Results: s.decide(ctx, waited, client, m.GetChecks())}, nil
+	res := &tokenringv1.CheckBatchResponse{Results: s.decide(ctx, waited, client, m.GetChecks())}
+	shrink(res)
+	return res, nil
 }
 
 // clientKey is the key under which greet stores the client in the context of a call.
@@ -89,21 +91,26 @@ func (s *Server) decide(
 		results[i].Id = m.GetId()
 		var err error
 		r := requestOf(m)
-		if a.checks, err = r.Append(a.checks, client); err != nil {
+		if a.checks, err = r.AppendItemized(a.checks, client); err != nil {
 			results[i].Error = errorOf(err)
 			s.tracer.Span(ctx).Rejected(err)
+			continue
 		}
-		for len(a.places) < len(a.checks) {
-			a.places = append(a.places, i) // more than once for joint checks, which have the same answer
-		}
+		a.places = append(a.places, i)
 	}
 	if len(a.checks) == 0 {
 		return results
 	}
 	a.answers = slices.Grow(a.answers, len(a.checks))[:len(a.checks)]
 	s.gate.Decide(ctx, client, waited, a.checks, a.answers)
-	for i := range a.answers {
-		fill(results[a.places[i]], &a.answers[i])
+	next := 0
+	for _, i := range a.places {
+		res, parts := request.FirstResponse(a.checks[next:], a.answers[next:])
+		next += parts
+		fill(results[i], &res.Answer)
+		if res.Err == nil && res.Results != nil {
+			results[i].Results = resultsOf(res.Results)
+		}
 	}
 	return results
 }
@@ -112,7 +119,7 @@ func (s *Server) decide(
 type asked struct {
 	checks  []node.Check
 	answers []node.Answer
-	places  []int // places[i] is where checks[i] was in the message, whose invalid checks are left out here
+	places  []int // positions of the valid requests in the message
 }
 
 var askeds = sync.Pool{New: func() any { return new(asked) }}
@@ -128,9 +135,12 @@ func (a *asked) drop() {
 func requestOf(m *tokenringv1.CheckRequest) request.Request {
 	r := request.Request{
 		Limit: m.GetLimit(), Key: m.Key, Cost: m.Cost, Charge: m.GetCharge(), Burst: m.Burst, Concurrent: m.Concurrent,
-		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(),
+		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(), Plan: m.GetPlan(), AnchorDay: m.AnchorDay, Costs: m.Costs,
 	}
 	r.Rate, r.Quota, r.Timezone, r.Hold = given(&m.Rate), given(&m.Quota), given(&m.Timezone), given(&m.Hold)
+	if len(m.Costs) > 0 && m.GetCost() == 0 {
+		r.Cost = nil // it is meant for older nodes, which ignore costs and then only peek
+	}
 	return r
 }
 
@@ -160,8 +170,18 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.ShadowDenied = a.ShadowDenied
 	m.Node = a.Node
 	m.Lease = a.Lease
+	m.Plan = a.Plan
 	m.Used, m.Period = a.Used, a.Period.String()
 	m.Kind = tokenringv1.Kind(a.Kind) // the numbers are the same
+}
+
+func resultsOf(answers []node.Answer) []*tokenringv1.CheckResponse {
+	messages, results := make([]tokenringv1.CheckResponse, len(answers)), make([]*tokenringv1.CheckResponse, len(answers))
+	for i := range answers {
+		results[i] = &messages[i]
+		fill(results[i], &answers[i])
+	}
+	return results
 }
 
 func errorOf(err error) *tokenringv1.Error {

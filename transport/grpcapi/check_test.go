@@ -67,7 +67,10 @@ func TestSeveralLimits(t *testing.T) {
 	if err != nil || len(res.Results) != 3 || !res.Results[0].Allowed || res.Results[1].GetError().GetCode() != "invalid_argument" || res.Results[2].Limit != "c" {
 		t.Errorf("%v, %v", res, err)
 	}
-	want := []node.Check{{Limit: "a", Key: "k", Cost: 1, Joint: true}, {Limit: "b", Key: "l", Cost: 1}, {Limit: "c", Key: "127.0.0.1", Cost: 1}}
+	want := []node.Check{
+		{Limit: "a", Key: "k", Cost: 1, Joint: true, Itemized: true}, {Limit: "b", Key: "l", Cost: 1, Itemized: true},
+		{Limit: "c", Key: "127.0.0.1", Cost: 1},
+	}
 	if got := slices.Concat(l.asked()...); !slices.Equal(got, want) {
 		t.Errorf("asked %+v, want %+v", got, want)
 	}

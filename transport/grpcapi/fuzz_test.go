@@ -28,6 +28,7 @@ func FuzzBatch(f *testing.F) {
 		{},
 		{Checks: []*tokenringv1.CheckRequest{{Limit: "api", Key: new("user:123"), Cost: new(int64(-1)), Id: math.MaxUint64}, {Rate: "10/s", Burst: new(int64(20))}}},
 		{Checks: []*tokenringv1.CheckRequest{{Limits: []string{"api", "login"}, Keys: []string{"a", "b"}}, {Limits: []string{"api"}, Key: new("k")}}},
+		{Checks: []*tokenringv1.CheckRequest{{Limits: []string{"api", "llm"}, Costs: []int64{1, 500}, Plan: "pro", AnchorDay: new(int64(17))}}},
 	} {
 		data, err := proto.Marshal(m)
 		if err != nil {
@@ -93,7 +94,8 @@ func wantAsLibrary(t *testing.T, data []byte, got *tokenringv1.CheckBatchRequest
 
 func wantInBounds(t *testing.T, c *node.Check) {
 	t.Helper()
-	if len(c.Key) > bucket.MaxKeyBytes || c.Cost > bucket.MaxCost || c.Cost < -bucket.MaxCost {
+	if len(c.Key) > bucket.MaxKeyBytes || c.Cost > bucket.MaxCost || c.Cost < -bucket.MaxCost ||
+		len(c.Plan) > 64 || c.AnchorDay < 0 || c.AnchorDay > 31 {
 		t.Errorf("check %+v", c)
 	}
 }

@@ -163,13 +163,25 @@ func (c *conversation) write() {
 		// If the stream is broken, the reader gets an error too and ends. Results are dropped until then.
 		if broken == nil {
 			late := time.AfterFunc(c.server.sendTimeout, func() { close(c.stuck) })
-			broken = c.stream.Send(&tokenringv1.CheckBatchResponse{Results: results})
+			broken = c.send(results)
 			if !late.Stop() {
 				broken = errStuck
 			}
 		}
 		c.room.Release(int64(len(results)))
 	}
+}
+
+// send sends responses in as many messages as their size requires.
+func (c *conversation) send(responses []*tokenringv1.CheckResponse) error {
+	for len(responses) > 0 {
+		n := firstMessage(responses)
+		if err := c.stream.Send(&tokenringv1.CheckBatchResponse{Results: responses[:n]}); err != nil {
+			return err
+		}
+		responses = responses[n:]
+	}
+	return nil
 }
 
 var errStuck = errors.New("the client does not read its answers")

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -29,33 +30,19 @@ var (
 
 // limitHeaders adds the headers that describe an answer. docs/api.md explains them. A check that was charged is not to
 // be repeated.
-func (r *reply) limitHeaders(a *node.Answer, f request.Figures, charged bool) {
-	retry := request.InUnits(f.RetryAfter, time.Second)
-	if !a.Unlimited && !a.Degraded {
+func (r *reply) limitHeaders(res *request.Response, charged bool) {
+	a := &res.Answer
+	f := request.NewFigures(a)
+	if hasFigures(a) {
 		r.numberHeader(headerLimit, f.Burst)
 		r.numberHeader(headerRemaining, f.Remaining)
 		if f.ResetAfter != bucket.Never {
 			r.numberHeader(headerReset, request.InUnits(f.ResetAfter, time.Second))
 		}
-		r.values = appendItem(r.values, a.Limit, ";q=", f.Burst)
-		if a.Kind == node.Concurrent {
-			r.values = append(r.values, `;qu="concurrent-requests"`...)
-		} else if a.FillTime > 0 {
-			r.values = appendParam(r.values, ";w=", request.InUnits(a.FillTime, time.Second))
-		}
-		r.header(headerPolicy)
-		r.values = appendItem(r.values, a.Limit, ";r=", f.Remaining)
-		more := retry
-		if a.Allowed {
-			more = request.InUnits(request.MoreAfter(a, f), time.Second)
-		}
-		if more >= 0 {
-			r.values = appendParam(r.values, ";t=", more)
-		}
-		r.header(headerRateLimit)
 	}
+	r.listLimits(res)
 	if !a.Allowed && f.RetryAfter != bucket.Never && !charged {
-		r.numberHeader(headerRetryAfter, max(retry, 1))
+		r.numberHeader(headerRetryAfter, max(request.InUnits(f.RetryAfter, time.Second), 1))
 	}
 	if a.Lease != "" {
 		r.values = append(r.values, a.Lease...)
@@ -69,6 +56,83 @@ func (r *reply) limitHeaders(a *node.Answer, f request.Figures, charged bool) {
 		r.values = append(r.values, "true"...)
 		r.header(headerShadowDenied)
 	}
+}
+
+func hasFigures(a *node.Answer) bool { return !a.Unlimited && !a.Degraded }
+
+// listLimits adds RateLimit-Policy and RateLimit. The limit that has decided comes first, since clients that expect a
+// single item read that one.
+func (r *reply) listLimits(res *request.Response) {
+	others := otherLimits(res)
+	start := len(r.values)
+	if hasFigures(&res.Answer) {
+		r.values = appendPolicy(r.values, &res.Answer)
+	} else if len(others) == 0 {
+		return
+	}
+	for _, a := range others {
+		r.values = appendPolicy(appendSeparator(r.values, start), a)
+	}
+	r.header(headerPolicy)
+
+	start = len(r.values)
+	if hasFigures(&res.Answer) {
+		r.values = appendRemaining(r.values, &res.Answer)
+	}
+	for _, a := range others {
+		r.values = appendRemaining(appendSeparator(r.values, start), a)
+	}
+	r.header(headerRateLimit)
+}
+
+// otherLimits returns the results to list after the limit that has decided. Clients match the items of the two headers
+// by name, so a limit with several keys is listed once, with the key that has the fewest tokens left.
+func otherLimits(res *request.Response) (others []*node.Answer) {
+	for i := range res.Results {
+		a := &res.Results[i]
+		switch at := slices.IndexFunc(others, func(other *node.Answer) bool { return other.Limit == a.Limit }); {
+		case a.Limit == res.Limit || !hasFigures(a):
+		case at < 0:
+			others = append(others, a)
+		case a.Remaining < others[at].Remaining:
+			others[at] = a
+		}
+	}
+	return others
+}
+
+// appendSeparator appends a comma unless the list, which begins at b[start], is empty.
+func appendSeparator(b []byte, start int) []byte {
+	if len(b) == start {
+		return b
+	}
+	return append(b, ", "...)
+}
+
+// appendPolicy appends an item of RateLimit-Policy.
+func appendPolicy(b []byte, a *node.Answer) []byte {
+	b = appendItem(b, a.Limit, ";q=", a.Burst)
+	if a.Kind == node.Concurrent {
+		return append(b, `;qu="concurrent-requests"`...)
+	}
+	if a.FillTime > 0 {
+		b = appendParam(b, ";w=", request.InUnits(a.FillTime, time.Second))
+	}
+	return b
+}
+
+// appendRemaining appends an item of RateLimit.
+func appendRemaining(b []byte, a *node.Answer) []byte {
+	f := request.NewFigures(a)
+	b = appendItem(b, a.Limit, ";r=", f.Remaining)
+	more := f.RetryAfter
+	if a.Allowed {
+		more = request.MoreAfter(a, f)
+	}
+	if more >= 0 {
+		b = appendParam(b, ";t=", request.InUnits(more, time.Second))
+	}
+	return b
 }
 
 // appendItem appends an item of a structured field: the name of a limit, and a parameter. A limit's name has

@@ -34,12 +34,12 @@ func (s *Server) authorize(x *exchange) error {
 	if x.checks, err = s.gate.AppendForGateway(x.checks, x.evidence(), x.sent, strings.Split(names, ",")); err != nil {
 		return err
 	}
-	a, _, err := s.ask(x, identity.Client{})
-	if err != nil {
-		s.complain("a gateway sent a request that is invalid, so no limit was checked", "error", err)
-		return err
+	res := s.ask(x, identity.Client{})
+	if res.Err != nil {
+		s.complain("a gateway sent a request that is invalid, so no limit was checked", "error", res.Err)
+		return res.Err
 	}
-	if !a.Allowed {
+	if !res.Allowed {
 		x.status = deny
 	}
 	return nil

@@ -77,7 +77,7 @@ func TestAuthorizeSeveralLimits(t *testing.T) {
 	conn := dial(t, addr)
 	conn.send(get("/v1/authorize/api,per-key", "X-Api-Key: k", "X-Forwarded-For: 203.0.113.9"))
 	conn.receive("GET")
-	want := []node.Check{{Limit: "api", Key: "203.0.113.9", Cost: 1, Joint: true}, {Limit: "per-key", Key: "k", Cost: 1}}
+	want := []node.Check{{Limit: "api", Key: "203.0.113.9", Cost: 1, Joint: true, Itemized: true}, {Limit: "per-key", Key: "k", Cost: 1, Itemized: true}}
 	if got := l.checks(); !slices.Equal(got, want) {
 		t.Errorf("asked %+v, want %+v", got, want)
 	}

@@ -72,7 +72,7 @@ func TestCheckFields(t *testing.T) {
 }
 
 func TestSeveralLimits(t *testing.T) {
-	both := []node.Check{{Limit: "a", Key: "k", Cost: 2, Joint: true}, {Limit: "b", Key: "k", Cost: 2}}
+	both := []node.Check{{Limit: "a", Key: "k", Cost: 2, Joint: true, Itemized: true}, {Limit: "b", Key: "k", Cost: 2, Itemized: true}}
 	for _, c := range []struct {
 		name, raw string
 		want      []node.Check
@@ -80,8 +80,8 @@ func TestSeveralLimits(t *testing.T) {
 		{"one key", post("/v1/check", `{"limits":["a","b"],"key":"k","cost":2}`), both},
 		{"GET", get("/v1/check?limits=a,b&key=k&cost=2"), both},
 		{"a key for each", post("/v1/check", `{"keys":["k","l,m"],"limits":["a","a"]}`),
-			[]node.Check{{Limit: "a", Key: "k", Cost: 1, Joint: true}, {Limit: "a", Key: "l,m", Cost: 1}}},
-		{"no key", post("/v1/check", `{"limits":["a"]}`), []node.Check{{Limit: "a", Key: "127.0.0.1", Cost: 1}}},
+			[]node.Check{{Limit: "a", Key: "k", Cost: 1, Joint: true, Itemized: true}, {Limit: "a", Key: "l,m", Cost: 1, Itemized: true}}},
+		{"no key", post("/v1/check", `{"limits":["a"]}`), []node.Check{{Limit: "a", Key: "127.0.0.1", Cost: 1, Itemized: true}}},
 		{"in a batch", post("/v1/checks", `{"checks":[{"limits":["a","b"],"key":"k","cost":2},{"limits":["a","a"]},{"limit":"c","key":"k"}]}`),
 			append(slices.Clone(both), node.Check{Limit: "c", Key: "k", Cost: 1})},
 	} {
@@ -93,7 +93,7 @@ func TestSeveralLimits(t *testing.T) {
 		if got := l.checks(); res.StatusCode != 200 || !slices.Equal(got, c.want) {
 			t.Errorf("%s: %d, asked %+v, want %+v", c.name, res.StatusCode, got, c.want)
 		}
-		if c.name == "in a batch" && (strings.Count(res.body, `"allowed":true`) != 2 || !strings.Contains(res.body, `"limits: \"a\" is named twice for one key"}},{"allowed":true,"limit":"c"`)) {
+		if c.name == "in a batch" && (strings.Count(res.body, `"allowed":true`) != 4 || !strings.Contains(res.body, `"limits: \"a\" is named twice for one key"}},{"allowed":true,"limit":"c"`)) {
 			t.Errorf("results are not in order: %s", res.body)
 		}
 	}

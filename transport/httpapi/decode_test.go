@@ -30,6 +30,7 @@ func FuzzDecodeCheck(f *testing.F) {
 		``, `{}`, `{"limit":"api","key":"user:123","cost":1}`, `{"rate":"10/s","burst":20}`, ` {"cost" : -0 } `,
 		`{"key":"\"\\\/\b\f\n\r\t\u00e4\ud83d\ude00"}`, `{"key":"\ud83d"}`, `{"key":"\ud83d\u0041"}`, `{"key":"\ufffd"}`,
 		`{"key":"a","key":"b"}`, `{"Key":"a"}`, `{"cost":1.5e+3}`, `{"cost":null}`, `{"key":[[{"a":tru}]]}`, "{\"key\":\"\xff\"}", `{}{}`, `{"cost":01}`,
+		`{"limits":["a","b"],"costs":[1,5e2],"plan":"pro","anchor_day":17}`, `{"costs":[null],"anchor_day":"1"}`,
 	} {
 		f.Add([]byte(seed))
 	}
@@ -59,20 +60,30 @@ func expected(body []byte) (*request.Request, error) {
 	var raw struct {
 		request.Request
 		Cost, Burst *json.Number
+		AnchorDay   *json.Number `json:"anchor_day"`
+		Costs       []json.Number
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	err := d.Decode(&raw)
 	want := &raw.Request
-	for to, n := range map[**int64]*json.Number{&want.Cost: raw.Cost, &want.Burst: raw.Burst} {
-		if n == nil {
-			continue
-		}
-		if exact, ok := new(big.Rat).SetString(n.String()); ok && exact.IsInt() {
-			*to = new(exact.Num().Int64())
+	want.Cost, want.Burst, want.AnchorDay = whole(raw.Cost), whole(raw.Burst), whole(raw.AnchorDay)
+	for _, n := range raw.Costs {
+		if cost := whole(&n); cost != nil {
+			want.Costs = append(want.Costs, *cost)
 		}
 	}
 	return want, err
+}
+
+func whole(n *json.Number) *int64 {
+	if n == nil {
+		return nil
+	}
+	if exact, ok := new(big.Rat).SetString(n.String()); ok && exact.IsInt() {
+		return new(exact.Num().Int64())
+	}
+	return nil
 }
 
 // odd reports whether body may be valid JSON that the decoder refuses nevertheless: it has half a surrogate
@@ -82,7 +93,8 @@ func odd(body []byte) bool {
 }
 
 func sameRequest(a, b *request.Request) bool {
-	return a.Limit == b.Limit && same(a.Key, b.Key) && same(a.Cost, b.Cost) && same(a.Rate, b.Rate) && same(a.Burst, b.Burst)
+	return a.Limit == b.Limit && same(a.Key, b.Key) && same(a.Cost, b.Cost) && same(a.Rate, b.Rate) && same(a.Burst, b.Burst) &&
+		a.Plan == b.Plan && same(a.AnchorDay, b.AnchorDay) && (slices.Equal(a.Costs, b.Costs) || len(b.Costs) > request.MaxLimits)
 }
 
 func same[T comparable](a, b *T) bool { return a == b || a != nil && b != nil && *a == *b }
@@ -158,6 +170,7 @@ func TestOtherWords(t *testing.T) {
 	for body, want := range map[string]request.Request{
 		"\ufeff" + `{"key":"a"}`: {Key: new("a")},
 		`{"limit":null,"key":null,"cost":null,"rate":null,"burst":null,"limits":null,"keys":null}`: {},
+		`{"plan":null,"anchor_day":null,"costs":null}`:                                             {},
 		`{"key":"a","cost":2.0}`: {Key: new("a"), Cost: new(int64(2))},
 		`{"cost":-3e0}`:          {Cost: new(int64(-3))},
 	} {

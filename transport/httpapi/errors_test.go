@@ -11,8 +11,8 @@ import (
 
 const (
 	notWhole  = ` is not a whole number: expected one such as 1 or 20`
-	allFields = `: want limit, key, cost, charge, period, rate, burst, quota, timezone, concurrent, hold, limits or keys`
-	allParams = `: want limit, key, cost, charge, period, rate, burst, quota, timezone, concurrent, hold or limits`
+	allFields = `: want limit, key, cost, charge, period, plan, anchor_day, rate, burst, quota, timezone, concurrent, hold, limits, keys or costs`
+	allParams = `: want limit, key, cost, charge, period, plan, anchor_day, rate, burst, quota, timezone, concurrent, hold, limits or costs`
 )
 
 func TestBadBodies(t *testing.T) {

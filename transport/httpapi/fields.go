@@ -17,9 +17,9 @@ import (
 var inlineFields = slices.Collect(limits.Fields(limits.InCheck))
 
 var (
-	commonFields  = "want limit, key, cost, charge, period, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
-	paramsAllowed = commonFields + " or limits"
-	fieldsAllowed = commonFields + ", limits or keys"
+	commonFields  = "want limit, key, cost, charge, period, plan, anchor_day, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
+	paramsAllowed = commonFields + ", limits or costs"
+	fieldsAllowed = commonFields + ", limits, keys or costs"
 )
 
 // The bits in fields.seen.
@@ -31,6 +31,9 @@ const (
 	periodBit
 	limitsBit
 	keysBit
+	costsBit
+	planBit
+	anchorDayBit
 	firstInlineBit // followed by one for each further entry of inlineFields
 )
 
@@ -38,11 +41,12 @@ const (
 // values here, so that reading one check after another needs no new memory.
 type fields struct {
 	request.Request
-	key     string
-	cost    int64
-	seen    uint32  // a bit for each field that was given
-	unnamed bool    // the field limit was given, but is empty
-	inline  *inline // nil until the first inline limit, and then reused
+	key       string
+	cost      int64
+	anchorDay int64
+	seen      uint32  // a bit for each field that was given
+	unnamed   bool    // the field limit was given, but is empty
+	inline    *inline // nil until the first inline limit, and then reused
 }
 
 // inline has the values of an inline limit. It is separate, so that checks of named limits do not pay for clearing it.
@@ -71,10 +75,11 @@ func (f *fields) once(bit int) bool {
 // A place is where the value of a field is stored. One of the pointers is not nil, which tells the type of
 // the field.
 type place struct {
-	text   *string
-	number *int64
-	truth  *bool
-	list   *[]string
+	text    *string
+	number  *int64
+	truth   *bool
+	list    *[]string
+	numbers *[]int64
 }
 
 // field returns the bit in seen and the place for the field with that name, or -1 if there is none. It marks
@@ -93,6 +98,13 @@ func (f *fields) field(name []byte) (bit int, at place) {
 		return limitsBit, place{list: &f.Limits}
 	case "keys":
 		return keysBit, place{list: &f.Keys}
+	case "costs":
+		return costsBit, place{numbers: &f.Costs}
+	case "plan":
+		return planBit, place{text: &f.Plan}
+	case "anchor_day":
+		f.AnchorDay = &f.anchorDay
+		return anchorDayBit, place{number: f.AnchorDay}
 	case "charge":
 		return chargeBit, place{truth: &f.Charge}
 	case "period":
@@ -145,7 +157,9 @@ func (d *decoder) check(f *fields) (wrong, err error) {
 			mistake, err = d.textField(name, at.text)
 			f.noteUnnamed(bit, *at.text)
 		case at.list != nil:
-			mistake, err = d.listField(name, at.list)
+			mistake, err = listField(d, name, "strings", at.list, func(to *string) (error, error) { return d.textField(name, to) })
+		case at.numbers != nil:
+			mistake, err = listField(d, name, "whole numbers", at.numbers, func(to *int64) (error, error) { return d.numberField(name, to) })
 		case at.truth != nil:
 			mistake, err = d.truthField(name, at.truth)
 		default:
@@ -167,6 +181,8 @@ func (f *fields) leaveOut(bit int) {
 		f.Key = nil
 	case bit == costBit:
 		f.Cost = nil
+	case bit == anchorDayBit:
+		f.AnchorDay = nil
 	case bit >= firstInlineBit:
 		inlineFields[bit-firstInlineBit].Of(&f.inline.spec).Clear()
 		f.SetAmount(&f.inline.spec.Amount)
@@ -189,20 +205,21 @@ func (f *fields) noteUnnamed(bit int, value string) {
 	f.unnamed = f.unnamed || bit == limitBit && value == ""
 }
 
-func (d *decoder) listField(name []byte, to *[]string) (wrong, err error) {
+// listField reads a list. item reads one entry, and items names their type for an error message.
+func listField[T any](d *decoder, name []byte, items string, to *[]T, item func(*T) (wrong, err error)) (wrong, err error) {
 	if d.peek() != '[' {
 		kind, err := d.skip(maxDepth)
-		return request.Invalid("%s: want a list of strings, not %s", name, kind), err
+		return request.Invalid("%s: want a list of %s, not %s", name, items, kind), err
 	}
-	list := []string{}
+	list := []T{}
 	err = d.sequence('[', ']', func() error {
-		var text string
-		mistake, err := d.textField(name, &text)
+		if len(list) <= request.MaxLimits { // a longer list is refused later, so its rest is not kept
+			var zero T
+			list = append(list, zero)
+		}
+		mistake, err := item(&list[len(list)-1])
 		if wrong == nil {
 			wrong = mistake
-		}
-		if len(list) <= request.MaxLimits { // a longer list is refused later, so its rest is not kept
-			list = append(list, text)
 		}
 		return err
 	})
@@ -245,6 +262,18 @@ func parseNumber(name []byte, s string, to *int64) error {
 		return request.Invalid("%s: %s is out of range", name, request.Quote(s))
 	}
 	return request.Invalid("%s: %s is not a whole number: expected one such as 1 or 20", name, request.Quote(s))
+}
+
+// parseNumbers reads numbers with commas between them.
+func parseNumbers(name []byte, s string) ([]int64, error) {
+	texts := strings.Split(s, ",")
+	numbers := make([]int64, len(texts))
+	for i, text := range texts {
+		if err := parseNumber(name, text, &numbers[i]); err != nil {
+			return nil, err
+		}
+	}
+	return numbers, nil
 }
 
 // checks reads a batch. It calls add after each check: wrong is what check returned, and if it is nil, f is
@@ -309,6 +338,10 @@ func (f *fields) query(raw []byte) error {
 			return request.Invalid("keys: want them in the body of a POST, since a key may have any character")
 		case at.list != nil:
 			*at.list = strings.Split(value, ",")
+		case at.numbers != nil:
+			if *at.numbers, err = parseNumbers([]byte(name), value); err != nil {
+				return err
+			}
 		case at.truth != nil:
 			if *at.truth, err = input.Bool(value); err != nil {
 				return request.Invalid("%s: %v", name, err)

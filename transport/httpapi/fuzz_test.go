@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 func FuzzQuery(f *testing.F) {
 	for _, seed := range []string{
 		"", "limit=api&key=user%3A123&cost=1", "rate=10%2Fs&burst=20", "limits=api,login&key=%C3%A4+b", "limit=api&limit=api", "keys=a", "cost=+1", "key=%", "&&limit=", "%6bey=a",
+		"limits=a,b&costs=1,-2&plan=pro&anchor_day=17", "costs=1,,2",
 	} {
 		f.Add([]byte(seed))
 	}
@@ -40,6 +42,9 @@ func FuzzQuery(f *testing.F) {
 			{"rate", firstInlineBit, func() string { return *got.Rate }},
 			{"burst", firstInlineBit + 1, func() string { return strconv.FormatInt(*got.Burst, 10) }},
 			{"limits", limitsBit, func() string { return strings.Join(got.Limits, ",") }},
+			{"plan", planBit, func() string { return got.Plan }},
+			{"anchor_day", anchorDayBit, func() string { return strconv.FormatInt(*got.AnchorDay, 10) }},
+			{"costs", costsBit, func() string { return strings.ReplaceAll(strings.Trim(fmt.Sprint(got.Costs), "[]"), " ", ",") }},
 		} {
 			if got.seen&(1<<p.bit) != 0 {
 				v.Set(p.name, p.value())

@@ -169,7 +169,7 @@ func (x *exchange) acceptBody(most int) error {
 func (s *Server) check(x *exchange) error {
 	client, err := s.admit(x)
 	if err == nil {
-		x.checks, err = x.fields.Append(x.checks, client)
+		x.checks, err = x.fields.AppendItemized(x.checks, client)
 	}
 	if x.fields.unnamed {
 		s.complain("a check names a limit that is empty, so the limit default was used: "+
@@ -178,12 +178,12 @@ func (s *Server) check(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	a, f, err := s.ask(x, client)
-	if err != nil {
-		return err
+	res := s.ask(x, client)
+	if res.Err != nil {
+		return res.Err
 	}
-	x.out = append(request.AppendAnswer(x.out, a, f), '\n')
-	if !a.Allowed && !x.fields.Charge { // clients repeat a 429, and the tokens were charged
+	x.out = append(request.AppendResponse(x.out, &res), '\n')
+	if !res.Allowed && !x.fields.Charge { // clients repeat a 429, and the tokens were charged
 		x.status = 429
 	}
 	return nil
@@ -217,19 +217,16 @@ func (r *reply) challenge() {
 	r.header(headerAuthenticate)
 }
 
-// ask decides the check of a request that is no batch, and adds the headers of the answer. If the request
-// names several limits, there is a joint check for each. All of them have the same answer, so the first one
-// is returned.
-func (s *Server) ask(x *exchange, client identity.Client) (*node.Answer, request.Figures, error) {
+// ask decides the check of a request that is no batch, and adds the headers of the response unless it has an
+// error.
+func (s *Server) ask(x *exchange, client identity.Client) request.Response {
 	x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
 	s.gate.Decide(x.ctx, client, 0, x.checks, x.answers)
-	a := &x.answers[0]
-	if a.Err != nil {
-		return nil, request.Figures{}, a.Err
+	res, _ := request.FirstResponse(x.checks, x.answers)
+	if res.Err == nil {
+		x.limitHeaders(&res, x.fields.Charge)
 	}
-	f := request.NewFigures(a)
-	x.limitHeaders(a, f, x.fields.Charge)
-	return a, f, nil
+	return res
 }
 
 func (s *Server) postChecks(x *exchange) error {
@@ -251,7 +248,7 @@ func (s *Server) postChecks(x *exchange) error {
 	}
 	err = d.checks(&x.fields, func(wrong error) {
 		if wrong == nil {
-			x.checks, wrong = x.fields.Append(x.checks, client)
+			x.checks, wrong = x.fields.AppendItemized(x.checks, client)
 		}
 		if wrong != nil {
 			x.span.Rejected(wrong)
@@ -270,7 +267,6 @@ func (s *Server) postChecks(x *exchange) error {
 }
 
 // results writes one result for each entry of a batch, in order: the answer, or what is wrong with the entry.
-// Joint checks belong to one entry and have the same answer, so only the last one of them is written.
 func (x *exchange) results() {
 	x.out = append(x.out, `{"results":[`...)
 	next := 0
@@ -279,13 +275,10 @@ func (x *exchange) results() {
 			x.out = append(x.out, ',')
 		}
 		if err == nil {
-			for x.checks[next].Joint {
-				next++
-			}
-			a := &x.answers[next]
-			next++
-			if err = a.Err; err == nil {
-				x.out = request.AppendAnswer(x.out, a, request.NewFigures(a))
+			res, parts := request.FirstResponse(x.checks[next:], x.answers[next:])
+			next += parts
+			if err = res.Err; err == nil {
+				x.out = request.AppendResponse(x.out, &res)
 				continue
 			}
 		}

@@ -49,6 +49,8 @@ type Config struct {
 	Identify func(limit string) (header string)
 	// MissingHeader is called for each request of a gateway that lacks that header. It may be nil.
 	MissingHeader func(limit, header string)
+	// PlanFrom returns the header in which a gateway names its client's plan for a limit, or "". It may be nil.
+	PlanFrom func(limit string) (header string)
 	// Ready returns why the node is not ready, or "" if it is. If nil, the node is always ready.
 	Ready func() (reason string)
 	// Warning returns a problem that does not keep the node from being ready, or "". If nil, there is none.
@@ -120,7 +122,7 @@ func New(c Config) *Server {
 	s := &Server{
 		gate: admission.New(admission.Config{
 			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger,
-			Identify: c.Identify, MissingHeader: c.MissingHeader, Tracer: tracer,
+			Identify: c.Identify, MissingHeader: c.MissingHeader, PlanFrom: c.PlanFrom, Tracer: tracer,
 		}),
 		routes:   routesOf(c),
 		tracer:   tracer,

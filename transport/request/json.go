@@ -8,6 +8,22 @@ import (
 	"github.com/tokenring/tokenring/node"
 )
 
+// AppendResponse appends a response without an error as JSON.
+func AppendResponse(b []byte, r *Response) []byte {
+	b = AppendAnswer(b, &r.Answer, NewFigures(&r.Answer))
+	if r.Results == nil {
+		return b
+	}
+	b = append(b[:len(b)-1], `,"results":[`...) // in place of the closing brace
+	for i := range r.Results {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = AppendAnswer(b, &r.Results[i], NewFigures(&r.Results[i]))
+	}
+	return append(b, "]}"...)
+}
+
 // AppendAnswer appends an answer as JSON.
 func AppendAnswer(b []byte, a *node.Answer, f Figures) []byte {
 	b = append(b, `{"allowed":`...)
@@ -28,6 +44,9 @@ func AppendAnswer(b []byte, a *node.Answer, f Figures) []byte {
 	b = strconv.AppendBool(b, a.Degraded)
 	if a.ShadowDenied {
 		b = append(b, `,"shadow_denied":true`...)
+	}
+	if a.Plan != "" {
+		b = AppendString(append(b, `,"plan":`...), a.Plan)
 	}
 	if a.Kind == node.Quota && a.Period != 0 && !a.Degraded {
 		b = strconv.AppendInt(append(b, `,"used":`...), a.Used, 10)

@@ -67,7 +67,7 @@ type Request struct {
 // Append appends the check that the client asks for. If it names several limits, there is a joint check for
 // each of them. The error is an *Error that says why the client may not ask for it.
 func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check, error) {
-	if r.Limits == nil && r.Keys == nil {
+	if r.Limits == nil && r.Keys == nil && r.Costs == nil {
 		c, err := r.Check(client)
 		if err != nil {
 			return to, err
@@ -77,12 +77,18 @@ func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check,
 	if err := r.validateLimits(); err != nil {
 		return to, err
 	}
+	if err := r.validateCosts(); err != nil {
+		return to, err
+	}
 	first := len(to)
 	all := to
 	for i, name := range r.Limits {
-		one := Request{Limit: name, Key: r.Key, Cost: r.Cost, Charge: r.Charge, Period: r.Period}
+		one := Request{Limit: name, Key: r.Key, Cost: r.Cost, Charge: r.Charge, Period: r.Period, Plan: r.Plan, AnchorDay: r.AnchorDay}
 		if r.Keys != nil {
 			one.Key = &r.Keys[i]
+		}
+		if r.Costs != nil {
+			one.Cost = &r.Costs[i]
 		}
 		c, err := one.Check(client)
 		if err != nil {
@@ -99,8 +105,22 @@ func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check,
 	return all, nil
 }
 
+// AppendItemized is Append for a front end that responds with the result of each of Limits. [FirstResponse] reads
+// the answers.
+func (r *Request) AppendItemized(to []node.Check, client identity.Client) ([]node.Check, error) {
+	all, err := r.Append(to, client)
+	if r.Limits != nil {
+		for i := len(to); i < len(all); i++ {
+			all[i].Itemized = true
+		}
+	}
+	return all, err
+}
+
 func (r *Request) validateLimits() error {
 	switch {
+	case r.Limits == nil && r.Costs != nil:
+		return Invalid("costs: is only valid with limits: expected cost for a single limit")
 	case r.Limits == nil:
 		return Invalid("keys goes with limits alone: want key")
 	case r.Limit != "" || r.amount() != limits.Amount{}:
@@ -117,13 +137,42 @@ func (r *Request) validateLimits() error {
 	return nil
 }
 
+func (r *Request) validateCosts() error {
+	switch {
+	case r.Costs == nil:
+		return nil
+	case r.Cost != nil:
+		return Invalid("costs: excludes cost: expected one cost for all limits or a cost for each")
+	case len(r.Costs) != len(r.Limits):
+		return Invalid("costs: expected one cost for each entry of limits, which has %d", len(r.Limits))
+	}
+	least, most := slices.Min(r.Costs), slices.Max(r.Costs)
+	for _, cost := range [...]int64{least, most} {
+		if !validCost(cost) {
+			return Invalid("costs: %d is out of range: expected whole numbers from -%d to %[2]d", cost, bucket.MaxCost)
+		}
+	}
+	if least < 0 && most > 0 {
+		return Invalid("costs: mixes positive and negative values: expected the refund in a separate check")
+	}
+	return nil
+}
+
+func validCost(cost int64) bool { return -bucket.MaxCost <= cost && cost <= bucket.MaxCost }
+
+// ValidPlan reports whether a check may carry this text as its plan. The plan need not be defined.
+func ValidPlan(plan string) bool { return len(plan) <= limits.MaxNameBytes && utf8.ValidString(plan) }
+
 // Check returns the check of a request that names one limit, or none for the default limit. Its errors are
 // those of Append.
 func (r *Request) Check(client identity.Client) (node.Check, error) {
 	if err := r.validate(); err != nil {
 		return node.Check{}, err
 	}
-	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge}
+	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge, Plan: r.Plan}
+	if r.AnchorDay != nil {
+		c.AnchorDay = int(*r.AnchorDay)
+	}
 	if r.Cost != nil {
 		c.Cost = *r.Cost
 	}
@@ -136,7 +185,8 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 			return node.Check{}, Invalid("period: only a refund can name a period: want a negative cost, or no period")
 		}
 	}
-	if err := Permit(client, Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline()}); err != nil {
+	use := Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline(), Plan: r.Plan != "", AnchorDay: r.AnchorDay != nil}
+	if err := Permit(client, use); err != nil {
 		return node.Check{}, err
 	}
 	if r.Key != nil {
@@ -190,8 +240,16 @@ func (r *Request) validate() error {
 		return Invalid("key: has %d bytes: want at most %d", len(*r.Key), bucket.MaxKeyBytes)
 	case r.Key != nil && !utf8.ValidString(*r.Key):
 		return Invalid("key: is not valid UTF-8")
-	case r.Cost != nil && (*r.Cost > bucket.MaxCost || *r.Cost < -bucket.MaxCost):
+	case r.Cost != nil && !validCost(*r.Cost):
 		return Invalid("cost: %d is out of range: want a whole number from -%d to %[2]d", *r.Cost, bucket.MaxCost)
+	case r.Plan != "" && r.inline():
+		return Invalid("plan: an inline limit has no plans: expected the name of a limit")
+	case r.Plan != "" && !ValidPlan(r.Plan):
+		return Invalid("plan: %s is not a name: expected at most %d bytes of UTF-8", Quote(r.Plan), limits.MaxNameBytes)
+	case r.AnchorDay != nil && r.inline():
+		return Invalid("anchor_day: an inline limit has no billing days: expected the name of a limit")
+	case r.AnchorDay != nil && (*r.AnchorDay < 1 || *r.AnchorDay > bucket.MaxAnchorDay):
+		return Invalid("anchor_day: %d is out of range: expected a day of the month from 1 to %d", *r.AnchorDay, bucket.MaxAnchorDay)
 	}
 	return nil
 }
@@ -201,6 +259,9 @@ type Use struct {
 	Op     bucket.Op
 	Key    bool // the client has chosen the key
 	Inline bool // the client has sent the limit's parameters
+
+	Plan      bool // the client has named a plan
+	AnchorDay bool // the client has named a billing day
 }
 
 // Permit returns an error if an admitted client lacks the permission for a request.
@@ -211,6 +272,10 @@ func Permit(client identity.Client, u Use) error {
 		return Untrusted(client, "a key")
 	case u.Inline:
 		return Untrusted(client, "an inline limit")
+	case u.Plan:
+		return Untrusted(client, "a plan")
+	case u.AnchorDay:
+		return Untrusted(client, "an anchor_day")
 	case u.Op.Needs() == bucket.TrustedCaller:
 		return Untrusted(client, "a negative cost")
 	}

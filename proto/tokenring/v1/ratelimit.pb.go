@@ -119,7 +119,8 @@ type CheckRequest struct {
 	// anchor_day. Only trusted callers may send one.
 	AnchorDay *int64 `protobuf:"varint,16,opt,name=anchor_day,json=anchorDay,proto3,oneof" json:"anchor_day,omitempty"`
 	// Tokens to take from each of limits, one for each, in place of cost. Positive and negative
-	// costs cannot be mixed.
+	// costs cannot be mixed. cost may be 0 beside it: a node that is too old for costs then takes
+	// nothing, and its response has no results.
 	Costs         []int64 `protobuf:"varint,17,rep,packed,name=costs,proto3" json:"costs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -402,7 +403,9 @@ type CheckResponse struct {
 	// The plan that applied. Empty if the parameters are those of the limit or of an override.
 	Plan string `protobuf:"bytes,18,opt,name=plan,proto3" json:"plan,omitempty"`
 	// For a request with limits: one response for each limit, in order. There, allowed is the
-	// verdict of that limit, and the numbers are those after the check.
+	// verdict of that limit, and the numbers are those after the check. If the response
+	// to a CheckBatch would exceed 4 MiB, the results of its last checks lack key, node and lease,
+	// or are left out if that is not enough. Streams have no such limit.
 	Results       []*CheckResponse `protobuf:"bytes,19,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -7,6 +7,7 @@
 // Three differences between callers are intended:
 //
 //   - A gateway forwards the Authorization header of its client, so it cannot present a token: see AdmitGateway.
+//     Only a gateway's headers name keys and plans: see AppendForGateway.
 //   - Envoy is also trusted by its network (AdmitEnvoy), and its deadline shortens the wait for owners (ForEnvoy).
 //   - A lease is its own credential, so gateways can release one without a token: see Lease.
 package admission
@@ -40,6 +41,8 @@ type Config struct {
 	Identify func(limit string) string
 	// MissingHeader is called for each request of a gateway that lacks that header. It may be nil.
 	MissingHeader func(limit, header string)
+	// PlanFrom returns the header in which a gateway names the plan for a limit, or "". It may be nil.
+	PlanFrom func(limit string) string
 }
 
 // A Gate admits the requests of one front end. It is safe for concurrent use.
@@ -67,7 +70,8 @@ func (g *Gate) Wait(ctx context.Context, peer netip.Addr, size int) (fairqueue.T
 // request.Permit earlier.
 func (g *Gate) Decide(ctx context.Context, client identity.Client, waited time.Duration, checks []node.Check, answers []node.Answer) {
 	for i := range checks {
-		if err := request.Permit(client, request.Use{Op: checks[i].Op(), Inline: checks[i].Inline}); err != nil {
+		c := &checks[i] // its key and its plan may come from a gateway, whose client needs no trust
+		if err := request.Permit(client, request.Use{Op: c.Op(), Inline: c.Inline, AnchorDay: c.AnchorDay != 0}); err != nil {
 			for j := range answers {
 				answers[j] = node.Answer{Err: err}
 			}

@@ -34,6 +34,14 @@ func TestDecideEnforcesPermissions(t *testing.T) {
 	}
 }
 
+func TestDecideRefusesAnUntrustedBillingDay(t *testing.T) {
+	answers := make([]node.Answer, 1)
+	newGate().Decide(t.Context(), identity.Client{}, 0, []node.Check{{Cost: 1, AnchorDay: 17}}, answers)
+	if err := answers[0].Err; err == nil || request.AsError(err).Code != request.PermissionDenied {
+		t.Errorf("error %v, expected a denied permission", err)
+	}
+}
+
 // recorder is a limiter that keeps the last timeout.
 type recorder struct{ budget time.Duration }
 

@@ -17,10 +17,11 @@ func (g *Gate) AdmitGateway(gateway netip.Addr) error { return g.config.Identity
 // Headers are those of the request that a gateway forwards.
 type Headers interface {
 	Peek(name string) []byte // the first value
+	PeekAll(name string) [][]byte
 }
 
 // AppendForGateway appends a check of each named limit for the client of a gateway. The key is the value of the
-// header that the limit names, or else the address of the client.
+// header that the limit names, or else the address of the client. Each limit has the plan from its own plan_from header.
 func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Headers, names []string) ([]node.Check, error) {
 	r, address := request.Request{Limits: names}, ""
 	var digests []int // positions of the checks for which the client has sent a digest
@@ -40,6 +41,7 @@ func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Heade
 		}
 		r.Keys = append(r.Keys, cmp.Or(key, address))
 	}
+	first := len(to)
 	to, err := r.Append(to, InProcess) // the node has chosen the keys, so the client needs no trust
 	if err != nil {
 		return to, err
@@ -47,5 +49,36 @@ func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Heade
 	for _, i := range digests {
 		to[i].Literal = true
 	}
+	for i, name := range names {
+		to[first+i].Plan = g.planOf(name, e.Peer, sent)
+		to[first+i].Itemized = len(names) > 1 // only headers need the results
+	}
 	return to, nil
+}
+
+// unknownPlan is not a valid name, so the node treats and counts it as an unknown plan. An error in its place would
+// make gateways fail open.
+const unknownPlan = "?"
+
+// planOf returns the plan that a gateway names for a limit, or "".
+//
+// Other requests never take their plan from a header: a load balancer in front of /v1/check is a trusted proxy too,
+// and forwards whatever its clients send.
+func (g *Gate) planOf(limit string, gateway netip.Addr, sent Headers) string {
+	if g.config.PlanFrom == nil {
+		return ""
+	}
+	header := g.config.PlanFrom(limit)
+	if header == "" || !g.config.Identity.IsProxy(gateway) {
+		return ""
+	}
+	values := sent.PeekAll(header)
+	if len(values) == 0 {
+		return ""
+	}
+	// Of several values, any may be the client's own.
+	if plan := string(values[0]); len(values) == 1 && request.ValidPlan(plan) {
+		return plan
+	}
+	return unknownPlan
 }

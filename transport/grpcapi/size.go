@@ -1,0 +1,63 @@
+package grpcapi
+
+import (
+	"slices"
+
+	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// The results of each limit make a response up to 17 times larger, also for clients that do not read them. A client
+// that cannot receive a message loses the responses to checks that were already charged. Responses without results
+// are never measured.
+const (
+	maxReceived = 4 << 20 // bytes; the default limit of gRPC clients
+
+	// Bounds for the responses with results in one message of a stream. They leave room for the other responses.
+	maxStreamedBytes   = 1 << 20
+	maxStreamedResults = 8 * request.MaxChecks // the Go client refuses a message above codec.MaxParts
+)
+
+func hasResults(m *tokenringv1.CheckResponse) bool { return len(m.Results) > 0 }
+
+// firstMessage returns how many responses go into the next message of a stream: at least one.
+func firstMessage(responses []*tokenringv1.CheckResponse) int {
+	bytes, results := 0, 0
+	for i, m := range responses {
+		if !hasResults(m) {
+			continue
+		}
+		bytes, results = bytes+m.SizeVT(), results+len(m.Results)
+		if i > 0 && (bytes > maxStreamedBytes || results > maxStreamedResults) {
+			return i
+		}
+	}
+	return len(responses)
+}
+
+// shrink makes the response to a batch, which cannot be split, fit into maxReceived. Starting at the last check, it
+// clears the long texts in results, and if that is not enough, drops results.
+func shrink(batch *tokenringv1.CheckBatchResponse) {
+	if !slices.ContainsFunc(batch.Results, hasResults) {
+		return
+	}
+	excess := batch.SizeVT() - maxReceived
+	for _, cut := range []func(*tokenringv1.CheckResponse){clearTexts, dropResults} {
+		for _, m := range slices.Backward(batch.Results) {
+			if excess <= 0 {
+				return
+			}
+			before := m.SizeVT()
+			cut(m)
+			excess -= before - m.SizeVT()
+		}
+	}
+}
+
+func clearTexts(m *tokenringv1.CheckResponse) {
+	for _, r := range m.Results {
+		r.Key, r.Node, r.Lease = "", "", ""
+	}
+}
+
+func dropResults(m *tokenringv1.CheckResponse) { m.Results = nil }

@@ -1,0 +1,74 @@
+package request
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/identity"
+)
+
+func TestPlanAndCostsReachEachLimit(t *testing.T) {
+	plan := strings.Repeat("ä", 32)
+	r := Request{Limits: []string{"a", "b", "c"}, Key: new("k"), Costs: []int64{1, 1e9, 0}, Plan: plan, AnchorDay: new(int64(31))}
+	expected := []node.Check{
+		{Key: "before"},
+		{Limit: "a", Key: "k", Cost: 1, Plan: plan, AnchorDay: 31, Joint: true},
+		{Limit: "b", Key: "k", Cost: 1e9, Plan: plan, AnchorDay: 31, Joint: true},
+		{Limit: "c", Key: "k", Plan: plan, AnchorDay: 31},
+	}
+	// Released programs read the answer to any part as that of the whole check.
+	if got, err := r.Append([]node.Check{{Key: "before"}}, trusted); err != nil || !slices.Equal(got, expected) {
+		t.Errorf("Append: %+v, %v, expected %+v", got, err, expected)
+	}
+	for i := range expected[1:] {
+		expected[1+i].Itemized = true
+	}
+	if got, err := r.AppendItemized([]node.Check{{Key: "before"}}, trusted); err != nil || !slices.Equal(got, expected) {
+		t.Errorf("AppendItemized: %+v, %v, expected %+v", got, err, expected)
+	}
+	if got, err := new(Request).AppendItemized(nil, stranger); err != nil || got[0].Itemized {
+		t.Errorf("a check without limits: %+v, %v", got, err)
+	}
+}
+
+func TestPlanAndCostsErrors(t *testing.T) {
+	two := []string{"a", "b"}
+	for _, c := range []struct {
+		req    Request
+		client identity.Client
+		code   Code
+		prefix string
+	}{
+		{Request{Plan: "pro"}, stranger, PermissionDenied, "only trusted callers may send a plan: "},
+		{Request{Limits: two, Plan: "pro"}, stranger, PermissionDenied, "only trusted callers may send a plan: "},
+		{Request{AnchorDay: new(int64(1))}, stranger, PermissionDenied, "only trusted callers may send an anchor_day: "},
+		{Request{Limits: two, Costs: []int64{0, -1}}, stranger, PermissionDenied, "only trusted callers may send a negative cost: "},
+
+		{Request{Plan: strings.Repeat("p", 65)}, trusted, InvalidArgument, `plan: "ppp`},
+		{Request{Plan: "\xff"}, trusted, InvalidArgument, `plan: "\xff" is not a name: expected at most 64 bytes of UTF-8`},
+		{Request{Plan: "pro", Rate: new("1/s")}, trusted, InvalidArgument, "plan: an inline limit has no plans"},
+		{Request{AnchorDay: new(int64(17)), Quota: new("1/month")}, trusted, InvalidArgument, "anchor_day: an inline limit has no billing days"},
+		{Request{AnchorDay: new(int64(0))}, trusted, InvalidArgument, "anchor_day: 0 is out of range: expected a day of the month from 1 to 31"},
+		{Request{Limits: two, AnchorDay: new(int64(32))}, trusted, InvalidArgument, "anchor_day: 32 is out of range"},
+		{Request{AnchorDay: new(int64(1<<32 + 1))}, trusted, InvalidArgument, "anchor_day: 4294967297 is out of range"},
+
+		{Request{Limit: "a", Costs: []int64{1}}, trusted, InvalidArgument, "costs: is only valid with limits"},
+		{Request{Limits: two, Costs: []int64{1, 1}, Cost: new(int64(1))}, trusted, InvalidArgument, "costs: excludes cost"},
+		{Request{Limits: two, Costs: []int64{}}, trusted, InvalidArgument, "costs: expected one cost for each entry of limits, which has 2"},
+		{Request{Limits: two, Costs: []int64{1, 1, 1}}, trusted, InvalidArgument, "costs: expected one cost for each"},
+		{Request{Limits: two, Costs: []int64{1, -1}}, trusted, InvalidArgument, "costs: mixes positive and negative values"},
+		{Request{Limits: two, Costs: []int64{1, 1e9 + 1}}, trusted, InvalidArgument, "costs: 1000000001 is out of range"},
+		{Request{Limits: two, Costs: []int64{0, bucket.Reset}}, trusted, InvalidArgument, "costs: -"},
+		{Request{Limits: two, Costs: []int64{math.MinInt64, 0}}, trusted, InvalidArgument, "costs: -9223372036854775808 is out of range"},
+		{Request{Limits: two, Costs: []int64{0, -1}, Charge: true}, trusted, InvalidArgument, "charge: "},
+	} {
+		got, err := c.req.AppendItemized([]node.Check{{Key: "before"}}, c.client)
+		if err == nil || AsError(err).Code != c.code || !strings.HasPrefix(err.Error(), c.prefix) || !slices.Equal(got, []node.Check{{Key: "before"}}) {
+			t.Errorf("%+v: %+v, %v, expected %s: %s", c.req, got, err, c.code, c.prefix)
+		}
+	}
+}
