@@ -37,7 +37,7 @@ const (
 	tracestate              = "vendor=value"
 
 	tracedLimits = `limits: [{name: api, rate: 1/h, burst: 100}, {name: daily, quota: 5/876000h}, {name: slots, concurrent: 5},
-  {name: banned, burst: 0}, {name: trial, burst: 0, shadow: true}]`
+  {name: banned, burst: 0}, {name: trial, burst: 0, shadow: true}, {name: tiers, rate: 1/h, burst: 500, plans: {pro: {rate: 9/h, burst: 900}}}]`
 	tracedRules = `domain: shop
 descriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 9}}, {key: bot, rate_limit: {unit: year, requests_per_unit: 0}}]`
 )
@@ -166,13 +166,17 @@ func TestHTTPSpans(t *testing.T) {
 		{"POST /v1/check", `{"limit":"daily","key":"private","cost":6}`, "POST " + check, 429, decided("daily", "denied")},
 		{"POST /v1/check", `{"rate":"1/s","key":"private"}`, "POST " + check, 200, decided("inline", "allowed")},
 		{"GET /v1/check?limit=trial", "", "GET " + check, 200, decided("trial", "allowed") + "shadow_denied=true"},
-		{"GET /v1/check?limits=api,banned", "", "GET " + check, 429, decided("banned", "denied") + "limits=[api banned]"},
+		{"GET /v1/check?limits=api,banned", "", "GET " + check, 429, decided("banned", "denied") + "limits=[api banned] results=[allowed denied]"},
+		{"GET /v1/check?limits=tiers,api&plan=pro", "", "GET " + check, 200,
+			decided("api", "allowed") + "limits=[tiers api] results=[allowed allowed] plan=pro"},
+		{"GET /v1/check?limit=tiers&plan=private", "", "GET " + check, 200, decided("tiers", "allowed")},
+		{"GET /v1/check?limits=private,api,private2", "", "GET " + check, 404, decided("unknown", "error") + "error=unknown_limit"},
 		{"GET /v1/check?limit=private", "", "GET " + check, 404, decided("unknown", "error") + "error=unknown_limit"},
 		{"GET /v1/check?limits=private,api", "", "GET " + check, 404, decided("unknown", "error") + "error=unknown_limit"},
 		{"GET /v1/check?private=1", "", "GET " + check, 400, "result=error error=invalid_argument"},
 		{"PRIVATE /v1/check", "", "HTTP " + check, 405, "result=error error=method_not_allowed"},
 		{"POST /v1/checks", `{"checks":[{"limit":"api"},{"limits":["api","banned"]},{}]}`, "POST /v1/checks", 200,
-			decided("banned", "denied") + "limits=[api banned default] batch.size=3 batch.denied=1 batch.errors=0"},
+			decided("banned", "denied") + "limits=[api banned default] results=[allowed denied allowed] batch.size=3 batch.denied=1 batch.errors=0"},
 		{"POST /v1/checks", `{"checks":[{"period":"private"},{"limit":"api"}]}`, "POST /v1/checks", 200,
 			decided("api", "error") + "error=invalid_argument batch.size=2 batch.denied=0 batch.errors=1"},
 		{"GET /v1/authorize/api/private?private", "", "GET " + authorize, 200, decided("api", "allowed")},
@@ -221,7 +225,7 @@ func TestGRPCSpans(t *testing.T) {
 	n.wantRPC(tokenringv1.RateLimitService_Check_FullMethodName, "INVALID_ARGUMENT", "result=error error=invalid_argument")
 
 	batch := &tokenringv1.CheckBatchRequest{Checks: []*tokenringv1.CheckRequest{{Limit: "api"}, {Limit: "banned"}}}
-	outcome := decided("banned", "denied") + "limits=[api banned] batch.size=2 batch.denied=1 batch.errors=0"
+	outcome := decided("banned", "denied") + "limits=[api banned] results=[allowed denied] batch.size=2 batch.denied=1 batch.errors=0"
 	succeed(calls.CheckBatch(n.ctx, batch))
 	n.wantRPC(tokenringv1.RateLimitService_CheckBatch_FullMethodName, "OK", outcome)
 
@@ -256,7 +260,7 @@ func TestEnvoySpans(t *testing.T) {
 	n.send("POST /json", `{"domain":"shop","descriptors":[{"entries":[{"key":"user","value":"private"}]},
 		{"entries":[{"key":"bot","value":"private"}]}]}`, traceparent)
 	n.wantHTTP("POST /json", 429, decided("envoy:shop.bot", "denied")+
-		"limits=[envoy:shop.user envoy:shop.bot] batch.size=2 batch.denied=1 batch.errors=0")
+		"limits=[envoy:shop.user envoy:shop.bot] results=[allowed denied] batch.size=2 batch.denied=1 batch.errors=0")
 	n.send("POST /json", `{"private":1}`, traceparent)
 	n.wantHTTP("POST /json", 400, "result=error")
 }

@@ -25,6 +25,8 @@ const (
 	limitKey        = attribute.Key("tokenring.limit")
 	limitsKey       = attribute.Key("tokenring.limits")
 	resultKey       = attribute.Key("tokenring.result")
+	resultsKey      = attribute.Key("tokenring.results")
+	planKey         = attribute.Key("tokenring.plan")
 	nodeKey         = attribute.Key("tokenring.node")
 	degradedKey     = attribute.Key("tokenring.degraded")
 	shadowDeniedKey = attribute.Key("tokenring.shadow_denied")
@@ -57,7 +59,9 @@ type Span struct {
 
 	lead         result // of the first answer with the highest result
 	limit, node  string // of that answer
+	plan         string // that applied to it; never a text that only the caller has chosen
 	limits       []string
+	results      [request.MaxLimits]result // by position in limits
 	degraded     bool
 	shadowDenied bool
 }
@@ -67,36 +71,62 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 	if s == nil {
 		return
 	}
-	for i := range checks {
-		c, a := &checks[i], &answers[i]
-		s.addLimit(c, a)
-		if c.Joint && !c.Apart {
-			continue // the last of the joint checks has the same answer
+	for len(checks) > 0 {
+		rest := checks
+		if checks[0].Apart {
+			rest = checks[:1] // each has its own answer, and counts as a check
 		}
-		r := denied
-		if a.Err != nil {
-			r = failed
-			s.Fail(a.Err)
-		} else if a.Allowed {
-			r = allowed
+		res, parts := request.FirstResponse(rest, answers)
+		for i := range parts {
+			if res.Err != nil {
+				s.addLimit(&checks[i], &res.Answer) // the other limits may not have been looked up
+			} else {
+				s.addLimit(&checks[i], &answers[i])
+			}
 		}
-		s.counts[r]++
-		s.result = max(s.result, r)
-		if r > s.lead {
-			s.lead, s.limit, s.node = r, a.Limit, a.Node
-		}
-		s.degraded, s.shadowDenied = s.degraded || a.Degraded, s.shadowDenied || a.ShadowDenied
+		s.addCheck(&res)
+		checks, answers = checks[parts:], answers[parts:]
 	}
 }
 
-// addLimit records the limit of a check. Joint checks share the answer of one limit, so the name is taken from the
-// check, but only if the answer proves that such a limit is defined.
+func resultOf(a *node.Answer) result {
+	switch {
+	case a.Err != nil:
+		return failed
+	case a.Allowed:
+		return allowed
+	}
+	return denied
+}
+
+// addCheck records the response to one check, which may have several limits.
+func (s *Span) addCheck(res *request.Response) {
+	r := resultOf(&res.Answer)
+	if r == failed {
+		s.Fail(res.Err)
+	}
+	s.counts[r]++
+	s.result = max(s.result, r)
+	if r > s.lead {
+		s.lead, s.limit, s.node, s.plan = r, res.Limit, res.Node, res.Plan
+		for i := range res.Results {
+			s.plan = cmp.Or(s.plan, res.Results[i].Plan) // the limit that decided may have no plans
+		}
+	}
+	s.degraded, s.shadowDenied = s.degraded || res.Degraded, s.shadowDenied || res.ShadowDenied
+}
+
+// addLimit records the limit of a check with its highest result. Joint checks may share the answer of one limit, so
+// the name is taken from the check, but only if the answer proves that such a limit is defined.
 func (s *Span) addLimit(c *node.Check, a *node.Answer) {
 	name := a.Limit
 	if a.Err == nil && !c.Inline {
 		name = cmp.Or(c.Limit, node.DefaultLimit)
 	}
-	if name != "" && len(s.limits) < request.MaxLimits && !slices.Contains(s.limits, name) {
+	if i := slices.Index(s.limits, name); i >= 0 {
+		s.results[i] = max(s.results[i], resultOf(a))
+	} else if name != "" && len(s.limits) < len(s.results) {
+		s.results[len(s.limits)] = resultOf(a)
 		s.limits = append(s.limits, name)
 	}
 }
@@ -202,7 +232,14 @@ func (s *Span) attributes() []attribute.KeyValue {
 		attrs = append(attrs, limitKey.String(s.limit), nodeKey.String(s.node), degradedKey.Bool(s.degraded))
 	}
 	if len(s.limits) > 1 {
-		attrs = append(attrs, limitsKey.StringSlice(s.limits))
+		results := make([]string, len(s.limits))
+		for i := range results {
+			results[i] = resultNames[s.results[i]]
+		}
+		attrs = append(attrs, limitsKey.StringSlice(s.limits), resultsKey.StringSlice(results))
+	}
+	if s.plan != "" {
+		attrs = append(attrs, planKey.String(s.plan))
 	}
 	if s.shadowDenied {
 		attrs = append(attrs, shadowDeniedKey.Bool(true))
