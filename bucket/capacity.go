@@ -3,6 +3,7 @@ package bucket
 import (
 	"math"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -58,8 +59,43 @@ type Loss struct {
 const mostLosses = 256
 
 type losses struct {
-	mu  sync.Mutex // guards all; it may be taken while a shard is locked
+	mu  sync.Mutex // guards what follows; it may be taken while a shard is locked
 	all map[class]*Loss
+
+	// For usage reports, in Unix nanoseconds.
+	periods  map[string][]int64 // by the name of a quota, the latest ends of periods whose usage was evicted, ascending
+	anywhere int64              // when usage of an unknown limit was last lost
+}
+
+const mostLossPeriods = 96 // of one quota: three months of billing days
+
+// addPeriod records that usage of the period with this end was evicted. The caller holds the lock.
+func (l *losses) addPeriod(name string, end int64) {
+	ends := l.periods[name]
+	at, known := slices.BinarySearch(ends, end)
+	// Names with a space are those of inline limits, which have no reports, and which callers can make up.
+	if known || strings.Contains(name, " ") {
+		return
+	}
+	if l.periods == nil {
+		l.periods = map[string][]int64{}
+	}
+	ends = slices.Insert(ends, at, end)
+	l.periods[name] = ends[max(len(ends)-mostLossPeriods, 0):]
+}
+
+// HasEvicted reports whether this store has evicted usage that a query would list. Since is a time, in Unix nanoseconds,
+// before which none of the listed periods began.
+func (s *Store) HasEvicted(q UsageQuery, since int64) bool {
+	l, now := s.losses, s.clock.now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.anywhere > since || slices.ContainsFunc(l.periods[q.Name], func(end int64) bool {
+		if q.Previous {
+			return since < end && end <= now && now-end < int64(q.Keep)
+		}
+		return end > now
+	})
 }
 
 func (l *losses) add(b *entry) {
@@ -80,6 +116,14 @@ func (l *losses) add(b *entry) {
 		l.all[c] = loss
 	}
 	loss.Buckets++
+	if r := b.rule.Value(); r.IsQuota() {
+		if b.deficit() > 0 {
+			l.addPeriod(r.name, b.level.at)
+		}
+		if p := b.past(); p.used > 0 {
+			l.addPeriod(r.name, p.end)
+		}
+	}
 }
 
 // TakeLosses returns the losses since the last call. A name comes once for each of its sets of parameters.
@@ -117,6 +161,11 @@ func (s *Store) BudgetUsed() float64 {
 func (s *Store) mark(partition int, is bool) {
 	word, bit := &s.marked[partition/64], uint64(1)<<(partition%64)
 	a := s.shards[partition].account
+	if a.marked && s.parent == nil && s.shards[partition].role == holding { // an incomplete replica takes over
+		s.losses.mu.Lock()
+		s.losses.anywhere = s.clock.now()
+		s.losses.mu.Unlock()
+	}
 	switch {
 	case s.parent == nil || a.marked == is:
 	case is:
