@@ -48,6 +48,7 @@ type ServerConfig struct {
 	// Report says what this node has done, or with a limit only which keys that has denied most. With nil, the
 	// node does not tell.
 	Report func(limit string) report.Report
+	Usage  UsageReader // nil refuses requests for usage
 }
 
 // Server answers other nodes on the peer port.
@@ -249,6 +250,8 @@ func (s *Server) serveFrames(conn net.Conn, c *framedConn, greeted func()) {
 		_ = s.config.Hearer.Hear(hello.Boot, incoming{c})
 	case hello.Purpose == peerv1.Purpose_INQUIRE && s.config.Report != nil:
 		s.answerInquiry(conn, c)
+	case hello.Purpose == peerv1.Purpose_USAGE && s.config.Usage != nil:
+		s.answerUsage(conn, c)
 	default:
 		_ = c.check(fmt.Errorf("read hello: purpose %d is not served", hello.Purpose))
 	}

@@ -1,0 +1,45 @@
+package usage
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+)
+
+// A cursor is the state of an export between two pages.
+type cursor struct {
+	Window     window `json:"w"`
+	Incomplete bool   `json:"i,omitempty"` // an earlier page had a gap
+
+	// Of a Cluster. A key never changes its partition, so this position stays valid when partitions move.
+	Partition int    `json:"p,omitempty"`
+	After     []byte `json:"k,omitempty"` // the last key of the partition that was listed
+	Batch     int    `json:"n,omitempty"` // how many partitions are expected to fill a page
+	// GivenUp has the boots that an earlier page has waited for in vain. No later page waits for them, and none asks those that
+	// have not responded, which are true.
+	GivenUp map[uint64]bool `json:"x,omitempty"`
+
+	Scan string `json:"r,omitempty"` // of a Shared
+}
+
+// encode returns text that needs no escaping in a URL. Its checksum covers the limit and the period, so that a damaged
+// cursor, or one of another export, is refused.
+func (c *cursor) encode(q Query) string {
+	data, _ := json.Marshal(c) // cannot fail for this type
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(data, checksum(q, data)))
+}
+
+func decodeCursor(q Query) (c cursor, err error) {
+	data, err := base64.RawURLEncoding.DecodeString(q.Cursor)
+	end := len(data) - crc32.Size
+	if err != nil || end < 0 || binary.BigEndian.Uint32(data[end:]) != checksum(q, data[:end]) || json.Unmarshal(data[:end], &c) != nil {
+		return c, errCursor
+	}
+	return c, nil
+}
+
+func checksum(q Query, data []byte) uint32 {
+	return crc32.ChecksumIEEE(fmt.Appendf(nil, "%s %t %s", q.Limit, q.Previous, data))
+}

@@ -1,0 +1,53 @@
+package usage
+
+import "fmt"
+
+// A Reason says why an export is incomplete.
+type Reason string
+
+// The reasons, as the admin API names them.
+const (
+	Unreachable   Reason = "unreachable"     // partitions or Redis shards could not be read
+	BelowMinNodes Reason = "below_min_nodes" // a node has stopped deciding
+	OldVersion    Reason = "old_version"     // an owner cannot report usage
+	Evicted       Reason = "evicted"         // buckets with usage were evicted
+	Lost          Reason = "lost"            // partitions were taken over without a complete replica
+	PeriodEnded   Reason = "period_ended"    // the pages are not all of the same period
+	NotKept       Reason = "not_kept"        // keep_usage has passed
+	EarlierPage   Reason = "earlier_page"    // this page lacks nothing, but an earlier one did
+)
+
+// A Gap is something that an export lacks.
+type Gap struct {
+	Reason     Reason `json:"reason"`
+	Node       string `json:"node,omitempty"`       // id of the node concerned
+	Partitions int    `json:"partitions,omitempty"` // how many of this page are concerned
+	Message    string `json:"message"`
+}
+
+// AddGap adds a gap to a list that has one for each reason and node.
+func AddGap(all []Gap, g Gap) []Gap {
+	for i := range all {
+		if all[i].Reason == g.Reason && all[i].Node == g.Node {
+			all[i].Partitions += g.Partitions
+			return all
+		}
+	}
+	return append(all, g)
+}
+
+func nodeGap(r Reason, node, what string) Gap {
+	return Gap{Reason: r, Node: node, Message: fmt.Sprintf("node %s %s", node, what)}
+}
+
+func belowMinNodes(node string) Gap {
+	return nodeGap(BelowMinNodes, node, "reaches fewer members than --min-nodes")
+}
+
+func periodEnded() Gap {
+	return Gap{Reason: PeriodEnded, Message: "a period ended or expired during the export, so keys may be missing or have another period: export again"}
+}
+
+func notKept() Gap {
+	return Gap{Reason: NotKept, Message: "the previous period is no longer kept, since keep_usage has passed"}
+}

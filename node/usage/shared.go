@@ -1,0 +1,37 @@
+package usage
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// scanRows is how many rows a page asks a shared store for.
+const scanRows = 5000
+
+// A Scanner is a store that all nodes share.
+type Scanner interface {
+	// Usage returns about most rows from a cursor on, which is "" at the start and after the end.
+	Usage(ctx context.Context, q bucket.UsageQuery, cursor string, most int) (rows []bucket.KeyUsage, next string, err error)
+}
+
+type shared struct{ store Scanner }
+
+// NewShared returns a Source that reads buckets in Redis.
+func NewShared(store Scanner) Source { return shared{store} }
+
+func (s shared) read(ctx context.Context, f Filter, c *cursor) (p Page, more bool, err error) {
+	if c.Partition != 0 || c.After != nil {
+		return p, false, errCursor
+	}
+	scanning, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	rows, next, err := s.store.Usage(scanning, f.UsageQuery, c.Scan, scanRows)
+	if err != nil {
+		p.Gaps = []Gap{{Reason: Unreachable, Message: "Redis could not be read: " + err.Error()}}
+	}
+	more = next != "" && (err == nil || next != c.Scan)
+	p.Rows, c.Scan = slices.DeleteFunc(rows, f.hides), next
+	return p, more, ctx.Err()
+}

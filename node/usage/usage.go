@@ -1,0 +1,139 @@
+// Package usage lists what all keys have used of a quota, page by page.
+//
+//	Lister.Page ──> Cluster ──> Reader of each owner ──> bucket.Store
+//	           └──> Shared ───> Redis
+//
+// Nodes keep nothing between two pages: the cursor has all state, so any node can continue an export. An export is no
+// snapshot. Each key has the count of the moment at which its page was read.
+package usage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// A Query asks for one page.
+type Query struct {
+	Limit    string
+	Previous bool   // the period before the current one
+	Cursor   string // Page.Next, or "" for the first page
+}
+
+// A Page is a part of an export. It may have no rows and still be followed by another.
+type Page struct {
+	Rows     []bucket.KeyUsage
+	Next     string  // cursor of the next page, or "" after the last
+	Gaps     []Gap   // why this page or an earlier one is incomplete
+	Progress float64 // the part of the export that is done; 0 if unknown, and on the last page
+}
+
+// A Source reads the rows of an export: see [NewCluster] and [NewShared].
+type Source interface {
+	// read returns the page at a cursor without Next, moves the cursor behind it, and reports whether more follows.
+	read(ctx context.Context, f Filter, c *cursor) (p Page, more bool, err error)
+}
+
+// A Filter selects the buckets of an export.
+type Filter struct {
+	bucket.UsageQuery
+	Secret bool // the limit's keys are credentials
+}
+
+// hides reports whether a row has a readable credential, since its bucket is from before the limit became secret.
+func (f *Filter) hides(row bucket.KeyUsage) bool {
+	rule := limits.Rule{Secret: f.Secret}
+	return rule.Key(row.Key) != row.Key
+}
+
+// Config says what a Lister reads.
+type Config struct {
+	Limits func() *limits.Set // those in force
+	Now    func() time.Time   // by the clock of the buckets
+	Source Source
+}
+
+// A Lister serves the pages of exports. It may be used concurrently.
+type Lister struct{ config Config }
+
+// NewLister returns a Lister.
+func NewLister(c Config) *Lister { return &Lister{c} }
+
+// Page returns one page. What cannot be read is reported in Page.Gaps. An error means that the query is invalid, or that
+// ctx has ended.
+func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
+	set := l.config.Limits()
+	rule := set.Resolve(q.Limit, "")
+	if rule == nil {
+		return Page{}, &node.UnknownLimitError{Name: q.Limit}
+	}
+	f := Filter{bucket.UsageQuery{Name: q.Limit, Previous: q.Previous, Keep: rule.Limit.Billing().Keep}, rule.Secret}
+	c, gaps, err := l.open(set, f, q)
+	if err != nil {
+		return Page{}, err
+	}
+	p, more, err := l.config.Source.read(ctx, f, &c)
+	if err != nil {
+		return Page{}, err
+	}
+	addBegins(p.Rows, set, q.Limit)
+	p.Gaps = append(gaps, p.Gaps...)
+	if c.Window.isOver(l.config.Now(), q.Previous, p.Rows) {
+		p.Gaps = append(p.Gaps, periodEnded())
+	}
+	if c.Incomplete && len(p.Gaps) == 0 {
+		p.Gaps = []Gap{{Reason: EarlierPage, Message: "an earlier page was incomplete"}}
+	}
+	c.Incomplete = len(p.Gaps) > 0
+	if more {
+		p.Next = c.encode(q)
+		return p, nil
+	}
+	if p.Progress = 0; q.Cursor == "" {
+		slices.SortFunc(p.Rows, byKey) // for people, who read short reports
+	}
+	return p, nil
+}
+
+// open returns the cursor of a query. That of a first page may come with gaps.
+func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error) {
+	if q.Cursor != "" && (!f.Previous || f.Keep > 0) {
+		c, err := decodeCursor(q)
+		return c, nil, err
+	}
+	quotas := quotasOf(set, f.Name)
+	switch {
+	case len(quotas) == 0:
+		return cursor{}, nil, fmt.Errorf("limit: %q is not a quota: expected a limit with a quota, since only those count usage", f.Name)
+	case f.Previous && f.Keep == 0:
+		return cursor{}, nil, fmt.Errorf("period: limit %q does not keep its previous period: expected current, or a limit with keep_usage", f.Name)
+	}
+	w, kept := windowOf(quotas, f.UsageQuery, l.config.Now())
+	if !kept {
+		return cursor{Window: w}, []Gap{notKept()}, nil
+	}
+	return cursor{Window: w}, nil, nil
+}
+
+// addBegins completes rows that lack the begin of their period. Redis does not store it for a plain quota.
+func addBegins(rows []bucket.KeyUsage, set *limits.Set, name string) {
+	for i := range rows {
+		if row := &rows[i]; row.Begin == 0 {
+			if l := set.Resolve(name, row.Key).Limit; l.IsQuota() {
+				begin, _ := l.Period(time.Unix(0, row.End-1))
+				row.Begin = begin.UnixNano()
+			}
+		}
+	}
+}
+
+var errCursor = errors.New("cursor: expected the unchanged next_cursor of a page with the same limit and period, or none for the first page")
+
+func byKey(a, b bucket.KeyUsage) int { return strings.Compare(a.Key, b.Key) }

@@ -1,0 +1,71 @@
+package usage
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// A window has the times that an export depends on, in Unix nanoseconds. Keys can have different periods, by overrides and
+// billing days, so these are bounds for all keys.
+type window struct {
+	Start int64 `json:"s"` // of the export
+	Since int64 `json:"b"` // no exported period began earlier
+	Until int64 `json:"e"` // no key gets another current or previous period earlier
+}
+
+// quotasOf returns a quota for each period that keys of a limit can have.
+func quotasOf(set *limits.Set, name string) (quotas []bucket.Limit) {
+	seen := map[bucket.Limit]bool{}
+	add := func(l bucket.Limit) {
+		if !seen[l] {
+			seen[l], quotas = true, append(quotas, l)
+		}
+	}
+	for e := range set.EntriesOf(name) {
+		if l := set.Resolve(name, e.Key).Limit; l.IsQuota() {
+			add(l)
+		}
+	}
+	if l := set.Resolve(name, "").Limit; l.Billing().AnchorDay != 0 {
+		billing := l.Billing()
+		for billing.AnchorDay = 1; billing.AnchorDay <= bucket.MaxAnchorDay; billing.AnchorDay++ { // callers may name any
+			if l, err := l.WithBilling(billing); err == nil {
+				add(l)
+			}
+		}
+	}
+	return quotas
+}
+
+// windowOf returns the window of an export that starts now. It reports false if no key has the requested period any more.
+func windowOf(quotas []bucket.Limit, q bucket.UsageQuery, now time.Time) (w window, kept bool) {
+	w = window{Start: now.UnixNano(), Since: math.MaxInt64, Until: math.MaxInt64}
+	for _, l := range quotas {
+		begin, end := l.Period(now)
+		if !q.Previous {
+			kept = true
+		} else if expires := begin.Add(q.Keep); expires.After(now) {
+			kept, w.Until = true, min(w.Until, expires.UnixNano())
+		}
+		if q.Previous {
+			begin, _ = l.Period(begin.Add(-1))
+		}
+		w.Since, w.Until = min(w.Since, begin.UnixNano()), min(w.Until, end.UnixNano())
+	}
+	return w, kept
+}
+
+// isOver reports whether a page that was read by now may be of other periods than the first. Its rows show that too, in case
+// the clock of their owner is ahead.
+func (w window) isOver(now time.Time, previous bool, rows []bucket.KeyUsage) bool {
+	return now.UnixNano() >= w.Until || slices.ContainsFunc(rows, func(r bucket.KeyUsage) bool {
+		if previous {
+			return r.End > w.Start
+		}
+		return r.Begin > w.Start || r.End <= w.Start
+	})
+}

@@ -1,0 +1,151 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/usage"
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+)
+
+// usageSince is the first version of the protocol in which owners list usage.
+const usageSince = 5
+
+const (
+	maxUsageRequest = 32 << 10 // bytes; all partitions and the longest key take a third of that
+	usageTimeout    = 5 * time.Second
+)
+
+// A UsageReader lists the usage in the partitions that this node owns.
+type UsageReader interface {
+	Read(usage.Request) (usage.Response, error)
+}
+
+// ID returns the id of the node with this boot, or "" if SetPeers has not named it.
+func (p *Pool) ID(boot uint64) string { return p.peer(boot).ID }
+
+func (p *Pool) peer(boot uint64) node.Peer {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if l := p.links[boot]; l != nil {
+		return l.to
+	}
+	return node.Peer{}
+}
+
+// Usage asks an owner for rows of an export. It opens a connection of its own, so that no check queues behind the response.
+func (p *Pool) Usage(ctx context.Context, boot uint64, req usage.Request) (resp usage.Response, err error) {
+	to, speech := p.peer(boot), p.speech(boot)
+	switch {
+	case to.Addr == "" || speech.Version == 0:
+		return resp, node.ErrDown
+	case speech.Version < usageSince:
+		return resp, usage.ErrTooOld
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var wire peerv1.UsageResponse
+	c, err := p.open(ctx, to.Addr, speech, p.hello(boot, peerv1.Purpose_USAGE))
+	if err == nil {
+		defer c.Close()
+		if err = c.Send(usageRequestToWire(&req)); err == nil {
+			err = c.receive(&wire)
+		}
+	}
+	switch {
+	case err == nil:
+		resp, err = usageFromWire(&wire, &req)
+		return resp, c.check(err)
+	case ctx.Err() != nil:
+		return resp, node.ErrLate // the connection's own error only says that it was closed
+	}
+	return resp, fmt.Errorf("request usage: %w", err)
+}
+
+// answerUsage serves the request of a node that has said hello.
+func (s *Server) answerUsage(conn net.Conn, c *framedConn) {
+	var wire peerv1.UsageRequest
+	c.Limit(maxUsageRequest)
+	if conn.SetReadDeadline(time.Now().Add(usageTimeout)) != nil || c.receive(&wire) != nil {
+		return
+	}
+	if resp, err := s.config.Usage.Read(usageRequestFromWire(&wire)); c.check(err) == nil {
+		_ = c.Send(usageToWire(&resp)) // the other node notices an error as well
+	}
+}
+
+func usageRequestToWire(r *usage.Request) *peerv1.UsageRequest {
+	w := &peerv1.UsageRequest{
+		Limit: r.Name, Previous: r.Previous, KeepNs: int64(r.Keep), Secret: r.Secret, SinceUnixNs: r.Since,
+		After: []byte(r.After), MostBytes: uint32(r.Bytes),
+	}
+	for _, partition := range r.Partitions {
+		w.Partitions = append(w.Partitions, uint32(partition))
+	}
+	return w
+}
+
+func usageRequestFromWire(w *peerv1.UsageRequest) usage.Request {
+	q := bucket.UsageQuery{Name: w.Limit, Previous: w.Previous, Keep: time.Duration(w.KeepNs)}
+	r := usage.Request{
+		Filter: usage.Filter{UsageQuery: q, Secret: w.Secret}, Since: w.SinceUnixNs, After: string(w.After), Bytes: int(w.MostBytes),
+	}
+	for _, partition := range w.Partitions {
+		r.Partitions = append(r.Partitions, int(partition))
+	}
+	return r
+}
+
+func usageToWire(r *usage.Response) *peerv1.UsageResponse {
+	rows := 0
+	for _, part := range r.Parts {
+		rows += len(part.Rows)
+	}
+	w := &peerv1.UsageResponse{
+		BelowMinNodes: r.BelowMinNodes, Evicted: r.Evicted, Lost: r.Lost, Sizes: make([]uint32, 0, rows),
+		Used: make([]int64, 0, rows), BeginsUnixNs: make([]int64, 0, rows), EndsUnixNs: make([]int64, 0, rows),
+	}
+	for _, part := range r.Parts {
+		w.Counts, w.Away, w.Cut = append(w.Counts, uint32(len(part.Rows))), append(w.Away, part.Away), part.Cut
+		for _, row := range part.Rows {
+			w.Keys, w.Sizes, w.Used = append(w.Keys, row.Key...), append(w.Sizes, uint32(len(row.Key))), append(w.Used, row.Used)
+			w.BeginsUnixNs, w.EndsUnixNs = append(w.BeginsUnixNs, row.Begin), append(w.EndsUnixNs, row.End)
+		}
+	}
+	return w
+}
+
+var errUsageColumns = errors.New("read usage: the columns do not match each other or the request")
+
+func usageFromWire(w *peerv1.UsageResponse, req *usage.Request) (usage.Response, error) {
+	parts, n := len(w.Counts), len(w.Sizes)
+	if parts == 0 || parts > len(req.Partitions) || parts < len(req.Partitions) && !w.Cut || len(w.Away) != parts ||
+		len(w.Used) != n || len(w.BeginsUnixNs) != n || len(w.EndsUnixNs) != n || total(w.Counts) != uint64(n) || total(w.Sizes) != uint64(len(w.Keys)) {
+		return usage.Response{}, errUsageColumns
+	}
+	if w.Cut && n == 0 {
+		return usage.Response{}, errors.New("read usage: the response is cut before its first row") // the export would never end
+	}
+	rows, keys := make([]bucket.KeyUsage, n), string(w.Keys)
+	for i, size := range w.Sizes {
+		rows[i], keys = bucket.KeyUsage{Key: keys[:size], Used: w.Used[i], Begin: w.BeginsUnixNs[i], End: w.EndsUnixNs[i]}, keys[size:]
+	}
+	r := usage.Response{Parts: make([]usage.Part, parts), BelowMinNodes: w.BelowMinNodes, Evicted: w.Evicted, Lost: w.Lost}
+	for i, count := range w.Counts {
+		r.Parts[i], rows = usage.Part{Rows: rows[:count], Away: w.Away[i]}, rows[count:]
+	}
+	r.Parts[parts-1].Cut = w.Cut
+	return r, nil
+}
+
+func total(column []uint32) (sum uint64) {
+	for _, n := range column {
+		sum += uint64(n)
+	}
+	return sum
+}
