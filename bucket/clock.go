@@ -22,6 +22,9 @@ func NewClock(wall func() time.Time) *Clock { return &Clock{wall: wall} }
 // Machine returns the time of day of this machine, right or wrong.
 func (c *Clock) Machine() time.Time { return c.wall() }
 
+// Now returns the time of day that counts.
+func (c *Clock) Now() time.Time { return time.Unix(0, c.now()) }
+
 // Correct says how far the time of day of this machine is ahead of the one that counts.
 func (c *Clock) Correct(ahead time.Duration) { c.ahead.Store(int64(ahead)) }
 
@@ -55,7 +58,7 @@ func (c *Clock) Forget() bool {
 
 // stopped returns a clock that keeps showing the present time.
 func (c *Clock) stopped() *Clock {
-	now := time.Unix(0, c.now())
+	now := c.Now()
 	still := NewClock(func() time.Time { return now })
 	still.latest.Store(c.latest.Load())
 	return still

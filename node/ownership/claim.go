@@ -134,6 +134,7 @@ func (m *Machine) decide(c *claim) {
 			}
 		}
 		m.adopt(i, last)
+		p.partial = !best.Complete
 		switch {
 		case !ok || !m.isOut(p.last):
 			m.giveUp(i)
@@ -194,6 +195,9 @@ func (m *Machine) win(i int) {
 	}
 	if x != nil && x.silent || len(m.missing()) > 0 {
 		m.emit(Snapshot{i, p.last})
+	}
+	if p.partial && p.last != (Epoch{}) {
+		m.emit(Lose{p.last.Boot})
 	}
 	p.stashed = p.stashed || p.retained != 0
 	m.hold(i, p.last.claimed(m.self.Boot), Claimed)

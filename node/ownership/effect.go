@@ -103,6 +103,10 @@ type Snapshot struct {
 	Silent    Epoch // in which that holder holds it
 }
 
+// Lose says that this node has taken a partition over without a complete replica. What is missing is merged if the former
+// owner, this boot, comes back.
+type Lose struct{ Owner uint64 }
+
 // RecallFrom recalls kept replicas from a boot whose stream is new, for the partitions whose history has a
 // fork. Only nodes of older releases wait for that.
 type RecallFrom struct{ Boot uint64 }
@@ -137,6 +141,7 @@ func (Stash) effect()        {}
 func (MergeStash) effect()   {}
 func (Unstash) effect()      {}
 func (Snapshot) effect()     {}
+func (Lose) effect()         {}
 func (RecallFrom) effect()   {}
 func (Route) effect()        {}
 func (Dial) effect()         {}

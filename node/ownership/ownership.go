@@ -82,6 +82,7 @@ type partition struct {
 	kept    bool    // the replica may have what the owner lacks: it is from disk, or from a node that is out
 
 	contested bool // another node may decide in an older epoch, and not know of the newest
+	partial   bool // no node has a complete replica for the claim of this node
 	entrusted bool // this node is leaving, and has put the replica into the stash: see entrust
 
 	// What this node has spent beside another holder: see docs/splits.md.

@@ -42,6 +42,8 @@ func (k *Keeper) do(effects []ownership.Effect) {
 			delete(k.older.diverged, e.Partition)
 		case ownership.Snapshot:
 			k.older.forked[e.Partition] = true
+		case ownership.Lose:
+			k.lost[e.Owner] = k.buckets.Clock().Now()
 		case ownership.RecallFrom:
 			k.recallFrom(e.Boot)
 		case ownership.Cut:

@@ -64,6 +64,7 @@ func (k *Keeper) welcome(h *hearing, in Incoming) bool {
 		old.end()
 		k.forgetHearing(old)
 	}
+	delete(k.lost, h.boot) // it still runs, so its buckets are merged
 	k.heardFrom++
 	h.number = k.heardFrom
 	k.hearings[h.boot] = h

@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"time"
+
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
@@ -27,6 +29,19 @@ func (k *Keeper) takeMerge(from uint64, c *Chunk) {
 	if c.End {
 		k.eventLocked(func() []ownership.Effect { return k.machine.Merged(i) })
 	}
+}
+
+// LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner that
+// has not come back.
+func (k *Keeper) LostSince(t time.Time) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, at := range k.lost {
+		if at.After(t) {
+			return true
+		}
+	}
+	return false
 }
 
 // stashFrom adds usage that no other node has to the stash of a partition.
