@@ -233,7 +233,7 @@ func (*quotaKind) validHistory(h History) bool {
 }
 
 // joinHistory adds up the usage of one period, which two copies may have given different billing days. Of two
-// different periods it keeps the later one.
+// successive periods it keeps the later one.
 func (*quotaKind) joinHistory(a, b History, _ moment) History {
 	earlier, earlierLedger, _ := readPast(a)
 	later, laterLedger, _ := readPast(b)
@@ -246,20 +246,37 @@ func (*quotaKind) joinHistory(a, b History, _ moment) History {
 	g, _ := laterLedger.decode() // historyOf has written both
 	other, _ := earlierLedger.decode()
 	g.join(other)
-	return historyOf(later.span, g)
+	return historyOf(earlier.span, g)
 }
 
-// agreeOnPeriod gives two refilled copies with different billing days the same period: the later one that has usage.
-func (b *entry) agreeOnPeriod(other *entry) {
+// agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
+// the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
+func (b *entry) agreeOnPeriod(other *entry, now moment) {
 	l, o := b.rule.Value().Limit, other.rule.Value().Limit
-	if b.level.at == other.level.at || l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
+	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
+		return
+	}
+	h := l.kind().joinHistory(b.history(), other.history(), now)
+	b.closeWith(h, now)
+	other.closeWith(h, now)
+	if b.level.at == other.level.at {
 		return
 	}
 	from, to := b, other
-	if other.deficit() > 0 && (b.deficit() <= 0 || other.level.at > b.level.at) {
+	if other.deficit() > 0 && (b.deficit() <= 0 || other.level.at < b.level.at) {
 		from, to = other, b
 	}
 	r := to.rule.Value()
 	r.Limit = r.onDayOf(from.rule.Value().Limit)
 	to.rule, to.level.at = unique.Make(r), from.level.at
+}
+
+// closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket.
+func (b *entry) closeWith(h History, now moment) {
+	if ended, _, _ := readPast(h); b.rule.Value().billed() && ended.overlaps(b.span()) {
+		b.setHistory(b.kind().joinHistory(h, b.closed(now), now))
+		b.clearLedger()
+		b.level.units = b.rule.Value().capacity()
+		b.turnBilled(now)
+	}
 }

@@ -17,6 +17,8 @@ type historyKind interface {
 	inherit(b entry, c conversion, t Take, now moment) conversion
 	// outranks reports whether a merged bucket gets the limit l rather than another one of the same version.
 	outranks(l, other Limit) bool
+	// absorb returns the level of a merged bucket, one of whose copies had another limit.
+	absorb(b entry, other Limit, now moment) level
 	// joinHistory merges the histories of two copies. It is idempotent and commutative.
 	joinHistory(a, b History, now moment) History
 	// exportHistory returns the history of a bucket that is sent with this deficit.
@@ -27,6 +29,7 @@ type historyKind interface {
 
 func (*kindDefaults) inherit(_ entry, c conversion, _ Take, _ moment) conversion { return c }
 func (*kindDefaults) outranks(_, _ Limit) bool                                   { return false }
+func (*kindDefaults) absorb(b entry, _ Limit, _ moment) level                    { return b.level }
 func (*kindDefaults) validHistory(History) bool                                  { return false }
 func (*kindDefaults) joinHistory(_, _ History, _ moment) History                 { return "" }
 func (*kindDefaults) exportHistory(b entry, _ int64, _ moment) History           { return b.history() }

@@ -71,7 +71,7 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	before := s.state(i, now)
 	id := bucketID{before.Name, before.Key}
 	other.refill(now)
-	b.agreeOnPeriod(&other)
+	b.agreeOnPeriod(&other, now)
 	mine, theirs := b.ledger(now), other.ledger(now)
 	history, otherHistory := b.history(), other.history()
 	mine.held, mine.released = s.held[id], b.released()
@@ -91,7 +91,8 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	b.clearLedger()
 	b.setHistory(history)
 	l.kind().merge(s, i, id, mine, written, now)
-	if b.setLedger(mine); s.tracked != 0 && s.state(i, now) != before {
+	b.setLedger(mine)
+	if b.level = l.kind().absorb(*b, old, now); s.tracked != 0 && s.state(i, now) != before {
 		s.note(i, now.mono, true)
 	}
 	return exact

@@ -45,20 +45,32 @@ func (x excess) history(now moment) History {
 // in returns the deficit in units of another limit.
 func (x excess) in(l Limit) int64 { return l.scale(x.deficit, x.limit) }
 
+// within returns a level of another limit that lacks at least the excess, up to an empty bucket.
+func (x excess) within(l Limit, v level) level {
+	v.units = min(v.units, max(l.capacity()-x.in(l), 0))
+	return v
+}
+
+func (*rateKind) absorb(b entry, other Limit, now moment) level {
+	if l := b.rule.Value().Limit; b.hasHistory() && l.burst > other.burst {
+		return excessAt(b.history(), now).within(l, b.level)
+	}
+	return b.level
+}
+
 func (*rateKind) inherit(b entry, c conversion, t Take, now moment) conversion {
 	from, l := b.rule.Value().Limit, c.limit
 	if c.history = b.history(); !t.Planned || l == from {
 		return c
 	}
 	x := excessAt(c.history, now)
-	if l.burst > from.burst && x.deficit > 0 {
-		c.after.flow(l, now.mono)
-		c.after.units = min(c.after.units, max(l.capacity()-x.in(l), 0))
+	if c.after.flow(l, now.mono); l.burst > from.burst {
+		c.after = x.within(l, c.after)
 	}
-	if own := (excess{from, b.level.lacks(from, now)}); own.in(l) > x.in(l) {
+	if own := (excess{from, b.level.lacks(from, now)}); own.in(l) > max(x.in(l), l.capacity()) {
 		x = own
 	}
-	if x.in(l) <= l.capacity() {
+	if x.in(l) <= l.capacity()-max(c.after.units, 0) {
 		x = excess{}
 	}
 	c.history = x.history(now)
