@@ -92,6 +92,29 @@ paths:
           schema: &periodField
             type: string
             description: For a refund, the `period` of the response that took the tokens. The refund has no effect once that period has ended.
+        - name: plan
+          in: query
+          schema: &planField
+            type: string
+            maxLength: 64
+            description: The customer's plan, for all limits of the check. An override wins over it, and an unknown plan gets the limit's own parameters. Trusted callers only.
+        - name: anchor_day
+          in: query
+          schema: &anchorDayField
+            type: integer
+            minimum: 1
+            maximum: 31
+            description: The customer's billing day, for the monthly quotas of the check that have an `anchor_day`. Trusted callers only.
+        - name: costs
+          in: query
+          style: form
+          explode: false
+          schema: &costsField
+            type: array
+            items: {type: integer, format: int64, minimum: -1000000000, maximum: 1000000000}
+            minItems: 1
+            maxItems: 16
+            description: One cost for each of `limits`, in place of `cost`. Positive and negative costs cannot be mixed.
         - name: limits
           in: query
           style: form
@@ -440,6 +463,8 @@ paths:
         description: Name of a limit, or of an Envoy rule such as `envoy:shop.user`.
         schema: {type: string}
       - {$ref: "#/components/parameters/Key"}
+      - {name: plan, in: query, description: The key's plan. An override wins over it., schema: {type: string, maxLength: 64}}
+      - {name: anchor_day, in: query, description: "The key's billing day, for a monthly quota that has an `anchor_day`.", schema: {type: integer, minimum: 1, maximum: 31}}
     get:
       <<: *adminOperation
       operationId: getKey
@@ -743,7 +768,7 @@ components:
 
   headers:
     X-RateLimit-Limit:
-      description: Bucket size. Like the other headers that describe the bucket, it is absent if the key is unlimited or the response is degraded.
+      description: Bucket size. Like the next two headers, it is absent if the key is unlimited or the response is degraded.
       schema: {type: integer, format: int64}
     X-RateLimit-Remaining:
       description: Tokens or slots left.
@@ -752,10 +777,10 @@ components:
       description: Seconds until the bucket is full. Absent if it never refills.
       schema: {type: integer, format: int64}
     RateLimit-Policy:
-      description: The limit, as in draft-ietf-httpapi-ratelimit-headers-10.
+      description: One item for each limit, as in draft-ietf-httpapi-ratelimit-headers-10. The limit that decided is first.
       schema: {type: string, example: '"api";q=20;w=12'}
     RateLimit:
-      description: Tokens left and seconds until there are more, as in draft-ietf-httpapi-ratelimit-headers-10.
+      description: For each limit, the tokens left and the seconds until there are more, as in draft-ietf-httpapi-ratelimit-headers-10.
       schema: {type: string, example: '"api";r=19;t=1'}
     Retry-After:
       description: Seconds until the check could be allowed. Absent if it never can be.
@@ -861,7 +886,10 @@ components:
         cost: *costField
         charge: *chargeField
         period: *periodField
+        plan: *planField
+        anchor_day: *anchorDayField
         limits: *limitsField
+        costs: *costsField
         keys:
           type: array
           items: {type: string}
@@ -873,9 +901,9 @@ components:
         timezone: *timezoneField
         concurrent: *concurrentField
         hold: *holdField
-    Decision:
+    LimitResult:
       type: object
-      description: With several limits, it describes the one that denied the check, or else the one with the fewest tokens left.
+      description: The verdict of one limit, and its state after the check.
       required: &decided [allowed, limit, key, burst, remaining, retry_after_ms, reset_after_ms, degraded, node]
       properties: &decision
         allowed: {type: boolean, description: Whether the request may proceed. A peek is always allowed.}
@@ -888,9 +916,20 @@ components:
         degraded: {type: boolean, description: The failure policy decided. `remaining` and `reset_after_ms` are then 0.}
         node: {type: string, description: ID of the node that decided.}
         shadow_denied: {type: boolean, description: Present and true if a limit in shadow mode would have denied the check.}
+        plan: {type: string, description: "The plan that applied, if any."}
         used: {type: integer, format: int64, description: Tokens of a quota used in this period. It can exceed `burst` after a charge.}
         period: {type: string, description: "Opaque ID of the quota period, for a later refund."}
         lease: {type: string, description: "Releases or renews the slot of a concurrency limit. It contains the key, so keep it private."}
+    Decision:
+      type: object
+      description: With several limits, it describes the one that denied the check, or else the one with the fewest tokens left.
+      required: *decided
+      properties:
+        <<: *decision
+        results: &limitResults
+          type: array
+          items: {$ref: "#/components/schemas/LimitResult"}
+          description: One result for each of `limits`, in order.
     Batch:
       type: object
       additionalProperties: false
@@ -907,6 +946,7 @@ components:
       description: Either the fields of a decision, or only `error`.
       properties:
         <<: *decision
+        results: *limitResults
         error: {$ref: "#/components/schemas/Error"}
     KeyState:
       type: object
@@ -998,22 +1038,39 @@ components:
             identify: {type: string, description: "How gateway clients are identified: `ip`, or a header such as `header:X-Api-Key`."}
             secret: {type: boolean, description: "Keys are credentials, so only their digests are stored and shown."}
             shadow: {type: boolean, description: "Shadow mode: count denials, but allow every check."}
+          - &billing
+            plans: {type: object, description: Tiers by name. They share one bucket per key., additionalProperties: {$ref: "#/components/schemas/Plan"}}
+            plan_from: {type: string, description: "The header in which trusted gateways name the plan, such as `header:X-Plan`."}
+            keep_usage: {type: string, description: "How long the previous period of a quota stays readable, such as `7d`."}
+          - &anchor
+            anchor_day: {type: integer, format: int64, minimum: 1, maximum: 31, description: The billing day of a monthly quota.}
         name: {<<: *limitName, description: "Required in a limits file. Otherwise optional, and equal to the name in the path."}
         overrides: {type: array, items: {$ref: "#/components/schemas/OverrideSpec"}}
+    Plan:
+      type: object
+      description: A tier of a limit. It has the limit's kind and period, is unlimited, or has a `burst` of 0.
+      additionalProperties: false
+      properties: *amount
     OverrideSpec:
       type: object
-      description: An override has the kind of its limit, is unlimited, or has a `burst` of 0.
+      description: An override has the kind of its limit, is unlimited, has a `burst` of 0, or names a plan or a billing day.
       additionalProperties: false
       example: {rate: 1000/m}
       properties:
-        <<: *amount
+        <<:
+          - *amount
+          - *anchor
+          - &assignment
+            plan: {type: string, description: "The plan of an override, in place of parameters."}
+            expires: {type: string, description: "When an override ends: an RFC 3339 time, or a date for 00:00 UTC."}
         key: {type: string, description: "A key, or a network in CIDR notation. Required within a limit's `overrides`."}
     Terms:
       type: object
       description: The parameters of a limit, and its last edit.
       required: [version, origin]
       properties: &terms
-        <<: [*amount, *timing]
+        <<: [*amount, *timing, *anchor, *assignment]
+        expired: {type: boolean, description: The override has expired and no longer applies.}
         version: {type: integer, format: int64, description: The edit with the highest version wins. 0 if there was no edit.}
         origin: {type: string, enum: [built-in, file, command]}
         node: {type: string, description: ID of the node where the last edit was made.}
@@ -1023,7 +1080,7 @@ components:
       type: object
       required: [name, version, origin]
       properties:
-        <<: [*terms, *options]
+        <<: [*terms, *options, *billing]
         name: {type: string}
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
     Override:
@@ -1206,7 +1263,7 @@ components:
         below_min_nodes: *below
     CheckHistory:
       type: object
-      description: Checks per step. A series is null if there were no checks.
+      description: Checks per step. A series is null if there were no checks. A check of several limits counts under each, and once in the total.
       required: &counted [name, allowed, denied, degraded]
       properties: &history
         name: {type: string, description: "Name of the limit, or empty for the total."}
@@ -1214,11 +1271,15 @@ components:
         denied: *series
         degraded: {<<: *series, description: Decided by the failure policy. They also count as allowed or denied.}
         shadow_denied: {type: array, description: Allowed only because of shadow mode. Absent if there were none., items: {type: integer}}
+        denied_by_other: {type: array, description: Denied only by another limit of the same check. Absent if there were none., items: {type: integer}}
     LimitStats:
       type: object
       required: *counted
       properties:
-        <<: *history
+        <<: [*history, *billing]
+        expiring: {type: integer, description: Number of overrides that will expire.}
+        expired: {type: integer, description: Number of overrides that have expired.}
+        next_expiry: {type: string, format: date-time, description: When the next override expires.}
         terms: {$ref: "#/components/schemas/Terms"}
         shadow: {type: boolean, description: The limit is in shadow mode.}
         overridden: {type: boolean, description: The limit has overrides.}
