@@ -107,6 +107,7 @@ func (c Config) withDefaults() Config {
 type router interface {
 	server(ctx context.Context, key string) (*server, error)
 	all(ctx context.Context) ([]*server, error)
+	layout(ctx context.Context) (layout, error)
 	start()
 	close()
 }
@@ -124,6 +125,7 @@ type shared struct {
 	connectTimeout time.Duration // of opening a connection
 	probeEvery     time.Duration // between two probes of a server
 	script         *redis.Script
+	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // what the script reads, for listings
 	failures       failureLog
 	ahead          atomic.Int64   // how far the clock of Redis is ahead of this machine's, as far as quotas have shown, in ns
 	running        sync.WaitGroup // goroutines that connect or send checks
@@ -149,6 +151,7 @@ func New(c Config) (*Store, error) {
 		shared: &shared{
 			timeout: c.Timeout, connectTimeout: max(connectTimeout, c.Timeout), probeEvery: probeEvery,
 			script: redis.NewScript(source), failures: failureLog{log: c.Logger},
+			clock: func(ctx context.Context, pipe redis.Pipeliner) *redis.TimeCmd { return pipe.Time(ctx) },
 		},
 	}
 	if addrs.cluster != nil {

@@ -141,11 +141,19 @@ func TestCluster(t *testing.T) {
 			t.Errorf("keys with the same braces are on %d nodes, want %d", len(servers), len(c.Nodes))
 		}
 	})
+	t.Run("usage", func(t *testing.T) { usageOfCluster(t, c) })
 	t.Run("a slot moves", func(t *testing.T) { slotMoves(t, c) })
 	t.Run("a node is stopped", func(t *testing.T) {
 		stoppedServer(t, newStore(t, c.URL()), c.Nodes[0], c.Nodes[1])
 	})
 	t.Run("a node dies", func(t *testing.T) { nodeDies(t, c) })
+}
+
+func setSlot(t *testing.T, node *redistest.Server, slot int64, args ...any) {
+	t.Helper()
+	if err := node.Client().Do(t.Context(), append([]any{"cluster", "setslot", slot}, args...)...).Err(); err != nil {
+		t.Fatalf("set slot: %v", err)
+	}
 }
 
 // slotMoves moves a slot to another node while checks for one of its buckets arrive. At first the old node
@@ -155,12 +163,7 @@ func slotMoves(t *testing.T, c *redistest.Cluster) {
 	take := on(t, s, c.Nodes[0], bucket.Take{Name: "moving", Limit: limit(t, 0, 0, 10), Cost: 1})
 	from, to := c.Nodes[0].Client(), c.Nodes[1].Client()
 	slot := from.ClusterKeySlot(t.Context(), storeKey(&take)).Val()
-	set := func(n int, args ...any) {
-		client := c.Nodes[n].Client()
-		if err := client.Do(t.Context(), append([]any{"cluster", "setslot", slot}, args...)...).Err(); err != nil {
-			t.Fatalf("set slot: %v", err)
-		}
-	}
+	set := func(n int, args ...any) { setSlot(t, c.Nodes[n], slot, args...) }
 	fromID, toID := from.ClusterMyID(t.Context()).Val(), to.ClusterMyID(t.Context()).Val()
 	set(1, "importing", fromID)
 	set(0, "migrating", toID)

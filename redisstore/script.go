@@ -72,8 +72,10 @@ func storeKey(t *bucket.Take) string {
 	case t.Limit.IsQuota():
 		kind = "quota"
 	}
-	return "tokenring{}" + kind + ":" + t.Name + "\x00" + t.Key
+	return keyOf(kind, t.Name, t.Key)
 }
+
+func keyOf(kind, name, key string) string { return "tokenring{}" + kind + ":" + name + "\x00" + key }
 
 // scriptArgs returns the arguments of the script: see ARGV in take.lua. Now is what time it is in Redis, as
 // far as that is known.

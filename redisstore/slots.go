@@ -26,18 +26,24 @@ type slotRange struct {
 
 // loadSlots asks one node for the slots of all.
 func (a address) loadSlots(ctx context.Context) (m *slotMap, err error) {
-	err = a.visit(ctx, func(c *conn) error {
-		//lint:ignore SA1019 Redis 5 and 6 have no CLUSTER SHARDS
-		reply, err := c.ClusterSlots(ctx).Result()
-		if err == nil {
-			m, err = newSlotMap(reply, a.addr)
-		}
+	err = a.visit(ctx, func(c *conn) (err error) {
+		m, err = a.readSlots(ctx, c)
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("load the slots from redis %s: %w", a.addr, err)
 	}
 	return m, nil
+}
+
+// readSlots is loadSlots on an open connection.
+func (a address) readSlots(ctx context.Context, c *conn) (*slotMap, error) {
+	//lint:ignore SA1019 Redis 5 and 6 have no CLUSTER SHARDS
+	reply, err := c.ClusterSlots(ctx).Result()
+	if err != nil {
+		return nil, err
+	}
+	return newSlotMap(reply, a.addr)
 }
 
 // newSlotMap reads the reply that the node at the address origin gave to CLUSTER SLOTS.
