@@ -257,6 +257,7 @@ func (n *Node) buildServers() {
 		Queue:         queue,
 		Identify:      n.node.Identify,
 		MissingHeader: n.reportMissingHeader(),
+		PlanFrom:      n.node.PlanFrom,
 		Ready:         n.cluster.NotReady,
 		Warning:       n.cluster.warning,
 		TLS:           secured,
