@@ -1,0 +1,171 @@
+package limits
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unsafe"
+)
+
+const plansFile = `
+limits:
+  - name: api
+    quota: 1000/month
+    plans:
+      pro: {quota: 100k/month}
+      vip: {unlimited: true}
+      suspended: {burst: 0}
+    plan_from: header:x-plan
+    anchor_day: 1
+    keep_usage: 1 week
+    overrides:
+      - {key: acme, plan: pro, anchor_day: 17}
+      - {key: day, anchor_day: 5}
+      - {key: own, quota: 7/month}
+      - {key: daily, quota: 7/day}
+      - {key: 10.0.0.0/8, plan: vip}
+`
+
+// chosen describes the rule that a check gets.
+func chosen(s *Set, key, plan string, day int) string {
+	r, as := s.Resolve("api", key).Choose(plan, day)
+	text := fmt.Sprintf("%s: %d, day %d", as.Plan, r.Limit.Burst(), r.Limit.Billing().AnchorDay)
+	for word, is := range map[string]bool{" unlimited": r.Unlimited && r.Metered, " unknown": as.Unknown} {
+		if is {
+			text += word
+		}
+	}
+	return text
+}
+
+func TestChoiceOfPlanAndDay(t *testing.T) {
+	set := parse(t, plansFile)
+	for _, c := range []struct {
+		key, plan string
+		day       int
+		want      string
+	}{
+		{"k", "", 0, ": 1000, day 1"},
+		{"k", "pro", 31, "pro: 100000, day 31"},
+		{"k", "Pro", 0, ": 1000, day 1 unknown"},
+		{"k", "vip", 3, "vip: 1000, day 3 unlimited"},
+		{"k", "suspended", 3, "suspended: 0, day 0"},
+		{"acme", "vip", 3, "pro: 100000, day 17"},
+		{"acme", "gold", 0, "pro: 100000, day 17"},
+		{"day", "pro", 3, "pro: 100000, day 5"},
+		{"own", "vip", 3, ": 7, day 3"},
+		{"daily", "pro", 3, ": 7, day 0"},
+		{"10.1.2.3", "pro", 0, "vip: 1000, day 1 unlimited"},
+	} {
+		if got := chosen(set, c.key, c.plan, c.day); got != c.want {
+			t.Errorf("%s with plan %q and day %d gets %q, want %q", c.key, c.plan, c.day, got, c.want)
+		}
+	}
+	r := set.Resolve("api", "daily")
+	if r.PlanFrom() != "X-Plan" || r.Limit.Billing().Keep != 7*24*time.Hour || r.Needs != 5 {
+		t.Errorf("rule %+v reads the plan from %q and has %+v", r, r.PlanFrom(), r.Limit.Billing())
+	}
+}
+
+func TestInvalidPlans(t *testing.T) {
+	for _, c := range []struct{ limit, want string }{
+		{"quota: 5/month, plans: [pro]", "plans: is not a mapping"},
+		{"quota: 5/month, plans: {pro: 7}", "plans.pro: \"7\" is not a mapping"},
+		{"quota: 5/month, plans: {pro: {}}", "plans.pro: has no numbers"},
+		{"quota: 5/month, plans: {a b: {quota: 9/month}}", `plans: "a b" is not the name of a plan`},
+		{"quota: 5/month, plans: {pro: {quota: 9/day}}", "plans.pro.quota: \"9/day\" has another period"},
+		{"quota: 5/month, plans: {pro: {quota: many}}", "plans.pro.quota: \"many\" is not a quota"},
+		{"quota: 5/month, plans: {pro: {rate: 9/s}}", "plans.pro.rate: is another kind"},
+		{"quota: 5/month, plans: {pro: {burst: 9}}", "plans.pro.burst: goes with a rate"},
+		{"quota: 5/month, plans: {pro: {quota: 9/month, timezone: UTC}}", `plans.pro: "timezone" is not a field`},
+		{"unlimited: true, plans: {pro: {rate: 9/s}}", "plans: need a limit with"},
+		{"rate: 5/s, plan_from: header:X-Plan", "plan_from: has no plan"},
+		{"rate: 5/s, plans: {pro: {burst: 9}}, plan_from: X-Plan", "plan_from: \"X-Plan\" is not a header"},
+		{"rate: 5/s, plans: {pro: {burst: 9}}, plan_from: header:x, identify: header:X", "plan_from: is the header of identify"},
+		{"quota: 5/month, plan: pro", `"plan" is not a field`},
+		{"quota: 5/month, anchor_day: 32", "anchor_day: 32 is out of range"},
+		{"quota: 5/month, anchor_day: 0", "anchor_day: 0 is out of range"},
+		{"quota: 5/month, anchor_day: 17th", "anchor_day: \"17th\" is not a day"},
+		{"quota: 5/30d, anchor_day: 2", "anchor_day: only applies to a monthly quota"},
+		{"rate: 5/s, keep_usage: 7d", "keep_usage: only applies to a quota"},
+		{"quota: 5/day, keep_usage: 7", "keep_usage: \"7\" is not a valid duration"},
+		{"quota: 5/day, keep_usage: -1d", "keep_usage: \"-1d\" is not a valid duration"},
+		{"quota: 5/month, overrides: [{key: k, anchor_day: 2}]", "anchor_day: the limit has no billing days"},
+		{"quota: 5/month, anchor_day: 1, overrides: [{key: k, quota: 1/day, anchor_day: 2}]", "anchor_day: does not apply"},
+		{"rate: 5/s, overrides: [{key: k, plan: pro}]", "plan: \"pro\" is not defined: the limit has no plans"},
+		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: Pro}]", "expected one of pro"},
+		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: pro, burst: 0}]", "plan: excludes"},
+		{"rate: 5/s, overrides: [{key: k, expires: 2200-01-01}]", "changes nothing"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 24h}]", "expires: \"24h\" is not a time"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01T10:00:00}]", "expected a time with its zone"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 9999-12-31}]", "expires: \"9999-12-31\" is out of range"},
+	} {
+		_, err := Parse([]byte("limits: [{name: a, "+c.limit+"}]"), Allow)
+		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: error %v, want one with %s", c.limit, err, c.want)
+		}
+	}
+}
+
+func TestRepricingIsOneEdit(t *testing.T) {
+	a, b := newNode(t, "a", plansFile), newNode(t, "b", plansFile)
+	a.Reload(parse(t, strings.Replace(plansFile, "100k", "200k", 1)))
+	if edits, err := b.readEdits(a.told[0]); len(edits) != 1 || len(a.told) != 1 {
+		t.Fatalf("%d edits in %d messages: %v", len(edits), len(a.told), err)
+	}
+	b.hear(t, a)
+	if got := chosen(b.Set(), "acme", "", 0); got != "pro: 200000, day 17" {
+		t.Errorf("acme gets %q", got)
+	}
+	err := b.PutLimit("", "api", []byte(`{"quota":"5/month","anchor_day":1,"plans":{"vip":{"unlimited":true}}}`))
+	if err == nil || !strings.Contains(err.Error(), `name the plan "pro"`) {
+		t.Errorf("removal of a plan in use: %v", err)
+	}
+}
+
+func TestOverridesWithoutNumbersAreStored(t *testing.T) {
+	journals := disk()
+	must(t, start(t, "a", plansFile, journals).PutOverride("", ID{"api", "k"}, []byte(`{"plan":"pro"}`)))
+	restarted, other := start(t, "a", plansFile, journals), newNode(t, "b", plansFile)
+	exchange(t, restarted, other.Registry)
+	for _, r := range []*Registry{restarted, other.Registry} {
+		if got := chosen(r.Set(), "k", "", 0); got != "pro: 100000, day 1" || r.Digest() != restarted.Digest() {
+			t.Errorf("k gets %q", got)
+		}
+	}
+}
+
+func TestOverridesExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // it is 2000-01-01 00:00 UTC
+		n := newNode(t, "a", `limits: [{name: api, rate: 5/s, overrides: [
+			{key: 10.0.0.0/8, burst: 8, expires: 2000-01-03},
+			{key: 10.0.0.1, burst: 0, expires: "2000-01-02T01:00:00+01:00"},
+			{key: 10.0.0.2, burst: 2, expires: 2000-01-04T00:00:00Z}]}]`)
+		for _, want := range []string{"0 2 8 by 10.0.0.1", "8 2 8 by 10.0.0.0/8", "5 2 5 by ", "5 5 5 by "} {
+			for _, wait := range []time.Duration{24*time.Hour - 1, 1} {
+				burst := func(key string) int64 { return burstOf(n.Registry, "api", key) }
+				got := fmt.Sprint(burst("10.0.0.1"), burst("10.0.0.2"), burst("10.0.0.3"), " by ", n.Set().Override("api", "10.0.0.1"))
+				if got != want {
+					t.Errorf("at %v: %s, want %s", time.Now().UTC(), got, want)
+				}
+				time.Sleep(wait)
+			}
+		}
+		err := n.PutOverride("", ID{"api", "k"}, []byte(`{"burst":0,"expires":"2000-01-02"}`))
+		if err == nil || !strings.HasPrefix(err.Error(), "expires: 2000-01-02T00:00:00Z has passed") {
+			t.Errorf("an override that has expired: %v", err)
+		}
+		set := parse(t, "limits: [{name: api, rate: 5/s, overrides: [{key: k, burst: 0, expires: 2000-01-02}]}]")
+		if w := set.Warnings(); len(w) != 1 || w[0].Field != "limits[0].overrides[0].expires" {
+			t.Errorf("warnings %v", w)
+		}
+	})
+}
+
+func TestPlainOverridesKeepTheirSizeClass(t *testing.T) {
+	if size := unsafe.Sizeof(override{}); size > 384 {
+		t.Errorf("an override takes %d bytes: put new terms into ExtraTerms", size)
+	}
+}
