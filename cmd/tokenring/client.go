@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -47,10 +48,12 @@ type address struct {
 	flag string // name of the flag
 	port string // what the port is called in texts: HTTP or admin
 	addr string // host:port
+
+	kept *http.Client // see keepAlive; nil if each request opens a connection
 }
 
-func httpAddress() address  { return address{"addr", "HTTP", "127.0.0.1:8080"} }
-func adminAddress() address { return address{"admin", "admin", "127.0.0.1:8082"} }
+func httpAddress() address  { return address{flag: "addr", port: "HTTP", addr: "127.0.0.1:8080"} }
+func adminAddress() address { return address{flag: "admin", port: "admin", addr: "127.0.0.1:8082"} }
 
 func (a *address) String() string     { return a.addr }
 func (a *address) Type() string       { return "address" }
@@ -81,6 +84,13 @@ func (a *address) addFlag(c *cobra.Command) {
 	documentVariables(c, a.variable())
 }
 
+// keepAlive lets requests share a connection, until the returned function is called.
+func (a *address) keepAlive() (end func(), err error) {
+	_, settings, err := a.security()
+	a.kept = &http.Client{Transport: &http.Transport{TLSClientConfig: settings}}
+	return a.kept.CloseIdleConnections, err
+}
+
 // ask sends a request and returns the status and body of the answer.
 func (a *address) ask(ctx context.Context, method, path string, body []byte) (int, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+time.Duration(len(body))*perByte)
@@ -99,7 +109,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	if token := token(); token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := httpClient(settings).Do(req)
+	resp, err := cmp.Or(a.kept, httpClient(settings)).Do(req)
 	if err != nil {
 		return 0, nil, a.noAnswer(err)
 	}

@@ -192,6 +192,7 @@ const (
 	formatText = "text"
 	formatJSON = "json"
 	formatYAML = "yaml"
+	formatCSV  = "csv"
 )
 
 func addOutput(c *cobra.Command, to *string, more ...string) {

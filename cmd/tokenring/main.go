@@ -78,8 +78,8 @@ func newRoot() *cobra.Command {
 		Example: `  tokenring serve
   tokenring cluster --nodes 3
   tokenring check user:123`,
-	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newKeyring(),
-		newValidate(), newBench(), newVersion())
+	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newUsage(),
+		newKeyring(), newValidate(), newBench(), newVersion())
 	root.Version = buildInfo().Version
 	root.SetVersionTemplate(buildInfo().String())
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)

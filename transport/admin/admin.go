@@ -1,5 +1,5 @@
 // Package admin serves the admin port of a node. Operators, and the commands of the program tokenring, look
-// at metrics, members, partitions, limits, single buckets and profiles there, and change limits, buckets and
+// at metrics, members, partitions, limits, single buckets, usage and profiles there, and change limits, buckets and
 // gossip keys.
 //
 // Processes on the machine of the node may use everything without a token, so the port is only open on
@@ -68,6 +68,7 @@ type Config struct {
 	Limiter     request.Limiter // reads and fills single buckets
 	Keyring     Keyring
 	Reports     Reports
+	Usage       UsageLister
 	Counts      func(limit string) bool // whether checks are counted under this name
 	Envoy       Envoy                   // nil if Envoy's service is off
 	// Tokens are the tokens that operators may show. With nil, other machines may only read the metrics.
@@ -102,6 +103,7 @@ func register(mux router, c Config) {
 	keyHandler{c.Limiter, c.Limits, c.Envoy, who}.register(mux)
 	keyringHandler{c.Keyring, who}.register(mux)
 	(&overviewer{config: c}).register(mux)
+	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage})
 	registerPage(mux)
 	mux.HandleFunc("GET "+openapi.Path, func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, json.RawMessage(openapi.JSON()))

@@ -17,7 +17,7 @@ import (
 var readRoutes = []string{
 	"GET /{$}", "GET /page.css", "GET /page.js", "GET /favicon.ico", "GET /openapi.json", "GET /metrics",
 	"GET /v1/overview", "GET /v1/top", "GET /v1/members", "GET /v1/ring", "GET /v1/keys/{limit}", "GET /rlconfig",
-	"GET /v1/limits", "GET /v1/limits/{name}", "GET /v1/limits/{name}/overrides",
+	"GET /v1/limits", "GET /v1/limits/{name}", "GET /v1/limits/{name}/overrides", "GET /v1/usage/{name}",
 }
 
 // permissionFor returns the permission that a request needs. One without a route only gets a 404 or 405.

@@ -110,6 +110,7 @@ func assemble(c Config) (*Node, error) {
 	peers.Origin = func() members.Origin { return n.members.Origin() }
 	peers.Reached = func() { n.members.Reached() }
 	peers.Report = reports{n}.Report
+	n.usage, peers.Usage = n.newUsage(boot)
 	n.peers = peer.NewServer(peers)
 	n.members = n.newMembers(boot, refused)
 	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
@@ -288,6 +289,7 @@ func (n *Node) buildServers() {
 		Limiter:     n.node,
 		Keyring:     n.members,
 		Reports:     reports{n},
+		Usage:       n.usage,
 		Counts:      n.node.Counts,
 		Tokens:      c.Tokens,
 		Audit:       c.Audit,

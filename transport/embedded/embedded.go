@@ -30,6 +30,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/redisstore"
 	"github.com/tokenring/tokenring/transport/admin"
 	"github.com/tokenring/tokenring/transport/envoy"
@@ -164,6 +165,7 @@ type Node struct {
 	volatile *volatile
 	recorder *report.Recorder
 	events   *report.Events
+	usage    *usage.Lister
 
 	stop       context.CancelFunc // ends the background tasks, as soon as the node leaves
 	background sync.WaitGroup

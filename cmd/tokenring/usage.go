@@ -1,0 +1,179 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/admin"
+)
+
+// exitIncomplete is the exit code of a report that was printed, but lacks something.
+const exitIncomplete = 2
+
+// interrupted is why a report is incomplete if a page could not be requested. Only the command has this reason.
+const interrupted usage.Reason = "interrupted"
+
+func newUsage() *cobra.Command {
+	period := admin.CurrentPeriod
+	c := newAdminCommand(&cobra.Command{
+		Use:   "usage LIMIT",
+		Short: "List what each key has used of a quota",
+		Long: `List what each key has used of a quota, overage included, across all nodes.
+Keys without usage are left out, and a secret limit shows digests. The previous
+period requires keep_usage on the limit.
+
+If the report is incomplete, the command prints what it has, gives the reasons
+on standard error and exits with 2.
+
+In CSV, a key that a spreadsheet would read as a formula, number or date has an
+apostrophe in front. Remove one leading apostrophe to get the exact key, or use
+JSON.`,
+		Example:           "  tokenring usage api\n  tokenring usage api --period previous -o csv > usage.csv",
+		Annotations:       exits("0 complete, 1 error, 2 incomplete"),
+		Args:              exactArguments,
+		ValidArgsFunction: offerLimit,
+	}, func(c *cobra.Command, p *adminPort, args []string) error {
+		if err := setName(new(string), args[0]); err != nil {
+			return err
+		}
+		end, err := p.keepAlive()
+		if err != nil {
+			return err
+		}
+		defer end()
+		e := export{port: p, limit: args[0], period: period, progress: progressOn(c.ErrOrStderr())}
+		return e.run(c.Context(), c.OutOrStdout())
+	}, formatCSV)
+	addChoice(c, &period, "period", "", "`period` to list: current, previous", admin.CurrentPeriod, admin.PreviousPeriod)
+	return c
+}
+
+// An export prints the pages of a usage report as they arrive, so it holds only one at a time.
+type export struct {
+	port          *adminPort
+	limit, period string
+	progress      progressLine
+
+	page admin.UsagePage // the latest; its rows are reused
+	keys int             // that were printed
+	gaps []usage.Gap
+}
+
+func (e *export) run(ctx context.Context, stdout io.Writer) error {
+	if err := e.fetch(ctx, ""); err != nil {
+		return err
+	}
+	out, format := bufio.NewWriterSize(stdout, 64<<10), newUsageFormat(e)
+	var line []byte
+	for {
+		for i := range e.page.Usage {
+			line = format.row(line[:0], &e.page.Usage[i], e.keys == 0)
+			_, _ = out.Write(line) // Flush returns the error
+			e.keys++
+		}
+		next := e.page.NextCursor
+		if next == "" || out.Flush() != nil {
+			break
+		}
+		e.progress.show(e.keys, e.page.Progress)
+		err := e.fetch(ctx, next)
+		e.progress.clear()
+		if err != nil {
+			e.gaps = append(e.gaps, usage.Gap{Reason: interrupted, Message: "the export stopped early: " + err.Error()})
+			break
+		}
+	}
+	_, _ = out.Write(format.end(line[:0], e.keys == 0, e.gaps))
+	if err := out.Flush(); err != nil {
+		return fmt.Errorf("print usage: %w", err)
+	}
+	return e.verdict()
+}
+
+// fetch reads the page at a cursor, and collects its gaps.
+func (e *export) fetch(ctx context.Context, cursor string) error {
+	query := url.Values{"period": {e.period}, "cursor": {cursor}}
+	status, answer, err := e.port.ask(ctx, http.MethodGet, "/v1/usage/"+e.limit+"?"+query.Encode(), nil)
+	if err != nil {
+		return err
+	}
+	e.page = admin.UsagePage{Usage: e.page.Usage[:0]}
+	if status != http.StatusOK || json.Unmarshal(answer, &e.page) != nil || e.page.Usage == nil || !e.page.Complete && e.page.Incomplete == nil {
+		err := e.port.refusal(status, answer)
+		if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
+			return fmt.Errorf("%s has no usage reports: expected the admin port of a node of this version or a later one", e.port.addr)
+		}
+		return err
+	}
+	for _, g := range e.page.Incomplete {
+		if g.Reason != usage.EarlierPage || len(e.gaps) == 0 {
+			e.gaps = usage.AddGap(e.gaps, g)
+		}
+	}
+	return nil
+}
+
+// verdict returns an error with the reasons if the report is incomplete.
+func (e *export) verdict() error {
+	if len(e.gaps) == 0 {
+		return nil
+	}
+	var text strings.Builder
+	text.WriteString("the usage report is incomplete:")
+	for _, g := range e.gaps {
+		text.WriteString("\n  " + printable(g.Message))
+		if g.Partitions > 0 {
+			fmt.Fprintf(&text, " (partitions: %d)", g.Partitions)
+		}
+	}
+	return &exitError{exitIncomplete, errors.New(text.String())}
+}
+
+// A progressLine is shown on a terminal while a page is on its way. It is cleared before rows are printed, since those may go
+// to the same terminal.
+type progressLine struct {
+	terminal io.Writer // nil shows nothing
+	width    int       // of the line that is shown
+}
+
+func progressOn(w io.Writer) progressLine {
+	if f, ok := w.(*os.File); ok && isTerminal(f) {
+		return progressLine{terminal: f}
+	}
+	return progressLine{}
+}
+
+func (p *progressLine) show(keys int, done float64) {
+	if p.terminal == nil {
+		return
+	}
+	text := fmt.Sprintf("%d keys", keys)
+	if done > 0 {
+		text += fmt.Sprintf(", %d%%", int(100*done))
+	}
+	p.width = len(text)
+	fmt.Fprint(p.terminal, text)
+}
+
+func (p *progressLine) clear() {
+	if p.terminal != nil {
+		fmt.Fprintf(p.terminal, "\r%*s\r", p.width, "")
+	}
+}
+
+// isTerminal also reports true for /dev/null, where that does no harm.
+func isTerminal(f *os.File) bool {
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
+}

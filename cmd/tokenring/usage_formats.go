@@ -1,0 +1,157 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/rivo/uniseg"
+
+	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/admin"
+)
+
+// A usageFormat appends the parts of a usage report. The first row, or else the end, comes with the heading.
+type usageFormat interface {
+	row(b []byte, u *admin.KeyUsage, first bool) []byte
+	end(b []byte, empty bool, gaps []usage.Gap) []byte
+}
+
+func newUsageFormat(e *export) usageFormat {
+	switch e.port.format {
+	case formatJSON:
+		return usageJSON{}
+	case formatCSV:
+		return usageCSV{}
+	}
+	return newUsageTable(&e.page, fmt.Sprintf("No key has used %s in the %s period.\n", e.limit, e.period))
+}
+
+// usageJSON is one page with all rows, each on its own line.
+type usageJSON struct{}
+
+func (usageJSON) row(b []byte, u *admin.KeyUsage, first bool) []byte {
+	before := ",\n"
+	if first {
+		before = admin.UsageOpening + "\n"
+	}
+	return u.AppendJSON(append(b, before...))
+}
+
+func (usageJSON) end(b []byte, empty bool, gaps []usage.Gap) []byte {
+	before := "\n"
+	if empty {
+		before = admin.UsageOpening
+	}
+	status := admin.UsageStatus{Complete: len(gaps) == 0, Incomplete: gaps}
+	return status.AppendClosing(append(b, before...))
+}
+
+type usageCSV struct{}
+
+const csvHeading = "key,used,period_start,period_end\n"
+
+func (usageCSV) row(b []byte, u *admin.KeyUsage, first bool) []byte {
+	if first {
+		b = append(b, csvHeading...)
+	}
+	b = strconv.AppendInt(append(appendCSVText(b, u.Key), ','), u.Used, 10)
+	b = append(append(b, ','), u.PeriodStart...)
+	return append(append(append(b, ','), u.PeriodEnd...), '\n')
+}
+
+func (usageCSV) end(b []byte, empty bool, _ []usage.Gap) []byte {
+	if empty {
+		return append(b, csvHeading...)
+	}
+	return b
+}
+
+// appendCSVText appends a field that stays text in a spreadsheet. Unlike encoding/csv, it also quotes the separators of other
+// locales, behind which a formula could begin.
+func appendCSVText(b []byte, text string) []byte {
+	if text != "" && (text[0] == '\'' || !staysText(text)) {
+		text = "'" + text
+	}
+	if !strings.ContainsAny(text, "\",;\t\r\n ") {
+		return append(b, text...)
+	}
+	return append(append(append(b, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+}
+
+// staysText reports whether spreadsheets leave a cell as it is. Quotes do not keep them from evaluating it.
+func staysText(cell string) bool {
+	first, _ := utf8.DecodeRuneInString(cell)
+	if strings.ContainsRune("=+-@#\"＝＋－＠", first) || unicode.IsSpace(first) || !unicode.IsPrint(first) {
+		return false
+	}
+	if !strings.ContainsFunc(cell, unicode.IsDigit) {
+		trimmed := strings.TrimSpace(cell)
+		return !strings.EqualFold(trimmed, "true") && !strings.EqualFold(trimmed, "false")
+	}
+	words, plain := 0, false
+	for word := range strings.FieldsFuncSeq(cell, func(r rune) bool { return !unicode.IsLetter(r) }) {
+		words++
+		plain = plain || !isOfDate(word)
+	}
+	// A single word behind a number may be an exponent, a currency or a month in any language.
+	return plain && (words > 1 || unicode.IsLetter(first))
+}
+
+var dateWords = strings.Fields("am pm t z january february march april may june july august september october november december")
+
+// isOfDate reports whether a word can be part of a date or a time, also as an abbreviation.
+func isOfDate(word string) bool {
+	return slices.ContainsFunc(dateWords, func(known string) bool {
+		return len(word) >= min(len(known), 3) && len(word) <= len(known) && strings.EqualFold(word, known[:len(word)])
+	})
+}
+
+// A usageTable has the layout of a table, but fixes its widths by the first page.
+type usageTable struct {
+	keyWidth, usedWidth, timeWidth int
+	ifEmpty                        string
+}
+
+func newUsageTable(first *admin.UsagePage, ifEmpty string) usageTable {
+	t := usageTable{len("KEY"), len("USED"), len("2006-01-02T15:04:05Z"), ifEmpty}
+	if first.NextCursor != "" {
+		t.keyWidth, t.usedWidth = columns, 10
+	}
+	for _, u := range first.Usage {
+		t.keyWidth = max(t.keyWidth, uniseg.StringWidth(printable(u.Key)))
+		t.usedWidth = max(t.usedWidth, len(strconv.FormatInt(u.Used, 10)))
+		t.timeWidth = max(t.timeWidth, len(u.PeriodStart), len(u.PeriodEnd))
+	}
+	t.keyWidth = max(min(t.keyWidth, columns-t.usedWidth-2*t.timeWidth-3*len("  ")), len("KEY"))
+	return t
+}
+
+func (t usageTable) row(b []byte, u *admin.KeyUsage, first bool) []byte {
+	if first {
+		b = t.line(b, "KEY", "USED", "PERIOD START", "PERIOD END")
+	}
+	return t.line(b, printable(u.Key), strconv.FormatInt(u.Used, 10), u.PeriodStart, u.PeriodEnd)
+}
+
+func (t usageTable) line(b []byte, key, used, start, end string) []byte {
+	b = append(b, key...)
+	space := t.keyWidth - uniseg.StringWidth(key)
+	if space < 0 {
+		b, space = append(b, '\n'), t.keyWidth
+	}
+	return fmt.Appendf(b, "%*s  %*s  %-*s  %s\n", space, "", t.usedWidth, used, t.timeWidth, start, end)
+}
+
+func (t usageTable) end(b []byte, empty bool, gaps []usage.Gap) []byte {
+	switch {
+	case len(gaps) > 0:
+		return append(b, "This report is incomplete.\n"...)
+	case empty:
+		return append(b, t.ifEmpty...)
+	}
+	return b
+}

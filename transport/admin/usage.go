@@ -1,0 +1,132 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// A UsageLister lists what all keys have used of a quota.
+type UsageLister interface {
+	Page(context.Context, usage.Query) (usage.Page, error)
+}
+
+// The values of the parameter period.
+const (
+	CurrentPeriod  = "current"
+	PreviousPeriod = "previous"
+)
+
+// A UsagePage is the response to GET /v1/usage/{name}.
+type UsagePage struct {
+	Usage []KeyUsage `json:"usage"`
+	UsageStatus
+}
+
+// UsageStatus is what follows the rows of a UsagePage.
+type UsageStatus struct {
+	NextCursor string      `json:"next_cursor"` // "" on the last page
+	Complete   bool        `json:"complete"`    // neither this page nor an earlier one lacks anything
+	Incomplete []usage.Gap `json:"incomplete,omitempty"`
+	Progress   float64     `json:"progress,omitempty"` // from 0 to 1, if it is known and more pages follow
+}
+
+// KeyUsage is what one key has used in a period. Times are in RFC 3339.
+type KeyUsage struct {
+	Key         string `json:"key"`
+	Used        int64  `json:"used"`
+	PeriodStart string `json:"period_start"`
+	PeriodEnd   string `json:"period_end"`
+}
+
+// AppendJSON appends the row as encoding/json would, in a fifth of the time.
+func (u *KeyUsage) AppendJSON(b []byte) []byte {
+	b = request.AppendString(append(b, `{"key":`...), u.Key)
+	b = strconv.AppendInt(append(b, `,"used":`...), u.Used, 10)
+	b = request.AppendString(append(b, `,"period_start":`...), u.PeriodStart)
+	b = request.AppendString(append(b, `,"period_end":`...), u.PeriodEnd)
+	return append(b, '}')
+}
+
+// UsageOpening is the JSON of a UsagePage before its rows.
+const UsageOpening = `{"usage":[`
+
+// AppendClosing appends the JSON of a UsagePage after its rows.
+func (s *UsageStatus) AppendClosing(b []byte) []byte {
+	text, _ := json.Marshal(s) // cannot fail for this type
+	return append(append(append(b, "],"...), text[1:]...), '\n')
+}
+
+type usageHandler struct{ lister UsageLister }
+
+func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	q, err := usageQuery(r)
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	page, err := h.lister.Page(r.Context(), q)
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	status := UsageStatus{NextCursor: page.Next, Complete: len(page.Gaps) == 0, Incomplete: page.Gaps, Progress: page.Progress}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	writeUsage(w, page.Rows, &status)
+}
+
+// writeUsage writes a page in pieces. After an error the connection is broken, so it cannot be reported to the client.
+func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStatus) {
+	const piece = 32 << 10
+	times := map[int64]string{} // most rows share their period
+	format := func(t int64) string {
+		if times[t] == "" {
+			times[t] = time.Unix(0, t).UTC().Format(time.RFC3339Nano)
+		}
+		return times[t]
+	}
+	b := []byte(UsageOpening)
+	for i, row := range rows {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		if b = (&KeyUsage{row.Key, row.Used, format(row.Begin), format(row.End)}).AppendJSON(b); len(b) >= piece {
+			if _, err := w.Write(b); err != nil {
+				return
+			}
+			b = b[:0]
+		}
+	}
+	_, _ = w.Write(status.AppendClosing(b))
+}
+
+func usageQuery(r *http.Request) (q usage.Query, err error) {
+	params, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return q, fmt.Errorf("query: %w: expected period and cursor, URL-encoded", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		if name != "period" && name != "cursor" {
+			return q, fmt.Errorf("unknown parameter %.64q: expected period or cursor", name)
+		}
+		if len(params[name]) > 1 {
+			return q, fmt.Errorf("%s: given %d times: expected it once", name, len(params[name]))
+		}
+	}
+	period := params.Get("period")
+	if period != "" && period != CurrentPeriod && period != PreviousPeriod {
+		return q, fmt.Errorf("period: %.64q is not a period: expected %s or %s", period, CurrentPeriod, PreviousPeriod)
+	}
+	return usage.Query{Limit: r.PathValue("name"), Previous: period == PreviousPeriod, Cursor: params.Get("cursor")}, nil
+}
