@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -63,30 +64,72 @@ func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
 	return limit, nil
 }
 
-// checkLimit is TOKENRING.CHECK, for the limits that have a name.
-func checkLimit(c *conn, cmd command) (err error) {
-	f, options, cost, key := asCheck, cmd[3:], int64(1), string(cmd[2])
-	if last := len(options) - 1; last >= 0 && keyword(options[last]) == "WITHLEASE" {
-		f, options = withLease, options[:last]
-	}
-	if len(options) > 1 {
-		return fmt.Errorf("ERR syntax error at %s: want the cost, and then WITHLEASE", request.Quote(string(options[1])))
-	}
-	if len(options) == 1 {
-		if cost, err = integer("cost", options[0]); err != nil {
-			return err
+const checkUsage = "limit key [cost] [PLAN name] [ANCHOR_DAY day] [WITHLEASE]"
+
+// checkOptions are the arguments of TOKENRING.CHECK after the key.
+type checkOptions struct {
+	cost, day               int64
+	plan                    string
+	hasPlan, hasDay, leased bool
+}
+
+// read reads the cost, if it is there, and then options in any order.
+func (o *checkOptions) read(words command) (err error) {
+	o.cost = 1
+	for i := 0; i < len(words) && err == nil; i++ {
+		switch name, hasValue := optionName(words[i]), i+1 < len(words); {
+		case name == "WITHLEASE" && !o.leased:
+			o.leased = true
+		case name == "PLAN" && !o.hasPlan && hasValue:
+			i++
+			o.plan, o.hasPlan = string(words[i]), true
+		case name == "ANCHOR_DAY" && !o.hasDay && hasValue:
+			i++
+			o.hasDay = true
+			o.day, err = integer("anchor_day", words[i])
+		case name == "" && i == 0:
+			o.cost, err = integer("cost", words[i])
+		default:
+			err = fmt.Errorf("ERR syntax error at %s: expected TOKENRING.CHECK %s", request.Quote(string(words[i])), checkUsage)
 		}
 	}
-	limit := string(cmd[1])
+	return err
+}
+
+// optionName returns the option of TOKENRING.CHECK that a word names, or "".
+func optionName(word []byte) string {
+	for _, name := range [...]string{"WITHLEASE", "PLAN", "ANCHOR_DAY"} {
+		if len(word) == len(name) && strings.EqualFold(string(word), name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// checkLimit is TOKENRING.CHECK, for the limits that have a name.
+func checkLimit(c *conn, cmd command) error {
+	var options checkOptions
+	if err := options.read(cmd[3:]); err != nil {
+		return err
+	}
+	limit, key := string(cmd[1]), string(cmd[2])
 	if !limits.ValidName(limit) {
 		return fmt.Errorf("ERR limit is %s: want the name of one limit, such as default", request.Quote(limit))
 	}
 	if key == "" {
 		return fmt.Errorf("ERR key: is empty: want 1 to %d bytes", bucket.MaxKeyBytes)
 	}
-	check, err := (&request.Request{Limit: limit, Key: &key, Cost: &cost}).Check(c.caller.Client)
+	r := request.Request{Limit: limit, Key: &key, Cost: &options.cost, Plan: options.plan}
+	if options.hasDay {
+		r.AnchorDay = &options.day
+	}
+	check, err := r.Check(c.caller.Client)
 	if err != nil {
 		return coded(err)
+	}
+	f := asCheck
+	if options.leased {
+		f = withLease
 	}
 	c.ask(f, check)
 	return nil

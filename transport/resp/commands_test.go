@@ -43,6 +43,22 @@ func TestCommands(t *testing.T) {
 			"TOKENRING.CHECK reports a -> [0 1 0 -1 60]", "TOKENRING.CHECK reports a 1 withlease -> [1 1 0 60 60 $-1]",
 			"TOKENRING.CHECK free a -> [0 -1 -1 -1 0]", "TOKENRING.CHECK once a -> [0 1 0 -1 -1]", "TOKENRING.RELEASE x -> 0",
 		},
+		"plans": {
+			"TOKENRING.CHECK saas a 2 -> [0 2 0 -1 2678400]", "TOKENRING.CHECK saas a -> [1 2 0 …]", "TOKENRING.CHECK saas a PLAN pro -> [0 5 2 -1 2678400]",
+			"TOKENRING.CHECK saas a 2 withlease plan pro -> [0 5 0 -1 2678400 $-1]", "TOKENRING.CHECK saas a PLAN pro WITHLEASE -> [1 5 0 … $-1]",
+			"TOKENRING.CHECK saas b PLAN PRO -> [0 2 1 …]", "TOKENRING.CHECK saas b PLAN  -> [0 2 0 …]", "TOKENRING.CHECK saas b PLAN withlease -> [0 -1 -1 -1 0]",
+			"TOKENRING.CHECK saas c 1 PLAN pro ANCHOR_DAY 17 WITHLEASE -> [0 5 4 -1 1382400 $-1]", "TOKENRING.CHECK saas c anchor_day 2 -> [0 2 0 -1 1382400]",
+		},
+		"wrong options": {
+			"TOKENRING.CHECK saas a PLAN -> -ERR syntax error at \"PLAN\": expected TOKENRING.CHECK limit key [cost] [PLAN name]…",
+			"TOKENRING.CHECK saas a PLAN pro 2 -> -ERR syntax error at \"2\"…", "TOKENRING.CHECK saas a PLAN pro PLAN pro -> -ERR syntax error at \"PLAN\"…",
+			"TOKENRING.CHECK saas a ANCHOR_DAY 1 ANCHOR_DAY 1 -> -ERR syntax error…", "TOKENRING.CHECK saas a 1 ANCHOR_DAY -> -ERR syntax error…",
+			"TOKENRING.CHECK saas a WITHLEASE WITHLEASE -> -ERR syntax error…", "TOKENRING.CHECK saas a 1 TIER pro -> -ERR syntax error at \"TIER\"…",
+			"TOKENRING.CHECK saas a ANCHOR_DAY x -> -ERR anchor_day is not an integer…", "TOKENRING.CHECK saas a ANCHOR_DAY 0 -> -ERR anchor_day: …",
+			"TOKENRING.CHECK saas a ANCHOR_DAY 32 -> -ERR anchor_day: …", "TOKENRING.CHECK api a ANCHOR_DAY 17 -> -ERR anchor_day: …",
+			"TOKENRING.CHECK saas a PLAN \xff -> -ERR plan: …", "TOKENRING.CHECK saas a PLAN " + long + " -> -ERR plan: …",
+			"TOKENRING.CHECK saas a 0 -> [0 2 2 -1 …]", "TOKENRING.CHECK api a 0 -> [0 3 3 -1 0]",
+		},
 		"databases": {
 			"CL.THROTTLE a 0 1 1 -> [0 1 0 -1 1]", "SELECT 15 -> +OK", "EXISTS a -> 0", "SELECT 16 -> -ERR DB index is out of range…",
 			"RESET -> +RESET", "EXISTS a -> 1",
@@ -135,7 +151,7 @@ func TestWhoMayAsk(t *testing.T) {
 	simulate(t, nil, func(_ *testing.T, r *rig) {
 		const refused = " -> -NOPERM…192.0.2.7 is not in --trusted-callers…"
 		r.dial(stranger).Expect("PING -> +PONG", "AUTH default any -> +OK", "CL.THROTTLE a 1 1 1"+refused, "TOKENRING.CHECK api a"+refused,
-			"TTL a"+refused, "PTTL a"+refused, "EXISTS a"+refused, "UNLINK a"+refused, "MULTI -> +OK", "DEL a"+refused, "EXEC -> -EXECABORT…")
+			"TOKENRING.CHECK saas a PLAN pro ANCHOR_DAY 17"+refused, "TTL a"+refused, "PTTL a"+refused, "EXISTS a"+refused, "UNLINK a"+refused, "MULTI -> +OK", "DEL a"+refused, "EXEC -> -EXECABORT…")
 	})
 	const keys, checks = "3f9a1c7e5b2d8046e1a7c39b", "8d2e6b0a4c7f1935d8b2e6a0"
 	const file = "anonymous: false\ntokens:\n- {name: a, token: " + checks + ", may: [check]}\n"

@@ -29,7 +29,8 @@ type rig struct {
 func simulate(t *testing.T, tokens *identity.Tokens, test func(*testing.T, *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		set, err := limits.Parse([]byte(`limits: [{name: api, rate: 1/s, burst: 3}, {name: daily, quota: 2/day},
-  {name: reports, concurrent: 1}, {name: free, unlimited: true}, {name: once, rate: 0, burst: 1}]`), limits.Allow)
+  {name: reports, concurrent: 1}, {name: free, unlimited: true}, {name: once, rate: 0, burst: 1},
+  {name: saas, quota: 2/month, anchor_day: 1, plans: {pro: {quota: 5/month}, withlease: {unlimited: true}}}]`), limits.Allow)
 		if err != nil {
 			t.Fatal(err)
 		}
