@@ -3,19 +3,25 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
 // errUnreachable is the answer to a reset if the bucket may not have been filled.
 var errUnreachable = errors.New("the node that decides for this key could not be asked: try again")
+
+var errKeyParameter = errors.New("key: want one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
 
 // A keyHandler shows and fills single buckets. Any node can, since it asks the holder of the bucket.
 type keyHandler struct {
@@ -39,10 +45,46 @@ func bucketKeys(key string) []string {
 	return []string{key}
 }
 
+// customerOf reads the query of a request. It returns the key, and a check that has the plan and the billing day.
+func customerOf(r *http.Request) (key string, c node.Check, err error) {
+	params, err := url.ParseQuery(r.URL.RawQuery)
+	keys := params["key"]
+	if err != nil || len(keys) != 1 || !limits.ValidKey(keys[0]) {
+		return "", c, errKeyParameter
+	}
+	var asked request.Request
+	for name, values := range params {
+		switch {
+		case len(values) > 1:
+			return "", c, fmt.Errorf("parameter %s is given twice", request.Quote(name))
+		case name == "plan":
+			asked.Plan = values[0]
+		case name == "anchor_day":
+			day, err := input.Int(values[0])
+			if err != nil {
+				return "", c, fmt.Errorf("anchor_day: %s is not a whole number: expected 1 to 31", request.Quote(values[0]))
+			}
+			asked.AnchorDay = &day
+		case name != "key":
+			return "", c, fmt.Errorf("unknown parameter %s: expected key, plan or anchor_day", request.Quote(name))
+		}
+	}
+	c, err = asked.Check(admission.InProcess) // the admin port has admitted the operator
+	return keys[0], c, err
+}
+
 // checksOf returns a check for each bucket that an operator may mean.
-func (h keyHandler) checksOf(limit, key string, cost int64) (checks []node.Check, err error) {
+func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, err error) {
+	limit := r.PathValue("limit")
+	key, customer, err := customerOf(r)
+	if err != nil {
+		return nil, err
+	}
 	if h.envoy != nil {
 		if c, ok, err := h.envoy.CheckOf(limit, key, cost); ok {
+			if customer.Plan != "" || customer.AnchorDay != 0 {
+				return nil, fmt.Errorf("plan and anchor_day: %s is a rule for Envoy, which has neither: expected only key", request.Quote(limit))
+			}
 			return []node.Check{c}, err
 		}
 	}
@@ -51,7 +93,7 @@ func (h keyHandler) checksOf(limit, key string, cost int64) (checks []node.Check
 		return nil, &node.UnknownLimitError{Name: limit}
 	}
 	for _, key := range bucketKeys(key) {
-		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost})
+		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: customer.Plan, AnchorDay: customer.AnchorDay})
 	}
 	return checks, nil
 }
@@ -81,12 +123,7 @@ func (h keyHandler) reset(r *http.Request, resets []node.Check) []node.Answer {
 }
 
 func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
-	key, err := keyOf(r)
-	if err != nil {
-		respondError(w, err)
-		return
-	}
-	checks, err := h.checksOf(r.PathValue("limit"), key, cost)
+	checks, err := h.checksOf(r, cost)
 	if err != nil {
 		respondError(w, err)
 		return
@@ -97,9 +134,9 @@ func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
 	} else {
 		answers = h.decide(r.Context(), checks)
 	}
-	// If there are two buckets, the answer is about the one that has less left.
+	// If there are two buckets, the answer is about the one that has less left, or else has used more.
 	a := &answers[0]
-	if other := &answers[len(answers)-1]; a.Err == nil && (other.Remaining < a.Remaining || other.Degraded) {
+	if other := &answers[len(answers)-1]; a.Err == nil && (other.Remaining < a.Remaining || other.Remaining == a.Remaining && other.Used > a.Used || other.Degraded) {
 		a = other
 	}
 	switch {
