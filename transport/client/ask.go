@@ -19,7 +19,7 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (ope
 	begin := time.Now()
 	open = make([]int, 0, len(checks))
 	for i := range checks {
-		if answers[i].Err = tooLong(&checks[i]); answers[i].Err == nil {
+		if answers[i].Err = checks[i].validate(); answers[i].Err == nil {
 			open = append(open, i)
 		}
 	}
@@ -50,7 +50,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, time.Until(deadline)/4)
 	}
-	refunds := slices.ContainsFunc(g.open, func(at int) bool { return checks[at].Cost < 0 })
+	refunds := slices.ContainsFunc(g.open, func(at int) bool { return checks[at].sign() < 0 })
 	open = g.open
 	var tried []*link
 	var doubtful []int // places of checks that a node may have applied
@@ -72,13 +72,13 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 		var err error
 		open, err = l.ask(ctx, left, withPeeks(checks, doubtful), answers, open)
 		pace.learn(time.Since(asked))
-		sent := errors.Is(err, mux.ErrLost) || errors.Is(err, mux.ErrLate)
+		sent := unanswered(err)
 		// Tokens may have been put back already, and doing so twice would allow too much.
 		if err == nil || ctx.Err() != nil || sent && refunds {
 			break
 		}
 		if sent {
-			doubtful = c.addDoubtful(doubtful, checks, open)
+			doubtful = c.addDoubtful(doubtful, checks, answers, open)
 		}
 		if !errors.Is(err, mux.ErrLost) && !errors.Is(err, mux.ErrUnread) { // otherwise the node may only have restarted
 			tried = append(tried, l)
@@ -87,7 +87,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	if len(doubtful) > 0 {
 		c.answerFromPeeks(checks, answers, doubtful)
 	}
-	return open
+	return slices.DeleteFunc(open, func(at int) bool { return answers[at].Err != nil }) // only older nodes have answered
 }
 
 // askLocal asks the node in this process for the checks at some places. It always answers.
@@ -97,7 +97,7 @@ func (c *Client) askLocal(ctx context.Context, checks []Check, answers []Answer,
 		requests[i] = checks[at].request()
 	}
 	for i, r := range c.local.Decide(ctx, requests) {
-		answers[open[i]] = answerOf(r)
+		answers[open[i]], _ = checks[open[i]].answer(r) // there is no other node to try
 	}
 }
 

@@ -25,6 +25,19 @@
 // The middleware and the interceptors need this permission, since they send the client's address as the key.
 // By default, they let requests pass that could not be checked, and the log says why: see [Client.Unchecked].
 //
+// # Plans, billing days and several limits
+//
+// Check.Plan names the customer's plan, and Check.AnchorDay the day on which the customer's monthly quotas
+// refill. Take both from your own records, never from a header that the client can set. In the middleware and the
+// interceptors, the function Choose sets them for each request.
+//
+// Check.Limits with Check.Costs takes a different number of tokens from each limit, from all or from none.
+// [Answer.Results] has the verdict and the numbers of each limit.
+//
+// A node that is too old for costs takes nothing, and the client tries the other nodes. If none of them decides
+// the check, it fails with the code unimplemented. A node that is too old for plans has no limit with plans or
+// billing days, and ignores both fields. Answer.Plan is empty then.
+//
 // # Nodes that do not answer
 //
 // Any node answers for any key. The client learns which node decides for a key, and asks that one. For other
@@ -111,6 +124,13 @@ func (p Policy) answer(c *Check) Answer {
 	if !a.Allowed {
 		a.RetryAfter = time.Second
 	}
+	if len(c.Limits) > 0 {
+		results := make([]Answer, len(c.Limits))
+		for i := range results {
+			results[i] = p.answer(&Check{Limit: c.Limits[i], Key: c.keyAt(i)})
+		}
+		a.results = new(results)
+	}
 	return a
 }
 
@@ -132,17 +152,71 @@ type Check struct {
 
 	// Period is that of an earlier Answer. A refund with it does nothing to a quota whose period has ended since.
 	Period string
+
+	// Costs has one cost for each of Limits, in place of Cost, which must be zero then. Here 0 takes nothing from
+	// its limit. Positive and negative costs cannot be mixed.
+	Costs []int64
+	// Plan is the customer's plan, for all limits of the check. An override for the key wins over it, and a limit
+	// that has no such plan uses its own parameters: see Answer.Plan.
+	Plan string
+	// AnchorDay is the customer's billing day, 1 to 31, or 0 for that of the limit. The check is invalid if none of
+	// its limits has an anchor_day.
+	AnchorDay int
+}
+
+// keyAt returns the key for one of Limits.
+func (c *Check) keyAt(i int) string {
+	if i < len(c.Keys) {
+		return c.Keys[i]
+	}
+	return c.Key
+}
+
+// costAt returns the cost for one of Limits.
+func (c *Check) costAt(i int) int64 {
+	switch {
+	case c.Look:
+		return 0
+	case i >= 0 && i < len(c.Costs):
+		return c.Costs[i]
+	}
+	return cmp.Or(c.Cost, 1)
+}
+
+// sendsCosts reports whether the message for the check has a cost for each limit.
+func (c *Check) sendsCosts() bool { return len(c.Costs) > 0 && !c.Look }
+
+// sign is 1 if the check takes tokens, -1 if it refunds them, and 0 if it does neither.
+func (c *Check) sign() int {
+	for i := range max(len(c.Costs), 1) {
+		if cost := c.costAt(i); cost != 0 {
+			return cmp.Compare(cost, 0)
+		}
+	}
+	return 0
+}
+
+// validate returns an error for the mistakes that a node could not see. All others are found by the node.
+func (c *Check) validate() error {
+	if c.sendsCosts() && c.Cost != 0 {
+		return &Error{invalidArgument, "cost and costs exclude each other: expected one cost for all limits or a cost for each"}
+	}
+	return tooLong(c)
 }
 
 // request returns the message for a check. It copies the check, since the message may still be on its way
 // when the caller has given up.
 func (c *Check) request() *tokenringv1.CheckRequest {
-	cost := cmp.Or(c.Cost, 1)
-	if c.Look {
-		cost = 0
-	}
+	cost := c.costAt(0)
 	r := &tokenringv1.CheckRequest{Cost: &cost, Charge: c.Charge && !c.Look, Limits: slices.Clone(c.Limits), Keys: slices.Clone(c.Keys)}
-	r.Period = c.Period
+	r.Period, r.Plan = c.Period, c.Plan
+	if c.sendsCosts() {
+		// A node that is too old for costs ignores them. With a cost of 0 it takes nothing, instead of one token each.
+		r.Costs, cost = slices.Clone(c.Costs), 0
+	}
+	if c.AnchorDay != 0 {
+		r.AnchorDay = new(int64(c.AnchorDay))
+	}
 	if len(c.Limits) == 0 {
 		r.Limit = c.Limit
 	}
@@ -153,7 +227,7 @@ func (c *Check) request() *tokenringv1.CheckRequest {
 }
 
 // An Answer is the decision about a check. If the check has several limits, the answer is about the one that
-// denied it, or otherwise about the one that is closest to that.
+// denied it, or otherwise about the one that is closest to that. [Answer.Results] has all.
 type Answer struct {
 	Allowed      bool
 	Limit        string        // name of the limit
@@ -170,20 +244,54 @@ type Answer struct {
 	Err          error         // an *Error if this check was invalid: see Client.CheckAll
 	Used         int64         // tokens of a quota that are used in this period; may be above Burst
 	Period       string        // opaque id of that period: see Check.Period
+	Plan         string        // that applied; "" if the parameters are those of the limit or of an override
 
-	kind tokenringv1.Kind
+	kind    tokenringv1.Kind
+	results *[]Answer // a pointer keeps Answer comparable
+}
+
+// Results returns one answer for each of Check.Limits, in their order. There, Allowed is the verdict of that limit
+// alone, and the numbers are those after the check: if one limit denied it, nothing was taken from the others.
+//
+// It returns nil for a check without Limits, and if an older node has answered a check without Costs.
+func (a Answer) Results() []Answer {
+	if a.results == nil {
+		return nil
+	}
+	return *a.results
+}
+
+// hasBucket reports whether the answer comes from a bucket. An unlimited key has one if its usage is counted.
+func (a *Answer) hasBucket() bool { return a.Burst > 0 || a.Burst < 0 && a.Period != "" }
+
+// answer returns the answer in a node's response to the check. decided is false if the node is too old for the check,
+// and has taken nothing. The answer then has an error, which counts unless another node decides.
+func (c *Check) answer(r *tokenringv1.CheckResponse) (a Answer, decided bool) {
+	if c.sendsCosts() && r.Error == nil && len(r.Results) == 0 {
+		const message = "costs: the node is too old for a cost per limit, and has taken nothing: upgrade the nodes"
+		return Answer{Err: &Error{unimplemented, message}}, false
+	}
+	return answerOf(r), true
 }
 
 func answerOf(r *tokenringv1.CheckResponse) Answer {
 	if r.Error != nil {
 		return Answer{Err: &Error{Code: r.Error.Code, Message: r.Error.Message}}
 	}
-	return Answer{
+	a := Answer{
 		Allowed: r.Allowed, Limit: r.Limit, Key: r.Key, Burst: r.Burst, Remaining: r.Remaining,
 		RetryAfter: milliseconds(r.RetryAfterMs), ResetAfter: milliseconds(r.ResetAfterMs), FillTime: milliseconds(r.FillTimeMs),
 		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
-		Used: r.Used, Period: r.Period,
+		Used: r.Used, Period: r.Period, Plan: r.Plan,
 	}
+	if len(r.Results) > 0 {
+		results := make([]Answer, len(r.Results))
+		for i, result := range r.Results {
+			results[i] = answerOf(result)
+		}
+		a.results = new(results)
+	}
+	return a
 }
 
 func milliseconds(n int64) time.Duration {
@@ -195,7 +303,7 @@ func milliseconds(n int64) time.Duration {
 
 // An Error says why a check was refused without a decision.
 type Error struct {
-	Code    string // invalid_argument, permission_denied or unknown_limit; of a lease, not_found
+	Code    string // invalid_argument, permission_denied, unknown_limit or unimplemented; of a lease, not_found
 	Message string // for humans
 }
 
@@ -204,6 +312,7 @@ func (e *Error) Error() string { return e.Code + ": " + e.Message }
 const (
 	invalidArgument = "invalid_argument"
 	unknownLimit    = "unknown_limit"
+	unimplemented   = "unimplemented"
 )
 
 // A Client asks the nodes of a cluster. It is safe for concurrent use.

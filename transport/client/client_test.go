@@ -27,6 +27,7 @@ type fakeNode struct {
 	tokenringv1.UnimplementedRateLimitServiceServer
 	name     string
 	named    bool                    // its streams name it
+	itemizes bool                    // it knows costs and results; otherwise it ignores them, as older nodes do
 	holder   func(key string) string // names the node that decides; nil for this one
 	messages atomic.Int64
 	last     atomic.Pointer[tokenringv1.CheckRequest]
@@ -64,10 +65,33 @@ func (n *fakeNode) answerAll(req *tokenringv1.CheckBatchRequest) *tokenringv1.Ch
 	resp := &tokenringv1.CheckBatchResponse{}
 	for _, r := range slices.Backward(req.Checks) {
 		n.last.Store(r)
+		if n.itemizes && len(r.Limits) > 0 {
+			resp.Results = append(resp.Results, n.answerEach(r))
+			continue
+		}
 		n.spent.Add(r.GetCost())
 		resp.Results = append(resp.Results, n.answer(r))
 	}
 	return resp
+}
+
+// answerEach answers for each of several limits. The last one counts as the closest to a denial.
+func (n *fakeNode) answerEach(r *tokenringv1.CheckRequest) *tokenringv1.CheckResponse {
+	var results []*tokenringv1.CheckResponse
+	for i, limit := range r.Limits {
+		one := &tokenringv1.CheckRequest{Limit: limit, Key: r.Key, Cost: r.Cost}
+		if len(r.Keys) > 0 {
+			one.Key = &r.Keys[i]
+		}
+		if len(r.Costs) > 0 {
+			one.Cost = &r.Costs[i]
+		}
+		n.spent.Add(one.GetCost())
+		results = append(results, n.answer(one))
+	}
+	a := proto.CloneOf(results[len(results)-1])
+	a.Id, a.Results = r.Id, results
+	return a
 }
 
 func (n *fakeNode) answer(r *tokenringv1.CheckRequest) *tokenringv1.CheckResponse {
@@ -93,6 +117,8 @@ func (n *fakeNode) answer(r *tokenringv1.CheckRequest) *tokenringv1.CheckRespons
 		a.ShadowDenied = true
 	case "quota", "shadow quota":
 		a.Kind, a.Remaining, a.ShadowDenied = tokenringv1.Kind_QUOTA, 10, r.Limit == "shadow quota" && r.GetCost() > 10
+	case "counted":
+		a.Kind, a.Burst, a.Remaining, a.Period = tokenringv1.Kind_QUOTA, -1, -1, "p"
 	case "apo":
 		return &tokenringv1.CheckResponse{Id: r.Id, Error: &tokenringv1.Error{Code: "unknown_limit", Message: "no such limit"}}
 	case "a b":
@@ -183,6 +209,8 @@ func TestRequests(t *testing.T) {
 		{Check{Limit: "api", Key: "k"}, &tokenringv1.CheckRequest{Limit: "api", Key: new("k")}},
 		{Check{Cost: 3}, &tokenringv1.CheckRequest{Cost: new(int64(3))}},
 		{Check{Cost: 3, Look: true}, &tokenringv1.CheckRequest{Cost: new(int64(0))}},
+		{Check{Plan: "pro", AnchorDay: 17}, &tokenringv1.CheckRequest{Plan: "pro", AnchorDay: new(int64(17))}},
+		{Check{Limits: both, Costs: []int64{1, 5}, Look: true}, &tokenringv1.CheckRequest{Limits: both, Cost: new(int64(0))}},
 		{Check{Limits: both}, &tokenringv1.CheckRequest{Limits: both}},
 		{Check{Limits: both, Key: "k"}, &tokenringv1.CheckRequest{Limits: both, Key: new("k")}},
 		{Check{Limits: both, Keys: []string{"u", "t"}, Limit: "api", Key: "k"}, &tokenringv1.CheckRequest{Limits: both, Keys: []string{"u", "t"}}},

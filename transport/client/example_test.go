@@ -29,6 +29,9 @@ limits:
   - {name: default, rate: 1/h, burst: 1}
   - {name: api, rate: 100/h, burst: 20}
   - {name: tenant, rate: 1/h, burst: 1}
+  - {name: monthly, quota: 2/month, anchor_day: 1, plans: {pro: {quota: 1000/month}}}
+  - {name: llm-tokens, quota: 10000/month}
+  - {name: llm-calls, concurrent: 2}
 `
 
 func Example() {
@@ -72,6 +75,100 @@ func ExampleClient_Check_severalLimits() {
 	// Output:
 	// allowed: true
 	// allowed: false
+}
+
+// Plans share the bucket of a key, so an upgrade applies at once and keeps the usage.
+func ExampleClient_Check_plans() {
+	c, stop := connect()
+	defer stop()
+
+	for _, plan := range []string{"", "", "", "pro"} { // the customer upgrades after the denial
+		a, err := c.Check(context.Background(), client.Check{Limit: "monthly", Key: "acme", Plan: plan, AnchorDay: 17})
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("allowed: %v, plan %q, %d of %d used\n", a.Allowed, a.Plan, a.Used, a.Burst)
+	}
+	// Output:
+	// allowed: true, plan "", 1 of 2 used
+	// allowed: true, plan "", 2 of 2 used
+	// allowed: false, plan "", 2 of 2 used
+	// allowed: true, plan "pro", 3 of 1000 used
+}
+
+// A call of an LLM needs one request, a concurrency slot, and a number of tokens that is only known afterwards. One
+// check reserves all three, with an estimate for the tokens. A second one settles the difference.
+func ExampleClient_Check_llmBudget() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+
+	complete := func(customer string, estimate int64, model func() (tokens int64)) error {
+		reserved, err := c.Check(ctx, client.Check{
+			Limits: []string{"api", "llm-tokens", "llm-calls"}, Costs: []int64{1, estimate, 1}, Key: customer,
+		})
+		if err != nil {
+			return err
+		}
+		if !reserved.Allowed {
+			return fmt.Errorf("denied by %s, with %d tokens left", reserved.Limit, reserved.Results()[1].Remaining)
+		}
+		if reserved.Lease != "" {
+			defer c.Release(ctx, reserved.Lease)
+		}
+		settle := client.Check{Limit: "llm-tokens", Key: customer, Cost: model() - estimate}
+		switch {
+		case settle.Cost > 0:
+			settle.Charge = true // the tokens are spent, even beyond the quota
+		case settle.Cost < 0 && !reserved.Results()[1].Degraded: // a degraded reservation may have taken nothing
+			settle.Period = reserved.Period // so that the refund does not go to the next month
+		default:
+			return nil
+		}
+		settled, err := c.Check(ctx, settle)
+		fmt.Println("used:", settled.Used)
+		return err
+	}
+	for _, tokens := range []int64{1500, 6000, 100} {
+		if err := complete("acme", 4000, func() int64 { return tokens }); err != nil {
+			fmt.Println(err)
+		}
+	}
+	// Output:
+	// used: 1500
+	// used: 7500
+	// denied by llm-tokens, with 2500 tokens left
+}
+
+// The service looks up the plan and the billing day in its own records. A client cannot choose them.
+func ExampleClient_Middleware_plans() {
+	c, stop := connect()
+	defer stop()
+
+	type account struct {
+		id, plan   string
+		billingDay int
+	}
+	accounts := map[string]account{"key-1": {"acme", "pro", 17}, "key-2": {"initech", "", 3}} // by API key
+	limited := c.Middleware(client.HTTPConfig{
+		Choose: func(r *http.Request, check *client.Check) bool {
+			if a, ok := accounts[r.Header.Get("X-Api-Key")]; ok { // others get the default limit, by IP address
+				check.Limit, check.Key, check.Plan, check.AnchorDay = "monthly", a.id, a.plan, a.billingDay
+			}
+			return true
+		},
+	})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "hello") }))
+
+	for _, key := range []string{"key-1", "key-2"} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
+		r.Header.Set("X-Api-Key", key)
+		r.Header.Set("X-Plan", "pro") // has no effect
+		limited.ServeHTTP(w, r)
+		fmt.Println(key, w.Code, "left:", w.Header().Get("X-RateLimit-Remaining"))
+	}
+	// Output:
+	// key-1 200 left: 999
+	// key-2 200 left: 1
 }
 
 // Requests with an API key are limited by that key, and all others by their IP address. Health checks of load
@@ -158,7 +255,7 @@ func startNode() (addr string, stop func()) {
 	n := node.New(node.Config{ID: "node-1", Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})), Limits: set})
 	n.Start()
 	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-	server := grpcapi.New(grpcapi.Config{Limiter: n, Identity: identity.New(identity.Config{TrustedCallers: loopback})})
+	server := grpcapi.New(grpcapi.Config{Limiter: n, Leases: n, Identity: identity.New(identity.Config{TrustedCallers: loopback})})
 	ln := listen()
 	server.Start(ln)
 	return ln.Addr().String(), func() {

@@ -23,9 +23,9 @@ type GRPCConfig struct {
 	// Identity finds the address of a client behind proxies, by default in the metadata x-forwarded-for.
 	// Without it, the client is the other end of the connection, which may be a proxy.
 	Identity *identity.Resolver
-	// Choose, if not nil, may change the check for a call, such as its key, limit and cost. method is the
-	// full name, such as /grpc.health.v1.Health/Check. If Choose returns false, the call passes without a
-	// check.
+	// Choose, if not nil, may change the check for a call, such as its key, limits, costs, plan and billing
+	// day. method is the full name, such as /grpc.health.v1.Health/Check. If Choose returns false, the call passes
+	// without a check. Only Choose sets a plan: no metadata does.
 	Choose func(ctx context.Context, method string, c *Check) bool
 }
 
@@ -33,11 +33,12 @@ type GRPCConfig struct {
 // allowed or denied, the headers that describe the limit, such as ratelimit, are sent as metadata.
 //
 // If the call is denied, it fails with RESOURCE_EXHAUSTED and a RetryInfo, and the handler does not run. If
-// the check has an invalid key, limit name or cost, the call fails with INVALID_ARGUMENT.
+// the check has an invalid key, limit name, cost, plan or billing day, the call fails with INVALID_ARGUMENT.
 //
 // If no node answers, Config.OnFailure decides: the call passes with Allow, fails with RESOURCE_EXHAUSTED
 // with Deny, and fails with UNAVAILABLE with Fail. If the nodes refuse to check it, because its limit is not
-// defined or this service is no trusted caller, it passes with Allow and fails with UNAVAILABLE otherwise.
+// defined, they are too old for costs or this service is no trusted caller, it passes with Allow
+// and fails with UNAVAILABLE otherwise.
 func (c *Client) UnaryInterceptor(config GRPCConfig) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		set := func(md metadata.MD) error { return grpc.SetHeader(ctx, md) }

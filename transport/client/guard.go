@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"time"
 
@@ -95,32 +96,24 @@ func (c *Client) Unchecked() uint64 { return c.unchecked.Load() }
 
 // headers sets the headers that a node sets over HTTP.
 func (a *Answer) headers(set func(name, value string)) {
-	retry := seconds(a.RetryAfter)
-	if a.Burst >= 0 && !a.Degraded {
+	policies, states := make([]byte, 0, 128), make([]byte, 0, 128) // these stay on the stack
+	if a.hasNumbers() {
+		policies, states = a.appendPolicy(policies), a.appendState(states)
 		set("X-RateLimit-Limit", strconv.FormatInt(a.Burst, 10))
 		set("X-RateLimit-Remaining", strconv.FormatInt(a.Remaining, 10))
 		if a.ResetAfter != Never {
 			set("X-RateLimit-Reset", strconv.FormatInt(seconds(a.ResetAfter), 10))
 		}
-		policy := fmt.Sprintf(`"%s";q=%d`, a.Limit, a.Burst)
-		if a.kind == tokenringv1.Kind_CONCURRENT {
-			policy += `;qu="concurrent-requests"`
-		} else if a.FillTime > 0 {
-			policy += fmt.Sprintf(";w=%d", seconds(a.FillTime))
-		}
-		set("RateLimit-Policy", policy)
-		more := retry
-		if a.Allowed {
-			more = seconds(a.moreAfter())
-		}
-		state := fmt.Sprintf(`"%s";r=%d`, a.Limit, a.Remaining)
-		if more >= 0 {
-			state += fmt.Sprintf(";t=%d", more)
-		}
-		set("RateLimit", state)
+	}
+	for _, r := range a.otherLimits() {
+		policies, states = r.appendPolicy(policies), r.appendState(states)
+	}
+	if len(policies) > 0 {
+		set("RateLimit-Policy", string(policies))
+		set("RateLimit", string(states))
 	}
 	if !a.Allowed && a.RetryAfter != Never {
-		set("Retry-After", strconv.FormatInt(max(retry, 1), 10))
+		set("Retry-After", strconv.FormatInt(max(seconds(a.RetryAfter), 1), 10))
 	}
 	if a.Degraded {
 		set("X-RateLimit-Degraded", "true")
@@ -128,6 +121,62 @@ func (a *Answer) headers(set func(name, value string)) {
 	if a.ShadowDenied {
 		set("X-RateLimit-Shadow-Denied", "true")
 	}
+}
+
+func (a *Answer) hasNumbers() bool { return a.Burst >= 0 && !a.Degraded }
+
+// otherLimits returns the results that the headers list after the answer's own limit. Of a limit with several keys,
+// that is the one with the fewest tokens left.
+func (a *Answer) otherLimits() (listed []Answer) {
+	for _, r := range a.Results() {
+		if r.Limit == a.Limit || !r.hasNumbers() {
+			continue
+		}
+		if at := slices.IndexFunc(listed, func(l Answer) bool { return l.Limit == r.Limit }); at < 0 {
+			listed = append(listed, r)
+		} else if r.Remaining < listed[at].Remaining {
+			listed[at] = r
+		}
+	}
+	return listed
+}
+
+// appendPolicy appends the answer's limit to a list for the header RateLimit-Policy.
+func (a *Answer) appendPolicy(list []byte) []byte {
+	list = appendParameter(a.appendName(list), ";q=", a.Burst)
+	if a.kind == tokenringv1.Kind_CONCURRENT {
+		return append(list, `;qu="concurrent-requests"`...)
+	}
+	if a.FillTime > 0 {
+		return appendParameter(list, ";w=", seconds(a.FillTime))
+	}
+	return list
+}
+
+// appendState appends the answer's limit to a list for the header RateLimit.
+func (a *Answer) appendState(list []byte) []byte {
+	list = appendParameter(a.appendName(list), ";r=", a.Remaining)
+	more := a.RetryAfter
+	if a.Allowed {
+		more = a.moreAfter()
+	}
+	if more >= 0 {
+		return appendParameter(list, ";t=", seconds(more))
+	}
+	return list
+}
+
+// appendName begins an item of a list in a header.
+func (a *Answer) appendName(list []byte) []byte {
+	if len(list) > 0 {
+		list = append(list, ", "...)
+	}
+	return strconv.AppendQuote(list, a.Limit)
+}
+
+func appendParameter(list []byte, name string, n int64) []byte {
+	const largest = 999_999_999_999_999 // integer in a structured field
+	return strconv.AppendInt(append(list, name...), min(n, largest), 10)
 }
 
 // moreAfter returns the time until more tokens are there, or Never if that is not known.

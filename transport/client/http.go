@@ -19,21 +19,23 @@ type HTTPConfig struct {
 	// Identity finds the address of a client behind proxies. Without it, the client is the other end of the
 	// connection, which may be a proxy.
 	Identity *identity.Resolver
-	// Choose, if not nil, may change the check for a request, such as its key, limit and cost. If it returns
-	// false, the request passes without a check.
+	// Choose, if not nil, may change the check for a request, such as its key, limits, costs, plan and billing
+	// day. If it returns false, the request passes without a check. Only Choose sets a plan: no header does.
 	Choose func(r *http.Request, c *Check) bool
 }
 
 // Middleware returns a function that wraps a handler, so that each request is checked before the handler
 // runs. Whether the request is allowed or denied, the response has the headers that describe the limit, such
-// as RateLimit.
+// as RateLimit. With several limits, RateLimit and RateLimit-Policy list all.
 //
 // If the request is denied, the handler does not run and the response is 429. It has a Retry-After, unless
-// the request can never be allowed. If the check has an invalid key, limit name or cost, the response is 400.
+// the request can never be allowed. If the check has an invalid key, limit name, cost, plan or billing day, the
+// response is 400.
 //
 // If no node answers, Config.OnFailure decides: the request passes with Allow, and is answered with 429 with
-// Deny, and with 503 with Fail. If the nodes refuse to check it, because its limit is not defined or this
-// service is no trusted caller, it passes with Allow and is answered with 503 otherwise.
+// Deny, and with 503 with Fail. If the nodes refuse to check it, because its limit is not defined, they are
+// too old for costs or this service is no trusted caller, it passes with Allow and is answered with 503
+// otherwise.
 func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

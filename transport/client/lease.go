@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,8 @@ func (c *Client) keep(a *Answer) (release func()) {
 	}
 	done, stop := context.WithCancel(context.Background())
 	var renewing sync.WaitGroup
-	if every := a.FillTime / 3; every > 0 { // one renewal may fail
+	hold := a.hold()
+	if every := hold / 3; every > 0 { // one renewal may fail
 		renewing.Go(func() { c.renew(done, a.Lease, every) })
 	}
 	return func() {
@@ -102,10 +104,21 @@ func (c *Client) keep(a *Answer) (release func()) {
 		c.releasing.Go(func() {
 			renewing.Wait()
 			if err := c.Release(context.WithoutCancel(done), a.Lease); err != nil {
-				c.complain("a place of a concurrent limit could not be given back, so it stays taken for up to "+a.FillTime.String(), err)
+				c.complain("a place of a concurrent limit could not be given back, so it stays taken for up to "+hold.String(), err)
 			}
 		})
 	}
+}
+
+// hold returns the time after which the first slot of the answer's lease expires. Of several limits, the answer itself
+// may be about a quota, whose FillTime is its period.
+func (a *Answer) hold() (shortest time.Duration) {
+	for _, r := range a.Results() {
+		if r.kind == tokenringv1.Kind_CONCURRENT && r.FillTime > 0 && (shortest == 0 || r.FillTime < shortest) {
+			shortest = r.FillTime
+		}
+	}
+	return cmp.Or(shortest, a.FillTime)
 }
 
 func (c *Client) renew(ctx context.Context, lease string, every time.Duration) {

@@ -26,7 +26,16 @@ import (
 // alone returns the gRPC port of a node that is alone, with a concurrent limit that holds places for hold.
 func alone(t *testing.T, hold string) *grpcapi.Server {
 	t.Helper()
-	set, err := limits.Parse([]byte("limits: [{name: reports, concurrent: 1, hold: "+hold+"}]"), limits.Allow)
+	_, s := nodeWith(t, "limits: [{name: reports, concurrent: 1, hold: "+hold+"}]")
+	return s
+}
+
+var trustLoopback = identity.New(identity.Config{TrustedCallers: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
+
+// nodeWith returns a node that is alone, with the limits of a file, and its gRPC port.
+func nodeWith(t *testing.T, file string) (*node.Node, *grpcapi.Server) {
+	t.Helper()
+	set, err := limits.Parse([]byte(file), limits.Allow)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,14 +44,13 @@ func alone(t *testing.T, hold string) *grpcapi.Server {
 		Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})),
 	})
 	n.Start()
-	who := identity.New(identity.Config{TrustedCallers: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
-	s := grpcapi.New(grpcapi.Config{Limiter: n, Leases: n, Identity: who})
+	s := grpcapi.New(grpcapi.Config{Limiter: n, Leases: n, Identity: trustLoopback})
 	t.Cleanup(func() {
 		if err := errors.Join(s.Close(context.Background()), n.Close(context.Background())); err != nil {
 			t.Error(err)
 		}
 	})
-	return s
+	return n, s
 }
 
 // clients returns a client across the network, and one in the process of the node.

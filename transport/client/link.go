@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,7 +35,13 @@ const (
 	forgetAfter = 15 * time.Second
 )
 
-var errSlow = errors.New("no answer in time")
+var (
+	errSlow   = errors.New("no answer in time")
+	errTooOld = errors.New("too old for a cost per limit")
+)
+
+// unanswered reports whether checks were sent and have no answer, so that the node may have applied them.
+func unanswered(err error) bool { return errors.Is(err, mux.ErrLost) || errors.Is(err, mux.ErrLate) }
 
 // A link is the stream to one node, and what is known of the node's health.
 type link struct {
@@ -99,11 +106,14 @@ func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
 // learned records what an answer shows: the owner of its key, and whether its limit is a quota.
 func (c *Client) learned(check *Check, a *Answer, from *link) {
 	c.learn(a, from)
+	if results := a.Results(); len(results) > 0 {
+		c.learn(&results[0], from) // the first limit decides the route
+	}
 	c.quotas.learn(check, a)
 }
 
 // ask asks the node for the answers that are missing: open has their places in answers. It returns the places
-// that are still open, and the reason.
+// that are still open, and the reason. Those that the node is too old for stay open, with an error as their answer.
 func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, answers []Answer, open []int) ([]int, error) {
 	begin := time.Since(l.born)
 	questions := make([]*tokenringv1.CheckRequest, len(open))
@@ -120,12 +130,20 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 	}
 	missing := open[:0]
 	for i, at := range open {
+		decided := false
 		if answered[i] {
-			answers[at] = answerOf(responses[i])
+			answers[at], decided = checks[at].answer(responses[i])
+		} else if unanswered(err) {
+			answers[at] = Answer{} // the error of an older node would claim that nothing was taken
+		}
+		if decided {
 			l.learned(&checks[at], &answers[at], l)
 		} else {
 			missing = append(missing, at)
 		}
+	}
+	if err == nil && len(missing) > 0 {
+		err = errTooOld
 	}
 	return missing, err
 }
@@ -206,8 +224,7 @@ func (s *stream) Recv() ([]*tokenringv1.CheckResponse, error) {
 	return r.GetResults(), nil
 }
 
-// tooLong returns an error for a check that is larger than maxCheck, which Send relies on. All other mistakes
-// are found by the node.
+// tooLong returns an error for a check that is larger than maxCheck, which Send relies on.
 func tooLong(c *Check) error {
 	size := len(c.Limit) + len(c.Key)*max(len(c.Limits), 1)
 	for _, texts := range [][]string{c.Limits, c.Keys} {
@@ -218,6 +235,10 @@ func tooLong(c *Check) error {
 	if size > maxCheck {
 		return &Error{invalidArgument,
 			fmt.Sprintf("names of limits and keys have %d bytes together: want at most %d", size, maxCheck)}
+	}
+	if size += len(c.Plan) + len(c.Period) + binary.MaxVarintLen64*len(c.Costs); size > maxCheck {
+		return &Error{invalidArgument,
+			fmt.Sprintf("plan, period and costs make the check %d bytes long: expected at most %d", size, maxCheck)}
 	}
 	return nil
 }

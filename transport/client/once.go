@@ -35,8 +35,11 @@ func (q *quotas) find(c *Check) (found, shadowed bool) {
 	return found, shadowed
 }
 
+func isQuota(a Answer) bool { return a.kind == tokenringv1.Kind_QUOTA }
+
 func (q *quotas) learn(c *Check, a *Answer) {
-	if a.kind != tokenringv1.Kind_QUOTA && a.Period == "" { // the period may be that of another limit in the check
+	// The period may be that of another limit in the check.
+	if !isQuota(*a) && a.Period == "" && !slices.ContainsFunc(a.Results(), isQuota) {
 		return
 	}
 	found, before := q.find(c)
@@ -54,11 +57,12 @@ func (q *quotas) learn(c *Check, a *Answer) {
 	q.shadowed.Store(&next)
 }
 
-// addDoubtful adds the places of those unanswered checks that must not be sent again.
-func (c *Client) addDoubtful(doubtful []int, checks []Check, open []int) []int {
+// addDoubtful adds the places of those unanswered checks that must not be sent again. A check that has an error
+// was not applied: the node is too old for it.
+func (c *Client) addDoubtful(doubtful []int, checks []Check, answers []Answer, open []int) []int {
 	for _, at := range open {
 		quota, _ := c.quotas.find(&checks[at])
-		if (quota || checks[at].Charge) && !checks[at].Look && !slices.Contains(doubtful, at) {
+		if (quota || checks[at].Charge) && checks[at].sign() > 0 && answers[at].Err == nil && !slices.Contains(doubtful, at) {
 			doubtful = append(doubtful, at)
 		}
 	}
@@ -76,33 +80,63 @@ func withPeeks(checks []Check, places []int) []Check {
 	return checks
 }
 
+type bucketID struct{ limit, key string }
+
 // answerFromPeeks turns the answers to peeks into answers to the checks that the peeks have replaced.
 func (c *Client) answerFromPeeks(checks []Check, answers []Answer, places []int) {
-	type bucketID struct{ limit, key string }
 	spent := map[bucketID]int64{} // by earlier checks of this call
 	for _, at := range places {
-		check, a := &checks[at], &answers[at]
-		if a.Err != nil || a.Burst < 0 {
-			continue // invalid, or unlimited
+		if a := &answers[at]; a.Err == nil && (a.Burst >= 0 || a.hasBucket()) { // not invalid, and not unlimited without a count
+			*a = c.answerFromPeek(&checks[at], a, spent)
 		}
-		id, cost := bucketID{a.Limit, a.Key}, max(check.Cost, 1)
-		allowed := spent[id]+cost <= a.Remaining
+	}
+}
+
+// answerFromPeek decides a check by the tokens that each of its limits has left, and adds its costs to spent.
+func (c *Client) answerFromPeek(check *Check, peek *Answer, spent map[bucketID]int64) Answer {
+	peeks, costAt := peek.Results(), check.costAt
+	if peeks == nil { // one limit, or an older node has described only one
+		peeks, costAt = []Answer{*peek}, func(int) int64 { return check.costAt(slices.Index(check.Limits, peek.Limit)) }
+	}
+	_, shadowed := c.quotas.find(check)
+	results, denied := make([]Answer, len(peeks)), -1
+	for i, p := range peeks {
+		allowed := spent[bucketID{p.Limit, p.Key}]+costAt(i) <= p.Remaining
 		switch {
-		case a.Degraded:
+		case p.Burst < 0 || costAt(i) == 0:
+			allowed = true
+		case p.Degraded:
 			allowed = c.onFailure != Deny
 		case c.onFailure == Deny && !check.Charge:
 			allowed = false // all calls that were in flight find the same tokens, and none of them takes any
 		}
-		if allowed || check.Charge {
-			spent[id] += cost
-		}
-		_, shadowed := c.quotas.find(check)
-		*a = Answer{
-			Allowed: allowed || shadowed, ShadowDenied: !allowed && shadowed, Degraded: true,
-			Limit: a.Limit, Key: a.Key, Burst: a.Burst, Node: a.Node, kind: a.kind,
-		}
-		if !a.Allowed {
-			a.RetryAfter = time.Second
+		if results[i] = inDoubt(&p, allowed, shadowed); !allowed && denied < 0 {
+			denied = i
 		}
 	}
+	if denied < 0 || check.Charge {
+		for i, p := range peeks {
+			spent[bucketID{p.Limit, p.Key}] += costAt(i)
+		}
+	}
+	a := inDoubt(peek, true, shadowed)
+	if denied >= 0 {
+		a = results[denied]
+	}
+	if peek.results != nil {
+		a.results = &results
+	}
+	return a
+}
+
+// inDoubt returns a degraded answer for the bucket of a peek.
+func inDoubt(peek *Answer, allowed, shadowed bool) Answer {
+	a := Answer{
+		Allowed: allowed || shadowed, ShadowDenied: !allowed && shadowed, Degraded: true,
+		Limit: peek.Limit, Key: peek.Key, Burst: peek.Burst, Node: peek.Node, Plan: peek.Plan, kind: peek.kind,
+	}
+	if !a.Allowed {
+		a.RetryAfter = time.Second
+	}
+	return a
 }

@@ -92,7 +92,7 @@ func (c *Client) linkOf(r route) *link {
 
 // learn notes which node has decided. Answers without a bucket name the node that was asked.
 func (c *Client) learn(a *Answer, asked *link) {
-	if len(c.links) == 1 || a.Err != nil || a.Degraded || a.Burst <= 0 || a.Key == "" {
+	if len(c.links) == 1 || a.Err != nil || a.Degraded || !a.hasBucket() || a.Key == "" {
 		return
 	}
 	partition, known, to := ring.Partition(a.Limit, a.Key), c.router.latest.Load(), route(0)
