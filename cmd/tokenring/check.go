@@ -1,15 +1,22 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 const (
@@ -26,6 +33,43 @@ type checkRequest struct {
 	Limits []string `json:"limits,omitempty"` // in place of Limit
 	Charge bool     `json:"charge,omitempty"`
 	Period string   `json:"period,omitempty"`
+	Costs  costList `json:"costs,omitempty"` // in place of Cost
+	customer
+}
+
+// encode returns the request as JSON.
+func (r checkRequest) encode() ([]byte, error) {
+	if names := splitLimits(cmp.Or(r.Limit, limits.DefaultName)); len(names) > 1 || r.Costs != nil {
+		r.Limit, r.Limits = "", names
+	}
+	if r.Costs == nil {
+		return json.Marshal(r)
+	}
+	return json.Marshal(struct {
+		checkRequest
+		Cost *int64 `json:"cost,omitempty"` // hides the other
+	}{checkRequest: r})
+}
+
+// A costList is the value of --costs.
+type costList []int64
+
+func (l *costList) Type() string { return "list" }
+
+func (l *costList) String() string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint([]int64(*l)), "[]"), " ", ",")
+}
+
+func (l *costList) Set(text string) error {
+	*l = nil
+	for word := range strings.SplitSeq(text, ",") {
+		cost, err := input.Int(strings.TrimSpace(word))
+		if err != nil {
+			return errors.New("expected whole numbers, separated by commas, such as 1,500")
+		}
+		*l = append(*l, cost)
+	}
+	return nil
 }
 
 // A checkAnswer is the answer to a check.
@@ -34,7 +78,7 @@ type checkAnswer struct {
 	Limit      string `json:"limit"`
 	Burst      int64  `json:"burst"`
 	Remaining  int64  `json:"remaining"`
-	Used       int64  `json:"used"`
+	Used       *int64 `json:"used"` // nil if no quota has counted
 	RetryAfter int64  `json:"retry_after_ms"`
 	ResetAfter int64  `json:"reset_after_ms"`
 	Degraded   bool   `json:"degraded"`
@@ -43,6 +87,9 @@ type checkAnswer struct {
 	Lease      string `json:"lease"`
 	Key        string `json:"key"`
 	Override   string `json:"override"` // key of the override that the check fell under; only the admin port sends it
+	Plan       string `json:"plan"`
+
+	Results []checkAnswer `json:"results"` // one for each of several limits
 }
 
 func newCheck() *cobra.Command {
@@ -60,6 +107,8 @@ func newCheck() *cobra.Command {
 Name the limit before the key or with --limit. Several limits, separated by
 commas, are checked atomically: if one denies, none is charged. The output then
 describes the limit that denied, or else the one with the fewest tokens left.
+A line for each limit follows on a terminal, and with --costs, --plan or
+--anchor-day. With -o json, the limits are in results.
 
 A check of a concurrency limit acquires a slot and prints its lease. To release
 the slot, send DELETE /v1/leases/LEASE to any node.`,
@@ -68,11 +117,16 @@ the slot, send DELETE /v1/leases/LEASE to any node.`,
   tokenring check user:123 --limit api --cost 5
   tokenring check rps,monthly user:123
   tokenring check user:123 --cost 0 -o json
-  tokenring check user:123 --limit llm --cost 840 --charge`,
+  tokenring check user:123 --limit llm --cost 840 --charge
+  tokenring check api acme --plan pro --anchor-day 17
+  tokenring check requests,tokens acme --costs 1,500`,
 		Annotations: exits("0 allowed, 1 denied, 2 error"),
 		Args: func(c *cobra.Command, args []string) (err error) {
 			if request.Limit, request.Key, err = limit.with(c, args); err != nil {
 				return &exitError{codeFailed, err}
+			}
+			if c.Flags().Changed("cost") && request.Costs != nil {
+				return &exitError{codeFailed, errors.New("--cost and --costs exclude each other: expected one cost for all limits or a cost for each")}
 			}
 			return nil
 		},
@@ -90,6 +144,8 @@ the slot, send DELETE /v1/leases/LEASE to any node.`,
 	addr.addFlag(c)
 	limit.addTo(c, "`name` of the limit; use commas for several (default \"default\")")
 	addNumber(c.Flags(), &request.Cost, "cost", 1, "`tokens` to consume; 0 peeks, and a negative cost refunds tokens")
+	c.Flags().Var(&request.Costs, "costs", "`tokens` for each of the limits, separated by commas, in place of --cost")
+	request.customer.addFlags(c)
 	c.Flags().BoolVar(&request.Charge, "charge", false, "record tokens that were already spent, even beyond the limit; the exit code is then 0")
 	c.Flags().StringVar(&request.Period, "period", "", "with a negative cost, refund only in the quota period with this `id`, as shown by -o json")
 	addOutput(c, &format)
@@ -106,10 +162,16 @@ func check(c *cobra.Command, addr *address, request checkRequest, format string)
 	if err != nil {
 		return false, err
 	}
-	text := a.String()
-	if request.Charge {
-		text = a.charged()
+	// Scripts read the output of checks without the newer flags, and a further line with "allowed" would mislead them.
+	asked := request.Costs != nil || request.given()
+	text := a.line(request.Charge, asked)
+	if a.Lease != "" && !request.Charge {
+		text += "\nlease: " + a.Lease
 	}
+	if out, isFile := c.OutOrStdout().(*os.File); len(a.Results) > 1 && (asked || isFile && isTerminal(out)) {
+		text += a.itemized(request.Charge)
+	}
+	request.notePlan(c, &a)
 	return *a.Allowed, show(c, format, answer, text+"\n")
 }
 
@@ -119,10 +181,7 @@ func (a *address) check(ctx context.Context, request checkRequest) (decoded chec
 		// JSON cannot carry other texts, so the tokens of another key would be taken.
 		return decoded, nil, errors.New("limit and key must be valid UTF-8")
 	}
-	if names := splitLimits(request.Limit); len(names) > 1 {
-		request.Limit, request.Limits = "", names
-	}
-	body, err := json.Marshal(request)
+	body, err := request.encode()
 	if err != nil {
 		return decoded, nil, fmt.Errorf("encode check: %w", err)
 	}
@@ -131,44 +190,70 @@ func (a *address) check(ctx context.Context, request checkRequest) (decoded chec
 		return decoded, nil, err
 	}
 	answered := status == http.StatusOK || status == http.StatusTooManyRequests
-	if !answered || json.Unmarshal(answer, &decoded) != nil || decoded.Allowed == nil {
+	if !answered || json.Unmarshal(answer, &decoded) != nil || !decoded.valid() {
 		return decoded, nil, a.refusal(status, answer)
 	}
 	return decoded, answer, nil
 }
 
-// String returns the answer as one line for people.
-func (a checkAnswer) String() string {
+// valid reports whether the JSON was an answer to a check.
+func (a checkAnswer) valid() bool {
+	return a.Allowed != nil && !slices.ContainsFunc(a.Results, func(r checkAnswer) bool { return !r.valid() })
+}
+
+// line returns the answer as one line for people.
+func (a checkAnswer) line(charged, withUsed bool) string {
+	return fmt.Sprintf("%s (limit %s%s, node %s)", a.outcome(charged, withUsed), a.Limit, a.planNote(), a.Node)
+}
+
+// itemized returns a further line for each of several limits.
+func (a checkAnswer) itemized(charged bool) (lines string) {
+	for _, r := range a.Results {
+		outcome := r.outcome(charged, true)
+		if !charged && !*a.Allowed && *r.Allowed {
+			outcome = "not charged, " + r.figures(true) // another limit has denied the check
+		}
+		lines += fmt.Sprintf("\n  %s%s: %s", r.Limit, r.planNote(), outcome)
+	}
+	return lines
+}
+
+// planNote names the plan that applied, if there is one. It follows the name of the limit.
+func (a checkAnswer) planNote() string {
+	if a.Plan == "" {
+		return ""
+	}
+	return ", plan " + printable(a.Plan)
+}
+
+// outcome returns the verdict and the numbers.
+func (a checkAnswer) outcome(charged, withUsed bool) string {
 	verdict := "denied"
 	switch {
+	case charged && a.Degraded:
+		return "accepted, and charged when the key's owner decides again"
+	case charged && !*a.Allowed:
+		owes := "charged, and the key owes tokens"
+		if withUsed && a.Used != nil {
+			owes = fmt.Sprintf("charged, %d of %d used, and the key owes tokens", *a.Used, a.Burst)
+		}
+		if a.RetryAfter < 0 {
+			return owes + " that never refill"
+		}
+		return owes + ": allowed again " + when(a.RetryAfter, time.Now())
+	case charged:
+		verdict = "charged"
 	case a.Shadowed:
 		verdict = "allowed (shadow mode would deny)"
 	case *a.Allowed:
 		verdict = "allowed"
 	}
-	line := fmt.Sprintf("%s, %s (limit %s, node %s)", verdict, a.figures(), a.Limit, a.Node)
-	if a.Lease != "" {
-		line += "\nlease: " + a.Lease
-	}
-	return line
+	return verdict + ", " + a.figures(withUsed)
 }
 
-// charged returns the answer to a charge as one line for people.
-func (a checkAnswer) charged() string {
-	switch {
-	case a.Degraded:
-		return fmt.Sprintf("accepted, and charged when the key's owner decides again (limit %s, node %s)", a.Limit, a.Node)
-	case !*a.Allowed && a.RetryAfter < 0:
-		return fmt.Sprintf("charged, and the key owes tokens that never refill (limit %s, node %s)", a.Limit, a.Node)
-	case !*a.Allowed:
-		return fmt.Sprintf("charged, and the key owes tokens: allowed again %s (limit %s, node %s)",
-			when(a.RetryAfter, time.Now()), a.Limit, a.Node)
-	}
-	return fmt.Sprintf("charged, %s (limit %s, node %s)", a.figures(), a.Limit, a.Node)
-}
-
-// figures says how many tokens are left, and when there will be more.
-func (a checkAnswer) figures() string {
+// figures says how many tokens are left, and when there will be more. It adds the usage of a quota if withUsed is set,
+// if a plan applied, or if the usage does not follow from what is left.
+func (a checkAnswer) figures(withUsed bool) string {
 	var line string
 	switch {
 	case a.Burst == 0 && !a.Degraded:
@@ -177,10 +262,11 @@ func (a checkAnswer) figures() string {
 		line = "by the failure policy"
 	case a.Burst < 0:
 		line = "unlimited"
-	case a.Used > a.Burst:
-		line = fmt.Sprintf("0 of %d left, %d used", a.Burst, a.Used)
 	default:
 		line = fmt.Sprintf("%d of %d left", a.Remaining, a.Burst)
+	}
+	if a.Used != nil && (withUsed || a.Plan != "" || *a.Used > a.Burst) {
+		line += fmt.Sprintf(", %d used", *a.Used)
 	}
 	switch {
 	case !*a.Allowed && a.RetryAfter < 0:

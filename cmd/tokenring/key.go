@@ -26,13 +26,14 @@ func newKey() *cobra.Command {
 func newKeyCommand(name, short, method string, aliases ...string) *cobra.Command {
 	var flag limitFlag
 	var limit, key string
+	var who customer
 	c := newAdminCommand(&cobra.Command{
 		Use:     name + " LIMIT KEY",
 		Aliases: aliases,
 		Short:   short,
-		Long:    short + ".\n\nName the limit before the key or with --limit. For a secret limit, KEY is the\nkey or its digest.",
+		Long:    short + ".\n\nName the limit before the key or with --limit. For a secret limit, KEY is the\nkey or its digest. If checks name a plan or a billing day, name them here too:\nthe node does not remember them for a key.",
 		Example: fmt.Sprintf("  tokenring key %[1]s api user:123\n  tokenring key %[1]s user:123 --limit api\n"+
-			"  tokenring key %[1]s default 203.0.113.7 -o json", name),
+			"  tokenring key %[1]s api acme --plan pro --anchor-day 17\n  tokenring key %[1]s default 203.0.113.7 -o json", name),
 		Args: func(c *cobra.Command, args []string) (err error) {
 			if len(args) == 1 && !c.Flags().Changed("limit") {
 				return formError(c, args) // key reset api must not seem to have reset that limit
@@ -42,13 +43,14 @@ func newKeyCommand(name, short, method string, aliases ...string) *cobra.Command
 		},
 		ValidArgsFunction: offerLimit,
 	}, func(c *cobra.Command, p *adminPort, _ []string) error {
-		return askKey(c, p, method, limit, key)
+		return askKey(c, p, method, limit, key, &who)
 	})
 	flag.addTo(c, "`name` of the limit, in place of the argument LIMIT")
+	who.addFlags(c)
 	return c
 }
 
-func askKey(c *cobra.Command, p *adminPort, method, limit, key string) error {
+func askKey(c *cobra.Command, p *adminPort, method, limit, key string, who *customer) error {
 	if err := checkLimitName(limit); err != nil {
 		return err
 	}
@@ -57,7 +59,7 @@ func askKey(c *cobra.Command, p *adminPort, method, limit, key string) error {
 		return err
 	}
 	var a checkAnswer
-	answer, err := p.read(c.Context(), method, "/v1/keys/"+url.PathEscape(limit)+query, nil, &a, func() bool { return a.Allowed != nil })
+	answer, err := p.read(c.Context(), method, "/v1/keys/"+url.PathEscape(limit)+query+who.query(), nil, &a, func() bool { return a.valid() })
 	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "unavailable" || err == nil && a.Degraded {
 		return p.unreachable(c.Context())
 	} else if err != nil {
@@ -67,7 +69,9 @@ func askKey(c *cobra.Command, p *adminPort, method, limit, key string) error {
 	if a.Override != "" {
 		rule = ", by the override for " + printable(a.Override)
 	}
-	return show(c, p.format, answer, fmt.Sprintf("%s in %s%s: %s (node %s)\n", shownKey(key, a.Key), limit, rule, a.figures(), a.Node))
+	who.notePlan(c, &a)
+	text := fmt.Sprintf("%s in %s%s%s: %s (node %s)\n", shownKey(key, a.Key), limit, a.planNote(), rule, a.figures(who.given()), a.Node)
+	return show(c, p.format, answer, text)
 }
 
 // unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its
