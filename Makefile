@@ -85,6 +85,7 @@ chaos: build ## Injects failures into clusters, including twenty minutes of rand
 ifdef SEED
 	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/nemesis
 else
+	CHAOS=full go test -count=1 ./bucket
 	go test -count=1 -timeout 20m -run TestSchedules ./node/ownership -v -args -schedules 6000
 	go test -count=1 -timeout 40m ./test/simulation -args -seeds 2000
 	FUZZTIME=3s test/fuzz.sh

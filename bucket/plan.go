@@ -67,7 +67,8 @@ func (*rateKind) inherit(b entry, c conversion, t Take, now moment) conversion {
 	if c.after.flow(l, now.mono); l.burst > from.burst {
 		c.after = x.within(l, c.after)
 	}
-	if own := (excess{from, b.level.lacks(from, now)}); own.in(l) > max(x.in(l), l.capacity()) {
+	clipped := l.scale(from.capacity()-c.before.units, from) > l.capacity()
+	if own := (excess{from, b.level.lacks(from, now)}); clipped && own.in(l) > x.in(l) {
 		x = own
 	}
 	if x.in(l) <= l.capacity()-max(c.after.units, 0) {
