@@ -233,6 +233,8 @@ func state(p port) {
 	}
 	p.valid(200, "GET /v1/keys/api?key=vip", "")
 	p.valid(404, "GET /v1/keys/nobody?key=ann", "")
+	p.valid(200, "GET /v1/usage/daily?period=current", "")
+	p.valid(400, "GET /v1/usage/daily?period=previous", "")
 	p.valid(404, "GET /v1/top?limit=nobody", "")
 	p.invalid(400, "GET /v1/top", "")
 	for _, path := range []string{"/v1/overview", "/v1/members", "/v1/ring", "/v1/keyring", "/rlconfig"} {

@@ -485,6 +485,23 @@ paths:
         "200": *keyState
         "503": {$ref: "#/components/responses/Unavailable"}
 
+  /v1/usage/{name}:
+    servers: *admin
+    parameters: [{$ref: "#/components/parameters/Name"}]
+    get:
+      <<: *adminOperation
+      operationId: listUsage
+      summary: List what each key has used of a quota
+      description: Returns one page. Repeat the request with `next_cursor`, at any node, until that is empty.
+      parameters:
+        - {name: period, in: query, description: "`previous` requires `keep_usage`.", schema: {type: string, enum: [current, previous], default: current}}
+        - {name: cursor, in: query, allowEmptyValue: true, description: The `next_cursor` of the page before., schema: {type: string}}
+      responses:
+        <<: *lookupErrors
+        "200":
+          description: A page, which may be empty and still be followed by another.
+          content: {application/json: {schema: {$ref: "#/components/schemas/UsagePage"}}}
+
   /v1/top:
     servers: *admin
     get:
@@ -1261,6 +1278,31 @@ components:
         cores: {type: number, format: double, description: CPU cores in use.}
         without_zone_copy: {type: integer, description: Number of its partitions without a complete replica in another zone. Absent if 0.}
         below_min_nodes: *below
+    UsagePage:
+      type: object
+      required: [usage, next_cursor, complete]
+      properties:
+        usage: {type: array, description: Keys without usage are left out., items: {$ref: "#/components/schemas/KeyUsage"}}
+        next_cursor: {type: string, description: Empty on the last page.}
+        complete: {type: boolean, description: False if this page or an earlier one lacks something.}
+        incomplete: {type: array, description: Why `complete` is false., items: {$ref: "#/components/schemas/UsageGap"}}
+        progress: {type: number, description: "The part that is done, from 0 to 1. Absent on the last page and in Redis mode."}
+    KeyUsage:
+      type: object
+      required: [key, used, period_start, period_end]
+      properties:
+        key: {type: string, description: "The key, or its digest if the limit is secret."}
+        used: {type: integer, format: int64, description: "Tokens, overage included."}
+        period_start: {type: string, format: date-time}
+        period_end: {type: string, format: date-time}
+    UsageGap:
+      type: object
+      required: [reason, message]
+      properties:
+        reason: {type: string, enum: [unreachable, below_min_nodes, old_version, evicted, lost, period_ended, not_kept, earlier_page]}
+        node: {type: string, description: ID of the node concerned.}
+        partitions: {type: integer, description: How many partitions of this page were not read.}
+        message: {type: string}
     CheckHistory:
       type: object
       description: Checks per step. A series is null if there were no checks. A check of several limits counts under each, and once in the total.
