@@ -35,8 +35,7 @@ func TestDecisions(t *testing.T) {
 
 // Quotas and places need a clock that goes on: what is stored for them has the time in it.
 func TestDecisionsOfOtherKinds(t *testing.T) {
-	rs := redistest.Start(t)
-	s := newStore(t, rs.URL())
+	s, clock := newStoreWithClock(t, redistest.Start(t))
 	for n, c := range decisions.Kinds() {
 		t.Run(c.Name, func(t *testing.T) {
 			now := decisions.Start
@@ -46,7 +45,7 @@ func TestDecisionsOfOtherKinds(t *testing.T) {
 					t.Fatalf("step %d: %v", i, err)
 				}
 				now = now.Add(step.After)
-				setClock(t, s, now)
+				clock.set(now)
 				if got := mustTake(t, s, take); got != step.Want {
 					t.Fatalf("step %d: got %+v, want %+v", i, got, step.Want)
 				}

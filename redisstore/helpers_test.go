@@ -79,12 +79,7 @@ func wantDecided(tb testing.TB, s *Store, t bucket.Take) {
 // Redis's own, so that keys do not expire meanwhile.
 func freeze(tb testing.TB, s *Store) {
 	tb.Helper()
-	setClock(tb, s, time.Now().Add(time.Hour).Truncate(time.Second).Add(123456*time.Microsecond))
-}
-
-// setClock stops the clock that the script reads at a time.
-func setClock(tb testing.TB, s *Store, at time.Time) {
-	tb.Helper()
+	at := time.Now().Add(time.Hour).Truncate(time.Second).Add(123456 * time.Microsecond)
 	const clock = "redis.call('TIME')"
 	if strings.Count(source, clock) != 1 {
 		tb.Fatalf("the script does not read %s once", clock)

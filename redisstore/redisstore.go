@@ -45,6 +45,9 @@
 // bytes; take.lua names the fields. The empty braces make Redis Cluster hash the whole key, so a client
 // cannot choose its slot with braces of its own. Two deployments of Tokenring must not share a database.
 //
+// Plans and billing add fields to the same hash, and keep it for longer. Limits without them get neither. [Store.Usage]
+// finds the keys of a quota with SCAN, over a connection of its own.
+//
 // # Units
 //
 // The script counts tokens in units as package bucket does, but with microseconds. Take a rate of n tokens in
@@ -54,7 +57,7 @@
 // whole microseconds. When a bucket gets a new version of its limit, its deficit may be rounded up by what
 // comes back in less than a microsecond.
 //
-// A full bucket is not stored. The key of a bucket expires when the bucket is full again, rounded up to a
+// A full bucket is not stored, unless it remembers a plan or a period. The key of a bucket expires when the bucket is full again, rounded up to a
 // millisecond. If it never refills, the key expires after a time without checks. Redis's clock is a wall
 // clock. If it is set back, buckets do not refill until it has caught up; if it is set forward, they refill
 // too early. Redis 5 is the oldest version that works.
@@ -228,7 +231,7 @@ func (s *Store) prepare(j *job, t *bucket.Take) (*server, error) {
 		return nil, err
 	}
 	if t.Limit.IsQuota() {
-		j.quota, j.period = new(*t), t.Limit.PeriodAt(now)
+		j.quota, j.period = new(*t), periodAt(t.Limit, now)
 	}
 	return s.router.server(j.call.ctx, j.key)
 }
@@ -262,12 +265,12 @@ type job struct {
 	call   *call
 	index  int // of the check in the call
 	key    string
-	args   []any           // arguments of the script
-	quota  *bucket.Take    // the check itself if its limit is a quota: see retime
-	period bucket.PeriodID // of a quota, as in args
-	repeat bool            // see Take.Repeat
-	asking bool            // sent with ASKING, to a cluster node that is still importing the slot
-	hops   int             // how many redirections it has followed
+	args   []any        // arguments of the script
+	quota  *bucket.Take // the check itself if its limit is a quota: see retime
+	period period       // of a quota, as in args
+	repeat bool         // see Take.Repeat
+	asking bool         // sent with ASKING, to a cluster node that is still importing the slot
+	hops   int          // how many redirections it has followed
 }
 
 // finish answers the check. It is called once for each job.
@@ -285,7 +288,7 @@ func (j *job) finish(o bucket.Outcome) {
 
 // retime prepares a check of a quota for another time than the one that it was sent with.
 func (j *job) retime(now time.Time) {
-	j.period = j.quota.Limit.PeriodAt(now)
+	j.period = periodAt(j.quota.Limit, now)
 	j.args, _ = scriptArgs(j.quota, 0, now) // there was no error the first time
 	j.quota = nil                           // so that it is sent again only once
 }

@@ -96,18 +96,20 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		charge = 1
 	}
 	version := fmt.Sprintf("%020d", t.Version)
-	cost := t.Cost
-	if t.Misses(t.Limit, now) {
+	cost, billed := t.Cost, t.Limit.Billing() != bucket.Billing{}
+	if !billed && t.Misses(t.Limit, now) { // with billing, only the script knows the bucket's period
 		cost = 0
 	}
 	args := []any{n, d, t.Limit.Burst(), version, cost, charge, idle}
-	more := t.Since != 0 || t.ID.Seq != 0
-	if !t.Replace && t.Limit.Kind() == "" && !more {
+	more := t.Since != 0 || t.ID.Seq != 0 || billed
+	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
 		return args, nil
 	}
 	replace := 0
 	if t.Replace {
 		replace = 1
+	} else if t.Planned {
+		replace = 2
 	}
 	args = append(args, replace)
 	switch {
@@ -119,7 +121,7 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		args = append(args, "concurrent", t.Limit.FillTime().Microseconds(), lease)
 	case t.Limit.IsQuota():
 		begin, end := t.Limit.Period(now)
-		args = append(args, "quota", begin.UnixMicro(), min(end.UnixMicro(), maxTime))
+		args = append(args, "quota", micros(begin), micros(end))
 	case more:
 		args = append(args, "", "", "")
 	}
@@ -127,8 +129,14 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		id, age := idArgs(t)
 		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
 	}
+	if billed {
+		args = appendBilling(args, t, now)
+	}
 	return args, nil
 }
+
+// micros returns a time as the script counts it.
+func micros(t time.Time) int64 { return min(t.UnixMicro(), maxTime) }
 
 func idArgs(t *bucket.Take) (id, age string) {
 	if t.ID.Seq != 0 {
@@ -149,9 +157,9 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome) {
 	if ok && len(values) == 0 && j.repeat {
 		return bucket.Outcome{Err: errForgotten}
 	}
-	if j.period != 0 && len(values) == 6 {
+	if j.period.id != 0 && (len(values) == 6 || len(values) == 8) {
 		used, _ := values[5].(int64)
-		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period}
+		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period.actual(values[6:])}
 		reply.SetVal(values[:5])
 	}
 	o.Decision, o.Err = decision(reply)

@@ -2,35 +2,61 @@ package redisstore
 
 import (
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
 
 // quotaFields are the fields of a quota's hash that parseQuota reads. take.lua explains them.
-var quotaFields = []string{"burst", "level", "end"}
+var quotaFields = []string{"burst", "level", "end", "period", "previous"}
 
-// A storedQuota is the bucket of a quota as it was last written.
-type storedQuota struct{ last bucket.KeyUsage }
+// A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, it has only
+// the usage and the end of last.
+type storedQuota struct {
+	last     bucket.KeyUsage // the period of the last write, which may have ended
+	next     int64           // end of the period after that
+	previous bucket.KeyUsage // the last period with usage before it
+}
 
 // parseQuota reads the values of quotaFields. A missing one counts as 0.
 func parseQuota(values []any) (b storedQuota) {
 	if len(values) != len(quotaFields) {
 		return b
 	}
-	number := func(i int) int64 {
-		text, _ := values[i].(string)
-		n, _ := strconv.ParseInt(text, 10, 64)
-		return n
+	const micro = int64(time.Microsecond)
+	b.last = bucket.KeyUsage{Used: numbers(values[0])[0] - numbers(values[1])[0], End: numbers(values[2])[0] * micro}
+	if period, previous := numbers(values[3]), numbers(values[4]); period[1]*micro == b.last.End {
+		b.last.Begin, b.next = period[0]*micro, period[2]*micro
+		b.previous = bucket.KeyUsage{Begin: previous[0] * micro, End: previous[1] * micro, Used: previous[2]}
 	}
-	b.last = bucket.KeyUsage{Used: number(0) - number(1), End: number(2) * int64(time.Microsecond)}
 	return b
 }
 
+// numbers returns the first numbers of a field, which has a space between them.
+func numbers(field any) (all [3]int64) {
+	rest, _ := field.(string)
+	for i := 0; i < len(all) && rest != ""; i++ {
+		var word string
+		word, rest, _ = strings.Cut(rest, " ")
+		all[i], _ = strconv.ParseInt(word, 10, 64) // the script has written it
+	}
+	return all
+}
+
 // usage returns the row that a query finds at a time, without its key. Used is 0 if there is none.
-func (b storedQuota) usage(q bucket.UsageQuery, now time.Time) bucket.KeyUsage {
-	if q.Previous || b.last.End <= now.UnixNano() {
+func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsage) {
+	now := at.UnixNano()
+	switch open := now < b.last.End; {
+	case open && !q.Previous:
+		return b.last
+	case open && b.last.Begin <= b.previous.End:
+		row = b.previous
+	case !open && q.Previous && now < b.next:
+		row = b.last
+	}
+	if now-row.End >= int64(q.Keep) {
 		return bucket.KeyUsage{}
 	}
-	return b.last
+	return row
 }

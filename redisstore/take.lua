@@ -9,17 +9,18 @@
 --         cost     tokens: 0 looks, below 0 gives back
 --         charge   1 to take the tokens whether the bucket has them or not
 --         idle     milliseconds without checks after which a bucket that never refills expires
---         replace  1 if the limit replaces that of the bucket, whatever its version
+--         replace  1 if the limit replaces that of the bucket, whatever its version; 2 if it is planned:
+--                  see Take.Planned
 --         kind     empty for a rate; see quota and places below, which have two more
 --         since    microseconds of the limit's last edit, rounded down to seconds; 0 if not known
 --         id       of an operation that must apply once, 16 characters; or empty
 --         age      if the operation is a repeat, milliseconds since its first attempt; or empty
 --         owed     microseconds for which a node has owed the operation, or 0
---         Those from replace on may be missing.
+--         Those from replace on may be missing. A quota with billing has more: see billed.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
--- reset_after, -1 standing for never. For a quota, its usage follows. It returns nothing if
--- it cannot tell whether a repeat was applied before.
+-- reset_after, -1 standing for never. For a quota, its usage follows, and with billing the begin
+-- and the end of its period. It returns nothing if it cannot tell whether a repeat was applied before.
 --
 -- Every number is an integer that a double holds exactly: burst * d is at most 2^51, so
 -- that a level, a debt and what is between them stay far below 2^53.
@@ -27,7 +28,7 @@
 local n, d, burst = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local version, cost = ARGV[4], tonumber(ARGV[5])
 local charge, idle = ARGV[6] == '1', tonumber(ARGV[7])
-local replace, kind = ARGV[8] == '1', ARGV[9]
+local replace, planned, kind = ARGV[8] == '1', ARGV[8] == '2', ARGV[9]
 local since, id, age = tonumber(ARGV[12] or 0), ARGV[13] or '', tonumber(ARGV[14] or '')
 local owed, asked = tonumber(ARGV[15] or 0), cost
 local peek = cost == 0 and not charge
@@ -40,6 +41,13 @@ local function newer(a, b)
 end
 
 local function digits(number) return string.format('%.0f', number) end
+
+-- Returns the numbers in a text, which has a space between them.
+local function numbers(text)
+  local all = {}
+  for word in string.gmatch(text or '', '%S+') do all[#all + 1] = tonumber(word) end
+  return unpack(all)
+end
 
 -- The field ops of a hash has the operations that were applied lately, the oldest first: of
 -- each a space, its id, and its time in 13 digits of milliseconds. Nodes repeat an operation
@@ -75,6 +83,110 @@ local function finish(exists, changed, now, gone)
   if gone then redis.call('PEXPIREAT', KEYS[1], digits(gone)) end
 end
 
+-- Finds the period of a quota with billing, by the rules of bucket/billing.go. Its hash has three more fields:
+--   period    begin and end, and the end of the following period. An older release leaves it as it is, so it
+--             counts only if its end is that of the bucket.
+--   billing   as in ARGV, but with the day that the period began with
+--   previous  begin, end and usage of the last period with usage before this one
+-- ARGV    billing   the billing day or 0, microseconds for which an ended period is kept, and a number for
+--                   the kind of the periods; missing if the limit has no billing any more
+--         calendar  the boundary before begin and the two after end; then four in a row without a billing
+--                   day, with the present between the second and the third
+--         named     of a refund: a time in the period that it names; or missing
+--         over      1 if that period had ended before the last edit
+-- Sets burst and version to those that decide, and cost to 0 for a refund that misses the period. Returns the
+-- usage, the begin and the end of the period, and a function that stores the fields and returns when the
+-- hash expires.
+local function billed(held, now, begin, stop)
+  local hour = 3600e6
+  local shortest, longest, zoneShift = 27 * 24 * hour, 32 * 24 * hour, 22 * hour
+  local day, keep, periods = numbers(ARGV[16] or '0 0 0')
+  local before, second, third, plainBefore, plainBegin, plainStop, plainSecond = numbers(ARGV[17])
+  local more = redis.call('HMGET', KEYS[1], 'billing', 'previous')
+  local pbegin, pstop, pused = numbers(more[2])
+
+  -- The bucket as it was written. Same says that its periods differ at most in the billing day.
+  local used, at = 0, held[7] == held[4] and tonumber(held[6]) or 0
+  local oday, okeep, operiods, same = 0, 0, periods, false
+  local obegin, ostop, onext = numbers(held[10])
+  local known = held[1] and ostop == tonumber(held[4])
+  if held[1] then used, ostop = tonumber(held[1]) - tonumber(held[3]), tonumber(held[4]) end
+  if known then
+    oday, okeep, operiods = numbers(more[1])
+    if before then
+      same = operiods == periods
+    elseif oday > 0 then
+      same = stop - begin >= shortest and stop - begin < longest
+    else
+      same = obegin == begin and ostop == stop or ostop == begin and onext == stop
+    end
+  elseif before and ostop == plainStop and (at == 0 or at >= plainBegin) then
+    obegin, onext, same = plainBegin, plainSecond, true
+  elseif before and ostop == plainBegin then
+    obegin, onext, same = plainBefore, plainStop, true
+  else
+    obegin, onext, same = nil, nil, not before and ostop == stop
+  end
+
+  local follows = not held[1] or replace or newer(version, held[2])
+  if planned and not follows then
+    follows = same and (burst ~= tonumber(held[1]) or day ~= oday or keep ~= okeep) or not same and version == held[2]
+  end
+  local edit = math.max(since, at)
+  local open = used > 0 and (ostop > now or follows and not same and since > 0 and since <= now + 1e6 and since < ostop)
+  if not follows and (open or known and same and day == oday) then
+    burst, version, keep = tonumber(held[1]), held[2], okeep
+  end
+
+  -- Reports whether the previous period is a month of another billing day that ends between two boundaries.
+  local function overlaps(from, to)
+    return day > 0 and pstop and pstop - pbegin >= shortest and pstop - from > zoneShift and pstop < to
+  end
+  if open and (same or not follows) then
+    day = follows and day > 0 and math.max(oday, 1) or oday
+    begin, stop, second, periods = obegin or begin, ostop, onext, operiods
+  else
+    if not open or edit > 0 and edit < begin then
+      if open and before and edit >= before then
+        pbegin, pstop, pused = before, begin, used -- an edit has carried the usage into that period
+      elseif not open and used > 0 and obegin then
+        pbegin, pstop, pused = obegin, ostop, used
+      end
+      used = 0
+    end
+    if used == 0 and overlaps(begin, stop) then before, begin, stop, second = begin, stop, second, third end
+    if overlaps(before, begin) and pstop > begin - longest then begin = pstop end
+  end
+
+  local named = tonumber(ARGV[18] or '')
+  if named and since > named and since >= begin and since < stop then
+    if ARGV[19] == '1' then cost = 0 end
+  elseif named and (named < begin or named >= stop) then
+    cost = 0
+  end
+
+  local function store(spent)
+    local gone = spent and stop or 0
+    if day > 0 then gone = math.max(gone, (spent and stop or pstop or 0) + longest) end
+    if keep > 0 and spent then
+      gone = math.max(gone, math.min(stop + keep, second))
+    elseif keep > 0 and pstop and begin <= pstop then
+      gone = math.max(gone, math.min(pstop + keep, stop))
+    end
+    if gone <= now then return nil end
+    if day == 0 and keep == 0 then
+      redis.call('HDEL', KEYS[1], 'period', 'billing')
+    else
+      local three = '%.0f %.0f %.0f'
+      redis.call('HSET', KEYS[1], 'period', three:format(begin, stop, second), 'billing', three:format(day, keep, periods))
+      local previous = pstop and three:format(pbegin, pstop, pused)
+      if previous and previous ~= more[2] then redis.call('HSET', KEYS[1], 'previous', previous) end
+    end
+    return math.ceil(gone / 1000)
+  end
+  return used, begin, stop, store
+end
+
 -- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
 -- and the time when the period ends. The field at is the time of the last write, in the period
 -- that ends at the field of. The field credit has the tokens by which refunds exceeded the usage,
@@ -85,15 +197,22 @@ end
 local function quota(now)
   local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
   if now < begin or now >= stop then return {now} end
-  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited')
+  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
+    'period')
   if not recall(held[5], now) then return {} end
-  local level = burst
-  if held[1] and tonumber(held[4]) > now then
+  local level, store = burst, nil
+  if ARGV[16] or held[10] then
+    local used
+    used, begin, stop, store = billed(held, now, begin, stop)
+    level = burst - used
+  elseif held[1] and tonumber(held[4]) > now then
     local used = tonumber(held[1]) - tonumber(held[3])
     local at = held[7] == held[4] and tonumber(held[6])
-    if not replace and not newer(version, held[2]) then
+    local same = tonumber(held[4]) == stop
+    local plan = planned and (same and burst ~= tonumber(held[1]) or version == held[2])
+    if not replace and not plan and not newer(version, held[2]) then
       burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
-    elseif (at or since > 0 and tonumber(held[4]) ~= stop) and math.max(since, at or 0) < begin then
+    elseif (at or since > 0 and not same) and math.max(since, at or 0) < begin then
       used = 0 -- the period was edited, and that of the edit is over
     end
     level = burst - used
@@ -122,16 +241,21 @@ local function quota(now)
   end
   if not peek then
     local gone
-    if level < burst then
+    if store then
+      gone = store(level < burst)
+    elseif level < burst then
+      gone = math.ceil(stop / 1000)
+    end
+    if gone then
       redis.call('HSET', KEYS[1], 'burst', digits(burst), 'version', version, 'level', digits(level), 'end', digits(stop),
         'at', digits(now), 'of', digits(stop))
-      gone = math.ceil(stop / 1000)
     end
     finish(held[1], charge or allowed == 1, now, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then
       redis.call('HSET', KEYS[1], 'credit', digits(credit), 'credited', digits(credited))
     end
   end
+  if store then return {allowed, burst, math.max(level, 0), retry, reset, burst - level, begin, stop} end
   return {allowed, burst, math.max(level, 0), retry, reset, burst - level}
 end
 
@@ -147,8 +271,11 @@ local function places(now)
   local limit = version .. ' ' .. digits(burst) .. ' ' .. digits(hold)
   if taken > 0 and not replace then
     local oversion, oburst, ohold = known:match('^(%d+) (%d+) (%d+)$')
-    if not newer(version, oversion) then
+    local plan = planned and (hold == tonumber(ohold) and burst ~= tonumber(oburst) or version == oversion)
+    if not plan and not newer(version, oversion) then
       limit, burst, hold = known, tonumber(oburst), tonumber(ohold)
+    elseif planned and lease == '' then
+      limit = known -- a peek does not change the plan
     end
   end
   taken = math.max(taken, 0)
@@ -196,26 +323,40 @@ local function wait(units)
   return math.ceil(units / n)
 end
 
--- Converts a deficit from units of the old limit (od in a token) into those of this one
--- (d in a token), rounded up and at most the capacity. Whole tokens are simple. The rest
--- is converted bit by bit, since a product of two such numbers would not be exact.
-local function convert(deficit, od)
-  local tokens = math.floor(deficit / od)
-  local rest = deficit - tokens * od
-  if tokens >= burst then return burst * d end
-  local quotient, remainder, bits, bit = 0, 0, d, 2 ^ 51
-  while bit >= 1 do
+-- Converts units of one limit (from in a token) into whole tokens, and a rest in units of another (to in a
+-- token), rounded up. The rest is converted bit by bit, since a product of two such numbers would not be exact.
+local function split(units, from, to)
+  local tokens = math.floor(units / from)
+  local rest = units - tokens * from
+  if from == to then return tokens, rest end
+  local quotient, remainder, bits, bit = 0, 0, to, 2 ^ 51
+  while rest > 0 and bit >= 1 do
     quotient, remainder = quotient * 2, remainder * 2
     if bits >= bit then
       bits, remainder = bits - bit, remainder + rest
     end
-    while remainder >= od do
-      quotient, remainder = quotient + 1, remainder - od
+    while remainder >= from do
+      quotient, remainder = quotient + 1, remainder - from
     end
     bit = bit / 2
   end
   if remainder > 0 then quotient = quotient + 1 end
-  return tokens * d + quotient
+  if quotient == to then return tokens + 1, 0 end
+  return tokens, quotient
+end
+
+-- Converts a deficit into units of another limit, rounded up and at most so many tokens.
+local function convert(deficit, from, to, tokensAtMost)
+  local tokens, rest = split(deficit, from, to)
+  if tokens >= tokensAtMost then return tokensAtMost * to end
+  return tokens * to + rest
+end
+
+-- Returns what is left of a deficit after a time at a rate. It divides before it multiplies, so that no
+-- product is too large.
+local function drained(deficit, rate, elapsed)
+  if rate > 0 and elapsed >= math.ceil(deficit / rate) then return 0 end
+  return deficit - rate * elapsed
 end
 
 local time = redis.call('TIME')
@@ -223,34 +364,59 @@ local now = time[1] * 1000000 + time[2]
 if kind == 'quota' then return quota(now) end
 if kind == 'concurrent' then return places(now) end
 
-local held = redis.call('HMGET', KEYS[1], 'n', 'd', 'burst', 'version', 'level', 'at', 'ops')
+local held = redis.call('HMGET', KEYS[1], 'n', 'd', 'burst', 'version', 'level', 'at', 'ops', 'excess')
 if not recall(held[7], now) then return {} end
 local level = burst * d
 -- The limit that the bucket keeps, if that is not the one of the check: its burst, d and capacity.
 local kept
 -- A peek does not give the bucket another limit.
 local preview
+-- The field excess has the level of a plan whose usage did not fit into the burst of the present one: n, d,
+-- burst, deficit, and the time of that. See bucket/plan.go. One that never refills is kept for 31 days.
+local excess, longestExcess = nil, 31 * 86400e6
 if held[1] then
   local on, od, oburst = tonumber(held[1]), tonumber(held[2]), tonumber(held[3])
-  local units, at = tonumber(held[5]), tonumber(held[6])
+  local lacked, at = oburst * od - tonumber(held[5]), tonumber(held[6])
   now = math.max(now, at) -- a clock that went back changes nothing
-  local missing = oburst * od - units
-  -- It divides before it multiplies, so that no product is too large. A bucket that is
-  -- full by now counts as a new one, with the limit of this check.
-  if on == 0 or now - at < math.ceil(missing / on) then
-    missing = missing - on * (now - at)
+  local missing = drained(lacked, on, now - at)
+  if held[8] then
+    local xn, xd, xburst, deficit, xat = numbers(held[8])
+    deficit = drained(deficit, xn, math.max(now - xat, 0))
+    if deficit > 0 and (xn > 0 or now - xat <= longestExcess) then
+      excess = {n = xn, d = xd, burst = xburst, deficit = deficit, at = xat}
+    end
+  end
+  -- A bucket that is full by now counts as a new one, with the limit of this check.
+  if missing > 0 or excess then
+    local differs = n ~= on or d ~= od or burst ~= oburst
     if replace and n == 1000 and on == 1000 then
       -- A unit is a nanosecond, and the time until the bucket is full stays. It keeps the limit with the largest
       -- capacity, or it would forget what was used beyond a smaller one.
       if oburst * od > burst * d then kept = {oburst, od, oburst * od} end
-    elseif replace or newer(version, held[4]) then
-      if n ~= on or d ~= od or burst ~= oburst then
-        -- The old rate refills until the edit, and the new one from then on.
-        local edit = now
-        if since > 0 and since <= now + 1e6 then
+    elseif replace or planned and differs or newer(version, held[4]) then
+      preview = planned and peek
+      if differs then
+        -- The old rate refills until the edit, and the new one from then on. A plan changes now, unless the
+        -- bucket has not seen the edit yet.
+        local edit, own = now, missing
+        if since > 0 and since <= now + 1e6 and not (planned and since + 1e6 < at) then
           edit, preview = math.min(math.max(since + 1e6, at), now), peek
         end
-        missing = math.max(convert(missing + on * (now - edit), od) - n * (now - edit), 0)
+        missing = math.max(convert(drained(lacked, on, edit - at), od, d, burst) - n * (now - edit), 0)
+        if planned then
+          local function exceeds(a, aRest, b, bRest) return a > b or a == b and aRest > bRest end
+          local tokens, rest = 0, 0
+          if excess then
+            tokens, rest = split(excess.deficit, excess.d, d)
+            if burst > oburst then missing = math.max(missing, convert(excess.deficit, excess.d, d, burst)) end
+          end
+          local ownTokens, ownRest = split(own, od, d)
+          if exceeds(ownTokens, ownRest, tokens, rest) and exceeds(ownTokens, ownRest, burst, 0) then
+            excess, tokens, rest = {n = on, d = od, burst = oburst, deficit = own}, ownTokens, ownRest
+          end
+          if not exceeds(tokens, rest, split(missing, d, d)) then excess = nil end
+          if excess then excess.at = now end
+        end
       end
     else
       n, d, burst, version = on, od, oburst, held[4]
@@ -258,7 +424,7 @@ if held[1] then
     level = burst * d - missing
   end
 end
-local capacity = burst * d
+local capacity, before = burst * d, level
 
 local allowed, retry = 1, 0
 if charge then
@@ -289,10 +455,32 @@ local remaining, reset = 0, wait(capacity - level)
 if level > 0 then remaining = math.floor(level / d) end
 
 if preview then return {allowed, burst, remaining, retry, reset} end
+if excess and (cost < 0 or level < before) then -- the larger plan counts the operation too
+  if cost < 0 then
+    excess.deficit = math.max(excess.deficit + cost * excess.d, 0)
+  else
+    local taken = convert(before - level, d, excess.d, excess.burst)
+    excess.deficit = math.max(excess.deficit, math.min(excess.deficit + taken, excess.burst * excess.d))
+  end
+  excess.at = now
+  if excess.deficit == 0 then excess = nil end
+end
+
 local gone
 if level < capacity then
   gone = math.ceil(now / 1000) + idle
   if reset >= 0 then gone = math.ceil((now + reset) / 1000) end
+end
+if excess then
+  local ends = excess.at + longestExcess
+  if excess.n > 0 then excess.at, ends = now, now + math.ceil(excess.deficit / excess.n) end
+  if reset >= 0 then gone = math.max(gone or 0, math.ceil(ends / 1000)) end
+  redis.call('HSET', KEYS[1], 'excess',
+    string.format('%.0f %.0f %.0f %.0f %.0f', excess.n, excess.d, excess.burst, excess.deficit, excess.at))
+elseif held[8] then
+  redis.call('HDEL', KEYS[1], 'excess')
+end
+if gone then
   redis.call('HSET', KEYS[1], 'n', digits(n), 'd', digits(d), 'burst', digits(burst),
     'version', version, 'level', digits(level), 'at', digits(now))
   if kept then

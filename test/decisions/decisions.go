@@ -33,6 +33,10 @@ type Step struct {
 	Edited time.Duration // after Start, when Rule was made; 0 if that is not known
 	Period time.Duration // after Start, a time in the period that a refund names; 0 for none
 	Named  string        // kind of the quota that had this period, if that is not Kind
+	Until  time.Duration // after Start, the end of a period with a billing day; Period is its begin then
+
+	Planned bool
+	Billing bucket.Billing
 }
 
 // A Rule is a limit: a bucket holds up to Burst tokens, and gets Tokens of them back every Per.
@@ -45,8 +49,13 @@ type Rule struct {
 // Take returns the step's check of a bucket.
 func (s Step) Take(name, key string) (bucket.Take, error) {
 	l, err := bucket.LimitOf(s.Kind, s.Rule.Tokens, s.Rule.Per, s.Rule.Burst)
+	if err == nil {
+		l, err = l.WithBilling(s.Billing)
+	}
 	var period bucket.PeriodID
-	if s.Period != 0 && err == nil {
+	if s.Until != 0 {
+		period = bucket.PeriodOf(Start.Add(s.Period), Start.Add(s.Until))
+	} else if s.Period != 0 && err == nil {
 		var named bucket.Limit
 		if named, err = bucket.LimitOf(cmp.Or(s.Named, s.Kind), 0, 0, 1); err == nil {
 			period = named.PeriodAt(Start.Add(s.Period))
@@ -54,7 +63,7 @@ func (s Step) Take(name, key string) (bucket.Take, error) {
 	}
 	return bucket.Take{
 		Name: name, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
-		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: period,
+		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: period, Planned: s.Planned,
 	}, err
 }
 

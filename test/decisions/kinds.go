@@ -8,7 +8,8 @@ import (
 // Kinds returns the part of the table for quotas and concurrent limits. Its cases begin at Start, since periods
 // depend on the date.
 func Kinds() []Case {
-	return slices.Concat(quotas(), quotaEdges(), places(), replaced(), operations(), edits())
+	return slices.Concat(quotas(), quotaEdges(), places(), replaced(), operations(), edits(),
+		ratePlans(), otherPlans(), expiries(), billingDays(), billedRefunds())
 }
 
 func burst(n int64) Rule { return Rule{Burst: n} }

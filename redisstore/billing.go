@@ -1,0 +1,100 @@
+package redisstore
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// Lua has no calendar, and the period of a bucket with a billing day depends on its previous one. So each take of a quota
+// with bucket.Billing brings the boundaries around the present, from which the script chooses.
+
+// A period is the one that a take's own limit has at present. Its times are those of the script.
+type period struct {
+	id         bucket.PeriodID
+	begin, end int64
+}
+
+func periodAt(l bucket.Limit, now time.Time) period {
+	begin, end := l.Period(now)
+	return period{bucket.PeriodOf(begin, end), micros(begin), micros(end)}
+}
+
+// actual returns the id of the bucket's period, whose begin and end the script returns if they can differ from p.
+func (p period) actual(reply []any) bucket.PeriodID {
+	if len(reply) != 2 {
+		return p.id
+	}
+	begin, _ := reply[0].(int64)
+	end, _ := reply[1].(int64)
+	if begin == p.begin && end == p.end {
+		return p.id // more exact than the script's times
+	}
+	return bucket.PeriodOf(time.UnixMicro(begin), time.UnixMicro(end))
+}
+
+// appendBilling appends the arguments of billed in take.lua.
+func appendBilling(args []any, t *bucket.Take, now time.Time) []any {
+	c := calendarAt(t.Limit, now)
+	args = append(args, c.billing, c.boundaries)
+	if t.Period == 0 || t.Op() != bucket.OpRefund {
+		return args
+	}
+	over := t.Since > int64(t.Period) && t.Misses(t.Limit, time.Unix(0, t.Since))
+	return append(args, int64(t.Period)/int64(time.Microsecond), over)
+}
+
+// A calendar has two arguments of the script, and the time in which they hold.
+type calendar struct {
+	billing, boundaries string
+	from, until         time.Time
+}
+
+type calendarKey struct {
+	kind    string
+	billing bucket.Billing
+}
+
+// calendars has the last calendar for each calendarKey. To make one takes longer than all else that a take costs the node.
+var calendars sync.Map
+
+func calendarAt(l bucket.Limit, now time.Time) *calendar {
+	key := calendarKey{l.Kind(), l.Billing()}
+	if last, ok := calendars.Load(key); ok {
+		if c := last.(*calendar); !now.Before(c.from) && now.Before(c.until) {
+			return c
+		}
+	}
+	plain, _ := l.WithBilling(bucket.Billing{}) // every quota can do without
+	own, other := boundariesAround(l, now), boundariesAround(plain, now)
+	c := &calendar{
+		billing: fmt.Sprint(key.billing.AnchorDay, key.billing.Keep.Microseconds(), uint32(xxhash.Sum64String(key.kind))),
+		boundaries: fmt.Sprint(micros(own[0]), micros(own[3]), micros(own[4]),
+			micros(other[0]), micros(other[1]), micros(other[2]), micros(other[3])),
+		from: own[1], until: own[2],
+	}
+	if other[1].After(c.from) {
+		c.from = other[1]
+	}
+	if other[2].Before(c.until) {
+		c.until = other[2]
+	}
+	calendars.Store(key, c)
+	return c
+}
+
+// boundariesAround returns five boundaries of a quota's periods in a row. Now lies between the second and the third.
+func boundariesAround(l bucket.Limit, now time.Time) (b [5]time.Time) {
+	b[1], b[2] = l.Period(now)
+	b[0], _ = l.Period(b[1].Add(-1))
+	for i := 3; i < len(b); i++ {
+		if b[i] = b[i-1]; micros(b[i]) < maxTime { // or it might overflow
+			_, b[i] = l.Period(b[i])
+		}
+	}
+	return b
+}

@@ -1,0 +1,154 @@
+package redisstore
+
+import (
+	_ "embed"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/decisions"
+	"github.com/tokenring/tokenring/test/redistest"
+)
+
+// date returns a day of the year of decisions.Start.
+func date(month time.Month, day int) time.Time {
+	return time.Date(decisions.Start.Year(), month, day, 0, 0, 0, 0, time.UTC)
+}
+
+// monthly returns a take of a quota of 100 in each month.
+func monthly(t *testing.T, billing bucket.Billing, version uint64, cost int64) bucket.Take {
+	t.Helper()
+	take, err := decisions.Step{
+		Kind: "quota month UTC", Rule: decisions.Rule{Burst: 100}, Billing: billing, Planned: billing.AnchorDay != 0, Version: version, Cost: cost,
+	}.Take("api", "key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return take
+}
+
+// expectRow compares the listing of the key that monthly uses. With no usage, it expects no row.
+func expectRow(t *testing.T, s *Store, q bucket.UsageQuery, used int64, begin, end time.Time) {
+	t.Helper()
+	var want []bucket.KeyUsage
+	if used > 0 {
+		want = append(want, bucket.KeyUsage{Key: "key", Used: used, Begin: begin.UnixNano(), End: end.UnixNano()})
+	}
+	if got := report(t, s, q); !slices.Equal(got, want) {
+		t.Errorf("%+v: got %v, expected %v", q, got, want)
+	}
+}
+
+func TestPreviousPeriodIsKept(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	keep := bucket.Billing{Keep: 7 * day}
+	current, previous := bucket.UsageQuery{Name: "api"}, bucket.UsageQuery{Name: "api", Previous: true, Keep: keep.Keep}
+	jan, feb, mar := date(1, 1), date(2, 1), date(3, 1)
+	overage := monthly(t, keep, 1, 130)
+	overage.Charge = true
+	clock.set(jan)
+	mustTake(t, s, overage)
+	expectRow(t, s, current, 130, jan, feb)
+	expectRow(t, s, previous, 0, jan, feb)
+
+	clock.set(feb)
+	expectRow(t, s, current, 0, feb, mar)
+	expectRow(t, s, previous, 130, jan, feb)
+	for _, step := range []struct{ cost, used int64 }{{5, 5}, {-5, 0}, {7, 7}, {bucket.Reset, 0}} {
+		mustTake(t, s, monthly(t, keep, 1, step.cost))
+		expectRow(t, s, current, step.used, feb, mar)
+		expectRow(t, s, previous, 130, jan, feb)
+	}
+	clock.set(date(2, 8).Add(-time.Millisecond))
+	expectRow(t, s, previous, 130, jan, feb)
+	expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: day}, 0, jan, feb)
+	clock.set(date(2, 8))
+	if clock.client.Exists(t.Context(), storeKey(&overage)).Val() != 0 {
+		t.Error("the key outlives keep_usage")
+	}
+}
+
+func TestPlainLimitsGetNothingNew(t *testing.T) {
+	rs := redistest.Start(t)
+	s := newStore(t, rs.URL())
+	for _, c := range []struct {
+		limit  bucket.Limit
+		args   int
+		fields []string
+	}{
+		{limit(t, 1, time.Hour, 5), 7, []string{"at", "burst", "d", "level", "n", "version"}},
+		{century(t), 11, []string{"at", "burst", "end", "level", "of", "version"}},
+	} {
+		take := bucket.Take{Name: "api", Key: "key", Limit: c.limit, Cost: 1}
+		mustTake(t, s, take)
+		mustTake(t, s, take)
+		fields := slices.Sorted(slices.Values(rs.Client().HKeys(t.Context(), storeKey(&take)).Val()))
+		if args, _ := scriptArgs(&take, 1, time.Now()); len(args) != c.args || !slices.Equal(fields, c.fields) {
+			t.Errorf("%q: %d arguments and the fields %q", c.limit.Kind(), len(args), fields)
+		}
+	}
+}
+
+//go:embed testdata/take-e8f5857.lua
+var releasedSource string
+
+// takeAsReleased sends a take to the script of release e8f5857, and returns how many tokens remain.
+func takeAsReleased(t *testing.T, clock *testClock, take bucket.Take) int64 {
+	t.Helper()
+	args, err := scriptArgs(&take, 1, clock.now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err := decision(redis.NewScript(onTestClock+releasedSource).Run(t.Context(), clock.client, []string{storeKey(&take)}, args...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d.Remaining
+}
+
+// An upgrade, a rollback and another upgrade: each script goes on from what the other has written.
+func TestSharesBucketsWithTheReleasedScript(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	plain, billed := bucket.Billing{}, bucket.Billing{AnchorDay: 17, Keep: 30 * day}
+	free, pro := limit(t, 1, time.Hour, 5), limit(t, 1, time.Hour, 100)
+	rate := func(l bucket.Limit, planned bool, version uint64, cost int64) bucket.Take {
+		return bucket.Take{Name: "api", Key: "key", Limit: l, Planned: planned, Version: version, Cost: cost}
+	}
+	const released, current = true, false
+	for i, step := range []struct {
+		at       time.Time
+		released bool
+		take     bucket.Take
+		left     int64
+	}{
+		{date(1, 2), released, rate(free, false, 1, 2), 3},
+		{date(1, 2), current, rate(pro, true, 2, 48), 50},
+		{date(1, 2), current, rate(free, true, 2, 1), 0},
+		{date(1, 2).Add(2 * time.Hour), released, rate(free, false, 3, 0), 2},
+		{date(1, 2).Add(2 * time.Hour), current, rate(pro, true, 4, 1), 51},
+
+		{date(1, 3), released, monthly(t, plain, 1, 10), 90},
+		{date(1, 3), current, monthly(t, billed, 2, 10), 80},
+		{date(1, 20), released, monthly(t, plain, 1, 10), 70},
+		{date(1, 20), current, monthly(t, billed, 2, 10), 60},
+		{date(2, 2), current, monthly(t, billed, 2, 5), 95},   // until 17 March
+		{date(2, 3), released, monthly(t, plain, 3, 5), 90},   // until 1 March, and the field period is stale
+		{date(2, 20), current, monthly(t, billed, 4, 10), 80}, // the calendar month goes on
+	} {
+		clock.set(step.at)
+		var left int64
+		if step.released {
+			left = takeAsReleased(t, clock, step.take)
+		} else {
+			left = mustTake(t, s, step.take).Remaining
+		}
+		if left != step.left {
+			t.Fatalf("step %d: %d tokens remain, expected %d", i, left, step.left)
+		}
+	}
+	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 20, date(2, 1), date(3, 1))
+	expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: billed.Keep}, 40, date(1, 1), date(2, 1))
+}
