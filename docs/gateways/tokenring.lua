@@ -1,11 +1,12 @@
 -- http-request lua.tokenring LIMIT: checks the request against a limit. Sets txn.tokenring to
 -- allowed, denied or undecided (no node responded, or the limit is not defined), and sets one
--- variable for each rate limit header.
+-- variable for each rate limit header. Sends txn.tokenring_plan, if it is set, as X-Plan.
 -- http-response lua.tokenring-end: releases the slot of a concurrency limit, if one was acquired.
 
 local nodes = "http://127.0.0.1:8079/v1/" -- "listen tokenring" in haproxy.cfg
 
--- For limits with "identify: header:NAME". Add any other header that your limits use.
+-- For limits with "identify: header:NAME". Add any other header that your limits use, but never the
+-- one in plan_from: clients could then choose their own plan.
 local identities = {"x-api-key", "authorization"}
 
 local shown = {
@@ -22,6 +23,10 @@ core.register_action("tokenring", {"http-req"}, function(txn, limit)
             -- HAProxy accepts control characters, but nodes reject them, which would fail open.
             headers[name] = {(sent[name][0]:gsub("[\0-\8\10-\31\127]", ""))}
         end
+    end
+    local plan = txn:get_var("txn.tokenring_plan")
+    if plan and plan ~= "" then
+        headers["x-plan"] = {plan}
     end
 
     local answer = core.httpclient():get{url = nodes .. "authorize/" .. limit, headers = headers, timeout = 600}

@@ -20,7 +20,16 @@ http:
       forwardAuth:
         address: http://127.0.0.1:8079/v1/authorize/default # the limit name
         trustForwardHeader: false # ignores X-Forwarded-* headers from clients
-        authRequestHeaders: [X-Api-Key, Authorization] # for limits with "identify: header:NAME"
+        # For limits with "identify: header:NAME". Traefik forwards every header if this list is
+        # empty, and clients could then choose their own plan.
+        authRequestHeaders: [X-Api-Key, Authorization]
+    # For limits with "plan_from: header:X-Plan": uncomment this, put "customer" before "limited" in
+    # every router, and only then add X-Plan to authRequestHeaders. Traefik replaces the client's
+    # X-Plan with the one from your authentication service, or removes it if there is none.
+    #customer:
+    #  forwardAuth:
+    #    address: http://127.0.0.1:3001/ # your authentication service
+    #    authResponseHeaders: [X-Plan]
     # CORS: uncomment this and set "middlewares: [pages, limited]" above. Traefik then answers
     # preflight requests without counting them, and scripts can read the 429. Your application
     # must not handle CORS as well.

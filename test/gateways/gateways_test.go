@@ -173,16 +173,22 @@ func (s server) configure(t *testing.T, dir string, changes []map[string]string)
 			t.Fatal(err)
 		}
 		all.Write(text)
-		changed := strings.NewReplacer(pairs...).Replace(string(text))
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(changed), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, dir, filepath.Base(name), strings.NewReplacer(pairs...).Replace(string(text)))
 	}
 	for pair := range slices.Chunk(pairs, 2) {
 		if !strings.Contains(all.String(), pair[0]) {
 			t.Fatalf("the configuration of %s has no %q", s.program, pair[0])
 		}
 	}
+}
+
+func writeFile(t *testing.T, dir, name, text string) (path string) {
+	t.Helper()
+	path = filepath.Join(dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 // run runs a program in the foreground until the test ends.

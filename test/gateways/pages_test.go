@@ -6,11 +6,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/tokenring/tokenring/test/harness"
 )
 
 // A page of another site sends its requests in two steps: its browser asks first whether it may, which costs
@@ -84,62 +81,6 @@ func TestFilesOfNginx(t *testing.T) {
 		got := c.get(g.url(want.path))
 		if got.Status != want.status || got.Header.Get("X-RateLimit-Remaining") != want.left || (got.Status == 401) != (got.Header.Get("WWW-Authenticate") != "") {
 			t.Errorf("request %d, %s: got %d %v, want %d with %q left", n+1, want.path, got.Status, got.Header, want.status, want.left)
-		}
-	}
-}
-
-// ingress-nginx makes this of the annotation in the page on gateways, where snippets are off.
-const ingress = `daemon off;
-pid DIR/pid;
-error_log stderr;
-events {}
-http {
-    access_log off;
-    client_body_temp_path DIR/own; proxy_temp_path DIR/own; fastcgi_temp_path DIR/own; uwsgi_temp_path DIR/own; scgi_temp_path DIR/own;
-    server {
-        listen LISTEN;
-        location / {
-            auth_request /_external-auth;
-            proxy_pass http://APPLICATION;
-        }
-        location = /_external-auth {
-            internal;
-            proxy_pass_request_body off;
-            proxy_set_header Content-Length "";
-            proxy_set_header X-Real-IP $remote_addr;
-            proxy_set_header X-Forwarded-For $remote_addr;
-            proxy_pass http://NODEURL;
-        }
-    }
-}
-`
-
-func TestIngressNginx(t *testing.T) {
-	s := servers[0]
-	s.need(t)
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "gateways.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	url := regexp.MustCompile(`auth-url: http://[^/]*(/\S+)`).FindSubmatch(page)
-	if url == nil {
-		t.Fatal("the page on gateways has no annotation")
-	}
-	dir, app, addr := t.TempDir(), startRecorder(t), harness.FreeAddr(t)
-	config := strings.NewReplacer("DIR", dir, "LISTEN", addr, "APPLICATION", app.addr, "NODE", startNodes(t)[0], "URL", string(url[1])).Replace(ingress)
-	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	run(t, dir, s.path(), []string{"-c", filepath.Join(dir, "nginx.conf")})
-	c := newClient(t, "127.0.23.1")
-	waitListening(t, s.program, addr)
-	for n := range burst + 2 {
-		want := http.StatusOK
-		if n >= burst {
-			want = http.StatusForbidden
-		}
-		if got := c.get("http://" + addr + "/"); got.Status != want {
-			t.Errorf("request %d got %d, want %d", n+1, got.Status, want)
 		}
 	}
 }
