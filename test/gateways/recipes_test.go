@@ -22,6 +22,8 @@ var recipes = map[string]int{
 	"Limits per route and method": 1,
 	"nginx":                       3,
 	"Caddy":                       2,
+	"SaaS plans":                  6,
+	"LLM budget":                  2,
 	"Python middleware":           3,
 	"Node.js middleware":          3,
 }

@@ -1,0 +1,163 @@
+//go:build linux
+
+package gateways
+
+import (
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/test/harness"
+)
+
+// A terminal runs the commands of a recipe in one directory, against one node.
+type terminal struct {
+	node *harness.Node
+	dir  string
+}
+
+// newTerminal starts a node and applies a limits file, as the recipes say.
+func newTerminal(t *testing.T, limits string) terminal {
+	term := terminal{harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0], t.TempDir()}
+	writeFile(t, term.dir, "limits.yaml", limits)
+	term.run(t, "tokenring limits apply limits.yaml")
+	return term
+}
+
+func (term terminal) run(t *testing.T, script string) []byte {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "bash", "-euc", `tokenring() { "$BINARY" "$@"; }`+"\n"+strings.ReplaceAll(script, "127.0.0.1:8080", term.node.HTTP))
+	var stderr strings.Builder
+	cmd.Dir, cmd.Stderr = term.dir, &stderr
+	cmd.Env = append(os.Environ(), "BINARY="+harness.Binary(t), "TOKENRING_ADMIN="+term.node.Admin)
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
+	}
+	return out
+}
+
+// readCSV returns the rows of a file, by the names of its columns.
+func (term terminal) readCSV(t *testing.T, name string) (rows []map[string]string) {
+	t.Helper()
+	file, err := os.Open(filepath.Join(term.dir, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	records, err := csv.NewReader(file).ReadAll()
+	if err != nil || len(records) == 0 {
+		t.Fatalf("%s has no header: %v", name, err)
+	}
+	for _, record := range records[1:] {
+		row := map[string]string{}
+		for i, column := range records[0] {
+			row[column] = record[i]
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func TestRecipeSaaSPlans(t *testing.T) {
+	blocks := examples(t, "SaaS plans")
+	free, pro, reprice, boost, export := blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
+	// The recipe's billing day may begin during the test, so a day that is two weeks away takes its place.
+	end := time.Now().UTC().AddDate(0, 0, 14)
+	term, used := newTerminal(t, blocks[0]), int64(0)
+	check := func(command string, perSecond, monthly int64) {
+		t.Helper()
+		out := term.run(t, strings.Replace(command, `"anchor_day":17`, fmt.Sprintf(`"anchor_day":%d`, end.Day()), 1))
+		var a harness.Answer
+		used++
+		if err := json.Unmarshal(out, &a); err != nil || !a.Allowed || len(a.Results) != 2 ||
+			a.Results[0].Burst != perSecond || a.Results[1].Burst != monthly || a.Results[1].Used != used {
+			t.Fatalf("%s: %s, expected %d per second, and %d of %d used", command, out, perSecond, used, monthly)
+		}
+	}
+	check(free, 5, 1000)
+	check(pro, 100, 100_000)
+	check(free, 5, 1000)
+	check(strings.Replace(pro, `"pro"`, `"unlimited"`, 1), 1000, -1)
+	term.run(t, reprice)
+	check(pro, 100, 200_000)
+	term.run(t, boost)
+	check(pro, 100, 500_000)
+	var limit struct{ Overrides []struct{ Expires time.Time } }
+	shown := term.node.Operate("GET", "/v1/limits/monthly", "")
+	if err := json.Unmarshal([]byte(shown), &limit); err != nil || len(limit.Overrides) != 1 ||
+		time.Until(limit.Overrides[0].Expires).Round(time.Hour) != 7*24*time.Hour {
+		t.Errorf("after the boost: %s, %v, expected an override for a week", shown, err)
+	}
+
+	term.run(t, export)
+	rows := term.readCSV(t, "current.csv")
+	if len(rows) != 1 || rows[0]["key"] != "acme" || rows[0]["used"] != fmt.Sprint(used) || !strings.HasPrefix(rows[0]["period_end"], end.Format(time.DateOnly)) {
+		t.Errorf("the current period has %v, expected %d for acme until %s", rows, used, end.Format(time.DateOnly))
+	}
+	if rows := term.readCSV(t, "previous.csv"); len(rows) > 0 {
+		t.Errorf("the previous period has %v", rows)
+	}
+}
+
+// llmCalls uses the recipe with a model that reports a given number of tokens. After each call it prints the
+// outcome, the requests and tokens used, and the free slots.
+const llmCalls = `
+import budget
+from budget import OverBudget, send, within_budget
+
+def send_checked(method, path, **fields):
+    assert fields.get("cost", 0) >= 0 or fields["period"], "a refund must name its period"
+    return send(method, path, **fields)
+
+budget.send = send_checked
+
+def call(estimate, generate):
+    try:
+        outcome = within_budget("ada", estimate, generate)
+    except OverBudget as denial:
+        outcome = denial.args[0]
+    except ZeroDivisionError:
+        outcome = "failed"
+    requests, tokens, slots = send("POST", "/v1/check", key="ada", limits=["llm-requests", "llm-tokens", "llm-slots"], cost=0)["results"]
+    print(outcome, requests["burst"] - requests["remaining"], tokens["used"], slots["remaining"])
+    return outcome, estimate
+
+call(500, lambda: ("exact", 500))
+call(500, lambda: ("less", 200))
+call(500, lambda: ("more", 840))
+call(60, lambda: 1 / 0)
+call(99000, lambda: ("too large", 1))
+call(100, lambda: call(100, lambda: call(100, lambda: ("third", 100))))
+call(200, lambda: ("overage", 100000))
+call(1, lambda: ("exhausted", 1))
+`
+
+func TestRecipeLLMBudget(t *testing.T) {
+	server{program: "python3"}.need(t)
+	blocks := examples(t, "LLM budget")
+	// Nothing refills during the test.
+	term := newTerminal(t, strings.NewReplacer("60/m", "1/h", "/day", "/876000h").Replace(blocks[0]))
+	writeFile(t, term.dir, "budget.py", strings.NewReplacer("127.0.0.1:8080", term.node.HTTP, "timeout=2", "timeout=20").Replace(blocks[1]))
+	writeFile(t, term.dir, "calls.py", llmCalls)
+	const want = `exact 1 500 2
+less 2 700 2
+more 3 1540 2
+failed 4 1600 2
+llm-tokens 4 1600 2
+llm-slots 6 1800 0
+llm-slots 6 1800 1
+llm-slots 6 1800 2
+overage 7 101800 2
+llm-tokens 7 101800 2
+`
+	if got := string(term.run(t, "python3 calls.py 2>&1")); got != want {
+		t.Errorf("got\n%sexpected\n%s", got, want)
+	}
+}
