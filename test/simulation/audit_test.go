@@ -16,8 +16,11 @@ func (c *cluster) audit() {
 	for _, limit := range policies {
 		c.setQuota(reader, limit, quota)
 	}
-	dropped := 0
+	dropped := c.auditExport(reader)
 	for _, a := range c.ledger.accounts {
+		if a.billed() {
+			continue
+		}
 		st := c.read(reader, a)
 		for _, e := range a.entries {
 			least, most, got := e.expect(st)

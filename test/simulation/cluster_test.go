@@ -45,10 +45,16 @@ type cluster struct {
 	machines   []*machine
 	processes  []*process // ended ones too
 	registry   *limits.Registry
-	edits      []*limits.Set // each version of the limits
+	edits      []edit
 	ledger     *ledger
 	trace      []string
 	background sync.WaitGroup
+}
+
+// An edit is one version of the limits.
+type edit struct {
+	set    *limits.Set
+	prices priceList
 }
 
 func TestUsageCountsOnce(t *testing.T) {
@@ -66,6 +72,8 @@ func TestUsageCountsOnce(t *testing.T) {
 		sum.required.Load(), sum.excused.Load(), sum.dropped.Load())
 	t.Logf("audited: %d minorities, %d resumed partitions, %d checks of the policy allow below the minimum, %d stops below it, %d lost zones",
 		sum.minorities.Load(), sum.resumed.Load(), sum.ownShare.Load(), sum.retreats.Load(), sum.zones.Load())
+	t.Logf("exported: %d operations in the previous period; %d were withdrawn, and %d keys have only half of a withdrawal; "+
+		"%d exports ran during faults", sum.previous.Load(), sum.withdrawn.Load(), sum.blurred.Load(), sum.exports.Load())
 	if *seeds == 0 && sum.excused.Load() > sum.required.Load()/2 {
 		t.Error("so many operations are excused that the audit shows little")
 	}
@@ -73,13 +81,15 @@ func TestUsageCountsOnce(t *testing.T) {
 
 func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	r := rand.New(rand.NewPCG(seed, 0))
+	time.Sleep(time.Until(periodEnd) - 5*time.Second - time.Duration(r.Int64N(int64(flagsTurmoil))))
 	c := &cluster{
 		t: t, rand: r, begin: time.Now(), replicas: min(r.IntN(5), 1), ledger: newLedger(), layout: layoutOf(seed), sum: sum,
 	}
 	c.net = &network{latency: c.upTo(8 * time.Millisecond), ports: map[string]*port{}, sides: map[string]int{}, cuts: map[link]bool{}}
-	set, err := limits.Parse([]byte(limitsFile), limits.Allow)
+	prices := priceList{policy: pick(r, policies), pro: 5_000_000, overrides: map[string]override{}}
+	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)), limits.Allow)
 	c.must(err)
-	c.registry, c.edits = limits.NewRegistry(limits.RegistryConfig{Read: set}), []*limits.Set{set}
+	c.registry, c.edits = limits.NewRegistry(limits.RegistryConfig{Read: set}), []edit{{set, prices}}
 	disks := r.IntN(5) > 0
 	for i := range 3 + r.IntN(4) {
 		m := &machine{id: fmt.Sprint("n", i)}
@@ -98,7 +108,8 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	if seed%crowdedEvery == 2 {
 		c.maxKeys = c.crowdedKeys()
 	}
-	c.logf("%d nodes, %d replicas, disks %t, latency %v", len(c.machines), c.replicas, disks, c.net.latency)
+	c.logf("%d nodes, %d replicas, disks %t, latency %v, tiers with the policy %s",
+		len(c.machines), c.replicas, disks, c.net.latency, prices.policy)
 	return c
 }
 
@@ -123,6 +134,7 @@ func (c *cluster) run() {
 		}
 		c.call()
 	}
+	c.serve(time.Until(periodEnd) + time.Second)
 	c.heal()
 	c.audit()
 	c.auditEvictions()
@@ -167,6 +179,7 @@ func (c *cluster) advance(d time.Duration) {
 		(<-c.ledger.responses)()
 	}
 	c.watchOwners()
+	c.endPeriod()
 }
 
 func (c *cluster) play(d time.Duration) {

@@ -1,8 +1,8 @@
 // Package simulation tests that usage is counted exactly once while faults overlap. It runs clusters of 3 to 6
 // nodes in one process, on the virtual clock of testing/synctest.
 //
-// A node consists of the production packages bucket, node, ownership, replication, datadir and peer, with gRPC and
-// real files. Only TCP and gossip are simulated, and the cluster has 16 partitions.
+// A node consists of the production packages bucket, node, ownership, replication, datadir, usage and peer, with gRPC
+// and real files. Only TCP and gossip are simulated, and the cluster has 16 partitions.
 //
 // # The ledger
 //
@@ -16,6 +16,19 @@
 //   - So does every operation that a node owed, up to the count of tokenring_unconfirmed_operations_total.
 //   - Released leases are gone, and the others run until their last renewal ends.
 //   - No node has evicted usage, although some seeds fill the fullest one to 90 % of --max-keys.
+//
+// # Plans and usage reports
+//
+// Three quotas have keep_usage: one with plans and billing days, one with the policy allow, and one in shadow mode. Their
+// period ends during the faults. Callers name plans and days, alone or in checks of several limits with a cost for each.
+// Meanwhile plans are repriced, and overrides are set, expire and are deleted.
+//
+//   - Each response has the quota of its plan, by limits no older than those of the node that was called.
+//   - The exports of the current and the previous period together meet the rules above, also beyond the quota. A confirmed
+//     operation is in the period in which it was decided, and periods follow each other a month or more apart.
+//   - A check that one limit denies counts for no other. If a fault or the end of the period has separated its take from
+//     its refund, the usage of that key is off by at most its cost.
+//   - An export during faults repeats no key, and counts nothing twice.
 //
 // # Zones and the minimum
 //

@@ -148,7 +148,12 @@ func (c *cluster) editLimit() {
 
 func (c *cluster) setQuota(at *process, limit string, tokens int64) {
 	c.must(c.registry.PutLimit("", limit, fmt.Appendf(nil, "{quota: %d/month, on_failure: %s}", tokens, limit)))
-	c.edits = append(c.edits, c.registry.Set())
+	c.publish(at, c.edits[len(c.edits)-1].prices)
+}
+
+// publish gives a process the limits of the registry, which gossip then spreads.
+func (c *cluster) publish(at *process, prices priceList) {
+	c.edits = append(c.edits, edit{c.registry.Set(), prices})
 	c.setLimits(at, len(c.edits)-1)
 }
 

@@ -21,6 +21,7 @@ type ledger struct {
 	responses chan func() // each enters one response; only the goroutine of the test touches the accounts
 	accounts  []*account
 	prepaid   map[string][]bucket.State // by key, before any refund
+	ended     bool                      // periodEnd has passed
 }
 
 // An account has the operations on one key. They do not overlap.
@@ -30,6 +31,8 @@ type account struct {
 	reset      *entry
 	emptied    bool // a fault has destroyed every copy of the prepaid tokens
 	busy       bool // the last entry has no response yet
+	joint      bool // its checks may have other limits too
+	movesDay   bool // its checks and overrides name any billing day
 }
 
 // knowledge is what a response says about the effect of an operation.
@@ -40,6 +43,7 @@ const (
 	refused   knowledge = "refused"
 	owed      knowledge = "owed"
 	unknown   knowledge = "unknown"
+	withdrawn knowledge = "withdrawn" // its limit has allowed it, and another limit of the check has not
 )
 
 // An entry is one operation.
@@ -51,9 +55,11 @@ type entry struct {
 	at       time.Time
 	known    knowledge
 	decision
-	cleared int64 // the usage that a reset saw
-	lease   *lease
-	excused bool // a fault has destroyed every copy
+	bill
+	cleared   int64 // the usage that a reset saw
+	lease     *lease
+	excused   bool // a fault has destroyed every copy
+	unsettled bool // a fault or the end of the period may have come between the take and the refund of a withdrawal
 }
 
 // A decision says how a take, a charge or a refund was answered.
@@ -72,19 +78,29 @@ type lease struct {
 type totals struct {
 	required, excused, dropped                     atomic.Int64 // operations
 	minorities, resumed, ownShare, retreats, zones atomic.Int64 // occasions for the audits of zones and the minimum
+	previous, withdrawn, blurred, exports          atomic.Int64 // see auditExport
 }
 
 // newLedger returns accounts for each limit in each partition.
 func newLedger() *ledger {
-	l := &ledger{responses: make(chan func(), len(keys()))}
-	for _, id := range keys() {
-		l.accounts = append(l.accounts, &account{limit: id.Limit, key: id.Key})
+	l := &ledger{responses: make(chan func(), 2*len(keys()))}
+	for i, id := range keys() {
+		a := &account{limit: id.Limit, key: id.Key}
+		a.joint, a.movesDay = a.billed() && i%2 == 0, a.limit == "tiers" && i%4 < 2
+		l.accounts = append(l.accounts, a)
 	}
 	return l
 }
 
+// of returns the accounts of a limit.
+func (l *ledger) of(limit string) []*account {
+	return l.accounts[slices.Index(limitNames, limit)*partitions:][:partitions]
+}
+
+var limitNames = slices.Concat(plain, billed)
+
 var keys = sync.OnceValue(func() (all []limits.ID) {
-	for _, limit := range append([]string{"refunds", "resets", "jobs"}, policies...) {
+	for _, limit := range limitNames {
 		for i, partition := 0, 0; partition < partitions; i++ {
 			if key := fmt.Sprintf("%s-%d-%d", limit, partition, i); ring.Partition(limit, key) == partition {
 				all, partition = append(all, limits.ID{Limit: limit, Key: key}), partition+1
@@ -97,7 +113,7 @@ var keys = sync.OnceValue(func() (all []limits.ID) {
 func (e *entry) String() string { return fmt.Sprintf("%s #%d", e.key, e.position) }
 
 // lasting reports whether the operation stays visible in its bucket after any later operation.
-func (e *entry) lasting() bool { return slices.Contains(policies, e.limit) }
+func (e *entry) lasting() bool { return slices.Contains(policies, e.limit) || e.billed() && !e.joint }
 
 func (e *entry) cost() int64 { return 1 << (2 * e.position) }
 
@@ -155,7 +171,7 @@ func (c *cluster) copiesAt(machines ...*machine) map[string][]bucket.State {
 	all := map[string][]bucket.State{}
 	add := func(p *datadir.Partition) {
 		for _, st := range p.Buckets {
-			all[st.Key] = append(all[st.Key], c.ledger.withPrepaid(st))
+			all[st.Key] = append(all[st.Key], withPrevious(c.ledger.withPrepaid(st)))
 		}
 	}
 	for _, m := range machines {
@@ -179,6 +195,7 @@ func (c *cluster) destroy(fault func()) (lost []*entry) {
 	fault()
 	after := c.copies()
 	for _, a := range c.ledger.accounts {
+		a.unsettle(slices.Concat(before[a.key], after[a.key]))
 		a.emptied = a.emptied || a.limit == "refunds" && !slices.ContainsFunc(after[a.key], func(st bucket.State) bool { return !st.Gone })
 		for _, e := range a.entries {
 			pending := e.known != confirmed || e.op == bucket.OpRelease

@@ -14,8 +14,10 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/replication"
+	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/peer"
 )
 
@@ -23,6 +25,7 @@ const (
 	partitions    = 16
 	snapshotEvery = 4 * time.Second
 	suspicion     = 1500 * time.Millisecond // until gossip calls a silent member dead
+	pageBytes     = 500                     // of an export: about four rows
 )
 
 // A machine outlives its processes.
@@ -48,6 +51,7 @@ type process struct {
 	buckets *bucket.Store
 	keeper  *replication.Keeper
 	node    *node.Node
+	lister  *usage.Lister
 	pool    *peer.Pool
 	server  *peer.Server
 
@@ -87,10 +91,19 @@ func (c *cluster) start(m *machine) {
 	})
 	p.pool = peer.NewPool(peer.PoolConfig{ID: m.id, Boot: p.boot, Teller: p.keeper, Dialer: p.port})
 	p.node = node.New(node.Config{
-		ID: m.id, Boot: p.boot, Store: smallStore{node.Memory(p.buckets)}, Holders: p.keeper, Peers: p.pool, Limits: c.edits[0],
+		ID: m.id, Boot: p.boot, Store: smallStore{node.Memory(p.buckets)}, Holders: p.keeper, Peers: p.pool, Limits: c.edits[0].set,
 		Clock: p.buckets.Clock(), Metrics: p.metrics,
 	})
-	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper})
+	reader := usage.NewReader(usage.ReaderConfig{
+		Buckets: p.buckets, BelowMinNodes: func() bool { return p.below.Load() != nil }, LostSince: p.keeper.LostSince,
+	})
+	source := usage.NewCluster(usage.ClusterConfig{
+		ID: m.id, Boot: p.boot, Partitions: partitions, Reader: reader, Routes: p.keeper, Peers: p.pool, PageBytes: pageBytes,
+	})
+	// An export depends on no edit of the limits.
+	first := c.edits[0].set
+	p.lister = usage.NewLister(usage.Config{Limits: func() *limits.Set { return first }, Now: time.Now, Source: source})
+	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper, Usage: reader})
 	if m.disk != nil {
 		head, err := m.disk.ReadBuckets(p.keeper.Restore)
 		c.must(err)
@@ -124,6 +137,9 @@ func (p *process) onState(s replication.State) {
 
 func (p *process) stalled() bool { return p.resumed.Load() != nil }
 func (p *process) leaving() bool { return p.cancel != nil }
+
+// serves reports whether clients can call a process, which is nil if none runs.
+func (p *process) serves() bool { return p != nil && !p.stalled() && !p.leaving() }
 
 func (p *process) stall(d time.Duration) {
 	p.resumes = time.Now().Add(d)
@@ -228,7 +244,7 @@ func (c *cluster) hears(p, other *process) bool {
 func (c *cluster) setLimits(p *process, edit int) {
 	if edit > p.limits {
 		p.limits = edit
-		p.node.SetLimits(c.edits[edit])
+		p.node.SetLimits(c.edits[edit].set)
 	}
 }
 

@@ -27,15 +27,24 @@ const (
 // policies are the quotas that are named after their failure policy.
 var policies = []string{"allow", "deny", "local"}
 
-// call starts one operation of a client.
+// plain are the limits without plans, billing days and keep_usage.
+var plain = append([]string{"refunds", "resets", "jobs"}, policies...)
+
+// call starts the next operations of clients.
 func (c *cluster) call() {
-	m, a, choice := pick(c.rand, c.machines), pick(c.rand, c.ledger.accounts), c.rand.IntN(12)
-	p := m.process
-	if p == nil || p.stalled() || p.leaving() || len(a.entries) >= digits || a.busy {
+	c.callPlain()
+	if c.rand.IntN(2) == 0 {
+		c.callBilled()
+	}
+}
+
+// callPlain starts one operation on a limit in plain.
+func (c *cluster) callPlain() {
+	p, a, choice := pick(c.rand, c.machines).process, pick(c.rand, c.ledger.of(pick(c.rand, plain))), c.rand.IntN(12)
+	if !p.serves() || !a.ready() {
 		return
 	}
-	e := &entry{account: a, position: len(a.entries), origin: p, at: time.Now(), known: unknown}
-	a.entries, a.busy = append(a.entries, e), true
+	e := a.open(p)
 	operation := (*entry).spend
 	switch {
 	case a.limit == "jobs":
@@ -57,6 +66,15 @@ func (c *cluster) call() {
 			c.auditDecision(e)
 		}
 	})
+}
+
+func (a *account) ready() bool { return len(a.entries) < digits && !a.busy }
+
+// open enters the next operation, which a client sends to a process.
+func (a *account) open(origin *process) *entry {
+	e := &entry{account: a, position: len(a.entries), origin: origin, at: time.Now(), known: unknown}
+	a.entries, a.busy = append(a.entries, e), true
+	return e
 }
 
 func (a *account) check(cost int64) node.Check {

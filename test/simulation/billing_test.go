@@ -1,0 +1,166 @@
+package simulation
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+)
+
+// A bill is what an operation on a quota in billed has besides its entry.
+type bill struct {
+	plan     string
+	day      int
+	edit     int // of the limits at its origin
+	response node.Answer
+}
+
+func (a *account) billed() bool { return slices.Contains(billed, a.limit) }
+
+// callBilled starts a check of one or several quotas in billed. Each has the cost of its own next operation.
+func (c *cluster) callBilled() {
+	p := pick(c.rand, c.machines).process
+	if !p.serves() {
+		return
+	}
+	if c.rand.IntN(12) == 0 {
+		c.editPlans(p)
+	}
+	if c.rand.IntN(100) == 0 {
+		c.exportDuringFaults()
+	}
+	accounts := c.anyBilled()
+	plan, day := pick(c.rand, []string{"", "pro", "pro", "max", "max", "max", "custom", "custom", "gold"}), 0
+	if i := slices.IndexFunc(accounts, func(a *account) bool { return a.limit == "tiers" }); i >= 0 {
+		day = c.anyDay(accounts[i])
+	}
+	op := pick(c.rand, []bucket.Op{bucket.OpTake, bucket.OpTake, bucket.OpTake, bucket.OpCharge})
+	var entries []*entry
+	var checks []node.Check
+	for i, a := range accounts {
+		e := a.open(p)
+		e.op, e.bill = op, bill{plan: plan, day: day, edit: p.limits}
+		check := a.check(e.cost())
+		check.Charge, check.Plan, check.AnchorDay = op == bucket.OpCharge, plan, day
+		check.Joint, check.Itemized = i < len(accounts)-1, len(accounts) > 1
+		entries, checks = append(entries, e), append(checks, check)
+	}
+	if len(checks) == 0 {
+		return
+	}
+	p.calls.Add(1)
+	c.background.Go(func() {
+		defer p.calls.Done()
+		answers, answered := p.check(checks...), time.Now()
+		c.ledger.responses <- func() {
+			for i, e := range entries {
+				e.response, e.answered, e.busy = answers[i], answered, false
+				e.conclude(node.Verdict(answers).Allowed)
+				c.auditVerdict(e)
+				c.auditDecision(e)
+			}
+		}
+	})
+}
+
+// anyBilled returns the accounts for one check, or none.
+func (c *cluster) anyBilled() (accounts []*account) {
+	for _, i := range c.rand.Perm(len(billed)) {
+		a := pick(c.rand, c.ledger.of(billed[i]))
+		if a.ready() && (len(accounts) == 0 || a.joint) {
+			accounts = append(accounts, a)
+		}
+		if len(accounts) == 0 || !accounts[0].joint {
+			break
+		}
+	}
+	return accounts
+}
+
+// conclude enters what the response says about an operation, given the verdict of its whole check.
+func (e *entry) conclude(allowed bool) {
+	switch a, counts := &e.response, allowed || e.op == bucket.OpCharge; {
+	case counts && a.Degraded:
+		e.known = owed
+	case counts:
+		e.known, e.owner = confirmed, a.Node
+	case a.Allowed:
+		e.known = withdrawn
+	case !a.Degraded:
+		e.known = refused
+	}
+}
+
+// auditVerdict checks that an operation was decided by its plan. Any version of the limits may count from that of its
+// origin on, since the owner may have a later one.
+func (c *cluster) auditVerdict(e *entry) {
+	a := &e.response
+	if a.Err != nil {
+		c.failf("%v: %v", e, a.Err)
+	}
+	var plans []string
+	var quotas []int64
+	for _, edit := range c.edits[e.edit:] {
+		for _, at := range []time.Time{e.at, e.answered} {
+			plan, tokens := edit.prices.quotaOf(e, at)
+			plans, quotas = append(plans, plan), append(quotas, tokens)
+		}
+	}
+	got := a.Burst
+	if a.Unlimited {
+		got = unlimited
+	}
+	switch {
+	case !slices.Contains(plans, a.Plan) || !slices.Contains(quotas, got):
+		c.failf("%v with the plan %q got the plan %q and a quota of %d, expected one of %q and %d",
+			e, e.plan, a.Plan, got, slices.Compact(plans), slices.Compact(quotas))
+	case !a.Allowed && (a.Unlimited || e.limit == "trial"):
+		c.failf("%v is denied by a limit that denies nothing: %+v", e, a)
+	case a.Degraded || e.op != bucket.OpTake:
+	case e.known == refused && a.Used+e.cost() <= got:
+		c.failf("%v is denied with %d of %d tokens used", e, a.Used, got)
+	case e.known == confirmed && (a.Used < e.cost() || a.Used > got != a.ShadowDenied):
+		c.failf("%v is allowed with %d of %d tokens used: %+v", e, a.Used, got, a)
+	}
+}
+
+// unsettle notes the operations of an account that may be between the take and the refund of a withdrawal, by these copies.
+func (a *account) unsettle(copies []bucket.State) {
+	for _, e := range a.entries {
+		pending := a.joint && e.answered.IsZero()
+		if pending || e.known == withdrawn && (e.response.Degraded || slices.ContainsFunc(copies, e.in)) {
+			e.unsettled = true
+		}
+	}
+}
+
+// endPeriod looks for withdrawals just after periodEnd, since a refund changes no period that has ended.
+func (c *cluster) endPeriod() {
+	if c.ledger.ended || time.Now().Before(periodEnd) {
+		return
+	}
+	c.ledger.ended = true
+	c.logf("the period has ended")
+	copies := c.copies()
+	for _, a := range c.ledger.accounts {
+		a.unsettle(copies[a.key])
+	}
+}
+
+// withPrevious adds the previous period of a copy to its deficit.
+func withPrevious(st bucket.State) bucket.State {
+	if st.History == "" && st.End > time.Now().UnixNano() || !slices.Contains(billed, st.Name) {
+		return st
+	}
+	s := bucket.New(bucket.Config{})
+	s.Join(0, []bucket.State{st})
+	st.Deficit = 0
+	for _, previous := range []bool{false, true} {
+		rows, _ := s.Usage(0, bucket.UsageQuery{Name: st.Name, Previous: previous, Keep: time.Hour}, nil)
+		for _, row := range rows {
+			st.Deficit += row.Used
+		}
+	}
+	return st
+}
