@@ -71,6 +71,54 @@ func TestPreviousPeriodIsKept(t *testing.T) {
 	}
 }
 
+// The version stays 0, as when nodes are restarted with another limits file.
+func TestProlongKeepsIdleKeys(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	prolong := func(billing bucket.Billing, want int) {
+		t.Helper()
+		got, err := s.Prolong(t.Context(), "api", billing, func(take *bucket.Take) {
+			current := monthly(t, billing, 0, 0)
+			take.Limit, take.Planned = current.Limit, current.Planned
+		})
+		if got != want || err != nil {
+			t.Fatalf("%+v: prolonged %d buckets, expected %d; error %v", billing, got, want, err)
+		}
+	}
+	clock.set(date(1, 5))
+	mustTake(t, s, monthly(t, bucket.Billing{}, 0, 30))
+	prolong(bucket.Billing{Keep: day}, 1)
+	prolong(bucket.Billing{Keep: day}, 0)
+	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 30, date(1, 1), date(2, 1))
+
+	clock.set(date(2, 1))
+	prolong(bucket.Billing{Keep: 7 * day}, 1)
+	clock.set(date(2, 7))
+	expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: 7 * day}, 30, date(1, 1), date(2, 1))
+
+	anchored := bucket.Billing{AnchorDay: 17, Keep: 7 * day}
+	prolong(anchored, 1)
+	clock.set(date(2, 16))
+	if d := mustTake(t, s, monthly(t, anchored, 0, 1)); d.Remaining != 99 || d.ResetAfter != date(3, 17).Sub(clock.now) {
+		t.Errorf("got %+v, expected a period until 17 March", d)
+	}
+}
+
+// A bucket that is kept from period to period must not keep its limit for ever if versions start again.
+func TestKeptBucketFollowsALowerVersionInTheNextPeriod(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	keep := bucket.Billing{Keep: 7 * day}
+	clock.set(date(1, 5))
+	mustTake(t, s, monthly(t, keep, 5, 30))
+	lower := monthly(t, keep, 0, 1)
+	lower.Limit, _ = bucket.LimitOf(lower.Limit.Kind(), 0, 0, 40)
+	lower.Limit, _ = lower.Limit.WithBilling(keep)
+	before := mustTake(t, s, lower)
+	clock.set(date(2, 2))
+	if after := mustTake(t, s, lower); before.Remaining != 69 || after.Remaining != 39 {
+		t.Errorf("got %+v in January and %+v in February", before, after)
+	}
+}
+
 func TestPlainLimitsGetNothingNew(t *testing.T) {
 	rs := redistest.Start(t)
 	s := newStore(t, rs.URL())

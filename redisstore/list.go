@@ -34,7 +34,15 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 // A key that has usage throughout the listing is in exactly one page, unless there is an error. An error that wraps
 // ErrCursor ends the listing. Any other says why it is incomplete: the rows are valid, and next leads to the rest.
 func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, most int) (rows []bucket.KeyUsage, next string, err error) {
-	p := page{query: q, prefix: keyOf("quota", q.Name, ""), most: max(most, 1), shared: s.shared, until: time.Now().Add(pageTime)}
+	return s.list(ctx, q, cursor, most, func(b storedQuota, now time.Time) bucket.KeyUsage { return b.usage(q, now) })
+}
+
+// A rowFunc returns the row of a bucket without its key. Used is 0 if the listing leaves it out.
+type rowFunc func(b storedQuota, now time.Time) bucket.KeyUsage
+
+// list is Usage for the rows that a function selects.
+func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, most int, row rowFunc) (_ []bucket.KeyUsage, next string, err error) {
+	p := page{row: row, prefix: keyOf("quota", q.Name, ""), most: max(most, 1), shared: s.shared, until: time.Now().Add(pageTime)}
 	if cursor != "" {
 		if p.at, err = parseCursor(cursor, q); err != nil {
 			return nil, "", err
@@ -60,9 +68,9 @@ func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, m
 	return p.rows, next, cmp.Or(err, moved)
 }
 
-// A page is one call of Usage.
+// A page is one call of list.
 type page struct {
-	query  bucket.UsageQuery
+	row    rowFunc
 	prefix string // of the keys in Redis
 	most   int
 	until  time.Time
@@ -194,7 +202,7 @@ func (p *page) read(ctx context.Context, a address, c *conn, keys []string) (row
 		} else if err != nil {
 			return nil, err
 		}
-		if row := parseQuota(fields).usage(p.query, now); row.Used > 0 {
+		if row := p.row(parseQuota(fields), now); row.Used > 0 {
 			row.Key = names[i]
 			rows = append(rows, row)
 		}

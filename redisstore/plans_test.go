@@ -25,6 +25,8 @@ type offer struct {
 	since   int64
 }
 
+func (o offer) planned() bool { return len(o.plans) > 1 || o.billing.AnchorDay != 0 }
+
 // A visit is a check at a time, and all that a store shows after it.
 type visit struct {
 	at   time.Time
@@ -91,14 +93,17 @@ func (c *customer) next(t *testing.T) visit {
 	}
 	o := c.offer
 	if c.IntN(10) == 0 && c.outdated.plans != nil && c.outdated.kind == o.kind && c.outdated.billing == o.billing {
-		o = c.outdated
+		// Only memory keeps a newer version beyond the end of a period, which shows if there are no plans.
+		if o.billing.Keep == 0 || c.outdated.planned() {
+			o = c.outdated
+		}
 	}
 	if o.billing.AnchorDay != 0 {
 		o.billing.AnchorDay = pick(c.Rand, o.billing.AnchorDay, o.billing.AnchorDay, 2, 29, 31, 1+c.IntN(31))
 	}
 	step := decisions.Step{
 		Kind: o.kind, Rule: pick(c.Rand, o.plans...), Billing: o.billing, Version: o.version,
-		Planned: len(o.plans) > 1 || o.billing.AnchorDay != 0,
+		Planned: o.planned(),
 	}
 	take, err := step.Take(c.name, "key")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // quotaFields are the fields of a quota's hash that parseQuota reads. take.lua explains them.
-var quotaFields = []string{"burst", "level", "end", "period", "previous"}
+var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing"}
 
 // A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, it has only
 // the usage and the end of last.
@@ -17,6 +17,7 @@ type storedQuota struct {
 	last     bucket.KeyUsage // the period of the last write, which may have ended
 	next     int64           // end of the period after that
 	previous bucket.KeyUsage // the last period with usage before it
+	billing  bucket.Billing
 }
 
 // parseQuota reads the values of quotaFields. A missing one counts as 0.
@@ -29,6 +30,8 @@ func parseQuota(values []any) (b storedQuota) {
 	if period, previous := numbers(values[3]), numbers(values[4]); period[1]*micro == b.last.End {
 		b.last.Begin, b.next = period[0]*micro, period[2]*micro
 		b.previous = bucket.KeyUsage{Begin: previous[0] * micro, End: previous[1] * micro, Used: previous[2]}
+		billing := numbers(values[5])
+		b.billing = bucket.Billing{AnchorDay: int(billing[0]), Keep: time.Duration(billing[1] * micro)}
 	}
 	return b
 }

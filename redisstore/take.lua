@@ -128,13 +128,13 @@ local function billed(held, now, begin, stop)
     obegin, onext, same = nil, nil, not before and ostop == stop
   end
 
-  local follows = not held[1] or replace or newer(version, held[2])
-  if planned and not follows then
-    follows = same and (burst ~= tonumber(held[1]) or day ~= oday or keep ~= okeep) or not same and version == held[2]
-  end
+  -- A limits file that has changed in a restart has the same version, and may have a lower one than an edit had. This
+  -- hash can live for ever, so it follows the same version, and keeps a higher one only until its period ends.
+  local follows = not held[1] or replace or not newer(held[2], version) or
+    planned and same and (burst ~= tonumber(held[1]) or day ~= oday or keep ~= okeep)
   local edit = math.max(since, at)
   local open = used > 0 and (ostop > now or follows and not same and since > 0 and since <= now + 1e6 and since < ostop)
-  if not follows and (open or known and same and day == oday) then
+  if not follows and (open or ostop > now and same and day == oday) then
     burst, version, keep = tonumber(held[1]), held[2], okeep
   end
 
@@ -402,7 +402,8 @@ if held[1] then
         if since > 0 and since <= now + 1e6 and not (planned and since + 1e6 < at) then
           edit, preview = math.min(math.max(since + 1e6, at), now), peek
         end
-        missing = math.max(convert(drained(lacked, on, edit - at), od, d, burst) - n * (now - edit), 0)
+        lacked = drained(lacked, on, edit - at)
+        missing = math.max(convert(lacked, od, d, burst) - n * (now - edit), 0)
         if planned then
           local function exceeds(a, aRest, b, bRest) return a > b or a == b and aRest > bRest end
           local tokens, rest = 0, 0
@@ -411,7 +412,7 @@ if held[1] then
             if burst > oburst then missing = math.max(missing, convert(excess.deficit, excess.d, d, burst)) end
           end
           local ownTokens, ownRest = split(own, od, d)
-          if exceeds(ownTokens, ownRest, tokens, rest) and exceeds(ownTokens, ownRest, burst, 0) then
+          if lacked > burst * od and exceeds(ownTokens, ownRest, tokens, rest) then
             excess, tokens, rest = {n = on, d = od, burst = oburst, deficit = own}, ownTokens, ownRest
           end
           if not exceeds(tokens, rest, split(missing, d, d)) then excess = nil end

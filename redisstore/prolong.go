@@ -1,0 +1,60 @@
+package redisstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// prolongBatch is how many buckets Prolong rewrites in one pipeline, for which checks may have to wait.
+const prolongBatch = 64
+
+// Prolong gives the buckets of a quota its present billing, if that keeps them for longer. A bucket adopts an edit with its
+// next take, so without this call an idle one expires as its old limit says. Current sets the present limit in a take
+// that has a name and a key, as for [bucket.Store.FollowEdits].
+//
+// It scans all keys, and returns how many buckets it has rewritten. It goes on after an error, and returns the first. Several
+// nodes may call it at once.
+func (s *Store) Prolong(ctx context.Context, name string, billing bucket.Billing, current func(*bucket.Take)) (rewritten int, first error) {
+	outdated := func(b storedQuota, _ time.Time) (row bucket.KeyUsage) {
+		if billing.Keep > b.billing.Keep || billing.AnchorDay != 0 && b.billing.AnchorDay == 0 {
+			row.Used = max(b.last.Used, b.previous.Used)
+		}
+		return row
+	}
+	for cursor, more := "", true; more && ctx.Err() == nil; more = cursor != "" {
+		rows, next, err := s.list(ctx, bucket.UsageQuery{Name: name}, cursor, 16*prolongBatch, outdated)
+		first, cursor = cmp.Or(first, err), next
+		for batch := range slices.Chunk(rows, prolongBatch) {
+			n, err := s.rewrite(ctx, name, batch, current)
+			rewritten, first = rewritten+n, cmp.Or(first, err)
+		}
+	}
+	if first = cmp.Or(first, ctx.Err()); first != nil {
+		return rewritten, fmt.Errorf("prolong the buckets of %q: %w", name, first)
+	}
+	return rewritten, nil
+}
+
+// rewrite has buckets adopt their present limit, by a charge of nothing.
+func (s *Store) rewrite(ctx context.Context, name string, rows []bucket.KeyUsage, current func(*bucket.Take)) (rewritten int, first error) {
+	takes := make([]bucket.Take, 0, len(rows))
+	for _, row := range rows {
+		t := bucket.Take{Name: name, Key: row.Key, Charge: true}
+		if current(&t); t.Limit.Billing() != (bucket.Billing{}) { // an override may be of another kind
+			takes = append(takes, t)
+		}
+	}
+	outs := make([]bucket.Outcome, len(takes))
+	s.Take(ctx, takes, outs)
+	for _, o := range outs {
+		if first = cmp.Or(first, o.Err); o.Err == nil {
+			rewritten++
+		}
+	}
+	return rewritten, first
+}
