@@ -28,7 +28,9 @@ const (
 	keyToken   = "names-any-key-0001"
 	checkToken = "only-own-address-0002"
 
-	limitsFile = "limits: [{name: rate, rate: 0, burst: 20}, {name: quota, quota: 20/876000h}, {name: slots, concurrent: 20, hold: 1h}]"
+	limitsFile = `limits: [{name: rate, rate: 0, burst: 20}, {name: quota, quota: 20/876000h}, {name: slots, concurrent: 20, hold: 1h},
+  {name: tiers, quota: 1000/876000h, plans: {pro: {quota: 5000/876000h}}, plan_from: "header:X-Plan"},
+  {name: tokens, quota: 9000/876000h}, {name: billed, quota: 1000/month, anchor_day: 1}]`
 	rulesFile  = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 20}}]"
 	tokensFile = "anonymous: %t\ntokens: [{name: a, token: " + keyToken + ", may: [key]}, {name: b, token: " + checkToken + ", may: [check]}]"
 )
@@ -86,7 +88,8 @@ type session struct {
 	http *http.Client
 	grpc *grpc.ClientConn
 
-	mayFail bool // an internal error is expected
+	mayFail bool     // an internal error is expected
+	plans   []string // values of the header X-Plan
 }
 
 func connect(t *testing.T, c caller, n *harness.Node) *session {
@@ -130,21 +133,31 @@ func (c caller) headers() http.Header {
 	return h
 }
 
+// withPlans returns a session on the same connections that sends the header X-Plan with these values.
+func (s session) withPlans(values []string) *session {
+	s.plans = values
+	for _, plan := range values {
+		s.ctx = metadata.AppendToOutgoingContext(s.ctx, "x-plan", plan)
+	}
+	return &s
+}
+
 // request sends a request to the HTTP port, and decodes a JSON response into result unless that is nil.
-func (s *session) request(method, path string, body []byte, result any) (ok bool, lease string) {
+func (s *session) request(method, path string, body []byte, result any) (ok bool, header http.Header) {
 	req, _ := http.NewRequestWithContext(s.ctx, method, "http://"+s.node.HTTP+path, bytes.NewReader(body)) // the URL is valid
 	req.Header = s.headers()
+	req.Header["X-Plan"] = s.plans
 	res, err := s.http.Do(req)
 	if err != nil {
 		s.t.Error(err)
-		return false, ""
+		return false, nil
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode >= 500 && !s.mayFail || result != nil && json.Unmarshal(text, result) != nil {
 		s.t.Errorf("%s %s: %d %s, %v", method, path, res.StatusCode, text, err)
 	}
-	return res.StatusCode == http.StatusOK, res.Header.Get("X-RateLimit-Lease")
+	return res.StatusCode == http.StatusOK, res.Header
 }
 
 // command sends a command to the RESP port.

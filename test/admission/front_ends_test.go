@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"strconv"
 	"strings"
 
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -25,6 +26,18 @@ type call = harness.Check
 type result struct {
 	allowed bool
 	lease   string
+
+	// Only of named limits.
+	burst int64
+	reset int64 // seconds
+}
+
+func resultOfJSON(a harness.Answer) result {
+	return result{a.Allowed, a.Lease, a.Burst, a.ResetAfterMS / 1000}
+}
+
+func resultOfProto(m *tokenringv1.CheckResponse) result {
+	return result{m.GetAllowed(), m.GetLease(), m.GetBurst(), m.GetResetAfterMs() / 1000}
 }
 
 // A frontEnd is one way to reach a bucket.
@@ -87,19 +100,33 @@ func overHTTP(s *session, c call) result {
 	var a harness.Answer
 	body, _ := json.Marshal(c) // cannot fail for this type
 	s.request("POST", "/v1/check", body, &a)
-	return result{a.Allowed, a.Lease}
+	return resultOfJSON(a)
 }
 
 func inHTTPBatch(s *session, c call) result {
 	var a struct{ Results [1]harness.Answer }
 	body, _ := json.Marshal(map[string][]call{"checks": {c}})
 	s.request("POST", "/v1/checks", body, &a)
-	return result{a.Results[0].Allowed, a.Results[0].Lease}
+	return resultOfJSON(a.Results[0])
 }
 
-func asGateway(s *session, c call) (r result) {
-	r.allowed, r.lease = s.request("GET", "/v1/authorize/"+c.Limit+strings.Join(c.Limits, ",")+"?key="+c.Key, nil, nil)
-	return r
+// asGateway forwards the fields of a call as a client could send them, in the query and in the body.
+func asGateway(s *session, c call) result {
+	query := url.Values{"key": {c.Key}, "plan": {c.Plan}}
+	if c.AnchorDay != 0 {
+		query.Set("anchor_day", fmt.Sprint(c.AnchorDay))
+	}
+	if c.Costs != nil {
+		query.Set("costs", strings.ReplaceAll(strings.Trim(fmt.Sprint(c.Costs), "[]"), " ", ","))
+	}
+	var body []byte
+	if c.Plan != "" || c.AnchorDay != 0 || c.Costs != nil {
+		body, _ = json.Marshal(c) // cannot fail for this type
+	}
+	allowed, header := s.request("POST", "/v1/authorize/"+c.Limit+strings.Join(c.Limits, ",")+"?"+query.Encode(), body, nil)
+	burst, _ := strconv.ParseInt(header.Get("X-RateLimit-Limit"), 10, 64) // 0 if it is refused
+	reset, _ := strconv.ParseInt(header.Get("X-RateLimit-Reset"), 10, 64)
+	return result{allowed, header.Get("X-RateLimit-Lease"), burst, reset}
 }
 
 func leaseOverHTTP(s *session, op bucket.Op, lease string) bool {
@@ -108,7 +135,10 @@ func leaseOverHTTP(s *session, op bucket.Op, lease string) bool {
 }
 
 func batchOf(c call) *tokenringv1.CheckBatchRequest {
-	m := &tokenringv1.CheckRequest{Limit: c.Limit, Limits: c.Limits, Keys: c.Keys, Cost: c.Cost, Charge: c.Charge}
+	m := &tokenringv1.CheckRequest{Limit: c.Limit, Limits: c.Limits, Keys: c.Keys, Cost: c.Cost, Costs: c.Costs, Charge: c.Charge, Plan: c.Plan}
+	if c.AnchorDay != 0 {
+		m.AnchorDay = new(int64(c.AnchorDay))
+	}
 	if c.Key != "" {
 		m.Key = &c.Key
 	}
@@ -119,7 +149,7 @@ func firstOf(m *tokenringv1.CheckBatchResponse, refusal error) result {
 	if refusal != nil {
 		return result{}
 	}
-	return result{m.Results[0].Allowed, m.Results[0].Lease}
+	return resultOfProto(m.Results[0])
 }
 
 func (s *session) service() tokenringv1.RateLimitServiceClient {
@@ -128,7 +158,7 @@ func (s *session) service() tokenringv1.RateLimitServiceClient {
 
 func overGRPC(s *session, c call) result {
 	m, _ := s.service().Check(s.ctx, batchOf(c).Checks[0]) // nil if it is refused
-	return result{m.GetAllowed(), m.GetLease()}
+	return resultOfProto(m)
 }
 
 func inGRPCBatch(s *session, c call) result {
@@ -152,8 +182,18 @@ func leaseOverGRPC(s *session, op bucket.Op, lease string) bool {
 	return s.grpc.Invoke(s.ctx, method, &tokenringv1.LeaseRequest{Lease: lease}, &tokenringv1.LeaseResponse{}) == nil
 }
 
-func overRESP(s *session, c call) result {
-	return result{allowed: strings.HasPrefix(s.command("TOKENRING.CHECK %s %s %d", c.Limit, cmp.Or(c.Key, s.addr), *c.Cost), "[0 ")}
+func overRESP(s *session, c call) (r result) {
+	options := ""
+	if c.Plan != "" {
+		options += " PLAN " + c.Plan
+	}
+	if c.AnchorDay != 0 {
+		options += fmt.Sprint(" ANCHOR_DAY ", c.AnchorDay)
+	}
+	reply := s.command("TOKENRING.CHECK %s %s %d%s", c.Limit, cmp.Or(c.Key, s.addr), *c.Cost, options)
+	_, err := fmt.Sscanf(reply, "[0 %d %d %d %d]", &r.burst, new(int64), new(int64), &r.reset)
+	r.allowed = err == nil
+	return r
 }
 
 func leaseOverRESP(s *session, op bucket.Op, lease string) bool {

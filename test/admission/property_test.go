@@ -86,13 +86,17 @@ func (q *sequence) step(s *session) {
 	} else {
 		c.Limit, c.Charge = limits[0], q.IntN(5) == 0
 	}
+	costs := []int64{*c.Cost, *c.Cost}
 	if front.name == "gateway" {
-		*c.Cost = 1
+		costs = []int64{1, 1}
+	} else if c.Limits != nil && !front.namesKeys && q.IntN(2) == 0 {
+		costs[1] = pick[int64](q, 1, 2, 0, -1, bucket.Reset)
+		c.Cost, c.Costs = nil, costs
 	}
 	r := front.check(s, c)
 	if r.allowed {
-		for _, limit := range limits {
-			q.got[limit] += max(*c.Cost, 0)
+		for i, limit := range limits {
+			q.got[limit] += max(costs[i], 0)
 		}
 	}
 	if r.lease != "" {

@@ -56,7 +56,7 @@ func (c cell) admitted() bool {
 	case c.anonymous:
 		return true
 	case c.front.name == "gateway":
-		return c.caller == unidentified // only its address is a trusted proxy
+		return c.caller.addr == unidentified.addr // the only trusted proxy
 	}
 	return c.caller.token != "" || c.front.pkg == "envoy" && c.caller == trusted
 }
@@ -115,6 +115,7 @@ func TestOperations(t *testing.T) {
 				}
 			}
 			t.Logf("%d combinations", cells)
+			t.Run("fields", func(t *testing.T) { testFields(t, anonymous, nodes) })
 		})
 	}
 }
