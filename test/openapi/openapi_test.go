@@ -26,6 +26,7 @@ const (
   - {name: daily, quota: 5/876000h}
   - {name: slots, concurrent: 1, hold: 1h}
   - {name: trial, burst: 0, shadow: true}
+  - {name: tiers, quota: 5/month, anchor_day: 1, plans: {pro: {quota: 50/month}, top: {unlimited: true}}}
   - {name: banned, burst: 0}`
 	rulesFile  = "domain: shop\ndescriptors: [{key: user, rate_limit: {name: users, unit: year, requests_per_unit: 2}}]"
 	tokensFile = `anonymous: false
@@ -153,6 +154,10 @@ func checks(p port) {
 	p.valid(429, "POST /v1/check", `{"limit":"daily","key":"ann"}`)
 	p.valid(200, "POST /v1/check", `{"limit":"daily","key":"ann","cost":-1,"period":"`+period+`"}`)
 	p.valid(200, "GET /v1/check?limit=daily&key=ann&cost=-1&period="+period, "")
+	p.valid(200, "GET /v1/check?limits=tiers,daily&key=eve&costs=2,1&plan=pro&anchor_day=17", "")
+	p.valid(200, "POST /v1/check", `{"limit":"tiers","key":"eve","plan":"top","anchor_day":17}`)
+	p.valid(429, "POST /v1/check", `{"limits":["tiers","daily"],"key":"eve","costs":[1,6],"plan":"pro"}`)
+	p.valid(200, "POST /v1/checks", `{"checks":[{"limits":["tiers","trial","slots"],"key":"eve","costs":[2,1,1],"plan":"pro"}]}`)
 	p.valid(200, "POST /v1/checks", `{"checks":[]}`)
 	p.valid(200, "POST /v1/checks", `{"checks":[{"limit":"daily"},{"limit":"banned"},{"limit":"trial"},{"limit":"nobody"},
 		{"concurrent":1,"hold":"1s"},{"quota":"1/day","timezone":"UTC","charge":true},{"rate":"1/s","burst":2},{"burst":1}]}`)
@@ -166,6 +171,9 @@ func badChecks(p port) {
 	p.invalid(400, "POST /v1/check", `{"cost":1000000001}`)
 	p.invalid(400, "POST /v1/check", `{"limt":"api"}`)
 	p.invalid(400, "POST /v1/check", `{"key":""}`)
+	p.invalid(400, "POST /v1/check", `{"limit":"tiers","anchor_day":32}`)
+	p.invalid(400, "POST /v1/check", `{"limit":"tiers","plan":"`+strings.Repeat("p", 65)+`"}`)
+	p.invalid(400, "POST /v1/check", `{"limits":["api"],"costs":[1000000001]}`)
 	p.invalid(413, "POST /v1/check", `{"key":"`+strings.Repeat("k", 65<<10)+`"}`)
 	p.invalid(415, "POST /v1/check", "limit=api", "Content-Type", "text/plain")
 	p.invalid(400, "POST /v1/checks", `{}`)
@@ -203,6 +211,12 @@ func edits(p port) {
 	p.valid(200, "PUT /v1/limits/jobs", `{"concurrent":2,"hold":"1h"}`)
 	p.valid(200, "PUT /v1/limits/free", `{"unlimited":true}`)
 	p.valid(200, "PUT /v1/limits/doubtful", `{"quota":"5/24h","timezone":"Europe/Berlin"}`)
+	p.valid(200, "PUT /v1/limits/paid", `{"quota":"5/month","plans":{"pro":{"quota":"50/month"},"top":{"unlimited":true}},
+		"plan_from":"header:X-Plan","anchor_day":1,"keep_usage":"7d","overrides":[{"key":"a","anchor_day":17}]}`)
+	p.valid(200, "PUT /v1/limits/paid/overrides?key=b", `{"plan":"pro","anchor_day":31,"expires":"2200-03-01T00:00:00Z"}`)
+	p.valid(200, "GET /v1/limits/paid", "")
+	p.valid(200, "GET /v1/keys/paid?key=c&plan=pro&anchor_day=17", "")
+	p.valid(200, "GET /v1/usage/paid?period=previous", "")
 	p.invalid(400, "PUT /v1/limits/new", `{"rat":"1/s"}`)
 	p.valid(200, "PUT /v1/limits/new/overrides?key=k", `{"rate":"20/h","burst":30}`)
 	p.valid(404, "PUT /v1/limits/nobody/overrides?key=k", `{"unlimited":true}`)
