@@ -107,7 +107,7 @@ func (s *Server) decide(
 	for _, i := range a.places {
 		res, parts := request.FirstResponse(a.checks[next:], a.answers[next:])
 		next += parts
-		fill(results[i], &res.Answer)
+		fill(results[i], res.Answer)
 		if res.Err == nil && res.Results != nil {
 			results[i].Results = resultsOf(res.Results)
 		}

@@ -31,7 +31,7 @@ var (
 // limitHeaders adds the headers that describe an answer. docs/api.md explains them. A check that was charged is not to
 // be repeated.
 func (r *reply) limitHeaders(res *request.Response, charged bool) {
-	a := &res.Answer
+	a := res.Answer
 	f := request.NewFigures(a)
 	if hasFigures(a) {
 		r.numberHeader(headerLimit, f.Burst)
@@ -65,8 +65,8 @@ func hasFigures(a *node.Answer) bool { return !a.Unlimited && !a.Degraded }
 func (r *reply) listLimits(res *request.Response) {
 	others := otherLimits(res)
 	start := len(r.values)
-	if hasFigures(&res.Answer) {
-		r.values = appendPolicy(r.values, &res.Answer)
+	if hasFigures(res.Answer) {
+		r.values = appendPolicy(r.values, res.Answer)
 	} else if len(others) == 0 {
 		return
 	}
@@ -76,8 +76,8 @@ func (r *reply) listLimits(res *request.Response) {
 	r.header(headerPolicy)
 
 	start = len(r.values)
-	if hasFigures(&res.Answer) {
-		r.values = appendRemaining(r.values, &res.Answer)
+	if hasFigures(res.Answer) {
+		r.values = appendRemaining(r.values, res.Answer)
 	}
 	for _, a := range others {
 		r.values = appendRemaining(appendSeparator(r.values, start), a)

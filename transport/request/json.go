@@ -10,7 +10,7 @@ import (
 
 // AppendResponse appends a response without an error as JSON.
 func AppendResponse(b []byte, r *Response) []byte {
-	b = AppendAnswer(b, &r.Answer, NewFigures(&r.Answer))
+	b = AppendAnswer(b, r.Answer, NewFigures(r.Answer))
 	if r.Results == nil {
 		return b
 	}

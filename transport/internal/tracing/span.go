@@ -79,7 +79,7 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 		res, parts := request.FirstResponse(rest, answers)
 		for i := range parts {
 			if res.Err != nil {
-				s.addLimit(&checks[i], &res.Answer) // the other limits may not have been looked up
+				s.addLimit(&checks[i], res.Answer) // the other limits may not have been looked up
 			} else {
 				s.addLimit(&checks[i], &answers[i])
 			}
@@ -101,7 +101,7 @@ func resultOf(a *node.Answer) result {
 
 // addCheck records the response to one check, which may have several limits.
 func (s *Span) addCheck(res *request.Response) {
-	r := resultOf(&res.Answer)
+	r := resultOf(res.Answer)
 	if r == failed {
 		s.Fail(res.Err)
 	}
