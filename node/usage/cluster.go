@@ -223,7 +223,11 @@ func (r *Response) gapsOf(p Part, id string) (gaps []Gap) {
 
 // addTo adds rows to a page until the bytes that are left are used up, and moves the cursor behind them.
 func (b *batch) addTo(p *Page, left *int) {
-	c := b.cursor
+	c, count := b.cursor, 0
+	for _, s := range b.slots {
+		count += len(s.Rows)
+	}
+	p.Rows = slices.Grow(p.Rows, count)
 	for _, s := range b.slots {
 		rows := fit(s.Rows, left)
 		p.Rows = append(p.Rows, rows...)
