@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -12,16 +13,19 @@ import (
 // never is the value of --expires that removes the field.
 const never = "never"
 
-// resolveExpiry turns a duration in --expires into a time, since nodes store only times. It leaves other values to the
-// parser of the field.
+var beginsWithYear = regexp.MustCompile(`^\d{4}-`)
+
+// resolveExpiry turns a duration in --expires into a time, since nodes store only times. The node validates dates and
+// times.
 func (e *edit) resolveExpiry(now time.Time) error {
 	typed := e.values.Expires
 	d, err := input.Duration(*typed)
 	switch {
-	case err != nil:
+	case !e.flags.Changed("expires") || *typed == never || beginsWithYear.MatchString(*typed):
 		return nil
-	case d <= 0:
-		return fmt.Errorf("--expires: %q is not in the future: expected a duration such as 24h, a time, or never", *typed)
+	case err != nil || d <= 0:
+		return fmt.Errorf("--expires: %q is not a time in the future: expected a duration such as 24h or 7d, a date such as 2027-03-01, "+
+			"an RFC 3339 time, or never", *typed)
 	}
 	// Nodes store whole seconds. Rounding up keeps a short duration in the future.
 	*typed = now.Add(d).Add(time.Second - 1).UTC().Format(time.RFC3339)

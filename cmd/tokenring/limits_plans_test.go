@@ -94,9 +94,10 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"set saas --key k --plan=", "! --plan is empty"},
 		{"set saas --key k --anchor-day 32", "! anchor_day: "},
 		{"set saas --key k --expires 1h", "! the override would change nothing: expected --plan"},
-		{"set saas --key k --burst 0 --expires -1h", `! --expires: "-1h" is not in the future`},
+		{"set saas --key k --burst 0 --expires -1h", `! --expires: "-1h" is not a time in the future`},
 		{"set saas --key k --burst 0 --expires 2020-01-01", "! expires: "},
-		{"set saas --key k --burst 0 --expires tomorrow", `! expires: "tomorrow"`},
+		{"set saas --key k --burst 0 --expires tomorrow", `! --expires: "tomorrow" is not a time in the future: expected a duration`},
+		{"set saas --key k --burst 0 --expires 2099-13-01", `! expires: "2099-13-01" is not a time`},
 		{"set saas --key billed --unset anchor-day", "! delete it with tokenring limits rm saas --key KEY"},
 		{"set saas --unset expires", `! --unset: "expires" is not a field of a limit: expected rate, `},
 		{"set saas --anchor-day 3 --unset anchor-day", "! --anchor-day and --unset anchor-day are mutually exclusive"},
@@ -250,7 +251,7 @@ func TestPlansAtAnOldNode(t *testing.T) {
 	}))
 	defer old.Close()
 	for _, args := range []string{"set api --plan pro --rate 5/s", "apply l.yaml"} {
-		if code, got := limitsAt(t, old.Listener.Addr().String(), args); code != 1 || !strings.Contains(got, "is too old for plans, and nothing was changed") {
+		if code, got := limitsAt(t, old.Listener.Addr().String(), args); code != 1 || !strings.Contains(got, "is too old for the field plans, and nothing was changed") {
 			t.Errorf("%s: exit code %d, %s", args, code, got)
 		}
 	}

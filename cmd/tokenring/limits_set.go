@@ -273,7 +273,7 @@ var unknownField = regexp.MustCompile(`"(\w+)" is not a field`)
 func (p *adminPort) explainOldNode(err error) error {
 	if refused, ok := errors.AsType[*refusedError](err); ok && !strings.HasPrefix(refused.message, "plans.") {
 		if m := unknownField.FindStringSubmatch(refused.message); m != nil && slices.Contains(limits.FieldNames(anyScope), m[1]) {
-			return fmt.Errorf("the node at %s is too old for %s, and nothing was changed: upgrade all nodes first", p.addr, m[1])
+			return fmt.Errorf("the node at %s is too old for the field %s, and nothing was changed: upgrade all nodes first", p.addr, m[1])
 		}
 	}
 	return err

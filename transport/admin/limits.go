@@ -292,7 +292,7 @@ func keyOf(r *http.Request) (string, error) {
 	params, err := url.ParseQuery(r.URL.RawQuery)
 	keys := params["key"]
 	if err != nil || len(params) != 1 || len(keys) != 1 || !limits.ValidKey(keys[0]) {
-		return "", errors.New("key: want one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
+		return "", errKeyParameter
 	}
 	return keys[0], nil
 }
