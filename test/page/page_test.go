@@ -264,7 +264,7 @@ func looksUpKeys(p tab, digest string) {
 		{"ten", "a&b=c #?", "10 of 10"}, // the first lookup took nothing
 		{"ten", hostile, hostile + "\nLimit\nten\nRemaining\n0 of 10\nResets\nnever"},
 		{"tne", "x", `limit "tne" is not defined`},
-		{"trial", credential, digest + "\nLimit\ntrial\nRemaining\n0 of 5\nUsed\n5"},
+		{"trial", credential, digest + "\nLimit\ntrial\nRemaining\n0 of 5\nUsed\n150"}, // a shadow quota counts beyond its limit
 	} {
 		read[bool](p, fmt.Sprintf(`document.querySelector('#lookup-limit').value = %q; document.querySelector('#lookup-key').value = %q;
 			document.querySelector('#lookup-key').focus(); true`, c.limit, c.key))

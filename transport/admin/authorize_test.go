@@ -146,7 +146,7 @@ func TestReadPermission(t *testing.T) {
 	want := map[string]bool{
 		"GET /{$}": read, "GET /page.css": read, "GET /page.js": read, "GET /favicon.ico": read, "GET /openapi.json": read,
 		"GET /metrics": read, "GET /v1/overview": read, "GET /v1/top": read, "GET /v1/members": read, "GET /v1/ring": read,
-		"GET /rlconfig":  read,
+		"GET /rlconfig": read, "GET /v1/usage/{name}": read,
 		"GET /v1/limits": read, "PUT /v1/limits": admin, "POST /v1/limits/diff": admin,
 		"GET /v1/limits/{name}": read, "PUT /v1/limits/{name}": admin, "DELETE /v1/limits/{name}": admin,
 		"GET /v1/limits/{name}/overrides": read, "PUT /v1/limits/{name}/overrides": admin, "DELETE /v1/limits/{name}/overrides": admin,
