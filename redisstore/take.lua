@@ -246,9 +246,12 @@ local function quota(now)
     elseif level < burst then
       gone = math.ceil(stop / 1000)
     end
-    if gone then
-      redis.call('HSET', KEYS[1], 'burst', digits(burst), 'version', version, 'level', digits(level), 'end', digits(stop),
-        'at', digits(now), 'of', digits(stop))
+    if gone and not store and held[1] == ARGV[3] and held[2] == ARGV[4] and held[4] == ARGV[11] and held[7] == held[4] then
+      redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(now)) -- formatting numbers is slow
+    elseif gone then
+      local ends = (store or held[1]) and digits(stop) or ARGV[11]
+      redis.call('HSET', KEYS[1], 'burst', held[1] and digits(burst) or ARGV[3], 'version', version, 'level', digits(level),
+        'end', ends, 'at', digits(now), 'of', ends)
     end
     finish(held[1], charge or allowed == 1, now, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then
@@ -481,7 +484,11 @@ if excess then
 elseif held[8] then
   redis.call('HDEL', KEYS[1], 'excess')
 end
-if gone then
+if gone and held[1] == ARGV[1] and held[2] == ARGV[2] and held[3] == ARGV[3] and held[4] == ARGV[4] then
+  redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(now)) -- formatting numbers is slow
+elseif gone and not held[1] then
+  redis.call('HSET', KEYS[1], 'n', ARGV[1], 'd', ARGV[2], 'burst', ARGV[3], 'version', version, 'level', digits(level), 'at', digits(now))
+elseif gone then
   redis.call('HSET', KEYS[1], 'n', digits(n), 'd', digits(d), 'burst', digits(burst),
     'version', version, 'level', digits(level), 'at', digits(now))
   if kept then
