@@ -110,11 +110,21 @@ func (a address) connect(ctx context.Context, script *redis.Script) (*conn, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := c.run(ctx, func() error { return c.unusable(script.Load(ctx, c).Err()) }); err != nil {
+	if err := c.run(ctx, func() error { return c.load(ctx, script) }); err != nil {
 		c.close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// load makes the script known. It asks first, since Redis answers a command of this size from a client without a password with
+// a protocol error, which hides the cause.
+func (c *conn) load(ctx context.Context, script *redis.Script) error {
+	known, err := script.Exists(ctx, c).Result()
+	if err = c.unusable(err); err != nil || slices.Contains(known, true) {
+		return err
+	}
+	return c.unusable(script.Load(ctx, c).Err())
 }
 
 // probe returns an error if the connection no longer works. It loads the script if Redis has lost it. Each
