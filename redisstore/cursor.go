@@ -15,6 +15,8 @@ import (
 // ErrCursor is wrapped by the error about a cursor that [Store.Usage] has not returned for the same query.
 var ErrCursor = errors.New("invalid cursor")
 
+var errForeignCursor = fmt.Errorf("%w: expected the next_cursor of a page for the same limit and period", ErrCursor)
+
 // mostRecent bounds listCursor.recent.
 const mostRecent = 64
 
@@ -74,15 +76,14 @@ func checksum(b []byte, q bucket.UsageQuery) uint32 {
 // parseCursor reads what encode has returned for the same query.
 func parseCursor(text string, q bucket.UsageQuery) (c listCursor, err error) {
 	const hashBytes, sumBytes = 8, 4
-	invalid := fmt.Errorf("%w: expected the next_cursor of a page for the same limit and period", ErrCursor)
 	head := binary.Size(c.cursorHead)
 	if len(text) > base64.RawURLEncoding.EncodedLen(head+mostRecent*hashBytes+sumBytes) {
-		return c, invalid
+		return c, errForeignCursor
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	end := len(b) - sumBytes
 	if err != nil || end < head || (end-head)%hashBytes != 0 || binary.BigEndian.Uint32(b[end:]) != checksum(b[:end], q) {
-		return c, invalid
+		return c, errForeignCursor
 	}
 	c.recent = make([]uint64, (end-head)/hashBytes)
 	_, _ = binary.Decode(b, binary.BigEndian, &c.cursorHead) // the length was checked

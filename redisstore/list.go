@@ -54,6 +54,8 @@ func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, mo
 	var moved error
 	if cursor != "" && p.at.Layout != p.layout.id {
 		moved = fmt.Errorf("list usage in redis: %w", errMoved)
+	} else if !p.serversLeft() {
+		return nil, "", errForeignCursor
 	}
 	p.at.Layout = p.layout.id
 	for err == nil && !p.full && p.serversLeft() {

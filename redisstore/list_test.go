@@ -241,6 +241,7 @@ func TestUsageRefusesBadCursors(t *testing.T) {
 	for cursor, q := range map[string]bucket.UsageQuery{
 		"0": api, "not a cursor": api, good[:len(good)-1]: api, good[4:]: api, "_" + good[1:]: api, strings.Repeat(good, 100): api,
 		good: {Name: "other"}, (&listCursor{}).encode(api): {Name: "api", Previous: true},
+		(&listCursor{cursorHead: cursorHead{Server: 1}}).encode(api): api,
 	} {
 		if rows, next, err := s.Usage(t.Context(), q, cursor, 5); !errors.Is(err, ErrCursor) || len(rows) > 0 || next != "" {
 			t.Errorf("%.40q for %+v: got %d rows, %q and %v", cursor, q, len(rows), next, err)

@@ -198,12 +198,16 @@ func nodeDies(t *testing.T, c *redistest.Cluster) {
 	take := bucket.Take{Name: "dying", Limit: limit(t, 1, time.Hour, 1000), Cost: 1}
 	gone, there := on(t, s, c.Nodes[2], take), on(t, s, c.Nodes[1], take)
 	mustTake(t, s, gone)
+	useQuota(t, s, "listed", 30)
 	c.Nodes[2].Kill()
 	for range 100 {
 		if o := takeOne(t.Context(), s, gone); o.Err == nil {
 			t.Fatalf("got %+v, want an error", o)
 		}
 		mustTake(t, s, there)
+	}
+	if l := newListing("listed", 100, s).finish(t); len(l.used) == 0 || !strings.Contains(fmt.Sprint(l.errs), c.Nodes[2].Addr()) {
+		t.Errorf("a listing has %d keys and the errors %v, expected those of the other nodes and one for this", len(l.used), l.errs)
 	}
 	c.Nodes[2].Restart() // it has stored its slots in a file, but no buckets
 	wait.For(t, testTimeout, "the node to be used again", func() bool {
