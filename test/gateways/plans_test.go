@@ -129,7 +129,7 @@ func TestClientsCannotChooseTheirPlan(t *testing.T) {
 		wantNoChoice(t, g, "GET /v1/authorize/default")
 		wantPlanOf(t, g, "GET /v1/authorize/default", "key-of-compose")
 	})
-	for _, page := range []string{"kubernetes/README.md"} {
+	for _, page := range []string{"gateways.md", "kubernetes/README.md"} {
 		t.Run("ingress-nginx in "+page, func(t *testing.T) { wantNoChoice(t, startIngress(t, page, node.HTTP), "GET /") })
 	}
 }
