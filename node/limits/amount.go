@@ -267,7 +267,7 @@ func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) 
 
 func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
-// fitsOverrides returns an error if a limit would get another kind than an override that it keeps, or lose its plan.
+// fitsOverrides returns an error if a limit would get another kind than an override that it keeps, or lose what that names.
 func fitsOverrides(now *Set, made []Entry) error {
 	replaced, find := map[ID]bool{}, now.finder()
 	for i := range made {
@@ -287,8 +287,8 @@ func fitsOverrides(now *Set, made []Entry) error {
 			if !l.counts(&o.entry) || replaced[ID{e.Limit, key}] {
 				continue
 			}
-			if plan := o.entry.Extras.Terms().Plan; l.catalog.has(plan) && !next.has(plan) && !o.entry.Expired(time.Now()) {
-				return fmt.Errorf("plans: overrides of limit %q name the plan %q: keep it, or change those overrides first", e.Limit, plan)
+			if err := l.catalog.withdraws(next, &o.entry); err != nil {
+				return err
 			}
 			if !o.entry.fits(&e.Terms) {
 				which := "overrides"

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -82,6 +83,18 @@ func (c *catalog) admit(x ExtraTerms) *fieldError {
 		return &fieldError{"plan", fmt.Errorf("%q is not defined: the limit has no plans", x.Plan)}
 	}
 	return &fieldError{"plan", fmt.Errorf("%q is not defined: expected one of %s", x.Plan, strings.Join(slices.Sorted(maps.Keys(c.plans)), ", "))}
+}
+
+// withdraws returns an error if the next catalog of a limit lacks what an override uses of this one.
+func (c *catalog) withdraws(next *catalog, o *Entry) error {
+	switch x := o.Extras.Terms(); {
+	case x == ExtraTerms{} || o.Expired(time.Now()):
+	case c.has(x.Plan) && !next.has(x.Plan):
+		return fmt.Errorf("plans: overrides of limit %q name the plan %q: keep it, or change those overrides first", o.Limit, x.Plan)
+	case x.AnchorDay != 0 && c.anchored() && !next.anchored():
+		return fmt.Errorf("anchor_day: overrides of limit %q have a billing day: keep it, or change those overrides first", o.Limit)
+	}
+	return nil
 }
 
 // options are what a Rule has beyond its numbers.

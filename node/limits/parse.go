@@ -8,6 +8,7 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -326,7 +327,7 @@ func (p *parser) extras(f fields, path string, s *Spec, e, of *Entry) bool {
 		return false
 	}
 	e.Extras = extrasOf(x)
-	if e != of {
+	if e != of && !e.Expired(time.Now()) { // an expired override may outlive its plan
 		if wrong := p.catalogOf(of).admit(x); wrong != nil {
 			p.fault(f[wrong.field], path+"."+wrong.field, "%v", wrong.err)
 		}

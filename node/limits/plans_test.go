@@ -123,6 +123,10 @@ func TestRepricingIsOneEdit(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), `name the plan "pro"`) {
 		t.Errorf("removal of a plan in use: %v", err)
 	}
+	err = b.PutLimit("", "api", []byte(`{"quota":"5/month","plans":{"pro":{"burst":0},"vip":{"unlimited":true}}}`))
+	if err == nil || !strings.Contains(err.Error(), "have a billing day") {
+		t.Errorf("removal of billing days in use: %v", err)
+	}
 }
 
 func TestOverridesWithoutNumbersAreStored(t *testing.T) {
@@ -157,7 +161,7 @@ func TestOverridesExpire(t *testing.T) {
 		if err == nil || !strings.HasPrefix(err.Error(), "expires: 2000-01-02T00:00:00Z has passed") {
 			t.Errorf("an override that has expired: %v", err)
 		}
-		set := parse(t, "limits: [{name: api, rate: 5/s, overrides: [{key: k, burst: 0, expires: 2000-01-02}]}]")
+		set := parse(t, "limits: [{name: api, rate: 5/s, overrides: [{key: k, plan: gone, expires: 2000-01-02}]}]")
 		if w := set.Warnings(); len(w) != 1 || w[0].Field != "limits[0].overrides[0].expires" {
 			t.Errorf("warnings %v", w)
 		}
