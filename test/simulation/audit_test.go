@@ -16,7 +16,7 @@ func (c *cluster) audit() {
 	for _, limit := range policies {
 		c.setQuota(reader, limit, quota)
 	}
-	dropped := c.auditExport(reader)
+	dropped, evicted := c.auditExport(reader), map[*account]bool{}
 	for _, a := range c.ledger.accounts {
 		if a.billed() {
 			continue
@@ -30,6 +30,8 @@ func (c *cluster) audit() {
 				least = 0
 			case e.known == owed && got == 0:
 				dropped, least = dropped+1, 0
+			case e.op == bucket.OpRefund && got < least && (evicted[a] || len(evicted) < c.droppedTombstones()):
+				evicted[a], least = true, 0
 			}
 			if sum.required.Add(least); got < least || got > most {
 				c.t.Errorf("%s: %s %v #%d through %s at %v counts %d times, want %d to %d",

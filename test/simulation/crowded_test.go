@@ -44,6 +44,14 @@ func (c *cluster) loadBallast() {
 	}
 }
 
+// droppedTombstones returns how many buckets with nothing but a refund, reset or release the nodes report to have dropped.
+func (c *cluster) droppedTombstones() (sum int) {
+	for _, p := range c.processes {
+		sum += int(p.buckets.Stats().Tombstones)
+	}
+	return sum
+}
+
 func (c *cluster) auditEvictions() {
 	for _, p := range c.processes {
 		if got := p.buckets.Stats(); got.Lossy > 0 {

@@ -15,7 +15,8 @@
 //   - Every confirmed operation counts, unless it is excused.
 //   - So does every operation that a node owed, up to the count of tokenring_unconfirmed_operations_total.
 //   - Released leases are gone, and the others run until their last renewal ends.
-//   - No node has evicted usage, although some seeds fill the fullest one to 90 % of --max-keys.
+//   - No node has evicted usage, although some seeds fill the fullest one to 90 % of --max-keys. A refund may be lost with
+//     its tombstone then, up to the count of tokenring_dropped_tombstones_total.
 //
 // # Plans and usage reports
 //
