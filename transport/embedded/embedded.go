@@ -229,6 +229,9 @@ func (n *Node) Start(ctx context.Context) error {
 	if n.redis != nil {
 		n.background.Go(func() { watchMemory(untilLeave, n.redis, n.evicted, n.log) })
 	}
+	if n.config.Backend == BackendRedis {
+		n.background.Go(func() { n.followBilling(untilLeave) })
+	}
 	if n.config.Data != nil {
 		n.background.Go(func() { n.keepWriting(untilLeave) })
 	}
