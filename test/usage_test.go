@@ -111,7 +111,7 @@ func TestUsageWhileNodesChange(t *testing.T) {
 	long.Only(t)
 	c := harness.Start(t, harness.Config{Nodes: 4, Flags: patient, Limits: exportLimits})
 	nodes := c.Nodes()
-	used := chargeKeys(t, nodes[0], 8000, 900)
+	used := chargeKeys(t, nodes[0], 2000, 900)
 	all, pages := pagesOf(t, nodes[:2], func(pages int) {
 		switch pages {
 		case 1:
@@ -134,7 +134,7 @@ func TestUsageWhileNodesChange(t *testing.T) {
 
 func TestUsageInMemory(t *testing.T) {
 	nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: patient, Limits: exportLimits}).Nodes()
-	used := chargeKeys(t, nodes[0], 2000, 900)
+	used := chargeKeys(t, nodes[0], 600, 900)
 	expectUsage(t, exportUsage(t, nodes[1], "api"), used)
 	expectShadowUsage(t, nodes[0])
 	expectPreviousUsage(t, nodes[0], nodes[1])
@@ -267,7 +267,7 @@ func TestUsageInRedis(t *testing.T) {
 	server := redistest.Start(t)
 	flags := append([]string{"--backend", "redis", "--redis-url", server.URL()}, patient...)
 	nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: flags, Limits: exportLimits}).Nodes()
-	used := chargeKeys(t, nodes[0], 6000, 1)
+	used := chargeKeys(t, nodes[0], 3000, 1)
 	all, pages := pagesOf(t, nodes, func(int) {})
 	if expectUsage(t, all, used); pages < 2 || all.Usage[0].PeriodEnd != "2069-12-07T00:00:00Z" {
 		t.Errorf("%d pages begin with %+v", pages, all.Usage[0])

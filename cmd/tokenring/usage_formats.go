@@ -27,7 +27,10 @@ func newUsageFormat(e *export) usageFormat {
 	case formatCSV:
 		return usageCSV{}
 	}
-	return newUsageTable(&e.page, fmt.Sprintf("No key has used %s in the %s period.\n", e.limit, e.period))
+	if e.period == admin.PreviousPeriod { // with billing days, that of some keys may have expired
+		return newUsageTable(&e.page, "No usage of "+e.limit+" is kept from the previous period.\n")
+	}
+	return newUsageTable(&e.page, "No key has used "+e.limit+" in the current period.\n")
 }
 
 // usageJSON is one page with all rows, each on its own line.

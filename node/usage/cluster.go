@@ -109,7 +109,7 @@ type slot struct {
 // fetch asks for the partitions until all are settled, or its patience ends. Each attempt follows the present routes.
 func (b *batch) fetch(ctx context.Context) error {
 	deadline := time.Now().Add(patience)
-	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	for delay := 2 * time.Millisecond; ; delay = min(2*delay, 100*time.Millisecond) {
 		var calls sync.WaitGroup
 		for owner, open := range b.open() {
 			calls.Go(func() { b.ask(ctx, owner, open) })
@@ -122,10 +122,8 @@ func (b *batch) fetch(ctx context.Context) error {
 			time.Now().After(deadline) || b.Reader.config.BelowMinNodes() {
 			return ctx.Err()
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause):
+		if err := pause(ctx, delay); err != nil {
+			return err
 		}
 	}
 }

@@ -100,7 +100,7 @@ func TestFaultsOfAnOwner(t *testing.T) {
 				begin := time.Now()
 				r := c.export(Query{Limit: "api"}, nil)
 				r.expect(t, others, fault.reason)
-				if took := time.Since(begin); r.gaps[0].Partitions != 10 || took > patience+2*callTimeout || !fault.waits && took > 0 {
+				if took := time.Since(begin); r.gaps[0].Partitions != 10 || took > patience+2*callTimeout || !fault.waits && took > 300*rowTime {
 					t.Errorf("after %v the gaps are %+v, expected 10 partitions", took, r.gaps)
 				}
 				if fault.waits {
@@ -111,6 +111,24 @@ func TestFaultsOfAnOwner(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A fast reader is slowed down, and a slow one is not.
+func TestPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, monthly, 0)
+		c.fill("api", 1000)
+		begin := time.Now()
+		c.export(Query{Limit: "api"}, nil)
+		if took := time.Since(begin); took < 950*rowTime || took > 1000*rowTime {
+			t.Errorf("a fast export took %v", took)
+		}
+		begin = time.Now()
+		r := c.export(Query{Limit: "api"}, func() { time.Sleep(time.Second) })
+		if took := time.Since(begin); took != time.Duration(r.pages-1)*time.Second {
+			t.Errorf("%d slow pages took %v", r.pages, took)
+		}
+	})
 }
 
 func TestListerBelowMinNodes(t *testing.T) {

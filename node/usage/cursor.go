@@ -12,6 +12,7 @@ import (
 type cursor struct {
 	Window     window `json:"w"`
 	Incomplete bool   `json:"i,omitempty"` // an earlier page had a gap
+	Due        int64  `json:"d,omitempty"` // when the next page may be read, in Unix nanoseconds
 
 	// Of a Cluster. A key never changes its partition, so this position stays valid when partitions move.
 	Partition int    `json:"p,omitempty"`

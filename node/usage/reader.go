@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// MaxPageBytes bounds a page, and the response of an owner, by the size of its rows.
-	MaxPageBytes = 1 << 20
+	// MaxPageBytes bounds a page, and the response of an owner, by the size of its rows. Checks may wait for a core while
+	// a page is built, so pages are small.
+	MaxPageBytes = 256 << 10
 	// rowBytes is about what a row takes in JSON, without its key.
 	rowBytes = 100
 )

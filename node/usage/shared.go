@@ -8,7 +8,7 @@ import (
 )
 
 // scanRows is how many rows a page asks a shared store for.
-const scanRows = 5000
+const scanRows = MaxPageBytes / rowBytes
 
 // A Scanner is a store that all nodes share.
 type Scanner interface {

@@ -79,6 +79,10 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
+	if err := pause(ctx, min(time.Unix(0, c.Due).Sub(l.config.Now()), longestPause)); err != nil {
+		return Page{}, err
+	}
+	begin := l.config.Now()
 	p, more, err := l.config.Source.read(ctx, f, &c)
 	if err != nil {
 		return Page{}, err
@@ -93,6 +97,7 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	}
 	c.Incomplete = len(p.Gaps) > 0
 	if more {
+		c.Due = begin.Add(time.Duration(len(p.Rows)) * rowTime).UnixNano()
 		p.Next = c.encode(q)
 		return p, nil
 	}
@@ -100,6 +105,25 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 		slices.SortFunc(p.Rows, byKey) // for people, who read short reports
 	}
 	return p, nil
+}
+
+// An export takes at least rowTime for each row, 6 s for a million, which leaves CPU time for checks. One that is slower by
+// itself never waits.
+const (
+	rowTime      = 6 * time.Microsecond
+	longestPause = 50 * time.Millisecond // in case the clock of the node that served the last page is ahead
+)
+
+func pause(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return nil
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
 }
 
 // open returns the cursor of a query. That of a first page may come with gaps.

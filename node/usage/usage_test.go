@@ -148,7 +148,7 @@ func TestSharedStore(t *testing.T) {
 		lister := c.listerOf(NewShared(scanner{"": {a, "1", nil}, "1": {"readable", "2", down}, "2": {b, "2", down}}))
 		r := c.exportFrom(func() *Lister { return lister }, Query{Limit: "api"}, nil)
 		r.expect(t, map[string]int64{a: 1, b: 1}, "unreachable ")
-		if r.rows[0].Begin != time.Now().UnixNano() {
+		if r.rows[0].Begin != time.Now().Truncate(day).UnixNano() {
 			t.Errorf("the row %+v lacks the begin of its period", r.rows[0])
 		}
 	})
