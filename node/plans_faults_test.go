@@ -91,7 +91,9 @@ func TestKeptUsageOfDegradedChecks(t *testing.T) {
 					}
 				}
 				owner := bucket.New(bucket.Config{Shards: ring.Partitions})
-				peers.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) { Memory(owner).Take(ctx, takes, outs) })
+				peers.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+					Memory(owner).Take(ctx, takes, outs)
+				})
 				time.Sleep(time.Minute) // the circuit breaker closes, and the node sends what it owes
 				check.Cost = 0
 				if got := n.one(t.Context(), check); allowed != c.allowed || got.Degraded || got.Used != allowed {
