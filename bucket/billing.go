@@ -207,17 +207,19 @@ func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion 
 	return c
 }
 
-func (*quotaKind) retains(b entry, now moment) (needed, reported bool) {
+func (*quotaKind) retains(b entry, now moment) (needed bool, reported int64) {
 	l := b.rule.Value().Limit
 	if !l.billed() {
-		return false, false
+		return false, 0
 	}
 	t, billing := now.clock.in(l.period()), l.Billing()
-	_, reported = b.previous(t, billing.Keep)
+	if previous, ok := b.previous(t, billing.Keep); ok {
+		return true, previous.used
+	}
 	last := b.lastPeriod(t)
 	// A period that was refunded or reset is kept as a tombstone.
 	kept := t-last.end < int64(min(billing.Keep, l.period().length())) && last.used <= 0
-	return reported || kept || billing.AnchorDay != 0 && t-last.end < longestMonth, reported
+	return kept || billing.AnchorDay != 0 && t-last.end < longestMonth, 0
 }
 
 func (*quotaKind) exportHistory(b entry, deficit int64, now moment) History {

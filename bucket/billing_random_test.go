@@ -274,3 +274,26 @@ func TestEvictedPreviousPeriodsAreCounted(t *testing.T) {
 		}
 	})
 }
+
+func TestAFloodSparesPreviousPeriods(t *testing.T) {
+	const maxKeys, customers = 300, 200
+	billing := bucket.Billing{AnchorDay: 17, Keep: 7 * oneDay}
+	forSeeds(t, 1, func(t *testing.T, _ uint64, _ func(string, ...any)) {
+		s := bucket.New(bucket.Config{MaxKeys: maxKeys})
+		use := func(key int, cost int64) {
+			take := billedTake(t, "UTC", 100, billing, cost)
+			take.Key = strconv.Itoa(key)
+			s.Take(take)
+		}
+		for key := range customers {
+			use(key, 50)
+		}
+		time.Sleep(17 * oneDay)
+		for key := range 10 * maxKeys {
+			use(customers/2+key, 1)
+		}
+		if previous, _ := s.Usage(0, bucket.UsageQuery{Name: "api", Previous: true, Keep: billing.Keep}, nil); len(previous) != customers {
+			t.Errorf("%d of %d customers can be billed", len(previous), customers)
+		}
+	})
+}

@@ -23,8 +23,8 @@ type historyKind interface {
 	joinHistory(a, b History, now moment) History
 	// exportHistory returns the history of a bucket that is sent with this deficit.
 	exportHistory(b entry, deficit int64, now moment) History
-	// retains reports whether the history of a full bucket is still needed, and whether a usage report would miss it.
-	retains(b entry, now moment) (needed, reported bool)
+	// retains reports whether the history of a full bucket is still needed, and how many tokens a report would miss.
+	retains(b entry, now moment) (needed bool, reported int64)
 }
 
 func (*kindDefaults) inherit(_ entry, c conversion, _ Take, _ moment) conversion { return c }
@@ -33,7 +33,7 @@ func (*kindDefaults) absorb(b entry, _ Limit, _ moment) level                   
 func (*kindDefaults) validHistory(History) bool                                  { return false }
 func (*kindDefaults) joinHistory(_, _ History, _ moment) History                 { return "" }
 func (*kindDefaults) exportHistory(b entry, _ int64, _ moment) History           { return b.history() }
-func (*kindDefaults) retains(entry, moment) (needed, reported bool)              { return false, false }
+func (*kindDefaults) retains(entry, moment) (needed bool, reported int64)        { return false, 0 }
 
 // Valid reports whether the text can have come from a bucket with this limit.
 func (h History) Valid(l Limit) bool { return h == "" || l.kind().validHistory(h) }
@@ -59,15 +59,15 @@ func (b *entry) setHistory(h History) {
 }
 
 // retains is historyKind.retains. It spares plain buckets the call.
-func (b *entry) retains(now moment) (needed, reported bool) {
+func (b *entry) retains(now moment) (needed bool, reported int64) {
 	if !b.hasHistory() && !b.rule.Value().billed() {
-		return false, false
+		return false, 0
 	}
 	return b.kind().retains(*b, now)
 }
 
-// reported reports whether a full bucket still has usage for a report.
-func (b *entry) reported(now moment) bool {
+// reported returns the usage of the previous period that a report can still read.
+func (b *entry) reported(now moment) int64 {
 	_, reported := b.retains(now)
 	return reported
 }

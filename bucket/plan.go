@@ -111,6 +111,6 @@ func (*rateKind) joinHistory(a, b History, now moment) History {
 	return a
 }
 
-func (*rateKind) retains(b entry, now moment) (needed, reported bool) {
-	return excessAt(b.history(), now).deficit > 0, false
+func (*rateKind) retains(b entry, now moment) (needed bool, reported int64) {
+	return excessAt(b.history(), now).deficit > 0, 0
 }

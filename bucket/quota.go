@@ -122,7 +122,7 @@ func (k *quotaKind) over(l Limit, v level, now moment) bool {
 }
 
 func (*quotaKind) terms(l Limit, now moment) terms {
-	return terms{Limit: l, expired: now.clock.in(l.period()), spentBelow: l.d}
+	return terms{Limit: l, expired: now.clock.in(l.period()), spentBelow: l.d, reports: l.Billing().Keep > 0}
 }
 
 func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outcome) {

@@ -41,6 +41,7 @@ type terms struct {
 	Limit
 	expired    int64                  // a bucket is full if level.at is no later
 	spentBelow int64                  // a bucket with fewer units is exhausted
+	reports    bool                   // the usage of the previous period counts too
 	part       func(key string) uint8 // see Store.divide
 }
 
@@ -53,16 +54,18 @@ func (b *entry) rank(t *terms, now moment) rank {
 	} else {
 		v.flow(t.Limit, now.mono) // adds nothing without a rate
 	}
+	used := t.capacity() - v.units
+	if t.reports {
+		used = max(used, b.reported(now))
+	}
 	switch {
-	case v.units < t.capacity():
-	case b.reported(now):
-		return rankUsed
+	case used > 0:
 	case b.remembers(now):
 		return rankTombstone
 	default:
 		return rankFull
 	}
-	r := 2 * grade(float32(t.capacity()-v.units)/float32(max(t.capacity(), 1)))
+	r := 2 * grade(float32(used)/float32(max(t.capacity(), 1)))
 	switch spent := v.units < t.spentBelow; {
 	case b.dirty&late == 0 && spent:
 		return rankSpent + r
