@@ -192,6 +192,29 @@ func TestUsageAfterAFullRestart(t *testing.T) {
 	expectUsage(t, exportUsage(t, c.Nodes()[1], "api"), used)
 }
 
+// The first node stops waiting for the others, and takes their partitions over without their buckets.
+func TestUsageAfterASlowRestart(t *testing.T) {
+	onlyFull(t)
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: append([]string{"--snapshot", "1s"}, patient...), Limits: exportLimits})
+	first := c.Nodes()[0]
+	used := chargeKeys(t, first, 2000, 1)
+	awaitSnapshots(t, c.Nodes())
+	for _, n := range c.Nodes() {
+		n.Stop()
+	}
+	for _, n := range c.Nodes() {
+		n.Kill()
+	}
+	first.Restart()
+	c.WaitSettled(false)
+	expectGap(t, exportUsage(t, first, "api"), used, export.Lost, first.ID)
+	for _, n := range c.Nodes()[1:] {
+		n.Restart()
+	}
+	c.WaitSettled(false)
+	expectUsage(t, exportUsage(t, first, "api"), used)
+}
+
 // Without replicas, the keys of a killed node are lost. The export says so, also when its partitions have moved back.
 func TestUsageLostWithItsOwner(t *testing.T) {
 	long.Only(t)

@@ -44,10 +44,14 @@ func (m *Machine) worth(v Version, at uint64) Version {
 // Await names the nodes that were in the cluster when this node stopped. It comes before all events.
 func (m *Machine) Await(ids []string) {
 	m.awaited = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == m.self.ID })
+	m.absent = slices.Clone(m.awaited)
 	for _, id := range m.awaited {
 		m.recalls[id] = true
 	}
 }
+
+// Gathered reports whether all nodes of Await have come back, and so merge what they have kept.
+func (m *Machine) Gathered() bool { return len(m.absent) == 0 }
 
 // Keep returns what this node should keep of a partition.
 func (m *Machine) Keep(i int) Kept {
@@ -108,6 +112,7 @@ func (m *Machine) gathersFor() string {
 // node: it was missing when this node claimed partitions, or had fallen silent. This comes before the node is
 // told to drop its replicas.
 func (m *Machine) recall(x *member) {
+	m.absent = slices.DeleteFunc(m.absent, func(id string) bool { return id == x.ID })
 	if m.recalls[x.ID] {
 		delete(m.recalls, x.ID)
 		m.emit(RecallFrom{x.Boot})

@@ -120,6 +120,7 @@ type Machine struct {
 	moved    bool               // placement has to be computed anew
 	swept    int                // the partition that settleSome looked at last
 	awaited  []string           // ids of nodes that were in the cluster when this node stopped
+	absent   []string           // those of them that have never come back
 	gathered time.Duration      // until then, claims wait for them
 	rejoined bool               // other nodes held partitions when this one joined
 	recalls  map[string]bool    // by id, the nodes whose kept replicas may be newer: see recall

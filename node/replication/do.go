@@ -43,7 +43,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 		case ownership.Snapshot:
 			k.older.forked[e.Partition] = true
 		case ownership.Lose:
-			k.lost[e.Owner] = k.buckets.Clock().Now()
+			k.lost[e.Owner] = loss{at: k.buckets.Clock().Now(), onDisk: !k.machine.Gathered()}
 		case ownership.RecallFrom:
 			k.recallFrom(e.Boot)
 		case ownership.Cut:

@@ -82,7 +82,7 @@ type Keeper struct {
 	// What is added up after splits: see docs/splits.md. Guarded by mu too.
 	stash   *bucket.Store         // for the owners to merge
 	offered map[int]bucket.Writer // by partition, the writers of the node whose message is being dealt with
-	lost    map[uint64]time.Time  // by boot, when partitions of it were last taken over without a complete replica
+	lost    map[uint64]loss       // by the boot whose partitions were taken over without a complete replica
 	older   older
 
 	stop      chan struct{}
@@ -108,7 +108,7 @@ func New(c Config) *Keeper {
 		boxes: map[uint64]*outbox{}, hearings: map[uint64]*hearing{},
 		replicas: make([][bucket.Slots]*replica, partitions),
 		inPass:   make([]bool, partitions), frozen: make([]time.Duration, partitions),
-		stash: c.Buckets.NewStash(), lost: map[uint64]time.Time{}, older: newOlder(),
+		stash: c.Buckets.NewStash(), lost: map[uint64]loss{}, older: newOlder(),
 		drained: make(chan struct{}), stop: make(chan struct{}),
 	}
 	k.routes.init()

@@ -31,13 +31,19 @@ func (k *Keeper) takeMerge(from uint64, c *Chunk) {
 	}
 }
 
+// A loss is the last takeover of a boot's partitions without a complete replica.
+type loss struct {
+	at     time.Time
+	onDisk bool // it followed a full restart, while nodes that have the buckets on disk were still missing
+}
+
 // LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner that
 // has not come back.
 func (k *Keeper) LostSince(t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, at := range k.lost {
-		if at.After(t) {
+	for _, l := range k.lost {
+		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) {
 			return true
 		}
 	}
