@@ -142,10 +142,7 @@ func (t usageTable) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 
 func (t usageTable) line(b []byte, key, used, start, end string) []byte {
 	b = append(b, key...)
-	space := t.keyWidth - uniseg.StringWidth(key)
-	if space < 0 {
-		b, space = append(b, '\n'), t.keyWidth
-	}
+	space := max(t.keyWidth-uniseg.StringWidth(key), 0) // a long key shifts its row, which stays one line for grep
 	return fmt.Appendf(b, "%*s  %*s  %-*s  %s\n", space, "", t.usedWidth, used, t.timeWidth, start, end)
 }
 

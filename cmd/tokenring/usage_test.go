@@ -50,8 +50,7 @@ func TestUsageFormats(t *testing.T) {
 			"acme                               4  " + period +
 			"日本                               6  " + period +
 			`"a\x1b[2J"                         5  ` + period +
-			long + "\n" +
-			"                                  37  " + period},
+			long + "    37  " + period},
 		{none, "text", "No key has used api in the current period.\n"},
 		{none, "csv", "key,used,period_start,period_end\n"},
 		{none, "json", `{"usage":[],"next_cursor":"","complete":true}` + "\n"},

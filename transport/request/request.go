@@ -88,7 +88,7 @@ func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check,
 			one.Key = &r.Keys[i]
 		}
 		if r.Costs != nil {
-			one.Cost = &r.Costs[i]
+			one.Cost, one.Charge = &r.Costs[i], r.Charge && r.Costs[i] != 0 // a peek fits a concurrency limit too
 		}
 		c, err := one.Check(client)
 		if err != nil {

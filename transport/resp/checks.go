@@ -86,7 +86,9 @@ func (o *checkOptions) read(words command) (err error) {
 		case name == "ANCHOR_DAY" && !o.hasDay && hasValue:
 			i++
 			o.hasDay = true
-			o.day, err = integer("anchor_day", words[i])
+			if o.day, err = integer("anchor_day", words[i]); err != nil {
+				err = fmt.Errorf("%w: %s", err, limits.AnchorDaysAllowed)
+			}
 		case name == "" && i == 0:
 			o.cost, err = integer("cost", words[i])
 		default:
