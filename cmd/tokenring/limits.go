@@ -246,7 +246,7 @@ func terms(t *admin.Terms) string {
 func options(l *admin.Limit) string {
 	var all []string
 	s := specOf(l)
-	s.Plans, s.Plan = nil, nil
+	s.Plans, s.Plan, s.Then = nil, nil, nil
 	for f := range limits.Fields(anyScope) {
 		if v := f.Of(&s); v.Given() && f.Scope&limits.InPlan == 0 { // terms shows the others
 			all = append(all, f.Name+": "+v.String())
@@ -254,6 +254,9 @@ func options(l *admin.Limit) string {
 	}
 	if l.Expired {
 		all = append(all, "expired")
+	}
+	if l.Then != nil {
+		all = append(all, "then "+describeOverride(&admin.Override{Terms: following(&l.Terms)}))
 	}
 	return strings.Join(all, ", ")
 }

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
@@ -27,35 +29,55 @@ func (e *edit) resolveExpiry(now time.Time) error {
 		return fmt.Errorf("--expires: %q is not a time in the future: expected a duration such as 24h or 7d, a date such as 2027-03-01, "+
 			"an RFC 3339 time, or never", *typed)
 	}
-	// Nodes store whole seconds. Rounding up keeps a short duration in the future.
+	// Rounding up to whole seconds keeps a short duration in the future.
 	*typed = now.Add(d).Add(time.Second - 1).UTC().Format(time.RFC3339)
 	return nil
 }
 
-// inherited returns what an edit keeps of an override. An expired one has no effect, so a new edit must not revive its
-// ban or boost, unless that is all the edit asks for.
+// inherited returns what an edit keeps of an override. Of an expired one that is what follows it, so that a new edit
+// does not revive its ban or boost, unless that is all the edit asks for.
 func (e *edit) inherited(old *admin.Terms) admin.Terms {
-	if old.Expired && !slices.Equal(e.changes(), []string{"expires"}) {
+	if !old.Expired || slices.Equal(e.changes(), []string{"expires"}) {
+		return *old
+	}
+	return following(old)
+}
+
+// following returns the override that follows an expiry, which is empty if there is none.
+func following(t *admin.Terms) admin.Terms {
+	if t.Then == nil {
 		return admin.Terms{}
 	}
-	return *old
+	return admin.Terms{
+		Rate: t.Then.Rate, Burst: t.Then.Burst, Quota: t.Then.Quota, Concurrent: t.Then.Concurrent, Unlimited: t.Then.Unlimited,
+		Plan: t.Then.Name, AnchorDay: t.Then.AnchorDay,
+	}
+}
+
+// setThen lets a permanent override return after an edit that changes it for a limited time.
+func (e *edit) setThen(wanted *limits.Spec, base *admin.Terms) {
+	switch was, changes := specOf(&admin.Limit{Terms: *base}), e.changes(); {
+	case slices.Contains(changes, "then"):
+	case wanted.Expires == nil:
+		wanted.Then = nil
+	case was.Expires == nil && was != limits.Spec{} && len(changes) > 1:
+		text, _ := json.Marshal(was) // cannot fail for this type
+		wanted.Then = new(string(text))
+	}
 }
 
 // expiryWarning returns what the operator may not expect about the expiry of an edited override, or "".
-func (e *edit) expiryWarning(old, now *admin.Override) string {
-	switch changes := e.changes(); {
-	case now.Expires == "":
-	case !slices.Contains(changes, "expires"):
-		return "the override still expires at " + now.Expires + ": --expires never makes it permanent"
-	case old.Origin != "" && old.Expires == "" && len(changes) > 1:
-		return fmt.Sprintf("the whole override ends at %s, and the earlier one (%s) does not come back", now.Expires, describeOverride(old))
+func (e *edit) expiryWarning(now *admin.Override) string {
+	if now.Expires == "" || slices.Contains(e.changes(), "expires") {
+		return ""
 	}
-	return ""
+	return "the override still expires at " + now.Expires + ": --expires never makes it permanent"
 }
 
+// countExpired counts the overrides that no longer have any effect.
 func countExpired(overrides []admin.Override) (n int) {
 	for i := range overrides {
-		if overrides[i].Expired {
+		if overrides[i].Expired && overrides[i].Then == nil {
 			n++
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -77,7 +78,15 @@ func (e *edit) putPlan(c *cobra.Command, p *adminPort, old *admin.Limit) error {
 	if err != nil {
 		return err
 	}
-	return p.replacePlan(c, old, name, &wanted)
+	if err := p.replacePlan(c, old, name, &wanted); err != nil {
+		return err
+	}
+	for other := range old.Plans {
+		if _, known := old.Plans[name]; !known && strings.EqualFold(other, name) {
+			fmt.Fprintf(c.ErrOrStderr(), "warning: %q is a new plan beside %q, since names are case-sensitive\n", name, other)
+		}
+	}
+	return nil
 }
 
 func removePlan(c *cobra.Command, p *adminPort, limit, name string) error {

@@ -69,8 +69,14 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"set saas --key boosted --plan pro", "saas for boosted: plan pro, expires: 2099-01-01T00:00:00Z\n  before: quota 5000/month, expires: 2099-01-01T00:00:00Z\n" +
 			"warning: the override still expires at 2099-01-01T00:00:00Z: --expires never makes it permanent"},
 		{"set saas --key boosted --expires never", "saas for boosted: quota 5000/month\n  before: quota 5000/month, expires: 2099-01-01T00:00:00Z"},
-		{"set saas --key acme --unlimited --expires 2099-01-01", "saas for acme: unlimited, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17\n" +
-			"warning: the whole override ends at 2099-01-01T00:00:00Z, and the earlier one (plan pro, anchor_day: 17) does not come back"},
+		{"set saas --key acme --unlimited --expires 2099-01-01", "saas for acme: unlimited, anchor_day: 17, expires: 2099-01-01T00:00:00Z, then plan pro, anchor_day: 17\n" +
+			"  before: plan pro, anchor_day: 17"},
+		{"set saas --key acme --expires 2099-01-01", "saas for acme: plan pro, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17"},
+		{"set saas --key acme --unlimited --expires 2099-01-01 --unset then", "saas for acme: unlimited, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17"},
+		{"set fast --key back --burst 7", "fast for back: 10/s, burst 7\n  before: 10/s, burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired, then plan pro"},
+		{"set fast --key back --unlimited --expires 2099-01-01", "fast for back: unlimited, expires: 2099-01-01T00:00:00Z, then plan pro\n" +
+			"  before: 10/s, burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired, then plan pro"},
+		{"set saas --plan Pro --quota 5/month", "saas plan Pro: quota 5/month (new)\n" + `warning: "Pro" is a new plan beside "pro", since names are case-sensitive`},
 		// An expired ban comes back only if the command does nothing else.
 		{"set saas --key forgiven --anchor-day 3", "saas for forgiven: as the limit, anchor_day: 3\n  before: burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired"},
 		{"set saas --key forgiven --expires 2099-01-01", "saas for forgiven: burst 0, which denies everything, expires: 2099-01-01T00:00:00Z\n" +
@@ -106,7 +112,11 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"rm saas --plan=", `! --plan: "" is not a name`},
 		{"rm saas --plan pro --key acme", "! --key KEY --unset plan"},
 	} {
-		addr, r := startRegistry(t, paidLimits)
+		file := paidLimits
+		if strings.Contains(c.args, "--key back") {
+			file += "    overrides: [{key: back, burst: 0, expires: 2020-01-01, then: {plan: pro}}]"
+		}
+		addr, r := startRegistry(t, file)
 		before := written(r.Set())
 		code, got := limitsAt(t, addr, c.args)
 		changed := written(r.Set())

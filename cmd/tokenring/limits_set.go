@@ -45,8 +45,8 @@ to the key. An override has a plan or its own parameters: setting one removes
 the other.
 
 --expires takes a duration from now, a date for 00:00 UTC, an RFC 3339 time, or
-never. Then the whole override ends. Later edits keep the expiry. An expired
-override is replaced as if it were new, unless you change only its expiry.
+never. If the same command changes a permanent override, that override returns
+after the expiry; --unset then prevents this. Later edits keep the expiry.
 
 Rates and quotas accept forms such as 100/m, 100/minute, 10_000/day, 1.5k/hour
 and "1000/30 days". Settings that have no effect cause a warning on stderr.`,
@@ -99,7 +99,7 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	if err != nil {
 		return e.explainConflict(err, p, &old)
 	}
-	warnOfFields(c, wanted.Warnings(nil))
+	warnOfFields(c, append(wanted.Warnings(nil), periodWarnings(&old, &now)...))
 	was := &old
 	if isNew {
 		was = nil
@@ -199,6 +199,16 @@ func specOf(l *admin.Limit) (s limits.Spec) {
 	return s
 }
 
+// periodWarnings returns a warning if a quota that keeps its usage has got another period, since 1000/m is easily typed for
+// 1000/month.
+func periodWarnings(old, now *admin.Limit) []limits.Fault {
+	_, was, _ := strings.Cut(old.Quota, "/")
+	if _, is, _ := strings.Cut(now.Quota, "/"); old.KeepUsage == "" || is == "" || is == was {
+		return nil
+	}
+	return []limits.Fault{{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + old.Quota + " again at once"}}
+}
+
 func warnOfFields(c *cobra.Command, warnings []limits.Fault) {
 	for _, w := range warnings {
 		fmt.Fprintf(c.ErrOrStderr(), "warning: %s: %s\n", w.Field, w.Message)
@@ -226,11 +236,12 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 			old, was = o, describeOverride(&o)
 		}
 	}
-	wanted, err := e.edited(&admin.Limit{Terms: e.inherited(&old.Terms)})
+	base := e.inherited(&old.Terms)
+	wanted, err := e.edited(&admin.Limit{Terms: base})
 	if err != nil {
 		return err
 	}
-	if wanted == (limits.Spec{Expires: wanted.Expires}) {
+	if e.setThen(&wanted, &base); wanted == (limits.Spec{Expires: wanted.Expires, Then: wanted.Then}) {
 		if was == "" {
 			return errors.New("the override would change nothing: expected --plan, --anchor-day, or a parameter such as --rate")
 		}
@@ -244,7 +255,7 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 		fmt.Fprintf(c.ErrOrStderr(), "warning: --key %s\n", doubt)
 	}
 	warnOfFields(c, wanted.Warnings(new(specOf(of))))
-	if doubt := e.expiryWarning(&old, &now); doubt != "" {
+	if doubt := e.expiryWarning(&now); doubt != "" {
 		fmt.Fprintf(c.ErrOrStderr(), "warning: %s\n", doubt)
 	}
 	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now))+"\n")

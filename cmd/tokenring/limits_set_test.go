@@ -28,6 +28,7 @@ var fieldSamples = map[string]struct{ typed, shown, with string }{
 	"plan":       {"pro", "pro", ""},
 	"anchor_day": {"17", "17", "quota=5/month"},
 	"keep_usage": {"1w", "7d", "quota=5/day"},
+	"then":       {`{"quota":"1k/Month"}`, `{"quota":"1000/month"}`, "quota=5/month expires=2099-03-01"},
 	"expires":    {"2099-03-01", "2099-03-01T00:00:00Z", "quota=5/month"},
 }
 
@@ -42,7 +43,7 @@ func TestEveryField(t *testing.T) {
 			members, flags, text := map[string]any{}, []string{}, ""
 			for _, field := range append(strings.Fields(sample.with), f.Name+"="+sample.typed) {
 				name, value, _ := strings.Cut(field, "=")
-				if members[name] = value; name == "plans" {
+				if members[name] = value; name == "plans" || name == "then" {
 					members[name] = json.RawMessage(value)
 				}
 				flags, text = append(flags, "--"+strings.ReplaceAll(name, "_", "-")+"="+value), text+", "+name+": "+value

@@ -287,7 +287,7 @@ func fitsOverrides(now *Set, made []Entry) error {
 			if !l.counts(&o.entry) || replaced[ID{e.Limit, key}] {
 				continue
 			}
-			if err := l.catalog.withdraws(next, &o.entry); err != nil {
+			if err := l.outdates(&o.entry.Terms, &e.Terms, next); err != nil {
 				return err
 			}
 			if !o.entry.fits(&e.Terms) {

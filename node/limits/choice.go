@@ -57,7 +57,8 @@ func (t *Terms) readCatalog() (*catalog, error) {
 	return c, nil
 }
 
-// billed returns a limit with as much of the billing as applies to it. An override may have another period than its limit.
+// billed returns a limit with as much of the billing as applies to it. After a file has changed the period of a limit,
+// an override may still have the old one.
 func billed(l bucket.Limit, b bucket.Billing) bucket.Limit {
 	if !l.Monthly() {
 		b.AnchorDay = 0
@@ -72,27 +73,36 @@ func (c *catalog) has(plan string) bool { return c != nil && c.plans[plan].name 
 
 func (c *catalog) anchored() bool { return c != nil && c.billing.AnchorDay != 0 }
 
-// admit returns an error if an override names what its limit does not offer.
-func (c *catalog) admit(x ExtraTerms) *fieldError {
-	switch {
+// admit returns an error if an override names what its limit does not offer. Of are the terms of that limit.
+func (c *catalog) admit(t, of *Terms) *fieldError {
+	if c != nil { // releases have accepted any period
+		if wrong := t.sharesPeriodOf(of); wrong != nil {
+			return wrong
+		}
+	}
+	switch x := t.Extras.Terms(); {
 	case x.AnchorDay != 0 && !c.anchored():
 		return &fieldError{"anchor_day", errors.New("the limit has no billing days: give it an anchor_day too, as their default")}
 	case x.Plan == "" || c.has(x.Plan):
 		return nil
 	case c == nil || len(c.plans) == 0:
 		return &fieldError{"plan", fmt.Errorf("%q is not defined: the limit has no plans", x.Plan)}
+	default:
+		names := strings.Join(slices.Sorted(maps.Keys(c.plans)), ", ")
+		return &fieldError{"plan", fmt.Errorf("%q is not defined: expected one of %s", x.Plan, names)}
 	}
-	return &fieldError{"plan", fmt.Errorf("%q is not defined: expected one of %s", x.Plan, strings.Join(slices.Sorted(maps.Keys(c.plans)), ", "))}
 }
 
-// withdraws returns an error if the next catalog of a limit lacks what an override uses of this one.
-func (c *catalog) withdraws(next *catalog, o *Entry) error {
-	switch x := o.Extras.Terms(); {
-	case x == ExtraTerms{} || o.Expired(time.Now()):
-	case c.has(x.Plan) && !next.has(x.Plan):
-		return fmt.Errorf("plans: overrides of limit %q name the plan %q: keep it, or change those overrides first", o.Limit, x.Plan)
-	case x.AnchorDay != 0 && c.anchored() && !next.anchored():
-		return fmt.Errorf("anchor_day: overrides of limit %q have a billing day: keep it, or change those overrides first", o.Limit)
+// outdates returns an error if an override, now or after its expiry, uses what its limit has and would lose by an edit.
+func (l *limit) outdates(override, edit *Terms, next *catalog) error {
+	for _, t := range [...]*Terms{override, override.following()} {
+		if t == nil || t.Expired(time.Now()) {
+			continue
+		}
+		wrong := next.admit(t, edit)
+		if was := l.catalog.admit(t, &l.entry.Terms); wrong != nil && was == nil {
+			return fmt.Errorf("limit %q has overrides that would no longer be valid, so change those first: %w", l.entry.Limit, wrong)
+		}
 	}
 	return nil
 }

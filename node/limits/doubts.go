@@ -17,20 +17,34 @@ import (
 
 // Warnings returns the fields of a limit or an override that probably lack the intended effect. For an override, of
 // is its limit. Otherwise it is nil.
-func (s *Spec) Warnings(of *Spec) []Fault {
-	zone := cmp.Or(of, s).Timezone
-	if s.Quota == nil || zone == nil {
-		return nil
+func (s *Spec) Warnings(of *Spec) (all []Fault) {
+	if zone := cmp.Or(of, s).Timezone; s.Quota != nil && zone != nil {
+		all = zoneWarnings(*s.Quota, *zone, of != nil)
 	}
-	return zoneWarnings(*s.Quota, *zone, of != nil)
+	if s.Quota != nil && s.KeepUsage != nil {
+		all = append(all, keepWarnings(*s.Quota, *s.KeepUsage)...)
+	}
+	return all
 }
 
 // warnings is Spec.Warnings for an entry. Of is the entry of the limit: e itself, unless e is an override.
 func (e *Entry) warnings(of *Entry) []Fault {
-	if e.Expired(time.Now()) {
+	if e.Expired(time.Now()) && e.following() == nil {
 		return []Fault{{Field: "expires", Message: "has passed, so the override no longer applies: remove it"}}
 	}
-	return zoneWarnings(e.Quota, of.Timezone, e != of)
+	return append(zoneWarnings(e.Quota, of.Timezone, e != of), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
+}
+
+// keepWarnings returns a warning if keep_usage probably has minutes in place of months.
+func keepWarnings(quota, keepUsage string) []Fault {
+	if keepUsage == "" {
+		return nil
+	}
+	keep, wrong := parseKeep(keepUsage)
+	if r, err := parseRatio(quota, quotasAllowed); err != nil || wrong != nil || !r.followsCalendar() || keep >= time.Hour {
+		return nil
+	}
+	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: for a month, write 31d"}}
 }
 
 // zoneWarnings returns the warnings for a quota and the time zone of its limit.

@@ -20,7 +20,7 @@ const AnchorDaysAllowed = "expected a day of the month from 1 to 31"
 
 const (
 	planFromAllowed = "expected header:Name"
-	keepAllowed     = "expected a duration such as 7d, from 1ms to 100 years"
+	keepAllowed     = "expected a duration in days, hours, minutes or seconds, such as 7d, of at most 36500d"
 	expiresAllowed  = "expected a time with its zone such as 2027-03-01T00:00:00Z, or a date for 00:00 UTC"
 )
 
@@ -36,6 +36,7 @@ type ExtraTerms struct {
 	// Of overrides:
 	Plan     string `json:"plan,omitempty"`
 	Expires  string `json:"expires,omitempty"`  // RFC 3339, in UTC
+	Then     string `json:"then,omitempty"`     // see Spec.Then
 	Inherits bool   `json:"inherits,omitempty"` // the override has no numbers of its own
 }
 
@@ -103,6 +104,9 @@ func (x ExtraTerms) describe() (parts []string) {
 	if x.Expires != "" {
 		parts = append(parts, "expires "+x.Expires)
 	}
+	if x.Then != "" {
+		parts = append(parts, "then "+x.Then)
+	}
 	return parts
 }
 
@@ -114,7 +118,7 @@ func (e *Entry) validateExtras() error {
 	x := e.Extras.Terms()
 	_, err := e.readCatalog()
 	switch {
-	case e.Key == "" && (x.Plan != "" || x.Expires != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage != "":
+	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage != "":
 		return errors.New("an edit mixes the fields of limits and overrides")
 	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
 		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))
@@ -125,11 +129,19 @@ func (e *Entry) validateExtras() error {
 	case x.Expires != "":
 		_, err = parseExpires(x.Expires)
 	}
-	return err
+	if err != nil || x.Then == "" {
+		return err
+	}
+	then := Entry{ID: e.ID}
+	if then.Terms, err = readThen(x.Then); err != nil {
+		return err
+	}
+	return then.validateExtras()
 }
 
 func storePlanFrom(s *Spec, x *ExtraTerms, of *Terms) error {
 	header, found := strings.CutPrefix(*s.PlanFrom, "header:")
+	header = strings.TrimSpace(header)
 	x.PlanFrom = textproto.CanonicalMIMEHeaderKey(header)
 	switch {
 	case !found || input.HeaderName(header) != nil:
@@ -159,11 +171,6 @@ func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
 		return fmt.Errorf("%d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
 	case !l.Monthly():
 		return errors.New("only applies to a monthly quota: expected a limit with a quota such as 1000/month")
-	}
-	if s.Quota != nil {
-		if l, _ = (&Terms{Quota: *s.Quota}).limit(of); !l.Monthly() {
-			return fmt.Errorf("does not apply to the quota %s: expected one per month", quote(*s.Quota))
-		}
 	}
 	return nil
 }

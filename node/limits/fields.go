@@ -123,9 +123,9 @@ var fieldTable = [...]Field{
 	},
 	{
 		Name: "plan_from", Scope: InLimit,
-		Of:      func(s *Spec) Value { return Value{Text: &s.PlanFrom} },
-		Usage:   "`source` of the plan in requests from trusted gateways: header:Name",
-		Allowed: planFromAllowed, Completions: []string{"header:"}, extra: storePlanFrom,
+		Of:    func(s *Spec) Value { return Value{Text: &s.PlanFrom} },
+		Usage: "`source` of the plan in requests from trusted gateways: header:Name",
+		noun:  "a header", Allowed: planFromAllowed, Completions: []string{"header:"}, extra: storePlanFrom,
 	},
 	{
 		Name: "plan", Scope: InOverride,
@@ -150,6 +150,12 @@ var fieldTable = [...]Field{
 		Of:    func(s *Spec) Value { return Value{Text: &s.Expires} },
 		Usage: "`time` at which the override stops applying, such as 2027-03-01T00:00:00Z",
 		noun:  "a time", Allowed: expiresAllowed, extra: storeExpires,
+	},
+	{
+		Name: "then", Scope: InOverride,
+		Of:      func(s *Spec) Value { return Value{Text: &s.Then, JSON: true} },
+		Usage:   "the override that follows the expiry, as a JSON `object` such as {\"plan\":\"pro\"}",
+		Allowed: thenAllowed,
 	},
 }
 

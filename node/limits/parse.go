@@ -192,26 +192,34 @@ func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKey
 
 // overrideOf reads the terms of an override for a key that is known.
 func (p *parser) overrideOf(n *yaml.Node, f fields, path string, of *Entry, key string) {
+	if e, ok := p.overrideTerms(n, f, path, of); ok {
+		e.Key = key
+		p.entries = append(p.entries, e)
+	}
+}
+
+// overrideTerms returns an override without its key, and reports whether it has terms. They may still have faults.
+func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, of *Entry) (e Entry, ok bool) {
 	a, ok := p.spec(f, path)
 	if !ok {
-		return
+		return e, false
 	}
-	if a == (Spec{Expires: a.Expires}) {
-		p.fault(n, path, "changes nothing: want %s", orList(append(FieldNames(InPlan), "plan", "anchor_day")))
-		return
+	if a == (Spec{Expires: a.Expires, Then: a.Then}) {
+		p.fault(n, path, "changes nothing: want %s", orList(thenFields))
+		return e, false
 	}
-	e := Entry{ID: ID{of.Limit, key}, Origin: FromFile}
+	e = Entry{ID: ID{Limit: of.Limit}, Origin: FromFile}
 	if a.Amount != (Amount{}) {
 		if err := a.completeBy(&of.Terms); err != nil {
 			p.fault(f["burst"], path+".burst", "%v", err)
-			return
+			return e, false
 		}
 		ok = p.terms(n, f, path, &a, &e)
 	}
 	if ok && p.extras(f, path, &a, &e, of) {
 		p.verify(n, f, path, &e, of)
 	}
-	p.entries = append(p.entries, e)
+	return e, true
 }
 
 // key returns the key of the override at n, or "" if it is invalid. Faults name the line of the key but do
@@ -253,18 +261,20 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 			*v.Switch = p.truth(n, path)
 		case v.Number != nil:
 			*v.Number = p.count(n, path, field)
-		case v.JSON:
+		case field.Name == "plans":
 			*v.Text = p.plans(n, path)
+		case field.Name == "then":
+			*v.Text = p.then(n, path)
 		case field.noun == "":
 			if text, ok := p.text(n, path); ok {
 				*v.Text = &text
 			}
-		case n.Kind != yaml.ScalarNode:
+		case n.Kind != yaml.ScalarNode, field.Kind == "" && n.ShortTag() == "!!null":
 			p.fault(n, path, "is not %s: %s", field.noun, field.Allowed)
 		default:
 			*v.Text = &n.Value // also if it is a number to YAML, as 0 is
 		}
-		ok = ok && (field.Kind == "" && field.extra == nil || len(p.faults) == before)
+		ok = ok && (field.store != nil || len(p.faults) == before)
 	}
 	return s, ok
 }
@@ -323,12 +333,15 @@ func (p *parser) extras(f fields, path string, s *Spec, e, of *Entry) bool {
 		}
 		p.check(err, n, path)
 	}
+	if s.Then != nil {
+		x.Then = p.thenOf(f, path+".then", of)
+	}
 	if len(p.faults) > before {
 		return false
 	}
 	e.Extras = extrasOf(x)
 	if e != of && !e.Expired(time.Now()) { // an expired override may outlive its plan
-		if wrong := p.catalogOf(of).admit(x); wrong != nil {
+		if wrong := p.catalogOf(of).admit(&e.Terms, &of.Terms); wrong != nil {
 			p.fault(f[wrong.field], path+"."+wrong.field, "%v", wrong.err)
 		}
 	}

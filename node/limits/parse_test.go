@@ -124,7 +124,7 @@ func TestParseGivesTheDefaultAway(t *testing.T) {
 
 func TestParseErrors(t *testing.T) {
 	limit := "want name, rate, burst, quota, timezone, concurrent, hold, unlimited, on_failure, identify, secret, shadow, plans, plan_from, anchor_day, keep_usage, overrides"
-	override := "want key, rate, burst, quota, concurrent, unlimited, plan, anchor_day, expires"
+	override := "want key, rate, burst, quota, concurrent, unlimited, plan, anchor_day, expires, then"
 	for _, c := range []struct {
 		name, file string
 		want       []string

@@ -48,30 +48,48 @@ func (e *planError) Error() string { return fmt.Sprintf("plan %q: %v", e.plan, e
 
 // plans returns the plans at n as they were written, or nil if there are none.
 func (p *parser) plans(n *yaml.Node, path string) *string {
-	switch {
-	case n.Kind != yaml.MappingNode:
-		p.fault(n, path, "%sis not a mapping: %s", shown(n), plansAllowed)
-		return nil
-	case len(n.Content) > 2*maxPlans:
-		p.fault(n, path, "has %d plans: expected at most %d", len(n.Content)/2, maxPlans)
-		return nil
-	case len(n.Content) == 0:
-		return nil
-	}
 	plans := map[string]Spec{}
-	for pair := range slices.Chunk(n.Content, 2) {
-		key := follow(pair[0])
-		switch _, again := plans[key.Value]; {
-		case key.Kind != yaml.ScalarNode || !ValidName(key.Value):
-			p.fault(key, path, "%sis not the name of a plan: %s", shown(key), nameAllowed)
-		case again:
-			p.fault(key, path, "%q is given twice", key.Value)
-		default:
-			path := path + "." + key.Value
-			plans[key.Value], _ = p.spec(p.fields(pair[1], path, FieldNames(InPlan)), path)
-		}
+	if p.collectPlans(n, path, plans, map[*yaml.Node]bool{}); len(plans) == 0 {
+		return nil
 	}
 	return new(FormatPlans(plans))
+}
+
+// collectPlans adds the plans of a mapping that are not there yet, and then those of the mappings that are merged into it.
+func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, done map[*yaml.Node]bool) {
+	switch n = follow(n); {
+	case done[n] || !p.spend(n, 1+len(n.Content)/2):
+		return
+	case n.Kind != yaml.MappingNode:
+		p.fault(n, path, "%sis not a mapping: %s", shown(n), plansAllowed)
+		return
+	case len(n.Content)/2 > maxPlans+1:
+		p.fault(n, path, "has %d plans: expected at most %d", len(n.Content)/2, maxPlans)
+		return
+	}
+	done[n] = true
+	var merged []*yaml.Node
+	own := map[string]bool{}
+	for pair := range slices.Chunk(n.Content, 2) {
+		key, value := follow(pair[0]), follow(pair[1])
+		switch _, known := plans[key.Value]; {
+		case key.ShortTag() == "!!merge" && value.Kind == yaml.SequenceNode:
+			merged = append(merged, p.list(value, path)...)
+		case key.ShortTag() == "!!merge":
+			merged = append(merged, value)
+		case key.Kind != yaml.ScalarNode || !ValidName(key.Value):
+			p.fault(key, path, "%sis not the name of a plan: %s", shown(key), nameAllowed)
+		case own[key.Value]:
+			p.fault(key, path, "%q is given twice", key.Value)
+		case !known:
+			path := path + "." + key.Value
+			plans[key.Value], _ = p.spec(p.fields(value, path, FieldNames(InPlan)), path)
+		}
+		own[key.Value] = true
+	}
+	for _, m := range merged {
+		p.collectPlans(m, path, plans, done)
+	}
 }
 
 // planNode returns the name of a plan in the mapping n, for its line.
@@ -89,19 +107,7 @@ func storePlans(s *Spec, x *ExtraTerms, of *Terms) error {
 	plans, err := planTerms(*s.Plans, of)
 	specs := map[string]Spec{}
 	for name, t := range plans {
-		a := Amount{Unlimited: t.Unlimited}
-		switch {
-		case t.Unlimited:
-		case t.Quota != "":
-			a.Quota = &t.Quota
-		case t.Concurrent != 0:
-			a.Concurrent = &t.Concurrent
-		case t.Rate != "":
-			a.Rate, a.Burst = &t.Rate, &t.Burst
-		default:
-			a.Burst = &t.Burst
-		}
-		specs[name] = Spec{Amount: a}
+		specs[name] = t.spec()
 	}
 	x.Plans = FormatPlans(specs)
 	return err
@@ -142,10 +148,22 @@ func (a Amount) asPlanOf(of *Terms) (Terms, error) {
 	if !t.fits(of) {
 		return Terms{}, &fieldError{t.kindOf(), fmt.Errorf("is another kind than the limit's: expected %s or unlimited", of.kindOf())}
 	}
-	own, _ := t.limit(of)
-	if base, _ := of.limit(of); own.IsQuota() && own.Kind() != base.Kind() {
-		return Terms{}, &fieldError{"quota", fmt.Errorf("%s has another period than the limit's %s: expected the same, "+
-			"since plans share their usage", quote(t.Quota), quote(of.Quota))}
+	if wrong := t.sharesPeriodOf(of); wrong != nil {
+		return Terms{}, wrong
 	}
 	return t, nil
+}
+
+// sharesPeriodOf returns an error if a plan or an override is a quota with another period than its limit. A key's usage
+// would end with the shorter of the two.
+func (t *Terms) sharesPeriodOf(of *Terms) *fieldError {
+	if t.Quota == "" || of.Quota == "" {
+		return nil
+	}
+	own, _ := t.limit(of)
+	if base, _ := of.limit(of); own.Kind() == base.Kind() {
+		return nil
+	}
+	return &fieldError{"quota", fmt.Errorf("%s has another period than the limit's %s: expected the same, "+
+		"since a key keeps its usage when its quota changes", quote(t.Quota), quote(of.Quota))}
 }

@@ -24,7 +24,6 @@ limits:
       - {key: acme, plan: pro, anchor_day: 17}
       - {key: day, anchor_day: 5}
       - {key: own, quota: 7/month}
-      - {key: daily, quota: 7/day}
       - {key: 10.0.0.0/8, plan: vip}
 `
 
@@ -56,14 +55,13 @@ func TestChoiceOfPlanAndDay(t *testing.T) {
 		{"acme", "gold", 0, "pro: 100000, day 17"},
 		{"day", "pro", 3, "pro: 100000, day 5"},
 		{"own", "vip", 3, ": 7, day 3"},
-		{"daily", "pro", 3, ": 7, day 0"},
 		{"10.1.2.3", "pro", 0, "vip: 1000, day 1 unlimited"},
 	} {
 		if got := chosen(set, c.key, c.plan, c.day); got != c.want {
 			t.Errorf("%s with plan %q and day %d gets %q, want %q", c.key, c.plan, c.day, got, c.want)
 		}
 	}
-	r := set.Resolve("api", "daily")
+	r := set.Resolve("api", "own")
 	if r.PlanFrom() != "X-Plan" || r.Limit.Billing().Keep != 7*24*time.Hour || r.Needs != 5 {
 		t.Errorf("rule %+v reads the plan from %q and has %+v", r, r.PlanFrom(), r.Limit.Billing())
 	}
@@ -93,7 +91,13 @@ func TestInvalidPlans(t *testing.T) {
 		{"quota: 5/day, keep_usage: 7", "keep_usage: \"7\" is not a valid duration"},
 		{"quota: 5/day, keep_usage: -1d", "keep_usage: \"-1d\" is not a valid duration"},
 		{"quota: 5/month, overrides: [{key: k, anchor_day: 2}]", "anchor_day: the limit has no billing days"},
-		{"quota: 5/month, anchor_day: 1, overrides: [{key: k, quota: 1/day, anchor_day: 2}]", "anchor_day: does not apply"},
+		{"quota: 5/month, anchor_day: 1, overrides: [{key: k, quota: 1/day}]", "quota: \"1/day\" has another period"},
+		{"rate: 5/s, overrides: [{key: k, plan: null}]", "plan: is not a name"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, then: {burst: 1}}]", "then: only applies after an expiry"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {plan: pro}}]", "then.plan: \"pro\" is not defined"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {}}]", "then: changes nothing"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: pro}]", "then: \"pro\" is not a mapping"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {burst: 1, expires: 2201-01-01}}]", `then: "expires" is not a field`},
 		{"rate: 5/s, overrides: [{key: k, plan: pro}]", "plan: \"pro\" is not defined: the limit has no plans"},
 		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: Pro}]", "expected one of pro"},
 		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: pro, burst: 0}]", "plan: excludes"},
@@ -120,11 +124,11 @@ func TestRepricingIsOneEdit(t *testing.T) {
 		t.Errorf("acme gets %q", got)
 	}
 	err := b.PutLimit("", "api", []byte(`{"quota":"5/month","anchor_day":1,"plans":{"vip":{"unlimited":true}}}`))
-	if err == nil || !strings.Contains(err.Error(), `name the plan "pro"`) {
+	if err == nil || !strings.Contains(err.Error(), `plan: "pro" is not defined`) {
 		t.Errorf("removal of a plan in use: %v", err)
 	}
 	err = b.PutLimit("", "api", []byte(`{"quota":"5/month","plans":{"pro":{"burst":0},"vip":{"unlimited":true}}}`))
-	if err == nil || !strings.Contains(err.Error(), "have a billing day") {
+	if err == nil || !strings.Contains(err.Error(), "the limit has no billing days") {
 		t.Errorf("removal of billing days in use: %v", err)
 	}
 }
@@ -166,6 +170,37 @@ func TestOverridesExpire(t *testing.T) {
 			t.Errorf("warnings %v", w)
 		}
 	})
+}
+
+func TestTheEarlierOverrideFollowsABoost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a", plansFile), newNode(t, "b", plansFile)
+		must(t, a.PutOverride("", ID{"api", "k"}, []byte(`{"burst":0,"expires":"2000-01-02","then":{"plan":"suspended","anchor_day":17}}`)))
+		must(t, a.PutOverride("", ID{"api", "j"}, []byte(`{"plan":"vip","expires":"2000-01-02","then":{"quota":"1k/Month","anchor_day":9}}`)))
+		b.hear(t, a)
+		for _, want := range []string{": 0, day 0; vip: 1000, day 1 unlimited", "suspended: 0, day 0; : 1000, day 9"} {
+			if got := chosen(b.Set(), "k", "pro", 0) + "; " + chosen(b.Set(), "j", "pro", 0); got != want || b.Set().Override("api", "j") != "j" {
+				t.Errorf("at %v: %s, want %s", time.Now().UTC(), got, want)
+			}
+			err := b.PutLimit("", "api", []byte(`{"quota":"5/month","anchor_day":1,"plans":{"pro":{"burst":0},"vip":{"burst":0}}}`))
+			if err == nil || !strings.Contains(err.Error(), `"suspended" is not defined`) {
+				t.Errorf("removal of a plan that follows: %v", err)
+			}
+			time.Sleep(24 * time.Hour)
+		}
+	})
+}
+
+func TestPlansCanBeMerged(t *testing.T) {
+	set := parse(t, `limits:
+  - {name: a, quota: 1/month, plans: &p {pro: {quota: 9/month}, x-large: {quota: 20/month}}}
+  - {name: api, quota: 1/month, keep_usage: 1m, plans: {<<: *p, pro: {quota: 8/month}}}`)
+	if got := chosen(set, "k", "pro", 0) + "; " + chosen(set, "k", "x-large", 0); got != "pro: 8, day 0; x-large: 20, day 0" {
+		t.Error(got)
+	}
+	if w := set.Warnings(); len(w) != 1 || w[0].Field != "limits[1].keep_usage" {
+		t.Errorf("warnings %v", w)
+	}
 }
 
 func TestPlainOverridesKeepTheirSizeClass(t *testing.T) {

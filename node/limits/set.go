@@ -241,8 +241,8 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rule {
 	terms := &l.entry.Terms
 	for _, o := range covering {
-		if l.counts(&o.entry) && !o.entry.Expired(time.Unix(0, at)) {
-			terms = &o.entry.Terms
+		if own := o.entry.inForce(time.Unix(0, at), &l.entry.Terms); own != nil && l.counts(&o.entry) {
+			terms = own
 			break
 		}
 	}
@@ -279,7 +279,7 @@ func (t *Terms) ruleFor(of *Entry, c *catalog, onFailure Policy) *Rule {
 func (s *Set) Override(name, key string) string {
 	if l := s.limits[name]; l != nil {
 		for _, o := range l.covering(key) {
-			if l.counts(&o.entry) && !o.entry.Expired(time.Now()) {
+			if l.counts(&o.entry) && o.entry.inForce(time.Now(), &l.entry.Terms) != nil {
 				return o.entry.Key
 			}
 		}

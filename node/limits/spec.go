@@ -22,6 +22,7 @@ type Spec struct {
 	AnchorDay *int64
 	Plan      *string
 	Expires   *string
+	Then      *string // a JSON object with the fields of the override that follows
 }
 
 // A Value points to one field of a Spec. Exactly one of the pointers is set, which gives the type of the field.

@@ -21,7 +21,7 @@ func TestSchemasMatchTypes(t *testing.T) {
 		"LimitList": reflect.TypeFor[admin.Limits](), "Diff": reflect.TypeFor[admin.Diff](),
 		"MemberList": reflect.TypeFor[admin.MemberList](), "Ring": reflect.TypeFor[admin.RingView](),
 		"Keyring": reflect.TypeFor[admin.KeyList](), "Top": reflect.TypeFor[admin.Top](), "Overview": reflect.TypeFor[admin.Overview](),
-		"UsagePage": reflect.TypeFor[admin.UsagePage](),
+		"Then": reflect.TypeFor[admin.Then](), "UsagePage": reflect.TypeFor[admin.UsagePage](),
 	} {
 		compare(t, name, schemas[name].Value, of)
 	}

@@ -51,6 +51,13 @@ type Plan struct {
 	Unlimited  bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
 }
 
+// Then has the fields of the override that follows one which expires.
+type Then struct {
+	Plan      `yaml:",inline"`
+	Name      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of a plan, in place of parameters
+	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
+}
+
 // An Override has the rate and the burst of one key, in place of those of the limit.
 type Override struct {
 	Key   string `json:"key" yaml:"key"`
@@ -72,7 +79,8 @@ type Terms struct {
 	Plan      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of an override, in place of all of the above
 	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
 	Expires   string `json:"expires,omitempty" yaml:"expires,omitempty"` // of an override, in RFC 3339
-	Expired   bool   `json:"expired,omitempty" yaml:"-"`                 // by the clock of the node that responds
+	Then      *Then  `json:"then,omitempty" yaml:"then,omitempty"`
+	Expired   bool   `json:"expired,omitempty" yaml:"-"` // by the clock of the node that responds
 
 	Version uint64 `json:"version" yaml:"-"`           // the edit with the highest one counts; 0 if there was none
 	Origin  string `json:"origin" yaml:"-"`            // built-in, file or command
@@ -92,6 +100,11 @@ func termsOf(e *limits.Entry) Terms {
 		if !e.Unlimited && e.Quota == "" && e.Concurrent == 0 {
 			t.Burst = &e.Burst
 		}
+	}
+	if extra.Then != "" {
+		then := new(Then)
+		_ = json.Unmarshal([]byte(extra.Then), then) // cannot fail, since the registry has validated the text
+		t.Then = then
 	}
 	if e.Time != 0 {
 		t.Changed = time.Unix(e.Time, 0).UTC().Format(time.RFC3339)

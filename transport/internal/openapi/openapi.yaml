@@ -1068,6 +1068,13 @@ components:
       description: A tier of a limit. It has the limit's kind and period, is unlimited, or has a `burst` of 0.
       additionalProperties: false
       properties: *amount
+    Then:
+      type: object
+      description: The override that follows one which expires.
+      additionalProperties: false
+      properties:
+        <<: [*amount, *anchor]
+        plan: {type: string, description: "A plan, in place of parameters."}
     OverrideSpec:
       type: object
       description: An override has the kind of its limit, is unlimited, has a `burst` of 0, or names a plan or a billing day.
@@ -1080,6 +1087,7 @@ components:
           - &assignment
             plan: {type: string, description: "The plan of an override, in place of parameters."}
             expires: {type: string, description: "When an override ends: an RFC 3339 time, or a date for 00:00 UTC."}
+            then: {$ref: "#/components/schemas/Then"}
         key: {type: string, description: "A key, or a network in CIDR notation. Required within a limit's `overrides`."}
     Terms:
       type: object
@@ -1087,7 +1095,7 @@ components:
       required: [version, origin]
       properties: &terms
         <<: [*amount, *timing, *anchor, *assignment]
-        expired: {type: boolean, description: The override has expired and no longer applies.}
+        expired: {type: boolean, description: "The override has expired, and only its `then` applies."}
         version: {type: integer, format: int64, description: The edit with the highest version wins. 0 if there was no edit.}
         origin: {type: string, enum: [built-in, file, command]}
         node: {type: string, description: ID of the node where the last edit was made.}
