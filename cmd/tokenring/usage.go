@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -108,8 +107,7 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	if err != nil {
 		return err
 	}
-	e.page = admin.UsagePage{Usage: e.page.Usage[:0]}
-	if status != http.StatusOK || json.Unmarshal(answer, &e.page) != nil || e.page.Usage == nil || !e.page.Complete && e.page.Incomplete == nil {
+	if status != http.StatusOK || e.page.Parse(answer) != nil || e.page.Usage == nil || !e.page.Complete && e.page.Incomplete == nil {
 		err := e.port.refusal(status, answer)
 		if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
 			return fmt.Errorf("%s has no usage reports: expected the admin port of a node of this version or a later one", e.port.addr)

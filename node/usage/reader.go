@@ -79,7 +79,7 @@ func (r *Reader) Read(req Request) (Response, error) {
 	resp := Response{BelowMinNodes: r.config.BelowMinNodes(), Evicted: buckets.HasEvicted(req.UsageQuery, req.Since)}
 	resp.Lost = r.config.LostSince != nil && r.config.LostSince(time.Unix(0, req.Since))
 	left, after := min(req.Bytes, MaxPageBytes), req.After
-	var all []bucket.KeyUsage
+	all := make([]bucket.KeyUsage, 0, 512) // of one partition; enough for two million keys in all
 	for _, partition := range req.Partitions {
 		if partition < 0 || partition >= buckets.Shards() {
 			return Response{}, fmt.Errorf("partition %d: expected one below %d", partition, buckets.Shards())

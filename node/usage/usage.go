@@ -107,10 +107,10 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	return p, nil
 }
 
-// An export takes at least rowTime for each row, 6 s for a million, which leaves CPU time for checks. One that is slower by
+// An export takes at least rowTime for each row, 7 s for a million, which leaves CPU time for checks. One that is slower by
 // itself never waits.
 const (
-	rowTime      = 6 * time.Microsecond
+	rowTime      = 7 * time.Microsecond
 	longestPause = 50 * time.Millisecond // in case the clock of the node that served the last page is ahead
 )
 

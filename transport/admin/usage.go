@@ -2,18 +2,15 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/usage"
-	"github.com/tokenring/tokenring/transport/request"
 )
 
 // A UsageLister lists what all keys have used of a quota.
@@ -49,24 +46,6 @@ type KeyUsage struct {
 	PeriodEnd   string `json:"period_end"`
 }
 
-// AppendJSON appends the row as encoding/json would, in a fifth of the time.
-func (u *KeyUsage) AppendJSON(b []byte) []byte {
-	b = request.AppendString(append(b, `{"key":`...), u.Key)
-	b = strconv.AppendInt(append(b, `,"used":`...), u.Used, 10)
-	b = request.AppendString(append(b, `,"period_start":`...), u.PeriodStart)
-	b = request.AppendString(append(b, `,"period_end":`...), u.PeriodEnd)
-	return append(b, '}')
-}
-
-// UsageOpening is the JSON of a UsagePage before its rows.
-const UsageOpening = `{"usage":[`
-
-// AppendClosing appends the JSON of a UsagePage after its rows.
-func (s *UsageStatus) AppendClosing(b []byte) []byte {
-	text, _ := json.Marshal(s) // cannot fail for this type
-	return append(append(append(b, "],"...), text[1:]...), '\n')
-}
-
 type usageHandler struct{ lister UsageLister }
 
 func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -96,7 +75,7 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 		}
 		return times[t]
 	}
-	b := []byte(UsageOpening)
+	b := append(make([]byte, 0, piece+piece/4), UsageOpening...)
 	for i, row := range rows {
 		if i > 0 {
 			b = append(b, ',')

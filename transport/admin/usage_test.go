@@ -2,10 +2,13 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"net/http/httptest"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -62,4 +65,27 @@ func TestUsage(t *testing.T) {
 			t.Errorf("%s: %d %s, expected %d %s", c.path, w.Code, w.Body, c.status, c.body)
 		}
 	}
+}
+
+// Parse agrees with encoding/json on all valid JSON, and refuses every truncated page.
+func FuzzParseUsage(f *testing.F) {
+	const row, end = `{"key":"a,}]é","used":12,"period_start":"s","period_end":"e"}`, `],"next_cursor":"c","complete":true}`
+	for _, rows := range []string{"", row, row + "," + row, row + ", " + row, row + `,{"used":1}`, row + "," + strings.Replace(row, "a", `\"\n`, 1)} {
+		page := UsageOpening + rows + end
+		for i := range len(page) {
+			if new(UsagePage).Parse([]byte(page[:i])) == nil {
+				f.Errorf("%s is accepted", page[:i])
+			}
+		}
+		f.Add(page)
+	}
+	f.Fuzz(func(t *testing.T, page string) {
+		var got, expected UsagePage
+		if !utf8.ValidString(page) || json.Unmarshal([]byte(page), &expected) != nil {
+			return
+		}
+		if err := got.Parse([]byte(page)); err != nil || !reflect.DeepEqual(got, expected) {
+			t.Errorf("%s is read as %+v, %v", page, got, err)
+		}
+	})
 }
