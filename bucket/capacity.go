@@ -116,9 +116,9 @@ func (l *losses) add(b *entry) {
 		l.all[c] = loss
 	}
 	loss.Buckets++
-	if r := b.rule.Value(); r.IsQuota() {
+	if r, end := b.rule.Value(), b.kind().exportTime(b.level); end != 0 { // only quotas have periods
 		if b.deficit() > 0 {
-			l.addPeriod(r.name, b.level.at)
+			l.addPeriod(r.name, end)
 		}
 		if p := b.past(); p.used > 0 {
 			l.addPeriod(r.name, p.end)

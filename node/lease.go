@@ -24,7 +24,7 @@ var ErrNoLease = errors.New("there is no such lease: it has expired or was relea
 type CostError struct{ Limit string }
 
 func (e *CostError) Error() string {
-	return fmt.Sprintf("limit %q is a concurrency limit: expected 1 for a slot or 0 to peek in cost or costs, and no charge", e.Limit)
+	return fmt.Sprintf("limit %q counts checks at the same time: want cost 1 for a place or 0 to look, also in costs, and no charge", e.Limit)
 }
 
 // A lease stands for all places that one check has taken.
