@@ -16,42 +16,50 @@ import (
 )
 
 // A million keys on three nodes are exported in each format, while checks go on. Before each export, the same load runs
-// without one.
+// without one. The p99 is compared over all three, since one garbage collection can decide that of a few seconds.
 func TestUsageOfAMillionKeys(t *testing.T) {
 	speed.Only(t)
 	const keys, mostMemory = 1_000_000, 64e6
 	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits: [{name: api, quota: 1000000/876000h}]"})
 	fill(t, c, "api", keys)
 	c.WaitSettled(true)
-	p99During := func(do func()) time.Duration {
+	p99 := func(took []time.Duration) time.Duration {
+		slices.Sort(took)
+		return quantile(took, 0.99).Round(time.Microsecond)
+	}
+	checksDuring := func(do func()) (took []time.Duration) {
 		l := startPacedLoad(t, 20, 10*time.Millisecond, c.Nodes(), func(client, i int) harness.Check {
 			return harness.Check{Limit: "api", Key: strconv.Itoa((client*31_337 + i*7919) % keys)}
 		})
 		do()
-		var took []time.Duration
 		for _, s := range l.end() {
 			if took = append(took, s.took); s.err != nil || s.answer.Degraded {
 				t.Fatalf("a caller of %s got %+v, %v", s.asked, s.answer, s.err)
 			}
 		}
-		slices.Sort(took)
-		return quantile(took, 0.99)
+		return took
 	}
 	n := c.Nodes()[0]
+	var allBefore, allDuring []time.Duration
 	for format, otherLines := range map[string]int{"text": 1, "csv": 1, "json": 2} {
-		before := p99During(func() { time.Sleep(5 * time.Second) })
+		before := checksDuring(func() { time.Sleep(7 * time.Second) })
 		var e measuredExport
 		nodeBefore := n.Metric("process_resident_memory_bytes")
-		during := p99During(func() { e.run(t, n, format) })
+		during := checksDuring(func() { e.run(t, n, format) })
 		nodeAfter := n.Metric("process_resident_memory_bytes")
 		t.Logf("%s: %v, command %.0f MB, node from %.0f to %.0f MB, p99 of checks from %v to %v", format, e.took.Round(time.Millisecond),
-			e.memory/1e6, nodeBefore/1e6, nodeAfter/1e6, before.Round(time.Microsecond), during.Round(time.Microsecond))
+			e.memory/1e6, nodeBefore/1e6, nodeAfter/1e6, p99(before), p99(during))
+		allBefore, allDuring = append(allBefore, before...), append(allDuring, during...)
 		if e.lines != keys+otherLines || e.memory > mostMemory || nodeAfter > nodeBefore+mostMemory {
 			t.Errorf("%s: %d lines, or too much memory", format, e.lines)
 		}
-		if e.took > 10*time.Second || during > 2*before {
-			speed.Errorf(t, "%s: expected at most 10 s and twice the p99", format)
+		if e.took > 10*time.Second {
+			speed.Errorf(t, "%s: expected at most 10 s", format)
 		}
+	}
+	t.Logf("in all: p99 of checks from %v to %v", p99(allBefore), p99(allDuring))
+	if p99(allDuring) > 2*p99(allBefore) {
+		speed.Errorf(t, "exports more than double the p99 of checks")
 	}
 }
 
