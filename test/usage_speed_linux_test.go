@@ -40,6 +40,7 @@ func TestUsageOfAMillionKeys(t *testing.T) {
 		return took
 	}
 	n := c.Nodes()[0]
+	checksDuring(func() { time.Sleep(7 * time.Second) }) // what follows the fill would raise the first p99 without an export
 	var allBefore, allDuring []time.Duration
 	for format, otherLines := range map[string]int{"text": 1, "csv": 1, "json": 2} {
 		before := checksDuring(func() { time.Sleep(7 * time.Second) })

@@ -14,7 +14,7 @@ import (
 const (
 	// MaxPageBytes bounds a page, and the response of an owner, by the size of its rows. Checks may wait for a core while
 	// a page is built, so pages are small.
-	MaxPageBytes = 256 << 10
+	MaxPageBytes = 128 << 10
 	// rowBytes is about what a row takes in JSON, without its key.
 	rowBytes = 100
 )
