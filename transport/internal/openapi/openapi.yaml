@@ -1066,12 +1066,10 @@ components:
     Plan:
       type: object
       description: A tier of a limit. It has the limit's kind and period, is unlimited, or has a `burst` of 0.
-      additionalProperties: false
       properties: *amount
     Then:
       type: object
       description: The override that follows one which expires.
-      additionalProperties: false
       properties:
         <<: [*amount, *anchor]
         plan: {type: string, description: "A plan, in place of parameters."}
