@@ -128,12 +128,22 @@ func (b *entry) span() span {
 	return p.joined(b.past().span, p.around(b.level.at-1))
 }
 
+// own returns the period of a quota's level with its usage. The period may have ended.
+func (b *entry) own() past { return past{span{b.span().begin, b.level.at}, b.deficit()} }
+
+// close ends the period of a quota's level, and gives the bucket this history.
+func (b *entry) close(h History) {
+	b.setHistory(h)
+	b.clearLedger()
+	b.level.units = b.rule.Value().capacity()
+}
+
 // closed returns the history that the bucket has once the period of its level is over.
 func (b *entry) closed(now moment) History {
 	if b.deficit() <= 0 && !b.hasLedger() {
 		return b.history()
 	}
-	s := span{b.span().begin, b.level.at}
+	s := b.own().span
 	if b.past().end != s.end {
 		return historyOf(s, b.ledger(now))
 	}
@@ -142,13 +152,10 @@ func (b *entry) closed(now moment) History {
 
 // turnBilled is level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
 func (b *entry) turnBilled(now moment) {
-	l := b.rule.Value().Limit
-	p := l.period()
+	p := b.rule.Value().period()
 	t := now.clock.in(p)
 	if b.level.at <= t {
-		b.setHistory(b.closed(now))
-		b.clearLedger()
-		b.level.units = l.capacity()
+		b.close(b.closed(now))
 	}
 	if b.deficit() <= 0 || b.level.at-t > int64(p.length()) {
 		s := p.following(b.past().span, t)
@@ -160,7 +167,7 @@ func (b *entry) turnBilled(now moment) {
 // lastPeriod returns the last period with usage that has ended by a time.
 func (b *entry) lastPeriod(t int64) past {
 	if b.level.at <= t && (b.deficit() > 0 || b.hasLedger()) {
-		return past{span{b.span().begin, b.level.at}, b.deficit()}
+		return b.own()
 	}
 	return b.past()
 }
@@ -187,7 +194,7 @@ func (b *entry) usage(q UsageQuery, now moment) (_ past, ok bool) {
 	if b.level.at <= t || b.deficit() <= 0 {
 		return past{}, false
 	}
-	return past{span{b.span().begin, b.level.at}, b.deficit()}, true
+	return b.own(), true
 }
 
 func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion {
@@ -276,9 +283,7 @@ func (b *entry) agreeOnPeriod(other *entry, now moment) {
 // closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket.
 func (b *entry) closeWith(h History, now moment) {
 	if ended, _, _ := readPast(h); b.rule.Value().billed() && ended.overlaps(b.span()) {
-		b.setHistory(b.kind().joinHistory(h, b.closed(now), now))
-		b.clearLedger()
-		b.level.units = b.rule.Value().capacity()
+		b.close(b.kind().joinHistory(h, b.closed(now), now))
 		b.turnBilled(now)
 	}
 }

@@ -139,8 +139,10 @@ func (r *Rule) setNumbers(t tier) {
 	if r.Limit, r.Unlimited = t.limit, t.unlimited; t.unlimited && r.options.catalog.base.IsQuota() {
 		r.Limit = r.options.catalog.base
 	}
-	r.Metered = r.Limit.IsQuota() && (r.Unlimited || r.Shadow)
 }
+
+// meter sets Metered, once the rule has its numbers.
+func (r *Rule) meter() { r.Metered = r.Limit.IsQuota() && (r.Unlimited || r.Shadow) }
 
 func (r *Rule) expires() int64 {
 	if r.options == nil {
@@ -177,6 +179,7 @@ func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 	if c.has(plan) {
 		t := c.plans[plan]
 		chosen.setNumbers(t)
+		chosen.meter()
 		as.Plan = t.name // the caller's text may be part of a whole request
 	}
 	if c.anchored() && anchorDay != 0 {
