@@ -1,0 +1,82 @@
+package client
+
+import (
+	"time"
+
+	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+)
+
+// An Answer is the decision about a check. If the check has several limits, the answer is about the one that
+// denied it, or otherwise about the one that is closest to that. [Answer.Results] has all.
+type Answer struct {
+	Allowed      bool
+	Limit        string        // name of the limit
+	Key          string        // who was limited
+	Burst        int64         // tokens in a full bucket; -1 if the key is unlimited
+	Remaining    int64         // tokens left; -1 if the key is unlimited
+	RetryAfter   time.Duration // until this check could be allowed: 0 if it was, or Never
+	ResetAfter   time.Duration // until the bucket is full, or Never
+	FillTime     time.Duration // until an empty bucket is full, or Never; 0 if an older node does not send it
+	Degraded     bool          // a failure policy has decided: of the numbers above, only RetryAfter counts
+	ShadowDenied bool          // the limit is in shadow mode, and would have denied the check otherwise
+	Node         string        // id of the node that decided
+	Lease        string        // of a concurrent limit: see Client.Release
+	Err          error         // an *Error if this check was invalid: see Client.CheckAll
+	Used         int64         // tokens of a quota that are used in this period; may be above Burst
+	Period       string        // opaque id of that period: see Check.Period
+	Plan         string        // that applied; "" if the parameters are those of the limit or of an override
+
+	kind    tokenringv1.Kind
+	results *[]Answer // a pointer keeps Answer comparable
+}
+
+// Results returns one answer for each of Check.Limits, in their order. There, Allowed is the verdict of that limit
+// alone, and the numbers are those after the check: if one limit denied it, nothing was taken from the others.
+//
+// It returns nil for a check without Limits, and if an older node has answered a check without Costs.
+func (a Answer) Results() []Answer {
+	if a.results == nil {
+		return nil
+	}
+	return *a.results
+}
+
+// hasBucket reports whether the answer comes from a bucket. An unlimited key has one if its usage is counted.
+func (a *Answer) hasBucket() bool { return a.Burst > 0 || a.Burst < 0 && a.Period != "" }
+
+// answer returns the answer in a node's response to the check. decided is false if the node is too old for the check,
+// and has taken nothing. The answer then has an error, which counts unless another node decides.
+func (c *Check) answer(r *tokenringv1.CheckResponse) (a Answer, decided bool) {
+	if c.sendsCosts() && r.Error == nil && len(r.Results) == 0 {
+		const message = "costs: the node is too old for a cost per limit, and has taken nothing: upgrade the nodes"
+		return Answer{Err: &Error{unimplemented, message}}, false
+	}
+	return answerOf(r), true
+}
+
+func answerOf(r *tokenringv1.CheckResponse) Answer {
+	if r.Error != nil {
+		return Answer{Err: &Error{Code: r.Error.Code, Message: r.Error.Message}}
+	}
+	a := Answer{
+		Allowed: r.Allowed, Limit: r.Limit, Key: r.Key, Burst: r.Burst, Remaining: r.Remaining,
+		RetryAfter: milliseconds(r.RetryAfterMs), ResetAfter: milliseconds(r.ResetAfterMs), FillTime: milliseconds(r.FillTimeMs),
+		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
+		Used: r.Used, Period: r.Period, Plan: r.Plan,
+	}
+	if len(r.Results) > 0 {
+		results := make([]Answer, len(r.Results))
+		for i, result := range r.Results {
+			results[i] = answerOf(result)
+		}
+		a.results = new(results)
+	}
+	return a
+}
+
+func milliseconds(n int64) time.Duration {
+	if n < 0 {
+		return Never
+	}
+	return time.Duration(n) * time.Millisecond
+}

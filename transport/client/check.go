@@ -1,0 +1,100 @@
+package client
+
+import (
+	"cmp"
+	"slices"
+
+	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+)
+
+// A Check asks whether a key may take tokens of a limit.
+type Check struct {
+	Limit string // name of the limit; "" is the limit called default
+	Key   string // who is limited; "" is the address of this service itself
+	Cost  int64  // tokens to take, 1 if zero; a negative cost puts tokens back
+	Look  bool   // take no tokens, whatever Cost is, and only return what is left
+	// Charge takes the tokens even if there are too few, since they were already spent. The check is denied
+	// if the key then owes tokens. With Look, nothing is charged.
+	Charge bool
+
+	// Limits has the names of up to 16 limits, in place of Limit. All of them have to allow the check. If one
+	// denies it, no tokens are taken from any.
+	Limits []string
+	// Keys has one key for each of Limits. If it is empty, Key is used for all.
+	Keys []string
+
+	// Period is that of an earlier Answer. A refund with it does nothing to a quota whose period has ended since.
+	Period string
+
+	// Costs has one cost for each of Limits, in place of Cost, which must be zero then. Here 0 takes nothing from
+	// its limit. Positive and negative costs cannot be mixed.
+	Costs []int64
+	// Plan is the customer's plan, for all limits of the check. An override for the key wins over it, and a limit
+	// that has no such plan uses its own parameters: see Answer.Plan.
+	Plan string
+	// AnchorDay is the customer's billing day, 1 to 31, or 0 for that of the limit. The check is invalid if none of
+	// its limits has an anchor_day.
+	AnchorDay int
+}
+
+// keyAt returns the key for one of Limits.
+func (c *Check) keyAt(i int) string {
+	if i < len(c.Keys) {
+		return c.Keys[i]
+	}
+	return c.Key
+}
+
+// costAt returns the cost for one of Limits.
+func (c *Check) costAt(i int) int64 {
+	switch {
+	case c.Look:
+		return 0
+	case i >= 0 && i < len(c.Costs):
+		return c.Costs[i]
+	}
+	return cmp.Or(c.Cost, 1)
+}
+
+// sendsCosts reports whether the message for the check has a cost for each limit.
+func (c *Check) sendsCosts() bool { return len(c.Costs) > 0 && !c.Look }
+
+// sign is 1 if the check takes tokens, -1 if it refunds them, and 0 if it does neither.
+func (c *Check) sign() int {
+	for i := range max(len(c.Costs), 1) {
+		if cost := c.costAt(i); cost != 0 {
+			return cmp.Compare(cost, 0)
+		}
+	}
+	return 0
+}
+
+// validate returns an error for the mistakes that a node could not see. All others are found by the node.
+func (c *Check) validate() error {
+	if c.sendsCosts() && c.Cost != 0 {
+		return &Error{invalidArgument, "cost and costs exclude each other: expected one cost for all limits or a cost for each"}
+	}
+	return tooLong(c)
+}
+
+// request returns the message for a check. It copies the check, since the message may still be on its way
+// when the caller has given up.
+func (c *Check) request() *tokenringv1.CheckRequest {
+	cost := c.costAt(0)
+	r := &tokenringv1.CheckRequest{Cost: &cost, Charge: c.Charge && !c.Look, Limits: slices.Clone(c.Limits), Keys: slices.Clone(c.Keys)}
+	r.Period, r.Plan = c.Period, c.Plan
+	if c.sendsCosts() {
+		// A node that is too old for costs ignores them. With a cost of 0 it takes nothing, instead of one token each.
+		r.Costs, cost = slices.Clone(c.Costs), 0
+	}
+	if c.AnchorDay != 0 {
+		r.AnchorDay = new(int64(c.AnchorDay))
+	}
+	if len(c.Limits) == 0 {
+		r.Limit = c.Limit
+	}
+	if len(c.Keys) == 0 && c.Key != "" {
+		r.Key = new(c.Key)
+	}
+	return r
+}
