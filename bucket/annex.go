@@ -18,7 +18,7 @@ type annex struct {
 	rare    *rare
 }
 
-// rare has what few annexes need. It has one of the two.
+// rare has the fields that few annexes need. At most one of them is set.
 type rare struct {
 	released leases   // of a concurrency limit; they run on Unix time
 	history  *History // a pointer keeps the struct within 32 bytes

@@ -65,7 +65,7 @@ func (l Limit) onDayOf(other Limit) Limit {
 	return l
 }
 
-// A past is the head of a quota's History.
+// A past is a period with its usage in tokens. The History of a quota begins with one.
 type past struct {
 	span
 	used int64

@@ -159,7 +159,7 @@ func (m *billingModel) checkReports(t *testing.T, s *bucket.Store, keep time.Dur
 	}
 }
 
-// Whatever plans and billing days the checks name, and however the bucket moves, refills are a month apart or more, periods
+// For any plans and billing days in the checks, and any moves of the bucket, refills are a month apart or more, periods
 // do not overlap, and both reports have all usage.
 func TestBillingDaysAtRandom(t *testing.T) {
 	forSeeds(t, 48, func(t *testing.T, seed uint64, logf func(string, ...any)) {

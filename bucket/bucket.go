@@ -148,7 +148,8 @@ type Take struct {
 	// bucket adopts it, and keeps the tokens that were used.
 	Planned bool
 
-	// What the caller has named. Stores ignore both; an owner with a newer limit applies them to that.
+	// The billing day and the plan that the caller has named. Stores ignore both. The owner needs them to choose from its
+	// own limit, which may be newer.
 	AnchorDay uint8
 	Plan      string
 

@@ -132,7 +132,7 @@ func (p Period) at(t int64) span {
 	return s
 }
 
-// around is at for a time that may not be the present, whose period would displace the present one from spans.
+// around returns the period of a time, as at does, but leaves the cache spans to the present period.
 func (p Period) around(t int64) span {
 	if last, ok := spans.Load(p); ok && last.(span).has(t) {
 		return last.(span)

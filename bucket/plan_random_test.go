@@ -82,7 +82,7 @@ func TestAlternatingPlansAllowNoMoreThanTheLargest(t *testing.T) {
 	})
 }
 
-// A client that keeps within the lowest rate and burst is never denied, whatever its plan.
+// A client that keeps within the lowest rate and burst is never denied under any plan.
 func TestAlternatingPlansAllowWhatTheSmallestAllows(t *testing.T) {
 	forSeeds(t, 48, func(t *testing.T, seed uint64, logf func(string, ...any)) {
 		o := newMovingOwner(t, seed)

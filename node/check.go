@@ -88,7 +88,7 @@ type Answer struct {
 	fromOwnShare bool  // the tokens were taken from this node's share of the limit
 	owed         bool  // the tokens are owed to the owner: see standIn
 	unenforced   bool  // see Check.Unenforced
-	metered      bool  // the tokens were taken whatever the verdict: see [limits.Rule]
+	metered      bool  // the quota has counted the tokens even if it had too few: see Rule.Metered
 	unknownPlan  bool
 	decisive     bool // see Verdict
 	Err          error

@@ -267,7 +267,8 @@ func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) 
 
 func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
-// fitsOverrides returns an error if a limit would get another kind than an override that it keeps, or lose what that names.
+// fitsOverrides returns an error if a limit would get another kind than an override that it keeps, or lose a plan,
+// billing day or period that such an override uses.
 func fitsOverrides(now *Set, made []Entry) error {
 	replaced, find := map[ID]bool{}, now.finder()
 	for i := range made {

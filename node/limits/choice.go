@@ -29,7 +29,7 @@ type tier struct {
 	unlimited bool
 }
 
-// catalog returns that of a valid limit.
+// catalog returns the catalog of a limit that has been validated.
 func (t *Terms) catalog() *catalog {
 	c, _ := t.readCatalog()
 	return c
@@ -75,7 +75,7 @@ func (c *catalog) anchored() bool { return c != nil && c.billing.AnchorDay != 0 
 
 // admit returns an error if an override names what its limit does not offer. Of are the terms of that limit.
 func (c *catalog) admit(t, of *Terms) *fieldError {
-	if c != nil { // releases have accepted any period
+	if c != nil { // released versions accept any period, but have no catalogs
 		if wrong := t.sharesPeriodOf(of); wrong != nil {
 			return wrong
 		}

@@ -25,7 +25,8 @@
 // # New fields
 //
 // A field is a row of the table in fields.go, with a member of Spec for what was written and one of Terms for what is
-// stored, or of ExtraTerms if few entries use it. The row adds it to the limits file, the admin API, inline checks over HTTP and the flags of limits set.
+// stored, or of ExtraTerms if few entries use the field. The row adds the field to the limits file, the admin API, inline
+// checks over HTTP and the flags of limits set.
 //
 // Nodes of different releases exchange edits. An older node drops fields that it does not know, and passes on
 // the rest. So a new field of Terms needs a tag such as `since:"5"`, with the version of the protocol between

@@ -65,7 +65,7 @@ func billingDays() []Case {
 func billedRefunds() []Case {
 	const jan17, feb1, feb17, mar17 time.Duration = 16 * day, 31 * day, 47 * day, 76 * day
 	return []Case{
-		{"a refund goes by the period of the bucket, whatever billing day it has", []Step{
+		{"a refund goes by the period of the bucket, not by the billing day that the refund names", []Step{
 			onDay(17, Step{After: jan17, Cost: 10, Want: yes(10, 0, 31*day)}),
 			onDay(1, Step{After: 20 * day, Cost: -3, Period: jan17, Until: feb17, Want: yes(10, 3, 11*day)}),
 			onDay(17, Step{After: 11 * day, Cost: 10, Want: yes(10, 0, 29*day)}),

@@ -91,7 +91,7 @@ func wantNoChoice(t *testing.T, g *gateway, line string) {
 	}
 }
 
-// wantPlanOf expects the plan pro for this key, whatever the client sends, and not for keys that resemble it.
+// wantPlanOf expects the plan pro for this key, with any plan header from the client, and not for keys that resemble it.
 func wantPlanOf(t *testing.T, g *gateway, line, key string) {
 	t.Helper()
 	wantAllowed(t, g, line, 4, "X-Api-Key: "+key, "X-Plan: free", "Connection: X-Plan")

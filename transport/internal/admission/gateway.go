@@ -63,7 +63,7 @@ const unknownPlan = "?"
 // planOf returns the plan that a gateway names for a limit, or "".
 //
 // Other requests never take their plan from a header: a load balancer in front of /v1/check is a trusted proxy too,
-// and forwards whatever its clients send.
+// and forwards all headers of its clients.
 func (g *Gate) planOf(limit string, gateway netip.Addr, sent Headers) string {
 	if g.config.PlanFrom == nil {
 		return ""
