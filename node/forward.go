@@ -96,7 +96,8 @@ func (n *Node) canRetry(g *group, i int) bool {
 	case n.belowMinNodes():
 		return false
 	case errors.Is(err, ErrLost):
-		return !g.lost[i] && (g.takes[i].Repeat && n.mayRepeat() || g.takes[i].Op().MayRetry())
+		op := g.takes[i].Op() // without an id, each repeat of a take may count
+		return g.takes[i].Repeat && n.mayRepeat() || op.MayRetry() && !(g.lost[i] && op.NeedsID())
 	case errors.Is(err, errBreakerOpen):
 		return n.holders.Route(g.takes[i].Partition) != g.routes[i]
 	}
@@ -118,8 +119,8 @@ func (n *Node) askAgain(g *group, changed bool) (again batch, down bool) {
 			n.holders.Missed(g.takes[i].Partition, moved.To)
 		}
 		r := n.holders.Route(g.takes[i].Partition)
-		isDown := errors.Is(err, ErrDown)
-		lost := errors.Is(err, ErrLost)
+		isDown := errors.Is(err, ErrDown) || errors.Is(err, ErrLost) && g.lost[i] // so that repeated losses do not spin
+		lost := errors.Is(err, ErrLost) && !g.lost[i]
 		if r != g.routes[i] || lost || changed && (isDown || r.To == n.config.Boot) {
 			if lost {
 				g.markLost(i)

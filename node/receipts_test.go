@@ -52,6 +52,34 @@ func TestQuotaIsNotTakenAgainAtTheNextOwner(t *testing.T) {
 	}
 }
 
+// Two nodes of one zone die a moment apart, and the second has just become the owner.
+func TestRateCheckOutlivesTwoOwners(t *testing.T) {
+	p := newPeers()
+	n := cluster(t, Config{Peers: peersWithIDs{p}}, "b", "c")
+	key := keyOf(t, n, "api", "b")
+	for i, next := range []uint64{bootOf("c"), n.config.Boot} {
+		p.set([]string{"b", "c"}[i], func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: uint64(9 + i), Boot: next})
+			setErr(outs, ErrLost)
+		})
+	}
+	if a := n.one(t.Context(), Check{Limit: "api", Key: key, Cost: 1}); a.Degraded || a.Remaining != 19 || p.count("c") != 1 {
+		t.Errorf("%+v after %d calls of the second owner, want the decision of the third", a, p.count("c"))
+	}
+}
+
+func TestRepeatedLossesDoNotSpin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		n := cluster(t, Config{Peers: peersWithIDs{p}}, "b")
+		p.set("b", failing(ErrLost))
+		a := n.one(t.Context(), Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1})
+		if most := 2 + int(n.config.Budget/redial); !a.Degraded || p.count("b") > most {
+			t.Errorf("%+v after %d calls, want a degraded answer after at most %d", a, p.count("b"), most)
+		}
+	})
+}
+
 type peersWithIDs struct{ Peers }
 
 func (peersWithIDs) Deduplicates() {}

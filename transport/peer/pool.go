@@ -188,7 +188,7 @@ func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, tak
 		err = node.ErrLost
 	case errors.Is(err, mux.ErrLate):
 		err = node.ErrLate
-	case errors.Is(err, mux.ErrDown):
+	case errors.Is(err, mux.ErrDown), errors.Is(err, mux.ErrClosed): // SetPeers closes the link to a node that is gone
 		err = node.ErrDown
 	}
 	for i := range outs {
