@@ -18,10 +18,31 @@ type annex struct {
 	rare    *rare
 }
 
-// rare has the fields that few annexes need. At most one of them is set.
+// rare has the fields that few annexes need.
 type rare struct {
-	released leases   // of a concurrency limit; they run on Unix time
-	history  *History // a pointer keeps the struct within 32 bytes
+	released leases // of a concurrency limit or a window; they run on Unix time
+	history  History
+	lock     *Lock // it is replaced, never changed; a pointer keeps the struct within 48 bytes
+}
+
+func (b *entry) rare() rare {
+	if b.more == nil || b.more.rare == nil {
+		return rare{}
+	}
+	return *b.more.rare
+}
+
+func (b *entry) setRare(r rare) {
+	switch {
+	case r.released == nil && r.history == "" && r.lock == nil:
+		if b.more != nil {
+			b.more.rare = nil
+		}
+	case b.annex().rare == nil:
+		b.more.rare = new(r)
+	default:
+		*b.more.rare = r
+	}
 }
 
 func (b *entry) annex() *annex {
@@ -53,9 +74,10 @@ func (b *entry) deficit() int64 { return b.rule.Value().capacity() - b.level.uni
 // detached returns a copy of the bucket that shares no mutable memory with it.
 func (b entry) detached() entry {
 	if b.more != nil {
-		if b.more = new(*b.more); b.released() != nil {
-			b.more.rare = &rare{released: slices.Clone(b.released())}
-		}
+		r := b.rare()
+		b.more, r.released = new(*b.more), slices.Clone(r.released)
+		b.more.rare = nil
+		b.setRare(r)
 	}
 	return b
 }
@@ -65,9 +87,9 @@ func (b *entry) clearLedger() {
 	if b.more == nil {
 		return
 	}
-	if b.more.ledger, b.more.written = "", 0; !b.hasHistory() {
-		b.more.rare = nil
-	}
+	r := b.rare()
+	b.more.ledger, b.more.written, r.released = "", 0, nil
+	b.setRare(r)
 }
 
 // ledger returns the ledger of a bucket that has just been refilled, without its leases.
@@ -139,10 +161,10 @@ func (b *entry) record(op Op, now moment, change func()) {
 	b.setLedger(g)
 }
 
-// remembers reports whether the bucket is needed even if it is full: for its History, or as a tombstone.
+// remembers reports whether the bucket is needed even if it is full: for its History or its Lock, or as a tombstone.
 func (b *entry) remembers(now moment) bool {
 	needed, _ := b.retains(now)
-	return needed || b.guards(now)
+	return needed || b.guards(now) || b.lock().current(now) != Lock{}
 }
 
 // guards reports whether the bucket keeps an older copy from undoing a refund, a reset or a release.

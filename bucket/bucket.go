@@ -55,23 +55,25 @@
 //
 // # Kinds of limits
 //
-// A limit is a rate (rate.go), a quota whose tokens all come back when a period ends (quota.go), or a bound on the checks
-// in progress (concurrent.go). Each file implements the interface kind, and no other code asks which kind a limit has.
+// A limit is a rate (rate.go), a quota whose tokens all come back when a period ends (quota.go), a bound on the checks
+// in progress (concurrent.go), or a sliding window (window.go). Each file implements the interface kind, and no other code
+// asks which kind a limit has.
 // All buckets lie in the same slice, so one kind costs the others nothing: each gives the level its own meaning, and
 // leases stand in a map beside the slice. Quotas alone follow the time of day, by a Clock.
 //
-// To add a kind, say a window:
+// To add a kind X:
 //
-//  1. Write window.go with a type windowKind, its properties in a variable windowInfo, and a constructor that puts
+//  1. Write X.go with a type XKind, its properties in a variable XInfo, and a constructor that puts
 //     these into the params of a Limit. Embed tokenBased if the level is all the state of a bucket, or else kindDefaults.
 //     The compiler names the missing methods.
 //  2. Keep a list of expiry times, if the kind needs one, as leases in shard.held. The store already counts, sends and
 //     drops those.
-//  3. Add windowInfo to the table kinds in kind.go.
+//  3. Add XInfo to the table kinds in kind.go.
 //
 // Its name is stored and sent to peers. Older releases reject it in [LimitOf], so it needs a new protocol version.
 //
-// A bucket's plan and billing day can change with each take: see plan.go and billing.go.
+// A bucket's plan and billing day can change with each take: see plan.go and billing.go. For checks that find too few
+// tokens, see reservation.go and lockout.go.
 //
 // # Merging
 //
@@ -152,6 +154,11 @@ type Take struct {
 	// own limit, which may be newer.
 	AnchorDay uint8
 	Plan      string
+
+	// DryCost makes a peek a dry run: it gets the verdict, RetryAfter and Wait of a take with this cost.
+	DryCost int64
+	// MaxWait lets a take of a rate reserve tokens that come back within that time, and within Options.MaxWait.
+	MaxWait time.Duration
 
 	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
 	Period PeriodID // of a refund: the period in which its tokens were taken; 0 for the current one

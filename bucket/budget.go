@@ -77,13 +77,13 @@ type account struct {
 
 // Sizes on the heap, with the average slack of slices, tables and size classes.
 const (
-	entryBytes  = 92 // with its slot in the index
-	annexBytes  = int64(unsafe.Sizeof(annex{}))
-	leaseSize   = int64(unsafe.Sizeof(lease{}))
-	listBytes   = 32 // a slice header
-	rareBytes   = int64(unsafe.Sizeof(rare{}))
-	stringBytes = 16  // a string header
-	heldBytes   = 144 // an element of shard.held, with a copy of a short key
+	entryBytes = 92 // with its slot in the index
+	annexBytes = int64(unsafe.Sizeof(annex{}))
+	leaseSize  = int64(unsafe.Sizeof(lease{}))
+	listBytes  = 32 // a slice header
+	rareBytes  = int64(unsafe.Sizeof(rare{}))
+	lockBytes  = int64(unsafe.Sizeof(Lock{}))
+	heldBytes  = 144 // an element of shard.held, with a copy of a short key
 )
 
 func textBytes(length int) int64 { return int64(length+length/8+7) &^ 7 }
@@ -93,10 +93,11 @@ func (s *shard) size(i int) int64 {
 	b, n := &s.entries[i], int64(entryBytes)
 	if a := b.more; a != nil {
 		n += annexBytes + textBytes(len(a.key)) + textBytes(len(a.ledger))
-		if b.hasHistory() {
-			n += rareBytes + stringBytes + textBytes(len(b.history()))
-		} else if a.rare != nil {
-			n += rareBytes + int64(cap(a.rare.released))*leaseSize
+		if a.rare != nil {
+			n += rareBytes + textBytes(len(a.rare.history)) + int64(cap(a.rare.released))*leaseSize
+		}
+		if b.rare().lock != nil {
+			n += lockBytes
 		}
 	}
 	if s.held != nil && b.kind().lists {

@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"fmt"
-	"slices"
 	"time"
 	"unique"
 )
@@ -31,7 +30,7 @@ func NewConcurrent(places int64, hold time.Duration) (Limit, error) {
 // Concurrent reports whether the limit counts checks that go on at the same time.
 func (l Limit) Concurrent() bool { return l.kind() == &concurrentInfo }
 
-// hold returns how long a check holds its slot at most.
+// hold returns how long a check holds its slot at most, or how long a hit counts in a window.
 func (l Limit) hold() time.Duration { return l.params.Value().duration }
 
 func (*concurrentKind) parse(text string, _ int64, _ time.Duration, burst int64) (Limit, error) {
@@ -72,6 +71,7 @@ func (*concurrentKind) apply(s *shard, i int, t Take, p prepared, now moment) (o
 	allowed, changed, next := true, false, lease{id: t.Lease}
 	switch op := t.Op(); op {
 	case OpPeek:
+		allowed = held.admits(l, t.DryCost)
 	case OpReset:
 		b.record(op, now, func() { s.hold(i, id, nil) })
 		put = true
@@ -91,26 +91,43 @@ func (*concurrentKind) apply(s *shard, i int, t Take, p prepared, now moment) (o
 	}
 	if changed {
 		s.setLease(i, id, next, now)
+		s.noteLeases(i, put, now, next)
+	} else {
+		s.noteLeases(i, put, now)
 	}
-	switch {
-	case s.tracked == 0 || !changed && !put:
-	case put || s.tracked&inOrder == 0 || i >= s.told:
-		s.note(i, now.mono, true)
-	default:
-		s.add(i, Leased, max(next.until-now.mono, 0), next, now.mono)
-		s.noteNamed(i, now.mono)
-	}
-	s.held[id].answer(l, t.Cost, allowed, now.mono, &o.Decision)
+	s.held[id].answer(l, t.Cost+t.DryCost, allowed, now.mono, &o.Decision)
 	return o
 }
 
+// admits reports whether a peek with a dry cost is allowed.
+func (all leases) admits(l Limit, dryCost int64) bool {
+	return dryCost == 0 || dryCost == 1 && int64(len(all)) < l.burst
+}
+
+// noteLeases tells the replicas of the bucket at position i which leases have changed. Put says that they need all of it.
+func (s *shard) noteLeases(i int, put bool, now moment, changed ...lease) {
+	switch {
+	case s.tracked == 0 || len(changed) == 0 && !put:
+	case put || s.tracked&inOrder == 0 || i >= s.told:
+		s.note(i, now.mono, true)
+	default:
+		for _, l := range changed {
+			if s.journal != nil { // a step can find the journal full
+				s.add(i, Leased, max(l.until-now.mono, 0), l, now.mono)
+			}
+		}
+		s.noteNamed(i, now.mono)
+	}
+}
+
 func (*concurrentKind) answerFull(t Take, now moment) (o Outcome) {
-	leases(nil).answer(t.Limit, t.Cost, t.Lease == LeaseID{}, now.mono, &o.Decision)
+	leases(nil).answer(t.Limit, t.Cost+t.DryCost, t.Lease == LeaseID{} && t.DryCost <= 1, now.mono, &o.Decision)
 	return o
 }
 
 func (*concurrentKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	slices.Clone(s.held[s.entries[i].id()]).after(now.mono).answer(t.Limit, 0, true, now.mono, &o.Decision)
+	held := s.leasesUnder(i, t.Limit, now)
+	held.answer(t.Limit, t.DryCost, held.admits(t.Limit, t.DryCost), now.mono, &o.Decision)
 	return o, true
 }
 

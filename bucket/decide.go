@@ -27,7 +27,11 @@ func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
 		b.sign(s.writer, now)
 	}
 	p.put = p.put || b.rule != before
-	*o = b.kind().apply(s, i, *t, p, now)
+	if b.rare().lock != nil || b.rule.Value().Options().Lockout > 0 {
+		*o = s.applyLocking(i, *t, p, now)
+	} else {
+		*o = b.kind().apply(s, i, *t, p, now)
+	}
 }
 
 func (b *entry) kind() *kindInfo { return b.rule.Value().kind() }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"slices"
 	"time"
 	"unique"
 )
@@ -19,7 +20,9 @@ func (b *entry) isTombstone() bool { return (b.hasLedger() || b.released() != ni
 // counts the same. Changed says that replicas need the whole bucket again, even if its rule is the same.
 func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
 	b := &s.entries[i]
-	if !t.Limit.sameUnits(b.rule.Value().Limit) {
+	if from := b.rule.Value().Limit; t.Limit.sameUnits(from) {
+		from.kind().retime(s.leasesOf(b), from, t.Limit)
+	} else {
 		delete(s.held, b.id())
 	}
 	end := b.kind().exportTime(b.level)
@@ -118,8 +121,21 @@ func (t *Take) dated(now moment) bool {
 
 // preview answers a peek with a newer limit and leaves the bucket at position i as it is, unless the kind declines.
 func (s *shard) preview(i int, t *Take, now moment, o *Outcome) (ok bool) {
-	*o, ok = t.Limit.kind().preview(s, i, *t, now)
+	if *o, ok = t.Limit.kind().preview(s, i, *t, now); ok {
+		s.entries[i].lock().answer(t.Limit, t, now, &o.Decision)
+	}
 	return ok
+}
+
+// leasesUnder returns a copy of the leases that the bucket at position i would have after adopting a limit.
+func (s *shard) leasesUnder(i int, l Limit, now moment) leases {
+	from := s.entries[i].rule.Value().Limit
+	if !l.sameUnits(from) {
+		return nil
+	}
+	held := slices.Clone(s.leasesOf(&s.entries[i]))
+	l.kind().retime(held, from, l)
+	return held.after(now.mono)
 }
 
 // afterEdit returns a copy of the bucket that has adopted the limit of a take.

@@ -177,7 +177,7 @@ func (s *Store) evict(r role, d demand) eviction {
 
 // count adds a dropped bucket to the statistics, and reports whether it had usage.
 func (s *Store) count(b *entry, now moment) (lossy bool) {
-	if !b.over(b.rule.Value().Limit, now) || b.reported(now) > 0 {
+	if !b.over(b.rule.Value().Limit, now) || b.reported(now) > 0 || b.locked(now) {
 		s.lossy.Add(1)
 		return true
 	}

@@ -38,24 +38,13 @@ func (*kindDefaults) retains(entry, moment) (needed bool, reported int64)       
 // Valid reports whether the text can have come from a bucket with this limit.
 func (h History) Valid(l Limit) bool { return h == "" || l.kind().validHistory(h) }
 
-func (b *entry) hasHistory() bool {
-	return b.more != nil && b.more.rare != nil && b.more.rare.history != nil
-}
+func (b *entry) hasHistory() bool { return b.history() != "" }
+func (b *entry) history() History { return b.rare().history }
 
-func (b *entry) history() History {
-	if !b.hasHistory() {
-		return ""
-	}
-	return *b.more.rare.history
-}
-
-// setHistory replaces the history. Only concurrency limits have released leases, and they have no history.
 func (b *entry) setHistory(h History) {
-	if h != "" {
-		b.annex().rare = &rare{history: new(h)}
-	} else if b.hasHistory() {
-		b.more.rare = nil
-	}
+	r := b.rare()
+	r.history = h
+	b.setRare(r)
 }
 
 // retains is historyKind.retains. It spares plain buckets the call.

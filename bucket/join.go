@@ -82,6 +82,7 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	}
 	l, old := b.rule.Value().Limit, other.rule.Value().Limit
 	theirs.convert(old, l) // the other copy may have missed an edit
+	old.kind().retime(theirs.held, old, l)
 	theirs = old.kind().outdate(theirs, old, l, now)
 	exact = mine.join(theirs)
 	written := max(b.written(), other.written())
@@ -90,6 +91,7 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	}
 	b.clearLedger()
 	b.setHistory(history)
+	b.setLock(b.lock().join(other.lock()).current(now))
 	l.kind().merge(s, i, id, mine, written, now)
 	b.setLedger(mine)
 	if b.level = l.kind().absorb(*b, old, now); s.tracked != 0 && s.state(i, now) != before {

@@ -44,10 +44,11 @@ type putBucket struct {
 	ledger  Ledger
 	written int64
 	history History
+	lock    Lock
 }
 
 // putBytes is about what a putBucket and the State that it becomes take, without key, leases and ledger.
-const putBytes = 320
+const putBytes = 368
 
 // maxSteps is how many steps a part of a journal takes before it is read. A bucket that changes again has its
 // step changed, so only a node that reads nothing for long gets so many.
@@ -116,7 +117,7 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 			r := b.rule.Value()
 			st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version, Leases: b.leases}
 			st.Writer, st.Written, st.Ledger, st.History = r.writer, b.written, b.ledger, b.history
-			st.End = r.kind().exportTime(b.level)
+			st.End, st.Lock = r.kind().exportTime(b.level), b.lock
 			into.Put = append(into.Put, st)
 		}
 		for _, l := range p.lease {
@@ -216,7 +217,7 @@ func (s *shard) add(i int, kind StepKind, deficit int64, l lease, now int64) {
 	}
 	switch kind {
 	case Put:
-		put := putBucket{entry: *b, written: b.written(), history: b.history()}
+		put := putBucket{entry: *b, written: b.written(), history: b.history(), lock: b.lock()}
 		held := s.leasesOf(b)
 		put.leases, put.ledger = held.send(now), b.exportLedger(held)
 		p.put = append(p.put, put)

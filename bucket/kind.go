@@ -12,6 +12,7 @@ var kinds = [...]*kindInfo{
 	&rateInfo,
 	&quotaInfo,
 	&concurrentInfo,
+	&windowInfo,
 }
 
 // A kind is the algorithm of a limit. Implementations have no state, and each gives level.at its own meaning.
@@ -79,6 +80,8 @@ type editedKind interface {
 	endsSoon(l Limit, v level, now moment) bool
 	// prolongs reports whether usage may count for longer under l than under the limit that l replaces.
 	prolongs(l, from Limit) bool
+	// retime changes the leases of a bucket for another limit of the same kind.
+	retime(held leases, from, to Limit)
 	// outdate drops from the ledger of a copy with the limit l what has come back under the newer limit.
 	outdate(g ledger, l, to Limit, now moment) ledger
 }
@@ -127,10 +130,12 @@ type kindInfo struct {
 type params struct {
 	kind     *kindInfo
 	period   Period
-	duration time.Duration // the hold of a concurrency limit, or Billing.Keep
+	duration time.Duration // the hold of a concurrency limit, the length of a window, or Billing.Keep
+	options  Options
 }
 
-// noParams is what rates have, the zero Limit among them. So the fast path recognizes a rate without reading memory.
+// noParams is what rates without Options have, the zero Limit among them. So the fast path recognizes them without reading
+// memory.
 var noParams unique.Handle[params]
 
 // kind maps a limit to its kind.
@@ -141,21 +146,46 @@ func (l Limit) kind() *kindInfo {
 	return l.params.Value().kind
 }
 
-// sameParams reports whether two limits differ at most in rate, burst and Billing.
+// HasLeases reports whether State.Leases has the usage of the limit's buckets.
+func (l Limit) HasLeases() bool { return l.kind().lists }
+
+// Options returns the options of the limit.
+func (l Limit) Options() Options {
+	if l.params == noParams {
+		return Options{}
+	}
+	return l.params.Value().options
+}
+
+func (l Limit) withOptions(o Options) Limit {
+	if o == l.Options() {
+		return l
+	}
+	p := params{kind: &rateInfo}
+	if l.params != noParams {
+		p = l.params.Value()
+	}
+	if p.options, l.params = o, noParams; p != (params{kind: &rateInfo}) {
+		l.params = unique.Make(p)
+	}
+	return l
+}
+
+// sameParams reports whether two limits differ at most in rate, burst, Options and Billing.
 func (l Limit) sameParams(other Limit) bool {
 	if l.params == other.params {
 		return true
 	}
 	if !l.IsQuota() || !other.IsQuota() {
-		return false
+		return l.withOptions(Options{}).params == other.withOptions(Options{}).params
 	}
 	p, o := l.period(), other.period()
 	p.day = o.day
 	return p == o
 }
 
-// sameUnits reports whether usage under one limit means anything under the other. Slots and tokens do not become each
-// other.
+// sameUnits reports whether usage under one limit means anything under the other. Slots, hits and tokens do not become
+// each other.
 func (l Limit) sameUnits(other Limit) bool { return l.kind().counts == other.kind().counts }
 
 // Kind returns the kind of a limit as text, to be stored or sent with the other figures. It is "" for a rate.
@@ -180,15 +210,16 @@ func (*kindDefaults) translates(_, _ Limit) bool                    { return fal
 func (*kindDefaults) continues(Take, Limit, level, moment) bool     { return false }
 func (*kindDefaults) outlived(_, _ Limit, _ int64, _ moment) bool   { return false }
 func (*kindDefaults) prolongs(_, _ Limit) bool                      { return false }
+func (*kindDefaults) retime(_ leases, _, _ Limit)                   {}
 func (*kindDefaults) outdate(g ledger, _, _ Limit, _ moment) ledger { return g }
 func (*kindDefaults) exportTime(level) (end int64)                  { return 0 }
 func (*kindDefaults) importTime(_ int64, now moment) int64          { return now.mono }
 
 func (*kindDefaults) install(b entry, _ Leases, _ moment) (entry, leases) { return b, nil }
 
-// deficitBounds ends a debt at one full bucket, and carries none over.
+// deficitBounds ends a debt at one full bucket, and carries none over. Reservations come on top of both.
 func (*kindDefaults) deficitBounds(l Limit) (deepest, carried int64) {
-	return 2 * l.capacity(), l.capacity()
+	return 2*l.capacity() + l.reservable(), l.capacity() + l.reservable()
 }
 
 func (*kindDefaults) newLevel(l Limit, deficit int64, now moment) level {

@@ -24,7 +24,8 @@ func TestKindsStayInTheirFiles(t *testing.T) {
 	for name, file := range map[string]string{"rateKind": "plan.go", "quotaKind": "billing.go"} {
 		kindFiles, allowed[name] = append(kindFiles, file), append(allowed[name], file)
 	}
-	for _, name := range []string{"IsQuota", "Concurrent", "params", "noParams", "kinds"} {
+	allowed["concurrentKind"] = append(allowed["concurrentKind"], "window.go") // which embeds it
+	for _, name := range []string{"IsQuota", "IsWindow", "Concurrent", "params", "noParams", "kinds"} {
 		allowed[name] = kindFiles
 	}
 

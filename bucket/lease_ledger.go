@@ -17,12 +17,7 @@ import (
 // mostReleased returns how many released leases a bucket lists at most.
 func (l Limit) mostReleased() int { return int(min(2*l.burst+8, MaxPlaces)) }
 
-func (b *entry) released() leases {
-	if b.more == nil || b.more.rare == nil {
-		return nil
-	}
-	return b.more.rare.released
-}
+func (b *entry) released() leases { return b.rare().released }
 
 // setReleased stores the list. If it is too long, the newest leases go, which another side is least likely to have.
 // The last entry stays, since it says how long the bucket is needed.
@@ -35,14 +30,11 @@ func (b *entry) setReleased(all leases, now moment) {
 		all = append(all[:most-1], all[last])
 		slices.SortFunc(all, lease.compare)
 	}
-	switch a := b.annex(); {
-	case len(all) == 0:
-		a.rare = nil
-	case a.rare == nil || b.hasHistory():
-		a.rare = &rare{released: all}
-	default:
-		a.rare.released = all
+	r := b.rare()
+	if r.released = nil; len(all) > 0 {
+		r.released = all
 	}
+	b.setRare(r)
 }
 
 // stamp returns the next stamp of the bucket's writer, which is later than after.

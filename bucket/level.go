@@ -12,6 +12,8 @@ type Decision struct {
 	Remaining  int64         // whole tokens left, from 0 to Burst
 	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
 	ResetAfter time.Duration // time until the bucket is full, or Never
+	Wait       time.Duration // that the caller of an allowed take has to wait for its tokens: see Take.MaxWait
+	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
 }
 
 // level is the state of one bucket: how many units it had at a time. It is below zero while the bucket is in
@@ -58,6 +60,14 @@ func (v *level) take(l Limit, cost int64) bool {
 	}
 	v.units -= cost * l.d
 	return true
+}
+
+// serve is take for an operation that may be a dry run.
+func (v *level) serve(l Limit, t *Take) bool {
+	if t.DryCost > 0 {
+		return new(*v).take(l, t.DryCost)
+	}
+	return v.take(l, t.Cost)
 }
 
 // give puts tokens back, up to a full bucket.

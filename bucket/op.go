@@ -7,7 +7,7 @@ type Op uint8
 // The operations.
 const (
 	OpTake    Op = iota // takes tokens if the bucket has enough
-	OpPeek              // reads the bucket
+	OpPeek              // reads the bucket; with a DryCost, as a dry run
 	OpRefund            // puts tokens back
 	OpCharge            // takes tokens that were already spent, and may leave a debt
 	OpReset             // fills the bucket, or releases all of its slots
@@ -33,8 +33,10 @@ type units uint8
 const (
 	tokenUnit units = 1 << iota
 	slotUnit
+	hitUnit
 
-	anyUnit = tokenUnit | slotUnit
+	costUnits = tokenUnit | hitUnit // those that a check takes by its cost
+	anyUnit   = costUnits | slotUnit
 )
 
 // opRules has the rules of each operation. The methods of Op explain the columns.
@@ -44,10 +46,10 @@ var opRules = [numOps]struct {
 	needs                                  Permission
 	retry, owe, cached, consumes, restores bool
 }{
-	OpTake:    {name: "take", on: tokenUnit, needs: AnyClient, retry: true, owe: true, cached: true, consumes: true},
+	OpTake:    {name: "take", on: costUnits, needs: AnyClient, retry: true, owe: true, cached: true, consumes: true},
 	OpPeek:    {name: "peek", on: anyUnit, needs: AnyClient, retry: true},
-	OpRefund:  {name: "refund", on: tokenUnit, needs: TrustedCaller, owe: true, restores: true},
-	OpCharge:  {name: "charge", on: tokenUnit, needs: AnyClient, owe: true, consumes: true},
+	OpRefund:  {name: "refund", on: costUnits, needs: TrustedCaller, owe: true, restores: true},
+	OpCharge:  {name: "charge", on: costUnits, needs: AnyClient, owe: true, consumes: true},
 	OpReset:   {name: "reset", on: anyUnit, needs: TrustedCaller, restores: true},
 	OpAcquire: {name: "acquire", on: slotUnit, needs: AnyClient, retry: true, consumes: true},
 	OpRenew:   {name: "renew", on: slotUnit, needs: LeaseHolder, retry: true, owe: true},
@@ -101,7 +103,7 @@ func (op Op) Needs() Permission { return opRules[op].needs }
 func (op Op) MayRetry() bool { return opRules[op].retry }
 
 // NeedsID reports whether the operation adds or subtracts tokens, so that only an [OpID] makes it idempotent.
-func (op Op) NeedsID() bool { return opRules[op].on == tokenUnit }
+func (op Op) NeedsID() bool { return opRules[op].on == costUnits }
 
 // MayOwe reports whether the operation may be applied later if the owner is unreachable. A late reset would
 // forgive later usage, and a late acquire would take a slot that no client can release.

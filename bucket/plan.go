@@ -60,6 +60,7 @@ func (*rateKind) absorb(b entry, other Limit, now moment) level {
 
 func (*rateKind) inherit(b entry, c conversion, t Take, now moment) conversion {
 	from, l := b.rule.Value().Limit, c.limit
+	c.after = c.after.behind(l, c.before.reserved(from))
 	if c.history = b.history(); !t.Planned || l == from {
 		return c
 	}

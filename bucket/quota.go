@@ -135,7 +135,7 @@ func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Ou
 		case t.Charge:
 			allowed = k.charge(l, &b.level, t.Cost)
 		default:
-			allowed = b.level.take(l, t.Cost)
+			allowed = b.level.serve(l, &t)
 		}
 		k.answer(l, b.level, b.span(), t.waitsFor(), allowed, now, &o)
 	})
@@ -149,14 +149,14 @@ func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Ou
 
 func (k *quotaKind) answerFull(t Take, now moment) (o Outcome) {
 	v := k.newLevel(t.Limit, 0, now)
-	allowed := v.take(t.Limit, t.Cost)
+	allowed := v.serve(t.Limit, &t)
 	k.answer(t.Limit, v, t.Limit.period().at(v.at-1), t.waitsFor(), allowed, now, &o)
 	return o
 }
 
 func (k *quotaKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
 	b := s.entries[i].afterEdit(&t, now)
-	k.answer(t.Limit, b.level, b.span(), 0, true, now, &o)
+	k.answer(t.Limit, b.level, b.span(), t.DryCost, b.level.serve(t.Limit, &t), now, &o)
 	return o, true
 }
 

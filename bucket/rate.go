@@ -78,7 +78,7 @@ func (s *shard) apply(i int, t *Take, now moment, o *Outcome) (grown int64) {
 	b := &s.entries[i]
 	l := b.rule.Value().Limit // copying the whole rule would take longer than deciding
 	if l != t.Limit || l.params != noParams || t.Version > b.rule.Value().version || b.rule.Value().writer != s.writer ||
-		t.Cost < 0 || b.more != nil && (b.more.ledger != "" || b.more.rare != nil) {
+		t.Cost < 0 || t.DryCost != 0 || b.more != nil && (b.more.ledger != "" || b.more.rare != nil) {
 		before := s.size(i)
 		s.judge(i, t, now, o)
 		return s.resized(i, before)
@@ -100,22 +100,19 @@ func (s *shard) apply(i int, t *Take, now moment, o *Outcome) (grown int64) {
 func (*rateKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outcome) {
 	b := &s.entries[i]
 	before, used := b.rule, b.deficit()
+	// While reservations wait, a refund would give the start time of the last one to a second caller.
+	void := b.overtaken(&t, now) || t.Op() == OpRefund && b.level.reserved(before.Value().Limit) > 0
 	b.record(t.Op(), now, func() {
-		l, allowed := b.rule.Value().Limit, true
-		switch {
+		switch l := b.rule.Value().Limit; {
 		case p.translated:
-			own, left, allowed := b.decideByTime(&t, now)
-			left.answer(own, t.waitsFor(), allowed, &o.Decision)
-			return
-		case b.overtaken(&t, now):
-		case t.Charge:
-			allowed = b.level.charge(l, t.Cost)
+			b.decideByTime(&t, now, &o.Decision)
+		case void:
+			b.level.answer(l, t.waitsFor(), true, &o.Decision)
 		default:
-			allowed = b.level.take(l, t.Cost)
+			b.level.decide(l, &t, &o.Decision)
 		}
-		b.level.answer(l, t.waitsFor(), allowed, &o.Decision)
 	})
-	if b.hasHistory() && (b.deficit() != used || t.Cost < 0 && !b.overtaken(&t, now)) {
+	if b.hasHistory() && (b.deficit() != used || t.Cost < 0 && !void) {
 		b.followExcess(&t, b.deficit()-used, now)
 		p.put = true
 	}
@@ -125,9 +122,26 @@ func (*rateKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outco
 
 func (*rateKind) answerFull(t Take, now moment) (o Outcome) {
 	v := level{units: t.Limit.capacity(), at: now.mono}
-	allowed := v.take(t.Limit, t.Cost)
-	v.answer(t.Limit, t.waitsFor(), allowed, &o.Decision)
+	v.decide(t.Limit, &t, &o.Decision)
 	return o
+}
+
+// decide applies an operation to the level of a rate, and fills in the decision.
+func (v *level) decide(l Limit, t *Take, d *Decision) {
+	allowed := true
+	switch {
+	case t.Charge:
+		allowed = v.charge(l, t.Cost)
+	case t.Cost > 0:
+		allowed, d.Wait = v.reserve(l, t.Cost, t.MaxWait)
+	case t.DryCost > 0:
+		allowed, d.Wait = new(*v).reserve(l, t.DryCost, t.MaxWait)
+	case t.Applied > 0: // the first response was lost, and no reservation waits longer than the last
+		d.Wait = min(v.reserved(l), t.MaxWait)
+	default:
+		v.give(l, -t.Cost)
+	}
+	v.answer(l, t.waitsFor(), allowed, d)
 }
 
 // preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
@@ -136,7 +150,7 @@ func (*rateKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok boo
 	if !t.dated(now) && !t.Planned {
 		return o, false
 	}
-	s.entries[i].afterEdit(&t, now).level.answer(t.Limit, 0, true, &o.Decision)
+	s.entries[i].afterEdit(&t, now).level.decide(t.Limit, &t, &o.Decision)
 	return o, true
 }
 
@@ -158,13 +172,13 @@ func (v level) answer(l Limit, cost int64, allowed bool, d *Decision) {
 }
 
 // charge takes tokens even if the bucket has too few, since they were already spent. The debt of a rate ends at one full
-// bucket. Tokens below zero are given back. It reports whether the bucket owes nothing.
+// bucket beyond the reservations. Tokens below zero are given back. It reports whether the bucket owes nothing.
 func (v *level) charge(l Limit, tokens int64) bool {
-	deepest := min(v.units, -l.capacity()) // the bucket may lack more by a larger limit: see decideByTime
+	deepest := min(v.units, -l.capacity()-l.reservable()) // the bucket may lack more by a larger limit: see decideByTime
 	switch {
 	case tokens < 0:
 		v.give(l, -tokens)
-	case tokens > 2*l.burst:
+	case tokens > 2*l.burst && (l.d == 0 || tokens > (v.units-deepest)/l.d):
 		v.units = deepest
 	default:
 		v.units = max(v.units-tokens*l.d, deepest)
@@ -180,24 +194,19 @@ func (*rateKind) translates(l, other Limit) bool { return l.n == 1 && other.n ==
 // rate algorithm (GCRA), which keeps nothing but this time.
 //
 // Of the checks that took tokens since it was full, the bucket keeps the limit with the largest capacity. Otherwise it
-// would forget what was used beyond a smaller one. decideByTime returns the level as the check's own limit sees it.
-func (b *entry) decideByTime(t *Take, now moment) (own Limit, left level, allowed bool) {
+// would forget what was used beyond a smaller one.
+func (b *entry) decideByTime(t *Take, now moment, d *Decision) {
 	r, own := b.rule.Value(), t.Limit
 	b.level.flow(r.Limit, now.mono)
 	before := r.capacity() - b.level.units
-	left = level{own.capacity() - before, b.level.at}
-	if t.Charge {
-		allowed = left.charge(own, t.Cost)
-	} else {
-		allowed = left.take(own, t.Cost)
-	}
+	left := level{own.capacity() - before, b.level.at}
+	left.decide(own, t, d)
 	lacks := own.capacity() - left.units
 	if lacks > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {
 		r.Limit, r.version = own, t.Version
 		b.rule = unique.Make(r)
 	}
 	b.level.units = r.capacity() - lacks
-	return own, left, allowed
 }
 
 func (k *rateKind) completeLedger(b entry, g ledger, now moment) ledger {

@@ -58,7 +58,11 @@ func (b *entry) rank(t *terms, now moment) rank {
 	if t.reports {
 		used = max(used, b.reported(now))
 	}
-	switch {
+	switch locked := b.locked(now); {
+	case locked && b.dirty&late != 0:
+		return rankLateSpent + 2*(grades-1)
+	case locked:
+		return rankSpent + 2*(grades-1)
 	case used > 0:
 	case b.remembers(now):
 		return rankTombstone

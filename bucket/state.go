@@ -12,13 +12,14 @@ type State struct {
 	Common  int64  // part of Deficit that the sender's Base has too; see Merge
 	Gone    bool   // the bucket was dropped; only Name and Key count then
 	End     int64  // of the period of a quota, in Unix nanoseconds
-	Leases  Leases // of a concurrent limit; Deficit is how many there are
+	Leases  Leases // of a concurrent limit or a window; Deficit is how many there are
 	Forked  Leases // those that the sender's Base has, in place of Common
 
 	Writer  Writer // has taken what Deficit has beyond Ledger
 	Written int64  // Unix nanoseconds of its last write to a quota or a concurrency limit
 	Ledger  Ledger
 	History History
+	Lock    Lock
 }
 
 // state returns the bucket at position i as it is now, to be sent to another store.
@@ -29,6 +30,7 @@ func (s *shard) state(i int, now moment) State {
 	if st.Deficit > 0 || b.guards(now) {
 		st.Written, st.Ledger = b.written(), b.exportLedger(held)
 	}
+	st.Lock = b.lock().current(now)
 	if needed, _ := b.retains(now); needed || st.Deficit > 0 && b.hasHistory() {
 		st.History = b.kind().exportHistory(*b, st.Deficit, now)
 	}
@@ -89,6 +91,7 @@ func (s *shard) set(i int, st *State, now moment) {
 func (b *entry) load(st *State, now moment) (held leases) {
 	b.clearLedger()
 	b.setHistory(st.History)
+	b.setLock(st.Lock)
 	if st.Written != 0 || st.Ledger != "" {
 		b.annex().written, b.annex().ledger = st.Written, st.Ledger
 	}
@@ -107,5 +110,5 @@ func (st *State) Room() int {
 
 // Empty reports whether the bucket has nothing that another store needs to know.
 func (st *State) Empty() bool {
-	return st.Gone || st.Deficit <= 0 && st.Ledger == "" && st.History == ""
+	return st.Gone || st.Deficit <= 0 && st.Ledger == "" && st.History == "" && st.Lock == Lock{}
 }

@@ -38,7 +38,7 @@ func (s *Store) sweepShard(sh *shard) int {
 		if !lossless && (l.Refills() || now.mono-b.level.at < s.idleTTL) {
 			continue
 		}
-		if lossless && b.remembers(now) {
+		if lossless && b.remembers(now) || b.locked(now) {
 			continue
 		}
 		s.count(b, now)

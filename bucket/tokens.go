@@ -12,7 +12,7 @@ type tokenBased struct{ kindDefaults }
 // memory allows for the deepest debt.
 func (*tokenBased) memory(l Limit) time.Duration {
 	if fill := l.FillTime(); fill != Never && fill <= longestMemory/2 {
-		return 2 * fill
+		return 2*fill + l.Options().MaxWait
 	}
 	return longestMemory
 }
@@ -77,10 +77,13 @@ func (b *entry) overtaken(t *Take, now moment) bool {
 // owedSince returns the Unix time of Age in nanoseconds. Time on the network makes it later, never earlier.
 func (t *Take) owedSince(now moment) int64 { return now.clock.now() - int64(t.Age) }
 
+// Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.
+func (t *Take) Asks() bool { return t.DryCost > 0 || t.Op().Consumes() }
+
 // waitsFor returns how many tokens the bucket needs for the next check like this one. After a charge that is one.
 func (t *Take) waitsFor() int64 {
 	if t.Charge {
 		return 1
 	}
-	return t.Cost
+	return t.Cost + t.DryCost
 }

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -17,6 +18,9 @@ const (
 	hasLedger
 	hasBilling
 	hasHistory
+	hasOptions
+	hasLock
+	isLifted
 )
 
 // A ledgerEncoder writes the ledgers of one list of buckets.
@@ -28,28 +32,40 @@ type ledgerEncoder struct {
 func (e *ledgerEncoder) reset() { *e = ledgerEncoder{body: e.body[:0]} }
 
 func (e *ledgerEncoder) bucket(st *bucket.State) {
-	flags := len(e.body)
-	e.body = append(e.body, 0)
+	at, flags := len(e.body), uint64(0)
 	if st.Writer != e.writer {
-		e.body[flags] |= hasWriter
+		flags |= hasWriter
 		e.body, e.writer = binary.AppendUvarint(e.body, uint64(st.Writer)), st.Writer
 	}
 	if st.Written != 0 {
-		e.body[flags] |= hasWritten
+		flags |= hasWritten
 		e.body = binary.AppendUvarint(e.body, uint64(st.Written))
 	}
 	if st.Ledger != "" {
-		e.body[flags] |= hasLedger
+		flags |= hasLedger
 		e.body = appendText(e.body, string(st.Ledger))
 	}
 	if b := st.Limit.Billing(); b != (bucket.Billing{}) {
-		e.body[flags] |= hasBilling
+		flags |= hasBilling
 		e.body = binary.AppendUvarint(binary.AppendUvarint(e.body, uint64(b.AnchorDay)), uint64(b.Keep))
 	}
 	if st.History != "" {
-		e.body[flags] |= hasHistory
+		flags |= hasHistory
 		e.body = appendText(e.body, string(st.History))
 	}
+	if o := st.Limit.Options(); o != (bucket.Options{}) {
+		flags |= hasOptions
+		e.body = binary.AppendUvarint(binary.AppendUvarint(e.body, uint64(o.MaxWait)), uint64(o.Lockout))
+	}
+	if st.Lock != (bucket.Lock{}) {
+		flags |= hasLock
+		e.body = binary.AppendUvarint(binary.AppendUvarint(e.body, uint64(st.Lock.At)), uint64(st.Lock.Until))
+	}
+	if st.Lock.Lifted {
+		flags |= isLifted
+	}
+	var head [binary.MaxVarintLen64]byte
+	e.body = slices.Insert(e.body, at, binary.AppendUvarint(head[:0], flags)...)
 }
 
 // ledgers reads what a ledgerEncoder has written for these buckets.
@@ -73,7 +89,15 @@ func (f *fields) ledgers(states []bucket.State) {
 		if flags&hasHistory != 0 {
 			st.History = bucket.History(f.text())
 		}
-		if !st.Ledger.Valid() || !st.Gone && (err != nil || !st.History.Valid(st.Limit)) {
+		if flags&hasOptions != 0 {
+			if o := (bucket.Options{MaxWait: time.Duration(f.signed()), Lockout: time.Duration(f.signed())}); err == nil {
+				st.Limit, err = st.Limit.WithOptions(o)
+			}
+		}
+		if flags&hasLock != 0 {
+			st.Lock = bucket.Lock{At: f.signed(), Until: f.signed(), Lifted: flags&isLifted != 0}
+		}
+		if !st.Ledger.Valid() || !st.Lock.Valid() || !st.Gone && (err != nil || !st.History.Valid(st.Limit)) {
 			f.fail()
 		}
 	}

@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"encoding/binary"
-	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -46,7 +45,7 @@ func (e *otherEncoder) append(b []byte) []byte {
 
 // others reads what an otherEncoder has written. It marks as gone the buckets of limits that this machine cannot have,
 // such as those of a time zone that it does not know.
-func (f *fields) others(age time.Duration) []bucket.State {
+func (f *fields) others() []bucket.State {
 	if f.bad || len(f.rest) == 0 {
 		return nil // an earlier release has written the file
 	}
@@ -70,7 +69,7 @@ func (f *fields) others(age time.Duration) []bucket.State {
 		} else {
 			st.Gone = true
 		}
-		states = append(states, st.After(age))
+		states = append(states, st)
 	}
 	return states
 }

@@ -127,15 +127,19 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	}
 	p.Buckets, p.Age = make([]bucket.State, f.count(3)), age
 	for i := range p.Buckets {
-		p.Buckets[i] = f.bucket(rules).After(age)
+		p.Buckets[i] = f.bucket(rules)
 	}
-	others := f.others(age)
+	others := f.others()
 	if len(f.rest) > 0 { // not in files of earlier releases
 		f.ledgers(p.Buckets)
 		f.ledgers(others)
 	}
+	p.Buckets = append(p.Buckets, others...)
+	for i := range p.Buckets {
+		p.Buckets[i] = p.Buckets[i].After(age) // only now, since the depth of a debt depends on the options
+	}
 	// A bucket that is full again needs no memory.
-	p.Buckets = slices.DeleteFunc(append(p.Buckets, others...), func(st bucket.State) bool { return st.Empty() })
+	p.Buckets = slices.DeleteFunc(p.Buckets, func(st bucket.State) bool { return st.Empty() })
 	if f.bad || p.Number >= ring.Partitions {
 		return nil
 	}

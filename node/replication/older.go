@@ -37,7 +37,7 @@ func (o *older) withholds(partition int, boot uint64) bool {
 func markAsCommon(c *Chunk) {
 	c.Fork = ownership.Epoch{Counter: 1 << 61}
 	for i := range c.States {
-		if st := &c.States[i]; !st.Limit.Concurrent() {
+		if st := &c.States[i]; !st.Limit.HasLeases() {
 			st.Common = st.Deficit
 		}
 	}

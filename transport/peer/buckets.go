@@ -63,6 +63,7 @@ func (n *bucketsWriter) position(r rule) uint32 {
 			Limit: r.name, Tokens: uint64(tokens), Per: uint64(per), Burst: uint64(r.limit.Burst()), Version: r.version,
 			Kind: r.limit.Kind(), Writer: uint64(r.writer),
 			AnchorDay: uint32(r.limit.Billing().AnchorDay), KeepNs: int64(r.limit.Billing().Keep),
+			MaxWaitNs: int64(r.limit.Options().MaxWait), LockoutNs: int64(r.limit.Options().Lockout),
 			Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
 		})
 	}
@@ -119,6 +120,9 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 	l, err := bucket.LimitOf(r.GetKind(), int64(r.GetTokens()), time.Duration(r.GetPer()), int64(r.GetBurst()))
 	if err == nil {
 		l, err = l.WithBilling(bucket.Billing{AnchorDay: int(r.GetAnchorDay()), Keep: time.Duration(r.GetKeepNs())})
+	}
+	if err == nil {
+		l, err = l.WithOptions(bucket.Options{MaxWait: time.Duration(r.GetMaxWaitNs()), Lockout: time.Duration(r.GetLockoutNs())})
 	}
 	named := choice{r.GetPlanned(), uint8(r.GetNamedAnchorDay()), string(r.GetNamedPlan())}
 	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter()), named}, err

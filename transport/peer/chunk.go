@@ -52,10 +52,10 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 	return w
 }
 
-// deficitToWire leaves out the slots of a concurrency limit, which the receiver counts from the leases. A node of
+// deficitToWire leaves out slots and hits, which the receiver counts from the leases. A node of
 // protocol 3, which may join once that limit is gone, would read them as used tokens.
 func deficitToWire(s *bucket.State) uint64 {
-	if s.Limit.Concurrent() {
+	if s.Limit.HasLeases() {
 		return 0
 	}
 	return uint64(s.Deficit)

@@ -10,12 +10,14 @@ import (
 // detailOf appends what a plain rate does not have to the details of a message. The bucket has the
 // given position there.
 func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
-	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" && st.History == "" {
+	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" && st.History == "" &&
+		st.Lock == (bucket.Lock{}) {
 		return all
 	}
 	return append(all, &peerv1.Detail{
 		At: uint32(at), EndUnixNs: st.End, Leases: []byte(st.Leases), Forked: []byte(st.Forked),
 		WrittenUnixNs: st.Written, Ledger: []byte(st.Ledger), History: []byte(st.History),
+		LockAtUnixNs: st.Lock.At, LockUntilUnixNs: st.Lock.Until, LockLifted: st.Lock.Lifted,
 	})
 }
 
@@ -37,7 +39,10 @@ func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 		if st.History = bucket.History(d.GetHistory()); !st.History.Valid(st.Limit) {
 			return fmt.Errorf("the history of bucket %d is malformed", d.At)
 		}
-		if st.Limit.Concurrent() {
+		if st.Lock = (bucket.Lock{At: d.GetLockAtUnixNs(), Until: d.GetLockUntilUnixNs(), Lifted: d.GetLockLifted()}); !st.Lock.Valid() {
+			return fmt.Errorf("the lock of bucket %d is malformed", d.At)
+		}
+		if st.Limit.HasLeases() {
 			st.Deficit = int64(st.Leases.Len())
 		}
 	}

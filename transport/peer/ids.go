@@ -11,13 +11,15 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// writeIDs adds the optional columns with the ids, periods and ages of checks.
+// writeIDs adds the optional columns of checks: their ids, periods, ages, dry costs and longest waits.
 func writeIDs(w *peerv1.Checks, questions []question) {
 	n, mixed := len(questions), false
 	for i := range questions {
 		t := &questions[i].take
 		setOptional(&w.Periods, n, i, int64(t.Period))
 		setOptional(&w.AgesNs, n, i, int64(t.Age))
+		setOptional(&w.DryCosts, n, i, t.DryCost)
+		setOptional(&w.MaxWaitsNs, n, i, int64(t.MaxWait))
 		if t.ID.Seq == 0 {
 			continue
 		}
@@ -47,9 +49,14 @@ func setOptional(column *[]int64, n, i int, value int64) {
 }
 
 func readIDs(w *peerv1.Checks, into []question) error {
-	n, ids, streams, periods, ages := len(into), len(w.GetIds()), len(w.GetStreams()), len(w.GetPeriods()), len(w.GetAgesNs())
-	if ids > 0 && (ids != n || streams != 1 && streams != n) || periods > 0 && periods != n || ages > 0 && ages != n {
-		return fmt.Errorf("%d checks with %d ids, %d streams, %d periods and %d ages: want one for each, or none", n, ids, streams, periods, ages)
+	n, ids, streams := len(into), len(w.GetIds()), len(w.GetStreams())
+	if ids > 0 && (ids != n || streams != 1 && streams != n) {
+		return fmt.Errorf("%d checks with %d ids and %d streams: want one for each, or none", n, ids, streams)
+	}
+	for _, column := range [...][]int64{w.GetPeriods(), w.GetAgesNs(), w.GetDryCosts(), w.GetMaxWaitsNs()} {
+		if len(column) > 0 && len(column) != n {
+			return fmt.Errorf("%d checks with an optional column of %d rows: want one for each, or none", n, len(column))
+		}
 	}
 	for i, seq := range w.GetIds() {
 		if seq != 0 {
@@ -61,6 +68,14 @@ func readIDs(w *peerv1.Checks, into []question) error {
 	}
 	for i, age := range w.GetAgesNs() {
 		into[i].take.Age = time.Duration(age)
+	}
+	for i, cost := range w.GetDryCosts() {
+		if t := &into[i].take; t.Op() == bucket.OpPeek {
+			t.DryCost = min(max(cost, 0), bucket.MaxCost)
+		}
+	}
+	for i, wait := range w.GetMaxWaitsNs() {
+		into[i].take.MaxWait = min(max(time.Duration(wait), 0), bucket.LongestWait)
 	}
 	return nil
 }

@@ -181,10 +181,26 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 		others := make([]int64, len(w.Seqs)-len(w.Used))
 		w.Used, w.Periods = append(append(w.Used, others...), out.Used), append(append(w.Periods, others...), int64(out.Period))
 	}
+	w.WaitsNs, w.LockedForNs = appendSparse(w.WaitsNs, len(w.Seqs), out.Wait), appendSparse(w.LockedForNs, len(w.Seqs), out.LockedFor)
 	w.Seqs, w.Allowed = append(w.Seqs, seq), append(w.Allowed, out.Allowed)
 	w.Bursts, w.Remaining = append(w.Bursts, uint64(out.Burst)), append(w.Remaining, uint64(out.Remaining))
 	w.RetriesAfterNs = append(w.RetriesAfterNs, int64(out.RetryAfter))
 	w.ResetsAfterNs = append(w.ResetsAfterNs, int64(out.ResetAfter))
+}
+
+// appendSparse writes a row of a column that ends with its last value above 0. sparseRow reads it.
+func appendSparse(column []int64, row int, d time.Duration) []int64 {
+	if d <= 0 {
+		return column
+	}
+	return append(append(column, make([]int64, row-len(column))...), int64(d))
+}
+
+func sparseRow(column []int64, row int) time.Duration {
+	if row >= len(column) {
+		return 0
+	}
+	return time.Duration(max(column[row], 0))
 }
 
 // An undecidedError is the reason that another node gives for not deciding a check.
@@ -213,6 +229,7 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 		into = append(into, reply{seq, bucket.Outcome{Decision: bucket.Decision{
 			Allowed: w.Allowed[i], Burst: int64(w.Bursts[i]), Remaining: int64(w.Remaining[i]),
 			RetryAfter: time.Duration(w.RetriesAfterNs[i]), ResetAfter: time.Duration(w.ResetsAfterNs[i]),
+			Wait: min(sparseRow(w.WaitsNs, i), bucket.LongestWait), LockedFor: sparseRow(w.LockedForNs, i),
 		}}})
 		if i < len(w.Used) {
 			into[i].outcome.Usage = bucket.Usage{Used: max(w.Used[i], 0), Period: bucket.PeriodID(w.Periods[i])}

@@ -411,8 +411,11 @@ type Rule struct {
 	Planned        bool   `protobuf:"varint,10,opt,name=planned,proto3" json:"planned,omitempty"`
 	NamedPlan      []byte `protobuf:"bytes,11,opt,name=named_plan,json=namedPlan,proto3" json:"named_plan,omitempty"`
 	NamedAnchorDay uint32 `protobuf:"varint,12,opt,name=named_anchor_day,json=namedAnchorDay,proto3" json:"named_anchor_day,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// From version 5 on: see bucket.Options.
+	MaxWaitNs     int64 `protobuf:"varint,13,opt,name=max_wait_ns,json=maxWaitNs,proto3" json:"max_wait_ns,omitempty"`
+	LockoutNs     int64 `protobuf:"varint,14,opt,name=lockout_ns,json=lockoutNs,proto3" json:"lockout_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Rule) Reset() {
@@ -529,6 +532,20 @@ func (x *Rule) GetNamedAnchorDay() uint32 {
 	return 0
 }
 
+func (x *Rule) GetMaxWaitNs() int64 {
+	if x != nil {
+		return x.MaxWaitNs
+	}
+	return 0
+}
+
+func (x *Rule) GetLockoutNs() int64 {
+	if x != nil {
+		return x.LockoutNs
+	}
+	return 0
+}
+
 // Detail is what only the buckets of quotas and concurrent limits have, and those with a ledger.
 type Detail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -539,8 +556,12 @@ type Detail struct {
 	WrittenUnixNs int64                  `protobuf:"fixed64,5,opt,name=written_unix_ns,json=writtenUnixNs,proto3" json:"written_unix_ns,omitempty"`
 	Ledger        []byte                 `protobuf:"bytes,6,opt,name=ledger,proto3" json:"ledger,omitempty"`   // see bucket.Ledger
 	History       []byte                 `protobuf:"bytes,7,opt,name=history,proto3" json:"history,omitempty"` // see bucket.History
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// See bucket.Lock.
+	LockAtUnixNs    int64 `protobuf:"fixed64,8,opt,name=lock_at_unix_ns,json=lockAtUnixNs,proto3" json:"lock_at_unix_ns,omitempty"`
+	LockUntilUnixNs int64 `protobuf:"fixed64,9,opt,name=lock_until_unix_ns,json=lockUntilUnixNs,proto3" json:"lock_until_unix_ns,omitempty"`
+	LockLifted      bool  `protobuf:"varint,10,opt,name=lock_lifted,json=lockLifted,proto3" json:"lock_lifted,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Detail) Reset() {
@@ -622,6 +643,27 @@ func (x *Detail) GetHistory() []byte {
 	return nil
 }
 
+func (x *Detail) GetLockAtUnixNs() int64 {
+	if x != nil {
+		return x.LockAtUnixNs
+	}
+	return 0
+}
+
+func (x *Detail) GetLockUntilUnixNs() int64 {
+	if x != nil {
+		return x.LockUntilUnixNs
+	}
+	return 0
+}
+
+func (x *Detail) GetLockLifted() bool {
+	if x != nil {
+		return x.LockLifted
+	}
+	return false
+}
+
 // Checks are takes of tokens, with everything that is needed to decide them.
 type Checks struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -634,10 +676,12 @@ type Checks struct {
 	Leased    []uint32               `protobuf:"varint,7,rep,packed,name=leased,proto3" json:"leased,omitempty"`                        // positions of those that have a lease
 	Leases    []byte                 `protobuf:"bytes,8,opt,name=leases,proto3" json:"leases,omitempty"`                                // ids of the leases, 16 bytes each
 	// From version 5 on. The receiver applies an operation once, however often its stream and id arrive.
-	Ids           []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`                      // one for each check, 0 if it has none; or no column
-	Streams       []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"`            // one for each id, or one for all
-	Periods       []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"`            // that refunds name: one for each check, or no column
-	AgesNs        []int64  `protobuf:"varint,12,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"` // of operations that the sender has owed, else 0: one for each check, or no column
+	Ids           []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`                                    // one for each check, 0 if it has none; or no column
+	Streams       []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"`                          // one for each id, or one for all
+	Periods       []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"`                          // that refunds name: one for each check, or no column
+	AgesNs        []int64  `protobuf:"varint,12,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"`               // of operations that the sender has owed, else 0: one for each check, or no column
+	DryCosts      []int64  `protobuf:"varint,13,rep,packed,name=dry_costs,json=dryCosts,proto3" json:"dry_costs,omitempty"`         // of peeks that are dry runs, else 0: one for each check, or no column
+	MaxWaitsNs    []int64  `protobuf:"varint,14,rep,packed,name=max_waits_ns,json=maxWaitsNs,proto3" json:"max_waits_ns,omitempty"` // that reservations accept, else 0: one for each check, or no column
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -756,6 +800,20 @@ func (x *Checks) GetAgesNs() []int64 {
 	return nil
 }
 
+func (x *Checks) GetDryCosts() []int64 {
+	if x != nil {
+		return x.DryCosts
+	}
+	return nil
+}
+
+func (x *Checks) GetMaxWaitsNs() []int64 {
+	if x != nil {
+		return x.MaxWaitsNs
+	}
+	return nil
+}
+
 // Outcomes are what was decided, as columns of one length, and what was not.
 type Outcomes struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -767,8 +825,11 @@ type Outcomes struct {
 	ResetsAfterNs  []int64                `protobuf:"zigzag64,6,rep,packed,name=resets_after_ns,json=resetsAfterNs,proto3" json:"resets_after_ns,omitempty"`    // -1 is never
 	Undecided      []*Undecided           `protobuf:"bytes,7,rep,name=undecided,proto3" json:"undecided,omitempty"`
 	// Of quotas, from version 5 on. Both columns end with the last quota.
-	Used          []int64 `protobuf:"varint,8,rep,packed,name=used,proto3" json:"used,omitempty"` // tokens
-	Periods       []int64 `protobuf:"varint,9,rep,packed,name=periods,proto3" json:"periods,omitempty"`
+	Used    []int64 `protobuf:"varint,8,rep,packed,name=used,proto3" json:"used,omitempty"` // tokens
+	Periods []int64 `protobuf:"varint,9,rep,packed,name=periods,proto3" json:"periods,omitempty"`
+	// From version 5 on. Each column ends with its last value above 0.
+	WaitsNs       []int64 `protobuf:"varint,10,rep,packed,name=waits_ns,json=waitsNs,proto3" json:"waits_ns,omitempty"`
+	LockedForNs   []int64 `protobuf:"varint,11,rep,packed,name=locked_for_ns,json=lockedForNs,proto3" json:"locked_for_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -862,6 +923,20 @@ func (x *Outcomes) GetUsed() []int64 {
 func (x *Outcomes) GetPeriods() []int64 {
 	if x != nil {
 		return x.Periods
+	}
+	return nil
+}
+
+func (x *Outcomes) GetWaitsNs() []int64 {
+	if x != nil {
+		return x.WaitsNs
+	}
+	return nil
+}
+
+func (x *Outcomes) GetLockedForNs() []int64 {
+	if x != nil {
+		return x.LockedForNs
 	}
 	return nil
 }
@@ -2213,7 +2288,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x14\n" +
-	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xbd\x02\n" +
+	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xfc\x02\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\x04R\x06tokens\x12\x10\n" +
@@ -2229,7 +2304,10 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	" \x01(\bR\aplanned\x12\x1d\n" +
 	"\n" +
 	"named_plan\x18\v \x01(\fR\tnamedPlan\x12(\n" +
-	"\x10named_anchor_day\x18\f \x01(\rR\x0enamedAnchorDay\"\xc2\x01\n" +
+	"\x10named_anchor_day\x18\f \x01(\rR\x0enamedAnchorDay\x12\x1e\n" +
+	"\vmax_wait_ns\x18\r \x01(\x03R\tmaxWaitNs\x12\x1d\n" +
+	"\n" +
+	"lockout_ns\x18\x0e \x01(\x03R\tlockoutNs\"\xb7\x02\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
@@ -2237,7 +2315,12 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x06forked\x18\x04 \x01(\fR\x06forked\x12&\n" +
 	"\x0fwritten_unix_ns\x18\x05 \x01(\x10R\rwrittenUnixNs\x12\x16\n" +
 	"\x06ledger\x18\x06 \x01(\fR\x06ledger\x12\x18\n" +
-	"\ahistory\x18\a \x01(\fR\ahistory\"\xcc\x02\n" +
+	"\ahistory\x18\a \x01(\fR\ahistory\x12%\n" +
+	"\x0flock_at_unix_ns\x18\b \x01(\x10R\flockAtUnixNs\x12+\n" +
+	"\x12lock_until_unix_ns\x18\t \x01(\x10R\x0flockUntilUnixNs\x12\x1f\n" +
+	"\vlock_lifted\x18\n" +
+	" \x01(\bR\n" +
+	"lockLifted\"\x8b\x03\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2252,7 +2335,10 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\astreams\x18\n" +
 	" \x03(\x06R\astreams\x12\x18\n" +
 	"\aperiods\x18\v \x03(\x10R\aperiods\x12\x17\n" +
-	"\aages_ns\x18\f \x03(\x03R\x06agesNs\"\xaa\x02\n" +
+	"\aages_ns\x18\f \x03(\x03R\x06agesNs\x12\x1b\n" +
+	"\tdry_costs\x18\r \x03(\x03R\bdryCosts\x12 \n" +
+	"\fmax_waits_ns\x18\x0e \x03(\x03R\n" +
+	"maxWaitsNs\"\xe9\x02\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +
@@ -2262,7 +2348,10 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x0fresets_after_ns\x18\x06 \x03(\x12R\rresetsAfterNs\x12:\n" +
 	"\tundecided\x18\a \x03(\v2\x1c.tokenring.peer.v1.UndecidedR\tundecided\x12\x12\n" +
 	"\x04used\x18\b \x03(\x03R\x04used\x12\x18\n" +
-	"\aperiods\x18\t \x03(\x03R\aperiods\"\x8b\x01\n" +
+	"\aperiods\x18\t \x03(\x03R\aperiods\x12\x19\n" +
+	"\bwaits_ns\x18\n" +
+	" \x03(\x03R\awaitsNs\x12\"\n" +
+	"\rlocked_for_ns\x18\v \x03(\x03R\vlockedForNs\"\x8b\x01\n" +
 	"\tUndecided\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12.\n" +

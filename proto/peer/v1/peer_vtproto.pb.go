@@ -345,6 +345,16 @@ func (m *Rule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LockoutNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LockoutNs))
+		i--
+		dAtA[i] = 0x70
+	}
+	if m.MaxWaitNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxWaitNs))
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.NamedAnchorDay != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NamedAnchorDay))
 		i--
@@ -450,6 +460,28 @@ func (m *Detail) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LockLifted {
+		i--
+		if m.LockLifted {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
+	if m.LockUntilUnixNs != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.LockUntilUnixNs))
+		i--
+		dAtA[i] = 0x49
+	}
+	if m.LockAtUnixNs != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.LockAtUnixNs))
+		i--
+		dAtA[i] = 0x41
+	}
 	if len(m.History) > 0 {
 		i -= len(m.History)
 		copy(dAtA[i:], m.History)
@@ -528,14 +560,14 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.AgesNs) > 0 {
+	if len(m.MaxWaitsNs) > 0 {
 		var pksize2 int
-		for _, num := range m.AgesNs {
+		for _, num := range m.MaxWaitsNs {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num1 := range m.AgesNs {
+		for _, num1 := range m.MaxWaitsNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
@@ -546,6 +578,48 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j1++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x72
+	}
+	if len(m.DryCosts) > 0 {
+		var pksize4 int
+		for _, num := range m.DryCosts {
+			pksize4 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize4
+		j3 := i
+		for _, num1 := range m.DryCosts {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j3++
+			}
+			dAtA[j3] = uint8(num)
+			j3++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
+		i--
+		dAtA[i] = 0x6a
+	}
+	if len(m.AgesNs) > 0 {
+		var pksize6 int
+		for _, num := range m.AgesNs {
+			pksize6 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize6
+		j5 := i
+		for _, num1 := range m.AgesNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j5++
+			}
+			dAtA[j5] = uint8(num)
+			j5++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
 		i--
 		dAtA[i] = 0x62
 	}
@@ -568,22 +642,22 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x52
 	}
 	if len(m.Ids) > 0 {
-		var pksize4 int
+		var pksize8 int
 		for _, num := range m.Ids {
-			pksize4 += protohelpers.SizeOfVarint(uint64(num))
+			pksize8 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize4
-		j3 := i
+		i -= pksize8
+		j7 := i
 		for _, num := range m.Ids {
 			for num >= 1<<7 {
-				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j3++
+				j7++
 			}
-			dAtA[j3] = uint8(num)
-			j3++
+			dAtA[j7] = uint8(num)
+			j7++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -595,53 +669,13 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x42
 	}
 	if len(m.Leased) > 0 {
-		var pksize6 int
-		for _, num := range m.Leased {
-			pksize6 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize6
-		j5 := i
-		for _, num := range m.Leased {
-			for num >= 1<<7 {
-				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j5++
-			}
-			dAtA[j5] = uint8(num)
-			j5++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
-		i--
-		dAtA[i] = 0x3a
-	}
-	if len(m.Replaced) > 0 {
-		var pksize8 int
-		for _, num := range m.Replaced {
-			pksize8 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize8
-		j7 := i
-		for _, num := range m.Replaced {
-			for num >= 1<<7 {
-				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j7++
-			}
-			dAtA[j7] = uint8(num)
-			j7++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
-		i--
-		dAtA[i] = 0x32
-	}
-	if len(m.Charged) > 0 {
 		var pksize10 int
-		for _, num := range m.Charged {
+		for _, num := range m.Leased {
 			pksize10 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize10
 		j9 := i
-		for _, num := range m.Charged {
+		for _, num := range m.Leased {
 			for num >= 1<<7 {
 				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -652,16 +686,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
 		i--
-		dAtA[i] = 0x2a
+		dAtA[i] = 0x3a
 	}
-	if len(m.BudgetsUs) > 0 {
+	if len(m.Replaced) > 0 {
 		var pksize12 int
-		for _, num := range m.BudgetsUs {
+		for _, num := range m.Replaced {
 			pksize12 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize12
 		j11 := i
-		for _, num := range m.BudgetsUs {
+		for _, num := range m.Replaced {
 			for num >= 1<<7 {
 				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -672,46 +706,86 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
 		i--
-		dAtA[i] = 0x22
+		dAtA[i] = 0x32
 	}
-	if len(m.Costs) > 0 {
+	if len(m.Charged) > 0 {
 		var pksize14 int
-		for _, num := range m.Costs {
-			pksize14 += protohelpers.SizeOfZigzag(uint64(num))
+		for _, num := range m.Charged {
+			pksize14 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize14
 		j13 := i
-		for _, num := range m.Costs {
-			x15 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x15 >= 1<<7 {
-				dAtA[j13] = uint8(uint64(x15)&0x7f | 0x80)
+		for _, num := range m.Charged {
+			for num >= 1<<7 {
+				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
 				j13++
-				x15 >>= 7
 			}
-			dAtA[j13] = uint8(x15)
+			dAtA[j13] = uint8(num)
 			j13++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
 		i--
+		dAtA[i] = 0x2a
+	}
+	if len(m.BudgetsUs) > 0 {
+		var pksize16 int
+		for _, num := range m.BudgetsUs {
+			pksize16 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize16
+		j15 := i
+		for _, num := range m.BudgetsUs {
+			for num >= 1<<7 {
+				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j15++
+			}
+			dAtA[j15] = uint8(num)
+			j15++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
+		i--
+		dAtA[i] = 0x22
+	}
+	if len(m.Costs) > 0 {
+		var pksize18 int
+		for _, num := range m.Costs {
+			pksize18 += protohelpers.SizeOfZigzag(uint64(num))
+		}
+		i -= pksize18
+		j17 := i
+		for _, num := range m.Costs {
+			x19 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x19 >= 1<<7 {
+				dAtA[j17] = uint8(uint64(x19)&0x7f | 0x80)
+				j17++
+				x19 >>= 7
+			}
+			dAtA[j17] = uint8(x19)
+			j17++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
+		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Seqs) > 0 {
-		var pksize17 int
+		var pksize21 int
 		for _, num := range m.Seqs {
-			pksize17 += protohelpers.SizeOfVarint(uint64(num))
+			pksize21 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize17
-		j16 := i
+		i -= pksize21
+		j20 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j16] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j20] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j16++
+				j20++
 			}
-			dAtA[j16] = uint8(num)
-			j16++
+			dAtA[j20] = uint8(num)
+			j20++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize17))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize21))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -758,14 +832,14 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.Periods) > 0 {
+	if len(m.LockedForNs) > 0 {
 		var pksize2 int
-		for _, num := range m.Periods {
+		for _, num := range m.LockedForNs {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num1 := range m.Periods {
+		for _, num1 := range m.LockedForNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
@@ -777,16 +851,16 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
 		i--
-		dAtA[i] = 0x4a
+		dAtA[i] = 0x5a
 	}
-	if len(m.Used) > 0 {
+	if len(m.WaitsNs) > 0 {
 		var pksize4 int
-		for _, num := range m.Used {
+		for _, num := range m.WaitsNs {
 			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num1 := range m.Used {
+		for _, num1 := range m.WaitsNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
@@ -797,6 +871,48 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j3++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
+		i--
+		dAtA[i] = 0x52
+	}
+	if len(m.Periods) > 0 {
+		var pksize6 int
+		for _, num := range m.Periods {
+			pksize6 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize6
+		j5 := i
+		for _, num1 := range m.Periods {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j5++
+			}
+			dAtA[j5] = uint8(num)
+			j5++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
+		i--
+		dAtA[i] = 0x4a
+	}
+	if len(m.Used) > 0 {
+		var pksize8 int
+		for _, num := range m.Used {
+			pksize8 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize8
+		j7 := i
+		for _, num1 := range m.Used {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j7++
+			}
+			dAtA[j7] = uint8(num)
+			j7++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
 		i--
 		dAtA[i] = 0x42
 	}
@@ -813,84 +929,84 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.ResetsAfterNs) > 0 {
-		var pksize6 int
+		var pksize10 int
 		for _, num := range m.ResetsAfterNs {
-			pksize6 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize10 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize6
-		j5 := i
+		i -= pksize10
+		j9 := i
 		for _, num := range m.ResetsAfterNs {
-			x7 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x7 >= 1<<7 {
-				dAtA[j5] = uint8(uint64(x7)&0x7f | 0x80)
-				j5++
-				x7 >>= 7
+			x11 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x11 >= 1<<7 {
+				dAtA[j9] = uint8(uint64(x11)&0x7f | 0x80)
+				j9++
+				x11 >>= 7
 			}
-			dAtA[j5] = uint8(x7)
-			j5++
+			dAtA[j9] = uint8(x11)
+			j9++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.RetriesAfterNs) > 0 {
-		var pksize9 int
+		var pksize13 int
 		for _, num := range m.RetriesAfterNs {
-			pksize9 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize13 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize9
-		j8 := i
+		i -= pksize13
+		j12 := i
 		for _, num := range m.RetriesAfterNs {
-			x10 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x10 >= 1<<7 {
-				dAtA[j8] = uint8(uint64(x10)&0x7f | 0x80)
-				j8++
-				x10 >>= 7
+			x14 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x14 >= 1<<7 {
+				dAtA[j12] = uint8(uint64(x14)&0x7f | 0x80)
+				j12++
+				x14 >>= 7
 			}
-			dAtA[j8] = uint8(x10)
-			j8++
+			dAtA[j12] = uint8(x14)
+			j12++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize9))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize13))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Remaining) > 0 {
-		var pksize12 int
+		var pksize16 int
 		for _, num := range m.Remaining {
-			pksize12 += protohelpers.SizeOfVarint(uint64(num))
+			pksize16 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize12
-		j11 := i
+		i -= pksize16
+		j15 := i
 		for _, num := range m.Remaining {
 			for num >= 1<<7 {
-				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j11++
+				j15++
 			}
-			dAtA[j11] = uint8(num)
-			j11++
+			dAtA[j15] = uint8(num)
+			j15++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Bursts) > 0 {
-		var pksize14 int
+		var pksize18 int
 		for _, num := range m.Bursts {
-			pksize14 += protohelpers.SizeOfVarint(uint64(num))
+			pksize18 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize14
-		j13 := i
+		i -= pksize18
+		j17 := i
 		for _, num := range m.Bursts {
 			for num >= 1<<7 {
-				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j17] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j13++
+				j17++
 			}
-			dAtA[j13] = uint8(num)
-			j13++
+			dAtA[j17] = uint8(num)
+			j17++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -908,22 +1024,22 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x12
 	}
 	if len(m.Seqs) > 0 {
-		var pksize16 int
+		var pksize20 int
 		for _, num := range m.Seqs {
-			pksize16 += protohelpers.SizeOfVarint(uint64(num))
+			pksize20 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize16
-		j15 := i
+		i -= pksize20
+		j19 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j15++
+				j19++
 			}
-			dAtA[j15] = uint8(num)
-			j15++
+			dAtA[j19] = uint8(num)
+			j19++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2694,6 +2810,12 @@ func (m *Rule) SizeVT() (n int) {
 	if m.NamedAnchorDay != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.NamedAnchorDay))
 	}
+	if m.MaxWaitNs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.MaxWaitNs))
+	}
+	if m.LockoutNs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LockoutNs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2728,6 +2850,15 @@ func (m *Detail) SizeVT() (n int) {
 	l = len(m.History)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.LockAtUnixNs != 0 {
+		n += 9
+	}
+	if m.LockUntilUnixNs != 0 {
+		n += 9
+	}
+	if m.LockLifted {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2809,6 +2940,20 @@ func (m *Checks) SizeVT() (n int) {
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
+	if len(m.DryCosts) > 0 {
+		l = 0
+		for _, e := range m.DryCosts {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.MaxWaitsNs) > 0 {
+		l = 0
+		for _, e := range m.MaxWaitsNs {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2873,6 +3018,20 @@ func (m *Outcomes) SizeVT() (n int) {
 	if len(m.Periods) > 0 {
 		l = 0
 		for _, e := range m.Periods {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.WaitsNs) > 0 {
+		l = 0
+		for _, e := range m.WaitsNs {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.LockedForNs) > 0 {
+		l = 0
+		for _, e := range m.LockedForNs {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
@@ -4558,6 +4717,44 @@ func (m *Rule) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxWaitNs", wireType)
+			}
+			m.MaxWaitNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxWaitNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LockoutNs", wireType)
+			}
+			m.LockoutNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LockoutNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4784,6 +4981,46 @@ func (m *Detail) UnmarshalVT(dAtA []byte) error {
 				m.History = []byte{}
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LockAtUnixNs", wireType)
+			}
+			m.LockAtUnixNs = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.LockAtUnixNs = int64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
+		case 9:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LockUntilUnixNs", wireType)
+			}
+			m.LockUntilUnixNs = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.LockUntilUnixNs = int64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LockLifted", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LockLifted = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5619,6 +5856,158 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field AgesNs", wireType)
 			}
+		case 13:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.DryCosts = append(m.DryCosts, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.DryCosts) == 0 {
+					m.DryCosts = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.DryCosts = append(m.DryCosts, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field DryCosts", wireType)
+			}
+		case 14:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.MaxWaitsNs = append(m.MaxWaitsNs, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.MaxWaitsNs) == 0 {
+					m.MaxWaitsNs = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.MaxWaitsNs = append(m.MaxWaitsNs, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxWaitsNs", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6309,6 +6698,158 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Periods", wireType)
+			}
+		case 10:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.WaitsNs = append(m.WaitsNs, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.WaitsNs) == 0 {
+					m.WaitsNs = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.WaitsNs = append(m.WaitsNs, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field WaitsNs", wireType)
+			}
+		case 11:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.LockedForNs = append(m.LockedForNs, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.LockedForNs) == 0 {
+					m.LockedForNs = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.LockedForNs = append(m.LockedForNs, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field LockedForNs", wireType)
 			}
 		default:
 			iNdEx = preIndex

@@ -1,0 +1,116 @@
+package bucket
+
+import (
+	"cmp"
+	"time"
+)
+
+// A Lock is the lockout of a key. It is kept in the key's bucket rather than a companion, so the two cannot be evicted or
+// transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.
+type Lock struct {
+	At     int64 // Unix nanoseconds of the denial that began it, or of the reset that lifted it
+	Until  int64 // Unix nanoseconds of its end; if it is lifted, of the end of any lock that an older copy may have
+	Lifted bool
+}
+
+// Valid reports whether the lock can have come from a store.
+func (k Lock) Valid() bool {
+	return k == Lock{} || 0 < k.At && k.At < k.Until && k.Until-k.At <= 2*int64(maxPeriod)
+}
+
+// left returns how long the lock still holds under a limit, or 0. An edit can shorten a lock, but not prolong it.
+func (k Lock) left(l Limit, now moment) time.Duration {
+	if k.Until == 0 || k.Lifted {
+		return 0
+	}
+	length := min(time.Duration(k.Until-k.At), l.Options().Lockout)
+	return max(length-max(time.Duration(now.clock.now()-k.At), 0), 0)
+}
+
+// current returns the lock, unless no copy needs it any more.
+func (k Lock) current(now moment) Lock {
+	if k.Until == 0 || k.Until <= now.clock.now() {
+		return Lock{}
+	}
+	return k
+}
+
+func (k Lock) join(other Lock) Lock {
+	if order := cmp.Or(cmp.Compare(k.At, other.At), cmp.Compare(k.Until, other.Until)); order > 0 || order == 0 && k.Lifted {
+		return k
+	}
+	return other
+}
+
+// next returns a lock of a length that begins now, and wins against k.
+func (k Lock) next(length time.Duration, now moment) Lock {
+	at := max(now.clock.now(), k.At+1)
+	return Lock{At: at, Until: at + int64(length)}
+}
+
+func (b *entry) lock() Lock {
+	if k := b.rare().lock; k != nil {
+		return *k
+	}
+	return Lock{}
+}
+
+func (b *entry) setLock(k Lock) {
+	if r := b.rare(); k != b.lock() {
+		if r.lock = nil; k != (Lock{}) {
+			r.lock = new(k)
+		}
+		b.setRare(r)
+	}
+}
+
+// locked reports whether the key of the bucket is locked out.
+func (b *entry) locked(now moment) bool {
+	return b.rare().lock != nil && b.lock().left(b.rule.Value().Limit, now) > 0
+}
+
+// applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Only the denial of a take that the limit
+// could allow begins a lock, and later denials do not extend it.
+func (s *shard) applyLocking(i int, t Take, p prepared, now moment) Outcome {
+	b, op := &s.entries[i], t.Op()
+	l, lock := b.rule.Value().Limit, b.lock().current(now)
+	lockout := l.Options().Lockout
+	switch {
+	case op == OpReset:
+		lifted := lock.next(max(lockout, 1), now)
+		lock, p.put = Lock{lifted.At, max(lifted.Until, lock.Until), true}, true
+	case op == OpTake && lock.left(l, now) > 0:
+		t.Cost, t.DryCost = 0, t.Cost
+	}
+	b.setLock(lock)
+	o := l.kind().apply(s, i, t, p, now)
+	if t.Op() == OpTake && !o.Allowed && t.Cost <= l.burst && lockout > 0 {
+		lock = lock.next(lockout, now)
+		b.setLock(lock)
+		s.note(i, now.mono, true)
+	}
+	lock.answer(l, &t, now, &o.Decision)
+	return o
+}
+
+// answer changes the decision of a kind into that for a key with this lock.
+func (k Lock) answer(l Limit, t *Take, now moment, d *Decision) {
+	left := k.left(l, now)
+	if left == 0 {
+		if !d.Allowed && t.DryCost > 0 { // the real check would begin a lock
+			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)
+		}
+		return
+	}
+	d.LockedFor, d.Remaining, d.ResetAfter = left, 0, notBefore(d.ResetAfter, left)
+	if t.Asks() {
+		d.Allowed, d.Wait, d.RetryAfter = false, 0, notBefore(d.RetryAfter, max(left, d.Wait))
+	}
+}
+
+func notBefore(d, least time.Duration) time.Duration {
+	if d == Never {
+		return Never
+	}
+	return max(d, least)
+}

@@ -1,0 +1,44 @@
+package bucket
+
+import (
+	"math/bits"
+	"time"
+)
+
+// A reservation takes tokens of a rate before they have come back, and its caller waits until they have. So the queue of
+// waiting callers is only a debt of the bucket, and it is first come, first served: a take that does not wait finds no
+// tokens until the debt is paid. The limit knows its MaxWait, so replicas, merges and disks keep a debt of that depth.
+
+// ahead returns how many units come back within a wait. It is bounded, so that the deepest debt stays within maxDeficit.
+func (l Limit) ahead(wait time.Duration) int64 {
+	hi, units := bits.Mul64(uint64(max(wait, 0)), uint64(l.n))
+	if most := maxCapacity - l.capacity(); hi != 0 || units > uint64(most) {
+		return most
+	}
+	return int64(units)
+}
+
+// reservable returns how many units reservations can take beyond an empty bucket.
+func (l Limit) reservable() int64 { return l.ahead(l.Options().MaxWait) }
+
+// reserve is take for a caller that accepts a wait, and returns how long that is.
+func (v *level) reserve(l Limit, cost int64, maxWait time.Duration) (allowed bool, wait time.Duration) {
+	if cost > l.burst || v.units-cost*l.d < -min(l.ahead(maxWait), l.reservable()) {
+		return false, 0
+	}
+	v.units -= cost * l.d
+	return true, l.wait(-v.units)
+}
+
+// reserved returns how long the last reservation of a bucket still waits.
+func (v level) reserved(l Limit) time.Duration {
+	return max(min(l.wait(-v.units), l.Options().MaxWait), 0)
+}
+
+// behind returns a level of the limit l whose next token comes after the reservations that were made under another limit.
+func (v level) behind(l Limit, reserved time.Duration) level {
+	if reserved > 0 {
+		v.units = min(v.units, -min(l.ahead(reserved), l.capacity()+l.reservable()))
+	}
+	return v
+}

@@ -1,0 +1,138 @@
+package bucket
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+	"unique"
+)
+
+// windowKind is the exact sliding window: a log of hits, each of which counts for the length of the window. It keeps a hit
+// as a lease that nobody can renew or release, and so shares storage, replication and merging with concurrency limits.
+// Callers see tokens, though: a cost is a number of hits, and a refund removes the latest ones.
+type windowKind struct{ concurrentKind }
+
+var windowInfo = kindInfo{kind: &windowKind{}, name: "window", counts: hitUnit, lists: true}
+
+// MaxHits is the most that a window can allow.
+const MaxHits = 1000
+
+// mostSteps is the number of hits beyond which a replica gets the whole bucket instead of a step for each.
+const mostSteps = 8
+
+// NewWindow returns a limit of so many hits in any interval of a length.
+func NewWindow(hits int64, length time.Duration) (Limit, error) {
+	switch {
+	case hits < 1 || hits > MaxHits:
+		return Limit{}, fmt.Errorf("%w: a window allows from 1 to %d hits", ErrLimit, MaxHits)
+	case length < minPeriod || length > maxPeriod:
+		return Limit{}, fmt.Errorf("%w: a window lasts from %v to 100 years", ErrLimit, minPeriod)
+	}
+	return Limit{burst: hits, d: 1, params: unique.Make(params{kind: &windowInfo, duration: length})}, nil
+}
+
+// IsWindow reports whether the limit is a sliding window. Its FillTime is the length.
+func (l Limit) IsWindow() bool { return l.kind() == &windowInfo }
+
+func (*windowKind) parse(text string, _ int64, _ time.Duration, burst int64) (Limit, error) {
+	length, err := time.ParseDuration(text)
+	if err != nil {
+		return Limit{}, fmt.Errorf("%w: %w", ErrLimit, err)
+	}
+	return NewWindow(burst, length)
+}
+
+func (*windowKind) format(l Limit) string { return windowInfo.name + " " + l.hold().String() }
+
+// terms ranks a bucket as exhausted only if the window is full.
+func (*windowKind) terms(l Limit, now moment) terms {
+	return terms{Limit: l, expired: now.mono, spentBelow: 1}
+}
+
+func (k *windowKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outcome) {
+	b, put := &s.entries[i], p.put
+	id, l := b.id(), b.rule.Value().Limit
+	free := l.burst - int64(len(s.held[id]))
+	allowed := t.Cost <= 0 && t.DryCost == 0 || t.waitsFor() <= free
+	var changes []lease
+	switch op := t.Op(); {
+	case b.overtaken(&t, now):
+		allowed = true
+	case op == OpReset:
+		b.record(op, now, func() { s.hold(i, id, nil) })
+		put = true
+	case op == OpRefund:
+		changes = k.refund(s, i, id, &t, now)
+	case op == OpCharge: // as for a rate, the debt ends at one full window
+		allowed, changes = t.Cost <= free, k.add(s, i, id, min(t.Cost, free+l.burst), now)
+	case allowed:
+		changes = k.add(s, i, id, t.Cost, now)
+	}
+	s.noteLeases(i, put || len(changes) > mostSteps, now, changes...)
+	k.answer(l, s.held[id], t.waitsFor(), allowed, now, &o.Decision)
+	return o
+}
+
+// add adds hits to the bucket at position i, and returns them. The writer and its stamp make their ids unique.
+func (*windowKind) add(s *shard, i int, id bucketID, count int64, now moment) (added []lease) {
+	b, held := &s.entries[i], s.held[id]
+	for r := b.rule.Value(); count > 0; count-- {
+		hit := lease{until: now.mono + int64(r.hold()), writer: r.writer, stamp: b.stamp(0, now)}
+		binary.BigEndian.PutUint64(hit.id[:], uint64(hit.writer))
+		binary.BigEndian.PutUint64(hit.id[8:], uint64(hit.stamp))
+		held, added = held.insert(hit), append(added, hit)
+	}
+	s.hold(i, id, held)
+	return added
+}
+
+// refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
+func (*windowKind) refund(s *shard, i int, id bucketID, t *Take, now moment) (ended []lease) {
+	latest := now.mono - int64(t.Age) + int64(s.entries[i].rule.Value().hold())
+	for _, hit := range slices.Backward(s.held[id]) {
+		if hit.until <= latest && int64(len(ended)) < -t.Cost {
+			ended = append(ended, lease{id: hit.id})
+		}
+	}
+	for _, hit := range ended {
+		s.setLease(i, id, hit, now)
+	}
+	return ended
+}
+
+// answer fills in the decision for a check of a bucket with these hits.
+func (*windowKind) answer(l Limit, hits leases, cost int64, allowed bool, now moment, d *Decision) {
+	hits.answer(l, 0, true, now.mono, d)
+	switch d.Allowed = allowed; {
+	case allowed:
+	case cost > l.burst:
+		d.RetryAfter = Never
+	default:
+		d.RetryAfter = time.Duration(hits[int64(len(hits))+cost-l.burst-1].until - now.mono)
+	}
+}
+
+func (k *windowKind) answerFull(t Take, now moment) (o Outcome) {
+	k.answer(t.Limit, nil, t.waitsFor(), t.waitsFor() <= t.Limit.burst, now, &o.Decision)
+	return o
+}
+
+func (k *windowKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
+	hits := s.leasesUnder(i, t.Limit, now)
+	k.answer(t.Limit, hits, t.DryCost, t.DryCost <= max(t.Limit.burst-int64(len(hits)), 0), now, &o.Decision)
+	return o, true
+}
+
+// retime makes each hit count for the new length, from the time at which it was made.
+func (*windowKind) retime(hits leases, from, to Limit) {
+	for i := range hits {
+		hits[i].until += int64(to.hold() - from.hold())
+	}
+}
+
+func (*windowKind) endsSoon(_ Limit, v level, now moment) bool {
+	return v.at <= now.mono+int64(2*sweepRound)
+}
+
+func (*windowKind) prolongs(l, from Limit) bool { return from.IsWindow() && l.hold() > from.hold() }
