@@ -103,6 +103,10 @@ func (n *Node) place(b *batch, i int) {
 		a.Err = &AnchorError{rule.Name}
 		return
 	}
+	if c.MaxWait > 0 && (a.Kind != Rate || c.Joint) {
+		a.Err = &WaitError{rule.Name}
+		return
+	}
 	var lease bucket.LeaseID
 	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
 		return
@@ -111,7 +115,7 @@ func (n *Node) place(b *batch, i int) {
 	case rule.Unlimited && !rule.Metered:
 		a.Allowed = true
 	case rule.Limit.Burst() == 0:
-		a.Allowed = c.Cost <= 0
+		a.Allowed = c.Cost <= 0 && c.DryCost == 0
 		if !a.Allowed {
 			a.RetryAfter = bucket.Never
 		}
@@ -121,7 +125,10 @@ func (n *Node) place(b *batch, i int) {
 			Partition: partition, Name: name, Key: key,
 			Limit: rule.Limit, Version: rule.Version, Own: true, Cost: c.Cost,
 			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease, Since: rule.Since, Period: c.Period,
-			Planned: rule.Planned, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay),
+			Planned: rule.Planned, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay), DryCost: c.DryCost,
+		}
+		if c.MaxWait > 0 {
+			take.MaxWait = min(c.MaxWait, rule.Limit.Options().MaxWait)
 		}
 		if len(c.Plan) > limits.MaxNameBytes {
 			take.Plan = "" // no limit has such a plan
@@ -250,6 +257,9 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			a.Usage = bucket.Usage{Used: a.Burst - a.Remaining, Period: g.takes[i].Limit.PeriodAt(begin)}
 			g.outs[i].Usage = a.Usage
 		}
+		if cost := g.takes[i].DryCost; cost > 0 {
+			a.finishDryRun(cost)
+		}
 		if other, ok := g.decidedBy[i]; ok {
 			a.Node = other
 		}
@@ -299,6 +309,8 @@ func (b *batch) applyShadowMode() {
 			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
 		case r.Shadow && !a.Allowed:
 			a.Allowed, a.ShadowDenied, a.RetryAfter = true, true, 0
+		case r.Shadow:
+			a.Wait = 0
 		}
 	}
 }

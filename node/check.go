@@ -47,6 +47,12 @@ type Check struct {
 	// and 0.
 	Plan      string
 	AnchorDay int
+	// DryCost makes a check with Cost 0 a dry run. It gets the verdict, RetryAfter and Wait of a check with this cost, and the
+	// other figures of a peek.
+	DryCost int64
+	// MaxWait lets a check of one rate reserve its tokens, as far as the limit's max_wait allows. The caller has to sleep for
+	// Answer.Wait.
+	MaxWait time.Duration
 
 	lease  bucket.LeaseID // of a concurrent limit
 	stored bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
@@ -102,6 +108,7 @@ const (
 	Rate       Kind = iota // one after another
 	Quota                  // all together, when the period ends
 	Concurrent             // each when its check ends; they are called places
+	Window                 // each when it is as old as the window is long; they are called hits
 )
 
 func kindOf(l bucket.Limit) Kind {
@@ -110,6 +117,8 @@ func kindOf(l bucket.Limit) Kind {
 		return Concurrent
 	case l.IsQuota():
 		return Quota
+	case l.IsWindow():
+		return Window
 	}
 	return Rate
 }
@@ -145,6 +154,13 @@ type AnchorError struct{ Limit string }
 func (e *AnchorError) Error() string {
 	return fmt.Sprintf("anchor_day: limit %q has no such billing day: expected a monthly quota that sets anchor_day, "+
 		"and a day from 1 to %d", e.Limit, bucket.MaxAnchorDay)
+}
+
+// A WaitError says that a check has offered to wait where nothing can be reserved.
+type WaitError struct{ Limit string }
+
+func (e *WaitError) Error() string {
+	return fmt.Sprintf("max_wait_ms: limit %q has no reservations: expected a single limit with a rate, whose tokens come back one by one", e.Limit)
 }
 
 // inlineName returns the name under which a store keeps the buckets of an inline limit. It is made of the

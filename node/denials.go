@@ -92,7 +92,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	op, e := t.Op(), s.find(hash)
-	if o.Allowed && e != nil && (op.Restores() || op.Consumes() && t.Cost >= e.cost) {
+	if o.Allowed && e != nil && (op.Restores() || op.Consumes() && t.Cost >= e.cost && o.Wait == 0) {
 		*e = denial{}
 	}
 	if o.Allowed || !op.Consumes() {
@@ -123,7 +123,8 @@ func (d *denials) has(t *bucket.Take) bool {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return t.Op().Consumes() && s.find(hash).covers(t.Limit, t.Cost, time.Since(d.start))
+	e, now := s.find(hash), time.Since(d.start)
+	return t.Asks() && e.covers(t.Limit, t.Cost+t.DryCost, now) && e.retry-now > t.MaxWait
 }
 
 // from returns the smallest cost of a take that the bucket is known to deny, or 0.

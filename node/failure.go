@@ -21,6 +21,23 @@ func (n *Node) policyOf(rule *limits.Rule, err error) limits.Policy {
 	return rule.OnFailure
 }
 
+// applyOwnShare answers a take from this node's share of its limit.
+func (n *Node) applyOwnShare(a *Answer, t *bucket.Take) {
+	d := n.ownShare.take(t, n.peers.Load())
+	a.Allowed, a.Wait, a.fromOwnShare = d.Allowed, d.Wait, d.Allowed
+}
+
+// failOpen allows a take. If its caller waits, this node's share of the rate paces it: a worker that calls in a loop would
+// otherwise run at full speed until the owner is back.
+func (n *Node) failOpen(a *Answer, t *bucket.Take) {
+	if t.MaxWait > 0 && t.Asks() && !t.Charge {
+		if n.applyOwnShare(a, t); !a.Allowed {
+			a.Wait = t.MaxWait
+		}
+	}
+	a.Allowed = true
+}
+
 // applyAllPolicies lets the failure policies answer all takes of a batch, and asks no holder.
 func (n *Node) applyAllPolicies(ctx context.Context, b *batch) {
 	deadline := time.Now().Add(b.budget)
@@ -85,18 +102,20 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 			a.Allowed = false
 			n.denied.repeat(take)
 		case policy == limits.Deny:
-			a.Allowed = !take.Op().Consumes()
+			a.Allowed = !take.Asks()
 		case policy == limits.Local, policy == limits.Allow && g.outs[i].Err == errBudget && !take.Charge:
 			// errBudget means that this node was too busy to ask the holder. The policy allow then works like
 			// local, so that no client gets past a limit by sending too many checks.
-			a.Allowed = n.ownShare.take(take, n.peers.Load())
-			a.fromOwnShare, owed = a.Allowed, false // take owes it
+			n.applyOwnShare(a, take)
+			owed = false // the share owes it
 		case policy == limits.Redis && n.config.Redis != nil:
 			// Without Redis the check is allowed. The limit may come from a node that has one.
 			fallback := *take
-			fallback.ID, fallback.Repeat = bucket.OpID{}, false
+			fallback.ID, fallback.Repeat, fallback.Limit = bucket.OpID{}, false, take.Limit.WithoutLockout()
 			redis.add(g.routes[i], g.index[i], fallback)
 			inGroup = append(inGroup, i)
+		default:
+			n.failOpen(a, take)
 		}
 		if owed {
 			n.ownShare.owe(*take)
@@ -110,13 +129,15 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 	defer cancel()
 	n.config.Redis.Take(ctx, redis.takes, redis.outs)
 	for i, at := range redis.index {
-		// If Redis does not answer either, the check is allowed, as by the default policy.
-		a := &b.answers[at]
-		a.Allowed = redis.outs[i].Err != nil || redis.outs[i].Allowed
 		// The original take has its id, in case it is in doubt at its owner. A charge is owed already.
-		if t := &g.takes[inGroup[i]]; redis.outs[i].Err != nil && !n.mayFailOpen(g.outs[inGroup[i]].Err) && t.Op().Consumes() && !t.Charge {
-			a.Allowed = n.ownShare.take(t, n.peers.Load())
-			a.fromOwnShare = a.Allowed
+		a, t := &b.answers[at], &g.takes[inGroup[i]]
+		switch o := &redis.outs[i]; {
+		case o.Err == nil:
+			a.Allowed, a.Wait = o.Allowed, o.Wait
+		case !n.mayFailOpen(g.outs[inGroup[i]].Err) && t.Asks() && !t.Charge:
+			n.applyOwnShare(a, t)
+		default: // Redis does not answer either
+			n.failOpen(a, t)
 		}
 		a.RetryAfter = retryAfter(a.Allowed)
 	}

@@ -87,11 +87,11 @@ func (f *floods) answer(t *bucket.Take) (d bucket.Outcome, node string, ok bool)
 		return d, "", false
 	}
 	now := time.Since(f.start)
-	if now >= known.until {
+	if retry := known.decision.RetryAfter; now >= known.until || retry != bucket.Never && retry-(now-known.at) <= t.MaxWait {
 		return d, "", false
 	}
 	d = known.decision
-	for _, left := range []*time.Duration{&d.RetryAfter, &d.ResetAfter} {
+	for _, left := range []*time.Duration{&d.RetryAfter, &d.ResetAfter, &d.LockedFor} {
 		if *left != bucket.Never {
 			*left = max(0, *left-(now-known.at))
 		}

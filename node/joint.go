@@ -56,6 +56,7 @@ type part struct {
 	remote bool       // its bucket is on another node, or in Redis
 	tokens int64      // that the look has found or presumes
 	empty  bool       // they are too few for it
+	locks  bool       // a denial locks its key
 	asked  bool       // it has its answer
 	taken  bool       // it has taken tokens, which are given back if another part is denied
 }
@@ -210,11 +211,8 @@ func (c *jointCall) left() time.Duration { return c.whole - time.Since(c.begin) 
 func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
 	var at []int
 	for _, j := range c.open {
-		if j.ended {
-			continue
-		}
 		for _, i := range j.parts {
-			if p := &c.parts[i]; p.turn == turn && !p.asked && (all || p.empty || !j.empty) {
+			if p := &c.parts[i]; p.turn == turn && !p.asked && c.asks(j, p, all) {
 				at = append(at, i)
 			}
 		}
@@ -228,6 +226,15 @@ func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
 	}
 	c.take(ctx, b, at)
 	c.node.recycle(b)
+}
+
+// asks reports whether a part is decided in its turn. One that seems to lack tokens and has a lockout is, even if another
+// limit has denied already, so that the order of the limits does not decide whether its key is locked.
+func (c *jointCall) asks(j *jointCheck, p *part, all bool) bool {
+	if j.ended {
+		return p.locks && p.empty && !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
+	}
+	return all || p.empty || !j.empty
 }
 
 // take decides a batch with the parts at these positions. If a node did not answer in time, it takes the time from

@@ -46,6 +46,7 @@ func (c *jointCall) placePeeks(b *batch) {
 	for _, g := range b.groups {
 		for at, i := range g.index {
 			c.parts[i].slot, c.parts[i].remote = n.demand.slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
+			c.parts[i].locks = g.takes[at].Limit.Options().Lockout > 0
 		}
 	}
 }

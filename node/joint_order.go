@@ -27,6 +27,16 @@ func (c *jointCall) plan(peeked scope) {
 			last = max(last, c.parts[i].turn)
 		}
 	}
+	// Limits with a lockout follow the others: a token that a denied check held for a moment could lock another caller out.
+	others := last + 1
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if p := &c.parts[i]; p.locks && peeked == everywhere {
+				p.turn += others
+				last = max(last, p.turn)
+			}
+		}
+	}
 	// Parts whose holder did not answer the look come last, since asking again may use up the time budget.
 	for _, j := range c.open {
 		for _, i := range j.parts {

@@ -106,6 +106,7 @@ func newLeaseID() (id bucket.LeaseID) {
 // leaseFor returns the lease id for the take of a check, or an error if the operation does not fit the limit.
 func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 	switch op := c.Op(); {
+	case c.DryCost > 1 && r.Limit.Concurrent():
 	case op.Fits(r.Limit):
 		return c.lease, nil
 	case op == bucket.OpTake && c.Cost == 1:

@@ -97,7 +97,7 @@ func (n *Node) standIn(b *batch, g *group, i int) {
 		case limits.Deny:
 			allowed = false
 		case limits.Local:
-			allowed = n.ownShare.take(t, n.peers.Load()) // which owes it
+			allowed = n.ownShare.take(t, n.peers.Load()).Allowed // which owes it
 			a.fromOwnShare = allowed
 		}
 	}

@@ -63,19 +63,19 @@ func newOwnShare(maxKeys int, maxBytes int64, clock *bucket.Clock) *ownShare {
 	return &ownShare{buckets: buckets, owed: map[owedID]debt{}, most: amount{buckets.MaxKeys(), cmp.Or(maxBytes, math.MaxInt64)}}
 }
 
-// take reports whether this node's share of the limit allows a take, and owes its tokens. A charge is owed in any
-// case.
-func (l *ownShare) take(t *bucket.Take, among *peers) bool {
+// take decides a take by this node's share of the limit, and owes its tokens if it is allowed. A charge is owed in any
+// case. A share can deny what the limit would allow, so it locks no key.
+func (l *ownShare) take(t *bucket.Take, among *peers) bucket.Decision {
 	share := *t
-	share.Limit, share.Version = t.Limit.Share(max(among.nodes, among.healthy)), among.version
+	share.Limit, share.Version = t.Limit.WithoutLockout().Share(max(among.nodes, among.healthy)), among.version
 	share.Since = 0 // it belongs to the other version
 	// No report reads these buckets. The day is valid already.
 	share.Limit, _ = share.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
-	allowed := l.buckets.Take(&share).Allowed
-	if (allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
+	d := l.buckets.Take(&share).Decision
+	if (d.Allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
 		l.owe(*t)
 	}
-	return allowed
+	return d
 }
 
 // takeAllFromOwnShare decides all takes of a batch from this node's share of their limits.
@@ -99,7 +99,7 @@ func (n *Node) oweAll(_ context.Context, b *batch) {
 // owe remembers an operation, so that Settle sends it later.
 func (l *ownShare) owe(t bucket.Take) {
 	if t.Op().MayOwe() {
-		t.Charge = !t.Limit.Concurrent()
+		t.Charge, t.MaxWait = !t.Limit.Concurrent(), 0
 		l.add(debt{Take: t, operations: 1, since: time.Now()})
 	}
 }

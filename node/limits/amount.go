@@ -31,6 +31,7 @@ type Amount struct {
 	Concurrent *int64  // places
 	Hold       *string // how long a place is held at most
 	Unlimited  bool
+	Window     *string // such as 5/15m
 }
 
 // Limit returns the limit with this amount, which must not be unlimited. The error names the invalid field.
@@ -51,7 +52,8 @@ func (a Amount) terms() (Terms, error) {
 	for _, f := range []struct {
 		name string
 		is   bool
-	}{{"unlimited", a.Unlimited}, {"concurrent", a.Concurrent != nil}, {"quota", a.Quota != nil}, {"rate", a.Rate != nil}, {"burst", a.Burst != nil && a.Rate == nil}} {
+	}{{"unlimited", a.Unlimited}, {"window", a.Window != nil}, {"concurrent", a.Concurrent != nil}, {"quota", a.Quota != nil},
+		{"rate", a.Rate != nil}, {"burst", a.Burst != nil && a.Rate == nil}} {
 		if f.is {
 			given = append(given, f.name)
 		}
@@ -71,6 +73,12 @@ func (a Amount) terms() (Terms, error) {
 		return quotaTerms(*a.Quota, a.Timezone)
 	case a.Concurrent != nil:
 		return placesTerms(*a.Concurrent, a.Hold)
+	case a.Window != nil:
+		window, err := canonicalWindow(*a.Window)
+		if err != nil {
+			return Terms{}, &fieldError{"window", err}
+		}
+		return Terms{Window: window}, nil
 	case a.Rate != nil:
 		l, err := Inline(*a.Rate, a.Burst)
 		if err != nil {
@@ -87,7 +95,7 @@ func (a Amount) terms() (Terms, error) {
 // completeBy gives the amount of an override or a plan the rate of its limit, if it only has a burst.
 func (a *Amount) completeBy(of *Terms) error {
 	switch kind := of.kindOf(); {
-	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil:
+	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil || a.Window != nil:
 	case of.Rate != "" && !a.Unlimited:
 		a.Rate = new(of.Rate)
 	case a.Burst != nil && *a.Burst > 0 && kind != "":
@@ -155,6 +163,8 @@ func (t *Terms) limit(of *Terms) (bucket.Limit, error) {
 			return bucket.Limit{}, fmt.Errorf("hold %s: %s", quote(of.Hold), holdsAllowed)
 		}
 		return bucket.NewConcurrent(t.Concurrent, hold)
+	case t.Window != "":
+		return parseWindow(t.Window)
 	case t.Rate == "" && t.Burst == 0:
 		return bucket.NewLimit(0, 0, 0)
 	}
@@ -240,6 +250,8 @@ func (t *Terms) String() string {
 		return strings.TrimSpace("quota " + t.Quota + " " + t.Timezone)
 	case t.Concurrent != 0:
 		return fmt.Sprintf("concurrent %d, hold %s", t.Concurrent, cmp.Or(t.Hold, shortDuration(defaultHold)))
+	case t.Window != "":
+		return "window " + t.Window
 	case t.Rate == "":
 		return "burst 0"
 	}
@@ -253,6 +265,8 @@ func (t *Terms) kindOf() string {
 		return "quota"
 	case t.Concurrent != 0:
 		return "concurrent"
+	case t.Window != "":
+		return "window"
 	case t.Rate != "":
 		return "rate"
 	}
@@ -260,7 +274,7 @@ func (t *Terms) kindOf() string {
 }
 
 // nouns are the kinds for messages.
-var nouns = map[string]string{"rate": "rate", "quota": "quota", "concurrent": "number of concurrent checks"}
+var nouns = map[string]string{"rate": "rate", "quota": "quota", "window": "window", "concurrent": "number of concurrent checks"}
 
 // fits reports whether an override with these terms can belong to a limit with others.
 func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) }

@@ -52,7 +52,7 @@ func (t *Terms) readCatalog() (*catalog, error) {
 	c.base = billed(c.base, c.billing)
 	for name, plan := range plans {
 		l, _ := plan.limit(t)
-		c.plans[name] = tier{name, billed(l, c.billing), plan.Unlimited}
+		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited}
 	}
 	return c, nil
 }

@@ -27,6 +27,7 @@ type Terms struct {
 	// In place of rate and burst:
 	Quota      string `json:"quota,omitempty" since:"4"`      // such as 10000/day
 	Concurrent int64  `json:"concurrent,omitempty" since:"4"` // checks at the same time
+	Window     string `json:"window,omitempty" since:"5"`     // such as 5/15m
 
 	// The fields below are for limits only, not for overrides.
 

@@ -24,12 +24,14 @@ const (
 	expiresAllowed  = "expected a time with its zone such as 2027-03-01T00:00:00Z, or a date for 00:00 UTC"
 )
 
-// ExtraTerms are the terms for plans, billing and expiry.
+// ExtraTerms are the terms for plans, billing, expiry, reservations and lockouts.
 type ExtraTerms struct {
 	// Of limits:
 	Plans     string `json:"plans,omitempty"`     // see ParsePlans
 	PlanFrom  string `json:"plan_from,omitempty"` // canonical name of a header
 	KeepUsage string `json:"keep_usage,omitempty"`
+	MaxWait   string `json:"max_wait,omitempty"`
+	Lockout   string `json:"lockout,omitempty"`
 
 	AnchorDay int64 `json:"anchor_day,omitempty"`
 
@@ -101,6 +103,12 @@ func (x ExtraTerms) describe() (parts []string) {
 	if x.KeepUsage != "" {
 		parts = append(parts, "keep_usage "+x.KeepUsage)
 	}
+	if x.MaxWait != "" {
+		parts = append(parts, "max_wait "+x.MaxWait)
+	}
+	if x.Lockout != "" {
+		parts = append(parts, "lockout "+x.Lockout)
+	}
 	if x.Expires != "" {
 		parts = append(parts, "expires "+x.Expires)
 	}
@@ -116,9 +124,12 @@ func (e *Entry) validateExtras() error {
 		return nil
 	}
 	x := e.Extras.Terms()
-	_, err := e.readCatalog()
+	_, err := x.options()
+	if err == nil {
+		_, err = e.readCatalog()
+	}
 	switch {
-	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage != "":
+	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout != "":
 		return errors.New("an edit mixes the fields of limits and overrides")
 	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
 		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))

@@ -78,6 +78,12 @@ var fieldTable = [...]Field{
 		noun:  "a duration", Allowed: holdsAllowed, canonical: canonicalHold,
 	},
 	{
+		Name: "window", Kind: "window", Scope: everywhere,
+		Of:    func(s *Spec) Value { return Value{Text: &s.Window} },
+		Usage: "sliding window: the most `hits` in any interval of a length, such as 5/15m",
+		noun:  "a window", Allowed: windowsAllowed, canonical: canonicalWindow,
+	},
+	{
 		Name: "unlimited", Kind: "unlimited", Scope: InLimit | InOverride | InPlan,
 		Of:    func(s *Spec) Value { return Value{Switch: &s.Unlimited} },
 		Usage: "allow every request",
@@ -114,6 +120,18 @@ var fieldTable = [...]Field{
 		Of:    func(s *Spec) Value { return Value{Switch: &s.Shadow} },
 		Usage: "shadow mode: allow every request, and count those that would be denied",
 		store: func(s *Spec, t *Terms) error { t.Shadow = s.Shadow; return nil },
+	},
+	{
+		Name: "max_wait", Scope: InLimit,
+		Of:    func(s *Spec) Value { return Value{Text: &s.MaxWait} },
+		Usage: "longest `duration` for which a check of a rate may wait for its tokens, such as 5s",
+		noun:  "a duration", Allowed: maxWaitAllowed, extra: storeMaxWait,
+	},
+	{
+		Name: "lockout", Scope: InLimit,
+		Of:    func(s *Spec) Value { return Value{Text: &s.Lockout} },
+		Usage: "`duration` for which a key stays denied after its first denial, such as 15m",
+		noun:  "a duration", Allowed: lockoutAllowed, extra: storeLockout,
 	},
 	{
 		Name: "plans", Scope: InLimit,

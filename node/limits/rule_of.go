@@ -52,7 +52,7 @@ func (t *Terms) ruleFor(of *Entry, c *catalog, onFailure Policy) *Rule {
 	// There is no error: entries are validated when they are read.
 	amount, _ := numbers.limit(&of.Terms)
 	r := &Rule{
-		Name: of.Limit, Limit: amount, Version: of.Version, Unlimited: numbers.Unlimited,
+		Name: of.Limit, Limit: of.withOptions(amount), Version: of.Version, Unlimited: numbers.Unlimited,
 		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret, Since: of.Time * int64(time.Second),
 	}
 	if version := max(t.needs(), of.needs()); version > firstVersion {

@@ -28,7 +28,10 @@ const SecretSince = 5
 
 // KindNeeds returns the protocol version that introduces the kind of an inline limit.
 func KindNeeds(l bucket.Limit) uint8 {
-	if l.IsQuota() || l.Concurrent() {
+	switch {
+	case l.IsWindow():
+		return WindowsSince
+	case l.IsQuota() || l.Concurrent():
 		return KindsSince
 	}
 	return firstVersion

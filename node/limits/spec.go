@@ -15,6 +15,8 @@ type Spec struct {
 	Identify  *string
 	Secret    bool
 	Shadow    bool
+	MaxWait   *string
+	Lockout   *string
 
 	Plans     *string // see ParsePlans
 	PlanFrom  *string

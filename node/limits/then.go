@@ -48,6 +48,8 @@ func (t *Terms) spec() (s Spec) {
 		s.Quota = &t.Quota
 	case t.Concurrent != 0:
 		s.Concurrent = &t.Concurrent
+	case t.Window != "":
+		s.Window = &t.Window
 	case t.Rate != "":
 		s.Rate, s.Burst = &t.Rate, &t.Burst
 	default:

@@ -34,10 +34,10 @@ func NewFigures(a *node.Answer) Figures {
 
 // MoreAfter returns the time until more tokens are there, or bucket.Never if that is not known.
 func MoreAfter(a *node.Answer, f Figures) time.Duration {
-	switch a.Kind {
-	case node.Quota:
+	switch {
+	case a.Kind == node.Quota, a.LockedFor > 0, a.Kind == node.Window: // the figures do not say when the oldest hit expires
 		return f.ResetAfter
-	case node.Concurrent:
+	case a.Kind == node.Concurrent:
 		return bucket.Never
 	}
 	return bucket.MoreAfter(f.Burst, f.Remaining, f.ResetAfter, a.FillTime)

@@ -45,6 +45,12 @@ func AppendAnswer(b []byte, a *node.Answer, f Figures) []byte {
 	if a.ShadowDenied {
 		b = append(b, `,"shadow_denied":true`...)
 	}
+	if a.Wait > 0 {
+		b = strconv.AppendInt(append(b, `,"wait_ms":`...), InUnits(a.Wait, time.Millisecond), 10)
+	}
+	if a.LockedFor > 0 {
+		b = append(b, `,"locked":true`...)
+	}
 	if a.Plan != "" {
 		b = AppendString(append(b, `,"plan":`...), a.Plan)
 	}

@@ -47,7 +47,10 @@ type Request struct {
 	Charge bool   // the tokens were already spent
 	Period string // of a refund, from an earlier response; "" for the current one
 
+	MaxWaitMS *int64 // how long the client would wait for the tokens of a single rate
+
 	// For all limits of the check.
+	DryRun    bool   // nothing is taken
 	Plan      string // "" for none
 	AnchorDay *int64 // billing day of monthly quotas
 
@@ -58,6 +61,7 @@ type Request struct {
 	Timezone   *string
 	Concurrent *int64
 	Hold       *string
+	Window     *string
 
 	Limits []string // in place of Limit: all of them have to allow the check
 	Keys   []string // one for each of Limits, in place of Key
@@ -83,7 +87,8 @@ func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check,
 	first := len(to)
 	all := to
 	for i, name := range r.Limits {
-		one := Request{Limit: name, Key: r.Key, Cost: r.Cost, Charge: r.Charge, Period: r.Period, Plan: r.Plan, AnchorDay: r.AnchorDay}
+		one := *r
+		one.Limit, one.Limits, one.Keys, one.Costs = name, nil, nil, nil
 		if r.Keys != nil {
 			one.Key = &r.Keys[i]
 		}
@@ -129,6 +134,8 @@ func (r *Request) validateLimits() error {
 		return Invalid("limits: has %d names: want 1 to %d", len(r.Limits), MaxLimits)
 	case slices.Contains(r.Limits, ""):
 		return Invalid("limits: has an empty name: want %s for the default limit", limits.DefaultName)
+	case len(r.Limits) > 1 && r.maxWait() > 0:
+		return Invalid("max_wait_ms: excludes several limits, since waiting for the slowest would bunch up the others: expected one limit")
 	case r.Keys != nil && r.Key != nil:
 		return Invalid("key and keys exclude each other: want one key for all limits or a key for each")
 	case r.Keys != nil && len(r.Keys) != len(r.Limits):
@@ -169,7 +176,7 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 	if err := r.validate(); err != nil {
 		return node.Check{}, err
 	}
-	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge, Plan: r.Plan}
+	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge, Plan: r.Plan, MaxWait: r.maxWait()}
 	if r.AnchorDay != nil {
 		c.AnchorDay = int(*r.AnchorDay)
 	}
@@ -184,6 +191,9 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 		if c.Cost > 0 {
 			return node.Check{}, Invalid("period: only a refund can name a period: want a negative cost, or no period")
 		}
+	}
+	if r.DryRun {
+		c.Cost, c.DryCost = 0, c.Cost
 	}
 	use := Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline(), Plan: r.Plan != "", AnchorDay: r.AnchorDay != nil}
 	if err := Permit(client, use); err != nil {
@@ -205,23 +215,28 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 }
 
 // inline reports whether the check brings its limit along.
-func (r *Request) inline() bool { return r.Rate != nil || r.Quota != nil || r.Concurrent != nil }
+func (r *Request) inline() bool {
+	return r.Rate != nil || r.Quota != nil || r.Concurrent != nil || r.Window != nil
+}
 
 func (r *Request) amount() limits.Amount {
 	return limits.Amount{
-		Rate: r.Rate, Burst: r.Burst, Quota: r.Quota, Timezone: r.Timezone, Concurrent: r.Concurrent, Hold: r.Hold,
+		Rate: r.Rate, Burst: r.Burst, Quota: r.Quota, Timezone: r.Timezone, Concurrent: r.Concurrent, Hold: r.Hold, Window: r.Window,
 	}
 }
 
 // SetAmount sets the fields of the inline limit.
 func (r *Request) SetAmount(a *limits.Amount) {
 	r.Rate, r.Burst, r.Quota, r.Timezone, r.Concurrent, r.Hold = a.Rate, a.Burst, a.Quota, a.Timezone, a.Concurrent, a.Hold
+	r.Window = a.Window
 }
 
 func (r *Request) validate() error {
 	switch {
 	case r.Limit != "" && r.Rate != nil:
 		return Invalid("limit and rate exclude each other: want the name of a limit or an inline limit")
+	case r.Limit != "" && r.Window != nil:
+		return Invalid("limit excludes window: expected the name of a limit or an inline limit")
 	case r.Limit != "" && r.inline():
 		return Invalid("limit excludes quota and concurrent: want the name of a limit or an inline limit")
 	case r.Burst != nil && !r.inline():
@@ -251,7 +266,7 @@ func (r *Request) validate() error {
 	case r.AnchorDay != nil && (*r.AnchorDay < 1 || *r.AnchorDay > bucket.MaxAnchorDay):
 		return Invalid("anchor_day: %d is out of range: expected a day of the month from 1 to %d", *r.AnchorDay, bucket.MaxAnchorDay)
 	}
-	return nil
+	return r.validateMode()
 }
 
 // A Use has the parts of a request that may need a permission.

@@ -31,6 +31,7 @@ const (
 	Kind_RATE       Kind = 0 // one after another
 	Kind_QUOTA      Kind = 1 // all together, when the period ends
 	Kind_CONCURRENT Kind = 2 // each when its check ends; they are called places
+	Kind_WINDOW     Kind = 3 // each when it is as old as the window is long; they are called hits
 )
 
 // Enum value maps for Kind.
@@ -39,11 +40,13 @@ var (
 		0: "RATE",
 		1: "QUOTA",
 		2: "CONCURRENT",
+		3: "WINDOW",
 	}
 	Kind_value = map[string]int32{
 		"RATE":       0,
 		"QUOTA":      1,
 		"CONCURRENT": 2,
+		"WINDOW":     3,
 	}
 )
 
@@ -121,7 +124,15 @@ type CheckRequest struct {
 	// Tokens to take from each of limits, one for each, in place of cost. Positive and negative
 	// costs cannot be mixed. cost may be 0 beside it: a node that is too old for costs then takes
 	// nothing, and its response has no results.
-	Costs         []int64 `protobuf:"varint,17,rep,packed,name=costs,proto3" json:"costs,omitempty"`
+	Costs []int64 `protobuf:"varint,17,rep,packed,name=costs,proto3" json:"costs,omitempty"`
+	// An inline sliding window, in place of rate and burst: at most so many hits in any interval of
+	// a length, such as 5/15m.
+	Window string `protobuf:"bytes,18,opt,name=window,proto3" json:"window,omitempty"`
+	// How long the client would wait for the tokens of a single rate, in milliseconds. The limit's
+	// max_wait caps it. An allowed check then has a wait_ms.
+	MaxWaitMs int64 `protobuf:"varint,19,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
+	// Responds with the verdict, retry_after_ms and wait_ms of this check, and takes nothing.
+	DryRun        bool `protobuf:"varint,20,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,6 +286,27 @@ func (x *CheckRequest) GetCosts() []int64 {
 	return nil
 }
 
+func (x *CheckRequest) GetWindow() string {
+	if x != nil {
+		return x.Window
+	}
+	return ""
+}
+
+func (x *CheckRequest) GetMaxWaitMs() int64 {
+	if x != nil {
+		return x.MaxWaitMs
+	}
+	return 0
+}
+
+func (x *CheckRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 // LeaseRequest names the lease in the answer to a check.
 type LeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -406,7 +438,11 @@ type CheckResponse struct {
 	// verdict of that limit, and the numbers are those after the check. If the response
 	// to a CheckBatch would exceed 4 MiB, the results of its last checks lack key, node and lease,
 	// or are left out if that is not enough. Streams have no such limit.
-	Results       []*CheckResponse `protobuf:"bytes,19,rep,name=results,proto3" json:"results,omitempty"`
+	Results []*CheckResponse `protobuf:"bytes,19,rep,name=results,proto3" json:"results,omitempty"`
+	// Milliseconds that the client has to sleep before it goes on, rounded up: see max_wait_ms.
+	WaitMs int64 `protobuf:"varint,20,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The key is locked out, and is denied even if it has tokens.
+	Locked        bool `protobuf:"varint,21,opt,name=locked,proto3" json:"locked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,6 +610,20 @@ func (x *CheckResponse) GetResults() []*CheckResponse {
 	return nil
 }
 
+func (x *CheckResponse) GetWaitMs() int64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *CheckResponse) GetLocked() bool {
+	if x != nil {
+		return x.Locked
+	}
+	return false
+}
+
 // Error says what is wrong with a check, as over HTTP.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -725,7 +775,7 @@ var File_tokenring_v1_ratelimit_proto protoreflect.FileDescriptor
 
 const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\n" +
-	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xe1\x03\n" +
+	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xb2\x04\n" +
 	"\fCheckRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x17\n" +
@@ -747,7 +797,10 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\x04plan\x18\x0f \x01(\tR\x04plan\x12\"\n" +
 	"\n" +
 	"anchor_day\x18\x10 \x01(\x03H\x04R\tanchorDay\x88\x01\x01\x12\x14\n" +
-	"\x05costs\x18\x11 \x03(\x03R\x05costsB\x06\n" +
+	"\x05costs\x18\x11 \x03(\x03R\x05costs\x12\x16\n" +
+	"\x06window\x18\x12 \x01(\tR\x06window\x12\x1e\n" +
+	"\vmax_wait_ms\x18\x13 \x01(\x03R\tmaxWaitMs\x12\x17\n" +
+	"\adry_run\x18\x14 \x01(\bR\x06dryRunB\x06\n" +
 	"\x04_keyB\a\n" +
 	"\x05_costB\b\n" +
 	"\x06_burstB\r\n" +
@@ -755,7 +808,7 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\v_anchor_day\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\xb8\x04\n" +
+	"\rLeaseResponse\"\xe9\x04\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -777,19 +830,23 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\x04used\x18\x10 \x01(\x03R\x04used\x12\x16\n" +
 	"\x06period\x18\x11 \x01(\tR\x06period\x12\x12\n" +
 	"\x04plan\x18\x12 \x01(\tR\x04plan\x125\n" +
-	"\aresults\x18\x13 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults\"5\n" +
+	"\aresults\x18\x13 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults\x12\x17\n" +
+	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\x12\x16\n" +
+	"\x06locked\x18\x15 \x01(\bR\x06locked\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +
 	"\x11CheckBatchRequest\x122\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1a.tokenring.v1.CheckRequestR\x06checks\"K\n" +
 	"\x12CheckBatchResponse\x125\n" +
-	"\aresults\x18\x01 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults*+\n" +
+	"\aresults\x18\x01 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults*7\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04RATE\x10\x00\x12\t\n" +
 	"\x05QUOTA\x10\x01\x12\x0e\n" +
 	"\n" +
-	"CONCURRENT\x10\x022\x81\x03\n" +
+	"CONCURRENT\x10\x02\x12\n" +
+	"\n" +
+	"\x06WINDOW\x10\x032\x81\x03\n" +
 	"\x10RateLimitService\x12@\n" +
 	"\x05Check\x12\x1a.tokenring.v1.CheckRequest\x1a\x1b.tokenring.v1.CheckResponse\x12O\n" +
 	"\n" +
