@@ -136,6 +136,7 @@ func requestOf(m *tokenringv1.CheckRequest) request.Request {
 	r := request.Request{
 		Limit: m.GetLimit(), Key: m.Key, Cost: m.Cost, Charge: m.GetCharge(), Burst: m.Burst, Concurrent: m.Concurrent,
 		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(), Plan: m.GetPlan(), AnchorDay: m.AnchorDay, Costs: m.Costs,
+		MaxWaitMS: &m.MaxWaitMs, DryRun: m.GetDryRun(), Window: given(&m.Window),
 	}
 	r.Rate, r.Quota, r.Timezone, r.Hold = given(&m.Rate), given(&m.Quota), given(&m.Timezone), given(&m.Hold)
 	if len(m.Costs) > 0 && m.GetCost() == 0 {
@@ -166,6 +167,8 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.RetryAfterMs = request.InUnits(f.RetryAfter, time.Millisecond)
 	m.ResetAfterMs = request.InUnits(f.ResetAfter, time.Millisecond)
 	m.FillTimeMs = request.InUnits(a.FillTime, time.Millisecond)
+	m.WaitMs = request.InUnits(a.Wait, time.Millisecond)
+	m.Locked = a.LockedFor > 0
 	m.Degraded = a.Degraded
 	m.ShadowDenied = a.ShadowDenied
 	m.Node = a.Node

@@ -17,7 +17,7 @@ import (
 var inlineFields = slices.Collect(limits.Fields(limits.InCheck))
 
 var (
-	commonFields  = "want limit, key, cost, charge, period, plan, anchor_day, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
+	commonFields  = "want limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, dry_run, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
 	paramsAllowed = commonFields + ", limits or costs"
 	fieldsAllowed = commonFields + ", limits, keys or costs"
 )
@@ -34,6 +34,8 @@ const (
 	costsBit
 	planBit
 	anchorDayBit
+	maxWaitBit
+	dryRunBit
 	firstInlineBit // followed by one for each further entry of inlineFields
 )
 
@@ -44,6 +46,7 @@ type fields struct {
 	key       string
 	cost      int64
 	anchorDay int64
+	maxWaitMS int64
 	seen      uint32  // a bit for each field that was given
 	unnamed   bool    // the field limit was given, but is empty
 	inline    *inline // nil until the first inline limit, and then reused
@@ -105,6 +108,11 @@ func (f *fields) field(name []byte) (bit int, at place) {
 	case "anchor_day":
 		f.AnchorDay = &f.anchorDay
 		return anchorDayBit, place{number: f.AnchorDay}
+	case "max_wait_ms":
+		f.MaxWaitMS = &f.maxWaitMS
+		return maxWaitBit, place{number: f.MaxWaitMS}
+	case "dry_run":
+		return dryRunBit, place{truth: &f.DryRun}
 	case "charge":
 		return chargeBit, place{truth: &f.Charge}
 	case "period":
@@ -183,6 +191,8 @@ func (f *fields) leaveOut(bit int) {
 		f.Cost = nil
 	case bit == anchorDayBit:
 		f.AnchorDay = nil
+	case bit == maxWaitBit:
+		f.MaxWaitMS = nil
 	case bit >= firstInlineBit:
 		inlineFields[bit-firstInlineBit].Of(&f.inline.spec).Clear()
 		f.SetAmount(&f.inline.spec.Amount)

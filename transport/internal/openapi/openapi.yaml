@@ -87,6 +87,18 @@ paths:
           schema: &chargeField
             type: boolean
             description: Take the cost even if the bucket has fewer tokens. The status is then 200 even if `allowed` is false.
+        - name: max_wait_ms
+          in: query
+          schema: &maxWaitMsField
+            type: integer
+            format: int64
+            minimum: 0
+            description: Milliseconds that the caller would wait for the tokens of a single named rate, capped by the limit's `max_wait`. The caller sleeps for `wait_ms`.
+        - name: dry_run
+          in: query
+          schema: &dryRunField
+            type: boolean
+            description: Respond with the verdict, status, `retry_after_ms` and `wait_ms` of this check, but take nothing. Not valid for a charge or a refund.
         - name: period
           in: query
           schema: &periodField
@@ -148,6 +160,9 @@ paths:
         - name: hold
           in: query
           schema: &holdField {type: string, description: Lease duration of an inline concurrency limit. Defaults to `60s`.}
+        - name: window
+          in: query
+          schema: &inlineWindowField {type: string, description: "Inline sliding window such as `5/15m`, in place of `limit`. Trusted callers only."}
         - &forwardedFor {$ref: "#/components/parameters/ForwardedFor"}
         - &traceparent {$ref: "#/components/parameters/Traceparent"}
         - &tracestate {$ref: "#/components/parameters/Tracestate"}
@@ -902,6 +917,8 @@ components:
         key: {<<: *keyField, nullable: true}
         cost: *costField
         charge: *chargeField
+        max_wait_ms: *maxWaitMsField
+        dry_run: *dryRunField
         period: *periodField
         plan: *planField
         anchor_day: *anchorDayField
@@ -918,6 +935,7 @@ components:
         timezone: *timezoneField
         concurrent: *concurrentField
         hold: *holdField
+        window: *inlineWindowField
     LimitResult:
       type: object
       description: The verdict of one limit, and its state after the check.
@@ -933,6 +951,8 @@ components:
         degraded: {type: boolean, description: The failure policy decided. `remaining` and `reset_after_ms` are then 0.}
         node: {type: string, description: ID of the node that decided.}
         shadow_denied: {type: boolean, description: Present and true if a limit in shadow mode would have denied the check.}
+        wait_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds that the caller has to sleep before it proceeds. Absent if it need not wait.}
+        locked: {type: boolean, description: "Present and true if the key is locked out, and so is denied even if it has tokens."}
         plan: {type: string, description: "The plan that applied, if any."}
         used: {type: integer, format: int64, description: Tokens of a quota used in this period. It can exceed `burst` after a charge.}
         period: {type: string, description: "Opaque ID of the quota period, for a later refund."}
