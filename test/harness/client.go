@@ -33,6 +33,10 @@ type Check struct {
 
 	Plan      string `json:"plan,omitempty"`
 	AnchorDay int    `json:"anchor_day,omitempty"`
+
+	Window    string `json:"window,omitempty"`
+	MaxWaitMS int64  `json:"max_wait_ms,omitempty"`
+	DryRun    bool   `json:"dry_run,omitempty"`
 }
 
 // Answer is the answer to a check.
@@ -50,6 +54,8 @@ type Answer struct {
 	Period       string `json:"period"`
 	Lease        string `json:"lease"`
 	Plan         string `json:"plan"`
+	WaitMS       int64  `json:"wait_ms"`
+	Locked       bool   `json:"locked"`
 	Error        *Error `json:"error"`
 
 	Results []Answer `json:"results"` // one for each of Check.Limits
