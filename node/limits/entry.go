@@ -18,11 +18,12 @@ type ID struct {
 }
 
 // Terms are the settings of a limit or an override, as its author wrote them. They can be compared with ==.
+// Booleans are paired to save padding. Nodes of all releases hash the JSON, so fields that occur together keep their order.
 type Terms struct {
 	Deleted   bool   `json:"deleted,omitempty"`   // the limit or override was deleted; all other fields are empty
+	Unlimited bool   `json:"unlimited,omitempty"` // every check is allowed
 	Rate      string `json:"rate,omitempty"`      // see ParseRate; "" if unlimited or if the burst is 0
 	Burst     int64  `json:"burst,omitempty"`     // tokens
-	Unlimited bool   `json:"unlimited,omitempty"` // every check is allowed
 
 	// In place of rate and burst:
 	Quota      string `json:"quota,omitempty" since:"4"`      // such as 10000/day
@@ -34,9 +35,9 @@ type Terms struct {
 	OnFailure string `json:"on_failure,omitempty"` // "" for the policy of the node that is asked
 	Identify  string `json:"identify,omitempty"`   // canonical name of the header that tells clients apart; "" for their IP
 	Shadow    bool   `json:"shadow,omitempty"`
+	Secret    bool   `json:"secret,omitempty" since:"5"`   // keys are credentials, and are replaced with digests
 	Timezone  string `json:"timezone,omitempty" since:"4"` // of a quota; "" for UTC
 	Hold      string `json:"hold,omitempty" since:"4"`     // of a concurrent limit, such as 10m; "" for a minute
-	Secret    bool   `json:"secret,omitempty" since:"5"`   // keys are credentials, and are replaced with digests
 
 	Extras Extras `json:"extras,omitzero" since:"5"` // of limits and overrides
 }

@@ -170,7 +170,7 @@ func storePlan(s *Spec, x *ExtraTerms, _ *Terms) error {
 	case !ValidName(x.Plan):
 		return fmt.Errorf("%s is not a name: expected one of the limit's plans", quote(x.Plan))
 	case !x.Inherits:
-		return errors.New("excludes rate, burst, quota, concurrent and unlimited: expected a plan or numbers")
+		return errors.New("excludes rate, burst, quota, concurrent, window and unlimited: expected a plan or numbers")
 	}
 	return nil
 }

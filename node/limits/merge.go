@@ -26,8 +26,7 @@ type message struct {
 
 func (m message) encode() []byte {
 	for i := range m.Edits {
-		// After a rollback, an older release would read an override without numbers as a burst of 0.
-		m.Edits[i].Deleted = m.Edits[i].Deleted || m.Edits[i].inherits()
+		m.Edits[i].addFallback()
 	}
 	data, _ := json.Marshal(m) // cannot fail for this type
 	return data
@@ -126,7 +125,9 @@ func (r *Registry) readEdits(data []byte) ([]Entry, error) {
 		return enclosed(d, '[', ']', func() error {
 			var e Entry
 			begin := d.InputOffset()
-			if err := cmp.Or(d.Decode(&e), e.validate()); err != nil {
+			err := d.Decode(&e)
+			e.dropFallback()
+			if err := cmp.Or(err, e.validate()); err != nil {
 				return err
 			}
 			if seen[e.ID] {
@@ -139,7 +140,6 @@ func (r *Registry) readEdits(data []byte) ([]Entry, error) {
 				if len(edits) == cap(edits) {
 					edits = append(make([]Entry, 0, 2*len(edits)), edits...) // append alone would leave more garbage
 				}
-				e.Deleted = e.Deleted && !e.inherits() // see encode
 				edits = append(edits, e)
 			}
 			return nil

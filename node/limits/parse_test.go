@@ -123,8 +123,8 @@ func TestParseGivesTheDefaultAway(t *testing.T) {
 }
 
 func TestParseErrors(t *testing.T) {
-	limit := "want name, rate, burst, quota, timezone, concurrent, hold, unlimited, on_failure, identify, secret, shadow, plans, plan_from, anchor_day, keep_usage, overrides"
-	override := "want key, rate, burst, quota, concurrent, unlimited, plan, anchor_day, expires, then"
+	limit := "want name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, overrides"
+	override := "want key, rate, burst, quota, concurrent, window, unlimited, plan, anchor_day, expires, then"
 	for _, c := range []struct {
 		name, file string
 		want       []string
@@ -202,7 +202,7 @@ func TestParseErrors(t *testing.T) {
 		{"override without a key", "limits: [{name: a, burst: 0, overrides: [{burst: 0}]}]",
 			[]string{`1: limits[0].overrides[0].key: is missing: want the key that the override is for`}},
 		{"override with a key alone", "limits: [{name: a, rate: 1/s, overrides: [{key: k}]}]",
-			[]string{`1: limits[0].overrides[0]: changes nothing: want rate, burst, quota, concurrent, unlimited, plan or anchor_day`}},
+			[]string{`1: limits[0].overrides[0]: changes nothing: want rate, burst, quota, concurrent, window, unlimited, plan or anchor_day`}},
 		{"number as a key", "limits: [{name: a, burst: 0, overrides: [{key: 123, burst: 0}]}]",
 			[]string{`1: limits[0].overrides[0].key: is not a string: put it in quotes`}},
 		{"empty key", "limits: [{name: a, burst: 0, overrides: [{key: '', burst: 0}]}]",

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -122,7 +123,7 @@ func planTerms(text string, of *Terms) (map[string]Terms, error) {
 	case len(specs) > maxPlans:
 		return nil, fmt.Errorf("has %d plans: expected at most %d", len(specs), maxPlans)
 	case of.kindOf() == "":
-		return nil, errors.New("need a limit with a rate, a quota or concurrent: give it the numbers for keys without a plan")
+		return nil, errors.New("need a limit with a rate, a quota, a window or concurrent: give it the numbers for keys without a plan")
 	}
 	plans := map[string]Terms{}
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
@@ -148,7 +149,7 @@ func (a Amount) asPlanOf(of *Terms) (Terms, error) {
 	if !t.fits(of) {
 		return Terms{}, &fieldError{t.kindOf(), fmt.Errorf("is another kind than the limit's: expected %s or unlimited", of.kindOf())}
 	}
-	if wrong := t.sharesPeriodOf(of); wrong != nil {
+	if wrong := cmp.Or(t.sharesPeriodOf(of), t.sharesLengthOf(of)); wrong != nil {
 		return Terms{}, wrong
 	}
 	return t, nil

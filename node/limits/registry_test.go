@@ -101,7 +101,7 @@ func TestCommandsThatAreWrong(t *testing.T) {
 	}{
 		{"rate", n.PutLimit("", "api", []byte(`{"rate":"10"}`)), `rate: "10" is not a rate: the period is missing: expected a slash and a unit, such as 10/minute`},
 		{"two faults", n.PutLimit("", "api", []byte(`{"rate":"1/s","burst":-1,"colour":1}`)),
-			`"colour" is not a field: want name, rate, burst, quota, timezone, concurrent, hold, unlimited, on_failure, identify, secret, shadow, plans, plan_from, anchor_day, keep_usage, overrides; burst: "-1" is not a burst: ` + burstAllowed},
+			`"colour" is not a field: want name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, overrides; burst: "-1" is not a burst: ` + burstAllowed},
 		{"no JSON", n.PutLimit("", "api", []byte(`{"rate":`)), "did not find expected node content"},
 		{"nothing", n.PutLimit("", "api", nil), "is empty"},
 		{"another name", n.PutLimit("", "api", []byte(`{"name":"b","rate":"1/s"}`)), `name: "b" is another limit: want "api", or no name`},
@@ -109,7 +109,7 @@ func TestCommandsThatAreWrong(t *testing.T) {
 		{"name", n.PutLimit("", "a/b", []byte(`{"rate":"1/s"}`)), `"a/b" cannot name a limit`},
 		{"override of nothing", n.PutOverride("", ID{"apo", "k"}, []byte(`{"rate":"1/s"}`)), `limit "apo" is not defined`},
 		{"override without a key", n.PutOverride("", ID{"api", ""}, []byte(`{"rate":"1/s"}`)), `"" is not a key`},
-		{"override says nothing", n.PutOverride("", ID{"api", "k"}, []byte(`{}`)), "changes nothing: want rate, burst, quota, concurrent, unlimited, plan or anchor_day"},
+		{"override says nothing", n.PutOverride("", ID{"api", "k"}, []byte(`{}`)), "changes nothing: want rate, burst, quota, concurrent, window, unlimited, plan or anchor_day"},
 		{"override of another key", n.PutOverride("", ID{"api", "k"}, []byte(`{"key":"l","burst":1}`)), `key: "l" is another key: want "k", or no key`},
 		{"delete nothing", n.Delete("", ID{Limit: "apo"}), `limit "apo" is not defined`},
 		{"delete no override", n.Delete("", ID{"api", "k"}), `limit "api" has no override for the key "k"`},

@@ -165,6 +165,25 @@ func (r *Registry) sendable(edits iter.Seq[Entry]) iter.Seq[Entry] {
 	}
 }
 
+// addFallback prepares terms for a journal or a message. After a rollback, an older release would read a window, or an
+// override without numbers, as a burst of 0. It gets a quota with the window's numbers, since a rate cannot represent all
+// of them, or a deleted override.
+func (t *Terms) addFallback() {
+	t.Deleted = t.Deleted || t.inherits()
+	if t.Window != "" {
+		l, _ := parseWindow(t.Window) // entries are validated when they are read
+		t.Quota = fmt.Sprint(l.Burst(), "/", shortDuration(l.FillTime()))
+	}
+}
+
+// dropFallback undoes addFallback.
+func (t *Terms) dropFallback() {
+	t.Deleted = t.Deleted && !t.inherits()
+	if t.Window != "" {
+		t.Quota = ""
+	}
+}
+
 // laterKinds returns a function that reports whether an entry, decoded from this JSON, has its amount only in
 // fields of a later release. Without them it would read as a burst of 0, which denies everything.
 func laterKinds() func(e *Entry, text []byte) bool {
@@ -172,7 +191,7 @@ func laterKinds() func(e *Entry, text []byte) bool {
 	strict := json.NewDecoder(&in) // shared, since a message may have a million entries
 	strict.DisallowUnknownFields()
 	return func(e *Entry, text []byte) bool {
-		if e.Deleted || e.Unlimited || e.kindOf() != "" {
+		if e.Deleted || e.Unlimited || e.inherits() || e.kindOf() != "" {
 			return false
 		}
 		in.Write(bytes.TrimLeft(text, ", \t\r\n"))

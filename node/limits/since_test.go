@@ -152,6 +152,7 @@ func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
 func TestOlderReadersAllowSomething(t *testing.T) {
 	limitWith := map[string]string{
 		"Secret": "{name: a, quota: 5/day, secret: true, overrides: [{key: k, quota: 9/day}]}",
+		"Window": "{name: a, window: 5/15m, lockout: 1h, overrides: [{key: k, window: 1000/1ms}, {key: j, window: 1/36500d}]}",
 		"Extras": `{name: a, quota: 5/month, plans: {pro: {quota: 9/month}}, anchor_day: 1, keep_usage: 7d, overrides: [
 			{key: k, plan: pro}, {key: j, anchor_day: 17}, {key: i, quota: 7/month, expires: 2200-01-01}]}`,
 	}
@@ -187,7 +188,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 
 func TestEditsOfALaterRelease(t *testing.T) {
 	r := newNode(t, "a", "limits: [{name: login, rate: 5/h}]")
-	_, err := r.Merge([]byte(`{"edits":[{"limit":"login","window":"5/15m","version":9}, {"limit":"login","key":"k","plan":"pro","version":9},
+	_, err := r.Merge([]byte(`{"edits":[{"limit":"login","leaky":"5/15m","version":9}, {"limit":"login","key":"k","plan":"pro","version":9},
 		{"limit":"login","key":"banned","version":9},{"limit":"login","key":"fallback","rate":"7/h","burst":7,"plan":"pro","version":9}]}`))
 	must(t, err)
 	for key, want := range map[string]int64{"any": 5, "k": 5, "banned": 0, "fallback": 7} {
