@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -64,50 +63,6 @@ func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
 	return limit, nil
 }
 
-const checkUsage = "limit key [cost] [PLAN name] [ANCHOR_DAY day] [WITHLEASE]"
-
-// checkOptions are the arguments of TOKENRING.CHECK after the key.
-type checkOptions struct {
-	cost, day               int64
-	plan                    string
-	hasPlan, hasDay, leased bool
-}
-
-// read reads the cost, if it is there, and then options in any order.
-func (o *checkOptions) read(words command) (err error) {
-	o.cost = 1
-	for i := 0; i < len(words) && err == nil; i++ {
-		switch name, hasValue := optionName(words[i]), i+1 < len(words); {
-		case name == "WITHLEASE" && !o.leased:
-			o.leased = true
-		case name == "PLAN" && !o.hasPlan && hasValue:
-			i++
-			o.plan, o.hasPlan = string(words[i]), true
-		case name == "ANCHOR_DAY" && !o.hasDay && hasValue:
-			i++
-			o.hasDay = true
-			if o.day, err = integer("anchor_day", words[i]); err != nil {
-				err = fmt.Errorf("%w: %s", err, limits.AnchorDaysAllowed)
-			}
-		case name == "" && i == 0:
-			o.cost, err = integer("cost", words[i])
-		default:
-			err = fmt.Errorf("ERR syntax error at %s: expected TOKENRING.CHECK %s", request.Quote(string(words[i])), checkUsage)
-		}
-	}
-	return err
-}
-
-// optionName returns the option of TOKENRING.CHECK that a word names, or "".
-func optionName(word []byte) string {
-	for _, name := range [...]string{"WITHLEASE", "PLAN", "ANCHOR_DAY"} {
-		if len(word) == len(name) && strings.EqualFold(string(word), name) {
-			return name
-		}
-	}
-	return ""
-}
-
 // checkLimit is TOKENRING.CHECK, for the limits that have a name.
 func checkLimit(c *conn, cmd command) error {
 	var options checkOptions
@@ -121,19 +76,12 @@ func checkLimit(c *conn, cmd command) error {
 	if key == "" {
 		return fmt.Errorf("ERR key: is empty: want 1 to %d bytes", bucket.MaxKeyBytes)
 	}
-	r := request.Request{Limit: limit, Key: &key, Cost: &options.cost, Plan: options.plan}
-	if options.hasDay {
-		r.AnchorDay = &options.day
-	}
+	r := options.request(limit, &key)
 	check, err := r.Check(c.caller.Client)
 	if err != nil {
 		return coded(err)
 	}
-	f := asCheck
-	if options.leased {
-		f = withLease
-	}
-	c.ask(f, check)
+	c.ask(options.form(), check)
 	return nil
 }
 
@@ -150,16 +98,6 @@ func asThrottle(r *reply, answers []node.Answer) {
 func asCheck(r *reply, answers []node.Answer) {
 	r.array(5)
 	r.figures(&answers[0])
-}
-
-func withLease(r *reply, answers []node.Answer) {
-	r.array(6)
-	r.figures(&answers[0])
-	if lease := answers[0].Lease; lease != "" {
-		r.value(lease)
-	} else {
-		r.value(nil)
-	}
 }
 
 // figures writes the five numbers of redis-cell: limited or not, the limit, what remains, and the seconds until a retry

@@ -34,7 +34,7 @@ func init() {
 		{name: "DEL", usage: keys, least: 1, most: many, run: del, firstKey: 1, lastKey: -1, writes: true},
 		{name: "UNLINK", usage: keys, least: 1, most: many, run: del, firstKey: 1, lastKey: -1, writes: true},
 
-		{name: "TOKENRING.CHECK", usage: checkUsage, least: 2, most: 8, run: checkLimit, firstKey: 2, lastKey: 2, writes: true},
+		{name: "TOKENRING.CHECK", usage: checkUsage, least: 2, most: 12, run: checkLimit, firstKey: 2, lastKey: 2, writes: true},
 		// A lease counts as a key, since some clients of Redis Cluster cannot send a command without one.
 		{name: "TOKENRING.RELEASE", usage: "lease", least: 1, most: 1, run: release, firstKey: 1, lastKey: 1, writes: true, open: true},
 		{name: "TOKENRING.RENEW", usage: "lease", least: 1, most: 1, run: renew, firstKey: 1, lastKey: 1, writes: true, open: true},

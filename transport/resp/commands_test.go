@@ -59,6 +59,58 @@ func TestCommands(t *testing.T) {
 			"TOKENRING.CHECK saas a PLAN \xff -> -ERR plan: …", "TOKENRING.CHECK saas a PLAN " + long + " -> -ERR plan: …",
 			"TOKENRING.CHECK saas a 0 -> [0 2 2 -1 …]", "TOKENRING.CHECK api a 0 -> [0 3 3 -1 0]",
 		},
+		"reservations": {
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS 500 -> [0 1 0 -1 1 0]", "TOKENRING.CHECK vendor a 1 max_wait_ms 500 -> [0 1 0 -1 1 250]",
+			"TOKENRING.CHECK vendor a -> [1 1 0 1 1]", "TOKENRING.CHECK vendor a MAX_WAIT_MS 499 -> [1 1 0 1 1 0]",
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS 0 -> [1 1 0 1 1 0]", "TOKENRING.CHECK vendor a MAX_WAIT_MS 500 -> [0 1 0 -1 1 500]",
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS 9000 -> [0 1 0 -1 1 750]", "TOKENRING.CHECK vendor a MAX_WAIT_MS 9223372036854775807 -> [0 1 0 -1 2 1000]",
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS 9000 -> [1 1 0 2 2 0]", "TOKENRING.CHECK vendor b 2 MAX_WAIT_MS 9000 -> [1 1 1 -1 0 0]",
+			"TOKENRING.CHECK vendor b PLAN pro -> [0 1 0 -1 1]", "TOKENRING.CHECK vendor b MAX_WAIT_MS 500 PLAN pro -> [0 1 0 -1 1 100]",
+			"TOKENRING.CHECK api a 3 -> [0 3 0 -1 3]", "TOKENRING.CHECK api a MAX_WAIT_MS 9000 -> [1 3 0 1 3 0]",
+			"TOKENRING.CHECK free a MAX_WAIT_MS 9000 -> [0 -1 -1 -1 0 0]",
+		},
+		"dry runs": {
+			"TOKENRING.CHECK api a 3 DRY_RUN -> [0 3 3 -1 0]", "TOKENRING.CHECK api a 4 dry_run -> [1 3 3 -1 0]", "TOKENRING.CHECK api a 3 -> [0 3 0 -1 3]",
+			"TOKENRING.CHECK api a 2 DRY_RUN -> [1 3 0 2 3]", "TOKENRING.CHECK api a 0 DRY_RUN -> [0 3 0 -1 3]",
+			"TOKENRING.CHECK daily a 2 DRY_RUN -> [0 2 2 -1 …]", "TOKENRING.CHECK daily a 2 -> [0 2 0 …]", "TOKENRING.CHECK daily a DRY_RUN -> [1 2 0 86400 86400]",
+			"TOKENRING.CHECK reports a DRY_RUN WITHLEASE -> [0 1 1 -1 0 $-1]", "TOKENRING.CHECK reports a -> [0 1 0 -1 60]",
+			"TOKENRING.CHECK reports a DRY_RUN -> [1 1 0 60 60]", "TOKENRING.CHECK vendor a -> [0 1 0 -1 1]",
+			"TOKENRING.CHECK vendor a DRY_RUN MAX_WAIT_MS 500 -> [0 1 0 -1 1 250]", "TOKENRING.CHECK vendor a MAX_WAIT_MS 500 -> [0 1 0 -1 1 250]",
+		},
+		"windows": {
+			"TOKENRING.CHECK hits a WITHLEASE -> [0 2 1 -1 60 $-1]", "TOKENRING.CHECK hits a 2 -> [1 2 1 60 60]", "TOKENRING.CHECK hits a 3 -> [1 2 1 -1 60]",
+			"TOKENRING.CHECK hits a DRY_RUN -> [0 2 1 -1 60]", "TOKENRING.CHECK hits a -> [0 2 0 -1 60]", "TOKENRING.CHECK hits a WITHLOCKED -> [1 2 0 60 60 0]",
+			"TOKENRING.CHECK hits a -1 -> [0 2 1 -1 60]",
+		},
+		"lockouts": {
+			"TOKENRING.CHECK login a 2 WITHLOCKED -> [0 2 0 -1 60 0]", "TOKENRING.CHECK login a DRY_RUN WITHLOCKED -> [1 2 0 300 60 0]",
+			"TOKENRING.CHECK login a withlocked -> [1 2 0 300 300 1]", "TOKENRING.CHECK login a -> [1 2 0 300 300]",
+			"TOKENRING.CHECK login a 0 WITHLOCKED -> [0 2 0 -1 300 1]", "TOKENRING.CHECK login a -2 WITHLOCKED -> [0 2 0 -1 300 1]",
+			"EXISTS a -> 0", "DEL a -> 0", "TOKENRING.CHECK login a DRY_RUN WITHLOCKED -> [1 2 0 300 300 1]",
+			"TOKENRING.CHECK login b WITHLOCKED -> [0 2 1 -1 60 0]",
+		},
+		"the order of added values": {
+			"TOKENRING.CHECK pin a -> [0 1 0 -1 1]", "TOKENRING.CHECK pin a WITHLOCKED MAX_WAIT_MS 1000 WITHLEASE -> [0 1 0 -1 2 $-1 1000 0]",
+			"TOKENRING.CHECK pin a MAX_WAIT_MS 1000 WITHLOCKED -> [1 1 0 300 300 0 1]",
+			"TOKENRING.CHECK saas a 1 PLAN pro ANCHOR_DAY 17 MAX_WAIT_MS 0 DRY_RUN WITHLEASE WITHLOCKED -> [0 5 5 -1 … $-1 0 0]",
+		},
+		"wrong waits and dry runs": {
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS -> -ERR syntax error at \"MAX_WAIT_MS\": expected…[MAX_WAIT_MS milliseconds] [DRY_RUN]…",
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS 1s -> -ERR max_wait_ms is not an integer…expected milliseconds…",
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS -1 -> -ERR max_wait_ms: -1 is negative…", "TOKENRING.CHECK vendor a -1 MAX_WAIT_MS 1 -> -ERR max_wait_ms: …",
+			"TOKENRING.CHECK vendor a MAX_WAIT_MS 1 MAX_WAIT_MS 1 -> -ERR syntax error…", "TOKENRING.CHECK vendor a DRY_RUN DRY_RUN -> -ERR syntax error…",
+			"TOKENRING.CHECK vendor a DRY_RUN false -> -ERR syntax error at \"false\"…", "TOKENRING.CHECK vendor a WITHLOCKED WITHLOCKED -> -ERR syntax error…",
+			"TOKENRING.CHECK daily a MAX_WAIT_MS 1 -> -ERR max_wait_ms: …", "TOKENRING.CHECK hits a MAX_WAIT_MS 1 -> -ERR max_wait_ms: …",
+			"TOKENRING.CHECK reports a MAX_WAIT_MS 1 -> -ERR max_wait_ms: …", "TOKENRING.CHECK hits a -1 DRY_RUN -> -ERR dry_run: …",
+			"CL.THROTTLE a 1 1 1 DRY_RUN -> -ERR quantity is not an integer…", "CL.THROTTLE a 1 1 1 MAX_WAIT_MS 1 -> -ERR wrong number of arguments…",
+			"TOKENRING.CHECK vendor a 0 -> [0 1 1 -1 0]", "TOKENRING.CHECK daily a 0 -> [0 2 2 …]", "TOKENRING.CHECK hits a 0 -> [0 2 2 -1 0]",
+			"TOKENRING.CHECK reports a 0 -> [0 1 1 -1 0]", "EXISTS a -> 0",
+		},
+		"reservations and lockouts in a transaction": {
+			"HELLO 3 -> {…}", "MULTI -> +OK", "TOKENRING.CHECK pin a -> +QUEUED", "TOKENRING.CHECK pin a MAX_WAIT_MS 1000 WITHLEASE -> +QUEUED",
+			"TOKENRING.CHECK hits a MAX_WAIT_MS 1 -> +QUEUED", "TOKENRING.CHECK pin a DRY_RUN WITHLOCKED -> +QUEUED", "TOKENRING.CHECK pin a WITHLOCKED -> +QUEUED",
+			"EXEC -> [[0 1 0 -1 1] [0 1 0 -1 2 _ 1000] -ERR max_wait_ms: … [1 1 0 300 2 0] [1 1 0 300 300 1]]",
+		},
 		"databases": {
 			"CL.THROTTLE a 0 1 1 -> [0 1 0 -1 1]", "SELECT 15 -> +OK", "EXISTS a -> 0", "SELECT 16 -> -ERR DB index is out of range…",
 			"RESET -> +RESET", "EXISTS a -> 1",
@@ -89,6 +141,8 @@ func TestCommands(t *testing.T) {
 			"CLUSTER INFO -> 'cluster_state:ok\r\n…_ok:16384\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:0\r\n…cluster_size:2\r\n…'",
 			"COMMAND INFO cl.throttle get -> [['cl.throttle' -1 [+write] 1 1 1 [] [] [] []] $-1]",
 			"COMMAND GETKEYS TOKENRING.CHECK api a 2 -> ['a']", "COMMAND GETKEYS del a b -> ['a' 'b']", "COMMAND GETKEYS TTL -> -ERR…",
+			"COMMAND GETKEYS TOKENRING.CHECK vendor a MAX_WAIT_MS 500 DRY_RUN WITHLOCKED -> ['a']",
+			"COMMAND INFO tokenring.check -> [['tokenring.check' -3 [+write] 2 2 1 [] [] [] []]]",
 			"CLUSTER SLOTS -> [[0 8191 ['10.0.0.1' 6379 '…']] [8192 16383 ['10.0.0.2' 6379 '…']]]",
 			"CLUSTER NODES -> '… 10.0.0.2:6379@0 myself,master - 0 0 1 connected 8192-16383\n'",
 		},
@@ -129,6 +183,30 @@ func TestChangingFigures(t *testing.T) {
 	})
 }
 
+// The caller of a reservation sleeps, so a connection that many callers share is never held up.
+func TestNodeDoesNotSleep(t *testing.T) {
+	simulate(t, nil, func(t *testing.T, r *rig) {
+		w, start := r.dial(trusted), time.Now()
+		w.Expect("TOKENRING.CHECK pin a -> [0 …]", "TOKENRING.CHECK pin a MAX_WAIT_MS 1000 -> [0 1 0 -1 2 1000]")
+		if took := time.Since(start); took != 0 {
+			t.Errorf("the replies took %v", took)
+		}
+		time.Sleep(1400*time.Millisecond + time.Microsecond)
+		w.Expect("TOKENRING.CHECK pin a MAX_WAIT_MS 1000 -> [0 1 0 -1 2 600]") // rounded up
+	})
+}
+
+func TestLockoutOutlastsTheWindow(t *testing.T) {
+	simulate(t, nil, func(_ *testing.T, r *rig) {
+		w := r.dial(trusted)
+		w.Expect("TOKENRING.CHECK login a 2 -> [0 2 0 -1 60]", "TOKENRING.CHECK login a -> [1 2 0 300 300]")
+		time.Sleep(5*time.Minute - time.Nanosecond)
+		w.Expect("TOKENRING.CHECK login a WITHLOCKED -> [1 2 0 1 1 1]")
+		time.Sleep(time.Nanosecond)
+		w.Expect("TOKENRING.CHECK login a WITHLOCKED -> [0 2 1 -1 60 0]")
+	})
+}
+
 func TestBatches(t *testing.T) {
 	simulate(t, nil, func(t *testing.T, r *rig) {
 		w := r.dial(trusted)
@@ -144,6 +222,8 @@ func TestWithoutAHolder(t *testing.T) {
 	simulate(t, nil, func(_ *testing.T, r *rig) {
 		r.down = true
 		r.dial(trusted).Expect("CL.THROTTLE a 4 1 1 -> [0 5 0 -1 0]", "TTL a -> -TRYAGAIN…", "DEL a -> -TRYAGAIN…", "EXISTS a -> -TRYAGAIN…")
+		r.dial(trusted).Expect("TOKENRING.CHECK vendor a MAX_WAIT_MS 500 -> [0 1 0 -1 0 0]", "TOKENRING.CHECK vendor a MAX_WAIT_MS 500 -> [0 1 0 -1 0 250]",
+			"TOKENRING.CHECK login a DRY_RUN WITHLOCKED -> [0 2 0 -1 0 0]")
 	})
 }
 

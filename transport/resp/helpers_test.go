@@ -30,6 +30,8 @@ func simulate(t *testing.T, tokens *identity.Tokens, test func(*testing.T, *rig)
 	synctest.Test(t, func(t *testing.T) {
 		set, err := limits.Parse([]byte(`limits: [{name: api, rate: 1/s, burst: 3}, {name: daily, quota: 2/day},
   {name: reports, concurrent: 1}, {name: free, unlimited: true}, {name: once, rate: 0, burst: 1},
+  {name: vendor, rate: 4/s, burst: 1, max_wait: 1s, plans: {pro: {rate: 10/s, burst: 1}}},
+  {name: hits, window: 2/1m}, {name: login, window: 2/1m, lockout: 5m}, {name: pin, rate: 1/s, burst: 1, max_wait: 1s, lockout: 5m},
   {name: saas, quota: 2/month, anchor_day: 1, plans: {pro: {quota: 5/month}, withlease: {unlimited: true}}}]`), limits.Allow)
 		if err != nil {
 			t.Fatal(err)
