@@ -88,10 +88,13 @@ func (s *Server) decide(
 	defer a.drop()
 	for i, m := range checks {
 		results[i] = &messages[i]
-		results[i].Id = m.GetId()
-		var err error
+		results[i].Id, results[i].DryRun = m.GetId(), m.GetDryRun()
 		r := requestOf(m)
-		if a.checks, err = r.AppendItemized(a.checks, client); err != nil {
+		err := useDryRunCost(&r, m)
+		if err == nil {
+			a.checks, err = r.AppendItemized(a.checks, client)
+		}
+		if err != nil {
 			results[i].Error = errorOf(err)
 			s.tracer.Span(ctx).Rejected(err)
 			continue
@@ -143,6 +146,18 @@ func requestOf(m *tokenringv1.CheckRequest) request.Request {
 		r.Cost = nil // it is meant for older nodes, which ignore costs and then only peek
 	}
 	return r
+}
+
+// useDryRunCost replaces the cost of 0 that is meant for older nodes, which ignore dry_run and then only peek.
+func useDryRunCost(r *request.Request, m *tokenringv1.CheckRequest) error {
+	switch {
+	case m.GetDryRunCost() == 0:
+	case !m.GetDryRun() || m.GetCost() != 0:
+		return request.Invalid("dry_run_cost: replaces the cost of a dry run: expected dry_run and a cost of 0")
+	default:
+		r.Cost = &m.DryRunCost
+	}
+	return nil
 }
 
 // given returns nil for an empty text, which a client cannot tell from a field that was left out.

@@ -132,7 +132,10 @@ type CheckRequest struct {
 	// max_wait caps it. An allowed check then has a wait_ms.
 	MaxWaitMs int64 `protobuf:"varint,19,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
 	// Responds with the verdict, retry_after_ms and wait_ms of this check, and takes nothing.
-	DryRun        bool `protobuf:"varint,20,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,20,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The cost of a dry run, in place of cost, which must be 0 or left out. Send a cost of 0: a node
+	// that is too old for dry runs then takes nothing, and its response lacks dry_run.
+	DryRunCost    int64 `protobuf:"varint,21,opt,name=dry_run_cost,json=dryRunCost,proto3" json:"dry_run_cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +310,13 @@ func (x *CheckRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *CheckRequest) GetDryRunCost() int64 {
+	if x != nil {
+		return x.DryRunCost
+	}
+	return 0
+}
+
 // LeaseRequest names the lease in the answer to a check.
 type LeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -442,7 +452,9 @@ type CheckResponse struct {
 	// Milliseconds that the client has to sleep before it goes on, rounded up: see max_wait_ms.
 	WaitMs int64 `protobuf:"varint,20,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// The key is locked out, and is denied even if it has tokens.
-	Locked        bool `protobuf:"varint,21,opt,name=locked,proto3" json:"locked,omitempty"`
+	Locked bool `protobuf:"varint,21,opt,name=locked,proto3" json:"locked,omitempty"`
+	// The request's dry_run. A node that is too old for dry runs never sets it.
+	DryRun        bool `protobuf:"varint,22,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -624,6 +636,13 @@ func (x *CheckResponse) GetLocked() bool {
 	return false
 }
 
+func (x *CheckResponse) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 // Error says what is wrong with a check, as over HTTP.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -775,7 +794,7 @@ var File_tokenring_v1_ratelimit_proto protoreflect.FileDescriptor
 
 const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\n" +
-	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xb2\x04\n" +
+	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xd4\x04\n" +
 	"\fCheckRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x17\n" +
@@ -800,7 +819,9 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\x05costs\x18\x11 \x03(\x03R\x05costs\x12\x16\n" +
 	"\x06window\x18\x12 \x01(\tR\x06window\x12\x1e\n" +
 	"\vmax_wait_ms\x18\x13 \x01(\x03R\tmaxWaitMs\x12\x17\n" +
-	"\adry_run\x18\x14 \x01(\bR\x06dryRunB\x06\n" +
+	"\adry_run\x18\x14 \x01(\bR\x06dryRun\x12 \n" +
+	"\fdry_run_cost\x18\x15 \x01(\x03R\n" +
+	"dryRunCostB\x06\n" +
 	"\x04_keyB\a\n" +
 	"\x05_costB\b\n" +
 	"\x06_burstB\r\n" +
@@ -808,7 +829,7 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\v_anchor_day\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\xe9\x04\n" +
+	"\rLeaseResponse\"\x82\x05\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -832,7 +853,8 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\x04plan\x18\x12 \x01(\tR\x04plan\x125\n" +
 	"\aresults\x18\x13 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults\x12\x17\n" +
 	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\x12\x16\n" +
-	"\x06locked\x18\x15 \x01(\bR\x06locked\"5\n" +
+	"\x06locked\x18\x15 \x01(\bR\x06locked\x12\x17\n" +
+	"\adry_run\x18\x16 \x01(\bR\x06dryRun\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +

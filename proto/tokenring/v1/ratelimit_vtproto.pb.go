@@ -48,6 +48,13 @@ func (m *CheckRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.DryRunCost != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DryRunCost))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.DryRun {
 		i--
 		if m.DryRun {
@@ -315,6 +322,18 @@ func (m *CheckResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.DryRun {
+		i--
+		if m.DryRun {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
 	}
 	if m.Locked {
 		i--
@@ -702,6 +721,9 @@ func (m *CheckRequest) SizeVT() (n int) {
 	if m.DryRun {
 		n += 3
 	}
+	if m.DryRunCost != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.DryRunCost))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -807,6 +829,9 @@ func (m *CheckResponse) SizeVT() (n int) {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.WaitMs))
 	}
 	if m.Locked {
+		n += 3
+	}
+	if m.DryRun {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -1479,6 +1504,25 @@ func (m *CheckRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.DryRun = bool(v != 0)
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DryRunCost", wireType)
+			}
+			m.DryRunCost = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DryRunCost |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2177,6 +2221,26 @@ func (m *CheckResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Locked = bool(v != 0)
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DryRun", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.DryRun = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
