@@ -52,7 +52,9 @@ func (c crowd) reset(s *Store, keys int) (n int) {
 func crowds(tb testing.TB, name string, burst int64) map[string]crowd {
 	quota, _ := LimitOf("quota 876000h", 0, 0, burst)
 	leases, _ := NewConcurrent(burst, time.Hour)
+	window, _ := NewWindow(min(burst, MaxHits), time.Hour)
 	return map[string]crowd{
+		"window":   {name: name, limit: window},
 		"rate":     {name: name, limit: mustLimit(tb, burst, 15*time.Minute, burst)},
 		"fixed":    {name: name, limit: mustLimit(tb, 0, 0, burst)},
 		"quota":    {name: name, limit: quota},

@@ -42,8 +42,8 @@ func (o owner) copy() []State {
 
 // forKinds runs a test on the virtual clock for each kind of limit. Nothing refills within a few seconds.
 func forKinds(t *testing.T, test func(*testing.T, Limit)) {
-	for name, kind := range map[string]string{"quota": "quota month UTC", "leases": "hold 1h0m0s", "rate": "", "credit": ""} {
-		l, err := LimitOf(kind, map[string]int64{"rate": 1}[name], time.Hour, 5000)
+	for name, kind := range map[string]string{"quota": "quota month UTC", "leases": "hold 1h0m0s", "rate": "", "credit": "", "window": "window 1h0m0s"} {
+		l, err := LimitOf(kind, map[string]int64{"rate": 1}[name], time.Hour, 1000)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,6 +66,7 @@ func diverge(r *rand.Rand, l Limit, resets bool) (copies [][]State, used int64) 
 	released := map[byte]bool{}
 	for id := byte(1); id < 80; id++ {
 		o, old, earlier := owners[r.IntN(len(owners))], copies[r.IntN(len(copies))], 1+byte(r.IntN(int(id)))
+		time.Sleep(time.Microsecond) // so that the latest hits of a window are those of this step
 		switch n := r.IntN(20); {
 		case n < 2:
 			owners = append(owners, claim(l, old))
@@ -97,7 +98,11 @@ func diverge(r *rand.Rand, l Limit, resets bool) (copies [][]State, used int64) 
 // Copies give the same usage in any order, in any grouping, and however often they arrive.
 func TestJoinIsASemilattice(t *testing.T) {
 	forKinds(t, func(t *testing.T, l Limit) {
-		for seed := range uint64(100) {
+		seeds := uint64(100)
+		if l.IsWindow() {
+			seeds = 10 // its copies list hundreds of hits
+		}
+		for seed := range seeds {
 			r, resets := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1
 			copies, want := diverge(r, l, resets)
 			if resets {

@@ -35,10 +35,13 @@ func (o *orderly) follow() bool {
 
 // ofAllKinds returns limits of all kinds.
 func ofAllKinds(t *testing.T) (all []Limit) {
-	for _, kind := range []string{"", "quota 1s", "hold 1s", "", "quota day Europe/Berlin", "hold 10s"} {
+	for _, kind := range []string{"", "quota 1s", "hold 1s", "", "quota day Europe/Berlin", "hold 10s", "window 1s", "window 3s"} {
 		l, err := LimitOf(kind, 3*int64(len(all)%2), time.Second, 5)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if len(all) > 2 {
+			l, _ = l.WithOptions(Options{MaxWait: 5 * time.Second, Lockout: time.Second}.For(l))
 		}
 		all = append(all, l)
 	}
@@ -47,7 +50,7 @@ func ofAllKinds(t *testing.T) (all []Limit) {
 
 // anyTake returns a random check of one of 60 buckets.
 func anyTake(r *rand.Rand, key string, l Limit) *Take {
-	t := &Take{Name: "api", Key: key, Limit: l, Cost: int64(r.IntN(4) - 1), Charge: r.IntN(20) == 0}
+	t := &Take{Name: "api", Key: key, Limit: l, Cost: int64(r.IntN(4) - 1), Charge: r.IntN(20) == 0, MaxWait: time.Hour}
 	if l.Concurrent() {
 		t.Cost, t.Lease = int64(r.IntN(3)-1), LeaseID{byte(r.IntN(7))} // no lease resets the bucket
 	}

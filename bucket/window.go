@@ -66,6 +66,7 @@ func (k *windowKind) apply(s *shard, i int, t Take, p prepared, now moment) (o O
 		changes = k.refund(s, i, id, &t, now)
 	case op == OpCharge: // as for a rate, the debt ends at one full window
 		allowed, changes = t.Cost <= free, k.add(s, i, id, min(t.Cost, free+l.burst), now)
+		put = put || free == l.burst // even a charge of nothing has made a bucket
 	case allowed:
 		changes = k.add(s, i, id, t.Cost, now)
 	}
@@ -89,9 +90,8 @@ func (*windowKind) add(s *shard, i int, id bucketID, count int64, now moment) (a
 
 // refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
 func (*windowKind) refund(s *shard, i int, id bucketID, t *Take, now moment) (ended []lease) {
-	latest := now.mono - int64(t.Age) + int64(s.entries[i].rule.Value().hold())
-	for _, hit := range slices.Backward(s.held[id]) {
-		if hit.until <= latest && int64(len(ended)) < -t.Cost {
+	for _, hit := range slices.Backward(slices.SortedFunc(slices.Values(s.held[id]), lease.compareStamps)) {
+		if (t.Age <= 0 || hit.stamp <= t.owedSince(now)) && int64(len(ended)) < -t.Cost {
 			ended = append(ended, lease{id: hit.id})
 		}
 	}

@@ -308,7 +308,7 @@ func (b *batch) applyShadowMode() {
 		case r.Unlimited:
 			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
 		case r.Shadow && !a.Allowed:
-			a.Allowed, a.ShadowDenied, a.RetryAfter = true, true, 0
+			a.Allowed, a.ShadowDenied, a.RetryAfter, a.LockedFor = true, true, 0, 0
 		case r.Shadow:
 			a.Wait = 0
 		}

@@ -8,13 +8,14 @@ import (
 )
 
 // Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
-// of the one that is closest to denying, with the lease and the period of all.
+// of the one that is closest to denying, with the lease, the period and the lock of all.
 func Verdict(parts []Answer) Answer {
 	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
 	answer.decisive = false
 	for i := range parts {
 		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
 		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
+		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
 	}
 	return answer
 }
