@@ -25,6 +25,8 @@ type Answer struct {
 	Used         int64         // tokens of a quota that are used in this period; may be above Burst
 	Period       string        // opaque id of that period: see Check.Period
 	Plan         string        // that applied; "" if the parameters are those of the limit or of an override
+	Wait         time.Duration // to sleep before going on, since the tokens are reserved: see Check.MaxWait
+	Locked       bool          // the key is locked out, and is denied even if it has tokens
 
 	kind    tokenringv1.Kind
 	results *[]Answer // a pointer keeps Answer comparable
@@ -51,6 +53,10 @@ func (c *Check) answer(r *tokenringv1.CheckResponse) (a Answer, decided bool) {
 		const message = "costs: the node is too old for a cost per limit, and has taken nothing: upgrade the nodes"
 		return Answer{Err: &Error{unimplemented, message}}, false
 	}
+	if c.isDryRun() && r.Error == nil && !r.DryRun {
+		const message = "dry_run: the node is too old for dry runs, and has taken nothing: upgrade the nodes"
+		return Answer{Err: &Error{unimplemented, message}}, false
+	}
 	return answerOf(r), true
 }
 
@@ -62,7 +68,7 @@ func answerOf(r *tokenringv1.CheckResponse) Answer {
 		Allowed: r.Allowed, Limit: r.Limit, Key: r.Key, Burst: r.Burst, Remaining: r.Remaining,
 		RetryAfter: milliseconds(r.RetryAfterMs), ResetAfter: milliseconds(r.ResetAfterMs), FillTime: milliseconds(r.FillTimeMs),
 		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
-		Used: r.Used, Period: r.Period, Plan: r.Plan,
+		Used: r.Used, Period: r.Period, Plan: r.Plan, Wait: milliseconds(r.WaitMs), Locked: r.Locked,
 	}
 	if len(r.Results) > 0 {
 		results := make([]Answer, len(r.Results))

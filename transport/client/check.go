@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 )
@@ -35,6 +36,13 @@ type Check struct {
 	// AnchorDay is the customer's billing day, 1 to 31, or 0 for that of the limit. The check is invalid if none of
 	// its limits has an anchor_day.
 	AnchorDay int
+
+	// MaxWait lets a check of one rate reserve tokens that refill within this time, as far as the limit's max_wait
+	// allows. The caller has to sleep for Answer.Wait then. [Client.WaitCheck] and the middleware do that.
+	MaxWait time.Duration
+	// DryRun takes nothing, and returns the Allowed, RetryAfter and Wait that the check would get. The other
+	// numbers are those of a peek. It excludes Charge and a negative cost, and Look wins over it.
+	DryRun bool
 }
 
 // keyAt returns the key for one of Limits.
@@ -59,8 +67,13 @@ func (c *Check) costAt(i int) int64 {
 // sendsCosts reports whether the message for the check has a cost for each limit.
 func (c *Check) sendsCosts() bool { return len(c.Costs) > 0 && !c.Look }
 
+func (c *Check) isDryRun() bool { return c.DryRun && !c.Look }
+
 // sign is 1 if the check takes tokens, -1 if it refunds them, and 0 if it does neither.
 func (c *Check) sign() int {
+	if c.DryRun {
+		return 0
+	}
 	for i := range max(len(c.Costs), 1) {
 		if cost := c.costAt(i); cost != 0 {
 			return cmp.Compare(cost, 0)
@@ -86,6 +99,13 @@ func (c *Check) request() *tokenringv1.CheckRequest {
 	if c.sendsCosts() {
 		// A node that is too old for costs ignores them. With a cost of 0 it takes nothing, instead of one token each.
 		r.Costs, cost = slices.Clone(c.Costs), 0
+	}
+	if c.isDryRun() {
+		// Likewise, a node that is too old for dry runs only peeks.
+		r.DryRun, r.DryRunCost, cost = true, cost, 0
+	}
+	if !c.Look {
+		r.MaxWaitMs = c.MaxWait.Milliseconds()
 	}
 	if c.AnchorDay != 0 {
 		r.AnchorDay = new(int64(c.AnchorDay))

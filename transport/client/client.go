@@ -38,6 +38,18 @@
 // the check, it fails with the code unimplemented. A node that is too old for plans has no limit with plans or
 // billing days, and ignores both fields. Answer.Plan is empty then.
 //
+// # Waiting for a token
+//
+// [Client.Wait] blocks until a key may go on, like Wait in golang.org/x/time/rate but across all processes, and
+// [Client.RoundTripper] does that for each request of an http.Client. Give the limit a max_wait that covers the queue of
+// all callers. Each then needs one check, and they are served in the order of their arrival.
+//
+// # Dry runs and lockouts
+//
+// Check.DryRun returns the verdict that a check would get, and takes nothing. With it, a login can ask first and count
+// only failures. Answer.Locked says that a limit with a lockout has locked the key out. A node that is too old for dry
+// runs is treated like one that is too old for costs.
+//
 // # Nodes that do not answer
 //
 // Any node answers for any key. The client learns which node decides for a key, and asks that one. For other
@@ -47,8 +59,8 @@
 //
 // A check whose answer was lost may have been applied. What the client does then depends on the check:
 //
-//   - A charge, or a take of a limit that earlier answers have shown to be a quota, is not sent again. The client
-//     reads the bucket at another node, and answers from that with Degraded set. If the owner of the key is
+//   - A charge, or a take of a limit that earlier answers have shown to be a quota or a window, is not sent again. The
+//     client reads the bucket at another node, and answers from that with Degraded set. If the owner of the key is
 //     unreachable too, it allows the check unless Config.OnFailure is Deny. With Deny, it denies such a take in
 //     any case, since it may not have been counted.
 //   - A refund is not sent again either. Config.OnFailure answers.
@@ -95,7 +107,8 @@ type Config struct {
 	// Addrs are the gRPC ports of the nodes, as host:port. At least one is needed. If there are several,
 	// checks go on when a node fails.
 	Addrs []string
-	// Timeout bounds each call of Allow, Check and CheckAll. The default is 1 s.
+	// Timeout bounds each call of Allow, Check and CheckAll, and each check of Wait, but not its sleep. The default
+	// is 1 s.
 	Timeout time.Duration
 	// OnFailure decides if no node answers in time. The default is the policy Allow.
 	OnFailure Policy
@@ -161,7 +174,10 @@ type Client struct {
 	next    atomic.Uint64 // counts calls, to choose the link whose turn it is
 	router  router
 	quotas  quotas
+	turns   turns
+	pacer   pacer
 	started atomic.Bool
+	closed  atomic.Bool
 	settled chan struct{} // closed when one node is connected, or when all attempts have failed
 	settle  func()        // closes settled
 
@@ -225,6 +241,7 @@ func (c *Client) Start() {
 // ones. Close may be called twice.
 func (c *Client) Close(ctx context.Context) error {
 	c.closeOnce.Do(func() {
+		c.closed.Store(true)
 		c.settle()
 		c.releasing.Wait() // each takes no longer than Config.Timeout
 		for _, l := range c.links {

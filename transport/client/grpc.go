@@ -33,7 +33,8 @@ type GRPCConfig struct {
 // allowed or denied, the headers that describe the limit, such as ratelimit, are sent as metadata.
 //
 // If the call is denied, it fails with RESOURCE_EXHAUSTED and a RetryInfo, and the handler does not run. If
-// the check has an invalid key, limit name, cost, plan or billing day, the call fails with INVALID_ARGUMENT.
+// the check has an invalid key, limit name, cost, plan or billing day, the call fails with INVALID_ARGUMENT. If Choose
+// sets MaxWait, a call that has reserved its tokens is delayed until they are there, but not beyond its deadline.
 //
 // If no node answers, Config.OnFailure decides: the call passes with Allow, fails with RESOURCE_EXHAUSTED
 // with Deny, and fails with UNAVAILABLE with Fail. If the nodes refuse to check it, because its limit is not

@@ -33,13 +33,18 @@ func (c *Client) guard(ctx context.Context, check Check, set func(name, value st
 	var a Answer
 	err := ctx.Err()
 	if err == nil {
+		check.MaxWait = reservable(ctx, check.MaxWait)
 		// The answer counts even if the client goes meanwhile: it may have taken a place, which has to be
 		// given back.
 		a, err = c.Check(context.WithoutCancel(ctx), check)
 	}
-	if gone := ctx.Err(); gone != nil && err == nil {
-		c.keep(&a)()
-		err = gone
+	if err == nil {
+		if check.DryRun {
+			a.Wait = 0 // nothing is reserved
+		}
+		if err = sleep(ctx, a.Wait); err != nil {
+			c.keep(&a)()
+		}
 	}
 	if refused = c.refusalOf(ctx, &a, err, set); refused != nil {
 		return nil, refused
@@ -181,10 +186,10 @@ func appendParameter(list []byte, name string, n int64) []byte {
 
 // moreAfter returns the time until more tokens are there, or Never if that is not known.
 func (a *Answer) moreAfter() time.Duration {
-	switch a.kind {
-	case tokenringv1.Kind_QUOTA:
+	switch {
+	case isQuotaOrWindow(*a), a.Locked:
 		return a.ResetAfter
-	case tokenringv1.Kind_CONCURRENT:
+	case a.kind == tokenringv1.Kind_CONCURRENT:
 		return Never
 	}
 	return bucket.MoreAfter(a.Burst, a.Remaining, a.ResetAfter, a.FillTime)

@@ -30,7 +30,7 @@ type HTTPConfig struct {
 //
 // If the request is denied, the handler does not run and the response is 429. It has a Retry-After, unless
 // the request can never be allowed. If the check has an invalid key, limit name, cost, plan or billing day, the
-// response is 400.
+// response is 400. If Choose sets MaxWait, a request that has reserved its tokens is delayed until they are there.
 //
 // If no node answers, Config.OnFailure decides: the request passes with Allow, and is answered with 429 with
 // Deny, and with 503 with Fail. If the nodes refuse to check it, because its limit is not defined, they are

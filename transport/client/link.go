@@ -37,7 +37,7 @@ const (
 
 var (
 	errSlow   = errors.New("no answer in time")
-	errTooOld = errors.New("too old for a cost per limit")
+	errTooOld = errors.New("too old for a cost per limit or a dry run")
 )
 
 // unanswered reports whether checks were sent and have no answer, so that the node may have applied them.

@@ -13,8 +13,9 @@ import (
 
 // A node may have applied a check although its answer was lost. A quota would keep the error of a second attempt until
 // its period ends, so the client sends a peek in place of that attempt. Nodes do the same when an owner changes.
+// A window counts as a quota here: it would keep the second hit for its whole length.
 
-// quotas has the limits that answers have shown to be quotas.
+// quotas has the limits that answers have shown to be quotas or windows.
 type quotas struct {
 	shadowed atomic.Pointer[map[string]bool] // by limitsOf: whether the last denial was one of shadow mode
 	mu       sync.Mutex                      // held to replace the map
@@ -35,11 +36,13 @@ func (q *quotas) find(c *Check) (found, shadowed bool) {
 	return found, shadowed
 }
 
-func isQuota(a Answer) bool { return a.kind == tokenringv1.Kind_QUOTA }
+func isQuotaOrWindow(a Answer) bool {
+	return a.kind == tokenringv1.Kind_QUOTA || a.kind == tokenringv1.Kind_WINDOW
+}
 
 func (q *quotas) learn(c *Check, a *Answer) {
 	// The period may be that of another limit in the check.
-	if !isQuota(*a) && a.Period == "" && !slices.ContainsFunc(a.Results(), isQuota) {
+	if !isQuotaOrWindow(*a) && a.Period == "" && !slices.ContainsFunc(a.Results(), isQuotaOrWindow) {
 		return
 	}
 	found, before := q.find(c)
@@ -134,6 +137,7 @@ func inDoubt(peek *Answer, allowed, shadowed bool) Answer {
 	a := Answer{
 		Allowed: allowed || shadowed, ShadowDenied: !allowed && shadowed, Degraded: true,
 		Limit: peek.Limit, Key: peek.Key, Burst: peek.Burst, Node: peek.Node, Plan: peek.Plan, kind: peek.kind,
+		Locked: peek.Locked,
 	}
 	if !a.Allowed {
 		a.RetryAfter = time.Second
