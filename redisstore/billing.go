@@ -37,7 +37,7 @@ func (p period) actual(reply []any) bucket.PeriodID {
 	return bucket.PeriodOf(time.UnixMicro(begin), time.UnixMicro(end))
 }
 
-// appendBilling appends the arguments of billed in take.lua.
+// appendBilling appends the arguments of lua/billing.lua.
 func appendBilling(args []any, t *bucket.Take, now time.Time) []any {
 	c := calendarAt(t.Limit, now)
 	args = append(args, c.billing, c.boundaries)

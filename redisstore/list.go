@@ -34,15 +34,24 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 // A key that has usage throughout the listing is in exactly one page, unless there is an error. An error that wraps
 // ErrCursor ends the listing. Any other says why it is incomplete: the rows are valid, and next leads to the rest.
 func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, most int) (rows []bucket.KeyUsage, next string, err error) {
-	return s.list(ctx, q, cursor, most, func(b storedQuota, now time.Time) bucket.KeyUsage { return b.usage(q, now) })
+	return s.list(ctx, q, cursor, most, quotas(func(b storedQuota, now time.Time) bucket.KeyUsage { return b.usage(q, now) }))
 }
 
-// A rowFunc returns the row of a bucket without its key. Used is 0 if the listing leaves it out.
-type rowFunc func(b storedQuota, now time.Time) bucket.KeyUsage
+// A selection says which buckets a listing has.
+type selection struct {
+	kind   string   // as in keyOf
+	fields []string // whose values row gets
+	// row returns the row of a bucket without its key. Used is 0 if the listing leaves it out.
+	row func(key string, values []any, now time.Time) bucket.KeyUsage
+}
 
-// list is Usage for the rows that a function selects.
-func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, most int, row rowFunc) (_ []bucket.KeyUsage, next string, err error) {
-	p := page{row: row, prefix: keyOf("quota", q.Name, ""), most: max(most, 1), shared: s.shared, until: time.Now().Add(pageTime)}
+func quotas(row func(storedQuota, time.Time) bucket.KeyUsage) selection {
+	return selection{"quota", quotaFields, func(_ string, values []any, now time.Time) bucket.KeyUsage { return row(parseQuota(values), now) }}
+}
+
+// list is Usage for any selection.
+func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, most int, sel selection) (_ []bucket.KeyUsage, next string, err error) {
+	p := page{selection: sel, prefix: keyOf(sel.kind, q.Name, ""), most: max(most, 1), shared: s.shared, until: time.Now().Add(pageTime)}
 	if cursor != "" {
 		if p.at, err = parseCursor(cursor, q); err != nil {
 			return nil, "", err
@@ -72,7 +81,7 @@ func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, mo
 
 // A page is one call of list.
 type page struct {
-	row    rowFunc
+	selection
 	prefix string // of the keys in Redis
 	most   int
 	until  time.Time
@@ -185,7 +194,7 @@ func (p *page) read(ctx context.Context, a address, c *conn, keys []string) (row
 	var hashes []*redis.SliceCmd
 	for _, key := range keys {
 		if name, ok := strings.CutPrefix(key, p.prefix); ok && !p.seen[xxhash.Sum64String(name)] && p.layout.owns(a, key) {
-			names, hashes = append(names, name), append(hashes, pipe.HMGet(ctx, key, quotaFields...))
+			names, hashes = append(names, name), append(hashes, pipe.HMGet(ctx, key, p.fields...))
 		}
 	}
 	if len(names) == 0 {
@@ -204,7 +213,10 @@ func (p *page) read(ctx context.Context, a address, c *conn, keys []string) (row
 		} else if err != nil {
 			return nil, err
 		}
-		if row := p.row(parseQuota(fields), now); row.Used > 0 {
+		if len(fields) != len(p.fields) {
+			return nil, errReply
+		}
+		if row := p.row(names[i], fields, now); row.Used > 0 {
 			row.Key = names[i]
 			rows = append(rows, row)
 		}

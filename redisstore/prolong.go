@@ -26,6 +26,30 @@ func (s *Store) Prolong(ctx context.Context, name string, billing bucket.Billing
 		}
 		return row
 	}
+	return s.rewriteAll(ctx, name, quotas(outdated), func(t *bucket.Take) bool {
+		current(t)
+		return t.Limit.Billing() != bucket.Billing{} // an override may be of another kind
+	})
+}
+
+// ProlongWindow is Prolong for the buckets of a limit whose window has become longer.
+func (s *Store) ProlongWindow(ctx context.Context, name string, current func(*bucket.Take)) (rewritten int, first error) {
+	isWindow := func(t *bucket.Take) bool {
+		current(t)
+		return t.Limit.IsWindow()
+	}
+	shorter := func(key string, values []any, _ time.Time) (row bucket.KeyUsage) {
+		t := bucket.Take{Name: name, Key: key}
+		if length := numbers(values[0])[0]; length > 0 && isWindow(&t) && length < ceilMicros(t.Limit.FillTime()) {
+			row.Used = 1
+		}
+		return row
+	}
+	return s.rewriteAll(ctx, name, selection{"window", []string{"length"}, shorter}, isWindow)
+}
+
+// rewriteAll rewrites the selected buckets of a limit, unless current returns false for them.
+func (s *Store) rewriteAll(ctx context.Context, name string, outdated selection, current func(*bucket.Take) bool) (rewritten int, first error) {
 	for cursor, more := "", true; more && ctx.Err() == nil; more = cursor != "" {
 		rows, next, err := s.list(ctx, bucket.UsageQuery{Name: name}, cursor, 16*prolongBatch, outdated)
 		first, cursor = cmp.Or(first, err), next
@@ -41,11 +65,11 @@ func (s *Store) Prolong(ctx context.Context, name string, billing bucket.Billing
 }
 
 // rewrite has buckets adopt their present limit, by a charge of nothing.
-func (s *Store) rewrite(ctx context.Context, name string, rows []bucket.KeyUsage, current func(*bucket.Take)) (rewritten int, first error) {
+func (s *Store) rewrite(ctx context.Context, name string, rows []bucket.KeyUsage, current func(*bucket.Take) bool) (rewritten int, first error) {
 	takes := make([]bucket.Take, 0, len(rows))
 	for _, row := range rows {
 		t := bucket.Take{Name: name, Key: row.Key, Charge: true}
-		if current(&t); t.Limit.Billing() != (bucket.Billing{}) { // an override may be of another kind
+		if current(&t) {
 			takes = append(takes, t)
 		}
 	}

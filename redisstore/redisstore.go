@@ -2,7 +2,7 @@
 // their failure policy. It makes the same decisions as package bucket. A Lua script makes them on Redis's own
 // clock.
 //
-//	Take ── key ──> server: queue ──> one pipeline of up to 512 checks ──> take.lua
+//	Take ── key ──> server: queue ──> one pipeline of up to 512 checks ──> lua/take.lua
 //
 // A check is one call of the script by its hash (EVALSHA). The script reads the bucket, refills it, decides,
 // charges, and sets when the key expires. That takes one round trip, and Redis runs no other command
@@ -42,8 +42,11 @@
 // # Keys
 //
 // A bucket is a Redis hash with the key "tokenring{}:" + limit + "\0" + key. Limit and key may have any
-// bytes; take.lua names the fields. The empty braces make Redis Cluster hash the whole key, so a client
+// bytes; lua/rate.lua names the fields. The empty braces make Redis Cluster hash the whole key, so a client
 // cannot choose its slot with braces of its own. Two deployments of Tokenring must not share a database.
+//
+// Quotas, windows and concurrency limits have their kind before the colon. A lock is a field of its bucket's hash, since a
+// second key could be in another slot.
 //
 // Plans and billing add fields to the same hash, and keep it for longer. Limits without them get neither. [Store.Usage]
 // finds the keys of a quota with SCAN, over a connection of its own.
@@ -57,7 +60,7 @@
 // whole microseconds. When a bucket gets a new version of its limit, its deficit may be rounded up by what
 // comes back in less than a microsecond.
 //
-// A full bucket is not stored, unless it remembers a plan or a period. The key of a bucket expires when the bucket is full again, rounded up to a
+// A full bucket is not stored, unless it remembers a plan, a period or a lock. The key of a bucket expires when the bucket is full again, rounded up to a
 // millisecond. If it never refills, the key expires after a time without checks. Redis's clock is a wall
 // clock. If it is set back, buckets do not refill until it has caught up; if it is set forward, they refill
 // too early. Redis 5 is the oldest version that works.

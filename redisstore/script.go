@@ -1,11 +1,12 @@
 package redisstore
 
 import (
-	_ "embed"
+	"embed"
 	"encoding/hex"
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -13,13 +14,29 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-//go:embed take.lua
-var source string
+//go:embed lua/*.lua
+var luaFiles embed.FS
 
-// nanosecond is n in take.lua if a unit is a nanosecond.
+// source is the script. A file can use the local names of those before it. Rates come first among the kinds, since Lua
+// creates each function that it passes anew for every check.
+var source = concatenate("take", "once", "lockout", "rate", "window", "concurrent", "billing", "quota")
+
+func concatenate(names ...string) string {
+	var script strings.Builder
+	for _, name := range names {
+		text, err := luaFiles.ReadFile("lua/" + name + ".lua")
+		if err != nil {
+			panic(err)
+		}
+		script.Write(text)
+	}
+	return script.String()
+}
+
+// nanosecond is n in lua/rate.lua if a unit is a nanosecond.
 const nanosecond = 1000
 
-// maxUnits bounds the capacity of a bucket, and how many units come back in a microsecond.
+// maxUnits bounds the capacity of a bucket with its reservations, and how many units come back in a microsecond.
 const maxUnits = 1 << 51
 
 // maxTime is the latest time in microseconds since 1970 that the script can count with.
@@ -52,6 +69,12 @@ func units(l bucket.Limit) (n, d int64, err error) {
 		return 0, 0, fmt.Errorf("%w in redis: burst %d is too large for this rate, at most %d",
 			bucket.ErrLimit, l.Burst(), most)
 	}
+	if wait := l.Options().MaxWait; wait > 0 {
+		if most := (maxUnits - l.Burst()*d) / n; wait.Microseconds() > most {
+			return 0, 0, fmt.Errorf("%w in redis: max_wait %v is too long for this rate and burst: expected at most %v",
+				bucket.ErrLimit, wait, microseconds(most).Truncate(time.Millisecond))
+		}
+	}
 	return n, d, nil
 }
 
@@ -71,13 +94,15 @@ func storeKey(t *bucket.Take) string {
 		kind = "concurrent"
 	case t.Limit.IsQuota():
 		kind = "quota"
+	case t.Limit.IsWindow():
+		kind = "window"
 	}
 	return keyOf(kind, t.Name, t.Key)
 }
 
 func keyOf(kind, name, key string) string { return "tokenring{}" + kind + ":" + name + "\x00" + key }
 
-// scriptArgs returns the arguments of the script: see ARGV in take.lua. Now is what time it is in Redis, as
+// scriptArgs returns the arguments of the script: see ARGV in lua/take.lua. Now is what time it is in Redis, as
 // far as that is known.
 func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	n, d, err := units(t.Limit)
@@ -100,8 +125,12 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	if !billed && t.Misses(t.Limit, now) { // with billing, only the script knows the bucket's period
 		cost = 0
 	}
+	if t.DryCost > 0 && t.Op() == bucket.OpPeek {
+		cost, charge = t.DryCost, 2
+	}
+	options := optionsArg(t.Limit.Options())
 	args := []any{n, d, t.Limit.Burst(), version, cost, charge, idle}
-	more := t.Since != 0 || t.ID.Seq != 0 || billed
+	more := t.Since != 0 || t.ID.Seq != 0 || billed || options != "" || t.Age > 0 && t.Limit.IsWindow()
 	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
 		return args, nil
 	}
@@ -122,6 +151,10 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	case t.Limit.IsQuota():
 		begin, end := t.Limit.Period(now)
 		args = append(args, "quota", micros(begin), micros(end))
+	case t.Limit.IsWindow():
+		args = append(args, "window", ceilMicros(t.Limit.FillTime()), "")
+	case t.MaxWait > 0:
+		args = append(args, "", t.MaxWait.Microseconds(), "")
 	case more:
 		args = append(args, "", "", "")
 	}
@@ -129,11 +162,24 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		id, age := idArgs(t)
 		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
 	}
+	if billed || options != "" {
+		args = append(args, options)
+	}
 	if billed {
 		args = appendBilling(args, t, now)
 	}
 	return args, nil
 }
+
+// optionsArg returns options as the script stores them.
+func optionsArg(o bucket.Options) string {
+	if o == (bucket.Options{}) {
+		return ""
+	}
+	return strconv.FormatInt(ceilMicros(o.Lockout), 10) + " " + strconv.FormatInt(o.MaxWait.Microseconds(), 10)
+}
+
+func ceilMicros(d time.Duration) int64 { return (d + time.Microsecond - 1).Microseconds() }
 
 // micros returns a time as the script counts it.
 func micros(t time.Time) int64 { return min(t.UnixMicro(), maxTime) }
@@ -157,13 +203,33 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome) {
 	if ok && len(values) == 0 && j.repeat {
 		return bucket.Outcome{Err: errForgotten}
 	}
+	values, wait, locked := cutDelays(values)
 	if j.period.id != 0 && (len(values) == 6 || len(values) == 8) {
 		used, _ := values[5].(int64)
 		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period.actual(values[6:])}
 		reply.SetVal(values[:5])
+	} else if wait > 0 || locked > 0 {
+		reply.SetVal(values)
 	}
-	o.Decision, o.Err = decision(reply)
+	if o.Decision, o.Err = decision(reply); o.Err == nil {
+		o.Wait, o.LockedFor = wait, locked
+	}
 	return o
+}
+
+// cutDelays removes Decision.Wait and Decision.LockedFor from the end of a reply. It leaves invalid ones for decision to refuse.
+func cutDelays(values []any) (rest []any, wait, locked time.Duration) {
+	if len(values) == 0 {
+		return values, 0, 0
+	}
+	if last, _ := values[len(values)-1].([]any); len(last) == 2 {
+		w, isWait := last[0].(int64)
+		l, isLock := last[1].(int64)
+		if isWait && isLock && min(w, l) >= 0 && max(w, l) <= maxTime {
+			return values[:len(values)-1], microseconds(w), microseconds(l)
+		}
+	}
+	return values, 0, 0
 }
 
 // otherTime returns what time it is in Redis if the script has only answered that: then it is in another

@@ -8,7 +8,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// quotaFields are the fields of a quota's hash that parseQuota reads. take.lua explains them.
+// quotaFields are the fields of a quota's hash that parseQuota reads. lua/quota.lua explains them.
 var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing"}
 
 // A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, it has only
@@ -22,9 +22,6 @@ type storedQuota struct {
 
 // parseQuota reads the values of quotaFields. A missing one counts as 0.
 func parseQuota(values []any) (b storedQuota) {
-	if len(values) != len(quotaFields) {
-		return b
-	}
 	const micro = int64(time.Microsecond)
 	b.last = bucket.KeyUsage{Used: numbers(values[0])[0] - numbers(values[1])[0], End: numbers(values[2])[0] * micro}
 	if period, previous := numbers(values[3]), numbers(values[4]); period[1]*micro == b.last.End {

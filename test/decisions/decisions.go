@@ -37,6 +37,11 @@ type Step struct {
 
 	Planned bool
 	Billing bucket.Billing
+
+	Options bucket.Options
+	Dry     int64         // see Take.DryCost
+	MaxWait time.Duration // of the take
+	Owed    time.Duration // see Take.Age
 }
 
 // A Rule is a limit: a bucket holds up to Burst tokens, and gets Tokens of them back every Per.
@@ -52,6 +57,9 @@ func (s Step) Take(name, key string) (bucket.Take, error) {
 	if err == nil {
 		l, err = l.WithBilling(s.Billing)
 	}
+	if err == nil {
+		l, err = l.WithOptions(s.Options)
+	}
 	var period bucket.PeriodID
 	if s.Until != 0 {
 		period = bucket.PeriodOf(Start.Add(s.Period), Start.Add(s.Until))
@@ -64,6 +72,7 @@ func (s Step) Take(name, key string) (bucket.Take, error) {
 	return bucket.Take{
 		Name: name, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
 		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: period, Planned: s.Planned,
+		DryCost: s.Dry, MaxWait: s.MaxWait, Age: s.Owed,
 	}, err
 }
 
@@ -85,6 +94,7 @@ const IdleTTL = time.Hour
 func RoundUp(d bucket.Decision) bucket.Decision {
 	d.RetryAfter = roundUp(d.RetryAfter)
 	d.ResetAfter = roundUp(d.ResetAfter)
+	d.Wait, d.LockedFor = roundUp(d.Wait), roundUp(d.LockedFor)
 	return d
 }
 

@@ -1,0 +1,86 @@
+-- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
+-- and the time when the period ends. The field at is the time of the last write, in the period
+-- that ends at the field of. The field credit has the tokens by which refunds exceeded the usage,
+-- and credited is the time of the last such refund. The credit offsets charges that a node owed
+-- before that time. Older releases write none of these four fields.
+-- ARGV    begin, end  of the present period by the clock of the asking node, in microseconds
+-- Returns only the time if that is in another period.
+local function quota()
+  local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
+  if now < begin or now >= stop then return {now} end
+  local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
+    'period', 'options', 'lock')
+  if not recall(held[5]) then return {} end
+  local heldOptions = held[11] or ''
+  if held[12] and numbers(held[12]) > now and tonumber(held[4]) <= now and not replace and not planned and newer(held[2], version) then
+    burst, version = tonumber(held[1]), held[2] -- a node that has missed an edit must not ignore a lock from an earlier period
+  end
+  local level, store = burst, nil
+  if ARGV[17] or held[10] then
+    local used
+    used, begin, stop, store = billed(held, begin, stop)
+    level = burst - used
+  elseif held[1] and tonumber(held[4]) > now then
+    local used = tonumber(held[1]) - tonumber(held[3])
+    local at = held[7] == held[4] and tonumber(held[6])
+    local same = tonumber(held[4]) == stop
+    local plan = planned and (same and (burst ~= tonumber(held[1]) or options ~= heldOptions) or version == held[2])
+    local otherOptions = version == held[2] and options ~= heldOptions
+    if not replace and not plan and not otherOptions and not newer(version, held[2]) then
+      burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
+    elseif (at or since > 0 and not same) and math.max(since, at or 0) < begin then
+      used = 0 -- the period was edited, and that of the edit is over
+    end
+    level = burst - used
+  end
+  if version ~= ARGV[4] then options = heldOptions end
+  local answer, storeLock
+  if options ~= '' or held[11] or held[12] then answer, storeLock = lockout(held[11], held[12]) end
+  local credit, credited = tonumber(held[8] or 0), tonumber(held[9] or 0)
+  if credited < math.max(begin, now - remembered * 1000) then credit = 0 end
+  if resets then
+    credit = 0
+  elseif level - cost > burst then
+    credit, credited = credit + level - cost - burst, now
+  end
+  local allowed, retry, reset = 1, 0, stop - now
+  if charge then
+    level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
+    if asked > 0 and owed > 0 and now - owed < credited then
+      local offset = math.min(asked, credit, burst - level)
+      level, credit = level + offset, credit - offset
+    end
+    if level < 0 then allowed, retry = 0, reset end
+  elseif cost + dry > burst then
+    allowed, retry = 0, -1
+  elseif cost + dry <= 0 or level >= cost + dry then
+    level = math.min(level - cost, burst)
+  else
+    allowed, retry = 0, reset
+  end
+  local reply = {allowed, burst, math.max(level, 0), retry, reset, burst - level}
+  if store then reply[7], reply[8] = begin, stop end
+  local gone = answer and answer(reply, 0)
+  if not peek then
+    if store then
+      gone = store(level < burst, gone)
+    elseif level < burst then
+      gone = math.max(gone or 0, math.ceil(stop / 1000))
+    end
+    if gone and not store and held[1] == ARGV[3] and held[2] == ARGV[4] and held[4] == ARGV[11] and held[7] == held[4] then
+      redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(now)) -- formatting numbers is slow
+    elseif gone then
+      local ends = (store or held[1]) and digits(stop) or ARGV[11]
+      redis.call('HSET', KEYS[1], 'burst', held[1] and digits(burst) or ARGV[3], 'version', version, 'level', digits(level),
+        'end', ends, 'at', digits(now), 'of', ends)
+    end
+    if gone and storeLock then storeLock() end
+    finish(held[1], charge or reply[1] == 1, gone)
+    if (credit > 0 or held[8]) and (gone or ops ~= '') then
+      redis.call('HSET', KEYS[1], 'credit', digits(credit), 'credited', digits(credited))
+    end
+  end
+  return reply
+end
+
+if kind == 'quota' then return quota() end

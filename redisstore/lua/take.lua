@@ -1,0 +1,57 @@
+-- One check of one bucket, decided and charged in one step. This is the first file of the script, and script.go appends the
+-- others. The file of each kind ends by returning the decision for a check of that kind.
+--
+-- KEYS[1] the bucket, with the limit that decides and its version. A key that is missing is a full bucket.
+-- ARGV    n        units that come back in a microsecond, 0 never
+--         d        units in a token
+--         burst    tokens in a full bucket
+--         version  of the limit, 20 digits
+--         cost     tokens: 0 looks, below 0 gives back
+--         charge   1 to take the tokens whether the bucket has them or not; 2 for a dry run, which writes nothing
+--         idle     milliseconds without checks after which a bucket that never refills expires
+--         replace  1 if the limit replaces that of the bucket, whatever its version; 2 if it is planned:
+--                  see Take.Planned
+--         kind     empty for a rate. The file of each kind explains the next two.
+--         since    microseconds of the limit's last edit, rounded down to seconds; 0 if not known
+--         id       of an operation that must apply once, 16 characters; or empty
+--         age      if the operation is a repeat, milliseconds since its first attempt; or empty
+--         owed     microseconds for which a node has owed the operation, or 0
+--         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
+--         Those from replace on may be missing. A quota with billing has more: see billing.lua.
+--
+-- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
+-- reset_after, -1 standing for never. For a quota, its usage follows, and with billing the begin
+-- and the end of its period. If the caller has to wait or the key is locked, the last value is a list of
+-- both times. It returns nothing if it cannot tell whether a repeat was applied before.
+--
+-- Every number is an integer that a double holds exactly: burst * d and the units that can be reserved are
+-- at most 2^51 together, so that a level, a debt and what is between them stay far below 2^53.
+
+local burst, version, cost = tonumber(ARGV[3]), ARGV[4], tonumber(ARGV[5])
+local charge, dryRun = ARGV[6] == '1', ARGV[6] == '2'
+local replace, planned, kind = ARGV[8] == '1', ARGV[8] == '2', ARGV[9] or ''
+local since, id, age = tonumber(ARGV[12] or 0), ARGV[13] or '', tonumber(ARGV[14] or '')
+local owed, options = tonumber(ARGV[15] or 0), ARGV[16] or ''
+-- Dry is a cost that decides the verdict, but is not taken.
+local dry = 0
+if dryRun then cost, dry = 0, cost end
+local asked, peek, resets = cost, cost == 0 and not charge, cost < -2 ^ 52
+
+local time = redis.call('TIME')
+local now = time[1] * 1000000 + time[2]
+
+-- A version has 64 bits, more than a number holds, so its halves are compared.
+local function newer(a, b)
+  local high, low = tonumber(a:sub(1, 10)), tonumber(a:sub(11))
+  local bhigh, blow = tonumber(b:sub(1, 10)), tonumber(b:sub(11))
+  return high > bhigh or (high == bhigh and low > blow)
+end
+
+local function digits(number) return string.format('%.0f', number) end
+
+-- Returns the numbers in a text, which has a space between them.
+local function numbers(text)
+  local all = {}
+  for word in string.gmatch(text or '', '%S+') do all[#all + 1] = tonumber(word) end
+  return unpack(all)
+end
