@@ -105,6 +105,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
+		req.Header.Set("User-Agent", "tokenring") // nodes take Go's default for a released CLI, which drops newer fields
 	}
 	if token := token(); token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)

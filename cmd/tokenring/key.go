@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,7 @@ func newKey() *cobra.Command {
   tokenring key reset api user:123`,
 		SuggestFor: []string{"keys"},
 	}, newKeyCommand("show", "Show the remaining tokens of a key, without consuming any", http.MethodGet, otherReadVerbs("show")...),
-		newKeyCommand("reset", "Reset the usage of a key, so that its bucket is full", http.MethodDelete))
+		newKeyCommand("reset", "Reset the usage of a key, and end its lockout", http.MethodDelete))
 }
 
 func newKeyCommand(name, short, method string, aliases ...string) *cobra.Command {
@@ -58,7 +59,7 @@ func askKey(c *cobra.Command, p *adminPort, method, limit, key string, who *cust
 	if err != nil {
 		return err
 	}
-	var a checkAnswer
+	var a keyState
 	answer, err := p.read(c.Context(), method, "/v1/keys/"+url.PathEscape(limit)+query+who.query(), nil, &a, func() bool { return a.valid() })
 	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "unavailable" || err == nil && a.Degraded {
 		return p.unreachable(c.Context())
@@ -69,9 +70,37 @@ func askKey(c *cobra.Command, p *adminPort, method, limit, key string, who *cust
 	if a.Override != "" {
 		rule = ", by the override for " + printable(a.Override)
 	}
-	who.notePlan(c, &a)
-	text := fmt.Sprintf("%s in %s%s%s: %s (node %s)\n", shownKey(key, a.Key), limit, a.planNote(), rule, a.figures(who.given()), a.Node)
+	who.notePlan(c, &a.checkAnswer)
+	text := fmt.Sprintf("%s in %s%s%s: %s (node %s)\n", shownKey(key, a.Key), limit, a.planNote(), rule, a.describe(who.given(), time.Now()), a.Node)
 	return show(c, p.format, answer, text)
+}
+
+// A keyState is the admin port's response about a key. Durations are in milliseconds.
+type keyState struct {
+	checkAnswer
+	Window      int64 `json:"window_ms"`
+	LockedFor   int64 `json:"locked_for_ms"`
+	ReservedFor int64 `json:"reserved_for_ms"`
+}
+
+// describe says what the key has left, or for how long it is locked out.
+func (k *keyState) describe(withUsed bool, now time.Time) string {
+	switch {
+	case k.LockedFor > 0: // the response has no tokens, whatever the bucket has
+		text := "locked out, unlocks " + when(k.LockedFor, now)
+		if k.Used != nil {
+			text += fmt.Sprintf(", %d of %d used", *k.Used, k.Burst)
+		}
+		if k.ResetAfter > k.LockedFor {
+			text += ", full " + when(k.ResetAfter, now)
+		}
+		return text
+	case k.Window > 0 && k.ResetAfter > 0: // a "full" window would be one with nothing left
+		return fmt.Sprintf("%d of %d left, the newest hit expires %s", k.Remaining, k.Burst, when(k.ResetAfter, now))
+	case k.ReservedFor > 0:
+		return fmt.Sprintf("%s, reserved for the next %v", k.figures(withUsed), time.Duration(k.ReservedFor)*time.Millisecond)
+	}
+	return k.figures(withUsed)
 }
 
 // unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its

@@ -216,6 +216,8 @@ func amounts(t *admin.Terms) (rate string, burst any) {
 		return "quota " + t.Quota, "-"
 	case t.Concurrent != 0:
 		return fmt.Sprintf("concurrent %d", t.Concurrent), "-"
+	case t.Window != "":
+		return "window " + t.Window, "-"
 	case t.Plan != "":
 		return "plan " + t.Plan, "-"
 	case t.Unlimited:

@@ -48,10 +48,9 @@ func following(t *admin.Terms) admin.Terms {
 	if t.Then == nil {
 		return admin.Terms{}
 	}
-	return admin.Terms{
-		Rate: t.Then.Rate, Burst: t.Then.Burst, Quota: t.Then.Quota, Concurrent: t.Then.Concurrent, Unlimited: t.Then.Unlimited,
-		Plan: t.Then.Name, AnchorDay: t.Then.AnchorDay,
-	}
+	then := termsOf(t.Then.Plan)
+	then.Plan, then.AnchorDay = t.Then.Name, t.Then.AnchorDay
+	return then
 }
 
 // setThen lets a permanent override return after an edit that changes it for a limited time.

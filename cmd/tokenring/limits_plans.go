@@ -19,8 +19,11 @@ func planNames(l *admin.Limit) []string { return slices.Sorted(maps.Keys(l.Plans
 
 // planTerms returns the parameters of a plan, which are empty if the limit lacks it.
 func planTerms(l *admin.Limit, name string) *admin.Terms {
-	p := l.Plans[name]
-	return &admin.Terms{Rate: p.Rate, Burst: p.Burst, Quota: p.Quota, Concurrent: p.Concurrent, Unlimited: p.Unlimited}
+	return new(termsOf(l.Plans[name]))
+}
+
+func termsOf(p admin.Plan) admin.Terms {
+	return admin.Terms{Rate: p.Rate, Burst: p.Burst, Quota: p.Quota, Concurrent: p.Concurrent, Window: p.Window, Unlimited: p.Unlimited}
 }
 
 // describePlan returns the parameters of a plan as a text, or "" if the limit lacks it.

@@ -31,29 +31,33 @@ func newLimitsSet() *cobra.Command {
 override for one key. Fields that you omit keep their values, and --unset
 removes them.
 
-A limit has one of --rate, --quota, --concurrent and --unlimited. Setting one
-removes the fields of the others.
+A limit has one of --rate, --quota, --window, --concurrent and --unlimited.
+Setting one removes the fields of the others. It keeps --max-wait and --lockout,
+so --unset those that the new kind cannot have.
 
 If the burst equals the count of the current rate, it follows a new --rate:
 10/s with burst 10 becomes 20/s with burst 20. Any other burst is kept.
 
 --burst 0 denies every request. It keeps a rate, so a later --burst restores the
-limit, but it removes a quota or a concurrency limit.
+limit, but it removes a quota, a window or a concurrency limit.
 
-A plan has the kind and period of its limit. With --key, --plan assigns a plan
-to the key. An override has a plan or its own parameters: setting one removes
-the other.
+A plan has the kind of its limit, and its period or length. With --key, --plan
+assigns a plan to the key. An override has a plan or its own parameters: setting
+one removes the other.
 
 --expires takes a duration from now, a date for 00:00 UTC, an RFC 3339 time, or
 never. If the same command changes a permanent override, that override returns
 after the expiry; --unset then prevents this. Later edits keep the expiry.
 
-Rates and quotas accept forms such as 100/m, 100/minute, 10_000/day, 1.5k/hour
-and "1000/30 days". Settings that have no effect cause a warning on stderr.`,
+Rates, quotas and windows accept forms such as 100/m, 100/minute, 10_000/day,
+1.5k/hour and "1000/30 days". Only a quota can be per month or year. Settings
+that have no effect cause a warning on stderr.`,
 		Example: `  tokenring limits set api --rate 100/minute --burst 20
   tokenring limits set api --key user:123 --rate 1000/minute
   tokenring limits set free --quota 10k/day --timezone Europe/Berlin
   tokenring limits set reports --concurrent 4 --hold 10m
+  tokenring limits set vendor --rate 50/s --burst 1 --max-wait 5s
+  tokenring limits set login --window 5/15m --lockout 30m
   tokenring limits set saas --quota 1000/month --anchor-day 1 --keep-usage 7d
   tokenring limits set saas --plan pro --quota 200000/month
   tokenring limits set saas --key acme --plan pro --anchor-day 17
@@ -178,7 +182,7 @@ func (e *edit) apply(name string, old *admin.Limit, isNew bool) (limits.Spec, er
 		return now, fmt.Errorf("--burst applies only to a rate, and limit %q has %s: change that with --%s, or add --rate to replace it",
 			name, terms(&old.Terms), kindOf(&was))
 	}
-	return now, fmt.Errorf("limit %q %s: give it one, such as --rate 100/m, or --unlimited, --quota or --concurrent", name, state)
+	return now, fmt.Errorf("limit %q %s: give it one, such as --rate 100/m, or --unlimited, --quota, --window or --concurrent", name, state)
 }
 
 // edited applies the flags to a limit, or to the terms of a plan or an override.

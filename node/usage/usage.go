@@ -134,6 +134,8 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 	}
 	quotas := quotasOf(set, f.Name)
 	switch {
+	case len(quotas) == 0 && set.Resolve(f.Name, "").Limit.IsWindow():
+		return cursor{}, nil, fmt.Errorf("limit: %q is a sliding window, which has no periods to report: expected a limit with a quota", f.Name)
 	case len(quotas) == 0:
 		return cursor{}, nil, fmt.Errorf("limit: %q is not a quota: expected a limit with a quota, since only those count usage", f.Name)
 	case f.Previous && f.Keep == 0:

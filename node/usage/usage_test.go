@@ -17,7 +17,7 @@ const day = 24 * time.Hour
 func TestInvalidQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, `limits: [{name: api, quota: 9/day, keep_usage: 1d}, {name: plain, quota: 9/day}, {name: rate, rate: 1/s},
-  {name: free, unlimited: true}]`, 0)
+  {name: free, unlimited: true}, {name: login, window: 5/15m}]`, 0)
 		c.fill("api", 100)
 		first, err := c.lister(1).Page(t.Context(), Query{Limit: "api"})
 		if err != nil || first.Next == "" || first.Progress <= 0 || first.Progress >= 1 {
@@ -27,6 +27,7 @@ func TestInvalidQueries(t *testing.T) {
 		for q, message := range map[Query]string{
 			{Limit: "nobody"}:                `limit "nobody" is not defined`,
 			{Limit: "rate"}:                  `limit: "rate" is not a quota`,
+			{Limit: "login"}:                 `limit: "login" is a sliding window`,
 			{Limit: "free"}:                  `limit: "free" is not a quota`,
 			{Limit: "plain", Previous: true}: "keep_usage",
 			{Limit: "api", Cursor: "!"}:      "cursor: ",

@@ -134,9 +134,8 @@ func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
 	} else {
 		answers = h.decide(r.Context(), checks)
 	}
-	// If there are two buckets, the answer is about the one that has less left, or else has used more.
 	a := &answers[0]
-	if other := &answers[len(answers)-1]; a.Err == nil && (other.Remaining < a.Remaining || other.Remaining == a.Remaining && other.Used > a.Used || other.Degraded) {
+	if other := &answers[len(answers)-1]; a.Err == nil && (isTighter(other, a) || other.Degraded) {
 		a = other
 	}
 	switch {
@@ -149,10 +148,6 @@ func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	answer := request.AppendAnswer(nil, a, request.NewFigures(a))
-	if override := h.limits.Set().Override(a.Limit, a.Key); override != "" {
-		answer = append(request.AppendString(append(answer[:len(answer)-1], `,"override":`...), override), '}')
-	}
 	// An error means that the connection is broken, so it cannot be reported to the client.
-	_, _ = w.Write(append(answer, '\n'))
+	_, _ = w.Write(append(keyState(h.limits.Set(), a), '\n'))
 }

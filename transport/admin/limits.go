@@ -36,6 +36,8 @@ type Limit struct {
 	Identify  string          `json:"identify,omitempty" yaml:"identify,omitempty"`
 	Secret    bool            `json:"secret,omitempty" yaml:"secret,omitempty"`
 	Shadow    bool            `json:"shadow,omitempty" yaml:"shadow,omitempty"`
+	MaxWait   string          `json:"max_wait,omitempty" yaml:"max_wait,omitempty"`
+	Lockout   string          `json:"lockout,omitempty" yaml:"lockout,omitempty"`
 	Plans     map[string]Plan `json:"plans,omitempty" yaml:"plans,omitempty"`
 	PlanFrom  string          `json:"plan_from,omitempty" yaml:"plan_from,omitempty"`
 	KeepUsage string          `json:"keep_usage,omitempty" yaml:"keep_usage,omitempty"`
@@ -48,6 +50,7 @@ type Plan struct {
 	Burst      *int64 `json:"burst,omitempty" yaml:"burst,omitempty"`
 	Quota      string `json:"quota,omitempty" yaml:"quota,omitempty"`
 	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
+	Window     string `json:"window,omitempty" yaml:"window,omitempty"`
 	Unlimited  bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
 }
 
@@ -75,6 +78,7 @@ type Terms struct {
 	Timezone   string `json:"timezone,omitempty" yaml:"timezone,omitempty"`
 	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
 	Hold       string `json:"hold,omitempty" yaml:"hold,omitempty"`
+	Window     string `json:"window,omitempty" yaml:"window,omitempty"`
 
 	Plan      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of an override, in place of all of the above
 	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
@@ -97,7 +101,7 @@ func termsOf(e *limits.Entry) Terms {
 	}
 	if !extra.Inherits {
 		t.Rate, t.Unlimited, t.Quota, t.Timezone, t.Concurrent, t.Hold = e.Rate, e.Unlimited, e.Quota, e.Timezone, e.Concurrent, e.Hold
-		if !e.Unlimited && e.Quota == "" && e.Concurrent == 0 {
+		if t.Window = e.Window; !e.Unlimited && e.Quota == "" && e.Concurrent == 0 && e.Window == "" {
 			t.Burst = &e.Burst
 		}
 	}
@@ -133,7 +137,7 @@ func limitOf(e *limits.Entry) Limit {
 		l.Identify = "header:" + e.Identify
 	}
 	extra := e.Extras.Terms()
-	l.KeepUsage = extra.KeepUsage
+	l.KeepUsage, l.MaxWait, l.Lockout = extra.KeepUsage, extra.MaxWait, extra.Lockout
 	if extra.PlanFrom != "" {
 		l.PlanFrom = "header:" + extra.PlanFrom
 	}
@@ -243,6 +247,9 @@ func (h limitHandlers) delete(w http.ResponseWriter, r *http.Request) {
 // have.
 func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	body, prune, err := fileOf(w, r)
+	if err == nil && sendsYAMLAsJSON(r, body) {
+		err = applyWouldDropFields(h.registry, body, prune)
+	}
 	log, changed := h.audit(r), 0
 	if err == nil {
 		err = h.registry.Observed(func(changes []limits.Change) {

@@ -78,6 +78,8 @@ type LimitFigures struct {
 	Plans     map[string]Plan `json:"plans,omitempty"`
 	PlanFrom  string          `json:"plan_from,omitempty"`
 	KeepUsage string          `json:"keep_usage,omitempty"`
+	MaxWait   string          `json:"max_wait,omitempty"`
+	Lockout   string          `json:"lockout,omitempty"`
 
 	Expiring   int    `json:"expiring,omitempty"`    // overrides that will expire
 	Expired    int    `json:"expired,omitempty"`     // overrides that have expired
@@ -282,7 +284,7 @@ func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
 	for e := range set.EntriesOf(name) {
 		if e.Key == "" {
 			shown := limitOf(e)
-			l.Terms, l.Shadow = &shown.Terms, shown.Shadow
+			l.Terms, l.Shadow, l.MaxWait, l.Lockout = &shown.Terms, shown.Shadow, shown.MaxWait, shown.Lockout
 			l.Plans, l.PlanFrom, l.KeepUsage = shown.Plans, shown.PlanFrom, shown.KeepUsage
 			continue
 		}

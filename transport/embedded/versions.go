@@ -17,7 +17,10 @@ import (
 const requireAfter = 10 * time.Second
 
 // features names what each version of the peer protocol adds to limits, for the log.
-var features = map[int]string{limits.KindsSince: "quotas and concurrent limits", limits.SecretSince: "plans, expiry and secret limits"}
+var features = map[int]string{
+	limits.KindsSince:  "quotas and concurrent limits",
+	limits.SecretSince: "windows, reservations, lockouts, plans, expiry and secret limits",
+}
 
 // A versionGate refuses nodes that are too old for the limits in force, and admits them again when those limits
 // are gone. Edits raise the requirement at once, since they are sent to every member. A limit that is only in this

@@ -3,6 +3,8 @@ package embedded
 import (
 	"iter"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -41,24 +43,36 @@ func limitsOf(set *limits.Set) iter.Seq2[string, bucket.Limit] {
 	}
 }
 
-// warnOf warns once of each long quota among some limits.
+// warnOf warns once of each long quota, window or lockout among some limits.
 func (v *volatile) warnOf(all iter.Seq2[string, bucket.Limit]) {
 	if v == nil {
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	var names []string
+	names := map[string][]string{}
 	for name, l := range all {
-		if l.IsQuota() && !v.warned[name] && l.FillTime() >= longQuota {
-			names, v.warned[name] = append(names, name), true
+		if what := longLived(l); what != "" && !v.warned[name] {
+			names[what], v.warned[name] = append(names[what], name), true
 		}
 	}
-	if len(names) == 0 {
-		return
+	for _, what := range slices.Sorted(maps.Keys(names)) {
+		v.log.Warn("a "+what+" of a day or longer runs without --data, so its usage is lost when all nodes stop",
+			"limits", input.Cut(strings.Join(names[what], ","), 200))
 	}
-	v.log.Warn("a quota of a day or longer runs without --data, so its usage is lost when all nodes stop",
-		"limits", input.Cut(strings.Join(names, ","), 200))
+}
+
+// longLived returns what makes a limit remember a key for a day or longer, or "".
+func longLived(l bucket.Limit) string {
+	switch {
+	case l.IsQuota() && l.FillTime() >= longQuota:
+		return "quota"
+	case l.IsWindow() && l.FillTime() >= longQuota:
+		return "window"
+	case l.Options().Lockout >= longQuota:
+		return "lockout"
+	}
+	return ""
 }
 
 // warnOfLastStop is called when the node has handed over all that other nodes would take.

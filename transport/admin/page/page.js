@@ -41,6 +41,14 @@ function span(seconds) {
   return n + ' ' + name + (n === 1 ? '' : 's');
 }
 
+// lasting returns milliseconds to the second, such as 1 h 29 min 30 s. Below a minute it is more precise.
+function lasting(ms) {
+  if (ms < 60000) return duration(ms / 1000);
+  const s = Math.ceil(ms / 1000);
+  return [[s / 86400, 'd'], [s / 3600 % 24, 'h'], [s / 60 % 60, 'min'], [s % 60, 's']]
+    .filter(([n]) => n >= 1).map(([n, unit]) => `${Math.floor(n)} ${unit}`).join(' ');
+}
+
 function moment(time) {
   return new Date(time).toLocaleString(undefined, { timeZoneName: 'short' });
 }
@@ -141,6 +149,7 @@ function showChecks(o) {
 function amount(t) {
   return t.unlimited ? 'unlimited'
     : t.quota ? `quota ${t.quota}` + (t.timezone ? ` in ${t.timezone}` : '')
+    : t.window ? `window ${t.window}`
     : t.concurrent ? `${t.concurrent} concurrent`
     : t.rate && t.rate !== '0' ? `${t.rate}, burst ${t.burst}` : `burst ${t.burst}, never refills`;
 }
@@ -152,11 +161,13 @@ function rule(limit) {
   return amount(t) + (limit.overridden ? ', with overrides' : '');
 }
 
-// details returns the lines below a rule: its plans, its billing and the expiry of its overrides.
+// details returns the lines below a rule: its options, plans and billing, and the expiry of its overrides.
 function details(limit) {
   const plans = Object.entries(limit.plans ?? {});
   const overrides = (n) => `${number(n)} ${n === 1 ? 'override' : 'overrides'}`;
   return [
+    limit.max_wait && `waits up to ${limit.max_wait}`,
+    limit.lockout && `lockout ${limit.lockout}`,
     ...plans.slice(0, mostPlans).map(([name, plan]) => `plan ${name}: ${amount(plan)}`),
     plans.length > mostPlans && `${plans.length - mostPlans} more: see tokenring limits get ${limit.name}`,
     limit.plan_from && `plan from ${limit.plan_from}`,
@@ -301,9 +312,14 @@ function describeBucket(b) {
   const tiles = [tile('Key', key(b.key)), tile('Limit', b.limit)];
   if (b.override) tiles.push(tile('Override', key(b.override)));
   if (b.plan) tiles.push(tile('Plan', b.plan));
+  if (b.locked_for_ms) {
+    tiles.push(tile('Locked out', `for ${lasting(b.locked_for_ms)}, until ${moment(Date.now() + b.locked_for_ms)}`, 'denied'));
+  }
   tiles.push(tile('Remaining', b.burst < 0 ? 'unlimited' : `${number(b.remaining)} of ${number(b.burst)}`));
   if (b.used !== undefined) tiles.push(tile('Used', number(b.used)));
   if (b.burst < 0) return tiles;
+  if (b.window_ms) tiles.push(tile('Window', lasting(b.window_ms)));
+  if (b.reserved_for_ms) tiles.push(tile('Reserved', `for the next ${lasting(b.reserved_for_ms)}`));
   if (b.reset_after_ms) {
     tiles.push(tile('Resets', b.reset_after_ms < 0 ? 'never' : moment(Date.now() + b.reset_after_ms)));
   }

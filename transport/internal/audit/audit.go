@@ -131,6 +131,10 @@ func usage(a *node.Answer) string {
 		return "unknown"
 	case a.Unlimited:
 		return "unlimited"
+	case a.LockedFor > 0 && a.Kind == node.Quota:
+		return fmt.Sprintf("used %d of %d, locked out for %v", a.Used, a.Burst, a.LockedFor.Round(time.Millisecond))
+	case a.LockedFor > 0: // Remaining is 0, whatever the bucket has
+		return fmt.Sprint("locked out for ", a.LockedFor.Round(time.Millisecond))
 	case a.Limit == node.InlineLimit: // the request does not have the parameters of the bucket
 		return "full in " + a.ResetAfter.Round(time.Millisecond).String()
 	}

@@ -991,6 +991,13 @@ components:
       properties:
         <<: *decision
         override: {type: string, description: "Key or network of the override that applies, if any."}
+        window_ms: {type: integer, format: int64, minimum: 1, description: Length of a sliding window in milliseconds. Absent for other kinds.}
+        locked_for_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds until the key's lockout ends. Absent if it has none.}
+        reserved_for_ms:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Milliseconds for which reservations and charges have taken the tokens of a rate with `max_wait` in advance.
 
     EnvoyRequest:
       type: object
@@ -1053,7 +1060,7 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/LimitSpec"}}
     LimitSpec:
       type: object
-      description: Set one of `rate`, `quota`, `concurrent` and `unlimited`. `burst` set to 0 denies everything.
+      description: Set one of `rate`, `quota`, `window`, `concurrent` and `unlimited`. `burst` set to 0 denies everything.
       additionalProperties: false
       example: {rate: 100/m, burst: 20}
       properties:
@@ -1063,6 +1070,7 @@ components:
             burst: {type: integer, format: int64, minimum: 0, description: Bucket size. Defaults to the number of tokens in `rate`.}
             quota: {type: string, description: "Tokens per fixed period, such as `10000/day`."}
             concurrent: {type: integer, format: int64, minimum: 1, maximum: 10000, description: Slots of a concurrency limit.}
+            window: {type: string, description: "Sliding window: at most so many hits in any interval of a length, such as `5/15m`. Up to 1000 hits."}
             unlimited: {type: boolean, description: Allow everything.}
           - &timing
             timezone: {type: string, description: IANA time zone of a quota's periods. Defaults to UTC.}
@@ -1075,6 +1083,9 @@ components:
             identify: {type: string, description: "How gateway clients are identified: `ip`, or a header such as `header:X-Api-Key`."}
             secret: {type: boolean, description: "Keys are credentials, so only their digests are stored and shown."}
             shadow: {type: boolean, description: "Shadow mode: count denials, but allow every check."}
+          - &denial
+            max_wait: {type: string, description: "The longest wait for a reservation, such as `5s`. Only for a rate, and at most `24h`."}
+            lockout: {type: string, description: "How long a key stays denied after its first denial, such as `15m`. For a rate, a quota or a window."}
           - &billing
             plans: {type: object, description: Tiers by name. They share one bucket per key., additionalProperties: {$ref: "#/components/schemas/Plan"}}
             plan_from: {type: string, description: "The header in which trusted gateways name the plan, such as `header:X-Plan`."}
@@ -1085,7 +1096,7 @@ components:
         overrides: {type: array, items: {$ref: "#/components/schemas/OverrideSpec"}}
     Plan:
       type: object
-      description: A tier of a limit. It has the limit's kind and period, is unlimited, or has a `burst` of 0.
+      description: A tier of a limit. It has the limit's kind and its period or length, is unlimited, or has a `burst` of 0.
       properties: *amount
     Then:
       type: object
@@ -1123,7 +1134,7 @@ components:
       type: object
       required: [name, version, origin]
       properties:
-        <<: [*terms, *options, *billing]
+        <<: [*terms, *options, *denial, *billing]
         name: {type: string}
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
     Override:
@@ -1344,7 +1355,7 @@ components:
       type: object
       required: *counted
       properties:
-        <<: [*history, *billing]
+        <<: [*history, *denial, *billing]
         expiring: {type: integer, description: Number of overrides that will expire.}
         expired: {type: integer, description: Number of overrides that have expired.}
         next_expiry: {type: string, format: date-time, description: When the next override expires.}
