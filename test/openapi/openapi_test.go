@@ -27,6 +27,8 @@ const (
   - {name: slots, concurrent: 1, hold: 1h}
   - {name: trial, burst: 0, shadow: true}
   - {name: tiers, quota: 5/month, anchor_day: 1, plans: {pro: {quota: 50/month}, top: {unlimited: true}}}
+  - {name: paced, rate: 1/h, burst: 1, max_wait: 2h}
+  - {name: login, window: 1/1h, lockout: 1h}
   - {name: banned, burst: 0}`
 	rulesFile  = "domain: shop\ndescriptors: [{key: user, rate_limit: {name: users, unit: year, requests_per_unit: 2}}]"
 	tokensFile = `anonymous: false
@@ -146,6 +148,13 @@ func checks(p port) {
 	p.valid(200, "GET /v1/check?rate=10/s&burst=20", "")
 	p.valid(200, "GET /v1/check?quota=5/day&timezone=Europe/Berlin", "")
 	p.valid(200, "GET /v1/check?concurrent=2&hold=1m", "")
+	p.valid(200, "GET /v1/check?window=5/15m&dry_run=true", "")
+	p.valid(200, "POST /v1/check", `{"window":"5/15m","dry_run":true}`)
+	p.valid(200, "GET /v1/check?limit=paced&key=ann&max_wait_ms=1", "")
+	p.valid(200, "POST /v1/check", `{"limit":"paced","key":"ann","max_wait_ms":3600000}`)
+	p.invalid(400, "POST /v1/check", `{"limit":"paced","max_wait_ms":-1}`)
+	p.valid(200, "GET /v1/check?limit=login", "")
+	p.valid(429, "GET /v1/check?limit=login", "")
 	p.valid(200, "POST /v1/check", `{"limit":"api","key":"vip"}`)
 	p.valid(200, "POST /v1/check", `{"limit":"trial"}`)
 	p.valid(429, "POST /v1/check", `{"limit":"banned"}`)
@@ -186,6 +195,8 @@ func gateways(p port) {
 	p.valid(200, "POST /v1/authorize/slots", "")
 	p.valid(429, "GET /v1/authorize/slots", "")
 	p.valid(403, "GET /v1/authorize/slots?deny_status=403", "")
+	p.valid(200, "GET /v1/authorize/paced?max_wait_ms=1", "")
+	p.valid(429, "GET /v1/authorize/paced;dry_run=true", "")
 	p.valid(404, "GET /v1/authorize/nobody", "")
 	p.invalid(400, "GET /v1/authorize/api?deny_status=200", "")
 

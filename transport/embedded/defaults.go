@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/httpapi"
 )
 
 // DefaultPeer is the listen address for other nodes, unless Ports.Peer is set.
@@ -29,6 +30,7 @@ func DefaultConfig() Config {
 		IdleTTL:        time.Hour,
 		Snapshot:       30 * time.Second,
 		MaxConns:       20_000,
+		MaxSleepers:    httpapi.DefaultMaxSleepers,
 		KeepAlive:      620 * time.Second,
 		ClientIPHeader: "X-Forwarded-For",
 		TrustedProxies: loopback,
@@ -59,6 +61,7 @@ func (c Config) completed() Config {
 	c.IdleTTL = cmp.Or(c.IdleTTL, d.IdleTTL)
 	c.Snapshot = cmp.Or(c.Snapshot, d.Snapshot)
 	c.MaxConns = cmp.Or(c.MaxConns, d.MaxConns)
+	c.MaxSleepers = cmp.Or(c.MaxSleepers, d.MaxSleepers)
 	c.KeepAlive = cmp.Or(c.KeepAlive, d.KeepAlive)
 	c.ClientIPHeader = cmp.Or(c.ClientIPHeader, d.ClientIPHeader)
 	c.Version = cmp.Or(c.Version, "embedded")

@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -88,6 +89,7 @@ type Config struct {
 	Snapshot time.Duration // how often the buckets are written there
 
 	MaxConns       int           // open HTTP connections; the limits for gRPC follow from it
+	MaxSleepers    int           // requests of gateways that wait at once; at most half of MaxConns applies
 	KeepAlive      time.Duration // how long an idle HTTP connection stays open
 	RESPAdvertise  string        // host:port that clients of Redis Cluster get in place of the addresses of all nodes
 	ProxyProtocol  bool
@@ -160,6 +162,7 @@ type Node struct {
 	keeper  *replication.Keeper // nil if the buckets are in Redis
 	data    *dataMetrics        // nil without Config.Data
 
+	current  atomic.Pointer[limits.Set] // what limits.Set returns, without its lock
 	versions *versionGate
 	capacity *capacity
 	volatile *volatile

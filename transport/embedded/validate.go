@@ -214,6 +214,7 @@ func (p *problems) numbers(c *Config) {
 		inRange(p, fatal, "MaxMemory", c.MaxMemory, MinMemory, math.MaxInt64, "a number with up to two decimals and a unit, such as 512MiB or 1.5GiB, at least 64MiB; or 0 for no bound")
 	}
 	inRange(p, invalid, "MaxConns", c.MaxConns, 1, math.MaxInt32, count)
+	inRange(p, fatal, "MaxSleepers", c.MaxSleepers, 1, math.MaxInt32, count)
 	inRange(p, invalid, "ForwardTimeout", c.ForwardTimeout, 1, time.Minute, positive+", at most 1m0s")
 	inRange(p, invalid, "IdleTTL", c.IdleTTL, 1, math.MaxInt64, positive)
 	inRange(p, invalid, "KeepAlive", c.KeepAlive, 1, math.MaxInt64, positive)

@@ -1,11 +1,10 @@
 package httpapi
 
 import (
-	"net/url"
-	"strconv"
-	"strings"
+	"errors"
 	"time"
 
+	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -15,34 +14,73 @@ import (
 // headers of the reply.
 const authorizePath = "/v1/authorize/"
 
-// authorize answers a gateway. Some gateways, such as Envoy with ext_authz, append the path and the query of
-// their client's request. So if there is a further slash, everything after it is ignored, and so is the
-// query.
+// authorize answers a gateway.
 func (s *Server) authorize(x *exchange) error {
 	if err := s.gate.AdmitGateway(x.peer); err != nil {
 		return err
 	}
-	deny := 429
-	names, _, appended := strings.Cut(string(x.parameter), "/")
-	if !appended {
-		var err error
-		if deny, err = denyStatus(x.query); err != nil {
-			return err
-		}
-	}
-	var err error
-	if x.checks, err = s.gate.AppendForGateway(x.checks, x.evidence(), x.sent, strings.Split(names, ",")); err != nil {
+	a, err := s.readAuthorization(x)
+	if err != nil {
 		return err
 	}
-	res := s.ask(x, identity.Client{})
+	var address string
+	if x.checks, address, err = s.gate.AppendForGateway(x.checks, x.evidence(), x.sent, a.GatewayRequest); err != nil {
+		return err
+	}
+	res := s.decideForGateway(x, address)
 	if res.Err != nil {
 		s.complain("a gateway sent a request that is invalid, so no limit was checked", "error", res.Err)
 		return res.Err
 	}
+	x.limitHeaders(&res, false)
 	if !res.Allowed {
-		x.status = deny
+		x.status = a.denyStatus
 	}
 	return nil
+}
+
+// decideForGateway decides the checks of a gateway, and sleeps for their wait, since a gateway cannot. A check that
+// cannot wait is decided as one that does not: an error would make gateways fail open after an edit of the limit.
+func (s *Server) decideForGateway(x *exchange, address string) request.Response {
+	c := &x.checks[0] // only a single limit can wait
+	if c.MaxWait > 0 && !s.reserves(c.Limit) {
+		s.complain("a gateway sent max_wait_ms, but its request did not wait: expected a rate with max_wait", "limit", c.Limit)
+		c.MaxWait = 0
+	}
+	if c.MaxWait > 0 && c.DryCost == 0 {
+		// The slot comes first, since a reservation cannot be cancelled.
+		if slot, ok := s.sleepers.acquire(c.Key, address); ok {
+			defer s.sleepers.release(slot)
+		} else {
+			c.MaxWait = 0
+		}
+	}
+	res := s.decide(x, identity.Client{})
+	if _, edited := errors.AsType[*node.WaitError](res.Err); edited {
+		c.MaxWait, x.answers = 0, x.answers[:0]
+		res = s.decide(x, identity.Client{})
+	}
+	if res.Err == nil && res.Wait > 0 && c.DryCost == 0 {
+		s.sleep(x, res.Answer)
+	}
+	return res
+}
+
+// sleep waits for a reservation, and updates its figures to the time of the response. A sleep that cannot be completed
+// becomes a denial, so that no request starts early.
+func (s *Server) sleep(x *exchange, a *node.Answer) {
+	begin := time.Now()
+	gone, stop := x.conn.watch()
+	completed := s.sleepers.sleep(a.Wait, gone)
+	stop()
+	slept := time.Since(begin)
+	if a.ResetAfter > 0 {
+		a.ResetAfter = max(a.ResetAfter-slept, 0)
+	}
+	if !completed {
+		a.Allowed, a.RetryAfter = false, max(request.MoreAfter(a, request.NewFigures(a)), a.Wait-slept)
+		x.span.Verdict(false, false)
+	}
 }
 
 // complain logs a problem that its sender may not notice: gateways, for example, hide error replies from
@@ -53,23 +91,4 @@ func (s *Server) complain(what string, about ...any) {
 	if now-last >= every && s.complained.CompareAndSwap(last, now) {
 		s.log.Warn(what, about...)
 	}
-}
-
-// denyStatus reads the status for denied requests from a query. Some gateways, such as Caddy, also forward
-// the query of their client. So other parameters are ignored, and only 4xx is accepted: a client could
-// otherwise let itself through with 2xx, or with 5xx if the gateway takes that for a failed limiter.
-func denyStatus(query []byte) (int, error) {
-	if len(query) == 0 {
-		return 429, nil
-	}
-	params, _ := url.ParseQuery(string(query)) // after an error, params has the parameters that could be read
-	text := params.Get("deny_status")
-	if text == "" {
-		return 429, nil
-	}
-	status, err := strconv.Atoi(text)
-	if err != nil || status < 400 || status > 499 {
-		return 0, request.Invalid("deny_status: %s is not a status that denies: want 400 to 499", request.Quote(text))
-	}
-	return status, nil
 }

@@ -126,6 +126,8 @@ type conn struct {
 	// connections in advance, so here it counts from the first byte.
 	begun bool // the first byte has arrived
 
+	ahead []byte // read by watch, and not yet by fasthttp
+
 	looked      bool // look has set the fields below
 	peer, local netip.Addr
 	certified   bool // the peer has shown a certificate
@@ -185,6 +187,9 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 
 // Read tries again if the system's deadline has passed, but not the one that fasthttp has set.
 func (c *conn) Read(into []byte) (int, error) {
+	if len(c.ahead) > 0 {
+		return c.readAhead(into), nil
+	}
 	for {
 		n, err := c.Conn.Read(into)
 		if n > 0 && !c.begun {

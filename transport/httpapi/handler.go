@@ -26,6 +26,7 @@ const (
 type exchange struct {
 	method, path, query, contentType []byte // belong to fasthttp, and are only valid during the exchange
 
+	conn      *conn
 	route     *route          // nil if the path is unknown
 	parameter []byte          // the part of path that is the route's parameter
 	ctx       context.Context // Server.ctx, with the span
@@ -178,10 +179,11 @@ func (s *Server) check(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	res := s.ask(x, client)
+	res := s.decide(x, client)
 	if res.Err != nil {
 		return res.Err
 	}
+	x.limitHeaders(&res, x.fields.Charge)
 	x.out = append(request.AppendResponse(x.out, &res), '\n')
 	if !res.Allowed && !x.fields.Charge { // clients repeat a 429, and the tokens were charged
 		x.status = 429
@@ -217,15 +219,11 @@ func (r *reply) challenge() {
 	r.header(headerAuthenticate)
 }
 
-// ask decides the check of a request that is no batch, and adds the headers of the response unless it has an
-// error.
-func (s *Server) ask(x *exchange, client identity.Client) request.Response {
+// decide decides the check of a request that is no batch.
+func (s *Server) decide(x *exchange, client identity.Client) request.Response {
 	x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
 	s.gate.Decide(x.ctx, client, 0, x.checks, x.answers)
 	res, _ := request.FirstResponse(x.checks, x.answers)
-	if res.Err == nil {
-		x.limitHeaders(&res, x.fields.Charge)
-	}
 	return res
 }
 

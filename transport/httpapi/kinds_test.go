@@ -17,6 +17,13 @@ import (
 // alone returns a server with a real node that is alone.
 func alone(t *testing.T, file string) string {
 	t.Helper()
+	n := startNode(t, file)
+	_, addr := start(t, Config{Limiter: n, Leases: n})
+	return "http://" + addr
+}
+
+func startNode(t *testing.T, file string) *node.Node {
+	t.Helper()
 	set, err := limits.Parse([]byte(file), limits.Allow)
 	if err != nil {
 		t.Fatal(err)
@@ -27,8 +34,7 @@ func alone(t *testing.T, file string) string {
 	})
 	n.Start()
 	t.Cleanup(func() { _ = n.Close(context.Background()) })
-	_, addr := start(t, Config{Limiter: n, Leases: n})
-	return "http://" + addr
+	return n
 }
 
 // ask sends a request and returns the reply with its body.

@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/valyala/fasthttp"
 	"go.opentelemetry.io/otel/trace"
 
@@ -51,6 +52,11 @@ type Config struct {
 	MissingHeader func(limit, header string)
 	// PlanFrom returns the header in which a gateway names its client's plan for a limit, or "". It may be nil.
 	PlanFrom func(limit string) (header string)
+	// Reserves reports whether a limit has max_wait. If nil, every limit is assumed to.
+	Reserves func(limit string) bool
+	// MaxSleepers bounds the requests of gateways that wait at once. One key or address may take a tenth of them.
+	MaxSleepers int
+	Metrics     prometheus.Registerer // may be nil
 	// Ready returns why the node is not ready, or "" if it is. If nil, the node is always ready.
 	Ready func() (reason string)
 	// Warning returns a problem that does not keep the node from being ready, or "". If nil, there is none.
@@ -78,6 +84,10 @@ func (c Config) withDefaults() Config {
 	if c.Identify == nil {
 		c.Identify = func(string) string { return "" }
 	}
+	c.MaxSleepers = cmp.Or(c.MaxSleepers, DefaultMaxSleepers)
+	if c.Reserves == nil {
+		c.Reserves = func(string) bool { return true }
+	}
 	if c.Ready == nil {
 		c.Ready = func() string { return "" }
 	}
@@ -100,6 +110,8 @@ type Server struct {
 	warning  func() string
 	envoy    Envoy
 	bodies   *fairqueue.Queue // where large bodies wait to be read
+	reserves func(limit string) bool
+	sleepers *sleepers
 	log      *slog.Logger
 
 	tls        *tls.Config
@@ -131,6 +143,8 @@ func New(c Config) *Server {
 		warning:  c.Warning,
 		envoy:    c.Envoy,
 		bodies:   fairqueue.New(fairqueue.Config{Room: largeBodies, Longest: time.Second}),
+		reserves: c.Reserves,
+		sleepers: newSleepers(c.MaxSleepers, c.Metrics),
 		log:      c.Logger,
 		tls:      c.TLS,
 	}
@@ -171,8 +185,10 @@ func (s *Server) Start(ln net.Listener) {
 }
 
 // Close accepts no more connections, answers the open requests and closes their connections. If ctx ends
-// first, it closes all connections at once and returns an error. It may be called twice.
+// first, it closes all connections at once and returns an error. Requests of gateways that would sleep for
+// too long are denied. It may be called twice.
 func (s *Server) Close(ctx context.Context) error {
+	s.sleepers.close(ctx)
 	s.conns.stop()
 	graceful := context.AfterFunc(ctx, func() {
 		s.conns.kill()
@@ -244,7 +260,7 @@ func (x *exchange) read(ctx *fasthttp.RequestCtx, who *identity.Resolver) {
 	x.contentType, x.sent = h.ContentType(), h
 	if c, ok := ctx.Conn().(*conn); ok {
 		c.look()
-		x.peer, x.local, x.certified = c.peer, c.local, c.certified
+		x.conn, x.peer, x.local, x.certified = c, c.peer, c.local, c.certified
 	}
 	// fasthttp adds trailers to the headers, but only when the body is read. So a trailer cannot name the
 	// client.

@@ -35,12 +35,16 @@ func NewFigures(a *node.Answer) Figures {
 // MoreAfter returns the time until more tokens are there, or bucket.Never if that is not known.
 func MoreAfter(a *node.Answer, f Figures) time.Duration {
 	switch {
-	case a.Kind == node.Quota, a.LockedFor > 0, a.Kind == node.Window: // the figures do not say when the oldest hit expires
+	case a.Kind == node.Quota, a.Kind == node.Window: // the figures do not say when the oldest hit expires
 		return f.ResetAfter
 	case a.Kind == node.Concurrent:
 		return bucket.Never
 	}
-	return bucket.MoreAfter(f.Burst, f.Remaining, f.ResetAfter, a.FillTime)
+	more := bucket.MoreAfter(f.Burst, f.Remaining, f.ResetAfter, a.FillTime)
+	if more == bucket.Never {
+		return more
+	}
+	return max(more, a.LockedFor)
 }
 
 // InUnits returns a duration in whole units, such as seconds. It rounds up, so that a client that waits for

@@ -20,10 +20,23 @@ type Headers interface {
 	PeekAll(name string) [][]byte
 }
 
+// A GatewayRequest is the part of a check that a gateway chooses.
+type GatewayRequest struct {
+	Limits    []string
+	MaxWaitMS *int64 // nil if it was not given
+	DryRun    bool
+}
+
 // AppendForGateway appends a check of each named limit for the client of a gateway. The key is the value of the
 // header that the limit names, or else the address of the client. Each limit has the plan from its own plan_from header.
-func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Headers, names []string) ([]node.Check, error) {
-	r, address := request.Request{Limits: names}, ""
+//
+// If the check may wait, address is that of the client as a key, or "" if the gateway has named none.
+func (g *Gate) AppendForGateway(
+	to []node.Check, e identity.Evidence, sent Headers, asked GatewayRequest,
+) (checks []node.Check, address string, err error) {
+	names := asked.Limits
+	r := request.Request{Limits: names, MaxWaitMS: asked.MaxWaitMS, DryRun: asked.DryRun}
+	var client identity.Client
 	var digests []int // positions of the checks for which the client has sent a digest
 	for i, name := range names {
 		key := ""
@@ -36,15 +49,16 @@ func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Heade
 				g.config.MissingHeader(name, header)
 			}
 		}
-		if key == "" && address == "" {
-			address = g.config.Identity.ResolveFor(e).Key()
+		if address == "" && (key == "" || asked.MaxWaitMS != nil) {
+			client = g.config.Identity.ResolveFor(e)
+			address = client.Key()
 		}
 		r.Keys = append(r.Keys, cmp.Or(key, address))
 	}
 	first := len(to)
-	to, err := r.Append(to, InProcess) // the node has chosen the keys, so the client needs no trust
+	to, err = r.Append(to, InProcess) // the node has chosen the keys, so the client needs no trust
 	if err != nil {
-		return to, err
+		return to, "", err
 	}
 	for _, i := range digests {
 		to[i].Literal = true
@@ -53,7 +67,10 @@ func (g *Gate) AppendForGateway(to []node.Check, e identity.Evidence, sent Heade
 		to[first+i].Plan = g.planOf(name, e.Peer, sent)
 		to[first+i].Itemized = len(names) > 1 // only headers need the results
 	}
-	return to, nil
+	if to[first].MaxWait == 0 || g.config.Identity.IsProxy(client.Addr) {
+		address = ""
+	}
+	return to, address, nil
 }
 
 // unknownPlan is not a valid name, so the node treats and counts it as an unknown plan. An error in its place would

@@ -222,11 +222,21 @@ paths:
         description: |
           Name of a limit, or several names separated by commas. If a further slash follows, the rest of the path and
           the query are ignored, since some gateways append those of their client.
+
+          The names may be followed by the path parameters `;max_wait_ms=N` and `;dry_run=true`. `dry_run` is ignored in
+          the query, which some gateways take from their client.
         schema: {type: string}
       - name: deny_status
         in: query
         description: Status of a denial, 429 by default. nginx's `auth_request` needs 401 or 403.
         schema: {type: integer, minimum: 400, maximum: 499}
+      - name: max_wait_ms
+        in: query
+        description: |
+          The node delays its response for up to this long, capped by the limit's `max_wait`, until the request's token
+          is due. The request does not wait if the value is invalid, if it does not name a single rate with `max_wait`,
+          or if the node has no free slot (`--max-sleepers`). The gateway's timeout must exceed the wait.
+        schema: {type: integer, format: int64, minimum: 0}
       - *forwardedFor
       - *traceparent
       - *tracestate

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	otelcodes "go.opentelemetry.io/otel/codes"
@@ -30,6 +31,9 @@ const (
 	nodeKey         = attribute.Key("tokenring.node")
 	degradedKey     = attribute.Key("tokenring.degraded")
 	shadowDeniedKey = attribute.Key("tokenring.shadow_denied")
+	waitKey         = attribute.Key("tokenring.wait_ms")
+	lockedKey       = attribute.Key("tokenring.locked")
+	dryRunKey       = attribute.Key("tokenring.dry_run")
 	errorKey        = attribute.Key("tokenring.error")
 	checksKey       = attribute.Key("tokenring.batch.size")
 	deniedKey       = attribute.Key("tokenring.batch.denied")
@@ -64,6 +68,9 @@ type Span struct {
 	results      [request.MaxLimits]result // by position in limits
 	degraded     bool
 	shadowDenied bool
+	locked       bool
+	dryRun       bool
+	wait         time.Duration // the longest
 }
 
 // Decided records the answers to checks.
@@ -78,6 +85,7 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 		}
 		res, parts := request.FirstResponse(rest, answers)
 		for i := range parts {
+			s.dryRun, s.locked = s.dryRun || checks[i].DryCost > 0, s.locked || answers[i].LockedFor > 0
 			if res.Err != nil {
 				s.addLimit(&checks[i], res.Answer) // the other limits may not have been looked up
 			} else {
@@ -113,6 +121,7 @@ func (s *Span) addCheck(res *request.Response) {
 			s.plan = cmp.Or(s.plan, res.Results[i].Plan) // the limit that decided may have no plans
 		}
 	}
+	s.wait = max(s.wait, res.Wait)
 	s.degraded, s.shadowDenied = s.degraded || res.Degraded, s.shadowDenied || res.ShadowDenied
 }
 
@@ -243,6 +252,15 @@ func (s *Span) attributes() []attribute.KeyValue {
 	}
 	if s.shadowDenied {
 		attrs = append(attrs, shadowDeniedKey.Bool(true))
+	}
+	if s.wait > 0 {
+		attrs = append(attrs, waitKey.Int64(request.InUnits(s.wait, time.Millisecond)))
+	}
+	if s.locked {
+		attrs = append(attrs, lockedKey.Bool(true))
+	}
+	if s.dryRun {
+		attrs = append(attrs, dryRunKey.Bool(true))
 	}
 	if s.code != "" {
 		attrs = append(attrs, errorKey.String(string(s.code)))

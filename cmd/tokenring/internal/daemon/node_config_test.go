@@ -58,6 +58,7 @@ func TestOneValidator(t *testing.T) {
 		{"--max-memory=1MiB", "MaxMemory", config{MaxMemory: 1 << 20}, true},
 		{"--zone=a/b", "Zone", config{Zone: "a/b"}, false},
 		{"--min-nodes=-1", "MinNodes", config{MinNodes: -1}, false},
+		{"--max-sleepers=-1", "MaxSleepers", config{MaxSleepers: -1}, false},
 		{"--max-keys=-1", "MaxKeys", config{MaxKeys: -1}, false},
 		{"--backend=redis", "Backend", config{Backend: "redis"}, false},
 		{"--redis-url=x", "RedisURL", config{RedisURL: "x"}, false},

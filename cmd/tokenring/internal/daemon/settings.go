@@ -190,6 +190,10 @@ var settings = []setting{
 		usage: "maximum open connections, each for HTTP and RESP; gRPC allows a quarter of this; an untrusted address may use 1/10 of " +
 			"it, or 1/200 over gRPC unless it is a permitted Envoy",
 		set: func(s *Settings, v string) error { return parseNumber(&s.MaxConns, v) }},
+	{name: "max-sleepers", field: "MaxSleepers", kind: "number", value: strconv.Itoa(nodeDefaults.MaxSleepers),
+		usage: "maximum requests that this node delays at once for gateways that send max_wait_ms, capped at half of --max-conns; " +
+			"one key or client address may use 1/10 of it",
+		set: func(s *Settings, v string) error { return parseNumber(&s.MaxSleepers, v) }},
 	{name: "idle-ttl", field: "IdleTTL", kind: "duration", value: durationText(nodeDefaults.IdleTTL),
 		usage: "how long an unused bucket with rate 0, which never refills, is retained",
 		set:   func(s *Settings, v string) error { return parseDuration(&s.IdleTTL, v) }},

@@ -1,0 +1,68 @@
+package httpapi
+
+import (
+	"testing"
+	"time"
+)
+
+func TestAuthorizeParameters(t *testing.T) {
+	const uri = "X-Forwarded-Uri: "
+	for _, c := range []struct {
+		target, header string
+		wait           time.Duration
+		dry            bool
+	}{
+		{"api?max_wait_ms=2000", uri + "/shop?page=2", 2 * time.Second, false},
+		{"api;max_wait_ms=2000;dry_run=true", "", 2 * time.Second, true},
+		{"api;dry_run=true?max_wait_ms=2000", "", 2 * time.Second, true},
+		{"api,other;dry_run=true/shop", "", 0, true},
+		{"quota;max_wait_ms=2000", "", 0, false},
+
+		// What a gateway's client can add.
+		{"api?dry_run=true&cost=0", "", 0, false},
+		{"api/;dry_run=true;max_wait_ms=x?dry_run=true&max_wait_ms=2000", "", 0, false},
+		{"api/../api;dry_run=true", "", 0, false},
+		{"api?;dry_run=true", "", 0, false},
+		{"api;max_wait_ms=0?max_wait_ms=2000", "", 0, false},
+		{"api?max_wait_ms=2000", uri + "/shop?max_wait_ms=2000", 0, false},
+		{"api?max%5Fwait_ms=2000#%zz", uri + "/shop?max%5Fwait_ms=2000#%zz", 0, false},
+		{"api?max_wait_ms=soon", "", 0, false},
+		{"api?max_wait_ms=-1", "", 0, false},
+		{"api?max_wait_ms=1e99", "", 0, false},
+		{"api,other?max_wait_ms=2000", "", 0, false},
+		{"quota?max_wait_ms=2000", "", 0, false},
+	} {
+		l := &limiter{answer: byName}
+		_, addr := start(t, Config{Limiter: l, Reserves: func(limit string) bool { return limit == "api" }})
+		conn, headers := dial(t, addr), []string{}
+		if c.header != "" {
+			headers = append(headers, c.header)
+		}
+		conn.send(get("/v1/authorize/"+c.target, headers...))
+		if res := conn.receive("GET"); res.StatusCode != 200 || len(l.calls) != 1 {
+			t.Errorf("%s: %d %s after %d calls, expected 200 after one", c.target, res.StatusCode, res.body, len(l.calls))
+		}
+		for _, got := range l.checks() {
+			if got.MaxWait != c.wait || got.Cost+got.DryCost != 1 || (got.DryCost == 1) != c.dry {
+				t.Errorf("%s: %+v, expected a wait of %v and dry run %t", c.target, got, c.wait, c.dry)
+			}
+		}
+	}
+}
+
+func TestBadPathParameters(t *testing.T) {
+	const unknown = " is unknown or given twice: expected max_wait_ms or dry_run, each at most once"
+	_, addr := start(t, Config{})
+	conn := dial(t, addr)
+	for target, message := range map[string]string{
+		"api;cost=0":                     `path parameter "cost"` + unknown,
+		"api;":                           `path parameter ""` + unknown,
+		"api;dry_run=false;dry_run=true": `path parameter "dry_run"` + unknown,
+		"api;max_wait_ms=2s":             `max_wait_ms: "2s" is not a whole number: expected one such as 1 or 20`,
+		"api;max_wait_ms=-1":             "max_wait_ms: -1 is negative: expected milliseconds, or 0 for no wait",
+		"a,b;max_wait_ms=1":              "max_wait_ms: excludes several limits, since waiting for the slowest would bunch up the others: expected one limit",
+	} {
+		conn.send(get("/v1/authorize/" + target))
+		conn.receive("GET").wantError(t, target, 400, "invalid_argument", message)
+	}
+}

@@ -1,0 +1,135 @@
+package httpapi
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// DefaultMaxSleepers is the default of Config.MaxSleepers.
+const DefaultMaxSleepers = 5000
+
+// longestSleepOnClose bounds how long sleepers delay Close.
+const longestSleepOnClose = 3 * time.Second
+
+// sleepers bounds the requests of gateways that wait in this node. Each holds a connection and two goroutines.
+type sleepers struct {
+	most, mostEach int // slots in all, and for one key or one address
+
+	asleep                prometheus.Gauge
+	full, share, shutdown prometheus.Counter // refusals, by reason
+
+	closing chan struct{} // closed once cutoff is set
+	cutoff  time.Time     // no sleep may end later
+
+	mu   sync.Mutex // guards what follows, and the closing of closing
+	used int
+	held map[string]int // slots by key or address; no count is 0
+}
+
+// A slot names the key and the address that it counts for. Unused entries are "".
+type slot [2]string
+
+func newSleepers(most int, metrics prometheus.Registerer) *sleepers {
+	refused := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "tokenring_sleepers_refused_total",
+		Help: "Requests of gateways that could not wait: all slots were taken (full), or those of one key or address (share), " +
+			"or the node was stopping (shutdown).",
+	}, []string{"reason"})
+	s := &sleepers{
+		most: most, mostEach: max(1, most/10), closing: make(chan struct{}), held: map[string]int{},
+		asleep: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "tokenring_sleepers", Help: "Requests of gateways that this node is delaying until their tokens are due.",
+		}),
+		full: refused.WithLabelValues("full"), share: refused.WithLabelValues("share"), shutdown: refused.WithLabelValues("shutdown"),
+	}
+	if metrics != nil {
+		metrics.MustRegister(s.asleep, refused)
+	}
+	return s
+}
+
+// acquire takes a slot if one is free. It also counts for the client's address, unless that is "", since a client may
+// be able to invent keys.
+func (s *sleepers) acquire(key, address string) (taken slot, ok bool) {
+	if taken[0] = key; address != key {
+		taken[1] = address
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.isClosing():
+		s.shutdown.Inc()
+	case s.used >= s.most:
+		s.full.Inc()
+	case max(s.held[key], s.held[address]) >= s.mostEach:
+		s.share.Inc()
+	default:
+		s.count(taken, 1)
+		return taken, true
+	}
+	return slot{}, false
+}
+
+func (s *sleepers) release(taken slot) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.count(taken, -1)
+}
+
+// count needs mu.
+func (s *sleepers) count(of slot, change int) {
+	s.used += change
+	for _, holder := range of {
+		if s.held[holder] += change; holder == "" || s.held[holder] == 0 {
+			delete(s.held, holder)
+		}
+	}
+}
+
+// sleep reports whether the whole wait has passed. It returns early if gone is closed, or if the server closes too soon.
+func (s *sleepers) sleep(wait time.Duration, gone <-chan struct{}) bool {
+	s.asleep.Inc()
+	defer s.asleep.Dec()
+	due, timer := time.Now().Add(wait), time.NewTimer(wait)
+	defer timer.Stop()
+	for closing := s.closing; ; closing = nil {
+		select {
+		case <-timer.C:
+			return true
+		case <-gone:
+			return false
+		case <-closing:
+			if due.After(s.cutoff) {
+				s.shutdown.Inc()
+				return false
+			}
+		}
+	}
+}
+
+// close admits no more sleepers, and wakes those that could not respond before ctx ends: their connections would be cut,
+// and gateways would fail open. It may be called twice.
+func (s *sleepers) close(ctx context.Context) {
+	grace := longestSleepOnClose
+	if deadline, ok := ctx.Deadline(); ok {
+		grace = min(grace, time.Until(deadline)/4*3) // the rest is for the responses
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isClosing() {
+		s.cutoff = time.Now().Add(grace)
+		close(s.closing)
+	}
+}
+
+func (s *sleepers) isClosing() bool {
+	select {
+	case <-s.closing:
+		return true
+	default:
+		return false
+	}
+}
