@@ -32,6 +32,8 @@ limits:
   - {name: monthly, quota: 2/month, anchor_day: 1, plans: {pro: {quota: 1000/month}}}
   - {name: llm-tokens, quota: 10000/month}
   - {name: llm-calls, concurrent: 2}
+  - {name: vendor, rate: 50/s, burst: 1, max_wait: 5s}
+  - {name: login, window: 3/15m, lockout: 30m}
 `
 
 func Example() {

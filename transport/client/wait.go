@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +42,8 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 // limits and several limits have no reservations, and get an [*Error].
 //
 // If the wait exceeds the limit's max_wait, or the limit has none, or the node is too old for reservations, the call sleeps
-// for the retry time and checks again. That takes more checks, and callers are not served in the order of their arrival.
+// for the retry time and checks again. That takes more checks, different clients are not served in the order of their
+// arrival, and a call may reach its deadline while others go first. If the limit has a lockout, the denial locks the key.
 //
 // If no node answers, Config.OnFailure decides. Fail returns its error, and Deny tries again every second. Allow paces the
 // calls of this client at the last rate that it has seen for the key, or else at one per second, so several processes can
@@ -94,6 +96,13 @@ type waiter struct {
 // reserve repeats the check until it is allowed.
 func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 	defer w.leave()
+	// Callers in a loop would otherwise take each free reservation, and starve those that were denied. One that is short of
+	// time checks first, so that it can fail at once.
+	if timeLeft(w.bounded) > longestTurn && w.c.turns.busy(w.id, w.check.costAt(0)) {
+		if err := w.takeTurn(); err != nil {
+			return Answer{}, w.ended(ctx)
+		}
+	}
 	for denials := 1; ; denials++ {
 		// Even the shortest wait makes a node refuse a limit that has no reservations.
 		w.check.MaxWait = max(reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait)), time.Millisecond)
@@ -110,12 +119,15 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		if err := hopeless(&a, w.check.costAt(0), a.RetryAfter, timeLeft(w.bounded)); err != nil {
 			return a, err
 		}
-		if err := w.pause(a.RetryAfter, denials); ctx.Err() != nil {
-			return a, ctx.Err()
-		} else if err != nil {
-			return a, fmt.Errorf("wait for limit %q: %w: other callers were first", a.Limit, ErrWaitTooLong)
+		if err := w.pause(a.RetryAfter, denials); err != nil {
+			return a, w.ended(ctx)
 		}
 	}
+}
+
+// ended returns the error for a waiter whose time has run out between checks.
+func (w *waiter) ended(ctx context.Context) error {
+	return cmp.Or(ctx.Err(), fmt.Errorf("wait for limit %q: %w: other callers were first", cmp.Or(w.id.limit, "default"), ErrWaitTooLong))
 }
 
 // hopeless returns an error if tokens that come after a wait, which may be Never, are of no use to a caller.
@@ -133,19 +145,23 @@ func hopeless(a *Answer, cost int64, wait, left time.Duration) error {
 
 // pause sleeps after a denial. All denied callers get the same retry time, and most would be denied again. So those of one
 // client take turns, and a random delay that grows with each denial spreads out those of different clients.
-func (w *waiter) pause(retry time.Duration, denials int) (err error) {
+func (w *waiter) pause(retry time.Duration, denials int) error {
 	spread := min(retry/20, time.Second) + time.Millisecond<<min(denials, 8)
 	spread = min(spread, (timeLeft(w.bounded)-retry)/2)
 	due := time.Now().Add(retry + rand.N(max(spread, 1)))
-	switch {
-	case retry > longestTurn:
+	if retry > longestTurn {
 		w.leave()
-	case w.endTurn == nil:
-		if w.endTurn, err = w.c.turns.await(w.bounded, w.id); err != nil {
-			return err
-		}
+	} else if err := w.takeTurn(); err != nil {
+		return err
 	}
 	return sleep(w.bounded, time.Until(due))
+}
+
+func (w *waiter) takeTurn() (err error) {
+	if w.endTurn == nil {
+		w.endTurn, err = w.c.turns.await(w.bounded, w.id, w.check.costAt(0))
+	}
+	return err
 }
 
 func (w *waiter) leave() {
