@@ -35,6 +35,10 @@ type checkRequest struct {
 	Period string   `json:"period,omitempty"`
 	Costs  costList `json:"costs,omitempty"` // in place of Cost
 	customer
+
+	MaxWait int64  `json:"max_wait_ms,omitempty"`
+	DryRun  bool   `json:"dry_run,omitempty"`
+	Window  string `json:"window,omitempty"` // in place of Limit
 }
 
 // encode returns the request as JSON.
@@ -88,6 +92,8 @@ type checkAnswer struct {
 	Key        string `json:"key"`
 	Override   string `json:"override"` // key of the override that the check fell under; only the admin port sends it
 	Plan       string `json:"plan"`
+	Wait       int64  `json:"wait_ms"`
+	Locked     bool   `json:"locked"`
 
 	Results []checkAnswer `json:"results"` // one for each of several limits
 }
@@ -97,6 +103,7 @@ func newCheck() *cobra.Command {
 		addr    = httpAddress()
 		limit   limitFlag
 		request checkRequest
+		wait    waitFlag
 		format  string
 	)
 	c := &cobra.Command{
@@ -111,7 +118,16 @@ A line for each limit follows on a terminal, and with --costs, --plan or
 --anchor-day. With -o json, the limits are in results.
 
 A check of a concurrency limit acquires a slot and prints its lease. To release
-the slot, send DELETE /v1/leases/LEASE to any node.`,
+the slot, send DELETE /v1/leases/LEASE to any node.
+
+With --wait, the command reserves the tokens of a rate and sleeps until they are
+there, as in "tokenring check vendor acme --wait && curl ...". If that would
+take longer than --wait=DURATION, the check is denied at once. Beyond the
+limit's max_wait, the command sleeps and checks again. An interrupt ends it
+with exit code 2, and a reservation is not refunded.
+
+With --dry-run, the exit code and the wait are those of a real check, but the
+command takes nothing and does not sleep.`,
 		Example: `  tokenring check user:123
   tokenring check api user:123
   tokenring check user:123 --limit api --cost 5
@@ -119,19 +135,27 @@ the slot, send DELETE /v1/leases/LEASE to any node.`,
   tokenring check user:123 --cost 0 -o json
   tokenring check user:123 --limit llm --cost 840 --charge
   tokenring check api acme --plan pro --anchor-day 17
-  tokenring check requests,tokens acme --costs 1,500`,
+  tokenring check requests,tokens acme --costs 1,500
+  tokenring check vendor acme --wait
+  tokenring check vendor acme --wait=30s
+  tokenring check login alice --dry-run
+  tokenring check alice --window 5/15m`,
 		Annotations: exits("0 allowed, 1 denied, 2 error"),
 		Args: func(c *cobra.Command, args []string) (err error) {
-			if request.Limit, request.Key, err = limit.with(c, args); err != nil {
+			request.Limit, request.Key, err = limit.with(c, args)
+			if err = cmp.Or(wait.misplaced(c, args), err); err != nil {
 				return &exitError{codeFailed, err}
 			}
 			if c.Flags().Changed("cost") && request.Costs != nil {
 				return &exitError{codeFailed, errors.New("--cost and --costs exclude each other: expected one cost for all limits or a cost for each")}
 			}
+			if err := cmp.Or(wait.validate(&request), request.validateMode(c)); err != nil {
+				return &exitError{codeFailed, err}
+			}
 			return nil
 		},
 		RunE: func(c *cobra.Command, _ []string) error {
-			allowed, err := check(c, &addr, request, format)
+			allowed, err := check(c, &addr, request, wait, format)
 			switch {
 			case err != nil:
 				return &exitError{codeFailed, err}
@@ -148,28 +172,44 @@ the slot, send DELETE /v1/leases/LEASE to any node.`,
 	request.customer.addFlags(c)
 	c.Flags().BoolVar(&request.Charge, "charge", false, "record tokens that were already spent, even beyond the limit; the exit code is then 0")
 	c.Flags().StringVar(&request.Period, "period", "", "with a negative cost, refund only in the quota period with this `id`, as shown by -o json")
+	wait.addTo(c)
+	c.Flags().BoolVar(&request.DryRun, "dry-run", false, "report what the check would get, and take nothing")
+	c.Flags().StringVar(&request.Window, "window", "", "inline sliding window in place of a limit, as `hits/duration` such as 5/15m")
 	addOutput(c, &format)
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return &exitError{codeFailed, flagError(c, err)} })
 	return c
 }
 
-// check sends one check, prints the answer and reports whether the check was allowed.
-func check(c *cobra.Command, addr *address, request checkRequest, format string) (bool, error) {
+// validateMode returns an error if --dry-run or --window contradicts the rest of the command line.
+func (r *checkRequest) validateMode(c *cobra.Command) error {
+	switch {
+	case r.DryRun && (r.Charge || r.Cost < 0 || slices.ContainsFunc(r.Costs, func(cost int64) bool { return cost < 0 })):
+		return errors.New("--dry-run excludes --charge and a negative cost, which always apply: expected a check that can be denied")
+	case c.Flags().Changed("window") && r.Window == "":
+		return errors.New("--window is empty: expected hits per duration such as 5/15m")
+	case r.Window != "" && (r.Limit != "" || r.Costs != nil):
+		return fmt.Errorf("--window excludes the name of a limit and --costs: expected %s KEY --window %s", c.CommandPath(), printable(r.Window))
+	}
+	return nil
+}
+
+// check makes a check, prints the answer and reports whether the check was allowed.
+func check(c *cobra.Command, addr *address, request checkRequest, wait waitFlag, format string) (bool, error) {
 	if err := addr.resolve(c); err != nil {
 		return false, err
 	}
-	a, answer, err := addr.check(c.Context(), request)
+	a, answer, err := wait.check(c.Context(), addr, request)
 	if err != nil {
 		return false, err
 	}
 	// Scripts read the output of checks without the newer flags, and a further line with "allowed" would mislead them.
 	asked := request.Costs != nil || request.given()
-	text := a.line(request.Charge, asked)
+	text := a.line(&request, asked)
 	if a.Lease != "" && !request.Charge {
 		text += "\nlease: " + a.Lease
 	}
 	if out, isFile := c.OutOrStdout().(*os.File); len(a.Results) > 1 && (asked || isFile && isTerminal(out)) {
-		text += a.itemized(request.Charge)
+		text += a.itemized(&request)
 	}
 	request.notePlan(c, &a)
 	return *a.Allowed, show(c, format, answer, text+"\n")
@@ -202,15 +242,15 @@ func (a checkAnswer) valid() bool {
 }
 
 // line returns the answer as one line for people.
-func (a checkAnswer) line(charged, withUsed bool) string {
-	return fmt.Sprintf("%s (limit %s%s, node %s)", a.outcome(charged, withUsed), a.Limit, a.planNote(), a.Node)
+func (a checkAnswer) line(request *checkRequest, withUsed bool) string {
+	return fmt.Sprintf("%s (limit %s%s, node %s)", a.outcome(request, withUsed), a.Limit, a.planNote(), a.Node)
 }
 
 // itemized returns a further line for each of several limits.
-func (a checkAnswer) itemized(charged bool) (lines string) {
+func (a checkAnswer) itemized(request *checkRequest) (lines string) {
 	for _, r := range a.Results {
-		outcome := r.outcome(charged, true)
-		if !charged && !*a.Allowed && *r.Allowed {
+		outcome := r.outcome(request, true)
+		if !request.Charge && !request.DryRun && !*a.Allowed && *r.Allowed {
 			outcome = "not charged, " + r.figures(true) // another limit has denied the check
 		}
 		lines += fmt.Sprintf("\n  %s%s: %s", r.Limit, r.planNote(), outcome)
@@ -227,11 +267,13 @@ func (a checkAnswer) planNote() string {
 }
 
 // outcome returns the verdict and the numbers.
-func (a checkAnswer) outcome(charged, withUsed bool) string {
-	verdict := "denied"
+func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
+	verdict, charged := "denied", request.Charge
 	switch {
 	case charged && a.Degraded:
 		return "accepted, and charged when the key's owner decides again"
+	case charged && a.Locked:
+		verdict = "charged"
 	case charged && !*a.Allowed:
 		owes := "charged, and the key owes tokens"
 		if withUsed && a.Used != nil {
@@ -248,6 +290,15 @@ func (a checkAnswer) outcome(charged, withUsed bool) string {
 	case *a.Allowed:
 		verdict = "allowed"
 	}
+	if a.Wait > 0 {
+		verdict += fmt.Sprint(" after a wait of ", time.Duration(a.Wait)*time.Millisecond)
+	}
+	switch {
+	case request.DryRun:
+		verdict = "would be " + verdict
+	case a.Wait > 0 && !a.Degraded:
+		return verdict // the numbers are from before the sleep
+	}
 	return verdict + ", " + a.figures(withUsed)
 }
 
@@ -262,6 +313,8 @@ func (a checkAnswer) figures(withUsed bool) string {
 		line = "by the failure policy"
 	case a.Burst < 0:
 		line = "unlimited"
+	case a.Locked:
+		line = fmt.Sprintf("locked out, %d of %d left", a.Remaining, a.Burst)
 	default:
 		line = fmt.Sprintf("%d of %d left", a.Remaining, a.Burst)
 	}

@@ -48,12 +48,7 @@ func useNode(t *testing.T, file string) {
 func TestCheckAndKeyWithPlans(t *testing.T) {
 	useNode(t, `limits: [{name: calls, rate: 0, burst: 5}, {name: monthly, quota: 10/month, anchor_day: 1,
   plans: {pro: {quota: 100/month}, vip: {unlimited: true}}, overrides: [{key: big, plan: vip}]}]`)
-	times := regexp.MustCompile(`(at \d{4}-\S+ \S+ [\w+-]+|in \d[\w.]*)`)
-	for _, c := range []struct {
-		line        string
-		code        int
-		out, errors string // errors is a part
-	}{
+	runSteps(t, "", []commandStep{
 		{"check calls,monthly k", 0, "allowed, 4 of 5 left (limit calls, node a)", ""},
 		{"check monthly k", 0, "allowed, 8 of 10 left, full THEN (limit monthly, node a)", ""},
 		{"key show monthly k", 0, "k in monthly: 8 of 10 left, full THEN (node a)", ""},
@@ -82,9 +77,22 @@ func TestCheckAndKeyWithPlans(t *testing.T) {
 		{"check calls k --anchor-day 17", 2, "", "anchor_day: "},
 		{"key show calls k --anchor-day 17", 1, "", "anchor_day: "},
 		{"key show monthly k", 0, "k in monthly: 10 of 10 left, full THEN (node a)", ""},
-	} {
+	})
+}
+
+// A commandStep is a command line and its result. In the output, THEN stands for a time.
+type commandStep struct {
+	line        string
+	code        int
+	out, errors string // errors is a part
+}
+
+func runSteps(t *testing.T, prefix string, steps []commandStep) {
+	t.Helper()
+	times := regexp.MustCompile(`(at \d{4}-\S+ \S+ [\w+-]+|(in|wait of) \d[\w.]*)`)
+	for _, c := range steps {
 		var out, errs strings.Builder
-		code := run(t.Context(), strings.Fields(c.line), &out, &errs)
+		code := run(t.Context(), strings.Fields(prefix+c.line), &out, &errs)
 		got := times.ReplaceAllString(strings.TrimSuffix(out.String(), "\n"), "THEN")
 		if code != c.code || got != c.out || !strings.Contains(errs.String(), c.errors) || c.errors == "" && errs.Len() > 0 {
 			t.Errorf("%s: exit code %d, errors %q, output\n%s\nexpected %d, %q and\n%s", c.line, code, &errs, got, c.code, c.errors, c.out)

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
+	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/transport/client"
+)
+
+const waitForever = "forever"
+
+// A waitFlag is the value of --wait.
+type waitFlag struct {
+	given   bool
+	longest time.Duration // 0 for no bound
+}
+
+func (w *waitFlag) addTo(c *cobra.Command) {
+	c.Flags().VarPF(w, "wait", "", "sleep until a rate allows the check, for at most this `duration`").NoOptDefVal = waitForever
+}
+
+func (w *waitFlag) Type() string { return "duration" }
+
+func (w *waitFlag) String() string {
+	switch {
+	case !w.given:
+		return ""
+	case w.longest == 0:
+		return waitForever
+	}
+	return w.longest.String()
+}
+
+func (w *waitFlag) Set(text string) (err error) {
+	if *w = (waitFlag{given: true}); text == waitForever {
+		return nil
+	}
+	if w.longest, err = input.Duration(text); err != nil || w.longest < time.Millisecond {
+		return errors.New("expected a duration of at least 1ms such as --wait=30s, or only --wait to wait as long as needed")
+	}
+	return nil
+}
+
+// validate returns an error if the flag contradicts the rest of the command line.
+func (w *waitFlag) validate(r *checkRequest) error {
+	switch {
+	case !w.given:
+		return nil
+	case r.Window != "":
+		return errors.New("--wait and --window exclude each other, since only a rate has reservations: expected the name of a rate limit")
+	case len(splitLimits(r.Limit)) > 1 || r.Costs != nil:
+		return errors.New("--wait excludes several limits and --costs, since waiting for the slowest would bunch up the others: expected one limit")
+	case r.Charge || r.Cost <= 0:
+		return errors.New("--wait excludes --charge, a peek and a refund, which never wait: expected a positive --cost")
+	}
+	return nil
+}
+
+// misplaced returns an error for --wait 30s, which would wait without a bound and for the key 30s.
+func (w *waitFlag) misplaced(c *cobra.Command, args []string) error {
+	if dash := c.ArgsLenAtDash(); dash >= 0 {
+		args = args[:dash]
+	}
+	at := slices.IndexFunc(args, func(arg string) bool {
+		d, err := input.Duration(arg)
+		return err == nil && d > 0
+	})
+	if !w.given || w.longest > 0 || at < 0 {
+		return nil
+	}
+	return fmt.Errorf("unexpected argument %[1]q: expected --wait=%[1]s, or -- before a limit or key with this name", args[at])
+}
+
+// check is address.check, and waits if the flag says so. The Wait of an allowed answer is then the whole time waited.
+func (w *waitFlag) check(ctx context.Context, addr *address, request checkRequest) (checkAnswer, []byte, error) {
+	if w.given && request.DryRun {
+		request.MaxWait = cmp.Or(w.longest, bucket.LongestWait).Milliseconds()
+	}
+	if !w.given || request.DryRun {
+		return addr.check(ctx, request)
+	}
+	port, begin := &httpDecider{addr: addr, request: request}, time.Now()
+	a, err := client.NewLocal(port, client.Config{}).WaitCheck(ctx, client.Check{Cost: request.Cost, MaxWait: w.longest})
+	switch {
+	case port.err != nil:
+		return checkAnswer{}, nil, port.err
+	case ctx.Err() != nil:
+		return checkAnswer{}, nil, errors.New("interrupted while waiting for tokens")
+	case err == nil && (a.Wait > 0 || port.checks > 1):
+		port.last.Wait = time.Since(begin).Milliseconds()
+	case err != nil && (port.checks == 0 || *port.last.Allowed): // otherwise the last denial says why the wait has ended
+		return checkAnswer{}, nil, err
+	}
+	return port.last, port.json, nil
+}
+
+// An httpDecider sends the checks of a waiting Go client to the HTTP port of a node, so that the command waits by the
+// same rules. It keeps the last answer or error.
+type httpDecider struct {
+	addr    *address
+	request checkRequest
+	checks  int
+	last    checkAnswer
+	json    []byte
+	err     error
+}
+
+func (d *httpDecider) Decide(ctx context.Context, checks []*tokenringv1.CheckRequest) (responses []*tokenringv1.CheckResponse) {
+	for _, check := range checks {
+		d.checks++
+		d.request.MaxWait = check.GetMaxWaitMs()
+		r := &tokenringv1.CheckResponse{Error: &tokenringv1.Error{}}
+		if d.last, d.json, d.err = d.addr.check(ctx, d.request); d.err == nil {
+			a := &d.last
+			r = &tokenringv1.CheckResponse{
+				Allowed: *a.Allowed, Limit: a.Limit, Node: a.Node, Burst: a.Burst, RetryAfterMs: a.RetryAfter, WaitMs: a.Wait, Degraded: a.Degraded,
+			}
+		}
+		responses = append(responses, r)
+	}
+	return responses
+}
