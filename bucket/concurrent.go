@@ -95,7 +95,7 @@ func (*concurrentKind) apply(s *shard, i int, t Take, p prepared, now moment) (o
 	} else {
 		s.noteLeases(i, put, now)
 	}
-	s.held[id].answer(l, t.Cost+t.DryCost, allowed, now.mono, &o.Decision)
+	s.held[id].answer(l, t.Wanted(), allowed, now.mono, &o.Decision)
 	return o
 }
 
@@ -121,12 +121,12 @@ func (s *shard) noteLeases(i int, put bool, now moment, changed ...lease) {
 }
 
 func (*concurrentKind) answerFull(t Take, now moment) (o Outcome) {
-	leases(nil).answer(t.Limit, t.Cost+t.DryCost, t.Lease == LeaseID{} && t.DryCost <= 1, now.mono, &o.Decision)
+	leases(nil).answer(t.Limit, t.Wanted(), t.Lease == LeaseID{} && t.DryCost <= 1, now.mono, &o.Decision)
 	return o
 }
 
 func (*concurrentKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	held := s.leasesUnder(i, t.Limit, now)
+	held := s.leasesUnder(i, &t, now)
 	held.answer(t.Limit, t.DryCost, held.admits(t.Limit, t.DryCost), now.mono, &o.Decision)
 	return o, true
 }

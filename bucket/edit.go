@@ -20,10 +20,8 @@ func (b *entry) isTombstone() bool { return (b.hasLedger() || b.released() != ni
 // counts the same. Changed says that replicas need the whole bucket again, even if its rule is the same.
 func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
 	b := &s.entries[i]
-	if from := b.rule.Value().Limit; t.Limit.sameUnits(from) {
-		from.kind().retime(s.leasesOf(b), from, t.Limit)
-	} else {
-		delete(s.held, b.id())
+	if s.leasesOf(b) != nil {
+		s.keep(b.id(), s.leasesUnder(i, t, now))
 	}
 	end := b.kind().exportTime(b.level)
 	b.adopt(t, now)
@@ -68,11 +66,8 @@ type conversion struct {
 // used stays used, unless it is outlived or the new limit counts something else. It changes nothing in the bucket.
 func (b *entry) convert(t *Take, now moment) (c conversion) {
 	from, l, written := b.rule.Value().Limit, t.Limit, b.written()
-	edit := now
+	edit := t.editedAt(now, written)
 	c.limit = l
-	if t.dated(now) {
-		edit.mono -= max(0, now.clock.now()-max(t.Since+sinceRounding, written))
-	}
 	if t.Planned && edit.mono < b.level.at {
 		edit = now // the bucket has seen that edit, so this is a change of plan
 	}
@@ -119,6 +114,14 @@ func (t *Take) dated(now moment) bool {
 	return t.Since != 0 && t.Since <= now.clock.now()+sinceRounding
 }
 
+// editedAt returns the moment of the edit, or that of a bucket's last write if it is later, or now if it is not known.
+func (t *Take) editedAt(now moment, written int64) moment {
+	if t.dated(now) {
+		now.mono -= max(0, now.clock.now()-max(t.Since+sinceRounding, written))
+	}
+	return now
+}
+
 // preview answers a peek with a newer limit and leaves the bucket at position i as it is, unless the kind declines.
 func (s *shard) preview(i int, t *Take, now moment, o *Outcome) (ok bool) {
 	if *o, ok = t.Limit.kind().preview(s, i, *t, now); ok {
@@ -127,13 +130,14 @@ func (s *shard) preview(i int, t *Take, now moment, o *Outcome) (ok bool) {
 	return ok
 }
 
-// leasesUnder returns a copy of the leases that the bucket at position i would have after adopting a limit.
-func (s *shard) leasesUnder(i int, l Limit, now moment) leases {
-	from := s.entries[i].rule.Value().Limit
+// leasesUnder returns a copy of the leases that the bucket at position i would have after adopting the limit of a take.
+func (s *shard) leasesUnder(i int, t *Take, now moment) leases {
+	b, l := &s.entries[i], t.Limit
+	from := b.rule.Value().Limit
 	if !l.sameUnits(from) {
 		return nil
 	}
-	held := slices.Clone(s.leasesOf(&s.entries[i]))
+	held := slices.Clone(s.leasesOf(b)).after(t.editedAt(now, b.written()).mono)
 	l.kind().retime(held, from, l)
 	return held.after(now.mono)
 }

@@ -158,7 +158,7 @@ func (s *Store) evict(r role, d demand) eviction {
 		return eviction{result: tooLate}
 	}
 	b := &sh.entries[i]
-	if b.level != v.level && b.rank(termsOf(b.rule.Value().Limit, now), now) > v.rank {
+	if (b.level != v.level || b.locked(now)) && b.rank(termsOf(b.rule.Value().Limit, now), now) > v.rank {
 		return eviction{result: tooLate} // it has been used since
 	}
 	switch e.bytes = sh.size(i); {

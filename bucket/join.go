@@ -76,6 +76,7 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	history, otherHistory := b.history(), other.history()
 	mine.held, mine.released = s.held[id], b.released()
 	theirs.held, theirs.released = held, other.released()
+	reserved := max(b.level.reserved(b.rule.Value().Limit), other.level.reserved(other.rule.Value().Limit))
 	if other.obeysNewer(b) {
 		b.rule, other.rule = other.rule, b.rule
 		b.level, mine, theirs, history, otherHistory = other.level, theirs, mine, otherHistory, history
@@ -94,6 +95,9 @@ func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact b
 	b.setLock(b.lock().join(other.lock()).current(now))
 	l.kind().merge(s, i, id, mine, written, now)
 	b.setLedger(mine)
+	if reserved > 0 && l != old && l.n > 0 && mine.reset == 0 { // a copy has missed an edit
+		b.level.units = min(b.level.units, l.behind(reserved))
+	}
 	if b.level = l.kind().absorb(*b, old, now); s.tracked != 0 && s.state(i, now) != before {
 		s.note(i, now.mono, true)
 	}

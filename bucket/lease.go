@@ -127,6 +127,11 @@ func leasesOf(ends map[LeaseID]int64) leases {
 func (s *shard) hold(i int, id bucketID, all leases) {
 	b := &s.entries[i]
 	b.level = all.level(b.rule.Value().Limit)
+	s.keep(id, all)
+}
+
+// keep stores the leases of a bucket, and leaves its level as it is.
+func (s *shard) keep(id bucketID, all leases) {
 	switch {
 	case len(all) == 0:
 		delete(s.held, id)

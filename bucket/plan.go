@@ -59,8 +59,9 @@ func (*rateKind) absorb(b entry, other Limit, now moment) level {
 }
 
 func (*rateKind) inherit(b entry, c conversion, t Take, now moment) conversion {
-	from, l := b.rule.Value().Limit, c.limit
-	c.after = c.after.behind(l, c.before.reserved(from))
+	from := b.rule.Value().Limit
+	c.keepReservations(from)
+	l := c.limit
 	if c.history = b.history(); !t.Planned || l == from {
 		return c
 	}

@@ -35,10 +35,21 @@ func (v level) reserved(l Limit) time.Duration {
 	return max(min(l.wait(-v.units), l.Options().MaxWait), 0)
 }
 
-// behind returns a level of the limit l whose next token comes after the reservations that were made under another limit.
-func (v level) behind(l Limit, reserved time.Duration) level {
-	if reserved > 0 {
-		v.units = min(v.units, -min(l.ahead(reserved), l.capacity()+l.reservable()))
+// behind returns the units of a bucket that is empty when reservations end that were made under another limit.
+func (l Limit) behind(reserved time.Duration) int64 {
+	return -min(l.ahead(reserved), l.capacity()+l.reservable())
+}
+
+// keepReservations converts a debt by its time, since the reservations in it have their start times whatever the new rate is.
+// For as long as they need it, the bucket also keeps a longer MaxWait.
+func (c *conversion) keepReservations(from Limit) {
+	reserved, o := c.before.reserved(from), c.limit.Options()
+	if reserved == 0 || c.limit.n == 0 || c.limit == from {
+		return
 	}
-	return v
+	if reserved > o.MaxWait {
+		o.MaxWait = from.Options().MaxWait
+		c.limit = c.limit.withOptions(o)
+	}
+	c.after.units = c.limit.behind(reserved)
 }

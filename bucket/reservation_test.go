@@ -78,7 +78,8 @@ func TestOperationsBehindReservations(t *testing.T) {
 		"a reset ends the queue":             {bucket.Take{Limit: l, Cost: bucket.Reset}, 0},
 		"a faster rate keeps the queue":      {bucket.Take{Limit: pacedRate(t, time.Millisecond, 1, time.Minute), Version: 1, Cost: 2}, 9001 * time.Millisecond},
 		"so does a faster plan":              {bucket.Take{Limit: pacedRate(t, time.Millisecond, 50, time.Minute), Planned: true, Cost: 1}, 9001 * time.Millisecond},
-		"a slower rate keeps the tokens":     {bucket.Take{Limit: pacedRate(t, 2*time.Second, 1, time.Minute), Version: 1, Cost: 2}, 20 * time.Second},
+		"so does a shorter max_wait":         {bucket.Take{Limit: pacedRate(t, time.Second, 1, time.Second), Version: 1, Cost: 1}, 10 * time.Second},
+		"so does a slower rate":              {bucket.Take{Limit: pacedRate(t, 2*time.Second, 1, time.Minute), Version: 1, Cost: 2}, 11 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := bucket.New(bucket.Config{})
@@ -94,6 +95,36 @@ func TestOperationsBehindReservations(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestChangesOfPlanDoNotInflateAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, slow, fast := bucket.New(bucket.Config{}), pacedRate(t, time.Second, 1, time.Minute), pacedRate(t, time.Millisecond, 1, time.Minute)
+		for range 2 {
+			s.Take(&bucket.Take{Limit: slow, Planned: true, Cost: 1, MaxWait: time.Minute})
+		}
+		s.Take(&bucket.Take{Limit: fast, Planned: true, Cost: 1})
+		if got := s.Take(&bucket.Take{Limit: slow, Planned: true, Cost: 1}); got.RetryAfter != 2*time.Second {
+			t.Errorf("%+v, want the next token in 2s", got.Decision)
+		}
+	})
+}
+
+func TestAMergeAfterAnEditKeepsTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newMovingOwner(t, 1), newMovingOwner(t, 2)
+		for range 10 {
+			a.Take(&bucket.Take{Name: "vendor", Key: "k", Limit: pacedRate(t, time.Second, 1, time.Minute), Cost: 1, MaxWait: time.Minute})
+		}
+		take := &bucket.Take{Name: "vendor", Key: "k", Limit: pacedRate(t, time.Millisecond, 1, time.Minute), Version: 1, Cost: 1}
+		b.Take(take)
+		for range 2 {
+			b.Join(0, exportAll(a.Store))
+			if got := b.Take(take); got.RetryAfter != 9001*time.Millisecond {
+				t.Errorf("%+v, want the next token after the last reservation", got.Decision)
+			}
+		}
+	})
 }
 
 // The queues of two sides of a network partition add up.

@@ -80,10 +80,13 @@ func (t *Take) owedSince(now moment) int64 { return now.clock.now() - int64(t.Ag
 // Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.
 func (t *Take) Asks() bool { return t.DryCost > 0 || t.Op().Consumes() }
 
+// Wanted returns the cost of the take, or that of its dry run.
+func (t *Take) Wanted() int64 { return t.Cost + t.DryCost }
+
 // waitsFor returns how many tokens the bucket needs for the next check like this one. After a charge that is one.
 func (t *Take) waitsFor() int64 {
 	if t.Charge {
 		return 1
 	}
-	return t.Cost + t.DryCost
+	return t.Wanted()
 }

@@ -21,6 +21,9 @@ const MaxHits = 1000
 // mostSteps is the number of hits beyond which a replica gets the whole bucket instead of a step for each.
 const mostSteps = 8
 
+// ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include.
+const ageSlack = 100 * time.Millisecond
+
 // NewWindow returns a limit of so many hits in any interval of a length.
 func NewWindow(hits int64, length time.Duration) (Limit, error) {
 	switch {
@@ -65,21 +68,24 @@ func (k *windowKind) apply(s *shard, i int, t Take, p prepared, now moment) (o O
 	case op == OpRefund:
 		changes = k.refund(s, i, id, &t, now)
 	case op == OpCharge: // as for a rate, the debt ends at one full window
-		allowed, changes = t.Cost <= free, k.add(s, i, id, min(t.Cost, free+l.burst), now)
+		if t.Age >= l.hold() {
+			t.Cost = 0
+		}
+		allowed, changes = t.Cost <= free, k.add(s, i, id, min(t.Cost, free+l.burst), max(t.Age, 0), now)
 		put = put || free == l.burst // even a charge of nothing has made a bucket
 	case allowed:
-		changes = k.add(s, i, id, t.Cost, now)
+		changes = k.add(s, i, id, t.Cost, 0, now)
 	}
 	s.noteLeases(i, put || len(changes) > mostSteps, now, changes...)
 	k.answer(l, s.held[id], t.waitsFor(), allowed, now, &o.Decision)
 	return o
 }
 
-// add adds hits to the bucket at position i, and returns them. The writer and its stamp make their ids unique.
-func (*windowKind) add(s *shard, i int, id bucketID, count int64, now moment) (added []lease) {
+// add adds hits of an age to the bucket at position i, and returns them. The writer and its stamp make their ids unique.
+func (*windowKind) add(s *shard, i int, id bucketID, count int64, age time.Duration, now moment) (added []lease) {
 	b, held := &s.entries[i], s.held[id]
 	for r := b.rule.Value(); count > 0; count-- {
-		hit := lease{until: now.mono + int64(r.hold()), writer: r.writer, stamp: b.stamp(0, now)}
+		hit := lease{until: now.mono + int64(r.hold()-age), writer: r.writer, stamp: b.stamp(0, now)}
 		binary.BigEndian.PutUint64(hit.id[:], uint64(hit.writer))
 		binary.BigEndian.PutUint64(hit.id[8:], uint64(hit.stamp))
 		held, added = held.insert(hit), append(added, hit)
@@ -90,8 +96,9 @@ func (*windowKind) add(s *shard, i int, id bucketID, count int64, now moment) (a
 
 // refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
 func (*windowKind) refund(s *shard, i int, id bucketID, t *Take, now moment) (ended []lease) {
+	latest := now.mono + int64(s.entries[i].rule.Value().hold()-t.Age+ageSlack)
 	for _, hit := range slices.Backward(slices.SortedFunc(slices.Values(s.held[id]), lease.compareStamps)) {
-		if (t.Age <= 0 || hit.stamp <= t.owedSince(now)) && int64(len(ended)) < -t.Cost {
+		if (t.Age <= 0 || hit.until <= latest) && int64(len(ended)) < -t.Cost {
 			ended = append(ended, lease{id: hit.id})
 		}
 	}
@@ -119,7 +126,7 @@ func (k *windowKind) answerFull(t Take, now moment) (o Outcome) {
 }
 
 func (k *windowKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	hits := s.leasesUnder(i, t.Limit, now)
+	hits := s.leasesUnder(i, &t, now)
 	k.answer(t.Limit, hits, t.DryCost, t.DryCost <= max(t.Limit.burst-int64(len(hits)), 0), now, &o.Decision)
 	return o, true
 }

@@ -166,3 +166,41 @@ func TestOwedRefundRemovesAnEarlierHit(t *testing.T) {
 		}
 	})
 }
+
+func TestOwedHitsAreDated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newMovingOwner(t, 1)
+		for _, c := range []struct {
+			cost, remaining int64
+			age, reset      time.Duration
+		}{
+			{3, 5, time.Hour, 0},
+			{2, 3, 20 * time.Minute, 40 * time.Minute},
+			{-1, 3, 30 * time.Minute, 40 * time.Minute},
+			{-2, 5, 20*time.Minute + time.Millisecond, 0}, // it has spent less time on the network than its charge
+		} {
+			got := o.Take(&bucket.Take{Name: "login", Key: "k", Limit: windowOf(t, 5, time.Hour), Cost: c.cost, Charge: true, Age: c.age})
+			if got.Remaining != c.remaining || got.ResetAfter != c.reset {
+				t.Errorf("%+v: %+v", c, got.Decision)
+			}
+		}
+	})
+}
+
+// Otherwise a read or a sweep before the edit would change what comes after it.
+func TestALongerWindowRevivesNoHits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newMovingOwner(t, 1)
+		o.Take(&bucket.Take{Name: "login", Key: "k", Limit: windowOf(t, 5, time.Minute), Cost: 3})
+		time.Sleep(50 * time.Second)
+		o.Take(&bucket.Take{Name: "login", Key: "k", Limit: windowOf(t, 5, time.Minute), Cost: 1})
+		time.Sleep(20 * time.Second)
+		take := bucket.Take{Name: "login", Key: "k", Limit: windowOf(t, 5, time.Hour), Version: 1, Since: time.Now().UnixNano()}
+		time.Sleep(5 * time.Minute)
+		for _, take.Cost = range []int64{0, 1} {
+			if got := o.Take(&take); got.Remaining != 4-take.Cost {
+				t.Errorf("cost %d: %+v, want only the hit that counted at the edit", take.Cost, got.Decision)
+			}
+		}
+	})
+}

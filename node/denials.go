@@ -37,6 +37,9 @@ type denial struct {
 	retry   time.Duration // when the bucket may allow this cost again
 }
 
+// anyBurst is the burst of a denial by a lock, which holds for every plan, cost and wait.
+const anyBurst = math.MaxInt64
+
 // denialTTL is how long a denial is remembered after the client was last denied.
 const denialTTL = time.Second
 
@@ -92,20 +95,22 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	op, e := t.Op(), s.find(hash)
-	if o.Allowed && e != nil && (op.Restores() || op.Consumes() && t.Cost >= e.cost && o.Wait == 0) {
+	if o.Allowed && e != nil && o.LockedFor == 0 && (op.Restores() || t.Asks() && t.Wanted() >= e.cost && o.Wait == 0) {
 		*e = denial{}
 	}
-	if o.Allowed || !op.Consumes() {
+	if o.Allowed || !t.Asks() {
 		return
 	}
-	next := denial{hash: hash, burst: t.Limit.Burst(), cost: t.Cost, retry: math.MaxInt64}
+	next := denial{hash: hash, burst: t.Limit.Burst(), cost: t.Wanted(), retry: math.MaxInt64}
 	if o.RetryAfter != bucket.Never {
 		next.retry = now + min(o.RetryAfter, math.MaxInt64-now)
 	}
-	switch op {
-	case bucket.OpCharge:
+	switch {
+	case o.LockedFor > 0:
+		next.burst, next.cost, next.retry = anyBurst, 0, now+o.LockedFor
+	case op == bucket.OpCharge:
 		next.cost = 0
-	case bucket.OpAcquire: // slots are released at any time, through any node
+	case t.Limit.Concurrent(): // slots are released at any time, through any node
 		next.retry = min(next.retry, now+denialTTL)
 	}
 	if !e.covers(t.Limit, next.cost-1, now) { // otherwise the denial of a smaller cost says more
@@ -124,7 +129,7 @@ func (d *denials) has(t *bucket.Take) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, now := s.find(hash), time.Since(d.start)
-	return t.Asks() && e.covers(t.Limit, t.Cost+t.DryCost, now) && e.retry-now > t.MaxWait
+	return t.Asks() && e.covers(t.Limit, t.Wanted(), now) && (e.burst == anyBurst || e.retry-now > t.MaxWait)
 }
 
 // from returns the smallest cost of a take that the bucket is known to deny, or 0.
@@ -144,7 +149,7 @@ func (d *denials) repeat(t *bucket.Take) {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Limit, t.Cost, now) {
+	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Limit, t.Wanted(), now) {
 		d.extend(e, now)
 	}
 }

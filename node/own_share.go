@@ -47,15 +47,8 @@ type owedID struct {
 	lease  bucket.LeaseID
 	period bucket.PeriodID
 	op     bucket.OpID
+	slot   int64        // see debt.slot
 	limit  bucket.Limit // of checks whose rate replaces that of the bucket, since it says how much time a token is worth
-}
-
-// A debt is the sum of some owed operations.
-type debt struct {
-	bucket.Take
-	operations uint64
-	since      time.Time // when the last of them was owed
-	expires    time.Time // if it is in doubt
 }
 
 func newOwnShare(maxKeys int, maxBytes int64, clock *bucket.Clock) *ownShare {
@@ -67,7 +60,7 @@ func newOwnShare(maxKeys int, maxBytes int64, clock *bucket.Clock) *ownShare {
 // case. A share can deny what the limit would allow, so it locks no key.
 func (l *ownShare) take(t *bucket.Take, among *peers) bucket.Decision {
 	share := *t
-	share.Limit, share.Version = t.Limit.WithoutLockout().Share(max(among.nodes, among.healthy)), among.version
+	share.Limit, share.Version = t.Limit.WithoutLockout().Share(among.sharing()), among.version
 	share.Since = 0 // it belongs to the other version
 	// No report reads these buckets. The day is valid already.
 	share.Limit, _ = share.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
@@ -77,6 +70,9 @@ func (l *ownShare) take(t *bucket.Take, among *peers) bucket.Decision {
 	}
 	return d
 }
+
+// sharing returns among how many nodes a limit is divided.
+func (p *peers) sharing() int { return max(p.nodes, p.healthy) }
 
 // takeAllFromOwnShare decides all takes of a batch from this node's share of their limits.
 func (n *Node) takeAllFromOwnShare(_ context.Context, b *batch) {
@@ -100,13 +96,14 @@ func (n *Node) oweAll(_ context.Context, b *batch) {
 func (l *ownShare) owe(t bucket.Take) {
 	if t.Op().MayOwe() {
 		t.Charge, t.MaxWait = !t.Limit.Concurrent(), 0
-		l.add(debt{Take: t, operations: 1, since: time.Now()})
+		now := time.Now()
+		l.add(debt{Take: t, operations: 1, since: now, drained: now})
 	}
 }
 
 // add adds a debt to what is owed to its bucket. If there is no room, the debt is dropped.
 func (l *ownShare) add(d debt) {
-	id := owedID{bucketID: bucketID{d.Name, d.Key}, lease: d.Lease, period: d.Period, op: d.ID}
+	id := owedID{bucketID: bucketID{d.Name, d.Key}, lease: d.Lease, period: d.Period, op: d.ID, slot: d.slot()}
 	if d.Replace && kindOf(d.Limit) == Rate {
 		id.limit = d.Limit
 	}
@@ -120,6 +117,9 @@ func (l *ownShare) add(d debt) {
 	if before, ok := l.owed[id]; ok && d.Limit.Concurrent() {
 		d.Cost = min(d.Cost, before.Cost) // a place that is to be given back is not renewed
 	} else if ok {
+		if before.Cost > 0 && before.drained.Before(d.drained) {
+			d.drained = before.drained
+		}
 		const most = bucket.MaxCost * bucket.MaxCost
 		d.Cost, d.operations = min(max(d.Cost+before.Cost, -most), most), d.operations+before.operations
 		if before.since.After(d.since) {

@@ -94,8 +94,10 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 	}
 	defer n.endSettling()
 	var refunds, others []debt
+	now, nodes := time.Now(), n.peers.Load().sharing()
 	for _, d := range n.ownShare.takeOwed() {
 		switch {
+		case d.drain(now, nodes):
 		case d.Repeat && (!n.mayRepeat() || time.Now().After(d.expires)):
 			n.ownShare.drop(d)
 		case d.Op() == bucket.OpRefund:

@@ -26,6 +26,9 @@ limits:
   - {name: login, window: 2/1m, lockout: 1h}
   - {name: login-local, window: 2/1m, lockout: 1h, on_failure: local}
   - {name: login-shadow, window: 2/1m, lockout: 1h, shadow: true}
+  - {name: paced, rate: 1/s, burst: 2, max_wait: 1h, lockout: 1m}
+  - {name: local-window, window: 5/1s, lockout: 1h, on_failure: local}
+  - {name: local-rate, rate: 5/s, lockout: 1h, on_failure: local}
 `
 
 // waiting runs a test on the virtual clock, with a node that shares the partitions with a working node b.
@@ -152,6 +155,63 @@ func TestDryRunsWithoutTheOwner(t *testing.T) {
 			t.Errorf("%d operations are owed for dry runs", owed)
 		}
 	})
+}
+
+// A client that asks first sends nothing but dry runs.
+func TestDeniedDryRunsAndLocksAreRemembered(t *testing.T) {
+	waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
+		hits, paced := Check{Limit: "hits", Key: keyOf(t, n, "hits", "b"), Cost: 3}, Check{Limit: "paced", Key: keyOf(t, n, "paced", "b"), Cost: 2}
+		n.waits(t, hits, 1)
+		hits.Cost, hits.DryCost = 0, 1
+		n.waits(t, hits, 1)
+		n.waits(t, paced, 2)
+		paced.Cost = -1 // a refund does not unlock
+		n.waits(t, paced, 1)
+		paced.Cost, paced.MaxWait = 1, time.Hour
+		p.set("b", failing(errors.New("broken")))
+		for range 5 {
+			for _, c := range []Check{hits, paced} {
+				if n.waits(t, c, 1)[0] != -1 {
+					t.Fatalf("%s has failed open", c.Limit)
+				}
+			}
+			time.Sleep(denialTTL / 2)
+		}
+	})
+}
+
+func TestAnOutageLocksNoClientThatKeepsToItsLimit(t *testing.T) {
+	for _, limit := range []string{"local-window", "local-rate"} {
+		waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
+			check, owner := Check{Limit: limit, Key: keyOf(t, n, limit, "b"), Cost: 1}, p.do["b"]
+			p.set("b", failing(errors.New("broken")))
+			for i := range 40 {
+				if i == 20 {
+					p.set("b", owner)
+					n.Settle(t.Context())
+				}
+				if a := n.one(t.Context(), check); !a.Allowed {
+					t.Fatalf("%s, check %d: %+v", limit, i, a)
+				}
+				time.Sleep(500 * time.Millisecond)
+			}
+		})
+	}
+}
+
+func TestRecentUsageOfAnOutageCounts(t *testing.T) {
+	for _, limit := range []string{"local-window", "local-rate"} {
+		waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
+			check, owner := Check{Limit: limit, Key: keyOf(t, n, limit, "b"), Cost: 1}, p.do["b"]
+			p.set("b", failing(errors.New("broken")))
+			n.waits(t, check, 3)
+			time.Sleep(breakAfter / 2)
+			p.set("b", owner)
+			if n.Settle(t.Context()); n.lefts(t, check.Key, limit)[0] != 2 {
+				t.Errorf("%s has %d left, want 2", limit, n.lefts(t, check.Key, limit)[0])
+			}
+		})
+	}
 }
 
 func TestAShareLocksNobody(t *testing.T) {

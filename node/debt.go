@@ -1,0 +1,48 @@
+package node
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// Usage that is owed during an outage would count as if all of it had happened at the recovery. A plain rate forgets that
+// within two bursts. But it would stall a queue of reservations, fill a window, and lock out clients that have kept to their
+// limit. So for these, a debt ages while it is owed.
+
+// A debt is the sum of some owed operations.
+type debt struct {
+	bucket.Take
+	operations uint64
+	since      time.Time // when the last of them was owed
+	expires    time.Time // if it is in doubt
+	drained    time.Time // up to which refill has been subtracted from Cost
+}
+
+// windowSlots is how many debts the hits of one window's length are summed into. Each is dated by its last hit.
+const windowSlots = 256
+
+// slot returns the part of time to which the debt of a window belongs, or 0.
+func (d *debt) slot() int64 {
+	if kindOf(d.Limit) != Window {
+		return 0
+	}
+	return d.since.UnixNano() / int64(d.Limit.FillTime()/windowSlots)
+}
+
+// drain subtracts the tokens that have come back by now, at the share of one of so many nodes. It reports whether that has
+// paid the debt. An operation in doubt stays as it was sent.
+func (d *debt) drain(now time.Time, nodes int) (paid bool) {
+	switch kind := kindOf(d.Limit); {
+	case d.Repeat || d.Cost <= 0:
+		return false
+	case kind == Window && now.Sub(d.since) >= d.Limit.FillTime():
+		d.Cost = 0
+	case kind == Rate && d.Limit.Options() != bucket.Options{} && d.Limit.Refills():
+		tokens, per := d.Limit.Share(nodes).Rate()
+		interval := float64(per) / float64(tokens)
+		back := int64(min(float64(now.Sub(d.drained))/interval, float64(d.Cost)))
+		d.Cost, d.drained = d.Cost-back, d.drained.Add(time.Duration(float64(back)*interval))
+	}
+	return d.Cost == 0
+}
