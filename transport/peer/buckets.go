@@ -61,13 +61,21 @@ func (n *bucketsWriter) position(r rule) uint32 {
 		tokens, per := r.limit.Rate()
 		n.wire.Rules = append(n.wire.Rules, &peerv1.Rule{
 			Limit: r.name, Tokens: uint64(tokens), Per: uint64(per), Burst: uint64(r.limit.Burst()), Version: r.version,
-			Kind: r.limit.Kind(), Writer: uint64(r.writer),
+			Kind: kindToWire(r.limit), Window: r.limit.IsWindow(), Writer: uint64(r.writer),
 			AnchorDay: uint32(r.limit.Billing().AnchorDay), KeepNs: int64(r.limit.Billing().Keep),
 			MaxWaitNs: int64(r.limit.Options().MaxWait), LockoutNs: int64(r.limit.Options().Lockout),
 			Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
 		})
 	}
 	return at
+}
+
+// kindToWire returns a kind that every release with kinds can read: see Rule.window in peer.proto.
+func kindToWire(l bucket.Limit) string {
+	if l.IsWindow() {
+		l, _ = bucket.NewConcurrent(l.Burst(), l.FillTime()) // its bounds include those of a window
+	}
+	return l.Kind()
 }
 
 // A bucketsReader reads the columns that a bucketsWriter has written.
@@ -118,6 +126,9 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 		return rule{}, fmt.Errorf("limit %q is out of range", r.GetLimit())
 	}
 	l, err := bucket.LimitOf(r.GetKind(), int64(r.GetTokens()), time.Duration(r.GetPer()), int64(r.GetBurst()))
+	if err == nil && r.GetWindow() {
+		l, err = bucket.NewWindow(l.Burst(), l.FillTime())
+	}
 	if err == nil {
 		l, err = l.WithBilling(bucket.Billing{AnchorDay: int(r.GetAnchorDay()), Keep: time.Duration(r.GetKeepNs())})
 	}

@@ -412,8 +412,11 @@ type Rule struct {
 	NamedPlan      []byte `protobuf:"bytes,11,opt,name=named_plan,json=namedPlan,proto3" json:"named_plan,omitempty"`
 	NamedAnchorDay uint32 `protobuf:"varint,12,opt,name=named_anchor_day,json=namedAnchorDay,proto3" json:"named_anchor_day,omitempty"`
 	// From version 5 on: see bucket.Options.
-	MaxWaitNs     int64 `protobuf:"varint,13,opt,name=max_wait_ns,json=maxWaitNs,proto3" json:"max_wait_ns,omitempty"`
-	LockoutNs     int64 `protobuf:"varint,14,opt,name=lockout_ns,json=lockoutNs,proto3" json:"lockout_ns,omitempty"`
+	MaxWaitNs int64 `protobuf:"varint,13,opt,name=max_wait_ns,json=maxWaitNs,proto3" json:"max_wait_ns,omitempty"`
+	LockoutNs int64 `protobuf:"varint,14,opt,name=lockout_ns,json=lockoutNs,proto3" json:"lockout_ns,omitempty"`
+	// From version 5 on: the limit is a sliding window, and kind has its length as a hold. Older nodes refuse a whole
+	// message for one unknown kind, and buckets outlive their limit, so they get such a bucket as a concurrency limit.
+	Window        bool `protobuf:"varint,15,opt,name=window,proto3" json:"window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -544,6 +547,13 @@ func (x *Rule) GetLockoutNs() int64 {
 		return x.LockoutNs
 	}
 	return 0
+}
+
+func (x *Rule) GetWindow() bool {
+	if x != nil {
+		return x.Window
+	}
+	return false
 }
 
 // Detail is what only the buckets of quotas and concurrent limits have, and those with a ledger.
@@ -2288,7 +2298,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x14\n" +
-	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xfc\x02\n" +
+	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\x94\x03\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\x04R\x06tokens\x12\x10\n" +
@@ -2307,7 +2317,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x10named_anchor_day\x18\f \x01(\rR\x0enamedAnchorDay\x12\x1e\n" +
 	"\vmax_wait_ns\x18\r \x01(\x03R\tmaxWaitNs\x12\x1d\n" +
 	"\n" +
-	"lockout_ns\x18\x0e \x01(\x03R\tlockoutNs\"\xb7\x02\n" +
+	"lockout_ns\x18\x0e \x01(\x03R\tlockoutNs\x12\x16\n" +
+	"\x06window\x18\x0f \x01(\bR\x06window\"\xb7\x02\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +

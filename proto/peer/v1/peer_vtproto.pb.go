@@ -345,6 +345,16 @@ func (m *Rule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Window {
+		i--
+		if m.Window {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
 	if m.LockoutNs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LockoutNs))
 		i--
@@ -2816,6 +2826,9 @@ func (m *Rule) SizeVT() (n int) {
 	if m.LockoutNs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LockoutNs))
 	}
+	if m.Window {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4755,6 +4768,26 @@ func (m *Rule) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Window", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Window = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
