@@ -44,6 +44,8 @@ func (c *Client) guard(ctx context.Context, check Check, set func(name, value st
 		}
 		if err = sleep(ctx, a.Wait); err != nil {
 			c.keep(&a)()
+		} else if a.ResetAfter > 0 {
+			a.ResetAfter = max(a.ResetAfter-a.Wait, 0) // the headers count from the end of the sleep, as those of a node
 		}
 	}
 	if refused = c.refusalOf(ctx, &a, err, set); refused != nil {

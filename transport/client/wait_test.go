@@ -287,8 +287,9 @@ func TestMiddlewareSleepsForAReservation(t *testing.T) {
 			{client.Check{Limit: "slow", MaxWait: time.Second}, 200, time.Second},
 		} {
 			begin, took := time.Now(), time.Duration(0)
-			if w := guarded(c, step.check, func() { took = time.Since(begin) }); w.Code != step.status || took != step.took {
-				t.Errorf("step %d: status %d, and the handler ran after %v", i, w.Code, took)
+			w := guarded(c, step.check, func() { took = time.Since(begin) })
+			if w.Code != step.status || took != step.took || w.Header().Get("X-RateLimit-Reset") != "2" {
+				t.Errorf("step %d: status %d with %v, and the handler ran after %v", i, w.Code, w.Header(), took)
 			}
 		}
 	})
