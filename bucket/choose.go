@@ -93,6 +93,7 @@ func (c chooser) charge(p payers) bool {
 
 // takeSurplus brings a flooded store back to its bound. Transfers drop the marks of buckets, so each restart would
 // otherwise add what the flood has made meanwhile. Only a store at twice its bound loses buckets that are more than barely used.
+// One failover can double a store, so locks go only at three times the bound.
 func (c chooser) takeSurplus(g *growth) bool {
 	s, all := c.store, c.sample
 	if len(g.top) == 0 {
@@ -106,10 +107,11 @@ func (c chooser) takeSurplus(g *growth) bool {
 		return false // a few new keys during a failover are no flood
 	}
 	doubled := s.keys.Load() > 2*s.maxKeys || s.budget.reached(200)
+	tripled := s.keys.Load() > 3*s.maxKeys || s.budget.reached(300)
 	// The newest keys keep a tenth of the bound. With more, a merge that brings evicted buckets back would add to them.
 	newest := int64(count(all, func(b *sampled) bool { return g.leads(b) && b.marks&late != 0 })) * s.keys.Load() / int64(max(len(all), 1))
 	surplus := func(b *sampled) bool {
-		return g.leads(b) && (b.marks&late != 0) == (newest > tenth) && (doubled || b.barelyUsed())
+		return g.leads(b) && (b.marks&late != 0) == (newest > tenth) && (tripled || doubled && b.rank != rankLocked || b.barelyUsed())
 	}
 	c.surplus = count(all, surplus) >= 2 && c.fill(all, max(c.most/2, 2), surplus)
 	return c.surplus

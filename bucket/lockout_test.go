@@ -125,6 +125,30 @@ func TestAFloodSparesLockedKeys(t *testing.T) {
 	}
 }
 
+// After a failover the store has more than twice its bound, and the flood has to shrink it.
+func TestAFloodAfterAFailoverSparesLockedKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := withOptions(t, windowOf(t, 3, time.Hour), bucket.Options{Lockout: time.Hour})
+		failed, s := bucket.New(bucket.Config{}), bucket.New(bucket.Config{MaxKeys: 500, Elastic: true})
+		for i := range 1100 {
+			if key := strconv.Itoa(i); i < 50 {
+				lockOut(failed, key, l)
+			} else {
+				failed.Take(&bucket.Take{Name: "other", Key: key, Limit: l, Cost: 3})
+			}
+		}
+		s.Join(0, exportAll(failed))
+		for i := range 3000 {
+			s.Take(&bucket.Take{Name: "login", Key: "flood " + strconv.Itoa(i), Limit: l, Cost: 1})
+		}
+		for i := range 50 {
+			if s.Take(&bucket.Take{Name: "login", Key: strconv.Itoa(i), Limit: l}).LockedFor == 0 {
+				t.Fatalf("key %d has lost its lock", i)
+			}
+		}
+	})
+}
+
 func TestALockOutlastsTheIdleTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fixed, _ := bucket.NewLimit(0, 0, 1)

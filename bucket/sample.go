@@ -24,6 +24,8 @@ const (
 	rankLateSpent        = rankUsed + 2*grades      // exhausted, or with a lease
 	rankSpent            = rankLateSpent + 2*grades // the same, and not late
 	ranks                = rankSpent + 2*grades
+	rankLateLocked       = rankSpent - 1
+	rankLocked           = ranks - 1
 	grades               = 256
 	gradesPerOctave      = 8
 )
@@ -60,9 +62,9 @@ func (b *entry) rank(t *terms, now moment) rank {
 	}
 	switch locked := b.locked(now); {
 	case locked && b.dirty&late != 0:
-		return rankLateSpent + 2*(grades-1)
+		return rankLateLocked
 	case locked:
-		return rankSpent + 2*(grades-1)
+		return rankLocked
 	case used > 0:
 	case b.remembers(now):
 		return rankTombstone
