@@ -63,11 +63,12 @@ func noteDoubts(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 
 // forOwner returns what to send to the present owner in place of a take that is undecided. If the take is in doubt at
 // another node, that is a peek, from which standIn answers. A plain take of a rate is repeated instead: the old owner
-// has nearly always died without passing it on, and refill makes up for the other cases.
+// has nearly always died without passing it on, and refill makes up for the other cases. It would not make up for a
+// lock, which the repeat could begin.
 func forOwner(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
-	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate:
+	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate && (t.Limit.Options().Lockout == 0 || t.MaxWait > 0):
 		t.ID, t.Repeat = bucket.OpID{}, false
 	default:
 		return peekOf(*t)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
 )
 
@@ -212,6 +213,22 @@ func TestRecentUsageOfAnOutageCounts(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The owner dies after it has applied a take of the last tokens, and has replicated it.
+func TestAFailoverLocksNobody(t *testing.T) {
+	waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
+		key := keyOf(t, n, "paced", "b")
+		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			n.config.Store.Take(ctx, takes, outs)
+			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
+			setErr(outs, ErrLost)
+		})
+		n.one(t.Context(), Check{Limit: "paced", Key: key, Cost: 2})
+		if a := n.one(t.Context(), Check{Limit: "paced", Key: key}); a.LockedFor > 0 || a.Remaining != 0 {
+			t.Errorf("%+v, want an empty bucket without a lock", a.Decision)
+		}
+	})
 }
 
 func TestAShareLocksNobody(t *testing.T) {
