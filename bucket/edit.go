@@ -14,7 +14,10 @@ func (b *entry) follows(t *Take, l Limit) bool {
 }
 
 // isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
-func (b *entry) isTombstone() bool { return (b.hasLedger() || b.released() != nil) && b.deficit() == 0 }
+func (b *entry) isTombstone() bool {
+	lock := b.lock()
+	return (b.hasLedger() || b.released() != nil) && b.deficit() == 0 && (lock == Lock{} || lock.Lifted)
+}
 
 // adopt gives the bucket at position i the limit of a take, and refreshes it. It keeps its leases if the new limit
 // counts the same. Changed says that replicas need the whole bucket again, even if its rule is the same.

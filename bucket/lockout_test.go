@@ -98,6 +98,21 @@ func TestEditsOfALockout(t *testing.T) {
 	}
 }
 
+func TestAnOlderLimitUnlocksNobody(t *testing.T) {
+	for _, l := range lockables(t) {
+		synctest.Test(t, func(t *testing.T) {
+			o := newMovingOwner(t, 1)
+			take := bucket.Take{Name: "login", Key: "k", Limit: withOptions(t, l, bucket.Options{Lockout: time.Hour}), Version: 2}
+			for _, take.Cost = range []int64{3, 3, -3} {
+				o.Take(&take)
+			}
+			if got := o.Take(&bucket.Take{Name: "login", Key: "k", Limit: l, Version: 1, Cost: 1}); got.Allowed {
+				t.Errorf("%q: %+v, want the lock of the newer limit", l.Kind(), got.Decision)
+			}
+		})
+	}
+}
+
 // The bucket of a locked key refills, and then looks like the cheapest one to evict. The flood exhausts its keys, and may have
 // filled the store before the key is locked.
 func TestAFloodSparesLockedKeys(t *testing.T) {

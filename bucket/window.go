@@ -97,7 +97,7 @@ func (*windowKind) add(s *shard, i int, id bucketID, count int64, age time.Durat
 // refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
 func (*windowKind) refund(s *shard, i int, id bucketID, t *Take, now moment) (ended []lease) {
 	latest := now.mono + int64(s.entries[i].rule.Value().hold()-t.Age+ageSlack)
-	for _, hit := range slices.Backward(slices.SortedFunc(slices.Values(s.held[id]), lease.compareStamps)) {
+	for _, hit := range slices.Backward(s.held[id]) {
 		if (t.Age <= 0 || hit.until <= latest) && int64(len(ended)) < -t.Cost {
 			ended = append(ended, lease{id: hit.id})
 		}

@@ -97,3 +97,14 @@ func TestClonesOfATableStayApart(t *testing.T) {
 		}
 	}
 }
+
+func TestAWindowKeepsTheTimeOfItsLastLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRegistry(RegistryConfig{})
+		first := mustPut(t, r, "window: 5/1h").Since
+		time.Sleep(time.Minute)
+		if number, length := mustPut(t, r, "window: 6/1h").Since, mustPut(t, r, "window: 6/2h").Since; number != first || length <= first {
+			t.Errorf("since %d, then %d after another number and %d after another length", first, number, length)
+		}
+	})
+}

@@ -60,10 +60,10 @@ type Rule struct {
 	options *options // nil if the rule has no Extras
 }
 
-// keepSince carries the time of the last edit over if a quota keeps its period. Otherwise each edit would bring back
-// what idle keys had used under an earlier period.
+// keepSince carries the time of the last edit over if a quota keeps its period or a window its length. Otherwise each
+// edit would bring back what idle keys had used under an earlier period, or drop hits by an earlier length.
 func (r *Rule) keepSince(before *Rule) {
-	if before != nil && r.Limit.IsQuota() && before.Limit.Kind() == r.Limit.Kind() {
+	if before != nil && (r.Limit.IsQuota() || r.Limit.IsWindow()) && before.Limit.Kind() == r.Limit.Kind() {
 		r.Since = before.Since
 	}
 }
