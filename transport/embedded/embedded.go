@@ -234,6 +234,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	if n.config.Backend == BackendRedis {
 		n.background.Go(func() { n.followBilling(untilLeave) })
+		n.background.Go(func() { n.followWindows(untilLeave) })
 	}
 	if n.config.Data != nil {
 		n.background.Go(func() { n.keepWriting(untilLeave) })

@@ -38,14 +38,21 @@ func (n *Node) followBilling(ctx context.Context) {
 
 // prolong reports whether all buckets of a limit have its billing now.
 func (n *Node) prolong(ctx context.Context, set *limits.Set, name string, billing bucket.Billing) bool {
-	keys, err := n.redis.Prolong(ctx, name, billing, func(t *bucket.Take) {
-		r, _ := set.Resolve(name, t.Key).Choose("", 0)
-		t.Limit, t.Version, t.Since, t.Planned = r.Limit, r.Version, r.Since, r.Planned
-	})
+	keys, err := n.redis.Prolong(ctx, name, billing, currentRule(set))
 	if err != nil && ctx.Err() == nil {
 		n.log.Warn("idle keys in Redis may not have the keep_usage and anchor_day of their limit yet; retrying in a minute", "error", err)
 	} else if keys > 0 {
 		n.log.Info("applied keep_usage and anchor_day to idle keys in Redis", "limit", name, "keys", keys)
 	}
 	return err == nil
+}
+
+// currentRule returns a function that sets the limit of a take's key.
+func currentRule(set *limits.Set) func(*bucket.Take) {
+	return func(t *bucket.Take) {
+		if rule := set.Resolve(t.Name, t.Key); rule != nil {
+			r, _ := rule.Choose("", 0)
+			t.Limit, t.Version, t.Since, t.Planned = r.Limit, r.Version, r.Since, r.Planned
+		}
+	}
 }
