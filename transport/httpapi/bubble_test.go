@@ -66,10 +66,15 @@ type loopbackConn struct {
 func (c loopbackConn) RemoteAddr() net.Addr { return c.addr }
 func (c loopbackConn) LocalAddr() net.Addr  { return c.addr }
 
-// send sends a request on a new connection, and returns when it is decided.
-func (b *bubble) send(raw string) *client {
+func (b *bubble) dial() net.Conn {
 	near, far := net.Pipe()
 	b.dialed <- loopbackConn{far, b.Addr()}
+	return near
+}
+
+// send sends a request on a new connection, and returns when it is decided.
+func (b *bubble) send(raw string) *client {
+	near := b.dial()
 	c := &client{b.t, near, bufio.NewReader(near)}
 	c.send(raw)
 	synctest.Wait()

@@ -1,7 +1,9 @@
 package httpapi
 
 import (
+	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/tokenring/tokenring/test/certs"
 )
 
 const (
@@ -82,6 +86,33 @@ func TestConnectionOutlivesSleep(t *testing.T) {
 		b.expect(c, 200, 90*time.Second)
 		if res := b.expect(c, 200, 90*time.Second); !strings.Contains(res.body, "ok") {
 			t.Errorf("%q, expected the response to the pipelined request", res.body)
+		}
+	})
+}
+
+// A sleep ends by interrupting a read, which must leave a TLS connection usable.
+func TestSleepOverTLS(t *testing.T) {
+	certFile, keyFile, _ := certs.New(t).Issue(t, t.TempDir(), "node")
+	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// A pipe has no buffer for session tickets.
+	settings := &tls.Config{Certificates: []tls.Certificate{cert}, SessionTicketsDisabled: true}
+	inBubble(t, pacedLimits, Config{TLS: settings}, func(t *testing.T, b *bubble) {
+		pipe := b.dial()
+		secured := tls.Client(pipe, &tls.Config{InsecureSkipVerify: true}) // the bubble's clock is before the certificate's start
+		c := &client{t, secured, bufio.NewReader(secured)}
+		for i := range 3 {
+			c.send(get("/v1/authorize/slow" + patient))
+			b.expect(c, 200, time.Duration(i)*30*time.Second)
+		}
+		c.send(get("/v1/authorize/slow" + patient))
+		synctest.Wait()
+		before := b.asleep()
+		pipe.Close()
+		if synctest.Wait(); before != 1 || b.asleep() != 0 {
+			t.Errorf("%v sleepers before the disconnect and %v after it, expected 1 and 0", before, b.asleep())
 		}
 	})
 }
