@@ -83,10 +83,7 @@ func testFields(t *testing.T, anonymous bool, nodes []*harness.Node) {
 	operator, cells := connect(t, withKey, nodes[0]), 0
 	for _, who := range []caller{untrusted, trusted, withKey, withCheck, unidentified, proxied, impostor} {
 		sessions, before := connectAll(t, who, nodes), effect{}
-		for _, front := range frontEnds {
-			if front.pkg == "envoy" || front.name == "CL.THROTTLE" || front.pkg == "resp" && who.forwardedFor != "" {
-				continue
-			}
+		for _, front := range namedFrontEnds(who) {
 			c := cell{front: front, caller: who, anonymous: anonymous}
 			for _, row := range fieldRows {
 				if front.pkg == "resp" && (row.header != nil || row.call.Limits != nil) {

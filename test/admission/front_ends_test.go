@@ -30,14 +30,18 @@ type result struct {
 	// Only of named limits.
 	burst int64
 	reset int64 // seconds
+
+	// Not of gateways.
+	waitMS int64
+	locked bool
 }
 
 func resultOfJSON(a harness.Answer) result {
-	return result{a.Allowed, a.Lease, a.Burst, a.ResetAfterMS / 1000}
+	return result{a.Allowed, a.Lease, a.Burst, a.ResetAfterMS / 1000, a.WaitMS, a.Locked}
 }
 
 func resultOfProto(m *tokenringv1.CheckResponse) result {
-	return result{m.GetAllowed(), m.GetLease(), m.GetBurst(), m.GetResetAfterMs() / 1000}
+	return result{m.GetAllowed(), m.GetLease(), m.GetBurst(), m.GetResetAfterMs() / 1000, m.GetWaitMs(), m.GetLocked()}
 }
 
 // A frontEnd is one way to reach a bucket.
@@ -96,11 +100,12 @@ func inspectKey(s *session, method, limit, key string) int64 {
 	return a.Remaining
 }
 
-func overHTTP(s *session, c call) result {
-	var a harness.Answer
+func overHTTP(s *session, c call) result { return resultOfJSON(s.check(c)) }
+
+func (s *session) check(c call) (a harness.Answer) {
 	body, _ := json.Marshal(c) // cannot fail for this type
 	s.request("POST", "/v1/check", body, &a)
-	return resultOfJSON(a)
+	return a
 }
 
 func inHTTPBatch(s *session, c call) result {
@@ -119,14 +124,32 @@ func asGateway(s *session, c call) result {
 	if c.Costs != nil {
 		query.Set("costs", strings.ReplaceAll(strings.Trim(fmt.Sprint(c.Costs), "[]"), " ", ","))
 	}
+	if c.MaxWaitMS != 0 {
+		query.Set("max_wait_ms", fmt.Sprint(c.MaxWaitMS))
+	}
+	if c.DryRun {
+		query.Set("dry_run", "true")
+	}
+	if c.Window != "" {
+		query.Set("window", c.Window)
+	}
 	var body []byte
-	if c.Plan != "" || c.AnchorDay != 0 || c.Costs != nil {
+	if c.Plan != "" || c.AnchorDay != 0 || c.Costs != nil || c.DryRun || c.Window != "" {
 		body, _ = json.Marshal(c) // cannot fail for this type
 	}
-	allowed, header := s.request("POST", "/v1/authorize/"+c.Limit+strings.Join(c.Limits, ",")+"?"+query.Encode(), body, nil)
+	return s.authorize(c, "?"+query.Encode(), body)
+}
+
+// asConfiguredGateway sends the mode of a call as parameters of the path, which a gateway's client cannot set.
+func asConfiguredGateway(s *session, c call) result {
+	return s.authorize(c, fmt.Sprintf(";dry_run=%t;max_wait_ms=%d", c.DryRun, c.MaxWaitMS), nil)
+}
+
+func (s *session) authorize(c call, parameters string, body []byte) result {
+	allowed, header := s.request("POST", "/v1/authorize/"+c.Limit+strings.Join(c.Limits, ",")+parameters, body, nil)
 	burst, _ := strconv.ParseInt(header.Get("X-RateLimit-Limit"), 10, 64) // 0 if it is refused
 	reset, _ := strconv.ParseInt(header.Get("X-RateLimit-Reset"), 10, 64)
-	return result{allowed, header.Get("X-RateLimit-Lease"), burst, reset}
+	return result{allowed: allowed, lease: header.Get("X-RateLimit-Lease"), burst: burst, reset: reset}
 }
 
 func leaseOverHTTP(s *session, op bucket.Op, lease string) bool {
@@ -135,7 +158,10 @@ func leaseOverHTTP(s *session, op bucket.Op, lease string) bool {
 }
 
 func batchOf(c call) *tokenringv1.CheckBatchRequest {
-	m := &tokenringv1.CheckRequest{Limit: c.Limit, Limits: c.Limits, Keys: c.Keys, Cost: c.Cost, Costs: c.Costs, Charge: c.Charge, Plan: c.Plan}
+	m := &tokenringv1.CheckRequest{
+		Limit: c.Limit, Limits: c.Limits, Keys: c.Keys, Cost: c.Cost, Costs: c.Costs, Charge: c.Charge, Plan: c.Plan,
+		Window: c.Window, MaxWaitMs: c.MaxWaitMS, DryRun: c.DryRun,
+	}
 	if c.AnchorDay != 0 {
 		m.AnchorDay = new(int64(c.AnchorDay))
 	}
@@ -168,8 +194,12 @@ func inGRPCBatch(s *session, c call) result {
 func inGRPCStream(s *session, c call) result {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+	batch := batchOf(c)
+	if m := batch.Checks[0]; m.DryRun && m.Cost != nil { // the form that is safe with older nodes
+		m.Cost, m.DryRunCost = cost(0), *m.Cost
+	}
 	stream, err := s.service().CheckStream(ctx)
-	if err != nil || stream.Send(batchOf(c)) != nil {
+	if err != nil || stream.Send(batch) != nil {
 		return result{}
 	}
 	return firstOf(stream.Recv())
@@ -190,9 +220,13 @@ func overRESP(s *session, c call) (r result) {
 	if c.AnchorDay != 0 {
 		options += fmt.Sprint(" ANCHOR_DAY ", c.AnchorDay)
 	}
-	reply := s.command("TOKENRING.CHECK %s %s %d%s", c.Limit, cmp.Or(c.Key, s.addr), *c.Cost, options)
-	_, err := fmt.Sscanf(reply, "[0 %d %d %d %d]", &r.burst, new(int64), new(int64), &r.reset)
-	r.allowed = err == nil
+	if c.DryRun {
+		options += " DRY_RUN"
+	}
+	reply := s.command("TOKENRING.CHECK %s %s %d%s MAX_WAIT_MS %d WITHLOCKED", c.Limit, cmp.Or(c.Key, s.addr), *c.Cost, options, c.MaxWaitMS)
+	var denied bool
+	_, err := fmt.Sscanf(reply, "[%t %d %d %d %d %d %t]", &denied, &r.burst, new(int64), new(int64), &r.reset, &r.waitMS, &r.locked)
+	r.allowed = err == nil && !denied
 	return r
 }
 

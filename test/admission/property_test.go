@@ -86,6 +86,7 @@ func (q *sequence) step(s *session) {
 	} else {
 		c.Limit, c.Charge = limits[0], q.IntN(5) == 0
 	}
+	c.DryRun = q.IntN(5) == 0
 	costs := []int64{*c.Cost, *c.Cost}
 	if front.name == "gateway" {
 		costs = []int64{1, 1}
@@ -94,7 +95,7 @@ func (q *sequence) step(s *session) {
 		c.Cost, c.Costs = nil, costs
 	}
 	r := front.check(s, c)
-	if r.allowed {
+	if r.allowed && (!c.DryRun || front.name == "gateway") {
 		for i, limit := range limits {
 			q.got[limit] += max(costs[i], 0)
 		}
@@ -116,7 +117,8 @@ func (q *sequence) leaseText() string {
 		var buckets []string
 		for range 1 + q.IntN(3) {
 			buckets = append(buckets,
-				pick(q, "rate", "quota", "slots", "", "envoy year", "redis db 0", "inline 20 ", "inline 20 hold 1h0m0s", "inline 20 quota 1h0m0s"),
+				pick(q, "rate", "quota", "slots", "window", "", "envoy year", "redis db 0",
+					"inline 20 ", "inline 20 hold 1h0m0s", "inline 20 quota 1h0m0s", "inline 20 window 24h0m0s"),
 				pick(q, q.addr, q.addr, victim, "shop user="+victim, "", "\xff\x00", strings.Repeat("k", 1025)))
 		}
 		text = harness.ForgedLease(id, buckets...)

@@ -29,8 +29,8 @@ var operations = map[bucket.Op]operation{
 	bucket.OpTake:    {cost: 1, kinds: kinds, needs: bucket.AnyClient, left: 17},
 	bucket.OpAcquire: {cost: 1, kinds: kinds, needs: bucket.AnyClient, left: 17},
 	bucket.OpPeek:    {kinds: kinds, needs: bucket.AnyClient, left: 18},
-	bucket.OpCharge:  {cost: 3, charge: true, kinds: []string{"rate", "quota"}, needs: bucket.AnyClient, left: 15},
-	bucket.OpRefund:  {cost: -1, kinds: []string{"rate", "quota"}, needs: bucket.TrustedCaller, left: 19},
+	bucket.OpCharge:  {cost: 3, charge: true, kinds: []string{"rate", "quota", "window"}, needs: bucket.AnyClient, left: 15},
+	bucket.OpRefund:  {cost: -1, kinds: []string{"rate", "quota", "window"}, needs: bucket.TrustedCaller, left: 19},
 	bucket.OpReset:   {cost: bucket.Reset, kinds: kinds, needs: bucket.TrustedCaller, left: 20},
 	bucket.OpRenew:   {kinds: []string{"slots"}, needs: bucket.LeaseHolder, left: 18},
 	bucket.OpRelease: {kinds: []string{"slots"}, needs: bucket.LeaseHolder, left: 19},
@@ -116,6 +116,8 @@ func TestOperations(t *testing.T) {
 			}
 			t.Logf("%d combinations", cells)
 			t.Run("fields", func(t *testing.T) { testFields(t, anonymous, nodes) })
+			t.Run("modes", func(t *testing.T) { testModes(t, anonymous, nodes) })
+			t.Run("escapes", func(t *testing.T) { testEscapes(t, nodes) })
 		})
 	}
 }
