@@ -127,6 +127,8 @@ func (ff *fieldFlags) validate() error {
 			return fmt.Errorf("--%s is empty: %s", f.Flag(), f.Allowed)
 		case f.Name == "concurrent" && **v.Number < 1:
 			return errors.New("--concurrent: want at least 1; to deny everything, use --burst 0")
+		case (f.Name == "max_wait" || f.Name == "lockout") && (**v.Text == "0" || **v.Text == "0s"):
+			return fmt.Errorf("--%[1]s %[2]s would have no effect: %[3]s, or remove it with --unset %[1]s", f.Flag(), **v.Text, f.Allowed)
 		case !ff.selectsKind(f):
 		case ff.assignsPlan():
 			return fmt.Errorf("--plan and --%s are mutually exclusive with --key: an override has a plan or its own parameters", f.Flag())

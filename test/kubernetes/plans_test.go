@@ -35,3 +35,16 @@ func TestPlansInValues(t *testing.T) {
 		needRefusal(t, "limits: [{name: api, quota: 5/month, "+fields+"}]", want)
 	}
 }
+
+// Windows, max_wait and lockout reach the pods in a form that they accept, and Helm refuses mistakes in them.
+func TestWindowsAndOptionsInValues(t *testing.T) {
+	file := decode(t, rendered(t, parse(t, `limits:
+- {name: login, window: 5/15m, lockout: 30m, plans: {pro: {window: 9/15m}}, overrides: [{key: a, window: 5 per hour}]}
+- {name: vendor, rate: 50/s, max_wait: 5s}
+`))).limits.Data["limits.yaml"]
+	if out, err := validateRules(t, harness.Binary(t), file); err != nil || out != "valid: 2 limits, 1 override\n" {
+		t.Errorf("tokenring validate: %v, %s for\n%s", err, out, file)
+	}
+	needRefusal(t, "limits: [{name: api, window: 15m}]", "/limits/0/window")
+	needRefusal(t, "limits: [{name: api, rate: 1/s, max_wait: 5}]", "/limits/0/max_wait")
+}
