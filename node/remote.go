@@ -55,7 +55,7 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	}
 	switch {
 	case r == nil || r.Limit.Burst() == 0 || r.Version < t.Version:
-	case r.Unlimited && t.Op() == bucket.OpTake: // its quota only counts, and must not deny
+	case r.Unlimited && t.Asks() && (t.Op() == bucket.OpTake || t.Limit != r.Limit): // its quota only counts, and must not deny
 	case r.Version == t.Version && (r.Key(t.Key) != t.Key || !r.Secret && bucket.IsDigest(t.Key)):
 		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
 	default:

@@ -308,3 +308,18 @@ func TestARaceHoldsNoTokenOfALockout(t *testing.T) {
 		}
 	})
 }
+
+// The sender has not got the override yet, and has named a plan that is larger than the quota that counts for unlimited keys.
+func TestAnUnlimitedOverrideDeniesNothingOfAPlan(t *testing.T) {
+	n := setLimits(t, cluster(t, Config{Peers: newPeers()}), `
+limits:
+  - {name: api, quota: 1/day, plans: {pro: {quota: 100/day}}, overrides: [{key: k, unlimited: true}]}`)
+	pro, _ := n.limits.Load().Resolve("api", "other").Choose("pro", 0)
+	for _, take := range []bucket.Take{{Cost: 5}, {Cost: 5, Charge: true}, {DryCost: 5}} {
+		take.Name, take.Key, take.Limit, take.Planned, take.Plan = "api", "k", pro.Limit, true, "pro"
+		outs := make([]bucket.Outcome, 1)
+		if n.Take(t.Context(), []bucket.Take{take}, outs); !outs[0].Allowed {
+			t.Errorf("%v: %+v", take.Op(), outs[0])
+		}
+	}
+}
