@@ -67,7 +67,7 @@ func startPacedLoad(t *testing.T, clients int, pace time.Duration, nodes []*harn
 	return l
 }
 
-func (l *load) one(client, i int, c harness.Check) {
+func (l *load) one(client, i int, c harness.Check) sample {
 	nodes := *l.nodes.Load()
 	n := nodes[(client+i)%len(nodes)]
 	cost := int64(1)
@@ -80,6 +80,7 @@ func (l *load) one(client, i int, c harness.Check) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.samples = append(l.samples, sample{at: now, took: now.Sub(begin), asked: n.ID, key: c.Key, cost: cost, answer: a, err: err})
+	return l.samples[len(l.samples)-1]
 }
 
 // ask makes the clients ask these nodes from now on.

@@ -157,6 +157,18 @@ func running(c *harness.Cluster) []*harness.Node {
 	return slices.DeleteFunc(c.Nodes(), func(n *harness.Node) bool { return !n.Running() })
 }
 
+func without(nodes []*harness.Node, n *harness.Node) []*harness.Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(other *harness.Node) bool { return other == n })
+}
+
+// ownerOf returns the node that decides for the key of a check. In Redis mode, that is the first one.
+func ownerOf(t *testing.T, c *harness.Cluster, check harness.Check) *harness.Node {
+	t.Helper()
+	nodes := running(c)
+	id := mustCheck(t, nodes[0], harness.Check{Limit: check.Limit, Key: check.Key}, 0).Node
+	return nodes[slices.IndexFunc(nodes, func(n *harness.Node) bool { return n.ID == id })]
+}
+
 // ownAddress returns an address of this machine that is not loopback. A connection to it looks as if it came
 // from another machine.
 func ownAddress(t *testing.T) net.IP {
