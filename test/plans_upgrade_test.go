@@ -24,8 +24,11 @@ const plainLimits = `limits:
   - {name: tokens, quota: 1000/876000h}
 `
 
+// An adminEdit is a PUT request to the admin API.
+type adminEdit struct{ path, body string }
+
 // gatedEdits use each of those fields, in an order in which they are valid.
-var gatedEdits = []struct{ path, body string }{
+var gatedEdits = []adminEdit{
 	{"/v1/limits/gated", `{"quota":"3/month","keep_usage":"7d"}`},
 	{"/v1/limits/gated", `{"quota":"3/month","anchor_day":17}`},
 	{"/v1/limits/gated", `{"quota":"3/month","plans":{"pro":{"quota":"6/month"}}}`},
@@ -64,7 +67,7 @@ func TestPlansBesideAnOldNode(t *testing.T) {
 		}
 
 		restartAs(c, n, "")
-		wantGatedEditsRefused(t, n, old)
+		wantEditsRefused(t, n, old, gatedEdits)
 		inRedis := slices.Contains(flags, "redis")
 		wantCostsAtOldOwners(t, n, old, inRedis)
 		if inRedis {
@@ -112,10 +115,10 @@ func TestPlansBesideAnOldNode(t *testing.T) {
 	})
 }
 
-func wantGatedEditsRefused(t *testing.T, n, old *harness.Node) {
+func wantEditsRefused(t *testing.T, n, old *harness.Node, edits []adminEdit) {
 	t.Helper()
 	before := n.Operate("GET", "/v1/limits", "")
-	for _, edit := range gatedEdits {
+	for _, edit := range edits {
 		reply, err := harness.Do(inTime(t), "PUT", "http://"+n.Admin+edit.path, []byte(edit.body), nil)
 		if err != nil || !strings.Contains(string(reply.Body), "upgrade "+old.ID+" first") {
 			t.Errorf("%s beside an old node: %s, %v, expected a refusal that names it", edit.body, reply.Body, err)
