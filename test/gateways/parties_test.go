@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/test/harness"
 )
@@ -21,6 +22,7 @@ type request struct {
 	method, uri string
 	header      http.Header
 	body        string
+	at          time.Time
 }
 
 // A recorder answers everything and remembers it: the application behind a gateway, or what
@@ -48,7 +50,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	r.mu.Lock()
-	r.requests = append(r.requests, request{req.Method, req.RequestURI, req.Header, string(body)})
+	r.requests = append(r.requests, request{req.Method, req.RequestURI, req.Header, string(body), time.Now()})
 	r.mu.Unlock()
 	w.Header().Set("X-Application", "here")
 	if status, found := strings.CutPrefix(req.URL.Path, "/status/"); found {

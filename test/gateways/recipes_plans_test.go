@@ -24,7 +24,7 @@ type terminal struct {
 
 // newTerminal starts a node and applies a limits file, as the recipes say.
 func newTerminal(t *testing.T, limits string) terminal {
-	term := terminal{harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0], t.TempDir()}
+	term := terminal{harness.Start(t, harness.Config{Nodes: 1, Flags: []string{"--forward-timeout", "2s"}}).Nodes()[0], t.TempDir()}
 	writeFile(t, term.dir, "limits.yaml", limits)
 	term.run(t, "tokenring limits apply limits.yaml")
 	return term
@@ -35,12 +35,18 @@ func (term terminal) run(t *testing.T, script string) []byte {
 	cmd := exec.CommandContext(t.Context(), "bash", "-euc", `tokenring() { "$BINARY" "$@"; }`+"\n"+strings.ReplaceAll(script, "127.0.0.1:8080", term.node.HTTP))
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = term.dir, &stderr
-	cmd.Env = append(os.Environ(), "BINARY="+harness.Binary(t), "TOKENRING_ADMIN="+term.node.Admin)
+	cmd.Env = append(os.Environ(), "BINARY="+harness.Binary(t), "TOKENRING_ADMIN="+term.node.Admin, "TOKENRING_HTTP="+term.node.HTTP)
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
 	}
 	return out
+}
+
+// save writes a file of a recipe, with the address of the node.
+func (term terminal) save(t *testing.T, name, text string) (path string) {
+	t.Helper()
+	return writeFile(t, term.dir, name, strings.ReplaceAll(text, "127.0.0.1:8080", term.node.HTTP))
 }
 
 // readCSV returns the rows of a file, by the names of its columns.

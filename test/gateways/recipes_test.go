@@ -19,13 +19,20 @@ import (
 // recipes lists each heading of docs/recipes.md that has code blocks, with the number of blocks that its test
 // runs. To add a recipe, write its section, add it here, and write a test that calls examples.
 var recipes = map[string]int{
-	"Limits per route and method": 1,
-	"nginx":                       3,
-	"Caddy":                       2,
-	"SaaS plans":                  6,
-	"LLM budget":                  2,
-	"Python middleware":           3,
-	"Node.js middleware":          3,
+	"Limits per route and method":       1,
+	"nginx":                             3,
+	"Caddy":                             2,
+	"Login protection":                  3,
+	"Ask first and count only failures": 1,
+	"Workers under a vendor's rate":     1,
+	"Wait in a shell script":            1,
+	"Wait over HTTP":                    1,
+	"Wait in Go":                        1,
+	"Wait at a gateway":                 2,
+	"SaaS plans":                        6,
+	"LLM budget":                        2,
+	"Python middleware":                 3,
+	"Node.js middleware":                3,
 }
 
 var headingOrBlock = regexp.MustCompile("(?ms)^#+ ([^\n]*)$|^```[^\n]*\n(.*?)^```$")
@@ -56,6 +63,15 @@ func examples(t *testing.T, heading string) []string {
 		t.Fatalf("docs/recipes.md has %d code blocks under %q, and the tests run %d", len(blocks), heading, recipes[heading])
 	}
 	return blocks
+}
+
+// replaced returns an example with a change, and ends the test if the example no longer has the text to change.
+func replaced(t *testing.T, example, from, to string) string {
+	t.Helper()
+	if !strings.Contains(example, from) {
+		t.Fatalf("the example has no %q:\n%s", from, example)
+	}
+	return strings.ReplaceAll(example, from, to)
 }
 
 func TestEveryRecipeIsTested(t *testing.T) {

@@ -1,0 +1,73 @@
+//go:build linux
+
+package gateways
+
+import (
+	"strings"
+	"testing"
+)
+
+// attempts uses the login recipe, and prints what each story's attempts got.
+const attempts = `
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from login import TooManyAttempts, check, login, login_asking_first
+
+def attempt(how, user, address, verify):
+    try:
+        return "in" if how(user, address, verify) else "wrong"
+    except TooManyAttempts as denial:
+        return f"{round(denial.args[0] / 600_000) * 10}m"
+
+right, wrong = lambda: True, lambda: False
+
+def at_once(how, user, address, count, verdict):
+    """No password is verified until every attempt is either denied or being verified."""
+    decided = threading.Barrier(count, timeout=60)
+    def verify():
+        decided.wait()
+        return verdict
+    def one(_):
+        outcome = attempt(how, user, address, verify)
+        if outcome.endswith("m"):
+            decided.wait()
+        return outcome
+    with ThreadPoolExecutor(count) as pool:
+        return sorted(Counter(pool.map(one, range(count))).items())
+
+for how, user, address in (login, "alice", "192.0.2.1"), (login_asking_first, "bob", "192.0.2.2"):
+    print(*[attempt(how, user, address, verify) for verify in [right] * 21 + [wrong] * 4 + [right, wrong, right]][20:])
+    print("elsewhere", attempt(how, user, "192.0.2.9", right), check(user, "192.0.2.9", cost=0)["results"][0]["locked"])
+    print("guesses", at_once(how, user + "2", address + "0", 12, False), attempt(how, user + "2", address + "0", right))
+    print("logins", at_once(how, user + "3", address + "1", 6, True))
+
+print("accounts", *(Counter(attempt(login, f"victim{n}", "192.0.2.3", wrong) for _ in range(6))["wrong"] for n in range(5)),
+      attempt(login, "carol", "192.0.2.3", right), attempt(login, "carol", "192.0.2.4", right))
+`
+
+func TestRecipeLogin(t *testing.T) {
+	server{program: "python3"}.need(t)
+	t.Parallel()
+	blocks := examples(t, "Login protection")
+	term := newTerminal(t, blocks[0])
+	term.save(t, "login.py", strings.Replace(blocks[1], "timeout=2", "timeout=20", 1)+"\n\n"+examples(t, "Ask first and count only failures")[0])
+	term.save(t, "attempts.py", attempts)
+	const want = `in wrong wrong wrong wrong in wrong 30m
+elsewhere 30m True
+guesses [('30m', 7), ('wrong', 5)] 30m
+logins [('30m', 1), ('in', 5)]
+in wrong wrong wrong wrong in wrong 30m
+elsewhere 30m True
+guesses [('wrong', 12)] 30m
+logins [('in', 6)]
+accounts 5 5 5 5 0 60m in
+`
+	if got := string(term.run(t, "python3 attempts.py 2>&1")); got != want {
+		t.Errorf("got\n%sexpected\n%s", got, want)
+	}
+	if shown, reset, _ := strings.Cut(string(term.run(t, blocks[2])), "\n"); !strings.Contains(shown, "locked") || strings.Contains(reset, "locked") {
+		t.Errorf("key show printed %q and key reset %q, expected a lock only before the reset", shown, reset)
+	}
+	term.run(t, `python3 -c 'import login; assert login.login("alice", "192.0.2.9", lambda: True)'`)
+}

@@ -1,0 +1,124 @@
+//go:build linux
+
+package gateways
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
+)
+
+// A vendor stands in for the one of the recipes. Its rate is so low that workers who do not wait are too fast even on a
+// busy machine.
+type vendor struct {
+	*recorder
+	term terminal
+}
+
+const vendorSlot = 200 * time.Millisecond
+
+func newVendor(t *testing.T, moreFields string) vendor {
+	limits := replaced(t, examples(t, "Workers under a vendor's rate")[0], "rate: 50/s", fmt.Sprint("rate: 1/", vendorSlot))
+	return vendor{startRecorder(t), newTerminal(t, limits+moreFields)}
+}
+
+// example returns the last code block under a heading, with the address of this vendor.
+func (v vendor) example(t *testing.T, heading string) string {
+	blocks := examples(t, heading)
+	return replaced(t, blocks[len(blocks)-1], "https://vendor.example", "http://"+v.addr)
+}
+
+// wantPaced expects five requests from work, each no earlier than its turn. It takes the first turn itself, which shows
+// that all recipes share one bucket.
+func (v vendor) wantPaced(t *testing.T, work func()) {
+	t.Helper()
+	const orders = 5
+	begin := time.Now()
+	if _, err := v.term.node.Check(t.Context(), harness.Check{Limit: "vendor", Key: "acme"}); err != nil {
+		t.Fatal(err)
+	}
+	work()
+	requests := v.taken()
+	for i, r := range requests {
+		if after, turn := r.at.Sub(begin), time.Duration(i+1)*vendorSlot; after < turn {
+			t.Errorf("%s arrived after %v, before its turn at %v", r.uri, after, turn)
+		}
+	}
+	if len(requests) != orders {
+		t.Errorf("%d requests arrived, expected %d", len(requests), orders)
+	}
+	for line := range strings.Lines(v.term.node.Operate(http.MethodGet, "/metrics", "")) {
+		if strings.HasPrefix(line, "tokenring_checks_total{") && strings.Contains(line, `"denied"`) && !strings.HasSuffix(line, " 0\n") {
+			t.Errorf("workers have polled instead of reserving: %s", line)
+		}
+	}
+}
+
+func TestRecipeWaitInAShellScript(t *testing.T) {
+	t.Parallel()
+	v := newVendor(t, "")
+	v.wantPaced(t, func() { v.term.run(t, v.example(t, "Wait in a shell script")) })
+}
+
+func TestRecipeWaitOverHTTP(t *testing.T) {
+	server{program: "python3"}.need(t)
+	t.Parallel()
+	v := newVendor(t, "")
+	v.term.save(t, "worker.py", replaced(t, v.example(t, "Wait over HTTP"), "timeout=2", "timeout=20"))
+	v.wantPaced(t, func() { v.term.run(t, "python3 worker.py") })
+
+	// With a queue that is always too long, the worker sleeps for the retry time. It gives up if no token will come.
+	v.term.run(t, "tokenring limits set vendor --max-wait 1ms; python3 worker.py")
+	if got := len(v.taken()); got != 5 {
+		t.Errorf("%d requests arrived after denials, expected 5", got)
+	}
+	out := v.term.run(t, "tokenring limits set vendor --key acme --burst 0; ! python3 worker.py 2>&1")
+	if !strings.Contains(string(out), "429") || len(v.taken()) > 0 {
+		t.Errorf("a blocked worker printed %s, expected a 429 and no request", out)
+	}
+}
+
+func TestRecipeWaitInGo(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	v := newVendor(t, "")
+	v.term.save(t, "main.go", replaced(t, v.example(t, "Wait in Go"), "127.0.0.1:8081", v.term.node.GRPC))
+	module, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	v.term.run(t, fmt.Sprintf(`go -C %q build -ldflags "-s -w" -o "$PWD/worker" "$PWD/main.go"`, module))
+	v.wantPaced(t, func() { v.term.run(t, "./worker") })
+}
+
+func TestRecipeWaitAtAGateway(t *testing.T) {
+	caddy := servers[1]
+	caddy.need(t)
+	t.Parallel()
+	v, addr := newVendor(t, examples(t, "Wait at a gateway")[0]), harness.FreeAddr(t)
+	_, port, _ := net.SplitHostPort(addr)
+	path := v.term.save(t, "Caddyfile", replaced(t, v.example(t, "Wait at a gateway"), ":8000", ":"+port))
+	run(t, v.term.dir, caddy.path(), []string{"run", "--config", path})
+	waitListening(t, caddy.program, addr)
+	v.wantPaced(t, func() {
+		var workers sync.WaitGroup
+		for i := range 5 {
+			// Neither its address nor its headers give a worker a bucket of its own.
+			worker := newClient(t, fmt.Sprint("127.0.40.", i+1))
+			workers.Go(func() {
+				if got := worker.get("http://"+addr+"/orders?max_wait_ms=0", "X-Account", fmt.Sprint(i)); got.Status != http.StatusOK {
+					t.Errorf("worker %d got %d", i, got.Status)
+				}
+			})
+		}
+		workers.Wait()
+	})
+}
