@@ -19,7 +19,7 @@ var luaFiles embed.FS
 
 // source is the script. A file can use the local names of those before it. Rates come first among the kinds, since Lua
 // creates each function that it passes anew for every check.
-var source = concatenate("take", "once", "lockout", "rate", "window", "concurrent", "billing", "quota")
+var source = concatenate("take", "once", "lockout", "rate", "billing", "quota", "window", "concurrent")
 
 func concatenate(names ...string) string {
 	var script strings.Builder

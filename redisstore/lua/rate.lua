@@ -48,6 +48,7 @@ if kind == '' then
   end
 
   local function longestWait(text) return tonumber(text:match(' (%d+)') or 0) end
+  local function reservable() return math.min(longestWait(options) * n, 2 ^ 51 - burst * d) end
 
   local held = redis.call('HMGET', KEYS[1], 'n', 'd', 'burst', 'version', 'level', 'at', 'ops', 'excess', 'options', 'lock')
   if not recall(held[7]) then return {} end
@@ -66,7 +67,7 @@ if kind == '' then
     local missing = drained(lacked, on, now - at)
     if held[8] then
       local xn, xd, xburst, deficit, xat = numbers(held[8])
-      deficit = drained(deficit, xn, math.max(now - xat, 0))
+      deficit = drained(math.min(deficit, 2 * xburst * xd), xn, math.max(now - xat, 0))
       if deficit > 0 and (xn > 0 or now - xat <= longestExcess) then
         excess = {n = xn, d = xd, burst = xburst, deficit = deficit, at = xat}
       end
@@ -88,15 +89,16 @@ if kind == '' then
             edit, preview = math.min(math.max(since + 1e6, at), now), peek
           end
           lacked = drained(lacked, on, edit - at)
-          local reservable = longestWait(options) * n
-          missing = math.min(convert(lacked, od, d, burst + math.ceil(reservable / d)), burst * d + reservable)
           local reserved = math.min(lacked - oburst * od, longestWait(heldOptions) * on)
-          if reserved > 0 then -- the next token comes after the last reservation
-            local deepest = math.min(burst * d + reservable, 2 ^ 51 - burst * d)
-            missing = math.max(missing, burst * d + math.min(convert(reserved, on, n, math.huge), deepest))
+          if reserved > 0 and n > 0 then
+            -- Reservations have their start times, so their debt is converted by time, and keeps the depth that it needs.
+            if reserved > longestWait(options) * on then options = (options:match('%d+') or '0') .. heldOptions:match(' %d+') end
+            missing = burst * d + math.min(convert(reserved, on, n, math.huge), reservable())
+          else
+            missing = math.min(convert(lacked, od, d, math.huge), burst * d + reservable())
           end
           missing = math.max(missing - n * (now - edit), 0)
-          if planned then
+          if planned and (n ~= on or d ~= od or burst ~= oburst or options ~= heldOptions) then
             local function exceeds(a, aRest, b, bRest) return a > b or a == b and aRest > bRest end
             local tokens, rest = 0, 0
             if excess then
@@ -130,7 +132,7 @@ if kind == '' then
   if cost < 0 and level < 0 and longest > 0 and not resets then
     cost, charge = 0, false -- a refund would give the start time of the last reservation to a second caller
   elseif charge then
-    local deepest = math.min(level, -capacity - longest * n) -- the bucket may lack more by a larger limit
+    local deepest = math.min(level, -capacity - reservable()) -- the bucket may lack more by a larger limit
     level = math.min(math.max(level - cost * d, deepest), capacity)
     if level < 0 then allowed, retry = 0, wait(d - level) end -- until one token is there
   elseif cost + dry > burst then

@@ -2,11 +2,12 @@
 --   burst, version, length  the limit that decides
 --   hits                    the time of each hit as a double of 8 bytes, the oldest first
 --   reset                   the time of the last reset, which voids the operations that were owed before it
--- One string was chosen over a sorted set, since a hit takes a tenth of the memory, and the key has room for other fields.
+-- One string was chosen over a sorted set, since it takes less memory, and a hash has room for the lock and the ids.
 -- ARGV    length  of the window in microseconds
 local function window()
-  -- The key outlives its hits by grace, so that Store.ProlongWindow still finds it after an edit.
-  local size, grace, length = 8, 10e6, tonumber(ARGV[10])
+  local size, length = 8, tonumber(ARGV[10])
+  local grace = 10e6 -- by which the key outlives its hits, so that Store.ProlongWindow still finds it after an edit
+  local ageSlack = 100e3 -- as in bucket/window.go
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'length', 'hits', 'ops', 'reset', 'options', 'lock')
   if not recall(held[5]) then return {} end
   local hits, reset = held[4] or '', tonumber(held[6] or 0)
@@ -24,7 +25,7 @@ local function window()
 
   local newest = hits ~= '' and made(#hits / size) or 0
   now = math.max(now, newest) -- a clock that went back changes nothing
-  if held[1] and not replace and version ~= held[2] and newer(held[2], version) then
+  if held[1] and not replace and newer(held[2], version) then
     local oburst, olength, ooptions = tonumber(held[1]), tonumber(held[3]), held[7] or ''
     local plan = planned and length == olength and (burst ~= oburst or options ~= ooptions)
     if not plan and (newest + olength > now or held[8] and numbers(held[8]) > now) then
@@ -32,23 +33,28 @@ local function window()
     end
   end
   local answer, storeLock = lockout(held[7], held[8])
-  hits = hits:sub(upTo(now - length) * size + 1)
+  local edit = since > 0 and math.min(since + 1e6, now) or now -- hits that had expired by then stay expired
+  hits = hits:sub(upTo(math.max(now - length, edit - tonumber(held[3] or length))) * size + 1)
 
   local free, wanted = burst - #hits / size, cost + dry
-  local allowed, added = wanted <= 0 or wanted <= free, 0
+  local allowed, added, at = wanted <= 0 or wanted <= free, 0, now
   if owed > 0 and now - owed < reset then
     allowed = true
   elseif resets then
     hits, reset = '', now
   elseif cost < 0 then
-    local last = upTo(now - owed)
+    local last = upTo(now - owed + ageSlack)
     hits = hits:sub(1, math.max(last + cost, 0) * size) .. hits:sub(last * size + 1)
   elseif charge then
-    allowed, added, wanted = cost <= free, math.min(cost, free + burst), 1
+    local counted = owed >= length and 0 or cost
+    allowed, added, wanted, at = counted <= free, math.min(counted, free + burst), 1, now - owed
   elseif allowed then
     added = cost
   end
-  if added > 0 then hits = hits .. struct.pack('>d', now):rep(added) end
+  if added > 0 then
+    local before = at < newest and upTo(at) * size or #hits
+    hits = hits:sub(1, before) .. struct.pack('>d', at):rep(added) .. hits:sub(before + 1)
+  end
 
   local count, retry = #hits / size, 0
   if not allowed then retry = wanted > burst and -1 or made(count + wanted - burst) + length - now end
