@@ -33,7 +33,7 @@ func TestDecisions(t *testing.T) {
 	}
 }
 
-// Quotas and places need a clock that goes on: what is stored for them has the time in it.
+// The other kinds and locks need a clock that goes on: what is stored for them has the time in it.
 func TestDecisionsOfOtherKinds(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	for n, c := range decisions.Kinds() {

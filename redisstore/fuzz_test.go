@@ -53,6 +53,7 @@ func FuzzReply(f *testing.F) {
 		[]byte("*5\r\n$1\r\n1\r\n$2\r\n20\r\n+19\r\n:0\r\n:1\r\n"), []byte("$-1\r\n"), []byte("*-1\r\n"),
 		[]byte("*9223372036854775807\r\n"), []byte("$2000000000\r\n"),
 		[]byte("%9999999999\r\n"), []byte("%4611686018427387904\r\n"), []byte(strings.Repeat("*100000\r\n", 9)),
+		[]byte("*6\r\n:1\r\n:1\r\n:0\r\n:0\r\n:9\r\n*2\r\n:5\r\n:0\r\n"), []byte("*6\r\n:1\r\n:1\r\n:0\r\n:0\r\n:9\r\n*2\r\n:-5\r\n:1\r\n"),
 		[]byte("HTTP/1.1 400 Bad Request\r\n\r\n"),
 	} {
 		f.Add(reply)
@@ -89,7 +90,7 @@ func FuzzReply(f *testing.F) {
 			<-j.call.done
 		})
 		if d := out[0].Decision; out[0].Err == nil && (d.Remaining < 0 || d.Remaining > d.Burst ||
-			d.RetryAfter < bucket.Never || d.ResetAfter < bucket.Never) {
+			d.RetryAfter < bucket.Never || d.ResetAfter < bucket.Never || d.Wait < 0 || d.LockedFor < 0) {
 			t.Errorf("%q is decision %+v", reply, d)
 		}
 	})

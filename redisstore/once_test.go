@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
 )
 
 func TestOperationsApplyOnce(t *testing.T) {
 	s := newStore(t, redistest.Start(t).URL())
-	for _, kind := range []string{"", "quota 876000h0m0s"} {
+	for _, kind := range []string{"", "quota 876000h0m0s", "window 1h0m0s"} {
 		l, _ := bucket.LimitOf(kind, 0, 0, 1000)
 		take := bucket.Take{Name: "api", Key: "k", Limit: l, ID: bucket.OpID{Stream: 7, Sent: time.Now().UnixNano()}}
 		for i, step := range []struct {
@@ -34,6 +35,51 @@ func TestOperationsApplyOnce(t *testing.T) {
 		take.ID.Seq, take.Repeat = 4, true
 		if got := takeOne(t.Context(), s, take); got.Err != errForgotten {
 			t.Errorf("%q: the repeat of an id that was pushed out got %+v", kind, got)
+		}
+	}
+}
+
+func TestRepeatedTakesWithOptions(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	clock.set(decisions.Start)
+	const hour = time.Hour
+	for i, step := range []struct {
+		kind                  string
+		seq                   uint64
+		maxWait               time.Duration
+		allowed               bool
+		wait, full, lockedFor time.Duration
+	}{
+		{"", 1, day, true, 0, hour, 0}, {"", 2, day, true, hour, 2 * hour, 0}, {"", 2, day, true, hour, 2 * hour, 0},
+		{"", 3, day, true, 2 * hour, 3 * hour, 0},
+		{"", 2, day, true, 2 * hour, 3 * hour, 0}, {"", 2, hour, true, hour, 3 * hour, 0}, // the last wait, at most its own bound
+		{"window 1h0m0s", 1, 0, true, 0, hour, 0}, {"window 1h0m0s", 1, 0, true, 0, hour, 0}, // a repeat does not lock
+		{"window 1h0m0s", 2, 0, false, 0, hour, time.Second}, {"window 1h0m0s", 2, 0, false, 0, hour, time.Second},
+		{"window 1h0m0s", 1, 0, true, 0, hour, time.Second},
+	} {
+		options := bucket.Options{Lockout: time.Second}
+		if step.kind == "" {
+			options.MaxWait = day
+		}
+		take := fivePerHour(t, step.kind, options, 5)
+		take.ID, take.MaxWait = bucket.OpID{Stream: 7, Seq: step.seq}, step.maxWait
+		if d := mustTake(t, s, take); d.Allowed != step.allowed || d.Wait != step.wait || d.ResetAfter != step.full || d.LockedFor != step.lockedFor {
+			t.Fatalf("step %d: got %+v, expected %+v", i, d, step)
+		}
+	}
+}
+
+// A take that only the lock has denied has not used its id, or its repeat would be allowed for nothing.
+func TestRepeatOfALockedTakeIsDenied(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	clock.set(decisions.Start)
+	for _, kind := range lockingKinds {
+		take := fivePerHour(t, kind, bucket.Options{Lockout: day}, 3)
+		mustTake(t, s, take)
+		mustTake(t, s, take)
+		take.Cost, take.ID = 1, bucket.OpID{Stream: 7, Seq: 1}
+		if first, repeat := mustTake(t, s, take), mustTake(t, s, take); first.Allowed || repeat.Allowed {
+			t.Errorf("%q: got %+v and %+v", kind, first, repeat)
 		}
 	}
 }

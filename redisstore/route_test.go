@@ -142,6 +142,7 @@ func TestCluster(t *testing.T) {
 		}
 	})
 	t.Run("usage", func(t *testing.T) { usageOfCluster(t, c) })
+	t.Run("locks", func(t *testing.T) { locksOfCluster(t, c) })
 	t.Run("a slot moves", func(t *testing.T) { slotMoves(t, c) })
 	t.Run("a node is stopped", func(t *testing.T) {
 		stoppedServer(t, newStore(t, c.URL()), c.Nodes[0], c.Nodes[1])

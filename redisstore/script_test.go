@@ -6,10 +6,12 @@ import (
 	"math/big"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
 )
 
@@ -48,6 +50,21 @@ func TestSupports(t *testing.T) {
 	}
 	if err := Supports(bucket.Limit{}); err != nil {
 		t.Errorf("the zero limit: %v", err)
+	}
+}
+
+func TestLongestWait(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	clock.set(decisions.Start)
+	const tokens, longest = 999_983, 2_250_838_094 * time.Microsecond // a prime, so a token has a million units
+	l, _ := limit(t, tokens, time.Second, tokens).WithOptions(bucket.Options{MaxWait: longest})
+	take := bucket.Take{Name: "api", Key: "key", Limit: l, Cost: 3 * bucket.MaxCost, Charge: true}
+	if d := mustTake(t, s, take); d.ResetAfter != longest+2*time.Second {
+		t.Errorf("got %+v, expected a debt of one burst beyond %v", d, longest)
+	}
+	l, _ = l.WithOptions(bucket.Options{MaxWait: longest + time.Microsecond})
+	if err := Supports(l); !errors.Is(err, bucket.ErrLimit) || !strings.HasSuffix(err.Error(), "expected at most 37m30.838s") {
+		t.Errorf("got %v", err)
 	}
 }
 

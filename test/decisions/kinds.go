@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// Kinds returns the part of the table for quotas and concurrent limits. Its cases begin at Start, since periods
+// Kinds returns the part of the table for all but plain rates. Its cases begin at Start, since periods
 // depend on the date.
 func Kinds() []Case {
 	return slices.Concat(quotas(), quotaEdges(), places(), replaced(), operations(), edits(),
-		ratePlans(), otherPlans(), expiries(), billingDays(), billedRefunds())
+		ratePlans(), otherPlans(), expiries(), billingDays(), billedRefunds(),
+		windows(), windowEdits(), reservations(), reservationEdits(), lockouts(), lockoutEdits(), dryRuns())
 }
 
 func burst(n int64) Rule { return Rule{Burst: n} }

@@ -13,7 +13,7 @@ func operations() (all []Case) {
 	const refused = -1
 	rows := map[bucket.Op]struct {
 		step          Step
-		tokens, slots int64 // remaining afterwards, for rates and quotas and for concurrency limits
+		tokens, slots int64 // remaining afterwards, for rates, quotas and windows, and for concurrency limits
 	}{
 		bucket.OpTake:    {Step{Cost: 1}, 3, refused},
 		bucket.OpPeek:    {Step{}, 4, 4},
@@ -24,8 +24,8 @@ func operations() (all []Case) {
 		bucket.OpRenew:   {Step{Lease: 'a'}, refused, 4},
 		bucket.OpRelease: {Step{Cost: -1, Lease: 'a'}, refused, 5},
 	}
-	const rate, quota, concurrency = "", "quota 1m0s", "hold 1m0s"
-	for _, kind := range []string{rate, quota, concurrency} {
+	const rate, quota, window, concurrency = "", "quota 1m0s", "window 1m0s", "hold 1m0s"
+	for _, kind := range []string{rate, quota, window, concurrency} {
 		leaving := func(s Step, left int64) Step {
 			s.Kind, s.Rule, s.Want = kind, burst(5), yes(5, left, time.Minute)
 			if left == 5 && kind != quota {

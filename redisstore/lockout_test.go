@@ -1,0 +1,120 @@
+package redisstore
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/decisions"
+	"github.com/tokenring/tokenring/test/redistest"
+)
+
+// lockingKinds are the kinds that can have a lockout. With fivePerHour, their tokens are back an hour after decisions.Start.
+var lockingKinds = []string{"", "quota 1h0m0s", "window 1h0m0s"}
+
+func fivePerHour(t *testing.T, kind string, o bucket.Options, cost int64) bucket.Take {
+	t.Helper()
+	take, err := decisions.Step{Kind: kind, Rule: decisions.Rule{Tokens: 5, Per: time.Hour, Burst: 5}, Options: o, Cost: cost}.Take("api", "key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return take
+}
+
+func TestKeysExpireWithTheirLock(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	for _, kind := range lockingKinds {
+		take := fivePerHour(t, kind, bucket.Options{Lockout: day}, 5)
+		clock.set(decisions.Start)
+		mustTake(t, s, take)
+		mustTake(t, s, take)
+		for _, c := range []struct {
+			after time.Duration
+			keys  int64
+		}{{day - time.Millisecond, 1}, {day, 0}} {
+			clock.set(decisions.Start.Add(c.after))
+			if got := clock.client.Exists(t.Context(), storeKey(&take)).Val(); got != c.keys {
+				t.Errorf("%q: %d keys after %v", kind, got, c.after)
+			}
+		}
+	}
+}
+
+func TestUsageOfALockedKeyEndsWithItsPeriod(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	take, keep := monthly(t, bucket.Billing{Keep: day}, 1, 60), day
+	take.Limit, _ = take.Limit.WithOptions(bucket.Options{Lockout: 45 * day})
+	current, previous := bucket.UsageQuery{Name: "api"}, bucket.UsageQuery{Name: "api", Previous: true, Keep: keep}
+	clock.set(date(1, 1))
+	mustTake(t, s, take)
+	mustTake(t, s, take)
+	expectRow(t, s, current, 60, date(1, 1), date(2, 1))
+	for _, c := range []struct {
+		at   time.Time
+		used int64
+	}{{date(2, 1), 60}, {date(2, 2), 0}} {
+		clock.set(c.at)
+		if d := mustTake(t, s, take); d.LockedFor != date(2, 15).Sub(c.at) {
+			t.Errorf("%v: got %+v", c.at, d)
+		}
+		expectRow(t, s, current, 0, date(2, 1), date(3, 1))
+		expectRow(t, s, previous, c.used, date(1, 1), date(2, 1))
+	}
+}
+
+// The version stays 0, as when nodes are restarted with another limits file. A busy key must not keep its old options.
+func TestBucketsFollowTheOptionsOfAnotherFile(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	clock.set(decisions.Start)
+	for _, kind := range lockingKinds {
+		mustTake(t, s, fivePerHour(t, kind, bucket.Options{}, 5))
+		for _, lockout := range []time.Duration{day, 0} {
+			if d := mustTake(t, s, fivePerHour(t, kind, bucket.Options{Lockout: lockout}, 1)); d.LockedFor != lockout {
+				t.Errorf("%q with a lockout of %v: got %+v", kind, lockout, d)
+			}
+		}
+	}
+}
+
+// A released node knows no options. It has to read the usage of a key that has some.
+func TestReleasedScriptReadsKeysWithOptions(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	for _, c := range []struct {
+		kind    string
+		maxWait time.Duration
+		left    int64 // after 3 hours
+	}{{"", 3 * time.Hour, 0}, {"", 0, 5}, {"quota 1h0m0s", 0, 5}} {
+		take, peek := fivePerHour(t, c.kind, bucket.Options{MaxWait: c.maxWait, Lockout: day}, 5), fivePerHour(t, c.kind, bucket.Options{}, 0)
+		take.MaxWait = c.maxWait
+		clock.client.Del(t.Context(), storeKey(&take))
+		clock.set(decisions.Start)
+		for range 5 {
+			mustTake(t, s, take)
+		}
+		if left := takeAsReleased(t, clock, peek); left != 0 {
+			t.Errorf("%+v: %d tokens remain", c, left)
+		}
+		if d := mustTake(t, s, take); d.LockedFor != day {
+			t.Errorf("%+v: after the released script: %+v", c, d)
+		}
+		clock.set(decisions.Start.Add(3 * time.Hour))
+		if left := takeAsReleased(t, clock, peek); left != c.left {
+			t.Errorf("%+v: %d tokens remain after 3 hours", c, left)
+		}
+	}
+}
+
+// locksOfCluster shows that all state of a key is in one slot.
+func locksOfCluster(t *testing.T, c *redistest.Cluster) {
+	s := newStore(t, c.URL())
+	for i := range 12 {
+		take := fivePerHour(t, []string{"", century(t).Kind(), "window 1h0m0s"}[i%3], bucket.Options{Lockout: day}, 5)
+		take.Name, take.Key = "login", strconv.Itoa(i)
+		first, second := mustTake(t, s, take), mustTake(t, s, take)
+		take.Cost = 0
+		if peek := mustTake(t, s, take); !first.Allowed || second.LockedFor != day || peek.LockedFor == 0 {
+			t.Errorf("%q: got %+v, %+v and %+v", take.Limit.Kind(), first, second, peek)
+		}
+	}
+}
