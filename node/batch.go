@@ -98,6 +98,7 @@ func (n *Node) place(b *batch, i int) {
 	*a = Answer{
 		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
+		HasLockout: rule.Limit.Options().Lockout > 0,
 	}
 	if c.AnchorDay != 0 && (!rule.Anchored() || c.AnchorDay < 0 || c.AnchorDay > bucket.MaxAnchorDay) {
 		a.Err = &AnchorError{rule.Name}

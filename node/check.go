@@ -90,6 +90,7 @@ type Answer struct {
 	Degraded     bool          // the failure policy answered, since the holder did not answer in time
 	// ShadowDenied says that the limit would have denied the check, but is in shadow mode.
 	ShadowDenied bool
+	HasLockout   bool  // the limit locks keys that it denies
 	deniedFrom   int64 // of a degraded peek: the smallest cost that was denied lately, or 0
 	fromOwnShare bool  // the tokens were taken from this node's share of the limit
 	owed         bool  // the tokens are owed to the owner: see standIn

@@ -28,8 +28,9 @@ type Answer struct {
 	Wait         time.Duration // to sleep before going on, since the tokens are reserved: see Check.MaxWait
 	Locked       bool          // the key is locked out, and is denied even if it has tokens
 
-	kind    tokenringv1.Kind
-	results *[]Answer // a pointer keeps Answer comparable
+	hasLockout bool
+	kind       tokenringv1.Kind
+	results    *[]Answer // a pointer keeps Answer comparable
 }
 
 // Results returns one answer for each of Check.Limits, in their order. There, Allowed is the verdict of that limit
@@ -68,7 +69,7 @@ func answerOf(r *tokenringv1.CheckResponse) Answer {
 		Allowed: r.Allowed, Limit: r.Limit, Key: r.Key, Burst: r.Burst, Remaining: r.Remaining,
 		RetryAfter: milliseconds(r.RetryAfterMs), ResetAfter: milliseconds(r.ResetAfterMs), FillTime: milliseconds(r.FillTimeMs),
 		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
-		Used: r.Used, Period: r.Period, Plan: r.Plan, Wait: milliseconds(r.WaitMs), Locked: r.Locked,
+		Used: r.Used, Period: r.Period, Plan: r.Plan, Wait: milliseconds(r.WaitMs), Locked: r.Locked, hasLockout: r.HasLockout,
 	}
 	if len(r.Results) > 0 {
 		results := make([]Answer, len(r.Results))

@@ -119,6 +119,8 @@ func (n *fakeNode) answer(r *tokenringv1.CheckRequest) *tokenringv1.CheckRespons
 		a.Kind, a.Remaining, a.ShadowDenied = tokenringv1.Kind_QUOTA, 10, r.Limit == "shadow quota" && r.GetCost() > 10
 	case "window":
 		a.Kind, a.Remaining = tokenringv1.Kind_WINDOW, 10
+	case "lockout":
+		a.HasLockout, a.Remaining = true, 10
 	case "counted":
 		a.Kind, a.Burst, a.Remaining, a.Period = tokenringv1.Kind_QUOTA, -1, -1, "p"
 	case "apo":

@@ -13,9 +13,10 @@ import (
 
 // A node may have applied a check although its answer was lost. A quota would keep the error of a second attempt until
 // its period ends, so the client sends a peek in place of that attempt. Nodes do the same when an owner changes.
-// A window counts as a quota here: it would keep the second hit for its whole length.
+// A window counts as a quota here, since it would keep the second hit for its whole length. So does a limit with a lockout,
+// which the second attempt could begin.
 
-// quotas has the limits that answers have shown to be quotas or windows.
+// quotas has the limits that answers have shown to count as quotas.
 type quotas struct {
 	shadowed atomic.Pointer[map[string]bool] // by limitsOf: whether the last denial was one of shadow mode
 	mu       sync.Mutex                      // held to replace the map
@@ -36,13 +37,14 @@ func (q *quotas) find(c *Check) (found, shadowed bool) {
 	return found, shadowed
 }
 
-func isQuotaOrWindow(a Answer) bool {
-	return a.kind == tokenringv1.Kind_QUOTA || a.kind == tokenringv1.Kind_WINDOW
+// keepsRepeats reports whether refill would not make up for a second attempt.
+func keepsRepeats(a Answer) bool {
+	return a.hasLockout || a.kind == tokenringv1.Kind_QUOTA || a.kind == tokenringv1.Kind_WINDOW
 }
 
 func (q *quotas) learn(c *Check, a *Answer) {
 	// The period may be that of another limit in the check.
-	if !isQuotaOrWindow(*a) && a.Period == "" && !slices.ContainsFunc(a.Results(), isQuotaOrWindow) {
+	if !keepsRepeats(*a) && a.Period == "" && !slices.ContainsFunc(a.Results(), keepsRepeats) {
 		return
 	}
 	found, before := q.find(c)

@@ -19,6 +19,7 @@ func TestLostAnswers(t *testing.T) {
 		"a charge":                 {[]Check{{Limit: "half", Cost: 6, Charge: true}}, "", 1, []bool{true}},
 		"takes of a quota":         {[]Check{quota, quota}, "", 1, []bool{true, false}},
 		"takes of a window":        {[]Check{{Limit: "window", Cost: 6}, {Limit: "window", Cost: 6}}, "", 1, []bool{true, false}},
+		"a rate with a lockout":    {[]Check{{Limit: "lockout", Cost: 6}}, "", 1, []bool{true}},
 		"a quota in shadow mode":   {[]Check{shadow}, "", 1, []bool{true}},
 		"a rate":                   {[]Check{{Limit: "api", Cost: 6}}, "", 2, []bool{true}},
 		"a quota at a clean stop":  {[]Check{quota}, tokenringv1.StoppingMessage, 2, []bool{true}},

@@ -56,7 +56,8 @@ func TestModesOverGRPC(t *testing.T) {
 			{request: &request{Limit: "login"}, locked: true, kind: window},
 		} {
 			c.request.Key = &name
-			if got := check(c.request); got.Allowed != c.allowed || (got.WaitMs > 0) != c.waits || got.Locked != c.locked || got.Kind != c.kind {
+			if got := check(c.request); got.Allowed != c.allowed || (got.WaitMs > 0) != c.waits || got.Locked != c.locked || got.Kind != c.kind ||
+				got.HasLockout != (got.Limit == "login") {
 				t.Errorf("%s: %v, expected %+v", name, got, c)
 			}
 			span := describe(n.next())

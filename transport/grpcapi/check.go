@@ -183,7 +183,7 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.ResetAfterMs = request.InUnits(f.ResetAfter, time.Millisecond)
 	m.FillTimeMs = request.InUnits(a.FillTime, time.Millisecond)
 	m.WaitMs = request.InUnits(a.Wait, time.Millisecond)
-	m.Locked = a.LockedFor > 0
+	m.Locked, m.HasLockout = a.LockedFor > 0, a.HasLockout
 	m.Degraded = a.Degraded
 	m.ShadowDenied = a.ShadowDenied
 	m.Node = a.Node

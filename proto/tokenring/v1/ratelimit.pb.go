@@ -454,7 +454,10 @@ type CheckResponse struct {
 	// The key is locked out, and is denied even if it has tokens.
 	Locked bool `protobuf:"varint,21,opt,name=locked,proto3" json:"locked,omitempty"`
 	// The request's dry_run. A node that is too old for dry runs never sets it.
-	DryRun        bool `protobuf:"varint,22,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,22,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The limit has a lockout. Do not resend its checks after a lost response: the second attempt
+	// could be denied because of the first, and lock the key.
+	HasLockout    bool `protobuf:"varint,23,opt,name=has_lockout,json=hasLockout,proto3" json:"has_lockout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,6 +642,13 @@ func (x *CheckResponse) GetLocked() bool {
 func (x *CheckResponse) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *CheckResponse) GetHasLockout() bool {
+	if x != nil {
+		return x.HasLockout
 	}
 	return false
 }
@@ -829,7 +839,7 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\v_anchor_day\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\x82\x05\n" +
+	"\rLeaseResponse\"\xa3\x05\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -854,7 +864,9 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\aresults\x18\x13 \x03(\v2\x1b.tokenring.v1.CheckResponseR\aresults\x12\x17\n" +
 	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\x12\x16\n" +
 	"\x06locked\x18\x15 \x01(\bR\x06locked\x12\x17\n" +
-	"\adry_run\x18\x16 \x01(\bR\x06dryRun\"5\n" +
+	"\adry_run\x18\x16 \x01(\bR\x06dryRun\x12\x1f\n" +
+	"\vhas_lockout\x18\x17 \x01(\bR\n" +
+	"hasLockout\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +
