@@ -74,7 +74,8 @@ func TestRepeatedLossesDoNotSpin(t *testing.T) {
 		n := cluster(t, Config{Peers: peersWithIDs{p}}, "b")
 		p.set("b", failing(ErrLost))
 		a := n.one(t.Context(), Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1})
-		if most := 2 + int(n.config.Budget/redial); !a.Degraded || p.count("b") > most {
+		// Beside one call for each redial, there are the first two and the probes of the circuit breaker.
+		if most := 2 + int(n.config.Budget/redial+n.config.Budget/probeEvery); !a.Degraded || p.count("b") > most {
 			t.Errorf("%+v after %d calls, want a degraded answer after at most %d", a, p.count("b"), most)
 		}
 	})

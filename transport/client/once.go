@@ -38,8 +38,10 @@ func (q *quotas) find(c *Check) (found, shadowed bool) {
 }
 
 // keepsRepeats reports whether refill would not make up for a second attempt.
-func keepsRepeats(a Answer) bool {
-	return a.hasLockout || a.kind == tokenringv1.Kind_QUOTA || a.kind == tokenringv1.Kind_WINDOW
+func keepsRepeats(a Answer) bool { return a.hasLockout || isQuotaOrWindow(a) }
+
+func isQuotaOrWindow(a Answer) bool {
+	return a.kind == tokenringv1.Kind_QUOTA || a.kind == tokenringv1.Kind_WINDOW
 }
 
 func (q *quotas) learn(c *Check, a *Answer) {
