@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -47,6 +48,7 @@ type cluster struct {
 	registry   *limits.Registry
 	edits      []edit
 	ledger     *ledger
+	timed      *timeline
 	trace      []string
 	background sync.WaitGroup
 }
@@ -58,6 +60,7 @@ type edit struct {
 }
 
 func TestUsageCountsOnce(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(300)) // a cluster has little live memory, and makes much garbage
 	var sum totals
 	t.Run("seed", func(t *testing.T) {
 		for i := range cmp.Or(*seeds, long.Form[uint64](10, 200)) {
@@ -74,6 +77,12 @@ func TestUsageCountsOnce(t *testing.T) {
 		sum.minorities.Load(), sum.resumed.Load(), sum.ownShare.Load(), sum.retreats.Load(), sum.zones.Load())
 	t.Logf("exported: %d operations in the previous period; %d were withdrawn, and %d keys have only half of a withdrawal; "+
 		"%d exports ran during faults", sum.previous.Load(), sum.withdrawn.Load(), sum.blurred.Load(), sum.exports.Load())
+	t.Logf("timed limits: %d decisions, %d of them calm or after one crash, %d with a wait, %d locked; %d facts on replicas, "+
+		"%d degraded start times, %d withdrawn hits", sum.rulings.Load(), sum.exact.Load(), sum.waits.Load(), sum.locked.Load(),
+		sum.copied.Load(), sum.paced.Load(), sum.refunds.Load())
+	if *seeds == 0 && min(sum.exact.Load(), sum.waits.Load(), sum.locked.Load(), sum.copied.Load(), sum.paced.Load()) == 0 {
+		t.Error("an audit of the timed limits has had no occasion")
+	}
 	if *seeds == 0 && sum.excused.Load() > sum.required.Load()/2 {
 		t.Error("so many operations are excused that the audit shows little")
 	}
@@ -84,10 +93,11 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	time.Sleep(time.Until(periodEnd) - 5*time.Second - time.Duration(r.Int64N(int64(flagsTurmoil))))
 	c := &cluster{
 		t: t, rand: r, begin: time.Now(), replicas: min(r.IntN(5), 1), ledger: newLedger(), layout: layoutOf(seed), sum: sum,
+		timed: newTimeline(seed),
 	}
 	c.net = &network{latency: c.upTo(8 * time.Millisecond), ports: map[string]*port{}, sides: map[string]int{}, cuts: map[link]bool{}}
 	prices := priceList{policy: pick(r, policies), pro: 5_000_000, overrides: map[string]override{}}
-	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)), limits.Allow)
+	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)+timedFile()), limits.Allow)
 	c.must(err)
 	c.registry, c.edits = limits.NewRegistry(limits.RegistryConfig{Read: set}), []edit{{set, prices}}
 	disks := r.IntN(5) > 0
@@ -178,6 +188,7 @@ func (c *cluster) advance(d time.Duration) {
 	for len(c.ledger.responses) > 0 {
 		(<-c.ledger.responses)()
 	}
+	c.enterTimed()
 	c.watchOwners()
 	c.endPeriod()
 }
@@ -204,7 +215,7 @@ func (c *cluster) serve(d time.Duration) { c.serveUntil(d, func() bool { return 
 // heal lifts all faults, and waits until the cluster has been settled for two seconds.
 func (c *cluster) heal() {
 	c.reconnect()
-	for begin, unsettled := time.Now(), time.Now(); time.Since(unsettled) < 2*time.Second; c.step() {
+	for begin, unsettled := time.Now(), time.Now(); time.Since(unsettled) < settling; c.step() {
 		if !c.settled() {
 			unsettled = time.Now()
 			c.startOne()
@@ -217,6 +228,7 @@ func (c *cluster) heal() {
 		}
 	}
 	c.logf("settled")
+	c.timed.state = calm
 	c.auditSpread()
 }
 

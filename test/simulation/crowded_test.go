@@ -23,7 +23,7 @@ func (c *cluster) crowdedKeys() int {
 	}
 	placement, held := ring.NewPlacer().Place(ids), make([]int, len(ids))
 	for i := range partitions {
-		held[placement.Owner(i)] += ballast + len(c.ledger.accounts)/partitions
+		held[placement.Owner(i)] += ballast + (len(c.ledger.accounts)+len(c.timed.keys))/partitions
 	}
 	return slices.Max(held) * 10 / 9
 }

@@ -31,6 +31,26 @@
 //     its refund, the usage of that key is off by at most its cost.
 //   - An export during faults repeats no key, and counts nothing twice.
 //
+// # Windows, reservations and lockouts
+//
+// Their usage expires, so digits cannot show it. Instead, the test sees each decision of a store on these limits, and keeps
+// the hits, reservations, locks and resets that it makes as facts. A later decision may reflect each fact once, and must
+// reflect those that are due:
+//
+//   - always, those that its writer has made or has had in its bucket;
+//   - in a calm cluster, where nodes at most restart one at a time, and after healing, all that no fault has destroyed;
+//   - after one crash in a calm cluster with replicas, all but those within the replication lag.
+//
+// Each verdict, wait and figure must lie between these bounds. So no window holds more due hits than its number, no start
+// time is closer to a due one than the rate allows, also across edits, and nothing is denied without usage. Further:
+//
+//   - A key shows the last lock or reset that is due, or a later one. Only the denial of a take begins a lock.
+//   - A dry run makes no fact, and gets the verdict of a take. Dry runs also go to the keys of the ledger.
+//   - A client is told what a store has decided. A request counts once, but that of a rate once for each owner that gets it.
+//   - A check of two windows counts for both or neither while the cluster is steady.
+//   - What a node owes is charged once or reported, and the start times that it gives out by itself keep to the rate.
+//   - A steady cluster has each fact on a replica after the lag, and the snapshot of a graceful stop lacks none.
+//
 // # Zones and the minimum
 //
 // Three of five seeds give their nodes --zone, --min-nodes above half, or both, and some only to a part of the nodes.

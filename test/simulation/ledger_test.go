@@ -76,9 +76,10 @@ type lease struct {
 }
 
 type totals struct {
-	required, excused, dropped                     atomic.Int64 // operations
-	minorities, resumed, ownShare, retreats, zones atomic.Int64 // occasions for the audits of zones and the minimum
-	previous, withdrawn, blurred, exports          atomic.Int64 // see auditExport
+	required, excused, dropped                            atomic.Int64 // operations
+	minorities, resumed, ownShare, retreats, zones        atomic.Int64 // occasions for the audits of zones and the minimum
+	previous, withdrawn, blurred, exports                 atomic.Int64 // see auditExport
+	rulings, exact, waits, locked, copied, paced, refunds atomic.Int64 // occasions for the audits of timed limits
 }
 
 // newLedger returns accounts for each limit in each partition.
@@ -192,8 +193,12 @@ func (c *cluster) copiesAt(machines ...*machine) map[string][]bucket.State {
 // of them that a node had confirmed.
 func (c *cluster) destroy(fault func()) (lost []*entry) {
 	before, running := c.copies(), c.running()
+	c.enterTimed()
 	fault()
 	after := c.copies()
+	ended := slices.DeleteFunc(slices.Clone(running), func(p *process) bool { return p.machine.process == p })
+	c.excuseFacts(before, after, ended)
+	c.noteEnds(ended)
 	for _, a := range c.ledger.accounts {
 		a.unsettle(slices.Concat(before[a.key], after[a.key]))
 		a.emptied = a.emptied || a.limit == "refunds" && !slices.ContainsFunc(after[a.key], func(st bucket.State) bool { return !st.Gone })

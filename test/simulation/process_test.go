@@ -91,8 +91,8 @@ func (c *cluster) start(m *machine) {
 	})
 	p.pool = peer.NewPool(peer.PoolConfig{ID: m.id, Boot: p.boot, Teller: p.keeper, Dialer: p.port})
 	p.node = node.New(node.Config{
-		ID: m.id, Boot: p.boot, Store: smallStore{node.Memory(p.buckets)}, Holders: p.keeper, Peers: p.pool, Limits: c.edits[0].set,
-		Clock: p.buckets.Clock(), Metrics: p.metrics,
+		ID: m.id, Boot: p.boot, Store: smallStore{tappedStore{node.Memory(p.buckets), c, p}}, Holders: p.keeper, Peers: p.pool,
+		Limits: c.edits[0].set, Clock: p.buckets.Clock(), Metrics: p.metrics,
 	})
 	reader := usage.NewReader(usage.ReaderConfig{
 		Buckets: p.buckets, BelowMinNodes: func() bool { return p.below.Load() != nil }, LostSince: p.keeper.LostSince,

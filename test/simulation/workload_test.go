@@ -36,6 +36,9 @@ func (c *cluster) call() {
 	if c.rand.IntN(2) == 0 {
 		c.callBilled()
 	}
+	if c.timed.rand.IntN(2) == 0 {
+		c.callTimed()
+	}
 }
 
 // callPlain starts one operation on a limit in plain.

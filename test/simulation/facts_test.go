@@ -1,0 +1,122 @@
+package simulation
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// A fact is something that a ruling has left in a bucket. Any later ruling may reflect it, and must if it is due.
+type fact struct {
+	*ruling
+	what effect
+	id   string    // of a hit in a window; empty for a token of a quota
+	full time.Time // of a reservation: the earliest time at which its bucket can be full again
+
+	knownTo   map[bucket.Writer]bool // a writer forgets nothing that its bucket has had
+	undoneFor map[bucket.Writer]bool // these have refunded or reset it
+	undone    bool                   // a refund or a reset may have ended it
+	excused   bool                   // a fault has destroyed every copy
+	copied    bool                   // auditReplicas has seen it
+}
+
+type effect string
+
+const (
+	hit         effect = "hit"
+	reservation effect = "reservation" // any take or charge of a rate
+	lock        effect = "lock"
+	unlock      effect = "reset"
+)
+
+func (k *timedKey) add(r *ruling, what effect) *fact {
+	f := &fact{
+		ruling: r, what: what, knownTo: map[bucket.Writer]bool{r.writer: true}, undoneFor: map[bucket.Writer]bool{},
+		excused: r.ended(),
+	}
+	k.facts = append(k.facts, f)
+	return f
+}
+
+// ended reports whether the process was cut off before the ruling, which then reaches no other.
+func (r *ruling) ended() bool { return r.by.machine.process != r.by }
+
+// in reports whether a copy of the bucket, as it was at a time, has the fact or one that supersedes it.
+func (f *fact) in(st bucket.State, at time.Time) bool {
+	switch {
+	case st.Key == "" || st.Gone:
+		return false
+	case f.what == hit:
+		return f.id != "" && strings.Contains(string(st.Leases), f.id)
+	case f.what == reservation:
+		// These rates refill one unit per nanosecond.
+		return st.Version == f.take.Version && st.Deficit > 0 && !at.Add(time.Duration(st.Deficit)).Before(f.full)
+	}
+	return st.Lock.At >= f.at.UnixNano()
+}
+
+// live reports whether the fact's own bucket shows it, and copies still need it at a time.
+func (c *cluster) live(k *timedKey, f *fact, at time.Time) bool {
+	switch {
+	case f.undone || f.what == hit && f.id == "":
+		return false
+	case f.what == hit:
+		return at.Before(f.at.Add(f.limit.FillTime() - f.take.Age))
+	case f.what == reservation:
+		return at.Before(f.full) && f.take.Version == c.newest(k).Version
+	}
+	return at.Before(f.at.Add(f.limit.Options().Lockout))
+}
+
+// due reports whether a ruling has to reflect a fact.
+func (c *cluster) due(k *timedKey, f *fact, r *ruling) bool {
+	switch w := &c.timed.conditions; {
+	case f.undone:
+		return false
+	case f.knownTo[r.writer]:
+		return true
+	case f.excused || r.ended() || !c.live(k, f, r.at):
+		return false
+	case w.state == failover:
+		return f.at.After(w.killed) || w.killed.Sub(f.at) > lag
+	default:
+		return w.state == calm
+	}
+}
+
+// excuseFacts excuses the facts of which a fault has taken the last copy. A graceful stop with a disk takes none.
+func (c *cluster) excuseFacts(before, after map[string][]bucket.State, ended []*process) {
+	now, saved := time.Now(), len(ended) == 1 && ended[0].left.Load() && ended[0].disk != nil && ended[0].saved.Equal(time.Now())
+	for _, k := range c.timed.keys {
+		for _, f := range k.facts {
+			in := func(st bucket.State) bool { return f.in(st, now) }
+			if !slices.ContainsFunc(before[k.key], in) || slices.ContainsFunc(after[k.key], in) {
+				continue
+			}
+			if f.excused = true; saved && c.live(k, f, now) {
+				c.failOn(k, "the snapshot of %s lacks the %s of request %s", ended[0].id, f.what, f.take.Plan)
+			}
+		}
+	}
+}
+
+// auditReplicas checks that the facts of a steady cluster are on two nodes after the replication lag.
+func (c *cluster) auditReplicas() {
+	now := time.Now()
+	for _, k := range c.timed.keys {
+		for _, f := range slices.Backward(k.facts) {
+			if f.copied || c.replicas == 0 || !c.timed.steadySince(f.at) {
+				break
+			}
+			if f.copied = now.Sub(f.at) > lag; !f.copied || !c.live(k, f, now) {
+				continue
+			}
+			c.sum.copied.Add(1)
+			if !slices.ContainsFunc(c.running(), func(p *process) bool { return p != f.by && f.in(k.stateAt(p), now) }) {
+				c.failOn(k, "no replica has the %s of request %s after %v", f.what, f.take.Plan, now.Sub(f.at))
+			}
+		}
+	}
+}

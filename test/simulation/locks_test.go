@@ -1,0 +1,74 @@
+package simulation
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// tie covers the nanoseconds by which a store orders the locks and resets of one instant.
+const tie = time.Microsecond
+
+// lockedFor returns how long a lock or a reset leaves its key locked at a ruling. An edit only shortens a lock.
+func (f *fact) lockedFor(r *ruling) time.Duration {
+	if f.what == unlock {
+		return 0
+	}
+	return max(min(f.limit.Options().Lockout, r.limit.Options().Lockout)-r.at.Sub(f.at), 0)
+}
+
+// auditLock checks that a ruling shows the last lock or reset that is due, or a later one, or else begins a lock by a
+// real denial. It reports whether the key was locked before.
+func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
+	var last *fact
+	for _, f := range k.facts {
+		if (f.what == lock || f.what == unlock) && c.due(k, f, r) {
+			last = f
+		}
+	}
+	var may []time.Duration
+	if last == nil {
+		may = append(may, 0)
+	}
+	for _, f := range k.facts {
+		if (f.what == lock || f.what == unlock) && (last == nil || !f.at.Before(last.at)) {
+			may = append(may, f.lockedFor(r))
+		}
+	}
+	shown := func(left time.Duration) bool {
+		return slices.ContainsFunc(may, func(d time.Duration) bool { return (d - left).Abs() < tie })
+	}
+	lockout := r.limit.Options().Lockout
+	denied := lockout > 0 && !r.Allowed && r.asks() > 0 && r.asks() <= r.Burst
+	locks := denied && r.take.Op() == bucket.OpTake
+	c.sum.locked.Add(count(r.LockedFor > 0))
+	switch {
+	case r.LockedFor > 0 && (r.Remaining > 0 || r.Allowed && r.asks() > 0 || r.ResetAfter < r.LockedFor):
+		c.failOn(k, "request %s is not held back by its lock", r.take.Plan)
+	case locks && r.LockedFor == 0:
+		c.failOn(k, "the denial of request %s begins no lock", r.take.Plan)
+	case denied && r.RetryAfter < lockout && (r.LockedFor == 0 || r.RetryAfter < r.LockedFor):
+		c.failOn(k, "request %s is told to retry during the lock", r.take.Plan)
+	case locks && r.LockedFor == lockout && shown(0) && r.after.Lock != r.before.Lock:
+		k.add(r, lock)
+		return shown(lockout) // by another ruling of this instant
+	case !shown(r.LockedFor):
+		c.failOn(k, "request %s finds a lock of %v, want one of %v", r.take.Plan, r.LockedFor, slices.Compact(may))
+	}
+	return r.LockedFor > 0
+}
+
+// enterReset lifts the lock of a key, and ends its usage.
+func (c *cluster) enterReset(k *timedKey, r *ruling) {
+	for _, f := range k.facts {
+		if f.what == hit || f.what == reservation {
+			f.undo(r)
+		}
+	}
+	k.add(r, unlock)
+}
+
+func (f *fact) undo(r *ruling) {
+	f.undone, f.undoneFor[r.writer] = true, f.knownTo[r.writer]
+}
