@@ -60,7 +60,7 @@ type edit struct {
 }
 
 func TestUsageCountsOnce(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(300)) // a cluster has little live memory, and makes much garbage
+	defer debug.SetGCPercent(debug.SetGCPercent(200)) // a cluster has little live memory, and makes much garbage
 	var sum totals
 	t.Run("seed", func(t *testing.T) {
 		for i := range cmp.Or(*seeds, long.Form[uint64](10, 200)) {

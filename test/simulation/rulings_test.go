@@ -59,7 +59,10 @@ func (s tappedStore) Take(ctx context.Context, takes []bucket.Take, outs []bucke
 			continue
 		}
 		k := l.keys[t.Partition]
-		r := &ruling{take: t, by: s.process, at: time.Now(), writer: buckets.Writer(t.Partition), before: k.stateAt(s.process)}
+		r := &ruling{take: t, by: s.process, at: time.Now(), writer: buckets.Writer(t.Partition)}
+		if timed(t) {
+			r.before = k.stateAt(s.process)
+		}
 		if s.Store.Take(ctx, takes[i:i+1], outs[i:i+1]); outs[i].Err != nil {
 			refused[t.Partition] = outs[i]
 		} else if timed(t) {
