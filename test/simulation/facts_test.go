@@ -36,6 +36,10 @@ func (k *timedKey) add(r *ruling, what effect) *fact {
 		ruling: r, what: what, knownTo: map[bucket.Writer]bool{r.writer: true}, undoneFor: map[bucket.Writer]bool{},
 		excused: r.ended(),
 	}
+	// The reset of another writer also ends the usage of its own instant, whichever goroutine has run first.
+	f.undone = (what == hit || what == reservation) && slices.ContainsFunc(k.facts, func(o *fact) bool {
+		return o.what == unlock && o.writer != r.writer && r.at.Sub(o.at) < tie
+	})
 	k.facts = append(k.facts, f)
 	return f
 }

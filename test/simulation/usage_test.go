@@ -140,8 +140,8 @@ func (c *cluster) enterUsage(k *timedKey, r *ruling, used span) {
 		for i := range int(r.take.Cost) {
 			if f := k.add(r, hit); i < len(ids) {
 				f.id = ids[i]
-			} else {
-				f.undone = op == bucket.OpCharge && int64(used.most)+int64(i) >= 2*r.Burst // beyond the deepest debt
+			} else if op == bucket.OpCharge && int64(used.most)+int64(i) >= 2*r.Burst { // beyond the deepest debt
+				f.undone = true
 			}
 		}
 	}
