@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"cmp"
 	"time"
 )
 
@@ -23,8 +22,8 @@ func (k Lock) left(l Limit, now moment) time.Duration {
 	if k.Until == 0 || k.Lifted {
 		return 0
 	}
-	length := min(time.Duration(k.Until-k.At), l.Options().Lockout)
-	return max(length-max(time.Duration(now.clock.now()-k.At), 0), 0)
+	lockout := l.Options().Lockout
+	return min(max(time.Duration(min(k.Until, k.At+int64(lockout))-now.clock.now()), 0), lockout)
 }
 
 // current returns the lock, unless no copy needs it any more.
@@ -35,17 +34,36 @@ func (k Lock) current(now moment) Lock {
 	return k
 }
 
-func (k Lock) join(other Lock) Lock {
-	if order := cmp.Or(cmp.Compare(k.At, other.At), cmp.Compare(k.Until, other.Until)); order > 0 || order == 0 && k.Lifted {
-		return k
+// under returns the lock as an edit has shortened it, so that a later edit does not bring it back.
+func (k Lock) under(l Limit, now moment) Lock {
+	if k.left(l, now) > 0 {
+		k.Until = min(k.Until, k.At+int64(l.Options().Lockout))
+	} else if k.Until != 0 {
+		k.Lifted = true
 	}
-	return other
+	return k
+}
+
+// join returns the later of two locks. Of two versions of one lock, it returns the one that was lifted or shortened.
+func (k Lock) join(other Lock) Lock {
+	switch {
+	case k.At > other.At, k.At == other.At && k.Lifted && !other.Lifted:
+		return k
+	case k.At < other.At, k.Lifted != other.Lifted:
+		return other
+	case k.Lifted:
+		k.Until = max(k.Until, other.Until)
+	default:
+		k.Until = min(k.Until, other.Until)
+	}
+	return k
 }
 
 // next returns a lock of a length that begins now, and wins against k.
 func (k Lock) next(length time.Duration, now moment) Lock {
-	at := max(now.clock.now(), k.At+1)
-	return Lock{At: at, Until: at + int64(length)}
+	wall := now.clock.now()
+	at := max(wall, k.At+1)
+	return Lock{At: at, Until: max(wall+int64(length), at+1)}
 }
 
 func (b *entry) lock() Lock {
@@ -75,9 +93,12 @@ func (s *shard) applyLocking(i int, t Take, p prepared, now moment) Outcome {
 	b, op := &s.entries[i], t.Op()
 	l, lock := b.rule.Value().Limit, b.lock().current(now)
 	lockout := l.Options().Lockout
+	if shortened := lock.under(l, now); op != OpPeek && shortened != lock {
+		lock, p.put = shortened, true
+	}
 	switch {
 	case op == OpReset:
-		lifted := lock.next(max(lockout, 1), now)
+		lifted := lock.next(lockout, now)
 		lock, p.put = Lock{lifted.At, max(lifted.Until, lock.Until), true}, true
 	case op == OpTake && lock.left(l, now) > 0:
 		t.Cost, t.DryCost = 0, t.Cost

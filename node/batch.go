@@ -112,6 +112,12 @@ func (n *Node) place(b *batch, i int) {
 	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
 		return
 	}
+	if rule.Limit.Burst() == 0 && c.Op() == bucket.OpReset && !c.Inline {
+		// An override that exempts or blocks the key hides its bucket. The usage and the lock must not outlast the reset.
+		if own := b.limits.Resolve(name, ""); own.Limit.Burst() > 0 {
+			rule, b.shadows = own, true
+		}
+	}
 	switch {
 	case rule.Unlimited && !rule.Metered:
 		a.Allowed = true
@@ -306,7 +312,7 @@ func (b *batch) applyShadowMode() {
 	for i, r := range b.rules {
 		switch a := &b.answers[i]; {
 		case r == nil || a.Err != nil:
-		case r.Unlimited:
+		case r.Unlimited, r.Limit.Burst() == 0 && a.Allowed:
 			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
 		case r.Shadow && !a.Allowed:
 			a.Allowed, a.ShadowDenied, a.RetryAfter, a.LockedFor = true, true, 0, 0

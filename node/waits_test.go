@@ -231,6 +231,23 @@ func TestAFailoverLocksNobody(t *testing.T) {
 	})
 }
 
+func TestAResetReachesTheBucketBehindAnOverride(t *testing.T) {
+	const login = "limits: [{name: login, window: 2/1m, lockout: 1h"
+	for _, override := range []string{"burst: 0", "unlimited: true"} {
+		waiting(t, func(t *testing.T, n *Node, _ *fakePeers) {
+			check := Check{Limit: "login", Key: "k", Cost: 1}
+			setLimits(t, n, login+"}]").waits(t, check, 3)
+			setLimits(t, n, login+", overrides: [{key: k, "+override+"}]}]")
+			if a := n.one(t.Context(), Check{Limit: "login", Key: "k", Cost: bucket.Reset}); a.Decision != (bucket.Decision{Allowed: true}) {
+				t.Errorf("%s: the reset has got %+v, want the figures of the override", override, a.Decision)
+			}
+			if a := setLimits(t, n, login+"}]").one(t.Context(), check); !a.Allowed || a.Remaining != 1 {
+				t.Errorf("%s: %+v after the reset", override, a.Decision)
+			}
+		})
+	}
+}
+
 func TestAShareLocksNobody(t *testing.T) {
 	waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
 		p.set("b", failing(errors.New("broken")))

@@ -126,8 +126,8 @@ take longer than --wait=DURATION, the check is denied at once. Beyond the
 limit's max_wait, the command sleeps and checks again. An interrupt ends it
 with exit code 2, and a reservation is not refunded.
 
-With --dry-run, the exit code and the wait are those of a real check, but the
-command takes nothing and does not sleep.`,
+With --dry-run, the exit code and the wait are those of one real check. The
+command takes nothing, and neither sleeps nor checks again.`,
 		Example: `  tokenring check user:123
   tokenring check api user:123
   tokenring check user:123 --limit api --cost 5

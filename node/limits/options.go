@@ -13,7 +13,7 @@ import (
 
 const (
 	maxWaitAllowed = "expected a duration such as 5s, from 1ms to 24h"
-	lockoutAllowed = "expected a duration such as 15m, from 1ms to 100 years"
+	lockoutAllowed = "expected a duration such as 15m, from 1ms to 36500d"
 )
 
 // parseOption parses max_wait or lockout, which have the spellings of a hold.

@@ -14,6 +14,10 @@ local function lockout(heldOptions, heldLock)
   else
     lock = false
   end
+  if lock and length < ends - at and (cost ~= 0 or charge) then -- so that a later edit does not bring it back
+    ends = at + length
+    lock = left > 0 and string.format('%.0f %.0f', ends, at)
+  end
   if left > 0 and cost > 0 and not charge then cost, dry = 0, cost end
 
   local function answer(reply, delay)

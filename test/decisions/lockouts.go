@@ -52,6 +52,16 @@ func lockouts() []Case {
 			{Cost: 2, After: us, Want: yes(2, 0, minute)},
 		}
 	})
+	all = append(all, forEachKind("a lock that an edit has shortened does not grow again", hour, func(l Step) []Step {
+		return []Step{
+			{Cost: 2, Want: yes(2, 0, minute)},
+			{Cost: 1, Want: lockedOut(hour)},
+			edited(l, 3, 20*minute, Step{Cost: 1, After: 10 * minute, Want: lockedOut(10 * minute)}),
+			edited(l, 4, hour, Step{Cost: 1, Want: lockedOut(10 * minute)}),
+			edited(l, 5, 0, Step{Cost: 1, Want: yes(2, 1, fullAfter(l, 1))}),
+			edited(l, 6, hour, Step{Cost: 1, Want: yes(2, 0, minute)}),
+		}
+	})...)
 	all = append(all, forEachKind("a refund does not unlock, a charge counts, and a reset unlocks", 10*sec, func(l Step) []Step {
 		return []Step{
 			{Cost: 2, Want: yes(2, 0, minute)},
