@@ -47,6 +47,7 @@ type customer struct {
 	offer    offer
 	outdated offer // which a node that has missed the last edit still uses
 	periods  []bucket.PeriodID
+	billed   bool // some check has had billing
 }
 
 func pick[T any](rnd *rand.Rand, from ...T) T { return from[rnd.IntN(len(from))] }
@@ -115,7 +116,8 @@ func (c *customer) next(t *testing.T) visit {
 }
 
 func (c *customer) operate(take *bucket.Take) {
-	burst := take.Limit.Burst()
+	burst, billed := take.Limit.Burst(), take.Limit.Billing() != bucket.Billing{}
+	c.billed = c.billed || billed
 	switch op := c.IntN(20); {
 	case op == 0:
 		take.Cost = bucket.Reset
@@ -131,7 +133,8 @@ func (c *customer) operate(take *bucket.Take) {
 		take.Cost, take.Lease = pick[int64](c.Rand, 1, 1, 1, 0, -1), bucket.LeaseID{byte(1 + c.IntN(20))}
 	case op < 8:
 		take.Cost = -1 - c.Int64N(burst+1)
-		if len(c.periods) > 0 && c.IntN(3) > 0 {
+		// Without billing, a refund that misses its period is only a peek in Redis, so it does not end the key's billing.
+		if len(c.periods) > 0 && c.IntN(3) > 0 && (billed || !c.billed) {
 			take.Period = pick(c.Rand, c.periods[max(len(c.periods)-6, 0):]...)
 		}
 	case op < 10:

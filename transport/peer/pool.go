@@ -249,10 +249,10 @@ func (p *Pool) newLink(to node.Peer) *link {
 		Open: func(ctx context.Context) (mux.Stream[question, reply], error) {
 			if calls {
 				c, err := p.openCall(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
-				return &askStream{end: c}, err
+				return &askStream{end: c, opened: time.Now()}, err
 			}
 			c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
-			return &askStream{end: c}, err
+			return &askStream{end: c, opened: time.Now()}, err
 		},
 		Tag: func(q question, number uint64, left time.Duration) question {
 			q.seq, q.left = number, left
@@ -266,10 +266,15 @@ func (p *Pool) newLink(to node.Peer) *link {
 // An askStream is the stream of a mux: the end of a connection for checks at the node that asks.
 type askStream struct {
 	end
+	opened  time.Time
 	replies []reply // of the last message; reused for the next
 }
 
-func (a *askStream) Send(questions []question) error { return a.end.Send(checksToWire(questions)) }
+func (a *askStream) Send(questions []question) error {
+	checks := checksToWire(questions)
+	checks.SentUs = 1 + time.Since(a.opened).Microseconds()
+	return a.end.Send(checks)
+}
 
 func (a *askStream) Recv() ([]reply, error) {
 	var outcomes peerv1.Outcomes

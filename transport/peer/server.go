@@ -303,6 +303,7 @@ type sender interface{ Send(frame.Outgoing) error }
 type answerer struct {
 	decider Decider
 	asker   sender
+	delays  delayMeter
 	sending sync.Mutex     // held while sending
 	waiting sync.WaitGroup // goroutines that wait for frozen partitions
 
@@ -321,7 +322,11 @@ func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
 	}
 	replies := newOutcomes(len(a.questions))
 	a.takes, a.at = a.takes[:0], a.at[:0]
+	delay := a.delays.delay(time.Duration(checks.GetSentUs())*time.Microsecond, time.Now())
 	for i := range a.questions {
+		if a.wrong[i] == nil && a.questions[i].tooLateToLock(delay) {
+			a.wrong[i] = errExpired
+		}
 		if a.wrong[i] != nil {
 			replies.add(a.questions[i].seq, &bucket.Outcome{Err: a.wrong[i]})
 			continue

@@ -692,6 +692,7 @@ type Checks struct {
 	AgesNs        []int64  `protobuf:"varint,12,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"`               // of operations that the sender has owed, else 0: one for each check, or no column
 	DryCosts      []int64  `protobuf:"varint,13,rep,packed,name=dry_costs,json=dryCosts,proto3" json:"dry_costs,omitempty"`         // of peeks that are dry runs, else 0: one for each check, or no column
 	MaxWaitsNs    []int64  `protobuf:"varint,14,rep,packed,name=max_waits_ns,json=maxWaitsNs,proto3" json:"max_waits_ns,omitempty"` // that reservations accept, else 0: one for each check, or no column
+	SentUs        int64    `protobuf:"varint,15,opt,name=sent_us,json=sentUs,proto3" json:"sent_us,omitempty"`                      // above 0, on a monotonic clock of the sender that is the same for the whole connection
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -822,6 +823,13 @@ func (x *Checks) GetMaxWaitsNs() []int64 {
 		return x.MaxWaitsNs
 	}
 	return nil
+}
+
+func (x *Checks) GetSentUs() int64 {
+	if x != nil {
+		return x.SentUs
+	}
+	return 0
 }
 
 // Outcomes are what was decided, as columns of one length, and what was not.
@@ -2331,7 +2339,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x12lock_until_unix_ns\x18\t \x01(\x10R\x0flockUntilUnixNs\x12\x1f\n" +
 	"\vlock_lifted\x18\n" +
 	" \x01(\bR\n" +
-	"lockLifted\"\x8b\x03\n" +
+	"lockLifted\"\xa4\x03\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2349,7 +2357,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\aages_ns\x18\f \x03(\x03R\x06agesNs\x12\x1b\n" +
 	"\tdry_costs\x18\r \x03(\x03R\bdryCosts\x12 \n" +
 	"\fmax_waits_ns\x18\x0e \x03(\x03R\n" +
-	"maxWaitsNs\"\xe9\x02\n" +
+	"maxWaitsNs\x12\x17\n" +
+	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\xe9\x02\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +

@@ -570,6 +570,11 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SentUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SentUs))
+		i--
+		dAtA[i] = 0x78
+	}
 	if len(m.MaxWaitsNs) > 0 {
 		var pksize2 int
 		for _, num := range m.MaxWaitsNs {
@@ -2966,6 +2971,9 @@ func (m *Checks) SizeVT() (n int) {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if m.SentUs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SentUs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6040,6 +6048,25 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field MaxWaitsNs", wireType)
+			}
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SentUs", wireType)
+			}
+			m.SentUs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SentUs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
 			}
 		default:
 			iNdEx = preIndex

@@ -1,0 +1,50 @@
+package peer
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// The budget of a check counts from its arrival, so a check that has waited for a stalled owner is still decided, although the
+// failure policy has answered it. With a lockout, that could lock a key whose checks were all refused. So the owner measures
+// how long each message was delayed, and leaves such checks undecided.
+
+const (
+	// clockDrift is the part of the time by which two clocks may drift apart: 200 ppm.
+	clockDrift = 5000
+	// steadyDelay is how long a delay may last. After that it is taken for a jump of the sender's clock, or a longer route.
+	steadyDelay = time.Second
+)
+
+// A delayMeter measures the delay of messages against the fastest one on their connection, so the clocks of the two nodes need
+// not agree.
+type delayMeter struct {
+	sent     time.Duration // on the sender's clock, of the message that serves as the reference
+	received time.Time     // of that message
+	since    time.Time     // from when on all messages have been delayed; zero if the last one was not
+}
+
+// delay returns by how much a message is late. Sent is 0 from older nodes.
+func (m *delayMeter) delay(sent time.Duration, now time.Time) time.Duration {
+	if sent <= 0 {
+		return 0
+	}
+	elapsed := now.Sub(m.received)
+	delay := elapsed - elapsed/clockDrift - (sent - m.sent)
+	switch {
+	case m.sent == 0 || delay <= 0 || !m.since.IsZero() && now.Sub(m.since) >= steadyDelay:
+		*m = delayMeter{sent: sent, received: now}
+		return 0
+	case delay < time.Millisecond: // jitter
+		m.since = time.Time{}
+	case m.since.IsZero():
+		m.since = now
+	}
+	return delay
+}
+
+// tooLateToLock reports whether a check could lock its key although its caller has stopped waiting.
+func (q *question) tooLateToLock(delay time.Duration) bool {
+	return delay >= q.left && q.take.Op() == bucket.OpTake && q.take.Limit.Options().Lockout > 0
+}

@@ -1,0 +1,44 @@
+package peer
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+func TestLateChecksLockNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		plain, decided := limit(t, 1, 1, 1), 0
+		locking, _ := plain.WithOptions(bucket.Options{Lockout: time.Hour})
+		a := answerer{decider: &decider{do: func(takes []bucket.Take, _ []bucket.Outcome) { decided += len(takes) }}, asker: &replies{}}
+		sent := time.Hour
+		for _, c := range []struct {
+			name           string
+			later, arrives time.Duration // after the message before, on the sender's clock and on the receiver's
+			take           bucket.Take
+			decided        int
+		}{
+			{"the first", 0, 0, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"within its budget", time.Second, time.Second + 50*time.Millisecond, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"on time", time.Second, time.Second - 50*time.Millisecond, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"after a stall", time.Minute, time.Minute + 400*time.Millisecond, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"behind it", 10 * time.Millisecond, 0, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"a charge", 10 * time.Millisecond, 0, bucket.Take{Limit: locking, Cost: 1, Charge: true}, 1},
+			{"without a lockout", 10 * time.Millisecond, 0, bucket.Take{Limit: plain, Cost: 1}, 1},
+			{"after the backlog", 370 * time.Millisecond, 0, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"after a day of drift", 24 * time.Hour, 24*time.Hour + 8*time.Second, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"after the sender's clock has paused", time.Second, time.Minute, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"a second later", time.Second, time.Second, bucket.Take{Limit: locking, Cost: 1}, 1},
+		} {
+			time.Sleep(c.arrives)
+			w := checksToWire([]question{{seq: 1, left: 100 * time.Millisecond, take: c.take}})
+			sent += c.later
+			w.SentUs, decided = sent.Microseconds(), 0
+			if err := a.answer(t.Context(), w); err != nil || decided != c.decided {
+				t.Errorf("%s: decided %d times, want %d; %v", c.name, decided, c.decided, err)
+			}
+		}
+	})
+}
