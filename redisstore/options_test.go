@@ -29,6 +29,7 @@ type caller struct {
 	plans, outdated []decisions.Step
 	editsFrom       time.Time // before that, memory may keep a full bucket with its old limit, to remember a reset
 	staleFrom       time.Time // the same for a reset or a refund
+	lockedUntil     time.Time // the original end of the last lock
 	adopted         bool      // the bucket has had an operation under the present limit
 	calls           []exchange
 }
@@ -121,7 +122,15 @@ func (c *caller) step(t *testing.T) {
 	take := c.take(t, plans)
 	c.operate(&take)
 	c.adopted = take.Version == c.plans[0].Version && (c.adopted || take.Op() != bucket.OpPeek)
-	if c.send(take); take.Op() == bucket.OpReset {
+	c.send(take)
+	left := c.calls[len(c.calls)-1].want.LockedFor
+	lifted := take.Op() != bucket.OpPeek && left == 0 && time.Now().Before(c.lockedUntil)
+	if lifted { // by an edit, which memory remembers like a reset
+		c.editsFrom, c.staleFrom, c.lockedUntil = time.Now().Add(10*tick), time.Now().Add(10*tick), time.Time{}
+	} else if end := time.Now().Add(left); end.After(c.lockedUntil) {
+		c.lockedUntil = end
+	}
+	if lifted || take.Op() == bucket.OpReset {
 		time.Sleep(tick / 2) // in memory, a lock at the time of a reset begins a nanosecond later
 	}
 }

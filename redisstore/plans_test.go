@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -47,7 +48,7 @@ type customer struct {
 	offer    offer
 	outdated offer // which a node that has missed the last edit still uses
 	periods  []bucket.PeriodID
-	billed   bool // some check has had billing
+	last     bucket.Take // that was no peek
 }
 
 func pick[T any](rnd *rand.Rand, from ...T) T { return from[rnd.IntN(len(from))] }
@@ -111,13 +112,14 @@ func (c *customer) next(t *testing.T) visit {
 		t.Fatal(err)
 	}
 	take.Since = o.since
-	c.operate(&take)
+	if c.operate(&take); take.Op() != bucket.OpPeek {
+		c.last = take
+	}
 	return visit{at: c.now, take: take, keep: c.offer.billing.Keep}
 }
 
 func (c *customer) operate(take *bucket.Take) {
-	burst, billed := take.Limit.Burst(), take.Limit.Billing() != bucket.Billing{}
-	c.billed = c.billed || billed
+	burst := take.Limit.Burst()
 	switch op := c.IntN(20); {
 	case op == 0:
 		take.Cost = bucket.Reset
@@ -133,8 +135,9 @@ func (c *customer) operate(take *bucket.Take) {
 		take.Cost, take.Lease = pick[int64](c.Rand, 1, 1, 1, 0, -1), bucket.LeaseID{byte(1 + c.IntN(20))}
 	case op < 8:
 		take.Cost = -1 - c.Int64N(burst+1)
-		// Without billing, a refund that misses its period is only a peek in Redis, so it does not end the key's billing.
-		if len(c.periods) > 0 && c.IntN(3) > 0 && (billed || !c.billed) {
+		// Without billing, a refund that misses its period is only a peek in Redis, so it must bring no other limit.
+		same := take.Limit == c.last.Limit && take.Version == c.last.Version
+		if len(c.periods) > 0 && c.IntN(3) > 0 && (same || take.Limit.Billing() != bucket.Billing{}) {
 			take.Period = pick(c.Rand, c.periods[max(len(c.periods)-6, 0):]...)
 		}
 	case op < 10:
@@ -188,7 +191,8 @@ func replay(t *testing.T, visits []visit) {
 	synctest.Test(t, func(t *testing.T) {
 		s := bucket.New(bucket.Config{})
 		var log strings.Builder
-		billed := false // only then does Redis know when the period began, and which one came before
+		billed := false        // only then does Redis know when the period began, and which one came before
+		var unkeptAt time.Time // when a check last came without keep_usage
 		for _, got := range visits {
 			time.Sleep(time.Until(got.at))
 			s.Sweep(1)
@@ -202,6 +206,13 @@ func replay(t *testing.T, visits []visit) {
 			}
 			if len(want.current) == 1 && len(got.current) == 1 && got.current[0].Begin == 0 && !billed {
 				want.current[0].Begin, want.previous = 0, nil
+			}
+			if got.take.Limit.Billing().Keep == 0 {
+				unkeptAt = got.at
+			}
+			// Neither store promises to keep a period for which keep_usage was off for a while, and either may.
+			if one := slices.Concat(got.previous, want.previous); len(one) == 1 && one[0].Begin <= unkeptAt.UnixNano() {
+				want.previous = got.previous
 			}
 			if !got.listed {
 				want.current, want.previous = nil, nil
