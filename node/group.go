@@ -105,7 +105,9 @@ func (g *group) adopt(again *group, id string) {
 	}
 	for j, i := range again.index {
 		g.outs[i], g.decidedBy[i] = again.outs[j], id
-		if again.takes[j].Op() != bucket.OpPeek { // a peek may stand in for a take that stays in doubt
+		// If another node has refused a take in doubt, its route may return to the first, which needs the id.
+		refused := g.takes[i].Repeat && g.takes[i].ID.To != again.to && again.outs[j].Err != nil && !again.takes[j].Repeat
+		if again.takes[j].Op() != bucket.OpPeek && !refused { // a peek may stand in for a take that stays in doubt
 			g.takes[i] = again.takes[j]
 		}
 	}

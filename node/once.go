@@ -69,7 +69,9 @@ func forOwner(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
 	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate && (t.Limit.Options().Lockout == 0 || t.MaxWait > 0):
-		t.ID, t.Repeat = bucket.OpID{}, false
+		fresh := *t // t stays in doubt until that node may have applied it: see group.adopt
+		fresh.ID, fresh.Repeat = bucket.OpID{}, false
+		return fresh
 	default:
 		return peekOf(*t)
 	}

@@ -68,6 +68,25 @@ func TestRateCheckOutlivesTwoOwners(t *testing.T) {
 	}
 }
 
+// The route points to another node for a moment, and then to the first one again.
+func TestRateCheckKeepsItsIDForItsFirstOwner(t *testing.T) {
+	p := newPeers()
+	n := cluster(t, Config{Peers: peersWithIDs{p}}, "b", "c")
+	var ids []bucket.OpID
+	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+		if ids = append(ids, takes[0].ID); len(ids) == 1 {
+			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
+			setErr(outs, ErrLost)
+		} else {
+			n.config.Store.Take(ctx, takes, outs)
+		}
+	})
+	p.set("c", failing(&MovedError{ownership.Epoch{Counter: 10, Boot: bootOf("b")}}))
+	if a := n.one(t.Context(), Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1}); a.Degraded || len(ids) != 2 || ids[0] != ids[1] {
+		t.Errorf("%+v after the ids %v, want the same id twice", a, ids)
+	}
+}
+
 func TestRepeatedLossesDoNotSpin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers()
