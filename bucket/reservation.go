@@ -40,7 +40,7 @@ func (l Limit) behind(reserved time.Duration) int64 {
 	return -min(l.ahead(reserved), l.capacity()+l.reservable())
 }
 
-// keepReservations converts a debt by its time, since the reservations in it have their start times whatever the new rate is.
+// keepReservations converts a debt by its time, since a new rate does not move the start times that were given out.
 // For as long as they need it, the bucket also keeps a longer MaxWait.
 func (c *conversion) keepReservations(from Limit) {
 	reserved, o := c.before.reserved(from), c.limit.Options()

@@ -86,7 +86,7 @@ type keyState struct {
 // describe says what the key has left, or for how long it is locked out.
 func (k *keyState) describe(withUsed bool, now time.Time) string {
 	switch {
-	case k.LockedFor > 0: // the response has no tokens, whatever the bucket has
+	case k.LockedFor > 0: // the response has no tokens, even if the bucket has refilled
 		text := "locked out, unlocks " + when(k.LockedFor, now)
 		if k.Used != nil {
 			text += fmt.Sprintf(", %d of %d used", *k.Used, k.Burst)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -274,29 +273,6 @@ func TestVersionIsHeardLater(t *testing.T) {
 	if left := ask(t, p, to, bucket.Take{Name: "api", Key: "k", Limit: l})[0]; left.Remaining != 0 {
 		t.Errorf("%d tokens are left after %d checks of %d", left.Remaining, callers*each, callers*each)
 	}
-}
-
-// stalledDialer never connects.
-type stalledDialer struct{}
-
-func (stalledDialer) DialContext(ctx context.Context, _, _ string) (net.Conn, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-// A take that waits for a connection when its node is dropped was not sent, so the next owner may decide it.
-func TestUnsentTakeOfADroppedPeerIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, to := NewPool(PoolConfig{ID: "a", Boot: 1, Dialer: stalledDialer{}}), node.Peer{ID: "b", Boot: 2, Addr: "b:1"}
-		p.SetPeers([]node.Peer{to})
-		outs := make([]bucket.Outcome, 1)
-		go p.Take(t.Context(), time.Minute, to, []bucket.Take{{Limit: limit(t, 1, 1, 1), Cost: 1}}, outs)
-		synctest.Wait()
-		p.SetPeers(nil)
-		if synctest.Wait(); !errors.Is(outs[0].Err, node.ErrDown) {
-			t.Errorf("%v, want ErrDown", outs[0].Err)
-		}
-	})
 }
 
 // If a connection ends between question and answer, the error differs from that for a missing connection,

@@ -133,7 +133,7 @@ func usage(a *node.Answer) string {
 		return "unlimited"
 	case a.LockedFor > 0 && a.Kind == node.Quota:
 		return fmt.Sprintf("used %d of %d, locked out for %v", a.Used, a.Burst, a.LockedFor.Round(time.Millisecond))
-	case a.LockedFor > 0: // Remaining is 0, whatever the bucket has
+	case a.LockedFor > 0: // Remaining is 0, even if the bucket has refilled
 		return fmt.Sprint("locked out for ", a.LockedFor.Round(time.Millisecond))
 	case a.Limit == node.InlineLimit: // the request does not have the parameters of the bucket
 		return "full in " + a.ResetAfter.Round(time.Millisecond).String()
