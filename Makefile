@@ -68,7 +68,7 @@ test-all: test-binary ## Runs the long tests, and all packages with the race det
 	@test/deps.sh clients
 	CGO_ENABLED=1 go test -vet=off -race -timeout 5m $(UNIT)
 	CGO_ENABLED=1 go test -vet=off -race -count=1 -timeout 5m ./test/simulation -args -seed 1001 -seeds 6
-	$(TEST) -count=1 -p 1 -timeout 20m -run "$$(test/select.sh long)" $(PARTS)
+	$(TEST) -count=1 -p 1 -timeout 25m -run "$$(test/select.sh long)" $(PARTS)
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption

@@ -44,7 +44,8 @@
 // Each verdict, wait and figure must lie between these bounds. So no window holds more due hits than its number, no start
 // time is closer to a due one than the rate allows, also across edits, and nothing is denied without usage. Further:
 //
-//   - A key shows the last lock or reset that is due, or a later one. Only the denial of a take begins a lock.
+//   - A key shows the last lock or reset that is due, or a later one. Only the denial of a take begins a lock,
+//     and only an edit shortens it.
 //   - A dry run makes no fact, and gets the verdict of a take. Dry runs also go to the keys of the ledger.
 //   - A client is told what a store has decided. A request counts once, but that of a rate once for each owner that gets it.
 //   - A check of two windows counts for both or neither while the cluster is steady.

@@ -20,6 +20,8 @@ type fact struct {
 	undone    bool                   // a refund or a reset may have ended it
 	excused   bool                   // a fault has destroyed every copy
 	copied    bool                   // auditReplicas has seen it
+
+	shortened []time.Duration // of a lock: the shorter lockouts under which its key has had an operation
 }
 
 type effect string

@@ -10,12 +10,24 @@ import (
 // tie covers the nanoseconds by which a store orders the locks and resets of one instant.
 const tie = time.Microsecond
 
-// lockedFor returns how long a lock or a reset leaves its key locked at a ruling. An edit only shortens a lock.
-func (f *fact) lockedFor(r *ruling) time.Duration {
+// lockedFor returns how long a lock or a reset leaves its key locked at a ruling. An edit only shortens a lock, and the
+// next operation makes that final in its copy of the bucket. So there can be several answers.
+func (f *fact) lockedFor(r *ruling) (may []time.Duration) {
 	if f.what == unlock {
-		return 0
+		return []time.Duration{0}
 	}
-	return max(min(f.limit.Options().Lockout, r.limit.Options().Lockout)-r.at.Sub(f.at), 0)
+	for _, length := range append([]time.Duration{f.limit.Options().Lockout}, f.shortened...) {
+		may = append(may, max(min(length, r.limit.Options().Lockout)-r.at.Sub(f.at), 0))
+	}
+	return may
+}
+
+// shorten records that a ruling may have shortened a lock for good.
+func (f *fact) shorten(r *ruling) {
+	lockout := r.limit.Options().Lockout
+	if r.take.Op() != bucket.OpPeek && lockout < f.limit.Options().Lockout && !slices.Contains(f.shortened, lockout) {
+		f.shortened = append(f.shortened, lockout)
+	}
 }
 
 // auditLock checks that a ruling shows the last lock or reset that is due, or a later one, or else begins a lock by a
@@ -33,7 +45,8 @@ func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
 	}
 	for _, f := range k.facts {
 		if (f.what == lock || f.what == unlock) && (last == nil || !f.at.Before(last.at)) {
-			may = append(may, f.lockedFor(r))
+			may = append(may, f.lockedFor(r)...)
+			f.shorten(r)
 		}
 	}
 	shown := func(left time.Duration) bool {
