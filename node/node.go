@@ -176,6 +176,12 @@ func (n *Node) PlanFrom(limit string) string {
 	return ""
 }
 
+// Reserves reports whether a limit has max_wait.
+func (n *Node) Reserves(limit string) bool {
+	r := n.limits.Load().Resolve(limit, "")
+	return r != nil && r.Limit.Options().MaxWait > 0
+}
+
 // CountMissingHeader counts a request of a gateway that lacks the header that Identify has returned for a limit.
 func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabelValues(limit).Inc() }
 

@@ -105,7 +105,6 @@ func assemble(c Config) (*Node, error) {
 	n.pool = peer.NewPool(pool)
 	core.Peers = n.pool
 	n.node = node.New(core)
-	n.current.Store(c.Limits)
 	n.limits = n.newLimits()
 	peers.Decider = n.node
 	peers.Origin = func() members.Origin { return n.members.Origin() }
@@ -260,7 +259,7 @@ func (n *Node) buildServers() {
 		Identify:      n.node.Identify,
 		MissingHeader: n.reportMissingHeader(),
 		PlanFrom:      n.node.PlanFrom,
-		Reserves:      n.reserves,
+		Reserves:      n.node.Reserves,
 		MaxSleepers:   min(c.MaxSleepers, max(1, c.MaxConns/2)), // each holds a connection
 		Metrics:       c.Registry,
 		Ready:         n.cluster.NotReady,
@@ -353,7 +352,6 @@ func (t teller) Gone(boot uint64) {
 // onLimits passes new limits on to the parts that need them.
 func (n *Node) onLimits(set *limits.Set) {
 	n.node.SetLimits(set)
-	n.current.Store(set)
 	n.versions.setNeeded(set.Needs())
 	n.volatile.warnOf(limitsOf(set))
 }

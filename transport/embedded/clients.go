@@ -43,12 +43,6 @@ func (n *Node) reportMissingHeader() func(limit, header string) {
 	}
 }
 
-// reserves reports whether a limit has max_wait.
-func (n *Node) reserves(limit string) bool {
-	r := n.current.Load().Resolve(limit, "")
-	return r != nil && r.Limit.Options().MaxWait > 0
-}
-
 // mostAdvice bounds how many different pieces of advice are logged. Untrusted clients can cause some of them,
 // and must not fill the log.
 const mostAdvice = 100

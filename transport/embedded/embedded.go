@@ -18,7 +18,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -162,7 +161,6 @@ type Node struct {
 	keeper  *replication.Keeper // nil if the buckets are in Redis
 	data    *dataMetrics        // nil without Config.Data
 
-	current  atomic.Pointer[limits.Set] // what limits.Set returns, without its lock
 	versions *versionGate
 	capacity *capacity
 	volatile *volatile
