@@ -59,7 +59,7 @@
 // in progress (concurrent.go), or a sliding window (window.go). Each file implements the interface kind, and no other code
 // asks which kind a limit has.
 // All buckets lie in the same slice, so one kind costs the others nothing: each gives the level its own meaning, and
-// leases stand in a map beside the slice. Quotas alone follow the time of day, by a Clock.
+// leases stand in a map beside the slice. Only quotas and locks follow the time of day, by a Clock.
 //
 // To add a kind X:
 //

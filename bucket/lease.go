@@ -36,7 +36,7 @@ func (all leases) find(id LeaseID) int {
 // with returns the leases with one more, or with a later end of one that is there. They may share memory.
 func (all leases) with(l lease) leases { return all.without(l.id).insert(l) }
 
-// insert is with for a lease that is not there.
+// insert adds a lease whose id is not in the list yet.
 func (all leases) insert(l lease) leases {
 	at := len(all)
 	for at > 0 && all[at-1].compare(l) > 0 { // nearly always the new one runs out last

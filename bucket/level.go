@@ -62,7 +62,7 @@ func (v *level) take(l Limit, cost int64) bool {
 	return true
 }
 
-// serve is take for an operation that may be a dry run.
+// serve calls take with the cost of an operation. For a dry run it uses a copy of the level, so nothing changes.
 func (v *level) serve(l Limit, t *Take) bool {
 	if t.DryCost > 0 {
 		return new(*v).take(l, t.DryCost)

@@ -1,10 +1,8 @@
 package bucket
 
-import (
-	"time"
-)
+import "time"
 
-// A Lock is the lockout of a key. It is kept in the key's bucket rather than a companion, so the two cannot be evicted or
+// A Lock is the lockout of a key. It is kept in the key's bucket rather than in a second one, so the two cannot be evicted or
 // transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.
 type Lock struct {
 	At     int64 // Unix nanoseconds of the denial that began it, or of the reset that lifted it

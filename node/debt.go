@@ -8,7 +8,7 @@ import (
 
 // Usage that is owed during an outage would count as if all of it had happened at the recovery. A plain rate forgets that
 // within two bursts. But it would stall a queue of reservations, fill a window, and lock out clients that have kept to their
-// limit. So for these, a debt ages while it is owed.
+// limit. So the debt of a window, or of a rate with max_wait or lockout, ages while it is owed.
 
 // A debt is the sum of some owed operations.
 type debt struct {

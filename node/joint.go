@@ -228,8 +228,8 @@ func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
 	c.node.recycle(b)
 }
 
-// asks reports whether a part is decided in its turn. One that seems to lack tokens and has a lockout is, even if another
-// limit has denied already, so that the order of the limits does not decide whether its key is locked.
+// asks reports whether a part is decided in its turn. A part that has a lockout and seems to lack tokens is decided even if
+// another limit has denied already, so that the order of the limits does not decide whether its key is locked.
 func (c *jointCall) asks(j *jointCheck, p *part, all bool) bool {
 	if j.ended {
 		return p.locks && p.empty && !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })

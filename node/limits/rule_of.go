@@ -13,7 +13,7 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 	covering := l.covering(key)
 	for _, o := range covering {
 		// A bucket adopts a rule only if its version is higher. The sum of the versions grows with each edit
-		// of any matching override, whatever the order in which the edits arrive.
+		// of any matching override, and does not depend on the order in which the edits arrive.
 		version += o.entry.Version
 		since = max(since, o.entry.Time*int64(time.Second))
 	}

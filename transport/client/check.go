@@ -13,7 +13,7 @@ type Check struct {
 	Limit string // name of the limit; "" is the limit called default
 	Key   string // who is limited; "" is the address of this service itself
 	Cost  int64  // tokens to take, 1 if zero; a negative cost puts tokens back
-	Look  bool   // take no tokens, whatever Cost is, and only return what is left
+	Look  bool   // ignore Cost, take no tokens, and only return what is left
 	// Charge takes the tokens even if there are too few, since they were already spent. The check is denied
 	// if the key then owes tokens. With Look, nothing is charged.
 	Charge bool

@@ -11,7 +11,7 @@ import (
 // how long each message was delayed, and leaves such checks undecided.
 
 const (
-	// clockDrift is the part of the time by which two clocks may drift apart: 200 ppm.
+	// The clocks of two nodes may drift apart by one part in clockDrift, which is 200 ppm.
 	clockDrift = 5000
 	// steadyDelay is how long a delay may last. After that it is taken for a jump of the sender's clock, or a longer route.
 	steadyDelay = time.Second
