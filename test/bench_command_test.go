@@ -36,6 +36,13 @@ func TestBench(t *testing.T) {
 		if r.Allowed != 499 || r.Denied == 0 || r.Degraded != 0 || r.Errors != 0 || r.Rate != float64(r.Allowed+r.Denied) {
 			t.Errorf("%s: %s, want 499 allowed, the rest denied, and a rate that counts all of them", protocol, out)
 		}
+		out = runBench(t, "--protocol", protocol, "--addr", strings.Join(addrs, ","), "--prefix", protocol+":open:",
+			"--limit", "once", "--spread", "hot", "--warmup", "0s", "--duration", "300ms", "--rate", "2000/s")
+		for _, want := range []string{"offered  2000 checks/s, 0 missed", "499 allowed, 101 denied, including 0 degraded; 0 errors"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%s, open loop: expected %q in:\n%s", protocol, want, out)
+			}
+		}
 	}
 	out := runBench(t, "--addr", strings.Join(http, ","), "--limit", "once", "--callers", "4", "--keys", "10", "--batch", "7", "--warmup", "0s", "--duration", "1s")
 	for _, want := range []string{"checks/s, 4 callers, batches of 7, uniform keys, over http for 1s", "p99.9", "0 errors", "cores used by the load generator"} {

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strings"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/loadgen"
@@ -30,6 +29,7 @@ type bench struct {
 	spread   string
 	callers  int
 	batch    int
+	rate     offeredRate
 	warmup   time.Duration
 	duration time.Duration
 	format   string // formatText or formatJSON
@@ -47,8 +47,17 @@ func newBench() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the throughput and latency of running nodes",
-		Long: `Measure the throughput and latency of running nodes. The load is closed-loop:
-each concurrent caller sends its next request as soon as it has a response.
+		Long: `Measure the throughput and latency of running nodes.
+
+Without --rate, the load is closed-loop: each caller sends its next request as
+soon as it has a response. Use this to find the highest throughput.
+
+With --rate, the load is open-loop: requests start on a fixed schedule, and each
+is timed from its scheduled start, so a stall counts for every request that was
+due meanwhile. Use this to measure latency. "lag" is the part of the latency
+before a request was sent. It grows if all callers are busy, or if the load
+generator lacks CPU time. Checks that are still unsent 5 s after the end are
+"missed".
 
 "cpu" reports the cores that the load generator itself used. It lowers the
 result if the nodes run on the same machine, or if it nears the machine's number
@@ -57,6 +66,7 @@ of cores.
 The checks consume real tokens. To measure allowed checks, use a limit that is
 high enough.`,
 		Example: `  tokenring bench --limit api
+  tokenring bench --limit api --rate 5000/s
   tokenring bench --protocol grpc --addr 10.0.0.1:8081,10.0.0.2:8081
   tokenring bench --protocol client --spread zipf --callers 200 -o json`,
 		Args: noArguments,
@@ -92,6 +102,7 @@ high enough.`,
 		string(loadgen.Uniform), string(loadgen.Zipf), string(loadgen.Hot))
 	addNumber(f, &b.callers, "callers", 64, "number of concurrent callers; over HTTP, each has its own connection")
 	addNumber(f, &b.batch, "batch", 1, "checks per request")
+	f.Var(&b.rate, "rate", "checks to offer on a fixed schedule, such as 5000/s, with at most --callers requests in flight (default: as many as possible)")
 	f.DurationVar(&b.warmup, "warmup", time.Second, "warm-up time before the measurement")
 	f.DurationVar(&b.duration, "duration", 10*time.Second, "length of the measurement")
 	addOutput(c, &b.format)
@@ -118,6 +129,10 @@ func (b *bench) validate() error {
 	if b.warmup < 0 || b.duration <= 0 {
 		return errors.New("--duration must be above zero, and --warmup zero or more")
 	}
+	if b.rate > 0 && float64(b.rate)*b.duration.Seconds() < float64(b.batch) {
+		return fmt.Errorf("--rate: %.3g checks per second are less than one request in %v: expected a higher rate or a longer --duration",
+			b.rate, b.duration)
+	}
 	return nil
 }
 
@@ -131,7 +146,7 @@ func (b *bench) run(ctx context.Context, stdout io.Writer) error {
 		return err
 	}
 	r, err := loadgen.Run(ctx, loadgen.Config{
-		Callers: b.callers, Batch: b.batch, Warmup: b.warmup, Duration: b.duration,
+		Callers: b.callers, Batch: b.batch, Rate: float64(b.rate), Warmup: b.warmup, Duration: b.duration,
 		Keys: loadgen.NewKeys(b.prefix, b.keys, loadgen.Spread(b.spread)), Open: open,
 	})
 	if err != nil {
@@ -215,45 +230,28 @@ func closeAll(conns []*grpc.ClientConn) {
 	}
 }
 
-// A benchResult is the result in JSON.
-type benchResult struct {
-	Protocol string  `json:"protocol"`
-	Callers  int     `json:"callers"`
-	Batch    int     `json:"batch"`
-	Spread   string  `json:"spread"`
-	Seconds  float64 `json:"seconds"`
-	Rate     float64 `json:"checks_per_second"`
-	loadgen.Tally
-	Latency latencies `json:"latency_ms"` // of requests
-	CPU     float64   `json:"cpu"`        // how many cores this program kept busy
+// offeredRate is the value of --rate, in checks per second. It is 0 without the flag.
+type offeredRate float64
+
+func (r *offeredRate) Type() string { return "rate" }
+
+func (r *offeredRate) String() string {
+	if *r == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%g/s", *r)
 }
 
-type latencies struct {
-	P50  float64 `json:"p50"`
-	P90  float64 `json:"p90"`
-	P99  float64 `json:"p99"`
-	P999 float64 `json:"p99_9"`
-	Max  float64 `json:"max"`
-}
-
-func (b *bench) print(w io.Writer, r *loadgen.Result) error {
-	ms := func(percent float64) float64 { return math.Round(float64(r.Latency(percent))/1e3) / 1e3 }
-	all := benchResult{
-		Protocol: b.protocol, Callers: b.callers, Batch: b.batch, Spread: b.spread, Seconds: r.Duration.Seconds(),
-		Rate: math.Round(r.Rate()), Tally: r.Tally, CPU: math.Round(r.CPUShare()*100) / 100,
-		Latency: latencies{ms(50), ms(90), ms(99), ms(99.9), ms(100)},
+func (r *offeredRate) Set(s string) error {
+	if !strings.Contains(s, "/") {
+		s += "/s"
 	}
-	if b.format == formatJSON {
-		return json.NewEncoder(w).Encode(all)
+	checks, per, err := limits.ParseRate(s)
+	if err != nil || float64(checks)/per.Seconds() > loadgen.MaxRate {
+		return fmt.Errorf("expected a rate such as 5000/s or 600/m, above 0 and at most %d/s", loadgen.MaxRate)
 	}
-	l := all.Latency
-	_, err := fmt.Fprintf(w, `rate     %.0f checks/s, %d callers, batches of %d, %s keys, over %s for %v
-latency  p50 %v  p90 %v  p99 %v  p99.9 %v  max %v ms
-results  %d allowed, %d denied, including %d degraded; %d errors
-cpu      %.2f cores used by the load generator
-`, all.Rate, b.callers, b.batch, b.spread, b.protocol, r.Duration, l.P50, l.P90, l.P99, l.P999, l.Max,
-		r.Allowed, r.Denied, r.Degraded, r.Errors, all.CPU)
-	return err
+	*r = offeredRate(float64(checks) / per.Seconds())
+	return nil
 }
 
 // addresses is the value of a flag with the addresses of several nodes, separated by commas.

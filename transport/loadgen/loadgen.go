@@ -1,13 +1,17 @@
-// Package loadgen sends checks to a rate limiter as fast as it answers, and measures how many it answers and
-// how long that takes. tokenring bench and the performance tests use it.
+// Package loadgen sends checks to a rate limiter, and measures how many it answers and how long that takes.
+// tokenring bench and the performance tests use it.
 //
 //	callers, each on its own:  keys ─> Asker.Ask ─> Tally, latency
-//	                           again at once, until the time is up
-//	Run adds up what ended between the end of the warm-up and the end
+//	closed loop:               again at once, until the time is up
+//	open loop:                 schedule ── start time ──> the next free caller
 //
-// The load is a closed loop: a caller asks again when it has its answer. So the measured rate is the highest
-// for this number of callers, and the latencies are those at this rate, not at any other. To disturb the
-// measurement little, a caller reads the clock once for each call, and writes no memory that others read.
+// In a closed loop, a caller asks again when it has its answer. So the measured rate is the highest for this number of
+// callers. Its latencies hide stalls, because a caller that waits sends nothing (coordinated omission).
+//
+// An open loop offers Config.Rate, and times each call from its scheduled start, including any wait for a free caller.
+// A stall then counts for every call that was due meanwhile, as it would for the clients of a gateway.
+//
+// To disturb the measurement little, a caller reads the clock once for each call, and writes no memory that others read.
 // Result.CPU says how much CPU time the load generator has used itself.
 package loadgen
 
@@ -61,11 +65,19 @@ type Config struct {
 	Warmup   time.Duration // time before the measurement
 	Duration time.Duration // time of the measurement; by default 10 s
 	Keys     Keys
+	// Rate is how many checks per second an open loop offers, up to MaxRate. Callers is then the most calls in flight.
+	// With 0, the loop is closed.
+	Rate float64
 	// Open returns the Asker of a caller, which is given by its number.
 	Open func(caller int) (Asker, error)
 	// Measured is called with true when the measurement begins, and with false when it has ended.
 	Measured func(begin bool)
+
+	newAlarm func(context.Context) (alarm, error) // tests with a simulated clock replace it
 }
+
+// MaxRate is the highest rate of an open loop, in checks per second.
+const MaxRate = 100_000_000
 
 func (c Config) withDefaults() Config {
 	c.Callers = cmp.Or(c.Callers, 64)
@@ -74,18 +86,25 @@ func (c Config) withDefaults() Config {
 	if c.Measured == nil {
 		c.Measured = func(bool) {}
 	}
+	if c.newAlarm == nil {
+		c.newAlarm = newPreciseAlarm
+	}
 	return c
 }
 
 // Result is what was measured.
 type Result struct {
 	Tally
-	Calls    int64         // calls that ended during the measurement
-	Duration time.Duration // of the measurement
+	Calls    int64         // calls that ended during the measurement; in an open loop, that were due during it
+	Duration time.Duration // of the measurement; in an open loop, until its last call has ended
 	CPU      time.Duration // CPU time that this process has used during the measurement
 	Err      error         // the first error, if there were any
 
-	latency *hdrhistogram.Histogram // of calls, in nanoseconds
+	// Missed counts the checks of an open loop that were not sent even 5 s after the end. Their latency is the time for
+	// which they were overdue by then.
+	Missed int64
+
+	latency, lag *hdrhistogram.Histogram // of calls, in nanoseconds
 }
 
 // Rate returns how many checks were answered per second.
@@ -99,6 +118,12 @@ func (r *Result) Latency(percent float64) time.Duration {
 	return time.Duration(r.latency.ValueAtPercentile(percent))
 }
 
+// Lag returns the part of Latency that passed before a call of an open loop was sent. It grows if all callers are busy, or
+// if the load generator lacks CPU time.
+func (r *Result) Lag(percent float64) time.Duration {
+	return time.Duration(r.lag.ValueAtPercentile(percent))
+}
+
 // answerTimeout is how long an answer may take before it counts as an error.
 const answerTimeout = 5 * time.Second
 
@@ -110,13 +135,21 @@ func newHistogram() *hdrhistogram.Histogram {
 	return hdrhistogram.New(int64(time.Microsecond), maxLatency, 2)
 }
 
-// errorPause is how long a caller waits after an error, because errors that come fast would be a load of
+// record adds some calls with the same latency to a histogram.
+func record(h *hdrhistogram.Histogram, took time.Duration, calls int64) {
+	_ = h.RecordValues(min(max(int64(took), 0), maxLatency), calls) // fails only for a value out of range
+}
+
+// errorPause is how long a caller in a closed loop waits after an error, because errors that come fast would be a load of
 // their own.
 const errorPause = 10 * time.Millisecond
 
 // Run asks until the time is up or ctx ends.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	c = c.withDefaults()
+	if !(c.Rate >= 0 && c.Rate <= MaxRate) {
+		return nil, fmt.Errorf("rate %v is out of range: expected 0 to %d checks per second", c.Rate, MaxRate)
+	}
 	callers := make([]*caller, c.Callers)
 	for i := range callers {
 		asker, err := c.Open(i)
@@ -127,12 +160,18 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	}
 	begin := time.Now().Add(c.Warmup)
 	end := begin.Add(c.Duration)
-	ctx, cancel := context.WithCancel(ctx) // no deadline, which each gRPC call would send along
-	defer cancel()
-	r := &Result{Duration: c.Duration, latency: newHistogram()}
-	var running sync.WaitGroup
-	for _, k := range callers {
-		running.Go(func() { k.run(ctx, begin, end) })
+	load, stop := context.WithCancel(ctx) // no deadline, which each gRPC call would send along
+	defer stop()
+	r := &Result{Duration: c.Duration, latency: newHistogram(), lag: newHistogram()}
+	var wait func()
+	var err error
+	if c.Rate > 0 {
+		var running sync.WaitGroup
+		running.Go(func() { err = openLoop(load, c, callers, begin, r) })
+		wait = running.Wait
+	} else {
+		stopped := runAll(callers, func(k *caller) { k.repeat(load, begin, end) })
+		wait = func() { stop(); stopped() }
 	}
 	waitUntil(ctx, begin)
 	before := cpuTime()
@@ -140,10 +179,8 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	waitUntil(ctx, end)
 	r.CPU = cpuTime() - before
 	c.Measured(false)
-	stopped := context.Cause(ctx)
-	cancel()
-	running.Wait()
-	if stopped != nil {
+	wait()
+	if stopped := cmp.Or(context.Cause(ctx), err); stopped != nil {
 		return nil, fmt.Errorf("stopped before the end: %w", stopped)
 	}
 	for _, k := range callers {
@@ -153,6 +190,15 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 		r.Err = cmp.Or(r.Err, k.err)
 	}
 	return r, nil
+}
+
+// runAll runs each caller in a goroutine, and returns a function that waits for them.
+func runAll(callers []*caller, run func(*caller)) (wait func()) {
+	var running sync.WaitGroup
+	for _, k := range callers {
+		running.Go(func() { run(k) })
+	}
+	return running.Wait
 }
 
 func waitUntil(ctx context.Context, at time.Time) {
@@ -174,16 +220,26 @@ type caller struct {
 	err     error
 }
 
-func (k *caller) run(ctx context.Context, begin, end time.Time) {
+// ask makes one call with the next keys.
+func (k *caller) ask(ctx context.Context) (t Tally, err error) {
+	for i := range k.keys {
+		k.keys[i] = k.next()
+	}
+	err = k.asker.Ask(ctx, k.keys, &t)
+	return t, err
+}
+
+func noAnswer(took time.Duration) error {
+	return fmt.Errorf("no answer for %v", took.Round(time.Millisecond))
+}
+
+// repeat is the closed loop of one caller.
+func (k *caller) repeat(ctx context.Context, begin, end time.Time) {
 	// Each caller has a context of its own, as requests have in a server. All would wait for the lock of one.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for last := time.Now(); ctx.Err() == nil; {
-		for i := range k.keys {
-			k.keys[i] = k.next()
-		}
-		var t Tally
-		err := k.asker.Ask(ctx, k.keys, &t)
+		t, err := k.ask(ctx)
 		now := time.Now()
 		took := now.Sub(last)
 		switch {
@@ -193,7 +249,7 @@ func (k *caller) run(ctx context.Context, begin, end time.Time) {
 		case took < answerTimeout:
 			return // the call was still running when the time was up
 		default:
-			k.record(&t, took, fmt.Errorf("no answer for %v", took.Round(time.Millisecond)))
+			k.record(&t, took, noAnswer(took))
 			return
 		}
 		if last = now; err != nil {
@@ -210,6 +266,5 @@ func (k *caller) record(t *Tally, took time.Duration, err error) {
 	}
 	k.tally.add(*t)
 	k.calls++
-	// An error means that the value is out of range, which min prevents.
-	_ = k.latency.RecordValue(min(int64(took), maxLatency))
+	record(k.latency, took, 1)
 }
