@@ -28,6 +28,7 @@ import (
 	"github.com/tokenring/tokenring/transport/grpcapi"
 	"github.com/tokenring/tokenring/transport/httpapi"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/nonblock"
 	"github.com/tokenring/tokenring/transport/peer"
 	"github.com/tokenring/tokenring/transport/resp"
 )
@@ -246,8 +247,12 @@ func (n *Node) buildServers() {
 	}
 	queue := fairqueue.ForBatches(c.Registry)
 	isEnvoy := func(peer netip.Addr) bool { return n.envoy != nil && n.envoy.Expects(peer) }
+	forClients := []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP}
+	for _, port := range forClients {
+		*port = nonblock.Listen(*port)
+	}
 	conns, streams := c.Ports.limitConns(c.MaxConns, who, isEnvoy, c.Registry, n.log)
-	for _, port := range []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP} {
+	for _, port := range forClients {
 		*port = c.forClients(*port, who, n.log)
 	}
 	n.buildEnvoy(who, queue, conns)

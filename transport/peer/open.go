@@ -14,6 +14,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/transport/frame"
+	"github.com/tokenring/tokenring/transport/internal/nonblock"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 
@@ -46,6 +47,7 @@ func (p *Pool) dial(ctx context.Context, addr string, s Speech, t *tls.Config) (
 		return nil, fmt.Errorf("connect: %w", err)
 	}
 	setAckTimeout(tcp)
+	tcp = nonblock.Wrap(tcp)
 	context.AfterFunc(ctx, func() { _ = tcp.Close() }) // reading and writing then fail
 	if t == nil {
 		return tcp, nil

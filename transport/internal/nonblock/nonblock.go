@@ -1,0 +1,28 @@
+// Package nonblock reads and writes TCP connections without involving Go's scheduler in each system call.
+//
+// Sockets are non-blocking, yet package net announces each read and write to the runtime as a call that may block. In a
+// process that has just been idle, this wakes the monitor thread (sysmon), which then polls every 20 µs and gives the
+// processor to another thread if a call outlasts one poll. A node is idle between most checks, so these wakeups cost
+// more than the checks. A connection of this package makes the same calls as raw system calls, and still waits in the
+// network poller, so deadlines and Close work as before.
+package nonblock
+
+import "net"
+
+// Listen returns a listener whose connections have passed Wrap. It returns nil for nil.
+func Listen(l net.Listener) net.Listener {
+	if l == nil {
+		return nil
+	}
+	return listener{l}
+}
+
+type listener struct{ net.Listener }
+
+func (l listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return Wrap(c), nil
+}
