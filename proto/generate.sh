@@ -18,7 +18,8 @@ protoc --proto_path=. \
 	--plugin=protoc-gen-go="$go_plugin" --go_out=. --go_opt=paths=source_relative \
 	--plugin=protoc-gen-go-grpc="$grpc_plugin" --go-grpc_out=. --go-grpc_opt=paths=source_relative \
 	--plugin=protoc-gen-go-vtproto="$vt_plugin" --go-vtproto_out=. \
-	--go-vtproto_opt=paths=source_relative,features=marshal+unmarshal+size \
+	--go-vtproto_opt=paths=source_relative,features=marshal+unmarshal+size+pool \
+	--go-vtproto_opt=pool=github.com/tokenring/tokenring/proto/peer/v1.{Checks,Buckets,Outcomes} \
 	"${sources[@]}"
 
 # Programs may implement RateLimitServiceClient, so this interface must not grow. LeaseClient has the calls that

@@ -26,6 +26,9 @@ type generated interface {
 	Message
 }
 
+// A pooled message can be cleared without losing the memory of its lists.
+type pooled interface{ ResetVT() }
+
 // Name returns the name of the library's codec, because both have the same format.
 func (Proto) Name() string { return proto.Name }
 
@@ -56,7 +59,11 @@ func (c Proto) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buffer.Free()
-	m.Reset()
+	if p, ok := m.(pooled); ok {
+		p.ResetVT()
+	} else {
+		m.Reset()
+	}
 	if err := Decode(buffer.ReadOnlyData(), m); err != nil {
 		return fmt.Errorf("decode message: %w", err)
 	}

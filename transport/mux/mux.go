@@ -94,18 +94,20 @@ const (
 // A call is one run of Do. Its questions are answered one by one. Calls are used again.
 type call[Q, A any] struct {
 	done chan struct{} // has room for one item, which is sent when no question is left
-	late *time.Timer   // fires when the time of the caller is over
 
-	// What follows is guarded by the lock of the mux.
+	// What follows is guarded by the lock of the mux. Once done has its item, err and reusable do not change.
 	questions []Q
 	answers   []A
 	answered  []bool
-	sent      int  // how many questions were sent
-	left      int  // how many questions have no answer yet; 0 when the caller has given up
-	queued    bool // the call is in the queue
-	deadline  time.Time
-	err       error  // why questions were not answered
-	round     uint64 // grows when the caller gives up, so that answers to earlier questions are dropped
+	sent      int       // how many questions were sent
+	left      int       // how many questions have no answer yet; 0 when the caller has given up
+	queued    bool      // the call is in the queue
+	reusable  bool      // the mux has no further use for it
+	expires   time.Time // when the time that the caller has given is over
+	deadline  time.Time // expires, or the deadline of the caller's context if that is earlier
+	position  int       // in Mux.open
+	err       error     // why questions were not answered
+	round     uint64    // grows when the caller gives up, so that answers to earlier questions are dropped
 }
 
 // An inFlight is a question that was sent. The zero value stands for one that has its answer.
@@ -128,8 +130,11 @@ type Mux[Q, A any] struct {
 	queue   []*call[Q, A]
 	pending []inFlight[Q, A] // questions without an answer, by number, from the one that was sent first
 	first   uint64           // number of the first question in pending
-	wake    chan struct{}    // has room for one item, which is sent when the queue gets a call
-	heard   chan struct{}    // has room for one item, which is sent when a message has come
+	wake    chan struct{}    // has room for one item, which is sent when the writer can send a message
+	ackBy   time.Time        // until when the writer waits for an answer; zero if one has come since its last message
+	open    byExpiry[Q, A]
+	alarm   *time.Timer // nil before the first call
+	alarmAt time.Time   // when it rings; zero if it is not set
 
 	cancel    context.CancelFunc
 	running   sync.WaitGroup
@@ -142,14 +147,11 @@ func New[Q, A any](c Config[Q, A]) *Mux[Q, A] {
 		config: c.withDefaults(),
 		calls:  sync.Pool{New: newCall[Q, A]},
 		wake:   make(chan struct{}, 1),
-		heard:  make(chan struct{}, 1),
 	}
 }
 
 func newCall[Q, A any]() any {
-	c := &call[Q, A]{done: make(chan struct{}, 1), late: time.NewTimer(time.Hour)}
-	c.late.Stop()
-	return c
+	return &call[Q, A]{done: make(chan struct{}, 1)}
 }
 
 // Start opens the stream and keeps it open until Close.
@@ -194,33 +196,32 @@ func (m *Mux[Q, A]) Do(ctx context.Context, within time.Duration, questions []Q,
 		return nil
 	}
 	c := m.calls.Get().(*call[Q, A])
-	deadline := time.Now().Add(within)
+	now := time.Now()
+	c.expires = now.Add(within)
+	deadline := c.expires
 	if sooner, ok := ctx.Deadline(); ok && sooner.Before(deadline) {
 		deadline = sooner
 	}
-	if err := m.enqueue(c, questions, answers, answered, deadline); err != nil {
+	if err := m.enqueue(c, questions, answers, answered, now, deadline); err != nil {
 		m.calls.Put(c)
 		return err
 	}
-	c.late.Reset(within)
 	select {
 	case <-c.done:
 	case <-ctx.Done():
-		m.forget(c, ctx.Err())
-	case <-c.late.C:
-		m.forget(c, context.DeadlineExceeded)
+		m.mu.Lock()
+		m.abandon(c, ctx.Err())
+		m.mu.Unlock()
+		<-c.done
 	}
-	c.late.Stop()
-	m.mu.Lock()
-	err, queued := c.err, c.queued
-	m.mu.Unlock()
-	if !queued { // otherwise the writer finds it in the queue and drops it
+	err := c.err
+	if c.reusable {
 		m.calls.Put(c)
 	}
 	return err
 }
 
-func (m *Mux[Q, A]) enqueue(c *call[Q, A], questions []Q, answers []A, answered []bool, deadline time.Time) error {
+func (m *Mux[Q, A]) enqueue(c *call[Q, A], questions []Q, answers []A, answered []bool, now, deadline time.Time) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -232,23 +233,32 @@ func (m *Mux[Q, A]) enqueue(c *call[Q, A], questions []Q, answers []A, answered 
 	c.questions, c.answers, c.answered, c.deadline = questions, answers, answered, deadline
 	c.sent, c.left, c.queued, c.err = 0, len(questions), true, nil
 	m.queue = append(m.queue, c)
-	poke(m.wake)
+	m.open.add(c)
+	m.setAlarm(c.expires)
+	m.callWriter(now)
 	return nil
 }
 
-// forget ends a call whose caller has given up, unless it has all its answers.
-func (m *Mux[Q, A]) forget(c *call[Q, A], err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+// abandon ends a call whose caller gives up, unless it has ended. The lock is held.
+func (m *Mux[Q, A]) abandon(c *call[Q, A], err error) {
 	if c.left == 0 {
-		<-c.done
 		return
 	}
 	if c.sent > 0 {
 		err = fmt.Errorf("%w: %w", ErrLate, err)
 	}
-	c.left, c.err = 0, err
+	c.err = err
 	c.round++
+	m.settle(c, c.left)
+}
+
+// settle counts questions of a call that need no further answer, and wakes the caller after the last. The lock is held.
+func (m *Mux[Q, A]) settle(c *call[Q, A], questions int) {
+	if c.left -= questions; c.left == 0 {
+		m.open.remove(c)
+		c.reusable = !c.queued // otherwise the writer finds it in the queue and drops it
+		c.done <- struct{}{}
+	}
 }
 
 // batch moves questions from the queue into the given slice, up to the size of a message. It takes a turn of
@@ -258,6 +268,9 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
+	if now.Before(m.ackBy) {
+		return into
+	}
 	n := 0
 	for ; n < len(m.queue) && len(into) < m.config.MaxBatch; n++ {
 		c := m.queue[n]
@@ -279,6 +292,10 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 	rest := copy(m.queue, m.queue[n:])
 	clear(m.queue[rest:])
 	m.queue = m.queue[:rest]
+	if len(into) > 0 {
+		m.ackBy = now.Add(ackWait)
+		m.callWriter(now)
+	}
 	return into
 }
 
@@ -294,15 +311,14 @@ func (m *Mux[Q, A]) deliver(answers []A) {
 		s := m.pending[at]
 		m.pending[at] = inFlight[Q, A]{}
 		s.call.answers[s.at], s.call.answered[s.at] = a, true
-		if s.call.left--; s.call.left == 0 {
-			s.call.done <- struct{}{}
-		}
+		m.settle(s.call, 1)
 	}
 	answered := 0
 	for answered < len(m.pending) && !m.pending[answered].waits() {
 		answered++
 	}
 	m.pending, m.first = slices.Delete(m.pending, 0, answered), m.first+uint64(answered)
+	m.stopWaiting()
 }
 
 // enter changes the state, and fails the questions that wait: with unsentErr if they were not sent, and with
@@ -314,10 +330,14 @@ func (m *Mux[Q, A]) enter(s state, unsentErr, sentErr error) {
 		return
 	}
 	m.state = s
+	if s == closed && m.alarm != nil {
+		m.alarm.Stop()
+	}
+	defer m.stopWaiting()
 	if sentErr != nil {
 		for _, s := range m.pending {
 			if s.waits() {
-				s.call.fail(1, sentErr)
+				m.fail(s.call, 1, sentErr)
 			}
 		}
 		m.first += uint64(len(m.pending))
@@ -327,7 +347,7 @@ func (m *Mux[Q, A]) enter(s state, unsentErr, sentErr error) {
 		for _, c := range m.queue {
 			c.queued = false
 			if c.left > 0 {
-				c.fail(len(c.questions)-c.sent, unsentErr)
+				m.fail(c, len(c.questions)-c.sent, unsentErr)
 			}
 		}
 		clear(m.queue)
@@ -337,11 +357,9 @@ func (m *Mux[Q, A]) enter(s state, unsentErr, sentErr error) {
 
 // fail ends some questions of a call with an error. ErrLost replaces other errors, because the caller has to
 // know that the other side may have acted on a question.
-func (c *call[Q, A]) fail(questions int, err error) {
+func (m *Mux[Q, A]) fail(c *call[Q, A], questions int, err error) {
 	if c.err == nil || errors.Is(err, ErrLost) {
 		c.err = err
 	}
-	if c.left -= questions; c.left == 0 {
-		c.done <- struct{}{}
-	}
+	m.settle(c, questions)
 }

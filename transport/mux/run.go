@@ -51,7 +51,6 @@ func (m *Mux[Q, A]) serve(ctx context.Context) bool {
 				return
 			}
 			m.deliver(answers)
-			poke(m.heard)
 		}
 	})
 	m.write(ctx, s)
@@ -70,41 +69,40 @@ const ackWait = 4 * time.Millisecond
 // at most, because a question that takes long must not hold up others.
 func (m *Mux[Q, A]) write(ctx context.Context, s Stream[Q, A]) {
 	var batch []Q
-	late := time.NewTimer(ackWait)
-	defer late.Stop()
 	for {
-		runtime.Gosched() // lets callers that are about to ask get into the same message
-		batch = m.batch(batch[:0])
-		if len(batch) == 0 {
-			select {
-			case <-ctx.Done():
-				return
-			case <-m.wake:
-			}
-			continue
-		}
-		select {
-		case <-m.heard: // an answer to an earlier message
-		default:
-		}
-		if s.Send(batch) != nil {
-			return
-		}
-		clear(batch)
-		late.Reset(ackWait)
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.heard:
-		case <-late.C:
+		case <-m.wake:
+		}
+		// Callers that are about to ask get into the same message. After a message with one question there are
+		// probably none, and yielding would only wake another thread.
+		if len(batch) > 1 {
+			runtime.Gosched()
+		}
+		if batch = m.batch(batch[:0]); len(batch) > 0 && s.Send(batch) != nil {
+			return
+		}
+		clear(batch)
+	}
+}
+
+// callWriter wakes the writer if questions are queued: at once, or when its wait for an answer is over. The lock is held.
+func (m *Mux[Q, A]) callWriter(now time.Time) {
+	switch {
+	case len(m.queue) == 0:
+	case now.Before(m.ackBy):
+		m.setAlarm(m.ackBy)
+	default:
+		select {
+		case m.wake <- struct{}{}:
+		default:
 		}
 	}
 }
 
-// poke puts an item into a channel that has room for one, unless there is one already.
-func poke(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+// stopWaiting ends the writer's wait for an answer. The lock is held.
+func (m *Mux[Q, A]) stopWaiting() {
+	m.ackBy = time.Time{}
+	m.callWriter(m.ackBy)
 }

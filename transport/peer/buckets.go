@@ -3,6 +3,7 @@ package peer
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,17 +37,19 @@ type bucketsWriter struct {
 	wire  *peerv1.Buckets
 	last  rule            // of the previous bucket; most buckets have the same rule as the one before
 	at    uint32          // position of last in the table of rules
-	known map[rule]uint32 // positions of all rules in the table
+	known map[rule]uint32 // positions of all rules in the table; nil while that has only the last one
 }
 
 func newBucketsWriter(buckets int) *bucketsWriter {
-	return &bucketsWriter{known: map[rule]uint32{}, wire: &peerv1.Buckets{
+	return &bucketsWriter{wire: &peerv1.Buckets{
 		By: make([]uint32, 0, buckets), Sizes: make([]uint32, 0, buckets), Keys: make([]byte, 0, 32*buckets),
 	}}
 }
 
 func (n *bucketsWriter) add(r rule, key string) {
-	if r != n.last || len(n.wire.Rules) == 0 {
+	if len(n.wire.Rules) == 0 {
+		n.last, n.at = r, n.appendRule(r)
+	} else if r != n.last {
 		n.last, n.at = r, n.position(r)
 	}
 	n.wire.By, n.wire.Sizes = append(n.wire.By, n.at), append(n.wire.Sizes, uint32(len(key)))
@@ -54,20 +57,33 @@ func (n *bucketsWriter) add(r rule, key string) {
 }
 
 func (n *bucketsWriter) position(r rule) uint32 {
+	if n.known == nil {
+		n.known = map[rule]uint32{n.last: n.at}
+	}
 	at, ok := n.known[r]
 	if !ok {
-		at = uint32(len(n.wire.Rules))
+		at = n.appendRule(r)
 		n.known[r] = at
-		tokens, per := r.limit.Rate()
-		n.wire.Rules = append(n.wire.Rules, &peerv1.Rule{
-			Limit: r.name, Tokens: uint64(tokens), Per: uint64(per), Burst: uint64(r.limit.Burst()), Version: r.version,
-			Kind: kindToWire(r.limit), Window: r.limit.IsWindow(), Writer: uint64(r.writer),
-			AnchorDay: uint32(r.limit.Billing().AnchorDay), KeepNs: int64(r.limit.Billing().Keep),
-			MaxWaitNs: int64(r.limit.Options().MaxWait), LockoutNs: int64(r.limit.Options().Lockout),
-			Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
-		})
 	}
 	return at
+}
+
+// appendRule adds a rule to the table, and returns its position.
+func (n *bucketsWriter) appendRule(r rule) uint32 {
+	at := len(n.wire.Rules)
+	n.wire.Rules = slices.Grow(n.wire.Rules, 1)[:at+1]
+	if n.wire.Rules[at] == nil { // otherwise it is left from an earlier use of a pooled message
+		n.wire.Rules[at] = new(peerv1.Rule)
+	}
+	tokens, per := r.limit.Rate()
+	*n.wire.Rules[at] = peerv1.Rule{
+		Limit: r.name, Tokens: uint64(tokens), Per: uint64(per), Burst: uint64(r.limit.Burst()), Version: r.version,
+		Kind: kindToWire(r.limit), Window: r.limit.IsWindow(), Writer: uint64(r.writer),
+		AnchorDay: uint32(r.limit.Billing().AnchorDay), KeepNs: int64(r.limit.Billing().Keep),
+		MaxWaitNs: int64(r.limit.Options().MaxWait), LockoutNs: int64(r.limit.Options().Lockout),
+		Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
+	}
+	return uint32(at)
 }
 
 // kindToWire returns a kind that every release with kinds can read: see Rule.window in peer.proto.

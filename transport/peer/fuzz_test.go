@@ -118,12 +118,12 @@ func FuzzChecks(f *testing.F) {
 
 // Outcomes that can be read have values that a bucket can return, and do not change when they are sent on.
 func FuzzOutcomes(f *testing.F) {
-	answers := newOutcomes(3)
+	answers := newOutcomes()
 	answers.add(1, &bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 20, Remaining: 19, ResetAfter: time.Second}})
 	answers.add(math.MaxUint64, &bucket.Outcome{Decision: bucket.Decision{Burst: math.MaxInt64, RetryAfter: bucket.Never, ResetAfter: bucket.Never}})
 	answers.add(2, &bucket.Outcome{Err: errExpired})
 	answers.add(3, &bucket.Outcome{Err: &node.MovedError{To: ownership.Epoch{Counter: 3, Boot: 5}}})
-	f.Add(encode(f, newOutcomes(0).wire))
+	f.Add(encode(f, newOutcomes().wire))
 	f.Add(encode(f, answers.wire))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var w peerv1.Outcomes
@@ -134,7 +134,7 @@ func FuzzOutcomes(f *testing.F) {
 		if err != nil {
 			return
 		}
-		sent := newOutcomes(len(all))
+		sent := newOutcomes()
 		var decided []reply
 		for _, r := range all {
 			if r.outcome.Err != nil {

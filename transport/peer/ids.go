@@ -23,9 +23,8 @@ func writeIDs(w *peerv1.Checks, questions []question) {
 		if t.ID.Seq == 0 {
 			continue
 		}
-		if w.Ids == nil {
-			both := make([]uint64, n+1)
-			w.Ids, w.Streams = both[:n], append(both[n:n], t.ID.Stream)
+		if len(w.Ids) == 0 {
+			w.Ids, w.Streams = append(w.Ids, make([]uint64, n)...), append(w.Streams, t.ID.Stream)
 		}
 		w.Ids[i], mixed = t.ID.Seq, mixed || t.ID.Stream != w.Streams[0]
 	}
@@ -42,8 +41,8 @@ func setOptional(column *[]int64, n, i int, value int64) {
 	if value == 0 {
 		return
 	}
-	if *column == nil {
-		*column = make([]int64, n)
+	if len(*column) == 0 {
+		*column = append(*column, make([]int64, n)...)
 	}
 	(*column)[i] = value
 }

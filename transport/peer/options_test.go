@@ -41,7 +41,7 @@ func TestWaitsAndDryRunsOnTheWire(t *testing.T) {
 	if got, _, err := checksFromWire(checksToWire(sent), nil, nil); err != nil || !slices.Equal(got, sent) {
 		t.Errorf("%+v, %v, want %+v", got, err, sent)
 	}
-	w, want := newOutcomes(4), []reply(nil)
+	w, want := newOutcomes(), []reply(nil)
 	for i, d := range []bucket.Decision{{}, {Allowed: true, Wait: 7}, {LockedFor: 9}, {}} {
 		want = append(want, reply{uint64(i), bucket.Outcome{Decision: d}})
 		w.add(uint64(i), &want[i].outcome)

@@ -360,7 +360,7 @@ func TestBadColumns(t *testing.T) {
 			t.Errorf("%s: it was answered, want an error", name)
 		}
 	}
-	good := newOutcomes(1)
+	good := newOutcomes()
 	good.add(1, &bucket.Outcome{})
 	for name, change := range map[string]func(*peerv1.Outcomes){
 		"allowed":   func(w *peerv1.Outcomes) { w.Allowed = nil },
@@ -381,6 +381,6 @@ func TestBadColumns(t *testing.T) {
 type replies struct{ sent []*peerv1.Outcomes }
 
 func (r *replies) Send(m frame.Outgoing) error {
-	r.sent = append(r.sent, m.(*peerv1.Outcomes))
+	r.sent = append(r.sent, proto.CloneOf(m.(*peerv1.Outcomes)))
 	return nil
 }

@@ -272,16 +272,18 @@ type askStream struct {
 
 func (a *askStream) Send(questions []question) error {
 	checks := checksToWire(questions)
+	defer checks.ReturnToVTPool() // Send has encoded it
 	checks.SentUs = 1 + time.Since(a.opened).Microseconds()
 	return a.end.Send(checks)
 }
 
 func (a *askStream) Recv() ([]reply, error) {
-	var outcomes peerv1.Outcomes
-	if err := a.receive(&outcomes); err != nil {
+	outcomes := peerv1.OutcomesFromVTPool()
+	defer outcomes.ReturnToVTPool()
+	if err := a.receive(outcomes); err != nil {
 		return nil, err
 	}
 	var err error
-	a.replies, err = outcomesFromWire(&outcomes, a.replies)
+	a.replies, err = outcomesFromWire(outcomes, a.replies)
 	return a.replies, a.check(err)
 }

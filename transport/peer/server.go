@@ -24,6 +24,7 @@ import (
 	"github.com/tokenring/tokenring/transport/connlimit"
 	"github.com/tokenring/tokenring/transport/frame"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/nonblock"
 )
 
 // A Decider decides checks for other nodes: outs[i] is the outcome of takes[i]. If Take returns
@@ -201,10 +202,10 @@ func (s *Server) begin(conn net.Conn, timeout time.Duration) (first string, open
 	if conn.SetDeadline(time.Now().Add(timeout)) != nil {
 		return "", nil
 	}
-	opened = conn
+	opened = nonblock.Wrap(conn)
 	plain := s.config.TLS == nil
 	if !plain && s.config.AcceptPlain {
-		first, opened = frame.First(conn, len(preface))
+		first, opened = frame.First(opened, len(preface))
 		plain = !strings.HasPrefix(first, handshake)
 	}
 	if !plain {
@@ -276,15 +277,16 @@ func (s *Server) answerAll(ctx context.Context, asker end) error {
 	defer a.waiting.Wait()
 	defer cancel()
 	for {
-		var checks peerv1.Checks
-		if err := asker.receive(&checks); err != nil {
+		checks := peerv1.ChecksFromVTPool()
+		if err := asker.receive(checks); err != nil {
 			return err
 		}
-		if err := a.answer(ctx, &checks); errors.Is(err, errChecks) {
+		if err := a.answer(ctx, checks); errors.Is(err, errChecks) {
 			return asker.check(err)
 		} else if err != nil {
 			return err
 		}
+		checks.ReturnToVTPool() // the questions have copies of its keys
 	}
 }
 
@@ -295,7 +297,7 @@ var errExpired = errors.New("the time for the answer is over")
 // errChecks is wrapped by the error about a message of checks that does not follow the protocol.
 var errChecks = errors.New("read checks")
 
-// A sender sends messages to the node that has asked.
+// A sender sends messages to the node that has asked. It must not keep them.
 type sender interface{ Send(frame.Outgoing) error }
 
 // An answerer answers the messages of one connection, one after another. Only checks for a frozen partition
@@ -320,7 +322,7 @@ func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
 	if a.questions, a.wrong, err = checksFromWire(checks, a.questions, a.wrong); err != nil {
 		return fmt.Errorf("%w: %w", errChecks, err)
 	}
-	replies := newOutcomes(len(a.questions))
+	replies := newOutcomes()
 	a.takes, a.at = a.takes[:0], a.at[:0]
 	delay := a.delays.delay(time.Duration(checks.GetSentUs())*time.Microsecond, time.Now())
 	for i := range a.questions {
@@ -353,6 +355,7 @@ func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
 func (a *answerer) send(replies outcomes) error {
 	a.sending.Lock()
 	defer a.sending.Unlock()
+	defer replies.wire.ReturnToVTPool()
 	return a.asker.Send(replies.wire)
 }
 
@@ -373,7 +376,7 @@ func (a *answerer) answerLater(ctx context.Context, l *frozenChecks) {
 	defer cancel()
 	outs := make([]bucket.Outcome, len(l.takes))
 	a.decider.Later(ctx, l.takes, outs)
-	replies := newOutcomes(len(outs))
+	replies := newOutcomes()
 	for i := range outs {
 		replies.add(l.seqs[i], &outs[i])
 	}

@@ -80,16 +80,16 @@ type reply struct {
 	outcome bucket.Outcome
 }
 
+// checksToWire returns a message from the pool, to which the caller may return it.
 func checksToWire(questions []question) *peerv1.Checks {
-	n := len(questions)
-	w := &peerv1.Checks{Seqs: make([]uint64, n), Costs: make([]int64, n), BudgetsUs: make([]uint32, n)}
-	buckets := newBucketsWriter(n)
+	w := peerv1.ChecksFromVTPool()
+	buckets := bucketsWriter{wire: peerv1.BucketsFromVTPool()}
 	for i := range questions {
 		q := &questions[i]
 		named := choice{q.take.Planned, q.take.AnchorDay, q.take.Plan}
 		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version, choice: named}, q.take.Key)
-		w.Seqs[i], w.Costs[i] = q.seq, q.take.Cost
-		w.BudgetsUs[i] = uint32(min(q.left.Microseconds(), math.MaxUint32))
+		w.Seqs, w.Costs = append(w.Seqs, q.seq), append(w.Costs, q.take.Cost)
+		w.BudgetsUs = append(w.BudgetsUs, uint32(min(q.left.Microseconds(), math.MaxUint32)))
 		if q.take.Charge {
 			w.Charged = append(w.Charged, uint32(i))
 		}
@@ -160,12 +160,8 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 // outcomes collects the answers to the checks of a message.
 type outcomes struct{ wire *peerv1.Outcomes }
 
-func newOutcomes(n int) outcomes {
-	return outcomes{&peerv1.Outcomes{
-		Seqs: make([]uint64, 0, n), Allowed: make([]bool, 0, n), Bursts: make([]uint64, 0, n), Remaining: make([]uint64, 0, n),
-		RetriesAfterNs: make([]int64, 0, n), ResetsAfterNs: make([]int64, 0, n),
-	}}
-}
+// newOutcomes takes a message from the pool, to which answerer.send returns it.
+func newOutcomes() outcomes { return outcomes{peerv1.OutcomesFromVTPool()} }
 
 func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	w := o.wire

@@ -10,6 +10,7 @@ import (
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
+	sync "sync"
 )
 
 const (
@@ -2672,6 +2673,131 @@ func (m *Steps) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
+var vtprotoPool_Buckets = sync.Pool{
+	New: func() interface{} {
+		return &Buckets{}
+	},
+}
+
+func (m *Buckets) ResetVT() {
+	if m != nil {
+		for _, mm := range m.Rules {
+			mm.Reset()
+		}
+		f0 := m.Rules[:0]
+		f1 := m.By[:0]
+		f2 := m.Keys[:0]
+		f3 := m.Sizes[:0]
+		m.Reset()
+		m.Rules = f0
+		m.By = f1
+		m.Keys = f2
+		m.Sizes = f3
+	}
+}
+func (m *Buckets) ReturnToVTPool() {
+	if m != nil {
+		m.ResetVT()
+		vtprotoPool_Buckets.Put(m)
+	}
+}
+func BucketsFromVTPool() *Buckets {
+	return vtprotoPool_Buckets.Get().(*Buckets)
+}
+
+var vtprotoPool_Checks = sync.Pool{
+	New: func() interface{} {
+		return &Checks{}
+	},
+}
+
+func (m *Checks) ResetVT() {
+	if m != nil {
+		m.Buckets.ReturnToVTPool()
+		f0 := m.Seqs[:0]
+		f1 := m.Costs[:0]
+		f2 := m.BudgetsUs[:0]
+		f3 := m.Charged[:0]
+		f4 := m.Replaced[:0]
+		f5 := m.Leased[:0]
+		f6 := m.Leases[:0]
+		f7 := m.Ids[:0]
+		f8 := m.Streams[:0]
+		f9 := m.Periods[:0]
+		f10 := m.AgesNs[:0]
+		f11 := m.DryCosts[:0]
+		f12 := m.MaxWaitsNs[:0]
+		m.Reset()
+		m.Seqs = f0
+		m.Costs = f1
+		m.BudgetsUs = f2
+		m.Charged = f3
+		m.Replaced = f4
+		m.Leased = f5
+		m.Leases = f6
+		m.Ids = f7
+		m.Streams = f8
+		m.Periods = f9
+		m.AgesNs = f10
+		m.DryCosts = f11
+		m.MaxWaitsNs = f12
+	}
+}
+func (m *Checks) ReturnToVTPool() {
+	if m != nil {
+		m.ResetVT()
+		vtprotoPool_Checks.Put(m)
+	}
+}
+func ChecksFromVTPool() *Checks {
+	return vtprotoPool_Checks.Get().(*Checks)
+}
+
+var vtprotoPool_Outcomes = sync.Pool{
+	New: func() interface{} {
+		return &Outcomes{}
+	},
+}
+
+func (m *Outcomes) ResetVT() {
+	if m != nil {
+		f0 := m.Seqs[:0]
+		f1 := m.Allowed[:0]
+		f2 := m.Bursts[:0]
+		f3 := m.Remaining[:0]
+		f4 := m.RetriesAfterNs[:0]
+		f5 := m.ResetsAfterNs[:0]
+		for _, mm := range m.Undecided {
+			mm.Reset()
+		}
+		f6 := m.Undecided[:0]
+		f7 := m.Used[:0]
+		f8 := m.Periods[:0]
+		f9 := m.WaitsNs[:0]
+		f10 := m.LockedForNs[:0]
+		m.Reset()
+		m.Seqs = f0
+		m.Allowed = f1
+		m.Bursts = f2
+		m.Remaining = f3
+		m.RetriesAfterNs = f4
+		m.ResetsAfterNs = f5
+		m.Undecided = f6
+		m.Used = f7
+		m.Periods = f8
+		m.WaitsNs = f9
+		m.LockedForNs = f10
+	}
+}
+func (m *Outcomes) ReturnToVTPool() {
+	if m != nil {
+		m.ResetVT()
+		vtprotoPool_Outcomes.Put(m)
+	}
+}
+func OutcomesFromVTPool() *Outcomes {
+	return vtprotoPool_Outcomes.Get().(*Outcomes)
+}
 func (m *Hello) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4235,7 +4361,14 @@ func (m *Buckets) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Rules = append(m.Rules, &Rule{})
+			if len(m.Rules) == cap(m.Rules) {
+				m.Rules = append(m.Rules, &Rule{})
+			} else {
+				m.Rules = m.Rules[:len(m.Rules)+1]
+				if m.Rules[len(m.Rules)-1] == nil {
+					m.Rules[len(m.Rules)-1] = &Rule{}
+				}
+			}
 			if err := m.Rules[len(m.Rules)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -4292,7 +4425,7 @@ func (m *Buckets) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.By) == 0 {
+				if elementCount != 0 && len(m.By) == 0 && cap(m.By) < elementCount {
 					m.By = make([]uint32, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -4402,7 +4535,7 @@ func (m *Buckets) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Sizes) == 0 {
+				if elementCount != 0 && len(m.Sizes) == 0 && cap(m.Sizes) < elementCount {
 					m.Sizes = make([]uint32, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5143,7 +5276,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			if m.Buckets == nil {
-				m.Buckets = &Buckets{}
+				m.Buckets = BucketsFromVTPool()
 			}
 			if err := m.Buckets.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -5201,7 +5334,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Seqs) == 0 {
+				if elementCount != 0 && len(m.Seqs) == 0 && cap(m.Seqs) < elementCount {
 					m.Seqs = make([]uint64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5278,7 +5411,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Costs) == 0 {
+				if elementCount != 0 && len(m.Costs) == 0 && cap(m.Costs) < elementCount {
 					m.Costs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5355,7 +5488,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.BudgetsUs) == 0 {
+				if elementCount != 0 && len(m.BudgetsUs) == 0 && cap(m.BudgetsUs) < elementCount {
 					m.BudgetsUs = make([]uint32, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5431,7 +5564,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Charged) == 0 {
+				if elementCount != 0 && len(m.Charged) == 0 && cap(m.Charged) < elementCount {
 					m.Charged = make([]uint32, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5507,7 +5640,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Replaced) == 0 {
+				if elementCount != 0 && len(m.Replaced) == 0 && cap(m.Replaced) < elementCount {
 					m.Replaced = make([]uint32, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5583,7 +5716,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Leased) == 0 {
+				if elementCount != 0 && len(m.Leased) == 0 && cap(m.Leased) < elementCount {
 					m.Leased = make([]uint32, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5693,7 +5826,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Ids) == 0 {
+				if elementCount != 0 && len(m.Ids) == 0 && cap(m.Ids) < elementCount {
 					m.Ids = make([]uint64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5754,7 +5887,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				}
 				var elementCount int
 				elementCount = packedLen / 8
-				if elementCount != 0 && len(m.Streams) == 0 {
+				if elementCount != 0 && len(m.Streams) == 0 && cap(m.Streams) < elementCount {
 					m.Streams = make([]uint64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5806,7 +5939,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				}
 				var elementCount int
 				elementCount = packedLen / 8
-				if elementCount != 0 && len(m.Periods) == 0 {
+				if elementCount != 0 && len(m.Periods) == 0 && cap(m.Periods) < elementCount {
 					m.Periods = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5873,7 +6006,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.AgesNs) == 0 {
+				if elementCount != 0 && len(m.AgesNs) == 0 && cap(m.AgesNs) < elementCount {
 					m.AgesNs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -5949,7 +6082,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.DryCosts) == 0 {
+				if elementCount != 0 && len(m.DryCosts) == 0 && cap(m.DryCosts) < elementCount {
 					m.DryCosts = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6025,7 +6158,7 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.MaxWaitsNs) == 0 {
+				if elementCount != 0 && len(m.MaxWaitsNs) == 0 && cap(m.MaxWaitsNs) < elementCount {
 					m.MaxWaitsNs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6171,7 +6304,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Seqs) == 0 {
+				if elementCount != 0 && len(m.Seqs) == 0 && cap(m.Seqs) < elementCount {
 					m.Seqs = make([]uint64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6241,7 +6374,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 				}
 				var elementCount int
 				elementCount = packedLen
-				if elementCount != 0 && len(m.Allowed) == 0 {
+				if elementCount != 0 && len(m.Allowed) == 0 && cap(m.Allowed) < elementCount {
 					m.Allowed = make([]bool, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6317,7 +6450,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Bursts) == 0 {
+				if elementCount != 0 && len(m.Bursts) == 0 && cap(m.Bursts) < elementCount {
 					m.Bursts = make([]uint64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6393,7 +6526,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Remaining) == 0 {
+				if elementCount != 0 && len(m.Remaining) == 0 && cap(m.Remaining) < elementCount {
 					m.Remaining = make([]uint64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6470,7 +6603,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.RetriesAfterNs) == 0 {
+				if elementCount != 0 && len(m.RetriesAfterNs) == 0 && cap(m.RetriesAfterNs) < elementCount {
 					m.RetriesAfterNs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6548,7 +6681,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.ResetsAfterNs) == 0 {
+				if elementCount != 0 && len(m.ResetsAfterNs) == 0 && cap(m.ResetsAfterNs) < elementCount {
 					m.ResetsAfterNs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6602,7 +6735,14 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Undecided = append(m.Undecided, &Undecided{})
+			if len(m.Undecided) == cap(m.Undecided) {
+				m.Undecided = append(m.Undecided, &Undecided{})
+			} else {
+				m.Undecided = m.Undecided[:len(m.Undecided)+1]
+				if m.Undecided[len(m.Undecided)-1] == nil {
+					m.Undecided[len(m.Undecided)-1] = &Undecided{}
+				}
+			}
 			if err := m.Undecided[len(m.Undecided)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -6659,7 +6799,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Used) == 0 {
+				if elementCount != 0 && len(m.Used) == 0 && cap(m.Used) < elementCount {
 					m.Used = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6735,7 +6875,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Periods) == 0 {
+				if elementCount != 0 && len(m.Periods) == 0 && cap(m.Periods) < elementCount {
 					m.Periods = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6811,7 +6951,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.WaitsNs) == 0 {
+				if elementCount != 0 && len(m.WaitsNs) == 0 && cap(m.WaitsNs) < elementCount {
 					m.WaitsNs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
@@ -6887,7 +7027,7 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.LockedForNs) == 0 {
+				if elementCount != 0 && len(m.LockedForNs) == 0 && cap(m.LockedForNs) < elementCount {
 					m.LockedForNs = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {

@@ -1,0 +1,64 @@
+package mux
+
+import (
+	"container/heap"
+	"context"
+	"time"
+)
+
+// A mux has one timer, for the time limits of all calls and for ackWait. It is moved only to an earlier time, and is not
+// stopped when a call ends. Nearly all calls end in time, so it is set far less often than a message is sent. A timer for
+// each call or message would often have to interrupt the thread that waits for the network.
+
+// setAlarm makes the timer ring at the given time or before. The lock is held.
+func (m *Mux[Q, A]) setAlarm(at time.Time) {
+	if !m.alarmAt.IsZero() && !at.Before(m.alarmAt) {
+		return
+	}
+	if m.alarmAt = at; m.alarm == nil {
+		m.alarm = time.AfterFunc(time.Until(at), m.ring)
+	} else {
+		m.alarm.Reset(time.Until(at))
+	}
+}
+
+// ring ends the calls whose time is over, and lets the writer go on after ackWait.
+func (m *Mux[Q, A]) ring() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	m.alarmAt = time.Time{}
+	for len(m.open) > 0 && !now.Before(m.open[0].expires) {
+		m.abandon(m.open[0], context.DeadlineExceeded)
+	}
+	if len(m.open) > 0 {
+		m.setAlarm(m.open[0].expires)
+	}
+	m.callWriter(now)
+}
+
+// byExpiry is a heap of the calls that have not ended.
+type byExpiry[Q, A any] []*call[Q, A]
+
+func (h *byExpiry[Q, A]) add(c *call[Q, A])    { heap.Push(h, c) }
+func (h *byExpiry[Q, A]) remove(c *call[Q, A]) { heap.Remove(h, c.position) }
+
+func (h byExpiry[Q, A]) Len() int           { return len(h) }
+func (h byExpiry[Q, A]) Less(i, j int) bool { return h[i].expires.Before(h[j].expires) }
+
+func (h byExpiry[Q, A]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].position, h[j].position = i, j
+}
+
+func (h *byExpiry[Q, A]) Push(added any) {
+	c := added.(*call[Q, A])
+	c.position, *h = len(*h), append(*h, c)
+}
+
+func (h *byExpiry[Q, A]) Pop() any {
+	last := len(*h) - 1
+	c := (*h)[last]
+	(*h)[last], *h = nil, (*h)[:last]
+	return c
+}
