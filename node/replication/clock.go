@@ -94,7 +94,7 @@ func (k *Keeper) remind() {
 		}
 		k.mu.Lock()
 		for _, box := range k.boxes {
-			box.due, box.lined = true, false
+			box.due, box.lined = true, 0
 			box.poke()
 		}
 		k.mu.Unlock()

@@ -84,7 +84,7 @@ func (k *Keeper) ordered(box *outbox, p *parcel, r *replica) bool {
 	if r.inOrder || r.unruly || k.replicas[r.partition][1-r.index] != nil {
 		return false
 	}
-	if n := k.buckets.Len(r.partition); n > mostInLine || !r.start && (r.passing || r.named <= n || box.lined) {
+	if n := k.buckets.Len(r.partition); n > mostInLine || !r.start && (r.passing || r.named <= n || box.lined >= passStates) {
 		return false // before Room, which reads every bucket
 	}
 	size := k.buckets.Room(r.partition)
@@ -99,7 +99,9 @@ func (k *Keeper) ordered(box *outbox, p *parcel, r *replica) bool {
 	case box.journal == nil:
 		box.journal = k.buckets.NewJournal()
 	}
-	box.lined = box.lined || !r.start // one at a time, so that other changes need not wait
+	if !r.start {
+		box.lined += size + 1 // a few at a time, so that other changes need not wait
+	}
 	return true
 }
 

@@ -18,13 +18,14 @@ import (
 
 // A line connects two keepers in memory, in one direction.
 type line struct {
-	notes    chan Note
-	acks     chan Heard
-	ended    chan struct{}
-	isOld    atomic.Bool // the receiver keeps no replicas in order
-	steps    atomic.Int64
-	inOrder  atomic.Int64 // chunks that put a replica in order
-	lostSeen atomic.Int64
+	notes       chan Note
+	acks        chan Heard
+	ended       chan struct{}
+	mostInOrder atomic.Int64 // most chunks in one note that put a replica in order, other than at its start
+	isOld       atomic.Bool  // the receiver keeps no replicas in order
+	steps       atomic.Int64
+	inOrder     atomic.Int64 // chunks that put a replica in order
+	lostSeen    atomic.Int64
 }
 
 var errEnded = errors.New("the line has ended")
@@ -36,8 +37,13 @@ func (l *line) Send(n Note) error {
 		l.steps.Add(int64(len(n.Steps.All)))
 	}
 	n.Chunks = slices.Clone(n.Chunks)
+	later := int64(0)
 	for i := range n.Chunks {
 		c := &n.Chunks[i]
+		if c.InOrder && !c.Start {
+			later++
+			l.mostInOrder.Store(max(later, l.mostInOrder.Load()))
+		}
 		if c.States = slices.Clone(c.States); c.InOrder {
 			l.inOrder.Add(1)
 		}
@@ -192,5 +198,24 @@ func TestReplicasAreOrderedLater(t *testing.T) {
 	}
 	if to.inOrder.Load() == 0 || to.steps.Load() == 0 {
 		t.Errorf("%d replicas were put in order, and %d steps sent, want some", to.inOrder.Load(), to.steps.Load())
+	}
+}
+
+// Small replicas are put in order several at a time, but not so many that other changes would wait.
+func TestSeveralReplicasAreOrderedAtOnce(t *testing.T) {
+	const buckets = 3
+	a, _, to := pair(t, true)
+	l, _ := bucket.NewLimit(0, 0, 1<<30)
+	to.isOld.Store(false)
+	wait.For(t, 20*time.Second, "a thousand replicas to be put in order", func() bool {
+		for i, p := range a.Places() {
+			for n := 0; p.Role == ownership.Holds && n < buckets; n++ {
+				a.buckets.Take(&bucket.Take{Partition: i, Name: "api", Key: fmt.Sprint(n), Limit: l, Cost: 1})
+			}
+		}
+		return to.inOrder.Load() >= 1000
+	})
+	if most := to.mostInOrder.Load(); most < 2 || most > passStates/buckets {
+		t.Errorf("a note has put %d replicas in order, expected 2 to %d", most, passStates/buckets)
 	}
 }

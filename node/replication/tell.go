@@ -36,7 +36,7 @@ type outbox struct {
 	passes  int             // and how many belong to a pass
 	journal *bucket.Journal // changes of the replicas in order, or nil if there are none yet
 	unsent  pendingSteps
-	lined   bool // a replica was put in order since it was last time to send changes
+	lined   int // room of the replicas that were put in order since it was last time to send changes
 	// incomplete is that of the last acknowledgement.
 	incomplete []int
 	fetches    map[int]*export // by partition, the exports that are no stashes
