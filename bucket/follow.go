@@ -50,6 +50,9 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 	now, put, leased := s.now(), steps.Put, 0
 	for i := range steps.All {
+		if i%PrefetchSize == 0 {
+			s.prefetchSteps(steps.All[i:])
+		}
 		t := &steps.All[i]
 		var bucket *State
 		var l lease

@@ -252,6 +252,9 @@ func (m memory) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outco
 	// of this call, so that the takes of a bucket stay in their order.
 	var refused []int
 	for i := range takes {
+		if i%bucket.PrefetchSize == 0 {
+			m.buckets.Prefetch(takes[i:])
+		}
 		at := slices.IndexFunc(refused, func(j int) bool { return takes[j].Partition == takes[i].Partition })
 		if at >= 0 {
 			outs[i] = outs[refused[at]]

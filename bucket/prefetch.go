@@ -1,0 +1,84 @@
+package bucket
+
+import "runtime"
+
+// Finding a bucket waits for memory twice, for the index and for the entry, and each lock keeps the processor from
+// starting on the next bucket meanwhile. So a batch first reads that memory for several buckets, with all their shards
+// locked and no lock operation in between. The waits then overlap, and the decisions find everything in the cache.
+
+const (
+	// PrefetchSize is the most buckets whose memory is read together. Processors overlap about that many reads.
+	PrefetchSize = 16
+	// minPrefetch is the number of buckets below which the additional locking costs more than it saves.
+	minPrefetch = 3
+)
+
+// A prefetch has the shards of some buckets, locked.
+type prefetch struct {
+	shards [PrefetchSize]*shard
+	at     [PrefetchSize]uint32 // by shard: first the hash of the bucket, if it has to be searched, and then its position
+	n      int
+}
+
+// add leaves out a shard that is locked already, so holding several cannot deadlock.
+func (p *prefetch) add(sh *shard, at uint32) {
+	if sh.mu.TryLock() {
+		p.shards[p.n], p.at[p.n] = sh, at
+		p.n++
+	}
+}
+
+// readIndexes replaces each hash by the position in the first slot that a search would read. That is mostly the bucket.
+func (p *prefetch) readIndexes() {
+	for i, sh := range p.shards[:p.n] {
+		if len(sh.index) > 0 {
+			p.at[i] = sh.index[p.at[i]&uint32(len(sh.index)-1)].pos - 1
+		}
+	}
+}
+
+// readEntries reads both ends of each bucket, which may lie in two cache lines.
+func (p *prefetch) readEntries() {
+	var sum int64
+	for i, sh := range p.shards[:p.n] {
+		if at := p.at[i]; at < uint32(len(sh.entries)) {
+			if sum += sh.entries[at].level.at; sh.entries[at].more != nil {
+				sum++
+			}
+		}
+	}
+	runtime.KeepAlive(sum) // the compiler would drop the reads
+}
+
+func (p *prefetch) unlock() {
+	for _, sh := range p.shards[:p.n] {
+		sh.mu.Unlock()
+	}
+}
+
+// Prefetch speeds up calls of Take for the first PrefetchSize takes, if they follow at once. It changes nothing.
+func (s *Store) Prefetch(takes []Take) {
+	if len(takes) < minPrefetch {
+		return
+	}
+	var p prefetch
+	defer p.unlock()
+	for i := range min(len(takes), PrefetchSize) {
+		p.add(&s.shards[takes[i].Partition], s.hash(takes[i].Key))
+	}
+	p.readIndexes()
+	p.readEntries()
+}
+
+// prefetchSteps is Prefetch for the buckets that steps change.
+func (s *Store) prefetchSteps(steps []Step) {
+	if len(steps) < minPrefetch {
+		return
+	}
+	var p prefetch
+	defer p.unlock()
+	for _, t := range steps[:min(len(steps), PrefetchSize)] {
+		p.add(&s.shards[t.Partition], uint32(t.Position()))
+	}
+	p.readEntries()
+}
