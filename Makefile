@@ -147,7 +147,7 @@ profile: build ## Records a CPU profile under load, in bin/cpu.pprof: a minute
 .PHONY: compare
 compare: ## Measures against other limiters and bare servers, then runs make speed unless ARGS is set: fifteen minutes
 	@test/deps.sh
-	@test/compare/run.sh -out bin/compare.md $(ARGS)
+	@test/compare/run.sh -out bin/compare.md -chart docs/latency.svg $(ARGS)
 	$(if $(ARGS),,@$(MAKE) --no-print-directory speed)
 
 .PHONY: speed

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Records where three nodes spend processor time under load: over HTTP, over gRPC with single checks and with
 # batches, and with the Go client. (The compiler would optimise for this profile if it lay at
-# cmd/tokenring/default.pgo, but that makes no measurable difference.)
+# cmd/tokenring/default.pgo, but that gains less than 3 %.)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 dir=$(mktemp -d)

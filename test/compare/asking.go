@@ -8,9 +8,14 @@ import (
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
-// The programs that run.sh builds: that of today, and the first release. Its nodes ask each other in frames and not
-// over gRPC, and ask the holder of a bucket each time that it denies.
-const today, released = "tokenring", "tokenring-released"
+// The programs that run.sh builds.
+const (
+	today = "tokenring"
+	// released is the first release. Its nodes ask each other in frames and not over gRPC, and ask the holder of a
+	// bucket each time that it denies.
+	released    = "tokenring-7878725"
+	lastRelease = "tokenring-e8f5857"
+)
 
 // asking compares nodes that ask each other with those of the first release. F15 is a client that goes on after it
 // was denied, and F18 what gRPC between nodes costs.

@@ -28,14 +28,17 @@ type contest struct {
 	of       []contestant
 	rounds   int
 	duration time.Duration
-	denied   bool // the limit is one that denies, and not one that is never used up
+	offered  float64 // checks a second of an open loop; 0 for a closed one
+	denied   bool    // the limit is one that denies, and not one that is never used up
 }
 
 // A sample is one contestant's round.
 type sample struct {
 	rate    float64       // checks a second
 	p50     time.Duration // of a call
+	p90     time.Duration
 	p99     time.Duration
+	p999    time.Duration
 	cpu     time.Duration // of the servers, for one check
 	loadCPU float64       // cores that the load generator kept busy
 }
@@ -69,7 +72,7 @@ var (
 func (c *contest) ask(ctx context.Context, k *contestant) (sample, error) {
 	used := time.Duration(0)
 	r, err := loadgen.Run(ctx, loadgen.Config{
-		Callers: c.callers, Batch: c.batch, Warmup: c.duration / 4, Duration: c.duration, Keys: k.keys, Open: k.open,
+		Rate: c.offered, Callers: c.callers, Batch: c.batch, Warmup: c.duration / 4, Duration: c.duration, Keys: k.keys, Open: k.open,
 		Measured: func(begin bool) {
 			switch {
 			case k.system == nil:
@@ -91,7 +94,7 @@ func (c *contest) ask(ctx context.Context, k *contestant) (sample, error) {
 	if r.Err != nil || unwanted > 0 || r.Degraded > 0 || checks == 0 {
 		return sample{}, fmt.Errorf("%+v: %w", r.Tally, cmp.Or(r.Err, want))
 	}
-	return sample{r.Rate(), r.Latency(50), r.Latency(99), used / time.Duration(checks), r.CPUShare()}, nil
+	return sample{r.Rate(), r.Latency(50), r.Latency(90), r.Latency(99), r.Latency(99.9), used / time.Duration(checks), r.CPUShare()}, nil
 }
 
 // ratio is the median over the rounds of what one contestant has to what another has.
@@ -101,6 +104,15 @@ func (s samples) ratio(of, to string, what func(sample) float64) float64 {
 		ratios = append(ratios, what(s[of][i])/what(s[to][i]))
 	}
 	return median(ratios)
+}
+
+// median is that of the rounds of one contestant.
+func (s samples) median(of string, what func(sample) float64) float64 {
+	var values []float64
+	for _, round := range s[of] {
+		values = append(values, what(round))
+	}
+	return median(values)
 }
 
 func median(values []float64) float64 {
@@ -114,5 +126,7 @@ func median(values []float64) float64 {
 
 func rate(s sample) float64 { return s.rate }
 func p50(s sample) float64  { return float64(s.p50) }
+func p90(s sample) float64  { return float64(s.p90) }
 func p99(s sample) float64  { return float64(s.p99) }
+func p999(s sample) float64 { return float64(s.p999) }
 func cpu(s sample) float64  { return float64(s.cpu) }

@@ -38,13 +38,18 @@ const (
 	envoyConns   = 12
 )
 
-// behindEnvoy is F20: three nodes beside the reference server of Envoy's rate limit service, which counts in Redis.
-func (r *run) behindEnvoy(ctx context.Context) error {
+// benchDomain returns the rules file of envoyDomain, by its domain.
+func benchDomain() map[string]string {
 	rules := envoyRules
 	for _, key := range userKeys {
 		rules += fmt.Sprintf(userRule, key)
 	}
-	ours, theirs, err := r.lab.besideReference(ctx, "envoy", map[string]string{envoyDomain: rules})
+	return map[string]string{envoyDomain: rules}
+}
+
+// behindEnvoy is F20: three nodes beside the reference server of Envoy's rate limit service, which counts in Redis.
+func (r *run) behindEnvoy(ctx context.Context) error {
+	ours, theirs, err := r.lab.besideReference(ctx, "envoy", benchDomain())
 	if err != nil {
 		return err
 	}
@@ -120,13 +125,9 @@ func exactNames() (names []string) {
 // besideReference starts three nodes and the reference server with the same rules: a file for each domain.
 func (l *lab) besideReference(ctx context.Context, name string, domains map[string]string) (ours, theirs *system, err error) {
 	root := filepath.Join(l.dir, name)
-	config := filepath.Join(root, "ratelimit", "config")
-	err = errors.Join(os.RemoveAll(root), os.MkdirAll(config, 0o755))
-	for domain, rules := range domains {
-		err = errors.Join(err, os.WriteFile(filepath.Join(config, domain+".yaml"), []byte(rules), 0o644))
-	}
+	config, err := writeRules(root, domains)
 	if err != nil {
-		return nil, nil, fmt.Errorf("write rules: %w", err)
+		return nil, nil, err
 	}
 	if theirs, err = l.reference(ctx, root); err != nil {
 		return nil, nil, err
@@ -136,6 +137,19 @@ func (l *lab) besideReference(ctx context.Context, name string, domains map[stri
 		return nil, nil, err
 	}
 	return ours, theirs, nil
+}
+
+// writeRules writes a file for each domain below root, where the reference server looks, and returns their directory.
+func writeRules(root string, domains map[string]string) (string, error) {
+	config := filepath.Join(root, "ratelimit", "config")
+	err := errors.Join(os.RemoveAll(root), os.MkdirAll(config, 0o755))
+	for domain, rules := range domains {
+		err = errors.Join(err, os.WriteFile(filepath.Join(config, domain+".yaml"), []byte(rules), 0o644))
+	}
+	if err != nil {
+		return "", fmt.Errorf("write rules: %w", err)
+	}
+	return config, nil
 }
 
 // reference starts the reference server of Envoy's rate limit service, with a Redis of its own.

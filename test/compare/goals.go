@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc"
 
-	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
@@ -122,7 +120,7 @@ func (r *run) alone(ctx context.Context, ours, theirs, echo *system, oursConns, 
 		return err
 	}
 	r.atMost("F7", "one caller, forwarded: median latency to Gubernator", s.ratio("tokenring", "gubernator", p50), 0.3)
-	r.atMost("F7", "the same: median latency to a bare gRPC echo", s.ratio("tokenring", "echo", p50), 2.2)
+	r.atMost("F7", "the same: median latency to a bare gRPC echo", s.ratio("tokenring", "echo", p50), 2.1)
 	return nil
 }
 
@@ -140,12 +138,12 @@ func (r *run) batches(ctx context.Context, ours, theirs *system, oursConns, thei
 }
 
 func (r *run) streams(ctx context.Context, ours *system, conns []*grpc.ClientConn) error {
-	c, err := client.New(client.Config{Addrs: ours.grpc, OnFailure: client.Fail})
-	if err != nil {
-		return fmt.Errorf("make client: %w", err)
+	var d dials
+	defer d.close()
+	c := d.client(ours.grpc)
+	if d.err != nil {
+		return d.err
 	}
-	c.Start()
-	defer c.Close(context.WithoutCancel(ctx))
 	many, hot := loadgen.KeysOf(users(keys)), loadgen.NewKeys("user:", 1, loadgen.Hot)
 	s, err := r.contest(ctx, contest{name: "3 nodes, through all", callers: crowd, batch: 1, of: []contestant{
 		{"unary", ours, loadgen.GRPC(conns, limitName), many},
@@ -223,32 +221,4 @@ func (r *run) withCopies(ctx context.Context) error {
 		r.note("F12", "the same: CPU per check", s.ratio("replicas 1", "replicas 0", cpu))
 	}
 	return nil
-}
-
-// dials opens connections and remembers them.
-type dials struct {
-	light []*lightConn
-	conns []*grpc.ClientConn
-	err   error
-}
-
-func (d *dials) dial(addrs []string) []*grpc.ClientConn { return d.dialFor(addrs, crowd) }
-
-// dialFor opens as many connections as so many callers need.
-func (d *dials) dialFor(addrs []string, callers int) []*grpc.ClientConn {
-	conns, err := loadgen.Dial(addrs, callers)
-	if err != nil {
-		d.err = err
-	}
-	d.conns = append(d.conns, conns...)
-	return conns
-}
-
-func (d *dials) close() {
-	for _, conn := range d.conns {
-		_ = conn.Close() // nothing is open on it
-	}
-	for _, conn := range d.light {
-		_ = conn.Close() // the same
-	}
 }

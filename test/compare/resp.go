@@ -16,60 +16,85 @@ import (
 // respConns is how many connections ask at once, as with redis-benchmark.
 const respConns = 50
 
+const respKeys = 10_000
+
 // asRedis is F21: CL.THROTTLE on one node and on three, beside Redis with the script of the article. PING shows how fast
 // a server can be that decides nothing.
 func (r *run) asRedis(ctx context.Context) error {
-	store, err := r.lab.redis(ctx)
-	if err != nil {
-		return err
-	}
-	defer store.stop()
-	client, err := article.NewRedis(r.lab.redisURL, burst, 1)
-	if err != nil {
-		return err
-	}
-	digest, err := client.Load(ctx)
-	if err != nil {
-		return err
-	}
-	atRedis, keys := []string{strings.TrimPrefix(r.lab.redisURL, "redis://")}, loadgen.KeysOf(users(10_000))
-	size := strconv.Itoa(burst)
-	script := respCommand{lines: 4, verdict: 1, allowed: ":1\r\n", write: func(to []byte, key, now string) []byte {
-		return appendCommand(to, "EVALSHA", digest, "1", key, size, "1", now)
-	}}
-	ping := respCommand{lines: 1, allowed: "+PONG\r\n", write: func(to []byte, _, _ string) []byte { return appendCommand(to, "PING") }}
-	throttle := respCommand{lines: 6, verdict: 1, allowed: ":0\r\n", remaining: 3, write: func(to []byte, key, _ string) []byte {
-		return appendCommand(to, "CL.THROTTLE", key, size, "1", "1")
-	}}
 	ctx, hangUp := context.WithCancel(ctx)
 	defer hangUp()
-	all := []contestant{{"script", store, script.open(ctx, atRedis), keys}, {"PING", store, ping.open(ctx, atRedis), keys}}
+	script, err := r.lab.redisWithScript(ctx)
+	if err != nil {
+		return err
+	}
+	defer script.system.stop()
+	all := []contestant{script, {"PING", script.system, ping.open(ctx, script.system.resp), script.keys}}
 	for _, nodes := range []int{1, 3} {
-		s, name, first := &system{}, fmt.Sprint("resp-", nodes), r.lab.ports(5*nodes)
-		defer s.stop()
-		var addrs []string
-		for i := range nodes {
-			addrs = append(addrs, fmt.Sprint("127.0.0.1:", r.lab.ports(1)))
-			if err := r.lab.node(ctx, s, name, first, i, "--resp", addrs[i]); err != nil {
-				return err
-			}
+		name := fmt.Sprint("resp-", nodes)
+		s, err := r.lab.respCluster(ctx, name, nodes)
+		if err != nil {
+			return err
 		}
-		all = append(all, contestant{name, s, throttle.open(ctx, addrs), keys})
+		defer s.stop()
+		all = append(all, contestant{name, s, throttle.open(ctx, s.resp), script.keys})
 	}
 	for _, way := range []struct {
-		name  string
-		batch int
-		goal  float64
-	}{{"one by one", 1, 1}, {"pipelines of 16", 16, 3}} {
+		name       string
+		batch      int
+		one, three float64 // goals
+	}{{"one by one", 1, 1, 1}, {"pipelines of 16", 16, 3, 2.5}} {
 		s, err := r.contest(ctx, contest{name: "RESP, " + way.name, callers: respConns, batch: way.batch, of: all})
 		if err != nil {
 			return err
 		}
-		r.atLeast("F21", "CL.THROTTLE, "+way.name+", 1 node: rate to Redis with the script", s.ratio("resp-1", "script", rate), way.goal)
-		r.note("F21", "the same, 3 nodes", s.ratio("resp-3", "script", rate))
-		r.note("F21", "the same, PING of Redis", s.ratio("PING", "script", rate))
+		r.atLeast("F21", "CL.THROTTLE, "+way.name+", 1 node: rate to Redis with the script", s.ratio("resp-1", script.name, rate), way.one)
+		r.atLeast("F21", "the same, 3 nodes", s.ratio("resp-3", script.name, rate), way.three)
+		r.note("F21", "the same, PING of Redis", s.ratio("PING", script.name, rate))
 	}
 	return nil
+}
+
+var (
+	burstText = strconv.Itoa(burst)
+	ping      = respCommand{lines: 1, allowed: "+PONG\r\n", write: func(to []byte, _, _ string) []byte { return appendCommand(to, "PING") }}
+	throttle  = respCommand{lines: 6, verdict: 1, allowed: ":0\r\n", remaining: 3, write: func(to []byte, key, _ string) []byte {
+		return appendCommand(to, "CL.THROTTLE", key, burstText, "1", "1")
+	}}
+)
+
+// redisWithScript starts a Redis that has the script of the article. Connections to it stay open until ctx ends.
+func (l *lab) redisWithScript(ctx context.Context) (contestant, error) {
+	store, err := l.redis(ctx)
+	if err != nil {
+		return contestant{}, err
+	}
+	store.resp = []string{strings.TrimPrefix(l.redisURL, "redis://")}
+	var digest string
+	client, err := article.NewRedis(l.redisURL, burst, 1)
+	if err == nil {
+		digest, err = client.Load(ctx)
+	}
+	if err != nil {
+		store.stop()
+		return contestant{}, err
+	}
+	script := respCommand{lines: 4, verdict: 1, allowed: ":1\r\n", write: func(to []byte, key, now string) []byte {
+		return appendCommand(to, "EVALSHA", digest, "1", key, burstText, "1", now)
+	}}
+	return contestant{"Redis with the script", store, script.open(ctx, store.resp), loadgen.KeysOf(users(respKeys))}, nil
+}
+
+// respCluster starts nodes with a port for the Redis protocol.
+func (l *lab) respCluster(ctx context.Context, name string, nodes int, flags ...string) (*system, error) {
+	s, first := &system{}, l.ports(5*nodes)
+	for i := range nodes {
+		s.resp = append(s.resp, fmt.Sprint("127.0.0.1:", l.ports(1)))
+		if err := l.node(ctx, s, name, first, i, append([]string{"--resp", s.resp[i]}, flags...)...); err != nil {
+			s.stop()
+			return nil, err
+		}
+	}
+	return s, nil
 }
 
 // A respCommand says how a command is written, and how the lines of its answer are read.

@@ -10,19 +10,22 @@ cd "$top/test/compare"
 GOTOOLCHAIN=$(GOTOOLCHAIN=auto go env GOVERSION)
 export GOTOOLCHAIN CGO_ENABLED=0
 go build -o "$bin/compare" .
-go build -o "$bin/gubernator" github.com/gubernator-io/gubernator/v2/cmd/gubernator
-# F20 and F22 compare with the reference server of Envoy's rate limit service. Its first build takes minutes.
-if [[ "$*" != *-only* || "$*" == *F2[02]* ]]; then
+# With the dependencies of its own release: it does not start with the newer OpenTelemetry of this module.
+gubernator=github.com/gubernator-io/gubernator/v2
+GOBIN=$bin go install "$gubernator/cmd/gubernator@$(go list -m -f '{{.Version}}' $gubernator)"
+# F20, F22 and F23 compare with the reference server of Envoy's rate limit service. Its first build takes minutes.
+if [[ "$*" != *-only* || "$*" == *F2[023]* ]]; then
 	go build -o "$bin/ratelimit" github.com/envoyproxy/ratelimit/src/service_cmd
 fi
 cd "$top"
 go build -trimpath -o "$bin/tokenring" ./cmd/tokenring
 
-# F15, F16 and F18 compare with the first release.
-if [[ "$*" != *-only* || "$*" == *F1[568]* ]]; then
-	released=$(mktemp -d)
-	trap 'rm -rf "$released"' EXIT
-	git archive 7878725 | tar -x -C "$released"
-	(cd "$released" && go build -trimpath -o "$bin/tokenring-released" ./cmd/tokenring)
-fi
+sources=$(mktemp -d)
+trap 'rm -rf "$sources"' EXIT
+build_release() { # commit
+	git archive --prefix "$1/" "$1" | tar -x -C "$sources"
+	go -C "$sources/$1" build -trimpath -o "$bin/tokenring-$1" ./cmd/tokenring
+}
+if [[ "$*" != *-only* || "$*" == *F1[568]* ]]; then build_release 7878725; fi
+if [[ "$*" != *-only* || "$*" == *F26* ]]; then build_release e8f5857; fi
 "$bin/compare" -dir "$bin" "$@"

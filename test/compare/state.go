@@ -87,21 +87,24 @@ func (r *run) reading(ctx context.Context, c contest, first int, dir string) err
 	return nil
 }
 
-// metric returns a figure of the first node of a system, whose admin port comes after those for clients.
+// metric returns a figure of the first node of a system.
 func metric(ctx context.Context, s *system, name string) (float64, error) {
-	var port int
-	if _, err := fmt.Sscanf(s.http[0], "127.0.0.1:%d", &port); err != nil {
-		return 0, fmt.Errorf("read port: %w", err)
-	}
-	body, err := get(ctx, fmt.Sprintf("http://127.0.0.1:%d/metrics", port+2))
+	values, err := metrics(ctx, s.admin[0], name)
+	return values[0], err
+}
+
+// metrics returns a figure of a node for each name.
+func metrics(ctx context.Context, admin string, names ...string) ([]float64, error) {
+	values := make([]float64, len(names))
+	body, err := get(ctx, "http://"+admin+"/metrics")
 	if err != nil {
-		return 0, err
+		return values, err
 	}
-	for line := range strings.Lines(body) {
-		var value float64
-		if _, err := fmt.Sscanf(line, name+" %g", &value); err == nil {
-			return value, nil
+	for i, name := range names {
+		_, rest, _ := strings.Cut(body, "\n"+name+" ")
+		if _, err := fmt.Sscan(rest, &values[i]); err != nil {
+			return values, fmt.Errorf("there is no metric %s", name)
 		}
 	}
-	return 0, fmt.Errorf("there is no metric %s", name)
+	return values, nil
 }

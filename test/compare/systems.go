@@ -36,6 +36,8 @@ type system struct {
 	procs []*process
 	http  []string // addresses by node
 	grpc  []string
+	admin []string
+	resp  []string
 }
 
 func (s *system) stop() {
@@ -119,7 +121,7 @@ func (l *lab) node(ctx context.Context, s *system, cluster string, first, i int,
 		return err
 	}
 	s.procs = append(s.procs, p)
-	s.http, s.grpc = append(s.http, at(0)), append(s.grpc, at(1))
+	s.http, s.grpc, s.admin = append(s.http, at(0)), append(s.grpc, at(1)), append(s.admin, at(2))
 	return await(ctx, p, answers("http://"+at(0)+"/readyz"))
 }
 

@@ -1,14 +1,34 @@
 package loadgen
 
 import (
-	"fmt"
 	"math/rand/v2"
+	"strconv"
 )
 
 // Keys are the keys that callers ask for, and how often they ask for each.
 type Keys struct {
-	names  []string
+	// The keys stand one behind the other. To scan a string for each key, every garbage collection would stall the load
+	// for milliseconds.
+	text   string
+	ends   []int // of each key in text
 	spread Spread
+}
+
+func pack(count int, spread Spread, appendKey func(to []byte, i int) []byte) Keys {
+	var text []byte
+	ends := make([]int, count)
+	for i := range ends {
+		text = appendKey(text, i)
+		ends[i] = len(text)
+	}
+	return Keys{string(text), ends, spread}
+}
+
+func (k Keys) key(i int) string {
+	if i == 0 {
+		return k.text[:k.ends[0]]
+	}
+	return k.text[k.ends[i-1]:k.ends[i]]
 }
 
 // A Spread says how often each key is asked for.
@@ -30,25 +50,23 @@ func NewKeys(prefix string, count int, spread Spread) Keys {
 	if spread == Hot {
 		count = 1
 	}
-	k := Keys{names: make([]string, count), spread: spread}
-	for i := range k.names {
-		k.names[i] = fmt.Sprintf("%s%d", prefix, i)
-	}
-	return k
+	return pack(count, spread, func(to []byte, i int) []byte { return strconv.AppendInt(append(to, prefix...), int64(i), 10) })
 }
 
 // KeysOf returns the given keys, with the spread Uniform.
-func KeysOf(names []string) Keys { return Keys{names: names, spread: Uniform} }
+func KeysOf(names []string) Keys {
+	return pack(len(names), Uniform, func(to []byte, i int) []byte { return append(to, names[i]...) })
+}
 
 // draw returns a function that returns the next key of a caller.
 func (k Keys) draw(caller uint64) func() string {
 	r := rand.New(rand.NewPCG(caller, 1))
 	switch {
-	case len(k.names) == 1:
-		return func() string { return k.names[0] }
+	case len(k.ends) == 1:
+		return func() string { return k.text }
 	case k.spread == Zipf:
-		z := rand.NewZipf(r, zipfExponent, 1, uint64(len(k.names)-1))
-		return func() string { return k.names[z.Uint64()] }
+		z := rand.NewZipf(r, zipfExponent, 1, uint64(len(k.ends)-1))
+		return func() string { return k.key(int(z.Uint64())) }
 	}
-	return func() string { return k.names[r.IntN(len(k.names))] }
+	return func() string { return k.key(r.IntN(len(k.ends))) }
 }

@@ -72,8 +72,17 @@ type Config struct {
 	Open func(caller int) (Asker, error)
 	// Measured is called with true when the measurement begins, and with false when it has ended.
 	Measured func(begin bool)
+	// Observe gets each measured call of an open loop, from the goroutine of its caller. It may be nil.
+	Observe func(Call)
 
 	newAlarm func(context.Context) (alarm, error) // tests with a simulated clock replace it
+}
+
+// A Call is one call of an open loop.
+type Call struct {
+	Due  time.Time     // its scheduled start
+	Took time.Duration // from then on
+	Tally
 }
 
 // MaxRate is the highest rate of an open loop, in checks per second.

@@ -113,7 +113,7 @@ func openLoop(ctx context.Context, c Config, callers []*caller, begin time.Time,
 	}
 	defer wake.Close()
 	due := make(chan time.Time)
-	wait := runAll(callers, func(k *caller) { k.follow(ctx, due, begin) })
+	wait := runAll(callers, func(k *caller) { k.follow(ctx, due, begin, c.Observe) })
 	err = s.run(ctx, wake, due)
 	wait()
 	r.Duration = max(r.Duration, time.Since(begin))
@@ -124,7 +124,7 @@ func openLoop(ctx context.Context, c Config, callers []*caller, begin time.Time,
 }
 
 // follow makes a call for each start time that it receives. Those before begin belong to the warm-up.
-func (k *caller) follow(ctx context.Context, due <-chan time.Time, begin time.Time) {
+func (k *caller) follow(ctx context.Context, due <-chan time.Time, begin time.Time, observe func(Call)) {
 	ctx, cancel := context.WithCancel(ctx) // see caller.repeat
 	defer cancel()
 	for at := range due {
@@ -133,8 +133,11 @@ func (k *caller) follow(ctx context.Context, due <-chan time.Time, begin time.Ti
 		if err != nil && ctx.Err() != nil {
 			err = noAnswer(took)
 		}
-		if !at.Before(begin) {
-			k.record(&t, took, err)
+		if at.Before(begin) {
+			continue
+		}
+		if k.record(&t, took, err); observe != nil {
+			observe(Call{at, took, t})
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,7 +35,9 @@ func runStalled(ctx context.Context, c Config, after, stall time.Duration) (*Res
 	return Run(ctx, c)
 }
 
-func near(got, want time.Duration) bool { return math.Abs(float64(got-want)) <= 0.03*float64(want)+1000 }
+func near(got, want time.Duration) bool {
+	return math.Abs(float64(got-want)) <= 0.03*float64(want)+1000
+}
 
 func TestOpenLoop(t *testing.T) {
 	const ms = time.Millisecond
@@ -92,6 +95,22 @@ func TestOpenLoop(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestObserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ms = time.Millisecond
+		var calls []Call
+		begin := time.Now()
+		c := Config{Rate: 10, Callers: 1, Warmup: 100 * ms, Duration: 200 * ms, Observe: func(c Call) { calls = append(calls, c) }}
+		if _, err := runStalled(t.Context(), c, 50*ms, 200*ms); err != nil {
+			t.Fatal(err)
+		}
+		want := []Call{{begin.Add(100 * ms), 150 * ms, Tally{Allowed: 1}}, {begin.Add(200 * ms), 51 * ms, Tally{Allowed: 1}}}
+		if !slices.Equal(calls, want) {
+			t.Errorf("observed %v, expected %v", calls, want)
+		}
+	})
 }
 
 func TestOpenLoopEndsEarly(t *testing.T) {
