@@ -57,7 +57,7 @@ is timed from its scheduled start, so a stall counts for every request that was
 due meanwhile. Use this to measure latency. "lag" is the part of the latency
 before a request was sent. It grows if all callers are busy, or if the load
 generator lacks CPU time. Checks that are still unsent 5 s after the end are
-"missed".
+"missed", which is an error. Failed and missed requests count in the latency.
 
 "cpu" reports the cores that the load generator itself used. It lowers the
 result if the nodes run on the same machine, or if it nears the machine's number
@@ -130,8 +130,8 @@ func (b *bench) validate() error {
 		return errors.New("--duration must be above zero, and --warmup zero or more")
 	}
 	if b.rate > 0 && float64(b.rate)*b.duration.Seconds() < float64(b.batch) {
-		return fmt.Errorf("--rate: %.3g checks per second are less than one request in %v: expected a higher rate or a longer --duration",
-			b.rate, b.duration)
+		return fmt.Errorf("--rate: %.3g checks per second do not fill a batch of %d in %v: expected a higher rate, a smaller --batch or a longer --duration",
+			b.rate, b.batch, b.duration)
 	}
 	return nil
 }
@@ -157,6 +157,9 @@ func (b *bench) run(ctx context.Context, stdout io.Writer) error {
 	}
 	if r.Err != nil {
 		return fmt.Errorf("%d of %d checks failed: %w", r.Errors, r.Errors+r.Allowed+r.Denied, r.Err)
+	}
+	if r.Missed > 0 {
+		return fmt.Errorf("%d checks were never sent, since the rate could not be kept: try a lower --rate or more --callers", r.Missed)
 	}
 	return nil
 }
@@ -248,7 +251,7 @@ func (r *offeredRate) Set(s string) error {
 	}
 	checks, per, err := limits.ParseRate(s)
 	if err != nil || float64(checks)/per.Seconds() > loadgen.MaxRate {
-		return fmt.Errorf("expected a rate such as 5000/s or 600/m, above 0 and at most %d/s", loadgen.MaxRate)
+		return fmt.Errorf("expected a whole number of checks per period, such as 5000/s or 30/m, above 0 and at most %d/s", loadgen.MaxRate)
 	}
 	*r = offeredRate(float64(checks) / per.Seconds())
 	return nil

@@ -71,7 +71,7 @@ func (a *httpAsker) Ask(_ context.Context, keys []string, t *Tally) error {
 	}
 	a.request.SetBodyRaw(a.body)
 	if err := a.client.Do(&a.request, &a.response); err != nil {
-		return fmt.Errorf("ask over HTTP: %w", err)
+		return fmt.Errorf("ask %s over HTTP: %w", a.client.Addr, err)
 	}
 	return a.count(len(keys), t)
 }

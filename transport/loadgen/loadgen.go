@@ -186,6 +186,9 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	before := cpuTime()
 	c.Measured(true)
 	waitUntil(ctx, end)
+	if c.Rate > 0 {
+		wait() // its last calls belong to the measurement
+	}
 	r.CPU = cpuTime() - before
 	c.Measured(false)
 	wait()

@@ -23,6 +23,7 @@ type alarm interface {
 // A runtimeAlarm uses Go's timers, which are up to a millisecond late in a process that is otherwise idle.
 type runtimeAlarm struct{ ctx context.Context }
 
+// newRuntimeAlarm is for systems without a better one, and for tests with a simulated clock.
 func newRuntimeAlarm(ctx context.Context) (alarm, error) { return runtimeAlarm{ctx}, nil }
 
 func (a runtimeAlarm) sleepUntil(at time.Time) error {
@@ -55,7 +56,12 @@ func (s *schedule) callsBefore(t time.Time) int64 {
 // run passes the start time of each call to a free caller when the call is due. It gives up when ctx ends.
 func (s *schedule) run(ctx context.Context, wake alarm, due chan<- time.Time) error {
 	defer close(due)
-	for call := range s.callsBefore(s.end) {
+	measured, all := s.callsBefore(s.begin), s.callsBefore(s.end)
+	for call := int64(0); call < all; call++ {
+		if call < measured && time.Now().After(s.begin) {
+			call = measured - 1 // a backlog from the warm-up would use up the measurement
+			continue
+		}
 		at := s.at(call)
 		if time.Until(at) > 0 {
 			if err := wake.sleepUntil(at); err != nil && ctx.Err() == nil {

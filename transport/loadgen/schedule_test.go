@@ -75,8 +75,8 @@ func TestOpenLoop(t *testing.T) {
 			stall: time.Hour, want: Tally{Errors: 10}, missed: 990, p50: 5500 * ms, p99: 5990 * ms, lag99: 5980 * ms, lasts: 6 * time.Second,
 		},
 		{
-			name: "a backlog from the warm-up", config: Config{Rate: MaxRate, Callers: 1, Warmup: time.Second, Duration: time.Second},
-			missed: MaxRate, p50: 5500 * ms, p99: 5990 * ms, lag99: 5990 * ms, lasts: 6 * time.Second,
+			name: "a backlog from the warm-up is dropped", config: Config{Rate: MaxRate, Callers: 1, Warmup: 1500 * time.Microsecond, Duration: time.Second},
+			want: Tally{Allowed: 5998, Errors: 1}, missed: MaxRate - 5999, p50: 5500 * ms, p99: 5990 * ms, lag99: 5990 * ms, lasts: 6 * time.Second,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
