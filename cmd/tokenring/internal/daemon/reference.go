@@ -151,6 +151,10 @@ func (r *reference) warn(s *Settings, log *slog.Logger) {
 	if len(r.ignored) > 0 {
 		log.Warn("variables were ignored, since they have no effect here", "variables", strings.Join(r.ignored, ","))
 	}
+	if r.useTLS && r.clientCA != "" && !s.PlainHTTP {
+		log.Warn("callers need no client certificate, since TOKENRING_TLS_CERT replaces the TLS variables of envoyproxy/ratelimit: "+
+			"unset it to require one", "ignored", "GRPC_CLIENT_TLS_CACERT")
+	}
 	if len(s.Join) == 0 {
 		log.Warn("each replica counts alone: set TOKENRING_JOIN to a name that stands for all of them, " +
 			"such as that of a headless Service and the port, ratelimit-nodes:7946")

@@ -88,6 +88,11 @@ func TestReferenceSettings(t *testing.T) {
 }
 
 func TestReferenceWarnings(t *testing.T) {
+	t.Chdir(t.TempDir())
+	certs.New(t).Issue(t, ".", "envoy")
+	mutual := []string{
+		"TOKENRING_JOIN=a:1", "GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_CERT=tls.crt", "GRPC_SERVER_TLS_KEY=tls.key", "GRPC_CLIENT_TLS_CACERT=ca.crt",
+	}
 	for _, c := range []struct {
 		environ []string
 		want    string // "" is no warning
@@ -97,6 +102,8 @@ func TestReferenceWarnings(t *testing.T) {
 		{[]string{"TOKENRING_JOIN=a:1", "REDIS_URL=r", "BACKEND_TYPE=redis"}, "variables=BACKEND_TYPE,REDIS_URL\n"},
 		{[]string{"TOKENRING_JOIN=a:1", "DEBUG_HOST=0.0.0.0"}, "address=127.0.0.1:6070 DEBUG_HOST=0.0.0.0\n"},
 		{[]string{"TOKENRING_JOIN=a:1", "DEBUG_HOST=::1"}, ""},
+		{mutual, ""},
+		{append(mutual, "TOKENRING_TLS_CERT=tls.crt", "TOKENRING_TLS_KEY=tls.key"), "ignored=GRPC_CLIENT_TLS_CACERT\n"},
 	} {
 		s, r, err := loadReference(t, c.environ...)
 		if err != nil {
