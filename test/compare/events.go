@@ -199,7 +199,7 @@ func underLoad(ctx context.Context, s *system, do func(*callLog) error) error {
 	if d.err != nil {
 		return d.err
 	}
-	open := loadgen.GRPC(conns, limitName)
+	open := loadgen.GRPC(conns, slowLimit)
 	asker, err := open(0)
 	if err != nil {
 		return err

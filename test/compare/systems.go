@@ -15,6 +15,8 @@ const (
 	limitName = "bench"
 	// closedLimit is one that denies nearly every check.
 	closedLimit = "closed"
+	// slowLimit keeps a bucket for a day after a single check. Those of limitName are full, and dropped, after a minute.
+	slowLimit   = "slow"
 	twentyLimit = "twenty" // a bucket of exactBurst that never refills
 	burst       = 30_000_000
 )
@@ -23,6 +25,9 @@ const limitsFile = `limits:
   - name: bench
     rate: 1/m
     burst: 30000000
+  - name: slow
+    rate: 1/24h
+    burst: 10000
   - name: closed
     rate: 1/m
     burst: 1

@@ -247,12 +247,12 @@ func (n *Node) buildServers() {
 	}
 	queue := fairqueue.ForBatches(c.Registry)
 	isEnvoy := func(peer netip.Addr) bool { return n.envoy != nil && n.envoy.Expects(peer) }
-	forClients := []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP}
-	for _, port := range forClients {
+	clientPorts := []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP}
+	for _, port := range clientPorts {
 		*port = nonblock.Listen(*port)
 	}
 	conns, streams := c.Ports.limitConns(c.MaxConns, who, isEnvoy, c.Registry, n.log)
-	for _, port := range forClients {
+	for _, port := range clientPorts {
 		*port = c.forClients(*port, who, n.log)
 	}
 	n.buildEnvoy(who, queue, conns)
