@@ -145,7 +145,7 @@ profile: build ## Records a CPU profile under load, in bin/cpu.pprof: a minute
 	@test/profile.sh
 
 .PHONY: compare
-compare: ## Measures against other limiters and bare servers, then runs make speed unless ARGS is set: fifteen minutes
+compare: ## Measures against other limiters and draws docs/latency.svg, then runs make speed unless ARGS is set: 45 minutes
 	@test/deps.sh
 	@test/compare/run.sh -out bin/compare.md -chart docs/latency.svg $(ARGS)
 	$(if $(ARGS),,@$(MAKE) --no-print-directory speed)

@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} failed to reload the Envoy rules"
           description: >-
-            The previous rules remain in effect, but a restarted node will have none. Correct the lines named in the
+            The previous rules remain in effect, but a restarted node cannot load them. Correct the lines named in the
             log.
       - alert: TokenringStateNotKept
         expr: rate(tokenring_data_errors_total[5m]) > 0
