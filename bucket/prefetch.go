@@ -9,7 +9,7 @@ import "runtime"
 const (
 	// PrefetchSize is the most buckets whose memory is read together. Processors overlap about that many reads.
 	PrefetchSize = 16
-	// minPrefetch is the number of buckets below which the additional locking costs more than it saves.
+	// minPrefetch is the number of buckets below which too few reads would overlap to justify the additional locking.
 	minPrefetch = 3
 )
 

@@ -7,8 +7,8 @@ import (
 
 // Keys are the keys that callers ask for, and how often they ask for each.
 type Keys struct {
-	// The keys stand one behind the other. To scan a string for each key, every garbage collection would stall the load
-	// for milliseconds.
+	// All keys are concatenated in one string. With a string for each key, every garbage collection would have to scan
+	// them all, and would stall the load for milliseconds.
 	text   string
 	ends   []int // of each key in text
 	spread Spread

@@ -2,9 +2,9 @@
 //
 // Sockets are non-blocking, yet package net announces each read and write to the runtime as a call that may block. In a
 // process that has just been idle, this wakes the monitor thread (sysmon), which then polls every 20 µs and gives the
-// processor to another thread if a call outlasts one poll. A node is idle between most checks, so these wakeups cost
-// more than the checks. A connection of this package makes the same calls as raw system calls, and still waits in the
-// network poller, so deadlines and Close work as before.
+// processor to another thread if a call outlasts one poll. A node is often idle between two checks, so it would pay for
+// these wakeups all the time. A connection of this package reads and writes with raw system calls, which the runtime does
+// not see. It still waits in the network poller, so deadlines and Close work as for any net.Conn.
 package nonblock
 
 import "net"
