@@ -58,7 +58,11 @@ func TestSeedThatLeadsBack(t *testing.T) {
 	}()
 	a := start(t, Config{ID: "a", Bind: addr, Seeds: []string{service.Addr().String()}})
 	wait.For(t, slow, "an active node", a.active)
-	if why := a.search.failures(); !a.Alone() || !strings.Contains(why, errItself.Error()) {
-		t.Errorf("alone %t, its seeds: %s; want it alone, since they lead back to it", a.Alone(), why)
+	// Only the latest attempt is reported, and on a busy machine one may time out.
+	wait.For(t, slow, "the node to report that its seed leads back to it", func() bool {
+		return strings.Contains(a.SeedFailures(), errItself.Error())
+	})
+	if !a.Alone() {
+		t.Error("the node counts an exchange with itself as having met its cluster")
 	}
 }

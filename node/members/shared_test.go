@@ -223,8 +223,12 @@ func TestNobodyWaitsForANodeThatStandsStill(t *testing.T) {
 	}
 	defer l.Close()
 	m := start(t, Config{ID: "a", Shared: &words{}})
+	// Linux buffers about 4 MB. Copies of a much larger message stall the parallel tests under the race detector.
+	message := make([]byte, 6<<20)
 	begin := time.Now()
-	m.tell(Member{Gossip: l.Addr().String(), Boot: 1}, forOne, [][]byte{[]byte(strings.Repeat("x", 64<<20))})
+	if m.tell(Member{Gossip: l.Addr().String(), Boot: 1}, forOne, [][]byte{message}) {
+		t.Error("a message that was never read counts as told")
+	}
 	t.Logf("gave up after %v", time.Since(begin).Round(time.Millisecond))
 	if time.Since(begin) > slow {
 		t.Error("waited too long")
