@@ -15,6 +15,8 @@ const (
 	clockDrift = 5000
 	// steadyDelay is how long a delay may last. After that it is taken for a jump of the sender's clock, or a longer route.
 	steadyDelay = time.Second
+	// steadyWithin is by how much a delay may change meanwhile. Two stalls with no message between them differ by more.
+	steadyWithin = 10 * time.Millisecond
 )
 
 // A delayMeter measures the delay of messages against the fastest one on their connection, so the clocks of the two nodes need
@@ -23,6 +25,7 @@ type delayMeter struct {
 	sent     time.Duration // on the sender's clock, of the message that serves as the reference
 	received time.Time     // of that message
 	since    time.Time     // from when on all messages have been delayed; zero if the last one was not
+	first    time.Duration // the delay at that time
 }
 
 // delay returns by how much a message is late. Sent is 0 from older nodes.
@@ -32,16 +35,22 @@ func (m *delayMeter) delay(sent time.Duration, now time.Time) time.Duration {
 	}
 	elapsed := now.Sub(m.received)
 	delay := elapsed - elapsed/clockDrift - (sent - m.sent)
+	lasted := !m.since.IsZero() && now.Sub(m.since) >= steadyDelay
 	switch {
-	case m.sent == 0 || delay <= 0 || !m.since.IsZero() && now.Sub(m.since) >= steadyDelay:
+	case m.sent == 0 || delay <= 0 || lasted && m.isSteady(delay, now):
 		*m = delayMeter{sent: sent, received: now}
 		return 0
 	case delay < time.Millisecond: // jitter
 		m.since = time.Time{}
-	case m.since.IsZero():
-		m.since = now
+	case m.since.IsZero() || lasted:
+		m.since, m.first = now, delay
 	}
 	return delay
+}
+
+// isSteady reports whether a delay equals the first one, apart from jitter and the drift of the clocks since then.
+func (m *delayMeter) isSteady(delay time.Duration, now time.Time) bool {
+	return (delay - m.first).Abs() <= steadyWithin+2*now.Sub(m.since)/clockDrift
 }
 
 // tooLateToLock reports whether a check could lock its key although its caller has stopped waiting.

@@ -28,9 +28,15 @@ func TestLateChecksLockNobody(t *testing.T) {
 			{"a charge", 10 * time.Millisecond, 0, bucket.Take{Limit: locking, Cost: 1, Charge: true}, 1},
 			{"without a lockout", 10 * time.Millisecond, 0, bucket.Take{Limit: plain, Cost: 1}, 1},
 			{"after the backlog", 370 * time.Millisecond, 0, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"alone in a stall", time.Second, 3 * time.Second, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"alone in a longer one", 10 * time.Second, 11 * time.Second, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"alone in a shorter one", 10 * time.Second, 8 * time.Second, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"after the stalls", 10 * time.Second, 9 * time.Second, bucket.Take{Limit: locking, Cost: 1}, 1},
 			{"after a day of drift", 24 * time.Hour, 24*time.Hour + 8*time.Second, bucket.Take{Limit: locking, Cost: 1}, 1},
 			{"after the sender's clock has paused", time.Second, time.Minute, bucket.Take{Limit: locking, Cost: 1}, 0},
 			{"a second later", time.Second, time.Second, bucket.Take{Limit: locking, Cost: 1}, 1},
+			{"after another pause", time.Second, time.Minute, bucket.Take{Limit: locking, Cost: 1}, 0},
+			{"an hour later", time.Hour, time.Hour, bucket.Take{Limit: locking, Cost: 1}, 1},
 		} {
 			time.Sleep(c.arrives)
 			w := checksToWire([]question{{seq: 1, left: 100 * time.Millisecond, take: c.take}})
