@@ -68,7 +68,7 @@ func noteDoubts(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 func forOwner(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
-	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate && (t.Limit.Options().Lockout == 0 || t.MaxWait > 0):
+	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate && t.Limit.Options().Lockout == 0:
 		fresh := *t // t stays in doubt until that node may have applied it: see group.adopt
 		fresh.ID, fresh.Repeat = bucket.OpID{}, false
 		return fresh
@@ -78,7 +78,11 @@ func forOwner(t *bucket.Take, owner uint64) bucket.Take {
 	return *t
 }
 
+// peekOf returns the peek that stands in for a take. For one that waits it is a dry run, which also finds the wait.
 func peekOf(t bucket.Take) bucket.Take {
+	if t.Op() == bucket.OpTake && t.MaxWait > 0 {
+		t.DryCost = t.Cost
+	}
 	t.Cost, t.Charge, t.ID, t.Repeat = 0, false, bucket.OpID{}, false
 	return t
 }
@@ -87,25 +91,29 @@ func peekOf(t bucket.Take) bucket.Take {
 // flight at a failover find the same tokens there, so the failure policies deny and local bound them as they do any take
 // that no owner has decided.
 func (n *Node) standIn(b *batch, g *group, i int) {
-	t, a := &g.takes[i], &b.answers[g.index[i]]
-	left := g.outs[i].Remaining
+	t, a, peek := &g.takes[i], &b.answers[g.index[i]], &g.outs[i]
+	left := peek.Remaining
 	for j := range i {
 		if before := &g.takes[j]; before.Repeat && before.Key == t.Key && before.Name == t.Name && b.answers[g.index[j]].Allowed {
 			left -= before.Cost
 		}
 	}
-	allowed := t.Cost <= max(left, 0)
-	if allowed && t.Op() == bucket.OpTake {
+	a.Decision, a.Degraded = bucket.Decision{Allowed: t.Cost <= max(left, 0), Burst: peek.Burst}, true
+	if t.Op() == bucket.OpTake && (a.Allowed || t.MaxWait > 0 && peek.Allowed) {
 		switch n.policyOf(b.rules[g.index[i]], nil) {
 		case limits.Deny:
-			allowed = false
+			a.Allowed = false
 		case limits.Local:
-			allowed = n.ownShare.take(t, n.peers.Load()).Allowed // which owes it
-			a.fromOwnShare = allowed
+			n.applyOwnShare(a, t) // which owes it
+		default:
+			n.failOpen(a, t)
+		}
+		if a.Allowed {
+			a.Wait = max(a.Wait, peek.Wait)
 		}
 	}
-	a.Decision, a.Degraded = bucket.Decision{Allowed: allowed, Burst: g.outs[i].Burst, RetryAfter: retryAfter(allowed)}, true
-	if a.owed = allowed && !a.fromOwnShare || t.Op() == bucket.OpCharge; a.owed {
+	a.RetryAfter = retryAfter(a.Allowed)
+	if a.owed = a.Allowed && !a.fromOwnShare || t.Op() == bucket.OpCharge; a.owed {
 		n.ownShare.owe(*t)
 	}
 	if !b.givesBack {

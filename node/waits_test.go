@@ -28,6 +28,9 @@ limits:
   - {name: login-local, window: 2/1m, lockout: 1h, on_failure: local}
   - {name: login-shadow, window: 2/1m, lockout: 1h, shadow: true}
   - {name: paced, rate: 1/s, burst: 2, max_wait: 1h, lockout: 1m}
+  - {name: queued, rate: 1/s, burst: 2, max_wait: 2s, lockout: 1m}
+  - {name: queued-local, rate: 1/s, burst: 2, max_wait: 2s, lockout: 1m, on_failure: local}
+  - {name: queued-deny, rate: 1/s, burst: 2, max_wait: 2s, lockout: 1m, on_failure: deny}
   - {name: local-window, window: 5/1s, lockout: 1h, on_failure: local}
   - {name: local-rate, rate: 5/s, lockout: 1h, on_failure: local}
 `
@@ -215,20 +218,52 @@ func TestRecentUsageOfAnOutageCounts(t *testing.T) {
 	}
 }
 
-// The owner dies after it has applied a take of the last tokens, and has replicated it.
+// dieAfter makes node b decide so many messages. It replicates them to n, and dies before it has answered the last one.
+func (p *fakePeers) dieAfter(messages int, n *Node) {
+	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+		n.config.Store.Take(ctx, takes, outs)
+		if messages--; messages == 0 {
+			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
+			setErr(outs, ErrLost)
+		}
+	})
+}
+
 func TestAFailoverLocksNobody(t *testing.T) {
 	waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
 		key := keyOf(t, n, "paced", "b")
-		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-			n.config.Store.Take(ctx, takes, outs)
-			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
-			setErr(outs, ErrLost)
-		})
+		p.dieAfter(1, n)
 		n.one(t.Context(), Check{Limit: "paced", Key: key, Cost: 2})
 		if a := n.one(t.Context(), Check{Limit: "paced", Key: key}); a.LockedFor > 0 || a.Remaining != 0 {
 			t.Errorf("%+v, want an empty bucket without a lock", a.Decision)
 		}
 	})
+}
+
+// Two checks empty the bucket, and two more fill its queue. The last one that is sent is in flight at the failover.
+func TestAFailoverLocksNobodyWhoWaits(t *testing.T) {
+	for _, c := range []struct {
+		limit string
+		want  []int
+	}{
+		{"queued", []int{0}},
+		{"queued", []int{0, 0, 2}}, // the node cannot tell its own reservation from another caller's
+		{"queued", []int{0, 0, 1, -1}},
+		{"queued-local", []int{0, 0, 2}},
+		{"queued-deny", []int{0, 0, -1}},
+	} {
+		waiting(t, func(t *testing.T, n *Node, p *fakePeers) {
+			key := keyOf(t, n, c.limit, "b")
+			p.dieAfter(len(c.want), n)
+			if got := n.waits(t, Check{Limit: c.limit, Key: key, Cost: 1, MaxWait: time.Hour}, len(c.want)); !slices.Equal(got, c.want) {
+				t.Errorf("%s: waits %v, want %v", c.limit, got, c.want)
+			}
+			used := time.Duration(len(c.want)) * time.Second
+			if a := n.one(t.Context(), Check{Limit: c.limit, Key: key}); a.LockedFor > 0 || a.ResetAfter != used {
+				t.Errorf("%s after %v: %+v, want no lock, and each check counted once", c.limit, c.want, a.Decision)
+			}
+		})
+	}
 }
 
 func TestAResetReachesTheBucketBehindAnOverride(t *testing.T) {
