@@ -53,7 +53,8 @@ func FuzzReply(f *testing.F) {
 		[]byte("*5\r\n$1\r\n1\r\n$2\r\n20\r\n+19\r\n:0\r\n:1\r\n"), []byte("$-1\r\n"), []byte("*-1\r\n"),
 		[]byte("*9223372036854775807\r\n"), []byte("$2000000000\r\n"),
 		[]byte("%9999999999\r\n"), []byte("%4611686018427387904\r\n"), []byte(strings.Repeat("*100000\r\n", 9)),
-		[]byte("*6\r\n:1\r\n:1\r\n:0\r\n:0\r\n:9\r\n*2\r\n:5\r\n:0\r\n"), []byte("*6\r\n:1\r\n:1\r\n:0\r\n:0\r\n:9\r\n*2\r\n:-5\r\n:1\r\n"),
+		[]byte("*6\r\n:1\r\n:1\r\n:0\r\n:0\r\n:9\r\n*3\r\n:5\r\n:0\r\n:7\r\n"), decided(7),
+		[]byte("*6\r\n:1\r\n:1\r\n:0\r\n:0\r\n:9\r\n*3\r\n:-5\r\n:1\r\n:7\r\n"),
 		[]byte("HTTP/1.1 400 Bad Request\r\n\r\n"),
 	} {
 		f.Add(reply)

@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"context"
 	"strconv"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/wait"
 )
 
 // lockingKinds are the kinds that can have a lockout. With fivePerHour, their tokens are back an hour after decisions.Start.
@@ -115,6 +117,60 @@ func locksOfCluster(t *testing.T, c *redistest.Cluster) {
 		take.Cost = 0
 		if peek := mustTake(t, s, take); !first.Allowed || second.LockedFor != day || peek.LockedFor == 0 {
 			t.Errorf("%q: got %+v, %+v and %+v", take.Limit.Kind(), first, second, peek)
+		}
+	}
+}
+
+// The checks wait in the socket of a Redis that is stopped, and it reads them after their callers have given up.
+func TestAStallLocksNobody(t *testing.T) {
+	server := redistest.Start(t)
+	s := newStore(t, server.URL())
+	for _, kind := range lockingKinds {
+		take := fivePerHour(t, kind, bucket.Options{Lockout: day}, 1)
+		if kind == lockingKinds[1] {
+			take.Limit, _ = century(t).WithOptions(take.Limit.Options()) // an hour could end during the test
+		}
+		left := mustTake(t, s, take).Remaining
+		sv := serverOf(t, s, take)
+		server.Pause()
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		take.Cost = left
+		outs := make([]bucket.Outcome, 2)
+		s.Take(ctx, []bucket.Take{take, take}, outs)
+		cancel()
+		server.Resume()
+		wait.For(t, testTimeout, "the replies", func() bool {
+			sv.mu.Lock()
+			defer sv.mu.Unlock()
+			return len(sv.idle) == connections
+		})
+		if take.Cost = 0; outs[0].Err == nil || outs[1].Err == nil {
+			t.Fatalf("%q: a stopped Redis has decided %+v", kind, outs)
+		}
+		if d := mustTake(t, s, take); d.LockedFor > 0 || d.Remaining != left {
+			t.Errorf("%q: %+v, want %d tokens and no lock", kind, d, left)
+		}
+	}
+}
+
+// Whatever time it is in Redis, a check on time is applied once, and its deadline follows that clock.
+func TestDeadlinesFollowTheClockOfRedis(t *testing.T) {
+	server := redistest.Start(t)
+	s, clock := newStoreWithClock(t, server)
+	for _, kind := range lockingKinds {
+		for _, skew := range []time.Duration{day, -day} {
+			take := fivePerHour(t, kind, bucket.Options{Lockout: day}, 2)
+			take.Key = skew.String()
+			peek := take
+			peek.Cost = 0
+			clock.set(time.Now().Add(skew))
+			outs := make([]bucket.Outcome, 2)
+			if s.Take(t.Context(), []bucket.Take{take, peek}, outs); !outs[0].Allowed || outs[1].Remaining != 3 {
+				t.Errorf("%q, skew %v: %+v, want the take before the peek", kind, skew, outs)
+			}
+			if off := serverOf(t, s, take).clock.at(time.Now()).Sub(clock.now).Abs(); off > time.Hour {
+				t.Errorf("%q, skew %v: the clock of Redis is misjudged by %v", kind, skew, off)
+			}
 		}
 	}
 }

@@ -7,9 +7,10 @@
 // A check is one call of the script by its hash (EVALSHA). The script reads the bucket, refills it, decides,
 // charges, and sets when the key expires. That takes one round trip, and Redis runs no other command
 // meanwhile. Each new connection loads the script first. If Redis still does not know it, the check is sent
-// again with the whole script (EVAL), since nothing was charged. No other check is sent twice, because the
-// first one may have been charged. So the retries of go-redis are off, and the caller gets the error. The
-// caller may repeat a take that has an id: the script applies each id once.
+// again with the whole script (EVAL), since nothing was charged. So is one that it refuses by its clock: see
+// clock.go. No other check is sent twice, because the first one may have been charged. So the retries of
+// go-redis are off, and the caller gets the error. The caller may repeat a take that has an id: the script
+// applies each id once.
 //
 // Checks share round trips without a timer. Each server has a queue and two connections. If a connection is
 // idle, a check is sent at once. Checks that arrive while both are busy leave together in the next pipeline.
@@ -71,7 +72,6 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -133,12 +133,8 @@ type shared struct {
 	script         *redis.Script
 	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // what the script reads, for listings
 	failures       failureLog
-	ahead          atomic.Int64   // how far the clock of Redis is ahead of this machine's, as far as quotas have shown, in ns
 	running        sync.WaitGroup // goroutines that connect or send checks
 }
-
-// now returns what time it is in Redis, as far as that is known.
-func (s *shared) now() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
 
 // silenceLibrary writes a global variable, which running stores read.
 var silenceLibrary = sync.OnceFunc(logging.Disable)
@@ -228,15 +224,19 @@ func (s *Store) prepare(j *job, t *bucket.Take) (*server, error) {
 	if err := j.call.ctx.Err(); err != nil {
 		return nil, err
 	}
-	var err error
-	now := s.shared.now()
+	sv, err := s.router.server(j.call.ctx, j.key)
+	if err != nil {
+		return nil, err
+	}
+	now := sv.clock.at(time.Now())
 	if j.args, err = scriptArgs(t, s.idle, now); err != nil {
 		return nil, err
 	}
 	if t.Limit.IsQuota() {
 		j.quota, j.period = new(*t), periodAt(t.Limit, now)
 	}
-	return s.router.server(j.call.ctx, j.key)
+	j.locks = t.Limit.Options().Lockout > 0
+	return sv, nil
 }
 
 // A call is one call of Take. Its caller may return before all checks are answered. After that, out is not
@@ -265,15 +265,17 @@ func (c *call) leave() {
 
 // A job is one check on its way to a server.
 type job struct {
-	call   *call
-	index  int // of the check in the call
-	key    string
-	args   []any        // arguments of the script
-	quota  *bucket.Take // the check itself if its limit is a quota: see retime
-	period period       // of a quota, as in args
-	repeat bool         // see Take.Repeat
-	asking bool         // sent with ASKING, to a cluster node that is still importing the slot
-	hops   int          // how many redirections it has followed
+	call    *call
+	index   int // of the check in the call
+	key     string
+	args    []any        // arguments of the script
+	quota   *bucket.Take // the check itself if its limit is a quota: see retime
+	period  period       // of a quota, as in args
+	locks   bool         // its limit has a lockout: see setDeadline
+	retimed bool         // it was sent again after the script had returned only its time
+	repeat  bool         // see Take.Repeat
+	asking  bool         // sent with ASKING, to a cluster node that is still importing the slot
+	hops    int          // how many redirections it has followed
 }
 
 // finish answers the check. It is called once for each job.
@@ -287,11 +289,4 @@ func (j *job) finish(o bucket.Outcome) {
 	if c.open--; c.open == 0 {
 		close(c.done)
 	}
-}
-
-// retime prepares a check of a quota for another time than the one that it was sent with.
-func (j *job) retime(now time.Time) {
-	j.period = periodAt(j.quota.Limit, now)
-	j.args, _ = scriptArgs(j.quota, 0, now) // there was no error the first time
-	j.quota = nil                           // so that it is sent again only once
 }

@@ -102,6 +102,9 @@ func storeKey(t *bucket.Take) string {
 
 func keyOf(kind, name, key string) string { return "tokenring{}" + kind + ":" + name + "\x00" + key }
 
+// deadlineArg is the position of the deadline among the arguments of the script.
+const deadlineArg = 16
+
 // scriptArgs returns the arguments of the script: see ARGV in lua/take.lua. Now is what time it is in Redis, as
 // far as that is known.
 func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
@@ -163,7 +166,7 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
 	}
 	if billed || options != "" {
-		args = append(args, options)
+		args = append(args, options, "") // job.setDeadline fills in the second
 	}
 	if billed {
 		args = appendBilling(args, t, now)
@@ -197,49 +200,41 @@ func idArgs(t *bucket.Take) (id, age string) {
 // errForgotten wraps bucket.ErrLimit, since Redis works and another attempt would not help.
 var errForgotten = fmt.Errorf("%w in redis: too many operations on the key to tell whether this one was applied", bucket.ErrLimit)
 
-// outcome reads the reply to a job.
-func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome) {
+// outcome reads the reply to a job, and the time of Redis if the reply has it.
+func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 	values, ok := reply.Val().([]any)
 	if ok && len(values) == 0 && j.repeat {
-		return bucket.Outcome{Err: errForgotten}
+		return bucket.Outcome{Err: errForgotten}, now
 	}
-	values, wait, locked := cutDelays(values)
+	values, wait, locked, now := cutTimes(values)
 	if j.period.id != 0 && (len(values) == 6 || len(values) == 8) {
 		used, _ := values[5].(int64)
 		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period.actual(values[6:])}
 		reply.SetVal(values[:5])
-	} else if wait > 0 || locked > 0 {
+	} else if !now.IsZero() {
 		reply.SetVal(values)
 	}
 	if o.Decision, o.Err = decision(reply); o.Err == nil {
 		o.Wait, o.LockedFor = wait, locked
 	}
-	return o
+	return o, now
 }
 
-// cutDelays removes Decision.Wait and Decision.LockedFor from the end of a reply. It leaves invalid ones for decision to refuse.
-func cutDelays(values []any) (rest []any, wait, locked time.Duration) {
+// cutTimes removes Decision.Wait, Decision.LockedFor and the time of Redis from the end of a reply. It leaves invalid ones for
+// decision to refuse.
+func cutTimes(values []any) (rest []any, wait, locked time.Duration, now time.Time) {
 	if len(values) == 0 {
-		return values, 0, 0
+		return values, 0, 0, now
 	}
-	if last, _ := values[len(values)-1].([]any); len(last) == 2 {
+	if last, _ := values[len(values)-1].([]any); len(last) == 3 {
 		w, isWait := last[0].(int64)
 		l, isLock := last[1].(int64)
-		if isWait && isLock && min(w, l) >= 0 && max(w, l) <= maxTime {
-			return values[:len(values)-1], microseconds(w), microseconds(l)
+		at, isTime := last[2].(int64)
+		if isWait && isLock && isTime && min(w, l) >= 0 && max(w, l) <= maxTime {
+			return values[:len(values)-1], microseconds(w), microseconds(l), time.UnixMicro(at)
 		}
 	}
-	return values, 0, 0
-}
-
-// otherTime returns what time it is in Redis if the script has only answered that: then it is in another
-// period of a quota.
-func otherTime(reply *redis.Cmd) (time.Time, bool) {
-	v, err := reply.Int64Slice()
-	if err != nil || len(v) != 1 {
-		return time.Time{}, false
-	}
-	return time.UnixMicro(v[0]), true
+	return values, 0, 0, now
 }
 
 // decision reads the reply of the script.

@@ -26,7 +26,8 @@ type server struct {
 	shared  *shared
 	cluster *cluster // the cluster of this node; nil for a single server or a shard
 
-	lost chan struct{} // tells maintain that a connection is missing
+	clock remoteClock
+	lost  chan struct{} // tells maintain that a connection is missing
 
 	mu     sync.Mutex         // guards all fields below
 	stop   context.CancelFunc // ends maintain; nil before start
@@ -125,7 +126,7 @@ func (s *server) send(c *conn, jobs []*job) (unsent []*job, broken error) {
 }
 
 // ask sends one pipeline and answers its checks. It returns those to send again: the connection had ended
-// before, Redis did not know the script, or it is in another period of a quota. If load is set, the first check
+// before, Redis did not know the script, or its clock shows another time. If load is set, the first check
 // brings the script along.
 func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.shared.timeout)
@@ -133,6 +134,9 @@ func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken erro
 	pipe := c.Pipeline()
 	replies := make([]*redis.Cmd, len(jobs))
 	for i, j := range jobs {
+		if j.locks {
+			j.setDeadline(ctx, &s.clock)
+		}
 		if j.asking {
 			pipe.Do(ctx, "asking")
 		}
@@ -150,11 +154,10 @@ func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken erro
 	for i, j := range jobs {
 		err := replies[i].Err()
 		switch {
-		case err == nil && s.otherTime(j, replies[i]):
-			again = append(again, j)
-			continue
 		case err == nil:
-			j.finish(j.outcome(replies[i]))
+			if !s.answer(j, replies[i]) {
+				again = append(again, j)
+			}
 			continue
 		case !replied(err), redis.IsReadOnlyError(err): // after a failover, the address may lead to the new primary
 			broken = fmt.Errorf("ask redis %s: %w", s.name, err)
@@ -174,15 +177,18 @@ func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken erro
 	return again, broken
 }
 
-// otherTime reports whether a check of a quota has to be sent again, since Redis is in another period than this
-// machine.
-func (s *server) otherTime(j *job, reply *redis.Cmd) bool {
-	now, other := otherTime(reply)
-	if !other || j.quota == nil {
+// answer finishes a check with the reply of the script. It returns false if the check has to be sent again.
+func (s *server) answer(j *job, reply *redis.Cmd) bool {
+	o := bucket.Outcome{Err: errOtherTime}
+	now, refused := otherTime(reply)
+	if !refused {
+		o, now = j.outcome(reply)
+	}
+	s.clock.set(now)
+	if refused && j.retime(now) {
 		return false
 	}
-	s.shared.ahead.Store(int64(time.Until(now)))
-	j.retime(now)
+	j.finish(o)
 	return true
 }
 

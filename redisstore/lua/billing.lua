@@ -15,8 +15,8 @@
 local function billed(held, begin, stop)
   local hour = 3600e6
   local shortest, longest, zoneShift = 27 * 24 * hour, 32 * 24 * hour, 22 * hour
-  local day, keep, periods = numbers(ARGV[17] or '0 0 0')
-  local before, second, third, plainBefore, plainBegin, plainStop, plainSecond = numbers(ARGV[18])
+  local day, keep, periods = numbers(ARGV[18] or '0 0 0')
+  local before, second, third, plainBefore, plainBegin, plainStop, plainSecond = numbers(ARGV[19])
   local more = redis.call('HMGET', KEYS[1], 'billing', 'previous')
   local pbegin, pstop, pused = numbers(more[2])
 
@@ -73,9 +73,9 @@ local function billed(held, begin, stop)
     if overlaps(before, begin) and pstop > begin - longest then begin = pstop end
   end
 
-  local named = tonumber(ARGV[19] or '')
+  local named = tonumber(ARGV[20] or '')
   if named and since > named and since >= begin and since < stop then
-    if ARGV[20] == '1' then cost = 0 end
+    if ARGV[21] == '1' then cost = 0 end
   elseif named and (named < begin or named >= stop) then
     cost = 0
   end

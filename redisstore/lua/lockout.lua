@@ -38,7 +38,9 @@ local function lockout(heldOptions, heldLock)
     elseif reply[1] == 0 and dry > 0 then
       notBefore(4, length) -- the real check would begin a lock
     end
-    if delay > 0 or left > 0 then reply[#reply + 1] = {delay, left} end
+    if delay > 0 or left > 0 or deadline then
+      reply[#reply + 1] = {delay, left, time[1] * 1000000 + time[2]} -- now may have been moved up to the last write
+    end
     return lock and math.ceil(ends / 1000) or nil
   end
 

@@ -16,7 +16,7 @@ local function quota()
     burst, version = tonumber(held[1]), held[2] -- a node that has missed an edit must not ignore a lock from an earlier period
   end
   local level, store = burst, nil
-  if ARGV[17] or held[10] then
+  if ARGV[18] or held[10] then
     local used
     used, begin, stop, store = billed(held, begin, stop)
     level = burst - used

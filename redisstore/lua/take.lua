@@ -17,12 +17,14 @@
 --         age      if the operation is a repeat, milliseconds since its first attempt; or empty
 --         owed     microseconds for which a node has owed the operation, or 0
 --         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
+--         deadline microseconds after which the check must not be applied, if the limit has a lockout; or empty
 --         Those from replace on may be missing. A quota with billing has more: see billing.lua.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
 -- reset_after, -1 standing for never. For a quota, its usage follows, and with billing the begin
--- and the end of its period. If the caller has to wait or the key is locked, the last value is a list of
--- both times. It returns nothing if it cannot tell whether a repeat was applied before.
+-- and the end of its period. If the caller has to wait, the key is locked or the check has a deadline, the
+-- last value is a list: the wait, the rest of the lock, and the time. It returns nothing if it cannot tell
+-- whether a repeat was applied before, and only the time if that is past the deadline.
 --
 -- Every number is an integer that a double holds exactly: burst * d and the units that can be reserved are
 -- at most 2^51 together, so that a level, a debt and what is between them stay far below 2^53.
@@ -39,6 +41,8 @@ local asked, peek, resets = cost, cost == 0 and not charge, cost < -2 ^ 52
 
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
+local deadline = ARGV[17] and tonumber(ARGV[17])
+if deadline and now > deadline then return {now} end
 
 -- A version has 64 bits, more than a number holds, so its halves are compared.
 local function newer(a, b)

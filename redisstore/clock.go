@@ -1,0 +1,60 @@
+package redisstore
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Two arguments of the script depend on the clock of Redis: the period of a quota, and the deadline of a check with a lockout.
+// If either does not fit, the script changes nothing and returns only its time. The check is then sent once more.
+
+var errOtherTime = errors.New("the check reached redis after its deadline, or the clock of redis keeps jumping")
+
+// A remoteClock estimates the time on one server. It lags by the time that a reply takes, so a deadline on it leaves room for that.
+type remoteClock struct {
+	ahead atomic.Int64 // of this machine, in nanoseconds; 0 until a reply has shown it
+}
+
+func (c *remoteClock) at(local time.Time) time.Time { return local.Add(time.Duration(c.ahead.Load())) }
+
+// set takes the time from a reply that has just arrived, unless it is zero.
+func (c *remoteClock) set(remote time.Time) {
+	if !remote.IsZero() {
+		c.ahead.Store(int64(time.Until(remote)))
+	}
+}
+
+// setDeadline tells the script when the caller or the round trip stops waiting. After that the failure policy has answered the
+// check, so a Redis that has stalled must not lock the key for it. Peeks and refunds get a deadline too, to stay in order.
+func (j *job) setDeadline(trip context.Context, clock *remoteClock) {
+	deadline, _ := trip.Deadline()
+	if own, ok := j.call.ctx.Deadline(); ok && own.Before(deadline) {
+		deadline = own
+	}
+	j.args[deadlineArg] = micros(clock.at(deadline))
+}
+
+// otherTime returns the time of Redis if the script has returned nothing else.
+func otherTime(reply *redis.Cmd) (time.Time, bool) {
+	if v, _ := reply.Val().([]any); len(v) == 1 {
+		now, ok := v[0].(int64)
+		return time.UnixMicro(now), ok
+	}
+	return time.Time{}, false
+}
+
+// retime prepares a check for the time that Redis has returned. It reports whether the check may be sent again.
+func (j *job) retime(now time.Time) bool {
+	if j.retimed {
+		return false
+	}
+	if j.retimed = true; j.quota != nil {
+		j.period = periodAt(j.quota.Limit, now)
+		j.args, _ = scriptArgs(j.quota, 0, now) // there was no error the first time
+	}
+	return true
+}
