@@ -31,6 +31,7 @@ import (
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/openapi"
 	"github.com/tokenring/tokenring/transport/request"
+	"github.com/tokenring/tokenring/transport/sockets"
 )
 
 // A Cluster shows its members.
@@ -239,19 +240,28 @@ func (p *statusProbe) Write(b []byte) (int, error) { return len(b), nil }
 type Server struct {
 	tls     *tls.Config // with nil, all requests come in plain text
 	http    *http.Server
+	silent  sync.Map // has each net.Conn on which no request has arrived
 	running sync.WaitGroup
 }
 
 // NewServer returns a server that does not run yet. If it has settings for TLS, it accepts plain text from
 // this machine alone.
 func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
-	return &Server{tls: settings, http: &http.Server{
+	s := &Server{tls: settings, http: &http.Server{
 		Handler:           receive(h),
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          slog.NewLogLogger(l.Handler(), slog.LevelWarn),
 	}}
+	s.http.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			s.silent.Store(c, nil)
+		} else {
+			s.silent.Delete(c)
+		}
+	}
+	return s
 }
 
 // bodyTimeout is how long the body of a request may take to arrive. A read timeout of the whole server would
@@ -288,10 +298,18 @@ func (s *Server) Start(l net.Listener) {
 
 // Close waits for open requests until ctx ends, and then closes their connections. It may be called twice.
 func (s *Server) Close(ctx context.Context) error {
+	defer time.AfterFunc(sockets.SilentGrace, s.dropSilent).Stop()
 	err := s.http.Shutdown(ctx)
 	if err != nil {
 		err = errors.Join(fmt.Errorf("close admin port: %w", err), s.http.Close())
 	}
 	s.running.Wait()
 	return err
+}
+
+// dropSilent closes the connections without a request. During a shutdown, net/http would not serve one any more.
+func (s *Server) dropSilent() {
+	for c := range s.silent.Range {
+		_ = c.(net.Conn).Close() // it was not used
+	}
 }

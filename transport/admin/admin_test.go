@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -128,6 +129,11 @@ func TestServerStartsAndCloses(t *testing.T) {
 	}
 	s := NewServer(handler(), nil, slog.New(slog.DiscardHandler))
 	s.Start(l)
+	silent, err := net.Dial("tcp", l.Addr().String()) // as browsers open in advance
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
 	resp, err := http.Get("http://" + l.Addr().String() + "/metrics")
 	if err != nil {
 		t.Fatal(err)
@@ -136,8 +142,10 @@ func TestServerStartsAndCloses(t *testing.T) {
 		t.Error(err)
 	}
 	resp.Body.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // net/http alone would wait 5 s for the silent one
+	defer cancel()
 	for range 2 {
-		if err := s.Close(context.Background()); err != nil {
+		if err := s.Close(ctx); err != nil {
 			t.Error(err)
 		}
 	}

@@ -59,6 +59,17 @@ func (cs *conns) kill() {
 	}
 }
 
+// dropSilent closes the connections on which nothing has arrived.
+func (cs *conns) dropSilent() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	for c := range cs.open {
+		if !c.claimed.Swap(true) {
+			c.cut()
+		}
+	}
+}
+
 func (cs *conns) add(c *conn) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -125,6 +136,8 @@ type conn struct {
 	// fasthttp counts the time of the first request from when the connection was opened. Some clients open
 	// connections in advance, so here it counts from the first byte.
 	begun bool // the first byte has arrived
+	// claimed is set by the first byte or by dropSilent, whichever comes first, so that no check loses its response.
+	claimed atomic.Bool
 
 	ahead []byte // read by watch, and not yet by fasthttp
 
@@ -193,6 +206,9 @@ func (c *conn) Read(into []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(into)
 		if n > 0 && !c.begun {
+			if c.claimed.Swap(true) {
+				return 0, net.ErrClosed
+			}
 			c.begun, c.readBy = true, time.Now().Add(c.owner.readTimeout)
 		}
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || !c.readBy.IsZero() && !time.Now().Before(c.readBy) {

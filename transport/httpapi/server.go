@@ -34,6 +34,7 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
+	"github.com/tokenring/tokenring/transport/sockets"
 )
 
 // maxHeader bounds the request line and the headers, in bytes. It leaves room for gateways, which forward the
@@ -190,6 +191,7 @@ func (s *Server) Start(ln net.Listener) {
 func (s *Server) Close(ctx context.Context) error {
 	s.sleepers.close(ctx)
 	s.conns.stop()
+	defer time.AfterFunc(sockets.SilentGrace, s.conns.dropSilent).Stop()
 	graceful := context.AfterFunc(ctx, func() {
 		s.conns.kill()
 		s.cancel()

@@ -196,6 +196,27 @@ func TestCloseAnswersWhatIsOpen(t *testing.T) {
 	}
 }
 
+// Some clients open connections in advance. fasthttp alone would wait for them for longer than a node waits for its clients.
+func TestCloseDropsSilentConnections(t *testing.T) {
+	g := newGate()
+	s, addr := start(t, Config{Limiter: g})
+	silent, busy := dial(t, addr), dial(t, addr)
+	busy.send(get("/v1/check?limit=api"))
+	<-g.entered // so both are accepted
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	defer cancel()
+	closed := make(chan error)
+	go func() { closed <- s.Close(ctx) }()
+	silent.ended()
+	close(g.open)
+	if res := busy.receive("GET"); res.StatusCode != 200 {
+		t.Errorf("the open request has got %d, %s", res.StatusCode, res.body)
+	}
+	if err := <-closed; err != nil {
+		t.Error(err)
+	}
+}
+
 func TestCloseGivesUp(t *testing.T) {
 	g := newGate()
 	s, addr := start(t, Config{Limiter: g})

@@ -34,6 +34,10 @@ func Accept(l net.Listener, stop <-chan struct{}, report func(error)) (net.Conn,
 	}
 }
 
+// SilentGrace is how long a server that shuts down waits for the first request of a connection. That request may be on its
+// way, and clients do not repeat it. But some open connections in advance, for which the HTTP libraries would wait 5 s.
+const SilentGrace = 500 * time.Millisecond
+
 // How long and how much Linger reads at most.
 const (
 	lingerTime  = 2 * time.Second
