@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
@@ -177,4 +179,15 @@ func roundedUp(a, b, c int64) *big.Int {
 	n := new(big.Int).Mul(big.NewInt(a), big.NewInt(b))
 	n.Add(n, big.NewInt(c-1))
 	return n.Quo(n, big.NewInt(c))
+}
+
+func TestNumbersAreStoredExactly(t *testing.T) {
+	client, script := redistest.Start(t).Client(), redis.NewScript(concatenate("take")+"return digits(cost)")
+	for _, around := range []int64{0, 1e9, 1 << 31, 1 << 32, 1798e12, 1 << 52, 9_007_199e9, 1<<53 - 1} {
+		for _, n := range []int64{around - 1, around, around + 1, -around} {
+			if got, err := script.Run(t.Context(), client, nil, 0, 0, 0, 0, n).Text(); got != strconv.FormatInt(n, 10) {
+				t.Errorf("%d is stored as %q, %v", n, got, err)
+			}
+		}
+	}
 }

@@ -11,35 +11,6 @@ if kind == '' then
     return math.ceil(units / n)
   end
 
-  -- Converts units of one limit (from in a token) into whole tokens, and a rest in units of another (to in a
-  -- token), rounded up. The rest is converted bit by bit, since a product of two such numbers would not be exact.
-  local function split(units, from, to)
-    local tokens = math.floor(units / from)
-    local rest = units - tokens * from
-    if from == to then return tokens, rest end
-    local quotient, remainder, bits, bit = 0, 0, to, 2 ^ 51
-    while rest > 0 and bit >= 1 do
-      quotient, remainder = quotient * 2, remainder * 2
-      if bits >= bit then
-        bits, remainder = bits - bit, remainder + rest
-      end
-      while remainder >= from do
-        quotient, remainder = quotient + 1, remainder - from
-      end
-      bit = bit / 2
-    end
-    if remainder > 0 then quotient = quotient + 1 end
-    if quotient == to then return tokens + 1, 0 end
-    return tokens, quotient
-  end
-
-  -- Converts a deficit into units of another limit, rounded up and at most so many tokens.
-  local function convert(deficit, from, to, tokensAtMost)
-    local tokens, rest = split(deficit, from, to)
-    if tokens >= tokensAtMost then return tokensAtMost * to end
-    return tokens * to + rest
-  end
-
   -- Returns what is left of a deficit after a time at a rate. It divides before it multiplies, so that no
   -- product is too large.
   local function drained(deficit, rate, elapsed)
@@ -60,7 +31,42 @@ if kind == '' then
   -- The field excess has the level of a plan whose usage did not fit into the burst of the present one: n, d,
   -- burst, deficit, and the time of that. See bucket/plan.go. One that never refills is kept for 31 days.
   local excess, longestExcess = nil, 31 * 86400e6
-  if held[1] then
+  local sameLimit = held[1] == ARGV[1] and held[2] == ARGV[2] and held[3] == ARGV[3] and held[4] == version
+  local convert -- defined only where it can be needed, since Lua creates a function anew for every check
+  if sameLimit and options == heldOptions and not held[8] then -- nearly every check, which need not parse the limit again
+    local at = tonumber(held[6])
+    now = math.max(now, at)
+    level = level - drained(level - tonumber(held[5]), n, now - at)
+  elseif held[1] then
+    -- Converts units of one limit (from in a token) into whole tokens, and a rest in units of another (to in a
+    -- token), rounded up. The rest is converted bit by bit, since a product of two such numbers would not be exact.
+    local function split(units, from, to)
+      local tokens = math.floor(units / from)
+      local rest = units - tokens * from
+      if from == to then return tokens, rest end
+      local quotient, remainder, bits, bit = 0, 0, to, 2 ^ 51
+      while rest > 0 and bit >= 1 do
+        quotient, remainder = quotient * 2, remainder * 2
+        if bits >= bit then
+          bits, remainder = bits - bit, remainder + rest
+        end
+        while remainder >= from do
+          quotient, remainder = quotient + 1, remainder - from
+        end
+        bit = bit / 2
+      end
+      if remainder > 0 then quotient = quotient + 1 end
+      if quotient == to then return tokens + 1, 0 end
+      return tokens, quotient
+    end
+
+    -- Converts a deficit into units of another limit, rounded up and at most so many tokens.
+    function convert(deficit, from, to, tokensAtMost)
+      local tokens, rest = split(deficit, from, to)
+      if tokens >= tokensAtMost then return tokensAtMost * to end
+      return tokens * to + rest
+    end
+
     local on, od, oburst = tonumber(held[1]), tonumber(held[2]), tonumber(held[3])
     local lacked, at = oburst * od - tonumber(held[5]), tonumber(held[6])
     now = math.max(now, at) -- a clock that went back changes nothing
@@ -186,7 +192,7 @@ if kind == '' then
     redis.call('HDEL', KEYS[1], 'excess')
   end
   if locked then gone = math.max(gone or 0, locked) end
-  if gone and held[1] == ARGV[1] and held[2] == ARGV[2] and held[3] == ARGV[3] and held[4] == ARGV[4] then
+  if gone and sameLimit then
     redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(now)) -- formatting numbers is slow
   elseif gone and not held[1] then
     redis.call('HSET', KEYS[1], 'n', ARGV[1], 'd', ARGV[2], 'burst', ARGV[3], 'version', version, 'level', digits(level), 'at', digits(now))

@@ -51,7 +51,12 @@ local function newer(a, b)
   return high > bhigh or (high == bhigh and low > blow)
 end
 
-local function digits(number) return string.format('%.0f', number) end
+-- %d is faster than %.0f, but may have only 32 bits, so a large number is written in two parts.
+local function digits(number)
+  if number < 0 or number >= 2 ^ 53 then return string.format('%.0f', number) end
+  if number < 1e9 then return string.format('%d', number) end
+  return string.format('%d%09d', number / 1e9, number % 1e9)
+end
 
 -- Returns the numbers in a text, which has a space between them.
 local function numbers(text)
