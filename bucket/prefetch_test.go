@@ -40,3 +40,35 @@ func TestPrefetchChangesNothing(t *testing.T) {
 	}
 	s.check(t)
 }
+
+// Evictions move buckets within the shards that other batches prefetch. The bucket that is used up must stay.
+func TestPrefetchInAFullStore(t *testing.T) {
+	const most, workers, batches = 64, 4, 100
+	s, paid, free := New(Config{Shards: 7, MaxKeys: most}), mustLimit(t, 0, 0, 5), mustLimit(t, 0, 0, 1000)
+	spent := Take{Partition: partition(s, "spent"), Key: "spent", Limit: paid, Cost: 5}
+	s.Take(&spent)
+	var all sync.WaitGroup
+	for w := range workers {
+		all.Go(func() {
+			for b := range batches {
+				takes := []Take{spent}
+				for i := range PrefetchSize - 1 {
+					key := fmt.Sprint(w, "-", b, "-", i)
+					takes = append(takes, Take{Partition: partition(s, key), Key: key, Limit: free, Cost: 1})
+				}
+				s.Prefetch(takes)
+				for i := range takes {
+					if o := s.Take(&takes[i]); o.Err != nil || o.Allowed != (i > 0) {
+						t.Errorf("%s: %+v", takes[i].Key, o)
+						return
+					}
+				}
+			}
+		})
+	}
+	all.Wait()
+	if keys := s.Stats().Keys; keys > most {
+		t.Errorf("%d buckets, expected at most %d", keys, most)
+	}
+	s.check(t)
+}
