@@ -47,9 +47,21 @@ func benchDomain() map[string]string {
 	return map[string]string{envoyDomain: rules}
 }
 
-// behindEnvoy is F20: three nodes beside the reference server of Envoy's rate limit service, which counts in Redis.
-func (r *run) behindEnvoy(ctx context.Context) error {
-	ours, theirs, err := r.lab.besideReference(ctx, "envoy", benchDomain())
+// An envoyServer is a system with the rules of benchDomain, and the connections of an Envoy to it.
+type envoyServer struct {
+	system *system
+	conns  []*lightConn
+}
+
+// contestant asks with a descriptor for each of the keys.
+func (s envoyServer) contestant(name string, keys []string) contestant {
+	values := users(envoyUsers)
+	return contestant{name, s.system, openEnvoy(s.conns, values, keys...), loadgen.KeysOf(values)}
+}
+
+// withEnvoys runs three nodes and the reference server while it calls do.
+func (l *lab) withEnvoys(ctx context.Context, name string, do func(ours, theirs envoyServer) error) error {
+	ours, theirs, err := l.besideReference(ctx, name, benchDomain())
 	if err != nil {
 		return err
 	}
@@ -61,15 +73,27 @@ func (r *run) behindEnvoy(ctx context.Context) error {
 	if d.err != nil {
 		return d.err
 	}
-	many := loadgen.KeysOf(users(envoyUsers))
+	return do(envoyServer{ours, ourConns}, envoyServer{theirs, theirConns})
+}
+
+// behindEnvoy is F20: three nodes beside the reference server of Envoy's rate limit service, which counts in Redis.
+func (r *run) behindEnvoy(ctx context.Context) error {
+	return r.lab.withEnvoys(ctx, "envoy", func(ours, theirs envoyServer) error {
+		if err := r.envoyRates(ctx, ours, theirs); err != nil {
+			return err
+		}
+		return r.envoyCounts(ctx, ours, theirs)
+	})
+}
+
+func (r *run) envoyRates(ctx context.Context, ours, theirs envoyServer) error {
 	for _, goal := range []struct {
 		descriptors int
 		rate        float64
 	}{{1, 2.5}, {4, 2}, {8, 2}} {
 		name, keys := fmt.Sprint("Envoy's calls, descriptors: ", goal.descriptors), userKeys[:goal.descriptors]
 		s, err := r.contest(ctx, contest{name: name, callers: envoyCallers, batch: 1, of: []contestant{
-			{"tokenring", ours, openEnvoy(ourConns, users(envoyUsers), keys...), many},
-			{"reference", theirs, openEnvoy(theirConns, users(envoyUsers), keys...), many},
+			ours.contestant("tokenring", keys), theirs.contestant("reference", keys),
 		}})
 		if err != nil {
 			return err
@@ -82,13 +106,17 @@ func (r *run) behindEnvoy(ctx context.Context) error {
 		}
 		r.note("F20", "the same: server CPU per check, with that of Redis", s.ratio("tokenring", "reference", cpu))
 	}
+	return nil
+}
+
+func (r *run) envoyCounts(ctx context.Context, ours, theirs envoyServer) error {
 	exact := append([]string{exactKey}, userKeys[1:]...)
-	allowed, err := furthest(ctx, openEnvoy(ourConns, exactNames(), exact...))
+	allowed, err := furthest(ctx, openEnvoy(ours.conns, exactNames(), exact...))
 	if err != nil {
 		return fmt.Errorf("tokenring: %w", err)
 	}
 	r.exactly("F20", "100 of Envoy's calls at once, 8 descriptors, one with 20 a day: allowed", allowed, exactBurst)
-	if allowed, err = furthest(ctx, openEnvoy(theirConns, exactNames(), exact...)); err != nil {
+	if allowed, err = furthest(ctx, openEnvoy(theirs.conns, exactNames(), exact...)); err != nil {
 		return fmt.Errorf("reference server: %w", err)
 	}
 	r.note("F20", "the same: allowed by the reference server", allowed)

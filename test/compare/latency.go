@@ -139,22 +139,11 @@ func (l *lab) withGubernator(ctx context.Context, do func(duel) error) error {
 }
 
 func (l *lab) withReference(ctx context.Context, do func(duel) error) error {
-	ours, theirs, err := l.besideReference(ctx, "fixed-envoy", benchDomain())
-	if err != nil {
-		return err
-	}
-	defer theirs.stop()
-	defer ours.stop()
-	var d dials
-	defer d.close()
-	ourConns, theirConns, values := d.dialEnvoy(ours.grpc), d.dialEnvoy(theirs.grpc), users(envoyUsers)
-	if d.err != nil {
-		return d.err
-	}
-	return do(duel{
-		protocol: "Envoy", callers: envoyCallers, goal: 0.33,
-		ours:   contestant{ourName, ours, openEnvoy(ourConns, values, userKeys[0]), loadgen.KeysOf(values)},
-		theirs: contestant{"envoyproxy/ratelimit", theirs, openEnvoy(theirConns, values, userKeys[0]), loadgen.KeysOf(values)},
+	return l.withEnvoys(ctx, "fixed-envoy", func(ours, theirs envoyServer) error {
+		return do(duel{
+			protocol: "Envoy", callers: envoyCallers, goal: 0.33,
+			ours: ours.contestant(ourName, userKeys[:1]), theirs: theirs.contestant("envoyproxy/ratelimit", userKeys[:1]),
+		})
 	})
 }
 
