@@ -301,7 +301,7 @@ func (s *Server) Close(ctx context.Context) error {
 	defer time.AfterFunc(sockets.SilentGrace, s.dropSilent).Stop()
 	err := s.http.Shutdown(ctx)
 	if err != nil {
-		err = errors.Join(fmt.Errorf("close admin port: %w", err), s.http.Close())
+		err = errors.Join(fmt.Errorf("wait for open requests: %w", err), s.http.Close())
 	}
 	s.running.Wait()
 	return err

@@ -273,14 +273,16 @@ func (n *Node) close(ctx context.Context) error {
 	if n.redis != nil {
 		rest = append(rest, n.redis)
 	}
-	if n.metrics != nil {
-		rest = append(rest, n.metrics)
-	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	var errs []error
 	for _, c := range rest {
 		errs = append(errs, c.Close(ctx))
+	}
+	if n.metrics != nil {
+		if err := n.metrics.Close(ctx); err != nil { // a slow client does not make the shutdown a failure
+			n.log.Warn("connections to the metrics port were closed before their last requests had an answer", "error", err)
+		}
 	}
 	return errors.Join(errs...)
 }
