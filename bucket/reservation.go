@@ -53,3 +53,14 @@ func (c *conversion) keepReservations(from Limit) {
 	}
 	c.after.units = c.limit.behind(reserved)
 }
+
+// defersPlan reports whether the bucket keeps its limit until its last reservation has started. A plan that never refills
+// cannot hold that debt, so the start times would be given out again after the next change of plan.
+func (b *entry) defersPlan(t *Take, now moment) bool {
+	r, v := b.rule.Value(), b.level
+	if !t.Planned || r.Options().MaxWait == 0 || t.Version > r.version || t.Limit.kind() != r.kind() || t.Limit.Refills() {
+		return false
+	}
+	v.flow(r.Limit, now.mono)
+	return v.reserved(r.Limit) > 0
+}

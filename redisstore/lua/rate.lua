@@ -81,11 +81,14 @@ if kind == '' then
     -- A bucket that is full by now counts as a new one, with the limit of this check, unless it has a lock.
     if missing > 0 or excess or held[10] and numbers(held[10]) > now then
       local differs = n ~= on or d ~= od or burst ~= oburst or options ~= heldOptions
+      local newerLimit = newer(version, held[4])
+      -- A plan that never refills cannot hold the debt of reservations, so it begins after the last one.
+      local deferred = planned and n == 0 and not newerLimit and missing > oburst * od and longestWait(heldOptions) > 0
       if replace and n == 1000 and on == 1000 then
         -- A unit is a nanosecond, and the time until the bucket is full stays. It keeps the limit with the largest
         -- capacity, or it would forget what was used beyond a smaller one.
         if oburst * od > burst * d then kept = {oburst, od, oburst * od} end
-      elseif replace or planned and differs or version == held[4] and options ~= heldOptions or newer(version, held[4]) then
+      elseif not deferred and (replace or planned and differs or version == held[4] and options ~= heldOptions or newerLimit) then
         preview = planned and peek
         if differs then
           -- The old rate refills until the edit, and the new one from then on. A plan changes now, unless the

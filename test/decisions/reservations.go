@@ -61,6 +61,11 @@ func reservationEdits() []Case {
 			Step{Rule: perSecond(10, 1), Options: waits, Version: 1, Cost: 1, MaxWait: day, Want: after(2100*ms, 2200*ms)})},
 		{"a faster plan begins after the last reservation", queued(
 			Step{Rule: perSecond(10, 1), Options: waits, Planned: true, Cost: 1, MaxWait: day, Want: after(2100*ms, 2200*ms)})},
+		{"a plan that never refills begins after the last reservation", append(queued(
+			Step{Rule: Rule{0, sec, 2}, Planned: true, Cost: -5, Want: yes(1, 0, 3*sec)}),
+			Step{Rule: Rule{0, sec, 2}, Planned: true, Cost: 1, Want: no(1, 0, 3*sec, 3*sec)},
+			Step{Rule: perSecond(1, 1), Options: waits, Planned: true, Cost: 1, MaxWait: day, Want: after(3*sec, 4*sec)},
+			Step{Rule: Rule{0, sec, 2}, Planned: true, After: 3 * sec, Cost: 1, Want: yes(2, 0, never)})},
 		{"a slower rate begins after the last reservation", queued(
 			Step{Rule: Rule{1, 2 * sec, 1}, Options: waits, Version: 1, Cost: 1, MaxWait: day, Want: after(4*sec, 6*sec)})},
 		{"reservations outlive the removal of max_wait", queued(
