@@ -240,14 +240,14 @@ func (p *statusProbe) Write(b []byte) (int, error) { return len(b), nil }
 type Server struct {
 	tls     *tls.Config // with nil, all requests come in plain text
 	http    *http.Server
-	silent  sync.Map // has each net.Conn on which no request has arrived
+	silent  *sync.Map // has each net.Conn on which no request has arrived
 	running sync.WaitGroup
 }
 
 // NewServer returns a server that does not run yet. If it has settings for TLS, it accepts plain text from
 // this machine alone.
 func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
-	s := &Server{tls: settings, http: &http.Server{
+	s := &Server{tls: settings, silent: new(sync.Map), http: &http.Server{
 		Handler:           receive(h),
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ReadHeaderTimeout: 5 * time.Second,
