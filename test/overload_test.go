@@ -48,12 +48,13 @@ func TestOverload(t *testing.T) {
 	if err != nil || r.Errors > 0 {
 		t.Fatalf("%d errors, the first %v, %v", r.Errors, r.Err, err)
 	}
-	memory, counted := n.Metric("process_resident_memory_bytes")/1e6, n.Metric(`tokenring_degraded_total{limit="default",policy="allow"}`)
+	memory := n.Metric("process_resident_memory_bytes") / 1e6
+	counted, overloaded := n.LookupMetric(`tokenring_degraded_total{limit="default",policy="allow"}`)
 	t.Logf("%d checks answered, %d of them degraded; a batch takes p50 %v, p99 %v; the node has %.0f MB",
 		r.Allowed+r.Denied, r.Degraded, r.Latency(50), r.Latency(99), memory)
 	t.Logf("another client: %d checks, %d of them degraded; p50 %v, p99 %v",
 		len(others.took), others.degraded, quantile(others.took, 0.5), quantile(others.took, 0.99))
-	if counted == 0 { // a fast machine may only be overloaded while it warms up
+	if !overloaded { // a fast machine may only be overloaded while it warms up
 		speed.Errorf(t, "the load did not overload the node")
 	}
 	if counted < float64(r.Degraded) {

@@ -167,17 +167,26 @@ func (n *Node) Operate(method, path, body string) string {
 // Metric returns the value of a metric of the node. The name contains the labels as /metrics shows them.
 func (n *Node) Metric(name string) float64 {
 	n.tb.Helper()
+	v, ok := n.LookupMetric(name)
+	if !ok {
+		n.tb.Errorf("%s has no metric %s", n.ID, name)
+	}
+	return v
+}
+
+// LookupMetric is Metric for a series that is absent until it has counted something.
+func (n *Node) LookupMetric(name string) (value float64, ok bool) {
+	n.tb.Helper()
 	for line := range strings.Lines(n.Operate(http.MethodGet, "/metrics", "")) {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
 			v, err := strconv.ParseFloat(value, 64)
 			if err != nil {
 				n.tb.Errorf("read metric %s: %v", name, err)
 			}
-			return v
+			return v, true
 		}
 	}
-	n.tb.Errorf("%s has no metric %s", n.ID, name)
-	return 0
+	return 0, false
 }
 
 // Ready reports whether the node says that it is ready.
