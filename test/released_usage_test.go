@@ -72,7 +72,25 @@ func upgradeUsage(t *testing.T, commit string, flags ...string) {
 		Nodes: 3, Data: true, RESP: true, Limits: usageLimits,
 		Flags: slices.Concat(flags, patient, []string{"--envoy-config", limitsFile(t, usageRules)}),
 	})
-	old, nodes, u := harness.Released(t, commit), c.Nodes(), &tally{t: t}
+	nodes, u := c.Nodes(), &tally{t: t}
+	upgradeAndRollBack(t, c, commit, func() {
+		nodes[0].Operate("PUT", "/v1/limits/edited", `{"quota":"50/876000h"}`)
+		u.round(nodes[0])
+	}, func(restarted *harness.Node) {
+		u.round(restarted)
+		u.round(nodes[(slices.Index(nodes, restarted)+1)%len(nodes)])
+	})
+	for i, lease := range u.leases {
+		if held, err := nodes[i%len(nodes)].Release(inTime(t), lease); !held || err != nil {
+			t.Fatalf("lease %d of %d was lost: %v", i, len(u.leases), err)
+		}
+	}
+}
+
+// upgradeAndRollBack starts a cluster as a release and calls fill. It then upgrades the cluster node by node, rolls it back,
+// and ends with a full cluster restart as this version. It calls verify after each start.
+func upgradeAndRollBack(t *testing.T, c *harness.Cluster, commit string, fill func(), verify func(restarted *harness.Node)) {
+	old, nodes := harness.Released(t, commit), c.Nodes()
 	start := func(program string, nodes ...*harness.Node) {
 		for _, n := range nodes {
 			n.Program = program
@@ -81,14 +99,12 @@ func upgradeUsage(t *testing.T, commit string, flags ...string) {
 		c.WaitReady()
 	}
 	start(old, nodes...)
-	nodes[0].Operate("PUT", "/v1/limits/edited", `{"quota":"50/876000h"}`)
-	u.round(nodes[0])
+	fill()
 	for _, program := range []string{"", old} {
-		for i, n := range nodes {
+		for _, n := range nodes {
 			n.Leave()
 			start(program, n)
-			u.round(n)
-			u.round(nodes[(i+1)%len(nodes)])
+			verify(n)
 		}
 	}
 	for _, n := range nodes {
@@ -100,12 +116,7 @@ func upgradeUsage(t *testing.T, commit string, flags ...string) {
 		}
 	}
 	start("", nodes...)
-	u.round(nodes[0])
-	for i, lease := range u.leases {
-		if held, err := nodes[i%len(nodes)].Release(inTime(t), lease); !held || err != nil {
-			t.Fatalf("lease %d of %d was lost: %v", i, len(u.leases), err)
-		}
-	}
+	verify(nodes[0])
 }
 
 // e8f5857 forwards the release of a made-up lease. An upgraded owner refunds nothing for it.
