@@ -242,37 +242,6 @@ func TestAddressOfTheSeed(t *testing.T) {
 	})
 }
 
-// A firewall blocks the peer port of a running node, and nothing else. The node logs it, and each of the
-// others logs it once.
-func TestBlockedPeerPortIsNoticed(t *testing.T) {
-	long.Only(t)
-	t.Parallel()
-	harness.NeedHosts(t)
-	lines := func(n *harness.Node) int { return strings.Count(n.Log(), "cannot be reached where they say they are") }
-	for _, reject := range []bool{false, true} {
-		t.Run(fmt.Sprintf("rejects %t", reject), func(t *testing.T) {
-			t.Parallel()
-			c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true})
-			good, bad := c.Nodes()[:2], c.Nodes()[2]
-			c.BlockPeerPort(bad, reject)
-			for _, n := range good {
-				wait.For(t, 2*harness.Slow, "the others to notice", func() bool {
-					return strings.Contains(string(readyz(t, n).Body), `"warning":"node-3 says that it is at `) && n.Metric("tokenring_members_unreached") == 1 && lines(n) > 0
-				})
-			}
-			wait.For(t, harness.Slow, "the node itself to notice", func() bool { return strings.Contains(bad.Log(), "cannot connect to this node at "+bad.Peer) })
-			c.Heal()
-			c.WaitReady()
-			for _, n := range good {
-				wait.For(t, harness.Slow, "the node to be reached again", func() bool { return n.Metric("tokenring_members_unreached") == 0 })
-				if lines(n) != 1 {
-					t.Errorf("%s logs the blocked port %d times, want once", n.ID, lines(n))
-				}
-			}
-		})
-	}
-}
-
 // A node that reaches none of its seeds goes on alone. Its readiness answer, its log and a metric say so.
 // With --unready-alone it is not ready.
 func TestAloneIsNoticed(t *testing.T) {

@@ -230,8 +230,23 @@ func TestMembers(t *testing.T) {
 	if code, out, errs := runAt(t, addr, "--admin", "members", "--output=json"); code != 0 || out != body+"\n" || errs != "" {
 		t.Errorf("exit code %d, output %s, errors %q", code, out, errs)
 	}
-	if n.got != "GET /v1/members " {
+	if n.got != "GET /v1/members?links=all " {
 		t.Errorf("the node got %q", n.got)
+	}
+}
+
+func TestMembersWithBrokenLinks(t *testing.T) {
+	n := &fakeNode{status: 200, body: `{"members":[],"broken_links":[` +
+		`{"from":"a","to":"b","port":"peer","addr":"10.0.0.2:7947","relayed":true,"via":["c","d"]},` +
+		`{"from":"a","to":"c","port":"gossip","addr":"10.0.0.3:7946","relayed":true},` +
+		`{"from":"b","to":"e","port":"peer","addr":"10.0.0.5:7947","relayed":false}]}`}
+	const table = "\nBroken links:\n" +
+		"FROM  TO  PORT    ADDR           RELAYED\n" +
+		"a     b   peer    10.0.0.2:7947  through c, d\n" +
+		"a     c   gossip  10.0.0.3:7946  over another connection between the two\n" +
+		"b     e   peer    10.0.0.5:7947  no\n"
+	if code, out, errs := runAt(t, n.start(t), "--admin", "members"); code != 0 || !strings.HasSuffix(out, table) || errs != "" {
+		t.Errorf("exit code %d, output\n%s\nerrors %q, want\n%s", code, out, errs, table)
 	}
 }
 

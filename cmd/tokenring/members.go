@@ -3,16 +3,18 @@ package main
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/node/report"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
 func newMembers() *cobra.Command {
 	return newAdminCommand(&cobra.Command{
 		Use:   "members",
-		Short: "List the cluster members, as seen by one node",
+		Short: "List the cluster members and broken links, as seen by one node",
 		Example: `  tokenring members
   tokenring members --admin 127.0.0.1:8092 -o json`,
 		Args: noArguments,
@@ -21,7 +23,7 @@ func newMembers() *cobra.Command {
 
 func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
 	var body admin.MemberList
-	answer, err := p.read(c.Context(), http.MethodGet, "/v1/members", nil, &body, func() bool { return body.Members != nil })
+	answer, err := p.read(c.Context(), http.MethodGet, "/v1/members?links=all", nil, &body, func() bool { return body.Members != nil })
 	if err != nil {
 		return err
 	}
@@ -48,5 +50,23 @@ func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
 	if slices.ContainsFunc(body.Members, func(m admin.Member) bool { return m.Zone != "" }) {
 		t.addColumn("ZONE", zones)
 	}
-	return show(c, p.format, answer, t.String())
+	return show(c, p.format, answer, t.String()+linkTable(body.BrokenLinks))
+}
+
+// linkTable returns a table of broken links under a heading, or "" if there are none.
+func linkTable(links []report.BrokenLink) string {
+	if len(links) == 0 {
+		return ""
+	}
+	t := newTable("FROM", "TO", "PORT", "ADDR", "RELAYED")
+	for _, l := range links {
+		way := "no"
+		if len(l.Via) > 0 {
+			way = "through " + strings.Join(l.Via, ", ")
+		} else if l.Relayed {
+			way = "over another connection between the two"
+		}
+		t.row(l.From, l.To, l.Port, l.Addr, way)
+	}
+	return "\nBroken links:\n" + t.String()
 }

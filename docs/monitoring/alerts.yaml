@@ -66,8 +66,20 @@ groups:
           description: >-
             Each side allows every client the full limit, unless it is below --min-nodes. Compare `tokenring members`
             on all nodes. Check the gossip and peer ports, and that --join and --cluster are the same on every node.
+      # A link counts as broken until it has worked for 15 s, so one that flaps keeps this alert firing.
+      - alert: TokenringLinkBroken
+        expr: max without (relayed) (tokenring_broken_links) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} cannot connect to the {{ $labels.port }} port of {{ $labels.peer }}
+          description: >-
+            Other nodes relay the traffic if they can, which adds latency, and the loss of a relay can cause a network
+            partition. `tokenring members` lists all broken links and their relays. Repair the network or the firewall.
       - alert: TokenringPortsBlocked
-        expr: tokenring_members_unreached > 0 or tokenring_members_over_tcp > 0
+        expr: |
+          (tokenring_members_unreached > 0 or tokenring_members_over_tcp > 0)
+            unless on (namespace, job, instance) tokenring_broken_links
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -68,6 +68,18 @@ tests:
           - {labels: '{alertname="TokenringSplit", job="failing"}', value: 1}
           - {labels: '{alertname="TokenringSplit", job="failing, isolated"}', value: 1}
 
+  - name: A link stays broken, but not for a minute
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_broken_links{job="failing", instance="1", peer="node-2", port="peer", relayed="true"}', values: 1x20}
+      - {series: 'tokenring_members_unreached{job="failing", instance="1"}', values: 1x20}
+      - {series: 'tokenring_broken_links{job="healthy", instance="1", peer="node-2", port="peer", relayed="true"}', values: 1 1 stale}
+    promql_expr_test:
+      - expr: group by (alertname, job, peer, port) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TokenringLinkBroken", job="failing", peer="node-2", port="peer"}', value: 1}
+
   - name: A port stays blocked, but not for a few minutes
     interval: 1m
     input_series:

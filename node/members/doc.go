@@ -44,6 +44,7 @@
 //	address, proof, reach  the advertised address, whether members answer at theirs, and guests: nodes that
 //	                       no other node has reached yet
 //	network, streams       the transport below memberlist: its deadlines, and bounds on streams
+//	relayed                gossip through other members, where a link is broken
 //	addressed, mixed       for which boot a message is, and members without keys
 //	keyring, rotate        the keys of gossip
 //	shared, fetch          limits and keys, which all nodes have to know alike, and how a node gets what it lacks

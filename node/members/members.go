@@ -75,6 +75,7 @@ type Config struct {
 	Zone        string   // availability zone; "" if there is none
 	Seeds       []string // host:port; a DNS name stands for all its addresses
 	Prober      Prober
+	Relay       Relay    // for broken links; may be nil, and is not used with Transport
 	Shared      Shared   // what all nodes have to know alike; may be nil
 	Keyring     *Keyring // keys of gossip; with nil it is not encrypted
 	// Proven leaves a member out of the View until its peer port has answered the Prober, for which it needs
@@ -179,6 +180,9 @@ func (m *Members) Start(ctx context.Context) error {
 	m.running.Go(func() { m.rejoin(ctx) })
 	m.running.Go(func() { m.keepInStep(ctx) })
 	m.running.Go(func() { m.sharing.fetchAll(ctx) })
+	if m.config.Relay != nil {
+		m.running.Go(func() { m.greetRerouted(ctx) })
+	}
 	for range letterSenders {
 		m.running.Go(func() { m.sharing.deliver(ctx) })
 	}

@@ -14,7 +14,7 @@ import (
 // suspended accepts what fits into the buffers of the system, and would then block the sender. And members
 // that are gone are sent nothing, since their address may belong to another program by now. Below it are
 //
-//	mixed, if plain members are accepted ── streams ── addressed ── memberlist's own transport
+//	mixed, if plain members are accepted ── streams ── addressed ── relayed ── memberlist's own transport
 type network struct {
 	memberlist.NodeAwareTransport
 	record *record
@@ -38,7 +38,7 @@ func (m *Members) openNetwork(host string, port int, settings *memberlist.Config
 		// With port 0 the system chooses one that is free for TCP. If it is taken for UDP, try another.
 		if err == nil {
 			port = t.GetAutoBindPort()
-			a := newAddressed(t, &m.record)
+			a := newAddressed(withRelay(t, m.config.Relay, &m.record), &m.record)
 			if m.config.Keyring == nil || !m.config.AcceptPlain {
 				return network{boundStreams(a, settings.EncryptionEnabled(), a.openStream), &m.record}, port, nil
 			}

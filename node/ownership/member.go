@@ -78,7 +78,7 @@ func (m *Machine) Up(now time.Duration, boot uint64) []Effect {
 	if x == nil {
 		return m.finish()
 	}
-	x.up = true
+	x.up, x.gone = true, false // a firewall may have refused earlier connections
 	m.send(boot, m.hello())
 	m.recall(x)
 	m.dropAt(boot)

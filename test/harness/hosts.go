@@ -106,17 +106,6 @@ func (c *Cluster) BlockUDP() {
 	c.rule(c.Nodes(), c.Nodes(), "meta l4proto udp drop")
 }
 
-// BlockPeerPort drops or rejects what other hosts send to the peer port of a node, until Heal.
-func (c *Cluster) BlockPeerPort(n *Node, reject bool) {
-	c.tb.Helper()
-	_, port, _ := net.SplitHostPort(n.Peer)
-	verdict := "drop"
-	if reject {
-		verdict = "reject with tcp reset"
-	}
-	c.rule(slices.DeleteFunc(c.Nodes(), func(other *Node) bool { return other == n }), []*Node{n}, "tcp dport "+port+" "+verdict)
-}
-
 func (h *host) nft(tb testing.TB, command string) {
 	tb.Helper()
 	tool(tb, "ip", "netns", "exec", h.name, "nft", command)

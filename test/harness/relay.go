@@ -143,7 +143,7 @@ func (r *Relay) accept() {
 			if first == overHTTP2 {
 				l.copy(conn, node)
 			} else {
-				l.serve()
+				l.serve(conn, node)
 			}
 		})
 	}
@@ -195,9 +195,13 @@ func (l *link) copy(caller, node net.Conn) {
 }
 
 // serve relays message by message until one of the connections has ended.
-func (l *link) serve() {
+func (l *link) serve(caller, node net.Conn) {
 	var hello, answer peerv1.Hello
 	if l.caller.Receive(&hello) != nil || l.node.Send(&hello) != nil || l.node.Receive(&answer) != nil || l.caller.Send(&answer) != nil {
+		return
+	}
+	if answer.Relay { // neither side has sent more than its hello, so no bytes are buffered
+		l.copy(caller, node)
 		return
 	}
 	there, back := l.pass, l.passBack

@@ -26,6 +26,7 @@ import (
 // appearing are metrics that healthy nodes under load do not have.
 var appearing = map[string]string{
 	"tokenring_degraded_total": "appears when a check gets no decision in time for the first time",
+	"tokenring_broken_links":   "exists while a link is broken, as in TestBrokenLinks",
 }
 
 // expiring is the one alert for which the nodes give a reason: certificates of tests are valid for a day.

@@ -93,9 +93,6 @@ type router interface {
 // register adds all routes of the admin port. A new one needs the admin permission unless it is in readRoutes.
 func register(mux router, c Config) {
 	mux.Handle("GET /metrics", MetricsHandler(c.Metrics))
-	mux.HandleFunc("GET /v1/members", func(w http.ResponseWriter, _ *http.Request) {
-		respond(w, http.StatusOK, MemberList{listMembers(c)})
-	})
 	mux.HandleFunc("GET /v1/ring", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, showRing(c))
 	})
@@ -103,7 +100,9 @@ func register(mux router, c Config) {
 	limitHandlers{c.Limits, who}.register(mux)
 	keyHandler{c.Limiter, c.Limits, c.Envoy, who}.register(mux)
 	keyringHandler{c.Keyring, who}.register(mux)
-	(&overviewer{config: c}).register(mux)
+	overviews := &overviewer{config: c}
+	overviews.register(mux)
+	mux.HandleFunc("GET /v1/members", overviews.members)
 	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage})
 	registerPage(mux)
 	mux.HandleFunc("GET "+openapi.Path, func(w http.ResponseWriter, _ *http.Request) {
@@ -138,43 +137,6 @@ func MetricsOnly(g prometheus.Gatherer, more ...string) http.Handler {
 		}
 	}
 	return withJSONErrors(mux)
-}
-
-// A MemberList is the answer to GET /v1/members.
-type MemberList struct {
-	Members []Member `json:"members"`
-}
-
-// A Member is a node, as the node that was asked knows it.
-type Member struct {
-	ID         string `json:"id"`
-	State      string `json:"state"`
-	Addr       string `json:"addr"`       // of its peer port
-	Partitions int    `json:"partitions"` // how many it holds
-	Self       bool   `json:"self"`       // it is the node that was asked
-	Protocol   int    `json:"protocol"`   // the highest version that the member and this node both speak
-	Secured    bool   `json:"secured"`    // it has gossip keys and a certificate
-
-	Zone string `json:"zone,omitempty"` // its availability zone
-}
-
-// suspect is the state of a member that is active by gossip, but that this node is not connected to.
-const suspect = "suspect"
-
-func listMembers(c Config) []Member {
-	partitions := c.Ring.Counts().Holders
-	list := []Member{}
-	for _, m := range c.Cluster.View() {
-		shown := Member{ID: m.ID, State: m.State.String(), Addr: m.Peer, Self: m.Self, Protocol: m.Protocol, Secured: !m.Plain, Zone: m.Zone}
-		if m.State != members.Dead {
-			shown.Partitions = partitions[m.ID]
-		}
-		if m.State == members.Active && !m.Self && !c.Connections.Connected(m.Boot) {
-			shown.State = suspect
-		}
-		list = append(list, shown)
-	}
-	return list
 }
 
 func respond(w http.ResponseWriter, code int, body any) {

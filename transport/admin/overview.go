@@ -46,6 +46,8 @@ type Overview struct {
 	Cluster      string           `json:"cluster"`       // its name
 	Redis        bool             `json:"redis"`         // the buckets are in Redis, and no node owns any
 	ShadowDenied []node.DeniedKey `json:"shadow_denied"` // the keys with the most shadow denials
+
+	BrokenLinks []report.BrokenLink `json:"broken_links,omitempty"`
 }
 
 // NodeFigures are those of one node. If it has not told them, it only has a member.
@@ -211,7 +213,7 @@ func (o *overviewer) collect(ctx context.Context) Overview {
 		for i, step := range t.Latency[:min(len(t.Latency), len(latency))] {
 			latency[i] = addUp(latency[i], step)
 		}
-		v.Events = addEvents(v.Events, t.node, t.Events)
+		v.Events, v.BrokenLinks = addEvents(v.Events, t.node, t.Events), append(v.BrokenLinks, t.BrokenLinks...)
 	}
 	for _, step := range latency {
 		v.Median, v.Slowest = append(v.Median, percentile(step, 0.5)), append(v.Slowest, percentile(step, 0.99))

@@ -113,9 +113,10 @@ func assemble(c Config) (*Node, error) {
 	peers.Report = reports{n}.Report
 	n.usage, peers.Usage = n.newUsage(boot)
 	n.peers = peer.NewServer(peers)
+	n.cluster.mesh = peer.EnableRelay(n.pool, n.peers, n.log)
 	n.members = n.newMembers(boot, refused)
 	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
-	registerMembership(c.Registry, n.members)
+	registerMembership(c.Registry, n.members, n.cluster.mesh.BrokenLinks)
 	n.buildServers()
 	n.capacity = n.newCapacity()
 	if err := n.restore(); err != nil {
@@ -191,6 +192,7 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		Zone:        c.Zone,
 		Seeds:       c.Join,
 		Prober:      n.pool,
+		Relay:       n.cluster.mesh,
 		Shared:      n.limits,
 		Keyring:     c.Keyring,
 		Proven:      c.PeerCerts != nil,

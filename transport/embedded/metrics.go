@@ -43,7 +43,7 @@ func registerProcess(r prometheus.Registerer, version string, buckets *bucket.St
 }
 
 // registerMembership registers metrics that tell how well this node is connected with its cluster.
-func registerMembership(r prometheus.Registerer, m *members.Members) {
+func registerMembership(r prometheus.Registerer, m *members.Members, links linkCollector) {
 	gauge := func(name, help string, read func() int) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(read()) })
 	}
@@ -58,7 +58,8 @@ func registerMembership(r prometheus.Registerer, m *members.Members) {
 			"1 while this node has reached none of its seeds since it started: its clients get each limit once more.", alone),
 		gauge("tokenring_members_unreached",
 			"Members that do not respond at the address that they advertise. The log names them.",
-			func() int { return len(m.Unreached()) }),
+			func() int { return len(m.Unreached()) + relayedPeers(links()) }),
+		links,
 		gauge("tokenring_members_over_tcp", "Members that respond only over TCP, as if a firewall blocked UDP.", m.OverTCP),
 	)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/envoy"
+	"github.com/tokenring/tokenring/transport/internal/relay"
 )
 
 // A readiness is a decider that also looks at how well the node is connected with its cluster, before it says
@@ -15,6 +16,7 @@ import (
 type readiness struct {
 	decider
 	members      func() *members.Members // a function, since the members are built after the decider
+	mesh         *relay.Mesh
 	unreadyAlone bool
 	envoy        *envoy.Service // nil if it is off
 
@@ -60,16 +62,21 @@ func (p readiness) warning() string {
 	m := p.members()
 	if p.belowMinNodes.Load() {
 		const below = "this node reaches fewer members than --min-nodes, so failure policies answer its checks"
-		return strings.Join(append([]string{below}, m.Unreached()...), "; ")
+		return strings.Join(append([]string{below}, p.unreached()...), "; ")
 	}
 	if m.Alone() {
 		return "no seed was reached, so callers get each limit here once more: " + m.SeedFailures()
 	}
-	all := m.Unreached()
+	all := p.unreached()
 	if unheard := p.unheard(); unheard != "" {
 		all = append(all, unheard)
 	}
 	return strings.Join(all, "; ")
+}
+
+// unreached says which members this node cannot connect to.
+func (p readiness) unreached() []string {
+	return append(p.members().Unreached(), describeLinks(p.mesh.BrokenLinks())...)
 }
 
 // notReadyLogged is how long a reason for not being ready has to last before it is logged.

@@ -20,6 +20,7 @@ func (r reports) Report(limit string) report.Report {
 	all.Denied, all.Events = r.node.TopDenied(""), r.events.List()
 	all.Warning, all.NotReady = r.cluster.warning(), r.cluster.NotReady()
 	all.ShadowDenied, all.Undefined, all.EnvoyRules = r.node.TopShadowDenied(""), r.node.UndefinedLimits(), r.envoyRules()
+	all.BrokenLinks = r.BrokenLinks()
 	all.MinNodes, all.NoReplicas = r.config.MinNodes, r.config.Replicas == 0
 	if all.BelowMinNodes = r.BelowMinNodes(); all.BelowMinNodes {
 		all.Unreached = r.unreached()
@@ -30,11 +31,14 @@ func (r reports) Report(limit string) report.Report {
 // BelowMinNodes reports whether this node has stopped deciding because of Config.MinNodes.
 func (r reports) BelowMinNodes() bool { return r.cluster.belowMinNodes.Load() }
 
+// BrokenLinks returns the links from this node that are broken.
+func (r reports) BrokenLinks() []report.BrokenLink { return r.cluster.mesh.BrokenLinks() }
+
 func (r reports) unreached() string {
 	if r.members.Alone() {
 		return "no seed was reached: " + r.members.SeedFailures()
 	}
-	return strings.Join(r.members.Unreached(), "; ")
+	return strings.Join(r.cluster.unreached(), "; ")
 }
 
 func (r reports) envoyRules() report.RulesState {

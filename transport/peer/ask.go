@@ -62,7 +62,7 @@ func helloFromMetadata(md metadata.MD) (*peerv1.Hello, error) {
 
 // openCall opens a gRPC call to a boot, on a connection that serves this call alone. Both end with ctx.
 func (p *Pool) openCall(ctx context.Context, addr string, s Speech, hello *peerv1.Hello) (end, error) {
-	conn, err := p.dial(ctx, addr, s, overHTTP2(p.config.TLS))
+	conn, err := p.dial(ctx, hello.ToBoot, addr, s, overHTTP2(p.config.TLS))
 	if err != nil {
 		return nil, err
 	}

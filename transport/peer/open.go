@@ -34,27 +34,54 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interv
 // the other one would count it as an intruder.
 var errNotInGossip = errors.New("gossip has not said yet whether the node has a certificate")
 
-// dial connects to a node, over TLS if both nodes have a certificate. The connection ends with ctx.
-func (p *Pool) dial(ctx context.Context, addr string, s Speech, t *tls.Config) (net.Conn, error) {
+// tlsFor returns the TLS settings for a connection to a node: t if both nodes have a certificate, and otherwise nil.
+func (p *Pool) tlsFor(s Speech, t *tls.Config) (*tls.Config, error) {
 	switch {
 	case p.config.AcceptPlain && s == Speech{}:
 		return nil, errNotInGossip
 	case p.config.AcceptPlain && s.Plain:
-		t = nil
+		return nil, nil
 	}
+	return t, nil
+}
+
+// dialTCP connects directly to an address. ctx bounds only the attempt.
+func (p *Pool) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	tcp, err := p.config.Dialer.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err // it names the address
+	}
+	setAckTimeout(tcp)
+	return nonblock.Wrap(tcp), nil
+}
+
+// dial connects to the peer port of a boot, through a relay if the link is broken. The connection ends with ctx.
+func (p *Pool) dial(ctx context.Context, boot uint64, addr string, s Speech, t *tls.Config) (net.Conn, error) {
+	t, err := p.tlsFor(s, t)
+	if err != nil {
+		return nil, err
+	}
+	var raw net.Conn
+	if p.mesh != nil {
+		raw, err = p.mesh.DialPeer(ctx, boot, addr)
+	} else {
+		raw, err = p.dialTCP(ctx, addr)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
-	setAckTimeout(tcp)
-	tcp = nonblock.Wrap(tcp)
-	context.AfterFunc(ctx, func() { _ = tcp.Close() }) // reading and writing then fail
+	context.AfterFunc(ctx, func() { _ = raw.Close() }) // reading and writing then fail
+	return secureClient(raw, t)
+}
+
+// secureClient does the TLS handshake on a new connection, unless t is nil.
+func secureClient(raw net.Conn, t *tls.Config) (net.Conn, error) {
 	if t == nil {
-		return tcp, nil
+		return raw, nil
 	}
-	conn := tls.Client(tcp, t)
-	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = tcp.Close() // the error of the handshake is returned
+	conn := tls.Client(raw, t)
+	if err := conn.Handshake(); err != nil {
+		_ = raw.Close() // the error of the handshake is returned
 		return nil, fmt.Errorf("TLS handshake: %w", err)
 	}
 	return conn, nil
@@ -62,7 +89,7 @@ func (p *Pool) dial(ctx context.Context, addr string, s Speech, t *tls.Config) (
 
 // open connects to a boot for messages in frames, and exchanges hellos. The connection ends with ctx.
 func (p *Pool) open(ctx context.Context, addr string, s Speech, hello *peerv1.Hello) (*framedConn, error) {
-	conn, err := p.dial(ctx, addr, s, p.config.TLS)
+	conn, err := p.dial(ctx, hello.ToBoot, addr, s, p.config.TLS)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +154,7 @@ func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (m
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	begin := time.Now()
-	answer, err := p.meet(ctx, addr, s)
+	answer, err := p.meet(ctx, boot, addr, s)
 	switch {
 	case err == nil && answer.Boot == boot:
 		return residentFromWire(answer), members.Alive
@@ -148,9 +175,9 @@ func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (m
 	return members.Resident{}, members.Unknown
 }
 
-// meet returns the hello of the boot that answers at an address.
-func (p *Pool) meet(ctx context.Context, addr string, s Speech) (*peerv1.Hello, error) {
-	conn, err := p.dial(ctx, addr, s, p.config.TLS)
+// meet returns the hello of the node that answers at the address of a boot.
+func (p *Pool) meet(ctx context.Context, boot uint64, addr string, s Speech) (*peerv1.Hello, error) {
+	conn, err := p.dial(ctx, boot, addr, s, p.config.TLS)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tokenring/tokenring/node/refusals"
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/transport/internal/relay"
 	"github.com/tokenring/tokenring/transport/mux"
 )
 
@@ -39,11 +40,13 @@ type Dialer interface {
 // A Pool sends checks and notes to other nodes. It keeps connections open to every boot that SetPeers has
 // named.
 type Pool struct {
-	config PoolConfig
+	config  PoolConfig
+	mesh    *relay.Mesh   // nil without EnableRelay
+	closing chan struct{} // closed by Close
 
 	mu     sync.RWMutex // guards what follows; not held while a question is sent or answered
 	links  map[uint64]*link
-	speaks map[uint64]Speech // by boot
+	listed map[uint64]members.Member // by boot, as gossip lists them
 	closed bool
 
 	replaced sync.WaitGroup // links that a newer one has replaced, and that still wait for answers
@@ -53,6 +56,7 @@ type Pool struct {
 type link struct {
 	*mux.Mux[question, reply]
 	to      node.Peer
+	opened  chan struct{}  // closed when the connection for checks has first opened
 	calls   bool           // checks travel over gRPC, not in frames
 	users   sync.WaitGroup // running calls of Take; a new one begins only while the pool has the link
 	telling *telling       // nil if there is no Teller, or if a newer link has it
@@ -71,7 +75,7 @@ func NewPool(c PoolConfig) *Pool {
 	if c.Dialer == nil {
 		c.Dialer = &net.Dialer{KeepAliveConfig: keepAlive}
 	}
-	return &Pool{config: c, links: map[uint64]*link{}}
+	return &Pool{config: c, links: map[uint64]*link{}, closing: make(chan struct{})}
 }
 
 // callsSince is the first version of the protocol in which checks travel over gRPC.
@@ -93,28 +97,36 @@ func (s Speech) calls() bool { return s.Version >= callsSince }
 func (p *Pool) SetMembers(all members.View) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.speaks = make(map[uint64]Speech, len(all))
+	p.listed = make(map[uint64]members.Member, len(all))
 	for _, m := range all {
-		s, l := speechOf(m), p.links[m.Boot]
-		if p.speaks[m.Boot] = s; l == nil || s.calls() == l.calls {
-			continue
+		p.listed[m.Boot] = m
+		if l := p.links[m.Boot]; l != nil && speechOf(m).calls() != l.calls {
+			next := p.newLink(l.to)
+			next.Start()
+			p.replace(l, next)
 		}
-		next := p.newLink(l.to)
-		next.telling, l.telling = l.telling, nil
-		next.Start()
-		p.links[m.Boot] = next
-		p.replaced.Go(func() {
-			l.users.Wait()
-			l.close()
-		})
 	}
+	p.updateMesh()
 }
 
-func (p *Pool) speech(boot uint64) Speech {
+// replace lets new questions use the next link, and closes the old one after its last answer. The caller holds the lock.
+func (p *Pool) replace(old, next *link) {
+	next.telling, old.telling = old.telling, nil
+	p.links[next.to.Boot] = next
+	p.replaced.Go(func() {
+		old.users.Wait()
+		old.close()
+	})
+}
+
+// member returns what gossip says of a boot, which may be that of this node.
+func (p *Pool) member(boot uint64) members.Member {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.speaks[boot]
+	return p.listed[boot]
 }
+
+func (p *Pool) speech(boot uint64) Speech { return speechOf(p.member(boot)) }
 
 // SetPeers opens connections to the boots that are new, and closes those to boots that are not named.
 func (p *Pool) SetPeers(peers []node.Peer) {
@@ -129,14 +141,20 @@ func (p *Pool) SetPeers(peers []node.Peer) {
 }
 
 // Close closes all connections. It may be called twice.
-func (p *Pool) Close(context.Context) error {
+func (p *Pool) Close(ctx context.Context) error {
 	p.mu.Lock()
-	p.closed = true
+	if !p.closed {
+		p.closed = true
+		close(p.closing)
+	}
 	p.mu.Unlock()
 	for _, l := range p.drop(func(uint64) bool { return true }) {
 		l.close()
 	}
 	p.replaced.Wait()
+	if p.mesh != nil {
+		return p.mesh.Close(ctx)
+	}
 	return nil
 }
 
@@ -225,6 +243,7 @@ func (p *Pool) drop(which func(boot uint64) bool) []*link {
 			delete(p.links, boot)
 		}
 	}
+	p.updateMesh()
 	return dropped
 }
 
@@ -244,8 +263,9 @@ func (p *Pool) connect(to node.Peer) {
 
 // newLink returns a link that is not started. The caller holds the lock.
 func (p *Pool) newLink(to node.Peer) *link {
-	calls := p.speaks[to.Boot].calls()
-	return &link{to: to, calls: calls, Mux: mux.New(mux.Config[question, reply]{
+	calls, opened := speechOf(p.listed[to.Boot]).calls(), make(chan struct{})
+	open := sync.OnceFunc(func() { close(opened) })
+	return &link{to: to, calls: calls, opened: opened, Mux: mux.New(mux.Config[question, reply]{
 		Open: func(ctx context.Context) (mux.Stream[question, reply], error) {
 			if calls {
 				c, err := p.openCall(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
@@ -260,6 +280,7 @@ func (p *Pool) newLink(to node.Peer) *link {
 		},
 		Number:   func(r reply) uint64 { return r.seq },
 		MaxBatch: maxChecks,
+		OnState:  func(bool) { open() },
 	})}
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,6 +26,7 @@ import (
 	"github.com/tokenring/tokenring/transport/frame"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
+	"github.com/tokenring/tokenring/transport/internal/relay"
 )
 
 // A Decider decides checks for other nodes: outs[i] is the outcome of takes[i]. If Take returns
@@ -61,6 +63,8 @@ type Server struct {
 	places     chan struct{}      // holds one item for each connection that has said hello
 	calls      chan *callConn     // accepted connections over HTTP/2, for the gRPC library
 	grpcServer *grpc.Server       // nil until Start
+	mesh       *relay.Mesh        // nil without EnableRelay
+	reached    atomic.Bool        // another node has connected
 
 	mu     sync.Mutex             // guards what follows
 	open   map[io.Closer]struct{} // the listener and all connections
@@ -188,7 +192,7 @@ func (s *Server) serveConn(conn net.Conn) {
 	case first == preface:
 		s.serveCall(opened, timeout, greeted)
 	default:
-		s.serveFrames(conn, newFramedConn(opened, s.config.Refused), greeted)
+		s.serveFrames(opened, greeted)
 	}
 }
 
@@ -221,21 +225,24 @@ func (s *Server) begin(conn net.Conn, timeout time.Duration) (first string, open
 
 // serveFrames exchanges hellos on a connection that carries frames. It then serves the connection, unless the
 // other node looks for another boot.
-func (s *Server) serveFrames(conn net.Conn, c *framedConn, greeted func()) {
+func (s *Server) serveFrames(conn net.Conn, greeted func()) {
 	var hello peerv1.Hello
+	c := newFramedConn(conn, s.config.Refused)
 	c.Limit(maxHello)
 	if c.receive(&hello) != nil {
 		return
 	}
 	greeted()
-	if hello.Boot != s.config.Boot && s.config.Reached != nil {
-		s.config.Reached()
+	if hello.Boot != s.config.Boot {
+		if s.reached.Store(true); s.config.Reached != nil {
+			s.config.Reached()
+		}
 	}
 	if !s.takePlace() {
 		return
 	}
 	defer func() { <-s.places }()
-	answer := &peerv1.Hello{Id: s.config.ID, Boot: s.config.Boot}
+	answer := &peerv1.Hello{Id: s.config.ID, Boot: s.config.Boot, Relay: hello.Relay && s.mesh != nil}
 	if hello.Purpose == peerv1.Purpose_MEET && s.config.Origin != nil {
 		answer.Origin = originToWire(s.config.Origin())
 	}
@@ -245,6 +252,8 @@ func (s *Server) serveFrames(conn net.Conn, c *framedConn, greeted func()) {
 	}
 	c.Limit(frame.MaxBytes)
 	switch {
+	case answer.Relay:
+		s.serveRelay(hello.Boot, conn, c.remote)
 	case hello.Purpose == toAsk:
 		_ = s.answerAll(context.Background(), c)
 	case hello.Purpose == toTell && s.config.Hearer != nil:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/node"
@@ -35,13 +36,26 @@ const (
 // A telling keeps the stream for notes to one boot open.
 type telling struct {
 	cancel  context.CancelFunc
+	attempt atomic.Pointer[context.CancelFunc] // ends the present call of tell
 	running sync.WaitGroup
+}
+
+func (t *telling) restart() {
+	if cancel := t.attempt.Load(); cancel != nil {
+		(*cancel)()
+	}
 }
 
 func (p *Pool) startTelling(to node.Peer) *telling {
 	ctx, cancel := context.WithCancel(context.Background())
 	t := &telling{cancel: cancel}
-	t.running.Go(func() { p.tell(ctx, to) })
+	t.running.Go(func() {
+		for ctx.Err() == nil {
+			attempt, restart := context.WithCancel(ctx)
+			t.attempt.Store(&restart)
+			p.tell(attempt, to)
+		}
+	})
 	return t
 }
 

@@ -99,12 +99,15 @@ func (Purpose) EnumDescriptor() ([]byte, []int) {
 // with its own hello even if the opener was looking for another boot, and then ends the
 // connection.
 type Hello struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Boot          uint64                 `protobuf:"fixed64,2,opt,name=boot,proto3" json:"boot,omitempty"`
-	ToBoot        uint64                 `protobuf:"fixed64,3,opt,name=to_boot,json=toBoot,proto3" json:"to_boot,omitempty"` // set by the opener, as is its
-	Purpose       Purpose                `protobuf:"varint,4,opt,name=purpose,proto3,enum=tokenring.peer.v1.Purpose" json:"purpose,omitempty"`
-	Origin        *Origin                `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"` // set in the answer to MEET
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Boot    uint64                 `protobuf:"fixed64,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	ToBoot  uint64                 `protobuf:"fixed64,3,opt,name=to_boot,json=toBoot,proto3" json:"to_boot,omitempty"` // set by the opener, as is its
+	Purpose Purpose                `protobuf:"varint,4,opt,name=purpose,proto3,enum=tokenring.peer.v1.Purpose" json:"purpose,omitempty"`
+	Origin  *Origin                `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"` // set in the answer to MEET
+	// With ASK, the opener wants the connection for relay.proto, and the answer says whether it is one. An older node
+	// ignores this field and serves checks.
+	Relay         bool `protobuf:"varint,6,opt,name=relay,proto3" json:"relay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +175,13 @@ func (x *Hello) GetOrigin() *Origin {
 		return x.Origin
 	}
 	return nil
+}
+
+func (x *Hello) GetRelay() bool {
+	if x != nil {
+		return x.Relay
+	}
+	return false
 }
 
 type Inquiry struct {
@@ -2286,13 +2296,14 @@ var File_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x12peer/v1/peer.proto\x12\x11tokenring.peer.v1\"\xad\x01\n" +
+	"\x12peer/v1/peer.proto\x12\x11tokenring.peer.v1\"\xc3\x01\n" +
 	"\x05Hello\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x06R\x04boot\x12\x17\n" +
 	"\ato_boot\x18\x03 \x01(\x06R\x06toBoot\x124\n" +
 	"\apurpose\x18\x04 \x01(\x0e2\x1a.tokenring.peer.v1.PurposeR\apurpose\x121\n" +
-	"\x06origin\x18\x05 \x01(\v2\x19.tokenring.peer.v1.OriginR\x06origin\"\x1f\n" +
+	"\x06origin\x18\x05 \x01(\v2\x19.tokenring.peer.v1.OriginR\x06origin\x12\x14\n" +
+	"\x05relay\x18\x06 \x01(\bR\x05relay\"\x1f\n" +
 	"\aInquiry\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\"\x1c\n" +
 	"\x06Report\x12\x12\n" +

@@ -561,6 +561,11 @@ paths:
       <<: *adminOperation
       operationId: listMembers
       summary: List the nodes of the cluster
+      parameters:
+        - name: links
+          in: query
+          description: With `all`, the node collects the broken links of all nodes, which can take a second. Otherwise it lists its own.
+          schema: {type: string, enum: [all]}
       responses:
         <<: *adminErrors
         "200":
@@ -1194,6 +1199,18 @@ components:
       required: [members]
       properties:
         members: {type: array, items: {$ref: "#/components/schemas/Member"}}
+        broken_links: &brokenLinks {type: array, description: Absent if there are none., items: {$ref: "#/components/schemas/BrokenLink"}}
+    BrokenLink:
+      type: object
+      description: A port of a living member to which a node cannot connect directly.
+      required: [from, to, port, addr, relayed]
+      properties:
+        from: {type: string, description: ID of the node that cannot connect.}
+        to: {type: string, description: ID of the member.}
+        port: {type: string, enum: [peer, gossip]}
+        addr: {type: string, description: Address of that port.}
+        relayed: {type: boolean, description: The traffic takes another way.}
+        via: {type: array, description: "The nodes that relay it. Absent if the two use another connection between themselves.", items: {type: string}}
     Member:
       type: object
       required: [id, state, addr, partitions, self, protocol, secured]
@@ -1300,6 +1317,7 @@ components:
         shadow_denied: *shadowKeys
         events: {type: array, description: "Recent log lines, newest first.", items: {$ref: "#/components/schemas/Event"}}
         missing: *missing
+        broken_links: *brokenLinks
     Advice:
       type: object
       required: [level, text, do]

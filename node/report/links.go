@@ -1,0 +1,34 @@
+package report
+
+import (
+	"fmt"
+	"strings"
+)
+
+// The values of BrokenLink.Port.
+const (
+	PeerPort   = "peer"
+	GossipPort = "gossip"
+)
+
+// A BrokenLink is a port of a living member to which a node cannot connect directly.
+type BrokenLink struct {
+	From    string `json:"from"`
+	To      string `json:"to"`
+	Port    string `json:"port"`
+	Addr    string `json:"addr"`
+	Relayed bool   `json:"relayed"`
+	// Via has the nodes that relay it. It is empty if the two nodes use other connections between themselves.
+	Via []string `json:"via,omitempty"`
+}
+
+func (l BrokenLink) String() string {
+	way := "no member can relay it"
+	switch {
+	case len(l.Via) > 0:
+		way = "relayed through " + strings.Join(l.Via, ", ")
+	case l.Relayed:
+		way = "relayed over another connection between the two"
+	}
+	return fmt.Sprintf("the link from %s to the %s port of %s at %s is broken: %s", l.From, l.Port, l.To, l.Addr, way)
+}

@@ -1,0 +1,190 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"time"
+)
+
+// An attempt opens a connection. The context bounds only the attempt.
+type attempt func(context.Context) (net.Conn, error)
+
+const (
+	// headStart is how long a direct connection is tried alone, where no link says whether it works. A probe of gossip
+	// leaves 180 ms for its connection.
+	headStart = 50 * time.Millisecond
+	never     = time.Duration(1<<63 - 1)
+
+	// A TCP connection is tried from several source ports. TCP itself would wait a second after a lost packet, and a faulty
+	// path through the network may lose only the packets of some ports.
+	dialAttempts = 4
+	dialStagger  = 100 * time.Millisecond
+)
+
+// DialPeer connects to the peer port of a boot, through a tunnel if the link is broken. Its error is that of the direct
+// connection. So it says that the port refuses connections only if no other member reaches the boot either.
+func (m *Mesh) DialPeer(ctx context.Context, boot uint64, addr string) (net.Conn, error) {
+	x, directErr := m.member(boot), make(chan error, 1)
+	direct := func(ctx context.Context) (net.Conn, error) {
+		conn, err := m.dialMember(ctx, x, addr)
+		directErr <- err
+		return conn, err
+	}
+	relayed := func(ctx context.Context) (net.Conn, error) {
+		conn, r, err := m.tunnel(ctx, boot, peerPort)
+		if err != nil {
+			return nil, err
+		}
+		if x != nil {
+			m.tunneled(x, r, len(directErr) > 0)
+		}
+		return peerTunnel{conn}, nil
+	}
+	var conn net.Conn
+	switch {
+	case x == nil: // a probe of a node that is no member yet, or no more
+		conn = race(ctx, headStart, direct, relayed)
+	case m.isBroken(&x.peer):
+		conn = race(ctx, never, relayed, func(ctx context.Context) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, grace) // a route may be back soon
+			defer cancel()
+			conn, err := direct(ctx)
+			if err == nil {
+				m.heal(x, &x.peer)
+			}
+			return conn, err
+		})
+	default:
+		conn = race(ctx, never, direct, relayed)
+	}
+	return result(ctx, conn, directErr)
+}
+
+// result returns the connection of a race, or else the error of its direct attempt.
+func result(ctx context.Context, conn net.Conn, directErr <-chan error) (net.Conn, error) {
+	switch {
+	case conn != nil:
+		return conn, nil
+	case len(directErr) > 0:
+		return nil, <-directErr
+	}
+	return nil, ctx.Err()
+}
+
+// dial opens a direct TCP connection.
+func (m *Mesh) dial(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	errs := make(chan error, dialAttempts)
+	conn := race(ctx, dialStagger, slices.Repeat([]attempt{func(ctx context.Context) (net.Conn, error) {
+		conn, err := m.config.Dial(ctx, addr)
+		if err != nil {
+			errs <- err
+			giveUp() // an answer such as a refusal holds for all attempts
+		}
+		return conn, err
+	}}, dialAttempts)...)
+	return result(ctx, conn, errs)
+}
+
+// dialMember is dial for the peer port of a member, which may be nil. A failure ends the link to it: a firewall may block new
+// connections and keep the open ones.
+func (m *Mesh) dialMember(ctx context.Context, x *member, addr string) (net.Conn, error) {
+	begin := time.Now()
+	conn, err := m.dial(ctx, addr)
+	if err != nil && x != nil && (ctx.Err() == nil || time.Since(begin) >= dialAttempts*dialStagger) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if x.dialed != nil {
+			x.dialed.end()
+		}
+	}
+	return conn, err
+}
+
+// A greeted connection has passed Config.Greet.
+type greeted struct {
+	net.Conn
+	relays bool
+}
+
+// open opens a direct connection for a link or a tunnel, and returns it as greeted.
+func (m *Mesh) open(ctx context.Context, x *member) (net.Conn, error) {
+	tcp, err := m.dialMember(ctx, x, x.Peer)
+	if err != nil {
+		return nil, err
+	}
+	var g greeted
+	if err := within(ctx, tcp, func() (err error) {
+		g.Conn, g.relays, err = m.config.Greet(tcp, x.Boot)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+// within runs a handshake on a connection. It closes the connection if that fails, or if ctx ends first.
+func within(ctx context.Context, conn net.Conn, handshake func() error) error {
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // the handshake then fails
+	err := handshake()
+	if !stop() {
+		return ctx.Err()
+	}
+	if err != nil {
+		_ = conn.Close() // the first error is returned
+	}
+	return err
+}
+
+// race returns the first connection that one of some attempts opens, or nil. Each attempt begins when the one before has
+// failed, or has run for the time of stagger. All have ended when race returns.
+func race(ctx context.Context, stagger time.Duration, attempts ...attempt) (winner net.Conn) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	opened, running := make(chan net.Conn), 0
+	for {
+		var next <-chan time.Time
+		if len(attempts) > 0 && ctx.Err() == nil {
+			try := attempts[0]
+			attempts, running, next = attempts[1:], running+1, time.After(stagger)
+			go func() {
+				conn, err := try(ctx)
+				if err != nil {
+					conn = nil
+				}
+				opened <- conn
+			}()
+		} else if running == 0 {
+			return winner
+		}
+		select {
+		case <-next:
+		case conn := <-opened:
+			if running--; conn != nil && winner != nil {
+				_ = conn.Close() // it was not used
+			} else if conn != nil {
+				winner = conn
+				cancel()
+			}
+		}
+	}
+}
+
+// A peerTunnel hides why it has ended. A direct connection that is closed without an answer means that the member has
+// exited, whereas a tunnel also ends with a relay.
+type peerTunnel struct{ net.Conn }
+
+var errTunnelEnded = errors.New("the relayed connection has ended")
+
+func (t peerTunnel) Read(into []byte) (int, error)  { return hidden(t.Conn.Read(into)) }
+func (t peerTunnel) Write(data []byte) (int, error) { return hidden(t.Conn.Write(data)) }
+
+func hidden(n int, err error) (int, error) {
+	if err != nil {
+		err = errTunnelEnded
+	}
+	return n, err
+}

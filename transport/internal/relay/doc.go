@@ -1,0 +1,45 @@
+// Package relay works around broken links between nodes. If a node cannot connect to the peer or gossip port of a
+// member, it connects through other members, for as long as any chain of working links joins the two.
+//
+//	A ── tunnel ──> C ── tunnel ──> B      C copies bytes; hellos and TLS run between A and B
+//
+// # Why a relay
+//
+// The alternative is to exclude one end of each broken link from the cluster. That keeps only a set of nodes that all
+// reach each other, which can be smaller than --min-nodes although the cluster is connected. It moves partitions
+// whenever a link flaps, and all nodes must agree on it. The excluded node would still need a relay to hand over its
+// partitions to the nodes that it cannot reach. A relay sits below the peer protocol instead, so ownership, replication
+// and their proofs do not know of it.
+//
+// # Links
+//
+// A node opens a link to each member: a connection to the peer port that carries heartbeats and small messages. Two
+// nodes are neighbors while at least one has a link to the other. Links stay open in a healthy cluster, so that a node
+// whose connection is refused learns within a round trip whether the member has crashed or a firewall is in the way.
+//
+// # Routes
+//
+// A node that needs a route asks its neighbors for theirs, breadth first. Nothing is flooded or agreed on, and a healthy
+// cluster has no routes. A route names each of its nodes once, so it cannot loop.
+//
+// # Tunnels
+//
+// Each hop of a tunnel is a TCP connection of its own, so the kernel does the flow control, and replication does not
+// delay checks. If only the next node can connect, it is asked to call back. The destination serves a tunnel inside its
+// process, because its ports may be blocked. A tunnel ends with any link of its route.
+//
+// A relay serves only members that have passed the handshake of the peer port. A route consists of boots, and the relay
+// takes the address from its own list of members. It answers nothing in the name of the destination, so a dead node is
+// as silent as without a relay.
+//
+// # When a link counts as broken
+//
+// A direct connection has to fail between two tunnels that open. A node that is dead, stalled or overloaded fails both
+// alike. Connections then move to tunnels, and move back when the link has worked for holdDown, so a link that flaps
+// moves them once.
+//
+// # Older nodes
+//
+// A node of 56d3547 or earlier answers heartbeats, so it can be the destination of a tunnel to its peer port. It neither
+// relays nor opens tunnels.
+package relay

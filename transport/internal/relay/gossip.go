@@ -1,0 +1,107 @@
+package relay
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"time"
+
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+)
+
+// Gossip passes through third nodes by itself, but only through one, and only for probes and rumors. Edits of limits need a
+// direct connection, and a node whose gossip port is blocked could not refute a rumor of its death.
+
+// DialGossip connects to the gossip port of a boot, directly or through a tunnel, whichever opens first. Gossip connects
+// when a probe by UDP has failed, so this is also how a blocked gossip port is found.
+func (m *Mesh) DialGossip(ctx context.Context, boot uint64, addr string) (net.Conn, error) {
+	x, directErr, stagger := m.member(boot), make(chan error, 1), headStart
+	if x != nil && m.isBroken(&x.gossip) {
+		stagger = 0
+	}
+	conn := race(ctx, stagger, func(ctx context.Context) (net.Conn, error) {
+		conn, err := m.dial(ctx, addr)
+		directErr <- err
+		return conn, err
+	}, func(ctx context.Context) (net.Conn, error) {
+		conn, _, err := m.tunnel(ctx, boot, gossipPort)
+		if err == nil && x != nil {
+			x.doubtGossip()
+		}
+		return conn, err
+	})
+	return result(ctx, conn, directErr)
+}
+
+// RelayPacket sends a packet to the gossip port of a boot through the mesh, and reports true, if the direct way is broken
+// or in doubt. The caller sends it directly in any case. It does not block.
+func (m *Mesh) RelayPacket(boot uint64, packet []byte) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	x := m.members[boot]
+	if x == nil || x.gossip.route == nil {
+		return false
+	}
+	r, _ := m.lookUp(boot, true)
+	if r == nil {
+		r = x.gossip.route // the last one, while a survey runs
+	}
+	m.send(r[1], &peerv1.Relay{Kind: peerv1.Relay_PACKET, Route: r, Packet: bytes.Clone(packet)})
+	return true
+}
+
+// Gossip returns the packets and the streams that have been relayed to this node. The receiver closes each stream.
+func (m *Mesh) Gossip() (packets <-chan []byte, streams <-chan net.Conn) { return m.packets, m.streams }
+
+// Rerouted gets the gossip address of each member to which RelayPacket begins to relay.
+func (m *Mesh) Rerouted() <-chan string { return m.rerouted }
+
+// serveGossip lends a tunnel to gossip, and returns when it is closed.
+func (m *Mesh) serveGossip(conn *tied) {
+	select {
+	case m.streams <- conn:
+		<-conn.closed
+	case <-time.After(openTime): // gossip has not started yet, or has stopped
+	case <-conn.closed:
+	}
+}
+
+func (x *member) doubtGossip() {
+	select {
+	case x.gossipDoubted <- struct{}{}:
+	default:
+	}
+}
+
+// watchGossip tests the gossip port of a member whenever it is in doubt, and then until it has healed.
+func (m *Mesh) watchGossip(x *member) {
+	dial := func(ctx context.Context) (net.Conn, error) {
+		m.mu.Lock()
+		addr := x.Gossip
+		m.mu.Unlock()
+		if addr == "" { // it may be dead, and another program may have its address
+			return nil, errNoRoute
+		}
+		return m.dial(ctx, addr)
+	}
+	for {
+		select {
+		case <-x.life.Done():
+			return
+		case <-x.gossipDoubted:
+		}
+		for works := time.Now(); x.life.Err() == nil; sleep(x.life, retest) {
+			conn, failed := m.awaitDirect(x, &x.gossip, !m.isBroken(&x.gossip), dial)
+			if conn == nil {
+				break
+			}
+			if _ = conn.Close(); failed { // it was only a test
+				works = time.Now()
+			}
+			if !m.isBroken(&x.gossip) || time.Since(works) >= holdDown {
+				m.heal(x, &x.gossip)
+				break
+			}
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/transport/frame"
+)
+
+const (
+	heartbeatEvery = 250 * time.Millisecond
+	// silence ends a link. Tunnels should be open before gossip can declare a member dead, which takes at least 1.2 s.
+	silence = 750 * time.Millisecond
+	// overdue keeps a link out of new routes. When one link ends by silence, all that have broken with it are overdue.
+	overdue = silence - heartbeatEvery - 50*time.Millisecond
+
+	maxMessage  = 16 << 10 // bytes; the neighbors of a node take 8 each
+	queueLength = 256      // messages; further ones are dropped
+)
+
+// ErrProtocol is wrapped by errors about a message that no correct node sends.
+var ErrProtocol = errors.New("relay message is not valid")
+
+// A link is an open connection that makes two nodes neighbors.
+type link struct {
+	life   context.Context
+	end    context.CancelFunc
+	relays bool // false for an older node, which may be sent only heartbeats
+	queue  chan *peerv1.Relay
+	heard  time.Time // of its last message; guarded by the lock of the mesh
+}
+
+// send queues a message, and does not block. Nothing changes the message afterwards.
+func (l *link) send(message *peerv1.Relay) {
+	select {
+	case l.queue <- message:
+	default:
+	}
+}
+
+// link returns the link over which a member is reached, or nil. The lock is held.
+func (x *member) link() *link {
+	if x == nil {
+		return nil
+	}
+	for _, l := range []*link{x.dialed, x.accepted} {
+		if l != nil && l.life.Err() == nil && time.Since(l.heard) < overdue {
+			return l
+		}
+	}
+	return nil
+}
+
+func framed(conn net.Conn) *frame.Conn {
+	c := frame.New(conn)
+	c.Limit(maxMessage)
+	return c
+}
+
+// Serve serves a connection that another node has opened with Config.Greet, and returns when it has ended. A node that is no
+// member is not served: it may be one that gossip has yet to announce, so that is no error.
+func (m *Mesh) Serve(boot uint64, conn net.Conn) error {
+	x := m.member(boot)
+	if x == nil {
+		return nil
+	}
+	c := framed(conn)
+	first, err := receiveFirst(conn, c)
+	switch {
+	case err != nil:
+		return err
+	case first.Kind == peerv1.Relay_LINK:
+		return m.runLink(x, &x.accepted, conn, c, true)
+	case first.Kind == peerv1.Relay_CALLBACK:
+		m.calledBack(x, first.Id, conn)
+		return nil
+	}
+	return m.serveTunnel(x, first, conn, c)
+}
+
+func receiveFirst(conn net.Conn, c *frame.Conn) (*peerv1.Relay, error) {
+	first := new(peerv1.Relay)
+	return first, errors.Join(conn.SetReadDeadline(time.Now().Add(openTime)), c.Receive(first), conn.SetReadDeadline(time.Time{}))
+}
+
+// runLink keeps a link in one of the two fields of a member until it ends, and returns why it has ended.
+func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, relays bool) error {
+	l, dialed := &link{relays: relays, queue: make(chan *peerv1.Relay, queueLength), heard: time.Now()}, field == &x.dialed
+	l.life, l.end = context.WithCancel(x.life)
+	if dialed && relays {
+		l.send(&peerv1.Relay{Kind: peerv1.Relay_LINK})
+	}
+	m.mu.Lock()
+	if *field != nil {
+		(*field).end()
+	}
+	*field = l
+	m.survey.forget()
+	m.mu.Unlock()
+
+	context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		defer l.end()
+		m.write(l, c, dialed)
+	}()
+	err := m.read(x, l, conn, c, dialed)
+
+	m.mu.Lock()
+	if *field == l {
+		*field = nil
+		m.survey.forget()
+	}
+	m.mu.Unlock()
+	l.end()
+	<-written
+	return err
+}
+
+// write sends the messages of a link. The node that has opened it sends the heartbeats.
+func (m *Mesh) write(l *link, c *frame.Conn, dialed bool) {
+	// All links beat at the same moment, so that an idle node wakes up once for them.
+	untilBeat := func() time.Duration { return heartbeatEvery - time.Since(m.created)%heartbeatEvery }
+	beat := time.NewTimer(untilBeat())
+	defer beat.Stop()
+	if !dialed {
+		beat.Stop()
+	}
+	for {
+		select {
+		case <-l.life.Done():
+			return
+		case <-beat.C:
+			beat.Reset(untilBeat())
+			l.send(&peerv1.Relay{})
+		case message := <-l.queue:
+			if c.Send(message) != nil {
+				return
+			}
+		}
+	}
+}
+
+func (m *Mesh) read(from *member, l *link, conn net.Conn, c *frame.Conn, dialed bool) error {
+	for {
+		message := new(peerv1.Relay)
+		if err := errors.Join(conn.SetReadDeadline(time.Now().Add(silence)), c.Receive(message)); err != nil {
+			return err
+		}
+		if err := m.receive(from, l, dialed, message); err != nil {
+			return err
+		}
+	}
+}
+
+// routed are the kinds of messages that travel along a route.
+var routed = []peerv1.Relay_Kind{peerv1.Relay_QUERY, peerv1.Relay_NEIGHBORS, peerv1.Relay_PACKET}
+
+// receive handles a message of a link, or passes it on.
+func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l.heard = time.Now()
+	switch message.Kind {
+	case peerv1.Relay_HEARTBEAT:
+		if !dialed {
+			l.send(message)
+		}
+		return nil
+	case peerv1.Relay_CALL:
+		m.background(func() { m.callBack(from, message.Id) })
+		return nil
+	}
+	switch next, err := route(message.Route).next(from.Boot, m.config.Boot); {
+	case err != nil:
+		return err
+	case !slices.Contains(routed, message.Kind):
+		return fmt.Errorf("%w: %v on a link", ErrProtocol, message.Kind)
+	case next != 0:
+		m.send(next, message)
+	case message.Kind == peerv1.Relay_QUERY:
+		answer := m.neighbors()
+		answer.Id, answer.Route = message.Id, route(message.Route).reversed()
+		m.send(from.Boot, answer)
+	case message.Kind == peerv1.Relay_NEIGHBORS:
+		m.surveyed(message)
+	default:
+		select {
+		case m.packets <- message.Packet:
+		default: // as UDP would
+		}
+	}
+	return nil
+}
+
+// send sends a message to a neighbor that relays, and otherwise drops it. The lock is held.
+func (m *Mesh) send(to uint64, message *peerv1.Relay) {
+	if l := m.members[to].link(); l != nil && l.relays {
+		l.send(message)
+	}
+}

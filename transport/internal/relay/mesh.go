@@ -1,0 +1,185 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tokenring/tokenring/node/report"
+)
+
+// A Member is another node.
+type Member struct {
+	ID           string
+	Boot         uint64
+	Peer, Gossip string // host:port; Gossip is "" unless gossip lists the member as alive
+	Leaving      bool
+}
+
+// Config connects a Mesh with its node. No function is called with a lock held.
+type Config struct {
+	ID   string
+	Boot uint64
+	// Dial opens a TCP connection. The context bounds only the attempt.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Greet does the handshake on a new connection to the peer port of a boot, and returns the connection to use. If relays
+	// is true, the other node passes it to Serve.
+	Greet func(conn net.Conn, boot uint64) (greeted net.Conn, relays bool, err error)
+	// Accepts reports whether tunnels may end at this node.
+	Accepts func() bool
+	// ServePeer serves a tunnel to the peer port in the background, and then closes it.
+	ServePeer func(net.Conn)
+	// Reconnect replaces the lasting connections to a member, because DialPeer now takes another way. With broken, the
+	// old ones carry nothing any more.
+	Reconnect func(boot uint64, broken bool)
+	Logger    *slog.Logger
+}
+
+// A Mesh is one node's part of the relay. Its methods may be called concurrently.
+type Mesh struct {
+	config   Config
+	created  time.Time
+	life     context.Context // ends with Close
+	end      context.CancelFunc
+	running  sync.WaitGroup
+	packets  chan []byte
+	streams  chan net.Conn
+	rerouted chan string // sent to with the lock
+
+	mu      sync.Mutex // guards what follows, and all members and paths; not held while anything is sent
+	members map[uint64]*member
+	calls   map[uint64]chan net.Conn // by id, the calls that wait for their callback
+	survey  survey
+}
+
+// A member is a Member with its links.
+type member struct {
+	Member
+	life             context.Context // ends when it is no longer a member
+	end              context.CancelFunc
+	dialed, accepted *link // opened by this node and by the member; nil while closed
+	peer, gossip     path
+	through          map[uint64]bool // the relays that tunnels to its peer port have used since the last Reconnect
+	gossipDoubted    chan struct{}   // holds one: the gossip port needs a test
+}
+
+// New returns a mesh without members.
+func New(c Config) *Mesh {
+	m := &Mesh{
+		config: c, created: time.Now(), members: map[uint64]*member{}, calls: map[uint64]chan net.Conn{},
+		packets: make(chan []byte, queueLength), streams: make(chan net.Conn), rerouted: make(chan string, queueLength),
+		survey: survey{changed: make(chan struct{})},
+	}
+	m.life, m.end = context.WithCancel(context.Background())
+	return m
+}
+
+// SetMembers opens links to new members, and closes those of nodes that are not named. It does not block.
+func (m *Mesh) SetMembers(all []Member) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.life.Err() != nil {
+		return
+	}
+	before := m.members
+	m.members = make(map[uint64]*member, len(all))
+	for _, named := range all {
+		x := before[named.Boot]
+		if x == nil {
+			x = m.newMember(named)
+		}
+		if named.Leaving && !x.Leaving {
+			m.survey.forget()
+			for _, other := range before {
+				if other.through[named.Boot] { // its exit would lose the checks in flight
+					m.reconnect(other, false)
+				}
+			}
+		}
+		x.Gossip, x.Leaving, m.members[named.Boot] = named.Gossip, named.Leaving, x
+	}
+	for boot, x := range before {
+		if m.members[boot] == nil {
+			x.end()
+		}
+	}
+}
+
+// newMember starts to watch a member. The lock is held.
+func (m *Mesh) newMember(named Member) *member {
+	x := &member{
+		Member: named, peer: path{port: peerPort}, gossip: path{port: gossipPort}, through: map[uint64]bool{},
+		gossipDoubted: make(chan struct{}, 1),
+	}
+	x.life, x.end = context.WithCancel(m.life)
+	m.running.Go(func() { m.keepLink(x) })
+	m.running.Go(func() { m.watchGossip(x) })
+	return x
+}
+
+// member returns the member with a boot, or nil.
+func (m *Mesh) member(boot uint64) *member {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.members[boot]
+}
+
+// reconnect calls Config.Reconnect in the background. The lock is held.
+func (m *Mesh) reconnect(x *member, broken bool) {
+	clear(x.through)
+	m.background(func() { m.config.Reconnect(x.Boot, broken) })
+}
+
+// background runs f in a goroutine, unless the mesh is closed. The lock is held.
+func (m *Mesh) background(f func()) {
+	if m.life.Err() == nil {
+		m.running.Go(f)
+	}
+}
+
+// unrelayedAfter is how long a member must be out of reach before its link is reported without a relay. Gossip declares a
+// dead member dead sooner.
+const unrelayedAfter = 5 * time.Second
+
+// BrokenLinks returns the ports of living members to which this node cannot connect directly, ordered by member.
+func (m *Mesh) BrokenLinks() (all []report.BrokenLink) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, x := range m.members {
+		for _, p := range []*path{&x.peer, &x.gossip} {
+			lost := x.Gossip != "" && !p.lost.IsZero() && time.Since(p.lost) > unrelayedAfter
+			if p.broken && p.route != nil || lost {
+				all = append(all, m.describe(x, p))
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b report.BrokenLink) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(b.Port, a.Port)) })
+	return all
+}
+
+// describe returns a path as operators see it. The lock is held.
+func (m *Mesh) describe(x *member, p *path) report.BrokenLink {
+	l := report.BrokenLink{From: m.config.ID, To: x.ID, Port: p.port.name, Addr: x.Peer, Relayed: p.route != nil}
+	if p.port == gossipPort {
+		l.Addr = x.Gossip
+	}
+	for _, boot := range p.route.relays() {
+		if via := m.members[boot]; via != nil {
+			l.Via = append(l.Via, via.ID)
+		}
+	}
+	return l
+}
+
+// Close ends all links and tunnels. It may be called twice.
+func (m *Mesh) Close(context.Context) error {
+	m.mu.Lock()
+	m.end()
+	m.mu.Unlock()
+	m.running.Wait()
+	return nil
+}

@@ -1,0 +1,163 @@
+package relay
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"time"
+)
+
+const (
+	// holdDown is how long a broken link has to work before connections use it again.
+	holdDown = 15 * time.Second
+	// grace is how much longer than two tunnels a direct connection may take to open. It covers a retransmission.
+	grace = 350 * time.Millisecond
+
+	minPause = 10 * time.Millisecond // between attempts to open a link
+	maxPause = 250 * time.Millisecond
+	retest   = time.Second // between tests of a broken link
+)
+
+// A path is the way to one port of a member.
+type path struct {
+	port   port
+	broken bool      // connections use tunnels
+	route  route     // of the last tunnel; nil if that has failed, or if the direct way works
+	lost   time.Time // since when neither way has worked, or zero
+}
+
+func (m *Mesh) isBroken(p *path) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return p.broken
+}
+
+// keepLink opens the link to a member again and again.
+func (m *Mesh) keepLink(x *member) {
+	open := func(ctx context.Context) (net.Conn, error) { return m.open(ctx, x) }
+	for doubt, pause := false, minPause; ; pause = min(2*pause, maxPause) {
+		conn, _ := m.awaitDirect(x, &x.peer, doubt, open)
+		if conn == nil {
+			return
+		}
+		begin, stable := time.Now(), time.AfterFunc(holdDown, func() { m.heal(x, &x.peer) })
+		_ = m.runLink(x, &x.dialed, conn, framed(conn), conn.(greeted).relays) // it is opened again in any case
+		stable.Stop()
+		if doubt = time.Since(begin) >= overdue; doubt {
+			pause = minPause
+		} else {
+			sleep(x.life, pause) // the member may not know this node yet
+		}
+	}
+}
+
+// awaitDirect returns a direct connection, or nil once the member is gone. Between attempts it tries a tunnel, and so finds
+// out whether the path is broken. With doubt it begins with the tunnel. It also reports whether an attempt has failed.
+func (m *Mesh) awaitDirect(x *member, p *path, doubt bool, try attempt) (_ net.Conn, failed bool) {
+	for beaten, pause := false, minPause; x.life.Err() == nil; failed = true {
+		timeout := openTime
+		if doubt || failed {
+			begin := time.Now()
+			if beaten = m.test(x, p, beaten); beaten && !m.isBroken(p) {
+				timeout = min(timeout, grace+2*time.Since(begin))
+			}
+		}
+		ctx, cancel := context.WithTimeout(x.life, timeout)
+		conn, err := try(ctx)
+		cancel()
+		switch {
+		case err == nil:
+			m.connected(p)
+			return conn, failed
+		case beaten && m.isBroken(p):
+			sleep(x.life, retest)
+		case !beaten && failed:
+			sleep(x.life, pause)
+			pause = min(2*pause, maxPause)
+		}
+	}
+	return nil, failed
+}
+
+// test reports whether a tunnel opens. If the direct way has failed since the last one did, the path is broken.
+func (m *Mesh) test(x *member, p *path, failedSince bool) bool {
+	ctx, cancel := context.WithTimeout(x.life, openTime)
+	defer cancel()
+	conn, r, err := m.tunnel(ctx, x.Boot, p.port)
+	if err == nil {
+		_ = conn.Close() // it was only a test
+	}
+	m.change(x, p, func() {
+		if p.port == gossipPort && p.route == nil && r != nil && x.Gossip != "" && len(m.rerouted) < cap(m.rerouted) {
+			m.rerouted <- x.Gossip
+		}
+		switch p.route = r; {
+		case err == nil:
+			p.broken, p.lost = p.broken || failedSince, time.Time{}
+		case p.lost.IsZero():
+			p.lost = time.Now()
+		}
+	})
+	return err == nil
+}
+
+// connected notes that the direct way works for now.
+func (m *Mesh) connected(p *path) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p.lost = (time.Time{}); !p.broken {
+		p.route = nil
+	}
+}
+
+// tunneled notes that a connection to the peer port of a member uses a tunnel, perhaps since the direct way has just failed.
+func (m *Mesh) tunneled(x *member, r route, failed bool) {
+	m.change(x, &x.peer, func() {
+		if x.peer.broken || failed {
+			x.peer.broken, x.peer.route = true, r
+		}
+		for _, boot := range r.relays() {
+			x.through[boot] = true
+		}
+	})
+}
+
+// heal lets connections use the direct way again.
+func (m *Mesh) heal(x *member, p *path) {
+	m.change(x, p, func() {
+		if p.broken {
+			p.broken, p.route = false, nil
+		}
+	})
+}
+
+// change runs f with the lock. If that breaks or heals a path, it moves the connections and logs it.
+func (m *Mesh) change(x *member, p *path, f func()) {
+	m.mu.Lock()
+	was := p.broken
+	f()
+	broken, link := p.broken, m.describe(x, p)
+	if broken != was && p.port == peerPort {
+		m.reconnect(x, broken)
+	}
+	m.mu.Unlock()
+	switch {
+	case broken == was:
+	case broken:
+		x.doubtGossip()
+		m.config.Logger.Warn("a link is broken, so its traffic is relayed. Checks are decided, with more latency. "+
+			"Check the network, firewalls and the member's --advertise", "member", link.To, "port", link.Port, "addr", link.Addr,
+			"via", strings.Join(link.Via, ","))
+	default:
+		m.config.Logger.Info("a broken link works again", "member", link.To, "port", link.Port)
+	}
+}
+
+// sleep waits for about the given time, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d/2 + rand.N(d)):
+	}
+}

@@ -1,0 +1,153 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+)
+
+// A route has the boots from an origin to a destination. It never changes.
+type route []uint64
+
+// next returns the node after this one, or 0 if the route ends here. from is the neighbor that has sent the route.
+func (r route) next(from, self uint64) (uint64, error) {
+	at := slices.Index(r, self)
+	switch {
+	case at < 1 || r[at-1] != from || slices.Contains(r[at+1:], self) || slices.Contains(r, 0):
+		return 0, fmt.Errorf("%w: its route must lead from the sender through this node, once", ErrProtocol)
+	case at == len(r)-1:
+		return 0, nil
+	}
+	return r[at+1], nil
+}
+
+func (r route) reversed() route {
+	r = slices.Clone(r)
+	slices.Reverse(r)
+	return r
+}
+
+// relays returns the nodes between the origin and the destination.
+func (r route) relays() []uint64 {
+	if len(r) < 2 {
+		return nil
+	}
+	return r[1 : len(r)-1]
+}
+
+// surveyTime is how long a survey waits for answers.
+const surveyTime = time.Second
+
+// A survey finds routes to all nodes that this one can reach.
+type survey struct {
+	id      uint64
+	begun   time.Time        // zero if a new survey is due
+	routes  map[uint64]route // by destination
+	pending map[uint64]bool  // nodes whose answer is missing
+	leaving []route          // to nodes that are about to exit, and so are asked last
+	changed chan struct{}    // closed and replaced when any of this changes
+}
+
+// forget drops all routes, since links have changed.
+func (s *survey) forget() {
+	*s = survey{id: s.id + 1, changed: s.changed}
+	s.notify()
+}
+
+func (s *survey) notify() {
+	close(s.changed)
+	s.changed = make(chan struct{})
+}
+
+// routeTo returns a route to a boot, or nil if there is none or ctx has ended.
+func (m *Mesh) routeTo(ctx context.Context, boot uint64) route {
+	for waited := false; ctx.Err() == nil; waited = true {
+		m.mu.Lock()
+		r, left := m.lookUp(boot, !waited)
+		changed := m.survey.changed
+		m.mu.Unlock()
+		if r != nil || left <= 0 {
+			return r
+		}
+		select {
+		case <-changed:
+		case <-time.After(left):
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// lookUp returns a known route, or else how long the survey may still find one. With again, it repeats a survey that has not
+// found the boot. The lock is held.
+func (m *Mesh) lookUp(boot uint64, again bool) (r route, left time.Duration) {
+	s := &m.survey
+	if m.members[boot].link() != nil {
+		return route{m.config.Boot, boot}, 0
+	}
+	// Each node looks for a dead member for minutes, and a survey costs a message to every node.
+	pause := heartbeatEvery * time.Duration(1+len(m.members)/8)
+	if age := time.Since(s.begun); s.begun.IsZero() || again && s.routes[boot] == nil && age > pause && (len(s.pending) == 0 || age > surveyTime) {
+		s.forget()
+		s.begun, s.routes, s.pending = time.Now(), map[uint64]route{m.config.Boot: {m.config.Boot}}, map[uint64]bool{}
+		m.extend(route{m.config.Boot}, m.neighbors())
+	}
+	if len(s.pending) == 0 {
+		return s.routes[boot], 0
+	}
+	return s.routes[boot], surveyTime - time.Since(s.begun)
+}
+
+// neighbors returns the answer to a query. The lock is held.
+func (m *Mesh) neighbors() *peerv1.Relay {
+	answer := &peerv1.Relay{Kind: peerv1.Relay_NEIGHBORS}
+	for boot, x := range m.members {
+		if l := x.link(); l != nil && l.relays {
+			answer.Relays = append(answer.Relays, boot)
+		} else if l != nil {
+			answer.Leaves = append(answer.Leaves, boot)
+		}
+	}
+	return answer
+}
+
+// surveyed takes the answer to a query. The lock is held.
+func (m *Mesh) surveyed(answer *peerv1.Relay) {
+	if s, from := &m.survey, answer.Route[0]; answer.Id == s.id && s.pending[from] {
+		delete(s.pending, from)
+		m.extend(s.routes[from], answer)
+		s.notify()
+	}
+}
+
+// extend adds routes to the neighbors of the last node of a route, and asks the new ones for theirs. The lock is held.
+func (m *Mesh) extend(base route, neighbors *peerv1.Relay) {
+	s := &m.survey
+	query := func(r route) {
+		s.pending[r[len(r)-1]] = true
+		m.send(r[1], &peerv1.Relay{Kind: peerv1.Relay_QUERY, Id: s.id, Route: r})
+	}
+	for i, boot := range slices.Concat(neighbors.Relays, neighbors.Leaves) {
+		if s.routes[boot] != nil {
+			continue
+		}
+		r := append(slices.Clone(base), boot)
+		s.routes[boot] = r
+		switch x := m.members[boot]; {
+		case x == nil, i >= len(neighbors.Relays):
+		case x.Leaving:
+			s.leaving = append(s.leaving, r)
+		default:
+			query(r)
+		}
+	}
+	if len(s.pending) == 0 {
+		for _, r := range s.leaving {
+			query(r)
+		}
+		s.leaving = nil
+	}
+}

@@ -1,0 +1,229 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"time"
+
+	"github.com/tokenring/tokenring/node/report"
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/transport/frame"
+)
+
+const (
+	openTime = time.Second // for a connection or a tunnel
+	// routeAttempts is how many routes a tunnel tries. When several links break at once, their nodes notice it one by one.
+	routeAttempts = 3
+)
+
+var (
+	errNoRoute = errors.New("no member has a working link to it")
+	errRefused = errors.New("it accepts no tunnel")
+)
+
+// A port is one of the two ports at which a tunnel can end.
+type port struct {
+	name string
+	kind peerv1.Relay_Kind
+}
+
+var (
+	peerPort   = port{report.PeerPort, peerv1.Relay_PEER_TUNNEL}
+	gossipPort = port{report.GossipPort, peerv1.Relay_GOSSIP_TUNNEL}
+)
+
+// A tied connection is closed when a context ends.
+type tied struct {
+	net.Conn
+	closed <-chan struct{}
+	cancel context.CancelFunc
+}
+
+func tie(ctx context.Context, conn net.Conn) *tied {
+	ctx, cancel := context.WithCancel(ctx)
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // its user then gets an error
+	return &tied{conn, ctx.Done(), cancel}
+}
+
+func (t *tied) Close() error {
+	defer t.cancel()
+	return t.Conn.Close()
+}
+
+// tunnel opens a tunnel to a port of a boot.
+func (m *Mesh) tunnel(ctx context.Context, boot uint64, to port) (conn net.Conn, r route, err error) {
+	for range routeAttempts {
+		if r = m.routeTo(ctx, boot); len(r) < 2 {
+			return nil, nil, errNoRoute
+		}
+		if conn, err = m.hop(ctx, r[1], &peerv1.Relay{Kind: to.kind, Route: r}); err == nil {
+			return conn, r, nil
+		}
+		if errors.Is(err, errRefused) || errors.Is(ctx.Err(), context.Canceled) {
+			break
+		}
+		m.mu.Lock()
+		m.survey.forget()
+		m.mu.Unlock()
+	}
+	return nil, nil, err
+}
+
+// hop opens the rest of a tunnel, from this node on. The connection ends with the link to the next node.
+func (m *Mesh) hop(ctx context.Context, next uint64, request *peerv1.Relay) (net.Conn, error) {
+	m.mu.Lock()
+	x := m.members[next]
+	l := x.link()
+	dialed := l != nil && l == x.dialed
+	m.mu.Unlock()
+	if l == nil {
+		return nil, errNoRoute
+	}
+	if !l.relays && (request.Kind != peerPort.kind || request.Route[len(request.Route)-1] != next) {
+		return nil, errRefused
+	}
+	ctx, cancel := context.WithTimeout(ctx, openTime)
+	defer cancel()
+	defer context.AfterFunc(l.life, cancel)()
+	conn, err := m.connect(ctx, x, l, dialed)
+	if err != nil {
+		return nil, err
+	}
+	conn = tie(l.life, conn)
+	if l.relays {
+		err = within(ctx, conn, func() error { return requestTunnel(conn, request) })
+	}
+	return conn, err
+}
+
+// connect opens a connection to a neighbor, in the direction in which its link was opened.
+func (m *Mesh) connect(ctx context.Context, x *member, l *link, dialed bool) (net.Conn, error) {
+	switch {
+	case !dialed:
+		return m.call(ctx, l)
+	case !l.relays: // its peer port is the end of the tunnel
+		return m.dialMember(ctx, x, x.Peer)
+	}
+	return m.open(ctx, x)
+}
+
+func requestTunnel(conn net.Conn, request *peerv1.Relay) error {
+	// Nothing follows the answer before this node has sent more, so the buffer of c can be dropped.
+	c, answer := framed(conn), new(peerv1.Relay)
+	if err := errors.Join(c.Send(request), c.Receive(answer), conn.SetDeadline(time.Time{})); err != nil {
+		return fmt.Errorf("open tunnel: %w", err)
+	}
+	if answer.Kind != peerv1.Relay_OPENED {
+		return errRefused
+	}
+	return nil
+}
+
+// call asks a neighbor to open a connection to this node, and waits for it.
+func (m *Mesh) call(ctx context.Context, l *link) (net.Conn, error) {
+	id, called := rand.Uint64(), make(chan net.Conn, 1)
+	m.mu.Lock()
+	m.calls[id] = called
+	m.mu.Unlock()
+	l.send(&peerv1.Relay{Kind: peerv1.Relay_CALL, Id: id})
+	select {
+	case conn := <-called:
+		return conn, nil
+	case <-ctx.Done():
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if delete(m.calls, id); len(called) > 0 {
+		return <-called, nil
+	}
+	return nil, fmt.Errorf("wait for a callback: %w", ctx.Err())
+}
+
+// calledBack lends a connection to the call that waits for it, and returns when it is closed.
+func (m *Mesh) calledBack(from *member, id uint64, conn net.Conn) {
+	lent := tie(from.life, conn)
+	m.mu.Lock()
+	if called := m.calls[id]; called != nil {
+		delete(m.calls, id)
+		called <- lent // has room for one
+	} else {
+		lent.cancel()
+	}
+	m.mu.Unlock()
+	<-lent.closed
+}
+
+// callBack opens a connection for a neighbor that cannot, and serves its tunnel.
+func (m *Mesh) callBack(x *member, id uint64) {
+	ctx, cancel := context.WithTimeout(x.life, openTime)
+	defer cancel()
+	conn, err := m.open(ctx, x)
+	if err != nil {
+		return // the link has ended too, so the neighbor tries another route
+	}
+	conn = tie(x.life, conn)
+	defer conn.Close()
+	c := framed(conn)
+	if c.Send(&peerv1.Relay{Kind: peerv1.Relay_CALLBACK, Id: id}) != nil {
+		return
+	}
+	if request, err := receiveFirst(conn, c); err == nil {
+		_ = m.serveTunnel(x, request, conn, c) // the neighbor sees the connection end
+	}
+}
+
+// serveTunnel passes a tunnel on or ends it here, and returns when it is closed.
+func (m *Mesh) serveTunnel(from *member, request *peerv1.Relay, conn net.Conn, c *frame.Conn) error {
+	next, err := route(request.Route).next(from.Boot, m.config.Boot)
+	if request.Kind != peerPort.kind && request.Kind != gossipPort.kind {
+		err = fmt.Errorf("%w: a connection begins with %v", ErrProtocol, request.Kind)
+	}
+	if err != nil {
+		return err
+	}
+	var onward net.Conn // nil if the tunnel ends here
+	if next != 0 {
+		if onward, err = m.hop(from.life, next, request); err == nil {
+			defer onward.Close()
+		}
+	} else if !m.config.Accepts() {
+		err = errRefused
+	}
+	if errors.Is(err, errRefused) {
+		return c.Send(&peerv1.Relay{Kind: peerv1.Relay_REFUSED})
+	}
+	if err != nil || c.Send(&peerv1.Relay{Kind: peerv1.Relay_OPENED}) != nil || conn.SetDeadline(time.Time{}) != nil {
+		return nil // the origin sees the connection end, and tries another route
+	}
+	inner := tie(m.life, conn)
+	defer inner.Close()
+	switch {
+	case onward != nil:
+		splice(inner, onward)
+	case request.Kind == peerPort.kind:
+		m.config.ServePeer(inner)
+		<-inner.closed
+	default:
+		m.serveGossip(inner)
+	}
+	return nil
+}
+
+// splice copies bytes in both directions until one connection ends, and then closes both.
+func splice(a, b net.Conn) {
+	copied := make(chan struct{})
+	pass := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from) // both ends see any error as the end of the tunnel
+		_, _ = a.Close(), b.Close()
+	}
+	go func() {
+		defer close(copied)
+		pass(a, b)
+	}()
+	pass(b, a)
+	<-copied
+}

@@ -1,0 +1,103 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/transport/frame"
+	"github.com/tokenring/tokenring/transport/internal/relay"
+)
+
+// EnableRelay makes the pool and the server of one node work around broken links, and relay for other nodes. Call it before
+// either is used. The result is for members.Config.Relay, and ends with the pool.
+func EnableRelay(p *Pool, s *Server, log *slog.Logger) *relay.Mesh {
+	p.mesh = relay.New(relay.Config{
+		ID: p.config.ID, Boot: p.config.Boot, Dial: p.dialTCP, Greet: p.greetRelay, Reconnect: p.reconnect, Logger: log,
+		ServePeer: func(conn net.Conn) { s.serve(conn, func() { s.serveConn(conn) }) },
+		// A new node that no member has ever reached directly has a wrong address or firewall rule. It must not join, or a
+		// rolling update with that mistake would go on until no node can be reached.
+		Accepts: func() bool { return s.reached.Load() || p.member(p.config.Boot).State > members.Joining },
+	})
+	s.mesh = p.mesh
+	return p.mesh
+}
+
+// updateMesh passes the peers on to the relay. The caller holds the lock.
+func (p *Pool) updateMesh() {
+	if p.mesh == nil {
+		return
+	}
+	all := make([]relay.Member, 0, len(p.links))
+	for boot, l := range p.links {
+		m := relay.Member{ID: l.to.ID, Boot: boot, Peer: l.to.Addr}
+		if listed := p.listed[boot]; listed.State != members.Dead {
+			m.Gossip, m.Leaving = listed.Gossip, listed.State == members.Leaving
+		}
+		all = append(all, m)
+	}
+	p.mesh.SetMembers(all)
+}
+
+// greetRelay does the handshake of a connection for the relay, and reports whether the boot serves it as one.
+func (p *Pool) greetRelay(conn net.Conn, boot uint64) (net.Conn, bool, error) {
+	t, err := p.tlsFor(p.speech(boot), p.config.TLS)
+	if err != nil {
+		return nil, false, err
+	}
+	if conn, err = secureClient(conn, t); err != nil {
+		return nil, false, err
+	}
+	hello := p.hello(boot, toAsk)
+	hello.Relay = true
+	answer, err := exchangeHellos(newFramedConn(conn, p.config.Refused), hello)
+	if err != nil {
+		return nil, false, err
+	}
+	return conn, answer.Relay, answeredBy(boot, answer)
+}
+
+// serveRelay serves a connection that has passed greetRelay.
+func (s *Server) serveRelay(boot uint64, conn net.Conn, from remote) {
+	err := s.mesh.Serve(boot, conn)
+	if errors.Is(err, relay.ErrProtocol) || errors.Is(err, frame.ErrMalformed) || errors.Is(err, frame.ErrTooLong) {
+		_ = from.check(err)
+	}
+}
+
+// reconnect opens the connections to a boot anew. Checks use the old one until the new one is open, so none is lost when a
+// link heals. On a broken link they would wait in vain.
+func (p *Pool) reconnect(boot uint64, broken bool) {
+	p.mu.Lock()
+	l := p.links[boot]
+	if l == nil {
+		p.mu.Unlock()
+		return
+	}
+	if l.telling != nil {
+		l.telling.restart()
+	}
+	next := p.newLink(l.to)
+	p.mu.Unlock()
+
+	next.Start()
+	select {
+	case <-next.opened:
+	case <-time.After(openTimeout):
+	case <-p.closing:
+	}
+	p.mu.Lock()
+	current := p.links[boot] == l // otherwise it was dropped, or has a newer replacement
+	if current {
+		p.replace(l, next)
+	}
+	p.mu.Unlock()
+	if !current {
+		next.close()
+	} else if broken {
+		_ = l.Mux.Close(context.Background()) // cannot fail
+	}
+}
