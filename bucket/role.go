@@ -75,6 +75,10 @@ func (s *Store) Tick() bool {
 // Restart lets the store decide again after a gap.
 func (s *Store) Restart() { s.ticked.Store(s.now().mono) }
 
+// IgnoreGaps says whether the store goes on deciding after a gap, since there is no other node that could have taken over.
+// Tick reports the gap all the same.
+func (s *Store) IgnoreGaps(ignore bool) { s.ignoresGaps.Store(ignore) }
+
 func (s *Store) stoodStill(now int64) bool {
 	return s.maxGap > 0 && now-s.ticked.Load() > s.maxGap
 }
@@ -84,7 +88,7 @@ func (s *Store) refuses(sh *shard, now moment) error {
 	switch {
 	case sh.role == copied:
 		return ErrNotHeld
-	case sh.role == frozen, s.stoodStill(now.mono):
+	case sh.role == frozen, s.stoodStill(now.mono) && !s.ignoresGaps.Load():
 		return ErrFrozen
 	}
 	return nil

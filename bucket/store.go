@@ -58,12 +58,13 @@ type Store struct {
 	marked  []atomic.Uint64 // one bit for each partition: see Incomplete and Undelivered
 	roomy   atomic.Bool     // a tenth of the last sample was full, so the store only seems crowded
 
-	keys   counted // places of buckets in held partitions
-	copies counted // places of buckets in copies
-	lent   counted // how many of keys were admitted above the bounds: see mayLend
-	frozen counted // number of frozen partitions
-	maxGap int64
-	ticked atomic.Int64
+	keys        counted // places of buckets in held partitions
+	copies      counted // places of buckets in copies
+	lent        counted // how many of keys were admitted above the bounds: see mayLend
+	frozen      counted // number of frozen partitions
+	maxGap      int64
+	ticked      atomic.Int64
+	ignoresGaps atomic.Bool
 	// pending has one bit for each partition, set while its copy in the slot lacks something.
 	pending [Slots][]atomic.Uint64
 	noted   atomic.Bool   // a change has been noted since AwaitChange looked

@@ -205,3 +205,31 @@ func checkEpochs(t *testing.T, before, after map[int]era, victim string) (moved 
 	}
 	return moved
 }
+
+// No other node can take over from a single one, or from the survivor of a crash. So a stall degrades none of its checks,
+// whether they were waiting or under way.
+func TestStallOfASingleNode(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 2} {
+		c := harness.Start(t, harness.Config{Nodes: nodes, Limits: "limits: [{name: spent, quota: 1/876000h}]"})
+		n := c.Nodes()[0]
+		for _, other := range c.Nodes()[1:] {
+			other.Kill()
+		}
+		c.WaitSettled(false)
+		mustCheck(t, n, harness.Check{Limit: "spent", Key: "k"}, 1)
+		l := startPacedLoad(t, 8, time.Millisecond, c.Nodes()[:1], func(int, int) harness.Check { return harness.Check{Limit: "spent", Key: "k"} })
+		l.await(t, 100)
+		n.Stop()
+		stopped := time.Now()
+		wait.For(t, harness.Slow, "the stall to last", func() bool { return time.Since(stopped) > 700*time.Millisecond })
+		n.Continue()
+		waitForLog(t, n, "this process stood still")
+		l.await(t, 100)
+		for _, s := range l.end() {
+			if s.err != nil || s.answer.Allowed || s.answer.Degraded {
+				t.Fatalf("one of %d nodes: %+v, %v, want a denial", nodes, s.answer, s.err)
+			}
+		}
+	}
+}

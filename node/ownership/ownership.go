@@ -231,6 +231,12 @@ func (m *Machine) joinersExist() bool {
 	return false
 }
 
+// Sole reports whether all other members are out. No node can then take over during a stall of this process, so Stopped need
+// not be called.
+func (m *Machine) Sole() bool {
+	return !slices.ContainsFunc(m.order, func(boot uint64) bool { return !m.members[boot].out })
+}
+
 // Stopped says that this process stood still for so long that other nodes may have taken over. It decides
 // nothing until every member that is not out has said hello again.
 func (m *Machine) Stopped(now time.Duration) []Effect {

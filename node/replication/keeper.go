@@ -191,6 +191,7 @@ func (k *Keeper) carryOut(f func() []ownership.Effect) {
 	before := k.machine.NotReady()
 	_, healthyBefore := k.machine.BelowMinNodes()
 	k.do(f())
+	k.buckets.IgnoreGaps(k.machine.Sole())
 	if k.moved {
 		k.moved = false
 		signal := make(chan struct{})
@@ -214,9 +215,14 @@ func (k *Keeper) noticeStop() {
 	if k.buckets.Tick() {
 		return
 	}
-	k.config.Logger.Warn("this process stood still, so its callers had to wait. It now asks whether other nodes have "+
-		"taken over. If this happens again, the machine has too little processor time or memory", "longer_than", MaxGap)
-	k.do(k.machine.Stopped(k.now()))
+	next := " It now asks whether other nodes have taken over."
+	if k.machine.Sole() {
+		next = ""
+	} else {
+		k.do(k.machine.Stopped(k.now()))
+	}
+	k.config.Logger.Warn("this process stood still, so its callers had to wait."+next+
+		" If this happens again, the machine has too little processor time or memory", "longer_than", MaxGap)
 	k.buckets.Restart()
 }
 
