@@ -11,9 +11,9 @@ import (
 )
 
 // advertised returns the address at which others reach this node. That is the given host, or else the bound
-// address, or else the address from which this machine sends to the seeds, or to other networks, or else any
-// address that it has.
-func advertised(ctx context.Context, host, bound string, seeds []string) (string, error) {
+// address, or else the address from which this machine sends to the seeds, to remembered members or to other
+// networks, or else any address that it has.
+func advertised(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
 	if host == "" {
 		host = bound
 	}
@@ -33,8 +33,12 @@ func advertised(ctx context.Context, host, bound string, seeds []string) (string
 	if ip := sourceToSeeds(ctx, seeds, len(own) > 1); ip.IsValid() {
 		return ip.String(), nil
 	}
-	// These addresses are reserved for documentation.
-	for _, far := range []string{"203.0.113.1:9", "[2001:db8::1]:9"} {
+	var others []string
+	for _, m := range remembered {
+		others = append(others, m.Gossip)
+	}
+	// The last two addresses are reserved for documentation.
+	for _, far := range append(others, "203.0.113.1:9", "[2001:db8::1]:9") {
 		if ip := source(ctx, far); ip.IsValid() {
 			return ip.String(), nil
 		}

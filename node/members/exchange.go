@@ -113,9 +113,12 @@ func (r *record) joinAddress(addr string, other uint64) string {
 // successor returns the boot that has taken over the address of a member. It returns 0 if no member was met
 // there or that member still is there, and an error if states must not be exchanged with the node there.
 func (m *Members) successor(ctx context.Context, addr string) (uint64, error) {
-	last, living, ok := m.record.lastAt(addr)
-	if !ok {
-		return 0, nil
+	last, living, met := m.record.lastAt(addr)
+	if !met {
+		var ok bool
+		if last, ok = m.search.standInAt(addr); !ok {
+			return 0, nil
+		}
 	}
 	now, verdict := m.config.Prober.Probe(ctx, last)
 	if verdict == Gone {
@@ -126,6 +129,8 @@ func (m *Members) successor(ctx context.Context, addr string) (uint64, error) {
 		return 0, nil
 	case verdict != Gone || now.Boot == 0:
 		return 0, errNobody
+	case !met && !m.search.remembers(now.ID):
+		return 0, &StrangerError{ID: now.ID, Addr: addr}
 	}
 	if err := now.belongs(addr, m.ours()); err != nil {
 		return 0, err

@@ -74,6 +74,7 @@ type Config struct {
 	RESP        string   // listen address for Redis clients; "" if there is none
 	Zone        string   // availability zone; "" if there is none
 	Seeds       []string // host:port; a DNS name stands for all its addresses
+	Remembered  []Member // of an earlier run; their addresses are tried while a seed does not resolve
 	Prober      Prober
 	Relay       Relay    // for broken links; may be nil, and is not used with Transport
 	Shared      Shared   // what all nodes have to know alike; may be nil
@@ -126,7 +127,7 @@ type Members struct {
 
 // New returns the membership of a node that has not joined yet.
 func New(c Config) *Members {
-	m := &Members{config: c, failed: make(chan error, 1), shared: c.Shared, search: newSearch(c.Seeds)}
+	m := &Members{config: c, failed: make(chan error, 1), shared: c.Shared, search: newSearch(c.Seeds, c.Remembered)}
 	if c.Keyring != nil {
 		m.shared = sharedKeyring{c.Shared, c.Keyring}
 	}
@@ -146,7 +147,7 @@ func (m *Members) Start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("parse gossip address: %w", err)
 	}
-	if m.host, err = advertised(ctx, m.config.Advertise, bind, m.config.Seeds); err != nil {
+	if m.host, err = advertised(ctx, m.config.Advertise, bind, m.config.Seeds, m.config.Remembered...); err != nil {
 		return err
 	}
 	m.record.setPeer(net.JoinHostPort(m.host, strconv.Itoa(m.config.PeerPort)))

@@ -10,10 +10,12 @@ import (
 
 // A search holds the seeds and what came of asking them.
 type search struct {
-	since time.Time
+	since      time.Time
+	remembered []Member // see remembered.go
 
-	mu    sync.Mutex // guards what follows
-	seeds []*seed    // without this node itself
+	mu        sync.Mutex // guards what follows
+	seeds     []*seed    // without this node itself
+	fallsBack bool       // the remembered members stand in for seeds
 }
 
 type seed struct {
@@ -22,8 +24,8 @@ type seed struct {
 	err   error    // why the last attempt to exchange states with it failed, or nil
 }
 
-func newSearch(names []string) *search {
-	s := &search{since: time.Now()}
+func newSearch(names []string, remembered []Member) *search {
+	s := &search{since: time.Now(), remembered: remembered}
 	for _, name := range names {
 		s.seeds = append(s.seeds, &seed{name: name})
 	}
@@ -69,6 +71,10 @@ func (s *search) resolved(name string, addrs []string, err error) {
 func (s *search) has(addr string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.hasLocked(addr)
+}
+
+func (s *search) hasLocked(addr string) bool {
 	return slices.ContainsFunc(s.seeds, func(seed *seed) bool { return slices.Contains(seed.addrs, addr) })
 }
 
@@ -91,6 +97,9 @@ func (s *search) found() (seeds []uint64, looking time.Duration) {
 		for _, addr := range seed.addrs {
 			seeds = append(seeds, hash(addr))
 		}
+	}
+	for _, m := range s.standIns() {
+		seeds = append(seeds, hash(m.Gossip))
 	}
 	return seeds, time.Since(s.since)
 }

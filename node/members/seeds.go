@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -69,11 +71,13 @@ func (m *Members) seekMissing(ctx context.Context) (rivals bool) {
 	}
 	m.record.beginRound()
 	joined, itself, shutOutBy := 0, 0, ""
-	for _, addr := range asked {
-		err := m.exchange(ctx, addr)
-		if ctx.Err() != nil {
-			return false
-		}
+	errs := make([]error, len(asked))
+	inParallel(len(asked), func(i int) { errs[i] = m.exchange(ctx, asked[i]) })
+	if ctx.Err() != nil {
+		return false
+	}
+	for i, addr := range asked {
+		err := errs[i]
 		m.search.tried(addr, err)
 		if err == nil {
 			joined++
@@ -138,18 +142,31 @@ func (m *Members) exchangeFailed(addr string, err error) {
 // missing returns the gossip addresses of the seeds and lost members that are not listed as living, and
 // whether all seeds could be resolved.
 func (m *Members) missing(ctx context.Context) (addrs []string, resolved bool) {
-	resolved = true
 	wanted, living := m.record.lost(), m.record.living()
-	for _, seed := range m.search.names() {
-		found, err := resolve(ctx, seed)
-		m.search.resolved(seed, found, err)
-		resolved = resolved && len(found) > 0
-		wanted = append(wanted, found...)
-	}
+	names := m.search.names()
+	found := make([][]string, len(names))
+	inParallel(len(names), func(i int) {
+		var err error
+		found[i], err = resolve(ctx, names[i])
+		m.search.resolved(names[i], found[i], err)
+	})
+	resolved = !slices.ContainsFunc(found, func(addrs []string) bool { return len(addrs) == 0 })
+	wanted = slices.Concat(wanted, slices.Concat(found...), m.search.fallBack(!resolved))
 	slices.Sort(wanted)
 	return slices.DeleteFunc(slices.Compact(wanted), func(addr string) bool {
 		return living[addr] || m.isSelf(addr)
 	}), resolved
+}
+
+// inParallel calls f for 0 to n-1, and waits for all calls. One after another, a few seeds that time out would use up the time
+// before the node goes on alone.
+func inParallel(n int, f func(i int)) {
+	var calls errgroup.Group
+	calls.SetLimit(fanout)
+	for i := range n {
+		calls.Go(func() error { f(i); return nil })
+	}
+	_ = calls.Wait() // no call fails
 }
 
 // sample selects at random the missing members that this node asks in a round, so that about ten of all nodes

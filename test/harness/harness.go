@@ -165,6 +165,8 @@ type Node struct {
 	Relay                           *Relay // stands before the peer port; nil if there is none
 	// RESP is the address for Redis clients after the next start, "" for none.
 	RESP string
+	// Seeds are those of the next start; nil for the gossip addresses of all nodes.
+	Seeds []string
 	// Env has further environment variables for the next start, as NAME=value.
 	Env []string
 	// Stdout is the standard output after the next start; nil for the log.
@@ -187,8 +189,14 @@ type Node struct {
 // args returns the arguments of `tokenring serve`, with further flags at the end.
 func (n *Node) args(flags ...string) []string {
 	args := []string{"serve", "--id", n.ID, "--http", n.HTTP, "--grpc", n.GRPC, "--admin", n.Admin, "--gossip", n.Gossip, "--peer", n.Peer, "--drain", "200ms"}
-	for _, other := range n.cluster.Nodes() {
-		args = append(args, "--join", other.Gossip)
+	seeds := n.Seeds
+	if seeds == nil {
+		for _, other := range n.cluster.Nodes() {
+			seeds = append(seeds, other.Gossip)
+		}
+	}
+	for _, seed := range seeds {
+		args = append(args, "--join", seed)
 	}
 	if n.Relay != nil {
 		args = append(args, "--advertise", relayHost)

@@ -71,7 +71,7 @@ func New(c Config) (n *Node, err error) {
 }
 
 func assemble(c Config) (*Node, error) {
-	n := &Node{config: c, events: &report.Events{}, recorder: report.New(c.Registry), stop: func() {}}
+	n := &Node{config: c, events: &report.Events{}, recorder: report.New(c.Registry), stop: func() {}, viewChanged: make(chan struct{}, 1)}
 	n.log = slog.New(n.events.Handler(c.Logger.Handler()))
 	n.volatile = n.newVolatile()
 	boot := 1 + rand.Uint64N(1<<63)
@@ -114,13 +114,19 @@ func assemble(c Config) (*Node, error) {
 	n.usage, peers.Usage = n.newUsage(boot)
 	n.peers = peer.NewServer(peers)
 	n.cluster.mesh = peer.EnableRelay(n.pool, n.peers, n.log)
+	if c.Data != nil {
+		var err error
+		if n.addresses, err = openAddressBook(c.Data); err != nil {
+			return nil, dataError(err)
+		}
+	}
 	n.members = n.newMembers(boot, refused)
 	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
 	registerMembership(c.Registry, n.members, n.cluster.mesh.BrokenLinks)
 	n.buildServers()
 	n.capacity = n.newCapacity()
 	if err := n.restore(); err != nil {
-		return nil, &ConfigError{Field: "Data", Problem: err.Error(), cause: err}
+		return nil, dataError(err)
 	}
 	return n, nil
 }
@@ -191,6 +197,7 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		RESP:        addrOf(c.Ports.RESP),
 		Zone:        c.Zone,
 		Seeds:       c.Join,
+		Remembered:  n.addresses.members(),
 		Prober:      n.pool,
 		Relay:       n.cluster.mesh,
 		Shared:      n.limits,
@@ -342,54 +349,4 @@ func (n *Node) buildEnvoy(who *identity.Resolver, queue *fairqueue.Queue, conns 
 	n.envoy = envoy.New(c)
 	n.buckets.Divide(n.envoy.Twins)
 	n.cluster.envoy = n.envoy
-}
-
-// A teller sends other nodes what the keeper has for them. If it finds out that a node has ended, it also
-// tells gossip.
-type teller struct {
-	*replication.Keeper
-	node *Node
-}
-
-func (t teller) Gone(boot uint64) {
-	t.node.members.Gone(boot)
-	t.Keeper.Gone(boot)
-}
-
-// onLimits passes new limits on to the parts that need them.
-func (n *Node) onLimits(set *limits.Set) {
-	n.node.SetLimits(set)
-	n.versions.setNeeded(set.Needs())
-	n.volatile.warnOf(limitsOf(set))
-}
-
-// onView passes a new list of the members on to the parts that need it.
-func (n *Node) onView(v members.View) {
-	n.node.SetProtocol(n.members.Protocol())
-	n.pool.SetMembers(v)
-	n.cluster.SetView(v)
-	n.grpc.SetReady(n.cluster.NotReady() == "")
-}
-
-// onState passes on which other nodes to connect to, and whether this node is active. The pool is told first,
-// so that it is already connecting to a new node when the first check is sent there.
-func (n *Node) onState(s replication.State) {
-	if s.Active {
-		n.members.Activate()
-	}
-	var others []node.Peer
-	for _, m := range s.Peers {
-		// A guest stays apart until another node has reached it. Otherwise others could hear that it holds
-		// partitions, and could not ask it.
-		if m.Addr != "" && !n.members.Guest() {
-			others = append(others, node.Peer{ID: m.ID, Boot: m.Boot, Addr: m.Addr})
-		}
-	}
-	n.pool.SetPeers(others)
-	n.node.SetPeers(others, s.Nodes)
-	n.node.SetBelowMinNodes(s.BelowMinNodes, s.HealthyNodes)
-	n.cluster.belowMinNodes.Store(s.BelowMinNodes)
-	n.buckets.ExpectReplicas(n.config.Replicas > 0 && s.Nodes > 1)
-	n.capacity.nodes.Store(int64(s.Nodes))
-	n.grpc.SetReady(n.cluster.NotReady() == "")
 }

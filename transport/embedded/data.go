@@ -33,6 +33,8 @@ func newDataMetrics(r prometheus.Registerer) *dataMetrics {
 	return m
 }
 
+func dataError(err error) error { return &ConfigError{Field: "Data", Problem: err.Error(), cause: err} }
+
 // restore takes over the buckets and the edits of limits that the node has kept from an earlier run.
 func (n *Node) restore() error {
 	dir := n.config.Data

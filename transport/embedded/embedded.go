@@ -161,6 +161,9 @@ type Node struct {
 	keeper  *replication.Keeper // nil if the buckets are in Redis
 	data    *dataMetrics        // nil without Config.Data
 
+	addresses   *addressBook  // nil without Config.Data
+	viewChanged chan struct{} // holds one: the address book may be out of date
+
 	versions *versionGate
 	capacity *capacity
 	volatile *volatile
@@ -236,6 +239,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	if n.config.Data != nil {
 		n.background.Go(func() { n.keepWriting(untilLeave) })
+		n.background.Go(func() { n.keepAddresses(untilLeave) })
 	}
 	return nil
 }

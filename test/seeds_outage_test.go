@@ -1,0 +1,76 @@
+package test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/wait"
+)
+
+// unresolvable is a seed during a DNS outage. The hosts of the tests reach no name server.
+var unresolvable = []string{"seeds.invalid:7946"}
+
+// startWithOneSeed starts a cluster with --data in which only the first node is a seed, so that nobody looks for another
+// node after it has left. It returns when each node has saved the addresses of the others.
+func startWithOneSeed(t *testing.T, nodes int) zonedCluster {
+	c := newZoned(t, harness.Config{Hosts: true, Data: true}, make([]string, nodes)...)
+	for _, n := range c.Nodes() {
+		n.Seeds = []string{c.Nodes()[0].Gossip}
+	}
+	c.start(c.Nodes()...)
+	for _, n := range c.Nodes() {
+		wait.For(t, harness.Slow, "the addresses to be saved", func() bool {
+			saved, _ := os.ReadFile(filepath.Join(n.Data, "members")) // it does not exist at first
+			return !slices.ContainsFunc(without(c.Nodes(), n), func(o *harness.Node) bool { return !strings.Contains(string(saved), o.Gossip) })
+		})
+		n.Seeds = unresolvable
+	}
+	return c
+}
+
+// Nodes with --data find each other while their seeds do not resolve: one that restarts, and all after they have left one
+// after another.
+func TestRestartDuringADNSOutage(t *testing.T) {
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := startWithOneSeed(t, 3)
+	nodes, used := c.Nodes(), usageOf(90, "", nil)
+	used.take(t, nodes)
+	for _, restarted := range [][]*harness.Node{nodes[2:], nodes} {
+		for _, n := range restarted {
+			n.Leave()
+		}
+		c.start(restarted...)
+		used.audit(t, nodes, "the restart")
+		for _, n := range restarted {
+			if strings.Contains(n.Log(), "goes on alone") {
+				t.Errorf("%s has started a cluster of its own", n.ID)
+			}
+		}
+	}
+}
+
+// A remembered address that has passed to another cluster does not make the two one.
+func TestRememberedAddressOfAnotherCluster(t *testing.T) {
+	long.Only(t)
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := startWithOneSeed(t, 2)
+	stranger, n := c.Nodes()[0], c.Nodes()[1]
+	n.Leave()
+	stranger.Leave()
+	stranger.Seeds, stranger.Data = []string{}, ""
+	stranger.Start("--id", "stranger")
+	wait.For(t, harness.Slow, "the other cluster", stranger.Ready)
+	n.Start()
+	waitForLog(t, n, "belongs to another cluster")
+	waitForLog(t, n, "goes on alone")
+	if len(stranger.Members()) != 1 {
+		t.Errorf("the other cluster has the members %v", stranger.Members())
+	}
+}
