@@ -178,59 +178,6 @@ func (m *Machine) Tick(now time.Duration) []Effect {
 	return m.finish()
 }
 
-// Leave makes this node hand over everything that it holds. Drained tells when that is done.
-func (m *Machine) Leave(now time.Duration) []Effect {
-	m.now = max(m.now, now)
-	if m.self.State < Leaving {
-		m.self.State = Leaving
-		for i := range m.parts {
-			if m.parts[i].role == Claiming {
-				m.giveUp(i) // otherwise no other node could claim it
-			}
-		}
-		m.moved = true
-		m.broadcast(Announce{Members: m.list()})
-	}
-	return m.finish()
-}
-
-// Drained reports whether a leaving node may end: it holds nothing that another node could take, keeps no
-// replica that another node still needs, and has no stash to send.
-func (m *Machine) Drained() bool {
-	if m.self.State < Leaving {
-		return false
-	}
-	if len(m.placed) == 0 {
-		return !m.joinersExist()
-	}
-	for i := range m.parts {
-		if p := &m.parts[i]; (p.role.holds() || p.keep || p.hasStash()) && !(m.below && m.secured(i)) {
-			return false
-		}
-	}
-	return true
-}
-
-// Goodbye returns the last message of a leaving node.
-func (m *Machine) Goodbye() Goodbye {
-	for i := range m.parts {
-		if p := &m.parts[i]; p.role.holds() || p.hasStash() {
-			return Goodbye{Unfinished: true}
-		}
-	}
-	return Goodbye{}
-}
-
-// joinersExist reports whether a node is about to become active.
-func (m *Machine) joinersExist() bool {
-	for _, x := range m.members {
-		if x.State == Joining && !x.out {
-			return true
-		}
-	}
-	return false
-}
-
 // Sole reports whether all other members are out. No node can then take over during a stall of this process, so Stopped need
 // not be called.
 func (m *Machine) Sole() bool {

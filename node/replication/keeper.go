@@ -322,6 +322,16 @@ func (k *Keeper) Leave(ctx context.Context) error {
 	}
 }
 
+// Stranded returns how many buckets of a leaving node have not reached the rest of the cluster.
+func (k *Keeper) Stranded() (buckets int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, i := range k.machine.Stranded() {
+		buckets += max(k.buckets.Len(i), k.stash.Len(i))
+	}
+	return buckets
+}
+
 // Goodbye tells all other nodes that this one ends, and waits until they have heard it.
 func (k *Keeper) Goodbye(ctx context.Context) error {
 	k.mu.Lock()

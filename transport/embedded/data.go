@@ -80,22 +80,24 @@ func (n *Node) keepWriting(ctx context.Context) {
 			return
 		case <-tick.C:
 			n.limits.Flush()
-			n.writeBuckets()
+			if err := n.writeBuckets(); err != nil {
+				n.notWritten(err)
+			}
 		}
 	}
 }
 
-func (n *Node) writeBuckets() {
+func (n *Node) writeBuckets() error {
 	if n.keeper == nil {
-		return // they are in Redis
+		return nil // they are in Redis
 	}
 	began := time.Now()
 	if err := n.config.Data.WriteBuckets(n.keeper.Kept()); err != nil {
-		n.notWritten(err)
-		return
+		return err
 	}
 	n.data.written.SetToCurrentTime()
 	n.data.duration.Set(time.Since(began).Seconds())
+	return nil
 }
 
 // lastSnapshot waits for the background tasks when the node closes, and then writes the buckets. By then the
@@ -104,9 +106,12 @@ type lastSnapshot struct{ node *Node }
 
 func (s lastSnapshot) Close(context.Context) error {
 	s.node.background.Wait() // one of them may be writing a snapshot
-	if s.node.config.Data != nil {
-		s.node.limits.Flush()
-		s.node.writeBuckets()
+	if s.node.config.Data == nil {
+		return nil
+	}
+	s.node.limits.Flush()
+	if err := s.node.writeBuckets(); err != nil {
+		return fmt.Errorf("save the last snapshot in --data: %w", err)
 	}
 	return nil
 }

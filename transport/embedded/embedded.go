@@ -262,7 +262,7 @@ func (n *Node) Leave(ctx context.Context) {
 type closer interface{ Close(context.Context) error }
 
 // Close stops all parts: first the ports of clients, and later the one of other nodes. It may be called
-// twice.
+// twice. It returns an error if usage has not reached the nodes that go on, or the data directory.
 func (n *Node) Close(ctx context.Context) error {
 	n.closed.Do(func() { n.err = n.close(ctx) })
 	return n.err
@@ -270,7 +270,7 @@ func (n *Node) Close(ctx context.Context) error {
 
 func (n *Node) close(ctx context.Context) error {
 	n.stop()
-	n.closeClientPorts(ctx)
+	errs := []error{n.closeClientPorts(ctx)}
 	// As long as the peer port is open, other nodes assume that this one may still decide. So it is closed
 	// only after the last client has its answer.
 	rest := []closer{n.members, n.pool, n.peers, lastSnapshot{n}, n.cluster, n.node, n.buckets, n.recorder}
@@ -279,7 +279,6 @@ func (n *Node) close(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	var errs []error
 	for _, c := range rest {
 		errs = append(errs, c.Close(ctx))
 	}
@@ -291,8 +290,9 @@ func (n *Node) close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// closeClientPorts stops serving clients and operators, and then tells the other nodes that this one ends.
-func (n *Node) closeClientPorts(ctx context.Context) {
+// closeClientPorts stops serving clients and operators, and then tells the other nodes that this one ends. It returns
+// what they lack.
+func (n *Node) closeClientPorts(ctx context.Context) (lost error) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	forClients, cancel := context.WithTimeout(ctx, closeTimeout-goodbyeTime)
@@ -307,9 +307,27 @@ func (n *Node) closeClientPorts(ctx context.Context) {
 	}
 	closing.Wait()
 	if left := n.node.Settle(forClients); left > 0 {
-		n.log.Warn("owed charges, refunds or releases are dropped, since their owners are unreachable", "operations", left)
+		lost = fmt.Errorf("%d owed charges, refunds or releases are dropped, since their owners are unreachable", left)
 	}
+	lost = errors.Join(lost, n.notHandedOver())
 	if err := n.cluster.Goodbye(ctx); err != nil {
 		n.log.Warn("not all other nodes could be told that this node ends: they will notice it within seconds", "error", err)
 	}
+	return lost
+}
+
+// notHandedOver returns an error if this node has left, and still has usage that other nodes need.
+func (n *Node) notHandedOver() error {
+	if n.keeper == nil {
+		return nil
+	}
+	buckets := n.keeper.Stranded()
+	if buckets == 0 {
+		return nil
+	}
+	rest := "what their replicas lack is lost"
+	if n.config.Data != nil {
+		rest = "start this node again with its --data to add what their replicas lack"
+	}
+	return fmt.Errorf("%d buckets were not handed over, since other nodes are unreachable or too slow: %s", buckets, rest)
 }

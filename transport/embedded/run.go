@@ -81,7 +81,7 @@ func (n *Node) Client() *client.Client {
 func (n *Node) Ready() (reason string) { return n.cluster.NotReady() }
 
 // Stop hands the buckets of this node over to others and ends it. Call it when the service answers no more
-// requests, and give it 20 seconds.
+// requests, and give it 20 seconds. It returns an error if usage was not handed over.
 func (n *Node) Stop(ctx context.Context) error {
 	n.Leave(ctx)
 	return n.Close(ctx)

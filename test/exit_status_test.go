@@ -1,0 +1,71 @@
+package test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/wait"
+)
+
+// wantFailedExit stops a node, and wants it to fail for this reason.
+func wantFailedExit(t *testing.T, n *harness.Node, reason string) {
+	t.Helper()
+	n.BeginLeaving()
+	if err := n.Wait(); err == nil || !strings.Contains(n.Log(), reason) {
+		t.Errorf("%s has ended with %v, want an error that says %q", n.ID, err, reason)
+	}
+}
+
+// A node that is cut off takes itself for the last one, and has nobody to hand over to. With --data, its next start adds the
+// usage.
+func TestExitOfANodeThatIsCutOff(t *testing.T) {
+	long.Only(t)
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := newZoned(t, harness.Config{Hosts: true, Data: true}, "", "", "")
+	c.start(c.Nodes()...)
+	n, used := c.Nodes()[2], usageOf(90, "", nil)
+	c.Split(n)
+	awaitDecided(t, n, harness.Keys("quota", "any-", 0, 100, 0))
+	used.take(t, c.Nodes()[2:])
+	wantFailedExit(t, n, "buckets were not handed over")
+	c.Heal()
+	c.start(n)
+	wait.For(t, harness.Slow, "the usage to be merged", func() bool { return sumOf(c.Cluster, "tokenring_keys") >= float64(len(used)) })
+	used.audit(t, c.Nodes(), "the next start")
+}
+
+// A handover that times out is a failure. Here the other node is a member for gossip, and its peer port is out of reach.
+func TestExitWithoutAHandover(t *testing.T) {
+	long.Only(t)
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := newZoned(t, harness.Config{Hosts: true}, "", "")
+	c.start(c.Nodes()...)
+	usageOf(90, "", nil).take(t, c.Nodes())
+	for _, n := range c.Nodes() {
+		c.Break(false, c.Into(n, harness.PeerPort)...)
+	}
+	wantFailedExit(t, c.Nodes()[0], "buckets were not handed over")
+}
+
+// The last node's usage is handed over to its disk.
+func TestExitWithoutASnapshot(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Config{Nodes: 1, Data: true, Limits: zoneLimits, Flags: patient})
+	usageOf(3000, "", nil).take(t, c.Nodes())
+	c.Nodes()[0].LimitFiles(20 << 10)
+	wantFailedExit(t, c.Nodes()[0], "save the last snapshot")
+}
+
+func TestExitWithOwedCharges(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	n := alone(t, "--backend", "redis", "--redis-url", "redis://"+harness.FreeAddr(t), "--limits", limitsFile(t, zoneLimits))
+	if a := mustCheck(t, n, harness.Check{Limit: "quota", Key: "k", Charge: true}, 1); !a.Degraded {
+		t.Fatalf("%+v, want a degraded answer without Redis", a)
+	}
+	wantFailedExit(t, n, "1 owed charges, refunds or releases are dropped")
+}
