@@ -36,6 +36,19 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 	return 0
 }
 
+// InDoubt returns how many of the owed operations were sent to an owner that has not answered. They may count already, and
+// no other node can apply them.
+func (n *Node) InDoubt() (operations int) {
+	n.ownShare.mu.Lock()
+	defer n.ownShare.mu.Unlock()
+	for _, d := range n.ownShare.owed {
+		if d.Repeat {
+			operations++
+		}
+	}
+	return operations
+}
+
 // beginSettling waits until no other goroutine is sending owed operations. It returns false if ctx ends first.
 func (n *Node) beginSettling(ctx context.Context) bool {
 	select {

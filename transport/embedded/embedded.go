@@ -306,8 +306,10 @@ func (n *Node) closeClientPorts(ctx context.Context) (lost error) {
 		})
 	}
 	closing.Wait()
-	if left := n.node.Settle(forClients); left > 0 {
+	if left, inDoubt := n.node.Settle(forClients), n.node.InDoubt(); left > inDoubt {
 		lost = fmt.Errorf("%d owed charges, refunds or releases are dropped, since their owners are unreachable", left)
+	} else if left > 0 {
+		n.log.Warn("charges, refunds or releases may not count, since their owners failed before they confirmed them", "operations", left)
 	}
 	lost = errors.Join(lost, n.notHandedOver())
 	if err := n.cluster.Goodbye(ctx); err != nil {
