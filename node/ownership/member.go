@@ -242,13 +242,13 @@ func (m *Machine) metAll() bool {
 }
 
 // activate makes a joining node active once every member that is not out has said hello, and with that what
-// it holds, and no other boot has the id of this node.
+// it holds, this node can forward checks to all that may hold something, and no other boot has its id.
 func (m *Machine) activate() {
 	if m.self.State != Joining || !m.cleared || m.paused || !m.metAll() || m.awaitsRoll() {
 		return
 	}
 	for _, x := range m.members {
-		if x.ID == m.self.ID && !x.out {
+		if x.ID == m.self.ID && !x.out || !x.hasNothing() && !x.up {
 			return
 		}
 	}
@@ -270,6 +270,8 @@ func (m *Machine) joinsWith() string {
 			return fmt.Sprintf("joining the cluster: waiting for the end of the %s that was there before", x.ID)
 		case !x.in:
 			return fmt.Sprintf("joining the cluster: waiting for %s to connect to %s", x.ID, m.self.Addr)
+		case !x.hasNothing() && !x.up:
+			return fmt.Sprintf("joining the cluster: waiting for a connection to %s at %s", x.ID, x.Addr)
 		}
 	}
 	if m.awaitsRoll() {

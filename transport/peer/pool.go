@@ -40,9 +40,8 @@ type Dialer interface {
 // A Pool sends checks and notes to other nodes. It keeps connections open to every boot that SetPeers has
 // named.
 type Pool struct {
-	config  PoolConfig
-	mesh    *relay.Mesh   // nil without EnableRelay
-	closing chan struct{} // closed by Close
+	config PoolConfig
+	mesh   *relay.Mesh // nil without EnableRelay
 
 	mu     sync.RWMutex // guards what follows; not held while a question is sent or answered
 	links  map[uint64]*link
@@ -75,7 +74,7 @@ func NewPool(c PoolConfig) *Pool {
 	if c.Dialer == nil {
 		c.Dialer = &net.Dialer{KeepAliveConfig: keepAlive}
 	}
-	return &Pool{config: c, links: map[uint64]*link{}, closing: make(chan struct{})}
+	return &Pool{config: c, links: map[uint64]*link{}}
 }
 
 // callsSince is the first version of the protocol in which checks travel over gRPC.
@@ -143,10 +142,7 @@ func (p *Pool) SetPeers(peers []node.Peer) {
 // Close closes all connections. It may be called twice.
 func (p *Pool) Close(ctx context.Context) error {
 	p.mu.Lock()
-	if !p.closed {
-		p.closed = true
-		close(p.closing)
-	}
+	p.closed = true
 	p.mu.Unlock()
 	for _, l := range p.drop(func(uint64) bool { return true }) {
 		l.close()

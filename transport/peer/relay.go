@@ -1,11 +1,9 @@
 package peer
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"net"
-	"time"
 
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/frame"
@@ -65,39 +63,5 @@ func (s *Server) serveRelay(boot uint64, conn net.Conn, from remote) {
 	err := s.mesh.Serve(boot, conn)
 	if errors.Is(err, relay.ErrProtocol) || errors.Is(err, frame.ErrMalformed) || errors.Is(err, frame.ErrTooLong) {
 		_ = from.check(err)
-	}
-}
-
-// reconnect opens the connections to a boot anew. Checks use the old one until the new one is open, so none is lost when a
-// link heals. On a broken link they would wait in vain.
-func (p *Pool) reconnect(boot uint64, broken bool) {
-	p.mu.Lock()
-	l := p.links[boot]
-	if l == nil {
-		p.mu.Unlock()
-		return
-	}
-	if l.telling != nil {
-		l.telling.restart()
-	}
-	next := p.newLink(l.to)
-	p.mu.Unlock()
-
-	next.Start()
-	select {
-	case <-next.opened:
-	case <-time.After(openTimeout):
-	case <-p.closing:
-	}
-	p.mu.Lock()
-	current := p.links[boot] == l // otherwise it was dropped, or has a newer replacement
-	if current {
-		p.replace(l, next)
-	}
-	p.mu.Unlock()
-	if !current {
-		next.close()
-	} else if broken {
-		_ = l.Mux.Close(context.Background()) // cannot fail
 	}
 }

@@ -63,9 +63,9 @@ func (p *Pool) startTelling(to node.Peer) *telling {
 // finds out whether the boot has gone.
 func (p *Pool) tell(ctx context.Context, to node.Peer) {
 	pause := minPause
-	for ctx.Err() == nil {
+	for opened := true; ctx.Err() == nil; {
 		begin := time.Now()
-		opened := p.tellOnce(ctx, to)
+		opened = p.tellOnce(ctx, to, !opened)
 		if ctx.Err() == nil {
 			if _, verdict := p.probe(ctx, to.Addr, to.Boot, p.speech(to.Boot)); verdict == members.Gone {
 				p.config.Teller.Gone(to.Boot)
@@ -85,13 +85,18 @@ func (p *Pool) tell(ctx context.Context, to node.Peer) {
 
 // tellOnce opens one connection for notes, lets the Teller use it, and reports whether it could be opened.
 // Checks have a connection of their own, so that transfers of buckets do not delay them.
-func (p *Pool) tellOnce(ctx context.Context, to node.Peer) bool {
+func (p *Pool) tellOnce(ctx context.Context, to node.Peer, afterFailure bool) bool {
+	var reopening sync.WaitGroup
+	defer reopening.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timeout := time.AfterFunc(openTimeout, cancel)
 	c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toTell))
 	if !timeout.Stop() || err != nil {
 		return false
+	}
+	if afterFailure && !p.Connected(to.Boot) { // partitions may move there before the mux has ended its backoff
+		reopening.Go(func() { p.reopenChecks(ctx, to.Boot) })
 	}
 	p.config.Teller.Tell(to.Boot, outgoing{c, p, to.Boot})
 	return true

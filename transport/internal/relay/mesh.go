@@ -35,7 +35,7 @@ type Config struct {
 	ServePeer func(net.Conn)
 	// Reconnect replaces the lasting connections to a member, because DialPeer now takes another way. With broken, the
 	// old ones carry nothing any more.
-	Reconnect func(boot uint64, broken bool)
+	Reconnect func(ctx context.Context, boot uint64, broken bool)
 	Logger    *slog.Logger
 }
 
@@ -131,7 +131,7 @@ func (m *Mesh) member(boot uint64) *member {
 // reconnect calls Config.Reconnect in the background. The lock is held.
 func (m *Mesh) reconnect(x *member, broken bool) {
 	clear(x.through)
-	m.background(func() { m.config.Reconnect(x.Boot, broken) })
+	m.background(func() { m.config.Reconnect(x.life, x.Boot, broken) })
 }
 
 // background runs f in a goroutine, unless the mesh is closed. The lock is held.
