@@ -45,6 +45,11 @@
 // majority. Half of the limits have the failure policy deny, and allow nothing in a degraded answer. The others
 // allow no more than a node's share in a minority.
 //
+// # Broken links
+//
+// Each schedule ends with any set of broken links that leaves the cluster connected: see links.go. They cost no tokens, and
+// no answer is degraded after 5 s.
+//
 // # Reading the picture
 //
 // A run that fails draws a picture and logs its path. Time runs from left to right, and each node has a lane.
@@ -79,6 +84,7 @@ const (
 	oneWay   kind = "one way"   // all packets from one node to another are lost
 	slow     kind = "slow"      // all packets from and to a node are delayed by 200 ms
 	flaky    kind = "flaky"     // 30 % of all packets from and to a node are lost
+	links    kind = "links"     // some ports of some nodes are out of reach for others, and the cluster stays connected
 	killZone kind = "kill zone" // kill, for all nodes of a zone at the same moment
 	stopZone kind = "stop zone" // stop, for all nodes of a zone
 	cutZone  kind = "cut zone"  // a split between one zone and all others
@@ -104,6 +110,8 @@ type rule struct {
 // seconds, and a partition has a holder a second after that.
 const (
 	foundDead, foundSilent = time.Second, 3 * time.Second
+	// After links break, keys are decided within foundRelay, and replicated within foundReplica.
+	foundRelay, foundReplica = 5 * time.Second, 15 * time.Second
 	// healing is how long after the end of a fault the cluster may need to heal: ten seconds, and three times
 	// that on a busy machine.
 	healing = 30 * time.Second
@@ -141,7 +149,8 @@ var rules = map[kind]rule{
 	stall:    {down: true, forgets: true, dark: foundSilent},
 	split:    {dark: foundSilent},
 	reject:   {dark: foundSilent},
-	oneWay:   {lasting: true},
+	oneWay:   {dark: foundRelay},
+	links:    {dark: foundRelay},
 	slow:     {lasting: true},
 	flaky:    {lasting: true},
 	killZone: {down: true, forgets: true, dark: foundDead},

@@ -19,7 +19,7 @@ const (
 var colours = map[kind]string{
 	join: "#cfe8cf", leave: "#cfe8cf", restart: "#cfe8cf", leaveAll: "#cfe8cf",
 	kill: "#f3b9b9", killTwo: "#f3b9b9", vanish: "#f3b9b9", killAll: "#f3b9b9", stop: "#f3d9a8", stall: "#e8e0b0",
-	split: "#c9c3ee", reject: "#c9c3ee", oneWay: "#b9d8f3", slow: "#b9d8f3", flaky: "#b9d8f3",
+	split: "#c9c3ee", reject: "#c9c3ee", oneWay: "#b9d8f3", links: "#b9d8f3", slow: "#b9d8f3", flaky: "#b9d8f3",
 	killZone: "#f3b9b9", stopZone: "#f3d9a8", cutZone: "#c9c3ee",
 }
 

@@ -100,6 +100,9 @@ func (r *run) quiet() {
 
 // step makes one fault happen and lifts it. It returns false if the cluster has not healed then.
 func (r *run) step(s Step) bool {
+	if s.Kind == links {
+		return r.breakLinks(s)
+	}
 	f := Fault{Kind: s.Kind, What: s.String(), Sides: len(s.Sides)}
 	if s.Kind == join {
 		r.add()
@@ -122,19 +125,24 @@ func (r *run) step(s Step) bool {
 	f.Lift = r.w.now()
 	lift()
 	f.End = r.w.now()
+	f.Healed = r.healed()
+	r.faults = append(r.faults, f)
+	return f.Healed > 0 && r.recovers()
+}
+
+// healed waits until the cluster has healed from a fault that was just lifted, and returns Fault.Healed.
+func (r *run) healed() time.Duration {
 	held := time.Duration(0)
-	settled := wait.Until(healing, r.seldom(func() bool {
+	if wait.Until(healing, r.seldom(func() bool {
 		if held == 0 && r.ready() && r.c.Unsettled(false) == "" {
 			held = r.w.now()
 			r.w.ask(r.running())
 		}
 		return held > 0 && r.w.lit()
-	})) == nil
-	if settled {
-		f.Healed = max(held, time.Duration(r.w.dark.Load()))
+	})) != nil {
+		return 0
 	}
-	r.faults = append(r.faults, f)
-	return settled && r.recovers()
+	return max(held, time.Duration(r.w.dark.Load()))
 }
 
 // recovers waits until the cluster can take the next fault, and fails the test if it does not get there.

@@ -16,9 +16,15 @@ type Step struct {
 	Nodes []int
 	Sides [][]int
 	Lasts time.Duration // until it is lifted
+	// Links are those that break, by a firewall that rejects if Reject is set. The node in Nodes crashes meanwhile.
+	Links  []Link
+	Reject bool
 }
 
 func (s Step) String() string {
+	if s.Links != nil {
+		return fmt.Sprintf("%s %v, rejecting %t", s.Kind, s.Links, s.Reject)
+	}
 	if s.Sides != nil {
 		return fmt.Sprintf("%s %v for %v", s.Kind, s.Sides, s.Lasts)
 	}
@@ -130,6 +136,7 @@ func Plan(seed uint64) Schedule {
 		}
 		s.Steps = append(s.Steps, step)
 	}
+	s.Steps = append(s.Steps, planLinks(r, up)) // last, so that seeds keep their earlier steps
 	if seed/WithMinimum%2 == 1 {
 		s.Minimum = largest/2 + 1
 	}

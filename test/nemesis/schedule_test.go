@@ -3,10 +3,13 @@ package nemesis
 import (
 	"fmt"
 	"hash/crc32"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/harness"
 )
 
 // A seed always makes the same schedule. A cluster of three to five nodes can go through it.
@@ -17,7 +20,7 @@ func TestPlan(t *testing.T) {
 		if !reflect.DeepEqual(s, Plan(seed)) {
 			t.Fatalf("seed %d makes two schedules", seed)
 		}
-		if s.Clients < 1 || s.Clients > 64 || len(s.Steps) != len(kinds) {
+		if s.Clients < 1 || s.Clients > 64 || len(s.Steps) != len(kinds)+1 {
 			t.Errorf("seed %d: %+v", seed, s)
 		}
 		size := s.Nodes
@@ -48,12 +51,32 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+// Broken links leave the cluster connected, with and without the node that crashes, and come in all shapes.
+func TestPlanOfLinks(t *testing.T) {
+	shapes := map[string]bool{}
+	for seed := range uint64(500) {
+		nodes := []int{1, 2, 3, 4}
+		s := planLinks(rand.New(rand.NewPCG(seed, 0)), nodes)
+		rest := slices.DeleteFunc(slices.Clone(nodes), func(n int) bool { return n == s.Nodes[0] })
+		if len(s.Links) == 0 || !connected(nodes, s.Links) || !connected(rest, s.Links) {
+			t.Errorf("seed %d: %v", seed, s)
+		}
+		shapes[fmt.Sprint(s.Links)] = true
+	}
+	if len(shapes) < 300 {
+		t.Errorf("500 seeds have %d shapes", len(shapes))
+	}
+	if both := harness.BothPorts; connected([]int{1, 2, 3}, []Link{{1, 3, both}, {3, 1, both}, {2, 3, both}, {3, 2, harness.PeerPort}}) {
+		t.Error("a node without a link to any peer port counts as connected")
+	}
+}
+
 // A seed that was noted for a failure goes on making the same faults.
 func TestSeedsKeepTheirSchedules(t *testing.T) {
 	sum := crc32.NewIEEE()
 	for seed := range uint64(500) {
 		s := Plan(seed)
-		fmt.Fprintln(sum, s.Clients, s.Nodes, s.Steps)
+		fmt.Fprintln(sum, s.Clients, s.Nodes, s.Steps[:len(kinds)])
 	}
 	if got, want := sum.Sum32(), uint32(2714295083); got != want {
 		t.Errorf("the schedules have checksum %d, want %d", got, want)

@@ -232,11 +232,13 @@ func (c *cluster) heal() {
 	c.auditSpread()
 }
 
-func (c *cluster) settled() bool {
+func (c *cluster) settled() bool { return len(c.running()) == len(c.machines) && c.replicated() }
+
+// replicated reports whether the running nodes are ready, and each partition has one owner and its replica.
+func (c *cluster) replicated() bool {
 	held, copied := 0, 0
-	for _, m := range c.machines {
-		p := m.process
-		if p == nil || p.stalled() || p.leaving() || p.keeper.NotReady() != "" {
+	for _, p := range c.running() {
+		if p.stalled() || p.leaving() || p.keeper.NotReady() != "" {
 			return false
 		}
 		counts := p.keeper.Counts()

@@ -66,6 +66,18 @@
 //   - Even zones give each partition a replica in another zone. While all have one, the loss of a zone destroys no
 //     confirmed operation that is older than the replication lag.
 //
+// # Broken links
+//
+// TestBrokenLinks draws any set of broken links, in one direction or both, that leaves the cluster connected. While they stay
+// broken, and while they flap:
+//
+//   - After 5 s, each node gets a decision for each partition (I13), and after 15 s each partition has its replica.
+//   - No partition moves, and the nodes report exactly these links.
+//   - A node stops, crashes or loses power, and starts again. Its partitions have an owner within the bound of I6, and only
+//     the replication lag is lost.
+//
+// After healing, no response is degraded, and no link is reported after 30 s.
+//
 // The name of a seed's test has its flags, so -run 'Once/seed/minimum' selects the seeds with a minimum.
 //
 // A seed fixes the faults and the workload, but not the order in which goroutines run. To repeat a failure:

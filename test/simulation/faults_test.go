@@ -16,6 +16,7 @@ var (
 	faults = []fault{
 		(*cluster).kill, (*cluster).cutPower, (*cluster).stop, (*cluster).stall, (*cluster).pause, (*cluster).split,
 		(*cluster).reject, (*cluster).resetConnections, (*cluster).replaceDisk, (*cluster).editLimit, (*cluster).lateStart,
+		(*cluster).breakAnyLinks,
 	}
 	repairs = []fault{(*cluster).startOne, (*cluster).startAll, (*cluster).startAll, (*cluster).reconnect}
 )

@@ -9,7 +9,6 @@ import (
 type layout struct {
 	zones, minimum bool
 	partial        bool // some nodes start without the flags, and may get them when they restart
-	relays         bool // gossip also passes through a third node, as indirect probes do
 	even           bool // all nodes have --zone, and all zones are of one size
 	minNodes       int
 }
@@ -47,7 +46,7 @@ func (c *cluster) arrange() {
 	if !l.hasFlags() {
 		return
 	}
-	l.partial, l.relays = c.rand.IntN(5) == 0, c.rand.IntN(3) == 0
+	l.partial = c.rand.IntN(5) == 0
 	if l.minimum {
 		l.minNodes = n/2 + 1 + c.rand.IntN(5)/4
 	}
@@ -71,7 +70,7 @@ func (c *cluster) arrange() {
 	l.even = len(sizes) > 1 && !slices.ContainsFunc(c.machines, func(m *machine) bool {
 		return m.flags.zone == "" || sizes[m.flags.zone]*len(sizes) != n
 	})
-	c.logf("partial %t, relayed gossip %t", l.partial, l.relays)
+	c.logf("partial %t", l.partial)
 }
 
 func (c *cluster) flagsOf(m *machine) flags {

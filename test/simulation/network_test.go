@@ -200,9 +200,9 @@ func (c *conn) poll(into []byte) (n int, retry time.Time, err error) {
 	case past(c.timeout):
 		c.err = syscall.ETIMEDOUT
 		return 0, retry, c.err
-	case !c.timeout.IsZero():
+	case !c.timeout.IsZero() && (c.deadline.IsZero() || c.timeout.Before(c.deadline)):
 		return 0, c.timeout, nil
-	case c.other.port.stalled, len(c.inbox) == 0 && c.other.err == nil:
+	case !c.timeout.IsZero(), c.other.port.stalled, len(c.inbox) == 0 && c.other.err == nil:
 		return 0, c.deadline, nil
 	case len(c.inbox) == 0:
 		return 0, retry, io.EOF

@@ -17,6 +17,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/replication"
+	"github.com/tokenring/tokenring/node/report"
 	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/peer"
 )
@@ -54,6 +55,7 @@ type process struct {
 	lister  *usage.Lister
 	pool    *peer.Pool
 	server  *peer.Server
+	relay   interface{ BrokenLinks() []report.BrokenLink }
 
 	active, left atomic.Bool
 	resumed      atomic.Pointer[chan struct{}] // set during a stall, and closed at its end
@@ -104,6 +106,7 @@ func (c *cluster) start(m *machine) {
 	first := c.edits[0].set
 	p.lister = usage.NewLister(usage.Config{Limits: func() *limits.Set { return first }, Now: time.Now, Source: source})
 	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper, Usage: reader})
+	p.relay = peer.EnableRelay(p.pool, p.server, slog.New(slog.DiscardHandler))
 	if m.disk != nil {
 		head, err := m.disk.ReadBuckets(p.keeper.Restore)
 		c.must(err)
@@ -218,8 +221,9 @@ func (p *process) member(state members.State) members.Member {
 func (c *cluster) gossip(p *process) {
 	view := members.View{p.member(p.state())}
 	view[0].Self, view[0].Cleared = true, time.Since(p.started) > 300*time.Millisecond
+	side := c.sideOf(p)
 	for _, other := range c.processes {
-		if other != p && c.hears(p, other) {
+		if other != p && slices.Contains(side, other) {
 			p.heard[other] = sighting{time.Now(), other.state()}
 			c.setLimits(p, other.limits)
 		}
@@ -234,11 +238,22 @@ func (c *cluster) gossip(p *process) {
 	}
 }
 
-// hears reports whether gossip passes between two processes.
-func (c *cluster) hears(p, other *process) bool {
-	return c.net.talks(p.port, other.port) || c.layout.relays && slices.ContainsFunc(c.running(), func(via *process) bool {
-		return c.net.talks(p.port, via.port) && c.net.talks(via.port, other.port)
-	})
+// sideOf returns a process and those that working links connect it with, directly or not. Gossip reaches them all.
+func (c *cluster) sideOf(p *process) []*process {
+	return connectedWith(p, c.running(), func(a, b *process) bool { return c.net.talks(a.port, b.port) })
+}
+
+// connectedWith returns a node of a graph and all that a chain of links joins with it.
+func connectedWith[T comparable](first T, all []T, linked func(a, b T) bool) []T {
+	found := []T{first}
+	for i := 0; i < len(found); i++ {
+		for _, other := range all {
+			if !slices.Contains(found, other) && linked(found[i], other) {
+				found = append(found, other)
+			}
+		}
+	}
+	return found
 }
 
 func (c *cluster) setLimits(p *process, edit int) {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/node/ownership"
@@ -27,6 +28,7 @@ type observed struct {
 // A contact is the history of the links between two processes.
 type contact struct {
 	last      time.Time // when each could last connect to the other
+	joined    time.Time // when working links last connected them, directly or not
 	connected time.Time // since when each has a connection to the other, or zero
 }
 
@@ -37,7 +39,7 @@ func (c *cluster) watchLinks() {
 	w, now := &c.watch, time.Now()
 	w.before, w.at = w.at, now
 	for _, p := range c.running() {
-		recent := map[*machine]bool{p.machine: true}
+		recent, side := map[*machine]bool{p.machine: true}, c.sideOf(p)
 		for _, other := range c.processes {
 			k := p.contacts[other]
 			switch {
@@ -55,7 +57,12 @@ func (c *cluster) watchLinks() {
 					w.lost = w.before
 				}
 			}
-			if p.contacts[other] = k; now.Sub(k.last) < noticing {
+			if slices.Contains(side, other) {
+				k.joined = now
+			} else if k.joined.Equal(w.before) && w.before.After(w.lost) {
+				w.lost = w.before
+			}
+			if p.contacts[other] = k; now.Sub(k.joined) < noticing {
 				recent[other.machine] = true
 			}
 		}

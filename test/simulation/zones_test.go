@@ -30,12 +30,17 @@ func (c *cluster) auditZoneLoss(before map[string][]bucket.State) {
 		return
 	}
 	c.sum.zones.Add(1)
+	c.auditLoss(before)
+}
+
+// auditLoss checks that a crash has destroyed no confirmed operation that is older than the replication lag.
+func (c *cluster) auditLoss(before map[string][]bucket.State) {
 	left := c.inMemory()
 	for _, a := range c.ledger.accounts {
 		for _, e := range a.entries {
 			if e.lasting() && e.owner != "" && time.Since(e.answered) > lag &&
 				slices.ContainsFunc(before[a.key], e.in) && !slices.ContainsFunc(left[a.key], e.in) {
-				c.failf("%v, which %s confirmed at %v, is lost with its zone", e, e.owner, e.at.Sub(c.begin))
+				c.failf("%v, which %s confirmed at %v, is lost", e, e.owner, e.at.Sub(c.begin))
 			}
 		}
 	}
