@@ -2,6 +2,7 @@ package test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -212,10 +213,17 @@ func neverRead(t *testing.T, n *harness.Node) {
 	}
 }
 
-// endless is a request body without an end. It counts the bytes that were sent.
-type endless struct{ sent atomic.Int64 }
+// endless is a request body without an end. It counts the bytes that were sent. It pauses at eight times the size
+// limit until the response has been read: a node discards only 16 MB after its response, and then resets the connection.
+type endless struct {
+	sent     atomic.Int64
+	answered <-chan struct{}
+}
 
 func (e *endless) Read(p []byte) (int, error) {
+	if e.sent.Load() >= 8<<20 {
+		<-e.answered
+	}
 	e.sent.Add(int64(len(p)))
 	return copy(p, bytes.Repeat([]byte(" "), len(p))), nil
 }
@@ -228,8 +236,12 @@ func TestEndlessBodies(t *testing.T) {
 	var all sync.WaitGroup
 	for range clients {
 		all.Go(func() {
-			var body endless
-			resp, err := http.Post("http://"+n.HTTP+"/v1/checks", "application/json", &body)
+			ctx, cancel := context.WithTimeout(t.Context(), harness.Slow)
+			defer cancel()
+			body := endless{answered: ctx.Done()}
+			request, _ := http.NewRequestWithContext(ctx, "POST", "http://"+n.HTTP+"/v1/checks", &body) // the URL is valid
+			request.Header.Set("Content-Type", "application/json")
+			resp, err := http.DefaultClient.Do(request)
 			sent.Add(body.sent.Load())
 			if err != nil {
 				t.Error(err)
