@@ -36,13 +36,13 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 	return 0
 }
 
-// InDoubt returns how many of the owed operations were sent to an owner that has not answered. They may count already, and
-// no other node can apply them.
-func (n *Node) InDoubt() (operations int) {
+// Orphaned returns how many of the owed operations were sent to an owner that has failed over since, without an answer. They
+// may count already, and no other node can apply them.
+func (n *Node) Orphaned() (operations int) {
 	n.ownShare.mu.Lock()
 	defer n.ownShare.mu.Unlock()
 	for _, d := range n.ownShare.owed {
-		if d.Repeat {
+		if d.Repeat && d.ID.To != n.holders.Route(d.Partition).To {
 			operations++
 		}
 	}
