@@ -55,22 +55,27 @@ func TestRestartDuringADNSOutage(t *testing.T) {
 	}
 }
 
-// A remembered address that has passed to another cluster does not make the two one.
-func TestRememberedAddressOfAnotherCluster(t *testing.T) {
+// Remembered addresses that have passed to another cluster do not make the two one, although it has the same name and ids,
+// and a node without seeds.
+func TestRememberedAddressesOfAnotherCluster(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
 	t.Parallel()
-	c := startWithOneSeed(t, 2)
-	stranger, n := c.Nodes()[0], c.Nodes()[1]
-	n.Leave()
-	stranger.Leave()
-	stranger.Seeds, stranger.Data = []string{}, ""
-	stranger.Start("--id", "stranger")
-	wait.For(t, harness.Slow, "the other cluster", stranger.Ready)
+	c := startWithOneSeed(t, 3)
+	n, strangers := c.Nodes()[2], c.Nodes()[:2]
+	for _, n := range slices.Backward(c.Nodes()) {
+		n.Leave()
+	}
+	for _, stranger := range strangers {
+		stranger.Seeds, stranger.Data = []string{strangers[0].Gossip}, t.TempDir()
+	}
+	c.start(strangers...)
 	n.Start()
 	waitForLog(t, n, "belongs to another cluster")
 	waitForLog(t, n, "goes on alone")
-	if len(stranger.Members()) != 1 {
-		t.Errorf("the other cluster has the members %v", stranger.Members())
+	for _, stranger := range strangers {
+		if len(stranger.Members()) != len(strangers) {
+			t.Errorf("the other cluster has the members %v", stranger.Members())
+		}
 	}
 }

@@ -4,7 +4,7 @@
 //	lock                locked while a node uses the directory; empty
 //	buckets             all buckets of the node, replaced as a whole
 //	edits, limits       logs, to which records are added
-//	members             a log with the last addresses of the other nodes, each a JSON object
+//	members             a log with the last addresses of the nodes of the cluster, each a JSON object
 //	NAME.unfinished     was being written when the node or the machine stopped; removed at the next start
 //	NAME.damaged-TIME   could not be read completely; kept for the operator, and never read again
 //

@@ -155,8 +155,8 @@ func (l *Log) mend() error {
 		}
 		return l.replace(records)
 	case r.at < r.size:
-		l.dir.config.Logger.Warn("the last record of a file is cut off, and is dropped. After a power loss, it is an edit that was "+
-			"not confirmed. Otherwise the file was truncated, and edits of limits may be missing", "file", l.path())
+		l.dir.config.Logger.Warn("the last record of a file is cut off, and is dropped. After a power loss, it is a change that was "+
+			"not confirmed. Otherwise the file was truncated, and its later records are missing", "file", l.path())
 		return os.Truncate(l.path(), r.at)
 	}
 	return nil

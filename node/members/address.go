@@ -35,7 +35,9 @@ func advertised(ctx context.Context, host, bound string, seeds []string, remembe
 	}
 	var others []string
 	for _, m := range remembered {
-		others = append(others, m.Gossip)
+		if len(seeds) > 0 { // they stand in for seeds
+			others = append(others, m.Gossip)
+		}
 	}
 	// The last two addresses are reserved for documentation.
 	for _, far := range append(others, "203.0.113.1:9", "[2001:db8::1]:9") {

@@ -129,8 +129,10 @@ func (m *Members) successor(ctx context.Context, addr string) (uint64, error) {
 		return 0, nil
 	case verdict != Gone || now.Boot == 0:
 		return 0, errNobody
-	case !met && !m.search.remembers(now.ID):
+	case !met && !m.search.sharesPast(now):
 		return 0, &StrangerError{ID: now.ID, Addr: addr}
+	case !met:
+		return now.Boot, nil
 	}
 	if err := now.belongs(addr, m.ours()); err != nil {
 		return 0, err
@@ -163,6 +165,8 @@ type Origin struct {
 	Seeds   []uint64      // hashes of the gossip addresses of its seeds; of many, the smallest ones
 	Founder bool          // it was started without seeds
 	Looking time.Duration // for how long; 0 once it has met its cluster
+	// Remembered has boots of its cluster from before it started: see Config.Remembered.
+	Remembered []uint64
 }
 
 const (
@@ -179,7 +183,7 @@ func (m *Members) Origin() Origin {
 		looking = 0
 	}
 	slices.Sort(seeds)
-	return Origin{Seeds: seeds[:min(mostSeeds, len(seeds))], Founder: m.search.founder(), Looking: looking}
+	return Origin{Seeds: seeds[:min(mostSeeds, len(seeds))], Founder: m.search.founder(), Looking: looking, Remembered: m.search.boots()}
 }
 
 // ours returns hashes of the gossip addresses of this cluster: those of its seeds and living members.

@@ -5,42 +5,43 @@ import (
 	"time"
 )
 
-// A node that cannot resolve its seeds would start a second cluster. So it also tries the addresses of Config.Remembered.
-// They may belong to another cluster by now, so the node there is checked like the successor of a lost member, and must have
-// one of the remembered ids as well.
+// A node that cannot resolve its seeds would start a second cluster. So the members of Config.Remembered stand in for them.
+// Their addresses may belong to another cluster by now, which can have the same name and the same ids. Only a boot is unique.
+// So the node at such an address has to be the remembered boot, or remember one of the same boots itself.
 
 // fallBack says whether the name of a seed has failed to resolve, and returns the addresses to try in its place.
 func (s *search) fallBack(unresolved bool) (addrs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fallsBack = unresolved && time.Since(s.since) < deadMemory
-	for _, m := range s.standIns() {
-		addrs = append(addrs, m.Gossip)
+	s.standIns = nil
+	for _, m := range s.remembered {
+		if unresolved && time.Since(s.since) < deadMemory && !s.hasLocked(m.Gossip) {
+			s.standIns, addrs = append(s.standIns, m), append(addrs, m.Gossip)
+		}
 	}
 	return addrs
-}
-
-// standIns returns the remembered members that stand in for seeds now. The caller holds the lock.
-func (s *search) standIns() []Member {
-	if !s.fallsBack {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(s.remembered), func(m Member) bool { return s.hasLocked(m.Gossip) })
 }
 
 // standInAt returns the member that is remembered at an address, if it stands in for a seed.
 func (s *search) standInAt(addr string) (Member, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, m := range s.standIns() {
-		if m.Gossip == addr {
-			return m, true
-		}
+	at := slices.IndexFunc(s.standIns, func(m Member) bool { return m.Gossip == addr })
+	if at < 0 {
+		return Member{}, false
 	}
-	return Member{}, false
+	return s.standIns[at], true
 }
 
-// remembers reports whether a remembered member has this id.
-func (s *search) remembers(id string) bool {
-	return slices.ContainsFunc(s.remembered, func(m Member) bool { return m.ID == id })
+// boots returns the remembered boots, for an Origin.
+func (s *search) boots() (all []uint64) {
+	for _, m := range s.remembered[:min(len(s.remembered), mostSeeds)] {
+		all = append(all, m.Boot)
+	}
+	return all
+}
+
+// sharesPast reports whether another node remembers a boot that this one remembers.
+func (s *search) sharesPast(r Resident) bool {
+	return r.Origin != nil && slices.ContainsFunc(s.boots(), func(boot uint64) bool { return slices.Contains(r.Origin.Remembered, boot) })
 }

@@ -13,9 +13,9 @@ type search struct {
 	since      time.Time
 	remembered []Member // see remembered.go
 
-	mu        sync.Mutex // guards what follows
-	seeds     []*seed    // without this node itself
-	fallsBack bool       // the remembered members stand in for seeds
+	mu       sync.Mutex // guards what follows
+	seeds    []*seed    // without this node itself
+	standIns []Member   // those of remembered that are tried now
 }
 
 type seed struct {
@@ -97,9 +97,6 @@ func (s *search) found() (seeds []uint64, looking time.Duration) {
 		for _, addr := range seed.addrs {
 			seeds = append(seeds, hash(addr))
 		}
-	}
-	for _, m := range s.standIns() {
-		seeds = append(seeds, hash(m.Gossip))
 	}
 	return seeds, time.Since(s.since)
 }

@@ -23,11 +23,11 @@ type address struct {
 	Plain    bool   `json:"plain,omitempty"`
 }
 
-// An addressBook has the last addresses of the other members. It keeps those of members that have left, since the last
+// An addressBook has the last addresses and boots of the members. It keeps those of members that have left, since the last
 // node of a full cluster restart has seen all others leave.
 type addressBook struct {
 	log   *datadir.Log
-	saved []address // living members first, then the others by how recently they were seen
+	saved []address // this node and the living members first, then the others by how recently they were seen
 }
 
 // openAddressBook reads the addresses in a data directory.
@@ -38,7 +38,7 @@ func openAddressBook(dir *datadir.Dir) (*addressBook, error) {
 	}
 	records, err := log.Read()
 	b := &addressBook{log: log}
-	for _, record := range records {
+	for _, record := range records[:min(len(records), mostRemembered)] {
 		var a address
 		if json.Unmarshal(record, &a) == nil { // a node can do without an address
 			b.saved = append(b.saved, a)
@@ -62,11 +62,12 @@ func (b *addressBook) members() (all []members.Member) {
 func (b *addressBook) update(view members.View) error {
 	var next []address
 	for _, m := range view {
-		if !m.Self && m.State == members.Active {
+		if m.Self || m.State == members.Active {
 			next = append(next, address{m.ID, m.Boot, m.Peer, m.Gossip, m.Protocol, m.Plain})
 		}
 	}
-	if !slices.ContainsFunc(next[:min(len(next), mostRemembered)], func(a address) bool { return !slices.Contains(b.saved, a) }) {
+	// A node that is alone keeps its last boot, by which the others know it.
+	if len(next) < 2 || !slices.ContainsFunc(next[:min(len(next), mostRemembered)], func(a address) bool { return !slices.Contains(b.saved, a) }) {
 		return nil
 	}
 	for _, old := range b.saved {

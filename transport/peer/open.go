@@ -189,11 +189,11 @@ func (p *Pool) meet(ctx context.Context, boot uint64, addr string, s Speech) (*p
 func residentFromWire(h *peerv1.Hello) members.Resident {
 	r := members.Resident{ID: h.Id, Boot: h.Boot}
 	if o := h.Origin; o != nil {
-		r.Origin = &members.Origin{Seeds: o.Seeds, Founder: o.Founder, Looking: time.Duration(o.LookingMs) * time.Millisecond}
+		r.Origin = &members.Origin{Seeds: o.Seeds, Founder: o.Founder, Looking: time.Duration(o.LookingMs) * time.Millisecond, Remembered: o.Remembered}
 	}
 	return r
 }
 
 func originToWire(o members.Origin) *peerv1.Origin {
-	return &peerv1.Origin{Seeds: o.Seeds, Founder: o.Founder, LookingMs: uint32(o.Looking.Milliseconds())}
+	return &peerv1.Origin{Seeds: o.Seeds, Founder: o.Founder, LookingMs: uint32(o.Looking.Milliseconds()), Remembered: o.Remembered}
 }

@@ -279,6 +279,7 @@ type Origin struct {
 	Seeds         []uint64               `protobuf:"fixed64,1,rep,packed,name=seeds,proto3" json:"seeds,omitempty"`                  // hashes of the gossip addresses that its seeds stand for, the smallest ones
 	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"`                      // it was started without seeds
 	LookingMs     uint32                 `protobuf:"varint,3,opt,name=looking_ms,json=lookingMs,proto3" json:"looking_ms,omitempty"` // how long it has been looking for them; 0 once it has a cluster
+	Remembered    []uint64               `protobuf:"fixed64,4,rep,packed,name=remembered,proto3" json:"remembered,omitempty"`        // boots of its cluster that it has read from its data directory
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -332,6 +333,13 @@ func (x *Origin) GetLookingMs() uint32 {
 		return x.LookingMs
 	}
 	return 0
+}
+
+func (x *Origin) GetRemembered() []uint64 {
+	if x != nil {
+		return x.Remembered
+	}
+	return nil
 }
 
 // Buckets says which buckets a message speaks of, as columns of one length. What is said of
@@ -2307,12 +2315,15 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\aInquiry\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\"\x1c\n" +
 	"\x06Report\x12\x12\n" +
-	"\x04json\x18\x01 \x01(\fR\x04json\"W\n" +
+	"\x04json\x18\x01 \x01(\fR\x04json\"w\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05seeds\x18\x01 \x03(\x06R\x05seeds\x12\x18\n" +
 	"\afounder\x18\x02 \x01(\bR\afounder\x12\x1d\n" +
 	"\n" +
-	"looking_ms\x18\x03 \x01(\rR\tlookingMs\"r\n" +
+	"looking_ms\x18\x03 \x01(\rR\tlookingMs\x12\x1e\n" +
+	"\n" +
+	"remembered\x18\x04 \x03(\x06R\n" +
+	"remembered\"r\n" +
 	"\aBuckets\x12-\n" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +

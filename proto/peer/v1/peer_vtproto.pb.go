@@ -207,6 +207,15 @@ func (m *Origin) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Remembered) > 0 {
+		for iNdEx := len(m.Remembered) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 8
+			binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Remembered[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Remembered)*8))
+		i--
+		dAtA[i] = 0x22
+	}
 	if m.LookingMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LookingMs))
 		i--
@@ -2881,6 +2890,9 @@ func (m *Origin) SizeVT() (n int) {
 	if m.LookingMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LookingMs))
 	}
+	if len(m.Remembered) > 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Remembered)*8)) + len(m.Remembered)*8
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4313,6 +4325,58 @@ func (m *Origin) UnmarshalVT(dAtA []byte) error {
 				if b < 0x80 {
 					break
 				}
+			}
+		case 4:
+			if wireType == 1 {
+				var v uint64
+				if (iNdEx + 8) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+				iNdEx += 8
+				m.Remembered = append(m.Remembered, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 8
+				if elementCount != 0 && len(m.Remembered) == 0 {
+					m.Remembered = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					if (iNdEx + 8) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+					iNdEx += 8
+					m.Remembered = append(m.Remembered, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Remembered", wireType)
 			}
 		default:
 			iNdEx = preIndex
