@@ -80,8 +80,8 @@ func NewServer(c ServerConfig) *Server {
 	}
 }
 
-// maxConns is how many connections that have said hello may be open at once: twice as many as a cluster of a
-// thousand nodes needs. Any other one waits for its answer until one of them ends, for helloTimeout at most.
+// maxConns is how many connections that have said hello may be open at once: a cluster of a thousand nodes
+// needs three quarters of them. Any other one waits for its answer until one of them ends, for helloTimeout at most.
 const maxConns = 4096
 
 // Every connection is accepted at once, and most have helloTimeout to say hello. If more connections are

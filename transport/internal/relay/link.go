@@ -174,7 +174,11 @@ func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay
 		}
 		return nil
 	case peerv1.Relay_CALL:
-		m.background(func() { m.callBack(from, message.Id) })
+		select {
+		case from.callbacks <- struct{}{}:
+			m.background(func() { m.callBack(from, message.Id) })
+		default: // the caller times out, and tries again
+		}
 		return nil
 	}
 	switch next, err := route(message.Route).next(from.Boot, m.config.Boot); {

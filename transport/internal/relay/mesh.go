@@ -64,6 +64,7 @@ type member struct {
 	dialed, accepted *link // opened by this node and by the member; nil while closed
 	peer, gossip     path
 	through          map[uint64]bool // the relays that tunnels to its peer port have used since the last Reconnect
+	callbacks        chan struct{}   // holds one for each callback that is being opened
 	gossipDoubted    chan struct{}   // holds one: the gossip port needs a test
 }
 
@@ -113,7 +114,7 @@ func (m *Mesh) SetMembers(all []Member) {
 func (m *Mesh) newMember(named Member) *member {
 	x := &member{
 		Member: named, peer: path{port: peerPort}, gossip: path{port: gossipPort}, through: map[uint64]bool{},
-		gossipDoubted: make(chan struct{}, 1),
+		callbacks: make(chan struct{}, queueLength), gossipDoubted: make(chan struct{}, 1),
 	}
 	x.life, x.end = context.WithCancel(m.life)
 	m.running.Go(func() { m.keepLink(x) })

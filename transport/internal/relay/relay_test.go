@@ -127,6 +127,10 @@ func TestDestinationRefuses(t *testing.T) {
 // A relay serves only members, and connects only to members.
 func TestRequestsThatAreNotServed(t *testing.T) {
 	tunnel := func(r ...uint64) *peerv1.Relay { return &peerv1.Relay{Kind: peerv1.Relay_PEER_TUNNEL, Route: r} }
+	var endless []uint64
+	for boot := range uint64(longestRoute + 1) {
+		endless = append(endless, boot+1)
+	}
 	for name, c := range map[string]struct {
 		from      uint64
 		request   *peerv1.Relay
@@ -140,6 +144,8 @@ func TestRequestsThatAreNotServed(t *testing.T) {
 		"a callback without a call": {from: 1, request: &peerv1.Relay{Kind: peerv1.Relay_CALLBACK, Id: 7}},
 		"in the name of another":    {from: 1, request: tunnel(3, 2, 1), malformed: true},
 		"with a loop":               {from: 1, request: tunnel(1, 2, 3, 2, 3), malformed: true},
+		"with a loop further on":    {from: 1, request: tunnel(1, 2, 3, 1, 3), malformed: true},
+		"with an endless route":     {from: 1, request: tunnel(endless...), malformed: true},
 		"without this node":         {from: 1, request: tunnel(1, 3), malformed: true},
 		"without a route":           {from: 1, request: tunnel(), malformed: true},
 		"to boot 0":                 {from: 1, request: tunnel(1, 2, 0, 3), malformed: true},
@@ -169,6 +175,27 @@ func TestRequestsThatAreNotServed(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A flood of calls opens a bounded number of connections.
+func TestFloodOfCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 2)
+		n.set(1, 2, unopened)
+		m := n.nodes[0]
+		n.mu.Lock()
+		before := len(n.dialed)
+		n.mu.Unlock()
+		for id := range uint64(10 * queueLength) {
+			m.receive(m.member(2), &link{}, false, &peerv1.Relay{Kind: peerv1.Relay_CALL, Id: id})
+		}
+		synctest.Wait()
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if opened := len(n.dialed) - before; opened != queueLength {
+			t.Errorf("%d connections are being opened, want %d", opened, queueLength)
+		}
+	})
 }
 
 // Gossip packets and streams cross two relays.

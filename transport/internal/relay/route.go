@@ -12,12 +12,17 @@ import (
 // A route has the boots from an origin to a destination. It never changes.
 type route []uint64
 
+// longestRoute bounds the size of a message. So many hops would not open within openTime.
+const longestRoute = 128
+
 // next returns the node after this one, or 0 if the route ends here. from is the neighbor that has sent the route.
 func (r route) next(from, self uint64) (uint64, error) {
 	at := slices.Index(r, self)
 	switch {
-	case at < 1 || r[at-1] != from || slices.Contains(r[at+1:], self) || slices.Contains(r, 0):
-		return 0, fmt.Errorf("%w: its route must lead from the sender through this node, once", ErrProtocol)
+	case len(r) > longestRoute || slices.Contains(r, 0) || len(slices.Compact(slices.Sorted(slices.Values(r)))) < len(r):
+		return 0, fmt.Errorf("%w: its route must name up to %d different nodes", ErrProtocol, longestRoute)
+	case at < 1 || r[at-1] != from:
+		return 0, fmt.Errorf("%w: its route must lead from the sender to this node", ErrProtocol)
 	case at == len(r)-1:
 		return 0, nil
 	}
@@ -131,7 +136,7 @@ func (m *Mesh) extend(base route, neighbors *peerv1.Relay) {
 		m.send(r[1], &peerv1.Relay{Kind: peerv1.Relay_QUERY, Id: s.id, Route: r})
 	}
 	for i, boot := range slices.Concat(neighbors.Relays, neighbors.Leaves) {
-		if s.routes[boot] != nil {
+		if s.routes[boot] != nil || boot == 0 || len(base) == longestRoute {
 			continue
 		}
 		r := append(slices.Clone(base), boot)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/node/report"
@@ -159,6 +160,8 @@ func (m *Mesh) calledBack(from *member, id uint64, conn net.Conn) {
 
 // callBack opens a connection for a neighbor that cannot, and serves its tunnel.
 func (m *Mesh) callBack(x *member, id uint64) {
+	opened := sync.OnceFunc(func() { <-x.callbacks })
+	defer opened()
 	ctx, cancel := context.WithTimeout(x.life, openTime)
 	defer cancel()
 	conn, err := m.open(ctx, x)
@@ -172,6 +175,7 @@ func (m *Mesh) callBack(x *member, id uint64) {
 		return
 	}
 	if request, err := receiveFirst(conn, c); err == nil {
+		opened()
 		_ = m.serveTunnel(x, request, conn, c) // the neighbor sees the connection end
 	}
 }
