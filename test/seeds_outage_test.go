@@ -48,11 +48,24 @@ func TestRestartDuringADNSOutage(t *testing.T) {
 		c.start(restarted...)
 		used.audit(t, nodes, "the restart")
 		for _, n := range restarted {
-			if strings.Contains(n.Log(), "goes on alone") {
-				t.Errorf("%s has started a cluster of its own", n.ID)
+			if log := n.Log(); strings.Contains(log, "goes on alone") || !strings.Contains(log, "a seed does not resolve") {
+				t.Errorf("%s has started a cluster of its own, or does not warn of its seed", n.ID)
 			}
 		}
 	}
+}
+
+// A node whose only seed is behind a broken link joins through another member.
+func TestRestartBehindABrokenLinkToTheSeed(t *testing.T) {
+	long.Only(t)
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := startWithOneSeed(t, 3)
+	seed, n := c.Nodes()[0], c.Nodes()[2]
+	n.Leave()
+	c.Break(false, harness.Between(c.Nodes()[:1], c.Nodes()[2:])...)
+	n.Seeds = []string{seed.Gossip}
+	c.start(n)
 }
 
 // Remembered addresses that have passed to another cluster do not make the two one, although it has the same name and ids,

@@ -40,7 +40,7 @@
 //	record, meta, versions what is known of each member, and what a node tells about itself
 //	delegates              what memberlist calls
 //	seeds, search          asking seeds and lost members, and why that failed
-//	remembered             the addresses of an earlier run, in place of seeds that do not resolve
+//	remembered             the addresses of an earlier run, in place of seeds that do not resolve or answer
 //	exchange, places       exchanges of states, who was met at which address, names in memberlist
 //	address, proof, reach  the advertised address, whether members answer at theirs, and guests: nodes that
 //	                       no other node has reached yet

@@ -74,7 +74,7 @@ type Config struct {
 	RESP        string   // listen address for Redis clients; "" if there is none
 	Zone        string   // availability zone; "" if there is none
 	Seeds       []string // host:port; a DNS name stands for all its addresses
-	Remembered  []Member // of an earlier run, this node too; their addresses are tried while a seed does not resolve
+	Remembered  []Member // of an earlier run, this node too; their addresses are tried besides the seeds
 	Prober      Prober
 	Relay       Relay    // for broken links; may be nil, and is not used with Transport
 	Shared      Shared   // what all nodes have to know alike; may be nil

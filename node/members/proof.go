@@ -25,6 +25,8 @@ type Prober interface {
 const (
 	// A stranger is probed again after this time: its certificate may have been replaced.
 	strangerRetry = 5 * time.Second
+	// joinerPatience is how long a joining node waits for the proof of another one.
+	joinerPatience = time.Second
 	// A listed member may be silent for so long before it counts as unreached. It may just have stopped, and
 	// gossip needs up to three seconds to notice.
 	unreachedAfter = 4 * time.Second
@@ -86,19 +88,21 @@ func (r *record) hasUnproven() bool {
 func (r *record) belongs() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ours, strangers := 0, 0
+	ours, others := 0, 0
 	for _, e := range r.others {
 		switch {
 		case !r.needsProof || e.State == Dead:
 		case e.answered:
 			ours++
 		case e.stranger:
-			strangers++
+			others++
+		case e.State == Joining && !e.firstAsked.IsZero() && time.Since(e.firstAsked) > joinerPatience:
+			others++ // it holds nothing, and may never answer if its port is blocked
 		default:
 			return false
 		}
 	}
-	return ours > 0 || strangers == 0
+	return ours > 0 || others == 0
 }
 
 // unproven returns the members to probe next. They are not returned again before proved is called for them.

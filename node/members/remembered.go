@@ -5,19 +5,23 @@ import (
 	"time"
 )
 
-// A node that cannot resolve its seeds would start a second cluster. So the members of Config.Remembered stand in for them.
+// A node that cannot resolve its seeds would start a second cluster, and so would one whose seeds are down or behind a broken
+// link. So the members of Config.Remembered stand in for them.
 // Their addresses may belong to another cluster by now, which can have the same name and the same ids. Only a boot is unique.
 // So the node at such an address has to be the remembered boot, or remember one of the same boots itself.
 
-// fallBack says whether the name of a seed has failed to resolve, and returns the addresses to try in its place.
-func (s *search) fallBack(unresolved bool) (addrs []string) {
+// fallBack returns the addresses to try besides the seeds, given whether a name has failed to resolve and whether this node
+// has yet to meet another one. Seeds that were no members may be those of a cluster to which the operator has moved the node.
+func (s *search) fallBack(unresolved, unmet bool) (addrs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.standIns = nil
-	for _, m := range s.remembered {
-		if unresolved && time.Since(s.since) < deadMemory && !s.hasLocked(m.Gossip) {
-			s.standIns, addrs = append(s.standIns, m), append(addrs, m.Gossip)
-		}
+	isSeed := func(m Member) bool { return s.hasLocked(m.Gossip) }
+	if time.Since(s.since) < deadMemory && (unresolved || unmet && slices.ContainsFunc(s.remembered, isSeed)) {
+		s.standIns = slices.DeleteFunc(slices.Clone(s.remembered), isSeed)
+	}
+	for _, m := range s.standIns {
+		addrs = append(addrs, m.Gossip)
 	}
 	return addrs
 }
