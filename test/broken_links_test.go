@@ -260,24 +260,54 @@ func TestBrokenLinkBesideAnOldNode(t *testing.T) {
 	}
 }
 
+// If only gossip still reaches a node, no relay can help. The others take over as in a network partition, and do not fail open.
+func TestNodeThatOnlyGossipReaches(t *testing.T) {
+	long.Only(t)
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := newZoned(t, harness.Config{Hosts: true, Flags: []string{"--min-nodes", "2"}}, "", "", "")
+	c.start(c.Nodes()...)
+	n, others, used := c.Nodes()[0], c.Nodes()[1:], usageOf(90, "", nil)
+	used.take(t, c.Nodes())
+	c.awaitReplicas(t)
+	links := harness.Between(c.Nodes()[:1], others)
+	for i := range links {
+		links[i].Ports = harness.PeerPort
+	}
+	begin := time.Now()
+	c.Break(false, links...)
+	for _, other := range others {
+		awaitDecided(t, other, harness.Keys("quota", "any-", 0, 100, 0))
+	}
+	t.Logf("decisions after %v", time.Since(begin).Round(time.Millisecond))
+	used.audit(t, others, "the failover")
+	if n.Metric("tokenring_below_min_nodes") != 1 {
+		t.Error("the node that is cut off still decides")
+	}
+	c.Heal()
+	c.WaitSettled(true)
+	used.audit(t, c.Nodes(), "healing")
+}
+
 // A node that joins while its peer port is blocked stays out, or a rolling update with that mistake would block all nodes.
+// It keeps no other node from starting, although with mTLS they wait for the certificate of each member.
 func TestNewcomerBehindABlockedPort(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
 	t.Parallel()
-	c := newZoned(t, harness.Config{Hosts: true}, "", "", "")
+	c := newZoned(t, harness.Config{Hosts: true, Flags: secured(t, t.TempDir(), certs.New(t), "a")}, "", "", "")
 	good, blocked := c.Nodes()[:2], c.Nodes()[2]
 	c.start(good...)
 	c.Break(false, c.Into(blocked, harness.PeerPort)...)
 	blocked.Start()
-	wait.For(t, harness.Slow, "the others to report the link", func() bool {
-		if blocked.Ready() {
-			t.Fatal("a node that no member has reached is ready")
-		}
-		_, reported := good[0].LookupMetric(`tokenring_broken_links{peer="node-3",port="peer",relayed="false"}`)
-		return reported
-	})
+	wait.For(t, harness.Slow, "the others to report the node", func() bool { return good[0].Metric("tokenring_members_unreached") == 1 })
+	good[1].Leave()
+	good[1].Start()
+	wait.For(t, harness.Slow, "another node to join", good[1].Ready)
 	usageOf(100, "", nil).take(t, good)
+	if blocked.Ready() {
+		t.Error("a node that no member has reached is ready")
+	}
 	c.Heal()
 	c.WaitSettled(true)
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/wait"
@@ -30,25 +31,56 @@ func TestExitOfANodeThatIsCutOff(t *testing.T) {
 	c.Split(n)
 	awaitDecided(t, n, harness.Keys("quota", "any-", 0, 100, 0))
 	used.take(t, c.Nodes()[2:])
-	wantFailedExit(t, n, "buckets were not handed over")
+	wantFailedExit(t, n, "buckets, since it cannot reach node-1, node-2")
 	c.Heal()
 	c.start(n)
 	wait.For(t, harness.Slow, "the usage to be merged", func() bool { return sumOf(c.Cluster, "tokenring_keys") >= float64(len(used)) })
 	used.audit(t, c.Nodes(), "the next start")
 }
 
-// A handover that times out is a failure. Here the other node is a member for gossip, and its peer port is out of reach.
-func TestExitWithoutAHandover(t *testing.T) {
+// A firewall that rejects looks like a crash of the others. Without --data the usage is lost in both cases.
+func TestExitBehindAFirewallThatRejects(t *testing.T) {
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := newZoned(t, harness.Config{Hosts: true}, "", "", "")
+	c.start(c.Nodes()...)
+	n := c.Nodes()[2]
+	c.Reject(n)
+	awaitDecided(t, n, harness.Keys("quota", "any-", 0, 100, 0))
+	usageOf(90, "", nil).take(t, c.Nodes()[2:])
+	wantFailedExit(t, n, "it cannot reach node-1, node-2. Usage that was not replicated is lost")
+}
+
+// The nodes that remain after the loss of a host are the cluster, so they can stop without an error.
+func TestExitOfAllAfterTheLossOfAHost(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
 	t.Parallel()
-	c := newZoned(t, harness.Config{Hosts: true}, "", "")
+	c := newZoned(t, harness.Config{Hosts: true, Data: true}, "", "", "")
 	c.start(c.Nodes()...)
 	usageOf(90, "", nil).take(t, c.Nodes())
-	for _, n := range c.Nodes() {
-		c.Break(false, c.Into(n, harness.PeerPort)...)
+	c.Split(c.Nodes()[0])
+	c.Nodes()[0].Kill()
+	c.WaitSettled(true)
+	for _, n := range running(c.Cluster) {
+		n.Leave()
 	}
-	wantFailedExit(t, c.Nodes()[0], "buckets were not handed over")
+}
+
+// A handover that times out is a failure.
+func TestExitWithoutAHandover(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	c := newZoned(t, harness.Config{Relayed: true}, "", "")
+	c.start(c.Nodes()...)
+	usageOf(90, "", nil).take(t, c.Nodes())
+	c.Nodes()[1].Relay.SetHook(func(_ string, n *peerv1.Note) harness.Fate {
+		if n.GetHandover() != nil {
+			return harness.Break
+		}
+		return harness.Pass
+	})
+	wantFailedExit(t, c.Nodes()[0], "buckets, since the other nodes did not take them in time")
 }
 
 // The last node's usage is handed over to its disk.

@@ -1,9 +1,6 @@
 package ownership
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // Leave makes this node hand over everything that it holds. Drained tells when that is done.
 func (m *Machine) Leave(now time.Duration) []Effect {
@@ -48,18 +45,20 @@ func (m *Machine) Goodbye() Goodbye {
 	return Goodbye{}
 }
 
-// Stranded returns the partitions of which a leaving node has usage that the rest of the cluster lacks. When the whole
-// cluster stops, there is no such rest. A member that has only fallen silent may still be running.
-func (m *Machine) Stranded() (parts []int) {
-	if m.self.State < Leaving || len(m.placed) == 0 && !m.joinersExist() && !m.hasSilentMember() {
-		return nil
+// Stranded returns the partitions of which a leaving node has usage that the rest of the cluster lacks, and the ids of the
+// members that have fallen silent. When the whole cluster stops, there is no such rest, unless half of it is silent and so
+// may be the other side of a network partition.
+func (m *Machine) Stranded() (parts []int, silent []string) {
+	silent, side := m.sides()
+	if m.self.State < Leaving || len(m.placed) == 0 && !m.joinersExist() && len(silent) < side {
+		return nil, nil
 	}
 	for i := range m.parts {
 		if p := &m.parts[i]; (p.role.holds() || p.hasStash()) && !(m.below && m.secured(i)) {
 			parts = append(parts, i)
 		}
 	}
-	return parts
+	return parts, silent
 }
 
 // joinersExist reports whether a node is about to become active.
@@ -72,13 +71,27 @@ func (m *Machine) joinersExist() bool {
 	return false
 }
 
-// hasSilentMember reports whether an active member is out only because it is silent, and no later boot has its id.
-func (m *Machine) hasSilentMember() bool {
+// sides returns the ids of the active members that are out, and may still be running. It also counts the nodes that this
+// one has heard since then, itself included.
+func (m *Machine) sides() (silent []string, side int) {
+	last := map[string]*member{} // by id, the boot that was heard last
 	for _, x := range m.members {
-		restarted := func(boot uint64) bool { return m.members[boot].ID == x.ID && m.members[boot].heard > x.heard }
-		if x.out && x.silent && !x.gone && x.State == Active && x.ID != m.self.ID && !slices.ContainsFunc(m.order, restarted) {
-			return true
+		if x.ID != m.self.ID && (last[x.ID] == nil || x.heard > last[x.ID].heard) {
+			last[x.ID] = x
 		}
 	}
-	return false
+	var since time.Duration
+	for _, id := range sorted(last) {
+		// A member whose port refuses connections may be behind a firewall. That matters if no disk keeps the usage for it.
+		if x := last[id]; x.out && x.State == Active && (!x.gone || !m.config.Keeps) {
+			silent, since = append(silent, id), max(since, x.heard)
+		}
+	}
+	side = 1
+	for _, x := range last {
+		if x.heard > since {
+			side++
+		}
+	}
+	return silent, side
 }

@@ -10,7 +10,7 @@ import (
 // How long this node waits, on the clock of the events.
 const (
 	silence    = time.Second            // until a member that gossip calls dead and that says nothing is out
-	ghost      = 3 * time.Second        // until a member that gossip does not list and that has no stream is out
+	ghost      = 3 * time.Second        // until a member without a stream is out: see judge
 	beat       = 250 * time.Millisecond // between two heartbeats
 	vacancy    = 50 * time.Millisecond  // until it claims a partition that has no holder and that no check needs
 	doubt      = time.Second            // until it claims a partition whose last known holder is there

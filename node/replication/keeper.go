@@ -322,14 +322,16 @@ func (k *Keeper) Leave(ctx context.Context) error {
 	}
 }
 
-// Stranded returns how many buckets of a leaving node have not reached the rest of the cluster.
-func (k *Keeper) Stranded() (buckets int) {
+// Stranded returns how many buckets of a leaving node have not reached the rest of the cluster, and the ids of the members
+// that have fallen silent.
+func (k *Keeper) Stranded() (buckets int, silent []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, i := range k.machine.Stranded() {
+	parts, silent := k.machine.Stranded()
+	for _, i := range parts {
 		buckets += max(k.buckets.Len(i), k.stash.Len(i))
 	}
-	return buckets
+	return buckets, silent
 }
 
 // Goodbye tells all other nodes that this one ends, and waits until they have heard it.

@@ -151,7 +151,7 @@ func (a *adviser) onConnections(all []told) {
 		}
 	}
 	for _, w := range warnings {
-		a.add(warning, "Check --join and --advertise, and that all nodes can reach each other's gossip and peer ports.",
+		a.add(warning, "Check firewalls, --join and --advertise: all nodes have to reach each other's gossip and peer ports.",
 			"%s: %s.", strings.Join(from[w], ", "), w)
 	}
 	if len(overTCP) > 0 {

@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
@@ -323,13 +325,16 @@ func (n *Node) notHandedOver() error {
 	if n.keeper == nil {
 		return nil
 	}
-	buckets := n.keeper.Stranded()
+	buckets, silent := n.keeper.Stranded()
 	if buckets == 0 {
 		return nil
 	}
-	rest := "what their replicas lack is lost"
-	if n.config.Data != nil {
-		rest = "start this node again with its --data to add what their replicas lack"
+	why, then := "the other nodes did not take them in time", "Usage that was not replicated is lost"
+	if len(silent) > 0 {
+		why = "it cannot reach " + input.Cut(strings.Join(silent, ", "), 200)
 	}
-	return fmt.Errorf("%d buckets were not handed over, since other nodes are unreachable or too slow: %s", buckets, rest)
+	if n.config.Data != nil {
+		then = "Start it again with the same --data to merge their usage"
+	}
+	return fmt.Errorf("this node has not handed over %d buckets, since %s. %s", buckets, why, then)
 }

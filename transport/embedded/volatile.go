@@ -77,7 +77,7 @@ func longLived(l bucket.Limit) string {
 
 // warnOfLastStop is called when the node has handed over all that other nodes would take.
 func (n *Node) warnOfLastStop() {
-	if n.volatile == nil {
+	if n.volatile == nil || n.notHandedOver() != nil { // Close reports that
 		return
 	}
 	if used := n.buckets.InUse(); used > 0 {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -148,7 +149,7 @@ func (m *Mesh) change(x *member, p *path, f func()) {
 		x.doubtGossip()
 		m.config.Logger.Warn("a link is broken, so its traffic is relayed. Checks are decided, with more latency. "+
 			"Check the network, firewalls and the member's --advertise", "member", link.To, "port", link.Port, "addr", link.Addr,
-			"via", strings.Join(link.Via, ","))
+			"via", cmp.Or(strings.Join(link.Via, ","), "another connection between the two"))
 	default:
 		m.config.Logger.Info("a broken link works again", "member", link.To, "port", link.Port)
 	}
