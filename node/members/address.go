@@ -35,7 +35,7 @@ func advertised(ctx context.Context, host, bound string, seeds []string, remembe
 	}
 	var others []string
 	for _, m := range remembered {
-		if len(seeds) > 0 { // they stand in for seeds
+		if len(seeds) > 0 { // they are fallbacks for seeds
 			others = append(others, m.Gossip)
 		}
 	}

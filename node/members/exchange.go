@@ -116,7 +116,7 @@ func (m *Members) successor(ctx context.Context, addr string) (uint64, error) {
 	last, living, met := m.record.lastAt(addr)
 	if !met {
 		var ok bool
-		if last, ok = m.search.standInAt(addr); !ok {
+		if last, ok = m.search.fallbackAt(addr); !ok {
 			return 0, nil
 		}
 	}

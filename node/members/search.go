@@ -13,9 +13,9 @@ type search struct {
 	since      time.Time
 	remembered []Member // see remembered.go
 
-	mu       sync.Mutex // guards what follows
-	seeds    []*seed    // without this node itself
-	standIns []Member   // those of remembered that are tried now
+	mu        sync.Mutex // guards what follows
+	seeds     []*seed    // without this node itself
+	fallbacks []Member   // those of remembered that are tried now
 }
 
 type seed struct {

@@ -151,14 +151,14 @@ func (m *Members) missing(ctx context.Context) (addrs []string, resolved bool) {
 		m.search.resolved(names[i], found[i], err)
 	})
 	resolved = !slices.ContainsFunc(found, func(addrs []string) bool { return len(addrs) == 0 })
-	standIns := m.search.fallBack(!resolved, m.record.exchangedAt().IsZero())
-	if resolved || len(standIns) == 0 {
+	fallbacks := m.search.chooseFallbacks(!resolved, m.record.exchangedAt().IsZero())
+	if resolved || len(fallbacks) == 0 {
 		m.remarks.forget("DNS")
 	} else if m.remarks.isNew("DNS", "fails") {
 		m.config.Logger.Warn("a seed does not resolve, so the last addresses of the members are tried. A node without them cannot join: check DNS and --join",
 			"seeds", m.search.failures())
 	}
-	wanted = slices.Concat(wanted, slices.Concat(found...), standIns)
+	wanted = slices.Concat(wanted, slices.Concat(found...), fallbacks)
 	slices.Sort(wanted)
 	return slices.DeleteFunc(slices.Compact(wanted), func(addr string) bool {
 		return living[addr] || m.isSelf(addr)
