@@ -87,6 +87,7 @@ func newTalker(t *testing.T, boot uint64, through meter) *talker {
 	})
 	n.pool = peer.NewPool(peer.PoolConfig{ID: id, Boot: boot, Teller: n.keeper})
 	n.server = peer.NewServer(peer.ServerConfig{ID: id, Boot: boot, Decider: undecided{}, Hearer: n.keeper})
+	peer.EnableRelay(n.pool, n.server, slog.New(slog.DiscardHandler))
 	n.keeper.Start()
 	n.server.Start(through)
 	t.Cleanup(n.close)
@@ -139,7 +140,7 @@ func idle(t *testing.T, nodes int) (c cost) {
 		return !slices.ContainsFunc(all, func(n *talker) bool { return n.keeper.NotReady() != "" })
 	})
 	<-time.After(time.Second) // until copies are complete
-	c.goroutines = float64(runtime.NumGoroutine()-goroutines) / float64(nodes)
+	first := runtime.NumGoroutine()
 	c.memory = float64(memory()-before) / float64(nodes)
 	messages, bytes, cpu, begin := through.messages.Load(), through.bytes.Load(), cpuTime(), time.Now()
 	<-time.After(3 * time.Second)
@@ -147,6 +148,8 @@ func idle(t *testing.T, nodes int) (c cost) {
 	c.messages = float64(through.messages.Load()-messages) / each
 	c.bytes = float64(through.bytes.Load()-bytes) / each
 	c.cpu = (cpuTime() - cpu).Seconds() / each
+	// Only lasting goroutines count, and a sample may include those that are sending a heartbeat.
+	c.goroutines = float64(min(first, runtime.NumGoroutine())-goroutines) / float64(nodes)
 	for _, n := range all {
 		n.close()
 	}

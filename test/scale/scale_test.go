@@ -19,8 +19,8 @@
 // a dozen times. A hundred nodes take five seconds of processor time, 500 take four minutes.
 //
 // Gossip is not what limits the size of a cluster. With 500 nodes, each has 8 of the 4093 partitions on
-// average, and between 1 and 11. With a thousand nodes, twelve have none. Each node has four connections to
-// every other one, two of which it has opened itself. They carry four heartbeats a second and as many
+// average, and between 1 and 11. With a thousand nodes, twelve have none. Each node has six connections to
+// every other one, three of which it has opened itself. Those carry eight heartbeats per second and as many
 // acknowledgements. In a thousand nodes each also sends every other one a hello of 80 kB, which names all
 // members and partitions. So this design is good for a few hundred nodes.
 package scale

@@ -26,7 +26,7 @@ func (m *Mesh) DialGossip(ctx context.Context, boot uint64, addr string) (net.Co
 	}, func(ctx context.Context) (net.Conn, error) {
 		conn, _, err := m.tunnel(ctx, boot, gossipPort)
 		if err == nil && x != nil {
-			x.doubtGossip()
+			m.doubtGossip(x)
 		}
 		return conn, err
 	})
@@ -66,15 +66,14 @@ func (m *Mesh) serveGossip(conn *tied) {
 	}
 }
 
-func (x *member) doubtGossip() {
-	select {
-	case x.gossipDoubted <- struct{}{}:
-	default:
-	}
+func (m *Mesh) doubtGossip(x *member) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.wake(&x.gossipTester)
 }
 
-// watchGossip tests the gossip port of a member whenever it is in doubt, and then until it has healed.
-func (m *Mesh) watchGossip(x *member) {
+// testGossip tests the gossip port of a member, and if its link is broken, until that has healed.
+func (m *Mesh) testGossip(x *member) {
 	dial := func(ctx context.Context) (net.Conn, error) {
 		m.mu.Lock()
 		addr := x.Gossip
@@ -84,24 +83,17 @@ func (m *Mesh) watchGossip(x *member) {
 		}
 		return m.dial(ctx, addr)
 	}
-	for {
-		select {
-		case <-x.life.Done():
+	for works := time.Now(); x.life.Err() == nil; sleep(x.life, retest) {
+		conn, failed := m.awaitDirect(x, &x.gossip, !m.isBroken(&x.gossip), dial)
+		if conn == nil {
 			return
-		case <-x.gossipDoubted:
 		}
-		for works := time.Now(); x.life.Err() == nil; sleep(x.life, retest) {
-			conn, failed := m.awaitDirect(x, &x.gossip, !m.isBroken(&x.gossip), dial)
-			if conn == nil {
-				break
-			}
-			if _ = conn.Close(); failed { // it was only a test
-				works = time.Now()
-			}
-			if !m.isBroken(&x.gossip) || time.Since(works) >= holdDown {
-				m.heal(x, &x.gossip)
-				break
-			}
+		if _ = conn.Close(); failed { // it was only a test
+			works = time.Now()
+		}
+		if !m.isBroken(&x.gossip) || time.Since(works) >= holdDown {
+			m.heal(x, &x.gossip)
+			return
 		}
 	}
 }

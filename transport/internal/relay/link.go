@@ -32,13 +32,15 @@ type link struct {
 	end    context.CancelFunc
 	relays bool // false for an older node, which may be sent only heartbeats
 	queue  chan *peerv1.Relay
+	writer worker    // sends the queue
 	heard  time.Time // of its last message; guarded by the lock of the mesh
 }
 
-// send queues a message, and does not block. Nothing changes the message afterwards.
-func (l *link) send(message *peerv1.Relay) {
+// post queues a message, and does not block. Nothing changes the message afterwards. The lock is held.
+func (m *Mesh) post(l *link, message *peerv1.Relay) {
 	select {
 	case l.queue <- message:
+		m.wake(&l.writer)
 	default:
 	}
 }
@@ -92,10 +94,17 @@ func receiveFirst(conn net.Conn, c *frame.Conn) (*peerv1.Relay, error) {
 func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, relays bool) error {
 	l, dialed := &link{relays: relays, queue: make(chan *peerv1.Relay, queueLength), heard: time.Now()}, field == &x.dialed
 	l.life, l.end = context.WithCancel(x.life)
-	if dialed && relays {
-		l.send(&peerv1.Relay{Kind: peerv1.Relay_LINK})
+	l.writer.job = func() {
+		for len(l.queue) > 0 {
+			if c.Send(<-l.queue) != nil {
+				l.end()
+			}
+		}
 	}
 	m.mu.Lock()
+	if dialed && relays {
+		m.post(l, &peerv1.Relay{Kind: peerv1.Relay_LINK})
+	}
 	if *field != nil {
 		(*field).end()
 	}
@@ -104,12 +113,6 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	m.mu.Unlock()
 
 	context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		defer l.end()
-		m.write(l, c, dialed)
-	}()
 	err := m.read(x, l, conn, c, dialed)
 
 	m.mu.Lock()
@@ -119,31 +122,28 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	}
 	m.mu.Unlock()
 	l.end()
-	<-written
 	return err
 }
 
-// write sends the messages of a link. The node that has opened it sends the heartbeats.
-func (m *Mesh) write(l *link, c *frame.Conn, dialed bool) {
-	// All links beat at the same moment, so that an idle node wakes up once for them.
-	untilBeat := func() time.Duration { return heartbeatEvery - time.Since(m.created)%heartbeatEvery }
-	beat := time.NewTimer(untilBeat())
-	defer beat.Stop()
-	if !dialed {
-		beat.Stop()
-	}
-	for {
+// beat sends heartbeats on the links that this node has opened, for as long as it has members. All links beat at the same
+// moment, so that an idle node wakes up once for them.
+func (m *Mesh) beat() {
+	tick := time.NewTicker(heartbeatEvery)
+	defer tick.Stop()
+	for alone := false; !alone; {
 		select {
-		case <-l.life.Done():
+		case <-m.life.Done():
 			return
-		case <-beat.C:
-			beat.Reset(untilBeat())
-			l.send(&peerv1.Relay{})
-		case message := <-l.queue:
-			if c.Send(message) != nil {
-				return
+		case <-tick.C:
+		}
+		m.mu.Lock()
+		for _, x := range m.members {
+			if x.dialed != nil {
+				m.post(x.dialed, &peerv1.Relay{})
 			}
 		}
+		alone = len(m.members) == 0
+		m.mu.Unlock()
 	}
 }
 
@@ -170,7 +170,7 @@ func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay
 	switch message.Kind {
 	case peerv1.Relay_HEARTBEAT:
 		if !dialed {
-			l.send(message)
+			m.post(l, message)
 		}
 		return nil
 	case peerv1.Relay_CALL:
@@ -206,6 +206,6 @@ func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay
 // send sends a message to a neighbor that relays, and otherwise drops it. The lock is held.
 func (m *Mesh) send(to uint64, message *peerv1.Relay) {
 	if l := m.members[to].link(); l != nil && l.relays {
-		l.send(message)
+		m.post(l, message)
 	}
 }

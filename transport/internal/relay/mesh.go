@@ -42,10 +42,10 @@ type Config struct {
 // A Mesh is one node's part of the relay. Its methods may be called concurrently.
 type Mesh struct {
 	config   Config
-	created  time.Time
 	life     context.Context // ends with Close
 	end      context.CancelFunc
 	running  sync.WaitGroup
+	beater   worker
 	packets  chan []byte
 	streams  chan net.Conn
 	rerouted chan string // sent to with the lock
@@ -65,17 +65,18 @@ type member struct {
 	peer, gossip     path
 	through          map[uint64]bool // the relays that tunnels to its peer port have used since the last Reconnect
 	callbacks        chan struct{}   // holds one for each callback that is being opened
-	gossipDoubted    chan struct{}   // holds one: the gossip port needs a test
+	gossipTester     worker          // woken when the gossip port is in doubt
 }
 
 // New returns a mesh without members.
 func New(c Config) *Mesh {
 	m := &Mesh{
-		config: c, created: time.Now(), members: map[uint64]*member{}, calls: map[uint64]chan net.Conn{},
+		config: c, members: map[uint64]*member{}, calls: map[uint64]chan net.Conn{},
 		packets: make(chan []byte, queueLength), streams: make(chan net.Conn), rerouted: make(chan string, queueLength),
 		survey: survey{changed: make(chan struct{})},
 	}
 	m.life, m.end = context.WithCancel(context.Background())
+	m.beater.job = m.beat
 	return m
 }
 
@@ -114,11 +115,12 @@ func (m *Mesh) SetMembers(all []Member) {
 func (m *Mesh) newMember(named Member) *member {
 	x := &member{
 		Member: named, peer: path{port: peerPort}, gossip: path{port: gossipPort}, through: map[uint64]bool{},
-		callbacks: make(chan struct{}, queueLength), gossipDoubted: make(chan struct{}, 1),
+		callbacks: make(chan struct{}, queueLength),
 	}
 	x.life, x.end = context.WithCancel(m.life)
+	x.gossipTester.job = func() { m.testGossip(x) }
 	m.running.Go(func() { m.keepLink(x) })
-	m.running.Go(func() { m.watchGossip(x) })
+	m.wake(&m.beater)
 	return x
 }
 

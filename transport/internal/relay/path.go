@@ -146,7 +146,7 @@ func (m *Mesh) change(x *member, p *path, f func()) {
 	switch {
 	case broken == was:
 	case broken:
-		x.doubtGossip()
+		m.doubtGossip(x)
 		m.config.Logger.Warn("a link is broken, so its traffic is relayed. Checks are decided, with more latency. "+
 			"Check the network, firewalls and the member's --advertise", "member", link.To, "port", link.Port, "addr", link.Addr,
 			"via", cmp.Or(strings.Join(link.Via, ","), "another connection between the two"))

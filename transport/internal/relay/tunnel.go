@@ -129,8 +129,8 @@ func (m *Mesh) call(ctx context.Context, l *link) (net.Conn, error) {
 	id, called := rand.Uint64(), make(chan net.Conn, 1)
 	m.mu.Lock()
 	m.calls[id] = called
+	m.post(l, &peerv1.Relay{Kind: peerv1.Relay_CALL, Id: id})
 	m.mu.Unlock()
-	l.send(&peerv1.Relay{Kind: peerv1.Relay_CALL, Id: id})
 	select {
 	case conn := <-called:
 		return conn, nil
