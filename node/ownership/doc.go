@@ -36,7 +36,7 @@
 //   - Its peer port refuses connections, or another boot answers there.
 //   - It has said goodbye.
 //   - Gossip calls it dead, and it has been silent for a second. Its stream is then cut.
-//   - It is active, no stream to it is open, and it has been silent for three seconds. Gossip may list it, but no relay
+//   - It is active, no stream to it is open, and it has been silent for three seconds. Gossip lists it, but no relay
 //     reaches it, so this is a network partition.
 //
 // Nothing that the member sends counts until a new hello, and this node places no partition on it. A member

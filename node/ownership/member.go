@@ -184,7 +184,7 @@ func (m *Machine) judge(x *member) {
 	if x.out {
 		return
 	}
-	cutOff := !x.up && x.State >= Active && m.self.State >= Active // only gossip reaches it, even with relays
+	cutOff := x.listed && !x.up && x.State >= Active && m.self.State >= Active // only gossip reaches it, even with relays
 	silent := x.dead && m.now-x.heard >= silence || (cutOff || !x.in && !x.listed) && m.now-x.heard >= ghost
 	if x.in && silent {
 		x.in = false
