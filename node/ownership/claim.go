@@ -119,7 +119,7 @@ func (m *Machine) decide(c *claim) {
 		if p.claim != c {
 			continue
 		}
-		last, best, at, ok := p.last, m.worth(m.copyOf(p), m.self.Boot), uint64(0), m.mayClaim(i)
+		last, best, at, ok := p.last, m.worth(p, m.copyOf(p), m.self.Boot), uint64(0), m.mayClaim(i)
 		for _, boot := range m.order {
 			v, answered := c.answers[boot][i]
 			if m.members[boot].hasNothing() {
@@ -129,7 +129,7 @@ func (m *Machine) decide(c *claim) {
 			if v.Last.After(last) {
 				last, ok = v.Last, false
 			}
-			if worth := m.worth(v.Copy, boot); worth.Compare(best) > 0 {
+			if worth := m.worth(p, v.Copy, boot); worth.Compare(best) > 0 {
 				best, at = worth, boot
 			}
 		}
@@ -228,6 +228,9 @@ func (m *Machine) asked(from *member, a Ask) {
 		yes = yes && !m.overlooksOwner(h.Partition, a)
 		if yes && p.role == Claiming {
 			m.giveUp(h.Partition)
+		}
+		if yes && p.hasStash() {
+			m.shelter(h.Partition)
 		}
 		answer.Parts = append(answer.Parts, Verdict{Partition: h.Partition, Yes: yes, Last: p.last, Copy: m.copyOf(p)})
 	}

@@ -33,7 +33,13 @@ func (m *Machine) Restore(i int, k Kept) {
 // worth returns how a claim ranks the replica that a boot has. The snapshot of a former owner beats the snapshots of its
 // replicas. But if the cluster has kept running, a replica has followed that owner until it ended, and the snapshot can be
 // much older.
-func (m *Machine) worth(v Version, at uint64) Version {
+//
+// A node that has yielded merges its own stash in any case. Only a later epoch can add to that, even from an incomplete replica.
+func (m *Machine) worth(p *partition, v Version, at uint64) Version {
+	yielded := p.version.Epoch.Boot == m.self.Boot && p.version.Seq == 0
+	if yielded && !v.Epoch.After(p.version.Epoch) {
+		return Version{}
+	}
 	ownersSnapshot := v.Seq == 1<<64-1 && v.Epoch.Boot != at
 	if ownersSnapshot && (m.rejoined || m.members[v.Epoch.Boot] != nil) {
 		v.Seq = 0

@@ -145,7 +145,7 @@ func (m *Machine) entrust(i int) {
 // shelter adds the stash of a partition without an owner to the replica here, so that a claim finds it.
 func (m *Machine) shelter(i int) {
 	if p := &m.parts[i]; m.hasMinimum() && p.role == None && m.isOut(p.last) && !p.version.Complete {
-		p.version.Seq, p.kept = max(p.version.Seq, 1), true
+		p.version, p.kept = Version{Epoch: p.last, Seq: max(p.version.Seq, 1)}, true
 		m.emit(MergeStash{i})
 	}
 }

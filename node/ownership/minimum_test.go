@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -105,5 +106,49 @@ func TestRunningClusterIsNotAwaited(t *testing.T) {
 		l.rejoined = running
 		l.run(time.Second, Version{}, nodeB)
 		l.expect(t, "after a second", want, false)
+	}
+}
+
+// The majority has decided in a newer epoch, and its owner has died without a complete replica.
+func TestResumingOwnerFetchesWhatTheMajorityHasLeft(t *testing.T) {
+	newer := Epoch{4, nodeC.Boot}
+	for name, c := range map[string]struct {
+		replica Version
+		fetches int
+	}{
+		"a part of the newer epoch":  {Version{Epoch: newer, Seq: 1}, 1},
+		"a replica of its own epoch": {Version{Complete: true, Epoch: Epoch{2, 1}, Seq: 7}, 0},
+	} {
+		l := deciding(t)
+		l.isolate()
+		l.others = []Member{nodeB}
+		l.greet(nodeB, newer)
+		if got := len(l.run(time.Second, c.replica, nodeB)); got != c.fetches {
+			t.Errorf("%s: %d fetches, want %d", name, got, c.fetches)
+		}
+		if !l.parts[0].partial {
+			t.Errorf("%s: the usage of the dead owner does not count as lost", name)
+		}
+	}
+}
+
+// The node has dropped its replica into the stash, and the owner dies before the stash expires.
+func TestClaimFindsTheStashOfADeadOwner(t *testing.T) {
+	l, held := newLone(2, nodeB, nodeC), Epoch{2, nodeC.Boot}
+	l.config.Place = func([]string, string) (owners, heirs []string) { return []string{"b"}, []string{"a"} }
+	l.greet(nodeC, held)
+	l.run(200*time.Millisecond, Version{}, nodeB, nodeC)
+	l.TakesCopy(nodeC.Boot, 0, held, 1, true, true)
+	l.Hear(l.clock, nodeC.Boot, Drop{[]Holding{{0, held}}})
+	l.Ended(l.clock, nodeC.Boot)
+	l.Gone(l.clock, nodeC.Boot)
+
+	effects := l.Hear(l.clock, nodeB.Boot, Ask{Claim: 1, Members: []Member{nodeB}, Parts: []Holding{{0, held}}})
+	if !slices.Contains(effects, Effect(MergeStash{0})) {
+		t.Error("the stash is not added to the replica")
+	}
+	l.do(effects)
+	if got := l.sent[len(l.sent)-1].Message.(Answer).Parts[0]; !got.Yes || got.Copy.Epoch != held || got.Copy.Complete {
+		t.Errorf("the verdict is %+v, want consent with an incomplete replica of %v", got, held)
 	}
 }
