@@ -259,6 +259,10 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			n.standIn(b, g, i)
 			continue
 		}
+		if a.Kind == Quota && isBareReceipt(&g.outs[i]) {
+			n.answerFromReceipt(b, g, i)
+			continue
+		}
 		a.Decision, a.Usage, a.Node = g.outs[i].Decision, g.outs[i].Usage, id
 		if a.Kind == Quota && a.Period == 0 { // from an older owner
 			a.Usage = bucket.Usage{Used: a.Burst - a.Remaining, Period: g.takes[i].Limit.PeriodAt(begin)}

@@ -93,7 +93,7 @@ type Answer struct {
 	HasLockout   bool  // the limit locks keys that it denies
 	deniedFrom   int64 // of a degraded peek: the smallest cost that was denied lately, or 0
 	fromOwnShare bool  // the tokens were taken from this node's share of the limit
-	owed         bool  // the tokens are owed to the owner: see standIn
+	owed         bool  // the answer is degraded, but the tokens count at the owner: see standIn
 	unenforced   bool  // see Check.Unenforced
 	metered      bool  // the quota has counted the tokens even if it had too few: see Rule.Metered
 	unknownPlan  bool

@@ -121,6 +121,20 @@ func (n *Node) standIn(b *batch, g *group, i int) {
 	}
 }
 
+// isBareReceipt reports whether the outcome for a quota only says that the operation was applied, by a node that is not the
+// owner any more. The decision of an owner that leaves no tokens has a reset time.
+func isBareReceipt(o *bucket.Outcome) bool {
+	return o.Allowed && o.Period == 0 && o.Remaining == 0 && o.ResetAfter == 0
+}
+
+// answerFromReceipt answers take i of a group from a bare receipt. It has counted, but its usage is unknown.
+func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
+	a := &b.answers[g.index[i]]
+	if a.Decision, a.Degraded, a.owed = g.outs[i].Decision, true, true; !b.givesBack {
+		n.metrics.countDegraded(b.rules[g.index[i]])
+	}
+}
+
 // A Deduplicator is a [Peers] or a shared [Store] that applies each [bucket.OpID] once. Others are not sent charges and
 // refunds again.
 type Deduplicator interface{ Deduplicates() }

@@ -52,6 +52,26 @@ func TestQuotaIsNotTakenAgainAtTheNextOwner(t *testing.T) {
 	}
 }
 
+// The response to a take is lost, and its owner has given the partition up when the take is repeated.
+func TestReceiptOfAFormerOwnerClaimsNoUsage(t *testing.T) {
+	p, former := newPeers(), cluster(t, Config{Peers: newPeers()})
+	n := cluster(t, Config{Peers: peersWithIDs{p}}, "b")
+	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+		if former.Take(ctx, takes, outs); !takes[0].Repeat {
+			former.config.Store.(memory).buckets.Release(takes[0].Partition)
+			former.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
+			setErr(outs, ErrLost)
+		}
+	})
+	a := n.one(t.Context(), Check{Limit: "daily", Key: keyOf(t, n, "daily", "b"), Cost: 2})
+	if !a.Allowed || !a.Degraded || a.Used != 0 || p.count("b") != 2 {
+		t.Errorf("%+v after %d calls, want an allowed answer without figures after 2", a, p.count("b"))
+	}
+	if left := n.Settle(t.Context()); left != 0 || p.count("b") != 2 {
+		t.Errorf("%d operations are owed after %d calls, although the take has counted", left, p.count("b"))
+	}
+}
+
 // Two nodes of one zone die a moment apart, and the second has just become the owner.
 func TestRateCheckOutlivesTwoOwners(t *testing.T) {
 	p := newPeers()
