@@ -130,7 +130,9 @@ func isBareReceipt(o *bucket.Outcome) bool {
 // answerFromReceipt answers take i of a group from a bare receipt. It has counted, but its usage is unknown.
 func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
 	a := &b.answers[g.index[i]]
-	if a.Decision, a.Degraded, a.owed = g.outs[i].Decision, true, true; !b.givesBack {
+	a.Decision, a.Degraded, a.owed = g.outs[i].Decision, true, true
+	a.Period = g.takes[i].Limit.PeriodAt(g.begin) // so that a refund does not reach the next period
+	if !b.givesBack {
 		n.metrics.countDegraded(b.rules[g.index[i]])
 	}
 }

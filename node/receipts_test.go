@@ -67,6 +67,9 @@ func TestReceiptOfAFormerOwnerClaimsNoUsage(t *testing.T) {
 	if !a.Allowed || !a.Degraded || a.Used != 0 || p.count("b") != 2 {
 		t.Errorf("%+v after %d calls, want an allowed answer without figures after 2", a, p.count("b"))
 	}
+	if a.Period == 0 {
+		t.Error("the answer names no period, so its refund could reach the next one")
+	}
 	if left := n.Settle(t.Context()); left != 0 || p.count("b") != 2 {
 		t.Errorf("%d operations are owed after %d calls, although the take has counted", left, p.count("b"))
 	}
