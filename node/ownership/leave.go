@@ -54,7 +54,9 @@ func (m *Machine) Stranded() (parts []int, silent []string) {
 		return nil, nil
 	}
 	for i := range m.parts {
-		if p := &m.parts[i]; (p.role.holds() || p.hasStash()) && !(m.below && m.secured(i)) {
+		p := &m.parts[i]
+		orphaned := p.keep && p.kept // this node was the owner, and the next one is out
+		if (p.role.holds() || p.hasStash() || orphaned) && !(m.below && m.secured(i)) {
 			parts = append(parts, i)
 		}
 	}

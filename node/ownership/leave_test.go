@@ -95,3 +95,22 @@ func verdict(effects []Effect) bool {
 	}
 	return false
 }
+
+// The next owner is lost before it answers a handover, so the leaving node may have the only copy.
+func TestUnansweredHandoverIsNoSuccess(t *testing.T) {
+	l := newLone(0, nodeB)
+	l.run(time.Second, Version{}, nodeB)
+	l.config.Place = func(ids []string, _ string) (owners, heirs []string) {
+		return []string{append(ids, "")[0]}, []string{""}
+	}
+	l.Leave(l.clock)
+	l.Copied(0, nodeB.Boot)
+	l.expect(t, "during the handover", Frozen, false)
+	l.Ended(l.clock, nodeB.Boot)
+	if effects := l.Gone(l.clock, nodeB.Boot); slices.Contains(effects, Effect(SetRole{0, None, Epoch{}, Given})) {
+		t.Error("the partition counts as handed over")
+	}
+	if parts, _ := l.Stranded(); len(parts) != 1 {
+		t.Errorf("the stranded partitions are %v, want the one", parts)
+	}
+}

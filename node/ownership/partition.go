@@ -103,7 +103,7 @@ func (m *Machine) settle(i int) {
 	case p.role == Frozen && m.isOut(p.next) && m.hasNewerHolder(p, p.epoch):
 		m.yield(i, p.last) // the next holder is out, and never said that it took the partition
 	case p.role == Frozen && m.isOut(p.next):
-		m.release(i, Given)
+		m.release(i, Yielded) // the next owner has not accepted it
 	case p.role == Frozen && !m.paused:
 		m.keepReplicas(i)
 		m.handOver(i)
