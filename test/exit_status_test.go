@@ -38,17 +38,19 @@ func TestExitOfANodeThatIsCutOff(t *testing.T) {
 	used.audit(t, c.Nodes(), "the next start")
 }
 
-// A firewall that rejects looks like a crash of the others. Without --data the usage is lost in both cases.
+// A firewall that rejects looks like a crash of the other nodes, but they may be running without this node's usage.
 func TestExitBehindAFirewallThatRejects(t *testing.T) {
 	harness.NeedHosts(t)
 	t.Parallel()
-	c := newZoned(t, harness.Config{Hosts: true}, "", "", "")
-	c.start(c.Nodes()...)
-	n := c.Nodes()[2]
-	c.Reject(n)
-	awaitDecided(t, n, harness.Keys("quota", "any-", 0, 100, 0))
-	usageOf(90, "", nil).take(t, c.Nodes()[2:])
-	wantFailedExit(t, n, "it cannot reach node-1, node-2. Usage that was not replicated is lost")
+	for data, advice := range map[bool]string{false: "Usage that was not replicated is lost", true: "Start it again with the same --data"} {
+		c := newZoned(t, harness.Config{Hosts: true, Data: data}, "", "", "")
+		c.start(c.Nodes()...)
+		n := c.Nodes()[2]
+		c.Reject(n)
+		awaitDecided(t, n, harness.Keys("quota", "any-", 0, 100, 0))
+		usageOf(90, "", nil).take(t, c.Nodes()[2:])
+		wantFailedExit(t, n, "it cannot reach node-1, node-2. "+advice)
+	}
 }
 
 // The nodes that remain after the loss of a host are the cluster, so they can stop without an error.

@@ -84,8 +84,8 @@ func (m *Machine) sides() (silent []string, side int) {
 	}
 	var since time.Duration
 	for _, id := range sorted(last) {
-		// A member whose port refuses connections may be behind a firewall. That matters if no disk keeps the usage for it.
-		if x := last[id]; x.out && x.State == Active && (!x.gone || !m.config.Keeps) {
+		// A member whose port refuses connections counts too, since a firewall may be refusing them.
+		if x := last[id]; x.out && x.State == Active {
 			silent, since = append(silent, id), max(since, x.heard)
 		}
 	}
