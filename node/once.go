@@ -121,13 +121,13 @@ func (n *Node) standIn(b *batch, g *group, i int) {
 	}
 }
 
-// isBareReceipt reports whether the outcome for a quota only says that the operation was applied, by a node that is not the
-// owner any more. The decision of an owner that leaves no tokens has a reset time.
+// isBareReceipt reports whether the outcome of a repeated operation on a quota has no figures. A former owner sends that if it
+// has applied the operation: see takeOnce. A real decision that leaves no tokens always has a reset time.
 func isBareReceipt(o *bucket.Outcome) bool {
 	return o.Allowed && o.Period == 0 && o.Remaining == 0 && o.ResetAfter == 0
 }
 
-// answerFromReceipt answers take i of a group from a bare receipt. It has counted, but its usage is unknown.
+// answerFromReceipt answers take i of a group from a bare receipt. The take has counted, but the usage of its key is unknown.
 func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
 	a := &b.answers[g.index[i]]
 	a.Decision, a.Degraded, a.owed = g.outs[i].Decision, true, true

@@ -34,8 +34,8 @@ func advertised(ctx context.Context, host, bound string, seeds []string, remembe
 		return ip.String(), nil
 	}
 	var others []string
-	for _, m := range remembered {
-		if len(seeds) > 0 { // they are fallbacks for seeds
+	if len(seeds) > 0 { // a node without seeds does not try remembered addresses
+		for _, m := range remembered {
 			others = append(others, m.Gossip)
 		}
 	}

@@ -6,9 +6,11 @@ import (
 )
 
 // A node that cannot resolve its seeds would start a second cluster, and so would one whose seeds are down or behind a broken
-// link. So the members of Config.Remembered are fallbacks for them.
-// Their addresses may belong to another cluster by now, which can have the same name and the same ids. Only a boot is unique.
-// So the node at such an address has to be the remembered boot, or remember one of the same boots itself.
+// link. So the node also tries fallbacks: the members of Config.Remembered.
+//
+// Their addresses may belong to another cluster by now, which can have the same name and the same ids. Only a boot, the random
+// number of one run of a node, is unique. So the node at such an address has to be the remembered boot, or remember one of the
+// same boots itself.
 
 // chooseFallbacks returns the addresses to try besides the seeds, given whether a name has failed to resolve and whether this node
 // has yet to meet another one. Seeds that were no members may be those of a cluster to which the operator has moved the node.

@@ -34,7 +34,8 @@ func (m *Machine) Restore(i int, k Kept) {
 // replicas. But if the cluster has kept running, a replica has followed that owner until it ended, and the snapshot can be
 // much older.
 //
-// A node that has yielded merges its own stash in any case. Only a later epoch can add to that, even from an incomplete replica.
+// If this node has yielded the partition to a newer owner, its own buckets are in its stash, which it merges after any claim.
+// Only a replica of a later epoch can add usage to them, so only such a replica has a rank, even if it is incomplete.
 func (m *Machine) worth(p *partition, v Version, at uint64) Version {
 	yielded := p.version.Epoch.Boot == m.self.Boot && p.version.Seq == 0
 	if yielded && !v.Epoch.After(p.version.Epoch) {

@@ -46,8 +46,8 @@ func (m *Machine) Goodbye() Goodbye {
 }
 
 // Stranded returns the partitions of which a leaving node has usage that the rest of the cluster lacks, and the ids of the
-// members that have fallen silent. When the whole cluster stops, there is no such rest, unless half of it is silent and so
-// may be the other side of a network partition.
+// members that it has lost. It returns nothing if the whole cluster stops, unless the node has lost half of the members or
+// more: those may still be running on the other side of a network partition.
 func (m *Machine) Stranded() (parts []int, silent []string) {
 	silent, side := m.sides()
 	if m.self.State < Leaving || len(m.placed) == 0 && !m.joinersExist() && len(silent) < side {
@@ -73,8 +73,8 @@ func (m *Machine) joinersExist() bool {
 	return false
 }
 
-// sides returns the ids of the active members that are out, and may still be running. It also counts the nodes that this
-// one has heard since then, itself included.
+// sides returns the ids of the active members that are out, and may still be running. It also returns the size of this node's
+// side: itself, and the members that it has heard after the last message from any of those.
 func (m *Machine) sides() (silent []string, side int) {
 	last := map[string]*member{} // by id, the boot that was heard last
 	for _, x := range m.members {

@@ -2,13 +2,13 @@ package relay
 
 import "sync/atomic"
 
-// A worker runs a job that is rarely needed, without a goroutine in between. A node has several for each member.
+// A worker runs a job on demand, and has no goroutine while it is idle. That matters since a node has several for each member.
 type worker struct {
 	job   func()
-	wakes atomic.Int64 // that no finished run of the job has served yet
+	wakes atomic.Int64 // calls of wake that no finished run of the job has served yet
 }
 
-// wake makes sure that a run of the job begins after this call. Runs do not overlap. The lock is held.
+// wake makes sure that a run of the job begins after this call. Runs do not overlap. The lock of the mesh is held.
 func (m *Mesh) wake(w *worker) {
 	if w.wakes.Add(1) > 1 {
 		return
