@@ -231,6 +231,9 @@ func (s *Server) serve(ctx *fasthttp.RequestCtx) {
 	} else {
 		s.handle(x)
 		x.write(ctx)
+		if s.sleepers.isClosing() { // Close wakes sleepers before fasthttp knows that it has to end their connections
+			ctx.SetConnectionClose()
+		}
 	}
 	x.release(ctx)
 	x.reset()

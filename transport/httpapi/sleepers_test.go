@@ -164,6 +164,21 @@ func TestShareOfSleepers(t *testing.T) {
 	}
 }
 
+// Close wakes sleepers first. Their responses must not invite a gateway to reuse a connection that is about to be closed.
+func TestWokenSleeperEndsItsConnection(t *testing.T) {
+	inBubble(t, pacedLimits, Config{}, func(t *testing.T, b *bubble) {
+		const target = "/v1/authorize/per-key" + patient
+		b.expect(b.send(get(target)), 200, 0)
+		sleeper := b.send(get(target))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		b.server.sleepers.close(ctx)
+		if !b.expect(sleeper, 429, 0).Close {
+			t.Error("the response lacks Connection: close")
+		}
+	})
+}
+
 func TestCloseWithSleepers(t *testing.T) {
 	for timeout, inTime := range map[time.Duration]int{4 * time.Second: 3, 2 * time.Second: 1, time.Hour: 3} {
 		inBubble(t, pacedLimits, Config{}, func(t *testing.T, b *bubble) {
