@@ -115,13 +115,13 @@ func (c *Cluster) Add() *Node {
 	defer c.mu.Unlock()
 	n := &Node{tb: c.tb, cluster: c, ID: fmt.Sprintf("node-%d", len(c.nodes)+1)}
 	for _, addr := range []*string{&n.HTTP, &n.GRPC, &n.Admin, &n.Gossip, &n.Peer} {
-		*addr = freeAddr(c.tb)
+		*addr = FreeAddr(c.tb)
 	}
 	if c.bridge != "" {
 		n.moveTo(addHost(c.tb, c.bridge, len(c.nodes)+1))
 	}
 	if c.config.RESP {
-		n.RESP = freeAddr(c.tb)
+		n.RESP = FreeAddr(c.tb)
 	}
 	if c.config.Data {
 		n.Data = filepath.Join(c.dir, n.ID)

@@ -2,33 +2,59 @@ package harness
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net"
-	"sync/atomic"
+	"sync"
 	"testing"
 )
 
 // Ports come from below the range that the system gives to outgoing connections, where a port that is free
 // now might be taken by a client a moment later.
-const firstPort, portCount = 12_000, 18_000
+const firstPort, endPort, blockSize = 12_000, 30_000, 200
 
-var nextPort atomic.Uint32
+// ports hands out the ports of blocks that this process has reserved. A block is reserved by listening on its first port
+// until the process ends. So tests in other processes take no port of a node that is not started yet, or is restarting.
+var ports struct {
+	sync.Mutex
+	next, end    int // the unused part of the last block
+	reservations []net.Listener
+}
 
-func init() { nextPort.Store(rand.Uint32N(portCount)) }
-
-// freeAddr returns an address on loopback whose port is free for TCP and UDP and was given to no other caller
-// of this process.
-func freeAddr(tb testing.TB) string {
+// FreePorts returns the first of n ports in a row that are free for TCP and UDP on loopback, and that no other test gets.
+func FreePorts(tb testing.TB, n int) int {
 	tb.Helper()
-	for range portCount {
-		addr := fmt.Sprintf("127.0.0.1:%d", firstPort+nextPort.Add(1)%portCount)
-		if free(addr) {
-			return addr
+	ports.Lock()
+	defer ports.Unlock()
+	for row := 0; row < n; ports.next++ {
+		if ports.next == ports.end {
+			reserveBlock(tb)
+			row = 0
+		}
+		if row++; !free(loopback(ports.next)) {
+			row = 0
 		}
 	}
-	tb.Fatal("no port is free")
-	return ""
+	return ports.next - n
 }
+
+// FreeAddr returns an address on loopback with a port of FreePorts.
+func FreeAddr(tb testing.TB) string {
+	tb.Helper()
+	return loopback(FreePorts(tb, 1))
+}
+
+// reserveBlock needs the lock of ports.
+func reserveBlock(tb testing.TB) {
+	tb.Helper()
+	for first := max(ports.end, firstPort); first < endPort; first += blockSize {
+		if l, err := net.Listen("tcp", loopback(first)); err == nil {
+			ports.next, ports.end, ports.reservations = first+1, first+blockSize, append(ports.reservations, l)
+			return
+		}
+	}
+	tb.Fatalf("all ports from %d to %d are used up", firstPort, endPort)
+}
+
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 func free(addr string) bool {
 	tcp, err := net.Listen("tcp", addr)
@@ -42,23 +68,3 @@ func free(addr string) bool {
 	}
 	return udp.Close() == nil
 }
-
-// FreePorts returns the first of n free ports in a row.
-func FreePorts(tb testing.TB, n int) int {
-	tb.Helper()
-	for range portCount / n {
-		first := firstPort + int(nextPort.Add(uint32(n)))%portCount
-		all := true
-		for i := range n {
-			all = all && free(fmt.Sprintf("127.0.0.1:%d", first+i))
-		}
-		if all {
-			return first
-		}
-	}
-	tb.Fatalf("no %d ports in a row are free", n)
-	return 0
-}
-
-// FreeAddr is freeAddr for tests that start servers of their own.
-func FreeAddr(tb testing.TB) string { return freeAddr(tb) }
