@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
@@ -182,7 +183,7 @@ func ownAddress(t *testing.T) net.IP {
 			return n.IP
 		}
 	}
-	t.Skip("this machine has no address but loopback")
+	testneed.Missing(t, "an IPv4 address other than loopback")
 	return nil
 }
 

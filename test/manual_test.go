@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -63,6 +64,7 @@ func TestManualMetrics(t *testing.T) {
 
 // The local cluster that `make run` starts gives what the manual says, line by line.
 func TestManualSessions(t *testing.T) {
+	testneed.Program(t, "curl")
 	var commands []command
 	for _, page := range manual(t) {
 		commands = append(commands, session(page)...)
@@ -156,6 +158,7 @@ func TestManualNamesFiles(t *testing.T) {
 // What the manual says of a network that others share gives a cluster that is ready, by the commands as
 // they stand there; only the addresses are others.
 func TestManualSecure(t *testing.T) {
+	testneed.Program(t, "openssl")
 	_, section, _ := strings.Cut(manual(t)["docs/security.md"], "## Secure traffic between nodes\n")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, 2)
 	if len(blocks) < 2 {

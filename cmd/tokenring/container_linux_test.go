@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -19,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -49,14 +49,14 @@ func inContainer(t *testing.T, name string, addrs []string, test func(t *testing
 			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
 			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 		}
-		var out []byte
-		_, err := exec.LookPath("ip")
-		if err == nil {
-			out, err = cmd.CombinedOutput()
+		// Some systems refuse the namespaces, and others grant them without the right to configure them.
+		probe := exec.CommandContext(t.Context(), testneed.Program(t, "ip"), "link", "set", "lo", "up")
+		probe.SysProcAttr = cmd.SysProcAttr
+		if out, err := probe.CombinedOutput(); err != nil {
+			t.Logf("%v: %s", err, out)
+			testneed.Missing(t, "user namespaces")
 		}
-		if _, ran := errors.AsType[*exec.ExitError](err); err != nil && !ran && os.Getenv("CI") != "true" {
-			t.Skipf("no network namespace: %v", err)
-		}
+		out, err := cmd.CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name()+" ")) {
 			t.Errorf("%v\n%s", err, out)
 		}
@@ -65,7 +65,7 @@ func inContainer(t *testing.T, name string, addrs []string, test func(t *testing
 
 func ip(t *testing.T, args ...string) {
 	t.Helper()
-	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
+	if out, err := exec.Command(testneed.Program(t, "ip"), args...).CombinedOutput(); err != nil {
 		t.Fatalf("ip %s: %v\n%s", args, err, out)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -64,19 +65,16 @@ func docker(tb testing.TB, args ...string) string {
 // fails the test.
 func needEngine(t *testing.T) []string {
 	t.Helper()
-	skip := t.Skipf
-	if os.Getenv("CI") == "true" {
-		skip = t.Fatalf
-	}
 	if _, err := command(t.Context(), askLimit, nil, "docker", "version"); err != nil {
-		skip("no Docker engine answers: %v", err)
+		t.Log(err)
+		testneed.Missing(t, "a Docker engine")
 	}
 	for _, tool := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
 		if _, err := command(t.Context(), askLimit, nil, append(tool, "version")...); err == nil {
 			return tool
 		}
 	}
-	skip("neither docker compose nor docker-compose is installed")
+	testneed.Missing(t, "Docker Compose")
 	return nil
 }
 

@@ -7,12 +7,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
 // testMakeUp runs `make up` and everything that it suggests.
 func testMakeUp(t *testing.T, d *deployment) {
+	testneed.Program(t, "make")
+	testneed.Program(t, "curl")
 	tool := strings.Join(slices.Concat(d.tool, []string{"--project-name", project}), " ")
 	out, err := command(t.Context(), buildLimit, d.env, "make", "--no-print-directory", "up", "COMPOSE="+tool)
 	if err != nil {

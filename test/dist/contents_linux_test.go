@@ -2,7 +2,6 @@ package dist
 
 import (
 	"net/http"
-	"os"
 	"regexp"
 	"strings"
 	"syscall"
@@ -34,10 +33,6 @@ func (r root) contents(t *testing.T) {
 // limitedSite runs the package's unmodified nginx configuration in front of the running service.
 func (r root) limitedSite(t *testing.T) {
 	t.Helper()
-	if _, err := os.Stat(r.path("/usr/sbin/nginx")); err != nil {
-		t.Log("the package's gateway configuration is not tested: nginx is not installed")
-		return
-	}
 	nginx := r.command("nginx", "-c", "/usr/share/tokenring/gateways/nginx.conf")
 	nginx.SysProcAttr.Pdeathsig = syscall.SIGTERM // on SIGKILL, nginx leaves its workers behind
 	must(t, nginx.Start())

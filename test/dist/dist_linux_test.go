@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -25,7 +26,7 @@ func build(t *testing.T, source, version string) string {
 	if version != "" {
 		args = append(args, "VERSION="+version)
 	}
-	run(t, "make", args...)
+	run(t, testneed.Program(t, "make"), args...)
 	return dir
 }
 
@@ -49,8 +50,9 @@ func sourceTree(t *testing.T) string {
 func TestSameBytes(t *testing.T) {
 	long.Only(t)
 	if _, err := os.Stat(filepath.Join(sourceTree(t), ".git")); err != nil {
-		t.Skip("needs a clone to compare with")
+		testneed.Missing(t, "a git clone of the repository")
 	}
+	testneed.Program(t, "git")
 	t.Setenv("GOFLAGS", "-buildvcs=false") // only a clone can record its commit in the binary
 	clone, other := t.TempDir(), t.TempDir()
 	run(t, "git", "clone", "--quiet", sourceTree(t), clone)
@@ -75,7 +77,7 @@ func TestSameBytes(t *testing.T) {
 // TestVersion asks for files of something that is no release.
 func TestVersion(t *testing.T) {
 	for _, version := range []string{"1.2.3", "v1.2", "v1.2.3-dirty", "v1.2.3-4-gf93b6cd", "f93b6cd", "v1.2.3/.."} {
-		dist := exec.Command("make", "-C", sourceTree(t), "dist", "VERSION="+version, "DIST="+t.TempDir())
+		dist := exec.Command(testneed.Program(t, "make"), "-C", sourceTree(t), "dist", "VERSION="+version, "DIST="+t.TempDir())
 		out, err := dist.CombinedOutput()
 		if err == nil || !bytes.Contains(out, []byte("want one such as v1.2.3")) {
 			t.Errorf("%s: %v\n%s", version, err, out)

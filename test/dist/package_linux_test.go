@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -30,8 +31,8 @@ const trial = "limits: [{name: trial, rate: 0, burst: 1}]\n"
 func TestPackage(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("needs a machine with Debian's packages")
+	for _, program := range []string{"dpkg", "nginx", "curl"} {
+		testneed.Program(t, program)
 	}
 	source := sourceTree(t)
 	before, after := build(t, source, "v1.2.3"), build(t, source, "v1.2.4")

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -89,25 +90,12 @@ func (s server) limit(name string) map[string]string {
 }
 
 // path returns where the program is, "" if it is not installed.
-func (s server) path() string {
-	for _, name := range []string{s.program, "/usr/sbin/" + s.program} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path
-		}
-	}
-	return ""
-}
+func (s server) path() string { return testneed.Find(s.program) }
 
 // need skips the test where the program is not installed, or fails it if CI=true.
 func (s server) need(t *testing.T) {
 	t.Helper()
-	switch {
-	case s.path() != "":
-	case os.Getenv("CI") == "true":
-		t.Fatalf("%s is not installed", s.program)
-	default:
-		t.Skipf("%s is not installed", s.program)
-	}
+	testneed.Program(t, s.program)
 }
 
 // A gateway is a running server. It ends with the test.

@@ -72,6 +72,7 @@ func (term terminal) readCSV(t *testing.T, name string) (rows []map[string]strin
 }
 
 func TestRecipeSaaSPlans(t *testing.T) {
+	server{program: "curl"}.need(t)
 	blocks := examples(t, "SaaS plans")
 	free, pro, reprice, boost, export := blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
 	// The recipe's billing day may begin during the test, so a day that is two weeks away takes its place.

@@ -63,6 +63,7 @@ func (v vendor) wantPaced(t *testing.T, work func()) {
 }
 
 func TestRecipeWaitInAShellScript(t *testing.T) {
+	server{program: "curl"}.need(t)
 	t.Parallel()
 	v := newVendor(t, "")
 	v.wantPaced(t, func() { v.term.run(t, v.example(t, "Wait in a shell script")) })

@@ -1,12 +1,16 @@
 package harness
 
 import (
+	"errors"
+	"io/fs"
 	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testneed"
 )
 
 // A wire is a second network device of a host. The test process reads the packets that the host routes into
@@ -38,7 +42,10 @@ func (w *wires) add(tb testing.TB, h *host) *wire {
 		return had.(*wire)
 	}
 	device, err := h.openDevice("wire")
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		tb.Log(err)
+		testneed.Missing(tb, "/dev/net/tun")
+	} else if err != nil {
 		tb.Fatal(err)
 	}
 	tool(tb, "ip", "-n", h.name, "link", "set", "wire", "up")

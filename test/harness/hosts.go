@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/tokenring/tokenring/internal/testneed"
 )
 
 // A host is a network namespace for one node. A bridge connects the hosts of a cluster, and the nodes talk to
@@ -30,22 +32,8 @@ var hostClusters atomic.Uint32
 // instead.
 func NeedHosts(tb testing.TB) {
 	tb.Helper()
-	why := ""
-	if os.Geteuid() != 0 {
-		why = "only root may make network namespaces"
-	}
-	for _, tool := range []string{"ip", "nft"} {
-		if _, err := exec.LookPath(tool); err != nil && why == "" {
-			why = tool + " is not installed"
-		}
-	}
-	switch {
-	case why == "" && canEnter:
-	case os.Getenv("CI") == "true":
-		tb.Fatalf("hosts of their own: %s", why)
-	default:
-		tb.Skipf("hosts of their own need Linux, root, ip and nft: %s", why)
-	}
+	testneed.Namespaces(tb)
+	testneed.Program(tb, "nft")
 }
 
 // network makes the bridge of a cluster, in a namespace of its own, and removes it at the end of the test.
@@ -108,12 +96,12 @@ func (c *Cluster) BlockUDP() {
 
 func (h *host) nft(tb testing.TB, command string) {
 	tb.Helper()
-	tool(tb, "ip", "netns", "exec", h.name, "nft", command)
+	tool(tb, "ip", "netns", "exec", h.name, testneed.Find("nft"), command)
 }
 
 func tool(tb testing.TB, name string, args ...string) {
 	tb.Helper()
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
+	if out, err := exec.Command(testneed.Find(name), args...).CombinedOutput(); err != nil {
 		tb.Errorf("%s %s: %v: %s", name, strings.Join(args, " "), err, out)
 	}
 }

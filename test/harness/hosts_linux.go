@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const canEnter = true
-
 // enter runs f within the host. Sockets that f opens and processes that f starts belong to the host.
 func (h *host) enter(f func()) error {
 	inside, err := os.Open("/var/run/netns/" + h.name)

@@ -7,8 +7,6 @@ import (
 	"os"
 )
 
-const canEnter = false
-
 func (*host) enter(func()) error { return errors.New("enter host: only Linux has network namespaces") }
 
 func (*host) openDevice(string) (*os.File, error) {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/transport/frame"
 )
@@ -59,7 +60,7 @@ func startRelay(tb testing.TB, to string) *Relay {
 	}
 	l, err := net.Listen("tcp", net.JoinHostPort(relayHost, port))
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		tb.Skipf("this system has no second loopback address: %v", err)
+		testneed.Missing(tb, "the loopback address %s", relayHost)
 	} else if err != nil {
 		tb.Fatal(err)
 	}

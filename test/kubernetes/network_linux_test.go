@@ -12,28 +12,16 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 	"golang.org/x/sys/unix"
+
+	"github.com/tokenring/tokenring/internal/testneed"
 )
 
 // outside is the address of clients and of the DNS server. Pods have others of the same network.
 const outside = "10.78.0.254"
 
-// needNamespaces skips a test on a machine that cannot make network namespaces. With CI=true it fails
-// instead.
-func needNamespaces(t *testing.T) {
-	t.Helper()
-	_, err := exec.LookPath("ip")
-	switch {
-	case err == nil && os.Geteuid() == 0:
-	case os.Getenv("CI") == "true":
-		t.Fatalf("pods need root and ip: %v", err)
-	default:
-		t.Skip("pods need root and ip")
-	}
-}
-
 func ip(t *testing.T, args ...string) {
 	t.Helper()
-	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
+	if out, err := exec.Command(testneed.Find("ip"), args...).CombinedOutput(); err != nil {
 		t.Errorf("ip %s: %v: %s", strings.Join(args, " "), err, out)
 	}
 }

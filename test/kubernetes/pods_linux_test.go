@@ -19,6 +19,7 @@ import (
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 )
 
@@ -55,7 +56,7 @@ func newCloud(t *testing.T, values map[string]any) *cloud {
 
 func cloudOf(t *testing.T, o objects) *cloud {
 	t.Helper()
-	needNamespaces(t)
+	testneed.Namespaces(t)
 	c := &cloud{t: t, objects: o, volumes: t.TempDir(), pods: map[string]*pod{}, secrets: secrets(t)}
 	if o.set != nil && o.set.Spec.PodManagementPolicy != apps.ParallelPodManagement || !o.nodes.Spec.PublishNotReadyAddresses {
 		t.Fatal("Kubernetes would start pods one by one, or list them only once they are ready")

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -94,8 +95,8 @@ func ask(ctx context.Context, t *testing.T, n *harness.Node) {
 // Real nodes have all that the alerts and the dashboard ask for, and no alert fires without a reason.
 func TestMonitoringNodes(t *testing.T) {
 	long.Only(t)
-	need(t, "promtool")
-	need(t, "prometheus")
+	testneed.Program(t, "promtool")
+	testneed.Program(t, "prometheus")
 	targets := startNodes(t)
 	p := startPrometheus(t, targets)
 	t.Run("promtool", func(t *testing.T) { checkMetrics(t, targets) })

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -32,7 +33,7 @@ var example = regexp.MustCompile("(?s)```yaml\n(rule_files: .*?job_name: (\\S+).
 // startPrometheus starts it with these addresses as targets.
 func startPrometheus(t *testing.T, targets []string) *prometheus {
 	t.Helper()
-	need(t, "prometheus")
+	testneed.Program(t, "prometheus")
 	block := example.FindStringSubmatch(read(t, "README.md"))
 	if block == nil {
 		t.Fatal("the manual has no settings for Prometheus")

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -59,7 +61,9 @@ func open(t *testing.T, url string) tab {
 
 func (p tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	if err := chromedp.Do(p.Context, steps...); err != nil {
+	if err := chromedp.Do(p.Context, steps...); errors.Is(err, exec.ErrNotFound) {
+		testneed.Missing(p.t, "chromium")
+	} else if err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -306,7 +310,7 @@ func TestPageFromAnotherMachine(t *testing.T) {
 	host := fmt.Sprint("tokenring-page-", os.Getpid())
 	run := func(command ...string) {
 		t.Helper()
-		if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		if out, err := exec.Command(testneed.Program(t, command[0]), command[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v: %s", command, err, out)
 		}
 	}

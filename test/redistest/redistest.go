@@ -17,6 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -37,13 +38,7 @@ type Server struct {
 // the test is skipped, or fails where CI=true.
 func Start(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	binary, err := exec.LookPath("redis-server")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			tb.Fatal("redis-server is not installed")
-		}
-		tb.Skip("redis-server is not installed")
-	}
+	binary := testneed.Program(tb, "redis-server")
 	dir := tb.TempDir()
 	s := &Server{
 		tb:     tb,

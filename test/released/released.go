@@ -22,6 +22,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/internal/testneed"
 )
 
 //go:embed commits names
@@ -95,8 +97,9 @@ func module(tb testing.TB) string {
 func Source(tb testing.TB, commit string) string {
 	tb.Helper()
 	dir, repository := tb.TempDir(), module(tb)
-	if err := exec.Command("git", "-C", repository, "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		tb.Skipf("this clone does not have the released commit %s (git fetch --unshallow gets it): %v", commit, err)
+	if err := exec.Command(testneed.Program(tb, "git"), "-C", repository, "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
+		tb.Logf("find commit %s: %v", commit, err)
+		testneed.Missing(tb, "the git history of the releases (git fetch --unshallow)")
 	}
 	if err := checkOut(repository, commit, dir); err != nil {
 		tb.Fatalf("take %s from the history of the repository: %v", commit, err)

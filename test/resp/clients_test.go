@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -93,12 +94,12 @@ func TestClientsOfDebian(t *testing.T) {
 		"php-redis":     {[]string{"php", "testdata/client.php"}, 12},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := os.Stat("/usr/share/doc/" + name); err != nil && os.Getenv("CI") == "" {
-				t.Skip("this package of Debian is missing: make test-all installs it")
+			if _, err := os.Stat("/usr/share/doc/" + name); err != nil {
+				testneed.Missing(t, "the Debian package %s", name)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), harness.Slow)
 			defer cancel()
-			cmd := exec.CommandContext(ctx, c.command[0], c.command[1], host, port)
+			cmd := exec.CommandContext(ctx, testneed.Program(t, c.command[0]), c.command[1], host, port)
 			cmd.Env, cmd.Stderr = append(os.Environ(), "NODE_PATH=/usr/share/nodejs"), t.Output()
 			if got, err := cmd.Output(); err != nil || string(got) != strings.Repeat("0,16,15,-1,2\n", c.answers) {
 				t.Errorf("%v:\n%s", err, got)
