@@ -15,7 +15,7 @@ import (
 // before to try the address.
 func TestBench(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits:\n  - name: once\n    rate: 0\n    burst: 500\n"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: "limits:\n  - name: once\n    rate: 0\n    burst: 500\n"})
 	var http, grpc []string
 	for _, n := range c.Nodes() {
 		http, grpc = append(http, n.HTTP), append(grpc, n.GRPC)

@@ -240,7 +240,7 @@ func TestBrokenLinkBesideAnOldNode(t *testing.T) {
 	harness.NeedHosts(t)
 	for _, commit := range released.Commits(t) {
 		t.Run(commit, func(t *testing.T) {
-			c := harness.New(t, harness.Config{Nodes: 4, Hosts: true, Limits: twenty, Flags: append(secured(t, t.TempDir(), certs.New(t), "a"), patient...)})
+			c := harness.New(t, harness.Config{Nodes: 4, Hosts: true, Limits: twenty, Flags: secured(t, t.TempDir(), certs.New(t), "a")})
 			n := c.Nodes()
 			n[3].Program = harness.Released(t, commit)
 			inRandomOrder(n)

@@ -100,7 +100,7 @@ func TestFloodsResetNoOtherLimit(t *testing.T) {
 	long.Only(t)
 	const most, victims = 500, 200 // five kinds fill two thirds of three nodes
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: capacityLimits, RESP: true,
-		Flags: slices.Concat(patient, []string{"--max-keys", strconv.Itoa(most), "--envoy-config", limitsFile(t, capacityRules)})})
+		Flags: []string{"--max-keys", strconv.Itoa(most), "--envoy-config", limitsFile(t, capacityRules)}})
 	c.WaitSettled(true)
 	n := c.Nodes()[0]
 	kinds := []struct {
@@ -157,7 +157,7 @@ func sumOf(c *harness.Cluster, metric string) (sum float64) {
 func TestRestartsNearTheCap(t *testing.T) {
 	long.Only(t)
 	const keys, newKeys = 15_000, 100
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: capacityLimits, Flags: patient, Data: true})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: capacityLimits, Data: true})
 	c.WaitSettled(true)
 	nodes := c.Nodes()
 	use(t, nodes[0], "flood-plan", "v", keys, 6000)
@@ -198,7 +198,7 @@ func TestRestartsNearTheCap(t *testing.T) {
 // Replicas that do not fit into --max-memory do not count, and are completed once they fit.
 func TestReplicasAgainstMaxMemory(t *testing.T) {
 	long.Only(t)
-	c := harness.New(t, harness.Config{Nodes: 2, Limits: capacityLimits, Flags: patient})
+	c := harness.New(t, harness.Config{Nodes: 2, Limits: capacityLimits})
 	large, small := c.Nodes()[0], c.Nodes()[1]
 	large.Start()
 	small.Start("--max-memory", "64MiB")
@@ -232,7 +232,7 @@ func TestEnvoyRulesWithTheSameNumbers(t *testing.T) {
 func TestWarningsOfLostUsage(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 2, Limits: capacityLimits,
-		Flags: slices.Concat(patient, []string{"--max-keys", "100", "--envoy-config", limitsFile(t, capacityRules)})})
+		Flags: []string{"--max-keys", "100", "--envoy-config", limitsFile(t, capacityRules)}})
 	first, last := c.Nodes()[0], c.Nodes()[1]
 	last.Command("limits", "set", "daily", "--quota", "10/day")
 	last.Command("limits", "set", "hourly", "--quota", "10/hour")

@@ -14,7 +14,7 @@ import (
 // 2500 buckets hold ten tokens and do not refill. Each gives exactly ten while nodes join, leave and are
 // restarted under load. At each change all buckets have tokens left.
 func TestExactWhileNodesComeAndGo(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: churnLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: churnLimits})
 	s := spender{step: churnKeys * (churnBurst - 2) / changesCount}
 	l := startLoad(t, loadClients, c.Nodes(), s.check)
 	changes(t, c, l, long.Form(true, false), func(what string) {
@@ -29,7 +29,7 @@ func TestExactWhileNodesComeAndGo(t *testing.T) {
 // Each bucket gives exactly ten tokens, too, if no check uses it while nodes join, leave and are restarted.
 func TestExactWithoutTraffic(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: churnLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: churnLimits})
 	spent := map[string]int{}
 	eachKey(t, running(c), func(key string, a harness.Answer) bool {
 		spent[key]++
@@ -51,7 +51,7 @@ func TestExactWithRefill(t *testing.T) {
 	long.Only(t)
 	const hot, every = 100, 750 * time.Millisecond
 	costs := []int64{1, 2, 3}
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: churnLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: churnLimits})
 	begin := time.Now()
 	l := startLoad(t, loadClients, c.Nodes(), func(client, i int) harness.Check {
 		from := int(time.Since(begin)/every) * hot

@@ -18,9 +18,9 @@ func TestExactlyTwentyOfAHundred(t *testing.T) {
 		name  string
 		flags func(t *testing.T) []string
 	}{
-		{"cluster", func(*testing.T) []string { return patient }},
+		{"cluster", func(*testing.T) []string { return nil }},
 		{"redis", func(t *testing.T) []string {
-			return append([]string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}, patient...)
+			return []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
 		}},
 	}
 	for _, mode := range modes {

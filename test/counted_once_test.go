@@ -81,7 +81,7 @@ func callDuringStall(t *testing.T, n *harness.Node, stall, resume func()) {
 // While an owner stalls, a node owes it charges. Refunds and resets reach the next owner first.
 func TestOwedChargesAreOvertaken(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: onceLimits})
 	c.WaitSettled(true)
 	owner, debtor, other := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	var charges []harness.Check
@@ -113,7 +113,7 @@ func TestOwedChargesAreOvertaken(t *testing.T) {
 // The Go client goes on with other nodes while the owner stalls, and sends them no charge or take of a quota again.
 func TestGoClientCountsOnce(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: onceLimits})
 	c.WaitSettled(true)
 	cl, owner := goClient(t, 2*time.Second, c.Nodes()...), c.Nodes()[0]
 	var keys []string
@@ -168,7 +168,7 @@ func goClient(t *testing.T, timeout time.Duration, nodes ...*harness.Node) *clie
 
 // Each way to call a node returns the period of a quota, takes it in a refund, and refuses a text that is none.
 func TestPeriodThroughEachCaller(t *testing.T) {
-	n := harness.Start(t, harness.Config{Nodes: 1, Flags: patient, Limits: onceLimits}).Nodes()[0]
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: onceLimits}).Nodes()[0]
 	cl := goClient(t, harness.Slow, n)
 	for key, call := range map[string]func(key string, cost int64, period string) (harness.Answer, error){
 		"http": func(key string, cost int64, period string) (harness.Answer, error) {
@@ -212,7 +212,7 @@ func TestPeriodThroughEachCaller(t *testing.T) {
 
 // One period names those of all quotas in a check, at every node.
 func TestRefundNamesItsPeriod(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: patient, Limits: "limits: [{name: long, quota: 1000/876000h}, {name: short, quota: 2000/1s}]"})
+	c := harness.Start(t, harness.Config{Nodes: 2, Limits: "limits: [{name: long, quota: 1000/876000h}, {name: short, quota: 2000/1s}]"})
 	for _, n := range c.Nodes() {
 		both, short := harness.Check{Limits: []string{"long", "short"}, Key: "k"}, harness.Check{Limit: "short", Key: "k"}
 		estimate := mustCheck(t, n, both, 500)
@@ -232,7 +232,7 @@ func TestRefundNamesItsPeriod(t *testing.T) {
 func TestReleasedDirectoriesStartLate(t *testing.T) {
 	long.Only(t)
 	c := harness.New(t, harness.Config{
-		Nodes: 3, Data: true, RESP: true, Limits: usageLimits, Flags: slices.Concat(patient, []string{"--envoy-config", limitsFile(t, usageRules)}),
+		Nodes: 3, Data: true, RESP: true, Limits: usageLimits, Flags: []string{"--envoy-config", limitsFile(t, usageRules)},
 	})
 	nodes, u := c.Nodes(), &tally{t: t}
 	for _, n := range nodes {

@@ -88,7 +88,7 @@ func TestExitWithoutAHandover(t *testing.T) {
 // The last node's usage is handed over to its disk.
 func TestExitWithoutASnapshot(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Config{Nodes: 1, Data: true, Limits: zoneLimits, Flags: patient})
+	c := harness.Start(t, harness.Config{Nodes: 1, Data: true, Limits: zoneLimits})
 	usageOf(3000, "", nil).take(t, c.Nodes())
 	c.Nodes()[0].LimitFiles(20 << 10)
 	wantFailedExit(t, c.Nodes()[0], "save the last snapshot")

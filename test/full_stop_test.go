@@ -27,7 +27,7 @@ func TestFullStop(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) {
 			c := harness.New(t, harness.Config{
 				Nodes: 3, Data: true, Unsteady: true,
-				Limits: stopLimits + editedFile(), Flags: append([]string{"--snapshot", "1s"}, patient...),
+				Limits: stopLimits + editedFile(), Flags: []string{"--snapshot", "1s"},
 			})
 			inRandomOrder(c.Nodes())
 			c.WaitSettled(false)

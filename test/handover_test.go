@@ -38,7 +38,7 @@ func startHandovers(t *testing.T, replicas, short, long int) *handovers {
 	if full {
 		h.rounds = long
 	}
-	flags := append([]string{"--replicas", strconv.Itoa(replicas)}, patient...)
+	flags := []string{"--replicas", strconv.Itoa(replicas)}
 	h.c = harness.Start(t, harness.Config{Nodes: 3, Flags: flags, Limits: churnLimits, Relayed: true})
 	h.c.WaitSettled(h.copied)
 	h.spent = map[string]int{}

@@ -17,11 +17,11 @@ import (
 func inBothBackends(t *testing.T, test func(t *testing.T, flags []string)) {
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
-		test(t, patient)
+		test(t, nil)
 	})
 	t.Run("redis", func(t *testing.T) {
 		t.Parallel()
-		test(t, slices.Concat(patient, []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}))
+		test(t, []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()})
 	})
 }
 

@@ -30,9 +30,6 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // full is set if CHAOS=full asks for the longest form of the tests that have one.
 var full = os.Getenv("CHAOS") == "full"
 
-// patient gives checks a long time budget, for tests that want no degraded answer even on a busy machine.
-var patient = []string{"--forward-timeout", "2s"}
-
 // A way is one of the protocols in which clients ask a node.
 type way struct {
 	name string

@@ -20,7 +20,7 @@ const tenAndMore = "limits:\n  - {name: ten, rate: 0, burst: 10}\n  - {name: old
 // after they had stopped. When it comes back, that is added to what they have spent since.
 func TestTheLastNodeStaysAway(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: patient, Limits: tenAndMore})
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Limits: tenAndMore})
 	nodes, last := c.Nodes(), c.Nodes()[2]
 	spend(t, nodes, "key", 2, true)
 	for _, n := range nodes[:2] {
@@ -65,7 +65,7 @@ func TestARestartAfterAStandstill(t *testing.T) {
 	long.Only(t)
 	for _, killed := range []bool{false, true} {
 		t.Run(map[bool]string{false: "SIGTERM", true: "SIGKILL"}[killed], func(t *testing.T) {
-			c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: append([]string{"--snapshot", "1s"}, patient...), Limits: tenAndMore})
+			c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--snapshot", "1s"}, Limits: tenAndMore})
 			c.WaitSettled(true)
 			nodes := c.Nodes()
 			nodes[2].Stop()
@@ -117,7 +117,7 @@ func TestTheLimitsFileChangesDuringAFullStop(t *testing.T) {
 	text := func(lines ...string) string { return "limits:\n  - " + strings.Join(lines, "\n  - ") + "\n" }
 	write(t, file, text("{name: same, rate: 0, burst: 1}", "{name: changed, rate: 0, burst: 2}", "{name: deleted, rate: 0, burst: 3}",
 		"{name: spared, rate: 0, burst: 4}"))
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: append([]string{"--limits", file}, patient...)})
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--limits", file}})
 	for i, name := range []string{"same", "changed", "spared"} {
 		c.Nodes()[i].Operate("PUT", "/v1/limits/"+name, `{"rate":0,"burst":100}`)
 	}
@@ -156,7 +156,7 @@ func TestOldFilesChangeNothing(t *testing.T) {
 	long.Only(t)
 	for _, killed := range []bool{false, true} {
 		t.Run(map[bool]string{false: "SIGTERM", true: "SIGKILL"}[killed], func(t *testing.T) {
-			c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: append([]string{"--snapshot", "1s"}, patient...), Limits: tenAndMore})
+			c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--snapshot", "1s"}, Limits: tenAndMore})
 			nodes, late := c.Nodes(), c.Nodes()[2]
 			for round, kinds := range [][2]string{{"spent", "reset"}, {"spent again", "reset again"}} {
 				c.WaitSettled(true)

@@ -22,7 +22,7 @@ var strangeKeys = []string{
 
 // Each key has one bucket, in whichever protocol it is sent.
 func TestAnyKeyInEveryWay(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: patient, Limits: "limits:\n  - {name: default, rate: 0, burst: 20}\n"})
+	c := harness.Start(t, harness.Config{Nodes: 2, Limits: "limits:\n  - {name: default, rate: 0, burst: 20}\n"})
 	left := int64(20)
 	for _, w := range ways(t) {
 		left--
@@ -58,7 +58,7 @@ func TestPairsDoNotCollide(t *testing.T) {
 	for _, name := range []string{"a", "ab", "a_b", "a.b", "a-b"} {
 		limits += fmt.Sprintf("  - {name: %s, rate: 0, burst: 1}\n", name)
 	}
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: patient, Limits: limits})
+	c := harness.Start(t, harness.Config{Nodes: 2, Limits: limits})
 	for _, allowed := range []bool{true, false} {
 		for i, p := range pairs {
 			a, err := c.Nodes()[i%2].Check(inTime(t), harness.Check{Limit: p[0], Key: p[1]})
@@ -115,7 +115,7 @@ func TestLogsHoldNoKeys(t *testing.T) {
 func TestKeysOfOnePartition(t *testing.T) {
 	speed.Only(t)
 	const tries = 4
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient})
+	c := harness.Start(t, harness.Config{Nodes: 3})
 	all, one := make([]string, 4000), make([]string, 0, 4000)
 	for i := range all {
 		all[i] = fmt.Sprint("k", i)

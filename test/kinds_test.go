@@ -21,7 +21,7 @@ func TestQuotasByWrongClocks(t *testing.T) {
 	long.Only(t)
 	const tokens, period, keys = 10, 15 * time.Second, 24
 	c := harness.New(t, harness.Config{
-		Nodes: 4, Unsteady: true, Flags: patient, Limits: fmt.Sprintf("limits: [{name: turns, quota: %d/%v}]", tokens, period),
+		Nodes: 4, Unsteady: true, Limits: fmt.Sprintf("limits: [{name: turns, quota: %d/%v}]", tokens, period),
 	})
 	for i, ahead := range []time.Duration{-4 * time.Second, 5 * 365 * 24 * time.Hour, 3 * time.Second, time.Second} {
 		c.Nodes()[i].Clock = ahead
@@ -107,7 +107,7 @@ func TestKindsBesideAnOldNode(t *testing.T) {
 	const file = "limits: [{name: ten, rate: 0, burst: 10}, {name: daily, quota: 20/day}, {name: reports, concurrent: 2}]"
 	for _, commit := range released.Commits(t)[:1] { // later releases know these kinds
 		t.Run(commit, func(t *testing.T) {
-			c := harness.New(t, harness.Config{Nodes: 3, Flags: patient})
+			c := harness.New(t, harness.Config{Nodes: 3})
 			old := c.Nodes()[2]
 			old.Program = harness.Released(t, commit)
 			path := limitsFile(t, file)

@@ -23,7 +23,7 @@ import (
 // gets a fresh bucket from that: the buckets do not refill, and tokens that were used stay used.
 func TestALimitChangesUnderLoad(t *testing.T) {
 	const keys, before, after = 50, 20, 30
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: twenty})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
 	l := startLoad(t, loadClients, c.Nodes(), func(client, i int) harness.Check {
 		return harness.Check{Limit: "twenty", Key: fmt.Sprint((client*7 + i) % keys)}
 	})
@@ -63,7 +63,7 @@ func TestALimitChangesUnderLoad(t *testing.T) {
 // An override takes effect on the next check of its key, and the key keeps its used tokens. The same holds
 // when the override is deleted.
 func TestAnOverrideKeepsWhatWasUsed(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: twenty})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
 	nodes := c.Nodes()
 	look := func(n *harness.Node, burst, remaining int64) {
 		t.Helper()
@@ -92,7 +92,7 @@ func TestAnOverrideKeepsWhatWasUsed(t *testing.T) {
 // Edits are made one after another at different nodes, and the last one counts. Once an edit is answered, all
 // nodes have applied it.
 func TestTheNewestEditCounts(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: twenty})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
 	for i := range 150 {
 		c.Nodes()[i%3].Operate("PUT", "/v1/limits/twenty", fmt.Sprintf(`{"rate":0,"burst":%d}`, i))
 		for _, n := range c.Nodes() {
@@ -106,7 +106,7 @@ func TestTheNewestEditCounts(t *testing.T) {
 // Once an edit is answered, other nodes have it too. It outlives the node that made it, which is killed and
 // has the edit again after its restart.
 func TestAnEditOutlivesItsNode(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: twenty})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
 	author := c.Nodes()[0]
 	author.Operate("PUT", "/v1/limits/twenty", `{"rate":0,"burst":77}`)
 	want := author.Operate("GET", "/v1/limits", "")
@@ -130,7 +130,7 @@ func TestAnEditOutlivesItsNode(t *testing.T) {
 // still have it.
 func TestNodesAgreeWhateverComesBetween(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: twenty + "  - {name: old, rate: 0, burst: 5, overrides: [{key: k, burst: 7}]}\n"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty + "  - {name: old, rate: 0, burst: 5, overrides: [{key: k, burst: 7}]}\n"})
 	nodes := c.Nodes()
 	nodes[0].Operate("DELETE", "/v1/limits/old", "")
 	ctx, stop := context.WithCancel(t.Context())
@@ -178,7 +178,7 @@ func TestNodesAgreeWhateverComesBetween(t *testing.T) {
 // Resets of keys and overrides take effect at once, also while buckets move between nodes.
 func TestOperatingWhileANodeIsRestarted(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: twenty})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
 	n := c.Nodes()[0]
 	keys := whileRestarted(c, c.Nodes()[1], func(key string) {
 		check := func(cost, burst, left int64) {
@@ -203,7 +203,7 @@ func TestOperatingWhileANodeIsRestarted(t *testing.T) {
 // else. A node that joins later has them too.
 func TestEditsOutliveARollingRestart(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits:\n  - {name: api, rate: 1/s}\n  - {name: old, rate: 1/s}\n"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: "limits:\n  - {name: api, rate: 1/s}\n  - {name: old, rate: 1/s}\n"})
 	first := c.Nodes()[0]
 	first.Operate("PUT", "/v1/limits/api", `{"rate":"7/s"}`)
 	first.Operate("PUT", "/v1/limits/new", `{"rate":"8/s"}`)
@@ -241,7 +241,7 @@ func TestANewFileIsRolledOut(t *testing.T) {
 		write(t, p, fmt.Sprintf("limits:\n  - {name: api, rate: 0, burst: %d}\n", burst))
 		return p
 	}
-	c := harness.New(t, harness.Config{Nodes: 3, Flags: patient})
+	c := harness.New(t, harness.Config{Nodes: 3})
 	for _, n := range c.Nodes() {
 		n.Start("--limits", path(20))
 	}
@@ -376,7 +376,7 @@ func TestTenThousandOverrides(t *testing.T) {
 		speed.Errorf(t, "overrides take %v to be read", with-without)
 	}
 
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient})
+	c := harness.Start(t, harness.Config{Nodes: 3})
 	begin := time.Now()
 	c.Nodes()[0].Operate("PUT", "/v1/limits", file(7))
 	// The answer comes once the other nodes have the file. They take a moment to read it.

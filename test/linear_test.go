@@ -60,7 +60,7 @@ func TestLinearWhileNodesComeAndGo(t *testing.T) {
 func linearRound(t *testing.T) bool {
 	// The drain is longer than callers take to turn to other nodes, from the moment at which a node says that
 	// it leaves.
-	flags := append([]string{"--drain", "1s"}, patient...)
+	flags := []string{"--drain", "1s"}
 	c := harness.Start(t, harness.Config{Nodes: 3, Flags: flags, Limits: linearLimits})
 	q := startInquiry(t, c)
 	q.awaitAll()

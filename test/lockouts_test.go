@@ -2,7 +2,6 @@ package test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +16,7 @@ func TestLocksHitsAndReservationsAreKept(t *testing.T) {
 	t.Parallel()
 	const limits = lockingLimits + markerLimit + `  - {name: hits, window: 5/1h}
   - {name: hourly, rate: 1/h, burst: 1, max_wait: 24h}`
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Limits: limits, Flags: slices.Concat(patient, []string{"--snapshot", "1s"})})
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Limits: limits, Flags: []string{"--snapshot", "1s"}})
 	c.WaitSettled(true)
 	nodes, g := c.Nodes(), newCustomers(c, "kept")
 	victim := ownerOf(t, c, harness.Check{Limit: "locking-window", Key: "pardoned"})
@@ -116,7 +115,7 @@ func TestFloodsUnlockNoKey(t *testing.T) {
 		}
 		t.Run(bound.flag, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Config{Nodes: 2, Limits: limits, Flags: slices.Concat(patient, []string{bound.flag, bound.value})})
+			c := harness.Start(t, harness.Config{Nodes: 2, Limits: limits, Flags: []string{bound.flag, bound.value}})
 			c.WaitSettled(true)
 			n, g := c.Nodes()[0], newCustomers(c, "locked")
 			end := g.lockOut(t)

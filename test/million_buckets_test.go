@@ -27,7 +27,7 @@ limits:
 func TestJoinWithAMillionBuckets(t *testing.T) {
 	long.Only(t)
 	const buckets = 1_000_000
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: millionLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: millionLimits})
 	fill(t, c, "slow", buckets)
 	held, copied := 0.0, 0.0
 	for _, n := range running(c) {

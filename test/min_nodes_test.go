@@ -100,7 +100,7 @@ func wantNoHandoverTimeout(t *testing.T, nodes ...*harness.Node) {
 // minNodesConfig returns a cluster with metered keys whose minimum is a majority of its size.
 func minNodesConfig(size int) (config harness.Config, minimum int) {
 	minimum = size/2 + 1
-	return harness.Config{Nodes: size, Limits: meteredLimits, Flags: append([]string{"--min-nodes", fmt.Sprint(minimum)}, patient...)}, minimum
+	return harness.Config{Nodes: size, Limits: meteredLimits, Flags: []string{"--min-nodes", fmt.Sprint(minimum)}}, minimum
 }
 
 // minNodesSize returns the size of a cluster, which is six with CHAOS=full.

@@ -18,7 +18,7 @@ const healing = 10 * time.Second
 func TestSplitAndHeal(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Limits: loadLimits + "  - {name: ten, rate: 0, burst: 10}\n"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Hosts: true, Limits: loadLimits + "  - {name: ten, rate: 0, burst: 10}\n"})
 	c.WaitSettled(true)
 	nodes := c.Nodes()
 	for _, kind := range []string{"both", "debt", "idle"} {
@@ -90,7 +90,7 @@ func TestSplitIntoManySides(t *testing.T) {
 			for _, n := range sides {
 				count += n
 			}
-			c := harness.Start(t, harness.Config{Nodes: count, Hosts: true, Flags: patient, Limits: "limits: [{name: ten, rate: 0, burst: 20}]"})
+			c := harness.Start(t, harness.Config{Nodes: count, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 20}]"})
 			c.WaitSettled(true)
 			nodes, from := c.Nodes(), sides[0]
 			spend(t, nodes, "key", 4, true)
@@ -169,7 +169,7 @@ func TestEditsOnBothSidesOfASplit(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	harness.NeedHosts(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
 	c.WaitSettled(true)
 	nodes := c.Nodes()
 	spend(t, nodes, "key", 2, true)

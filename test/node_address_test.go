@@ -158,7 +158,7 @@ func TestAloneBehindAWrongAddress(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	harness.NeedHosts(t)
-	c := onHosts(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
+	c := onHosts(t, harness.Config{Nodes: 3, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
 	good, bad := c.Nodes()[:2], c.Nodes()[2]
 	bad.Start(append(slices.Clone(everywhere), "--advertise", "10.77.0.99")...)
 	wait.For(t, harness.Slow, "the node to go on alone", bad.Ready)
@@ -186,7 +186,7 @@ func TestStandstillBesideAWrongAddress(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	harness.NeedHosts(t)
-	c := onHosts(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
+	c := onHosts(t, harness.Config{Nodes: 3, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
 	good, bad := c.Nodes()[:2], c.Nodes()[2]
 	for _, n := range good {
 		n.Start(everywhere...)
@@ -295,7 +295,7 @@ func TestNodesThatStartApart(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	harness.NeedHosts(t)
-	c := harness.New(t, harness.Config{Nodes: 3, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
+	c := harness.New(t, harness.Config{Nodes: 3, Hasty: true, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
 	nodes := c.Nodes()
 	c.Split(nodes[0])
 	c.Split(nodes[1])

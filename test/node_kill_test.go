@@ -49,7 +49,7 @@ func TestKillWithoutReplicas(t *testing.T) {
 
 // run returns the p99 of the failover time.
 func (k killing) run(t *testing.T) time.Duration {
-	flags := append([]string{"--replicas", strconv.Itoa(k.replicas)}, patient...)
+	flags := []string{"--replicas", strconv.Itoa(k.replicas)}
 	c := harness.New(t, harness.Config{Nodes: 3, Flags: flags, Limits: loadLimits})
 	for i, n := range c.Nodes() {
 		if k.programs != nil {
@@ -135,7 +135,7 @@ func assessTakeover(t *testing.T, falls []fall) time.Duration {
 // error.
 func TestHolderAndHeirDie(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: loadLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: loadLimits})
 	c.WaitSettled(true)
 	var g generations
 	l := startLoad(t, loadClients, c.Nodes(), g.check)

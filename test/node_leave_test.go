@@ -17,7 +17,7 @@ import (
 // A node that leaves is not taken for dead. The others decide for its keys, and no answer is degraded in
 // between.
 func TestLeaveUnderLoad(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: loadLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: loadLimits})
 	nodes := c.Nodes()
 	l := startLoad(t, loadClients, nodes[:2], func(client, i int) harness.Check {
 		return harness.Check{Limit: "api", Key: loadKey(client*7 + i)}
@@ -73,7 +73,7 @@ func TestLeavingAtOnce(t *testing.T) {
 }
 
 func leaveAtOnce(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: loadLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: loadLimits})
 	nodes := c.Nodes()
 	last := nodes[2]
 	var g generations

@@ -70,7 +70,7 @@ func TestStandstillUnderLoad(t *testing.T) {
 func TestStandstillWhileAClaimerLeaves(t *testing.T) {
 	long.Only(t)
 	const keys, before, since = 90, 4, 3
-	c := harness.Start(t, harness.Config{Nodes: 4, Flags: patient, Limits: churnLimits})
+	c := harness.Start(t, harness.Config{Nodes: 4, Limits: churnLimits})
 	c.WaitSettled(true)
 	nodes := c.Nodes()
 	asked, victim, leaver := nodes[0], nodes[1], nodes[3]
@@ -211,7 +211,7 @@ func checkEpochs(t *testing.T, before, after map[int]era, victim string) (moved 
 func TestStallOfASingleNode(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 2} {
-		c := harness.Start(t, harness.Config{Nodes: nodes, Limits: "limits: [{name: spent, quota: 1/876000h}]"})
+		c := harness.Start(t, harness.Config{Nodes: nodes, Hasty: true, Limits: "limits: [{name: spent, quota: 1/876000h}]"})
 		n := c.Nodes()[0]
 		for _, other := range c.Nodes()[1:] {
 			other.Kill()

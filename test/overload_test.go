@@ -22,7 +22,7 @@ import (
 func TestOverload(t *testing.T) {
 	long.Only(t)
 	const callers = 400
-	c := harness.Start(t, harness.Config{Nodes: 2})
+	c := harness.Start(t, harness.Config{Nodes: 2, Hasty: true})
 	n := c.Nodes()[0]
 	conns, err := loadgen.Dial([]string{n.GRPC}, callers)
 	if err != nil {

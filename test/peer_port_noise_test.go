@@ -35,7 +35,7 @@ func refused(n *harness.Node) map[string]float64 {
 func TestNoiseBetweenNodes(t *testing.T) {
 	long.Only(t)
 	const keys, packets, streams = 50, 20_000, 200
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits:\n  - {name: default, rate: 0, burst: 1}\n"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: "limits:\n  - {name: default, rate: 0, burst: 1}\n"})
 	c.Nodes()[2].Leave()
 	c.Nodes()[2].Restart()
 	c.WaitReady()

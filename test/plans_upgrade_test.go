@@ -169,7 +169,7 @@ func TestPlansInAFileBesideAnOldNode(t *testing.T) {
 	long.Only(t)
 	release := harness.Released(t, beforePlans)
 	t.Parallel()
-	c, path := harness.New(t, harness.Config{Nodes: 2, Flags: patient}), limitsFile(t, plainLimits)
+	c, path := harness.New(t, harness.Config{Nodes: 2}), limitsFile(t, plainLimits)
 	n, old := c.Nodes()[0], c.Nodes()[1]
 	old.Program = release
 	old.Start("--limits", limitsFile(t, plainLimits))

@@ -125,7 +125,7 @@ func meaningOf(t *testing.T, n *harness.Node) map[string]string {
 // Today's program reads the buckets that a released one has written to Redis, and the other way round.
 func TestReleasedBuckets(t *testing.T) {
 	long.Only(t)
-	flags := append([]string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}, patient...)
+	flags := []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
 	c := harness.New(t, harness.Config{Nodes: 2, Flags: flags, Limits: twenty})
 	today, before := c.Nodes()[0], c.Nodes()[1]
 	today.Start()

@@ -17,7 +17,7 @@ func TestSpellingsReachOlderNodes(t *testing.T) {
 	long.Only(t)
 	for i, commit := range released.Commits(t) {
 		t.Run(commit, func(t *testing.T) {
-			c := harness.New(t, harness.Config{Nodes: 2, Flags: patient})
+			c := harness.New(t, harness.Config{Nodes: 2})
 			older, newer := c.Nodes()[0], c.Nodes()[1]
 			older.Program = harness.Released(t, commit)
 			older.Start()

@@ -70,7 +70,7 @@ func TestReleasedUsage(t *testing.T) {
 func upgradeUsage(t *testing.T, commit string, flags ...string) {
 	c := harness.New(t, harness.Config{
 		Nodes: 3, Data: true, RESP: true, Limits: usageLimits,
-		Flags: slices.Concat(flags, patient, []string{"--envoy-config", limitsFile(t, usageRules)}),
+		Flags: slices.Concat(flags, []string{"--envoy-config", limitsFile(t, usageRules)}),
 	})
 	nodes, u := c.Nodes(), &tally{t: t}
 	upgradeAndRollBack(t, c, commit, func() {
@@ -122,7 +122,7 @@ func upgradeAndRollBack(t *testing.T, c *harness.Cluster, commit string, fill fu
 // e8f5857 forwards the release of a made-up lease. An upgraded owner refunds nothing for it.
 func TestForgedLeaseBesideAnOldNode(t *testing.T) {
 	long.Only(t)
-	c := harness.New(t, harness.Config{Nodes: 2, Flags: patient, Limits: usageLimits})
+	c := harness.New(t, harness.Config{Nodes: 2, Limits: usageLimits})
 	owner, old := c.Nodes()[0], c.Nodes()[1]
 	old.Program = harness.Released(t, "e8f5857")
 	owner.Start()

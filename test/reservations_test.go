@@ -131,7 +131,7 @@ func assessStarts(t *testing.T, samples []sample, inDoubt func(sample) bool) {
 func TestWorkersWhenTheOwnerStalls(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: vendorLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: vendorLimits})
 	c.WaitSettled(true)
 	owner := ownerOf(t, c, reservePermit)
 	others := without(c.Nodes(), owner)

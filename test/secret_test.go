@@ -29,7 +29,7 @@ func TestSecretKeys(t *testing.T) {
 	digest, redis := bucket.Digest(credential), redistest.Start(t)
 	for backend, flags := range map[string][]string{"cluster": nil, "redis": {"--backend", "redis", "--redis-url", redis.URL()}} {
 		t.Run(backend, func(t *testing.T) {
-			nodes := harness.Start(t, harness.Config{Nodes: 2, Data: true, Limits: secretLimits, Flags: append(flags, patient...)}).Nodes()
+			nodes := harness.Start(t, harness.Config{Nodes: 2, Data: true, Limits: secretLimits, Flags: flags}).Nodes()
 			n, lease := nodes[0], ""
 			seen := map[string]string{"limits set": n.Command("limits", "set", "jobs", "--key", credential, "--concurrent", "5")}
 			allowed := func(values ...string) (count int) {
@@ -101,7 +101,7 @@ func TestRollbackBesideAnOldNode(t *testing.T) {
 	for i, feature := range []string{`{"concurrent":10}`, `{"rate":0,"burst":10,"secret":true}`} {
 		commit := released.Commits(t)[i]
 		t.Run(commit, func(t *testing.T) {
-			c := harness.New(t, harness.Config{Nodes: 3, Flags: patient, Data: i > 0})
+			c := harness.New(t, harness.Config{Nodes: 3, Data: i > 0})
 			n, old, release := c.Nodes()[0], c.Nodes()[2], harness.Released(t, commit)
 			old.Program = release
 			for _, n := range c.Nodes() {

@@ -31,7 +31,7 @@ func TestStrangersStayOutside(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	a := certs.New(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: append(secured(t, t.TempDir(), a, "a"), patient...), Limits: loadLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Flags: secured(t, t.TempDir(), a, "a"), Limits: loadLimits})
 	c.WaitSettled(true)
 	var g generations
 	l := startLoad(t, loadClients, c.Nodes(), g.check)
@@ -89,7 +89,7 @@ func TestRotationUnderLoad(t *testing.T) {
 	a, dir := certs.New(t), t.TempDir()
 	a.Lasts = 12 * time.Hour
 	flags := secured(t, dir, a, "a")
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: append(flags, patient...), Limits: loadLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Flags: flags, Limits: loadLimits})
 	c.WaitSettled(true)
 	var g generations
 	l := startLoad(t, loadClients, c.Nodes(), g.check)

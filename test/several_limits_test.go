@@ -22,7 +22,7 @@ const jointLimits = `limits:
 // 100 checks at once need two limits each, whose buckets may lie on different nodes. As many are allowed as
 // the tighter limit has tokens, and the other limit loses just as many.
 func TestSeveralLimitsAtOnce(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: jointLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: jointLimits})
 	const rounds = 50
 	for round := range rounds {
 		key := fmt.Sprint(round)
@@ -63,7 +63,7 @@ func tokens(t *testing.T, n *harness.Node, limit, key string) int64 {
 // other limit has then lost exactly as many tokens as checks were allowed: it got back the tokens of denied
 // checks.
 func TestSeveralLimitsWhoseHolderDies(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: jointLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: jointLimits})
 	nodes := c.Nodes()
 	key := keyHeldBy(t, nodes[0], map[string]string{"large": nodes[0].ID, "twenty": nodes[1].ID})
 	var allowed, denied atomic.Int64
@@ -111,7 +111,7 @@ func TestSeveralLimitsWhoseHolderDies(t *testing.T) {
 // back, though the bucket may have moved to another node in between.
 func TestSeveralLimitsWhileANodeIsRestarted(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: jointLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: jointLimits})
 	asked := c.Nodes()[0]
 	keys := whileRestarted(c, c.Nodes()[1], func(key string) {
 		var allowed atomic.Int64

@@ -26,7 +26,7 @@ func sendToTrial(t *testing.T, nodes ...*harness.Node) {
 
 func TestShadowTopWithRedis(t *testing.T) {
 	long.Only(t)
-	flags := append([]string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}, patient...)
+	flags := []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
 	nodes := harness.Start(t, harness.Config{Nodes: 2, Limits: shadowTopLimits, Flags: flags}).Nodes()
 	sendToTrial(t, nodes...)
 	if got := nodes[0].Command("top", "trial"); !regexp.MustCompile(`SHADOW DENIED\nacme +9\n$`).MatchString(got) {
@@ -37,7 +37,7 @@ func TestShadowTopWithRedis(t *testing.T) {
 // An older node does not take shadow denials for real ones, and a newer one says that the older one's are missing.
 func TestShadowTopBesideAnOlderNode(t *testing.T) {
 	long.Only(t)
-	c := harness.New(t, harness.Config{Nodes: 2, Limits: shadowTopLimits, Flags: patient})
+	c := harness.New(t, harness.Config{Nodes: 2, Limits: shadowTopLimits})
 	older, newer := c.Nodes()[0], c.Nodes()[1]
 	older.Program = harness.Released(t, "e8f5857")
 	older.Start()

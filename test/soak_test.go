@@ -53,7 +53,7 @@ func TestSoak(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: soakLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: soakLimits})
 	s := startSoak(t, c)
 	guest := c.Add()
 	rest := min(length/60, 50*time.Second) // between changes

@@ -32,7 +32,7 @@ func TestUpgrade(t *testing.T) {
 }
 
 func upgrade(t *testing.T, before string) {
-	flags := append(secured(t, t.TempDir(), certs.New(t), "a"), patient...)
+	flags := secured(t, t.TempDir(), certs.New(t), "a")
 	c := harness.New(t, harness.Config{Nodes: 3, Flags: flags, Limits: upgradeLimits})
 	for _, n := range c.Nodes() {
 		n.Program = before
@@ -62,7 +62,7 @@ func upgrade(t *testing.T, before string) {
 func TestSecuredWithoutAStop(t *testing.T) {
 	long.Only(t)
 	keys := secured(t, t.TempDir(), certs.New(t), "a")[1:] // without --require-secure
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: upgradeLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: upgradeLimits})
 	r := startRolling(t, c)
 	for _, flags := range [][]string{append(slices.Clone(keys), "--accept-plain"), keys, append(slices.Clone(keys), "--accept-plain"), nil} {
 		r.restart(func(n *harness.Node) { n.Restart(flags...) }, func(*harness.Node) {})
@@ -97,7 +97,7 @@ func TestZoneAndMinNodesBesideAnOldNode(t *testing.T) {
 
 func turnOnZoneAndMinNodes(t *testing.T, before string) {
 	size := minNodesSize(3)
-	c := harness.New(t, harness.Config{Nodes: size, Flags: patient, Limits: upgradeLimits})
+	c := harness.New(t, harness.Config{Nodes: size, Limits: upgradeLimits})
 	for _, n := range c.Nodes() {
 		n.Program = before
 		n.Start()

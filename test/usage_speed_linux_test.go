@@ -20,7 +20,7 @@ import (
 func TestUsageOfAMillionKeys(t *testing.T) {
 	speed.Only(t)
 	const keys, mostMemory = 1_000_000, 64e6
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: patient, Limits: "limits: [{name: api, quota: 1000000/876000h}]"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: "limits: [{name: api, quota: 1000000/876000h}]"})
 	fill(t, c, "api", keys)
 	c.WaitSettled(true)
 	p99 := func(took []time.Duration) time.Duration {

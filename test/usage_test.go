@@ -109,7 +109,7 @@ func pagesOf(t *testing.T, nodes []*harness.Node, between func(pages int)) (all 
 // One cursor is continued while a node joins, after another is killed, and while a third leaves.
 func TestUsageWhileNodesChange(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 4, Flags: patient, Limits: exportLimits})
+	c := harness.Start(t, harness.Config{Nodes: 4, Limits: exportLimits})
 	nodes := c.Nodes()
 	used := chargeKeys(t, nodes[0], 2000, 900)
 	all, pages := pagesOf(t, nodes[:2], func(pages int) {
@@ -133,7 +133,7 @@ func TestUsageWhileNodesChange(t *testing.T) {
 }
 
 func TestUsageInMemory(t *testing.T) {
-	nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: patient, Limits: exportLimits}).Nodes()
+	nodes := harness.Start(t, harness.Config{Nodes: 2, Limits: exportLimits}).Nodes()
 	used := chargeKeys(t, nodes[0], 600, 900)
 	expectUsage(t, exportUsage(t, nodes[1], "api"), used)
 	expectShadowUsage(t, nodes[0])
@@ -176,7 +176,7 @@ func expectPreviousUsage(t *testing.T, checked, asked *harness.Node) {
 
 func TestUsageAfterAFullRestart(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: append([]string{"--snapshot", "1s"}, patient...), Limits: exportLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--snapshot", "1s"}, Limits: exportLimits})
 	used := chargeKeys(t, c.Nodes()[0], 2000, 1)
 	awaitSnapshots(t, c.Nodes())
 	for _, n := range c.Nodes() {
@@ -195,7 +195,7 @@ func TestUsageAfterAFullRestart(t *testing.T) {
 // The first node stops waiting for the others, and takes their partitions over without their buckets.
 func TestUsageAfterASlowRestart(t *testing.T) {
 	onlyFull(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: append([]string{"--snapshot", "1s"}, patient...), Limits: exportLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--snapshot", "1s"}, Limits: exportLimits})
 	first := c.Nodes()[0]
 	used := chargeKeys(t, first, 2000, 1)
 	awaitSnapshots(t, c.Nodes())
@@ -218,7 +218,7 @@ func TestUsageAfterASlowRestart(t *testing.T) {
 // Without replicas, the keys of a killed node are lost. The export says so, also when its partitions have moved back.
 func TestUsageLostWithItsOwner(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: append([]string{"--replicas", "0"}, patient...), Limits: exportLimits})
+	c := harness.Start(t, harness.Config{Nodes: 2, Flags: []string{"--replicas", "0"}, Limits: exportLimits})
 	n, killed := c.Nodes()[0], c.Nodes()[1]
 	c.WaitSettled(false)
 	used := chargeKeys(t, n, 200, 1)
@@ -235,7 +235,7 @@ func TestUsageLostWithItsOwner(t *testing.T) {
 func TestUsageAfterANetworkPartition(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Flags: patient, Limits: exportLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Limits: exportLimits})
 	c.WaitSettled(true)
 	n := c.Nodes()[0]
 	used := chargeKeys(t, n, 200, 1)
@@ -256,7 +256,7 @@ func TestUsageAfterANetworkPartition(t *testing.T) {
 
 func TestUsageBelowMinNodes(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: append([]string{"--min-nodes", "2"}, patient...), Limits: exportLimits})
+	c := harness.Start(t, harness.Config{Nodes: 2, Flags: []string{"--min-nodes", "2"}, Limits: exportLimits})
 	n := c.Nodes()[0]
 	used := chargeKeys(t, n, 200, 1)
 	c.Nodes()[1].Kill()
@@ -273,7 +273,7 @@ func TestUsageAfterEvictions(t *testing.T) {
 
 func TestUsageBesideAnOldNode(t *testing.T) {
 	long.Only(t)
-	c := harness.New(t, harness.Config{Nodes: 2, Flags: patient, Limits: plainQuota})
+	c := harness.New(t, harness.Config{Nodes: 2, Limits: plainQuota})
 	n, old := c.Nodes()[0], c.Nodes()[1]
 	old.Program = harness.Released(t, "e8f5857")
 	n.Start()
@@ -288,7 +288,7 @@ func TestUsageBesideAnOldNode(t *testing.T) {
 
 func TestUsageInRedis(t *testing.T) {
 	server := redistest.Start(t)
-	flags := append([]string{"--backend", "redis", "--redis-url", server.URL()}, patient...)
+	flags := []string{"--backend", "redis", "--redis-url", server.URL()}
 	nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: flags, Limits: exportLimits}).Nodes()
 	used := chargeKeys(t, nodes[0], 3000, 1)
 	all, pages := pagesOf(t, nodes, func(int) {})

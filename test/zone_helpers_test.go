@@ -31,7 +31,7 @@ type zonedCluster struct {
 
 // newZoned returns a cluster with zoneLimits and one node for each of the zones. The nodes do not run yet.
 func newZoned(t *testing.T, config harness.Config, zones ...string) zonedCluster {
-	config.Nodes, config.Limits, config.Flags = len(zones), zoneLimits, slices.Concat(patient, config.Flags)
+	config.Nodes, config.Limits = len(zones), zoneLimits
 	c := zonedCluster{harness.New(t, config), map[string]string{}}
 	for i, n := range c.Nodes() {
 		c.zones[n.ID] = zones[i]

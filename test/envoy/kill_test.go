@@ -19,7 +19,7 @@ import (
 // holder: by the failure policy if need be.
 func TestAnswersInTimeWhileANodeDies(t *testing.T) {
 	speed.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Flags: []string{"--envoy-config", configFile(t, config)}})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Flags: []string{"--envoy-config", configFile(t, config)}})
 	c.WaitSettled(true)
 	ask := callersOf(t, c.Nodes()[:2]...)
 	measure := func(event func()) (calls, late int64) {

@@ -22,7 +22,7 @@ const late = 10 * time.Second
 // clients that ask all the time while nodes are stopped and killed.
 func TestFailures(t *testing.T) {
 	long.Only(t)
-	cluster := harness.Start(t, harness.Config{Nodes: 3, Limits: limits, Flags: trustGateways})
+	cluster := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: limits, Flags: trustGateways})
 	nodes := cluster.Nodes()
 	var watches []*watch
 	for _, s := range servers {

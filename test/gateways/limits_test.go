@@ -40,8 +40,7 @@ limits:
 `
 
 func startNodes(t *testing.T) []string {
-	flags := append([]string{"--forward-timeout", "2s"}, trustGateways...) // a busy machine must not bring in the failure policy
-	return addrs(harness.Start(t, harness.Config{Nodes: 3, Limits: limits, Flags: flags}))
+	return addrs(harness.Start(t, harness.Config{Nodes: 3, Limits: limits, Flags: trustGateways}))
 }
 
 func TestLimits(t *testing.T) {

@@ -24,7 +24,7 @@ type terminal struct {
 
 // newTerminal starts a node and applies a limits file, as the recipes say.
 func newTerminal(t *testing.T, limits string) terminal {
-	term := terminal{harness.Start(t, harness.Config{Nodes: 1, Flags: []string{"--forward-timeout", "2s"}}).Nodes()[0], t.TempDir()}
+	term := terminal{harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0], t.TempDir()}
 	writeFile(t, term.dir, "limits.yaml", limits)
 	term.run(t, "tokenring limits apply limits.yaml")
 	return term

@@ -26,8 +26,7 @@ func routeEdits(t *testing.T, program string) map[string]string {
 }
 
 func TestRecipeRoutes(t *testing.T) {
-	flags := append([]string{"--forward-timeout", "2s"}, trustGateways...)
-	node := harness.Start(t, harness.Config{Nodes: 1, Limits: examples(t, "Limits per route and method")[0], Flags: flags}).Nodes()[0].HTTP
+	node := harness.Start(t, harness.Config{Nodes: 1, Limits: examples(t, "Limits per route and method")[0], Flags: trustGateways}).Nodes()[0].HTTP
 	for i, s := range servers[:2] {
 		t.Run(s.program, func(t *testing.T) {
 			g := s.start(t, []string{node, node, node}, s.patient, routeEdits(t, s.program))

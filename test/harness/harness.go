@@ -30,6 +30,9 @@ type Config struct {
 	Flags []string // of every node
 	// Limits is the text of a limits file for every node; "" is none.
 	Limits string
+	// Hasty keeps the default of --forward-timeout, for tests of what follows from it. Other nodes get two seconds, unless
+	// their flags say otherwise, so that a busy machine degrades no answer.
+	Hasty bool
 	// Hosts gives each node a network namespace of its own; see NeedHosts.
 	Hosts bool
 	// Unsteady sets the wall clock of each node an hour forward or back, every few seconds.
@@ -189,6 +192,9 @@ type Node struct {
 // args returns the arguments of `tokenring serve`, with further flags at the end.
 func (n *Node) args(flags ...string) []string {
 	args := []string{"serve", "--id", n.ID, "--http", n.HTTP, "--grpc", n.GRPC, "--admin", n.Admin, "--gossip", n.Gossip, "--peer", n.Peer, "--drain", "200ms"}
+	if !n.cluster.config.Hasty {
+		args = append(args, "--forward-timeout", "2s")
+	}
 	seeds := n.Seeds
 	if seeds == nil {
 		for _, other := range n.cluster.Nodes() {

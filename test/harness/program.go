@@ -56,18 +56,18 @@ func build(name string, flag func(dir string) (string, error)) (string, error) {
 		}
 		flags = append(flags, with)
 	}
-	return compile(root, name, flags...)
+	path := filepath.Join(folder, name)
+	return path, compile(root, path, flags...)
 }
 
-// compile builds the program from a source tree, under a name in the folder.
-func compile(source, name string, flags ...string) (string, error) {
-	path := filepath.Join(folder, name)
-	build := exec.Command("go", append(append([]string{"build", "-o", path}, flags...), "./cmd/tokenring")...)
+// compile builds the program from a source tree.
+func compile(source, path string, flags ...string) error {
+	build := exec.Command("go", append(append([]string{"build", "-ldflags=-s -w", "-o", path}, flags...), "./cmd/tokenring")...)
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build tokenring: %w\n%s", err, out)
+		return fmt.Errorf("build tokenring: %w\n%s", err, out)
 	}
-	return path, nil
+	return nil
 }
 
 // Main runs the tests of a package, and then removes the programs that were built for them.
