@@ -243,7 +243,7 @@ func TestBrokenLinkBesideAnOldNode(t *testing.T) {
 			c := harness.New(t, harness.Config{Nodes: 4, Hosts: true, Limits: twenty, Flags: secured(t, t.TempDir(), certs.New(t), "a")})
 			n := c.Nodes()
 			n[3].Program = harness.Released(t, commit)
-			inRandomOrder(n)
+			inRandomOrder(t, n)
 			c.WaitSettled(true)
 			links := append(harness.Between(n[:1], n[1:2]), harness.Link{From: n[0], To: n[3], Ports: harness.PeerPort})
 			c.Break(false, links...)

@@ -1,11 +1,11 @@
 package test
 
 import (
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -29,7 +29,7 @@ func TestFullStop(t *testing.T) {
 				Nodes: 3, Data: true, Unsteady: true,
 				Limits: stopLimits + editedFile(), Flags: []string{"--snapshot", "1s"},
 			})
-			inRandomOrder(c.Nodes())
+			inRandomOrder(t, c.Nodes())
 			c.WaitSettled(false)
 			askEach(t, c.Nodes(), func(i int) int64 {
 				if stopCheck(i).Limit == "slow" {
@@ -48,7 +48,7 @@ func TestFullStop(t *testing.T) {
 				samples := l.end()
 
 				begin := time.Now()
-				order := inRandomOrder(c.Nodes())
+				order := inRandomOrder(t, c.Nodes())
 				c.WaitSettled(false)
 				t.Logf("round %d: %s are ready after %v", round+1, order, time.Since(begin).Round(time.Millisecond))
 				assessLevels(t, before, levels(t, c.Nodes()), samples, saved)
@@ -64,8 +64,9 @@ func TestFullStop(t *testing.T) {
 // leaveAll ends all nodes by SIGTERM: at once, or one after another with pauses. Clients ask the others once
 // a node begins to leave, and go on to ask the last one until it has ended. Nothing may be forgotten.
 func leaveAll(t *testing.T, l *load, nodes []*harness.Node) (saved time.Time) {
-	pause := time.Duration(rand.IntN(2)) * time.Second
-	order := rand.Perm(len(nodes))
+	random := testseed.Rand(t)
+	pause := time.Duration(random.IntN(2)) * time.Second
+	order := random.Perm(len(nodes))
 	for i, n := range order {
 		if pause > 0 && i < len(order)-1 {
 			var others []*harness.Node
@@ -75,7 +76,7 @@ func leaveAll(t *testing.T, l *load, nodes []*harness.Node) (saved time.Time) {
 			l.ask(others...)
 		}
 		nodes[n].BeginLeaving()
-		time.Sleep(rand.N(pause + 1)) // any moment is right
+		time.Sleep(time.Duration(random.Int64N(int64(pause) + 1))) // any moment is right
 	}
 	for _, n := range nodes {
 		if err := n.Wait(); err != nil {
@@ -90,7 +91,7 @@ func leaveAll(t *testing.T, l *load, nodes []*harness.Node) (saved time.Time) {
 func killAll(t *testing.T, _ *load, nodes []*harness.Node) (saved time.Time) {
 	saved = time.Now()
 	awaitSnapshots(t, nodes)
-	time.Sleep(rand.N(time.Second)) // any moment between two snapshots is right
+	time.Sleep(time.Duration(testseed.Rand(t).Int64N(int64(time.Second)))) // any moment between two snapshots is right
 	var falling sync.WaitGroup
 	for _, n := range nodes {
 		falling.Go(n.Kill)

@@ -3,12 +3,12 @@ package test
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -55,7 +55,7 @@ func TestReceiverDiesAfterInstalling(t *testing.T) {
 	var falls []fall
 	for range h.rounds {
 		n := h.join()
-		c := h.hold(1+rand.IntN(100), func(_ *harness.Node, from string, note *peerv1.Note) bool {
+		c := h.hold(1+testseed.Rand(t).IntN(100), func(_ *harness.Node, from string, note *peerv1.Note) bool {
 			return from == n.ID && note.GetAccepted() != nil
 		})
 		n.Start()
@@ -64,7 +64,7 @@ func TestReceiverDiesAfterInstalling(t *testing.T) {
 
 		n.Restart()
 		h.c.WaitSettled(true)
-		c = h.hold(1+rand.IntN(100), func(to *harness.Node, _ string, note *peerv1.Note) bool {
+		c = h.hold(1+testseed.Rand(t).IntN(100), func(to *harness.Node, _ string, note *peerv1.Note) bool {
 			return to == n && note.GetAccepted() != nil
 		})
 		n.BeginLeaving()

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -154,8 +154,8 @@ func awaitSnapshots(t *testing.T, nodes []*harness.Node) {
 }
 
 // inRandomOrder starts all nodes without waiting for any.
-func inRandomOrder(nodes []*harness.Node) (order string) {
-	for _, i := range rand.Perm(len(nodes)) {
+func inRandomOrder(t *testing.T, nodes []*harness.Node) (order string) {
+	for _, i := range testseed.Rand(t).Perm(len(nodes)) {
 		nodes[i].Restart()
 		order = strings.TrimSpace(order + " " + nodes[i].ID)
 	}
@@ -239,12 +239,12 @@ func (e *editors) end() {
 
 // edit sets, overrides or deletes a limit.
 func (e *editors) edit(t *testing.T, editor, i int) {
-	name := editedName(editor, rand.IntN(editedLimits))
+	name := editedName(editor, testseed.Rand(t).IntN(editedLimits))
 	may := e.may[editor][name]
 	if len(may) > 1 {
 		return // an edit without an answer may still be on its way
 	}
-	now, value := may[0], 10+rand.Int64N(1_000_000)
+	now, value := may[0], 10+testseed.Rand(t).Int64N(1_000_000)
 	method, path, body := "PUT", "/v1/limits/"+name, fmt.Sprintf(`{"rate":0,"burst":%d}`, value)
 	switch next := now; {
 	case now.burst == 0 || i%4 == 0:

@@ -123,7 +123,7 @@ func TestTheLimitsFileChangesDuringAFullStop(t *testing.T) {
 	}
 	stopAll(t, c.Nodes())
 	write(t, file, text("{name: same, rate: 0, burst: 1}", "{name: changed, rate: 0, burst: 20}", "{name: new, rate: 0, burst: 30}"))
-	inRandomOrder(c.Nodes())
+	inRandomOrder(t, c.Nodes())
 	c.WaitReady()
 	want := map[string]edited{"same": {burst: 100}, "changed": {burst: 20}, "new": {burst: 30}, "spared": {burst: 100}}
 	for _, n := range c.Nodes() {
@@ -189,7 +189,7 @@ func TestOldFilesChangeNothing(t *testing.T) {
 				}
 				if round == 0 {
 					stopAll(t, nodes)
-					inRandomOrder(nodes)
+					inRandomOrder(t, nodes)
 				}
 			}
 		})

@@ -3,7 +3,6 @@ package test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/linear"
 	"github.com/tokenring/tokenring/test/long"
@@ -144,14 +144,14 @@ func (q *inquiry) ask(nodes []*harness.Node) { q.nodes.Store(&nodes) }
 // visit checks a bucket with all callers of a crew at once, each through another node.
 func (q *inquiry) visit(w *crew, b *bucketSeen) {
 	costs := []int64{1, 1, 2, 3, 0, 0, -1, -2}
-	first := rand.IntN(16)
+	first := testseed.Rand(q.t).IntN(16)
 	var callers sync.WaitGroup
 	for caller := range 4 {
 		callers.Go(func() {
 			for i := range 2 {
 				nodes := *q.nodes.Load()
 				n := nodes[(first+caller+i)%len(nodes)]
-				cost := costs[rand.IntN(len(costs))]
+				cost := costs[testseed.Rand(q.t).IntN(len(costs))]
 				lease := ""
 				if b.limit == "places" {
 					cost, lease = w.ofPlaces(b, cost)

@@ -63,7 +63,7 @@ func TestLocksHitsAndReservationsAreKept(t *testing.T) {
 
 	restartAll := func() {
 		t.Helper()
-		inRandomOrder(nodes)
+		inRandomOrder(t, nodes)
 		c.WaitSettled(true)
 		g.wantLocked(t, locksEnd)
 		pardoned.wantUnlocked(t)

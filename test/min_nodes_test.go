@@ -268,7 +268,7 @@ func TestMinNodesFullStop(t *testing.T) {
 				}
 				wantNoHandoverTimeout(t, c.Nodes()...)
 				if data {
-					t.Log("started in the order", inRandomOrder(c.Nodes()))
+					t.Log("started in the order", inRandomOrder(t, c.Nodes()))
 					wantMetered(t, c, used)
 				}
 			})

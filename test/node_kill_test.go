@@ -2,13 +2,13 @@ package test
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/speed"
@@ -64,7 +64,7 @@ func (k killing) run(t *testing.T) time.Duration {
 	var falls []fall
 	for len(falls) < k.rounds {
 		l.await(t, 2000)
-		victim := c.Nodes()[rand.IntN(3)]
+		victim := c.Nodes()[testseed.Rand(t).IntN(3)]
 		if k.programs != nil {
 			victim = c.Nodes()[len(falls)%3]
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -109,8 +110,7 @@ func TestLongGossipOfStrangers(t *testing.T) {
 // other nodes.
 func makeNoise(t *testing.T, n *harness.Node, packets, streams int) {
 	t.Helper()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.Rand(t).Uint64()
 	random := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8), byte(seed >> 16), byte(seed >> 24)})
 	noise := make([]byte, 1400)
 	gossip, err := net.Dial("udp", n.Gossip)

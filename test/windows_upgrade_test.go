@@ -47,7 +47,7 @@ func TestWindowsBesideAnOldNode(t *testing.T) {
 		c := harness.New(t, harness.Config{Nodes: 2, Data: true, Flags: flags, Limits: oldLimits})
 		n, old := c.Nodes()[0], c.Nodes()[1]
 		old.Program = release
-		inRandomOrder(c.Nodes())
+		inRandomOrder(t, c.Nodes())
 		c.WaitSettled(!inRedis)
 		wantEditsRefused(t, n, old, windowEdits)
 		wantDryRunsAtOldOwners(t, n, old, inRedis)

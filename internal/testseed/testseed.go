@@ -10,6 +10,7 @@
 package testseed
 
 import (
+	"hash/fnv"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -19,35 +20,65 @@ import (
 
 const recorded = 1
 
-// Get returns the seed for a test. If the test fails, its log says how to repeat it. Call it once per test, since each
-// call draws again with SEED=fresh.
+// A draw is the seed and the generator of one test.
+type draw struct {
+	seed uint64
+	rand *rand.Rand
+}
+
+var (
+	mu    sync.Mutex // guards draws
+	draws = map[testing.TB]draw{}
+)
+
+// Get returns the seed of a test. If the test fails, its log says how to repeat it.
 func Get(tb testing.TB) uint64 {
 	tb.Helper()
-	var seed uint64
-	switch text := os.Getenv("SEED"); text {
-	case "":
-		seed = recorded
-	case "fresh":
-		seed = rand.Uint64N(1 << 53) // leaves room to count up from it
-	default:
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			tb.Fatalf(`SEED is %q: allowed are a number from 0, and "fresh"`, text)
-		}
+	return drawOf(tb).seed
+}
+
+// Rand returns the generator of a test, which depends on its seed and its name. It is safe for concurrent use, but
+// goroutines draw in the order in which they happen to run.
+func Rand(tb testing.TB) *rand.Rand {
+	tb.Helper()
+	return drawOf(tb).rand
+}
+
+func drawOf(tb testing.TB) draw {
+	tb.Helper()
+	mu.Lock()
+	defer mu.Unlock()
+	if d, ok := draws[tb]; ok {
+		return d
 	}
+	seed, name := chosen(tb), fnv.New64a()
+	name.Write([]byte(tb.Name()))
+	draws[tb] = draw{seed, rand.New(&lockedSource{source: rand.NewPCG(seed, name.Sum64())})}
 	tb.Cleanup(func() {
 		if tb.Failed() {
 			tb.Logf("repeat with SEED=%d", seed)
 		}
+		mu.Lock()
+		defer mu.Unlock()
+		delete(draws, tb)
 	})
-	return seed
+	return draws[tb]
 }
 
-// Rand returns a generator with the seed of Get. It is safe for concurrent use, but goroutines that share it draw in
-// the order in which they happen to run.
-func Rand(tb testing.TB) *rand.Rand {
+func chosen(tb testing.TB) uint64 {
 	tb.Helper()
-	return rand.New(&lockedSource{source: rand.NewPCG(Get(tb), 0)})
+	text := os.Getenv("SEED")
+	switch text {
+	case "":
+		return recorded
+	case "fresh":
+		return rand.Uint64N(1 << 53) // leaves room to count up from it
+	}
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		tb.Fatalf(`SEED is %q: allowed are a number from 0, and "fresh"`, text)
+	}
+	return seed
 }
 
 type lockedSource struct {

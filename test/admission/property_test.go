@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -19,12 +18,8 @@ import (
 const victim = "192.0.2.1"
 
 // No sequence of requests from an untrusted client gets more than its limit or changes another key's bucket (I12).
-// SEED=7 runs only that sequence.
 func TestUntrustedSequences(t *testing.T) {
-	first, count := uint64(1), long.Form[uint64](3, 25)
-	if seed, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		first, count = seed, 1
-	}
+	first, count := testseed.Get(t), long.Form[uint64](3, 25)
 	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node) {
 		operator, counters := connect(t, withKey, nodes[0]), []counter{namedLimits, envoyRules, throttles}
 		for _, c := range counters {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // burst is what each key has in the tests below, in a limit that never refills.
@@ -25,7 +27,7 @@ func release(t *testing.T, more map[string]any) (*balancer, []*pod) {
 	}
 	maps.Copy(values, more)
 	c := newCloud(t, values)
-	b := &balancer{cloud: c, allowed: map[string]int{}}
+	b := &balancer{cloud: c, rand: testseed.Rand(t), allowed: map[string]int{}}
 	pods := []*pod{c.start(0), c.start(1), c.start(2)}
 	for _, p := range pods {
 		c.waitReady(p)
@@ -38,6 +40,7 @@ func release(t *testing.T, more map[string]any) (*balancer, []*pod) {
 // there.
 type balancer struct {
 	cloud *cloud
+	rand  *rand.Rand
 
 	mu      sync.Mutex
 	pods    []*pod
@@ -60,7 +63,7 @@ func (b *balancer) remove(p *pod) {
 // check asks any pod for a token of a key, and reports whether it was allowed.
 func (b *balancer) check(key string) bool {
 	b.mu.Lock()
-	p := b.pods[rand.IntN(len(b.pods))]
+	p := b.pods[b.rand.IntN(len(b.pods))]
 	b.mu.Unlock()
 	status, body, err := b.cloud.get(fmt.Sprintf("http://%s:8080/v1/check?key=%s", p.addr, key))
 	var a struct{ Allowed, Degraded bool }
@@ -89,7 +92,7 @@ func (b *balancer) load() (stop func()) {
 				case <-done:
 					return
 				case <-time.After(20 * time.Millisecond):
-					b.check(fmt.Sprint("key-", rand.IntN(50)))
+					b.check(fmt.Sprint("key-", b.rand.IntN(50)))
 				}
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // heard is a check that was asked and answered at these seconds.
@@ -93,9 +94,8 @@ func TestViolation(t *testing.T) {
 func TestOneStoreIsExplained(t *testing.T) {
 	for _, l := range []Limit{{Burst: 7}, {Burst: 7, Every: 20 * time.Millisecond}} {
 		for range 50 {
-			seed := rand.Uint64()
-			if v := Explain(l, ask(t, l, rand.New(rand.NewPCG(seed, 0)))); v != nil {
-				t.Fatalf("seed %d, %+v: %v", seed, l, v)
+			if v := Explain(l, ask(t, l, testseed.Rand(t))); v != nil {
+				t.Fatalf("%+v: %v", l, v)
 			}
 		}
 	}

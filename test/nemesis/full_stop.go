@@ -1,13 +1,13 @@
 package nemesis
 
 import (
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -63,7 +63,7 @@ func (r *run) startAll(nodes []*harness.Node) {
 // before was written.
 func (r *run) unsaved(nodes []*harness.Node) (longest time.Duration) {
 	before, last := map[*harness.Node]time.Time{}, map[*harness.Node]time.Time{}
-	moment := r.w.now() + snapshot + rand.N(snapshot)
+	moment := r.w.now() + snapshot + time.Duration(testseed.Rand(r.t).Int64N(int64(snapshot)))
 	wait.For(r.t, harness.Slow, "two snapshots of each node", func() bool {
 		for _, n := range nodes {
 			info, err := os.Stat(filepath.Join(n.Data, "buckets"))

@@ -2,24 +2,25 @@ package nemesis
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// longest is for how long CHAOS=full tries one schedule after another.
+// longest is for how long SEED=fresh tries one schedule after another.
 const longest = 20 * time.Minute
 
-// full is set if CHAOS=full asks for the long form. The nodes then have unsteady clocks, too.
+// full is set by CHAOS=full, and gives the nodes unsteady clocks.
 var full = os.Getenv("CHAOS") == "full"
 
 // short is the seed of the short form. TestShortForm says what it was chosen for.
@@ -28,41 +29,31 @@ const short = Zoned + WithMinimum + 5948
 // spared are faults that the short form leaves out, to save time.
 var spared = []kind{kill, slow}
 
-// settings are added to the seeds of the long form in turn.
+// settings are added to fresh seeds in turn.
 var settings = []uint64{0, Zoned + WithMinimum, 0, Zoned, Zoned + WithMinimum, WithMinimum}
 
-// The short form runs one schedule, always the same. SEED=7 runs the schedule of seed 7. CHAOS=full runs one
-// schedule after another for twenty minutes.
+// Without SEED, one recorded schedule runs. SEED=7 runs the schedule of seed 7, and SEED=fresh runs one schedule after
+// another for twenty minutes.
 func TestNemesis(t *testing.T) {
 	long.Only(t)
 	harness.NeedHosts(t)
-	seed, once := short, true
-	if given := os.Getenv("SEED"); given != "" {
-		var err error
-		if seed, err = strconv.ParseUint(given, 10, 64); err != nil {
-			t.Fatalf("read SEED: %v", err)
+	switch os.Getenv("SEED") {
+	case "":
+		s := Plan(short)
+		s.Steps = slices.DeleteFunc(s.Steps, func(step Step) bool { return slices.Contains(spared, step.Kind) })
+		try(t, short, s)
+	case "fresh":
+		for i, begin := 0, time.Now(); !t.Failed() && time.Since(begin) < longest; i++ {
+			seed := rand.Uint64N(Zoned) + settings[i%len(settings)]
+			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { try(t, seed, Plan(seed)) })
 		}
-	} else if full {
-		seed, once = uint64(time.Now().Unix()), false
-	}
-	for begin := time.Now(); !t.Failed(); seed++ {
-		seed := seed
-		if !once {
-			seed += settings[seed%uint64(len(settings))]
-		}
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { try(t, seed) })
-		if once || time.Since(begin) > longest {
-			break
-		}
+	default:
+		try(t, testseed.Get(t), Plan(testseed.Get(t)))
 	}
 }
 
-// try runs the schedule of a seed and logs the result.
-func try(t *testing.T, seed uint64) {
-	s := Plan(seed)
-	if !full && os.Getenv("SEED") == "" {
-		s.Steps = slices.DeleteFunc(s.Steps, func(step Step) bool { return slices.Contains(spared, step.Kind) })
-	}
+// try runs a schedule and logs the result.
+func try(t *testing.T, seed uint64, s Schedule) {
 	title := fmt.Sprintf("seed %d: %d clients, %d nodes, zones %t, minimum %d", seed, s.Clients, s.Nodes, s.Zones, s.Minimum)
 	h := Run(t, s, full)
 	wrongs, tolls := Judge(h)
@@ -80,7 +71,7 @@ func try(t *testing.T, seed uint64) {
 			t.Logf("answers about %s before that:\n%s", w.Key, strings.Join(h.Before(w, 100), "\n"))
 		}
 	}
-	if t.Failed() || os.Getenv("SEED") != "" {
+	if t.Failed() || os.Getenv("SEED") == fmt.Sprint(seed) {
 		path := filepath.Join(os.TempDir(), fmt.Sprintf("tokenring-nemesis-%d.svg", seed))
 		if err := os.WriteFile(path, []byte(Draw(title, h, wrongs)), 0o600); err != nil {
 			t.Error(err)
