@@ -19,8 +19,8 @@ import (
 	"github.com/tokenring/tokenring/test/wait"
 )
 
-// A limit is changed at one of three nodes under load. Within a second it is in force at all of them. No key
-// gets a fresh bucket from that: the buckets do not refill, and tokens that were used stay used.
+// A limit is changed at one of three nodes under load. When the edit returns, it is in force at all of them. No
+// key gets a fresh bucket from that: the buckets do not refill, and tokens that were used stay used.
 func TestALimitChangesUnderLoad(t *testing.T) {
 	const keys, before, after = 50, 20, 30
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
@@ -43,6 +43,9 @@ func TestALimitChangesUnderLoad(t *testing.T) {
 		// The answer was decided before it arrived, so this time is an upper bound.
 		if s.answer.Burst == before {
 			late = max(late, s.at.Sub(begin))
+			if asked := s.at.Add(-s.took); asked.After(begin.Add(told)) {
+				t.Errorf("%s used the old limit for a check that was sent %v after the edit had returned", s.asked, asked.Sub(begin)-told)
+			}
 		}
 	}
 	for key, n := range allowed {

@@ -1,0 +1,81 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/long"
+)
+
+// A promise bounds the time from a fault in a settled cluster until each node gets a decision for each partition.
+type promise struct {
+	name   string
+	within time.Duration
+	fault  func(*cluster)
+}
+
+// promises are those of docs/guarantees.md and docs/zones.md. On the virtual clock they do not depend on the machine.
+var promises = []promise{
+	{"a node is killed", time.Second, func(c *cluster) { c.crash(c.anyOne("kill"), false) }},
+	{"a zone is killed", time.Second, func(c *cluster) {
+		victims := c.zoneVictims("kill") // all, in a cluster without zones
+		c.crash(victims[:min(len(victims), len(c.machines)-1)], false)
+	}},
+	{"all but one are killed", time.Second, func(c *cluster) { c.crash(c.running()[1:], false) }},
+	{"a host loses power", 3 * time.Second, func(c *cluster) { c.crash(c.anyOne("power loss"), true) }},
+	{"a node is killed and starts at once", 3 * time.Second, func(c *cluster) {
+		c.crash(c.anyOne("kill"), false)
+		c.startAll()
+	}},
+	{"a node resumes after a failover", 3 * time.Second, func(c *cluster) {
+		const stall = 5 * time.Second
+		c.anyOne("stall")[0].stall(stall)
+		c.serve(stall)
+	}},
+	{"a network partition heals", 10 * time.Second, func(c *cluster) {
+		c.partition(c.rand.IntN(2) == 0)
+		c.serve(c.upTo(8 * time.Second))
+		c.reconnect()
+	}},
+}
+
+func TestPromises(t *testing.T) {
+	for _, p := range promises {
+		t.Run(p.name, func(t *testing.T) {
+			for i := range cmp.Or(*seeds, long.Form[uint64](1, 5)) {
+				seed := testseed.Get(t) + i
+				t.Run(fmt.Sprint(seed), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { newCluster(t, seed, new(totals)).keep(p) })
+				})
+			}
+		})
+	}
+}
+
+func (c *cluster) keep(p promise) {
+	defer c.close()
+	// Below a minimum, nothing is decided on purpose.
+	c.layout.minimum, c.layout.minNodes, c.maxKeys = false, 0, 0
+	for _, m := range c.machines {
+		m.flags.minNodes = 0
+	}
+	c.heal()
+	c.prepay()
+	c.serve(time.Second)
+	p.fault(c)
+	c.serve(p.within - 2*stepEvery) // the last step may take that long
+	c.wantDecisions(time.Second)
+	c.play(time.Until(periodEnd) + time.Second) // the audit reads both periods
+	c.heal()
+	c.audit()
+}
+
+func (c *cluster) anyOne(what string) []*process {
+	p := pick(c.rand, c.running())
+	c.logf("%s: %s", p.id, what)
+	return []*process{p}
+}
