@@ -6,67 +6,112 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
-// 400 callers send batches of the largest size. Each check gets an answer: a decision in time, or a degraded
-// answer, which is marked and counted. Checks of another client are still decided meanwhile. The goroutines
-// of the node that serve the callers end with them.
+// Callers send batches of the largest size, and become more until the node is overloaded. Each check gets an answer: a
+// decision, or a degraded answer, which is marked and counted. Checks of another client are still decided meanwhile, and do
+// not wait behind the batches. The goroutines of the node that serve the callers end with them.
 func TestOverload(t *testing.T) {
 	long.Only(t)
-	const callers = 400
-	c := harness.Start(t, harness.Config{Nodes: 2, Hasty: true})
-	n := c.Nodes()[0]
-	conns, err := loadgen.Dial([]string{n.GRPC}, callers)
-	if err != nil {
-		t.Fatal(err)
+	// With this timeout, only a second in the queue degrades an answer. One core needs fewer callers for that.
+	c := harness.New(t, harness.Config{Nodes: 2, Flags: []string{"--forward-timeout", "20s"}})
+	for _, n := range c.Nodes() {
+		n.Env = []string{"GOMAXPROCS=1"}
+		n.Start()
 	}
-	defer func() {
-		for _, conn := range conns {
-			conn.Close()
-		}
-	}()
+	c.WaitSettled(true)
+	n := c.Nodes()[0]
 	goroutines := n.Metric("go_goroutines")
+	f := startBatchFlood(t, n)
+	wait.For(t, 2*harness.Slow, "an overload", func() bool { return f.degraded.Load() > 0 })
+
+	// The other client asks for as long as the callers need for two batches each.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var others experience
 	var asking sync.WaitGroup
 	asking.Go(func() { others.ask(ctx, t, n) })
-	r, err := loadgen.Run(t.Context(), loadgen.Config{
-		Callers: callers, Batch: 1000, Warmup: 2 * time.Second, Duration: 4 * time.Second,
-		Keys: loadgen.NewKeys("k", 100_000, loadgen.Uniform), Open: loadgen.GRPC(conns, ""),
-	})
+	from, begin := f.batches.Load(), time.Now()
+	wait.For(t, 2*harness.Slow, "more batches", func() bool { return f.batches.Load() >= from+2*f.callers.Load() })
+	batch := time.Since(begin) / 2
 	cancel()
 	asking.Wait()
-	if err != nil || r.Errors > 0 {
-		t.Fatalf("%d errors, the first %v, %v", r.Errors, r.Err, err)
-	}
 	memory := n.Metric("process_resident_memory_bytes") / 1e6
-	counted, overloaded := n.LookupMetric(`tokenring_degraded_total{limit="default",policy="allow"}`)
-	t.Logf("%d checks answered, %d of them degraded; a batch takes p50 %v, p99 %v; the node has %.0f MB",
-		r.Allowed+r.Denied, r.Degraded, r.Latency(50), r.Latency(99), memory)
+	f.end()
+
+	t.Logf("%d callers sent %d batches, and %d checks were degraded; a batch takes %v; the node has %.0f MB",
+		f.callers.Load(), f.batches.Load(), f.degraded.Load(), batch, memory)
 	t.Logf("another client: %d checks, %d of them degraded; p50 %v, p99 %v",
 		len(others.took), others.degraded, quantile(others.took, 0.5), quantile(others.took, 0.99))
-	if !overloaded { // a fast machine may only be overloaded while it warms up
-		speed.Errorf(t, "the load did not overload the node")
+	if counted := n.Metric(`tokenring_degraded_total{limit="default",policy="allow"}`); counted != float64(f.degraded.Load()) {
+		t.Errorf("%d answers were degraded and %v counted", f.degraded.Load(), counted)
 	}
-	if counted < float64(r.Degraded) {
-		t.Errorf("%d answers were degraded and %v counted", r.Degraded, counted)
-	}
-	if 5*others.degraded > len(others.took) || quantile(others.took, 0.5) > r.Latency(50)/4 {
-		speed.Errorf(t, "another client gets no decisions, or waits as long as the callers, which is %v", r.Latency(50))
+	if others.degraded > 0 || quantile(others.took, 0.5) > batch/4 {
+		t.Error("another client gets no decisions, or waits behind the batches")
 	}
 	if memory > 700 {
 		t.Errorf("the node has %.0f MB, want at most 700", memory)
 	}
 	wait.For(t, harness.Slow, "the goroutines of the load to end", func() bool { return n.Metric("go_goroutines") < goroutines+400 })
+}
+
+// A batchFlood adds a caller for every second batch that is answered, until an answer is degraded. So it overloads a
+// machine of any speed, and by a similar factor.
+type batchFlood struct {
+	callers, batches, degraded atomic.Int64
+	end                        func() // waits for the callers
+}
+
+func startBatchFlood(t *testing.T, n *harness.Node) *batchFlood {
+	const mostCallers = 6400
+	conns, err := loadgen.Dial([]string{n.GRPC}, mostCallers)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var batch tokenringv1.CheckBatchRequest
+	for i := range 1000 {
+		batch.Checks = append(batch.Checks, toProto(harness.Check{Key: fmt.Sprint("k", i)}))
+	}
+	var stopped atomic.Bool
+	var calling sync.WaitGroup
+	f := &batchFlood{end: sync.OnceFunc(func() {
+		stopped.Store(true)
+		calling.Wait()
+		for _, conn := range conns {
+			conn.Close()
+		}
+	})}
+	t.Cleanup(f.end)
+	var call func()
+	call = func() {
+		client := tokenringv1.NewRateLimitServiceClient(conns[f.callers.Add(1)/50%int64(len(conns))])
+		for !stopped.Load() {
+			resp, err := client.CheckBatch(t.Context(), &batch)
+			if err != nil || len(resp.Results) != len(batch.Checks) {
+				t.Errorf("a batch got %d answers, %v", len(resp.GetResults()), err)
+				return
+			}
+			for _, r := range resp.Results {
+				if r.Degraded {
+					f.degraded.Add(1)
+				}
+			}
+			if f.batches.Add(1)%2 == 0 && f.degraded.Load() == 0 && f.callers.Load() < mostCallers {
+				calling.Go(call)
+			}
+		}
+	}
+	calling.Go(call)
+	return f
 }
 
 // An experience is what another client sees that asks now and then.
