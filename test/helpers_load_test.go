@@ -34,8 +34,9 @@ type load struct {
 	samples []sample
 }
 
-// pace is the pause of one client between two checks.
-const pace = 20 * time.Millisecond
+// pace is the pause of one client between two checks. At 20 ms, loadClients keep most of a core busy, which is too much for
+// tests that run side by side.
+var pace = chaosForm(60*time.Millisecond, 20*time.Millisecond)
 
 // startLoad runs clients until end is called. Each asks the nodes in turn, and check returns the i-th check
 // of a client.

@@ -30,6 +30,14 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // full is set if CHAOS=full asks for the longest form of the tests that have one.
 var full = os.Getenv("CHAOS") == "full"
 
+// chaosForm returns the second value if full is set, and the first one otherwise.
+func chaosForm[T any](usual, longest T) T {
+	if full {
+		return longest
+	}
+	return usual
+}
+
 // A way is one of the protocols in which clients ask a node.
 type way struct {
 	name string

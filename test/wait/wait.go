@@ -17,18 +17,21 @@ func For(tb testing.TB, limit time.Duration, what string, cond func() bool) {
 
 // Until is For for other goroutines than the test's own. It returns an error in place of ending the test.
 func Until(limit time.Duration, cond func() bool) error {
-	deadline := time.After(limit)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-deadline:
-			return errTimeout
-		case <-tick.C:
+	for begin := time.Now(); ; {
+		asked := time.Now()
+		if cond() {
+			return nil
 		}
+		if asked.Sub(begin) >= limit {
+			return errTimeout
+		}
+		// Many conditions ask several nodes. So that polling leaves the CPU to them, the pause grows with the cost of the
+		// condition, and with the time waited so far.
+		time.Sleep(min(max(2*time.Millisecond, 4*time.Since(asked), time.Since(begin)/20), longestPause))
 	}
-	return nil
 }
+
+const longestPause = 100 * time.Millisecond
 
 var errTimeout = timeoutError{}
 

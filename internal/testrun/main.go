@@ -1,0 +1,58 @@
+// Command testrun runs system tests side by side, each in a process of its own.
+//
+//	testrun [flags] packages
+//
+// Most system tests wait for timeouts of real nodes, so more of them can run than there are cores. go test cannot do that
+// safely: its parallel tests share a process, and so their ports, their share of the CPU and any panic. Here each test gets
+//
+//   - a session, which Linux schedules as one group, so that a test with heavy load does not starve the others;
+//   - a network namespace, if the user may make one, so that ports and connection limits are its own.
+//
+// All tests run, whatever fails. The exit status is 1 if a test failed or none was selected.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"regexp"
+	"runtime"
+	"syscall"
+	"time"
+)
+
+type options struct {
+	bin      string         // directory of the test binaries
+	run      string         // selects top-level tests, as in go test
+	host     *regexp.Regexp // import paths whose tests need the network of the machine
+	parallel int
+	timeout  time.Duration // of one test
+	short    bool
+	verbose  bool
+}
+
+func main() {
+	o := options{host: regexp.MustCompile("^$")}
+	flag.StringVar(&o.bin, "bin", "bin/test", "directory in which test binaries are kept between runs")
+	flag.StringVar(&o.run, "run", "", "run only the top-level tests that match this `regexp`")
+	flag.Func("host", "packages that match this `regexp` get no network namespace", func(text string) (err error) {
+		o.host, err = regexp.Compile(text)
+		return err
+	})
+	flag.IntVar(&o.parallel, "parallel", 3*runtime.GOMAXPROCS(0), "tests at a time")
+	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "time limit of each test")
+	flag.BoolVar(&o.short, "short", false, "as in go test")
+	flag.BoolVar(&o.verbose, "v", false, "print the log of each test")
+	flag.Parse()
+
+	// Tests have their own sessions, so signals from the terminal do not reach them.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	err := run(ctx, o, flag.Args(), os.Stdout)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "testrun:", err)
+		os.Exit(1)
+	}
+}

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// inNamespace runs its arguments in a new network namespace. Beside loopback it has an address, as a machine does.
+var inNamespace = []string{"unshare", "--net", "sh", "-ec", `ip -batch - <<-END
+	link set lo up
+	link add eth0 type veth peer name eth0end
+	addr add 192.0.2.1/24 dev eth0
+	link set eth0end up
+	link set eth0 up
+END
+exec "$@"`, "sh"}
+
+type result struct {
+	test
+	err       error // nil if the test has passed or skipped
+	log       string
+	took, cpu time.Duration // cpu includes the processes that the test has waited for
+}
+
+// run runs the selected tests of packages, and reports to w.
+func run(ctx context.Context, o options, packages []string, w io.Writer) error {
+	if o.parallel < 1 {
+		return fmt.Errorf("-parallel is %d: allowed is 1 or more", o.parallel)
+	}
+	tests, err := find(ctx, o, packages)
+	if err != nil {
+		return err
+	}
+	if len(tests) == 0 {
+		return errors.New("no test is selected")
+	}
+	namespaces := exec.CommandContext(ctx, inNamespace[0], append(inNamespace[1:], "true")...).Run() == nil
+	finished := make(chan result)
+	go func() {
+		var running errgroup.Group
+		running.SetLimit(o.parallel)
+		for _, t := range tests {
+			running.Go(func() error {
+				finished <- t.run(ctx, o, namespaces && !o.host.MatchString(t.pkg))
+				return nil
+			})
+		}
+		_ = running.Wait() // errors are in the results
+		close(finished)
+	}()
+	var results []result
+	for r := range finished {
+		if results = append(results, r); ctx.Err() == nil && (r.err != nil || o.verbose) {
+			fmt.Fprintf(w, "=== %v: %.1f s, %.1f s of CPU\n%s", r.test, r.took.Seconds(), r.cpu.Seconds(), r.log)
+		}
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return summarize(w, results)
+}
+
+func (t test) run(ctx context.Context, o options, isolated bool) result {
+	args := []string{
+		t.binary, "-test.run=^" + t.name + "$", "-test.paniconexit0", "-test.timeout=" + o.timeout.String(),
+		"-test.short=" + strconv.FormatBool(o.short), "-test.v=" + strconv.FormatBool(o.verbose),
+	}
+	if isolated {
+		args = slices.Concat(inNamespace, args)
+	}
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Dir, cmd.SysProcAttr = t.dir, &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = 10 * time.Second // a process that a test has left behind may keep the output open
+	begin := time.Now()
+	log, err := cmd.CombinedOutput()
+	r := result{test: t, err: err, log: string(log), took: time.Since(begin)}
+	if state := cmd.ProcessState; state != nil {
+		r.cpu = state.UserTime() + state.SystemTime()
+	}
+	return r
+}
+
+// summarize names the slowest tests, and returns an error that names the failed ones.
+func summarize(w io.Writer, results []result) error {
+	slices.SortFunc(results, func(a, b result) int { return cmp.Compare(b.took, a.took) })
+	var slowest, failed []string
+	for i, r := range results {
+		if i < 3 {
+			slowest = append(slowest, fmt.Sprintf("%v %.0f s", r.test, r.took.Seconds()))
+		}
+		if r.err != nil {
+			failed = append(failed, fmt.Sprintf("FAIL\t%s\t%s\t%v", r.pkg, r.name, r.err))
+		}
+	}
+	fmt.Fprintf(w, "%d system tests, %d failed; slowest: %s\n", len(results), len(failed), strings.Join(slowest, ", "))
+	if len(failed) > 0 {
+		return fmt.Errorf("tests have failed:\n%s", strings.Join(failed, "\n"))
+	}
+	return nil
+}

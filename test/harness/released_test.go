@@ -1,0 +1,20 @@
+package harness_test
+
+import (
+	"os/exec"
+	"testing"
+
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/released"
+)
+
+// make runs this test before those in network namespaces, which could not download the modules of a release.
+func TestReleasesBuild(t *testing.T) {
+	long.Only(t)
+	for _, commit := range released.Commits(t) {
+		if out, err := exec.Command(harness.Released(t, commit), "version").CombinedOutput(); err != nil {
+			t.Errorf("run %s: %v: %s", commit, err, out)
+		}
+	}
+}
