@@ -14,7 +14,8 @@ RUN go mod download
 # Reported by `tokenring version`.
 ARG VERSION
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /out/tokenring ./cmd/tokenring && \
+# The tag drops the debug pages of gRPC, whose templates would add 15 MB to the binary.
+RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION" -o /out/tokenring ./cmd/tokenring && \
     mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES
 
 FROM scratch

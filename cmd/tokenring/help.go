@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,16 +52,49 @@ func otherReadVerbs(name string) []string {
 
 // addHelp makes the help of all commands fit a terminal, and adds variables and exit codes to it.
 func addHelp(root *cobra.Command) {
-	usage := strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages", fmt.Sprintf(".FlagUsagesWrapped %d", columns))
-	usage = strings.Replace(usage, "{{if .Runnable}}", "{{if not .HasAvailableSubCommands}}", 1)
-	root.SetUsageTemplate(usage + `{{with index .Annotations "` + environment + `"}}
-Environment:
-{{.}}
-{{end}}{{if not .HasAvailableSubCommands}}
-Exit codes:
-  {{or (index .Annotations "` + exitCodes + `") "0 success, 1 error"}}
-{{end}}`)
+	root.SetUsageFunc(printUsage)
 	root.SetFlagErrorFunc(flagError)
+}
+
+// printUsage prints the help that follows the description of a command. It is not a cobra template, because with
+// text/template in use the linker keeps all exported methods of all packages, which adds 15 MB to the binary.
+func printUsage(c *cobra.Command) error {
+	var text strings.Builder
+	section := func(title, body string) {
+		if body != "" {
+			fmt.Fprintf(&text, "\n%s:\n%s\n", title, body)
+		}
+	}
+	flags := func(set *pflag.FlagSet) string { return strings.TrimRight(set.FlagUsagesWrapped(columns), " \n") }
+
+	local, inherited := flags(c.LocalFlags()), flags(c.InheritedFlags())
+	group, line := c.HasAvailableSubCommands(), c.UseLine()
+	if group {
+		line = c.CommandPath() + " [command]"
+	}
+	fmt.Fprintf(&text, "Usage:\n  %s\n", line)
+	if len(c.Aliases) > 0 {
+		section("Aliases", "  "+c.NameAndAliases())
+	}
+	section("Examples", c.Example)
+	var commands []string
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() || sub.Name() == "help" {
+			commands = append(commands, fmt.Sprintf("  %-*s %s", sub.NamePadding(), sub.Name(), sub.Short))
+		}
+	}
+	section("Available Commands", strings.Join(commands, "\n"))
+	section("Flags", local)
+	section("Global Flags", inherited)
+	if group {
+		fmt.Fprintf(&text, "\nUse \"%s [command] --help\" for more information about a command.\n", c.CommandPath())
+	}
+	section("Environment", c.Annotations[environment])
+	if !group {
+		section("Exit codes", "  "+cmp.Or(c.Annotations[exitCodes], "0 success, 1 error"))
+	}
+	_, err := fmt.Fprint(c.OutOrStderr(), text.String())
+	return err
 }
 
 // newGroup completes a command that only has subcommands. Without one, it prints its help.

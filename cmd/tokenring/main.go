@@ -40,7 +40,7 @@ func commandLine(args []string) []string {
 // run carries out a command line and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := newRoot()
-	root.SetArgs(args)
+	root.SetArgs(dropAfterVersionFlag(args))
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
@@ -80,8 +80,7 @@ func newRoot() *cobra.Command {
   tokenring check user:123`,
 	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newUsage(),
 		newKeyring(), newValidate(), newBench(), newVersion())
-	root.Version = buildInfo().Version
-	root.SetVersionTemplate(buildInfo().String())
+	addVersionFlag(root)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	addHelp(root)
 	return root

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -58,6 +60,36 @@ var pseudo = regexp.MustCompile(`[0-9]{14}-([0-9a-f]{12})$`)
 
 func (b build) String() string {
 	return fmt.Sprintf("tokenring %s, commit %s, %s\n", b.Version, b.Commit, b.Go)
+}
+
+// addVersionFlag adds --version to the root command. Cobra's own flag can only be formatted with a template, which
+// would enlarge the binary: see printUsage.
+func addVersionFlag(root *cobra.Command) {
+	asked := root.Flags().BoolP("version", "v", false, "version for "+root.Name())
+	// With this annotation, shells offer nothing after the flag.
+	root.Flags().Lookup("version").Annotations = map[string][]string{cobra.FlagSetByCobraAnnotation: {"true"}}
+	checkArgs, help := root.Args, root.RunE
+	root.Args = func(c *cobra.Command, args []string) error {
+		if *asked {
+			return nil
+		}
+		return checkArgs(c, args)
+	}
+	root.RunE = func(c *cobra.Command, args []string) error {
+		if !*asked {
+			return help(c, args)
+		}
+		_, err := fmt.Fprint(c.OutOrStdout(), buildInfo())
+		return err
+	}
+}
+
+// dropAfterVersionFlag makes "--version serve" print the version. Cobra would pass the flag to serve, which rejects it.
+func dropAfterVersionFlag(args []string) []string {
+	if len(args) > 1 && (args[0] == "--version" || args[0] == "-v") && !strings.HasPrefix(args[1], "-") {
+		return slices.Concat(args[:1], args[2:])
+	}
+	return args
 }
 
 func newVersion() *cobra.Command {

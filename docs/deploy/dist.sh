@@ -43,7 +43,7 @@ common() { # directory
 	mkdir -p "$1/completion"
 	sources README.md LICENSE Dockerfile docker-compose.yml docs | grep -zvE "$unshipped" | xargs -0 cp --parents -t "$1"
 	docs/deploy/notices.sh >"$1/NOTICES"
-	go build -o "$work/tokenring" ./cmd/tokenring # runs on this machine, which the others may not do
+	go build -tags=grpcnotrace -o "$work/tokenring" ./cmd/tokenring # runs on this machine, which the others may not do
 	"$work/tokenring" completion bash >"$1/completion/tokenring.bash"
 	"$work/tokenring" completion zsh >"$1/completion/_tokenring"
 	"$work/tokenring" completion fish >"$1/completion/tokenring.fish"
@@ -59,7 +59,7 @@ platform() { # os arch
 	local name=tokenring_${VERSION}_$1_$2 format
 	echo "dist: builds for $1/$2" # which takes minutes the first time
 	cp -r "$work/common" "$work/$name"
-	GOOS=$1 GOARCH=$2 go build -ldflags "-s -w -X main.version=$VERSION" -o "$work/$name/tokenring" ./cmd/tokenring
+	GOOS=$1 GOARCH=$2 go build -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION" -o "$work/$name/tokenring" ./cmd/tokenring
 	$SBOM -version "$VERSION" -output "$out/$name.sbom.json" "$work/$name/tokenring"
 	normalize "$work/$name"
 	tar -C "$work" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$name" |

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/internal/testneed"
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -122,7 +123,7 @@ func needImages(t *testing.T) {
 func buildFromHere(t *testing.T) {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "tokenring")
-	if _, err := command(t.Context(), buildLimit, []string{"CGO_ENABLED=0"}, "go", "build", "-o", binary, "./cmd/tokenring"); err != nil {
+	if _, err := command(t.Context(), buildLimit, []string{"CGO_ENABLED=0"}, "go", "build", "-tags=grpcnotrace", "-o", binary, "./cmd/tokenring"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := command(t.Context(), buildLimit, nil, "docs/deploy/compose/image.sh", binary); err != nil {
