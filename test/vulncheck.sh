@@ -5,7 +5,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-out=$(go tool govulncheck ${GOVULNDB:+-db "$GOVULNDB"} ./... 2>&1)
+out=$(go tool -modfile=tools/go.mod govulncheck ${GOVULNDB:+-db "$GOVULNDB"} ./... 2>&1)
 code=$?
 echo "$out" | tail -n 40
 if [ $code -ne 0 ] && grep -qE 'fetching vulnerabilities: .*(dial tcp|no such host|connection refused|timeout)' <<<"$out"; then
