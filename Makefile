@@ -5,13 +5,12 @@ COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose
 
 # Everything is compiled in one way, so that no target compiles again what another one has.
 export CGO_ENABLED = 0
-GOFLAGS += -trimpath
+# The tag leaves out the trace pages of gRPC, whose templates would keep 15 MB of unused methods in the binary.
+GOFLAGS += -trimpath -tags=grpcnotrace
 export GOFLAGS
 
-# Packages whose tests start no node run all at once; those below test/ start real processes
-# and run one after another.
-UNIT  = $(shell go list ./... | grep -vE '/test(/|$$)')
-PARTS = ./test/...
+# The system tests, which start real processes, are below test/.
+UNIT = $(shell go list ./... | grep -vE '/test(/|$$)')
 
 .PHONY: help
 help: ## Lists the targets
@@ -50,25 +49,48 @@ run: build ## Builds the binary and starts three local nodes; Ctrl-C stops them
 # Linking takes seconds, so the tests of all packages share one binary. make lint runs vet.
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
+# The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./internal/testrun -whole '/(compose|dist|released)$$'
+SYSTEM = ./test/compose ./test/simulation ./test/nemesis ./test/dist ./test/...
 
 .PHONY: test-binary
 test-binary:
-	@test/deps.sh
 	@go build -ldflags "-s -w" -o '$(TEST_BINARY)' ./cmd/tokenring
 
-# The parallel tests of the short run mostly wait for timeouts, so more of them run than there are cores.
-.PHONY: test
-test: test-binary ## Runs the tests in under four minutes, without the long ones; installs Redis, gateways and Prometheus
-	@go test -vet=off -short -p 3 -parallel 4 -timeout 5m $(UNIT)
-	$(TEST) -short -count=1 -p 1 -parallel 6 -timeout 5m $(PARTS)
-
-# Without -short, so that each test has its long form; those that have none have run in make test.
-.PHONY: test-all
-test-all: test-binary ## Runs the long tests, and all packages with the race detector: 25 minutes
+.PHONY: test-deps
+test-deps: ## Installs Redis, gateways, Prometheus and Redis clients for the tests, with the system's package manager
+	@test/deps.sh
 	@test/deps.sh clients
-	CGO_ENABLED=1 go test -vet=off -race -timeout 5m $(UNIT)
-	CGO_ENABLED=1 go test -vet=off -race -count=1 -timeout 5m ./test/simulation -args -seed 1001 -seeds 6
-	$(TEST) -count=1 -p 1 -timeout 25m -run "$$(test/select.sh long)" $(PARTS)
+
+.PHONY: test
+test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
+	@test/parts.sh $(MAKE) test-unit test-system
+
+.PHONY: test-long
+test-long: ## Runs the long system tests, and the simulation with the race detector: ten minutes
+	@test/parts.sh $(MAKE) test-system-long test-simulation-race
+
+.PHONY: test-all
+test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
+	@$(MAKE) --no-print-directory --keep-going test test-long RACE=1
+
+.PHONY: test-unit test-system test-system-long test-simulation-race
+test-unit:
+ifdef RACE
+	CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
+else
+	go test -vet=off -short -p 4 -parallel 4 $(UNIT)
+endif
+
+test-system: test-binary
+	@$(SIDE_BY_SIDE) -short $(ARGS) $(SYSTEM)
+
+test-system-long: test-binary
+	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/harness
+	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/select.sh long)" $(ARGS) $(SYSTEM)
+
+test-simulation-race:
+	CGO_ENABLED=1 go test -vet=off -race -count=1 ./test/simulation -args -seed 1001 -seeds 6
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
@@ -126,14 +148,17 @@ model: ## Checks a model of handover and claim with spin, in three minutes
 	@sha256sum test/model/ownership.pml test/model/run.sh >test/model/checked.sha256
 
 .PHONY: lint
-lint: ## Runs gofmt, vet, staticcheck and govulncheck, and checks licences and that builds are reproducible
+lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds are reproducible
 	@test -z "$$(gofmt -l .)" || { echo "gofmt -l:"; gofmt -l .; exit 1; }
 	go vet ./...
 	GOARCH=386 go vet ./transport/client ./transport/embedded
-	go tool staticcheck ./...
-	@test/vulncheck.sh
+	go tool -modfile=tools/go.mod staticcheck ./...
 	@test/licences.sh
 	@test/reproducible.sh
+
+.PHONY: vulncheck
+vulncheck: ## Looks for known vulnerabilities with govulncheck; fails if its database is unreachable
+	@test/vulncheck.sh
 
 .PHONY: bench
 bench: ## Runs the Go benchmarks, and reports the performance goals that need no network
@@ -152,7 +177,7 @@ compare: ## Measures against other limiters and draws docs/latency.svg, then run
 
 .PHONY: speed
 speed: test-binary ## Runs the tests with their assertions of speed, which need an idle machine: two minutes
-	SPEED=1 $(TEST) -count=1 -p 1 -run "$$(test/select.sh speed)" ./cmd/... $(PARTS)
+	SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$(test/select.sh speed)" ./cmd/... ./test/...
 
 .PHONY: proto
 proto: ## Generates the protobuf code

@@ -1,7 +1,8 @@
 // Package testneed decides what happens to a test that needs something the machine lacks: it is skipped, and with
 // CI=true it fails, so that CI cannot pass without having run it.
 //
-// In both cases the message is one line, such as "missing: nginx". make test collects these lines and lists them.
+// In both cases the message is one line, such as "missing: nginx". If TEST_MISSING names a file, each skip appends the
+// need, a tab and the test's name to it, so that make test can list them.
 package testneed
 
 import (
@@ -20,11 +21,27 @@ import (
 // once, and log details such as errors beforehand.
 func Missing(tb testing.TB, format string, args ...any) {
 	tb.Helper()
-	line := "missing: " + strings.Join(strings.Fields(fmt.Sprintf(format, args...)), " ")
+	need := strings.Join(strings.Fields(fmt.Sprintf(format, args...)), " ")
+	line := "missing: " + need
 	if os.Getenv("CI") == "true" {
 		tb.Fatal(line)
 	}
+	if path := os.Getenv("TEST_MISSING"); path != "" {
+		name, _, _ := strings.Cut(tb.Name(), "/")
+		if err := appendTo(path, need+"\t"+name+"\n"); err != nil {
+			tb.Errorf("record the skip: %v", err)
+		}
+	}
 	tb.Skip(line)
+}
+
+func appendTo(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Close())
 }
 
 // sbin holds servers and network tools. On Debian, only root has it in PATH.

@@ -33,12 +33,17 @@ func outcome(t *testing.T, test func(testing.TB)) string {
 }
 
 func TestMissing(t *testing.T) {
+	list := filepath.Join(t.TempDir(), "missing")
+	t.Setenv("TEST_MISSING", list)
 	for ci, how := range map[string]string{"": "skip", "false": "skip", "true": "fail"} {
 		t.Setenv("CI", ci)
 		got := outcome(t, func(tb testing.TB) { Missing(tb, "%s,\n\tfor %d tests\n", "nginx", 2) })
 		if want := how + " missing: nginx, for 2 tests"; got != want {
 			t.Errorf("CI=%s: %q, want %q", ci, got, want)
 		}
+	}
+	if got, err := os.ReadFile(list); string(got) != strings.Repeat("nginx, for 2 tests\tTestMissing\n", 2) {
+		t.Errorf("the list has %q, %v, want the two skips", got, err)
 	}
 }
 
@@ -49,6 +54,7 @@ func emptyMachine(t *testing.T) string {
 	t.Cleanup(func() { sbin = before })
 	t.Setenv("PATH", bin)
 	t.Setenv("CI", "")
+	t.Setenv("TEST_MISSING", "")
 	return bin
 }
 

@@ -6,18 +6,19 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// A test is one top-level test of a compiled package.
+// A test is what one process runs: a top-level test of a compiled package, or all that are selected.
 type test struct {
-	name   string
+	names  []string
 	pkg    string // import path
 	dir    string // of the package, in which its tests run
 	binary string
 }
 
-func (t test) String() string { return path.Base(t.pkg) + "." + t.name }
+func (t test) String() string { return path.Base(t.pkg) + "." + strings.Join(t.names, ",") }
 
 // find compiles the tests of packages, and returns the selected ones in the order of the packages.
 func find(ctx context.Context, o options, packages []string) ([]test, error) {
@@ -45,10 +46,13 @@ func find(ctx context.Context, o options, packages []string) ([]test, error) {
 		if err != nil {
 			return nil, err
 		}
-		for t.name = range strings.FieldsSeq(names) {
-			if !strings.HasPrefix(t.name, "Benchmark") {
-				tests = append(tests, t)
-			}
+		selected := slices.DeleteFunc(strings.Fields(names), func(name string) bool { return strings.HasPrefix(name, "Benchmark") })
+		each := 1
+		if o.whole.MatchString(t.pkg) {
+			each = max(1, len(selected))
+		}
+		for t.names = range slices.Chunk(selected, each) {
+			tests = append(tests, t)
 		}
 	}
 	return tests, nil

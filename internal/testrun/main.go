@@ -8,7 +8,8 @@
 //   - a session, which Linux schedules as one group, so that a test with heavy load does not starve the others;
 //   - a network namespace, if the user may make one, so that ports and connection limits are its own.
 //
-// All tests run, whatever fails. The exit status is 1 if a test failed or none was selected.
+// Packages that share something of the machine, such as the Docker engine, are named by -whole. All tests run, whatever fails.
+// The exit status is 1 if a test failed or none was selected.
 package main
 
 import (
@@ -26,7 +27,7 @@ import (
 type options struct {
 	bin      string         // directory of the test binaries
 	run      string         // selects top-level tests, as in go test
-	host     *regexp.Regexp // import paths whose tests need the network of the machine
+	whole    *regexp.Regexp // import paths whose tests run in one process, in the network of the machine
 	parallel int
 	timeout  time.Duration // of one test
 	short    bool
@@ -34,11 +35,11 @@ type options struct {
 }
 
 func main() {
-	o := options{host: regexp.MustCompile("^$")}
+	o := options{whole: regexp.MustCompile("^$")}
 	flag.StringVar(&o.bin, "bin", "bin/test", "directory in which test binaries are kept between runs")
 	flag.StringVar(&o.run, "run", "", "run only the top-level tests that match this `regexp`")
-	flag.Func("host", "packages that match this `regexp` get no network namespace", func(text string) (err error) {
-		o.host, err = regexp.Compile(text)
+	flag.Func("whole", "run packages that match this `regexp` in one process, without a network namespace", func(text string) (err error) {
+		o.whole, err = regexp.Compile(text)
 		return err
 	})
 	flag.IntVar(&o.parallel, "parallel", 3*runtime.GOMAXPROCS(0), "tests at a time")

@@ -52,7 +52,7 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 		running.SetLimit(o.parallel)
 		for _, t := range tests {
 			running.Go(func() error {
-				finished <- t.run(ctx, o, namespaces && !o.host.MatchString(t.pkg))
+				finished <- t.run(ctx, o, namespaces && !o.whole.MatchString(t.pkg))
 				return nil
 			})
 		}
@@ -73,7 +73,7 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 
 func (t test) run(ctx context.Context, o options, isolated bool) result {
 	args := []string{
-		t.binary, "-test.run=^" + t.name + "$", "-test.paniconexit0", "-test.timeout=" + o.timeout.String(),
+		t.binary, "-test.run=^(" + strings.Join(t.names, "|") + ")$", "-test.paniconexit0", "-test.timeout=" + o.timeout.String(),
 		"-test.short=" + strconv.FormatBool(o.short), "-test.v=" + strconv.FormatBool(o.verbose),
 	}
 	if isolated {
@@ -101,10 +101,10 @@ func summarize(w io.Writer, results []result) error {
 			slowest = append(slowest, fmt.Sprintf("%v %.0f s", r.test, r.took.Seconds()))
 		}
 		if r.err != nil {
-			failed = append(failed, fmt.Sprintf("FAIL\t%s\t%s\t%v", r.pkg, r.name, r.err))
+			failed = append(failed, fmt.Sprintf("FAIL\t%v\t%v", r.test, r.err))
 		}
 	}
-	fmt.Fprintf(w, "%d system tests, %d failed; slowest: %s\n", len(results), len(failed), strings.Join(slowest, ", "))
+	fmt.Fprintf(w, "%d test processes, %d failed; slowest: %s\n", len(results), len(failed), strings.Join(slowest, ", "))
 	if len(failed) > 0 {
 		return fmt.Errorf("tests have failed:\n%s", strings.Join(failed, "\n"))
 	}

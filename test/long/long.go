@@ -1,9 +1,9 @@
-// Package long separates the tests of `make test`, which runs in a few minutes, from the tests that only
+// Package long separates the tests of `make test`, which runs in two minutes, from the tests that only
 // `make test-all` runs.
 //
 // `make test` skips a long test or runs a short form of it. The test itself has to call a function of this
-// package for that: test/select.sh finds these calls, so that `make test-all` runs these tests and no
-// others. `go test` without -short runs everything.
+// package for that: test/select.sh finds these calls, so that `make test-long` runs these system tests
+// and no others. `go test` without -short runs everything.
 package long
 
 import "testing"

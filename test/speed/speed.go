@@ -1,6 +1,6 @@
 // Package speed separates assertions that depend on the speed of the machine from those that hold on any machine.
 //
-// They apply only with SPEED=1, which `make compare` sets, and need an idle machine. The test itself has to call
+// They apply only with SPEED=1, which `make speed` sets, and need an idle machine. The test itself has to call
 // a function of this package, not a helper of it: test/select.sh finds these calls.
 package speed
 
@@ -15,7 +15,7 @@ func asserted() bool { return os.Getenv("SPEED") == "1" }
 func Only(tb testing.TB) {
 	tb.Helper()
 	if !asserted() {
-		tb.Skip("depends on the speed of the machine: make compare runs it")
+		tb.Skip("depends on the speed of the machine: make speed runs it")
 	}
 }
 
@@ -25,6 +25,6 @@ func Errorf(tb testing.TB, format string, args ...any) {
 	if asserted() {
 		tb.Errorf(format, args...)
 	} else {
-		tb.Logf(format+" (asserted by make compare)", args...)
+		tb.Logf(format+" (asserted by make speed)", args...)
 	}
 }

@@ -1,0 +1,33 @@
+# The functions with which .ci/run runs its stages and reports them. They are for bash.
+
+results=$(mktemp)
+trap 'rm -f "$results"' EXIT
+
+row() { printf '%3d min %02d s  %s\n' $(($1 / 60)) $(($1 % 60)) "$2"; } # seconds, label
+
+# Runs a command and records its result. The exit status 77 means that it could not check anything here.
+stage() { # name, command...
+	local name=$1 began=$SECONDS result=FAILED
+	shift
+	echo "== $name"
+	"$@"
+	case $? in
+	0) result=passed ;;
+	77) result=skipped ;;
+	esac
+	row $((SECONDS - began)) "$name: $result" | tee -a "$results"
+}
+
+# Runs a stage in the background, and prints its output in one piece when it has ended.
+beside() { # stage, name, command...
+	printf '%s\n' "$("$@" 2>&1)" &
+}
+
+# Waits for all stages, lists them, and fails if one has failed.
+finish() {
+	wait
+	echo "== results"
+	cat "$results"
+	row $SECONDS total
+	! grep -q FAILED "$results"
+}

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/internal/testneed"
+	"github.com/tokenring/tokenring/test/long"
+)
+
+func TestRun(t *testing.T) {
+	long.Only(t)
+	usual := options{bin: t.TempDir(), whole: regexp.MustCompile("^$"), parallel: 2, timeout: time.Minute}
+	expect := func(t *testing.T, o options, passes bool, wants ...string) {
+		t.Helper()
+		var out strings.Builder
+		err := run(t.Context(), o, []string{"./testdata/sample"}, &out)
+		if fmt.Fprint(&out, err); (err == nil) != passes {
+			t.Errorf("want it to pass: %t, got:\n%s", passes, &out)
+		}
+		for _, want := range wants {
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("%q is missing in:\n%s", want, &out)
+			}
+		}
+	}
+	only := func(pattern string) options { o := usual; o.run = pattern; return o }
+
+	t.Run("passes", func(t *testing.T) { expect(t, only("Passes"), true, "1 test processes, 0 failed") })
+	t.Run("reports all failures", func(t *testing.T) {
+		expect(t, only("Fails|Panics|Exits|Passes"), false, "4 test processes, 3 failed", "a wrong count", "a nil map",
+			"FAIL\tsample.TestFails", "FAIL\tsample.TestPanics", "FAIL\tsample.TestExits")
+	})
+	t.Run("ends a test that hangs", func(t *testing.T) {
+		o := only("Hangs")
+		o.timeout = 100 * time.Millisecond
+		expect(t, o, false, "test timed out")
+	})
+	t.Run("fails without a test", func(t *testing.T) { expect(t, only("Absent"), false, "no test is selected") })
+	t.Run("isolates all but whole packages", func(t *testing.T) {
+		testneed.Namespaces(t)
+		testneed.Program(t, "unshare")
+		taken, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer taken.Close()
+		t.Setenv("TAKEN", taken.Addr().String())
+		o := only("Listens|Passes")
+		expect(t, o, true, "2 test processes")
+		o.whole = regexp.MustCompile("sample$")
+		expect(t, o, false, "1 test processes", "address already in use")
+	})
+}
