@@ -42,7 +42,7 @@ func main() {
 		o.whole, err = regexp.Compile(text)
 		return err
 	})
-	flag.IntVar(&o.parallel, "parallel", 3*runtime.GOMAXPROCS(0), "tests at a time")
+	flag.IntVar(&o.parallel, "parallel", 4*runtime.GOMAXPROCS(0), "the most tests at a time; fewer run while the CPU is busy")
 	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "time limit of each test")
 	flag.BoolVar(&o.short, "short", false, "as in go test")
 	flag.BoolVar(&o.verbose, "v", false, "print the log of each test")

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 )
 
 // inNamespace runs its arguments in a new network namespace. Beside loopback it has an address, as a machine does.
@@ -48,15 +48,17 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	namespaces := exec.CommandContext(ctx, inNamespace[0], append(inNamespace[1:], "true")...).Run() == nil
 	finished := make(chan result)
 	go func() {
-		var running errgroup.Group
-		running.SetLimit(o.parallel)
+		var all sync.WaitGroup
+		var running atomic.Int64
 		for _, t := range tests {
-			running.Go(func() error {
+			awaitTurn(ctx, func() int { return int(running.Load()) }, o.parallel)
+			running.Add(1)
+			all.Go(func() {
+				defer running.Add(-1)
 				finished <- t.run(ctx, o, namespaces && !o.whole.MatchString(t.pkg))
-				return nil
 			})
 		}
-		_ = running.Wait() // errors are in the results
+		all.Wait()
 		close(finished)
 	}()
 	var results []result
