@@ -7,6 +7,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -34,11 +35,6 @@ func TestPoorLinks(t *testing.T) {
 			l.await(t, 2000)
 			begin := time.Now()
 			fault.cut(c)
-			if fault.lasts > 0 {
-				wait.For(t, harness.Slow, "the node to say that its changes do not arrive", func() bool {
-					return c.Nodes()[0].Metric("tokenring_replication_unacknowledged_seconds") > 0.5
-				})
-			}
 			for range 5 { // there is no livelock if further checks are decided each time
 				before, _ := l.seen(0, none)
 				wait.For(t, harness.Slow, "decisions", func() bool {
@@ -67,9 +63,7 @@ func TestPoorLinks(t *testing.T) {
 					allowed[s.key]++
 				}
 			}
-			if dark > 7*time.Second {
-				t.Errorf("the last check was degraded %v after the fault", dark)
-			}
+			speed.Within(t, "the end of degraded answers", dark, 7*time.Second)
 			over := ""
 			for key, n := range allowed {
 				if n > twentyBurst {

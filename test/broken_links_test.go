@@ -31,11 +31,12 @@ type linkShape struct {
 	reject, secured bool
 	links           func(c *harness.Cluster, n []*harness.Node) []harness.Link
 	victim          int
+	simulated       bool // the simulation has such links, so only CHAOS=full tries them with processes
 }
 
 var linkShapes = []linkShape{
 	{
-		name: "one link, with mTLS", zones: []string{"a", "b", "c"}, minNodes: 2, secured: true,
+		name: "one link, with mTLS", zones: []string{"a", "b", "c"}, minNodes: 2, secured: true, simulated: true,
 		links: func(_ *harness.Cluster, n []*harness.Node) []harness.Link { return harness.Between(n[:1], n[1:2]) },
 	},
 	{
@@ -45,11 +46,11 @@ var linkShapes = []linkShape{
 		},
 	},
 	{
-		name: "a pair of zones", zones: []string{"a", "a", "b", "b", "c", "c"}, minNodes: 4, victim: 4,
+		name: "a pair of zones", zones: []string{"a", "a", "b", "b", "c", "c"}, minNodes: 4, victim: 4, simulated: true,
 		links: func(_ *harness.Cluster, n []*harness.Node) []harness.Link { return harness.Between(n[:2], n[2:4]) },
 	},
 	{
-		name: "a peer port", zones: make([]string, 4), victim: 1,
+		name: "a peer port", zones: make([]string, 4), victim: 1, simulated: true,
 		links: func(c *harness.Cluster, n []*harness.Node) []harness.Link { return c.Into(n[0], harness.PeerPort) },
 	},
 	{
@@ -71,6 +72,9 @@ func TestBrokenLinks(t *testing.T) {
 	harness.NeedHosts(t)
 	for _, shape := range linkShapes {
 		t.Run(shape.name, func(t *testing.T) {
+			if shape.simulated {
+				onlyFull(t)
+			}
 			config := harness.Config{Hosts: true, Flags: []string{"--min-nodes", fmt.Sprint(shape.minNodes)}}
 			if shape.secured {
 				config.Flags = append(config.Flags, secured(t, t.TempDir(), certs.New(t), "a")...)
@@ -81,9 +85,8 @@ func TestBrokenLinks(t *testing.T) {
 			before.take(t, c.Nodes())
 
 			decided, replicated := breakLinks(t, c.Cluster, shape.reject, shape.links(c.Cluster, c.Nodes()))
-			if decided > decidedAfterBreak || replicated > replicatedAfterBreak {
-				speed.Errorf(t, "want decisions within %v and replicas within %v", decidedAfterBreak, replicatedAfterBreak)
-			}
+			speed.Within(t, "a decision for each key", decided, decidedAfterBreak)
+			speed.Within(t, "a replica of each partition", replicated, replicatedAfterBreak)
 			wantExactEdit(t, c.Cluster, "twenty")
 			if now := sumOf(c.Cluster, "tokenring_claims_total"); now != claims {
 				t.Errorf("%v partitions were claimed", now-claims)
@@ -198,9 +201,8 @@ func TestLinkThatFlapsAndHeals(t *testing.T) {
 	begin := time.Now()
 	awaitBrokenLinks(t, c.Cluster, nil)
 	took := time.Since(begin)
-	if t.Logf("direct again %v after healing", took.Round(time.Millisecond)); took > directAfterHealing {
-		speed.Errorf(t, "want at most %v", directAfterHealing)
-	}
+	t.Logf("direct again %v after healing", took.Round(time.Millisecond))
+	speed.Within(t, "the return to the link", took, directAfterHealing)
 	c.WaitSettled(true)
 	if !maps.Equal(epochs(t, c.Cluster), owners) {
 		t.Error("partitions have moved")

@@ -129,7 +129,7 @@ const (
 	budget = time.Second
 	// found is how long the keys of a silent node may get degraded answers.
 	found = 3 * time.Second
-	// margin is how much longer than its bound something may take on a busy machine. The logs have the
+	// margin is how much longer than its bound something may take under the load of a test. The logs have the
 	// measured times, which can be compared with the bounds themselves.
 	margin = 2 * time.Second
 )

@@ -56,9 +56,7 @@ func TestALimitChangesUnderLoad(t *testing.T) {
 	if len(allowed) != keys {
 		t.Errorf("%d keys were allowed, want %d", len(allowed), keys)
 	}
-	if late > time.Second {
-		speed.Errorf(t, "the last answer by the old limit came after %v, want at most 1 s", late)
-	}
+	speed.Within(t, "the edit", late, time.Second)
 	t.Logf("all nodes were told after %v; the last answer by the old limit came after %v",
 		told.Round(time.Microsecond), max(late, 0).Round(time.Microsecond))
 }
@@ -375,9 +373,7 @@ func TestTenThousandOverrides(t *testing.T) {
 	_, without := ready(twenty)
 	_, with := ready(file(5))
 	t.Logf("ready after %v without and %v with %d overrides", without.Round(time.Millisecond), with.Round(time.Millisecond), many)
-	if with-without > 5*time.Second {
-		speed.Errorf(t, "overrides take %v to be read", with-without)
-	}
+	speed.Within(t, "reading the overrides", with-without, 5*time.Second)
 
 	c := harness.Start(t, harness.Config{Nodes: 3})
 	begin := time.Now()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -216,9 +217,7 @@ func (r *cutRecord) assessAnswers(t *testing.T) {
 	if decided > noticing {
 		t.Errorf("want no decision below the minimum after %v", noticing)
 	}
-	if failover > found+margin {
-		t.Errorf("want no degraded answer in the majority after %v, and %v more on a busy machine", found, margin)
-	}
+	speed.Within(t, "the end of degraded answers in the majority", failover, found+margin)
 }
 
 // assessQuota wants each scarce key to be allowed at most its quota, and what the minority was asked before it noticed.

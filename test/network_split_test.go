@@ -7,6 +7,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -34,9 +35,7 @@ func TestSplitAndHeal(t *testing.T) {
 		spend(t, side, "probe", 1, true)
 		took := time.Since(begin)
 		t.Logf("%d of 3 nodes decide everything again after %v", len(side), took.Round(time.Millisecond))
-		if took > found+margin {
-			t.Errorf("want at most %v, and %v more on a busy machine", found, margin)
-		}
+		speed.Within(t, "the failover", took, found+margin)
 	}
 	for _, side := range [][]*harness.Node{nodes[:2], nodes[2:]} {
 		for _, kind := range []string{"both", "debt"} {
@@ -58,9 +57,7 @@ func TestSplitAndHeal(t *testing.T) {
 	samples := l.end()
 	t.Logf("one holder for each partition %v after healing, copies complete after %v",
 		took.Round(time.Millisecond), time.Since(back).Round(time.Millisecond))
-	if took > healing+margin {
-		t.Errorf("want at most %v, and %v more on a busy machine", healing, margin)
-	}
+	speed.Within(t, "healing", took, healing)
 	assessSplit(t, samples, begin, back, took)
 	spend(t, nodes, "both", 1, true) // 10 less 2 before the split, and 3 and 4 on its two sides
 	spend(t, nodes, "both", 1, false)
@@ -155,9 +152,7 @@ func assessSplit(t *testing.T, samples []sample, begin, back time.Time, took tim
 	}
 	t.Logf("%d buckets, %d gave %d beyond their limit; %d degraded answers, the last one %v after healing; %s",
 		len(keys), twice, beyond, degraded, last.Round(time.Millisecond), latencies(samples))
-	if last > took+margin {
-		t.Errorf("an answer was degraded %v after healing, but all partitions were held after %v", last, took)
-	}
+	speed.Within(t, "the end of degraded answers", last, took+margin)
 	if twice == 0 {
 		t.Error("no bucket was spent on both sides: the test has not seen a split")
 	}

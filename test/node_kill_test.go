@@ -29,9 +29,7 @@ type killing struct {
 // and only decisions of the last milliseconds before the death are forgotten.
 func TestKillUnderLoad(t *testing.T) {
 	k := killing{replicas: 1, down: 2 * time.Second, rounds: long.Form(1, 3)}
-	if p99 := k.run(t); p99 > time.Second {
-		speed.Errorf(t, "p99 of failover is %v, want at most a second (200 ms on an idle machine)", p99)
-	}
+	speed.Within(t, "the failover (p99)", k.run(t), time.Second)
 }
 
 // Each killed node is started again at once, under its id.

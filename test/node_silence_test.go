@@ -1,6 +1,7 @@
 package test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -58,9 +60,7 @@ func silenceUnderLoad(t *testing.T, policy string, flags []string) {
 	})
 	took := time.Since(back)
 	t.Logf("%s: the node started again was used after %v", policy, took.Round(time.Millisecond))
-	if took > found {
-		t.Errorf("the node was used %v after it had started again, want at most %v", took, found)
-	}
+	speed.Within(t, "using the node again", took, found)
 	assessSilence(t, l.end(), policy, victim.ID, holders, death)
 }
 
@@ -132,14 +132,9 @@ func assessSilence(t *testing.T, samples []sample, policy, victim string, holder
 			t.Errorf("the policy %s let %d checks of the bucket %s through, want at most %.0f", policy, n, bucket, most)
 		}
 	}
-	if last > found {
-		t.Errorf("a check was degraded %v after the silence began, want at most %v", last, found)
-	}
-	for _, s := range after {
-		if s.took > budget+margin {
-			t.Errorf("a check took %v with a budget of %v", s.took, budget)
-		}
-	}
+	speed.Within(t, "the end of degraded answers", last, found)
+	slowest := slices.MaxFunc(after, func(a, b sample) int { return cmp.Compare(a.took, b.took) })
+	speed.Within(t, "a check", slowest.took, budget+margin)
 }
 
 // bucketOfPolicy names the bucket that a policy decides from, if it has any.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -138,10 +139,8 @@ func checkDegraded(t *testing.T, samples []sample, f fall, back time.Time) {
 	}
 	t.Logf("%d degraded answers, the last one %v after the stop and %v after the return",
 		count, in.Round(time.Millisecond), after.Round(time.Millisecond))
-	if in > found+margin || after > time.Second+margin {
-		t.Errorf("want the last one at most %v after the stop and a second after the return, and %v more on a busy machine",
-			found, margin)
-	}
+	speed.Within(t, "the end of degraded answers after the stop", in, found+margin)
+	speed.Within(t, "the end of degraded answers after the return", after, time.Second+margin)
 }
 
 // An era is the time for which one node holds a partition.

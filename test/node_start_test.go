@@ -97,9 +97,7 @@ func TestStartsAtOnce(t *testing.T) {
 	slices.Sort(took)
 	slices.Sort(ends)
 	t.Logf("%d times three nodes: ready after %s, ended after %s", len(took), spread(took), spread(ends))
-	if most := 3*time.Second + margin; quantile(took, 1) > most {
-		speed.Errorf(t, "not ready within %v", most)
-	}
+	speed.Within(t, "the slowest start", quantile(took, 1), 3*time.Second+margin)
 }
 
 // spread describes sorted durations.

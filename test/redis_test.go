@@ -54,9 +54,7 @@ func TestRedisStopsUnderLoad(t *testing.T) {
 			samples := l.end()
 			assessRedis(t, samples, gone, back)
 			t.Logf("Redis was used again %v after its return", again.Round(time.Millisecond))
-			if again > time.Second {
-				speed.Errorf(t, "Redis was used again %v after its return, want at most 1s", again)
-			}
+			speed.Within(t, "using Redis again", again, time.Second)
 		})
 	}
 }
@@ -64,6 +62,7 @@ func TestRedisStopsUnderLoad(t *testing.T) {
 func assessRedis(t *testing.T, samples []sample, gone, back time.Time) {
 	t.Helper()
 	var away []sample
+	var slowest, lastDegraded time.Duration
 	for _, s := range samples {
 		if s.err != nil {
 			t.Errorf("a caller got %v", s.err)
@@ -81,14 +80,14 @@ func assessRedis(t *testing.T, samples []sample, gone, back time.Time) {
 			if !s.answer.Degraded {
 				t.Errorf("a check was decided without Redis: %+v", s.answer)
 			}
-			if s.took > budget+margin {
-				t.Errorf("a check took %v with a budget of %v", s.took, budget)
-			}
+			slowest = max(slowest, s.took)
 		}
-		if s.at.Sub(back) > time.Second+margin && s.answer.Degraded {
-			t.Errorf("a check was degraded %v after Redis was back", s.at.Sub(back))
+		if s.answer.Degraded {
+			lastDegraded = max(lastDegraded, s.at.Sub(back))
 		}
 	}
+	speed.Within(t, "a check without Redis", slowest, budget+margin)
+	speed.Within(t, "the end of degraded answers", lastDegraded, time.Second+margin)
 	if len(away) == 0 {
 		t.Error("no check was answered while Redis was away")
 	}

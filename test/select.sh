@@ -1,10 +1,16 @@
 #!/usr/bin/env bash
-# Prints a pattern for `go test -run` that matches the tests which call a function of the given package: "long" or
-# "speed". See the comments of those packages.
+# Prints a pattern for `go test -run`. With "long" it matches the tests that call a function of that package. With "speed"
+# it matches all tests of the files that use that package, since helpers call it too.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-find cmd test -name '*_test.go' | sort | xargs awk -v calls="[^a-zA-Z.]${1:?long or speed}[.](Only|Form|Errorf)" '
+case ${1:-} in
+long) calls='[^a-zA-Z.]long[.](Only|Form)' ;;
+speed) calls='^func Test' ;;
+*) echo "usage: test/select.sh long|speed" >&2 && exit 2 ;;
+esac
+
+grep -rl --include='*_test.go' "/test/$1\"" cmd test | sort | xargs awk -v calls="$calls" '
 	FNR == 1 { name = "" }
 	/^func Test/ { match($0, /Test[A-Za-z0-9_]*/); name = substr($0, RSTART, RLENGTH) }
 	/^}/ { name = "" }

@@ -56,9 +56,7 @@ func TestZoneKill(t *testing.T) {
 			t.Errorf("after %s, partition %d answered %+v", what, i, answers[i])
 		}
 		t.Logf("after %s, all %d partitions had decided within %v", what, len(probes), took.Round(time.Millisecond))
-		if took > time.Second {
-			speed.Errorf(t, "the failover took %v, want at most a second", took)
-		}
+		speed.Within(t, "the failover", took, time.Second)
 		u.audit(t, running(c.Cluster), what)
 	}
 	samples := l.end()

@@ -33,6 +33,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -50,6 +51,24 @@ func memory() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc + m.StackInuse
+}
+
+// The failure policy applies for at most 3 s after a node has become unreachable, as docs/guarantees.md says. Gossip has
+// to leave time for the failover. Up to four nodes, that holds for any order in which they probe each other.
+func TestSilentNodeIsFoundInTime(t *testing.T) {
+	for size := 2; size <= 4; size++ {
+		synctest.Test(t, func(t *testing.T) {
+			c := &cluster{t: t, network: newNetwork()}
+			defer c.close()
+			for range size {
+				c.start()
+			}
+			c.agree(time.Minute)
+			time.Sleep(5*time.Second + time.Duration(testseed.Rand(t).Int64N(int64(time.Second))))
+			c.lose(c.nodes[:1])
+			t.Logf("%d nodes: %v", size, c.agree(2800*time.Millisecond))
+		})
+	}
 }
 
 // Nodes start, join and crash. Each time all nodes agree on the placement within a minute, and not many more

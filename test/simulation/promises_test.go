@@ -56,6 +56,36 @@ func TestPromises(t *testing.T) {
 	}
 }
 
+// A node tells for how long its replicas have not acknowledged its changes.
+func TestUnacknowledgedChangesAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, testseed.Get(t), new(totals))
+		defer c.close()
+		c.replicas, c.maxKeys = 1, 0
+		c.heal()
+		c.prepay()
+		longest := func() (seconds float64) {
+			for _, p := range c.running() {
+				families, err := p.metrics.Gather()
+				c.must(err)
+				for _, f := range families {
+					if f.GetName() == "tokenring_replication_unacknowledged_seconds" {
+						seconds = max(seconds, f.GetMetric()[0].GetGauge().GetValue())
+					}
+				}
+			}
+			return seconds
+		}
+		c.anyOne("stall")[0].stall(time.Second)
+		if !c.serveUntil(time.Second, func() bool { return longest() > 0.5 }) {
+			c.failf("no node reports that its changes do not arrive")
+		}
+		if c.heal(); longest() > 0.5 {
+			c.failf("changes are unacknowledged for %v s after the stall", longest())
+		}
+	})
+}
+
 func (c *cluster) keep(p promise) {
 	defer c.close()
 	// Below a minimum, nothing is decided on purpose.

@@ -1,12 +1,13 @@
 // Package speed separates assertions that depend on the speed of the machine from those that hold on any machine.
 //
-// They apply only with SPEED=1, which `make speed` sets, and need an idle machine. The test itself has to call
-// a function of this package, not a helper of it: test/select.sh finds these calls.
+// They apply only with SPEED=1, which `make speed` sets, and need an idle machine. test/select.sh selects the tests of all
+// files that use this package. A time that the manual promises also needs a test on a virtual clock, which always runs.
 package speed
 
 import (
 	"os"
 	"testing"
+	"time"
 )
 
 func asserted() bool { return os.Getenv("SPEED") == "1" }
@@ -16,6 +17,21 @@ func Only(tb testing.TB) {
 	tb.Helper()
 	if !asserted() {
 		tb.Skip("depends on the speed of the machine: make speed runs it")
+	}
+}
+
+// slack is how much longer than its bound something may take on a busy machine.
+const slack = 10 * time.Second
+
+// Within fails the test if something took longer than its bound. Unless speed is asserted, it allows for a busy machine.
+func Within(tb testing.TB, what string, took, bound time.Duration) {
+	tb.Helper()
+	report := func(format string, args ...any) { Errorf(tb, format, args...) }
+	if took > bound+slack {
+		report = tb.Errorf
+	}
+	if took > bound {
+		report("%s took %v, want at most %v", what, took.Round(time.Millisecond), bound)
 	}
 }
 

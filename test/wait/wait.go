@@ -27,11 +27,9 @@ func Until(limit time.Duration, cond func() bool) error {
 		}
 		// Many conditions ask several nodes. So that polling leaves the CPU to them, the pause grows with the cost of the
 		// condition, and with the time waited so far.
-		time.Sleep(min(max(2*time.Millisecond, 4*time.Since(asked), time.Since(begin)/20), longestPause))
+		time.Sleep(max(2*time.Millisecond, min(3*time.Since(asked), 300*time.Millisecond), min(time.Since(begin)/20, 100*time.Millisecond)))
 	}
 }
-
-const longestPause = 100 * time.Millisecond
 
 var errTimeout = timeoutError{}
 
