@@ -30,7 +30,7 @@ func (c *cluster) audit() {
 				least = 0
 			case e.known == owed && got == 0:
 				dropped, least = dropped+1, 0
-			case e.op == bucket.OpRefund && got < least && (evicted[a] || len(evicted) < c.droppedTombstones()):
+			case (e.op == bucket.OpRefund || e.op == bucket.OpRelease) && got < least && (evicted[a] || len(evicted) < c.droppedTombstones()):
 				evicted[a], least = true, 0
 			}
 			if sum.required.Add(least); got < least || got > most {

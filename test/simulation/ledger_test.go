@@ -129,7 +129,7 @@ func (e *entry) times(used int64) int64 {
 // in reports whether a copy of the bucket has the effect of the operation.
 func (e *entry) in(st bucket.State) bool {
 	if e.limit != "jobs" {
-		return e.times(st.Deficit) > 0
+		return e.times(e.withoutStrayRefunds(st.Deficit)) > 0
 	}
 	if e.lease == nil { // the response is still on its way, so the newest lease stands in
 		return len(st.Leases) > 0 && e.lasts(string(st.Leases[len(st.Leases)-8:]))
@@ -139,6 +139,17 @@ func (e *entry) in(st bucket.State) bool {
 		return !held && strings.Contains(fmt.Sprint(st), e.lease.id)
 	}
 	return held && e.lasts(left)
+}
+
+// withoutStrayRefunds adds back the refunds of earlier withdrawals whose take a fault has destroyed. Such a refund has the
+// digit -1, which shows as 3 and borrows from the digits of later operations.
+func (e *entry) withoutStrayRefunds(used int64) int64 {
+	for _, earlier := range e.entries[:e.position] {
+		if earlier.known == withdrawn && earlier.unsettled && earlier.times(used) == 3 {
+			used += earlier.cost()
+		}
+	}
+	return used
 }
 
 // lasts reports whether a lease with this encoded remaining time was acquired or renewed no earlier than e.
