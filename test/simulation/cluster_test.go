@@ -1,10 +1,9 @@
 package simulation
 
 import (
-	"cmp"
-	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -20,11 +19,6 @@ import (
 	"github.com/tokenring/tokenring/test/long"
 )
 
-var (
-	firstSeed = flag.Uint64("seed", 1, "the first seed")
-	seeds     = flag.Uint64("seeds", 0, "the number of seeds; by default about a minute's worth")
-)
-
 const (
 	stepEvery = 25 * time.Millisecond // on average
 	turmoil   = 30 * time.Second
@@ -35,6 +29,7 @@ const (
 // A cluster is one run of the simulation. All of its times are virtual.
 type cluster struct {
 	t          *testing.T
+	seed       uint64
 	rand       *rand.Rand
 	begin      time.Time
 	replicas   int
@@ -50,6 +45,7 @@ type cluster struct {
 	ledger     *ledger
 	timed      *timeline
 	trace      []string
+	advances   int
 	background sync.WaitGroup
 }
 
@@ -62,15 +58,7 @@ type edit struct {
 func TestUsageCountsOnce(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(200)) // a cluster has little live memory, and makes much garbage
 	var sum totals
-	t.Run("seed", func(t *testing.T) {
-		for i := range cmp.Or(*seeds, long.Form[uint64](10, 200)) {
-			seed := *firstSeed + i
-			t.Run(fmt.Sprintf("%d%v", seed, layoutOf(seed)), func(t *testing.T) {
-				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { newCluster(t, seed, &sum).run() })
-			})
-		}
-	})
+	t.Run("seed", func(t *testing.T) { eachSeed(t, long.Form[uint64](10, 200), &sum, (*cluster).run) })
 	t.Logf("%d operations had to count, %d more were destroyed with all their copies, %d owed ones were dropped and reported",
 		sum.required.Load(), sum.excused.Load(), sum.dropped.Load())
 	t.Logf("audited: %d minorities, %d resumed partitions, %d checks of the policy allow below the minimum, %d stops below it, %d lost zones",
@@ -80,10 +68,14 @@ func TestUsageCountsOnce(t *testing.T) {
 	t.Logf("timed limits: %d decisions, %d of them calm or after one crash, %d with a wait, %d locked; %d facts on replicas, "+
 		"%d degraded start times, %d withdrawn hits", sum.rulings.Load(), sum.exact.Load(), sum.waits.Load(), sum.locked.Load(),
 		sum.copied.Load(), sum.paced.Load(), sum.refunds.Load())
-	if *seeds == 0 && min(sum.exact.Load(), sum.waits.Load(), sum.locked.Load(), sum.copied.Load(), sum.paced.Load()) == 0 {
+	// A few seeds other than the recorded ones may lack an occasion by chance.
+	if *seeds != 0 || testing.Short() && os.Getenv("SEED") != "" {
+		return
+	}
+	if min(sum.exact.Load(), sum.waits.Load(), sum.locked.Load(), sum.copied.Load(), sum.paced.Load()) == 0 {
 		t.Error("an audit of the timed limits has had no occasion")
 	}
-	if *seeds == 0 && sum.excused.Load() > sum.required.Load()/2 {
+	if sum.excused.Load() > sum.required.Load()/2 {
 		t.Error("so many operations are excused that the audit shows little")
 	}
 }
@@ -92,10 +84,11 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	r := rand.New(rand.NewPCG(seed, 0))
 	time.Sleep(time.Until(periodEnd) - 5*time.Second - time.Duration(r.Int64N(int64(flagsTurmoil))))
 	c := &cluster{
-		t: t, rand: r, begin: time.Now(), replicas: min(r.IntN(5), 1), ledger: newLedger(), layout: layoutOf(seed), sum: sum,
+		t: t, seed: seed, rand: r, begin: time.Now(), replicas: min(r.IntN(5), 1), ledger: newLedger(), layout: layoutOf(seed), sum: sum,
 		timed: newTimeline(seed),
 	}
 	c.net = &network{latency: c.upTo(8 * time.Millisecond), ports: map[string]*port{}, sides: map[string]int{}, cuts: map[link]bool{}}
+	c.net.written.Reset()
 	prices := priceList{policy: pick(r, policies), pro: 5_000_000, overrides: map[string]override{}}
 	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)+timedFile()), limits.Allow)
 	c.must(err)
@@ -184,6 +177,7 @@ func (c *cluster) step() {
 func (c *cluster) advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
+	c.collectGarbage()
 	c.watchLinks()
 	for len(c.ledger.responses) > 0 {
 		(<-c.ledger.responses)()

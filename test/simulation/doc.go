@@ -15,8 +15,8 @@
 //   - Every confirmed operation counts, unless it is excused.
 //   - So does every operation that a node owed, up to the count of tokenring_unconfirmed_operations_total.
 //   - Released leases are gone, and the others run until their last renewal ends.
-//   - No node has evicted usage, although some seeds fill the fullest one to 90 % of --max-keys. A refund may be lost with
-//     its tombstone then, up to the count of tokenring_dropped_tombstones_total.
+//   - No node has evicted usage, although some seeds fill the fullest one to 90 % of --max-keys. A refund or a release may
+//     be lost with its tombstone then, up to the count of tokenring_dropped_tombstones_total.
 //
 // # Plans and usage reports
 //
@@ -78,9 +78,30 @@
 //
 // After healing, no response is degraded, and no link is reported after 30 s.
 //
-// The name of a seed's test has its flags, so -run 'Once/seed/minimum' selects the seeds with a minimum.
+// # Seeds
 //
-// A seed fixes the faults and the workload, but not the order in which goroutines run. To repeat a failure:
+// Each test counts up from the seed that SEED selects (see package testseed), and -seeds sets the count. The name of a seed's
+// test has its flags, so -run 'Once/seed/minimum' selects the seeds with a minimum. A seed that has found a fault goes
+// into namedCases, which always run.
 //
-//	go test ./test/simulation -count 20 -args -seed 7 -seeds 1
+// With plain go test, a seed fixes the faults and the workload, but not the order in which goroutines run. The command
+// repeatable fixes that too, by a patched Go runtime. To repeat a failure:
+//
+//	SEED=7 go run ./test/simulation/repeatable -run TestUsageCountsOnce -seeds 1
+//
+// With -v, each seed logs a digest of its trace and of all bytes that its nodes have sent, with their times. Of 110 seeds
+// that ran three times, once alone and twice after other seeds, all 110 had the same digest each time. That was with Go 1.26.8
+// on linux/amd64, on two cores at a load average above 15. With plain go test, none of 20 seeds had the same digest twice.
+// TestSeedRepeats compares two runs of each seed:
+//
+//	go run ./test/simulation/repeatable -run TestSeedRepeats -seeds 100
+//
+// Repeatable runs have limits:
+//
+//   - A change to the product, the simulation or Go can give a seed another order. A named case then keeps its faults, but
+//     may miss what it once found.
+//   - Seeds run one at a time on one core, and goroutines switch only where they block or yield. Use plain go test with
+//     -race to find data races.
+//   - A range over a map with more than 8 keys still varies if their type is or contains a pointer. An interface that holds
+//     a pointer is safe as a key.
 package simulation

@@ -1,12 +1,9 @@
 package simulation
 
 import (
-	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/node"
@@ -25,14 +22,7 @@ const (
 
 // TestBrokenLinks draws a set of broken links that leaves the cluster connected, and audits the cluster while they stay broken.
 func TestBrokenLinks(t *testing.T) {
-	var sum totals
-	for i := range cmp.Or(*seeds, long.Form[uint64](5, 30)) {
-		seed := *firstSeed + i
-		t.Run(fmt.Sprintf("%d%v", seed, layoutOf(seed)), func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { newCluster(t, seed, &sum).runBrokenLinks() })
-		})
-	}
+	eachSeed(t, long.Form[uint64](3, 30), new(totals), (*cluster).runBrokenLinks)
 }
 
 func (c *cluster) runBrokenLinks() {

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"encoding/binary"
 	"io"
 	"net"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // ackTimeout is how long a connection survives without packets, as package peer configures it for TCP.
@@ -24,6 +27,7 @@ type network struct {
 	cuts    map[link]bool    // within a side
 	rejects bool             // a firewall rejects the other packets instead of dropping them
 	conns   []*conn
+	written xxhash.Digest // of all writes to connections
 }
 
 // A link carries the connections that one address opens to another, with their packets in both directions.
@@ -150,6 +154,7 @@ type conn struct {
 	dialed   bool // this end has opened the connection
 	other    *conn
 	woken    chan struct{}
+	timer    *time.Timer // of Read
 	inbox    []segment
 	deadline time.Time // of reads
 	timeout  time.Time // when the connection ends, unless packets pass again
@@ -176,7 +181,11 @@ func (c *conn) Read(into []byte) (int, error) {
 		}
 		var due <-chan time.Time
 		if !retry.IsZero() {
-			due = time.After(time.Until(retry))
+			if c.timer == nil {
+				c.timer = time.NewTimer(0)
+			}
+			c.timer.Reset(time.Until(retry))
+			due = c.timer.C
 		}
 		select {
 		case <-c.woken:
@@ -223,6 +232,10 @@ func (c *conn) Write(data []byte) (int, error) {
 	if c.err != nil || len(data) == 0 {
 		return 0, c.err
 	}
+	_, _ = n.written.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
+	_, _ = n.written.WriteString(c.port.addr)
+	_, _ = n.written.WriteString(c.other.port.addr)
+	_, _ = n.written.Write(data)
 	c.other.inbox = append(c.other.inbox, segment{slices.Clone(data), time.Now().Add(n.latency)})
 	c.other.wake()
 	return len(data), nil

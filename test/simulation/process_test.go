@@ -219,7 +219,7 @@ func (p *process) member(state members.State) members.Member {
 
 // gossip gives a process the members that it has heard lately, and their newest limits.
 func (c *cluster) gossip(p *process) {
-	view := members.View{p.member(p.state())}
+	view := append(make(members.View, 0, 8), p.member(p.state())) // on the stack, since most views are not new
 	view[0].Self, view[0].Cleared = true, time.Since(p.started) > 300*time.Millisecond
 	side := c.sideOf(p)
 	for _, other := range c.processes {
@@ -232,9 +232,9 @@ func (c *cluster) gossip(p *process) {
 		}
 	}
 	if !slices.Equal(view, p.view) {
-		p.view = view
-		p.pool.SetMembers(view)
-		p.keeper.SetView(view)
+		p.view = append(members.View(nil), view...)
+		p.pool.SetMembers(p.view)
+		p.keeper.SetView(p.view)
 	}
 }
 

@@ -1,0 +1,126 @@
+package simulation
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+	_ "unsafe" // for go:linkname
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/long"
+)
+
+var seeds = flag.Uint64("seeds", 0, "the number of seeds, counting up from SEED; 0 for the default of each test")
+
+// seedRuntime is nil unless the command repeatable has built the test.
+//
+//go:linkname seedRuntime runtime.seedSimulation
+var seedRuntime func(seed uint64, on bool)
+
+// namedCases are the seeds that have found a fault in the product or in an audit.
+var namedCases = []struct {
+	name     string
+	seed     uint64
+	scenario func(*cluster)
+	found    string
+}{
+	{"ReleaseLostWithItsTombstone", 874, (*cluster).run,
+		"the audit allowed only refunds to be lost with a dropped tombstone, and not releases"},
+	{"RefundWithoutItsTake", 614, (*cluster).run,
+		"the refund of a withdrawal whose take was destroyed hid the digit of a later operation from the ledger"},
+}
+
+func TestNamedCases(t *testing.T) {
+	for _, c := range namedCases {
+		t.Run(c.name, func(t *testing.T) {
+			t.Logf("seed %d has found that %s", c.seed, c.found)
+			simulate(t, c.seed, new(totals), c.scenario)
+		})
+	}
+}
+
+// TestSeedRepeats runs each seed twice, with other seeds between, and compares the histories.
+func TestSeedRepeats(t *testing.T) {
+	if seedRuntime == nil {
+		t.Skip("needs the patched runtime: go run ./test/simulation/repeatable")
+	}
+	first, n := testseed.Get(t), cmp.Or(*seeds, long.Form[uint64](2, 10))
+	digests := map[uint64]uint64{}
+	for i := range 2 * n {
+		seed := first + i%n
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			simulate(t, seed, new(totals), func(c *cluster) {
+				c.run()
+				if earlier, ok := digests[seed]; ok && earlier != c.digest() {
+					c.t.Errorf("the history has the digest %016x, and had %016x in the first run", c.digest(), earlier)
+				}
+				digests[seed] = c.digest()
+			})
+		})
+	}
+}
+
+// eachSeed runs a scenario in a subtest for each of n seeds, or as many as -seeds says.
+func eachSeed(t *testing.T, n uint64, sum *totals, scenario func(*cluster)) {
+	first := testseed.Get(t)
+	for i := range cmp.Or(*seeds, n) {
+		seed := first + i
+		t.Run(fmt.Sprintf("%d%v", seed, layoutOf(seed)), func(t *testing.T) {
+			t.Cleanup(func() {
+				if t.Failed() {
+					t.Logf("repeat only this seed with SEED=%d and -seeds 1", seed)
+				}
+			})
+			simulate(t, seed, sum, scenario)
+		})
+	}
+}
+
+// simulate runs a scenario on a new cluster. It must be the only call in its test or subtest, and neither may call t.Parallel.
+func simulate(t *testing.T, seed uint64, sum *totals, scenario func(*cluster)) {
+	if seedRuntime == nil {
+		t.Parallel()
+	} else {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+		// The collector would preempt goroutines, so it runs only when none does. Two cycles empty every sync.Pool.
+		defer debug.SetGCPercent(debug.SetGCPercent(-1))
+		runtime.GC()
+		runtime.GC()
+		cryptotest.SetGlobalRandom(t, seed)
+		seedRuntime(seed, true)
+		defer seedRuntime(0, false)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, seed, sum)
+		defer func() { t.Logf("seed %d has the digest %016x", seed, c.digest()) }()
+		scenario(c)
+	})
+}
+
+// collectEvery is in advances of the clock. More frequent collections cost CPU time, and save little memory.
+const collectEvery = 400
+
+// collectGarbage bounds the memory of a seed while the collector is off. All other goroutines must be blocked.
+func (c *cluster) collectGarbage() {
+	if c.advances++; seedRuntime != nil && c.advances%collectEvery == 0 {
+		runtime.GC()
+		seedRuntime(c.seed+uint64(time.Now().UnixNano()), true) // waiting for the collector has drawn random numbers
+	}
+}
+
+// digest sums up the history of a run: its trace, and each write to a connection with its time and its bytes.
+func (c *cluster) digest() uint64 {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	history := c.net.written
+	for _, line := range c.trace {
+		_, _ = history.WriteString(line)
+	}
+	return history.Sum64()
+}
