@@ -118,28 +118,6 @@ func New(c Config) *Keeper {
 	return k
 }
 
-// placing returns a function that places partitions by the ids of nodes.
-func placing(p *ring.Placer, partitions int) func([]string, string) (owners, heirs []string) {
-	return func(members []string, without string) ([]string, []string) {
-		owners := ownersOf(p.Place(members), partitions)
-		return owners, ownersOf(p.Without(without), partitions)
-	}
-}
-
-func placingOwners(p *ring.Placer, partitions int) func([]string) []string {
-	return func(members []string) []string { return ownersOf(p.Place(members), partitions) }
-}
-
-func ownersOf(p *ring.Placement, partitions int) []string {
-	all := make([]string, partitions)
-	for i := range all {
-		if at := p.Owner(i); at >= 0 {
-			all[i] = p.Members()[at]
-		}
-	}
-	return all
-}
-
 // Start runs the clocks, until Close.
 func (k *Keeper) Start() {
 	k.buckets.Restart() // reading what was kept takes time, in which this process did not stand still
