@@ -51,7 +51,8 @@ TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
 SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./internal/testrun -whole '/(compose|dist|released)$$'
-SYSTEM = ./test/compose ./test/simulation ./test/nemesis ./test/dist ./test/...
+SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
+SIMULATE = go run ./test/simulation/repeatable -count=1
 
 .PHONY: test-binary
 test-binary:
@@ -64,17 +65,17 @@ test-deps: ## Installs Redis, gateways, Prometheus and Redis clients for the tes
 
 .PHONY: test
 test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
-	@test/parts.sh $(MAKE) test-unit test-system
+	@test/parts.sh $(MAKE) test-unit test-simulation test-system
 
 .PHONY: test-long
-test-long: ## Runs the long system tests, and the simulation with the race detector: ten minutes
-	@test/parts.sh $(MAKE) test-system-long test-simulation-race
+test-long: ## Runs the long system tests and the long simulation: ten minutes
+	@test/parts.sh $(MAKE) test-simulation-long test-system-long
 
 .PHONY: test-all
 test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
 	@$(MAKE) --no-print-directory --keep-going test test-long RACE=1
 
-.PHONY: test-unit test-system test-system-long test-simulation-race
+.PHONY: test-unit test-system test-system-long test-simulation test-simulation-long
 test-unit:
 ifdef RACE
 	CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
@@ -89,8 +90,12 @@ test-system-long: test-binary
 	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/harness
 	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/select.sh long)" $(ARGS) $(SYSTEM)
 
-test-simulation-race:
-	CGO_ENABLED=1 go test -vet=off -race -count=1 ./test/simulation -args -seed 1001 -seeds 6
+test-simulation:
+	$(SIMULATE) -short
+
+test-simulation-long:
+	$(SIMULATE) -timeout 20m
+	CGO_ENABLED=1 SEED=1001 go test -vet=off -race -count=1 -run 'Once|Broken' ./test/simulation -args -seeds 6
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
@@ -102,20 +107,31 @@ names: ## Adds new flags, fields, routes and metrics to the lists of names that 
 	NAMES=add go test -count=1 -run '^TestReleased(Program|Settings|Protocols|HTTP)$$' ./test ./test/released ./cmd/tokenring/...
 
 .PHONY: chaos
-chaos: build ## Injects failures into clusters, including twenty minutes of random schedules; SEED=7 repeats one
+chaos: ## Runs all randomized tests with fresh seeds and in their longest form: two hours; SEED=7 repeats one fault schedule
 	@test/deps.sh
 ifdef SEED
 	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/nemesis
 else
-	CHAOS=full go test -count=1 ./bucket
+	@CHAOS=full SEED=fresh JOBS=1 test/parts.sh $(MAKE) chaos-unit chaos-simulation chaos-fuzz chaos-system
+endif
+
+.PHONY: chaos-unit chaos-simulation chaos-fuzz chaos-system
+chaos-unit:
+	go test -count=1 -timeout 30m $(UNIT)
 	go test -count=1 -timeout 20m -run TestSchedules ./node/ownership -v -args -schedules 6000
-	go test -count=1 -timeout 40m ./test/simulation -args -seeds 2000
+
+chaos-simulation:
+	$(SIMULATE) -timeout 90m -run 'Once|Broken' -seeds 2000
+	$(SIMULATE) -timeout 30m -run Promises -seeds 100
+
+chaos-fuzz:
 	FUZZTIME=3s test/fuzz.sh
 	FUZZED=1000000 go test -count=1 -timeout 20m -run TestFuzzedStream -v ./transport/peer
-	CHAOS=full go test -count=1 -p 1 -timeout 120m -v ./test ./test/harness
-	CHAOS=full go test -count=1 -timeout 20m -v -run TestFloodInSmallContainers ./test/compose
-	CHAOS=full go test -count=1 -timeout 30m -v -run TestNemesis ./test/nemesis
-endif
+
+# One at a time, since the manual quotes their measurements.
+chaos-system: test-binary
+	$(TEST) -count=1 -p 1 -timeout 120m -v ./test ./test/harness ./test/admission ./test/linear ./test/nemesis
+	$(TEST) -count=1 -timeout 20m -v -run TestFloodInSmallContainers ./test/compose
 
 .PHONY: soak
 soak: build ## Runs load with joins, leaves and crashes for SOAK=1h, and checks for leaks

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs targets of make, all of them whatever fails, and then lists the tests that were skipped for lack of something.
+# Runs targets of make side by side, all of them whatever fails, and then lists the tests that were skipped for lack of something.
 #
 #	test/parts.sh make target...
 set -uo pipefail
@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 export TEST_MISSING=$PWD/bin/test/missing
 mkdir -p "${TEST_MISSING%/*}" && : >"$TEST_MISSING" || exit
 
-"$@" --no-print-directory --keep-going
+"$@" --no-print-directory --keep-going --jobs "${JOBS:-2}"
 status=$?
 
 if [ -s "$TEST_MISSING" ]; then

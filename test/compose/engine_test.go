@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/internal/testneed"
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

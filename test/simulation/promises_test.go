@@ -1,13 +1,9 @@
 package simulation
 
 import (
-	"cmp"
-	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/long"
 )
 
@@ -46,20 +42,14 @@ var promises = []promise{
 func TestPromises(t *testing.T) {
 	for _, p := range promises {
 		t.Run(p.name, func(t *testing.T) {
-			for i := range cmp.Or(*seeds, long.Form[uint64](1, 5)) {
-				seed := testseed.Get(t) + i
-				t.Run(fmt.Sprint(seed), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { newCluster(t, seed, new(totals)).keep(p) })
-				})
-			}
+			eachSeed(t, long.Form[uint64](1, 5), new(totals), func(c *cluster) { c.keep(p) })
 		})
 	}
 }
 
 // A node tells for how long its replicas have not acknowledged its changes.
 func TestUnacknowledgedChangesAreReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, testseed.Get(t), new(totals))
+	eachSeed(t, 1, new(totals), func(c *cluster) {
 		defer c.close()
 		c.replicas, c.maxKeys = 1, 0
 		c.heal()

@@ -12,6 +12,7 @@ import (
 	"time"
 	_ "unsafe" // for go:linkname
 
+	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -48,7 +49,7 @@ func TestNamedCases(t *testing.T) {
 // TestSeedRepeats runs each seed twice, with other seeds between, and compares the histories.
 func TestSeedRepeats(t *testing.T) {
 	if seedRuntime == nil {
-		t.Skip("needs the patched runtime: go run ./test/simulation/repeatable")
+		testneed.Missing(t, "the patched runtime of test/simulation/repeatable")
 	}
 	first, n := testseed.Get(t), cmp.Or(*seeds, long.Form[uint64](2, 10))
 	digests := map[uint64]uint64{}

@@ -5,7 +5,8 @@
 //	go run ./test/simulation/repeatable -c -o simulation.test
 //
 // The patches are a build overlay, so the Go installation does not change. The first build compiles every dependency
-// again, and later ones use the build cache.
+// again, and later ones use the build cache. If the patches do not fit the toolchain, the simulation runs without them,
+// and with CI=true the command fails.
 package main
 
 import (
@@ -26,13 +27,12 @@ func main() {
 }
 
 func run(args []string) error {
-	root, err := exec.Command("go", "env", "GOROOT").Output()
+	files, err := patchedLibrary()
 	if err != nil {
-		return fmt.Errorf("find the standard library: %w", err)
-	}
-	files, err := patched(filepath.Join(strings.TrimSpace(string(root)), "src"))
-	if err != nil {
-		return err
+		if os.Getenv("CI") == "true" {
+			return err
+		}
+		fmt.Fprintf(os.Stderr, "repeatable: seeds will not repeat exactly: %v\n", err)
 	}
 	dir, err := os.MkdirTemp("", "repeatable")
 	if err != nil {
@@ -49,8 +49,17 @@ func run(args []string) error {
 	return test.Run()
 }
 
-// patched returns by path the new text of the files that change in the standard library at src.
-func patched(src string) (map[string]string, error) {
+// patchedLibrary returns by path the new text of the files that change in the standard library.
+func patchedLibrary() (map[string]string, error) {
+	paths, err := exec.Command("go", "env", "GOROOT", "GOMODCACHE").Output()
+	if err != nil {
+		return nil, fmt.Errorf("find the standard library: %w", err)
+	}
+	root, modules, _ := strings.Cut(strings.TrimSpace(string(paths)), "\n")
+	if strings.HasPrefix(root, modules+string(filepath.Separator)) {
+		return nil, fmt.Errorf("go allows no overlay of a downloaded toolchain: install %s", runtime.Version())
+	}
+	src := filepath.Join(root, "src")
 	files := map[string]string{filepath.Join(src, "runtime", "simulation.go"): addition}
 	for _, p := range patches {
 		path := filepath.Join(src, p.file)
