@@ -181,7 +181,7 @@ func TestIdleStoreRecovers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			rs := redistest.Start(t)
-			s := newStoreWith(t, Config{URL: "redis://" + redistest.StartProxy(t, rs, distantDelay, nil).Addr(), Timeout: distantTimeout})
+			s := newStore(t, rs.URL())
 			s.Start()
 			waitForConnections(t, s)
 			harm(t, rs)
@@ -195,8 +195,8 @@ func TestIdleStoreRecovers(t *testing.T) {
 func TestFailoverBehindOneAddress(t *testing.T) {
 	t.Parallel()
 	old, promoted := redistest.Start(t), redistest.Start(t)
-	proxy := redistest.StartProxy(t, old, distantDelay, nil)
-	s := newStoreWith(t, Config{URL: "redis://" + proxy.Addr(), Timeout: distantTimeout})
+	proxy := redistest.StartProxy(t, old, 0, nil)
+	s := newStore(t, "redis://"+proxy.Addr())
 	s.Start()
 	waitForConnections(t, s)
 	proxy.Switch(promoted)

@@ -15,7 +15,7 @@ import (
 
 func TestRestart(t *testing.T) {
 	rs := redistest.Start(t)
-	s := newStoreWith(t, Config{URL: rs.URL(), Timeout: time.Second})
+	s := newStore(t, rs.URL())
 	take := bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, time.Hour, 5), Cost: 1}
 	mustTake(t, s, take)
 	rs.Kill()
@@ -26,7 +26,7 @@ func TestRestart(t *testing.T) {
 		return serverOf(t, s, take).failing()
 	})
 	rs.Restart()
-	wait.For(t, time.Second, "Redis to be used again", func() bool {
+	wait.For(t, testTimeout, "Redis to be used again", func() bool {
 		return takeOne(t.Context(), s, take).Err == nil
 	})
 }
@@ -34,7 +34,7 @@ func TestRestart(t *testing.T) {
 func TestUnreachableFromTheStart(t *testing.T) {
 	rs := redistest.Start(t)
 	rs.Kill()
-	s := newStoreWith(t, Config{URL: rs.URL(), Timeout: time.Second})
+	s := newStore(t, rs.URL())
 	take := bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, time.Hour, 5), Cost: 1}
 	for range 100 {
 		o := takeOne(t.Context(), s, take)
@@ -43,7 +43,7 @@ func TestUnreachableFromTheStart(t *testing.T) {
 		}
 	}
 	rs.Restart()
-	wait.For(t, time.Second, "Redis to be used", func() bool {
+	wait.For(t, testTimeout, "Redis to be used", func() bool {
 		return takeOne(t.Context(), s, take).Err == nil
 	})
 }

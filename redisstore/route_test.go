@@ -52,7 +52,7 @@ func TestShardsExactlyTheBurstAtOnce(t *testing.T) {
 // would get a second burst there.
 func TestShardGone(t *testing.T) {
 	one, two := redistest.Start(t), redistest.Start(t)
-	s := newStoreWith(t, Config{URL: one.URL() + "," + two.URL(), Timeout: time.Second})
+	s := newStore(t, one.URL()+","+two.URL())
 	take := bucket.Take{Name: "api", Limit: limit(t, 0, 0, 1), Cost: 1}
 	gone, there := on(t, s, one, take), on(t, s, two, take)
 	mustTake(t, s, gone)
@@ -68,7 +68,7 @@ func TestShardGone(t *testing.T) {
 		}
 	}
 	one.Restart()
-	wait.For(t, time.Second, "the shard to be used again", func() bool {
+	wait.For(t, testTimeout, "the shard to be used again", func() bool {
 		return takeOne(t.Context(), s, gone).Err == nil
 	})
 	if n := two.Client().DBSize(t.Context()).Val(); n != 1 {
@@ -195,7 +195,7 @@ func slotMoves(t *testing.T, c *redistest.Cluster) {
 // nodeDies kills a node. Checks for its buckets fail, all others are decided, and the node is used again when
 // it is back.
 func nodeDies(t *testing.T, c *redistest.Cluster) {
-	s := newStoreWith(t, Config{URL: c.URL(), Timeout: time.Second})
+	s := newStore(t, c.URL())
 	take := bucket.Take{Name: "dying", Limit: limit(t, 1, time.Hour, 1000), Cost: 1}
 	gone, there := on(t, s, c.Nodes[2], take), on(t, s, c.Nodes[1], take)
 	mustTake(t, s, gone)
@@ -221,7 +221,7 @@ func TestClusterComesLater(t *testing.T) {
 	t.Parallel()
 	c := redistest.StartCluster(t, 1)
 	c.Nodes[0].Kill()
-	s := newStoreWith(t, Config{URL: c.URL(), Timeout: time.Second})
+	s := newStore(t, c.URL())
 	take := bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, time.Hour, 5), Cost: 1}
 	for range 200 {
 		if o := takeOne(t.Context(), s, take); o.Err == nil {

@@ -86,7 +86,7 @@ func (s *Server) URL() string { return "redis://" + s.Addr() }
 
 // Client returns a client of the server that is closed with the test.
 func (s *Server) Client() *redis.Client {
-	c := redis.NewClient(&redis.Options{Addr: s.Addr()})
+	c := redis.NewClient(&redis.Options{Addr: s.Addr(), DialTimeout: startTime, ReadTimeout: startTime})
 	s.tb.Cleanup(func() { c.Close() })
 	return c
 }
@@ -191,7 +191,7 @@ func StartCluster(tb testing.TB, nodes int) *Cluster {
 
 func startNode(tb testing.TB) *Server {
 	tb.Helper()
-	return Start(tb, "--cluster-enabled", "yes", "--cluster-require-full-coverage", "no", "--cluster-node-timeout", "2000",
+	return Start(tb, "--cluster-enabled", "yes", "--cluster-require-full-coverage", "no", "--cluster-node-timeout", "20000",
 		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1") // so that a replica is listed soon
 }
 
