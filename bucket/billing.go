@@ -197,6 +197,16 @@ func (b *entry) usage(q UsageQuery, now moment) (_ past, ok bool) {
 	return b.own(), true
 }
 
+// yields reports whether a bucket that is kept only for its previous period takes over an older version of its quota, as a
+// new bucket would. Redis cannot do otherwise, since its buckets outlive a full cluster restart, after which versions start again.
+func (b *entry) yields(t *Take, now moment) bool {
+	r := b.rule.Value()
+	if t.Version >= r.version || !r.billed() || !t.Limit.IsQuota() || b.locked(now) {
+		return false
+	}
+	return b.deficit() <= 0 || b.level.at <= now.clock.in(r.period())
+}
+
 func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion {
 	from := b.rule.Value().Limit
 	switch c.history = b.history(); {
@@ -207,9 +217,16 @@ func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion 
 	case b.deficit() <= 0:
 		c.after.open(c.limit, now) // an unused period does not keep its billing day
 	case c.fresh: // the period into which an edit has carried the usage is over
-		c.history = historyOf(c.limit.period().at(max(t.Since, b.written())), b.ledger(now))
+		if c.limit.billed() { // otherwise it has ended under a limit that keeps no periods
+			c.history = historyOf(c.limit.period().at(max(t.Since, b.written())), b.ledger(now))
+		}
 	case c.limit.sameParams(from):
 		c.limit = c.limit.onDayOf(from)
+		// A used calendar month keeps its begin, by which reports identify it. With a billing day, it would be joined to an
+		// earlier period, which no report shows any more.
+		if from.period().day == 0 && c.limit.period().day != 0 && c.limit.period().joined(b.past().span, b.span()) != b.span() {
+			c.history = ""
+		}
 	}
 	return c
 }

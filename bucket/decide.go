@@ -12,7 +12,7 @@ func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
 	before, l := b.rule, b.rule.Value().Limit
 	p := prepared{translated: t.Replace && l.kind().translates(l, t.Limit)}
 	switch {
-	case p.translated || !b.follows(t, l) || b.defersPlan(t, now):
+	case p.translated || !b.follows(t, l) && !b.yields(t, now) || b.defersPlan(t, now):
 		if !op.Fits(l) { // it has a newer limit of another kind
 			o.Decision = Mismatch(l)
 			return

@@ -33,6 +33,9 @@ func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
 
 // adopt gives the bucket the limit of a take, and refills it.
 func (b *entry) adopt(t *Take, now moment) {
+	if b.yields(t, now) {
+		b.refill(now) // an older version is no edit, so it must not carry over the usage of a period that has ended
+	}
 	r, c := b.rule.Value(), b.convert(t, now)
 	if r.kind() == t.Limit.kind() {
 		c = r.kind().inherit(*b, c, *t, now)

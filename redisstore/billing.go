@@ -3,6 +3,7 @@ package redisstore
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -37,21 +38,60 @@ func (p period) actual(reply []any) bucket.PeriodID {
 	return bucket.PeriodOf(time.UnixMicro(begin), time.UnixMicro(end))
 }
 
-// appendBilling appends the arguments of lua/billing.lua.
-func appendBilling(args []any, t *bucket.Take, now time.Time) []any {
-	c := calendarAt(t.Limit, now)
-	args = append(args, c.billing, c.boundaries)
-	if t.Period == 0 || t.Op() != bucket.OpRefund {
-		return args
+// periodKind returns the number by which a bucket remembers the unit and the time zone of its periods.
+func periodKind(l bucket.Limit) int64 { return int64(uint32(xxhash.Sum64String(l.Kind()))) }
+
+// namesPeriod reports whether a take is a refund for one period of a quota. Only the script knows whether the bucket is in it.
+func namesPeriod(t *bucket.Take) bool {
+	return t.Period != 0 && t.Limit.IsQuota() && t.Op() == bucket.OpRefund
+}
+
+// appendPeriods appends the last arguments of lua/billing.lua and lua/quota.lua.
+func appendPeriods(args []any, t *bucket.Take, now time.Time) []any {
+	edited := ""
+	if t.Limit.Billing() == (bucket.Billing{}) {
+		args = append(args, "", "")
+	} else {
+		c := calendarAt(t.Limit, now)
+		args, edited = append(args, c.billing, c.boundaries), c.periodOfEdit(t)
 	}
-	over := t.Since > int64(t.Period) && t.Misses(t.Limit, time.Unix(0, t.Since))
-	return append(args, int64(t.Period)/int64(time.Microsecond), over)
+	switch {
+	case namesPeriod(t):
+		over := t.Since > int64(t.Period) && t.Misses(t.Limit, time.Unix(0, t.Since))
+		return append(args, int64(t.Period)/int64(time.Microsecond), over, edited)
+	case edited != "":
+		return append(args, "", "", edited)
+	}
+	return args
 }
 
 // A calendar has two arguments of the script, and the time in which they hold.
 type calendar struct {
 	billing, boundaries string
 	from, until         time.Time
+	earliest            time.Time                // of the boundaries of the limit's own periods
+	edited              atomic.Pointer[spanText] // the last result of periodOfEdit
+}
+
+// A spanText is a period, also as an argument of the script.
+type spanText struct {
+	begin, end time.Time
+	text       string
+}
+
+// periodOfEdit returns the period into which the last edit has carried usage, or "" if the boundaries include it.
+func (c *calendar) periodOfEdit(t *bucket.Take) string {
+	since := time.Unix(0, t.Since)
+	if t.Since == 0 || !since.Before(c.earliest) {
+		return ""
+	}
+	p := c.edited.Load()
+	if p == nil || since.Before(p.begin) || !since.Before(p.end) {
+		begin, end := t.Limit.Period(since)
+		p = &spanText{begin, end, fmt.Sprint(micros(begin), micros(end))}
+		c.edited.Store(p)
+	}
+	return p.text
 }
 
 type calendarKey struct {
@@ -72,10 +112,10 @@ func calendarAt(l bucket.Limit, now time.Time) *calendar {
 	plain, _ := l.WithBilling(bucket.Billing{}) // every quota can do without
 	own, other := boundariesAround(l, now), boundariesAround(plain, now)
 	c := &calendar{
-		billing: fmt.Sprint(key.billing.AnchorDay, key.billing.Keep.Microseconds(), uint32(xxhash.Sum64String(key.kind))),
+		billing: fmt.Sprint(key.billing.AnchorDay, key.billing.Keep.Microseconds(), periodKind(l)),
 		boundaries: fmt.Sprint(micros(own[0]), micros(own[3]), micros(own[4]),
 			micros(other[0]), micros(other[1]), micros(other[2]), micros(other[3])),
-		from: own[1], until: own[2],
+		from: own[1], until: own[2], earliest: own[0],
 	}
 	if other[1].After(c.from) {
 		c.from = other[1]

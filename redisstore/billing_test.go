@@ -119,7 +119,7 @@ func TestKeptBucketFollowsALowerVersionInTheNextPeriod(t *testing.T) {
 	}
 }
 
-func TestPlainLimitsGetNothingNew(t *testing.T) {
+func TestPlainLimitsGetNoBillingFields(t *testing.T) {
 	rs := redistest.Start(t)
 	s := newStore(t, rs.URL())
 	for _, c := range []struct {
@@ -128,7 +128,7 @@ func TestPlainLimitsGetNothingNew(t *testing.T) {
 		fields []string
 	}{
 		{limit(t, 1, time.Hour, 5), 7, []string{"at", "burst", "d", "level", "n", "version"}},
-		{century(t), 11, []string{"at", "burst", "end", "level", "of", "version"}},
+		{century(t), 11, []string{"at", "burst", "end", "level", "of", "span", "version"}},
 	} {
 		take := bucket.Take{Name: "api", Key: "key", Limit: c.limit, Cost: 1}
 		mustTake(t, s, take)
@@ -199,4 +199,18 @@ func TestSharesBucketsWithTheReleasedScript(t *testing.T) {
 	}
 	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 20, date(2, 1), date(3, 1))
 	expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: billed.Keep}, 40, date(1, 1), date(2, 1))
+}
+
+// An older release neither writes nor removes the field span, so it must not count after that release has edited the period.
+func TestPeriodThatTheReleasedScriptHasEdited(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	daily := monthly(t, bucket.Billing{}, 1, 10)
+	daily.Limit, _ = bucket.LimitOf("quota day UTC", 0, 0, 100)
+	clock.set(date(1, 3))
+	mustTake(t, s, daily)
+	takeAsReleased(t, clock, monthly(t, bucket.Billing{}, 2, 10))
+	clock.set(date(1, 20))
+	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 20, time.Unix(0, 0), date(2, 1))
+	mustTake(t, s, monthly(t, bucket.Billing{AnchorDay: 17}, 3, 10))
+	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 30, date(1, 1), date(2, 1))
 }

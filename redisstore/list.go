@@ -29,7 +29,7 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 
 // Usage returns one page of the keys that have used a quota: at most so many rows, unsorted. The cursor is "" for the first
 // page, and next is "" after the last. A page before that may be short or empty. Any store with the same servers can go on
-// from a cursor. Begin is 0 in the rows of a quota without [bucket.Billing], whose buckets do not store it.
+// from a cursor. Begin is 0 if an older release has written the bucket of a quota without [bucket.Billing].
 //
 // A key that has usage throughout the listing is in exactly one page, unless there is an error. An error that wraps
 // ErrCursor ends the listing. Any other says why it is incomplete: the rows are valid, and next leads to the rest.

@@ -124,16 +124,16 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		charge = 1
 	}
 	version := fmt.Sprintf("%020d", t.Version)
-	cost, billed := t.Cost, t.Limit.Billing() != bucket.Billing{}
-	if !billed && t.Misses(t.Limit, now) { // with billing, only the script knows the bucket's period
-		cost = 0
+	cost, periods := t.Cost, t.Limit.Billing() != bucket.Billing{} || namesPeriod(t)
+	if t.Limit.IsQuota() {
+		n = periodKind(t.Limit)
 	}
 	if t.DryCost > 0 && t.Op() == bucket.OpPeek {
 		cost, charge = t.DryCost, 2
 	}
 	options := optionsArg(t.Limit.Options())
 	args := []any{n, d, t.Limit.Burst(), version, cost, charge, idle}
-	more := t.Since != 0 || t.ID.Seq != 0 || billed || options != "" || t.Age > 0 && t.Limit.IsWindow()
+	more := t.Since != 0 || t.ID.Seq != 0 || periods || options != "" || t.Age > 0 && t.Limit.IsWindow()
 	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
 		return args, nil
 	}
@@ -165,11 +165,11 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		id, age := idArgs(t)
 		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
 	}
-	if billed || options != "" {
+	if periods || options != "" {
 		args = append(args, options, "") // job.setDeadline fills in the second
 	}
-	if billed {
-		args = appendBilling(args, t, now)
+	if periods {
+		args = appendPeriods(args, t, now)
 	}
 	return args, nil
 }

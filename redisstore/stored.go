@@ -9,10 +9,10 @@ import (
 )
 
 // quotaFields are the fields of a quota's hash that parseQuota reads. lua/quota.lua explains them.
-var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing"}
+var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing", "span"}
 
-// A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, it has only
-// the usage and the end of last.
+// A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, next is 0.
+// If an older release has written such a bucket, it has only the usage and the end of last.
 type storedQuota struct {
 	last     bucket.KeyUsage // the period of the last write, which may have ended
 	next     int64           // end of the period after that
@@ -24,12 +24,18 @@ type storedQuota struct {
 func parseQuota(values []any) (b storedQuota) {
 	const micro = int64(time.Microsecond)
 	b.last = bucket.KeyUsage{Used: numbers(values[0])[0] - numbers(values[1])[0], End: numbers(values[2])[0] * micro}
-	if period, previous := numbers(values[3]), numbers(values[4]); period[1]*micro == b.last.End {
+	switch period, span := numbers(values[3]), numbers(values[6]); b.last.End {
+	case period[1] * micro:
 		b.last.Begin, b.next = period[0]*micro, period[2]*micro
-		b.previous = bucket.KeyUsage{Begin: previous[0] * micro, End: previous[1] * micro, Used: previous[2]}
 		billing := numbers(values[5])
 		b.billing = bucket.Billing{AnchorDay: int(billing[0]), Keep: time.Duration(billing[1] * micro)}
+	case span[1] * micro:
+		b.last.Begin = span[0] * micro
+	default:
+		return b
 	}
+	previous := numbers(values[4])
+	b.previous = bucket.KeyUsage{Begin: previous[0] * micro, End: previous[1] * micro, Used: previous[2]}
 	return b
 }
 

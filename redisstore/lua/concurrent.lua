@@ -18,10 +18,9 @@ local function places()
     local plan = planned and (hold == tonumber(ohold) and burst ~= tonumber(oburst) or version == oversion)
     if not plan and not newer(version, oversion) then
       limit, burst, hold = known, tonumber(oburst), tonumber(ohold)
-    elseif planned and lease == '' then
-      limit = known -- a peek does not change the plan
     end
   end
+  if taken > 0 and lease == '' then limit = known end -- a peek does not give the bucket another limit
   taken = math.max(taken, 0)
   local held = lease ~= '' and redis.call('ZSCORE', KEYS[1], lease)
   local allowed, add = 1, false

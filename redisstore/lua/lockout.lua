@@ -14,7 +14,7 @@ local function lockout(heldOptions, heldLock)
   else
     lock = false
   end
-  if lock and length < ends - at and (cost ~= 0 or charge) then -- so that a later edit does not bring it back
+  if lock and length < ends - at and not peek then -- so that a later edit does not bring it back
     ends = at + length
     lock = left > 0 and string.format('%.0f %.0f', ends, at)
   end

@@ -1,37 +1,55 @@
 -- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
--- and the time when the period ends. The field at is the time of the last write, in the period
+-- and the time when the period ends. The field at is the time of the last take or charge, in the period
 -- that ends at the field of. The field credit has the tokens by which refunds exceeded the usage,
 -- and credited is the time of the last such refund. The credit offsets charges that a node owed
 -- before that time. Older releases write none of these four fields.
--- ARGV    begin, end  of the present period by the clock of the asking node, in microseconds
+-- Without billing, the field span has the begin and the end of the period, and the number of its kind. An older
+-- release leaves it as it is, so it counts only if its end is that of the bucket.
+-- ARGV    n           a number for the kind of the periods, such as months in UTC
+--         begin, end  of the present period by the clock of the asking node, in microseconds
+--         named       after those of billing.lua, of a refund: a time in the period that it names; or empty
+--         over        1 if that period had ended before the last edit
 -- Returns only the time if that is in another period.
 local function quota()
   local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
   if now < begin or now >= stop then return {now} end
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
-    'period', 'options', 'lock')
+    'period', 'options', 'lock', 'span')
   if not recall(held[5]) then return {} end
   local heldOptions = held[11] or ''
-  if held[12] and numbers(held[12]) > now and tonumber(held[4]) <= now and not replace and not planned and newer(held[2], version) then
+  local locked = held[12] and numbers(held[12]) > now
+  if locked and tonumber(held[4]) <= now and not replace and not planned and newer(held[2], version) then
     burst, version = tonumber(held[1]), held[2] -- a node that has missed an edit must not ignore a lock from an earlier period
   end
-  local level, store = burst, nil
-  if ARGV[18] or held[10] then
+  local level, store, kept = burst, nil, false
+  local span = ARGV[10] .. ' ' .. ARGV[11] .. ' ' .. ARGV[1]
+  if (ARGV[18] or '') ~= '' or held[10] then
     local used
-    used, begin, stop, store = billed(held, begin, stop)
+    used, begin, stop, store = billed(held, begin, stop, locked)
     level = burst - used
   elseif held[1] and tonumber(held[4]) > now then
     local used = tonumber(held[1]) - tonumber(held[3])
     local at = held[7] == held[4] and tonumber(held[6])
-    local same = tonumber(held[4]) == stop
+    local same, obegin = tonumber(held[4]) == stop, nil
+    if held[13] ~= span then
+      obegin = spanOf(held)
+      same = same and not obegin
+    end
     local plan = planned and (same and (burst ~= tonumber(held[1]) or options ~= heldOptions) or version == held[2])
     local otherOptions = version == held[2] and options ~= heldOptions
     if not replace and not plan and not otherOptions and not newer(version, held[2]) then
       burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
+      if not same then begin, span, kept = obegin or begin, held[13], obegin end
     elseif (at or since > 0 and not same) and math.max(since, at or 0) < begin then
       used = 0 -- the period was edited, and that of the edit is over
     end
     level = burst - used
+  end
+  local named = ARGV[20] and tonumber(ARGV[20])
+  if named and since > named and since >= begin and since < stop then
+    if ARGV[21] == '1' then cost = 0 end -- otherwise the edit has carried its usage into this period
+  elseif named and (named < begin or named >= stop) then
+    cost = 0
   end
   if version ~= ARGV[4] then options = heldOptions end
   local answer, storeLock
@@ -59,21 +77,25 @@ local function quota()
     allowed, retry = 0, reset
   end
   local reply = {allowed, burst, math.max(level, 0), retry, reset, burst - level}
-  if store then reply[7], reply[8] = begin, stop end
+  if store or kept then reply[7], reply[8] = begin, stop end
   local gone = answer and answer(reply, 0)
   if not peek then
     if store then
-      gone = store(level < burst, gone)
+      gone, stop = store(level < burst, gone)
     elseif level < burst then
       gone = math.max(gone or 0, math.ceil(stop / 1000))
     end
+    -- An edit of the period carries usage over by the time of the last take, which a refund must not renew.
+    local at = cost <= 0 and not charge and held[7] == held[4] and tonumber(held[6])
+    at = at and math.max(at, begin) or now
     if gone and not store and held[1] == ARGV[3] and held[2] == ARGV[4] and held[4] == ARGV[11] and held[7] == held[4] then
-      redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(now)) -- formatting numbers is slow
+      redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(at)) -- formatting numbers is slow
     elseif gone then
       local ends = (store or held[1]) and digits(stop) or ARGV[11]
       redis.call('HSET', KEYS[1], 'burst', held[1] and digits(burst) or ARGV[3], 'version', version, 'level', digits(level),
-        'end', ends, 'at', digits(now), 'of', ends)
+        'end', ends, 'at', digits(at), 'of', ends)
     end
+    if gone and not store and span ~= held[13] then redis.call('HSET', KEYS[1], 'span', span) end
     if gone and storeLock then storeLock() end
     finish(held[1], charge or reply[1] == 1, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then

@@ -26,7 +26,7 @@ if kind == '' then
   local level, heldOptions = burst * d, held[9] or ''
   -- The limit that the bucket keeps, if that is not the one of the check: its burst, d and capacity.
   local kept
-  -- A peek does not give the bucket another limit.
+  -- A peek does not give the bucket another limit, except a new rate of unknown age, which has to start refilling.
   local preview
   -- The field excess has the level of a plan whose usage did not fit into the burst of the present one: n, d,
   -- burst, deficit, and the time of that. See bucket/plan.go. One that never refills is kept for 31 days.
@@ -89,14 +89,13 @@ if kind == '' then
         -- capacity, or it would forget what was used beyond a smaller one.
         if oburst * od > burst * d then kept = {oburst, od, oburst * od} end
       elseif not deferred and (replace or planned and differs or version == held[4] and options ~= heldOptions or newerLimit) then
-        preview = planned and peek
+        local dated = since > 0 and since <= now + 1e6
+        preview = peek and (planned or dated)
         if differs then
           -- The old rate refills until the edit, and the new one from then on. A plan changes now, unless the
           -- bucket has not seen the edit yet.
           local edit, own = now, missing
-          if since > 0 and since <= now + 1e6 and not (planned and since + 1e6 < at) then
-            edit, preview = math.min(math.max(since + 1e6, at), now), peek
-          end
+          if dated and not (planned and since + 1e6 < at) then edit = math.min(math.max(since + 1e6, at), now) end
           lacked = drained(lacked, on, edit - at)
           local reserved = math.min(lacked - oburst * od, longestWait(heldOptions) * on)
           if reserved > 0 and n > 0 then

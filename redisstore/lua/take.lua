@@ -2,7 +2,7 @@
 -- others. The file of each kind ends by returning the decision for a check of that kind.
 --
 -- KEYS[1] the bucket, with the limit that decides and its version. A key that is missing is a full bucket.
--- ARGV    n        units that come back in a microsecond, 0 never
+-- ARGV    n        units that come back in a microsecond, 0 never; a quota has another value here
 --         d        units in a token
 --         burst    tokens in a full bucket
 --         version  of the limit, 20 digits
@@ -18,11 +18,11 @@
 --         owed     microseconds for which a node has owed the operation, or 0
 --         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
 --         deadline microseconds after which the check must not be applied, if the limit has a lockout; or empty
---         Those from replace on may be missing. A quota with billing has more: see billing.lua.
+--         Those from replace on may be missing. A quota can have more: see billing.lua and quota.lua.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
--- reset_after, -1 standing for never. For a quota, its usage follows, and with billing the begin
--- and the end of its period. If the caller has to wait, the key is locked or the check has a deadline, the
+-- reset_after, -1 standing for never. For a quota, its usage follows, and the begin and the end
+-- of its period if these can differ from ARGV. If the caller has to wait, the key is locked or the check has a deadline, the
 -- last value is a list: the wait, the rest of the lock, and the time. It returns nothing if it cannot tell
 -- whether a repeat was applied before, and only the time if that is past the deadline.
 --

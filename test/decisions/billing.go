@@ -62,6 +62,20 @@ func billingDays() []Case {
 	}
 }
 
+// billingEdits has the cases in which one edit changes both the period and the billing day.
+func billingEdits() []Case {
+	return []Case{
+		{"a day that ends with a calendar month moves to the billing day", []Step{
+			{Kind: "quota day UTC", Rule: burst(10), Version: 1, After: 30 * day, Cost: 9, Want: yes(10, 1, day)},
+			onDay(17, Step{Version: 2, Edited: 30 * day, Cost: 1, Want: yes(10, 0, 17*day)}),
+		}},
+		{"a month with a billing day moves to the calendar month of another time zone", []Step{
+			onDay(17, Step{Version: 1, Cost: 9, Want: yes(10, 1, 16*day)}),
+			{Kind: "quota month Europe/Berlin", Rule: burst(10), Version: 2, Edited: day, After: day, Cost: 1, Want: yes(10, 0, 30*day-time.Hour)},
+		}},
+	}
+}
+
 func billedRefunds() []Case {
 	const jan17, feb1, feb17, mar17 time.Duration = 16 * day, 31 * day, 47 * day, 76 * day
 	return []Case{

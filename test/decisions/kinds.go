@@ -9,7 +9,7 @@ import (
 // depend on the date.
 func Kinds() []Case {
 	return slices.Concat(quotas(), quotaEdges(), places(), replaced(), operations(), edits(),
-		ratePlans(), otherPlans(), expiries(), billingDays(), billedRefunds(),
+		ratePlans(), otherPlans(), expiries(), billingDays(), billedRefunds(), billingEdits(), missedEdits(),
 		windows(), windowEdits(), reservations(), reservationEdits(), lockouts(), lockoutEdits(), dryRuns())
 }
 
