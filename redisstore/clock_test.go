@@ -49,7 +49,12 @@ func newStoreWithClock(tb testing.TB, server *redistest.Server) (*Store, *testCl
 func (c *testClock) set(now time.Time) {
 	c.tb.Helper()
 	c.now = now
-	if err := setTestClock.Run(c.tb.Context(), c.client, nil, now.Unix(), now.Nanosecond()/1000, now.UnixMilli()).Err(); err != nil {
+	if err := setTestClock.Run(c.tb.Context(), c.client, nil, clockArgs(now)...).Err(); err != nil {
 		c.tb.Fatalf("set the clock: %v", err)
 	}
+}
+
+// clockArgs returns the arguments of setTestClock.
+func clockArgs(now time.Time) []any {
+	return []any{now.Unix(), now.Nanosecond() / 1000, now.UnixMilli()}
 }

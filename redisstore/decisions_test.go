@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
 )
@@ -67,9 +68,7 @@ func TestAgreesWithMemory(t *testing.T) {
 	client := rs.Client()
 	s := newStore(t, rs.URL())
 	freeze(t, s)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testseed.Rand(t)
 	for n := range 60 {
 		var limits []bucket.Limit
 		if n%2 == 0 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
@@ -164,8 +165,7 @@ func (c *caller) operate(take *bucket.Take) {
 // the test's clock, and no dry run may write.
 func TestOptionsAgreeWithMemory(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.Get(t)
 	kinds := []string{"", "", "", "window", "window", "quota", "billed", "hold"}
 	for n := range long.Form(16, 96) {
 		c := &caller{Rand: rand.New(rand.NewPCG(seed, uint64(n))), name: strconv.Itoa(n), kind: kinds[n%len(kinds)], fixed: n%len(kinds) == 0}

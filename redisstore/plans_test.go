@@ -1,17 +1,21 @@
 package redisstore
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
@@ -30,12 +34,15 @@ func (o offer) planned() bool { return len(o.plans) > 1 || o.billing.AnchorDay !
 
 // A visit is a check at a time, and all that a store shows after it.
 type visit struct {
-	at   time.Time
-	take bucket.Take
-	keep time.Duration
+	at     time.Time
+	take   bucket.Take
+	keep   time.Duration
+	listed bool // the reports are read after the check
+	results
+}
 
+type results struct {
 	outcome           bucket.Outcome
-	listed            bool
 	current, previous []bucket.KeyUsage
 }
 
@@ -43,12 +50,12 @@ type visit struct {
 type customer struct {
 	*rand.Rand
 	name     string
+	writer   bool // memory records what merges need, and the quota has no billing: see docs/redis.md
 	now      time.Time
 	pause    time.Duration // about the longest between two checks
 	offer    offer
 	outdated offer // which a node that has missed the last edit still uses
 	periods  []bucket.PeriodID
-	last     bucket.Take // that was no peek
 }
 
 func pick[T any](rnd *rand.Rand, from ...T) T { return from[rnd.IntN(len(from))] }
@@ -72,10 +79,13 @@ func (c *customer) edit() {
 		if c.IntN(5) == 0 {
 			o.kind = pick(c.Rand, "quota month UTC", "quota month Europe/Berlin", "quota week UTC")
 		}
+		if c.writer {
+			return
+		}
 		o.billing.Keep = pick(c.Rand, 0, 7*day, 90*day)
 		if !strings.Contains(o.kind, "month") {
 			o.billing.AnchorDay = 0
-		} else if o.billing.AnchorDay == 0 {
+		} else if o.billing.AnchorDay == 0 || c.IntN(4) == 0 {
 			o.billing.AnchorDay = pick(c.Rand, 0, 1, 17)
 		}
 	}
@@ -94,11 +104,10 @@ func (c *customer) next(t *testing.T) visit {
 		c.edit()
 	}
 	o := c.offer
-	if c.IntN(10) == 0 && c.outdated.plans != nil && c.outdated.kind == o.kind && c.outdated.billing == o.billing {
-		// Only memory keeps a newer version beyond the end of a period, which shows if there are no plans.
-		if o.billing.Keep == 0 || c.outdated.planned() {
-			o = c.outdated
-		}
+	// A store without a writer does not record the last take, which decides what a late edit of the period carries over.
+	undecidable := strings.HasPrefix(o.kind, "quota") && c.outdated.kind != o.kind && !c.writer
+	if c.IntN(10) == 0 && c.outdated.plans != nil && !undecidable {
+		o = c.outdated
 	}
 	if o.billing.AnchorDay != 0 {
 		o.billing.AnchorDay = pick(c.Rand, o.billing.AnchorDay, o.billing.AnchorDay, 2, 29, 31, 1+c.IntN(31))
@@ -111,11 +120,9 @@ func (c *customer) next(t *testing.T) visit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	take.Since = o.since
-	if c.operate(&take); take.Op() != bucket.OpPeek {
-		c.last = take
-	}
-	return visit{at: c.now, take: take, keep: c.offer.billing.Keep}
+	take.Since, take.Own = o.since, true
+	c.operate(&take)
+	return visit{at: c.now, take: take, keep: c.offer.billing.Keep, listed: take.Limit.IsQuota() && c.IntN(4) == 0}
 }
 
 func (c *customer) operate(take *bucket.Take) {
@@ -125,19 +132,11 @@ func (c *customer) operate(take *bucket.Take) {
 		take.Cost = bucket.Reset
 	case op < 4:
 		take.Cost = 0
-		if !take.Planned {
-			take.Cost = burst + 1 // Redis, unlike memory, lets a peek bring the version of a limit without plans
-		}
-		if take.Limit.Concurrent() && !take.Planned {
-			take.Cost = bucket.Reset
-		}
 	case take.Limit.Concurrent():
 		take.Cost, take.Lease = pick[int64](c.Rand, 1, 1, 1, 0, -1), bucket.LeaseID{byte(1 + c.IntN(20))}
 	case op < 8:
 		take.Cost = -1 - c.Int64N(burst+1)
-		// Without billing, a refund that misses its period is only a peek in Redis, so it must bring no other limit.
-		same := take.Limit == c.last.Limit && take.Version == c.last.Version
-		if len(c.periods) > 0 && c.IntN(3) > 0 && (same || take.Limit.Billing() != bucket.Billing{}) {
+		if len(c.periods) > 0 && c.IntN(3) > 0 {
 			take.Period = pick(c.Rand, c.periods[max(len(c.periods)-6, 0):]...)
 		}
 	case op < 10:
@@ -149,30 +148,136 @@ func (c *customer) operate(take *bucket.Take) {
 
 // Redis and memory must agree on decisions, usage, period ids and reports while plans, billing days and the limit change.
 // Keys expire on the test's clock, so this also shows that each lives as long as it is needed.
+//
+// The environment variable SEEDS sets the number of consecutive seeds, which is 1 by default.
 func TestPlansAgreeWithMemory(t *testing.T) {
+	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("SEEDS"), "1"), 10, 64)
+	if err != nil || seeds == 0 {
+		t.Fatalf("SEEDS is %q: expected a number from 1", os.Getenv("SEEDS"))
+	}
 	s, clock := newStoreWithClock(t, redistest.Start(t))
-	// About one seed in sixty finds a known difference: if one edit changes the period and adds a billing day, and the old period
-	// ends with a calendar month, Redis keeps that end and memory moves to the billing day.
-	const seed = 1
-	for n := range long.Form(20, 100) {
-		c := &customer{Rand: rand.New(rand.NewPCG(seed, uint64(n))), name: strconv.Itoa(n), now: decisions.Start, pause: 3 * time.Minute}
-		if c.offer.kind = []string{"", "", "hold 1m0s", "quota month UTC", "quota month UTC"}[n%5]; n%5 > 2 {
-			c.pause = 45 * day
+	first, histories := testseed.Get(t), long.Form(20, 100)
+	for seed := first; seed-first < seeds; seed++ {
+		for n := range histories {
+			want := visitMemory(t, rand.New(rand.NewPCG(seed, uint64(n))), n)
+			name := fmt.Sprintf("history %d of SEED=%d", n, seed)
+			if seed == first {
+				expectVisits(t, name, visitStore(t, s, clock, want), want)
+			}
+			expectVisits(t, name+", pipelined", visitScript(t, clock, want), want)
 		}
-		visits := make([]visit, 60)
+	}
+	t.Logf("%d seeds from %d, with %d histories each", seeds, first, histories)
+}
+
+// visitMemory returns the nth history of a seed, with the results of a store in memory.
+func visitMemory(t *testing.T, rnd *rand.Rand, n int) []visit {
+	c := &customer{Rand: rnd, name: strconv.Itoa(n), now: decisions.Start, pause: 3 * time.Minute}
+	if c.offer.kind = []string{"", "", "hold 1m0s", "quota month UTC", "quota month UTC"}[n%5]; n%5 > 2 {
+		c.pause, c.writer = 45*day, n%10 == 9
+	}
+	visits := make([]visit, 60)
+	synctest.Test(t, func(t *testing.T) {
+		s := bucket.New(bucket.Config{})
+		if c.writer {
+			s.Claim(0)
+		}
 		for i := range visits {
 			v := c.next(t)
-			clock.set(v.at)
-			v.outcome = takeOne(t.Context(), s, v.take)
-			if v.take.Limit.IsQuota() {
+			if v.results = v.inMemory(s); v.take.Limit.IsQuota() {
 				c.periods = append(c.periods, v.outcome.Period)
-			}
-			if v.listed = v.take.Limit.IsQuota() && c.IntN(4) == 0; v.listed {
-				v.current, v.previous = report(t, s, v.query(false)), report(t, s, v.query(true))
 			}
 			visits[i] = v
 		}
-		replay(t, visits)
+	})
+	return visits
+}
+
+// inMemory waits for the time of the visit in a synctest bubble, and returns its results. It sweeps, since Redis deletes a
+// bucket as soon as it is not needed.
+func (v *visit) inMemory(s *bucket.Store) (r results) {
+	time.Sleep(time.Until(v.at))
+	s.Sweep(1)
+	r.outcome = s.Take(&v.take)
+	r.outcome.Decision = decisions.RoundUp(r.outcome.Decision)
+	if v.listed {
+		s.Sweep(1)
+		r.current, _ = s.Usage(0, v.query(false), nil)
+		r.previous, _ = s.Usage(0, v.query(true), nil)
+	}
+	return r
+}
+
+// visitStore returns the results of a store in Redis for the checks of a history.
+func visitStore(t *testing.T, s *Store, clock *testClock, history []visit) []results {
+	got := make([]results, len(history))
+	for i, v := range history {
+		clock.set(v.at)
+		got[i].outcome = takeOne(t.Context(), s, v.take)
+		if v.listed {
+			got[i].current, got[i].previous = report(t, s, v.query(false)), report(t, s, v.query(true))
+		}
+	}
+	return got
+}
+
+// visitScript is visitStore in one round trip, which makes thousands of seeds affordable. It calls the script and reads the
+// hash with the functions of the store, but without its connections and scans.
+func visitScript(t *testing.T, clock *testClock, history []visit) []results {
+	ctx, pipe := t.Context(), clock.client.Pipeline()
+	replies, hashes := make([]*redis.Cmd, len(history)), make([]*redis.SliceCmd, len(history))
+	pipe.FlushDB(ctx)
+	for i, v := range history {
+		if i == 0 || !v.at.Equal(history[i-1].at) {
+			setTestClock.EvalSha(ctx, pipe, nil, clockArgs(v.at)...)
+		}
+		args, err := scriptArgs(&v.take, clock.store.idle, v.at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		replies[i] = clock.store.shared.script.EvalSha(ctx, pipe, []string{storeKey(&v.take)}, args...)
+		if v.listed {
+			hashes[i] = pipe.HMGet(ctx, storeKey(&v.take), quotaFields...)
+		}
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		t.Fatal(err)
+	}
+	got := make([]results, len(history))
+	for i, v := range history {
+		var j job
+		if v.take.Limit.IsQuota() {
+			j.period = periodAt(v.take.Limit, v.at)
+		}
+		got[i].outcome, _ = j.outcome(replies[i])
+		if v.listed {
+			b := parseQuota(hashes[i].Val())
+			got[i].current, got[i].previous = v.rows(b, false), v.rows(b, true)
+		}
+	}
+	return got
+}
+
+// rows returns the report of a limit that has only this bucket.
+func (v *visit) rows(b storedQuota, previous bool) []bucket.KeyUsage {
+	row := b.usage(v.query(previous), v.at)
+	if row.Key = v.take.Key; row.Used <= 0 {
+		return nil
+	}
+	return []bucket.KeyUsage{row}
+}
+
+// expectVisits ends the test at the first result of Redis that differs from that of memory.
+func expectVisits(t *testing.T, name string, got []results, want []visit) {
+	t.Helper()
+	for i := range want {
+		if !reflect.DeepEqual(got[i], want[i].results) {
+			var log strings.Builder
+			for _, v := range want[:i+1] {
+				fmt.Fprintln(&log, &v, "->", v.outcome)
+			}
+			t.Fatalf("%s:\n%sredis  %+v\nmemory %+v", name, &log, got[i], want[i].results)
+		}
 	}
 }
 
@@ -185,45 +290,6 @@ func (v *visit) String() string {
 	tokens, per := l.Rate()
 	return fmt.Sprintf("%v: %q %d/%v burst %d %+v version %d planned %v: %v %d period %v",
 		v.at, l.Kind(), tokens, per, l.Burst(), l.Billing(), v.take.Version, v.take.Planned, v.take.Op(), v.take.Cost, v.take.Period)
-}
-
-// replay compares what Redis has shown with a store in memory.
-func replay(t *testing.T, visits []visit) {
-	synctest.Test(t, func(t *testing.T) {
-		s := bucket.New(bucket.Config{})
-		var log strings.Builder
-		billed := false        // only then does Redis know when the period began, and which one came before
-		var unkeptAt time.Time // when a check last came without keep_usage
-		for _, got := range visits {
-			time.Sleep(time.Until(got.at))
-			s.Sweep(1)
-			want := got
-			want.outcome = s.Take(&got.take)
-			want.outcome.Decision = decisions.RoundUp(want.outcome.Decision)
-			want.current, _ = s.Usage(0, got.query(false), nil)
-			want.previous, _ = s.Usage(0, got.query(true), nil)
-			if got.take.Op() != bucket.OpPeek {
-				billed = got.take.Limit.Billing() != bucket.Billing{}
-			}
-			if len(want.current) == 1 && len(got.current) == 1 && got.current[0].Begin == 0 && !billed {
-				want.current[0].Begin, want.previous = 0, nil
-			}
-			if got.take.Limit.Billing().Keep == 0 {
-				unkeptAt = got.at
-			}
-			// Neither store promises to keep a period for which keep_usage was off for a while, and either may.
-			if one := slices.Concat(got.previous, want.previous); len(one) == 1 && one[0].Begin <= unkeptAt.UnixNano() {
-				want.previous = got.previous
-			}
-			if !got.listed {
-				want.current, want.previous = nil, nil
-			}
-			if fmt.Fprintln(&log, &got, "->", got.outcome); !reflect.DeepEqual(got, want) {
-				t.Fatalf("%sredis  %+v %v %v\nmemory %+v %v %v", &log,
-					got.outcome, got.current, got.previous, want.outcome, want.current, want.previous)
-			}
-		}
-	})
 }
 
 // report returns the rows of all pages.

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
 )
@@ -124,9 +125,7 @@ func TestConvertsExactly(t *testing.T) {
 	client := rs.Client()
 	s := newStore(t, rs.URL())
 	freeze(t, s)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testseed.Rand(t)
 	for i := range 300 {
 		old, oldUnits := randomLimit(t, rnd)
 		fresh, units := randomLimit(t, rnd)
