@@ -33,8 +33,8 @@ func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
 
 // adopt gives the bucket the limit of a take, and refills it.
 func (b *entry) adopt(t *Take, now moment) {
-	if b.yields(t, now) {
-		b.refill(now) // an older version is no edit, so it must not carry over the usage of a period that has ended
+	if b.yields(t, now) || b.keptForLiftedLock(now) {
+		b.refill(now) // like a bucket that the sweep has dropped, it has no usage to carry over
 	}
 	r, c := b.rule.Value(), b.convert(t, now)
 	if r.kind() == t.Limit.kind() {

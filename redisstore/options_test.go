@@ -28,8 +28,7 @@ type caller struct {
 	memory     *bucket.Store
 
 	plans, outdated []decisions.Step
-	editsFrom       time.Time // before that, memory may keep a full bucket with its old limit, to remember a reset
-	staleFrom       time.Time // the same for a reset or a refund
+	staleFrom       time.Time // before that, memory may keep a full bucket with its version, to remember a reset or a refund
 	lockedUntil     time.Time // the original end of the last lock
 	adopted         bool      // the bucket has had an operation under the present limit
 	calls           []exchange
@@ -109,7 +108,7 @@ func (c *caller) edit(t *testing.T) {
 func (c *caller) step(t *testing.T) {
 	plans := c.plans
 	switch last := len(c.calls) - 1; {
-	case plans == nil || !c.fixed && c.IntN(10) == 0 && time.Now().After(c.editsFrom):
+	case plans == nil || !c.fixed && c.IntN(10) == 0:
 		c.edit(t)
 		plans = c.plans
 	case c.IntN(2) == 0:
@@ -127,7 +126,7 @@ func (c *caller) step(t *testing.T) {
 	left := c.calls[len(c.calls)-1].want.LockedFor
 	lifted := take.Op() != bucket.OpPeek && left == 0 && time.Now().Before(c.lockedUntil)
 	if lifted { // by an edit, which memory remembers like a reset
-		c.editsFrom, c.staleFrom, c.lockedUntil = time.Now().Add(10*tick), time.Now().Add(10*tick), time.Time{}
+		c.staleFrom, c.lockedUntil = time.Now().Add(10*tick), time.Time{}
 	} else if end := time.Now().Add(left); end.After(c.lockedUntil) {
 		c.lockedUntil = end
 	}
@@ -140,8 +139,7 @@ func (c *caller) operate(take *bucket.Take) {
 	burst := take.Limit.Burst()
 	switch op := c.IntN(30); {
 	case op == 0:
-		take.Cost, c.editsFrom = bucket.Reset, time.Now().Add(10*tick)
-		c.staleFrom = c.editsFrom
+		take.Cost, c.staleFrom = bucket.Reset, time.Now().Add(10*tick)
 	case op < 7:
 		take.DryCost = c.Int64N(burst + 2)
 	case take.Limit.Concurrent():

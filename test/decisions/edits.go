@@ -64,7 +64,7 @@ func edits() []Case {
 	}
 }
 
-// missedEdits has the cases in which a node that has missed an edit shows which version a bucket has.
+// missedEdits has the cases in which a node or a bucket has missed an edit.
 func missedEdits() []Case {
 	const minutes, hours, months, held, minute = "quota 1m0s", "quota 1h0m0s", "quota month UTC", "hold 1m0s", time.Minute
 	keep := bucket.Billing{Keep: 7 * day}
@@ -85,6 +85,11 @@ func missedEdits() []Case {
 			{Kind: minutes, Rule: burst(10), Version: 1, After: minute, Cost: 5, Want: yes(10, 5, minute)},
 			{Kind: minutes, Rule: burst(20), Version: 2, Edited: minute, Cost: -3, Period: us, Want: yes(20, 15, minute)},
 			{Kind: minutes, Rule: burst(10), Version: 1, Cost: 1, Want: yes(20, 14, minute)},
+		}},
+		{"a lock that was lifted does not let a slower rate bring back usage", []Step{
+			{Rule: perSecond(1, 10), Options: long, Version: 1, Cost: bucket.Reset, Want: yes(10, 10, 0)},
+			{Rule: perSecond(1, 10), Options: long, Version: 1, After: sec, Cost: 10, Want: yes(10, 0, 10*sec)},
+			{Rule: Rule{1, minute, 10}, Version: 2, Edited: sec, After: minute, Cost: 1, Want: yes(10, 9, minute)},
 		}},
 		{"a refund that misses its period shortens a lock", []Step{
 			{Kind: minutes, Rule: burst(10), Options: long, Version: 1, After: minute, Cost: 10, Want: yes(10, 0, minute)},
