@@ -119,6 +119,7 @@ endif
 chaos-unit:
 	go test -count=1 -timeout 30m $(UNIT)
 	go test -count=1 -timeout 20m -run TestSchedules ./node/ownership -v -args -schedules 6000
+	SEEDS=2000 go test -short -count=1 -timeout 30m -run TestPlansAgreeWithMemory ./redisstore
 
 chaos-simulation:
 	$(SIMULATE) -timeout 90m -run 'Once|Broken' -seeds 2000
