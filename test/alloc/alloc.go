@@ -1,10 +1,21 @@
-// Package alloc bounds the memory that a function allocates in tests.
+// Package alloc bounds the memory that a function allocates in tests, and marks the tests that run without the race
+// detector.
 package alloc
 
 import (
 	"runtime"
 	"testing"
 )
+
+// SkipUnderRace skips a test under the race detector: one that counts allocations which the detector changes, or a
+// long computation in one goroutine, which the detector would only slow down. The top-level test itself has to call
+// it: test/select.sh finds these calls, so that CI runs these tests without the detector.
+func SkipUnderRace(tb testing.TB) {
+	tb.Helper()
+	if raceDetector {
+		tb.Skip("runs without the race detector")
+	}
+}
 
 // Within fails the test if f allocates more than most bytes, including memory that f frees again. Other
 // goroutines may allocate meanwhile, so f is called up to five times, and the least value counts. what names

@@ -1,7 +1,5 @@
 // The race detector disables optimizations and drops entries of sync.Pool, so it adds allocations.
 
-//go:build !race
-
 package httpapi
 
 import (
@@ -9,11 +7,13 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
 // With tracing off, a check allocates only the names and values of its parameters, even if it has a traceparent.
 func TestAllocationsWithoutTracing(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	s := New(Config{Limiter: allowAll{}, Identity: identity.New(identity.Config{TrustClientID: true})})
 	var ctx fasthttp.RequestCtx
 	ctx.Request.SetRequestURI("/v1/check?limit=api&key=user:123")
