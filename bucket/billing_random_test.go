@@ -11,17 +11,20 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 const oneDay = 24 * time.Hour
 
-// forSeeds runs a test on the virtual clock for each seed, or for 50 times as many with CHAOS=full. The first failure ends the
-// run, and shows the end of its log.
-func forSeeds(t *testing.T, seeds uint64, test func(t *testing.T, seed uint64, logf func(string, ...any))) {
+// forSeeds runs a test on the virtual clock for each seed, for a quarter of them in a short run, and for 50 times as many
+// with CHAOS=full. The first failure ends the run, and shows the end of its log.
+func forSeeds(t *testing.T, seeds int, test func(t *testing.T, seed uint64, logf func(string, ...any))) {
+	seeds = long.Form((seeds+3)/4, seeds)
 	if os.Getenv("CHAOS") == "full" {
 		seeds *= 50
 	}
-	for seed := range seeds {
+	for seed := range testseed.Count(t, seeds) {
 		synctest.Test(t, func(t *testing.T) {
 			var trace []func() string
 			defer func() {

@@ -1,7 +1,5 @@
 // These floods run in one goroutine, so the race detector would only make them take minutes.
 
-//go:build !race
-
 package bucket
 
 import (
@@ -10,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 var longPrefix = strings.Repeat("k", 1000)
@@ -23,6 +23,7 @@ func liveHeap() int64 {
 
 // The budget is only a bound if it counts what the heap has.
 func TestBytesAreThoseOfTheHeap(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	all := crowds(t, "api", 100)
 	for name, c := range map[string]struct {
 		crowd
@@ -51,6 +52,7 @@ func TestBytesAreThoseOfTheHeap(t *testing.T) {
 
 // Long keys and leases fill the budget long before MaxKeys. They evict each other, and no exhausted bucket.
 func TestFloodAgainstTheBudget(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const bytes = 2 << 20
 	const victims = bytes / 5 * 4 / 10 * 8 / entryBytes
 	login, floods := crowds(t, "login", 5)["fixed"], crowds(t, "free", MaxPlaces)
@@ -74,6 +76,7 @@ func TestFloodAgainstTheBudget(t *testing.T) {
 
 // A few buckets with many leases take a fifth of the budget, so a sample may have none of them.
 func TestFewHeavyBuckets(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const bytes = 8 << 20
 	const victims = bytes / 5 * 4 / 10 * 8 / entryBytes
 	s, login, jobs := elastic(math.MaxInt32, bytes), crowds(t, "login", 5)["fixed"], crowds(t, "jobs", MaxPlaces)["leases"]
@@ -89,6 +92,7 @@ func TestFewHeavyBuckets(t *testing.T) {
 
 // After a failover, a flood must not take the room of the replicas that are about to come.
 func TestRoomForExpectedReplicas(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const bytes = 1 << 20
 	for expected, percent := range map[bool]int64{false: 80, true: 40} {
 		s := elastic(math.MaxInt32, bytes)
@@ -102,6 +106,7 @@ func TestRoomForExpectedReplicas(t *testing.T) {
 
 // The extra replicas of a node in a small zone are about to be taken back, so owned buckets are not evicted for them.
 func TestSurplusReplicasEvictNoOwnedBucket(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	m := &budget{max: 1000}
 	m.replicated.Store(true)
 	m.owned.Store(350)
@@ -115,6 +120,7 @@ func TestSurplusReplicasEvictNoOwnedBucket(t *testing.T) {
 // Replicas and a stash that do not fit lose their least used buckets, and the replicas count as incomplete until they are
 // sent again.
 func TestTransfersAgainstTheBudget(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const bytes, victims = 1 << 20, 4000
 	login, from := crowds(t, "login", 5)["fixed"], elastic(math.MaxInt32, 0)
 	login.use(from, victims, 5)
@@ -158,6 +164,7 @@ func TestTransfersAgainstTheBudget(t *testing.T) {
 
 // Evictions from a stash are only losses if it has usage from a network partition.
 func TestStashAgainstTheBudget(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	for _, diverged := range []bool{false, true} {
 		s := New(Config{MaxBytes: 1 << 20, Elastic: true})
 		crowds(t, "free", 1000)["quota"].of(longPrefix).use(s, 600, 1)
@@ -175,6 +182,7 @@ func TestStashAgainstTheBudget(t *testing.T) {
 }
 
 func TestSpareCopiesGoFirst(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	s := elastic(math.MaxInt32, 1<<20)
 	crowds(t, "free", 1000)["quota"].of(longPrefix).use(s, 600, 1)
 	stash := s.NewStash()
@@ -197,6 +205,7 @@ func TestSpareCopiesGoFirst(t *testing.T) {
 
 // While a replica's node stalls, a flood would leave every evicted key in the journal, or in the list of dropped buckets.
 func TestBacklogIsBounded(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const bytes = 1 << 20
 	s, replica := New(Config{MaxBytes: bytes, Elastic: true}), New(Config{Passive: true})
 	flood, journal := crowds(t, "free", 1000)["quota"].of(longPrefix), s.NewJournal()

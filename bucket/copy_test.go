@@ -9,6 +9,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 func TestRoles(t *testing.T) {
@@ -84,9 +87,9 @@ func TestMovingKeepsTheLimit(t *testing.T) {
 	var allowed [keys]atomic.Int64
 	var clients sync.WaitGroup
 	stop := make(chan struct{})
-	for client := range 4 {
+	for seed := range testseed.Count(t, 4) {
 		clients.Go(func() {
-			r := rand.New(rand.NewPCG(1, uint64(client)))
+			r := rand.New(rand.NewPCG(seed, 1))
 			for {
 				select {
 				case <-stop:
@@ -133,7 +136,8 @@ func TestMovingKeepsTheLimit(t *testing.T) {
 
 // A copy that was sent all changes equals its holder, whatever the holder did.
 func TestCopiesFollow(t *testing.T) {
-	for seed := range uint64(300) {
+	alloc.SkipUnderRace(t)
+	for seed := range testseed.Count(t, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 2))
 			holder := New(Config{MaxKeys: 30, IdleTTL: time.Second})

@@ -2,10 +2,10 @@ package bucket
 
 import (
 	"math"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -19,6 +19,9 @@ type crowd struct {
 	within  int // partitions that its keys fall into; 0 for all
 }
 
+// crowdLeases numbers the leases of all crowds.
+var crowdLeases atomic.Uint32
+
 func (c crowd) of(prefix string) crowd { c.prefix = prefix; return c }
 
 func (c crowd) check(s *Store, i int, cost int64) Decision {
@@ -27,7 +30,8 @@ func (c crowd) check(s *Store, i int, cost int64) Decision {
 		t.Partition %= c.within
 	}
 	if c.limit.Concurrent() && cost > 0 {
-		t.Cost, t.Lease = 1, LeaseID{1, byte(rand.Uint32()), byte(rand.Uint32())}
+		n := crowdLeases.Add(1)
+		t.Cost, t.Lease = 1, LeaseID{1, byte(n), byte(n >> 8), byte(n >> 16), byte(n >> 24)}
 	}
 	return s.Take(&t).Decision
 }

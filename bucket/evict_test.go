@@ -1,22 +1,29 @@
 // These floods run in one goroutine, so the race detector would only make them take minutes.
 
-//go:build !race
-
 package bucket
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 // I11, for each kind against each kind. The keys of the flood take one token, or all.
 func TestFloodResetsNoOtherLimit(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, victims = 2000, 1600
+	floods := crowds(t, "free", 1000)
+	floodKinds := long.Form([]string{"rate"}, slices.Sorted(maps.Keys(floods)))
 	for kind, victim := range crowds(t, "login", 5) {
-		for floodKind, flood := range crowds(t, "free", 1000) {
+		for _, floodKind := range floodKinds {
+			flood := floods[floodKind]
 			for _, cost := range []int64{1, 1000} {
 				s := elastic(most, 0)
 				victim.use(s, victims, 5)
@@ -33,6 +40,7 @@ func TestFloodResetsNoOtherLimit(t *testing.T) {
 // The store is large enough to be sampled. The flood is of another limit that is used more than its victims, lies in
 // three partitions, or is of the victims' own limit.
 func TestFloodOfASampledStore(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, victims = 20_000, 16_000
 	all, others := crowds(t, "plan", 1000), crowds(t, "login", 2)
 	narrow := others["rate"]
@@ -59,6 +67,7 @@ func TestFloodOfASampledStore(t *testing.T) {
 
 // New customers of a quota are no reason to evict its buckets while another limit floods the store.
 func TestTheFloodPaysForOtherNewKeys(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most = 10_000
 	plan, flood := crowds(t, "plan", 1000)["quota"], crowds(t, "login", 5)["rate"]
 	for _, cost := range []int64{1, 5} {
@@ -76,6 +85,7 @@ func TestTheFloodPaysForOtherNewKeys(t *testing.T) {
 
 // A limit whose buckets are full at once gets most of the new keys, and has nothing to give. The flood beside it pays.
 func TestAFloodBesideShortLivedKeys(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, victims = 5000, 4000
 	plan, flood := crowds(t, "plan", 1000)["quota"], crowds(t, "login", 5)["rate"]
 	page := crowd{name: "page", limit: mustLimit(t, 1, time.Microsecond, 1)}
@@ -93,6 +103,7 @@ func TestAFloodBesideShortLivedKeys(t *testing.T) {
 
 // A limit still limits its new keys when another one has filled the store, and evicts no exhausted bucket for it.
 func TestALimitGetsRoomInAFullStore(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, clients = 10_000, 400
 	plan, login := crowds(t, "plan", 1000)["quota"], crowds(t, "login", 5)["rate"]
 	for _, c := range []struct {
@@ -116,6 +127,7 @@ func TestALimitGetsRoomInAFullStore(t *testing.T) {
 
 // The flood comes first, and leaves barely used buckets for a month. Another limit gets up to 45 % of the store.
 func TestALimitAfterAFlood(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most = 10_000
 	free := crowds(t, "free", 100)["quota"]
 	for _, c := range []struct {
@@ -142,6 +154,7 @@ func TestALimitAfterAFlood(t *testing.T) {
 
 // Each key of the flood has other parameters, as CL.THROTTLE and inline limits allow.
 func TestFloodWithVaryingParameters(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, victims = 5000, 2000
 	for _, inline := range []bool{false, true} {
 		s, all := elastic(most, 0), crowds(t, "plan", 1000)
@@ -161,6 +174,7 @@ func TestFloodWithVaryingParameters(t *testing.T) {
 }
 
 func TestLimitsThatDifferOnlyInTheirKeys(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, victims = 5000, 4000
 	s, rule := elastic(most, 0), crowds(t, "", 5)["envoy"]
 	s.Divide(func(string, Limit) func(string) int { return func(key string) int { return int(key[0]) } })
@@ -173,6 +187,7 @@ func TestLimitsThatDifferOnlyInTheirKeys(t *testing.T) {
 
 // Any number of limits exceed MaxKeys by at most a fifth.
 func TestManyLimitsStayBounded(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most = 5000
 	s := elastic(most, 0)
 	for n := range 300 {
@@ -185,6 +200,7 @@ func TestManyLimitsStayBounded(t *testing.T) {
 }
 
 func TestFullBucketsGoFirst(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		const most = 20_000
 		s := elastic(most, 0)
@@ -201,6 +217,7 @@ func TestFullBucketsGoFirst(t *testing.T) {
 
 // After a failover the store is above MaxKeys. Neither that nor the new keys that follow evict what it has taken over.
 func TestTransfersDoNotEvict(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, keys = 5000, 9000
 	plan := crowds(t, "plan", 1000)["quota"]
 	from, s := elastic(2*keys, 0), New(Config{Shards: 251, MaxKeys: most, Elastic: true, Passive: true})
@@ -230,6 +247,7 @@ func TestTransfersDoNotEvict(t *testing.T) {
 
 // Each restart under a flood hands a node the flood's buckets of another one.
 func TestAFloodDoesNotPileUpAcrossTransfers(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const most, victims = 2000, 1000
 	login, flood := crowds(t, "login", 5)["fixed"], crowds(t, "free", 100)["quota"]
 	for _, c := range []struct {
@@ -254,6 +272,7 @@ func TestAFloodDoesNotPileUpAcrossTransfers(t *testing.T) {
 }
 
 func TestLossesNameTheirLimit(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	s := elastic(1000, 0)
 	crowds(t, "plan", 1000)["quota"].use(s, 500, 1000)
 	if load := s.Load(); load != (Load{Keys: 0.5}) || s.InUse() != 500 {

@@ -8,6 +8,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 // An owner is a store that has claimed a partition with one key.
@@ -97,12 +101,13 @@ func diverge(r *rand.Rand, l Limit, resets bool) (copies [][]State, used int64) 
 
 // Copies give the same usage in any order, in any grouping, and however often they arrive.
 func TestJoinIsASemilattice(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	forKinds(t, func(t *testing.T, l Limit) {
-		seeds := uint64(100)
+		seeds := long.Form(20, 100)
 		if l.IsWindow() {
-			seeds = 10 // its copies list hundreds of hits
+			seeds /= 10 // its copies list hundreds of hits
 		}
-		for seed := range seeds {
+		for seed := range testseed.Count(t, seeds) {
 			r, resets := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1
 			copies, want := diverge(r, l, resets)
 			if resets {
@@ -122,9 +127,10 @@ func TestJoinIsASemilattice(t *testing.T) {
 
 // No earlier copy changes a rate that refills between failovers, refunds and resets. Its replica follows it.
 func TestOldCopiesOfARefillingRate(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := NewLimit(10, time.Second, 50)
-		for seed := range uint64(200) {
+		for seed := range testseed.Count(t, 200) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			var o, replica owner
 			var journal *Journal

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 // orderly is a holder with one partition, and a copy that can be in order.
@@ -59,7 +62,8 @@ func anyTake(r *rand.Rand, key string, l Limit) *Take {
 
 // A copy in order has the same buckets as the holder, whatever happens to them, and in the same order.
 func TestCopiesInOrder(t *testing.T) {
-	for seed := range uint64(300) {
+	alloc.SkipUnderRace(t)
+	for seed := range testseed.Count(t, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 3))
 			o := orderly{holder: New(Config{MaxKeys: 30, IdleTTL: time.Second}), copy: New(Config{Passive: true, MaxKeys: 1000})}
@@ -147,6 +151,7 @@ func TestCopiesOutOfOrder(t *testing.T) {
 // Nobody reads a journal. It takes no more than a certain number of steps, and then says which copies have
 // fallen behind. A bucket that changes again and again takes one step.
 func TestFullJournal(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	o := orderly{holder: New(Config{}), copy: New(Config{Passive: true})}
 	o.journal = o.holder.NewJournal()
 	o.order()

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // labelOf names the period in which a time lies, in plain words of the calendar. Later periods have higher names.
@@ -29,7 +31,7 @@ func labelOf(unit string, t time.Time) string {
 // A quota decides as a model that counts by the names of days, weeks, months and years, over many years. Its
 // clock is set back again and again, by up to a day: a period that is over does not come again.
 func TestQuotasAreExact(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		unit := rapid.SampledFrom(calendarUnits).Draw(t, "unit")
 		zone := rapid.SampledFrom([]string{"UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe", "Pacific/Apia"}).Draw(t, "zone")
 		p, err := Calendar(unit, zone)
@@ -72,7 +74,7 @@ func TestQuotasAreExact(t *testing.T) {
 
 // A concurrent limit decides as a model that has a list of checks and their ends.
 func TestPlacesAreExact(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range testseed.Count(t, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 4))
 			burst, hold := 1+r.Int64N(5), time.Duration(1e6+r.Int64N(4e16))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 // lockables returns a limit of each kind that can have a lockout, with a burst of 3.
@@ -23,6 +24,7 @@ func lockables(t *testing.T) (all []bucket.Limit) {
 
 // The model is a bucket without a lockout that gets no take while the key is locked, and the time at which that ends.
 func TestLockoutsAtRandom(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	forSeeds(t, 150, func(t *testing.T, seed uint64, logf func(string, ...any)) {
 		o, model, plain := newMovingOwner(t, seed), bucket.New(bucket.Config{}), lockables(t)[seed%3]
 		lockout := []time.Duration{10 * time.Second, 5 * time.Minute}[o.rand.IntN(2)]

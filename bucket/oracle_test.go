@@ -8,6 +8,9 @@ import (
 	"unique"
 
 	"pgregory.net/rapid"
+
+	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 // oracle is a simple bucket in rational numbers, to compare with. It counts tokens, not units.
@@ -155,7 +158,7 @@ func rules(t *rapid.T) (oracleRule, Limit) {
 // Every decision equals that of a bucket in rational numbers, for random costs, debts, changes of the limit
 // and times up to the end of the clock.
 func TestDecisionsAreExact(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		r, l := rules(t)
 		now := around(math.MaxInt64/2).Draw(t, "start")
 		b := entry{level: full(l, moment{mono: now}), rule: unique.Make(rule{Limit: l})}
@@ -191,7 +194,7 @@ func TestDecisionsAreExact(t *testing.T) {
 
 // After a denial, a check is allowed as soon as RetryAfter is over, and not a nanosecond earlier.
 func TestRetryAfterIsExact(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		_, l := rules(t)
 		if !l.Refills() || l.Burst() == 0 {
 			return
@@ -215,7 +218,7 @@ func TestRetryAfterIsExact(t *testing.T) {
 
 // A share refills at most at its part of the rate, and its burst is rounded up.
 func TestShares(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		_, l := rules(t)
 		n := rapid.IntRange(1, 1000).Draw(t, "nodes")
 		s := l.Share(n)
@@ -273,6 +276,7 @@ func FuzzDecide(f *testing.F) {
 // A bucket that is polled faster than it refills must not lose fractions of a token. Over an hour it yields
 // exactly its burst plus what comes back at its rate.
 func TestPollingLosesNothing(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	for _, c := range []struct {
 		name   string
 		tokens int64
@@ -293,7 +297,8 @@ func TestPollingLosesNothing(t *testing.T) {
 			}
 			b := entry{level: full(l, moment{}), rule: unique.Make(rule{Limit: l})}
 			allowed, last := int64(0), int64(0)
-			for now := int64(0); now <= int64(time.Hour); now += int64(c.every) {
+			end := long.Form(100_000*c.every, time.Hour)
+			for now := int64(0); now <= int64(end); now += int64(c.every) {
 				last = now
 				// Take all tokens, so that the bucket is never full and misses no refill.
 				there := b.answer(&Take{Limit: l}, now).Remaining

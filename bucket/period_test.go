@@ -55,7 +55,7 @@ func TestPeriodsFollowEachOther(t *testing.T) {
 		"Asia/Beirut", "Asia/Gaza", "Africa/Cairo", "Australia/Lord_Howe", "Pacific/Apia", "Pacific/Kwajalein", "Antarctica/Troll",
 	}
 	first, last := time.Date(1975, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2060, 1, 1, 0, 0, 0, 0, time.UTC)
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		zone, unit := rapid.SampledFrom(names).Draw(t, "zone"), rapid.SampledFrom(calendarUnits).Draw(t, "unit")
 		p, err := Calendar(unit, zone)
 		if err != nil {

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // gcra is the algorithm as its authors write it: all that it keeps is the time at which the bucket is full.
@@ -21,7 +23,7 @@ func (g *gcra) take(now, interval, burst, cost int64) (allowed bool, remaining, 
 
 // Checks of one bucket bring another rate and burst each time. They are decided as by the generic cell rate algorithm.
 func TestRatesThatReplaceEachOther(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range testseed.Count(t, 200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var want gcra
 		s := shard{entries: []entry{newEntry(0, rule{name: "api"}, "k")}}

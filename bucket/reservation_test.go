@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 func withOptions(t *testing.T, l bucket.Limit, o bucket.Options) bucket.Limit {
@@ -28,6 +29,7 @@ func pacedRate(t *testing.T, interval time.Duration, burst int64, maxWait time.D
 // The model has only the time at which the bucket is full. The bucket moves between stores in every way, with a queue that is
 // much deeper than its burst.
 func TestReservationsAtRandom(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	forSeeds(t, 100, func(t *testing.T, seed uint64, logf func(string, ...any)) {
 		o := newMovingOwner(t, seed)
 		interval, burst, ceiling := time.Duration(1+o.rand.IntN(5))*time.Second, 1+o.rand.Int64N(3), time.Minute

@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 	"unsafe"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // mustLimit returns a limit, or ends the test if it cannot be represented.
@@ -92,9 +94,7 @@ func (s *Store) checkBytes(tb testing.TB) {
 // Whatever is inserted and removed, the store decides as a plain map of buckets does.
 func TestStoreIsAMapOfBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := testseed.Rand(t)
 		s := New(Config{Shards: 3})
 		l := mustLimit(t, 1, time.Second, 3)
 		type plain struct {
@@ -305,7 +305,7 @@ func TestBucketsAreTheirLimitsAndKeys(t *testing.T) {
 
 // After a removal from the index, a search must still find all other entries.
 func TestIndexKeepsEntriesFindable(t *testing.T) {
-	rng := rand.New(rand.NewPCG(3, 4))
+	rng := testseed.Rand(t)
 	var s shard
 	ids := map[string]uint32{}
 	name := rule{name: "n"}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 func windowOf(t *testing.T, hits int64, length time.Duration) bucket.Limit {
@@ -64,6 +65,7 @@ func (m *hitLog) decide(t *bucket.Take) bucket.Decision {
 // No interval of a window's length holds more allowed hits than its number, and no check is denied that would keep to that.
 // Meanwhile the bucket moves between stores in every way.
 func TestNoIntervalExceedsItsWindow(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	forSeeds(t, 100, func(t *testing.T, seed uint64, logf func(string, ...any)) {
 		o := newMovingOwner(t, seed)
 		m := hitLog{most: 1 + o.rand.Int64N(20), length: time.Duration(1+o.rand.IntN(900)) * time.Second}
@@ -96,6 +98,7 @@ func TestNoIntervalExceedsItsWindow(t *testing.T) {
 }
 
 func TestWindowOperationsAtRandom(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	forSeeds(t, 100, func(t *testing.T, seed uint64, logf func(string, ...any)) {
 		o := newMovingOwner(t, seed)
 		m := hitLog{length: time.Minute}

@@ -3,10 +3,11 @@ package ring
 import (
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 func ids(n int) []string {
@@ -22,7 +23,7 @@ func equal(a, b *Placement) bool {
 }
 
 func TestPlacementDependsOnTheSetAlone(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testseed.Rand(t)
 	for _, n := range []int{1, 2, 3, 10, 40} {
 		want := NewPlacer().Place(ids(n))
 		for range 5 {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // A harm is what has happened to a file.
@@ -72,7 +74,7 @@ func aside(t *testing.T, path string) []string {
 // Whatever happens to the file of buckets, all partitions whose bytes are whole come back as they were, and
 // no others.
 func TestDamagedBuckets(t *testing.T) {
-	m, r := newMachine(), rand.New(rand.NewPCG(1, 2))
+	m, r := newMachine(), testseed.Rand(t)
 	path := t.TempDir()
 	var said bytes.Buffer
 	c := m.config(path)
@@ -141,7 +143,7 @@ func TestDamagedFileSurvivesACrash(t *testing.T) {
 // A log keeps all records whose bytes are whole, and those that are added later. A record that is cut off at
 // the end gets a warning, but the file is not set aside.
 func TestDamagedLog(t *testing.T) {
-	r := rand.New(rand.NewPCG(3, 4))
+	r := testseed.Rand(t)
 	d := open(t, newMachine().config(t.TempDir()))
 	var edits []string
 	for i := range 20 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 const credential = "Bearer made-up"
@@ -113,7 +114,7 @@ func TestSecretIsSuggested(t *testing.T) {
 // In any sequence of commands, file changes, restarts and switches of secret, the last change of a client's override
 // applies, whichever alias it has named. Only a removal from the file leaves what a command has set, or brings it back.
 func TestLastChangeOfAnOverrideApplies(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range testseed.Count(t, 200) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		alias := func() string {
 			return []string{credential, "bearer made-up", "BEARER  made-up", bucket.Digest(credential)}[random.IntN(4)]

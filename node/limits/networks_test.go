@@ -2,11 +2,12 @@ package limits
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 func TestOverridesForNetworks(t *testing.T) {
@@ -46,7 +47,7 @@ func TestOverridesForNetworks(t *testing.T) {
 // key, whatever the order in which they get the edits. After each edit that concerns a key its rule must have
 // a higher version, since buckets adopt only newer limits.
 func TestEditsOfNetworks(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
+	random := testseed.Rand(t)
 	overrides := []string{"10.0.0.0/8", "10.1.0.0/16", "10.1.2.0/24", "10.1.2.3", "2001:db8::/32", "2001:db8:1::/64", "2001:db8:1::7", "user"}
 	keys := []string{"10.1.2.3", "10.1.2.4", "10.1.9.9", "10.9.9.9", "2001:db8:1::/64", "2001:db8:2::/64", "user", "other"}
 	for range 200 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // A testNode is a registry and the messages that it has sent.
@@ -298,7 +299,7 @@ func TestMergeStopsAtTheFirstFault(t *testing.T) {
 // limits. If the limit of a key changes meanwhile, its version is higher, since buckets would not adopt it
 // otherwise.
 func TestNodesAgree(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range testseed.Count(t, 200) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		nodes := []*testNode{newNode(t, "a", oneLimit), newNode(t, "b", oneLimit), newNode(t, "c", oneLimit)}
 		seen := make([]map[ID]Rule, len(nodes))

@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 // A simDisk is what a node keeps when it ends.
@@ -54,17 +57,18 @@ func (s *simulation) play(what string, done func() bool) {
 // All nodes stop and start again, in any order. Each partition then has a holder that knows all that was
 // spent, also if one node starts a quarter of a minute after the others.
 func TestFullStop(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	for _, stop := range []string{"planned", "crash"} {
 		for _, late := range []bool{false, true} {
 			t.Run(stop+map[bool]string{true: ", one starts late"}[late], func(t *testing.T) {
 				t.Parallel()
-				for seed := *firstSeed; seed < *firstSeed+uint64(*schedules); seed++ {
+				for seed := range testseed.Count(t, scheduleCount()) {
 					s := newSimulation(seed, faults{})
 					s.disks = map[string]simDisk{}
 					s.fullStop(stop == "planned", late)
 					if s.err != nil {
-						t.Fatalf("seed %d: %v (repeat it with -run '%s' -args -schedules 1 -seed %d)\n%s",
-							seed, s.err, t.Name(), seed, strings.Join(s.trace[max(0, len(s.trace)-*lines):], "\n"))
+						t.Fatalf("seed %d: %v (repeat it with SEED=%d and -run '%s')\n%s",
+							seed, s.err, seed, t.Name(), strings.Join(s.trace[max(0, len(s.trace)-*lines):], "\n"))
 					}
 				}
 			})

@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -8,13 +9,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 var (
-	schedules = flag.Int("schedules", 400, "random schedules of each kind")
-	firstSeed = flag.Uint64("seed", 1, "seed of the first schedule")
+	schedules = flag.Int("schedules", 0, "random schedules of each kind (default 400, or 40 with -short)")
 	lines     = flag.Int("lines", 120, "how many lines of its trace to print if a schedule fails")
 )
+
+func scheduleCount() int { return cmp.Or(*schedules, long.Form(40, 400)) }
 
 // step lets one node do something at random, or lets messages arrive.
 func (s *simulation) step() {
@@ -293,6 +299,7 @@ func (s *simulation) run() {
 // no spending, epochs only grow, and a repeated handover changes nothing. When the faults are over, every
 // partition is held by its owner and copied to its heir.
 func TestSchedules(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	kinds := []struct {
 		name   string
 		faults faults
@@ -313,17 +320,17 @@ func TestSchedules(t *testing.T) {
 		t.Run(kind.name, func(t *testing.T) {
 			t.Parallel()
 			handed, won, merged := 0, 0, 0
-			for seed := *firstSeed; seed < *firstSeed+uint64(*schedules); seed++ {
+			for seed := range testseed.Count(t, scheduleCount()) {
 				s := newSimulation(seed, kind.faults)
 				s.run()
 				if s.err != nil {
 					from := max(0, len(s.trace)-*lines)
-					t.Fatalf("seed %d: %v (repeat it with -run '%s' -args -schedules 1 -seed %d)\n%s",
-						seed, s.err, t.Name(), seed, strings.Join(s.trace[from:], "\n"))
+					t.Fatalf("seed %d: %v (repeat it with SEED=%d and -run '%s')\n%s",
+						seed, s.err, seed, t.Name(), strings.Join(s.trace[from:], "\n"))
 				}
 				handed, won, merged = handed+s.handed, won+s.won, merged+s.merged
 			}
-			t.Logf("%d schedules: %d handovers, %d claims, %d merges", *schedules, handed, won, merged)
+			t.Logf("%d schedules: %d handovers, %d claims, %d merges", scheduleCount(), handed, won, merged)
 			if handed == 0 || won == 0 {
 				t.Error("the schedules hand nothing over or claim nothing")
 			}

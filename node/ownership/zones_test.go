@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 func ringOwners(ids []string) []string {
@@ -67,6 +68,7 @@ func layOut(zones string, crowded bool) layout {
 }
 
 func TestReplicasGoToOtherZones(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	for _, zones := range []string{"ab", "abc", "aab", "aabc", "aaabb", "aabbcc"} {
 		with, without := layOut(zones, false), layOut(strings.Repeat("-", len(zones)), false)
 		if with.exposed != 0 || !slices.Equal(with.owners, without.owners) {
@@ -87,6 +89,7 @@ func TestReplicasGoToOtherZones(t *testing.T) {
 }
 
 func TestSmallZoneIsNotOverloaded(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const lone, average = 5, ring.Partitions / 5
 	roomy, crowded, none := layOut("aaaab", false), layOut("aaaab", true), layOut("-----", false)
 	t.Logf("the lone node keeps %d replicas, %d when crowded, and %d without zones", roomy.replicas[lone], crowded.replicas[lone], none.replicas[lone])

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/ring"
 )
 
@@ -30,7 +31,7 @@ func (r *result) expect(t *testing.T, used map[string]int64, reasons ...string) 
 
 // Partitions move between all pages, and each page comes from another node. One partition fills many pages.
 func TestPagesWhilePartitionsMove(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testseed.Count(t, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			c := newTestCluster(t, monthly, 0)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/testseed"
 )
 
 // All calls share one timer. Each must still end at its own time, in any order of time limits, answers and cancellations.
@@ -28,7 +30,7 @@ func TestEachCallEndsAtItsOwnTime(t *testing.T) {
 			}
 		}()
 		var callers sync.WaitGroup
-		for seed := range uint64(20) {
+		for seed := range testseed.Count(t, 20) {
 			callers.Go(func() {
 				random := rand.New(rand.NewPCG(seed, 1))
 				for range 50 {

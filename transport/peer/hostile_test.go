@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
@@ -187,12 +188,10 @@ func newTarget(t *testing.T, refused *refusals.Log) *target {
 // A node does not panic when messages arrive with bits and bytes changed, repeated or left out.
 // FUZZED=1000000 sends a million of them.
 func TestFuzzedStream(t *testing.T) {
-	want, seed := 10_000, rand.Uint64()
+	want, random := 10_000, testseed.Rand(t)
 	if n, err := strconv.Atoi(os.Getenv("FUZZED")); err == nil {
 		want = n
 	}
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
 	var told, asked [][]byte
 	for _, n := range notes(t) {
 		told = append(told, encode(t, noteToWire(n)))

@@ -2,12 +2,12 @@ package resp
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -162,7 +162,7 @@ func TestCommands(t *testing.T) {
 // The figures change with each call. The answers follow from the time at which the bucket is full, as those of redis-cell.
 func TestChangingFigures(t *testing.T) {
 	simulate(t, nil, func(t *testing.T, r *rig) {
-		w, random, full := r.dial(trusted), rand.New(rand.NewPCG(1, 2)), time.Now()
+		w, random, full := r.dial(trusted), testseed.Rand(t), time.Now()
 		seconds := func(d time.Duration) int64 { return (d.Milliseconds() + 999) / 1000 }
 		for i := 0; i < 5000 && !t.Failed(); i++ {
 			time.Sleep(time.Duration(random.Int64N(3e9)))
