@@ -109,24 +109,26 @@ func TestGuardBoundsASlowStore(t *testing.T) {
 // If a client brings a limit that the store cannot represent, it gets an error, and the breaker stays closed
 // for other clients.
 func TestLimitsBeyondTheStoreAreTheClientsFault(t *testing.T) {
-	beyond := fmt.Errorf("%w: too large", bucket.ErrLimit)
-	shared := Guard(store(func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-		for i := range takes {
-			outs[i] = bucket.Outcome{}
-			if takes[i].Key == "beyond" {
-				outs[i].Err = beyond
+	synctest.Test(t, func(t *testing.T) {
+		beyond := fmt.Errorf("%w: too large", bucket.ErrLimit)
+		shared := Guard(store(func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			for i := range takes {
+				outs[i] = bucket.Outcome{}
+				if takes[i].Key == "beyond" {
+					outs[i].Err = beyond
+				}
+			}
+		}), time.Second)
+		n := cluster(t, Config{Peers: newPeers(), Store: shared})
+		for begin := time.Now(); time.Since(begin) < 2*breakAfter; time.Sleep(time.Millisecond) {
+			if a := n.one(t.Context(), Check{Limit: "api", Key: "beyond", Cost: 1}); !errors.Is(a.Err, bucket.ErrLimit) || a.Degraded {
+				t.Fatalf("%+v, want the client's own error", a)
 			}
 		}
-	}), time.Second)
-	n := cluster(t, Config{Peers: newPeers(), Store: shared})
-	for begin := time.Now(); time.Since(begin) < 2*breakAfter; {
-		if a := n.one(t.Context(), Check{Limit: "api", Key: "beyond", Cost: 1}); !errors.Is(a.Err, bucket.ErrLimit) || a.Degraded {
-			t.Fatalf("%+v, want the client's own error", a)
+		if a := n.one(t.Context(), Check{Limit: "api", Key: "victim", Cost: 1}); a.Err != nil || a.Degraded {
+			t.Errorf("another client gets %+v", a)
 		}
-	}
-	if a := n.one(t.Context(), Check{Limit: "api", Key: "victim", Cost: 1}); a.Err != nil || a.Degraded {
-		t.Errorf("another client gets %+v", a)
-	}
+	})
 }
 
 // If a node answers a part of a batch in time, it works, so its breaker stays closed.

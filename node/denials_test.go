@@ -62,27 +62,29 @@ func TestSmallerDenialStays(t *testing.T) {
 // A client may send so many checks that the holder has no time for them. If the holder has just denied the
 // client, the failure policy does not allow it.
 func TestNotLetThroughForAskingTooMuch(t *testing.T) {
-	p := newPeers()
-	n := cluster(t, Config{Peers: p}, "b")
-	c := Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1}
-	p.set("b", func(_ context.Context, _ []bucket.Take, outs []bucket.Outcome) {
-		outs[0] = bucket.Outcome{Decision: bucket.Decision{Burst: 20, RetryAfter: bucket.Never}}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		n := cluster(t, Config{Peers: p}, "b")
+		c := Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1}
+		p.set("b", func(_ context.Context, _ []bucket.Take, outs []bucket.Outcome) {
+			outs[0] = bucket.Outcome{Decision: bucket.Decision{Burst: 20, RetryAfter: bucket.Never}}
+		})
+		if a := n.one(t.Context(), c); a.Allowed || a.Degraded {
+			t.Fatalf("%+v, want a denial", a)
+		}
+		p.set("b", failing(ErrLate))
+		if a := n.one(t.Context(), c); a.Allowed || !a.Degraded || a.RetryAfter != degradedRetry {
+			t.Errorf("b has no time: %+v, want a denial as before", a)
+		}
+		other := Check{Limit: "slow", Key: keyOf(t, n, "slow", "b"), Cost: 1}
+		if a := n.one(t.Context(), other); !a.Allowed || !a.Degraded {
+			t.Errorf("b has no time for another bucket: %+v, want the failure policy", a)
+		}
+		p.set("b", failing(ErrDown))
+		if a := n.one(t.Context(), c); a.Allowed || !a.Degraded {
+			t.Errorf("b is not connected: %+v, want a denial as before", a)
+		}
 	})
-	if a := n.one(t.Context(), c); a.Allowed || a.Degraded {
-		t.Fatalf("%+v, want a denial", a)
-	}
-	p.set("b", failing(ErrLate))
-	if a := n.one(t.Context(), c); a.Allowed || !a.Degraded || a.RetryAfter != degradedRetry {
-		t.Errorf("b has no time: %+v, want a denial as before", a)
-	}
-	other := Check{Limit: "slow", Key: keyOf(t, n, "slow", "b"), Cost: 1}
-	if a := n.one(t.Context(), other); !a.Allowed || !a.Degraded {
-		t.Errorf("b has no time for another bucket: %+v, want the failure policy", a)
-	}
-	p.set("b", failing(ErrDown))
-	if a := n.one(t.Context(), c); a.Allowed || !a.Degraded {
-		t.Errorf("b is not connected: %+v, want a denial as before", a)
-	}
 }
 
 // A denied client stays denied while the owner or Redis is slow, also with the circuit breaker open and under

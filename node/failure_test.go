@@ -32,33 +32,35 @@ func TestFailurePolicies(t *testing.T) {
 		{"local", -1, 30, "local", 0},
 	} {
 		t.Run(fmt.Sprint(c.limit, c.cost), func(t *testing.T) {
-			p := newPeers()
-			p.set("b", failing(errors.New("refused")))
-			registry := prometheus.NewRegistry()
-			n := cluster(t, Config{Peers: p, Metrics: registry}, "b")
-			key := keyOf(t, n, c.limit, "b")
-			allowed := 0
-			for range 30 {
-				a := n.one(t.Context(), Check{Limit: c.limit, Key: key, Cost: c.cost})
-				if !a.Degraded || a.Err != nil || a.Node != "self" || a.Remaining != 0 || a.ResetAfter != 0 || a.Burst != 20 {
-					t.Fatalf("%+v, want a degraded answer without figures", a)
+			synctest.Test(t, func(t *testing.T) {
+				p := newPeers()
+				p.set("b", failing(errors.New("refused")))
+				registry := prometheus.NewRegistry()
+				n := cluster(t, Config{Peers: p, Metrics: registry}, "b")
+				key := keyOf(t, n, c.limit, "b")
+				allowed := 0
+				for range 30 {
+					a := n.one(t.Context(), Check{Limit: c.limit, Key: key, Cost: c.cost})
+					if !a.Degraded || a.Err != nil || a.Node != "self" || a.Remaining != 0 || a.ResetAfter != 0 || a.Burst != 20 {
+						t.Fatalf("%+v, want a degraded answer without figures", a)
+					}
+					if a.Allowed {
+						allowed++
+					} else if a.RetryAfter != c.retryWhenDenied {
+						t.Errorf("denied with retry after %v, want %v", a.RetryAfter, c.retryWhenDenied)
+					}
 				}
-				if a.Allowed {
-					allowed++
-				} else if a.RetryAfter != c.retryWhenDenied {
-					t.Errorf("denied with retry after %v, want %v", a.RetryAfter, c.retryWhenDenied)
+				if allowed != c.allowed {
+					t.Errorf("%d of 30 allowed, want %d", allowed, c.allowed)
 				}
-			}
-			if allowed != c.allowed {
-				t.Errorf("%d of 30 allowed, want %d", allowed, c.allowed)
-			}
-			want := fmt.Sprintf("# HELP tokenring_degraded_total "+
-				"Checks answered by a failure policy because the owner did not respond in time.\n"+
-				"# TYPE tokenring_degraded_total counter\n"+
-				"tokenring_degraded_total{limit=%q,policy=%q} 30\n", c.limit, c.policy)
-			if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "tokenring_degraded_total"); err != nil {
-				t.Error(err)
-			}
+				want := fmt.Sprintf("# HELP tokenring_degraded_total "+
+					"Checks answered by a failure policy because the owner did not respond in time.\n"+
+					"# TYPE tokenring_degraded_total counter\n"+
+					"tokenring_degraded_total{limit=%q,policy=%q} 30\n", c.limit, c.policy)
+				if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "tokenring_degraded_total"); err != nil {
+					t.Error(err)
+				}
+			})
 		})
 	}
 }
@@ -100,13 +102,15 @@ func TestPolicyRedisHasHalfOfTheBudget(t *testing.T) {
 }
 
 func TestPolicyRedisWithoutRedisAllows(t *testing.T) {
-	p := newPeers()
-	p.set("b", failing(errors.New("refused")))
-	redis := store(failing(errors.New("redis is down")))
-	n := cluster(t, Config{Peers: p, Redis: redis}, "b")
-	if a := n.one(t.Context(), Check{Limit: "redis", Key: keyOf(t, n, "redis", "b"), Cost: 1}); !a.Degraded || !a.Allowed {
-		t.Errorf("%+v, want a degraded yes", a)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		p.set("b", failing(errors.New("refused")))
+		redis := store(failing(errors.New("redis is down")))
+		n := cluster(t, Config{Peers: p, Redis: redis}, "b")
+		if a := n.one(t.Context(), Check{Limit: "redis", Key: keyOf(t, n, "redis", "b"), Cost: 1}); !a.Degraded || !a.Allowed {
+			t.Errorf("%+v, want a degraded yes", a)
+		}
+	})
 }
 
 func TestNoAnswerTakesTheBudgetAndNoLonger(t *testing.T) {
@@ -189,22 +193,24 @@ func TestOwedToAStoreThatCannotHoldIt(t *testing.T) {
 
 // An overloaded node decides for the partitions that it holds, and asks no other node for the rest.
 func TestOverdueChecksAreNotForwarded(t *testing.T) {
-	p := newPeers()
-	n := cluster(t, Config{Peers: p}, "b")
-	checks := []Check{
-		{Limit: "deny", Key: keyOf(t, n, "deny", "self"), Cost: 1},
-		{Limit: "deny", Key: keyOf(t, n, "deny", "b"), Cost: 1},
-	}
-	answers := make([]Answer, len(checks))
-	n.Check(t.Context(), overdue, checks, answers)
-	if a := answers[0]; !a.Allowed || a.Degraded || a.Remaining != 19 {
-		t.Errorf("a partition of this node: %+v, want a decision", a)
-	}
-	if a := answers[1]; a.Allowed || !a.Degraded || p.count("b") != 0 {
-		t.Errorf("a partition of b: %+v after asking %d times, want the failure policy at once", a, p.count("b"))
-	}
-	shared := cluster(t, Config{Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
-	if shared.Check(t.Context(), overdue, checks[:1], answers); !answers[0].Degraded {
-		t.Errorf("a store across the network: %+v, want the failure policy", answers[0])
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		n := cluster(t, Config{Peers: p}, "b")
+		checks := []Check{
+			{Limit: "deny", Key: keyOf(t, n, "deny", "self"), Cost: 1},
+			{Limit: "deny", Key: keyOf(t, n, "deny", "b"), Cost: 1},
+		}
+		answers := make([]Answer, len(checks))
+		n.Check(t.Context(), overdue, checks, answers)
+		if a := answers[0]; !a.Allowed || a.Degraded || a.Remaining != 19 {
+			t.Errorf("a partition of this node: %+v, want a decision", a)
+		}
+		if a := answers[1]; a.Allowed || !a.Degraded || p.count("b") != 0 {
+			t.Errorf("a partition of b: %+v after asking %d times, want the failure policy at once", a, p.count("b"))
+		}
+		shared := cluster(t, Config{Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
+		if shared.Check(t.Context(), overdue, checks[:1], answers); !answers[0].Degraded {
+			t.Errorf("a store across the network: %+v, want the failure policy", answers[0])
+		}
+	})
 }

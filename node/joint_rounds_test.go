@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
 )
@@ -55,7 +56,9 @@ func mesh(t *testing.T, size int, oneWay func() time.Duration, specs ...string) 
 
 func evenly() time.Duration { return roundTrip / 2 }
 
-func unevenly() time.Duration { return rand.N(3 * roundTrip) }
+func unevenly(r *rand.Rand) func() time.Duration {
+	return func() time.Duration { return time.Duration(r.Int64N(int64(3 * roundTrip))) }
+}
 
 // rounds returns the first answer to a call, and how many round trips it took.
 func (n *Node) rounds(ctx context.Context, checks []Check) (Answer, int) {
@@ -179,6 +182,7 @@ func TestRoundTripsOfManyClients(t *testing.T) {
 // the other limits are to it, and each limit lacks exactly those.
 func TestRacesForSeveralLimits(t *testing.T) {
 	const spent = 100_000
+	r := testseed.Rand(t)
 	for _, c := range []struct {
 		nodes, checks int
 		bursts        []int64 // tokens that are left at the start
@@ -194,7 +198,7 @@ func TestRacesForSeveralLimits(t *testing.T) {
 			for _, burst := range c.bursts {
 				specs = append(specs, fmt.Sprint("rate: 0, burst: ", spent+burst))
 			}
-			nodes, all := mesh(t, c.nodes, unevenly, specs...)
+			nodes, all := mesh(t, c.nodes, unevenly(r), specs...)
 			for k := range 40 {
 				key, want, names := fmt.Sprint(k), slices.Min(c.bursts), all[:len(c.bursts)]
 				if k >= 20 { // large limits, of which most nodes do not know that they are nearly used up
@@ -204,8 +208,9 @@ func TestRacesForSeveralLimits(t *testing.T) {
 				var allowed atomic.Int64
 				var asking sync.WaitGroup
 				for i := range c.checks {
+					delay := time.Duration(r.Int64N(int64(1+k%4*4) * int64(roundTrip)))
 					asking.Go(func() {
-						time.Sleep(rand.N(time.Duration(1+k%4*4) * roundTrip))
+						time.Sleep(delay)
 						if nodes[i%c.nodes].all(t.Context(), jointly(key, 1, names...))[0].Allowed {
 							allowed.Add(1)
 						}
@@ -251,7 +256,7 @@ func TestBatchesOfSeveralLimitsAgainstAModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bursts := []int64{3, 5, 8, 8000}
 		nodes, names := mesh(t, 3, evenly, "rate: 0, burst: 3", "quota: 5/month", "quota: 8/month", "quota: 8000/month")
-		r := rand.New(rand.NewPCG(1, 2))
+		r := testseed.Rand(t)
 		for k := range 300 {
 			key, left := fmt.Sprint(k), slices.Clone(bursts)
 			for call := range 3 {
@@ -283,7 +288,7 @@ func TestBatchesOfSeveralLimitsAgainstAModel(t *testing.T) {
 // A client that its own limit denies takes nothing from a shared one, not even for a moment.
 func TestDeniedClientLeavesASharedLimitAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes, names := mesh(t, 3, unevenly, "rate: 0, burst: 5", "rate: 0, burst: 30")
+		nodes, names := mesh(t, 3, unevenly(testseed.Rand(t)), "rate: 0, burst: 5", "rate: 0, burst: 30")
 		for k := range 12 {
 			key := fmt.Sprint(k)
 			nodes[0].all(t.Context(), jointly(key, 30, names[1]))

@@ -2,7 +2,7 @@ package node
 
 import (
 	"context"
-	"math/rand/v2"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
 )
@@ -83,54 +84,56 @@ func (n *Node) keyWhere(holders map[string]string) string {
 }
 
 func TestJointChecks(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		before []Check // of the same key
-		checks []Check
-		want   Answer  // only its limit and its decision are compared
-		lefts  []int64 // remaining tokens of a, b and c
-	}{
-		{"allowed", nil, jointly("k", 2, "a", "b", "c"),
-			Answer{Limit: "c", Decision: bucket.Decision{Allowed: true, Remaining: 1}}, []int64{18, 3, 1}},
-		{"one denies", jointly("k", 5, "b"), jointly("k", 1, "a", "b", "c"),
-			Answer{Limit: "b", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 0, 3}},
-		{"two deny, the longest wait counts", append(jointly("k", 5, "b"), jointly("k", 3, "c")...),
-			jointly("k", 1, "c", "b", "a"),
-			Answer{Limit: "b", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 0, 0}},
-		{"above the burst of one", nil, jointly("k", 4, "a", "b", "c"),
-			Answer{Limit: "c", Decision: bucket.Decision{Remaining: 3, RetryAfter: bucket.Never}}, []int64{20, 5, 3}},
-		{"one is banned", nil, jointly("k", 1, "a", "banned"),
-			Answer{Limit: "banned", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 5, 3}},
-		{"one is unlimited", nil, jointly("k", 1, "partners", "a"),
-			Answer{Limit: "a", Decision: bucket.Decision{Allowed: true, Remaining: 19}}, []int64{19, 5, 3}},
-		{"all are unlimited", nil, jointly("k", 1, "partners"),
-			Answer{Limit: "partners", Decision: bucket.Decision{Allowed: true}}, []int64{20, 5, 3}},
-		{"shadow lets through", jointly("k", 2, "shadow"), jointly("k", 1, "a", "shadow"),
-			Answer{Limit: "shadow", Decision: bucket.Decision{Allowed: true}}, []int64{19, 5, 3}},
-		{"shadow takes nothing back", jointly("k", 5, "b"), jointly("k", 1, "shadow", "b"),
-			Answer{Limit: "b", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 0, 3}},
-		{"a look", jointly("k", 2, "b"), jointly("k", 0, "a", "b"),
-			Answer{Limit: "b", Decision: bucket.Decision{Allowed: true, Remaining: 3}}, []int64{20, 3, 3}},
-		{"given back", append(jointly("k", 4, "a"), jointly("k", 1, "b")...), jointly("k", -2, "a", "b"),
-			Answer{Limit: "b", Decision: bucket.Decision{Allowed: true, Remaining: 5}}, []int64{18, 5, 3}},
-	} {
-		n := jointCluster(t, Config{Peers: newPeers()})
-		n.all(t.Context(), c.before)
-		answers := n.all(t.Context(), c.checks)
-		for _, a := range answers {
-			if a != answers[0] {
-				t.Errorf("%s: the parts have different answers: %+v", c.name, answers)
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			name   string
+			before []Check // of the same key
+			checks []Check
+			want   Answer  // only its limit and its decision are compared
+			lefts  []int64 // remaining tokens of a, b and c
+		}{
+			{"allowed", nil, jointly("k", 2, "a", "b", "c"),
+				Answer{Limit: "c", Decision: bucket.Decision{Allowed: true, Remaining: 1}}, []int64{18, 3, 1}},
+			{"one denies", jointly("k", 5, "b"), jointly("k", 1, "a", "b", "c"),
+				Answer{Limit: "b", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 0, 3}},
+			{"two deny, the longest wait counts", append(jointly("k", 5, "b"), jointly("k", 3, "c")...),
+				jointly("k", 1, "c", "b", "a"),
+				Answer{Limit: "b", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 0, 0}},
+			{"above the burst of one", nil, jointly("k", 4, "a", "b", "c"),
+				Answer{Limit: "c", Decision: bucket.Decision{Remaining: 3, RetryAfter: bucket.Never}}, []int64{20, 5, 3}},
+			{"one is banned", nil, jointly("k", 1, "a", "banned"),
+				Answer{Limit: "banned", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 5, 3}},
+			{"one is unlimited", nil, jointly("k", 1, "partners", "a"),
+				Answer{Limit: "a", Decision: bucket.Decision{Allowed: true, Remaining: 19}}, []int64{19, 5, 3}},
+			{"all are unlimited", nil, jointly("k", 1, "partners"),
+				Answer{Limit: "partners", Decision: bucket.Decision{Allowed: true}}, []int64{20, 5, 3}},
+			{"shadow lets through", jointly("k", 2, "shadow"), jointly("k", 1, "a", "shadow"),
+				Answer{Limit: "shadow", Decision: bucket.Decision{Allowed: true}}, []int64{19, 5, 3}},
+			{"shadow takes nothing back", jointly("k", 5, "b"), jointly("k", 1, "shadow", "b"),
+				Answer{Limit: "b", Decision: bucket.Decision{RetryAfter: bucket.Never}}, []int64{20, 0, 3}},
+			{"a look", jointly("k", 2, "b"), jointly("k", 0, "a", "b"),
+				Answer{Limit: "b", Decision: bucket.Decision{Allowed: true, Remaining: 3}}, []int64{20, 3, 3}},
+			{"given back", append(jointly("k", 4, "a"), jointly("k", 1, "b")...), jointly("k", -2, "a", "b"),
+				Answer{Limit: "b", Decision: bucket.Decision{Allowed: true, Remaining: 5}}, []int64{18, 5, 3}},
+		} {
+			n := jointCluster(t, Config{Peers: newPeers()})
+			n.all(t.Context(), c.before)
+			answers := n.all(t.Context(), c.checks)
+			for _, a := range answers {
+				if a != answers[0] {
+					t.Errorf("%s: the parts have different answers: %+v", c.name, answers)
+				}
+			}
+			got := answers[0]
+			if got.Limit != c.want.Limit || got.Allowed != c.want.Allowed || got.Remaining != c.want.Remaining ||
+				got.RetryAfter != c.want.RetryAfter || got.Err != nil {
+				t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+			}
+			if lefts := n.lefts(t, "k", "a", "b", "c"); !slices.Equal(lefts, c.lefts) {
+				t.Errorf("%s: %v are left, want %v", c.name, lefts, c.lefts)
 			}
 		}
-		got := answers[0]
-		if got.Limit != c.want.Limit || got.Allowed != c.want.Allowed || got.Remaining != c.want.Remaining ||
-			got.RetryAfter != c.want.RetryAfter || got.Err != nil {
-			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
-		}
-		if lefts := n.lefts(t, "k", "a", "b", "c"); !slices.Equal(lefts, c.lefts) {
-			t.Errorf("%s: %v are left, want %v", c.name, lefts, c.lefts)
-		}
-	}
+	})
 }
 
 func TestJointCheckOfAnUndefinedLimit(t *testing.T) {
@@ -148,26 +151,28 @@ func TestJointCheckOfAnUndefinedLimit(t *testing.T) {
 
 // The checks of one bucket are decided in the order that they have in the call.
 func TestJointChecksKeepTheOrder(t *testing.T) {
-	n := jointCluster(t, Config{Peers: newPeers()})
-	unnamed := slices.Concat(
-		[]Check{{Key: "d", Cost: 8}}, jointly("d", 1, "default", "a"), []Check{{Key: "d", Cost: 2}, {Key: "d", Cost: 1}},
-	)
-	if got := n.all(t.Context(), unnamed); !got[0].Allowed || !got[1].Allowed || got[3].Allowed || !got[4].Allowed {
-		t.Errorf("by name and without: %+v", got)
-	}
-	checks := slices.Concat(
-		jointly("k", 4, "b"), jointly("k", 1, "a", "b"), jointly("k", 1, "a", "b"),
-		jointly("l", 1, "a", "b"), jointly("k", 18, "a"), jointly("k", 19, "a"),
-	)
-	var got []bool
-	for i, a := range n.all(t.Context(), checks) {
-		if !checks[i].Joint {
-			got = append(got, a.Allowed)
+	synctest.Test(t, func(t *testing.T) {
+		n := jointCluster(t, Config{Peers: newPeers()})
+		unnamed := slices.Concat(
+			[]Check{{Key: "d", Cost: 8}}, jointly("d", 1, "default", "a"), []Check{{Key: "d", Cost: 2}, {Key: "d", Cost: 1}},
+		)
+		if got := n.all(t.Context(), unnamed); !got[0].Allowed || !got[1].Allowed || got[3].Allowed || !got[4].Allowed {
+			t.Errorf("by name and without: %+v", got)
 		}
-	}
-	if want := []bool{true, true, false, true, true, false}; !slices.Equal(got, want) {
-		t.Errorf("allowed %v, want %v", got, want)
-	}
+		checks := slices.Concat(
+			jointly("k", 4, "b"), jointly("k", 1, "a", "b"), jointly("k", 1, "a", "b"),
+			jointly("l", 1, "a", "b"), jointly("k", 18, "a"), jointly("k", 19, "a"),
+		)
+		var got []bool
+		for i, a := range n.all(t.Context(), checks) {
+			if !checks[i].Joint {
+				got = append(got, a.Allowed)
+			}
+		}
+		if want := []bool{true, true, false, true, true, false}; !slices.Equal(got, want) {
+			t.Errorf("allowed %v, want %v", got, want)
+		}
+	})
 }
 
 // If many joint checks come at the same time, as many are allowed as the tightest limit has tokens, and no
@@ -198,33 +203,35 @@ func TestJointChecksAtOnce(t *testing.T) {
 // The model is as simple as possible: a number for each limit. A joint check is subtracted from all its
 // numbers if all of them suffice.
 func TestJointChecksAgainstAModel(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	names, bursts := []string{"a", "b", "c"}, []int64{20, 5, 3}
-	for range 200 {
+	synctest.Test(t, func(t *testing.T) {
+		r := testseed.Rand(t)
+		names, bursts := []string{"a", "b", "c"}, []int64{20, 5, 3}
 		n := jointCluster(t, Config{Peers: newPeers()})
-		left := slices.Clone(bursts)
-		for range 20 {
-			picked := r.Perm(3)[:1+r.IntN(3)]
-			cost := int64(r.IntN(5) - 1)
-			var limits []string
-			fits := true
-			for _, i := range picked {
-				limits = append(limits, names[i])
-				fits = fits && left[i] >= cost
-			}
-			if got := n.all(t.Context(), jointly("k", cost, limits...))[0]; got.Allowed != fits {
-				t.Fatalf("%v for %d with %v left: %+v", limits, cost, left, got)
-			}
-			for _, i := range picked {
-				if fits {
-					left[i] = min(left[i]-cost, bursts[i])
+		for k := range 200 {
+			key, left := fmt.Sprint(k), slices.Clone(bursts)
+			for range 20 {
+				picked := r.Perm(3)[:1+r.IntN(3)]
+				cost := int64(r.IntN(5) - 1)
+				var limits []string
+				fits := true
+				for _, i := range picked {
+					limits = append(limits, names[i])
+					fits = fits && left[i] >= cost
+				}
+				if got := n.all(t.Context(), jointly(key, cost, limits...))[0]; got.Allowed != fits {
+					t.Fatalf("%v for %d with %v left: %+v", limits, cost, left, got)
+				}
+				for _, i := range picked {
+					if fits {
+						left[i] = min(left[i]-cost, bursts[i])
+					}
 				}
 			}
+			if lefts := n.lefts(t, key, names...); !slices.Equal(lefts, left) {
+				t.Fatalf("%v left, want %v", lefts, left)
+			}
 		}
-		if lefts := n.lefts(t, "k", names...); !slices.Equal(lefts, left) {
-			t.Fatalf("%v left, want %v", lefts, left)
-		}
-	}
+	})
 }
 
 // A holder dies between the look and the take. The other holder gets its tokens back: at once, or as soon as

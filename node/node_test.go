@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -224,56 +225,60 @@ func TestChecksThatNeedNoBucket(t *testing.T) {
 }
 
 func TestInlineLimitsAreTheirFigures(t *testing.T) {
-	n := cluster(t, Config{Peers: newPeers()})
-	limit := func(tokens, burst int64) bucket.Limit {
-		l, err := bucket.NewLimit(tokens, time.Hour, burst)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		n := cluster(t, Config{Peers: newPeers()})
+		limit := func(tokens, burst int64) bucket.Limit {
+			l, err := bucket.NewLimit(tokens, time.Hour, burst)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return l
 		}
-		return l
-	}
-	for i, c := range []struct {
-		rule      bucket.Limit
-		remaining int64
-	}{{limit(1, 5), 4}, {limit(1, 5), 3}, {limit(1, 6), 5}, {limit(2, 5), 4}} {
-		got := n.one(t.Context(), Check{Inline: true, Rule: c.rule, Key: "k", Cost: 1, Limit: "not read"})
-		if got.Limit != InlineLimit || got.Remaining != c.remaining {
-			t.Errorf("check %d: %+v, want %d remaining", i, got, c.remaining)
+		for i, c := range []struct {
+			rule      bucket.Limit
+			remaining int64
+		}{{limit(1, 5), 4}, {limit(1, 5), 3}, {limit(1, 6), 5}, {limit(2, 5), 4}} {
+			got := n.one(t.Context(), Check{Inline: true, Rule: c.rule, Key: "k", Cost: 1, Limit: "not read"})
+			if got.Limit != InlineLimit || got.Remaining != c.remaining {
+				t.Errorf("check %d: %+v, want %d remaining", i, got, c.remaining)
+			}
 		}
-	}
+	})
 }
 
 func TestBatchIsGroupedByHolder(t *testing.T) {
-	p := newPeers()
-	remote := map[string]*Node{}
-	for _, id := range []string{"b", "c"} {
-		remote[id] = New(Config{ID: id, Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
-		p.set(id, remote[id].Take)
-	}
-	n := cluster(t, Config{Peers: p}, "b", "c")
-	var checks []Check
-	for range 25 { // of each bucket, whose burst is 20
-		for _, id := range []string{"self", "b", "c"} {
-			checks = append(checks, Check{Limit: "api", Key: keyOf(t, n, "api", id), Cost: 1})
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		remote := map[string]*Node{}
+		for _, id := range []string{"b", "c"} {
+			remote[id] = New(Config{ID: id, Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
+			p.set(id, remote[id].Take)
 		}
-		checks = append(checks, Check{Limit: "apo", Key: "k"}, Check{Limit: "partners", Key: "k", Cost: 1})
-	}
-	answers := make([]Answer, len(checks))
-	n.Check(t.Context(), 0, checks, answers)
-	for i, a := range answers {
-		round, id := i/5, []string{"self", "b", "c", "self", "self"}[i%5]
-		switch {
-		case a.Node != id || a.Key != checks[i].Key || a.Degraded:
-			t.Fatalf("answer %d: %+v, want one by %s", i, a, id)
-		case i%5 == 3 && a.Err == nil || i%5 == 4 && !a.Allowed:
-			t.Errorf("answer %d: %+v", i, a)
-		case i%5 < 3 && (a.Allowed != (round < 20) || a.Remaining != int64(max(0, 19-round))):
-			t.Errorf("check %d of the bucket at %s: %+v: not decided in order", round, id, a)
+		n := cluster(t, Config{Peers: p}, "b", "c")
+		var checks []Check
+		for range 25 { // of each bucket, whose burst is 20
+			for _, id := range []string{"self", "b", "c"} {
+				checks = append(checks, Check{Limit: "api", Key: keyOf(t, n, "api", id), Cost: 1})
+			}
+			checks = append(checks, Check{Limit: "apo", Key: "k"}, Check{Limit: "partners", Key: "k", Cost: 1})
 		}
-	}
-	if p.count("b") != 1 || p.count("c") != 1 {
-		t.Errorf("asked b %d and c %d times, want one message each", p.count("b"), p.count("c"))
-	}
+		answers := make([]Answer, len(checks))
+		n.Check(t.Context(), 0, checks, answers)
+		for i, a := range answers {
+			round, id := i/5, []string{"self", "b", "c", "self", "self"}[i%5]
+			switch {
+			case a.Node != id || a.Key != checks[i].Key || a.Degraded:
+				t.Fatalf("answer %d: %+v, want one by %s", i, a, id)
+			case i%5 == 3 && a.Err == nil || i%5 == 4 && !a.Allowed:
+				t.Errorf("answer %d: %+v", i, a)
+			case i%5 < 3 && (a.Allowed != (round < 20) || a.Remaining != int64(max(0, 19-round))):
+				t.Errorf("check %d of the bucket at %s: %+v: not decided in order", round, id, a)
+			}
+		}
+		if p.count("b") != 1 || p.count("c") != 1 {
+			t.Errorf("asked b %d and c %d times, want one message each", p.count("b"), p.count("c"))
+		}
+	})
 }
 
 func TestLostConnectionIsAskedOnceMore(t *testing.T) {
@@ -287,21 +292,23 @@ func TestLostConnectionIsAskedOnceMore(t *testing.T) {
 	}
 
 	t.Run("of the same node", func(t *testing.T) {
-		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-			if p.count("b") == 1 {
-				setErr(outs, fmt.Errorf("stream: %w", ErrLost))
-				return
+		synctest.Test(t, func(t *testing.T) {
+			p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+				if p.count("b") == 1 {
+					setErr(outs, fmt.Errorf("stream: %w", ErrLost))
+					return
+				}
+				answered(ctx, takes, outs)
+			})
+			if a := n.one(t.Context(), Check{Limit: "api", Key: key, Cost: 1}); a.Degraded || a.Node != "b" || a.Remaining != 7 {
+				t.Errorf("%+v, want b's second answer", a)
 			}
-			answered(ctx, takes, outs)
 		})
-		if a := n.one(t.Context(), Check{Limit: "api", Key: key, Cost: 1}); a.Degraded || a.Node != "b" || a.Remaining != 7 {
-			t.Errorf("%+v, want b's second answer", a)
-		}
-	})
-	t.Run("of the new holder", func(t *testing.T) {
-		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-			place(n, "c") // at this moment the other nodes notice that b has died
-			setErr(outs, ErrLost)
+		t.Run("of the new holder", func(t *testing.T) {
+			p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+				place(n, "c") // at this moment the other nodes notice that b has died
+				setErr(outs, ErrLost)
+			})
 		})
 		p.set("c", answered)
 		a := n.one(t.Context(), Check{Limit: "api", Key: key, Cost: 1})
@@ -334,10 +341,12 @@ func TestWhatIsKnownOfAPeerStays(t *testing.T) {
 }
 
 func TestSharedStoreNeedsNobodyElse(t *testing.T) {
-	n := cluster(t, Config{Peers: newPeers(), Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
-	for i := range 100 {
-		if a := n.one(t.Context(), Check{Limit: "api", Key: fmt.Sprint(i), Cost: 1}); a.Node != "self" || a.Degraded {
-			t.Fatalf("%+v, want this node's answer", a)
+	synctest.Test(t, func(t *testing.T) {
+		n := cluster(t, Config{Peers: newPeers(), Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
+		for i := range 100 {
+			if a := n.one(t.Context(), Check{Limit: "api", Key: fmt.Sprint(i), Cost: 1}); a.Node != "self" || a.Degraded {
+				t.Fatalf("%+v, want this node's answer", a)
+			}
 		}
-	}
+	})
 }

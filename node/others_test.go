@@ -27,38 +27,40 @@ func daily(t *testing.T, tokens int64) bucket.Limit {
 // Joint checks that bring their limits along have an answer each: what is left, and whether their own limit
 // allows them.
 func TestJointChecksWithAnswersOfTheirOwn(t *testing.T) {
-	n := cluster(t, Config{})
-	ask := func(cost int64, buckets ...string) []Answer {
-		var checks []Check
-		for _, name := range buckets {
-			tokens := map[string]int64{"five": 5, "two": 2, "one": 1}[name]
-			checks = append(checks, Check{
-				Inline: true, Rule: daily(t, tokens), Bucket: "inline day", Limit: name, Key: name, Cost: cost, Joint: true, Apart: true,
-			})
+	synctest.Test(t, func(t *testing.T) {
+		n := cluster(t, Config{})
+		ask := func(cost int64, buckets ...string) []Answer {
+			var checks []Check
+			for _, name := range buckets {
+				tokens := map[string]int64{"five": 5, "two": 2, "one": 1}[name]
+				checks = append(checks, Check{
+					Inline: true, Rule: daily(t, tokens), Bucket: "inline day", Limit: name, Key: name, Cost: cost, Joint: true, Apart: true,
+				})
+			}
+			checks[len(checks)-1].Joint = false
+			return n.all(t.Context(), checks)
 		}
-		checks[len(checks)-1].Joint = false
-		return n.all(t.Context(), checks)
-	}
-	for i, c := range []struct {
-		cost    int64
-		buckets []string
-		allowed []bool
-		left    []int64
-	}{
-		{1, []string{"five", "two"}, []bool{true, true}, []int64{4, 1}},
-		{1, []string{"five", "two"}, []bool{true, true}, []int64{3, 0}},
-		{1, []string{"five", "two"}, []bool{true, false}, []int64{3, 0}},
-		{1, []string{"two", "five"}, []bool{false, true}, []int64{0, 3}},
-		{1, []string{"one", "five"}, []bool{true, true}, []int64{0, 2}},
-		{1, []string{"one", "five", "two"}, []bool{false, true, false}, []int64{0, 2, 0}},
-		{3, []string{"five", "one"}, []bool{false, false}, []int64{2, 0}},
-	} {
-		for j, a := range ask(c.cost, c.buckets...) {
-			if a.Err != nil || a.Degraded || a.Allowed != c.allowed[j] || a.Remaining != c.left[j] || a.ResetAfter <= 0 {
-				t.Errorf("call %d, %s: %+v, want allowed %v and %d left", i, c.buckets[j], a, c.allowed[j], c.left[j])
+		for i, c := range []struct {
+			cost    int64
+			buckets []string
+			allowed []bool
+			left    []int64
+		}{
+			{1, []string{"five", "two"}, []bool{true, true}, []int64{4, 1}},
+			{1, []string{"five", "two"}, []bool{true, true}, []int64{3, 0}},
+			{1, []string{"five", "two"}, []bool{true, false}, []int64{3, 0}},
+			{1, []string{"two", "five"}, []bool{false, true}, []int64{0, 3}},
+			{1, []string{"one", "five"}, []bool{true, true}, []int64{0, 2}},
+			{1, []string{"one", "five", "two"}, []bool{false, true, false}, []int64{0, 2, 0}},
+			{3, []string{"five", "one"}, []bool{false, false}, []int64{2, 0}},
+		} {
+			for j, a := range ask(c.cost, c.buckets...) {
+				if a.Err != nil || a.Degraded || a.Allowed != c.allowed[j] || a.Remaining != c.left[j] || a.ResetAfter <= 0 {
+					t.Errorf("call %d, %s: %+v, want allowed %v and %d left", i, c.buckets[j], a, c.allowed[j], c.left[j])
+				}
 			}
 		}
-	}
+	})
 }
 
 // Checks with a limit of their own are counted under the names that were announced, and the others as inline.

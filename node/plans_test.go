@@ -114,88 +114,92 @@ func TestBillingDayNeedsALimitWithOne(t *testing.T) {
 }
 
 func TestEachLimitHasItsCostAndResult(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	n := setLimits(t, cluster(t, Config{Metrics: registry}), plansFile)
-	check := func(plan string, tokens int64, want ...string) Answer {
-		t.Helper()
-		checks := jointly("k", 1, "calls", "monthly", "trial", "slots")
-		checks[1].Cost, checks[2].Cost = tokens, 2
-		for i := range checks {
-			checks[i].Itemized, checks[i].Plan = true, plan
-		}
-		answers := n.all(t.Context(), checks)
-		for i, a := range answers {
-			if brief(a) != want[i] {
-				t.Errorf("%s: %s, want %s", a.Limit, brief(a), want[i])
+	synctest.Test(t, func(t *testing.T) {
+		registry := prometheus.NewRegistry()
+		n := setLimits(t, cluster(t, Config{Metrics: registry}), plansFile)
+		check := func(plan string, tokens int64, want ...string) Answer {
+			t.Helper()
+			checks := jointly("k", 1, "calls", "monthly", "trial", "slots")
+			checks[1].Cost, checks[2].Cost = tokens, 2
+			for i := range checks {
+				checks[i].Itemized, checks[i].Plan = true, plan
 			}
+			answers := n.all(t.Context(), checks)
+			for i, a := range answers {
+				if brief(a) != want[i] {
+					t.Errorf("%s: %s, want %s", a.Limit, brief(a), want[i])
+				}
+			}
+			return Verdict(answers)
 		}
-		return Verdict(answers)
-	}
-	a := check("pro", 500, "true, 1 left, 0 used", "true, 500 left, 500 used pro", "true, 1 left, 2 used", "true, 1 left, 0 used pro")
-	if !a.Allowed || a.Limit != "calls" || a.Lease == "" || a.Period == 0 {
-		t.Errorf("allowed as %+v", a)
-	}
-	a = check("pro", 501, "true, 1 left, 0 used", "false, 500 left, 500 used pro", "true, 1 left, 2 used", "true, 1 left, 0 used pro")
-	if a.Allowed || a.Limit != "monthly" || a.Lease != "" {
-		t.Errorf("denied as %+v", a)
-	}
-	check("vip", 7, "true, 1 left, 0 used", "true, 0 left, 500 used vip", "true, 1 left, 2 used", "false, 0 left, 0 used")
+		a := check("pro", 500, "true, 1 left, 0 used", "true, 500 left, 500 used pro", "true, 1 left, 2 used", "true, 1 left, 0 used pro")
+		if !a.Allowed || a.Limit != "calls" || a.Lease == "" || a.Period == 0 {
+			t.Errorf("allowed as %+v", a)
+		}
+		a = check("pro", 501, "true, 1 left, 0 used", "false, 500 left, 500 used pro", "true, 1 left, 2 used", "true, 1 left, 0 used pro")
+		if a.Allowed || a.Limit != "monthly" || a.Lease != "" {
+			t.Errorf("denied as %+v", a)
+		}
+		check("vip", 7, "true, 1 left, 0 used", "true, 0 left, 500 used vip", "true, 1 left, 2 used", "false, 0 left, 0 used")
 
-	const want = `# HELP tokenring_unknown_plan_total Checks whose caller or override named a plan that the limit lacks, and that got the limit's own numbers.
+		const want = `# HELP tokenring_unknown_plan_total Checks whose caller or override named a plan that the limit lacks, and that got the limit's own numbers.
 # TYPE tokenring_unknown_plan_total counter
 tokenring_unknown_plan_total{limit="monthly"} 0
 tokenring_unknown_plan_total{limit="rate"} 0
 tokenring_unknown_plan_total{limit="slots"} 1
 `
-	if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "tokenring_unknown_plan_total"); err != nil {
-		t.Error(err)
-	}
-	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	counts := map[string]string{}
-	for _, f := range families {
-		for _, m := range f.Metric {
-			if l := m.Label; len(l) == 2 && m.Counter.GetValue() > 0 {
-				counts[f.GetName()] += fmt.Sprint(l[0].GetValue(), " ", l[1].GetValue(), " ", m.Counter.GetValue(), "; ")
+		if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "tokenring_unknown_plan_total"); err != nil {
+			t.Error(err)
+		}
+		families, err := registry.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		counts := map[string]string{}
+		for _, f := range families {
+			for _, m := range f.Metric {
+				if l := m.Label; len(l) == 2 && m.Counter.GetValue() > 0 {
+					counts[f.GetName()] += fmt.Sprint(l[0].GetValue(), " ", l[1].GetValue(), " ", m.Counter.GetValue(), "; ")
+				}
 			}
 		}
-	}
-	if got := counts["tokenring_checks_total"]; got != "calls allowed 1; monthly denied 1; slots denied 1; " {
-		t.Errorf("checks: %s", got)
-	}
-	if got := counts["tokenring_limit_checks_total"]; !strings.Contains(got, "monthly allowed 1; monthly denied 1; monthly denied_by_other 1; ") {
-		t.Errorf("checks by limit: %s", got)
-	}
+		if got := counts["tokenring_checks_total"]; got != "calls allowed 1; monthly denied 1; slots denied 1; " {
+			t.Errorf("checks: %s", got)
+		}
+		if got := counts["tokenring_limit_checks_total"]; !strings.Contains(got, "monthly allowed 1; monthly denied 1; monthly denied_by_other 1; ") {
+			t.Errorf("checks by limit: %s", got)
+		}
+	})
 }
 
 // The owner has a newer price than the node that forwards, and then fails for a while.
 func TestPlansAtAnotherOwner(t *testing.T) {
-	peers, owner := newPeers(), setLimits(t, cluster(t, Config{}), strings.Replace(plansFile, "1000/month", "2000/month", 1))
-	n := setLimits(t, cluster(t, Config{Peers: peers}, "other"), plansFile)
-	peers.set("other", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-		owner.Take(ctx, append([]bucket.Take(nil), takes...), outs)
+	synctest.Test(t, func(t *testing.T) {
+		peers, owner := newPeers(), setLimits(t, cluster(t, Config{}), strings.Replace(plansFile, "1000/month", "2000/month", 1))
+		n := setLimits(t, cluster(t, Config{Peers: peers}, "other"), plansFile)
+		peers.set("other", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			owner.Take(ctx, append([]bucket.Take(nil), takes...), outs)
+		})
+		key := n.keyWhere(map[string]string{"monthly": "other", "calls": "self"})
+		c := Check{Limit: "monthly", Key: key, Plan: "pro", Cost: 100}
+		if a := n.one(t.Context(), c); brief(a) != "true, 1900 left, 100 used pro" {
+			t.Errorf("forwarded: %s", brief(a))
+		}
+		working := peers.do["other"]
+		peers.set("other", failing(errors.New("broken")))
+		for _, plan := range []string{"pro", "vip"} {
+			if c.Plan = plan; !n.one(t.Context(), c).Allowed {
+				t.Errorf("%s has not failed open", plan)
+			}
+			denied := jointly(key, 3, "monthly", "calls")
+			if denied[0].Plan = plan; n.all(t.Context(), denied)[0].Allowed {
+				t.Errorf("%s has got 3 of 2 calls", plan)
+			}
+		}
+		peers.set("other", working)
+		n.Settle(t.Context())
+		if c.Cost = 0; n.one(t.Context(), c).Used != 300 {
+			t.Errorf("after the failure: %s, want 300 used", brief(n.one(t.Context(), c)))
+		}
 	})
-	key := n.keyWhere(map[string]string{"monthly": "other", "calls": "self"})
-	c := Check{Limit: "monthly", Key: key, Plan: "pro", Cost: 100}
-	if a := n.one(t.Context(), c); brief(a) != "true, 1900 left, 100 used pro" {
-		t.Errorf("forwarded: %s", brief(a))
-	}
-	working := peers.do["other"]
-	peers.set("other", failing(errors.New("broken")))
-	for _, plan := range []string{"pro", "vip"} {
-		if c.Plan = plan; !n.one(t.Context(), c).Allowed {
-			t.Errorf("%s has not failed open", plan)
-		}
-		denied := jointly(key, 3, "monthly", "calls")
-		if denied[0].Plan = plan; n.all(t.Context(), denied)[0].Allowed {
-			t.Errorf("%s has got 3 of 2 calls", plan)
-		}
-	}
-	peers.set("other", working)
-	n.Settle(t.Context())
-	if c.Cost = 0; n.one(t.Context(), c).Used != 300 {
-		t.Errorf("after the failure: %s, want 300 used", brief(n.one(t.Context(), c)))
-	}
 }

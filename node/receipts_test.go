@@ -11,103 +11,113 @@ import (
 )
 
 func TestReceipts(t *testing.T) {
-	n := cluster(t, Config{Peers: newPeers()})
-	l := n.limits.Load().Resolve("api", "k").Limit
-	send := func(stream uint64, seqs ...uint64) bucket.Outcome {
-		takes, outs := make([]bucket.Take, len(seqs)), make([]bucket.Outcome, len(seqs))
-		for i, seq := range seqs {
-			takes[i] = bucket.Take{Name: "api", Key: "k", Limit: l, Cost: 1, ID: bucket.OpID{Stream: stream, Seq: seq}}
+	synctest.Test(t, func(t *testing.T) {
+		n := cluster(t, Config{Peers: newPeers()})
+		l := n.limits.Load().Resolve("api", "k").Limit
+		send := func(stream uint64, seqs ...uint64) bucket.Outcome {
+			takes, outs := make([]bucket.Take, len(seqs)), make([]bucket.Outcome, len(seqs))
+			for i, seq := range seqs {
+				takes[i] = bucket.Take{Name: "api", Key: "k", Limit: l, Cost: 1, ID: bucket.OpID{Stream: stream, Seq: seq}}
+			}
+			n.Take(t.Context(), takes, outs)
+			return outs[len(outs)-1]
 		}
-		n.Take(t.Context(), takes, outs)
-		return outs[len(outs)-1]
-	}
-	if got := send(1, 5, 0, 5, 4, 5); !got.Allowed || got.Remaining != 17 {
-		t.Errorf("one id three times in a message: %+v, want 17 remaining", got)
-	}
-	if got := send(2, 5); got.Remaining != 16 {
-		t.Errorf("the same number in another stream: %+v, want 16 remaining", got)
-	}
-	if got := send(1, 5+mostPages*pageIDs, 5); got.Err != errForgotten {
-		t.Errorf("an id beyond the window: %+v", got)
-	}
+		if got := send(1, 5, 0, 5, 4, 5); !got.Allowed || got.Remaining != 17 {
+			t.Errorf("one id three times in a message: %+v, want 17 remaining", got)
+		}
+		if got := send(2, 5); got.Remaining != 16 {
+			t.Errorf("the same number in another stream: %+v, want 16 remaining", got)
+		}
+		if got := send(1, 5+mostPages*pageIDs, 5); got.Err != errForgotten {
+			t.Errorf("an id beyond the window: %+v", got)
+		}
+	})
 }
 
 // The connection to an owner ends after it has applied a take and passed it on to the next owner.
 func TestQuotaIsNotTakenAgainAtTheNextOwner(t *testing.T) {
-	p := newPeers()
-	n := cluster(t, Config{Peers: p}, "b")
-	key := keyOf(t, n, "daily", "b")
-	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-		n.config.Store.Take(ctx, takes[:1], outs)
-		n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
-		setErr(outs, ErrLost)
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		n := cluster(t, Config{Peers: p}, "b")
+		key := keyOf(t, n, "daily", "b")
+		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			n.config.Store.Take(ctx, takes[:1], outs)
+			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
+			setErr(outs, ErrLost)
+		})
+		check := Check{Limit: "daily", Key: key, Cost: 2}
+		got := n.all(t.Context(), []Check{check, check})
+		if !got[0].Degraded || !got[0].Allowed || got[1].Allowed {
+			t.Errorf("%+v: want degraded answers that allow only what the 3 remaining tokens cover", got)
+		}
+		if a := n.one(t.Context(), Check{Limit: "daily", Key: key}); a.Used != 2 {
+			t.Errorf("%d used, want 2", a.Used)
+		}
 	})
-	check := Check{Limit: "daily", Key: key, Cost: 2}
-	got := n.all(t.Context(), []Check{check, check})
-	if !got[0].Degraded || !got[0].Allowed || got[1].Allowed {
-		t.Errorf("%+v: want degraded answers that allow only what the 3 remaining tokens cover", got)
-	}
-	if a := n.one(t.Context(), Check{Limit: "daily", Key: key}); a.Used != 2 {
-		t.Errorf("%d used, want 2", a.Used)
-	}
 }
 
 // The response to a take is lost, and its owner has given the partition up when the take is repeated.
 func TestReceiptOfAFormerOwnerClaimsNoUsage(t *testing.T) {
-	p, former := newPeers(), cluster(t, Config{Peers: newPeers()})
-	n := cluster(t, Config{Peers: peersWithIDs{p}}, "b")
-	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-		if former.Take(ctx, takes, outs); !takes[0].Repeat {
-			former.config.Store.(memory).buckets.Release(takes[0].Partition)
-			former.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
-			setErr(outs, ErrLost)
+	synctest.Test(t, func(t *testing.T) {
+		p, former := newPeers(), cluster(t, Config{Peers: newPeers()})
+		n := cluster(t, Config{Peers: peersWithIDs{p}}, "b")
+		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			if former.Take(ctx, takes, outs); !takes[0].Repeat {
+				former.config.Store.(memory).buckets.Release(takes[0].Partition)
+				former.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
+				setErr(outs, ErrLost)
+			}
+		})
+		a := n.one(t.Context(), Check{Limit: "daily", Key: keyOf(t, n, "daily", "b"), Cost: 2})
+		if !a.Allowed || !a.Degraded || a.Used != 0 || p.count("b") != 2 {
+			t.Errorf("%+v after %d calls, want an allowed answer without figures after 2", a, p.count("b"))
+		}
+		if a.Period == 0 {
+			t.Error("the answer names no period, so its refund could reach the next one")
+		}
+		if left := n.Settle(t.Context()); left != 0 || p.count("b") != 2 {
+			t.Errorf("%d operations are owed after %d calls, although the take has counted", left, p.count("b"))
 		}
 	})
-	a := n.one(t.Context(), Check{Limit: "daily", Key: keyOf(t, n, "daily", "b"), Cost: 2})
-	if !a.Allowed || !a.Degraded || a.Used != 0 || p.count("b") != 2 {
-		t.Errorf("%+v after %d calls, want an allowed answer without figures after 2", a, p.count("b"))
-	}
-	if a.Period == 0 {
-		t.Error("the answer names no period, so its refund could reach the next one")
-	}
-	if left := n.Settle(t.Context()); left != 0 || p.count("b") != 2 {
-		t.Errorf("%d operations are owed after %d calls, although the take has counted", left, p.count("b"))
-	}
 }
 
 // Two nodes of one zone die a moment apart, and the second has just become the owner.
 func TestRateCheckOutlivesTwoOwners(t *testing.T) {
-	p := newPeers()
-	n := cluster(t, Config{Peers: peersWithIDs{p}}, "b", "c")
-	key := keyOf(t, n, "api", "b")
-	for i, next := range []uint64{bootOf("c"), n.config.Boot} {
-		p.set([]string{"b", "c"}[i], func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: uint64(9 + i), Boot: next})
-			setErr(outs, ErrLost)
-		})
-	}
-	if a := n.one(t.Context(), Check{Limit: "api", Key: key, Cost: 1}); a.Degraded || a.Remaining != 19 || p.count("c") != 1 {
-		t.Errorf("%+v after %d calls of the second owner, want the decision of the third", a, p.count("c"))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		n := cluster(t, Config{Peers: peersWithIDs{p}}, "b", "c")
+		key := keyOf(t, n, "api", "b")
+		for i, next := range []uint64{bootOf("c"), n.config.Boot} {
+			p.set([]string{"b", "c"}[i], func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+				n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: uint64(9 + i), Boot: next})
+				setErr(outs, ErrLost)
+			})
+		}
+		if a := n.one(t.Context(), Check{Limit: "api", Key: key, Cost: 1}); a.Degraded || a.Remaining != 19 || p.count("c") != 1 {
+			t.Errorf("%+v after %d calls of the second owner, want the decision of the third", a, p.count("c"))
+		}
+	})
 }
 
 // The route points to another node for a moment, and then to the first one again.
 func TestRateCheckKeepsItsIDForItsFirstOwner(t *testing.T) {
-	p := newPeers()
-	n := cluster(t, Config{Peers: peersWithIDs{p}}, "b", "c")
-	var ids []bucket.OpID
-	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-		if ids = append(ids, takes[0].ID); len(ids) == 1 {
-			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
-			setErr(outs, ErrLost)
-		} else {
-			n.config.Store.Take(ctx, takes, outs)
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		n := cluster(t, Config{Peers: peersWithIDs{p}}, "b", "c")
+		var ids []bucket.OpID
+		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			if ids = append(ids, takes[0].ID); len(ids) == 1 {
+				n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
+				setErr(outs, ErrLost)
+			} else {
+				n.config.Store.Take(ctx, takes, outs)
+			}
+		})
+		p.set("c", failing(&MovedError{ownership.Epoch{Counter: 10, Boot: bootOf("b")}}))
+		if a := n.one(t.Context(), Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1}); a.Degraded || len(ids) != 2 || ids[0] != ids[1] {
+			t.Errorf("%+v after the ids %v, want the same id twice", a, ids)
 		}
 	})
-	p.set("c", failing(&MovedError{ownership.Epoch{Counter: 10, Boot: bootOf("b")}}))
-	if a := n.one(t.Context(), Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1}); a.Degraded || len(ids) != 2 || ids[0] != ids[1] {
-		t.Errorf("%+v after the ids %v, want the same id twice", a, ids)
-	}
 }
 
 func TestRepeatedLossesDoNotSpin(t *testing.T) {

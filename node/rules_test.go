@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,40 +19,41 @@ import (
 
 // A check that a limit in shadow mode denies is allowed, marked and counted, and takes no tokens.
 func TestShadowMode(t *testing.T) {
-	r := prometheus.NewRegistry()
-	n := cluster(t, Config{Peers: newPeers(), Metrics: r}, "b")
-	set, err := limits.Parse([]byte(`
+	synctest.Test(t, func(t *testing.T) {
+		r := prometheus.NewRegistry()
+		n := cluster(t, Config{Peers: newPeers(), Metrics: r}, "b")
+		set, err := limits.Parse([]byte(`
 limits:
   - {name: new, rate: 0, burst: 2, shadow: true, on_failure: deny}
   - {name: off, burst: 0, shadow: true}
 `), limits.Allow)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.SetLimits(set)
-	key := keyOf(t, n, "new", "self")
-	for i, c := range []struct {
-		check  Check
-		shadow bool
-		left   int64
-	}{
-		{Check{Limit: "new", Key: key, Cost: 1}, false, 1},
-		{Check{Limit: "new", Key: key, Cost: 2}, true, 1},
-		{Check{Limit: "new", Key: key, Cost: 1}, false, 0},
-		{Check{Limit: "new", Key: key, Cost: 1}, true, 0},
-		{Check{Limit: "off", Key: key, Cost: 1}, true, 0},
-	} {
-		a := n.one(t.Context(), c.check)
-		if !a.Allowed || a.ShadowDenied != c.shadow || a.Remaining != c.left || a.RetryAfter != 0 {
-			t.Errorf("check %d: %+v, want shadow %t and %d left", i, a, c.shadow, c.left)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	n.config.Peers.(*fakePeers).set("b", failing(ErrLost))
-	a := n.one(t.Context(), Check{Limit: "new", Key: keyOf(t, n, "new", "b"), Cost: 1})
-	if !a.Allowed || !a.Degraded || !a.ShadowDenied {
-		t.Errorf("denied by the failure policy: %+v, want it to be allowed", a)
-	}
-	want := `
+		n.SetLimits(set)
+		key := keyOf(t, n, "new", "self")
+		for i, c := range []struct {
+			check  Check
+			shadow bool
+			left   int64
+		}{
+			{Check{Limit: "new", Key: key, Cost: 1}, false, 1},
+			{Check{Limit: "new", Key: key, Cost: 2}, true, 1},
+			{Check{Limit: "new", Key: key, Cost: 1}, false, 0},
+			{Check{Limit: "new", Key: key, Cost: 1}, true, 0},
+			{Check{Limit: "off", Key: key, Cost: 1}, true, 0},
+		} {
+			a := n.one(t.Context(), c.check)
+			if !a.Allowed || a.ShadowDenied != c.shadow || a.Remaining != c.left || a.RetryAfter != 0 {
+				t.Errorf("check %d: %+v, want shadow %t and %d left", i, a, c.shadow, c.left)
+			}
+		}
+		n.config.Peers.(*fakePeers).set("b", failing(ErrLost))
+		a := n.one(t.Context(), Check{Limit: "new", Key: keyOf(t, n, "new", "b"), Cost: 1})
+		if !a.Allowed || !a.Degraded || !a.ShadowDenied {
+			t.Errorf("denied by the failure policy: %+v, want it to be allowed", a)
+		}
+		want := `
 # HELP tokenring_shadow_denied_total Checks that were allowed, and that a limit in shadow mode would have denied.
 # TYPE tokenring_shadow_denied_total counter
 tokenring_shadow_denied_total{limit="default"} 0
@@ -60,9 +62,10 @@ tokenring_shadow_denied_total{limit="new"} 3
 tokenring_shadow_denied_total{limit="off"} 1
 tokenring_shadow_denied_total{limit="unknown"} 0
 `
-	if err := testutil.GatherAndCompare(r, strings.NewReader(want), "tokenring_shadow_denied_total"); err != nil {
-		t.Error(err) // also if a limit that was replaced still has a counter
-	}
+		if err := testutil.GatherAndCompare(r, strings.NewReader(want), "tokenring_shadow_denied_total"); err != nil {
+			t.Error(err) // also if a limit that was replaced still has a counter
+		}
+	})
 }
 
 // BenchmarkCheckLocal measures a check that this node decides, of a limit without overrides and with many.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
@@ -24,33 +25,37 @@ func setSecret(t *testing.T, n *Node, secret bool) {
 
 // A lease is released once after secret was switched. Turning secret on also clears the readable keys from top.
 func TestLeaseOutlivesASwitchOfSecret(t *testing.T) {
-	for _, secret := range []bool{false, true} {
-		n, c := cluster(t, Config{}), Check{Limit: "jobs", Key: "made-up", Cost: 1}
-		setSecret(t, n, !secret)
-		lease := n.one(t.Context(), c).Lease
-		n.one(t.Context(), c) // denied
-		setSecret(t, n, secret)
-		if first, again := n.Release(t.Context(), lease), n.Release(t.Context(), lease); first != nil || !errors.Is(again, ErrNoLease) {
-			t.Errorf("secret %t: released with %v, and again with %v", secret, first, again)
+	synctest.Test(t, func(t *testing.T) {
+		for _, secret := range []bool{false, true} {
+			n, c := cluster(t, Config{}), Check{Limit: "jobs", Key: "made-up", Cost: 1}
+			setSecret(t, n, !secret)
+			lease := n.one(t.Context(), c).Lease
+			n.one(t.Context(), c) // denied
+			setSecret(t, n, secret)
+			if first, again := n.Release(t.Context(), lease), n.Release(t.Context(), lease); first != nil || !errors.Is(again, ErrNoLease) {
+				t.Errorf("secret %t: released with %v, and again with %v", secret, first, again)
+			}
+			if top := fmt.Sprint(n.TopDenied("jobs")); strings.Contains(top, c.Key) {
+				t.Errorf("secret %t: top has %s", secret, top)
+			}
 		}
-		if top := fmt.Sprint(n.TopDenied("jobs")); strings.Contains(top, c.Key) {
-			t.Errorf("secret %t: top has %s", secret, top)
-		}
-	}
+	})
 }
 
 func TestOverrideWhileFilesDisagreeOnSecret(t *testing.T) {
-	for _, secret := range []bool{false, true} {
-		n, peers := pair(t, Config{})
-		owner := cluster(t, Config{})
-		peers.set("other", owner.Take)
-		setSecret(t, n, secret)
-		setSecret(t, owner, !secret)
-		for _, key := range []string{"vip", bucket.Digest("vip")} {
-			n.holders.(*holders).move(ring.Partition("jobs", key), ownership.Epoch{Counter: 1, Boot: bootOf("other")})
+	synctest.Test(t, func(t *testing.T) {
+		for _, secret := range []bool{false, true} {
+			n, peers := pair(t, Config{})
+			owner := cluster(t, Config{})
+			peers.set("other", owner.Take)
+			setSecret(t, n, secret)
+			setSecret(t, owner, !secret)
+			for _, key := range []string{"vip", bucket.Digest("vip")} {
+				n.holders.(*holders).move(ring.Partition("jobs", key), ownership.Epoch{Counter: 1, Boot: bootOf("other")})
+			}
+			if a := n.one(t.Context(), Check{Limit: "jobs", Key: "vip", Cost: 1}); a.Node != "other" || a.Burst != 5 {
+				t.Errorf("secret %t at the sender: %+v, want the override of 5 from the owner", secret, a)
+			}
 		}
-		if a := n.one(t.Context(), Check{Limit: "jobs", Key: "vip", Cost: 1}); a.Node != "other" || a.Burst != 5 {
-			t.Errorf("secret %t at the sender: %+v, want the override of 5 from the owner", secret, a)
-		}
-	}
+	})
 }

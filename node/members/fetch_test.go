@@ -56,64 +56,70 @@ func overrides(prefix string, n int) string {
 
 // A node that joins three others gets their data once, in several pages. One missed edit costs a small part of it.
 func TestAJoinSendsTheDataOnce(t *testing.T) {
-	var sent atomic.Int64
-	data := overrides(strings.Repeat("k", 1000), 4000)
-	var nodes []*running
-	var seeds []string
-	join := func(shared metered) {
-		n := start(t, Config{ID: fmt.Sprint("node-", len(nodes)), Shared: shared, Seeds: seeds, Keyring: ringOf(t, "a")})
-		wait.For(t, slow, "an active node", n.active)
-		nodes, seeds = append(nodes, n), append(seeds, n.Gossip())
-	}
-	for range 3 {
-		shared := meter(&sent)
-		shared.mustMerge(t, data)
-		join(shared)
-	}
-	joiner := meter(&sent)
-	join(joiner)
-	agree := func() bool {
-		for _, n := range nodes {
-			if n.config.Shared.Digest() != joiner.Digest() {
-				return false
-			}
+	synctest.Test(t, func(t *testing.T) {
+		var sent atomic.Int64
+		data := overrides(strings.Repeat("k", 1000), 4000)
+		var network memoryNetwork
+		var nodes []*running
+		var seeds []string
+		join := func(shared metered) {
+			n := network.start(t, 1+len(nodes), Config{ID: fmt.Sprint("node-", len(nodes)), Shared: shared, Seeds: seeds, Keyring: ringOf(t, "a")})
+			wait.For(t, slow, "an active node", n.active)
+			nodes, seeds = append(nodes, n), append(seeds, n.Gossip())
 		}
-		return true
-	}
-	if !agree() {
-		t.Error("the node is active without all data")
-	}
-	for _, n := range nodes {
-		n.catchUp(t.Context())
-	}
-	if ratio := float64(sent.Swap(0)) / float64(len(data)); ratio < 1 || ratio > 1.3 {
-		t.Errorf("the join has sent the data %.2f times, want 1 to 1.3", ratio)
-	}
+		for range 3 {
+			shared := meter(&sent)
+			shared.mustMerge(t, data)
+			join(shared)
+		}
+		joiner := meter(&sent)
+		join(joiner)
+		agree := func() bool {
+			for _, n := range nodes {
+				if n.config.Shared.Digest() != joiner.Digest() {
+					return false
+				}
+			}
+			return true
+		}
+		if !agree() {
+			t.Error("the node is active without all data")
+		}
+		for _, n := range nodes {
+			n.catchUp(t.Context())
+		}
+		if ratio := float64(sent.Swap(0)) / float64(len(data)); ratio < 1 || ratio > 1.3 {
+			t.Errorf("the join has sent the data %.2f times, want 1 to 1.3", ratio)
+		}
 
-	joiner.mustMerge(t, overrides("missed", 1))
-	nodes[3].catchUp(t.Context())
-	wait.For(t, slow, "all to have the missed edit", agree)
-	if ratio := float64(sent.Load()) / float64(len(data)); ratio > 0.1 {
-		t.Errorf("one edit has sent the data %.2f times, want at most 0.1", ratio)
-	}
+		joiner.mustMerge(t, overrides("missed", 1))
+		nodes[3].catchUp(t.Context())
+		wait.For(t, slow, "all to have the missed edit", agree)
+		if ratio := float64(sent.Load()) / float64(len(data)); ratio > 0.1 {
+			t.Errorf("one edit has sent the data %.2f times, want at most 0.1", ratio)
+		}
+	})
 }
 
 // Each of two nodes gets what the other one has, whether it fetches or is of a release that does not.
 func TestDataTravelsBothWays(t *testing.T) {
 	for _, older := range []string{"", "a", "b"} {
-		var seeds []string
-		all := []metered{meter(new(atomic.Int64)), meter(new(atomic.Int64))}
-		for i, id := range []string{"a", "b"} {
-			all[i].mustMerge(t, overrides(id, 10))
-			c := Config{ID: id, Shared: all[i], Seeds: seeds}
-			if id == older {
-				c.Shared = struct{ Shared }{all[i]}
+		synctest.Test(t, func(t *testing.T) {
+			var network memoryNetwork
+			var seeds []string
+			all := []metered{meter(new(atomic.Int64)), meter(new(atomic.Int64))}
+			for i, id := range []string{"a", "b"} {
+				all[i].mustMerge(t, overrides(id, 10))
+				c := Config{ID: id, Shared: all[i], Seeds: seeds}
+				if id == older {
+					c.Shared = struct{ Shared }{all[i]}
+				}
+				n := network.start(t, 1+i, c)
+				wait.For(t, slow, "an active node", n.active)
+				seeds = []string{n.Gossip()}
 			}
-			n := start(t, c)
-			wait.For(t, slow, "an active node", n.active)
-			seeds = []string{n.Gossip()}
-		}
-		wait.For(t, slow, "the same data", func() bool { return all[0].Digest() == all[1].Digest() })
+			wait.For(t, slow, "the same data", func() bool { return all[0].Digest() == all[1].Digest() })
+		})
 	}
 }
 

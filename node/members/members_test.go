@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 	"errors"
+	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -10,10 +11,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -51,13 +54,25 @@ type running struct {
 	views atomic.Int64
 }
 
+var bootSources sync.Map // *rand.Rand by *testing.T
+
+// drawBoot returns a random boot ID. Each test has its own sequence, since a node may get a port of another test's node.
+func drawBoot(t *testing.T) uint64 {
+	source, ok := bootSources.Load(t)
+	if !ok {
+		source = rand.New(rand.NewPCG(testseed.Get(t), uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
+		bootSources.Store(t, source)
+	}
+	return 1 + source.(*rand.Rand).Uint64N(1<<62)
+}
+
 // start runs members on a free loopback port and ends them with the test.
 func start(t *testing.T, c Config) *running {
 	t.Helper()
 	r := &running{}
 	c.Logger = slog.New(slog.DiscardHandler)
 	if c.Boot == 0 {
-		c.Boot = 1 + rand.Uint64N(1<<62)
+		c.Boot = drawBoot(t)
 	}
 	if c.Cluster == "" {
 		c.Cluster = "test"
@@ -263,15 +278,18 @@ func TestSecondBootOfAnID(t *testing.T) {
 		}
 	})
 	t.Run("the old one is dead", func(t *testing.T) {
-		witness := start(t, Config{ID: "w"})
-		old := start(t, Config{ID: "a", Seeds: []string{witness.Gossip()}})
-		wait.For(t, slow, "the old boot to be listed", func() bool { return witness.sees("a", Active) })
-		old.die(t)
-		again := start(t, Config{ID: "a", Seeds: []string{witness.Gossip()}})
-		wait.For(t, slow, "the new boot to be listed as joining", func() bool { return witness.sees("a", Joining) || witness.sees("a", Dead) })
-		wait.For(t, slow, "the new boot to be active", again.active)
-		wait.For(t, slow, "the old boot to be forgotten", func() bool {
-			return len(witness.View()) == 2 && witness.sees("a", Active)
+		synctest.Test(t, func(t *testing.T) {
+			var network memoryNetwork
+			witness := network.start(t, 1, Config{ID: "w"})
+			old := network.start(t, 2, Config{ID: "a", Seeds: []string{witness.Gossip()}})
+			wait.For(t, slow, "the old boot to be listed", func() bool { return witness.sees("a", Active) })
+			old.die(t)
+			again := network.start(t, 3, Config{ID: "a", Seeds: []string{witness.Gossip()}})
+			wait.For(t, slow, "the new boot to be listed as joining", func() bool { return witness.sees("a", Joining) || witness.sees("a", Dead) })
+			wait.For(t, slow, "the new boot to be active", again.active)
+			wait.For(t, slow, "the old boot to be forgotten", func() bool {
+				return len(witness.View()) == 2 && witness.sees("a", Active)
+			})
 		})
 	})
 }
@@ -353,15 +371,17 @@ func TestMetadataThatDoesNotFit(t *testing.T) {
 
 // After a split each side finds the other, also if only one of them has the other as a seed.
 func TestRejoinAfterLoss(t *testing.T) {
-	port := freePort(t)
-	a := start(t, Config{ID: "a"})
-	b := start(t, Config{ID: "b", Bind: "127.0.0.1:" + port, Seeds: []string{a.Gossip()}})
-	wait.For(t, slow, "a to see b", func() bool { return a.sees("b", Active) })
-	b.die(t)
-	wait.For(t, slow, "a to find b dead", func() bool { return a.sees("b", Dead) })
-	// It comes back at its address without any seed: a has to find it.
-	again := start(t, Config{ID: "b", Bind: "127.0.0.1:" + port})
-	wait.For(t, slow, "both to be together again", func() bool { return a.sees("b", Active) && again.sees("a", Active) })
+	synctest.Test(t, func(t *testing.T) {
+		var network memoryNetwork
+		a := network.start(t, 1, Config{ID: "a"})
+		b := network.start(t, 2, Config{ID: "b", Seeds: []string{a.Gossip()}})
+		wait.For(t, slow, "a to see b", func() bool { return a.sees("b", Active) })
+		b.die(t)
+		wait.For(t, slow, "a to find b dead", func() bool { return a.sees("b", Dead) })
+		// It comes back at its address without any seed: a has to find it.
+		again := network.start(t, 2, Config{ID: "b"})
+		wait.For(t, slow, "both to be together again", func() bool { return a.sees("b", Active) && again.sees("a", Active) })
+	})
 }
 
 func TestAdvertisedAddress(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -115,11 +116,11 @@ func pair(t *testing.T, isOld bool) (a, b *Keeper, to *line) {
 		t.Cleanup(func() { close(l.ended) })
 	}
 	wait.For(t, 10*time.Second, "the first node to have a replica of what it holds", func() bool {
-		held, copies := 0, 0
+		held, copies, replicas := 0, 0, keepers[2].Places()
 		for i, p := range keepers[1].Places() {
 			if p.Role == ownership.Holds {
 				held++
-				if keepers[2].Places()[i].Complete {
+				if replicas[i].Complete {
 					copies++
 				}
 				if copies < held {
@@ -166,56 +167,62 @@ func sameIn(t *testing.T, a, b *Keeper, partition int) {
 
 // Changes travel as steps. A replica that gets out of order is sent its buckets again, and follows as before.
 func TestReplicasInOrder(t *testing.T) {
-	a, b, to := pair(t, false)
-	i := spend(t, a, 40)
-	sameIn(t, a, b, i)
-	if n := to.steps.Load(); n < 40 {
-		t.Errorf("%d changes travelled as steps, want 40", n)
-	}
-	l, _ := bucket.NewLimit(0, 0, 9)
-	b.buckets.Install(i, []bucket.State{{Name: "api", Key: "stray", Limit: l, Deficit: 1}})
-	for range 3 {
-		spend(t, a, 40)
+	synctest.Test(t, func(t *testing.T) {
+		a, b, to := pair(t, false)
+		i := spend(t, a, 40)
 		sameIn(t, a, b, i)
-	}
-	if to.lostSeen.Load() == 0 {
-		t.Error("the replica has not said that it is out of order")
-	}
+		if n := to.steps.Load(); n < 40 {
+			t.Errorf("%d changes travelled as steps, want 40", n)
+		}
+		l, _ := bucket.NewLimit(0, 0, 9)
+		b.buckets.Install(i, []bucket.State{{Name: "api", Key: "stray", Limit: l, Deficit: 1}})
+		for range 3 {
+			spend(t, a, 40)
+			sameIn(t, a, b, i)
+		}
+		if to.lostSeen.Load() == 0 {
+			t.Error("the replica has not said that it is out of order")
+		}
+	})
 }
 
 // The other node turns out to be new only after its replicas have begun. They are put in order later.
 func TestReplicasAreOrderedLater(t *testing.T) {
-	a, b, to := pair(t, true)
-	i := spend(t, a, 40)
-	sameIn(t, a, b, i)
-	if to.steps.Load() > 0 {
-		t.Error("an old node was sent steps")
-	}
-	to.isOld.Store(false)
-	for range 4 {
-		spend(t, a, 40)
+	synctest.Test(t, func(t *testing.T) {
+		a, b, to := pair(t, true)
+		i := spend(t, a, 40)
 		sameIn(t, a, b, i)
-	}
-	if to.inOrder.Load() == 0 || to.steps.Load() == 0 {
-		t.Errorf("%d replicas were put in order, and %d steps sent, want some", to.inOrder.Load(), to.steps.Load())
-	}
+		if to.steps.Load() > 0 {
+			t.Error("an old node was sent steps")
+		}
+		to.isOld.Store(false)
+		for range 4 {
+			spend(t, a, 40)
+			sameIn(t, a, b, i)
+		}
+		if to.inOrder.Load() == 0 || to.steps.Load() == 0 {
+			t.Errorf("%d replicas were put in order, and %d steps sent, want some", to.inOrder.Load(), to.steps.Load())
+		}
+	})
 }
 
 // Small replicas are put in order several at a time, but not so many that other changes would wait.
 func TestSeveralReplicasAreOrderedAtOnce(t *testing.T) {
-	const buckets = 3
-	a, _, to := pair(t, true)
-	l, _ := bucket.NewLimit(0, 0, 1<<30)
-	to.isOld.Store(false)
-	wait.For(t, 20*time.Second, "a thousand replicas to be put in order", func() bool {
-		for i, p := range a.Places() {
-			for n := 0; p.Role == ownership.Holds && n < buckets; n++ {
-				a.buckets.Take(&bucket.Take{Partition: i, Name: "api", Key: fmt.Sprint(n), Limit: l, Cost: 1})
+	synctest.Test(t, func(t *testing.T) {
+		const buckets = 3
+		a, _, to := pair(t, true)
+		l, _ := bucket.NewLimit(0, 0, 1<<30)
+		to.isOld.Store(false)
+		wait.For(t, 20*time.Second, "a thousand replicas to be put in order", func() bool {
+			for i, p := range a.Places() {
+				for n := 0; p.Role == ownership.Holds && n < buckets; n++ {
+					a.buckets.Take(&bucket.Take{Partition: i, Name: "api", Key: fmt.Sprint(n), Limit: l, Cost: 1})
+				}
 			}
+			return to.inOrder.Load() >= 1000
+		})
+		if most := to.mostInOrder.Load(); most < 2 || most > passStates/buckets {
+			t.Errorf("a note has put %d replicas in order, expected 2 to %d", most, passStates/buckets)
 		}
-		return to.inOrder.Load() >= 1000
 	})
-	if most := to.mostInOrder.Load(); most < 2 || most > passStates/buckets {
-		t.Errorf("a note has put %d replicas in order, expected 2 to %d", most, passStates/buckets)
-	}
 }
