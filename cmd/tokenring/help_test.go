@@ -99,9 +99,7 @@ func TestCompletion(t *testing.T) {
 		{"bench --protocol ", "http grpc client " + words},
 		{"check ", words},
 	} {
-		var out bytes.Buffer
-		run(t.Context(), append([]string{"__complete"}, strings.Split(c.line, " ")...), &out, io.Discard)
-		if got := strings.Join(strings.Fields(out.String()), " "); got != c.want {
+		if got := completions(t, strings.Split(c.line, " ")...); got != c.want {
 			t.Errorf("%s: %s, want %s", c.line, got, c.want)
 		}
 	}

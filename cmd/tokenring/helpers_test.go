@@ -1,7 +1,10 @@
 package main
 
 import (
+	"io"
+	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
@@ -16,6 +19,14 @@ var (
 	configMap  = fixture.ConfigMap
 	unusedAddr = fixture.UnusedAddr
 )
+
+// completions returns the words that the shell gets for a command line. The virtual clock stands still while the command
+// waits for a socket, so completionTimeout cannot pass on a busy machine.
+func completions(t *testing.T, args ...string) string {
+	var out strings.Builder
+	synctest.Test(t, func(t *testing.T) { run(t.Context(), append([]string{"__complete"}, args...), &out, io.Discard) })
+	return strings.Join(strings.Fields(out.String()), " ")
+}
 
 // loadFrom loads settings as serve does, on a machine called host.
 func loadFrom(t *testing.T, args, environ []string) (daemon.Settings, error) {

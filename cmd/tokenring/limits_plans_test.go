@@ -198,9 +198,7 @@ forgiven  -                     0  file
 		}
 	}
 	for _, command := range []string{"set", "rm"} {
-		var out bytes.Buffer
-		run(t.Context(), []string{"__complete", "limits", command, "--admin", addr, "saas", "--plan", ""}, &out, io.Discard)
-		if got := strings.Join(strings.Fields(out.String()), " "); got != "closed pro staff :4" {
+		if got := completions(t, "limits", command, "--admin", addr, "saas", "--plan", ""); got != "closed pro staff :4" {
 			t.Errorf("%s --plan completes to %s", command, got)
 		}
 	}

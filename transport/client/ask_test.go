@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/test/memnet"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -40,6 +43,21 @@ func awaitUse(t *testing.T, c *Client, node string) {
 	})
 }
 
+// serveSilence accepts connections and sends nothing. It returns the address.
+func serveSilence(t *testing.T, l net.Listener) string {
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			defer c.Close()
+		}
+	}()
+	return l.Addr().String()
+}
+
 // When a node dies, callers that wait for its answer get that of another node.
 func TestNodeDies(t *testing.T) {
 	first := &fakeNode{name: "a"}
@@ -48,7 +66,7 @@ func TestNodeDies(t *testing.T) {
 	c := start(t, patient(addrA, addrB))
 	awaitUse(t, c, "a")
 	awaitUse(t, c, "b")
-	first.stopped.Lock()
+	resume := first.stall()
 	before := first.messages.Load()
 	var waiting sync.WaitGroup
 	for range 20 {
@@ -59,7 +77,7 @@ func TestNodeDies(t *testing.T) {
 		stopA()
 		waiting.Wait()
 	})
-	first.stopped.Unlock()
+	resume()
 	for range 20 {
 		allow(t, c, "b")
 	}
@@ -68,38 +86,39 @@ func TestNodeDies(t *testing.T) {
 // A node that stops for a while costs a few calls a part of their time, and the others nothing. It is used
 // again when it goes on.
 func TestNodeIsStopped(t *testing.T) {
-	first := &fakeNode{name: "a"}
-	addrA, _ := serve(t, listen(t, "127.0.0.1:0"), first)
-	addrB, _ := serve(t, listen(t, "127.0.0.1:0"), &fakeNode{name: "b"})
-	c := start(t, Config{Addrs: []string{addrA, addrB}, Timeout: 4 * time.Second, OnFailure: Fail})
-	awaitUse(t, c, "a")
-	awaitUse(t, c, "b")
-	first.stopped.Lock()
-	within(t, 10*time.Second, func() { // a second for each call in the turn of that node would take 50 s
-		for range 100 {
-			allow(t, c, "b")
-		}
+	synctest.Test(t, func(t *testing.T) {
+		first := &fakeNode{name: "a"}
+		c := startPair(t, first, &fakeNode{name: "b"}, Config{Timeout: 4 * time.Second, OnFailure: Fail})
+		awaitUse(t, c, "a")
+		awaitUse(t, c, "b")
+		resume := first.stall()
+		within(t, 10*time.Second, func() { // a second for each call in the turn of that node would take 50 s
+			for range 100 {
+				allow(t, c, "b")
+			}
+		})
+		resume()
+		awaitUse(t, c, "a")
 	})
-	first.stopped.Unlock()
-	awaitUse(t, c, "a")
 }
 
 // A node that accepts connections and sends nothing does not even delay the first call. A node that starts
 // later is used as soon as it listens.
 func TestNodeIsNotThereYet(t *testing.T) {
-	later := listen(t, "127.0.0.1:0")
-	later.Close()
-	silent := listen(t, "127.0.0.1:0").Addr().String()
-	addr, _ := serve(t, listen(t, "127.0.0.1:0"), &fakeNode{name: "a"})
-	var c *Client
-	within(t, 5*time.Second, func() { // in the queue of the silent node, each call would wait for a second
-		for range 10 {
-			c = start(t, patient(later.Addr().String(), silent, addr))
-			allow(t, c, "a")
-		}
+	synctest.Test(t, func(t *testing.T) {
+		network := new(memnet.Network)
+		silent := serveSilence(t, network.Listen(2))
+		addr, _ := serve(t, network.Listen(3), &fakeNode{name: "a"})
+		var c *Client
+		within(t, 0, func() { // in the queue of the silent node, each call would wait for a second
+			for range 10 {
+				c = startOn(t, network, patient("127.0.0.1:1", silent, addr))
+				allow(t, c, "a")
+			}
+		})
+		serve(t, network.Listen(1), &fakeNode{name: "b"})
+		awaitUse(t, c, "b")
 	})
-	serve(t, listen(t, later.Addr().String()), &fakeNode{name: "b"})
-	awaitUse(t, c, "b")
 }
 
 // If there is only one address and its node restarts, the node is asked again.
@@ -115,61 +134,62 @@ func TestOnlyNodeRestarts(t *testing.T) {
 
 // If tokens may have been put back already, no other node is asked to put them back again.
 func TestRefundIsSentOnce(t *testing.T) {
-	first := &fakeNode{name: "a"}
-	addrA, _ := serve(t, listen(t, "127.0.0.1:0"), first)
-	addrB, _ := serve(t, listen(t, "127.0.0.1:0"), &fakeNode{name: "b"})
-	c := start(t, Config{Addrs: []string{addrA, addrB}, Timeout: time.Second})
-	awaitUse(t, c, "a")
-	awaitUse(t, c, "b")
-	first.stopped.Lock()
-	defer first.stopped.Unlock()
-	wait.For(t, 30*time.Second, "a refund without an answer", func() bool {
-		a, err := c.Check(t.Context(), Check{Cost: -1})
-		return err == nil && a.Degraded
+	synctest.Test(t, func(t *testing.T) {
+		first := &fakeNode{name: "a"}
+		c := startPair(t, first, &fakeNode{name: "b"}, Config{Timeout: time.Second})
+		awaitUse(t, c, "a")
+		awaitUse(t, c, "b")
+		defer first.stall()()
+		wait.For(t, 30*time.Second, "a refund without an answer", func() bool {
+			a, err := c.Check(t.Context(), Check{Cost: -1})
+			return err == nil && a.Degraded
+		})
 	})
 }
 
 func TestOnFailure(t *testing.T) {
-	silent, closed := listen(t, "127.0.0.1:0").Addr().String(), "127.0.0.1:1"
-	stopped := &fakeNode{}
-	stopped.stopped.Lock()
-	defer stopped.stopped.Unlock()
-	up, _ := serve(t, listen(t, "127.0.0.1:0"), stopped)
-	for _, test := range []struct {
-		policy Policy
-		want   Answer
-		err    []string
-	}{
-		{Allow, Answer{Allowed: true, Limit: "api", Key: "k", Degraded: true}, nil},
-		{Deny, Answer{Limit: "api", Key: "k", Degraded: true, RetryAfter: time.Second}, nil},
-		{Fail, Answer{}, []string{closed + ": ", "connection refused", up + ": no answer in time", silent + ": no answer in time"}},
-	} {
-		var log bytes.Buffer
-		c := start(t, Config{
-			Addrs: []string{closed, silent, up}, Timeout: 200 * time.Millisecond, OnFailure: test.policy, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-		})
-		within(t, 5*time.Second, func() {
-			for range 3 {
-				got, err := c.Allow(t.Context(), "api", "k")
-				if got != test.want || (err != nil) != (test.err != nil) {
-					t.Errorf("policy %d: %+v, %v, want %+v", test.policy, got, err, test.want)
-				}
-				for _, part := range test.err {
-					if err != nil && !strings.Contains(err.Error(), part) {
-						t.Errorf("error %v, want one with %q", err, part)
+	synctest.Test(t, func(t *testing.T) {
+		network := new(memnet.Network)
+		silent, closed := serveSilence(t, network.Listen(2)), "127.0.0.1:1"
+		stopped := &fakeNode{}
+		defer stopped.stall()()
+		up, _ := serve(t, network.Listen(3), stopped)
+		for _, test := range []struct {
+			policy Policy
+			want   Answer
+			err    []string
+		}{
+			{Allow, Answer{Allowed: true, Limit: "api", Key: "k", Degraded: true}, nil},
+			{Deny, Answer{Limit: "api", Key: "k", Degraded: true, RetryAfter: time.Second}, nil},
+			{Fail, Answer{}, []string{closed + ": ", "connection refused", up + ": no answer in time", silent + ": no answer in time"}},
+		} {
+			var log bytes.Buffer
+			c := startOn(t, network, Config{
+				Addrs: []string{closed, silent, up}, Timeout: 200 * time.Millisecond, OnFailure: test.policy, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			})
+			within(t, 3*200*time.Millisecond, func() {
+				for range 3 {
+					got, err := c.Allow(t.Context(), "api", "k")
+					if got != test.want || (err != nil) != (test.err != nil) {
+						t.Errorf("policy %d: %+v, %v, want %+v", test.policy, got, err, test.want)
+					}
+					for _, part := range test.err {
+						if err != nil && !strings.Contains(err.Error(), part) {
+							t.Errorf("error %v, want one with %q", err, part)
+						}
 					}
 				}
+			})
+			if lines := strings.Count(log.String(), "connection refused"); lines != 1 && test.policy != Fail {
+				t.Errorf("policy %d: want the reason once in the log:\n%s", test.policy, &log)
 			}
-		})
-		if lines := strings.Count(log.String(), "connection refused"); lines != 1 && test.policy != Fail {
-			t.Errorf("policy %d: want the reason once in the log:\n%s", test.policy, &log)
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			if a, err := c.Allow(ctx, "api", "k"); !errors.Is(err, context.Canceled) {
+				t.Errorf("policy %d: a caller that has gone got %+v, %v", test.policy, a, err)
+			}
 		}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		if a, err := c.Allow(ctx, "api", "k"); !errors.Is(err, context.Canceled) {
-			t.Errorf("policy %d: a caller that has gone got %+v, %v", test.policy, a, err)
-		}
-	}
+	})
 }
 
 // If no node listens at all, no call waits for its timeout.

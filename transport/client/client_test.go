@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/test/memnet"
 )
 
 // fakeNode chooses its answer by the name of the limit. It answers the checks of one message in reverse
@@ -31,10 +32,10 @@ type fakeNode struct {
 	holder   func(key string) string // names the node that decides; nil for this one
 	messages atomic.Int64
 	last     atomic.Pointer[tokenringv1.CheckRequest]
-	restarts atomic.Int64 // streams that end instead of an answer
-	farewell string       // the message with which they end
-	spent    atomic.Int64 // sum of all costs
-	stopped  sync.RWMutex // locked while the node is stopped
+	restarts atomic.Int64                  // streams that end instead of an answer
+	farewell string                        // the message with which they end
+	spent    atomic.Int64                  // sum of all costs
+	stalled  atomic.Pointer[chan struct{}] // closed when the node resumes
 }
 
 func (n *fakeNode) CheckStream(s grpc.BidiStreamingServer[tokenringv1.CheckBatchRequest, tokenringv1.CheckBatchResponse]) error {
@@ -59,9 +60,17 @@ func (n *fakeNode) CheckStream(s grpc.BidiStreamingServer[tokenringv1.CheckBatch
 	}
 }
 
+// stall keeps the node from answering until resume is called.
+func (n *fakeNode) stall() (resume func()) {
+	resumed := make(chan struct{})
+	n.stalled.Store(&resumed)
+	return func() { close(resumed) }
+}
+
 func (n *fakeNode) answerAll(req *tokenringv1.CheckBatchRequest) *tokenringv1.CheckBatchResponse {
-	n.stopped.RLock()
-	defer n.stopped.RUnlock()
+	if resumed := n.stalled.Load(); resumed != nil {
+		<-*resumed
+	}
 	resp := &tokenringv1.CheckBatchResponse{}
 	for _, r := range slices.Backward(req.Checks) {
 		n.last.Store(r)
@@ -173,6 +182,24 @@ func start(t *testing.T, config Config) *Client {
 
 // patient returns a Config with a timeout that is longer than any test should take.
 func patient(addrs ...string) Config { return Config{Addrs: addrs, Timeout: time.Minute} }
+
+// startOn starts a client on a network in memory.
+func startOn(t *testing.T, network *memnet.Network, config Config) *Client {
+	t.Helper()
+	config.Dial = []grpc.DialOption{network.Dialer()}
+	return start(t, config)
+}
+
+// startPair starts two nodes and a client of them, for a test on the virtual clock.
+func startPair(t *testing.T, a, b *fakeNode, config Config) *Client {
+	t.Helper()
+	network := new(memnet.Network)
+	for i, n := range []*fakeNode{a, b} {
+		addr, _ := serve(t, network.Listen(1+i), n)
+		config.Addrs = append(config.Addrs, addr)
+	}
+	return startOn(t, network, config)
+}
 
 func TestAnswers(t *testing.T) {
 	addr, _ := serve(t, listen(t, "127.0.0.1:0"), &fakeNode{name: "a"})

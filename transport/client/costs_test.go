@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
@@ -149,14 +150,12 @@ func TestPolicyAnswersForEachLimit(t *testing.T) {
 
 // The route follows the first limit, also if the answers are about another one.
 func TestRouteOfSeveralLimits(t *testing.T) {
-	c, a, b := twoNodes(t, true)
-	a.stopped.Lock()
-	b.stopped.Lock()
-	a.itemizes, b.itemizes = true, true
-	a.stopped.Unlock()
-	b.stopped.Unlock()
-	check := Check{Limits: []string{"counted", "api"}, Keys: []string{"a1", "b1"}, Costs: []int64{500, 1}}
-	if atA, atB := asked(t, c, a, b, check); atA < 150 {
-		t.Errorf("of 200 checks, the owner of the first limit got %d and the other node %d", atA, atB)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, a, b := twoNodes(t, true)
+		a.itemizes, b.itemizes = true, true
+		check := Check{Limits: []string{"counted", "api"}, Keys: []string{"a1", "b1"}, Costs: []int64{500, 1}}
+		if atA, atB := asked(t, c, a, b, check); atA < 150 {
+			t.Errorf("of 200 checks, the owner of the first limit got %d and the other node %d", atA, atB)
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -40,7 +41,10 @@ func Example() {
 	addr, stop := startNode()
 	defer stop()
 
-	c, err := client.New(client.Config{Addrs: []string{addr}}) // with several nodes, one may fail
+	c, err := client.New(client.Config{
+		Addrs:   []string{addr}, // with several nodes, one may fail
+		Timeout: time.Minute,    // for a busy test machine; a service leaves it out
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -237,7 +241,7 @@ func ExampleClient_UnaryInterceptor() {
 // connect starts a node and a client of it.
 func connect() (c *client.Client, stop func()) {
 	addr, stopNode := startNode()
-	c, err := client.New(client.Config{Addrs: []string{addr}})
+	c, err := client.New(client.Config{Addrs: []string{addr}, Timeout: time.Minute})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -254,7 +258,9 @@ func startNode() (addr string, stop func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	n := node.New(node.Config{ID: "node-1", Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})), Limits: set})
+	n := node.New(node.Config{
+		ID: "node-1", Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})), Limits: set, Budget: time.Minute,
+	})
 	n.Start()
 	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	server := grpcapi.New(grpcapi.Config{Limiter: n, Leases: n, Identity: identity.New(identity.Config{TrustedCallers: loopback})})

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,6 +18,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/memnet"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/grpcapi"
 	"github.com/tokenring/tokenring/transport/identity"
@@ -40,7 +41,7 @@ func nodeWith(t *testing.T, file string) (*node.Node, *grpcapi.Server) {
 		t.Fatal(err)
 	}
 	n := node.New(node.Config{
-		ID: "a", Boot: 1, Limits: set, Logger: slog.New(slog.DiscardHandler),
+		ID: "a", Boot: 1, Limits: set, Budget: time.Minute, Logger: slog.New(slog.DiscardHandler),
 		Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})),
 	})
 	n.Start()
@@ -57,18 +58,16 @@ func nodeWith(t *testing.T, file string) (*node.Node, *grpcapi.Server) {
 func clients(t *testing.T, hold string) map[string]*client.Client {
 	t.Helper()
 	s := alone(t, hold)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	network := new(memnet.Network)
+	l := network.Listen(1)
 	s.Start(l)
-	c, err := client.New(client.Config{Addrs: []string{l.Addr().String()}, Timeout: 20 * time.Second})
+	c, err := client.New(client.Config{Addrs: []string{l.Addr().String()}, Timeout: time.Minute, Dial: []grpc.DialOption{network.Dialer()}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Start()
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
-	return map[string]*client.Client{"remote": c, "local": client.NewLocal(alone(t, hold), client.Config{})}
+	return map[string]*client.Client{"remote": c, "local": client.NewLocal(alone(t, hold), client.Config{Timeout: time.Minute})}
 }
 
 // free waits until the place of a key is free again.
@@ -112,19 +111,21 @@ func TestLeases(t *testing.T) {
 // A handler holds its place as long as it runs, even for longer than hold. It is free again whatever ends the
 // handler.
 func TestMiddlewareReleases(t *testing.T) {
-	for name, c := range clients(t, "2s") {
-		handler := func(h http.HandlerFunc) http.Handler {
-			return c.Middleware(client.HTTPConfig{Limit: "reports", Choose: func(r *http.Request, check *client.Check) bool {
-				check.Key = r.URL.Path
-				return true
-			}})(h)
-		}
-		status := func(h http.Handler, r *http.Request) int {
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, r)
-			return w.Code
-		}
-		t.Run(name+", another request comes meanwhile", func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for name, c := range clients(t, "2s") {
+			handler := func(h http.HandlerFunc) http.Handler {
+				return c.Middleware(client.HTTPConfig{Limit: "reports", Choose: func(r *http.Request, check *client.Check) bool {
+					check.Key = r.URL.Path
+					return true
+				}})(h)
+			}
+			status := func(h http.Handler, r *http.Request) int {
+				w := httptest.NewRecorder()
+				h.ServeHTTP(w, r)
+				return w.Code
+			}
+
+			t.Log(name + ": another request comes meanwhile")
 			inner := handler(func(http.ResponseWriter, *http.Request) {})
 			outer := handler(func(w http.ResponseWriter, r *http.Request) {
 				// That is longer than the place would be held without a renewal.
@@ -139,20 +140,20 @@ func TestMiddlewareReleases(t *testing.T) {
 				t.Errorf("status %d", got)
 			}
 			free(t, c, "/busy")
-		})
-		t.Run(name+", the handler panics", func(t *testing.T) {
+
+			t.Log(name + ": the handler panics")
 			func() {
 				defer func() { _ = recover() }()
 				status(handler(func(http.ResponseWriter, *http.Request) { panic("wrong") }), httptest.NewRequest("GET", "/panic", nil))
 			}()
 			free(t, c, "/panic")
-		})
-		t.Run(name+", the client goes", func(t *testing.T) {
+
+			t.Log(name + ": the client goes")
 			ctx, cancel := context.WithCancel(t.Context())
 			status(handler(func(http.ResponseWriter, *http.Request) { cancel() }), httptest.NewRequest("GET", "/gone", nil).WithContext(ctx))
 			free(t, c, "/gone")
-		})
-	}
+		}
+	})
 }
 
 func TestInterceptorsRelease(t *testing.T) {

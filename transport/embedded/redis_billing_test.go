@@ -19,7 +19,7 @@ func runOnRedis(t *testing.T, server *redistest.Server, fields string) *embedded
 		t.Fatal(err)
 	}
 	n, err := embedded.Run(t.Context(), embedded.Config{
-		ID: "node", Limits: set, Gossip: "127.0.0.1:0", Ports: embedded.Ports{Peer: listen()}, ForwardTimeout: 5 * time.Second,
+		ID: "node", Limits: set, Gossip: "127.0.0.1:0", Ports: embedded.Ports{Peer: listen()}, ForwardTimeout: time.Minute,
 		Backend: embedded.BackendRedis, RedisURL: server.URL(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

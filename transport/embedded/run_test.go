@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/embedded"
@@ -30,6 +31,7 @@ type replica struct {
 // A service has three replicas, whose load balancer asks those that are ready.
 type service struct {
 	t        *testing.T
+	random   *rand.Rand
 	started  int
 	mu       sync.Mutex // guards replicas, and new requests to them
 	replicas []*replica
@@ -44,7 +46,7 @@ func (s *service) start() {
 	s.started++
 	c := embedded.Config{
 		ID: fmt.Sprintf("replica-%d", s.started), Limits: set, Gossip: "127.0.0.1:0", Ports: embedded.Ports{Peer: listen()},
-		ForwardTimeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler),
+		ForwardTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
 	}
 	for _, r := range s.replicas {
 		c.Join = append(c.Join, r.node.GossipAddr())
@@ -73,7 +75,7 @@ func (s *service) stop() {
 
 func (s *service) ask(key string) client.Answer {
 	s.mu.Lock()
-	r := s.replicas[rand.IntN(len(s.replicas))]
+	r := s.replicas[s.random.IntN(len(s.replicas))]
 	r.requests.Add(1)
 	s.mu.Unlock()
 	defer r.requests.Done()
@@ -86,7 +88,7 @@ func (s *service) ask(key string) client.Answer {
 
 // All replicas of a service are replaced under load, one by one. Each bucket gives exactly its burst.
 func TestReplicasAreReplaced(t *testing.T) {
-	s := &service{t: t}
+	s := &service{t: t, random: testseed.Rand(t)}
 	for range 3 {
 		s.start()
 	}
@@ -102,7 +104,7 @@ func TestReplicasAreReplaced(t *testing.T) {
 					return
 				default:
 				}
-				if key := rand.IntN(keys); s.ask(fmt.Sprint(key)).Allowed {
+				if key := s.random.IntN(keys); s.ask(fmt.Sprint(key)).Allowed {
 					allowed[key].Add(1)
 				}
 			}

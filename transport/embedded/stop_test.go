@@ -8,11 +8,13 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
 // An error of Stop becomes an exit status, which a supervisor takes for a crash.
 func TestAnOpenScrapeDoesNotFailTheStop(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	port := listen()
 	n, err := embedded.Run(t.Context(), embedded.Config{

@@ -1,6 +1,7 @@
 package embedded_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -66,6 +67,7 @@ func startTraced(t *testing.T, c embedded.Config) *tracedNode {
 	n.provider = sdktrace.NewTracerProvider(sdktrace.WithSyncer(n.spans), sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.AlwaysSample())))
 	c.ID, c.Gossip, c.Logger, c.TracerProvider = "a", "127.0.0.1:0", slog.New(slog.DiscardHandler), n.provider
 	c.Ports = embedded.Ports{Peer: listen(), HTTP: listen(), GRPC: listen()}
+	c.ForwardTimeout = cmp.Or(c.ForwardTimeout, time.Minute)
 	if c.Limits == nil {
 		c.Limits = succeed(limits.Parse([]byte(tracedLimits), limits.Allow))
 	}

@@ -46,7 +46,7 @@ func service(t testing.TB, c Config) *Service {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := node.New(node.Config{ID: "self", Boot: 1, Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
+	n := node.New(node.Config{ID: "self", Boot: 1, Budget: time.Minute, Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
 	c.Limiter = cmp.Or[Limiter](c.Limiter, n)
 	s := New(c)
 	s.SetRules(set)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -55,28 +56,30 @@ func TestTooManyStreams(t *testing.T) {
 
 // Calls whose message never arrives are bounded for each connection, and end after CallTimeout.
 func TestCallsWithoutAMessage(t *testing.T) {
-	_, conn := startWith(t, Config{Limiter: newLimiter(), CallTimeout: 2 * time.Second})
-	call := func(ctx context.Context) error {
-		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, tokenringv1.RateLimitService_Check_FullMethodName)
-		if err != nil {
-			return err
+	synctest.Test(t, func(t *testing.T) {
+		conn := startInMemory(t, Config{Limiter: newLimiter(), CallTimeout: 2 * time.Second})
+		call := func(ctx context.Context) error {
+			stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, tokenringv1.RateLimitService_Check_FullMethodName)
+			if err != nil {
+				return err
+			}
+			t.Cleanup(func() { _ = stream.RecvMsg(new(tokenringv1.CheckResponse)) }) // lets go of it
+			return nil
 		}
-		t.Cleanup(func() { _ = stream.RecvMsg(new(tokenringv1.CheckResponse)) }) // lets go of it
-		return nil
-	}
-	if _, err := tokenringv1.NewRateLimitServiceClient(conn).Check(within(t), &tokenringv1.CheckRequest{}); err != nil {
-		t.Fatal(err) // after this one the client knows how many it may have
-	}
-	begin := time.Now()
-	for i := range maxStreams {
+		if _, err := tokenringv1.NewRateLimitServiceClient(conn).Check(within(t), &tokenringv1.CheckRequest{}); err != nil {
+			t.Fatal(err) // after this one the client knows how many it may have
+		}
+		begin := time.Now()
+		for i := range maxStreams {
+			if err := call(within(t)); err != nil {
+				t.Fatalf("call %d: %v", i, err)
+			}
+		}
 		if err := call(within(t)); err != nil {
-			t.Fatalf("call %d: %v", i, err)
+			t.Errorf("one more: %v", err)
 		}
-	}
-	if err := call(within(t)); err != nil {
-		t.Errorf("one more: %v", err)
-	}
-	if waited := time.Since(begin); waited < 2*time.Second {
-		t.Errorf("one more was open after %v, want it to wait for the end of another one", waited)
-	}
+		if waited := time.Since(begin); waited != 2*time.Second {
+			t.Errorf("one more was open after %v, want it to wait for the end of another one", waited)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package grpcapi
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -15,6 +16,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/test/memnet"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -86,11 +88,25 @@ func start(t *testing.T, l *limiter) (*Server, *grpc.ClientConn) {
 // startWith is start with further settings.
 func startWith(t *testing.T, c Config) (*Server, *grpc.ClientConn) {
 	t.Helper()
-	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return startOn(t, ln, c), dial(t, ln.Addr().String())
+}
+
+// startInMemory is startWith for a test on the virtual clock.
+func startInMemory(t *testing.T, c Config) *grpc.ClientConn {
+	t.Helper()
+	network := new(memnet.Network)
+	ln := network.Listen(1)
+	startOn(t, ln, c)
+	return dial(t, ln.Addr().String(), network.Dialer())
+}
+
+func startOn(t *testing.T, ln net.Listener, c Config) *Server {
+	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	c.CallTimeout, c.SendTimeout = cmp.Or(c.CallTimeout, time.Minute), cmp.Or(c.SendTimeout, time.Minute)
 	if c.Identity == nil {
 		c.Identity = identity.New(identity.Config{TrustedProxies: loopback, TrustedCallers: loopback})
 	}
@@ -101,12 +117,12 @@ func startWith(t *testing.T, c Config) (*Server, *grpc.ClientConn) {
 		cancel()
 		_ = s.Close(ctx) // ctx has ended, so nothing is waited for; tests of closing call Close themselves
 	})
-	return s, dial(t, ln.Addr().String())
+	return s
 }
 
-func dial(t *testing.T, addr string) *grpc.ClientConn {
+func dial(t *testing.T, addr string, options ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+addr, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
-// A bubble is a server with a real node, on the clock of synctest. It is its own listener.
+// A bubble is a server, by default with a real node, on the clock of synctest. It is its own listener.
 type bubble struct {
 	t      *testing.T
 	server *Server
@@ -28,7 +28,9 @@ func inBubble(t *testing.T, file string, c Config, test func(*testing.T, *bubble
 	_ = new(fasthttp.ResponseHeader).Header() // starts the goroutine that keeps the date, which never ends
 	synctest.Test(t, func(t *testing.T) {
 		loopback := prefixes(t, "127.0.0.0/8")
-		c.Limiter, c.Identify = startNode(t, file), identify
+		if c.Limiter == nil {
+			c.Limiter, c.Identify = startNode(t, file), identify
+		}
 		c.Identity = identity.New(identity.Config{TrustedProxies: loopback, TrustedCallers: loopback})
 		b := &bubble{t: t, server: New(c), begin: time.Now(), dialed: make(chan net.Conn)}
 		b.closed, b.close = context.WithCancel(context.Background())

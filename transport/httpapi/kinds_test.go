@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
@@ -29,7 +30,8 @@ func startNode(t *testing.T, file string) *node.Node {
 		t.Fatal(err)
 	}
 	n := node.New(node.Config{
-		ID: "a", Boot: 1, Limits: set, Logger: slog.New(slog.DiscardHandler),
+		Budget: time.Minute,
+		ID:     "a", Boot: 1, Limits: set, Logger: slog.New(slog.DiscardHandler),
 		Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})),
 	})
 	n.Start()

@@ -88,20 +88,18 @@ func TestPipelining(t *testing.T) {
 // overload, so the limiter is not told that the checks have waited.
 func TestWaitingToBeReadIsNoOverload(t *testing.T) {
 	l := &limiter{answer: byName}
-	s, addr := start(t, Config{Limiter: l, Queue: fairqueue.ForBatches(prometheus.NewRegistry())})
-	for range largeBodies {
-		if _, err := s.bodies.Wait(t.Context(), netip.MustParseAddr("10.0.0.1"), 1); err != nil {
-			t.Fatal(err)
+	inBubble(t, "", Config{Limiter: l, Queue: fairqueue.ForBatches(prometheus.NewRegistry())}, func(t *testing.T, b *bubble) {
+		for range largeBodies {
+			if _, err := b.server.bodies.Wait(t.Context(), netip.MustParseAddr("10.0.0.1"), 1); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	conn, begin := dial(t, addr), time.Now()
-	conn.send(post("/v1/checks", `{"checks":[{}]}`+strings.Repeat(" ", 2*maxKept)))
-	if res := conn.receive("POST"); res.StatusCode != 200 || time.Since(begin) < time.Second/2 {
-		t.Fatalf("%d %s after %v, want it to wait for a place", res.StatusCode, res.body, time.Since(begin))
-	}
-	if l.waited > time.Second/4 {
-		t.Errorf("the checks were told to have waited for %v", l.waited)
-	}
+		conn := b.send(post("/v1/checks", `{"checks":[{}]}`+strings.Repeat(" ", 2*maxKept)))
+		b.expect(conn, 200, time.Second)
+		if l.waited != 0 {
+			t.Errorf("the checks were told to have waited for %v", l.waited)
+		}
+	})
 }
 
 func TestOldHTTP(t *testing.T) {

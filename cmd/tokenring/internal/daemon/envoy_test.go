@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/wait"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
@@ -183,21 +183,23 @@ func TestEnvoySettings(t *testing.T) {
 
 // The watcher notices within a second that Kubernetes has replaced a ConfigMap.
 func TestSwapNoticedInTime(t *testing.T) {
-	t.Chdir(t.TempDir())
-	configMap(t, "config", "..1", map[string]string{"shop.yaml": domainFile("shop", "5")})
-	used := make(chan struct{}, 9)
-	r := &rulesReader{
-		from: "config", apply: func(*rules.Set) { used <- struct{}{} }, log: logTo(&bytes.Buffer{}),
-		reloads: countReloads(prometheus.NewRegistry(), "tokenring_envoy_reloads_total", "x"),
-	}
-	w := r.watch(sumOf())
-	w.Start()
-	defer w.Close()
-	wait.For(t, 5*time.Second, "the first rules", func() bool { return len(used) == 1 })
-	begin := time.Now()
-	configMap(t, "config", "..2", map[string]string{"shop.yaml": domainFile("shop", "6")})
-	wait.For(t, 5*time.Second, "the new rules", func() bool { return len(used) == 2 })
-	if took := time.Since(begin); took > 2*time.Second { // one, and one for a slow machine
-		speed.Errorf(t, "that took %v", took)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		t.Chdir(t.TempDir())
+		configMap(t, "config", "..1", map[string]string{"shop.yaml": domainFile("shop", "5")})
+		used := make(chan struct{}, 9)
+		r := &rulesReader{
+			from: "config", apply: func(*rules.Set) { used <- struct{}{} }, log: logTo(&bytes.Buffer{}),
+			reloads: countReloads(prometheus.NewRegistry(), "tokenring_envoy_reloads_total", "x"),
+		}
+		w := r.watch(sumOf())
+		w.Start()
+		defer w.Close()
+		wait.For(t, 5*time.Second, "the first rules", func() bool { return len(used) == 1 })
+		begin := time.Now()
+		configMap(t, "config", "..2", map[string]string{"shop.yaml": domainFile("shop", "6")})
+		wait.For(t, 5*time.Second, "the new rules", func() bool { return len(used) == 2 })
+		if took := time.Since(begin); took > time.Second {
+			t.Errorf("that took %v", took)
+		}
+	})
 }

@@ -208,8 +208,8 @@ func TestServeReference(t *testing.T) {
 		}
 		return err == nil && r.StatusCode == http.StatusOK
 	}
-	wait.For(t, 10*time.Second, "the HTTP port", func() bool { return answers("http://" + httpAddr + "/healthz") })
-	wait.For(t, 10*time.Second, "the debug port", func() bool { return answers("http://" + debugAddr + "/metrics") })
+	wait.For(t, time.Minute, "the HTTP port", func() bool { return answers("http://" + httpAddr + "/healthz") })
+	wait.For(t, time.Minute, "the debug port", func() bool { return answers("http://" + debugAddr + "/metrics") })
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		t.Errorf("gRPC on a Unix socket: %v", err)

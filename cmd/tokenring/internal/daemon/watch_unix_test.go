@@ -36,7 +36,7 @@ func TestWatcherDoesNotWaitForAPipe(t *testing.T) {
 		}()
 		select {
 		case <-looked:
-		case <-time.After(5 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatal("the watcher waits")
 		}
 	}
