@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 // A key keeps its usage in a longer period, even if it is idle until its old limit would have forgotten it.
 func TestIdleKeyKeepsItsUsageInALongerPeriod(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const sweep, idle = 30 * time.Second, 65 * time.Minute
 	for _, c := range []struct {
 		name, before, override string

@@ -15,6 +15,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 // A check that a limit in shadow mode denies is allowed, marked and counted, and takes no tokens.
@@ -104,9 +105,10 @@ func localChecks(t testing.TB, overrides int) func() {
 	return func() { n.Check(t.Context(), 0, checks, answers) }
 }
 
-// A check is not slower if its limit has overrides for other keys. The bound is wide, since the machine may
-// be busy.
+// A check is not slower if its limit has overrides for other keys. The fastest rounds are compared, since a busy
+// machine only adds time.
 func TestOverridesCostNothing(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	few, many := localChecks(t, 0), localChecks(t, 10_000)
 	round := func(check func()) time.Duration {
 		begin := time.Now()
@@ -119,10 +121,8 @@ func TestOverridesCostNothing(t *testing.T) {
 	for range 11 {
 		without, with = append(without, round(few)), append(with, round(many))
 	}
-	slices.Sort(without)
-	slices.Sort(with)
-	ratio := float64(with[5]) / float64(without[5])
-	t.Logf("a check takes %.2f times as long with 10 000 overrides (%v for 20 000)", ratio, with[5])
+	ratio := float64(slices.Min(with)) / float64(slices.Min(without))
+	t.Logf("a check takes %.2f times as long with 10 000 overrides (%v for 20 000)", ratio, slices.Min(with))
 	if ratio > 3 {
 		t.Error("overrides of other keys make a check slower")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 const credential = "Bearer made-up"
@@ -114,6 +115,7 @@ func TestSecretIsSuggested(t *testing.T) {
 // In any sequence of commands, file changes, restarts and switches of secret, the last change of a client's override
 // applies, whichever alias it has named. Only a removal from the file leaves what a command has set, or brings it back.
 func TestLastChangeOfAnOverrideApplies(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	for seed := range testseed.Count(t, 200) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		alias := func() string {

@@ -102,7 +102,7 @@ func TestReplicasAreReplaced(t *testing.T) {
 				select {
 				case <-done:
 					return
-				default:
+				case <-time.After(2 * time.Millisecond): // callers that never pause would take the CPU from the handover
 				}
 				if key := s.random.IntN(keys); s.ask(fmt.Sprint(key)).Allowed {
 					allowed[key].Add(1)
