@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// SkipUnderRace skips a test under the race detector: one that counts allocations which the detector changes, or a
-// long computation in one goroutine, which the detector would only slow down. The top-level test itself has to call
-// it: test/select.sh finds these calls, so that CI runs these tests without the detector.
+// SkipUnderRace skips a test under the race detector: one whose allocations or timing the detector distorts, or a long
+// computation in one goroutine, which it would only slow down. The top-level test itself has to call it, so that CI
+// finds these tests and runs them without the detector.
 func SkipUnderRace(tb testing.TB) {
 	tb.Helper()
 	if raceDetector {
