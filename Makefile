@@ -65,7 +65,7 @@ test-deps: ## Installs Redis, gateways, Prometheus and Redis clients for the tes
 
 .PHONY: test
 test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
-	@test/parts.sh $(MAKE) test-unit test-simulation test-system
+	@JOBS=1 test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit) test-simulation test-system
 
 .PHONY: test-long
 test-long: ## Runs the long system tests and the long simulation: ten minutes
@@ -75,13 +75,15 @@ test-long: ## Runs the long system tests and the long simulation: ten minutes
 test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
 	@$(MAKE) --no-print-directory --keep-going test test-long RACE=1
 
-.PHONY: test-unit test-system test-system-long test-simulation test-simulation-long
+.PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long
 test-unit:
-ifdef RACE
+	go test -vet=off -short -p 3 -parallel 4 $(UNIT)
+
+test-race:
 	CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
-else
-	go test -vet=off -short -p 4 -parallel 4 $(UNIT)
-endif
+
+test-norace:
+	go test -vet=off -count=1 -p 1 $$(test/select.sh norace)
 
 test-system: test-binary
 	@$(SIDE_BY_SIDE) -short $(ARGS) $(SYSTEM)
@@ -194,7 +196,7 @@ compare: ## Measures against other limiters and draws docs/latency.svg, then run
 
 .PHONY: speed
 speed: test-binary ## Runs the tests with their assertions of speed, which need an idle machine: two minutes
-	SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$(test/select.sh speed)" ./cmd/... ./test/...
+	SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$(test/select.sh speed)" ./test/...
 
 .PHONY: proto
 proto: ## Generates the protobuf code
