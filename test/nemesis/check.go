@@ -119,7 +119,7 @@ func (j *judge) answer(a Answer) {
 	case a.Degraded:
 		toll.Degraded++
 		toll.Dark = since
-		if a.Allowed && a.Limit.Denies && !j.inDoubt(a) {
+		if a.Allowed && a.Limit.Denies && !a.Receipt && !j.inDoubt(a) {
 			j.wrong(a.End, a.Asked, "%s allowed a check of %s in a degraded answer, against the policy deny", a.Asked, a.Key)
 		}
 		if !j.any(func(f Fault) bool { return f.darkens(a) }) {

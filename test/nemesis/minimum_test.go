@@ -62,6 +62,7 @@ func TestJudgeMinimum(t *testing.T) {
 		{name: "the majority is not", answers: but(degraded, said(three, 11*second, true)), faults: []Fault{cut}, want: "no fault explains it"},
 		{name: "the minority stays degraded", answers: byPolicy(said(three, 14*second, true)), faults: []Fault{cut}, want: "no fault explains it"},
 		{name: "the minority fails open", answers: byPolicy(gave(three, 5*second, 2)...), faults: []Fault{cut}, want: "b allowed more than its share of 1"},
+		{name: "a receipt is no answer of the policy", answers: but(func(a *Answer) { a.Receipt = true }, byPolicy(said(denies, 2100*ms, true))...), faults: []Fault{cut}},
 		{name: "the policy deny allows", answers: byPolicy(said(denies, 2100*ms, true)), faults: []Fault{cut}, want: "against the policy deny"},
 		{name: "the Go client answers a lost check by itself", answers: but(throughClient, said(denies, 4100*ms, true)), faults: []Fault{cut}},
 		{name: "but no later one", answers: but(throughClient, said(denies, 8*second, true)), faults: []Fault{cut}, want: "against the policy deny"},

@@ -203,6 +203,7 @@ type Answer struct {
 	Start, End time.Duration
 	Allowed    bool
 	Degraded   bool
+	Receipt    bool // a former owner has confirmed the check of a quota, whose answer is degraded for lack of figures
 	Err        error
 }
 

@@ -149,6 +149,7 @@ func (w *workload) one(i int, viaClient bool) Answer {
 	} else {
 		got, err := n.Check(context.Background(), harness.Check{Limit: l.Name, Key: a.Key})
 		a.Decided, a.Allowed, a.Degraded, a.Err = got.Node, got.Allowed, got.Degraded, err
+		a.Receipt = got.Degraded && got.Period != "" // no failure policy names a period
 	}
 	a.End = w.now()
 	if a.refused() {
