@@ -65,7 +65,7 @@ test-deps: ## Installs Redis, gateways, Prometheus and Redis clients for the tes
 
 .PHONY: test
 test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
-	@JOBS=1 test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit) test-simulation test-system
+	@test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit) test-simulation test-system
 
 .PHONY: test-long
 test-long: ## Runs the long system tests and the long simulation: ten minutes

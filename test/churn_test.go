@@ -14,10 +14,11 @@ import (
 // 2500 buckets hold ten tokens and do not refill. Each gives exactly ten while nodes join, leave and are
 // restarted under load. At each change all buckets have tokens left.
 func TestExactWhileNodesComeAndGo(t *testing.T) {
+	long.Only(t)
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: churnLimits})
 	s := spender{step: churnKeys * (churnBurst - 2) / changesCount}
 	l := startLoad(t, loadClients, c.Nodes(), s.check)
-	changes(t, c, l, long.Form(true, false), func(what string) {
+	changes(t, c, l, false, func(what string) {
 		s.spend(t)
 		t.Logf("%s, %d of %d tokens spent", what, s.taken.Load(), churnKeys*churnBurst)
 	})
@@ -38,7 +39,7 @@ func TestExactWithoutTraffic(t *testing.T) {
 	l := startLoad(t, loadClients, c.Nodes(), func(client, i int) harness.Check {
 		return harness.Check{Limit: "busy", Key: loadKey(client*7 + i)}
 	})
-	changes(t, c, l, false, func(string) {})
+	changes(t, c, l, !full, func(string) {})
 	spending(t, l.end())
 	drain(t, c, spent)
 	report(t, c)
@@ -57,7 +58,7 @@ func TestExactWithRefill(t *testing.T) {
 		from := int(time.Since(begin)/every) * hot
 		return harness.Check{Limit: "busy", Key: churnKey(from + (client*7+i)%hot), Cost: &costs[i%len(costs)]}
 	})
-	changes(t, c, l, false, func(string) {})
+	changes(t, c, l, !full, func(string) {})
 	samples := l.end()
 	for _, s := range samples {
 		if s.err != nil || s.answer.Degraded {

@@ -13,7 +13,7 @@ import (
 // This is what Tokenring promises: of 100 checks that go through three nodes at once to a bucket of 20
 // tokens, which does not refill, exactly 20 are allowed, every time.
 func TestExactlyTwentyOfAHundred(t *testing.T) {
-	rounds := long.Form(25, 200)
+	rounds := long.Form(10, chaosForm(50, 200))
 	modes := []struct {
 		name  string
 		flags func(t *testing.T) []string

@@ -40,6 +40,7 @@ func TestExitOfANodeThatIsCutOff(t *testing.T) {
 
 // A firewall that rejects looks like a crash of the other nodes, but they may be running without this node's usage.
 func TestExitBehindAFirewallThatRejects(t *testing.T) {
+	long.Only(t)
 	harness.NeedHosts(t)
 	t.Parallel()
 	for data, advice := range map[bool]string{false: "Usage that was not replicated is lost", true: "Start it again with the same --data"} {

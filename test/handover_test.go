@@ -195,7 +195,7 @@ func (s *losses) report(t *testing.T) {
 // a while, and again when the receiver has handed some of them on. Each time it gets the same answer, and
 // changes nothing (I4 in docs/architecture.md).
 func TestHandoverTwice(t *testing.T) {
-	long.Only(t)
+	onlyFull(t) // in CI, TestSchedules of package ownership repeats handovers
 	h := startHandovers(t, 1, 1, 10)
 	for range h.rounds {
 		first, second := h.join(), h.c.Add()

@@ -135,30 +135,29 @@ func drain(t *testing.T, c *harness.Cluster, spent map[string]int) {
 	t.Logf("%d of %d keys gave exactly %d", churnKeys-wrong, churnKeys, churnBurst)
 }
 
-// eachKey checks each key again and again, asking the nodes in turn, as long as more returns true. Calls of
-// more do not overlap.
+// eachKey checks each key again and again, asking the nodes in turn, as long as more returns true.
 func eachKey(t *testing.T, nodes []*harness.Node, more func(key string, a harness.Answer) bool) {
 	t.Helper()
-	var mu sync.Mutex
-	var next atomic.Int64
-	var callers sync.WaitGroup
-	for range 32 {
-		callers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < churnKeys; i = int(next.Add(1)) - 1 {
-				for try, again := 0, true; again; try++ {
-					a, err := nodes[(i+try)%len(nodes)].Check(inTime(t), harness.Check{Limit: "ten", Key: churnKey(i)})
-					if err != nil || a.Degraded {
-						t.Errorf("%+v, %v", a, err)
-						break
-					}
-					mu.Lock()
-					again = more(churnKey(i), a)
-					mu.Unlock()
-				}
-			}
-		})
+	var checks []harness.Check
+	for i := range churnKeys {
+		checks = append(checks, harness.Check{Limit: "ten", Key: churnKey(i)})
 	}
-	callers.Wait()
+	for round := 0; len(checks) > 0; round++ {
+		answers, err := harness.Checks(inTime(t), nodes[round%len(nodes)].HTTP, checks)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var again []harness.Check
+		for i, a := range answers {
+			if a.Degraded || a.Error != nil {
+				t.Fatalf("%+v, %v, want a decision", a, a.Error)
+			}
+			if more(checks[i].Key, a) {
+				again = append(again, checks[i])
+			}
+		}
+		checks = again
+	}
 }
 
 // report logs what the running nodes have counted of their handovers.

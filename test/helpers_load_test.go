@@ -38,6 +38,9 @@ type load struct {
 // tests that run side by side.
 var pace = chaosForm(60*time.Millisecond, 20*time.Millisecond)
 
+// volley is how many clients send at the same moment. Their checks compete, and share the messages between nodes.
+var volley = chaosForm(8, 1)
+
 // startLoad runs clients until end is called. Each asks the nodes in turn, and check returns the i-th check
 // of a client.
 func startLoad(t *testing.T, clients int, nodes []*harness.Node, check func(client, i int) harness.Check) *load {
@@ -51,7 +54,7 @@ func startPacedLoad(t *testing.T, clients int, pace time.Duration, nodes []*harn
 	l.nodes.Store(&nodes)
 	for client := range clients {
 		l.clients.Go(func() {
-			<-time.After(pace * time.Duration(client) / time.Duration(clients)) // not all at the same moment
+			<-time.After(pace * time.Duration(client-client%volley) / time.Duration(clients)) // not all at the same moment
 			tick := time.NewTicker(pace)
 			defer tick.Stop()
 			for i := 0; ; i++ {

@@ -30,9 +30,9 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // full is set if CHAOS=full asks for the longest form of the tests that have one.
 var full = os.Getenv("CHAOS") == "full"
 
-// chaosForm returns the second value if full is set, and the first one otherwise.
+// chaosForm returns the second value if full is set or speed is asserted, and the first one otherwise.
 func chaosForm[T any](usual, longest T) T {
-	if full {
+	if full || os.Getenv("SPEED") == "1" {
 		return longest
 	}
 	return usual

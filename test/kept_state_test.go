@@ -112,6 +112,7 @@ func haveLeft(t *testing.T, nodes []*harness.Node, kind string, want int64) {
 // A limits file that was changed while all nodes were stopped counts at all of them, as if it had been
 // changed while they ran. What it does not change, or removes, stays as commands have set it.
 func TestTheLimitsFileChangesDuringAFullStop(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "limits.yaml")
 	text := func(lines ...string) string { return "limits:\n  - " + strings.Join(lines, "\n  - ") + "\n" }

@@ -354,6 +354,7 @@ func TestTheLimitsFileChanges(t *testing.T) {
 // Ten thousand overrides are read at the start of a node, and applied to a running cluster. The log says how
 // long that takes.
 func TestTenThousandOverrides(t *testing.T) {
+	long.Only(t)
 	const many = 10_000
 	file := func(burst int) string {
 		var b strings.Builder

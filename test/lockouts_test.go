@@ -13,6 +13,7 @@ import (
 // Locks, the hits of windows and pending reservations outlast a failover and restarts of all nodes. After each, nothing is
 // missing and nothing counts twice. A reset outlasts them too, although the killed node has the lock in its snapshot.
 func TestLocksHitsAndReservationsAreKept(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	const limits = lockingLimits + markerLimit + `  - {name: hits, window: 5/1h}
   - {name: hourly, rate: 1/h, burst: 1, max_wait: 24h}`

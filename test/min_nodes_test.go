@@ -114,8 +114,9 @@ func minNodesSize(usual int) int {
 // Each node starts only after the one before is ready, as in a StatefulSet. The cluster then shrinks to one node and grows
 // again. No step hangs below the minimum, and no bucket is lost.
 func TestMinNodesOrderedStartAndScaleDown(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
-	size := minNodesSize(long.Form(2, 4))
+	size := minNodesSize(4)
 	config, minimum := minNodesConfig(size)
 	config.Nodes = 0
 	c := harness.New(t, config)

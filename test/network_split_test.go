@@ -68,17 +68,14 @@ func TestSplitAndHeal(t *testing.T) {
 
 // A cluster is split into more than two sides. Each side spends tokens, and only some of the sides know which
 // tokens were spent before. After healing each bucket lacks exactly the tokens that were taken from it, in
-// whichever order the holders have met. CHAOS=full tries every way to split three to five nodes.
+// whichever order the holders have met. It tries every way to split three to five nodes.
 func TestSplitIntoManySides(t *testing.T) {
-	long.Only(t)
+	onlyFull(t) // in CI, the simulation has this scenario
 	t.Parallel()
 	harness.NeedHosts(t)
-	ways := [][]int{{1, 1, 1}, {2, 2, 1}}
-	if full {
-		ways = [][]int{
-			{2, 1}, {1, 1, 1}, {3, 1}, {2, 2}, {2, 1, 1}, {1, 1, 1, 1},
-			{4, 1}, {3, 2}, {3, 1, 1}, {2, 2, 1}, {2, 1, 1, 1}, {1, 1, 1, 1, 1},
-		}
+	ways := [][]int{
+		{2, 1}, {1, 1, 1}, {3, 1}, {2, 2}, {2, 1, 1}, {1, 1, 1, 1},
+		{4, 1}, {3, 2}, {3, 1, 1}, {2, 2, 1}, {2, 1, 1, 1}, {1, 1, 1, 1, 1},
 	}
 	for _, sides := range ways {
 		t.Run(fmt.Sprint(sides), func(t *testing.T) {

@@ -42,6 +42,7 @@ func readyz(t *testing.T, n *harness.Node) harness.Reply {
 // Each node of a cluster tells the others an address at which they reach it, also where its host is in
 // several networks.
 func TestAddressThatOthersReach(t *testing.T) {
+	long.Only(t)
 	harness.NeedHosts(t)
 	for name, prepare := range map[string]func(*harness.Node){
 		"no default route":              func(*harness.Node) {},

@@ -34,7 +34,7 @@ func TestKillUnderLoad(t *testing.T) {
 
 // Each killed node is started again at once, under its id.
 func TestKillAndRestartUnderLoad(t *testing.T) {
-	long.Only(t)
+	onlyFull(t) // in CI, the simulation has this scenario
 	killing{replicas: 1, rounds: 3}.run(t)
 }
 
@@ -132,7 +132,7 @@ func assessTakeover(t *testing.T, falls []fall) time.Duration {
 // buckets of these keys are lost, so each key gets at most one more burst. Callers of the third node see no
 // error.
 func TestHolderAndHeirDie(t *testing.T) {
-	long.Only(t)
+	onlyFull(t) // in CI, the simulation has this scenario
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: loadLimits})
 	c.WaitSettled(true)
 	var g generations

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -29,6 +30,7 @@ var (
 )
 
 func TestPlans(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	inBothBackends(t, func(t *testing.T, flags []string) {
 		c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: flags, Limits: planLimits(6)})

@@ -14,6 +14,7 @@ import (
 // Workers under a vendor's rate need one check per permit, use the rate and never exceed it, also while a node joins and
 // the key's owner leaves and returns.
 func TestWorkersKeepToARate(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	permits := vendorRate / 2 // after each change
 	if full {
@@ -68,6 +69,7 @@ func TestWorkersKeepToARate(t *testing.T) {
 // The replica of a killed owner continues behind the pending reservations. It gives again only the slots that it had not
 // heard of. In Redis mode, a kill adds nothing.
 func TestWorkersWhenTheOwnerIsKilled(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	rounds := 1
 	if full {

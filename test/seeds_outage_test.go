@@ -36,6 +36,7 @@ func startWithOneSeed(t *testing.T, nodes int) zonedCluster {
 // Nodes with --data find each other while their seeds do not resolve: one that restarts, and all after they have left one
 // after another.
 func TestRestartDuringADNSOutage(t *testing.T) {
+	long.Only(t)
 	harness.NeedHosts(t)
 	t.Parallel()
 	c := startWithOneSeed(t, 3)

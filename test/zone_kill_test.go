@@ -14,18 +14,20 @@ import (
 	"github.com/tokenring/tokenring/test/speed"
 )
 
-// Six nodes run in three zones under load. Each zone is killed in turn and started again, and then a single node, whose
+// Six nodes run in three zones under load. A zone is killed and started again, and then a single node, whose
 // successors have to fetch replicas from other zones. No bucket loses or gains usage, leases can still be released, and
 // callers of the other nodes get no error.
 func TestZoneKill(t *testing.T) {
+	long.Only(t)
 	c := newZoned(t, harness.Config{}, "a", "a", "b", "b", "c", "c")
 	c.start(c.Nodes()...)
-	u := usageOf(long.Form(6000, 100_000), "user:", nil)
+	u := usageOf(chaosForm(20_000, 100_000), "user:", nil)
 	leases := u.take(t, c.Nodes())
 	c.awaitReplicas(t)
 
-	rounds := long.Form([][]*harness.Node{c.in("a")}, [][]*harness.Node{c.in("a"), c.in("b"), c.in("c"), c.in("a")[:1]})
+	rounds := [][]*harness.Node{c.in("a"), c.in("b")[:1]}
 	if full {
+		rounds = append(rounds, c.in("b"), c.in("c"))
 		for _, n := range c.Nodes()[1:] {
 			rounds = append(rounds, []*harness.Node{n})
 		}

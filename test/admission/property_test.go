@@ -19,7 +19,8 @@ const victim = "192.0.2.1"
 
 // No sequence of requests from an untrusted client gets more than its limit or changes another key's bucket (I12).
 func TestUntrustedSequences(t *testing.T) {
-	first, count := testseed.Get(t), long.Form[uint64](3, 25)
+	long.Only(t)
+	first, count := testseed.Get(t), uint64(25)
 	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node) {
 		operator, counters := connect(t, withKey, nodes[0]), []counter{namedLimits, envoyRules, throttles}
 		for _, c := range counters {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 // An operation says how a client requests it, and what the manual promises. It repeats the table of package bucket
@@ -149,6 +150,7 @@ func requireRows(t *testing.T) {
 }
 
 func TestTwentyOfAHundred(t *testing.T) {
+	long.Only(t)
 	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node) {
 		for i, front := range frontEnds {
 			sessions := connectAll(t, caller{addr: fmt.Sprint("127.0.1.", i+1), token: keyToken}, nodes)
