@@ -10,7 +10,7 @@ WORKDIR /src
 # A separate layer, so that modules are downloaded again only when they change.
 COPY go.mod go.sum ./
 RUN go mod download
-# So is the compilation of the largest dependencies, which takes most of a build. The flags must be those below.
+# The largest dependencies take most of a build, so they are compiled in a layer too. The flags must be those below.
 RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
     github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3 github.com/prometheus/client_golang/prometheus/promhttp \
     go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc
