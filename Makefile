@@ -77,10 +77,10 @@ test-all: ## Runs make test RACE=1, which has the unit tests in full and with th
 
 .PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long
 test-unit:
-	go test -vet=off -short -p 3 -parallel 4 $(UNIT)
+	@go test -vet=off -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
-	CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
+	@CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
 
 test-norace:
 	go test -vet=off -count=1 -p 1 $$(test/select.sh norace)

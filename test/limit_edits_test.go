@@ -22,6 +22,7 @@ import (
 // A limit is changed at one of three nodes under load. When the edit returns, it is in force at all of them. No
 // key gets a fresh bucket from that: the buckets do not refill, and tokens that were used stay used.
 func TestALimitChangesUnderLoad(t *testing.T) {
+	long.Only(t)
 	const keys, before, after = 50, 20, 30
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: twenty})
 	l := startLoad(t, loadClients, c.Nodes(), func(client, i int) harness.Check {

@@ -98,6 +98,7 @@ func (c cell) run(t *testing.T, operator, s *session) {
 
 // Each operation on each kind of limit, through each front end and from each caller, has its effect or none.
 func TestOperations(t *testing.T) {
+	long.Only(t)
 	requireRows(t)
 	for _, anonymous := range []bool{true, false} {
 		inBothModes(t, anonymous, func(t *testing.T, nodes []*harness.Node) {

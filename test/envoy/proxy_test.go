@@ -9,6 +9,7 @@ import (
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 // proxy stands in for an Envoy with the filter of the manual. It asks about the header x-user, refuses the requests
@@ -31,6 +32,7 @@ func proxy(t *testing.T, nodes *callers) string {
 
 // Case 30: five requests pass and the sixth does not. Without the nodes, all pass.
 func TestBehindEnvoy(t *testing.T) {
+	long.Only(t)
 	c := startCluster(t, configFile(t, config))
 	url := proxy(t, callersOf(t, c.Nodes()...))
 	visit := func(want int) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -44,6 +45,7 @@ func startNodes(t *testing.T) []string {
 }
 
 func TestLimits(t *testing.T) {
+	long.Only(t)
 	nodes := startNodes(t)
 	for i, s := range servers {
 		t.Run(s.program, func(t *testing.T) {
