@@ -67,10 +67,11 @@ type Error struct {
 	Message string `json:"message"`
 }
 
-// client keeps as many idle connections as a load test has callers.
+// client keeps as many idle connections as a load test has callers. It closes them before a node does so with one that
+// was never used, which would race with the next request.
 var client = &http.Client{
 	Timeout:   Slow,
-	Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 256, MaxIdleConns: 2048},
+	Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 256, MaxIdleConns: 2048, IdleConnTimeout: 5 * time.Second},
 }
 
 // Reply is an HTTP reply, read whole.
