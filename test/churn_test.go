@@ -9,6 +9,7 @@ import (
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/nemesis"
+	"github.com/tokenring/tokenring/test/wait"
 )
 
 // 2500 buckets hold ten tokens and do not refill. Each gives exactly ten while nodes join, leave and are
@@ -47,10 +48,11 @@ func TestExactWithoutTraffic(t *testing.T) {
 
 // 2500 buckets hold 20 tokens and get 5 back in a second. While nodes join, leave and are restarted, no
 // bucket gives more than that in any window of time, and none denies a check that an exact bucket would have
-// allowed. A hundred keys at a time are asked for twice what they have, while the others get full again.
+// allowed. Some keys at a time are asked for twice what they have, while the others get full again.
 func TestExactWithRefill(t *testing.T) {
 	long.Only(t)
-	const hot, every = 100, 750 * time.Millisecond
+	const every = 750 * time.Millisecond
+	hot := loadClients * int(every/pace) / 24 // each gets 24 checks of two tokens on average
 	costs := []int64{1, 2, 3}
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: churnLimits})
 	begin := time.Now()
@@ -59,6 +61,10 @@ func TestExactWithRefill(t *testing.T) {
 		return harness.Check{Limit: "busy", Key: churnKey(from + (client*7+i)%hot), Cost: &costs[i%len(costs)]}
 	})
 	changes(t, c, l, !full, func(string) {})
+	wait.For(t, harness.Slow, "the load to meet a limit", func() bool {
+		_, denied := l.seen(0, func(s sample) bool { return s.err == nil && !s.answer.Allowed })
+		return denied
+	})
 	samples := l.end()
 	for _, s := range samples {
 		if s.err != nil || s.answer.Degraded {
