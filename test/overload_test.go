@@ -31,7 +31,7 @@ func TestOverload(t *testing.T) {
 	c.WaitSettled(true)
 	n := c.Nodes()[0]
 	goroutines := n.Metric("go_goroutines")
-	f := startBatchFlood(t, n)
+	f := startBatchFlood(t, n, func(f *batchFlood) bool { return f.degraded.Load() > 0 })
 	wait.For(t, 2*harness.Slow, "an overload", func() bool { return f.degraded.Load() > 0 })
 
 	// The other client asks for as long as the callers need for two batches each.
@@ -45,11 +45,10 @@ func TestOverload(t *testing.T) {
 	batch := time.Since(begin) / 2
 	cancel()
 	asking.Wait()
-	memory := n.Metric("process_resident_memory_bytes") / 1e6
 	f.end()
 
-	t.Logf("%d callers sent %d batches, and %d checks were degraded; a batch takes %v; the node has %.0f MB",
-		f.callers.Load(), f.batches.Load(), f.degraded.Load(), batch, memory)
+	t.Logf("%d callers sent %d batches, and %d checks were degraded; a batch takes %v",
+		f.callers.Load(), f.batches.Load(), f.degraded.Load(), batch)
 	t.Logf("another client: %d checks, %d of them degraded; p50 %v, p99 %v",
 		len(others.took), others.degraded, quantile(others.took, 0.5), quantile(others.took, 0.99))
 	if counted := n.Metric(`tokenring_degraded_total{limit="default",policy="allow"}`); counted != float64(f.degraded.Load()) {
@@ -58,20 +57,32 @@ func TestOverload(t *testing.T) {
 	if others.degraded > 0 || quantile(others.took, 0.5) > batch/4 {
 		t.Error("another client gets no decisions, or waits behind the batches")
 	}
-	if memory > 700 {
-		t.Errorf("the node has %.0f MB, want at most 700", memory)
-	}
 	wait.For(t, harness.Slow, "the goroutines of the load to end", func() bool { return n.Metric("go_goroutines") < goroutines+400 })
 }
 
-// A batchFlood adds a caller for every second batch that is answered, until an answer is degraded. So it overloads a
-// machine of any speed, and by a similar factor.
+// Batches that wait for their turn are not decoded yet, so 400 callers need little memory. This holds for the default
+// timeout: with a longer one, decoded batches pile up while they wait for a slow owner.
+func TestMemoryOfWaitingBatches(t *testing.T) {
+	long.Only(t)
+	const callers = 400
+	n := harness.Start(t, harness.Config{Nodes: 2, Hasty: true}).Nodes()[0]
+	f := startBatchFlood(t, n, func(f *batchFlood) bool { return f.callers.Load() >= callers })
+	wait.For(t, 2*harness.Slow, "all callers to send batches", func() bool { return f.batches.Load() >= 5*callers })
+	memory := n.Metric("process_resident_memory_bytes") / 1e6
+	f.end()
+	if t.Logf("the node has %.0f MB", memory); memory > 700 {
+		t.Error("want at most 700 MB")
+	}
+}
+
+// A batchFlood adds a caller for every second batch that is answered, until it has enough. So it can overload a machine of
+// any speed, and by a similar factor.
 type batchFlood struct {
 	callers, batches, degraded atomic.Int64
 	end                        func() // waits for the callers
 }
 
-func startBatchFlood(t *testing.T, n *harness.Node) *batchFlood {
+func startBatchFlood(t *testing.T, n *harness.Node, enough func(*batchFlood) bool) *batchFlood {
 	const mostCallers = 6400
 	conns, err := loadgen.Dial([]string{n.GRPC}, mostCallers)
 	if err != nil {
@@ -105,7 +116,7 @@ func startBatchFlood(t *testing.T, n *harness.Node) *batchFlood {
 					f.degraded.Add(1)
 				}
 			}
-			if f.batches.Add(1)%2 == 0 && f.degraded.Load() == 0 && f.callers.Load() < mostCallers {
+			if f.batches.Add(1)%2 == 0 && !enough(f) && f.callers.Load() < mostCallers {
 				calling.Go(call)
 			}
 		}
