@@ -50,7 +50,7 @@ run: build ## Builds the binary and starts three local nodes; Ctrl-C stops them
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./internal/testrun -whole '/(compose|dist|released)$$'
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun -whole '/(compose|dist|released)$$'
 SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
 SIMULATE = go run ./test/simulation/repeatable -count=1
 
@@ -171,7 +171,7 @@ lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds ar
 	@test -z "$$(gofmt -l .)" || { echo "gofmt -l:"; gofmt -l .; exit 1; }
 	go vet ./...
 	GOARCH=386 go vet ./transport/client ./transport/embedded
-	go tool -modfile=tools/go.mod staticcheck ./...
+	go tool -modfile=test/tools/go.mod staticcheck ./...
 	@test/licences.sh
 	@test/reproducible.sh
 

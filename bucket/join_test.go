@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // An owner is a store that has claimed a partition with one key.

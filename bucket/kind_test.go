@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // labelOf names the period in which a time lies, in plain words of the calendar. Later periods have higher names.

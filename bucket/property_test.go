@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // checkProperty is rapid.Check with the seed of testseed, and without failure files. Only flags configure rapid, so the

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // gcra is the algorithm as its authors write it: all that it keeps is the time at which the bucket is full.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // roundTrip is that between two nodes of a mesh, on the clock of a synctest bubble.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 const jointFile = `

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Generates the Go code of every .proto file below this directory, next to its source.
-# The generators are the tools that tools/go.mod pins.
+# The generators are the tools that test/tools/go.mod pins.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -9,9 +9,9 @@ if ! command -v protoc >/dev/null; then
 	exit 1
 fi
 
-go_plugin=$(go tool -modfile=../tools/go.mod -n protoc-gen-go)
-grpc_plugin=$(go tool -modfile=../tools/go.mod -n protoc-gen-go-grpc)
-vt_plugin=$(go tool -modfile=../tools/go.mod -n protoc-gen-go-vtproto)
+go_plugin=$(go tool -modfile=../test/tools/go.mod -n protoc-gen-go)
+grpc_plugin=$(go tool -modfile=../test/tools/go.mod -n protoc-gen-go-grpc)
+vt_plugin=$(go tool -modfile=../test/tools/go.mod -n protoc-gen-go-vtproto)
 mapfile -t sources < <(find . -name '*.proto' -printf '%P\n' | sort)
 
 protoc --proto_path=. \

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 func TestDecisions(t *testing.T) {

@@ -15,10 +15,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/decisions"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // An offer is one version of a limit with plans.

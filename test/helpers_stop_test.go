@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

@@ -19,10 +19,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 allowed=Apache-2.0,BSD-2-Clause,BSD-3-Clause,ISC,MIT,MPL-2.0
 
 # The log is dropped. It only warns that packages with assembly cannot be searched for imports.
-if ! CGO_ENABLED=0 go tool -modfile=tools/go.mod go-licenses check ./cmd/tokenring --allowed_licenses="$allowed" \
+if ! CGO_ENABLED=0 go tool -modfile=test/tools/go.mod go-licenses check ./cmd/tokenring --allowed_licenses="$allowed" \
 	--logtostderr=false --log_file=/dev/null --stderrthreshold=ERROR; then
 	echo "licences: allowed are $allowed" >&2
 	exit 1

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/linear"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

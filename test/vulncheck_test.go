@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 // vulnerableModule has a made-up vulnerability in these tests. It has few imports, so it is analysed quickly.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // A testNode is a registry and the messages that it has sent.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

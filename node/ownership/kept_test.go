@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // A simDisk is what a node keeps when it ends.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 var (

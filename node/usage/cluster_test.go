@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 const monthly = "limits: [{name: api, quota: 100/month}, {name: other, quota: 100/month}]"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

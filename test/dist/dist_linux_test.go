@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 // build runs `make dist` in a source tree, for the platform of this machine. It returns the directory with the

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/testneed"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 // A host is a network namespace for one node. A bridge connects the hosts of a cluster, and the nodes talk to

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/transport/frame"
 )
 

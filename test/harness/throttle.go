@@ -1,6 +1,6 @@
 package harness
 
-import "github.com/tokenring/tokenring/internal/testneed"
+import "github.com/tokenring/tokenring/test/testneed"
 
 // Throttle limits what the host of a node sends to other hosts, to a rate such as "4mbit", until the end of the test.
 // Packets wait in a queue of 200 ms, and are lost when it is full. Clients of the node are not affected.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 	"golang.org/x/sys/unix"
 
-	"github.com/tokenring/tokenring/internal/testneed"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 // outside is the address of clients and of the DNS server. Pods have others of the same network.

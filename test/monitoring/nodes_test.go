@@ -16,11 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -18,8 +18,8 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

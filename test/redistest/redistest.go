@@ -17,7 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/tokenring/tokenring/internal/testneed"
+	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

@@ -23,7 +23,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/testneed"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 //go:embed commits names

@@ -14,9 +14,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 // Case 40: clients connect with their defaults, and get the answer of redis-cell.

@@ -33,9 +33,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // full is set if CHAOS=full asks for the large simulation.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testseed"
+	"github.com/tokenring/tokenring/test/testseed"
 )
 
 // All calls share one timer. Each must still end at its own time, in any order of time limits, answers and cancellations.

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/testseed"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
@@ -24,6 +23,7 @@ import (
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/frame"
 )
 

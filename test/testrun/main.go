@@ -8,7 +8,8 @@
 //   - a session, which Linux schedules as one group, so that a test with heavy load does not starve the others;
 //   - a network namespace, if the user may make one, so that ports and connection limits are its own.
 //
-// Packages that share something of the machine, such as the Docker engine, are named by -whole. All tests run, whatever fails.
+// The flag -whole names packages whose tests cannot run side by side, such as those that share one Docker project.
+// A failed test does not stop the others.
 // The exit status is 1 if a test failed or none was selected.
 package main
 

@@ -1,8 +1,8 @@
 // Development tools. They have their own module, so that programs that import Tokenring do not inherit their
-// requirements. Run one with: go tool -modfile=tools/go.mod NAME
+// requirements. Run one with: go tool -modfile=test/tools/go.mod NAME
 //
 // Keep protobuf and vtprotobuf at the versions in ../go.mod: generated code must match its runtime library.
-module github.com/tokenring/tokenring/tools
+module github.com/tokenring/tokenring/test/tools
 
 go 1.26.0
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/testneed"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 func TestRun(t *testing.T) {
