@@ -88,7 +88,9 @@ test-norace:
 test-system: test-binary
 	@$(SIDE_BY_SIDE) -short $(ARGS) $(SYSTEM)
 
+# The namespaces of the tests have no network, so the first two commands download what the tests build.
 test-system-long: test-binary
+	@go tool -modfile=test/tools/go.mod -n govulncheck >/dev/null
 	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/harness
 	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/select.sh long)" $(ARGS) $(SYSTEM)
 
