@@ -107,8 +107,8 @@ func (j *judge) answer(a Answer) {
 	})
 	if !down {
 		toll.Slowest = max(toll.Slowest, a.End-a.Start)
-		if a.End-a.Start > budget+margin {
-			j.wrong(a.End, a.Asked, "%s answered after %v, with a budget of %v", a.Asked, a.End-a.Start, budget)
+		if most := j.budgetOf(a); a.End-a.Start > most+margin {
+			j.wrong(a.End, a.Asked, "%s answered after %v, with a budget of %v", a.Asked, a.End-a.Start, most)
 		}
 	}
 	switch {
@@ -126,6 +126,15 @@ func (j *judge) answer(a Answer) {
 			j.wrong(a.End, a.Asked, "a check of %s got a degraded answer at %s, and no fault explains it", a.Key, a.Asked)
 		}
 	}
+}
+
+// budgetOf returns how long an answer may take. While a fault keeps nodes from deciding, the Go client asks one after
+// another, and each may use its whole budget.
+func (j *judge) budgetOf(a Answer) time.Duration {
+	if a.Asked == viaGo && j.any(func(f Fault) bool { return f.darkens(a) }) {
+		return clientTimeout
+	}
+	return budget
 }
 
 // inDoubt reports whether the Go client may have answered by itself, and not by the policy of the limit. It does so

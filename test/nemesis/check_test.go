@@ -90,6 +90,10 @@ func TestJudge(t *testing.T) {
 		{name: "an error of a killed node", answers: but(func(a *Answer) { failed(a); a.Asked = "b" }, said(three, 2*second, true)), faults: []Fault{fall}},
 		{name: "an error of another node", answers: but(failed, said(three, 2*second, true)), faults: []Fault{fall}, want: "a caller of a got an error"},
 		{name: "a late answer", answers: but(func(a *Answer) { a.End += budget + margin }, said(three, second, true)), want: "a answered after"},
+		{name: "the Go client asks three nodes during a fault", answers: but(goTakes(3*budget), said(three, 2*second, true)), faults: []Fault{silent}},
+		{name: "the Go client asks three nodes without a fault", answers: but(goTakes(3*budget), said(three, 2*second, true)), want: "client answered after"},
+		{name: "the Go client exceeds its timeout", answers: but(goTakes(clientTimeout+margin+ms), said(three, 2*second, true)),
+			faults: []Fault{silent}, want: "client answered after"},
 		{name: "a degraded answer without a fault", answers: but(degraded, said(three, second, true)), want: "no fault explains it"},
 		{name: "a degraded answer while a node leaves", answers: but(degraded, said(three, second, true)),
 			faults: []Fault{{Kind: leave, Nodes: []string{"c"}, Begin: second, End: second, Healed: second}}, want: "no fault explains it"},
@@ -147,4 +151,9 @@ func TestTolls(t *testing.T) {
 	if want := (Toll{Answers: 3, Degraded: 1, Dark: second, Beyond: 2, Slowest: 2 * ms}); tolls[0] != want {
 		t.Errorf("got %+v, want %+v", tolls[0], want)
 	}
+}
+
+// goTakes makes an answer one of the Go client that took so long.
+func goTakes(d time.Duration) func(*Answer) {
+	return func(a *Answer) { a.Asked, a.End = viaGo, a.Start+d }
 }

@@ -130,6 +130,8 @@ const (
 	noticing = 1500 * time.Millisecond
 	// budget is the time budget of a check.
 	budget = 2 * time.Second
+	// clientTimeout bounds a call of the Go client. It asks the next node after a quarter of it, when a node gives up.
+	clientTimeout = 4 * budget
 	// margin is what a busy machine may add to the other times.
 	margin = 3 * time.Second
 )

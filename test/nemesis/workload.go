@@ -85,9 +85,8 @@ func startWorkload(t testing.TB, clients int, limits []load, nodes []*harness.No
 	for _, n := range nodes {
 		addrs = append(addrs, "passthrough:///"+n.GRPC)
 	}
-	// The client asks the next node after a quarter of its timeout, which is when a node gives up.
 	c, err := client.New(client.Config{
-		Addrs: addrs, Timeout: 4 * budget, OnFailure: client.Fail, Dial: []grpc.DialOption{grpc.WithContextDialer(harness.Dial)},
+		Addrs: addrs, Timeout: clientTimeout, OnFailure: client.Fail, Dial: []grpc.DialOption{grpc.WithContextDialer(harness.Dial)},
 	})
 	if err != nil {
 		t.Fatal(err)
