@@ -1,42 +1,43 @@
 package main
 
-// A patch replaces text that occurs once in a file of the standard library.
-type patch struct{ file, old, new string }
+import "github.com/tokenring/tokenring/test/overlay"
 
 // The patches assume one P, no garbage collection and one synctest bubble at a time. Function simulate in the test sees to that.
-var patches = []patch{
+var patches = []overlay.Patch{
+	{File: "runtime/simulation.go", New: addition},
+
 	// The seed decides which goroutine runs next, which case a select takes, and which of two equal timers fires first.
 	// A goroutine outside the bubble wakes at any time, so it must not displace one inside.
-	{"runtime/proc.go", "if randomizeScheduler && next && randn(2) == 0 {", "if simulation.on && (gp.bubble == nil || scheduleRand(gp.bubble)&1 == 0) {"},
-	{"runtime/select.go", "j := cheaprandn(uint32(norder + 1))", "j := scheduleRand(getg().bubble) % uint32(norder+1)"},
-	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = scheduleRand(getg().bubble)"},
+	{File: "runtime/proc.go", Old: "if randomizeScheduler && next && randn(2) == 0 {", New: "if simulation.on && (gp.bubble == nil || scheduleRand(gp.bubble)&1 == 0) {"},
+	{File: "runtime/select.go", Old: "j := cheaprandn(uint32(norder + 1))", New: "j := scheduleRand(getg().bubble) % uint32(norder+1)"},
+	{File: "runtime/time.go", Old: "t.rand = cheaprand()", New: "t.rand = scheduleRand(getg().bubble)"},
 
 	// Real time decides nothing: no preemption, no switch during file I/O, and no starvation mode of a mutex.
-	{"runtime/proc.go", "if retake(now) != 0 {", "if mayPreempt(now) && retake(now) != 0 {"},
-	{"runtime/sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if simulation.on { return 1 }"},
+	{File: "runtime/proc.go", Old: "if retake(now) != 0 {", New: "if mayPreempt(now) && retake(now) != 0 {"},
+	{File: "runtime/sema.go", Old: "func internal_sync_nanotime() int64 {", New: "func internal_sync_nanotime() int64 { if simulation.on { return 1 }"},
 
 	// The turn of the global run queue depends on all that the process has run before, so Gosched avoids that queue.
-	{"runtime/proc.go", "if pp.schedtick%61 == 0 &&", "if !simulation.on && pp.schedtick%61 == 0 &&"},
-	{"runtime/proc.go", "if preempted && sched.gcwaiting.Load() {",
-		"if simulation.on && gp.bubble != nil { runqput(pp, gp, false) } else if preempted && sched.gcwaiting.Load() {"},
+	{File: "runtime/proc.go", Old: "if pp.schedtick%61 == 0 &&", New: "if !simulation.on && pp.schedtick%61 == 0 &&"},
+	{File: "runtime/proc.go", Old: "if preempted && sched.gcwaiting.Load() {",
+		New: "if simulation.on && gp.bubble != nil { runqput(pp, gp, false) } else if preempted && sched.gcwaiting.Load() {"},
 
 	// Maps and maphash get fixed hash keys, and the hash function that does not depend on the CPU.
-	{"runtime/alg.go", "func alginit() {", "func alginit() { for i := range hashkey { hashkey[i] = uintptr(splitMix(uint64(i) + 1)) }; return"},
-	{"runtime/rand.go", "func rand() uint64 {",
-		"func rand() uint64 { if x, ok := hashRand(); ok { return x }; return threadRand() }\n\n" +
+	{File: "runtime/alg.go", Old: "func alginit() {", New: "func alginit() { for i := range hashkey { hashkey[i] = uintptr(splitMix(uint64(i) + 1)) }; return"},
+	{File: "runtime/rand.go", Old: "func rand() uint64 {",
+		New: "func rand() uint64 { if x, ok := hashRand(); ok { return x }; return threadRand() }\n\n" +
 			"//go:nosplit\n//go:linkname threadRand\nfunc threadRand() uint64 {"},
 
 	// Addresses differ between runs. So pointers in interface keys, such as the children of a context, all get one hash,
 	// and their order follows from the insertions. A map has room for about 900 such keys.
-	{"runtime/alg.go", "func interhash(p unsafe.Pointer, h uintptr) uintptr {",
-		"func interhash(p unsafe.Pointer, h uintptr) uintptr { if tab := (*iface)(p).tab; tab != nil && tab.Type.Kind() == abi.Pointer { return h }"},
-	{"internal/runtime/maps/map.go", "m.globalDepth++",
-		`m.globalDepth++; if m.globalDepth > 16 { fatal("too many pointer keys in a map: see test/simulation/repeatable") }`},
+	{File: "runtime/alg.go", Old: "func interhash(p unsafe.Pointer, h uintptr) uintptr {",
+		New: "func interhash(p unsafe.Pointer, h uintptr) uintptr { if tab := (*iface)(p).tab; tab != nil && tab.Type.Kind() == abi.Pointer { return h }"},
+	{File: "internal/runtime/maps/map.go", Old: "m.globalDepth++",
+		New: `m.globalDepth++; if m.globalDepth > 16 { fatal("too many pointer keys in a map: see test/simulation/repeatable") }`},
 
 	// The global generators follow the seed. Names of temporary files do not, since processes would collide.
-	{"math/rand/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.userRand"},
-	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.userRand"},
-	{"os/tempfile.go", "runtime_rand runtime.rand", "runtime_rand runtime.threadRand"},
+	{File: "math/rand/rand.go", Old: "runtime_rand runtime.rand", New: "runtime_rand runtime.userRand"},
+	{File: "math/rand/v2/rand.go", Old: "runtime_rand runtime.rand", New: "runtime_rand runtime.userRand"},
+	{File: "os/tempfile.go", Old: "runtime_rand runtime.rand", New: "runtime_rand runtime.threadRand"},
 }
 
 // addition is a new file of package runtime.
