@@ -22,6 +22,7 @@ import (
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/testneed"
 )
 
@@ -32,7 +33,7 @@ var full = os.Getenv("CHAOS") == "full"
 
 // chaosForm returns the second value if full is set or speed is asserted, and the first one otherwise.
 func chaosForm[T any](usual, longest T) T {
-	if full || os.Getenv("SPEED") == "1" {
+	if full || speed.Asserted() {
 		return longest
 	}
 	return usual

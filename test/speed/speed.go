@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-func asserted() bool { return os.Getenv("SPEED") == "1" }
+// Asserted reports whether bounds of speed fail a test.
+func Asserted() bool { return os.Getenv("SPEED") == "1" }
 
 // Only skips a test that asserts nothing but speed, unless speed is asserted.
 func Only(tb testing.TB) {
 	tb.Helper()
-	if !asserted() {
+	if !Asserted() {
 		tb.Skip("depends on the speed of the machine: make speed runs it")
 	}
 }
@@ -26,19 +27,19 @@ const slack = 10 * time.Second
 // Within fails the test if something took longer than its bound. Unless speed is asserted, it allows for a busy machine.
 func Within(tb testing.TB, what string, took, bound time.Duration) {
 	tb.Helper()
-	report := func(format string, args ...any) { Errorf(tb, format, args...) }
-	if took > bound+slack {
-		report = tb.Errorf
-	}
-	if took > bound {
-		report("%s took %v, want at most %v", what, took.Round(time.Millisecond), bound)
+	const missed = "%s took %v, want at most %v"
+	switch rounded := took.Round(time.Millisecond); {
+	case took > bound+slack:
+		tb.Errorf(missed, what, rounded, bound)
+	case took > bound:
+		Errorf(tb, missed, what, rounded, bound)
 	}
 }
 
 // Errorf reports a missed bound. It fails the test if speed is asserted, and only logs otherwise.
 func Errorf(tb testing.TB, format string, args ...any) {
 	tb.Helper()
-	if asserted() {
+	if Asserted() {
 		tb.Errorf(format, args...)
 	} else {
 		tb.Logf(format+" (asserted by make speed)", args...)
