@@ -186,18 +186,14 @@ func TestPlacesWithoutAHolder(t *testing.T) {
 			t.Errorf("%+v: want a degraded answer", a)
 		}
 		peers.set("other", healthy)
+		time.Sleep(3 * settleEvery)
+		synctest.Wait()
 		for _, c := range []struct {
 			limit, key string
 			free       int64
 		}{{"reports", key, 1}, {"reports-local", share.Key, 3}, {"reports", late.Key, 2}} { // nothing is settled
-			deadline := time.Now().Add(20 * time.Second)
-			for {
-				if a := n.one(context.WithoutCancel(ctx), Check{Limit: c.limit, Key: c.key}); !a.Degraded && a.Remaining == c.free {
-					break
-				} else if time.Now().After(deadline) {
-					t.Fatalf("%+v: want %d free places", a, c.free)
-				}
-				time.Sleep(time.Millisecond) // the node settles in the background
+			if a := n.one(ctx, Check{Limit: c.limit, Key: c.key}); a.Degraded || a.Remaining != c.free {
+				t.Errorf("%+v: want %d free places", a, c.free)
 			}
 		}
 	})
