@@ -14,10 +14,18 @@ type Clock struct {
 	wall   func() time.Time
 	ahead  atomic.Int64 // how far wall is ahead of the time that counts, in nanoseconds
 	latest atomic.Int64 // see Latest
+
+	made   time.Time    // for its monotonic reading
+	origin atomic.Int64 // the steady time at made, in Unix nanoseconds
+	synced atomic.Int64 // when catchUp last ran, in nanoseconds since made
 }
 
 // NewClock returns a clock that reads the time of day from a function: time.Now, or that of a test.
-func NewClock(wall func() time.Time) *Clock { return &Clock{wall: wall} }
+func NewClock(wall func() time.Time) *Clock {
+	c := &Clock{wall: wall, made: time.Now()}
+	c.origin.Store(c.now())
+	return c
+}
 
 // Machine returns the time of day of this machine, right or wrong.
 func (c *Clock) Machine() time.Time { return c.wall() }
@@ -61,10 +69,23 @@ func (c *Clock) stopped() *Clock {
 	now := c.Now()
 	still := NewClock(func() time.Time { return now })
 	still.latest.Store(c.latest.Load())
+	still.origin.Store(c.steady())
 	return still
 }
 
 func (c *Clock) now() int64 { return c.wall().UnixNano() - c.ahead.Load() }
+
+// steady returns the time by which tombstones expire, in Unix nanoseconds. It does not follow a jump forward at once, since
+// the copies that a tombstone guards against age by monotonic clocks.
+func (c *Clock) steady() int64 { return min(c.now(), c.origin.Load()+int64(time.Since(c.made))) }
+
+// catchUp lets the steady time gain on the time that counts, at twice the real speed. It lags by at most mostBehind.
+// Calls may overlap: one then overwrites the gain of another.
+func (c *Clock) catchUp() {
+	mono := int64(time.Since(c.made))
+	actual, elapsed := c.now()-mono, mono-c.synced.Swap(mono)
+	c.origin.Store(min(actual, max(c.origin.Load()+elapsed, actual-int64(mostBehind))))
+}
 
 // in returns the time that counts for quotas with this period, in Unix nanoseconds. It does not go back by less
 // than a period, since users would get that period twice. If it goes back further, it does so at once:

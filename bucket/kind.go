@@ -237,5 +237,5 @@ func (*kindDefaults) remembers(b entry, now moment) bool {
 	if released := b.released(); len(released) > 0 {
 		keep = max(keep, released[len(released)-1].until)
 	}
-	return now.clock.now() < keep
+	return now.clock.steady() < keep
 }

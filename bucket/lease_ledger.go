@@ -22,7 +22,7 @@ func (b *entry) released() leases { return b.rare().released }
 // setReleased stores the list. If it is too long, the newest leases go, which another side is least likely to have.
 // The last entry stays, since it says how long the bucket is needed.
 func (b *entry) setReleased(all leases, now moment) {
-	all = all.after(now.clock.now())
+	all = all.after(now.clock.steady())
 	if most, last := b.rule.Value().mostReleased(), len(all)-1; last == most {
 		all = all.without(slices.MaxFunc(all[:last], lease.compareStamps).id)
 	} else if last > most {

@@ -210,7 +210,7 @@ func (b *entry) decideByTime(t *Take, now moment, d *Decision) {
 }
 
 func (k *rateKind) completeLedger(b entry, g ledger, now moment) ledger {
-	if g.keep != 0 && g.keep <= now.clock.now() {
+	if g.keep != 0 && g.keep <= now.clock.steady() {
 		g.expire()
 	}
 	return k.tokenBased.completeLedger(b, g, now)

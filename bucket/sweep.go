@@ -12,6 +12,7 @@ const (
 // Sweep visits the given number of shards, starting after those of the last call. It drops each bucket that
 // is full and no tombstone, and each one that never refills and got no check for IdleTTL. It returns how many it dropped.
 func (s *Store) Sweep(shards int) int {
+	s.clock.catchUp()
 	dropped := 0
 	for range min(shards, len(s.shards)) {
 		at := int((s.cursor.Add(1) - 1) % uint64(len(s.shards)))

@@ -1,0 +1,67 @@
+package bucket
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// jumping returns an owner that goes on from some copies, and a function that sets its time of day forward.
+func jumping(l Limit, copies ...[]State) (o owner, jump func(time.Duration)) {
+	var ahead time.Duration
+	o = owner{New(Config{Clock: NewClock(func() time.Time { return time.Now().Add(ahead) })}), l}
+	for _, states := range copies {
+		o.Join(0, states)
+	}
+	time.Sleep(20 * time.Millisecond)
+	o.Claim(0)
+	return o, func(d time.Duration) { ahead += d }
+}
+
+// One side of a network partition acquires a lease, and the other one releases it. Found by nemesis seed 11.
+func TestReleaseOutlastsAClockJump(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := NewConcurrent(1, 1000*time.Hour)
+		acquirer := claim(l)
+		releaser, jump := jumping(l)
+		acquirer.take(1, 1)
+		releaser.take(-1, 1)
+		jump(2 * strayLife)
+		time.Sleep(time.Second)
+		if used := claim(l, acquirer.copy(), releaser.copy()).used(); used != 0 {
+			t.Errorf("%d slots are in use, want 0", used)
+		}
+	})
+}
+
+func TestResetOutlastsAClockJump(t *testing.T) {
+	forKinds(t, func(t *testing.T, l Limit) {
+		first := claim(l)
+		first.spend(1)
+		old := first.copy()
+		o, jump := jumping(l, old)
+		o.take(Reset, 0)
+		jump(20 * time.Hour)
+		time.Sleep(time.Second)
+		o.Sweep(1)
+		if o.Join(0, old); o.used() != 0 {
+			t.Errorf("%d are in use, want 0", o.used())
+		}
+	})
+}
+
+func TestTombstonesExpireAfterAClockJump(t *testing.T) {
+	for _, by := range []time.Duration{strayLife, 50 * 365 * 24 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			l, _ := NewConcurrent(1, 1000*time.Hour)
+			o, jump := jumping(l)
+			jump(by)
+			o.take(-1, 1)
+			kept := len(o.copy())
+			time.Sleep(min(by, mostBehind)/2 + strayLife)
+			if left := len(o.copy()); kept != 1 || left != 0 {
+				t.Errorf("after a jump by %v: %d tombstones, and then %d, want 1 and 0", by, kept, left)
+			}
+		})
+	}
+}
