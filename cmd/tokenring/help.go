@@ -54,6 +54,18 @@ func otherReadVerbs(name string) []string {
 func addHelp(root *cobra.Command) {
 	root.SetUsageFunc(printUsage)
 	root.SetFlagErrorFunc(flagError)
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"}) // it has just been added
+	help.Args, help.Example = knownTopic, "  tokenring help limits set"
+}
+
+// knownTopic checks the arguments of the help command, which would otherwise print the help of a group for a typo.
+func knownTopic(help *cobra.Command, args []string) error {
+	topic, rest, err := help.Root().Find(args)
+	if err != nil || !topic.HasSubCommands() {
+		return err
+	}
+	return knownCommand(topic, rest)
 }
 
 // printUsage prints the help that follows the description of a command. It is not a cobra template, because with
