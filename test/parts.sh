@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 export TEST_MISSING=$PWD/bin/test/missing
 mkdir -p "${TEST_MISSING%/*}" && : >"$TEST_MISSING" || exit
 
-"$@" --no-print-directory --keep-going --jobs "${JOBS:-2}"
+"$@" --no-print-directory --keep-going --jobs="${JOBS:-2}"
 status=$?
 
 if [ -s "$TEST_MISSING" ]; then

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,7 @@ type result struct {
 	test
 	err       error // nil if the test has passed or skipped
 	log       string
+	started   bool
 	took, cpu time.Duration // cpu includes the processes that the test has waited for
 }
 
@@ -37,6 +39,12 @@ type result struct {
 func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	if o.parallel < 1 {
 		return fmt.Errorf("-parallel is %d: allowed is 1 or more", o.parallel)
+	}
+	if o.timeout <= 0 {
+		return fmt.Errorf("-timeout is %v: allowed is more than 0", o.timeout)
+	}
+	if _, err := regexp.Compile(o.run); err != nil {
+		return fmt.Errorf("-run: %w", err)
 	}
 	tests, err := find(ctx, o, packages)
 	if err != nil {
@@ -63,7 +71,7 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	}()
 	var results []result
 	for r := range finished {
-		if results = append(results, r); ctx.Err() == nil && (r.err != nil || o.verbose) {
+		if results = append(results, r); r.started && (r.err != nil || o.verbose) {
 			fmt.Fprintf(w, "=== %v: %.1f s, %.1f s of CPU\n%s", r.test, r.took.Seconds(), r.cpu.Seconds(), r.log)
 		}
 	}
@@ -89,7 +97,7 @@ func (t test) run(ctx context.Context, o options, isolated bool) result {
 	log, err := cmd.CombinedOutput()
 	r := result{test: t, err: err, log: string(log), took: time.Since(begin)}
 	if state := cmd.ProcessState; state != nil {
-		r.cpu = state.UserTime() + state.SystemTime()
+		r.started, r.cpu = true, state.UserTime()+state.SystemTime()
 	}
 	return r
 }

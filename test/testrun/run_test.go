@@ -31,6 +31,12 @@ func TestRun(t *testing.T) {
 	only := func(pattern string) options { o := usual; o.run = pattern; return o }
 
 	t.Run("passes", func(t *testing.T) { expect(t, only("Passes"), true, "1 test processes, 0 failed") })
+	t.Run("refuses bad options", func(t *testing.T) {
+		expect(t, only("a)|(Passes"), false, "-run: ", "`a)|(Passes`")
+		o := only("Passes")
+		o.timeout = -time.Second
+		expect(t, o, false, "-timeout is -1s")
+	})
 	t.Run("reports all failures", func(t *testing.T) {
 		expect(t, only("Fails|Panics|Exits|Passes"), false, "4 test processes, 3 failed", "a wrong count", "a nil map",
 			"FAIL\tsample.TestFails", "FAIL\tsample.TestPanics", "FAIL\tsample.TestExits")
