@@ -1,6 +1,7 @@
 package test
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/wait"
 )
 
 // All nodes stop under load, while commands edit limits, and start again in any order. After SIGTERM each
@@ -52,6 +54,7 @@ func TestFullStop(t *testing.T) {
 				c.WaitSettled(false)
 				t.Logf("round %d: %s are ready after %v", round+1, order, time.Since(begin).Round(time.Millisecond))
 				assessLevels(t, before, levels(t, c.Nodes()), samples, saved)
+				c.WaitMerged() // or usage of this round would be added in the next one
 				e.assess(t, c.Nodes())
 				if t.Failed() {
 					return
@@ -59,6 +62,22 @@ func TestFullStop(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A node that has restarted from disk reports its partitions as unmerged, until their owners have what it has kept.
+func TestUnmergedAfterRestart(t *testing.T) {
+	c := harness.Start(t, harness.Config{Nodes: 2, Data: true, Flags: []string{"--snapshot", "1s"}})
+	c.WaitSettled(true)
+	c.WaitMerged()
+	nodes := c.Nodes()
+	killAll(t, nil, nodes)
+
+	nodes[0].Restart()
+	wait.For(t, harness.Slow, "unmerged partitions", func() bool {
+		return slices.ContainsFunc(nodes[0].Ring(), func(p harness.Partition) bool { return p.Unmerged })
+	})
+	nodes[1].Restart()
+	c.WaitMerged()
 }
 
 // leaveAll ends all nodes by SIGTERM: at once, or one after another with pauses. Clients ask the others once

@@ -14,6 +14,10 @@ type Place struct {
 	// WithoutZoneCopy says that this node has a zone and holds the partition, and no other zone has a complete replica.
 	// Below the minimum, it is also set for a replica whose owner is out.
 	WithoutZoneCopy bool
+
+	// Unmerged says that this node may have usage that the owner lacks: a stash that is not delivered, or a replica from
+	// disk or from a failed node, which will become one.
+	Unmerged bool
 }
 
 // Place returns what this node knows of a partition.
@@ -21,6 +25,7 @@ func (m *Machine) Place(i int) Place {
 	p := &m.parts[i]
 	place := Place{Role: p.role, Epoch: p.last, Copy: p.version != (Version{}), Complete: p.version.Complete}
 	place.Holder, place.WithoutZoneCopy = m.idOf(m.holder(i)), m.lacksZoneCopy(p)
+	place.Unmerged = p.hasStash() || p.kept
 	if m.owners != nil {
 		place.Owner = m.idOf(m.owners[i])
 	}

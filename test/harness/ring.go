@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/test/wait"
@@ -21,6 +22,7 @@ type Partition struct {
 	Copied    bool   `json:"copied"`
 	Copy      string `json:"copy"`
 	Buckets   int    `json:"buckets"`
+	Unmerged  bool   `json:"unmerged"`
 }
 
 // Ring returns what the node reports of all partitions, nil if it does not answer.
@@ -90,5 +92,18 @@ func (c *Cluster) WaitSettled(copied bool) {
 	last := ""
 	if err := wait.Until(Slow, func() bool { last = c.Unsettled(copied); return last == "" }); err != nil {
 		c.tb.Fatalf("the cluster has not settled within %v: %s", Slow, last)
+	}
+}
+
+// WaitMerged waits until the cluster has settled and the owners have merged what other nodes have kept. After a crash,
+// usage can grow until then without a check.
+func (c *Cluster) WaitMerged() {
+	c.tb.Helper()
+	c.WaitSettled(false)
+	for _, n := range c.Nodes() {
+		wait.For(c.tb, Slow, "the owners to merge the usage of "+n.ID, func() bool {
+			ring := n.Ring()
+			return !n.Running() || ring != nil && !slices.ContainsFunc(ring, func(p Partition) bool { return p.Unmerged })
+		})
 	}
 }

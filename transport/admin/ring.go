@@ -33,6 +33,8 @@ type Partition struct {
 
 	// WithoutZoneCopy says that the asked node is the holder and has a zone, and that no other zone has a complete replica.
 	WithoutZoneCopy bool `json:"without_zone_copy,omitempty"`
+	// Unmerged says that the asked node may have usage that the owner has not merged yet.
+	Unmerged bool `json:"unmerged,omitempty"`
 }
 
 func showRing(c Config) RingView {
@@ -50,6 +52,7 @@ func showRing(c Config) RingView {
 		r.Partitions = append(r.Partitions, Partition{
 			Partition: i, Owner: p.Owner, Holder: p.Holder, Epoch: p.Epoch.Counter, Role: p.Role.String(),
 			Heir: p.Heir, Copied: p.Copied, Copy: copyOf(p), Buckets: p.Buckets, WithoutZoneCopy: p.WithoutZoneCopy,
+			Unmerged: p.Unmerged,
 		})
 	}
 	return r

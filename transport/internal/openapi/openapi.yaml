@@ -1255,6 +1255,9 @@ components:
         without_zone_copy:
           type: boolean
           description: This node is the owner and has a zone, and no other zone has a complete replica. Absent otherwise.
+        unmerged:
+          type: boolean
+          description: This node may have usage that the owner has not merged yet, as after a restart from disk. Absent otherwise.
     Keyring:
       type: object
       required: [keys]
