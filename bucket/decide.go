@@ -12,9 +12,13 @@ func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
 	before, l := b.rule, b.rule.Value().Limit
 	p := prepared{translated: t.Replace && l.kind().translates(l, t.Limit)}
 	switch {
-	case p.translated || !b.follows(t, l) && !b.yields(t, now) || b.defersPlan(t, now):
+	case p.translated || !b.follows(t, l, now) && !b.yields(t, now) || b.defersPlan(t, now):
 		if !op.Fits(l) { // it has a newer limit of another kind
 			o.Decision = Mismatch(l)
+			return
+		}
+		if op == OpPeek && t.DryCost > 0 && l.n > 0 && !p.translated {
+			b.dryRun(t, now, &o.Decision)
 			return
 		}
 		p.put = l.kind().refresh(s, i, now)

@@ -7,16 +7,19 @@ import (
 )
 
 // follows reports whether the bucket takes over the limit of a check in place of its own, which is l.
-func (b *entry) follows(t *Take, l Limit) bool {
+func (b *entry) follows(t *Take, l Limit, now moment) bool {
 	v := b.rule.Value().version
 	planned := t.Planned && (t.Version == v || t.Limit.sameParams(l))
-	return t.Version > v || (t.Own && t.Version == v || t.Replace || planned || b.isTombstone()) && t.Limit != l
+	return t.Version > v || t.Limit != l && (t.Own && t.Version == v || t.Replace || planned || b.isTombstone(now))
 }
 
 // isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
-func (b *entry) isTombstone() bool {
-	lock := b.lock()
-	return (b.hasLedger() || b.released() != nil) && b.deficit() == 0 && (lock == Lock{} || lock.Lifted)
+func (b *entry) isTombstone(now moment) bool {
+	if b.deficit() != 0 || !b.hasLedger() && b.released() == nil && b.lock() == (Lock{}) {
+		return false
+	}
+	needed, _ := b.retains(now)
+	return !needed && !b.locked(now)
 }
 
 // adopt gives the bucket at position i the limit of a take, and refreshes it. It keeps its leases if the new limit
@@ -33,7 +36,7 @@ func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
 
 // adopt gives the bucket the limit of a take, and refills it.
 func (b *entry) adopt(t *Take, now moment) {
-	if b.yields(t, now) || b.keptForLiftedLock(now) {
+	if b.yields(t, now) {
 		b.refill(now) // like a bucket that the sweep has dropped, it has no usage to carry over
 	}
 	r, c := b.rule.Value(), b.convert(t, now)
@@ -105,7 +108,7 @@ func (s *shard) prolong(i int, current func(*Take), now moment) {
 	b := &s.entries[i]
 	r := b.rule.Value()
 	t := Take{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version}
-	if current(&t); t.Limit.kind().prolongs(t.Limit, r.Limit) && b.follows(&t, r.Limit) {
+	if current(&t); t.Limit.kind().prolongs(t.Limit, r.Limit) && b.follows(&t, r.Limit, now) {
 		defer s.resized(i, s.size(i))
 		s.adopt(i, &t, now)
 		s.note(i, now.mono, true)

@@ -85,16 +85,6 @@ func (b *entry) locked(now moment) bool {
 	return b.rare().lock != nil && b.lock().left(b.rule.Value().Limit, now) > 0
 }
 
-// keptForLiftedLock reports whether the bucket is a rate that has refilled, and that only a lifted lock keeps from the sweep.
-func (b *entry) keptForLiftedLock(now moment) bool {
-	if !b.lock().Lifted {
-		return false
-	}
-	l := b.rule.Value().Limit
-	needed, _ := b.retains(now)
-	return l.n > 0 && !needed && b.over(l, now)
-}
-
 // applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Only the denial of a take that the limit
 // could allow begins a lock, and later denials do not extend it.
 func (s *shard) applyLocking(i int, t Take, p prepared, now moment) Outcome {

@@ -39,7 +39,7 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 		key := b.key()
 		if current != nil {
 			t = Take{Name: r.name, Key: key, Limit: r.Limit, Version: r.version}
-			if (*current)(&t); !t.Limit.sameParams(r.Limit) && b.follows(&t, r.Limit) {
+			if (*current)(&t); !t.Limit.sameParams(r.Limit) && b.follows(&t, r.Limit, now) {
 				b = b.afterEdit(&t, now)
 			}
 		}

@@ -39,7 +39,11 @@ func (s *Store) sweepShard(sh *shard) int {
 		if !lossless && (l.Refills() || now.mono-b.level.at < s.idleTTL) {
 			continue
 		}
-		if lossless && b.remembers(now) || b.locked(now) {
+		if b.locked(now) {
+			continue
+		}
+		if lossless && b.remembers(now) {
+			sh.dropUsage(i, now)
 			continue
 		}
 		s.count(b, now)
@@ -48,4 +52,17 @@ func (s *Store) sweepShard(sh *shard) int {
 		dropped++
 	}
 	return dropped
+}
+
+// dropUsage refreshes the full bucket at position i, unless its history is needed. Like a dropped bucket, a tombstone then has
+// no expired usage that an edit could bring back.
+func (s *shard) dropUsage(i int, now moment) {
+	b := &s.entries[i]
+	if needed, _ := b.retains(now); needed || b.deficit() == 0 {
+		return
+	}
+	defer s.resized(i, s.size(i))
+	if b.kind().refresh(s, i, now) {
+		s.note(i, now.mono, true)
+	}
 }

@@ -91,6 +91,27 @@ func missedEdits() []Case {
 			{Rule: perSecond(1, 10), Options: long, Version: 1, After: sec, Cost: 10, Want: yes(10, 0, 10*sec)},
 			{Rule: Rule{1, minute, 10}, Version: 2, Edited: sec, After: minute, Cost: 1, Want: yes(10, 9, minute)},
 		}},
+		{"a refund does not let a slower rate bring back usage", []Step{
+			{Rule: perSecond(1, 10), Version: 1, After: sec, Cost: 10, Want: yes(10, 0, 10*sec)},
+			{Rule: perSecond(1, 10), Version: 1, Cost: -1, Want: yes(10, 1, 9*sec)},
+			{Rule: Rule{1, minute, 10}, Version: 2, Edited: sec, After: 15 * sec, Cost: 1, Want: yes(10, 9, minute)},
+		}},
+		{"a refund does not let an older version drop the usage of a larger plan", []Step{
+			{Rule: burst(10), Version: 1, Cost: 10, Want: yes(10, 0, never)},
+			{Rule: burst(2), Planned: true, Version: 2, Cost: -2, Want: yes(2, 2, 0)},
+			{Rule: burst(10), Version: 1, Cost: 10, Want: no(2, 2, never, 0)},
+		}},
+		{"a dry run of an older version does not postpone a faster rate", []Step{
+			{Rule: Rule{1, minute, 10}, Version: 1, After: 2 * sec, Cost: 10, Want: yes(10, 0, 10*minute)},
+			{Rule: Rule{1, minute, 10}, Version: 1, After: 5 * sec, Dry: 1, Want: no(10, 0, 55*sec, 10*minute-5*sec)},
+			{Rule: perSecond(1, 10), Version: 2, Edited: sec, Cost: 1, Want: yes(10, 4, 6*sec)},
+		}},
+		{"a bucket that is kept for a release takes an older version", []Step{
+			{Kind: "hold 5m0s", Rule: burst(2), Version: 1, Cost: 1, Lease: 'a', Want: yes(2, 1, 5*minute)},
+			{Kind: held, Rule: burst(3), Version: 2, Cost: -1, Lease: 'a', Want: yes(3, 3, 0)},
+			{Kind: held, Rule: burst(3), Version: 2, Cost: 1, Lease: 'b', Want: yes(3, 2, minute)},
+			{Kind: "hold 5m0s", Rule: burst(2), Version: 1, After: 2 * minute, Want: yes(2, 2, 0)},
+		}},
 		{"a refund that misses its period shortens a lock", []Step{
 			{Kind: minutes, Rule: burst(10), Options: long, Version: 1, After: minute, Cost: 10, Want: yes(10, 0, minute)},
 			{Kind: minutes, Rule: burst(10), Options: long, Version: 1, Cost: 1,
