@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
-// Two arguments of the script depend on the clock of Redis: the period of a quota, and the deadline of a check with a lockout.
+// Two arguments of the script depend on the clock of Redis: the period of a quota, and the deadline of a check.
 // If either does not fit, the script changes nothing and returns only its time. The check is then sent once more.
 
 var errOtherTime = errors.New("the check reached redis after its deadline, or the clock of redis keeps jumping")
@@ -28,8 +30,17 @@ func (c *remoteClock) set(remote time.Time) {
 	}
 }
 
-// setDeadline tells the script when the caller or the round trip stops waiting. After that the failure policy has answered the
-// check, so a Redis that has stalled must not lock the key for it. Peeks and refunds get a deadline too, to stay in order.
+// hasDeadline reports whether Redis must drop an operation once the failure policy has answered it. A late take could lock
+// the key. A late acquire could arrive after the release that cancels it, and hold a slot for nobody. Other operations on such
+// limits get a deadline to stay in order, but a late release or renewal is still of use.
+func hasDeadline(t *bucket.Take) bool {
+	if t.Limit.Concurrent() {
+		return t.Op() != bucket.OpRelease && t.Op() != bucket.OpRenew
+	}
+	return t.Limit.Options().Lockout > 0
+}
+
+// setDeadline tells the script when the caller or the round trip stops waiting.
 func (j *job) setDeadline(trip context.Context, clock *remoteClock) {
 	deadline, _ := trip.Deadline()
 	if own, ok := j.call.ctx.Deadline(); ok && own.Before(deadline) {

@@ -121,7 +121,43 @@ func locksOfCluster(t *testing.T, c *redistest.Cluster) {
 	}
 }
 
-// The checks wait in the socket of a Redis that is stopped, and it reads them after their callers have given up.
+// takeLate leaves checks in the socket of a stopped Redis, which reads them after their callers have given up.
+func takeLate(t *testing.T, s *Store, server *redistest.Server, takes ...bucket.Take) {
+	t.Helper()
+	sv := serverOf(t, s, takes[0])
+	server.Pause()
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	outs := make([]bucket.Outcome, len(takes))
+	s.Take(ctx, takes, outs)
+	cancel()
+	server.Resume()
+	wait.For(t, testTimeout, "the replies", func() bool {
+		sv.mu.Lock()
+		defer sv.mu.Unlock()
+		return len(sv.idle) == connections
+	})
+	for _, o := range outs {
+		if o.Err == nil {
+			t.Fatalf("a stopped Redis has decided %+v", outs)
+		}
+	}
+}
+
+// A node releases an acquire that has timed out, and Redis may read that release first, from another connection.
+func TestALateAcquireHoldsNoSlot(t *testing.T) {
+	server := redistest.Start(t)
+	s := newStore(t, server.URL())
+	take := fivePerHour(t, "hold 1h0m0s", bucket.Options{}, 0)
+	acquire, release := take, take
+	acquire.Cost, acquire.Lease = 1, bucket.LeaseID{1}
+	release.Cost, release.Lease = -1, acquire.Lease
+	mustTake(t, s, release)
+	takeLate(t, s, server, acquire)
+	if d := mustTake(t, s, take); d.Remaining != 5 {
+		t.Errorf("%+v, expected 5 free slots", d)
+	}
+}
+
 func TestAStallLocksNobody(t *testing.T) {
 	server := redistest.Start(t)
 	s := newStore(t, server.URL())
@@ -131,22 +167,9 @@ func TestAStallLocksNobody(t *testing.T) {
 			take.Limit, _ = century(t).WithOptions(take.Limit.Options()) // an hour could end during the test
 		}
 		left := mustTake(t, s, take).Remaining
-		sv := serverOf(t, s, take)
-		server.Pause()
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		take.Cost = left
-		outs := make([]bucket.Outcome, 2)
-		s.Take(ctx, []bucket.Take{take, take}, outs)
-		cancel()
-		server.Resume()
-		wait.For(t, testTimeout, "the replies", func() bool {
-			sv.mu.Lock()
-			defer sv.mu.Unlock()
-			return len(sv.idle) == connections
-		})
-		if take.Cost = 0; outs[0].Err == nil || outs[1].Err == nil {
-			t.Fatalf("%q: a stopped Redis has decided %+v", kind, outs)
-		}
+		takeLate(t, s, server, take, take)
+		take.Cost = 0
 		if d := mustTake(t, s, take); d.LockedFor > 0 || d.Remaining != left {
 			t.Errorf("%q: %+v, want %d tokens and no lock", kind, d, left)
 		}
@@ -157,15 +180,21 @@ func TestAStallLocksNobody(t *testing.T) {
 func TestDeadlinesFollowTheClockOfRedis(t *testing.T) {
 	server := redistest.Start(t)
 	s, clock := newStoreWithClock(t, server)
+	acquire := fivePerHour(t, "hold 1h0m0s", bucket.Options{}, 1)
+	acquire.Lease = bucket.LeaseID{1}
+	takes := []bucket.Take{acquire}
 	for _, kind := range lockingKinds {
+		takes = append(takes, fivePerHour(t, kind, bucket.Options{Lockout: day}, 2))
+	}
+	for _, take := range takes {
+		kind := take.Limit.Kind()
 		for _, skew := range []time.Duration{day, -day} {
-			take := fivePerHour(t, kind, bucket.Options{Lockout: day}, 2)
 			take.Key = skew.String()
 			peek := take
-			peek.Cost = 0
+			peek.Cost, peek.Lease = 0, bucket.LeaseID{}
 			clock.set(time.Now().Add(skew))
 			outs := make([]bucket.Outcome, 2)
-			if s.Take(t.Context(), []bucket.Take{take, peek}, outs); !outs[0].Allowed || outs[1].Remaining != 3 {
+			if s.Take(t.Context(), []bucket.Take{take, peek}, outs); !outs[0].Allowed || outs[1].Remaining != 5-take.Cost {
 				t.Errorf("%q, skew %v: %+v, want the take before the peek", kind, skew, outs)
 			}
 			if off := serverOf(t, s, take).clock.at(time.Now()).Sub(clock.now).Abs(); off > time.Hour {

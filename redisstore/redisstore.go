@@ -235,7 +235,7 @@ func (s *Store) prepare(j *job, t *bucket.Take) (*server, error) {
 	if t.Limit.IsQuota() {
 		j.quota, j.period = new(*t), periodAt(t.Limit, now)
 	}
-	j.locks = t.Limit.Options().Lockout > 0
+	j.expires = hasDeadline(t)
 	return sv, nil
 }
 
@@ -271,7 +271,7 @@ type job struct {
 	args    []any        // arguments of the script
 	quota   *bucket.Take // the check itself if its limit is a quota: see retime
 	period  period       // of a quota, as in args
-	locks   bool         // its limit has a lockout: see setDeadline
+	expires bool         // see hasDeadline
 	retimed bool         // it was sent again after the script had returned only its time
 	repeat  bool         // see Take.Repeat
 	asking  bool         // sent with ASKING, to a cluster node that is still importing the slot

@@ -133,7 +133,8 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 	}
 	options := optionsArg(t.Limit.Options())
 	args := []any{n, d, t.Limit.Burst(), version, cost, charge, idle}
-	more := t.Since != 0 || t.ID.Seq != 0 || periods || options != "" || t.Age > 0 && t.Limit.IsWindow()
+	extended := periods || options != "" || hasDeadline(t)
+	more := t.Since != 0 || t.ID.Seq != 0 || extended || t.Age > 0 && t.Limit.IsWindow()
 	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
 		return args, nil
 	}
@@ -165,7 +166,7 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		id, age := idArgs(t)
 		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
 	}
-	if periods || options != "" {
+	if extended {
 		args = append(args, options, "") // job.setDeadline fills in the second
 	}
 	if periods {

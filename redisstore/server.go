@@ -134,7 +134,7 @@ func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken erro
 	pipe := c.Pipeline()
 	replies := make([]*redis.Cmd, len(jobs))
 	for i, j := range jobs {
-		if j.locks {
+		if j.expires {
 			j.setDeadline(ctx, &s.clock)
 		}
 		if j.asking {

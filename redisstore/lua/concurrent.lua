@@ -60,4 +60,8 @@ local function places()
   return {allowed, burst, math.max(burst - taken, 0), retry, last - now}
 end
 
-if kind == 'concurrent' then return places() end
+if kind == 'concurrent' then
+  local reply = places()
+  if deadline then reply[6] = {0, 0, now} end
+  return reply
+end

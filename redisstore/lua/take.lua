@@ -17,7 +17,7 @@
 --         age      if the operation is a repeat, milliseconds since its first attempt; or empty
 --         owed     microseconds for which a node has owed the operation, or 0
 --         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
---         deadline microseconds after which the check must not be applied, if the limit has a lockout; or empty
+--         deadline microseconds after which the check must not be applied, or empty: see hasDeadline in clock.go
 --         Those from replace on may be missing. A quota can have more: see billing.lua and quota.lua.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
