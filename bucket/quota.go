@@ -142,6 +142,9 @@ func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Ou
 	if op == OpRefund {
 		b.credit(&t, used, now)
 	}
+	if op.Restores() && b.deficit() <= 0 {
+		b.refill(now) // only usage holds a key in a period that an edit has laid over the previous one
+	}
 	redeemed := op == OpCharge && b.redeem(&t, now)
 	s.noteTokens(i, &t, used, p.put || redeemed, now)
 	return o

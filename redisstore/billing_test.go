@@ -51,6 +51,9 @@ func TestPreviousPeriodIsKept(t *testing.T) {
 	overage.Charge = true
 	clock.set(jan)
 	mustTake(t, s, overage)
+	idle := overage
+	idle.Name = "idle"
+	mustTake(t, s, idle)
 	expectRow(t, s, current, 130, jan, feb)
 	expectRow(t, s, previous, 0, jan, feb)
 
@@ -66,8 +69,13 @@ func TestPreviousPeriodIsKept(t *testing.T) {
 	expectRow(t, s, previous, 130, jan, feb)
 	expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: day}, 0, jan, feb)
 	clock.set(date(2, 8))
-	if clock.client.Exists(t.Context(), storeKey(&overage)).Val() != 0 {
+	expectRow(t, s, previous, 0, jan, feb)
+	if clock.client.Exists(t.Context(), storeKey(&idle)).Val() != 0 {
 		t.Error("the key outlives keep_usage")
+	}
+	clock.set(date(3, 8))
+	if clock.client.Exists(t.Context(), storeKey(&overage)).Val() != 0 {
+		t.Error("the key outlives keep_usage after the period of its reset")
 	}
 }
 

@@ -16,7 +16,7 @@ var quotaFields = []string{"burst", "level", "end", "period", "previous", "billi
 type storedQuota struct {
 	last     bucket.KeyUsage // the period of the last write, which may have ended
 	next     int64           // end of the period after that
-	previous bucket.KeyUsage // the last period with usage before it
+	previous bucket.KeyUsage // the last period before it with usage, a refund or a reset
 	billing  bucket.Billing
 }
 

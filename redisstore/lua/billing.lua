@@ -8,17 +8,17 @@ end
 --   period    begin and end, and the end of the following period. An older release leaves it as it is, so it
 --             counts only if its end is that of the bucket.
 --   billing   as in ARGV, but with the day that the period began with
---   previous  begin, end and usage of the last period with usage before this one
+--   previous  begin, end and usage of the last period before this one that had usage, a refund or a reset
 -- ARGV    billing   the billing day or 0, microseconds for which an ended period is kept, and a number for
 --                   the kind of the periods; empty or missing if the limit has no billing any more
 --         calendar  the boundary before begin and the two after end; then four in a row without a billing
 --                   day, with the present between the second and the third
 --         edited    after those of quota.lua: begin and end of the period of the last edit, if that is earlier
 --                   than the calendar; or missing
--- Sets burst and version to those that decide. Returns the usage, the begin and the end of the period, and a
--- function that stores the fields. That returns when the hash expires, which is not before its lock ends, and the
--- end to store.
-local function billed(held, begin, stop, locked)
+-- Sets burst and version to those that decide. Returns the usage, the begin and the end of the period, a
+-- function that stores the fields, and whether restored still applies. The function returns when the hash expires,
+-- which is not before its lock ends, and the end to store.
+local function billed(held, begin, stop, locked, restored)
   local hour = 3600e6
   local shortest, longest, zoneShift = 27 * 24 * hour, 32 * 24 * hour, 22 * hour
   local day, keep, periods = numbers(ARGV[18])
@@ -55,7 +55,8 @@ local function billed(held, begin, stop, locked)
   local follows = not held[1] or replace or not newer(held[2], version) or
     planned and same and (burst ~= tonumber(held[1]) or day ~= oday or keep ~= okeep or options ~= (held[11] or ''))
   local edit = math.max(since, at)
-  local open = used > 0 and (ostop > now or follows and not same and since > 0 and since <= now + 1e6 and since < ostop)
+  local lasts = held[1] and (ostop > now or follows and not same and since > 0 and since <= now + 1e6 and since < ostop)
+  local open = used > 0 and lasts
   if not follows and (open or ostop > now and same and day == oday and locked) then
     burst, version, keep = tonumber(held[1]), held[2], okeep
   end
@@ -76,23 +77,29 @@ local function billed(held, begin, stop, locked)
         local from, to = before, begin
         if edit < before then from, to = numbers(ARGV[22]) end
         if from and edit < to then pbegin, pstop, pused = from, to, used end
-      elseif not open and used > 0 and obegin then
+      elseif not lasts and (used > 0 or restored) and obegin then
         pbegin, pstop, pused = obegin, ostop, used
       end
-      used = 0
+      used, restored = 0, restored and lasts and (same or edit == 0 or edit >= begin)
     end
     if used == 0 and overlaps(begin, stop) then before, begin, stop, second = begin, stop, second, third end
     if overlaps(before, begin) and pstop > begin - longest then begin = pstop end
   end
 
-  local function store(spent, unlocks)
+  local function store(spent, restored, unlocks)
     -- Only usage holds a key in a period that an edit has laid over the previous one.
-    if not spent and overlaps(begin, stop) then stop = second end
-    local gone = math.max(spent and stop or 0, (unlocks or 0) * 1000)
-    if day > 0 then gone = math.max(gone, (spent and stop or pstop or 0) + longest) end
+    if not spent and overlaps(begin, stop) then begin, stop = pstop, second end
+    local counts = spent or restored
+    local gone, last = math.max(counts and stop or 0, (unlocks or 0) * 1000), counts and stop or pstop or 0
+    if day > 0 then gone = math.max(gone, last + longest) end
+    if not spent and (restored or pused == 0) then -- memory keeps such a tombstone for up to Period.length
+      local length = stop - begin
+      length = day > 0 and 63 * 24 * hour or length >= shortest and longest or length + math.min(length, 24 * hour)
+      gone = math.max(gone, last + math.min(keep, length))
+    end
     if keep > 0 and spent then
       gone = math.max(gone, math.min(stop + keep, second))
-    elseif keep > 0 and pstop and begin <= pstop then
+    elseif keep > 0 and pstop and pused > 0 and begin <= pstop then
       gone = math.max(gone, math.min(pstop + keep, stop))
     end
     if gone <= now then return nil end
@@ -112,5 +119,5 @@ local function billed(held, begin, stop, locked)
     end
     return math.ceil(gone / 1000), stop
   end
-  return used, begin, stop, store
+  return used, begin, stop, store, restored
 end

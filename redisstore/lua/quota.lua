@@ -5,6 +5,8 @@
 -- before that time. Older releases write none of these four fields.
 -- Without billing, the field span has the begin and the end of the period, and the number of its kind. An older
 -- release leaves it as it is, so it counts only if its end is that of the bucket.
+-- The field restored has the end of the period if that had a refund or a reset. As in memory, such a period counts as
+-- used when the billing day changes, so its hash is kept although the bucket is full.
 -- ARGV    n           a number for the kind of the periods, such as months in UTC
 --         begin, end  of the present period by the clock of the asking node, in microseconds
 --         named       after those of billing.lua, of a refund: a time in the period that it names; or empty
@@ -14,7 +16,7 @@ local function quota()
   local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
   if now < begin or now >= stop then return {now} end
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
-    'period', 'options', 'lock', 'span')
+    'period', 'options', 'lock', 'span', 'restored')
   if not recall(held[5]) then return {} end
   local heldOptions = held[11] or ''
   local locked = held[12] and numbers(held[12]) > now
@@ -22,10 +24,11 @@ local function quota()
     burst, version = tonumber(held[1]), held[2] -- a node that has missed an edit must not ignore a lock from an earlier period
   end
   local level, store, kept = burst, nil, false
+  local restored = held[14] and held[14] == held[4]
   local span = ARGV[10] .. ' ' .. ARGV[11] .. ' ' .. ARGV[1]
   if (ARGV[18] or '') ~= '' or held[10] then
     local used
-    used, begin, stop, store = billed(held, begin, stop, locked)
+    used, begin, stop, store, restored = billed(held, begin, stop, locked, restored)
     level = burst - used
   elseif held[1] and tonumber(held[4]) > now then
     local used = tonumber(held[1]) - tonumber(held[3])
@@ -37,13 +40,15 @@ local function quota()
     end
     local plan = planned and (same and (burst ~= tonumber(held[1]) or options ~= heldOptions) or version == held[2])
     local otherOptions = version == held[2] and options ~= heldOptions
-    if not replace and not plan and not otherOptions and not newer(version, held[2]) then
+    if (used > 0 or locked) and not replace and not plan and not otherOptions and not newer(version, held[2]) then
       burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
       if not same then begin, span, kept = obegin or begin, held[13], obegin end
     elseif (at or since > 0 and not same) and math.max(since, at or 0) < begin then
-      used = 0 -- the period was edited, and that of the edit is over
+      used, restored = 0, false -- the period was edited, and that of the edit is over
     end
     level = burst - used
+  else
+    restored = false
   end
   local named = ARGV[20] and tonumber(ARGV[20])
   if named and since > named and since >= begin and since < stop then
@@ -51,6 +56,7 @@ local function quota()
   elseif named and (named < begin or named >= stop) then
     cost = 0
   end
+  restored = restored or cost < 0
   if version ~= ARGV[4] then options = heldOptions end
   local answer, storeLock
   if options ~= '' or held[11] or held[12] then answer, storeLock = lockout(held[11], held[12]) end
@@ -81,8 +87,8 @@ local function quota()
   local gone = answer and answer(reply, 0)
   if not peek then
     if store then
-      gone, stop = store(level < burst, gone)
-    elseif level < burst then
+      gone, stop = store(level < burst, restored, gone)
+    elseif level < burst or restored then
       gone = math.max(gone or 0, math.ceil(stop / 1000))
     end
     -- An edit of the period carries usage over by the time of the last take, which a refund must not renew.
@@ -96,6 +102,11 @@ local function quota()
         'end', ends, 'at', digits(at), 'of', ends)
     end
     if gone and not store and span ~= held[13] then redis.call('HSET', KEYS[1], 'span', span) end
+    if gone and restored and tonumber(held[14]) ~= stop then
+      redis.call('HSET', KEYS[1], 'restored', digits(stop))
+    elseif held[14] and not restored then
+      redis.call('HDEL', KEYS[1], 'restored')
+    end
     if gone and storeLock then storeLock() end
     finish(held[1], charge or reply[1] == 1, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then

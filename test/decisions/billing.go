@@ -43,6 +43,16 @@ func billingDays() []Case {
 			onDay(1, Step{Cost: bucket.Reset, Want: yes(10, 10, 29*day)}),
 			onDay(2, Step{Cost: 1, Want: yes(10, 9, 30*day)}),
 		}},
+		{"a period whose usage was refunded counts as the last one", []Step{
+			onDay(1, Step{Cost: 3, Want: yes(10, 7, 31*day)}),
+			onDay(1, Step{Cost: -3, Want: yes(10, 10, 31*day)}),
+			onDay(17, Step{Cost: 1, After: 31 * day, Want: yes(10, 9, 45*day)}),
+		}},
+		{"a period whose usage was reset counts as the last one", []Step{
+			onDay(1, Step{Cost: 10, Want: yes(10, 0, 31*day)}),
+			onDay(1, Step{Cost: bucket.Reset, Want: yes(10, 10, 31*day)}),
+			onDay(17, Step{Cost: 1, After: 31 * day, Want: yes(10, 9, 45*day)}),
+		}},
 		{"a peek or a denial does not fix the billing day", []Step{
 			onDay(5, Step{Want: yes(10, 10, 4*day)}),
 			onDay(9, Step{Cost: 11, Want: no(10, 10, never, 8*day)}),
@@ -64,7 +74,17 @@ func billingDays() []Case {
 
 // billingEdits has the cases in which one edit changes both the period and the billing day.
 func billingEdits() []Case {
+	inBerlin := func(s Step) Step {
+		s.Kind, s.Version, s.Edited = "quota month Europe/Berlin", 2, 40*day
+		return s
+	}
 	return []Case{
+		{"a full refund leaves a period that an edit has laid over the previous one", []Step{
+			onDay(1, Step{Version: 1, Cost: 1, Want: yes(10, 9, 31*day)}),
+			onDay(1, Step{Version: 1, After: 31 * day, Cost: 1, Want: yes(10, 9, 29*day)}),
+			inBerlin(onDay(29, Step{After: 9 * day, Cost: -1, Want: yes(10, 10, 19*day-time.Hour)})),
+			inBerlin(onDay(5, Step{After: 20 * day, Cost: 1, Want: yes(10, 9, 4*day-time.Hour)})), // on 1 March
+		}},
 		{"a day that ends with a calendar month moves to the billing day", []Step{
 			{Kind: "quota day UTC", Rule: burst(10), Version: 1, After: 30 * day, Cost: 9, Want: yes(10, 1, day)},
 			onDay(17, Step{Version: 2, Edited: 30 * day, Cost: 1, Want: yes(10, 0, 17*day)}),
