@@ -28,7 +28,6 @@ type caller struct {
 	memory     *bucket.Store
 
 	plans, outdated []decisions.Step
-	staleFrom       time.Time // before that, memory may keep a full bucket with its version, to remember a reset or a refund
 	lockedUntil     time.Time // the original end of the last lock
 	adopted         bool      // the bucket has had an operation under the present limit
 	calls           []exchange
@@ -107,14 +106,17 @@ func (c *caller) edit(t *testing.T) {
 
 func (c *caller) step(t *testing.T) {
 	plans := c.plans
-	switch last := len(c.calls) - 1; {
+	switch {
 	case plans == nil || !c.fixed && c.IntN(10) == 0:
 		c.edit(t)
 		plans = c.plans
 	case c.IntN(2) == 0:
 		time.Sleep(pick(c.Rand, tick/2, tick, tick, 3*tick, 8*tick))
-	case c.outdated != nil && c.IntN(3) == 0 && c.calls[last].take.Cost > 0 && time.Now().After(c.staleFrom):
-		if o := c.calls[last].want; o.Remaining < o.Burst { // otherwise only memory may still know the newer limit
+	case c.outdated != nil && c.IntN(3) == 0:
+		// Redis lengthens idle windows in one scan after the edit, and memory in each sweep. So the stores have the same
+		// version of a window only while it has hits under the present limit.
+		last := c.calls[len(c.calls)-1]
+		if c.kind != "window" || c.adopted && last.at.Equal(time.Now()) && last.want.Remaining < last.want.Burst {
 			plans = c.outdated
 		}
 	}
@@ -126,7 +128,7 @@ func (c *caller) step(t *testing.T) {
 	left := c.calls[len(c.calls)-1].want.LockedFor
 	lifted := take.Op() != bucket.OpPeek && left == 0 && time.Now().Before(c.lockedUntil)
 	if lifted { // by an edit, which memory remembers like a reset
-		c.staleFrom, c.lockedUntil = time.Now().Add(10*tick), time.Time{}
+		c.lockedUntil = time.Time{}
 	} else if end := time.Now().Add(left); end.After(c.lockedUntil) {
 		c.lockedUntil = end
 	}
@@ -139,13 +141,13 @@ func (c *caller) operate(take *bucket.Take) {
 	burst := take.Limit.Burst()
 	switch op := c.IntN(30); {
 	case op == 0:
-		take.Cost, c.staleFrom = bucket.Reset, time.Now().Add(10*tick)
+		take.Cost = bucket.Reset
 	case op < 7:
 		take.DryCost = c.Int64N(burst + 2)
 	case take.Limit.Concurrent():
 		take.Cost, take.Lease = 1, bucket.LeaseID{byte(1 + c.IntN(20))}
 	case op < 10:
-		take.Cost, c.staleFrom = -1-c.Int64N(burst), time.Now().Add(10*tick)
+		take.Cost = -1 - c.Int64N(burst)
 	case op < 13:
 		take.Cost, take.Charge = c.Int64N(4*burst), true
 	default:
@@ -169,9 +171,8 @@ func TestOptionsAgreeWithMemory(t *testing.T) {
 		c := &caller{Rand: rand.New(rand.NewPCG(seed, uint64(n))), name: strconv.Itoa(n), kind: kinds[n%len(kinds)], fixed: n%len(kinds) == 0}
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(decisions.Start.Add(tick)))
-			if c.memory = bucket.New(bucket.Config{}); c.kind == "window" {
-				c.memory.Claim(0) // only then does it record resets
-			}
+			c.memory = bucket.New(bucket.Config{})
+			c.memory.Claim(0) // as an owner does, so that the store records refunds and resets
 			for len(c.calls) < 80 {
 				c.step(t)
 			}

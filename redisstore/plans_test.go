@@ -50,12 +50,12 @@ type results struct {
 type customer struct {
 	*rand.Rand
 	name     string
-	writer   bool // memory records what merges need, and the quota has no billing: see docs/redis.md
 	now      time.Time
 	pause    time.Duration // about the longest between two checks
 	offer    offer
 	outdated offer // which a node that has missed the last edit still uses
 	periods  []bucket.PeriodID
+	leases   []bucket.LeaseID
 }
 
 func pick[T any](rnd *rand.Rand, from ...T) T { return from[rnd.IntN(len(from))] }
@@ -79,9 +79,6 @@ func (c *customer) edit() {
 		if c.IntN(5) == 0 {
 			o.kind = pick(c.Rand, "quota month UTC", "quota month Europe/Berlin", "quota week UTC")
 		}
-		if c.writer {
-			return
-		}
 		o.billing.Keep = pick(c.Rand, 0, 7*day, 90*day)
 		if !strings.Contains(o.kind, "month") {
 			o.billing.AnchorDay = 0
@@ -104,9 +101,7 @@ func (c *customer) next(t *testing.T) visit {
 		c.edit()
 	}
 	o := c.offer
-	// A store without a writer does not record the last take, which decides what a late edit of the period carries over.
-	undecidable := strings.HasPrefix(o.kind, "quota") && c.outdated.kind != o.kind && !c.writer
-	if c.IntN(10) == 0 && c.outdated.plans != nil && !undecidable {
+	if c.IntN(10) == 0 && c.outdated.plans != nil {
 		o = c.outdated
 	}
 	if o.billing.AnchorDay != 0 {
@@ -133,7 +128,12 @@ func (c *customer) operate(take *bucket.Take) {
 	case op < 4:
 		take.Cost = 0
 	case take.Limit.Concurrent():
-		take.Cost, take.Lease = pick[int64](c.Rand, 1, 1, 1, 0, -1), bucket.LeaseID{byte(1 + c.IntN(20))}
+		take.Cost, take.Lease = 1, bucket.LeaseID{byte(1 + len(c.leases))} // a node draws a new id for each acquire
+		if len(c.leases) > 0 && c.IntN(5) < 2 {
+			take.Cost, take.Lease = pick[int64](c.Rand, 0, -1), pick(c.Rand, c.leases[max(len(c.leases)-10, 0):]...)
+		} else {
+			c.leases = append(c.leases, take.Lease)
+		}
 	case op < 8:
 		take.Cost = -1 - c.Int64N(burst+1)
 		if len(c.periods) > 0 && c.IntN(3) > 0 {
@@ -174,14 +174,12 @@ func TestPlansAgreeWithMemory(t *testing.T) {
 func visitMemory(t *testing.T, rnd *rand.Rand, n int) []visit {
 	c := &customer{Rand: rnd, name: strconv.Itoa(n), now: decisions.Start, pause: 3 * time.Minute}
 	if c.offer.kind = []string{"", "", "hold 1m0s", "quota month UTC", "quota month UTC"}[n%5]; n%5 > 2 {
-		c.pause, c.writer = 45*day, n%10 == 9
+		c.pause = 45 * day
 	}
 	visits := make([]visit, 60)
 	synctest.Test(t, func(t *testing.T) {
 		s := bucket.New(bucket.Config{})
-		if c.writer {
-			s.Claim(0)
-		}
+		s.Claim(0) // as an owner does, so that the store records refunds, resets and releases
 		for i := range visits {
 			v := c.next(t)
 			if v.results = v.inMemory(s); v.take.Limit.IsQuota() {
