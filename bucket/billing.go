@@ -217,8 +217,10 @@ func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion 
 	case b.deficit() <= 0:
 		c.after.open(c.limit, now) // an unused period does not keep its billing day
 	case c.fresh: // the period into which an edit has carried the usage is over
-		if c.limit.billed() { // otherwise it has ended under a limit that keeps no periods
-			c.history = historyOf(c.limit.period().at(max(t.Since, b.written())), b.ledger(now))
+		// No report shows a period between that of the edit and the previous one, and Redis cannot date it.
+		s := c.limit.period().at(max(t.Since, b.written()))
+		if c.limit.billed() && (s.has(t.Since) || s.end >= c.limit.present(now).begin) {
+			c.history = historyOf(s, b.ledger(now))
 		}
 	case c.limit.sameParams(from):
 		c.limit = c.limit.onDayOf(from)

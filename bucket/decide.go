@@ -17,8 +17,9 @@ func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
 			o.Decision = Mismatch(l)
 			return
 		}
-		if op == OpPeek && t.DryCost > 0 && l.n > 0 && !p.translated {
-			b.dryRun(t, now, &o.Decision)
+		if op == OpPeek && !p.translated && b.postponesEdit(t, now) {
+			own := Take{Limit: l, Version: before.Value().version, Planned: true, DryCost: t.DryCost, MaxWait: t.MaxWait}
+			s.preview(i, &own, now, o) // which never declines a planned limit
 			return
 		}
 		p.put = l.kind().refresh(s, i, now)

@@ -131,6 +131,13 @@ func (t *Take) editedAt(now moment, written int64) moment {
 	return now
 }
 
+// postponesEdit reports whether a peek has to work on a copy of the bucket. An edit that the bucket has not seen yet applies
+// from its last refill, and carries no usage out of a closed period.
+func (b *entry) postponesEdit(t *Take, now moment) bool {
+	l := b.rule.Value().Limit
+	return l.n > 0 && t.DryCost > 0 || l.billed() && b.level.at <= now.clock.in(l.period())
+}
+
 // preview answers a peek with a newer limit and leaves the bucket at position i as it is, unless the kind declines.
 func (s *shard) preview(i int, t *Take, now moment, o *Outcome) (ok bool) {
 	if *o, ok = t.Limit.kind().preview(s, i, *t, now); ok {

@@ -144,14 +144,6 @@ func (v *level) decide(l Limit, t *Take, d *Decision) {
 	v.answer(l, t.waitsFor(), allowed, d)
 }
 
-// dryRun decides on a copy of a rate's level. A refill would postpone an edit that the bucket has not seen yet.
-func (b *entry) dryRun(t *Take, now moment, d *Decision) {
-	l, v := b.rule.Value().Limit, b.level
-	v.flow(l, now.mono)
-	v.decide(l, t, d)
-	b.lock().answer(l, t, now, d)
-}
-
 // preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
 // wait for ever. A peek never changes the plan, though.
 func (*rateKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {

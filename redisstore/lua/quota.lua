@@ -1,5 +1,5 @@
 -- A quota has its burst in each period. Its bucket is a hash too, and its state is the level
--- and the time when the period ends. The field at is the time of the last take or charge, in the period
+-- and the time when the period ends. The field at is the time of the last take or charge, or 0, in the period
 -- that ends at the field of. The field credit has the tokens by which refunds exceeded the usage,
 -- and credited is the time of the last such refund. The credit offsets charges that a node owed
 -- before that time. Older releases write none of these four fields.
@@ -44,7 +44,7 @@ local function quota()
       burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
       if not same then begin, span, kept = obegin or begin, held[13], obegin end
     elseif (at or since > 0 and not same) and math.max(since, at or 0) < begin then
-      used, restored = 0, false -- the period was edited, and that of the edit is over
+      used, restored = 0, restored and same -- the period was edited, and that of the edit is over
     end
     level = burst - used
   else
@@ -56,6 +56,7 @@ local function quota()
   elseif named and (named < begin or named >= stop) then
     cost = 0
   end
+  local continued = level < burst or restored or held[1] and tonumber(held[4]) > now
   restored = restored or cost < 0
   if version ~= ARGV[4] then options = heldOptions end
   local answer, storeLock
@@ -93,7 +94,11 @@ local function quota()
     end
     -- An edit of the period carries usage over by the time of the last take, which a refund must not renew.
     local at = cost <= 0 and not charge and held[7] == held[4] and tonumber(held[6])
-    at = at and math.max(at, begin) or now
+    if cost <= 0 and not charge and level >= burst then
+      at = continued and at or 0
+    else
+      at = at and math.max(at, begin) or now
+    end
     if gone and not store and held[1] == ARGV[3] and held[2] == ARGV[4] and held[4] == ARGV[11] and held[7] == held[4] then
       redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(at)) -- formatting numbers is slow
     elseif gone then

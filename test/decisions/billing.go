@@ -85,6 +85,11 @@ func billingEdits() []Case {
 			inBerlin(onDay(29, Step{After: 9 * day, Cost: -1, Want: yes(10, 10, 19*day-time.Hour)})),
 			inBerlin(onDay(5, Step{After: 20 * day, Cost: 1, Want: yes(10, 9, 4*day-time.Hour)})), // on 1 March
 		}},
+		{"a refund does not count as a take when an edit changes the period", []Step{
+			{Kind: "quota week UTC", Rule: burst(10), Version: 1, After: 2 * day, Cost: -1, Want: yes(10, 10, 4*day)},
+			onDay(2, Step{Version: 2, Edited: sec, Cost: 11, Want: no(10, 10, never, 30*day)}),
+			onDay(17, Step{Version: 2, Edited: sec, After: 31 * day, Cost: 1, Want: yes(10, 9, 14*day)}),
+		}},
 		{"a day that ends with a calendar month moves to the billing day", []Step{
 			{Kind: "quota day UTC", Rule: burst(10), Version: 1, After: 30 * day, Cost: 9, Want: yes(10, 1, day)},
 			onDay(17, Step{Version: 2, Edited: 30 * day, Cost: 1, Want: yes(10, 0, 17*day)}),

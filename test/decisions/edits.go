@@ -106,6 +106,11 @@ func missedEdits() []Case {
 			{Rule: Rule{1, minute, 10}, Version: 1, After: 5 * sec, Dry: 1, Want: no(10, 0, 55*sec, 10*minute-5*sec)},
 			{Rule: perSecond(1, 10), Version: 2, Edited: sec, Cost: 1, Want: yes(10, 4, 6*sec)},
 		}},
+		{"a peek of an older version does not end a period that an edit has lengthened", []Step{
+			{Kind: hours, Rule: burst(10), Billing: keep, Version: 1, Cost: 6, Want: yes(10, 4, time.Hour)},
+			{Kind: hours, Rule: burst(10), Billing: keep, Version: 1, After: time.Hour, Want: yes(10, 10, time.Hour)},
+			{Kind: months, Rule: burst(10), Billing: keep, Version: 2, Edited: minute, Cost: 1, Want: yes(10, 3, 31*day-time.Hour)},
+		}},
 		{"a bucket that is kept for a release takes an older version", []Step{
 			{Kind: "hold 5m0s", Rule: burst(2), Version: 1, Cost: 1, Lease: 'a', Want: yes(2, 1, 5*minute)},
 			{Kind: held, Rule: burst(3), Version: 2, Cost: -1, Lease: 'a', Want: yes(3, 3, 0)},
