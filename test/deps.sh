@@ -14,6 +14,7 @@ needs='redis-server redis-server redis      redis       Redis mode and the polic
        node         nodejs       nodejs     node        the Node.js recipe
        ip           iproute2     iproute    iproute2mac split networks
        nft          nftables     nftables   nftables    split networks
+       rpm          rpm          rpm        rpm         the package for Fedora
        promtool     prometheus   golang-github-prometheus prometheus the alerts and the dashboard'
 case "${1:-}" in
 model)

@@ -74,10 +74,7 @@ func TestPackage(t *testing.T) {
 // fedora does with two versions of the .rpm what TestPackage does with the .deb.
 func (r root) fedora(t *testing.T, before, after string) {
 	t.Helper()
-	if _, err := exec.LookPath("rpm"); err != nil {
-		t.Log("the package for Fedora is not tested: rpm is not installed")
-		return
-	}
+	testneed.Program(t, "rpm")
 	// This machine has what the package depends on, but rpm does not know that.
 	rpm := []string{"--dbpath", "/run/rpm", "--nodeps"}
 	r.run(t, "rpm", append(rpm, "--install", before)...)
