@@ -1,6 +1,6 @@
 # The functions with which .ci/run runs its stages and reports them. They are for bash.
 
-results=$(mktemp)
+results=$(mktemp) started=0
 trap 'rm -f "$results"' EXIT
 
 row() { printf '%3d min %02d s  %s\n' $(($1 / 60)) $(($1 % 60)) "$2"; } # seconds, label
@@ -9,6 +9,7 @@ row() { printf '%3d min %02d s  %s\n' $(($1 / 60)) $(($1 % 60)) "$2"; } # second
 stage() { # name, command...
 	local name=$1 began=$SECONDS result=FAILED
 	shift
+	started=$((started + 1))
 	echo "== $name"
 	"$@"
 	case $? in
@@ -20,14 +21,17 @@ stage() { # name, command...
 
 # Runs a stage in the background, and prints its output in one piece when it has ended.
 beside() { # stage, name, command...
+	started=$((started + 1)) # the count of its subshell is lost
 	printf '%s\n' "$("$@" 2>&1)" &
 }
 
-# Waits for all stages, lists them, and fails if one has failed.
+# Waits for all stages, lists them, and fails if one has failed or has left no result.
 finish() {
 	wait
 	echo "== results"
 	cat "$results"
 	row $SECONDS total
-	! grep -q FAILED "$results"
+	local good
+	good=$(grep -cE ': (passed|skipped)$' "$results")
+	[ "$good" = "$started" ] || { echo "$((started - good)) of $started stages failed or left no result" && false; }
 }
