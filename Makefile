@@ -83,7 +83,7 @@ test-race:
 	@CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
 
 test-norace:
-	go test -vet=off -count=1 -p 1 $$(test/select.sh norace)
+	tests=$$(test/select.sh norace) && go test -vet=off -count=1 -p 1 $$tests
 
 test-system: test-binary
 	@$(SIDE_BY_SIDE) -short $(ARGS) $(SYSTEM)
@@ -198,7 +198,7 @@ compare: ## Measures against other limiters and draws docs/latency.svg, then run
 
 .PHONY: speed
 speed: test-binary ## Runs the tests with their assertions of speed, which need an idle machine: two minutes
-	SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$(test/select.sh speed)" ./test/...
+	tests=$$(test/select.sh speed) && SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$tests" ./test/...
 
 .PHONY: proto
 proto: ## Generates the protobuf code

@@ -1,10 +1,8 @@
 package redisstore
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"reflect"
 	"strconv"
 	"strings"
@@ -151,10 +149,7 @@ func (c *customer) operate(take *bucket.Take) {
 //
 // The environment variable SEEDS sets the number of consecutive seeds, which is 1 by default.
 func TestPlansAgreeWithMemory(t *testing.T) {
-	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("SEEDS"), "1"), 10, 64)
-	if err != nil || seeds == 0 {
-		t.Fatalf("SEEDS is %q: expected a number from 1", os.Getenv("SEEDS"))
-	}
+	seeds := uint64(testseed.Size(t, "SEEDS", 1))
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	first, histories := testseed.Get(t), long.Form(20, 100)
 	for seed := first; seed-first < seeds; seed++ {

@@ -14,11 +14,16 @@ only_out_of_time() {
 	grep -qx '    context deadline exceeded' <<<"$1" && ! grep -q 'Failing input' <<<"$1"
 }
 
+targets=$(grep -ro --include='*_test.go' --exclude-dir=compare '^func Fuzz[A-Za-z0-9]*' -- * | sed 's/:func /:/' | sort) ||
+	{ echo "test/fuzz.sh: no fuzz target was found" >&2 && exit 1; }
+[[ ${FUZZTIME:=30s} =~ ^(([0-9.]+(ms|s|m|h))+|[0-9]+x)$ ]] ||
+	{ echo "FUZZTIME is \"$FUZZTIME\": expected a duration such as 30s, or a count such as 1000x" >&2 && exit 2; }
+
 found=0
 while IFS=: read -r file target; do
 	package=./$(dirname "$file")
 	echo "== $target in $package"
-	if ! out=$(go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZTIME:-30s}" -fuzzminimizetime $minimize "$@" "$package" 2>&1 </dev/null) &&
+	if ! out=$(go test -run '^$' -fuzz "^$target\$" -fuzztime "$FUZZTIME" -fuzzminimizetime $minimize "$@" "$package" 2>&1 </dev/null) &&
 		! only_out_of_time "$out"; then
 		found=$((found + 1))
 		echo "$out"
@@ -26,7 +31,7 @@ while IFS=: read -r file target; do
 		# On a busy machine a short FUZZTIME may end before the first new input.
 		echo "$out" | grep execs | tail -n 1 || echo "fuzz: no new input was tried"
 	fi
-done < <(git grep --untracked -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' ':!test/compare' | sed 's/:func /:/')
+done <<<"$targets"
 
 if [ "$found" -gt 0 ]; then
 	echo "$found targets have found faults. Each input is kept below testdata/fuzz, where go test runs it: mend the fault and commit both."

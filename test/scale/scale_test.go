@@ -28,7 +28,6 @@ package scale
 import (
 	"os"
 	"runtime"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,9 +78,7 @@ func TestPlacementIsAgreedOn(t *testing.T) {
 	if full {
 		size = 500
 	}
-	if n, err := strconv.Atoi(os.Getenv("NODES")); err == nil {
-		size = n
-	}
+	size = testseed.Size(t, "NODES", size)
 	real := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, network: newNetwork()}

@@ -46,6 +46,9 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	if _, err := regexp.Compile(o.run); err != nil {
 		return fmt.Errorf("-run: %w", err)
 	}
+	if strings.Contains(o.run, "/") {
+		return fmt.Errorf("-run %q names a subtest: expected only top-level tests", o.run)
+	}
 	tests, err := find(ctx, o, packages)
 	if err != nil {
 		return err
@@ -53,6 +56,7 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	if len(tests) == 0 {
 		return errors.New("no test is selected")
 	}
+	o.verbose = o.verbose || len(tests) == 1 // otherwise its skip would look like a pass
 	namespaces := exec.CommandContext(ctx, inNamespace[0], append(inNamespace[1:], "true")...).Run() == nil
 	finished := make(chan result)
 	go func() {

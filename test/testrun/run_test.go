@@ -30,9 +30,12 @@ func TestRun(t *testing.T) {
 	}
 	only := func(pattern string) options { o := usual; o.run = pattern; return o }
 
-	t.Run("passes", func(t *testing.T) { expect(t, only("Passes"), true, "1 test processes, 0 failed") })
+	t.Run("passes", func(t *testing.T) {
+		expect(t, only("Passes"), true, "--- PASS: TestPasses", "1 test processes, 0 failed")
+	})
 	t.Run("refuses bad options", func(t *testing.T) {
 		expect(t, only("a)|(Passes"), false, "-run: ", "`a)|(Passes`")
+		expect(t, only("Passes|Fails/x"), false, "names a subtest")
 		o := only("Passes")
 		o.timeout = -time.Second
 		expect(t, o, false, "-timeout is -1s")

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -188,10 +187,7 @@ func newTarget(t *testing.T, refused *refusals.Log) *target {
 // A node does not panic when messages arrive with bits and bytes changed, repeated or left out.
 // FUZZED=1000000 sends a million of them.
 func TestFuzzedStream(t *testing.T) {
-	want, random := 10_000, testseed.Rand(t)
-	if n, err := strconv.Atoi(os.Getenv("FUZZED")); err == nil {
-		want = n
-	}
+	want, random := testseed.Size(t, "FUZZED", 10_000), testseed.Rand(t)
 	var told, asked [][]byte
 	for _, n := range notes(t) {
 		told = append(told, encode(t, noteToWire(n)))
