@@ -222,3 +222,18 @@ func TestPeriodThatTheReleasedScriptHasEdited(t *testing.T) {
 	mustTake(t, s, monthly(t, bucket.Billing{AnchorDay: 17}, 3, 10))
 	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 30, date(1, 1), date(2, 1))
 }
+
+// Release e8f5857 does not record the time of a take, so a bucket that was reset keeps the time that says "no take".
+func TestUsageOfAnOlderNodeAfterAReset(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	clock.set(date(1, 10))
+	take := monthly(t, bucket.Billing{}, 1, bucket.Reset)
+	mustTake(t, s, take)
+	if err := clock.client.HIncrBy(t.Context(), storeKey(&take), "level", -30).Err(); err != nil {
+		t.Fatal(err)
+	}
+	take.Cost, take.Replace = 1, true
+	if d := mustTake(t, s, take); d.Remaining != 69 {
+		t.Errorf("%+v, expected 69 tokens", d)
+	}
+}

@@ -43,8 +43,8 @@ local function quota()
     if (used > 0 or locked) and not replace and not plan and not otherOptions and not newer(version, held[2]) then
       burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
       if not same then begin, span, kept = obegin or begin, held[13], obegin end
-    elseif (at or since > 0 and not same) and math.max(since, at or 0) < begin then
-      used, restored = 0, restored and same -- the period was edited, and that of the edit is over
+    elseif held[13] ~= span and (at or since > 0 and not same) and math.max(since, at or 0) < begin then
+      used, restored = 0, false -- the period was edited, and that of the edit is over
     end
     level = burst - used
   else
