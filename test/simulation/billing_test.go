@@ -120,7 +120,7 @@ func (c *cluster) auditVerdict(e *entry) {
 	case a.Degraded || e.op != bucket.OpTake:
 	case e.known == refused && a.Used+e.cost() <= got:
 		c.failf("%v is denied with %d of %d tokens used", e, a.Used, got)
-	case e.known == confirmed && (a.Used < e.cost() || a.Used > got != a.ShadowDenied):
+	case e.known == confirmed && (a.Used < e.cost() || a.Used > got != a.ShadowDenied) && !c.attempts.fittedAtFirst(e, quotas):
 		c.failf("%v is allowed with %d of %d tokens used: %+v", e, a.Used, got, a)
 	}
 }

@@ -44,6 +44,7 @@ type cluster struct {
 	edits      []edit
 	ledger     *ledger
 	timed      *timeline
+	attempts   attempts
 	trace      []string
 	advances   int
 	background sync.WaitGroup

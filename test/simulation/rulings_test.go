@@ -36,7 +36,7 @@ func (r *ruling) asks() int64 {
 	return r.take.DryCost
 }
 
-// A tappedStore reports its decisions on timed keys.
+// A tappedStore reports its decisions on timed keys and billed quotas.
 type tappedStore struct {
 	node.Store
 	cluster *cluster
@@ -44,6 +44,7 @@ type tappedStore struct {
 }
 
 func (s tappedStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+	defer s.cluster.attempts.record(takes, outs)
 	l, buckets := s.cluster.timed, s.process.buckets
 	timed := func(t bucket.Take) bool { return l.keys[t.Partition].key == t.Key }
 	if !slices.ContainsFunc(takes, timed) {

@@ -35,6 +35,8 @@ var namedCases = []struct {
 		"the audit allowed only refunds to be lost with a dropped tombstone, and not releases"},
 	{"RefundWithoutItsTake", 614, (*cluster).run,
 		"the refund of a withdrawal whose take was destroyed hid the digit of a later operation from the ledger"},
+	{"PlanLoweredBeforeARepeat", 6535559644893954, (*cluster).run,
+		"the audit judged a take whose response was lost by the quota of its repeat"},
 }
 
 func TestNamedCases(t *testing.T) {
