@@ -135,8 +135,13 @@ func (m *Machine) awaitsRoll() bool {
 func (m *Machine) retreats() bool { return m.below && m.self.State >= Leaving }
 
 // entrust stashes a replica of a retreating node that may be the last one, since its owner is out.
+// It also gives up a paused partition that has a newer epoch, since other nodes ignore replicas of an older one.
 func (m *Machine) entrust(i int) {
-	if p := &m.parts[i]; m.retreats() && !p.entrusted && p.role == None && m.isOut(p.last) && p.version != (Version{}) {
+	p := &m.parts[i]
+	if m.retreats() && p.role == Paused && p.last.After(p.epoch) {
+		m.yield(i, p.last)
+	}
+	if m.retreats() && !p.entrusted && p.role == None && m.isOut(p.last) && p.version != (Version{}) {
 		p.entrusted, p.kept = true, true
 		m.retire(i)
 	}
