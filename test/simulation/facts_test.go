@@ -86,7 +86,7 @@ func (c *cluster) due(k *timedKey, f *fact, r *ruling) bool {
 	case f.excused || r.ended() || !c.live(k, f, r.at):
 		return false
 	case w.state == failover:
-		return f.at.After(w.killed) || w.killed.Sub(f.at) > lag
+		return f.at.After(w.killed) || c.beyondLag(w.killed.Sub(f.at))
 	default:
 		return w.state == calm
 	}
@@ -116,7 +116,7 @@ func (c *cluster) auditReplicas() {
 			if f.copied || c.replicas == 0 || !c.timed.steadySince(f.at) {
 				break
 			}
-			if f.copied = now.Sub(f.at) > lag; !f.copied || !c.live(k, f, now) {
+			if f.copied = c.beyondLag(now.Sub(f.at)); !f.copied || !c.live(k, f, now) {
 				continue
 			}
 			c.sum.copied.Add(1)

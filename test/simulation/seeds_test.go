@@ -37,6 +37,10 @@ var namedCases = []struct {
 		"the refund of a withdrawal whose take was destroyed hid the digit of a later operation from the ledger"},
 	{"PlanLoweredBeforeARepeat", 6535559644893954, (*cluster).run,
 		"the audit judged a take whose response was lost by the quota of its repeat"},
+	{"ReplicaBehindTwoRelays", 6515729056602590, (*cluster).run,
+		"the audit allowed the replication lag of a direct link, although the connection was still relayed"},
+	{"StopOfASupersededOwner", 6515729056602541, (*cluster).run,
+		"a paused owner that stopped below the minimum sent its usage in an outdated epoch, which the receiver ignored"},
 }
 
 func TestNamedCases(t *testing.T) {
