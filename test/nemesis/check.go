@@ -138,8 +138,10 @@ func (j *judge) budgetOf(a Answer) time.Duration {
 }
 
 // inDoubt reports whether the Go client may have answered by itself, and not by the policy of the limit. It does so
-// from a peek, for a check of a quota whose answer was lost.
-func (j *judge) inDoubt(a Answer) bool { return a.Asked == viaGo && a.Limit.Rate == 0 && j.torn(a) }
+// from a peek, for a check of a quota whose answer was lost, or did not come within a quarter of its timeout.
+func (j *judge) inDoubt(a Answer) bool {
+	return a.Asked == viaGo && a.Limit.Rate == 0 && (j.torn(a) || a.End-a.Start >= clientTimeout/4)
+}
 
 // meets reports whether the answer may have been decided between two times.
 func (a Answer) meets(from, to time.Duration) bool { return a.Start <= to && a.End >= from }

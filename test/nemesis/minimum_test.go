@@ -65,6 +65,8 @@ func TestJudgeMinimum(t *testing.T) {
 		{name: "a receipt is no answer of the policy", answers: but(func(a *Answer) { a.Receipt = true }, byPolicy(said(denies, 2100*ms, true))...), faults: []Fault{cut}},
 		{name: "the policy deny allows", answers: byPolicy(said(denies, 2100*ms, true)), faults: []Fault{cut}, want: "against the policy deny"},
 		{name: "the Go client answers a lost check by itself", answers: but(throughClient, said(denies, 4100*ms, true)), faults: []Fault{cut}},
+		{name: "and one that a node has left waiting", faults: []Fault{cut},
+			answers: but(func(a *Answer) { throughClient(a); a.End = a.Start + clientTimeout/4 }, said(denies, 8*second, true))},
 		{name: "but no later one", answers: but(throughClient, said(denies, 8*second, true)), faults: []Fault{cut}, want: "against the policy deny"},
 
 		{name: "a restart below the minimum degrades", answers: but(degraded, said(three, 2500*ms, true)), faults: []Fault{halted}},

@@ -141,15 +141,16 @@ func (w *workload) one(i int, viaClient bool) Answer {
 		Limit: &l.Limit, Cost: 1, Asked: n.ID, Start: w.now(),
 		Key: fmt.Sprintf("%s-%d-%d", l.Name, slot, (w.slots[slot].Add(1)-1)/l.asks),
 	}
+	var period string
 	if viaClient {
 		a.Asked = viaGo
 		got, err := w.client.Allow(context.Background(), l.Name, a.Key)
-		a.Decided, a.Allowed, a.Degraded, a.Err = got.Node, got.Allowed, got.Degraded, err
+		a.Decided, a.Allowed, a.Degraded, a.Err, period = got.Node, got.Allowed, got.Degraded, err, got.Period
 	} else {
 		got, err := n.Check(context.Background(), harness.Check{Limit: l.Name, Key: a.Key})
-		a.Decided, a.Allowed, a.Degraded, a.Err = got.Node, got.Allowed, got.Degraded, err
-		a.Receipt = got.Degraded && got.Period != "" // no failure policy names a period
+		a.Decided, a.Allowed, a.Degraded, a.Err, period = got.Node, got.Allowed, got.Degraded, err, got.Period
 	}
+	a.Receipt = a.Degraded && period != "" // no failure policy names a period
 	a.End = w.now()
 	if a.refused() {
 		w.slots[slot].Add(-1) // so that the buckets from before a stop of all nodes are asked again after it
