@@ -50,7 +50,7 @@ run: build ## Builds the binary and starts three local nodes; Ctrl-C stops them
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun -whole '/(compose|dist|released)$$'
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun -whole '/(compose|dist|released)$$' -alone Million
 SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
 SIMULATE = go run ./test/simulation/repeatable -count=1
 

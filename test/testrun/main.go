@@ -9,6 +9,7 @@
 //   - a network namespace, if the user may make one, so that ports and connection limits are its own.
 //
 // The flag -whole names packages whose tests cannot run side by side, such as those that share one Docker project.
+// The flag -alone names tests whose nodes need so much CPU time that they would stall beside others.
 // A failed test does not stop the others.
 // The exit status is 1 if a test failed or none was selected.
 package main
@@ -29,6 +30,7 @@ type options struct {
 	bin      string         // directory of the test binaries
 	run      string         // selects top-level tests, as in go test
 	whole    *regexp.Regexp // import paths whose tests run in one process, in the network of the machine
+	alone    string         // tests whose names contain it run last, one at a time
 	parallel int
 	timeout  time.Duration // of one test
 	short    bool
@@ -43,6 +45,7 @@ func main() {
 		o.whole, err = regexp.Compile(text)
 		return err
 	})
+	flag.StringVar(&o.alone, "alone", "", "run tests whose names contain this `text` last, one at a time")
 	flag.IntVar(&o.parallel, "parallel", 4*runtime.GOMAXPROCS(0), "the most tests at a time; fewer run while the CPU is busy")
 	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "time limit of each test")
 	flag.BoolVar(&o.short, "short", false, "as in go test")

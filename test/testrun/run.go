@@ -58,12 +58,13 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	}
 	o.verbose = o.verbose || len(tests) == 1 // otherwise its skip would look like a pass
 	namespaces := exec.CommandContext(ctx, inNamespace[0], append(inNamespace[1:], "true")...).Run() == nil
+	slices.SortStableFunc(tests, func(a, b test) int { return cmp.Compare(b.parallel(o), a.parallel(o)) })
 	finished := make(chan result)
 	go func() {
 		var all sync.WaitGroup
 		var running atomic.Int64
 		for _, t := range tests {
-			awaitTurn(ctx, func() int { return int(running.Load()) }, o.parallel)
+			awaitTurn(ctx, func() int { return int(running.Load()) }, t.parallel(o))
 			running.Add(1)
 			all.Go(func() {
 				defer running.Add(-1)
@@ -83,6 +84,14 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 		return context.Cause(ctx)
 	}
 	return summarize(w, results)
+}
+
+// parallel returns how many tests may run at a time while this one does.
+func (t test) parallel(o options) int {
+	if o.alone != "" && slices.ContainsFunc(t.names, func(name string) bool { return strings.Contains(name, o.alone) }) {
+		return 1
+	}
+	return o.parallel
 }
 
 func (t test) run(ctx context.Context, o options, isolated bool) result {

@@ -49,6 +49,15 @@ func TestRun(t *testing.T) {
 		o.timeout = 100 * time.Millisecond
 		expect(t, o, false, "test timed out")
 	})
+	t.Run("runs a test alone after the others", func(t *testing.T) {
+		o := only("Fails|Hangs")
+		o.alone, o.timeout = "Fails", time.Second
+		var out strings.Builder
+		_ = run(t.Context(), o, []string{"./testdata/sample"}, &out) // both fail
+		if _, later, _ := strings.Cut(out.String(), "=== sample.TestHangs"); !strings.Contains(later, "=== sample.TestFails") {
+			t.Errorf("expected TestFails to end after TestHangs, got:\n%s", &out)
+		}
+	})
 	t.Run("fails without a test", func(t *testing.T) { expect(t, only("Absent"), false, "no test is selected") })
 	t.Run("isolates all but whole packages", func(t *testing.T) {
 		testneed.Namespaces(t)
