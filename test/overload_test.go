@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -84,6 +87,7 @@ type batchFlood struct {
 
 func startBatchFlood(t *testing.T, n *harness.Node, enough func(*batchFlood) bool) *batchFlood {
 	const mostCallers = 6400
+	const callTimeout = 5 * time.Second // after which a node ends any call; whether the queue takes so long depends on the machine
 	conns, err := loadgen.Dial([]string{n.GRPC}, mostCallers)
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +110,11 @@ func startBatchFlood(t *testing.T, n *harness.Node, enough func(*batchFlood) boo
 	call = func() {
 		client := tokenringv1.NewRateLimitServiceClient(conns[f.callers.Add(1)/50%int64(len(conns))])
 		for !stopped.Load() {
+			sent := time.Now()
 			resp, err := client.CheckBatch(t.Context(), &batch)
+			if status.Code(err) == codes.DeadlineExceeded && time.Since(sent) >= callTimeout {
+				continue
+			}
 			if err != nil || len(resp.Results) != len(batch.Checks) {
 				t.Errorf("a batch got %d answers, %v", len(resp.GetResults()), err)
 				return
