@@ -3,7 +3,11 @@
 -- variable for each rate limit header. Sends txn.tokenring_plan, if it is set, as X-Plan.
 -- http-response lua.tokenring-end: releases the slot of a concurrency limit, if one was acquired.
 
-local nodes = "http://127.0.0.1:8079/v1/" -- "listen tokenring" in haproxy.cfg
+local listener = "127.0.0.1:8079" -- "listen tokenring" in haproxy.cfg
+
+-- In milliseconds, on top of max_wait_ms. Keep it above the listener's own timeouts: these detect
+-- failed nodes. A silent listener means that HAProxy is overloaded, and the request is denied.
+local timeout = 6000
 
 -- For limits with "identify: header:NAME". Add any other header that your limits use, but never the
 -- one in plan_from: clients could then choose their own plan.
@@ -14,38 +18,53 @@ local shown = {
     "ratelimit-policy", "ratelimit", "x-ratelimit-degraded", "retry-after",
 }
 
+-- Returns the status of the response, or 0, and its headers. It uses a socket because
+-- core.httpclient keeps its connection when the client leaves, so a node would go on waiting.
+local function call(method, path, headers)
+    local request = method .. " " .. path .. " HTTP/1.1\r\nhost: " .. listener .. "\r\nconnection: close\r\n"
+    for name, value in pairs(headers) do
+        -- HAProxy accepts control characters, but nodes reject them.
+        request = request .. name .. ": " .. tostring(value):gsub("[\0-\8\10-\31\127]", "") .. "\r\n"
+    end
+    local socket = core.tcp()
+    socket:settimeout((timeout + 2 * tonumber(path:match("max_wait_ms=(%d+)") or 0)) / 1000) -- two nodes may be tried
+    local response = socket:connect(listener) and socket:send(request .. "\r\n") and socket:receive("*a") or ""
+    socket:close()
+    local received = {}
+    for name, value in response:gmatch("\n([%w-]+): ([^\r]*)") do
+        received[name:lower()] = value
+    end
+    return tonumber(response:match("^HTTP/1%.%d (%d+)") or 0), received
+end
+
 core.register_action("tokenring", {"http-req"}, function(txn, limit)
+    -- HAProxy goes on with the request if it aborts this function, as when a client half-closes.
+    txn:set_var("txn.tokenring", "denied")
+
     -- Only the client's address: an X-Forwarded-For header from the client is not forwarded.
-    local headers = {["x-forwarded-for"] = {txn.sf:src()}}
+    local headers = {["x-forwarded-for"] = txn.sf:src()}
     local sent = txn.http:req_get_headers()
     for _, name in ipairs(identities) do
-        if sent[name] then
-            -- HAProxy accepts control characters, but nodes reject them, which would fail open.
-            headers[name] = {(sent[name][0]:gsub("[\0-\8\10-\31\127]", ""))}
-        end
+        headers[name] = sent[name] and sent[name][0]
     end
     local plan = txn:get_var("txn.tokenring_plan")
-    if plan and plan ~= "" then
-        headers["x-plan"] = {plan}
+    if plan ~= "" then
+        headers["x-plan"] = plan
     end
 
-    local answer = core.httpclient():get{url = nodes .. "authorize/" .. limit, headers = headers, timeout = 600}
-    local status = answer and answer.status or 0
+    local status, received = call("GET", "/v1/authorize/" .. limit, headers)
     if status == 200 then
         txn:set_var("txn.tokenring", "allowed")
-    elseif status == 429 or status == 431 then -- oversized headers must not fail open either
-        txn:set_var("txn.tokenring", "denied")
-    else
+    elseif status == 401 or status == 404 or status >= 500 then
+        -- A client cannot cause these. It can cause others, such as 400 or 431 by a long header.
         txn:set_var("txn.tokenring", "undecided")
     end
-    local lease = answer and answer.headers and answer.headers["x-ratelimit-lease"]
-    if lease then
-        txn:set_var("txn.tokenring_lease", lease[0])
+    if received["x-ratelimit-lease"] then
+        txn:set_var("txn.tokenring_lease", received["x-ratelimit-lease"])
     end
     for _, name in ipairs(shown) do
-        local values = answer and answer.headers and answer.headers[name]
-        if values then
-            txn:set_var("txn." .. name:gsub("-", "_"), values[0])
+        if received[name] then
+            txn:set_var("txn." .. name:gsub("-", "_"), received[name])
         end
     end
 end, 1)
@@ -54,8 +73,6 @@ core.register_action("tokenring-end", {"http-res"}, function(txn)
     local lease = txn:get_var("txn.tokenring_lease")
     if lease then
         -- In the background, so that the client does not wait for it.
-        core.register_task(function()
-            core.httpclient():delete{url = nodes .. "leases/" .. lease, timeout = 600}
-        end)
+        core.register_task(function() call("DELETE", "/v1/leases/" .. lease, {}) end)
     end
 end, 0)

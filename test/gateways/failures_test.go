@@ -169,3 +169,24 @@ func TestSingleNode(t *testing.T) {
 		})
 	}
 }
+
+// Failing open takes another way through each configuration, on which the request has to stay as it is.
+func TestFailingOpenKeepsTheRequest(t *testing.T) {
+	for cause, node := range map[string]string{"an undefined limit": startDenyingNode(t), "no node": harness.FreeAddr(t)} {
+		for _, s := range servers {
+			t.Run(s.program+" with "+cause, func(t *testing.T) {
+				g := s.start(t, []string{node, node, node}, s.limit("undefined"))
+				for range 3 {
+					res := newClient(t, "127.0.0.2").send(http.MethodPost, g.url("/status/201?a=b"), "order", "Cookie", "c=d")
+					got := g.app.taken()
+					if res.Status != http.StatusCreated || string(res.Body) != "application\n" || len(got) != 1 {
+						t.Fatalf("status %d with %q, after %d requests to the application", res.Status, res.Body, len(got))
+					}
+					if r := got[0]; r.method != http.MethodPost || r.uri != "/status/201?a=b" || r.body != "order" || r.header.Get("Cookie") != "c=d" {
+						t.Errorf("the application got %+v", r)
+					}
+				}
+			})
+		}
+	}
+}

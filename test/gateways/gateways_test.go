@@ -66,6 +66,7 @@ var servers = []server{
 		patient: map[string]string{"100ms": "20s", "250ms": "20s", "400ms": "20s"},
 		closed:  map[string]string{"import application # lets": "respond 503 # lets"},
 		behind:  map[string]string{"#trusted_proxies 10.0.0.0/8": "trusted_proxies 127.0.9.1"},
+		own:     map[string]func(*testing.T, string) string{":8078": ownPort},
 	},
 	{
 		program: "haproxy",
@@ -74,7 +75,7 @@ var servers = []server{
 		listen:  "bind :8000",
 		local:   "bind 127.0.0.1:%s",
 		naming:  "http-request lua.tokenring ",
-		patient: map[string]string{"100ms": "20s", "250ms": "20s", "timeout = 600": "timeout = 60000"},
+		patient: map[string]string{"100ms": "20s", "250ms": "20s", "timeout = 6000": "timeout = 60000"},
 		own:     map[string]func(*testing.T, string) string{"127.0.0.1:8079": ownAddr},
 		closed:  map[string]string{"#http-request return status 503": "http-request return status 503"},
 		behind:  map[string]string{"#http-request set-src": "http-request set-src", "src 10.0.0.0/8": "src 127.0.9.1"},
@@ -83,6 +84,11 @@ var servers = []server{
 
 func ownPath(_ *testing.T, dir string) string { return filepath.Join(dir, "own") }
 func ownAddr(t *testing.T, _ string) string   { return harness.FreeAddr(t) }
+
+func ownPort(t *testing.T, _ string) string {
+	_, port, _ := net.SplitHostPort(harness.FreeAddr(t))
+	return ":" + port
+}
 
 // limit makes the configuration name another limit.
 func (s server) limit(name string) map[string]string {
@@ -102,6 +108,7 @@ func (s server) need(t *testing.T) {
 type gateway struct {
 	addr string
 	app  *recorder
+	pid  int
 }
 
 // start starts the server before an application of its own. The nodes are HTTP addresses, in
@@ -129,7 +136,7 @@ func (s server) start(t *testing.T, nodes []string, changes ...map[string]string
 		changes = append(changes, map[string]string{path: own(t, dir)})
 	}
 	s.configure(t, dir, changes)
-	run(t, dir, s.path(), append(slices.Clone(s.args), filepath.Join(dir, s.files[0])))
+	g.pid = run(t, dir, s.path(), append(slices.Clone(s.args), filepath.Join(dir, s.files[0])))
 	waitListening(t, s.program, g.addr)
 	return g
 }
@@ -180,7 +187,7 @@ func writeFile(t *testing.T, dir, name, text string) (path string) {
 }
 
 // run runs a program in the foreground until the test ends.
-func run(t *testing.T, dir, program string, args []string) {
+func run(t *testing.T, dir, program string, args []string) (pid int) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
@@ -206,6 +213,7 @@ func run(t *testing.T, dir, program string, args []string) {
 			t.Logf("%s logged:\n%s", program, text)
 		}
 	})
+	return cmd.Process.Pid
 }
 
 func (g *gateway) url(path string) string { return "http://" + g.addr + path }
