@@ -1,5 +1,9 @@
 # A site behind Traefik 3.6 or later, rate limited by Tokenring. Clients get the rate limit headers
 # only on a 429: for allowed requests, Traefik can pass them to the application but not to the client.
+#
+# The nodes' --trusted-proxies must list 127.0.0.1 beside Traefik's own address, as in
+# --trusted-proxies 10.0.0.5,127.0.0.1
+# The internal router appends it to X-Forwarded-For, so all clients would share one bucket otherwise.
 http:
   routers:
     site:

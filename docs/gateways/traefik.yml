@@ -1,6 +1,10 @@
 # A site behind Traefik, rate limited by Tokenring. Run it in the directory that contains docs/,
 # or set the filename below to an absolute path:
 # traefik --configFile=docs/gateways/traefik.yml
+#
+# The nodes' --trusted-proxies must list 127.0.0.1 beside Traefik's own address, as in
+# --trusted-proxies 10.0.0.5,127.0.0.1
+# The internal router appends it to X-Forwarded-For, so all clients would share one bucket otherwise.
 entryPoints:
   site:
     address: :8000

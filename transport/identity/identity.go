@@ -78,6 +78,7 @@ type Resolver struct {
 	refused      func(netip.Addr, error)
 	unidentified func(netip.Addr, error)
 	advise       func(string)
+	loopbackRuns *loopbackRuns
 }
 
 // New returns a resolver for c.
@@ -102,7 +103,13 @@ func New(c Config) *Resolver {
 		refused:      c.Refused,
 		unidentified: c.Unidentified,
 		advise:       c.Advise,
+		loopbackRuns: new(loopbackRuns),
 	}
+}
+
+// Quiet returns a resolver that gives the same results, but calls none of the functions in Config.
+func (r *Resolver) Quiet() *Resolver {
+	return New(Config{TrustedProxies: r.proxies, Header: r.header, TrustedCallers: r.callers, TrustClientID: r.trustAll, Tokens: r.tokens})
 }
 
 // Header returns the name of the header in which trusted proxies name the client.
@@ -159,6 +166,7 @@ func (r *Resolver) ResolveFor(e Evidence) Client {
 			"if it is a gateway of yours, name it in --trusted-proxies", normalize(e.Peer)))
 	}
 	c, _ := r.resolve(e)
+	r.watchLoopback(e, c)
 	return c
 }
 
@@ -228,7 +236,11 @@ type Evidence struct {
 // clients of a proxy.
 func (r *Resolver) Admit(e Evidence) (Client, error) {
 	c, doubt := r.resolve(e)
-	return r.authenticate(c, e, doubt == nil && e.certifies(c))
+	c, err := r.authenticate(c, e, doubt == nil && e.certifies(c))
+	if !c.Trusted { // a trusted caller names its keys
+		r.watchLoopback(e, c)
+	}
+	return c, err
 }
 
 // certifies reports whether the peer has presented a client certificate and is the client itself.
