@@ -94,7 +94,9 @@ func tracedCheck(t *testing.T, n *harness.Node, traceID, query string) (a harnes
 // Each of two nodes exports with another protocol. Their spans name the node that decided, and arrive only because
 // they are flushed at shutdown.
 func TestTracesAreExported(t *testing.T) {
-	c := harness.New(t, harness.Config{Nodes: 2, Flags: []string{"--forward-timeout", "10s"}, Limits: "limits: [{name: slots, concurrent: 9}]"})
+	c := harness.New(t, harness.Config{
+		Nodes: 2, Flags: []string{"--forward-timeout", "10s", "--trusted-callers", "203.0.113.7"}, Limits: "limits: [{name: slots, concurrent: 9}]",
+	})
 	collectors := make([]mockCollector, 2)
 	for i, protocol := range []string{"grpc", "http/protobuf"} {
 		c.Nodes()[i].Env = append(collectors[i].serve(t, protocol), "OTEL_BSP_SCHEDULE_DELAY=3600000", "OTEL_EXPORTER_OTLP_HEADERS=x-tenant=shop",

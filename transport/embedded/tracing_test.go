@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -46,12 +47,13 @@ descriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 9}}, {key:
 // A tracedNode records its spans.
 type tracedNode struct {
 	*embedded.Node
-	t        *testing.T
-	provider *sdktrace.TracerProvider
-	spans    *tracetest.InMemoryExporter
-	http     string
-	grpc     *grpc.ClientConn
-	ctx      context.Context // has the caller's trace as gRPC metadata
+	t         *testing.T
+	provider  *sdktrace.TracerProvider
+	spans     *tracetest.InMemoryExporter
+	http      string
+	grpc      *grpc.ClientConn
+	ctx       context.Context // has the caller's trace as gRPC metadata
+	untrusted bool            // the caller is
 }
 
 func succeed[T any](v T, err error) T {
@@ -121,12 +123,17 @@ func describe(s tracetest.SpanStub) string {
 	return s.Name + ": " + strings.Join(parts, " ")
 }
 
-// want compares the next span, which has to continue the caller's trace. Attributes may be given in any order.
+// want compares the next span, which continues the trace of a trusted caller. Attributes may be given in any order.
 func (n *tracedNode) want(name, attributes string) {
 	n.t.Helper()
 	s := n.next()
 	n.compare(s, name, attributes)
-	if s.SpanKind != trace.SpanKindServer || s.SpanContext.TraceID().String() != callerTrace ||
+	if n.untrusted {
+		if s.Parent.IsValid() || s.SpanContext.TraceID().String() == callerTrace || len(s.Links) != 1 ||
+			s.Links[0].SpanContext.SpanID().String() != callerSpan || s.Links[0].SpanContext.TraceState().Len() > 0 {
+			n.t.Errorf("%s has the parent %v and the links %v, expected a new trace with a link to the caller's span", name, s.Parent, s.Links)
+		}
+	} else if s.SpanKind != trace.SpanKindServer || s.SpanContext.TraceID().String() != callerTrace ||
 		s.Parent.SpanID().String() != callerSpan || s.SpanContext.TraceState().String() != tracestate {
 		n.t.Errorf("%s is of kind %v with parent %v, want a server span below the caller's", name, s.SpanKind, s.Parent)
 	}
@@ -276,6 +283,7 @@ func TestEnvoySpansInShadowMode(t *testing.T) {
 func TestSpansOfRefusedCalls(t *testing.T) {
 	n := startTraced(t, embedded.Config{Tokens: succeed(identity.ParseTokens([]byte(
 		"anonymous: false\ntokens: [{name: a, token: only-own-address-0002, may: [check]}]")))})
+	n.untrusted = true
 	n.send("GET /v1/check", "", traceparent)
 	n.wantHTTP("GET /v1/check", 401, "result=error error=unauthenticated")
 	for _, method := range []string{tokenringv1.RateLimitService_Check_FullMethodName, "/tokenring.v1.RateLimitService/Private"} {
@@ -284,6 +292,28 @@ func TestSpansOfRefusedCalls(t *testing.T) {
 		}
 	}
 	n.wantRPC(tokenringv1.RateLimitService_Check_FullMethodName, "UNAUTHENTICATED", "result=error")
+}
+
+func TestUntrustedCallerCannotChooseItsTrace(t *testing.T) {
+	others := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	n := startTraced(t, embedded.Config{TrustedCallers: others, TrustedProxies: others, Envoy: &envoy.Config{Callers: others}})
+	n.untrusted = true
+	n.send("GET /v1/check?limit=api", "", traceparent)
+	n.wantHTTP("GET /v1/check", 200, decided("api", "allowed"))
+	n.send("GET /v1/authorize/api", "", traceparent)
+	n.wantHTTP("GET /v1/authorize/{limit}", 200, decided("api", "allowed"))
+	n.send("POST /json", "{}", traceparent)
+	n.wantHTTP("POST /json", 403, "result=error")
+	n.askEnvoy("shop", "user")
+	n.wantRPC(shouldRateLimit, "PERMISSION_DENIED", "result=error")
+
+	calls, check := tokenringv1.NewRateLimitServiceClient(n.grpc), &tokenringv1.CheckRequest{Limit: "api"}
+	succeed(calls.Check(n.ctx, check))
+	n.wantRPC(tokenringv1.RateLimitService_Check_FullMethodName, "OK", decided("api", "allowed"))
+	if err := succeed(calls.CheckStream(n.ctx)).Send(&tokenringv1.CheckBatchRequest{Checks: []*tokenringv1.CheckRequest{check}}); err != nil {
+		t.Fatal(err)
+	}
+	n.wantRPC(tokenringv1.RateLimitService_CheckStream_FullMethodName, "OK", decided("api", "allowed"))
 }
 
 func TestSpanOfDegradedCheck(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -37,6 +38,9 @@ func (s *Service) Register(to grpc.ServiceRegistrar) {
 // Expects reports whether a connection from this address is that of an Envoy, before it has made a call. The peer
 // of a Unix socket has the zero address.
 func (s *Service) Expects(peer netip.Addr) bool { return s.gate.ExpectsEnvoy(&s.callers, peer) }
+
+// Trusts reports whether JSON would admit a sender. It logs and counts nothing.
+func (s *Service) Trusts(from identity.Evidence) bool { return s.gate.TrustsEnvoy(&s.callers, from) }
 
 // ShouldRateLimit answers a call over gRPC.
 func (s *Service) ShouldRateLimit(ctx context.Context, r *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
@@ -64,13 +68,14 @@ func (in *incoming) wait(size int) (err error) {
 
 // serve responds to a call. After receive, the call has its turn and r is decoded.
 func (s *Service) serve(in *incoming, r *rlsv3.RateLimitRequest, receive func() error) (_ *rlsv3.RateLimitResponse, err error) {
-	ctx, span := s.tracer.StartRPC(in.ctx, rlsv3.RateLimitService_ShouldRateLimit_FullMethodName)
+	var span *tracing.Span
 	defer func() {
 		s.metrics.countError(err)
 		span.EndRPC(err)
 	}()
 	defer s.gate.Recover(func(e *request.Error) { err = admission.Status(e) })
 	client, err := s.gate.AdmitEnvoyCall(in.ctx, &s.callers)
+	ctx, span := s.tracer.StartRPC(in.ctx, rlsv3.RateLimitService_ShouldRateLimit_FullMethodName, func(context.Context) bool { return client.Trusted })
 	if err != nil {
 		return nil, admission.Status(err)
 	}

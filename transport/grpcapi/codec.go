@@ -121,7 +121,7 @@ func method[Q, A any](name string, s *Server, answer func(context.Context, time.
 	return grpc.MethodDesc{MethodName: name, Handler: func(
 		_ any, ctx context.Context, recv func(any) error, _ grpc.UnaryServerInterceptor,
 	) (_ any, err error) {
-		ctx, span := s.tracer.StartRPC(ctx, fullMethod)
+		ctx, span := s.tracer.StartRPC(ctx, fullMethod, s.gate.TrustsCall)
 		defer func() { span.EndRPC(err) }()
 		defer s.gate.Recover(func(e *request.Error) { err = admission.Status(e) })
 		m := new(Q)

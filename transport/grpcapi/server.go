@@ -212,7 +212,7 @@ func (s *Server) traceRefusal(ctx context.Context, method string, err error) {
 	switch method {
 	case tokenringv1.RateLimitService_Check_FullMethodName, tokenringv1.RateLimitService_CheckBatch_FullMethodName,
 		tokenringv1.RateLimitService_CheckStream_FullMethodName:
-		_, span := s.tracer.StartRPC(ctx, method)
+		_, span := s.tracer.StartRPC(ctx, method, s.gate.TrustsCall)
 		span.EndRPC(err)
 	}
 }

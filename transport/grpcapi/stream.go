@@ -1,6 +1,7 @@
 package grpcapi
 
 import (
+	"context"
 	"errors"
 	"io"
 	"sync"
@@ -128,7 +129,8 @@ func (c *conversation) start(checks []*tokenringv1.CheckRequest, client identity
 	}
 	c.deciding.Go(func() {
 		// A stream can stay open for days, so each message has a span, and the stream has none.
-		ctx, span := c.server.tracer.StartRPC(c.stream.Context(), tokenringv1.RateLimitService_CheckStream_FullMethodName)
+		ctx, span := c.server.tracer.StartRPC(c.stream.Context(), tokenringv1.RateLimitService_CheckStream_FullMethodName,
+			func(context.Context) bool { return client.Trusted })
 		results := c.server.decide(ctx, turn.Waited, client, checks)
 		span.EndRPC(nil)
 		turn.End()

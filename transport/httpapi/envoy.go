@@ -13,6 +13,14 @@ type Envoy interface {
 	JSON(ctx context.Context, from identity.Evidence, body []byte) (status int, mediaType string, answer []byte)
 }
 
+// trustsEnvoy uses an optional method, since the interface Envoy is released.
+func (s *Server) trustsEnvoy(x *exchange) bool {
+	if service, ok := s.envoy.(interface{ Trusts(identity.Evidence) bool }); ok {
+		return service.Trusts(s.evidenceWithToken(x))
+	}
+	return s.trustsCaller(x)
+}
+
 // askEnvoy passes a request on. Its type does not matter, since curl sends another one than JSON.
 func (s *Server) askEnvoy(x *exchange) error {
 	if len(x.body) > maxCheckBody {

@@ -14,7 +14,8 @@ type route struct {
 	path    string   // as in the OpenAPI document; a final {parameter} matches the rest of a request's path
 	methods []string // nil allows any method
 	handle  func(*Server, *exchange) error
-	traced  bool // its requests have a span; probes would only add noise
+	// trusts reports whether the sender's trace is continued. It is nil for routes without spans: probes would only add noise.
+	trusts func(*Server, *exchange) bool
 
 	prefix string // the part of path before its parameter; "" if it has none
 }
@@ -23,19 +24,19 @@ type route struct {
 func routesOf(c Config) []route {
 	get := []string{"GET", "HEAD"}
 	routes := []route{
-		{path: "/v1/check", methods: []string{"GET", "HEAD", "POST"}, handle: (*Server).getOrPostCheck, traced: true},
-		{path: authorizePath + "{limit}", handle: (*Server).authorize, traced: true},
-		{path: "/v1/checks", methods: []string{"POST"}, handle: (*Server).postChecks, traced: true},
+		{path: "/v1/check", methods: []string{"GET", "HEAD", "POST"}, handle: (*Server).getOrPostCheck, trusts: (*Server).trustsCaller},
+		{path: authorizePath + "{limit}", handle: (*Server).authorize, trusts: (*Server).trustsGateway},
+		{path: "/v1/checks", methods: []string{"POST"}, handle: (*Server).postChecks, trusts: (*Server).trustsCaller},
 		{path: "/healthz", methods: get, handle: (*Server).health},
 		{path: "/readyz", methods: get, handle: (*Server).ready},
 		{path: openapi.Path, methods: get, handle: (*Server).describe},
 	}
 	if c.Leases != nil {
-		routes = append(routes, route{path: leasesPath + "{lease}", methods: []string{"DELETE", "PUT"}, handle: (*Server).lease, traced: true})
+		routes = append(routes, route{path: leasesPath + "{lease}", methods: []string{"DELETE", "PUT"}, handle: (*Server).lease, trusts: (*Server).trustsCaller})
 	}
 	if c.Envoy != nil {
 		routes = append(routes,
-			route{path: "/json", handle: (*Server).askEnvoy, traced: true}, // with any method, as the reference server does
+			route{path: "/json", handle: (*Server).askEnvoy, trusts: (*Server).trustsEnvoy}, // with any method, as the reference server does
 			route{path: "/healthcheck", methods: get, handle: (*Server).healthcheck})
 	}
 	for i := range routes {
@@ -45,6 +46,9 @@ func routesOf(c Config) []route {
 	}
 	return routes
 }
+
+func (s *Server) trustsCaller(x *exchange) bool  { return s.gate.Trusts(s.evidenceWithToken(x)) }
+func (s *Server) trustsGateway(x *exchange) bool { return s.identity.IsProxy(x.peer) }
 
 // match returns the route of a path and the value of its parameter, or nil if there is no such route.
 func (s *Server) match(path []byte) (r *route, parameter []byte) {

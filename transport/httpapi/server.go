@@ -221,8 +221,8 @@ func (s *Server) serve(ctx *fasthttp.RequestCtx) {
 	x := s.exchanges.Get().(*exchange)
 	x.read(ctx, s.identity)
 	x.ctx = s.ctx
-	if x.route, x.parameter = s.match(x.path); x.route != nil && x.route.traced {
-		x.ctx, span = s.tracer.StartHTTP(s.ctx, x.method, x.route.path, &ctx.Request.Header)
+	if x.route, x.parameter = s.match(x.path); x.route != nil && x.route.trusts != nil {
+		x.ctx, span = s.tracer.StartHTTP(s.ctx, x.method, x.route.path, &ctx.Request.Header, func() bool { return x.route.trusts(s, x) })
 		x.span = span
 	}
 	if err := s.receive(ctx, x); err != nil {
@@ -278,7 +278,7 @@ func (x *exchange) read(ctx *fasthttp.RequestCtx, who *identity.Resolver) {
 func (r *reply) write(ctx *fasthttp.RequestCtx) {
 	res := &ctx.Response
 	res.SetStatusCode(r.status)
-	if len(r.out) > 0 {
+	if len(r.out) > 0 || r.mediaType != "" {
 		res.Header.SetContentType(cmp.Or(r.mediaType, "application/json"))
 	}
 	res.Header.SetCanonical(headerCacheControl, []byte("no-store"))

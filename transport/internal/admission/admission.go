@@ -46,12 +46,19 @@ type Config struct {
 }
 
 // A Gate admits the requests of one front end. It is safe for concurrent use.
-type Gate struct{ config Config }
+type Gate struct {
+	config Config
+	quiet  *identity.Resolver // for Trusts
+}
 
 // New returns a gate.
 func New(c Config) *Gate {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	return &Gate{c}
+	g := &Gate{config: c}
+	if c.Identity != nil {
+		g.quiet = c.Identity.Quiet()
+	}
+	return g
 }
 
 // InProcess is the client of a call that does not come over a connection.
@@ -59,6 +66,12 @@ var InProcess = identity.Client{Trusted: true}
 
 // Admit returns the sender of a request, or an error if it may not send checks.
 func (g *Gate) Admit(e identity.Evidence) (identity.Client, error) { return g.config.Identity.Admit(e) }
+
+// Trusts tells the tracer whether Admit will return a trusted caller. It logs and counts nothing.
+func (g *Gate) Trusts(e identity.Evidence) bool {
+	client, err := g.quiet.Admit(e)
+	return err == nil && client.Trusted
+}
 
 // Wait blocks until a message of this size in bytes has its turn in the fair queue. The caller ends the turn.
 func (g *Gate) Wait(ctx context.Context, peer netip.Addr, size int) (fairqueue.Turn, error) {

@@ -82,6 +82,12 @@ func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.
 	return identity.Client{}, err
 }
 
+// TrustsEnvoy is Trusts for AdmitEnvoy.
+func (g *Gate) TrustsEnvoy(callers *EnvoyCallers, e identity.Evidence) bool {
+	client, err := g.quiet.AdmitFrom(e, callers.networks())
+	return err == nil && client.Trusted
+}
+
 // AdmitEnvoyCall is AdmitEnvoy for a gRPC call.
 func (g *Gate) AdmitEnvoyCall(ctx context.Context, callers *EnvoyCallers) (identity.Client, error) {
 	p, connected := peer.FromContext(ctx)

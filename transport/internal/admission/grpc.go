@@ -32,6 +32,9 @@ func (g *Gate) EvidenceOf(ctx context.Context) identity.Evidence {
 	return e
 }
 
+// TrustsCall is Trusts for a gRPC call.
+func (g *Gate) TrustsCall(ctx context.Context) bool { return g.Trusts(g.EvidenceOf(ctx)) }
+
 // valuesOf returns the values of an HTTP header. gRPC has them as metadata, under names in lower case.
 func valuesOf(ctx context.Context, header string) []string {
 	return metadata.ValueFromIncomingContext(ctx, strings.ToLower(header))

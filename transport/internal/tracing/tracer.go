@@ -5,6 +5,9 @@
 // A span never contains text that a client has chosen: no key, lease, path, query, address or error message. Names
 // come from route tables and the node's limits, and errors are reduced to their codes.
 //
+// Only a trusted caller's trace is continued. Samplers decide by the parent's flag or by the trace ID, so anybody else could
+// choose to be traced. Such a call starts a new trace, with a link to the caller's span.
+//
 // A nil *Tracer means that tracing is off, and a nil *Span that the call is not sampled. All methods accept both and
 // then allocate nothing. The package uses only the OpenTelemetry API; the SDK belongs to the caller.
 package tracing
@@ -50,7 +53,8 @@ type Headers interface {
 var knownMethods = []string{"GET", "POST", "PUT", "DELETE", "HEAD", "PATCH", "OPTIONS", "CONNECT", "TRACE"}
 
 // StartHTTP starts the server span of an HTTP request. route is the path's template, such as /v1/leases/{lease}.
-func (t *Tracer) StartHTTP(ctx context.Context, method []byte, route string, h Headers) (context.Context, *Span) {
+// trusted is called only for a request with a trace.
+func (t *Tracer) StartHTTP(ctx context.Context, method []byte, route string, h Headers, trusted func() bool) (context.Context, *Span) {
 	if t == nil {
 		return ctx, nil
 	}
@@ -58,24 +62,24 @@ func (t *Tracer) StartHTTP(ctx context.Context, method []byte, route string, h H
 	if at := slices.Index(knownMethods, string(method)); at >= 0 {
 		name, methodAttr = knownMethods[at], semconv.HTTPRequestMethodKey.String(knownMethods[at])
 	}
-	ctx = withRemoteParent(ctx, func(header string) (values []string) {
+	caller := callerOf(func(header string) (values []string) {
 		for _, v := range h.PeekAll(header) {
 			values = append(values, string(v))
 		}
 		return values
 	})
-	return t.start(ctx, name+" "+route, trace.SpanKindServer, methodAttr, semconv.HTTPRoute(route))
+	return t.startServer(ctx, name+" "+route, caller, trusted, methodAttr, semconv.HTTPRoute(route))
 }
 
 // StartRPC starts the server span of a gRPC call, or of one message of a stream. fullMethod is a registered method,
 // such as /tokenring.v1.RateLimitService/Check.
-func (t *Tracer) StartRPC(ctx context.Context, fullMethod string) (context.Context, *Span) {
+func (t *Tracer) StartRPC(ctx context.Context, fullMethod string, trusted func(context.Context) bool) (context.Context, *Span) {
 	if t == nil {
 		return ctx, nil
 	}
 	name := strings.TrimPrefix(fullMethod, "/")
-	remote := withRemoteParent(ctx, func(header string) []string { return metadata.ValueFromIncomingContext(ctx, header) })
-	return t.start(remote, name, trace.SpanKindServer, semconv.RPCSystemNameGRPC, semconv.RPCMethod(name))
+	caller := callerOf(func(header string) []string { return metadata.ValueFromIncomingContext(ctx, header) })
+	return t.startServer(ctx, name, caller, func() bool { return trusted(ctx) }, semconv.RPCSystemNameGRPC, semconv.RPCMethod(name))
 }
 
 // StartLocal starts the span of an in-process call, as a child of the span in ctx.
@@ -83,23 +87,37 @@ func (t *Tracer) StartLocal(ctx context.Context, name string) (context.Context, 
 	if t == nil {
 		return ctx, nil
 	}
-	return t.start(ctx, name, trace.SpanKindInternal)
+	return t.start(ctx, name, trace.WithSpanKind(trace.SpanKindInternal))
 }
 
-// withRemoteParent adds the caller's span to ctx. A missing, repeated or malformed traceparent starts a new trace.
-func withRemoteParent(ctx context.Context, values func(header string) []string) context.Context {
+// callerOf returns the caller's span, which is invalid if traceparent is missing, repeated or malformed.
+func callerOf(values func(header string) []string) trace.SpanContext {
 	parents := values(traceparent)
 	if len(parents) != 1 {
-		return ctx
+		return trace.SpanContext{}
 	}
 	carrier := propagation.MapCarrier{traceparent: parents[0], tracestate: strings.Join(values(tracestate), ",")}
-	return propagation.TraceContext{}.Extract(ctx, carrier)
+	return trace.SpanContextFromContext(propagation.TraceContext{}.Extract(context.Background(), carrier))
+}
+
+func (t *Tracer) startServer(
+	ctx context.Context, name string, caller trace.SpanContext, trusted func() bool, attrs ...attribute.KeyValue,
+) (context.Context, *Span) {
+	options := []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attrs...)}
+	switch {
+	case !caller.IsValid():
+	case trusted():
+		ctx = trace.ContextWithRemoteSpanContext(ctx, caller)
+	default:
+		options = append(options, trace.WithLinks(trace.Link{SpanContext: caller.WithTraceState(trace.TraceState{})}))
+	}
+	return t.start(ctx, name, options...)
 }
 
 type spanKey struct{}
 
-func (t *Tracer) start(ctx context.Context, name string, kind trace.SpanKind, attrs ...attribute.KeyValue) (context.Context, *Span) {
-	ctx, span := t.tracer.Start(ctx, name, trace.WithSpanKind(kind), trace.WithAttributes(attrs...))
+func (t *Tracer) start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, *Span) {
+	ctx, span := t.tracer.Start(ctx, name, options...)
 	if !span.IsRecording() {
 		span.End()
 		return ctx, nil

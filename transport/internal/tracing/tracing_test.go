@@ -16,8 +16,8 @@ func TestOffAllocatesNothing(t *testing.T) {
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(traceparent, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"))
 	checks, answers := make([]node.Check, 1), make([]node.Answer, 1)
 	if n := testing.AllocsPerRun(100, func() {
-		_, overHTTP := tracer.StartHTTP(ctx, method, "/v1/check", nil)
-		_, overGRPC := tracer.StartRPC(ctx, "/tokenring.v1.RateLimitService/Check")
+		_, overHTTP := tracer.StartHTTP(ctx, method, "/v1/check", nil, nil)
+		_, overGRPC := tracer.StartRPC(ctx, "/tokenring.v1.RateLimitService/Check", nil)
 		_, local := tracer.StartLocal(ctx, "tokenring.Check")
 		span := tracer.Span(ctx)
 		span.Decided(checks, answers)
