@@ -197,6 +197,8 @@ func gateways(p port) {
 	p.valid(403, "GET /v1/authorize/slots?deny_status=403", "")
 	p.valid(200, "GET /v1/authorize/paced?max_wait_ms=1", "")
 	p.valid(429, "GET /v1/authorize/paced;dry_run=true", "")
+	p.valid(429, "GET /v1/authorize/api%2Cslots%3Bdry_run%3Dtrue", "")
+	p.valid(401, "GET /v1/authorize/slots?deny_status=401", "")
 	p.valid(404, "GET /v1/authorize/nobody", "")
 	p.invalid(400, "GET /v1/authorize/api?deny_status=200", "")
 

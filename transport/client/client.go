@@ -96,6 +96,7 @@ import (
 	"google.golang.org/grpc"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/transport/internal/waitlist"
 )
 
 // Never stands for the time until something that will not happen, such as a full bucket if the limit gives no
@@ -176,6 +177,7 @@ type Client struct {
 	quotas  quotas
 	turns   turns
 	pacer   pacer
+	waiting waitlist.List
 	started atomic.Bool
 	closed  atomic.Bool
 	settled chan struct{} // closed when one node is connected, or when all attempts have failed

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/transport/internal/waitlist"
 )
 
 // Errors of [Client.Wait], for errors.Is. The call has taken nothing.
@@ -38,8 +39,8 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 //
 // It returns an error at once, and takes nothing, if ctx is done, if the cost exceeds the burst ([ErrNever]), or if the wait
 // would pass the deadline or check.MaxWait ([ErrWaitTooLong]). If ctx ends during the sleep, it returns the error of ctx.
-// The reservation is not refunded then, since later callers have their start times already. Quotas, windows, concurrency
-// limits and several limits have no reservations, and get an [*Error].
+// The reservation is not refunded then, but its start time goes to a later call of this client with the same key and cost.
+// Quotas, windows, concurrency limits and several limits have no reservations, and get an [*Error].
 //
 // If the wait exceeds the limit's max_wait, or the limit has none, or the node is too old for reservations, the call sleeps
 // for the retry time and checks again. That takes more checks, different clients are not served in the order of their
@@ -74,7 +75,10 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 		a.Allowed = false
 		return a, err
 	}
-	return a, sleep(ctx, a.Wait)
+	if w.ticket == nil && a.Wait > 0 {
+		w.ticket = c.waiting.Join(w.line(&a), a.Wait)
+	}
+	return a, w.await(ctx)
 }
 
 // A rateID names a bucket and the plan that decides its rate.
@@ -90,7 +94,40 @@ type waiter struct {
 	id    rateID
 	// bounded also ends with the caller's MaxWait, which bounds the sleeps but must not abort a check.
 	bounded context.Context
-	endTurn func() // nil unless it is the turn of this waiter
+	endTurn func()           // nil unless it is the turn of this waiter
+	ticket  *waitlist.Ticket // nil until it has a start time to wait for
+}
+
+func (w *waiter) line(a *Answer) waitlist.Line {
+	return waitlist.Line{Limit: w.id.limit, Key: w.id.key, Cost: w.check.costAt(0), Burst: a.Burst, FillTime: a.FillTime}
+}
+
+// standby turns a denial into a reservation, if another caller has abandoned one.
+func (w *waiter) standby(a *Answer) bool {
+	if a.Degraded || a.Locked {
+		return false
+	}
+	if w.ticket = w.c.waiting.Standby(w.line(a), w.check.MaxWait); w.ticket != nil {
+		a.Allowed, a.RetryAfter, a.Wait = true, 0, max(time.Until(w.ticket.Start()), 0)
+	}
+	return a.Allowed
+}
+
+// await returns at the start time or when ctx ends, with the error of ctx.
+func (w *waiter) await(ctx context.Context) error {
+	if w.ticket == nil {
+		return ctx.Err()
+	}
+	select {
+	case <-w.ticket.Due():
+	case <-ctx.Done():
+	}
+	if err := ctx.Err(); err != nil {
+		w.ticket.Abandon()
+		return err
+	}
+	w.ticket.Use()
+	return nil
 }
 
 // reserve repeats the check until it is allowed.
@@ -114,6 +151,8 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 			return a, err
 		case a.Node == "" && w.c.closed.Load():
 			return a, errClosed
+		case w.standby(&a):
+			return a, nil
 		}
 		w.c.pacer.learn(w.id, &a)
 		if err := hopeless(&a, w.check.costAt(0), a.RetryAfter, timeLeft(w.bounded)); err != nil {

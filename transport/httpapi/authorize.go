@@ -6,6 +6,7 @@ import (
 
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/waitlist"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -35,6 +36,9 @@ func (s *Server) authorize(x *exchange) error {
 	x.limitHeaders(&res, false)
 	if !res.Allowed {
 		x.status = a.denyStatus
+		if x.status != 429 && x.status != 403 {
+			x.mediaType = "text/plain" // errors can have this status too, and generated clients tell them apart by the type
+		}
 	}
 	return nil
 }
@@ -60,27 +64,41 @@ func (s *Server) decideForGateway(x *exchange, address string) request.Response 
 		c.MaxWait, x.answers = 0, x.answers[:0]
 		res = s.decide(x, identity.Client{})
 	}
-	if res.Err == nil && res.Wait > 0 && c.DryCost == 0 {
-		s.sleep(x, res.Answer)
+	if res.Err == nil && c.MaxWait > 0 && c.DryCost == 0 {
+		if ticket := s.ticketFor(c, res.Answer); ticket != nil {
+			s.sleep(x, ticket, res.Answer)
+		}
 	}
 	return res
 }
 
+// ticketFor returns nil if a request does not wait. One that has found the queue full can take the place of one that has left.
+func (s *Server) ticketFor(c *node.Check, a *node.Answer) *waitlist.Ticket {
+	line := waitlist.Line{Limit: a.Limit, Key: a.Key, Cost: c.Cost, Burst: a.Burst, FillTime: a.FillTime}
+	switch {
+	case a.Wait > 0:
+		return s.sleepers.waiting.Join(line, a.Wait)
+	case a.Allowed || a.Degraded || a.LockedFor > 0:
+		return nil
+	}
+	return s.sleepers.waiting.Standby(line, c.MaxWait)
+}
+
 // sleep waits for a reservation, and updates its figures to the time of the response. A sleep that cannot be completed
 // becomes a denial, so that no request starts early.
-func (s *Server) sleep(x *exchange, a *node.Answer) {
+func (s *Server) sleep(x *exchange, ticket *waitlist.Ticket, a *node.Answer) {
 	begin := time.Now()
 	gone, stop := x.conn.watch()
-	completed := s.sleepers.sleep(a.Wait, gone)
+	completed := s.sleepers.sleep(ticket, gone)
 	stop()
 	slept := time.Since(begin)
 	if a.ResetAfter > 0 {
 		a.ResetAfter = max(a.ResetAfter-slept, 0)
 	}
-	if !completed {
-		a.Allowed, a.RetryAfter = false, max(request.MoreAfter(a, request.NewFigures(a)), a.Wait-slept)
-		x.span.Verdict(false, false)
+	if a.Allowed, a.RetryAfter = true, 0; !completed {
+		a.Allowed, a.RetryAfter = false, max(request.MoreAfter(a, request.NewFigures(a)), time.Until(ticket.Start()))
 	}
+	x.span.Verdict(completed, false)
 }
 
 // complain logs a problem that its sender may not notice: gateways, for example, hide error replies from

@@ -29,6 +29,10 @@ type authorization struct {
 
 func (s *Server) readAuthorization(x *exchange) (a authorization, err error) {
 	segment, _, appended := strings.Cut(string(x.parameter), "/")
+	// Generated clients encode the separators. What cannot be decoded is no valid name or parameter either.
+	if decoded, err := url.PathUnescape(segment); err == nil {
+		segment = decoded
+	}
 	names, parameters, hasParameters := strings.Cut(segment, ";")
 	a.Limits, a.denyStatus = strings.Split(names, ","), 429
 	if hasParameters {

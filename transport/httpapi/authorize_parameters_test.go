@@ -16,12 +16,14 @@ func TestAuthorizeParameters(t *testing.T) {
 		{"api;max_wait_ms=2000;dry_run=true", "", 2 * time.Second, true},
 		{"api;dry_run=true?max_wait_ms=2000", "", 2 * time.Second, true},
 		{"api,other;dry_run=true/shop", "", 0, true},
+		{"api%2Cother%3Bdry_run%3Dtrue", "", 0, true},
 		{"quota;max_wait_ms=2000", "", 0, false},
 
 		// What a gateway's client can add.
 		{"api?dry_run=true&cost=0", "", 0, false},
 		{"api/;dry_run=true;max_wait_ms=x?dry_run=true&max_wait_ms=2000", "", 0, false},
 		{"api/../api;dry_run=true", "", 0, false},
+		{"api/%3Bdry_run=true", "", 0, false},
 		{"api?;dry_run=true", "", 0, false},
 		{"api;max_wait_ms=0?max_wait_ms=2000", "", 0, false},
 		{"api?max_wait_ms=2000", uri + "/shop?max_wait_ms=2000", 0, false},

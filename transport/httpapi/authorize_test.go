@@ -112,14 +112,15 @@ func TestAuthorizeStatus(t *testing.T) {
 		conn := dial(t, addr)
 		conn.send(get(c.target))
 		res := conn.receive("GET")
-		if res.StatusCode != c.status || res.body != "" || res.Header.Get("Retry-After") != c.retryAfter || res.Header.Get("Content-Type") != "" {
+		mediaType := map[int]string{404: "text/plain"}[c.status] // an error with this status has JSON
+		if res.StatusCode != c.status || res.body != "" || res.Header.Get("Retry-After") != c.retryAfter || res.Header.Get("Content-Type") != mediaType {
 			t.Errorf("%s: %d %q %v, want %d without a body, Retry-After %q", c.target, res.StatusCode, res.body, res.Header, c.status, c.retryAfter)
 		}
 	}
 	for _, c := range []struct{ target, code, message string }{
 		{"/v1/authorize/apo", "unknown_limit", `limit "apo" is not defined`},
 		{"/v1/authorize/", "invalid_argument", `limits: has an empty name: want default for the default limit`},
-		{"/v1/authorize/a%2Fb", "invalid_argument", `limit: "a%2Fb" is not a name: want [A-Za-z0-9][A-Za-z0-9._-]{0,63}`},
+		{"/v1/authorize/a%2Fb", "invalid_argument", `limit: "a/b" is not a name: want [A-Za-z0-9][A-Za-z0-9._-]{0,63}`},
 		{"/v1/authorize/api?deny_status=200", "invalid_argument", `deny_status: "200" is not a status that denies: want 400 to 499`},
 		{"/v1/authorize/denied?deny_status=503", "invalid_argument", `deny_status: "503" is not a status that denies: want 400 to 499`},
 		{"/v1/authorize/api?deny_status=no", "invalid_argument", `deny_status: "no" is not a status that denies: want 400 to 499`},

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/transport/internal/waitlist"
 )
 
 // DefaultMaxSleepers is the default of Config.MaxSleepers.
@@ -17,6 +19,7 @@ const longestSleepOnClose = 3 * time.Second
 // sleepers bounds the requests of gateways that wait in this node. Each holds a connection and two goroutines.
 type sleepers struct {
 	most, mostEach int // slots in all, and for one key or one address
+	waiting        waitlist.List
 
 	asleep                prometheus.Gauge
 	full, share, shutdown prometheus.Counter // refusals, by reason
@@ -89,20 +92,21 @@ func (s *sleepers) count(of slot, change int) {
 	}
 }
 
-// sleep reports whether the whole wait has passed. It returns early if gone is closed, or if the server closes too soon.
-func (s *sleepers) sleep(wait time.Duration, gone <-chan struct{}) bool {
+// sleep ends a ticket, and reports whether it has become due. It returns early if gone is closed, or if the server closes too soon.
+func (s *sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
 	s.asleep.Inc()
 	defer s.asleep.Dec()
-	due, timer := time.Now().Add(wait), time.NewTimer(wait)
-	defer timer.Stop()
 	for closing := s.closing; ; closing = nil {
 		select {
-		case <-timer.C:
+		case <-ticket.Due():
+			ticket.Use()
 			return true
 		case <-gone:
+			ticket.Abandon()
 			return false
 		case <-closing:
-			if due.After(s.cutoff) {
+			if ticket.Start().After(s.cutoff) {
+				ticket.Abandon()
 				s.shutdown.Inc()
 				return false
 			}

@@ -208,3 +208,31 @@ func TestCloseWithSleepers(t *testing.T) {
 		})
 	}
 }
+
+func TestAbandonedStartTimeGoesToALaterRequest(t *testing.T) {
+	inBubble(t, pacedLimits, Config{}, func(t *testing.T, b *bubble) {
+		send := func() *client { return b.send(get("/v1/authorize/paced" + patient)) }
+		b.expect(send(), 200, 0)
+		first, second, third := send(), send(), send()
+		first.Close()
+		synctest.Wait()
+		b.expect(b.send(get("/v1/authorize/paced")), 429, 0)
+		b.expect(b.send(get("/v1/authorize/paced;max_wait_ms=999")), 429, 0)
+		standby := send()
+		b.expect(send(), 429, 0) // the queue is full again
+		b.expect(standby, 200, time.Second, "Retry-After", "")
+		second.Close()
+		b.expect(third, 200, 2*time.Second)
+		b.expect(send(), 200, 3*time.Second) // in the place of the third
+	})
+}
+
+func TestLockedKeyGetsNoAbandonedStartTime(t *testing.T) {
+	inBubble(t, "limits: [{name: paced, rate: 1/s, burst: 1, max_wait: 1s, lockout: 1m}]", Config{}, func(t *testing.T, b *bubble) {
+		send := func() *client { return b.send(get("/v1/authorize/paced" + patient)) }
+		b.expect(send(), 200, 0)
+		send().Close()
+		synctest.Wait()
+		b.expect(send(), 429, 0, "Retry-After", "60")
+	})
+}

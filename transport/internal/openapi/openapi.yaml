@@ -224,7 +224,7 @@ paths:
           the query are ignored, since some gateways append those of their client.
 
           The names may be followed by the path parameters `;max_wait_ms=N` and `;dry_run=true`. `dry_run` is ignored in
-          the query, which some gateways take from their client.
+          the query, which some gateways take from their client. The separators may be percent-encoded.
         schema: {type: string}
       - name: deny_status
         in: query
@@ -237,6 +237,14 @@ paths:
           is due. The request does not wait if the value is invalid, if it does not name a single rate with `max_wait`,
           or if the node has no free slot (`--max-sleepers`). The gateway's timeout must exceed the wait.
         schema: {type: integer, format: int64, minimum: 0}
+      - name: X-Api-Key
+        in: header
+        description: "The key, for a limit with `identify: header:X-Api-Key`. Only trusted proxies can set it."
+        schema: {type: string}
+      - name: X-Plan
+        in: header
+        description: "The plan, for a limit with `plan_from: header:X-Plan`. Only trusted proxies can set it."
+        schema: {type: string}
       - *forwardedFor
       - *traceparent
       - *tracestate
@@ -266,6 +274,9 @@ paths:
           headers: &denialHeaders
             <<: *limitHeaders
             Retry-After: {$ref: "#/components/headers/Retry-After"}
+        "403":
+          description: The request is denied, and `deny_status` is 403. There is no body.
+          headers: *denialHeaders
         4XX:
           description: |
             Without a body, a denial with the status in `deny_status`. With a JSON body, an error: 400 for an invalid
@@ -273,7 +284,7 @@ paths:
           headers: *denialHeaders
           content:
             application/json: {schema: {$ref: "#/components/schemas/ErrorResponse"}}
-            "*/*": {}
+            text/plain: {schema: {type: string}}
         default: {$ref: "#/components/responses/OtherError"}
     post: {<<: *authorize, operationId: authorizeByPost}
 

@@ -1,0 +1,175 @@
+// Package waitlist passes the start times of abandoned reservations on to other callers in the same process.
+//
+// An owner cannot take a reservation back: its queue is only a debt, so a refund would give the last start time to two
+// callers. Without this package, callers that give up would leave a full queue in which nobody is served.
+//
+// Each start time belongs to one ticket or is vacant, so none is used twice, and none early. A vacancy that becomes due goes
+// to the newest ticket, whose own start time becomes vacant. The oldest ticket would be fairer, but under overload its caller
+// is about to give up too. No ticket starts later than it was told.
+//
+// Vacancies stay in the process that has seen the caller leave. So they need no message, no replication and no state in
+// Redis, and a crash only leaves them unused. The price is that a vacancy expires if this process has no other caller.
+package waitlist
+
+import (
+	"container/list"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Vacancies beyond these bounds stay unused. Clients can invent keys, and abandon reservations as fast as they can make them.
+const (
+	mostVacancies       = 20_000
+	mostVacanciesOfLine = mostVacancies / 10
+)
+
+// A Line names reservations that can replace each other.
+type Line struct {
+	Limit, Key string
+	Cost       int64
+	// The parameters of the rate, so that a vacancy does not outlast an edit or a change of plan.
+	Burst    int64
+	FillTime time.Duration
+}
+
+// A List has the waiting callers of a process. The zero value is empty. It is safe for concurrent use.
+type List struct {
+	mu        sync.Mutex      // guards what follows, and all queues and tickets
+	queues    map[Line]*queue // none is empty
+	vacancies int
+}
+
+type queue struct {
+	line    Line
+	tickets list.List   // of *Ticket, in the order of their arrival
+	vacant  []time.Time // ascending
+	timer   *time.Timer // fires at vacant[0]; nil before the first vacancy
+}
+
+// A Ticket is one waiting caller, which has to call either Use or Abandon.
+type Ticket struct {
+	list  *List
+	queue *queue
+	place *list.Element
+	start time.Time
+	timer *time.Timer // fires at start
+}
+
+// Join returns a ticket for a reservation that starts after a wait.
+func (l *List) Join(line Line, wait time.Duration) *Ticket {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	q := l.queues[line]
+	if q == nil {
+		if l.queues == nil {
+			l.queues = map[Line]*queue{}
+		}
+		q = &queue{line: line}
+		l.queues[line] = q
+	}
+	return l.issue(q, time.Now().Add(wait))
+}
+
+// Standby returns a ticket for a caller that got no reservation, or nil if no vacancy starts within maxWait. It takes the
+// last one that does, since the earlier ones go to the newest tickets anyway.
+func (l *List) Standby(line Line, maxWait time.Duration) *Ticket {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	q := l.queues[line]
+	if q == nil {
+		return nil
+	}
+	within, _ := slices.BinarySearchFunc(q.vacant, time.Now().Add(maxWait+1), time.Time.Compare)
+	if within == 0 {
+		return nil
+	}
+	defer l.update(q)
+	return l.issue(q, l.occupy(q, within-1))
+}
+
+// Due returns a channel that receives a value when the caller may start.
+func (t *Ticket) Due() <-chan time.Time { return t.timer.C }
+
+// Start returns the time at which the ticket is due at the latest.
+func (t *Ticket) Start() time.Time {
+	t.list.mu.Lock()
+	defer t.list.mu.Unlock()
+	return t.start
+}
+
+// Use ends a ticket whose caller starts.
+func (t *Ticket) Use() { t.end(false) }
+
+// Abandon ends a ticket whose caller will not start.
+func (t *Ticket) Abandon() { t.end(true) }
+
+func (t *Ticket) end(unused bool) {
+	l := t.list
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t.timer.Stop()
+	t.queue.tickets.Remove(t.place)
+	if unused && !t.start.Before(time.Now()) {
+		l.vacate(t.queue, t.start)
+	}
+	l.update(t.queue)
+}
+
+// promote gives the vacancies that are due to the newest tickets that still wait.
+func (l *List) promote(q *queue) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(q.vacant) == 0 { // the timer was stopped too late, and the line may have another queue by now
+		return
+	}
+	next := q.tickets.Back()
+	for now := time.Now(); len(q.vacant) > 0 && !q.vacant[0].After(now); {
+		start := l.occupy(q, 0)
+		for ; next != nil; next = next.Prev() {
+			// Stop fails if the caller has been woken for its own start time.
+			if t := next.Value.(*Ticket); t.start.After(now) && t.timer.Stop() {
+				l.vacate(q, t.start)
+				t.start = start
+				t.timer.Reset(0)
+				break
+			}
+		}
+	}
+	l.update(q)
+}
+
+// The following methods need l.mu.
+
+func (l *List) issue(q *queue, start time.Time) *Ticket {
+	t := &Ticket{list: l, queue: q, start: start, timer: time.NewTimer(time.Until(start))}
+	t.place = q.tickets.PushBack(t)
+	return t
+}
+
+func (l *List) vacate(q *queue, start time.Time) {
+	if l.vacancies < mostVacancies && len(q.vacant) < mostVacanciesOfLine {
+		at, _ := slices.BinarySearchFunc(q.vacant, start, time.Time.Compare)
+		q.vacant = slices.Insert(q.vacant, at, start)
+		l.vacancies++
+	}
+}
+
+func (l *List) occupy(q *queue, at int) (start time.Time) {
+	start = q.vacant[at]
+	q.vacant = slices.Delete(q.vacant, at, at+1)
+	l.vacancies--
+	return start
+}
+
+// update sets the timer of a queue that has changed, and drops an empty queue.
+func (l *List) update(q *queue) {
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+	if len(q.vacant) > 0 {
+		q.timer = time.AfterFunc(time.Until(q.vacant[0]), func() { l.promote(q) })
+	} else if q.tickets.Len() == 0 {
+		delete(l.queues, q.line)
+	}
+}
