@@ -8,9 +8,9 @@ import (
 	"net"
 	"slices"
 	"strings"
-
-	"github.com/redis/go-redis/v9"
 )
+
+var errSlots = errors.New("the reply to CLUSTER SLOTS is malformed")
 
 // A slotMap says which node of a Redis Cluster has which hash slots. It does not change.
 type slotMap struct {
@@ -38,8 +38,8 @@ func (a address) loadSlots(ctx context.Context) (m *slotMap, err error) {
 
 // readSlots is loadSlots on an open connection.
 func (a address) readSlots(ctx context.Context, c *conn) (*slotMap, error) {
-	//lint:ignore SA1019 Redis 5 and 6 have no CLUSTER SHARDS
-	reply, err := c.ClusterSlots(ctx).Result()
+	// Redis 5 and 6 have no CLUSTER SHARDS. The parser of go-redis refuses the null host of an unknown endpoint.
+	reply, err := c.Do(ctx, "cluster", "slots").Slice()
 	if err != nil {
 		return nil, err
 	}
@@ -47,14 +47,24 @@ func (a address) readSlots(ctx context.Context, c *conn) (*slotMap, error) {
 }
 
 // newSlotMap reads the reply that the node at the address origin gave to CLUSTER SLOTS.
-func newSlotMap(reply []redis.ClusterSlot, origin string) (*slotMap, error) {
+func newSlotMap(reply []any, origin string) (*slotMap, error) {
 	m := &slotMap{}
 	for _, r := range reply {
-		for i, node := range r.Nodes {
-			addr := reachable(node.Addr, origin)
+		fields, _ := r.([]any) // the first and the last slot, the primary, and the replicas
+		last, ok := element[int64](r, 1)
+		if !ok {
+			return nil, errSlots
+		}
+		for i, node := range fields[2:] {
+			host, _ := element[string](node, 0)
+			port, ok := element[int64](node, 1)
+			if !ok {
+				return nil, errSlots
+			}
+			addr := reachable(fmt.Sprint(host, ":", port), origin)
 			m.nodes = append(m.nodes, addr)
 			if i == 0 {
-				m.ranges = append(m.ranges, slotRange{r.End, addr})
+				m.ranges = append(m.ranges, slotRange{int(last), addr})
 				m.primaries = append(m.primaries, addr)
 			}
 		}
@@ -69,15 +79,24 @@ func newSlotMap(reply []redis.ClusterSlot, origin string) (*slotMap, error) {
 	return m, nil
 }
 
-// reachable completes an address that the node at origin has named. A node that does not know its own host
-// leaves it out, or names loopback. One that serves only TLS may name port 0.
+// element returns an element of an array in a reply, if it has the expected type.
+func element[T any](array any, i int) (value T, ok bool) {
+	if all, _ := array.([]any); i < len(all) {
+		value, ok = all[i].(T)
+	}
+	return value, ok
+}
+
+// reachable completes an address that the node at origin has named. An unknown host is empty, "?" or loopback. A node
+// that serves only TLS may name port 0.
 func reachable(addr, origin string) string {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
+	colon := strings.LastIndexByte(addr, ':') // Redis writes IPv6 addresses without brackets
+	if colon < 0 {
 		return addr // dialling says what is wrong
 	}
+	host, port := strings.Trim(addr[:colon], "[]"), addr[colon+1:]
 	originHost, originPort, _ := net.SplitHostPort(origin) // it was dialled
-	if host == "" || net.ParseIP(host).IsLoopback() && !isLocal(originHost) {
+	if host == "" || host == "?" || net.ParseIP(host).IsLoopback() && !isLocal(originHost) {
 		host = originHost
 	}
 	if port == "0" {

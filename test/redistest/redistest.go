@@ -26,6 +26,8 @@ const startTime = 20 * time.Second
 
 // A Server is one running redis-server. It ends with the test.
 type Server struct {
+	Host string // of Addr
+
 	tb     testing.TB
 	binary string
 	port   int
@@ -41,9 +43,10 @@ func Start(tb testing.TB, args ...string) *Server {
 	binary := testneed.Program(tb, "redis-server")
 	dir := tb.TempDir()
 	s := &Server{
+		Host:   "127.0.0.1",
 		tb:     tb,
 		binary: binary,
-		port:   freePort(tb),
+		port:   FreePort(tb),
 		args:   append([]string{"--dir", dir}, args...),
 		log:    filepath.Join(dir, "redis.log"),
 	}
@@ -61,9 +64,9 @@ var (
 	portsGiven atomic.Uint32
 )
 
-// freePort returns a free port. The port that is 10000 higher is free, too, since a node of a Redis Cluster
+// FreePort returns a free port. The port that is 10000 higher is free, too, since a node of a Redis Cluster
 // uses both.
-func freePort(tb testing.TB) int {
+func FreePort(tb testing.TB) int {
 	tb.Helper()
 	free := func(port int) bool {
 		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
@@ -79,7 +82,7 @@ func freePort(tb testing.TB) int {
 }
 
 // Addr is the server's host:port.
-func (s *Server) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
+func (s *Server) Addr() string { return net.JoinHostPort(s.Host, strconv.Itoa(s.port)) }
 
 // URL is the server's redis:// URL.
 func (s *Server) URL() string { return "redis://" + s.Addr() }
@@ -89,6 +92,14 @@ func (s *Server) Client() *redis.Client {
 	c := redis.NewClient(&redis.Options{Addr: s.Addr(), DialTimeout: startTime, ReadTimeout: startTime})
 	s.tb.Cleanup(func() { c.Close() })
 	return c
+}
+
+// Do sends a command, and ends the test if it fails.
+func (s *Server) Do(command ...any) {
+	s.tb.Helper()
+	if err := s.Client().Do(s.tb.Context(), command...).Err(); err != nil {
+		s.tb.Fatalf("%v: %v", command, err)
+	}
 }
 
 // Restart starts the server on the same port, empty, after it was killed.
@@ -154,15 +165,18 @@ func (s *Server) signal(sig syscall.Signal) {
 
 // A Cluster is a Redis Cluster whose masters share the slots evenly, without replicas. It goes on when one of
 // them is down.
-type Cluster struct{ Nodes []*Server }
+type Cluster struct {
+	Nodes []*Server
+	User  string // in URL, as "name:password@"
+}
 
 // StartCluster starts a cluster and waits until every node knows all others and all slots are served.
-func StartCluster(tb testing.TB, nodes int) *Cluster {
+func StartCluster(tb testing.TB, nodes int, args ...string) *Cluster {
 	tb.Helper()
 	const slots = 16384
 	c := &Cluster{}
 	for range nodes {
-		c.Nodes = append(c.Nodes, startNode(tb))
+		c.Nodes = append(c.Nodes, startNode(tb, args...))
 	}
 	first := c.Nodes[0]
 	for i, n := range c.Nodes {
@@ -189,10 +203,10 @@ func StartCluster(tb testing.TB, nodes int) *Cluster {
 	return c
 }
 
-func startNode(tb testing.TB) *Server {
+func startNode(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	return Start(tb, "--cluster-enabled", "yes", "--cluster-require-full-coverage", "no", "--cluster-node-timeout", "20000",
-		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1") // so that a replica is listed soon
+	return Start(tb, append(args, "--cluster-enabled", "yes", "--cluster-require-full-coverage", "no", "--cluster-node-timeout", "20000",
+		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1")...) // so that a replica is listed soon
 }
 
 // AddReplica starts a replica of a node. It is not among Nodes, and may not have the data yet.
@@ -209,7 +223,7 @@ func (c *Cluster) AddReplica(tb testing.TB, of *Server) *Server {
 
 // URL names all nodes of the cluster.
 func (c *Cluster) URL() string {
-	url := "redis+cluster://"
+	url := "redis+cluster://" + c.User
 	for i, n := range c.Nodes {
 		if i > 0 {
 			url += ","
