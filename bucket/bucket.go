@@ -136,7 +136,7 @@ type Take struct {
 	Version   uint64 // of Limit; a bucket adopts only a newer limit than its own
 	Cost      int64  // tokens to take; 0 only looks, below 0 gives back
 	// Own says that Limit comes from the limits of this node, not from the node that sent the check. The
-	// bucket then adopts it in place of a different limit of the same version. Stores in Redis ignore Own.
+	// bucket then adopts it in place of a different limit of the same version.
 	Own bool
 	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied
 	// if the bucket then owes tokens.

@@ -135,14 +135,14 @@ func TestPlainLimitsGetNoBillingFields(t *testing.T) {
 		args   int
 		fields []string
 	}{
-		{limit(t, 1, time.Hour, 5), 7, []string{"at", "burst", "d", "level", "n", "version"}},
-		{century(t), 11, []string{"at", "burst", "end", "level", "of", "span", "version"}},
+		{limit(t, 1, time.Hour, 5), 8, []string{"at", "burst", "d", "level", "n", "version"}},
+		{century(t), 12, []string{"at", "burst", "end", "level", "of", "span", "version"}},
 	} {
 		take := bucket.Take{Name: "api", Key: "key", Limit: c.limit, Cost: 1}
 		mustTake(t, s, take)
 		mustTake(t, s, take)
 		fields := slices.Sorted(slices.Values(rs.Client().HKeys(t.Context(), storeKey(&take)).Val()))
-		if args, _ := scriptArgs(&take, 1, time.Now()); len(args) != c.args || !slices.Equal(fields, c.fields) {
+		if args, _ := s.scriptArgs(&take, time.Now()); len(args) != c.args || !slices.Equal(fields, c.fields) {
 			t.Errorf("%q: %d arguments and the fields %q", c.limit.Kind(), len(args), fields)
 		}
 	}
@@ -154,10 +154,11 @@ var releasedSource string
 // takeAsReleased sends a take to the script of release e8f5857, and returns how many tokens remain.
 func takeAsReleased(t *testing.T, clock *testClock, take bucket.Take) int64 {
 	t.Helper()
-	args, err := scriptArgs(&take, 1, clock.now)
+	args, err := clock.store.scriptArgs(&take, clock.now)
 	if err != nil {
 		t.Fatal(err)
 	}
+	args = slices.Delete(args, 7, 8) // it has no uptime
 	d, err := decision(redis.NewScript(onTestClock+releasedSource).Run(t.Context(), clock.client, []string{storeKey(&take)}, args...))
 	if err != nil {
 		t.Fatal(err)

@@ -63,9 +63,7 @@ func (j *job) retime(now time.Time) bool {
 	if j.retimed {
 		return false
 	}
-	if j.retimed = true; j.quota != nil {
-		j.period = periodAt(j.quota.Limit, now)
-		j.args, _ = scriptArgs(j.quota, 0, now) // there was no error the first time
-	}
+	j.retimed = true
+	_ = j.encode(now) // there was no error the first time
 	return true
 }

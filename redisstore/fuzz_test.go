@@ -80,12 +80,12 @@ func FuzzReply(f *testing.F) {
 			client := sv.address.connOver(answering(reply))
 			defer client.close()
 			take := bucket.Take{Name: "api", Key: "k", Limit: l, Cost: 1}
-			args, err := scriptArgs(&take, 1, time.Now())
+			args, err := s.scriptArgs(&take, time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
-			j := &job{call: &call{ctx: t.Context(), out: out[:], open: 1, done: make(chan struct{})}, key: storeKey(&take), args: args}
-			unknown, _ := sv.ask(client, []*job{j}, false)
+			j := &job{call: &call{store: s, ctx: t.Context(), out: out[:], open: 1, done: make(chan struct{})}, key: storeKey(&take), take: take, args: args}
+			unknown, _ := sv.ask(client, []*job{j})
 			finishAll(unknown, errOpen)
 			redirections{}.add(j, sv, out[0].Err)
 			<-j.call.done

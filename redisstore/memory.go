@@ -4,13 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strconv"
 	"strings"
-	"sync/atomic"
-	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // A Memory says what one Redis server does when its memory is full. With most policies it evicts keys, and an
@@ -84,26 +79,4 @@ func (c *cluster) all(ctx context.Context) ([]*server, error) {
 		}
 	}
 	return servers, nil
-}
-
-// A failureLog logs why checks are not decided, at most every ten seconds. Callers do not see the reason,
-// since the failure policy answers them.
-type failureLog struct {
-	log  *slog.Logger
-	last atomic.Int64 // Unix seconds
-}
-
-func (c *failureLog) report(err error) {
-	const quiet = 10 // seconds
-	if now, last := time.Now().Unix(), c.last.Load(); now-last < quiet || !c.last.CompareAndSwap(last, now) {
-		return
-	}
-	what := "Redis does not decide, so the failure policy answers"
-	switch {
-	case redis.IsAuthError(err):
-		what += ": authentication failed. Check the user and the password in the Redis URL"
-	case redis.HasErrorPrefix(err, "OOM"):
-		what += ": it has no memory left. Raise its maxmemory, or give Tokenring a Redis of its own"
-	}
-	c.log.Error(what, "error", err)
 }

@@ -27,6 +27,7 @@ type caller struct {
 	fixed      bool // the limit is never edited, so its rate can be any fraction
 	memory     *bucket.Store
 
+	deployment
 	plans, outdated []decisions.Step
 	lockedUntil     time.Time // the original end of the last lock
 	adopted         bool      // the bucket has had an operation under the present limit
@@ -38,7 +39,8 @@ type exchange struct {
 	at      time.Time
 	take    bucket.Take
 	want    bucket.Outcome
-	prolong bool // the take is not sent, but has the new limit of a window
+	prolong bool          // the take is not sent, but has the new limit of a window
+	uptime  time.Duration // of the node, if its store is informed
 }
 
 func (e exchange) String() string {
@@ -59,12 +61,16 @@ func (c *caller) take(t *testing.T, plans []decisions.Step) bucket.Take {
 }
 
 func (c *caller) send(take bucket.Take) {
-	c.calls = append(c.calls, exchange{at: time.Now(), take: take, want: c.memory.Take(&take)})
+	e := c.exchange(take)
+	e.want = c.memory.Take(c.inMemory(take))
+	c.calls = append(c.calls, e)
 }
 
 // following returns a function that gives takes the limit of another one.
 func following(current bucket.Take) func(*bucket.Take) {
-	return func(t *bucket.Take) { t.Limit, t.Version, t.Since = current.Limit, current.Version, current.Since }
+	return func(t *bucket.Take) {
+		t.Limit, t.Version, t.Since, t.Own = current.Limit, current.Version, current.Since, true
+	}
 }
 
 func (c *caller) edit(t *testing.T) {
@@ -89,8 +95,9 @@ func (c *caller) edit(t *testing.T) {
 		c.send(adopt)
 	}
 	c.outdated, c.plans, c.adopted = c.plans, make([]decisions.Step, 1+c.IntN(2)), false
+	c.deploy(&l)
 	for i := range c.plans {
-		l.Planned, l.Rule = len(c.plans) > 1, decisions.Rule{Tokens: 1, Per: pick(c.Rand, tick, 2*tick), Burst: 1 + c.Int64N(6)}
+		l.Planned, l.Rule = len(c.plans) > 1 && c.by == byEdits, decisions.Rule{Tokens: 1, Per: pick(c.Rand, tick, 2*tick), Burst: 1 + c.Int64N(6)}
 		if c.plans[i] = l; c.fixed {
 			c.plans[i].Rule.Tokens, c.plans[i].Rule.Per = pick[int64](c.Rand, 3, 7, 11), 5*tick
 			c.plans = c.plans[:1]
@@ -98,8 +105,10 @@ func (c *caller) edit(t *testing.T) {
 		}
 	}
 	if current := c.take(t, c.plans); c.kind == "window" {
-		c.memory.FollowEdits(following(current))
-		c.calls = append(c.calls, exchange{at: time.Now(), take: current, prolong: true})
+		c.memory.FollowEdits(following(*c.inMemory(current)))
+		e := c.exchange(current)
+		e.prolong = true
+		c.calls = append(c.calls, e)
 	}
 	time.Sleep(tick) // a plan that changes within a second of an edit counts as part of it
 }
@@ -107,7 +116,7 @@ func (c *caller) edit(t *testing.T) {
 func (c *caller) step(t *testing.T) {
 	plans := c.plans
 	switch {
-	case plans == nil || !c.fixed && c.IntN(10) == 0:
+	case plans == nil || !c.fixed && c.by != byNodes && c.IntN(10) == 0:
 		c.edit(t)
 		plans = c.plans
 	case c.IntN(2) == 0:
@@ -163,12 +172,15 @@ func (c *caller) operate(take *bucket.Take) {
 
 // Redis and memory must agree on windows, reservations, lockouts and dry runs while plans and the limit change. Keys expire on
 // the test's clock, and no dry run may write.
-func TestOptionsAgreeWithMemory(t *testing.T) {
+func TestOptionsAgreeWithMemory(t *testing.T) { compareCallers(t, byEdits) }
+
+func compareCallers(t *testing.T, by way) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	seed := testseed.Get(t)
 	kinds := []string{"", "", "", "window", "window", "quota", "billed", "hold"}
 	for n := range long.Form(16, 96) {
-		c := &caller{Rand: rand.New(rand.NewPCG(seed, uint64(n))), name: strconv.Itoa(n), kind: kinds[n%len(kinds)], fixed: n%len(kinds) == 0}
+		c := &caller{Rand: rand.New(rand.NewPCG(seed, uint64(n))), name: strconv.Itoa(n), kind: kinds[n%len(kinds)], fixed: n%len(kinds) == 0 && by == byEdits}
+		c.by = by
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(decisions.Start.Add(tick)))
 			c.memory = bucket.New(bucket.Config{})
@@ -191,6 +203,7 @@ func TestOptionsAgreeWithMemory(t *testing.T) {
 // repeatIn returns the outcome in Redis, and whether a dry run has changed anything.
 func (e exchange) repeatIn(t *testing.T, s *Store, clock *testClock) (o bucket.Outcome, wrote bool) {
 	clock.set(e.at)
+	setUptime(s, e.uptime)
 	switch {
 	case e.prolong:
 		_, o.Err = s.ProlongWindow(t.Context(), e.take.Name, following(e.take))

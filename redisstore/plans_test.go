@@ -224,7 +224,7 @@ func visitScript(t *testing.T, clock *testClock, history []visit) []results {
 		if i == 0 || !v.at.Equal(history[i-1].at) {
 			setTestClock.EvalSha(ctx, pipe, nil, clockArgs(v.at)...)
 		}
-		args, err := scriptArgs(&v.take, clock.store.idle, v.at)
+		args, err := clock.store.scriptArgs(&v.take, v.at)
 		if err != nil {
 			t.Fatal(err)
 		}

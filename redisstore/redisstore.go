@@ -8,7 +8,8 @@
 // charges, and sets when the key expires. That takes one round trip, and Redis runs no other command
 // meanwhile. Each new connection loads the script first. If Redis still does not know it, the check is sent
 // again with the whole script (EVAL), since nothing was charged. So is one that it refuses by its clock: see
-// clock.go. No other check is sent twice, because the first one may have been charged. So the retries of
+// clock.go. One whose write it refuses is sent again as a dry run: see refusal.go.
+// No other check is sent twice, because the first one may have been charged. So the retries of
 // go-redis are off, and the caller gets the error. The caller may repeat a take that has an id: the script
 // applies each id once.
 //
@@ -72,6 +73,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -94,6 +96,8 @@ type Config struct {
 	Timeout time.Duration // of a round trip, and of the wait for a connection; 100 ms
 	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; 1 h
 	Logger  *slog.Logger  // logs why checks are not decided, at most every ten seconds; nil logs nothing
+	// OnRefusal is called for each write that Redis refuses, with its error code: OOM, MISCONF, NOREPLICAS or READONLY. It may be nil.
+	OnRefusal func(cause string)
 }
 
 func (c Config) withDefaults() Config {
@@ -105,6 +109,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.OnRefusal == nil {
+		c.OnRefusal = func(string) {}
 	}
 	return c
 }
@@ -123,6 +130,8 @@ type Store struct {
 	router router
 	idle   int64 // IdleTTL in milliseconds
 	shared *shared
+
+	uptime atomic.Pointer[func() time.Duration] // nil before Informed
 }
 
 // shared is what all servers of a store use together.
@@ -133,6 +142,7 @@ type shared struct {
 	script         *redis.Script
 	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // what the script reads, for listings
 	failures       failureLog
+	onRefusal      func(cause string)
 	running        sync.WaitGroup // goroutines that connect or send checks
 }
 
@@ -152,7 +162,7 @@ func New(c Config) (*Store, error) {
 		idle: max(1, c.IdleTTL.Milliseconds()),
 		shared: &shared{
 			timeout: c.Timeout, connectTimeout: max(connectTimeout, c.Timeout), probeEvery: probeEvery,
-			script: redis.NewScript(source), failures: failureLog{log: c.Logger},
+			script: redis.NewScript(source), failures: failureLog{log: c.Logger}, onRefusal: c.OnRefusal,
 			clock: func(ctx context.Context, pipe redis.Pipeliner) *redis.TimeCmd { return pipe.Time(ctx) },
 		},
 	}
@@ -188,7 +198,7 @@ func (s *Store) Close(ctx context.Context) error {
 // Take decides takes[i] and writes the result to out[i]. Out must be at least as long as takes. Take returns
 // when all checks are decided or ctx is done. A check that was not sent before ctx was done is not charged.
 func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outcome) {
-	c := &call{ctx: ctx, out: out, open: len(takes), done: make(chan struct{})}
+	c := &call{store: s, ctx: ctx, out: out, open: len(takes), done: make(chan struct{})}
 	for i := range out[:len(takes)] {
 		out[i] = bucket.Outcome{Err: errOpen}
 	}
@@ -197,11 +207,11 @@ func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outc
 	}
 	groups := make(map[*server][]*job, 1)
 	for i := range takes {
-		j := &job{call: c, index: i, key: storeKey(&takes[i]), repeat: takes[i].Repeat}
+		j := &job{call: c, index: i, key: storeKey(&takes[i]), take: takes[i]}
 		// Each kind has its own keys, so a bucket always has the kind of its take.
 		if t := &takes[i]; !t.Op().Fits(t.Limit) {
 			j.finish(bucket.Outcome{Decision: bucket.Mismatch(t.Limit)})
-		} else if sv, err := s.prepare(j, t); err != nil {
+		} else if sv, err := s.prepare(j); err != nil {
 			j.finish(bucket.Outcome{Err: err})
 		} else {
 			groups[sv] = append(groups[sv], j)
@@ -220,7 +230,7 @@ func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outc
 // Deduplicates tells a node that the store applies each bucket.OpID once.
 func (*Store) Deduplicates() {}
 
-func (s *Store) prepare(j *job, t *bucket.Take) (*server, error) {
+func (s *Store) prepare(j *job) (*server, error) {
 	if err := j.call.ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -228,22 +238,16 @@ func (s *Store) prepare(j *job, t *bucket.Take) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := sv.clock.at(time.Now())
-	if j.args, err = scriptArgs(t, s.idle, now); err != nil {
-		return nil, err
-	}
-	if t.Limit.IsQuota() {
-		j.quota, j.period = new(*t), periodAt(t.Limit, now)
-	}
-	j.expires = hasDeadline(t)
-	return sv, nil
+	sv.anticipateRefusal(j)
+	return sv, j.encode(sv.clock.at(time.Now()))
 }
 
 // A call is one call of Take. Its caller may return before all checks are answered. After that, out is not
 // written any more.
 type call struct {
-	ctx  context.Context // of the caller
-	done chan struct{}   // closed when all checks are answered
+	store *Store
+	ctx   context.Context // of the caller
+	done  chan struct{}   // closed when all checks are answered
 
 	mu   sync.Mutex // guards all fields below
 	out  []bucket.Outcome
@@ -268,18 +272,36 @@ type job struct {
 	call    *call
 	index   int // of the check in the call
 	key     string
-	args    []any        // arguments of the script
-	quota   *bucket.Take // the check itself if its limit is a quota: see retime
-	period  period       // of a quota, as in args
-	expires bool         // see hasDeadline
-	retimed bool         // it was sent again after the script had returned only its time
-	repeat  bool         // see Take.Repeat
-	asking  bool         // sent with ASKING, to a cluster node that is still importing the slot
-	hops    int          // how many redirections it has followed
+	args    []any       // arguments of the script
+	take    bucket.Take // a copy, since the caller may return first
+	refusal error       // why Redis has refused to write; the job is a dry run then
+	period  period      // of a quota, as in args
+	expires bool        // see hasDeadline
+	retimed bool        // it was sent again after the script had returned only its time
+	asking  bool        // sent with ASKING, to a cluster node that is still importing the slot
+	hops    int         // how many redirections it has followed
+}
+
+// encode sets the arguments of the script for a time on the clock of Redis.
+func (j *job) encode(now time.Time) (err error) {
+	if j.args, err = j.call.store.scriptArgs(&j.take, now); err != nil {
+		return err
+	}
+	if j.refusal != nil {
+		j.args[chargeArg] = readOnly // even a peek would write
+	}
+	if j.take.Limit.IsQuota() {
+		j.period = periodAt(j.take.Limit, now)
+	}
+	j.expires = hasDeadline(&j.take)
+	return nil
 }
 
 // finish answers the check. It is called once for each job.
 func (j *job) finish(o bucket.Outcome) {
+	if j.refusal != nil {
+		o = j.unwritten(o)
+	}
 	c := j.call
 	c.mu.Lock()
 	defer c.mu.Unlock()

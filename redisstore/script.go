@@ -102,12 +102,18 @@ func storeKey(t *bucket.Take) string {
 
 func keyOf(kind, name, key string) string { return "tokenring{}" + kind + ":" + name + "\x00" + key }
 
-// deadlineArg is the position of the deadline among the arguments of the script.
-const deadlineArg = 16
+// Positions among the arguments of the script.
+const (
+	chargeArg   = 5
+	deadlineArg = 17
+)
+
+// readOnly is the value at chargeArg for a dry run.
+const readOnly = 2
 
 // scriptArgs returns the arguments of the script: see ARGV in lua/take.lua. Now is what time it is in Redis, as
 // far as that is known.
-func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
+func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	n, d, err := units(t.Limit)
 	if tokens, per := t.Limit.Rate(); t.Replace && t.Limit.Kind() == "" && tokens == 1 {
 		// The script compares such limits by time, so all of them have nanoseconds as their units.
@@ -129,10 +135,10 @@ func scriptArgs(t *bucket.Take, idle int64, now time.Time) ([]any, error) {
 		n = periodKind(t.Limit)
 	}
 	if t.DryCost > 0 && t.Op() == bucket.OpPeek {
-		cost, charge = t.DryCost, 2
+		cost, charge = t.DryCost, readOnly
 	}
 	options := optionsArg(t.Limit.Options())
-	args := []any{n, d, t.Limit.Burst(), version, cost, charge, idle}
+	args := []any{n, d, t.Limit.Burst(), version, cost, charge, s.idle, s.uptimeArg(t)}
 	extended := periods || options != "" || hasDeadline(t)
 	more := t.Since != 0 || t.ID.Seq != 0 || extended || t.Age > 0 && t.Limit.IsWindow()
 	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
@@ -204,7 +210,7 @@ var errForgotten = fmt.Errorf("%w in redis: too many operations on the key to te
 // outcome reads the reply to a job, and the time of Redis if the reply has it.
 func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 	values, ok := reply.Val().([]any)
-	if ok && len(values) == 0 && j.repeat {
+	if ok && len(values) == 0 && j.take.Repeat {
 		return bucket.Outcome{Err: errForgotten}, now
 	}
 	values, wait, locked, now := cutTimes(values)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,8 +27,9 @@ type server struct {
 	shared  *shared
 	cluster *cluster // the cluster of this node; nil for a single server or a shard
 
-	clock remoteClock
-	lost  chan struct{} // tells maintain that a connection is missing
+	clock       remoteClock
+	lastRefusal atomic.Pointer[refusal]
+	lost        chan struct{} // tells maintain that a connection is missing
 
 	mu     sync.Mutex         // guards all fields below
 	stop   context.CancelFunc // ends maintain; nil before start
@@ -117,21 +119,23 @@ func (s *server) next(c *conn) []*job {
 // send sends checks to Redis and answers them. If the connection is of no more use, it returns the reason, and
 // the checks that are neither answered nor charged.
 func (s *server) send(c *conn, jobs []*job) (unsent []*job, broken error) {
-	for load := false; ; load = true {
-		again, err := s.ask(c, jobs, load)
-		if jobs = waiting(again); err != nil || len(jobs) == 0 {
-			return jobs, err
-		}
+	for len(jobs) > 0 && broken == nil {
+		jobs, broken = s.ask(c, jobs)
+		jobs = waiting(jobs)
 	}
+	if broken == nil && c.readOnly && time.Since(c.opened) > readOnlyFor {
+		broken = errReadOnly
+	}
+	return jobs, broken
 }
 
 // ask sends one pipeline and answers its checks. It returns those to send again: the connection had ended
-// before, Redis did not know the script, or its clock shows another time. If load is set, the first check
-// brings the script along.
-func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken error) {
+// before, Redis did not know the script, its clock shows another time, or it has refused to write.
+func (s *server) ask(c *conn, jobs []*job) (again []*job, broken error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.shared.timeout)
 	defer cancel()
-	pipe := c.Pipeline()
+	pipe, load := c.Pipeline(), c.lacksScript
+	c.lacksScript = false
 	replies := make([]*redis.Cmd, len(jobs))
 	for i, j := range jobs {
 		if j.expires {
@@ -159,10 +163,15 @@ func (s *server) ask(c *conn, jobs []*job, load bool) (again []*job, broken erro
 				again = append(again, j)
 			}
 			continue
-		case !replied(err), redis.IsReadOnlyError(err): // after a failover, the address may lead to the new primary
+		case !replied(err):
 			broken = fmt.Errorf("ask redis %s: %w", s.name, err)
 		case !load && redis.HasErrorPrefix(err, "NOSCRIPT"):
-			again = append(again, j)
+			again, c.lacksScript = append(again, j), true
+			continue
+		case j.refusal == nil && refusalCause(err) != "":
+			if s.refused(c, j, err) {
+				again = append(again, j)
+			}
 			continue
 		case s.cluster != nil && moved.add(j, s, err):
 			continue

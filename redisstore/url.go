@@ -172,7 +172,3 @@ func hostPort(s string) (string, error) {
 	}
 	return net.JoinHostPort(host, port), nil
 }
-
-func tlsConfig(host string) *tls.Config {
-	return &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}
-}

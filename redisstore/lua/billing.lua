@@ -21,9 +21,9 @@ end
 local function billed(held, begin, stop, locked, restored)
   local hour = 3600e6
   local shortest, longest, zoneShift = 27 * 24 * hour, 32 * 24 * hour, 22 * hour
-  local day, keep, periods = numbers(ARGV[18])
+  local day, keep, periods = numbers(ARGV[19])
   if not day then day, keep, periods = 0, 0, tonumber(ARGV[1]) end
-  local before, second, third, plainBefore, plainBegin, plainStop, plainSecond = numbers(ARGV[19])
+  local before, second, third, plainBefore, plainBegin, plainStop, plainSecond = numbers(ARGV[20])
   local more = redis.call('HMGET', KEYS[1], 'billing', 'previous')
   local pbegin, pstop, pused = numbers(more[2])
 
@@ -75,7 +75,7 @@ local function billed(held, begin, stop, locked, restored)
     if not open or edit > 0 and edit < begin then
       if open and before then -- an edit has carried the usage into a period that is over
         local from, to = before, begin
-        if edit < before then from, to = numbers(ARGV[22]) end
+        if edit < before then from, to = numbers(ARGV[23]) end
         if from and edit < to then pbegin, pstop, pused = from, to, used end
       elseif not lasts and (used > 0 or restored) and obegin then
         pbegin, pstop, pused = obegin, ostop, used

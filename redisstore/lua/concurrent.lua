@@ -1,9 +1,9 @@
 -- A concurrent limit has burst places. Its bucket is a sorted set of leases, by the time when
--- they run out. The first member is the limit, with the score -1.
+-- they run out. The first member is the limit. Its score is the negated time of its adoption, or -1 from an older release.
 -- ARGV    hold   microseconds for which a place is held at most
 --         lease  to take, renew or give back; empty to look, or to give everything back
 local function places()
-  local hold, lease = tonumber(ARGV[10]), ARGV[11]
+  local hold, lease = tonumber(ARGV[11]), ARGV[12]
   local ended = 0 -- leases that have run out and are still in the set
   if dryRun then
     ended = redis.call('ZCOUNT', KEYS[1], 0, digits(now))
@@ -15,8 +15,9 @@ local function places()
   local limit = version .. ' ' .. digits(burst) .. ' ' .. digits(hold)
   if taken > 0 and not replace then
     local oversion, oburst, ohold = known:match('^(%d+) (%d+) (%d+)$')
-    local plan = planned and (hold == tonumber(ohold) and burst ~= tonumber(oburst) or version == oversion)
-    if not plan and not newer(version, oversion) then
+    if oversion ~= version then oversion = standing(oversion, -tonumber(redis.call('ZSCORE', KEYS[1], known))) end
+    local plan = planned and hold == tonumber(ohold) and burst ~= tonumber(oburst)
+    if not plan and not (version == oversion and (planned or ownLimit)) and not newer(version, oversion) then
       limit, burst, hold = known, tonumber(oburst), tonumber(ohold)
     end
   end
@@ -46,7 +47,7 @@ local function places()
   end
   if known ~= limit and not dryRun then
     if known and known:find(' ') then redis.call('ZREM', KEYS[1], known) end
-    redis.call('ZADD', KEYS[1], -1, limit)
+    redis.call('ZADD', KEYS[1], '-' .. digits(now), limit)
   end
   local last = tonumber(redis.call('ZRANGE', KEYS[1], -1, -1, 'WITHSCORES')[2])
   if not dryRun then redis.call('PEXPIREAT', KEYS[1], digits(math.ceil(last / 1000))) end

@@ -13,11 +13,13 @@
 --         over        1 if that period had ended before the last edit
 -- Returns only the time if that is in another period.
 local function quota()
-  local begin, stop = tonumber(ARGV[10]), tonumber(ARGV[11])
+  local begin, stop = tonumber(ARGV[11]), tonumber(ARGV[12])
   if now < begin or now >= stop then return {now} end
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
     'period', 'options', 'lock', 'span', 'restored')
   if not recall(held[5]) then return {} end
+  local stored = held[2]
+  if stored and stored ~= version then held[2] = standing(stored) end
   local heldOptions = held[11] or ''
   local locked = held[12] and numbers(held[12]) > now
   if locked and tonumber(held[4]) <= now and not replace and not planned and newer(held[2], version) then
@@ -25,22 +27,24 @@ local function quota()
   end
   local level, store, kept = burst, nil, false
   local restored = held[14] and held[14] == held[4]
-  local span = ARGV[10] .. ' ' .. ARGV[11] .. ' ' .. ARGV[1]
-  if (ARGV[18] or '') ~= '' or held[10] then
+  local span = ARGV[11] .. ' ' .. ARGV[12] .. ' ' .. ARGV[1]
+  if (ARGV[19] or '') ~= '' or held[10] then
     local used
     used, begin, stop, store, restored = billed(held, begin, stop, locked, restored)
     level = burst - used
   elseif held[1] and tonumber(held[4]) > now then
     local used = tonumber(held[1]) - tonumber(held[3])
     local at = held[7] == held[4] and tonumber(held[6])
-    local same, obegin = tonumber(held[4]) == stop, nil
+    local same, obegin, periods = tonumber(held[4]) == stop, nil, nil
     if held[13] ~= span then
-      obegin = spanOf(held)
+      obegin, periods = spanOf(held)
       same = same and not obegin
     end
     local plan = planned and (same and (burst ~= tonumber(held[1]) or options ~= heldOptions) or version == held[2])
-    local otherOptions = version == held[2] and options ~= heldOptions
-    if (used > 0 or locked) and not replace and not plan and not otherOptions and not newer(version, held[2]) then
+    -- The same kind of periods with other bounds is no other limit: nodes can have different time zone data.
+    local differs = held[1] ~= ARGV[3] or not same and periods ~= tonumber(ARGV[1])
+    local otherFile = version == held[2] and (ownLimit and differs or options ~= heldOptions)
+    if (used > 0 or locked) and not replace and not plan and not otherFile and not newer(version, held[2]) then
       burst, version, stop = tonumber(held[1]), held[2], tonumber(held[4])
       if not same then begin, span, kept = obegin or begin, held[13], obegin end
     elseif held[13] ~= span and (at or since > 0 and not same) and math.max(since, at or 0) < begin then
@@ -50,9 +54,9 @@ local function quota()
   else
     restored = false
   end
-  local named = ARGV[20] and tonumber(ARGV[20])
+  local named = ARGV[21] and tonumber(ARGV[21])
   if named and since > named and since >= begin and since < stop then
-    if ARGV[21] == '1' then cost = 0 end -- otherwise the edit has carried its usage into this period
+    if ARGV[22] == '1' then cost = 0 end -- otherwise the edit has carried its usage into this period
   elseif named and (named < begin or named >= stop) then
     cost = 0
   end
@@ -99,10 +103,10 @@ local function quota()
     else
       at = at and math.max(at, begin) or now
     end
-    if gone and not store and held[1] == ARGV[3] and held[2] == ARGV[4] and held[4] == ARGV[11] and held[7] == held[4] then
+    if gone and not store and held[1] == ARGV[3] and stored == ARGV[4] and held[4] == ARGV[12] and held[7] == held[4] then
       redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(at)) -- formatting numbers is slow
     elseif gone then
-      local ends = (store or held[1]) and digits(stop) or ARGV[11]
+      local ends = (store or held[1]) and digits(stop) or ARGV[12]
       redis.call('HSET', KEYS[1], 'burst', held[1] and digits(burst) or ARGV[3], 'version', version, 'level', digits(level),
         'end', ends, 'at', digits(at), 'of', ends)
     end
@@ -112,6 +116,7 @@ local function quota()
     elseif held[14] and not restored then
       redis.call('HDEL', KEYS[1], 'restored')
     end
+    if gone and version ~= (stored or unedited) then redis.call('HSET', KEYS[1], 'adopted', digits(now)) end
     if gone and storeLock then storeLock() end
     finish(held[1], charge or reply[1] == 1, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then

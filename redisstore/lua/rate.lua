@@ -29,9 +29,11 @@ if kind == '' then
   -- A peek does not give the bucket another limit, except a new rate of unknown age, which has to start refilling.
   local preview
   -- The field excess has the level of a plan whose usage did not fit into the burst of the present one: n, d,
-  -- burst, deficit, and the time of that. See bucket/plan.go. One that never refills is kept for 31 days.
+  -- burst, deficit, the time of that, and 1 if it is of another limits file. See bucket/plan.go.
+  -- One that never refills is kept for 31 days.
   local excess, longestExcess = nil, 31 * 86400e6
   local sameLimit = held[1] == ARGV[1] and held[2] == ARGV[2] and held[3] == ARGV[3] and held[4] == version
+  local otherFile -- the bucket gets another limit of the same version
   local convert -- defined only where it can be needed, since Lua creates a function anew for every check
   if sameLimit and options == heldOptions and not held[8] then -- nearly every check, which need not parse the limit again
     local at = tonumber(held[6])
@@ -72,30 +74,41 @@ if kind == '' then
     now = math.max(now, at) -- a clock that went back changes nothing
     local missing = drained(lacked, on, now - at)
     if held[8] then
-      local xn, xd, xburst, deficit, xat = numbers(held[8])
+      local xn, xd, xburst, deficit, xat, ofFile = numbers(held[8])
       deficit = drained(math.min(deficit, 2 * xburst * xd), xn, math.max(now - xat, 0))
       if deficit > 0 and (xn > 0 or now - xat <= longestExcess) then
-        excess = {n = xn, d = xd, burst = xburst, deficit = deficit, at = xat}
+        excess = {n = xn, d = xd, burst = xburst, deficit = deficit, at = xat, ofFile = ofFile}
       end
     end
+    local otherRate, oversion = n ~= on or d ~= od or burst ~= oburst, standing(held[4])
+    local differs, newerLimit = otherRate or options ~= heldOptions, newer(version, oversion)
+    otherFile = version == oversion and (ownLimit and differs or options ~= heldOptions) and not planned and not replace
+    -- A limits file applies from the start of its node.
+    local started = otherFile and ownLimit and tonumber(ARGV[8]) >= 0 and now - tonumber(ARGV[8]) * 1000
+    if started and since == 0 then since = started - 1e6 end
+    -- Nodes with different files take turns like plans, or each check by the smaller burst would refill the larger one. That
+    -- ends with an edit, or with the file of a node that has started since the last turn.
+    local alternates = otherFile and ownLimit and otherRate
+    if excess and excess.ofFile and
+      (newerLimit or started and tonumber(redis.call('HMGET', KEYS[1], 'adopted')[1] or 0) < started) then
+      excess = nil
+    end
     -- A bucket that is full by now counts as a new one, with the limit of this check, unless it has a lock.
-    if missing > 0 or excess or held[10] and numbers(held[10]) > now then
-      local differs = n ~= on or d ~= od or burst ~= oburst or options ~= heldOptions
-      local newerLimit = newer(version, held[4])
+    if missing > 0 or excess and (alternates or not excess.ofFile) or held[10] and numbers(held[10]) > now then
       -- A plan that never refills cannot hold the debt of reservations, so it begins after the last one.
       local deferred = planned and n == 0 and not newerLimit and missing > oburst * od and longestWait(heldOptions) > 0
       if replace and n == 1000 and on == 1000 then
         -- A unit is a nanosecond, and the time until the bucket is full stays. It keeps the limit with the largest
         -- capacity, or it would forget what was used beyond a smaller one.
         if oburst * od > burst * d then kept = {oburst, od, oburst * od} end
-      elseif not deferred and (replace or planned and differs or version == held[4] and options ~= heldOptions or newerLimit) then
+      elseif not deferred and (replace or planned and differs or otherFile or newerLimit) then
         local dated = since > 0 and since <= now + 1e6
         preview = peek and (planned or dated)
         if differs then
           -- The old rate refills until the edit, and the new one from then on. A plan changes now, unless the
           -- bucket has not seen the edit yet.
           local edit, own = now, missing
-          if dated and not (planned and since + 1e6 < at) then edit = math.min(math.max(since + 1e6, at), now) end
+          if dated and not ((planned or alternates) and since + 1e6 < at) then edit = math.min(math.max(since + 1e6, at), now) end
           lacked = drained(lacked, on, edit - at)
           local reserved = math.min(lacked - oburst * od, longestWait(heldOptions) * on)
           if reserved > 0 and n > 0 then
@@ -106,7 +119,7 @@ if kind == '' then
             missing = math.min(convert(lacked, od, d, math.huge), burst * d + reservable())
           end
           missing = math.max(missing - n * (now - edit), 0)
-          if planned and (n ~= on or d ~= od or burst ~= oburst or options ~= heldOptions) then
+          if (planned or alternates) and (n ~= on or d ~= od or burst ~= oburst or options ~= heldOptions) then
             local function exceeds(a, aRest, b, bRest) return a > b or a == b and aRest > bRest end
             local tokens, rest = 0, 0
             if excess then
@@ -115,14 +128,14 @@ if kind == '' then
             end
             local ownTokens, ownRest = split(own, od, d)
             if lacked > burst * od and exceeds(ownTokens, ownRest, tokens, rest) then
-              excess, tokens, rest = {n = on, d = od, burst = oburst, deficit = own}, ownTokens, ownRest
+              excess, tokens, rest = {n = on, d = od, burst = oburst, deficit = own, ofFile = alternates}, ownTokens, ownRest
             end
             if not exceeds(tokens, rest, split(math.min(missing, burst * d), d, d)) then excess = nil end
             if excess then excess.at = now end
           end
         end
       else
-        n, d, burst, version, options = on, od, oburst, held[4], heldOptions
+        n, d, burst, version, options = on, od, oburst, oversion, heldOptions
       end
       level = burst * d - missing
     end
@@ -133,7 +146,7 @@ if kind == '' then
   if options ~= '' or held[9] or held[10] then
     answer, storeLock = lockout(held[9], held[10])
     longest = longestWait(options)
-    patience = math.min(tonumber(ARGV[10] or '') or 0, longest)
+    patience = math.min(tonumber(ARGV[11] or '') or 0, longest)
   end
 
   local allowed, retry, delay = 1, 0, 0
@@ -189,7 +202,8 @@ if kind == '' then
     if excess.n > 0 then excess.at, ends = now, now + math.ceil(excess.deficit / excess.n) end
     if reset >= 0 then gone = math.max(gone or 0, math.ceil(ends / 1000)) end
     redis.call('HSET', KEYS[1], 'excess',
-      string.format('%.0f %.0f %.0f %.0f %.0f', excess.n, excess.d, excess.burst, excess.deficit, excess.at))
+      string.format('%.0f %.0f %.0f %.0f %.0f', excess.n, excess.d, excess.burst, excess.deficit, excess.at) ..
+      (excess.ofFile and ' 1' or ''))
   elseif held[8] then
     redis.call('HDEL', KEYS[1], 'excess')
   end
@@ -205,6 +219,7 @@ if kind == '' then
       redis.call('HSET', KEYS[1], 'd', digits(kept[2]), 'burst', digits(kept[1]), 'level', digits(level + kept[3] - capacity))
     end
   end
+  if gone and (otherFile or version ~= (held[4] or unedited)) then redis.call('HSET', KEYS[1], 'adopted', digits(now)) end
   if gone and storeLock then storeLock() end
   finish(held[1], charge or reply[1] == 1, gone)
   return reply

@@ -9,6 +9,8 @@
 --         cost     tokens: 0 looks, below 0 gives back
 --         charge   1 to take the tokens whether the bucket has them or not; 2 for a dry run, which writes nothing
 --         idle     milliseconds without checks after which a bucket that never refills expires
+--         uptime   milliseconds since the node has had all edits of its cluster, or -1 before that; empty unless the limit
+--                  is the node's own: see versions.go
 --         replace  1 if the limit replaces that of the bucket, whatever its version; 2 if it is planned:
 --                  see Take.Planned
 --         kind     empty for a rate. The file of each kind explains the next two.
@@ -18,7 +20,7 @@
 --         owed     microseconds for which a node has owed the operation, or 0
 --         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
 --         deadline microseconds after which the check must not be applied, or empty: see hasDeadline in clock.go
---         Those from replace on may be missing. A quota can have more: see billing.lua and quota.lua.
+--         Those from uptime on may be missing. A quota can have more: see billing.lua and quota.lua.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
 -- reset_after, -1 standing for never. For a quota, its usage follows, and the begin and the end
@@ -31,9 +33,9 @@
 
 local burst, version, cost = tonumber(ARGV[3]), ARGV[4], tonumber(ARGV[5])
 local charge, dryRun = ARGV[6] == '1', ARGV[6] == '2'
-local replace, planned, kind = ARGV[8] == '1', ARGV[8] == '2', ARGV[9] or ''
-local since, id, age = tonumber(ARGV[12] or 0), ARGV[13] or '', tonumber(ARGV[14] or '')
-local owed, options = tonumber(ARGV[15] or 0), ARGV[16] or ''
+local replace, planned, kind = ARGV[9] == '1', ARGV[9] == '2', ARGV[10] or ''
+local since, id, age = tonumber(ARGV[13] or 0), ARGV[14] or '', tonumber(ARGV[15] or '')
+local owed, options = tonumber(ARGV[16] or 0), ARGV[17] or ''
 -- Dry is a cost that decides the verdict, but is not taken.
 local dry = 0
 if dryRun then cost, dry = 0, cost end
@@ -41,7 +43,7 @@ local asked, peek, resets = cost, cost == 0 and not charge, cost < -2 ^ 52
 
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
-local deadline = ARGV[17] and tonumber(ARGV[17])
+local deadline = ARGV[18] and tonumber(ARGV[18])
 if deadline and now > deadline then return {now} end
 
 -- A version has 64 bits, more than a number holds, so its halves are compared.
@@ -49,6 +51,17 @@ local function newer(a, b)
   local high, low = tonumber(a:sub(1, 10)), tonumber(a:sub(11))
   local bhigh, blow = tonumber(b:sub(1, 10)), tonumber(b:sub(11))
   return high > bhigh or (high == bhigh and low > blow)
+end
+
+local ownLimit, unedited = (ARGV[8] or '') ~= '', '00000000000000000000'
+
+-- Returns the version as which that of a bucket counts: the one of this check, if the node would know a newer edit by now.
+-- Adopted is when the bucket got its version. A hash has that in the field adopted, unless an older release wrote it.
+local function standing(held, adopted)
+  local uptime, spreads = tonumber(ARGV[8] or '') or -1, 60e3
+  if uptime < 0 or not newer(held, version) then return held end
+  adopted = adopted or tonumber(redis.call('HMGET', KEYS[1], 'adopted')[1] or 0)
+  return adopted < now - math.min(uptime, spreads) * 1000 and version or held
 end
 
 -- %d is faster than %.0f, but may have only 32 bits, so a large number is written in two parts.

@@ -5,11 +5,13 @@
 -- One string was chosen over a sorted set, since it takes less memory, and a hash has room for the lock and the ids.
 -- ARGV    length  of the window in microseconds
 local function window()
-  local size, length = 8, tonumber(ARGV[10])
+  local size, length = 8, tonumber(ARGV[11])
   local grace = 10e6 -- by which the key outlives its hits, so that Store.ProlongWindow still finds it after an edit
   local ageSlack = 100e3 -- as in bucket/window.go
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'length', 'hits', 'ops', 'reset', 'options', 'lock')
   if not recall(held[5]) then return {} end
+  local stored = held[2]
+  if stored and stored ~= version then held[2] = standing(stored) end
   local hits, reset = held[4] or '', tonumber(held[6] or 0)
   local function made(i) return (struct.unpack('>d', hits, (i - 1) * size + 1)) end
 
@@ -66,9 +68,10 @@ local function window()
   local needed = math.max(count > 0 and empties + grace or 0, reset > 0 and reset + length or 0)
   if needed > now then gone = math.max(gone or 0, math.ceil(needed / 1000)) end
   if gone then
-    if held[1] ~= ARGV[3] or held[2] ~= ARGV[4] or held[3] ~= ARGV[10] then
+    if held[1] ~= ARGV[3] or stored ~= ARGV[4] or held[3] ~= ARGV[11] then
       redis.call('HSET', KEYS[1], 'burst', digits(burst), 'version', version, 'length', digits(length))
     end
+    if version ~= (stored or unedited) then redis.call('HSET', KEYS[1], 'adopted', digits(now)) end
     if hits ~= held[4] then redis.call('HSET', KEYS[1], 'hits', hits) end
     if resets then redis.call('HSET', KEYS[1], 'reset', digits(reset)) end
     storeLock()

@@ -1,0 +1,103 @@
+package redisstore
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// A Redis that cannot write stops a script at its first write, so nothing was charged. It can still read, and a denial needs no
+// more. So the check is sent again as a dry run, which costs nothing while Redis is healthy.
+
+// refusals has the error codes with which Redis refuses a write, and what the log says about each.
+var refusals = map[string]string{
+	"OOM":        "it has no memory left. Raise its maxmemory, or give Tokenring a Redis of its own",
+	"MISCONF":    "it cannot write to its disk. See its log",
+	"NOREPLICAS": "it has fewer replicas than min-replicas-to-write",
+	"READONLY":   "it is a replica. Unless a failover is under way, use the address of the primary",
+}
+
+// readOnlyFor is the age at which a connection to a replica is replaced, since its address may lead to the new primary.
+const readOnlyFor = 250 * time.Millisecond
+
+var errReadOnly = errors.New("the connection leads to a replica")
+
+// refusalCause returns a key of refusals, or "" for another error.
+func refusalCause(reply error) string {
+	for code := range refusals {
+		// Redis 5 and 6 quote the error within one about the script.
+		if text := reply.Error(); strings.HasPrefix(text, code+" ") || strings.Contains(text, " -"+code+" ") {
+			return code
+		}
+	}
+	return ""
+}
+
+// A refusedWrite is the error of an operation that Redis could not count. Package node knows it by its method.
+type refusedWrite struct {
+	error
+	left int64
+}
+
+func (e refusedWrite) Unwrap() error { return e.error }
+
+// TokensLeft returns what the bucket has without this operation, or math.MaxInt64 if that is not known.
+func (e refusedWrite) TokensLeft() int64 { return e.left }
+
+// A refusal is the last one of a server.
+type refusal struct {
+	err error
+	at  time.Time
+}
+
+// refusalLasts is how long after a refusal checks do not try to write. A full Redis accepts some writes as its keys expire. These
+// go to the usage that the node owes, which it sends more often than this. Redis would otherwise allow the same tokens again.
+const refusalLasts = 500 * time.Millisecond
+
+// refused reports a refusal. It turns the job into a dry run that has to be sent, or finishes it.
+func (s *server) refused(c *conn, j *job, reply error) (again bool) {
+	cause, err := refusalCause(reply), fmt.Errorf("write to redis %s: %w", s.name, reply)
+	c.readOnly = cause == "READONLY"
+	s.lastRefusal.Store(&refusal{err, time.Now()})
+	s.shared.onRefusal(cause)
+	s.shared.failures.reportRefusal(cause, err)
+	if !j.makeDry(err) {
+		j.finish(bucket.Outcome{Err: refusedWrite{err, math.MaxInt64}})
+		return false
+	}
+	_ = j.encode(s.clock.at(time.Now())) // there was no error the first time
+	return true
+}
+
+// anticipateRefusal treats a new job as refused if another one has just been. That includes dry runs, which would not see owed
+// charges. Slots are never owed, and a full Redis accepts them, since their script deletes before it writes.
+func (s *server) anticipateRefusal(j *job) {
+	if last := s.lastRefusal.Load(); last != nil && time.Since(last.at) < refusalLasts && !j.take.Limit.Concurrent() {
+		j.makeDry(last.err)
+	}
+}
+
+// makeDry returns false for an operation that has no use without its write.
+func (j *job) makeDry(refusal error) bool {
+	t := &j.take
+	if op := t.Op(); t.Repeat || op != bucket.OpTake && op != bucket.OpAcquire && op != bucket.OpPeek {
+		return false
+	}
+	j.refusal, t.DryCost, t.Cost, t.Lease, t.ID = refusal, t.Wanted(), 0, bucket.LeaseID{}, bucket.OpID{}
+	return true
+}
+
+// unwritten returns the outcome of a refused job, given that of its dry run. Denials and peeks stand.
+func (j *job) unwritten(dry bucket.Outcome) bucket.Outcome {
+	switch {
+	case dry.Err != nil:
+		return bucket.Outcome{Err: refusedWrite{j.refusal, math.MaxInt64}}
+	case dry.Allowed && j.take.DryCost > 0:
+		return bucket.Outcome{Err: refusedWrite{j.refusal, dry.Remaining}}
+	}
+	return dry
+}
