@@ -11,7 +11,7 @@ import (
 // New keys fill four fifths of it. The rest is for what other nodes send, which no node can time: a second replica
 // during a rebalance, or a stash.
 type budget struct {
-	max                    int64 // 0 for no bound
+	max                    atomic.Int64 // 0 for no bound
 	owned, copies, stashed atomic.Int64
 	spare                  atomic.Int64          // the part of stashed that no owner waits for
 	stash                  atomic.Pointer[Store] // the last one of NewStash
@@ -19,15 +19,30 @@ type budget struct {
 	surplus                atomic.Bool           // see ExpectSurplus
 }
 
+func newBudget(bytes int64) *budget {
+	m := new(budget)
+	m.max.Store(bytes)
+	return m
+}
+
+// SetMaxBytes changes Config.MaxBytes, and evicts what no longer fits.
+func (s *Store) SetMaxBytes(bytes int64) {
+	s.budget.max.Store(bytes)
+	s.shed()
+}
+
 // forKeys returns the bytes from which a new key evicts another.
-func (m *budget) forKeys() int64 { return m.max / 5 * 4 }
+func (m *budget) forKeys() int64 { return m.max.Load() / 5 * 4 }
 
 func (m *budget) total() int64 { return m.owned.Load() + m.copies.Load() + m.stashed.Load() }
 
 // needed returns the bytes without the spare copies in the stash, which can be dropped at any time.
 func (m *budget) needed() int64 { return m.total() - m.spare.Load() }
 
-func (m *budget) exceeded() bool { return m.max > 0 && m.total() > m.max }
+func (m *budget) exceeded() bool {
+	most := m.max.Load()
+	return most > 0 && m.total() > most
+}
 
 // ExpectReplicas says whether the store is meant to keep about as many replicas as it owns buckets. New keys then leave
 // room for them, also while they are missing after a failover.
@@ -52,18 +67,19 @@ func (m *budget) withReplicas() int64 {
 // reached reports whether owned buckets and replicas take so many percent of forKeys. Replicas for larger nodes cannot
 // claim the third that is kept for owned buckets.
 func (m *budget) reached(percent int64) bool {
-	return m.max > 0 && m.withReplicas() >= m.forKeys()/100*percent && m.owned.Load() >= m.max/300*percent
+	most := m.max.Load()
+	return most > 0 && m.withReplicas() >= m.forKeys()/100*percent && m.owned.Load() >= most/300*percent
 }
 
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
-func (m *budget) hasSpare(bytes int64) bool { return m.max == 0 || bytes < m.max/10*9 }
+func (m *budget) hasSpare(bytes int64) bool { return m.max.Load() == 0 || bytes < m.max.Load()/10*9 }
 
 // backlog returns how many bytes of changes may wait for one replica's node, divided among some parts.
 func (m *budget) backlog(parts int) int64 {
-	if m.max == 0 {
+	if m.max.Load() == 0 {
 		return math.MaxInt64
 	}
-	return max(m.max/8/int64(parts), 4<<10)
+	return max(m.max.Load()/8/int64(parts), 4<<10)
 }
 
 // An account has the rarely used fields of a shard, whose lock guards it.

@@ -107,7 +107,7 @@ func TestRoomForExpectedReplicas(t *testing.T) {
 // The extra replicas of a node in a small zone are about to be taken back, so owned buckets are not evicted for them.
 func TestSurplusReplicasEvictNoOwnedBucket(t *testing.T) {
 	alloc.SkipUnderRace(t)
-	m := &budget{max: 1000}
+	m := newBudget(1000)
 	m.replicated.Store(true)
 	m.owned.Store(350)
 	m.copies.Store(600)

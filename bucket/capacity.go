@@ -28,7 +28,7 @@ func (s *Store) Load() Load {
 	})
 	s.roomy.Store(buckets.used < buckets.all*0.9)
 	load := Load{Keys: float64(s.keys.Load()) * buckets.used / max(buckets.all, 1) / float64(s.maxKeys)}
-	if m := s.budget; m.max > 0 {
+	if m := s.budget; m.max.Load() > 0 {
 		perByte := bytes.used / max(bytes.all, 1) / float64(m.forKeys())
 		load.OwnedBytes = float64(m.owned.Load()) * perByte
 		load.Bytes = float64(m.withReplicas()) * perByte
@@ -145,16 +145,16 @@ func (s *Store) Incomplete() []int { return slices.Collect(partitionsIn(s.marked
 // HasSpareBytes reports whether there is room to complete replicas.
 func (s *Store) HasSpareBytes() bool {
 	m := s.budget
-	return m.max == 0 || m.needed() < m.max/20*19
+	return m.max.Load() == 0 || m.needed() < m.max.Load()/20*19
 }
 
 // BudgetUsed returns the share of Config.MaxBytes that owned buckets and replicas take, or 0 if there is no bound.
 func (s *Store) BudgetUsed() float64 {
 	m := s.budget
-	if m.max == 0 {
+	if m.max.Load() == 0 {
 		return 0
 	}
-	return float64(m.owned.Load()+m.copies.Load()) / float64(m.max)
+	return float64(m.owned.Load()+m.copies.Load()) / float64(m.max.Load())
 }
 
 // mark records that a replica is incomplete, or that a partition of a stash is undelivered. The partition's lock is held.

@@ -114,7 +114,7 @@ func (s *Store) shed() {
 	for m := s.budget; m.exceeded(); {
 		switch main, stash, stashed := cmp.Or(s.parent, s), m.stash.Load(), m.stashed.Load(); {
 		case m.spare.Load() > 0 && stash.dropSpare():
-		case stashed > m.max/5 && stash.shedOne(copied):
+		case stashed > m.max.Load()/5 && stash.shedOne(copied):
 		case main.shedOne(copied):
 		case stashed > 0 && stash.shedOne(copied):
 		case main.shedOne(holding):

@@ -15,13 +15,12 @@ import (
 // A Journal has the changes of all copies that one other node keeps in order.
 type Journal struct {
 	store *Store
-	most  int64 // bytes of a part; it keeps evicted keys alive
 	parts [journalParts]journalPart
 }
 
 // NewJournal returns a journal without steps.
 func (s *Store) NewJournal() *Journal {
-	return &Journal{store: s, most: s.budget.backlog(journalParts)}
+	return &Journal{store: s}
 }
 
 // Partitions share the parts of a journal by their number, so that few decisions wait for each other.
@@ -205,7 +204,7 @@ func (s *shard) add(i int, kind StepKind, deficit int64, l lease, now int64) {
 			return
 		}
 	}
-	if len(p.steps) >= maxSteps || p.bytes > s.journal.most {
+	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // steps keep evicted keys alive
 		p.steps = append(p.steps, NewStep(int(s.number), 0, Ended, 0))
 		p.ended = append(p.ended, int(s.number))
 		s.leaveOrder()

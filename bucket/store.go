@@ -100,7 +100,7 @@ func New(c Config) *Store {
 		changed: make(chan struct{}, 1),
 
 		elastic: c.Elastic,
-		budget:  &budget{max: c.MaxBytes},
+		budget:  newBudget(c.MaxBytes),
 		losses:  &losses{all: map[class]*Loss{}},
 		marked:  make([]atomic.Uint64, c.Shards/64+1),
 	}

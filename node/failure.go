@@ -106,7 +106,7 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 		case policy == limits.Local, policy == limits.Allow && g.outs[i].Err == errBudget && !take.Charge:
 			// errBudget means that this node was too busy to ask the holder. The policy allow then works like
 			// local, so that no client gets past a limit by sending too many checks.
-			n.applyOwnShare(a, take)
+			n.applyLocal(a, take, g.outs[i].Err)
 			owed = false // the share owes it
 		case policy == limits.Redis && n.config.Redis != nil:
 			// Without Redis the check is allowed. The limit may come from a node that has one.
@@ -134,8 +134,8 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 		switch o := &redis.outs[i]; {
 		case o.Err == nil:
 			a.Allowed, a.Wait = o.Allowed, o.Wait
-		case !n.mayFailOpen(g.outs[inGroup[i]].Err) && t.Asks() && !t.Charge:
-			n.applyOwnShare(a, t)
+		case (!n.mayFailOpen(g.outs[inGroup[i]].Err) || isRefusedWrite(o.Err)) && t.Asks() && !t.Charge:
+			n.applyLocal(a, t, o.Err)
 		default: // Redis does not answer either
 			n.failOpen(a, t)
 		}

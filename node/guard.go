@@ -31,7 +31,7 @@ func (g *guarded) Take(ctx context.Context, takes []bucket.Take, outs []bucket.O
 	g.store.Take(ctx, takes, outs)
 	g.breaker.learn(healthOf(ctx, outs))
 	for i := range outs {
-		if err := outs[i].Err; err != nil && !errors.Is(err, bucket.ErrLimit) {
+		if err := outs[i].Err; err != nil && !errors.Is(err, bucket.ErrLimit) && !isRefusedWrite(err) {
 			// The error does not say whether the store has charged the take. ErrLate says that it may have.
 			outs[i].Err = fmt.Errorf("%w: %w", ErrLate, err)
 		}

@@ -22,7 +22,7 @@ type ownShare struct {
 	paying  atomic.Int64  // debts that takeOwed has handed to payAll
 	dropped atomic.Uint64 // owed operations that were given up
 
-	mu     sync.Mutex // guards owed, tokens and leases
+	mu     sync.Mutex // guards what follows
 	owed   map[owedID]debt
 	leases amount // the entries of owed that renew or release a lease
 	tokens amount // the other entries
@@ -54,6 +54,14 @@ type owedID struct {
 func newOwnShare(maxKeys int, maxBytes int64, clock *bucket.Clock) *ownShare {
 	buckets := bucket.New(bucket.Config{Shards: ring.Partitions, MaxKeys: maxKeys, MaxBytes: maxBytes, Elastic: true, Clock: clock})
 	return &ownShare{buckets: buckets, owed: map[owedID]debt{}, most: amount{buckets.MaxKeys(), cmp.Or(maxBytes, math.MaxInt64)}}
+}
+
+// SetMaxBytes changes Config.MaxBytes.
+func (n *Node) SetMaxBytes(bytes int64) {
+	n.ownShare.buckets.SetMaxBytes(bytes)
+	n.ownShare.mu.Lock()
+	defer n.ownShare.mu.Unlock()
+	n.ownShare.most.bytes = cmp.Or(bytes, math.MaxInt64)
 }
 
 // take decides a take by this node's share of the limit, and owes its tokens if it is allowed. A charge is owed in any

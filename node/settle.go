@@ -152,6 +152,10 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 				g.takes[j].Age = time.Since(debts[g.index[j]].since)
 			}
 			n.ask(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
+			if err := g.outs[to-1].Err; isRefusedWrite(err) { // no breaker opens, and all debts at once would delay the checks
+				setErr(g.outs[to:], err)
+				break
+			}
 		}
 		for j, i := range g.index {
 			d := debts[i]

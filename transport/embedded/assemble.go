@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
@@ -19,7 +17,6 @@ import (
 	"github.com/tokenring/tokenring/node/refusals"
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/report"
-	"github.com/tokenring/tokenring/redisstore"
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/admin"
 	"github.com/tokenring/tokenring/transport/connlimit"
@@ -79,7 +76,7 @@ func assemble(c Config) (*Node, error) {
 	n.buckets = bucket.New(bucket.Config{
 		Shards:   ring.Partitions,
 		MaxKeys:  c.MaxKeys,
-		MaxBytes: c.stateBytes(),
+		MaxBytes: stateBytes(c.MaxMemory),
 		Elastic:  true,
 		IdleTTL:  c.IdleTTL,
 		Passive:  true,
@@ -141,7 +138,7 @@ func (n *Node) coreConfig(boot uint64) node.Config {
 		Limits:       c.Limits,
 		InlinePolicy: c.OnFailure,
 		MaxKeys:      c.MaxKeys,
-		MaxBytes:     c.stateBytes() / 16,
+		MaxBytes:     localBytes(c.MaxMemory),
 		Clock:        n.buckets.Clock(),
 		Metrics:      c.Registry,
 		Logger:       n.log,
@@ -209,27 +206,6 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		OnView:      n.onView,
 		Logger:      n.log,
 	})
-}
-
-// connectRedis creates the store in Redis, if Config.RedisURL is set. Node.Start has it connect.
-func (n *Node) connectRedis() error {
-	c := &n.config
-	if c.RedisURL == "" {
-		return nil
-	}
-	var err error
-	n.redis, err = redisstore.New(redisstore.Config{
-		URL: c.RedisURL, Timeout: c.ForwardTimeout, IdleTTL: c.IdleTTL, Logger: n.log,
-	})
-	if err != nil {
-		return err
-	}
-	n.evicted = prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "tokenring_redis_evicted_keys",
-		Help: "Keys that the Redis servers have dropped for lack of memory since their start. Buckets among them are full again.",
-	})
-	c.Registry.MustRegister(n.evicted)
-	return nil
 }
 
 func tlsBetweenNodes(c *Config) *tls.Config {

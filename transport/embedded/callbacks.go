@@ -42,6 +42,9 @@ func (n *Node) onView(v members.View) {
 // so that it is already connecting to a new node when the first check is sent there.
 func (n *Node) onState(s replication.State) {
 	if s.Active {
+		if n.redis != nil {
+			n.redis.Informed()
+		}
 		n.members.Activate()
 	}
 	var others []node.Peer

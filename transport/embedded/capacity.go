@@ -25,11 +25,22 @@ const MinMemory = 64 << 20
 
 // stateBytes returns the part of MaxMemory that buckets may take. The rest is for the garbage collector, for requests,
 // and for changes on their way to replicas.
-func (c *Config) stateBytes() int64 {
-	if c.MaxMemory == 0 {
+func stateBytes(maxMemory int64) int64 {
+	if maxMemory == 0 {
 		return 0
 	}
-	return max((c.MaxMemory-MinMemory)/5*3, max(c.MaxMemory, MinMemory)/8)
+	return max((maxMemory-MinMemory)/5*3, max(maxMemory, MinMemory)/8)
+}
+
+// localBytes returns the part of MaxMemory for the failure policy local.
+func localBytes(maxMemory int64) int64 { return stateBytes(maxMemory) / 16 }
+
+// SetMaxMemory changes Config.MaxMemory, as after a resize of the container, and evicts the buckets that no longer fit. A
+// value other than 0 counts as at least MinMemory.
+func (n *Node) SetMaxMemory(bytes int64) {
+	n.buckets.SetMaxBytes(stateBytes(bytes))
+	n.node.SetMaxBytes(localBytes(bytes))
+	n.capacity.maxMemory.Set(float64(bytes))
 }
 
 const (
@@ -49,6 +60,7 @@ type capacity struct {
 
 	load       *prometheus.GaugeVec
 	failover   prometheus.Gauge
+	maxMemory  prometheus.Gauge
 	incomplete prometheus.Gauge
 	lost       *prometheus.CounterVec
 
@@ -97,9 +109,9 @@ func (n *Node) newCapacity() *capacity {
 			Help: "Buckets with usage that were evicted at --max-keys or --max-memory, by limit. Those of replicas do not count.",
 		}, []string{"limit"}),
 	}
-	bound := gauge("tokenring_max_memory_bytes", "The value of --max-memory, or 0 for none.")
-	bound.Set(float64(n.config.MaxMemory))
-	n.config.Registry.MustRegister(c.load, c.failover, c.incomplete, c.lost, bound, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	c.maxMemory = gauge("tokenring_max_memory_bytes", "The value of --max-memory, or 0 for none.")
+	c.maxMemory.Set(float64(n.config.MaxMemory))
+	n.config.Registry.MustRegister(c.load, c.failover, c.incomplete, c.lost, c.maxMemory, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tokenring_bucket_bytes", Help: "Memory of all buckets with their keys and leases, replicas and stashes included.",
 	}, func() float64 { return float64(n.buckets.Bytes()) }))
 	c.lost.WithLabelValues(otherLimits) // so that the metric exists before the first loss

@@ -236,8 +236,7 @@ func (n *Node) Start(ctx context.Context) error {
 		n.background.Go(func() { watchMemory(untilLeave, n.redis, n.evicted, n.log) })
 	}
 	if n.config.Backend == BackendRedis {
-		n.background.Go(func() { n.followBilling(untilLeave) })
-		n.background.Go(func() { n.followWindows(untilLeave) })
+		n.background.Go(func() { n.followLimits(untilLeave) })
 	}
 	if n.config.Data != nil {
 		n.background.Go(func() { n.keepWriting(untilLeave) })

@@ -10,6 +10,33 @@ import (
 	"github.com/tokenring/tokenring/redisstore"
 )
 
+// connectRedis creates the store in Redis, if Config.RedisURL is set. Node.Start has it connect.
+func (n *Node) connectRedis() error {
+	c := &n.config
+	if c.RedisURL == "" {
+		return nil
+	}
+	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "tokenring_redis_refused_writes_total",
+		Help: "Operations that Redis has refused to write, by its error code: OOM (it is full), MISCONF, NOREPLICAS or READONLY.",
+	}, []string{"cause"})
+	refusals.WithLabelValues("OOM") // so that the metric exists before the first refusal
+	var err error
+	n.redis, err = redisstore.New(redisstore.Config{
+		URL: c.RedisURL, Timeout: c.ForwardTimeout, IdleTTL: c.IdleTTL, Logger: n.log,
+		OnRefusal: func(cause string) { refusals.WithLabelValues(cause).Inc() },
+	})
+	if err != nil {
+		return err
+	}
+	n.evicted = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "tokenring_redis_evicted_keys",
+		Help: "Keys that the Redis servers have dropped for lack of memory since their start. Buckets among them are full again.",
+	})
+	c.Registry.MustRegister(n.evicted, refusals)
+	return nil
+}
+
 // watchMemory asks the Redis servers regularly, until ctx ends, whether they drop keys for lack of memory.
 // Checks do not show it: a bucket that was dropped looks like a full one.
 func watchMemory(ctx context.Context, store *redisstore.Store, evicted prometheus.Gauge, log *slog.Logger) {
@@ -40,4 +67,18 @@ func watchMemory(ctx context.Context, store *redisstore.Store, evicted prometheu
 		case <-tick.C:
 		}
 	}
+}
+
+// followLimits keeps idle keys in Redis for as long as their limits need them, until ctx ends. A node that is still joining may
+// lack edits, so it waits.
+func (n *Node) followLimits(ctx context.Context) {
+	for n.cluster.decider.NotReady() != "" {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	n.background.Go(func() { n.followBilling(ctx) })
+	n.followWindows(ctx)
 }

@@ -52,7 +52,7 @@ func currentRule(set *limits.Set) func(*bucket.Take) {
 	return func(t *bucket.Take) {
 		if rule := set.Resolve(t.Name, t.Key); rule != nil {
 			r, _ := rule.Choose("", 0)
-			t.Limit, t.Version, t.Since, t.Planned = r.Limit, r.Version, r.Since, r.Planned
+			t.Limit, t.Version, t.Since, t.Planned, t.Own = r.Limit, r.Version, r.Since, r.Planned, true
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
@@ -47,24 +48,77 @@ func sizeText(bytes int64) string {
 	return fmt.Sprintf("%dMiB", bytes>>20)
 }
 
+// cgroupEvery is how often the limit of the cgroup is read, since a container can be resized while it runs.
+const cgroupEvery = 2 * time.Second
+
+// A memoryBound derives the node's bound and the settings of the Go runtime from --max-memory and the cgroup. One goroutine
+// uses it at a time.
+type memoryBound struct {
+	bytes   int64 // 0 for none
+	given   bool  // by --max-memory, so the cgroup does not change it
+	cgroup  int64 // 0 for none
+	ceiling int64 // GOMEMLIMIT, which stays if it is lower
+	ballast []byte
+	log     *slog.Logger
+}
+
 // limitMemory takes MaxMemory from the cgroup unless it was given, and sets Go's memory limit by it.
-func (s *Settings) limitMemory(log *slog.Logger) {
-	found, err := memlimit.FromCgroup()
-	cgroup := int64(min(found, math.MaxInt64))
-	switch {
-	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
-	case err != nil && !s.memoryGiven:
+func (s *Settings) limitMemory(log *slog.Logger) *memoryBound {
+	b := &memoryBound{bytes: s.MaxMemory, given: s.memoryGiven, ceiling: debug.SetMemoryLimit(-1), log: log}
+	cgroup, err := cgroupLimit()
+	if err != nil && !b.given {
 		log.Info("the memory limit of the cgroup cannot be read: set --max-memory if there is one", "error", err)
-	case err != nil || cgroup == 0:
-	case !s.memoryGiven:
-		s.MaxMemory = max(cgroup, embedded.MinMemory)
 	}
-	if cgroup > 0 && s.MaxMemory > cgroup {
-		log.Warn("--max-memory is above the limit of the container or cgroup, so the node may be killed before it evicts",
-			"max-memory", sizeText(s.MaxMemory), "cgroup", sizeText(cgroup))
+	b.setCgroup(cgroup)
+	b.tuneRuntime()
+	s.MaxMemory = b.bytes
+	return b
+}
+
+// cgroupLimit returns 0 if there is no limit.
+func cgroupLimit() (int64, error) {
+	found, err := memlimit.FromCgroup()
+	if errors.Is(err, memlimit.ErrNoLimit) || errors.Is(err, memlimit.ErrNoCgroup) || errors.Is(err, memlimit.ErrCgroupsNotSupported) {
+		return 0, nil
 	}
-	if s.MaxMemory > 0 {
-		debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), goLimit(s.MaxMemory))) // a lower GOMEMLIMIT stays
+	return int64(min(found, math.MaxInt64)), err
+}
+
+func (b *memoryBound) setCgroup(bytes int64) {
+	switch b.cgroup = bytes; {
+	case b.given:
+	case bytes == 0:
+		b.bytes = 0
+	default:
+		b.bytes = max(bytes, embedded.MinMemory)
+	}
+	if bytes > 0 && b.bytes > bytes {
+		b.log.Warn("--max-memory is above the limit of the container or cgroup, so the node may be killed before it evicts",
+			"max-memory", sizeText(b.bytes), "cgroup", sizeText(bytes))
+	}
+}
+
+func (b *memoryBound) tuneRuntime() {
+	limit := b.ceiling
+	if b.bytes > 0 {
+		limit = min(limit, goLimit(b.bytes))
+	}
+	debug.SetMemoryLimit(limit)
+	b.ballast = newBallast(b.bytes)
+}
+
+// follow applies a changed limit of the cgroup. If that cannot be read, the last one stays.
+func (b *memoryBound) follow(resize func(bytes int64)) {
+	cgroup, err := cgroupLimit()
+	if err != nil || cgroup == b.cgroup {
+		return
+	}
+	before := b.bytes
+	if b.setCgroup(cgroup); b.bytes != before {
+		b.log.Info("following a changed memory limit of the container or cgroup", "max-memory", sizeText(b.bytes), "before", sizeText(before))
+		resize(b.bytes) // first, or the collector would run all the time for buckets that it cannot free
+		b.tuneRuntime()
+		debug.FreeOSMemory()
 	}
 }
 

@@ -30,23 +30,23 @@ const (
 	worthwhile = 8 << 20
 )
 
-// giveMemoryBack returns memory to the system while the node is idle, until ctx ends. An idle node would make
+// run follows the cgroup, and returns memory to the system while the node is idle, until ctx ends. An idle node would make
 // minGarbage only after minutes, and keep all that it needed to start.
-func giveMemoryBack(ctx context.Context, ballast int) {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
-	before := readMemory(ballast)
-	for {
+func (b *memoryBound) run(ctx context.Context, resize func(bytes int64)) {
+	before := readMemory(len(b.ballast))
+	for cgroup, heap := time.Tick(cgroupEvery), time.Tick(lookEvery); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-cgroup:
+			b.follow(resize)
+		case <-heap:
+			now := readMemory(len(b.ballast))
+			if now.isIdle(before) {
+				debug.FreeOSMemory()
+			}
+			before = now
 		}
-		now := readMemory(ballast)
-		if now.isIdle(before) {
-			debug.FreeOSMemory()
-		}
-		before = now
 	}
 }
 

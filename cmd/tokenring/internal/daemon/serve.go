@@ -64,9 +64,8 @@ func loadAndServe(ctx context.Context, flags *pflag.FlagSet, marker string, p Pr
 // serve runs one node until ctx ends, and then leaves the cluster.
 func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	s.Version, s.Audit = p.Version, s.auditLogger(p.Stderr)
-	s.limitMemory(log)
-	ballast := newBallast(s.MaxMemory)
-	defer runtime.KeepAlive(ballast)
+	bound := s.limitMemory(log)
+	defer runtime.KeepAlive(bound) // for its ballast
 	tracing, err := telemetry.Start(ctx, telemetry.Config{ID: s.ID, Version: s.Version, Logger: log})
 	if err != nil {
 		// Platforms set OTEL_ variables for all their services, and releases without tracing ran with any value.
@@ -102,7 +101,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 			"resp", listenAddrs(c.Ports.RESP), "admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
 			"backend", s.Backend, "max-memory", sizeText(s.MaxMemory), "secure", s.securedPorts())
 		go manager.tellReady(ctx, n.Ready)
-		go giveMemoryBack(ctx, len(ballast))
+		go bound.run(ctx, n.SetMaxMemory)
 		select {
 		case <-ctx.Done():
 			log.Info("leaving", "drain", s.Drain)
