@@ -10,10 +10,11 @@ groups:
   - name: tokenring
     rules:
       # `up` does not identify the application, so both rules also require a Tokenring metric from the same job.
+      # Deleted pods have no `up` at all. So silence the first rule for a day when you remove a cluster.
       - alert: TokenringDown
         expr: |
-          max by (namespace, job) (up) == 0
-            and on (namespace, job) last_over_time(tokenring_members[1d])
+          group by (namespace, job) (last_over_time(tokenring_members[1d]))
+            unless on (namespace, job) (up == 1 or tokenring_members)
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -251,6 +252,15 @@ groups:
             Quotas use the cluster's median time, and the node's log timestamps are wrong. Synchronize the clock,
             for example with NTP.
 
+      - alert: TokenringRedisRefusesWrites
+        expr: sum by (namespace, job, cause) (rate(tokenring_redis_refused_writes_total[5m])) > 0
+        for: 6m
+        labels: {severity: critical}
+        annotations:
+          summary: Redis refuses the writes of {{ $labels.job }} with {{ $labels.cause }}
+          description: >-
+            Exhausted keys stay denied. The failure policy decides for the others, and allow acts as local. OOM means
+            that Redis is out of memory: raise its maxmemory. For other causes, see the nodes' log.
       # The gauge is 0 until a node has queried Redis. Taking the minimum ignores the jump on newly started nodes.
       - alert: TokenringRedisEvicts
         expr: min by (namespace, job) (delta(tokenring_redis_evicted_keys[30m])) > 0

@@ -24,6 +24,29 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="TokenringDown", job="failing"}', value: 1}]
 
+  - name: All pods are gone, but not replaced by others
+    interval: 1m
+    input_series:
+      - {series: 'up{job="failing", instance="1"}', values: 1x9 stale}
+      - {series: 'tokenring_members{job="failing", instance="1"}', values: 1x9 stale}
+      - {series: 'up{job="healthy", instance="1"}', values: 1x9 stale}
+      - {series: 'tokenring_members{job="healthy", instance="1"}', values: 1x9 stale}
+      - {series: 'up{job="healthy", instance="2"}', values: _x11 1x20}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="TokenringDown", job="failing"}', value: 1}]
+
+  - name: Redis is full, but not a failover of Redis
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_redis_refused_writes_total{job="failing", cause="OOM"}', values: 0x9 0+240x20}
+      - {series: 'tokenring_redis_refused_writes_total{job="healthy", cause="READONLY"}', values: 2x9 50x20}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="TokenringRedisRefusesWrites", job="failing"}', value: 1}]
+
   - name: One of two nodes stays down, but not a removed target
     interval: 1m
     input_series:
