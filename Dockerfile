@@ -19,7 +19,8 @@ RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace github.com/redis/go-redis
 ARG VERSION
 COPY . .
 # The tag drops the debug pages of gRPC, whose templates would add 15 MB to the binary.
-RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION" -o /out/tokenring ./cmd/tokenring && \
+RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+    -o /out/tokenring ./cmd/tokenring && \
     mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES
 
 FROM scratch

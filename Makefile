@@ -18,7 +18,7 @@ help: ## Lists the targets
 
 .PHONY: build
 build: ## Builds bin/tokenring
-	@go build -ldflags "-s -w -X main.version=$(VERSION)" -o bin/tokenring ./cmd/tokenring
+	@go build -ldflags "-s -w -X main.version=$(VERSION) -X main.builtInZones=$$(docs/deploy/tzdata.sh)" -o bin/tokenring ./cmd/tokenring
 
 # Both are fetched when they are needed: in go.mod they would bring a hundred modules more. The first one gets
 # no time and no random number, so that the same program gives the same file.

@@ -17,14 +17,15 @@ var version string
 
 // A build has the versions from which this binary was built.
 type build struct {
-	Version string `json:"version"`
-	Commit  string `json:"commit"`
-	Go      string `json:"go"`
+	Version string   `json:"version"`
+	Commit  string   `json:"commit"`
+	Go      string   `json:"go"`
+	Zones   zoneData `json:"tzdata"`
 }
 
 // buildInfo returns the versions from which this binary was built. If one is not known, it is "unknown".
 func buildInfo() build {
-	b := build{Version: version, Commit: "unknown", Go: runtime.Version()}
+	b := build{Version: version, Commit: "unknown", Go: runtime.Version(), Zones: findZoneData()}
 	info, ok := debug.ReadBuildInfo()
 	if ok && b.Version == "" && info.Main.Version != "" {
 		b.Version = info.Main.Version
@@ -59,7 +60,7 @@ func buildInfo() build {
 var pseudo = regexp.MustCompile(`[0-9]{14}-([0-9a-f]{12})$`)
 
 func (b build) String() string {
-	return fmt.Sprintf("tokenring %s, commit %s, %s\n", b.Version, b.Commit, b.Go)
+	return fmt.Sprintf("tokenring %s, commit %s, tzdata %s (%s), %s\n", b.Version, b.Commit, b.Zones.Version, b.Zones.Source, b.Go)
 }
 
 // addVersionFlag adds --version to the root command. Cobra's own flag can only be formatted with a template, which
@@ -96,7 +97,7 @@ func newVersion() *cobra.Command {
 	var format string
 	c := &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version, commit and Go version",
+		Short:   "Print the version, commit, Go version and time zone data",
 		Example: `  tokenring version`,
 		Args:    noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -59,7 +59,8 @@ platform() { # os arch
 	local name=tokenring_${VERSION}_$1_$2 format
 	echo "dist: builds for $1/$2" # which takes minutes the first time
 	cp -r "$work/common" "$work/$name"
-	GOOS=$1 GOARCH=$2 go build -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION" -o "$work/$name/tokenring" ./cmd/tokenring
+	GOOS=$1 GOARCH=$2 go build -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+		-o "$work/$name/tokenring" ./cmd/tokenring
 	$SBOM -version "$VERSION" -output "$out/$name.sbom.json" "$work/$name/tokenring"
 	normalize "$work/$name"
 	tar -C "$work" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$name" |
