@@ -8,7 +8,8 @@ import (
 
 // Usage that is owed during an outage would count as if all of it had happened at the recovery. A plain rate forgets that
 // within two bursts. But it would stall a queue of reservations, fill a window, and lock out clients that have kept to their
-// limit. So the debt of a window, or of a rate with max_wait or lockout, ages while it is owed.
+// limit. So the debt of a window, or of a rate with max_wait or lockout, ages while it is owed. So does that of any rate
+// which a full store has refused, or the debts of a flood would fill it again and again.
 
 // A debt is the sum of some owed operations.
 type debt struct {
@@ -17,6 +18,7 @@ type debt struct {
 	since      time.Time // when the last of them was owed
 	expires    time.Time // if it is in doubt
 	drained    time.Time // up to which refill has been subtracted from Cost
+	refused    bool      // the store could not write it: see refusedWrite
 }
 
 // windowSlots is how many debts the hits of one window's length are summed into. Each is dated by its last hit.
@@ -38,7 +40,7 @@ func (d *debt) drain(now time.Time, nodes int) (paid bool) {
 		return false
 	case kind == Window && now.Sub(d.since) >= d.Limit.FillTime():
 		d.Cost = 0
-	case kind == Rate && d.Limit.Options() != bucket.Options{} && d.Limit.Refills():
+	case kind == Rate && (d.refused || d.Limit.Options() != bucket.Options{}) && d.Limit.Refills():
 		tokens, per := d.Limit.Share(nodes).Rate()
 		interval := float64(per) / float64(tokens)
 		back := int64(min(float64(now.Sub(d.drained))/interval, float64(d.Cost)))

@@ -21,9 +21,12 @@ func (n *Node) policyOf(rule *limits.Rule, err error) limits.Policy {
 	return rule.OnFailure
 }
 
-// applyOwnShare answers a take from this node's share of its limit.
-func (n *Node) applyOwnShare(a *Answer, t *bucket.Take) {
-	d := n.ownShare.take(t, n.peers.Load())
+// applyOwnShare answers a take from this node's share of its limit. Err is why the take has failed, or nil.
+func (n *Node) applyOwnShare(a *Answer, t *bucket.Take, err error) {
+	var d bucket.Decision
+	if refusal, refused := errors.AsType[refusedWrite](err); !refused || n.fitsShareOf(refusal.TokensLeft(), t) {
+		d = n.ownShare.take(t, n.peers.Load(), refused)
+	}
 	a.Allowed, a.Wait, a.fromOwnShare = d.Allowed, d.Wait, d.Allowed
 }
 
@@ -31,7 +34,7 @@ func (n *Node) applyOwnShare(a *Answer, t *bucket.Take) {
 // otherwise run at full speed until the owner is back.
 func (n *Node) failOpen(a *Answer, t *bucket.Take) {
 	if t.MaxWait > 0 && t.Asks() && !t.Charge {
-		if n.applyOwnShare(a, t); !a.Allowed {
+		if n.applyOwnShare(a, t, nil); !a.Allowed {
 			a.Wait = t.MaxWait
 		}
 	}
@@ -106,7 +109,7 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 		case policy == limits.Local, policy == limits.Allow && g.outs[i].Err == errBudget && !take.Charge:
 			// errBudget means that this node was too busy to ask the holder. The policy allow then works like
 			// local, so that no client gets past a limit by sending too many checks.
-			n.applyLocal(a, take, g.outs[i].Err)
+			n.applyOwnShare(a, take, g.outs[i].Err)
 			owed = false // the share owes it
 		case policy == limits.Redis && n.config.Redis != nil:
 			// Without Redis the check is allowed. The limit may come from a node that has one.
@@ -135,7 +138,7 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 		case o.Err == nil:
 			a.Allowed, a.Wait = o.Allowed, o.Wait
 		case (!n.mayFailOpen(g.outs[inGroup[i]].Err) || isRefusedWrite(o.Err)) && t.Asks() && !t.Charge:
-			n.applyLocal(a, t, o.Err)
+			n.applyOwnShare(a, t, o.Err)
 		default: // Redis does not answer either
 			n.failOpen(a, t)
 		}

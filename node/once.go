@@ -104,7 +104,7 @@ func (n *Node) standIn(b *batch, g *group, i int) {
 		case limits.Deny:
 			a.Allowed = false
 		case limits.Local:
-			n.applyOwnShare(a, t) // which owes it
+			n.applyOwnShare(a, t, nil) // which owes it
 		default:
 			n.failOpen(a, t)
 		}

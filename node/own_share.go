@@ -65,18 +65,23 @@ func (n *Node) SetMaxBytes(bytes int64) {
 }
 
 // take decides a take by this node's share of the limit, and owes its tokens if it is allowed. A charge is owed in any
-// case. A share can deny what the limit would allow, so it locks no key.
-func (l *ownShare) take(t *bucket.Take, among *peers) bucket.Decision {
+// case. For refused, see debt.
+func (l *ownShare) take(t *bucket.Take, among *peers, refused bool) bucket.Decision {
+	d := l.decide(t, among)
+	if (d.Allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // slots that are taken here end here
+		l.oweAs(*t, refused)
+	}
+	return d
+}
+
+// decide applies a take to the share, and owes nothing. A share can deny what the limit would allow, so it locks no key.
+func (l *ownShare) decide(t *bucket.Take, among *peers) bucket.Decision {
 	share := *t
 	share.Limit, share.Version = t.Limit.WithoutLockout().Share(among.sharing()), among.version
 	share.Since = 0 // it belongs to the other version
 	// No report reads these buckets. The day is valid already.
 	share.Limit, _ = share.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
-	d := l.buckets.Take(&share).Decision
-	if (d.Allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // places that are taken here end here
-		l.owe(*t)
-	}
-	return d
+	return l.buckets.Take(&share).Decision
 }
 
 // sharing returns among how many nodes a limit is divided.
@@ -86,7 +91,7 @@ func (p *peers) sharing() int { return max(p.nodes, p.healthy) }
 func (n *Node) takeAllFromOwnShare(_ context.Context, b *batch) {
 	for i := range b.groups {
 		for j := range b.groups[i].takes {
-			n.ownShare.take(&b.groups[i].takes[j], n.peers.Load())
+			n.ownShare.take(&b.groups[i].takes[j], n.peers.Load(), false)
 		}
 	}
 }
@@ -101,11 +106,13 @@ func (n *Node) oweAll(_ context.Context, b *batch) {
 }
 
 // owe remembers an operation, so that Settle sends it later.
-func (l *ownShare) owe(t bucket.Take) {
+func (l *ownShare) owe(t bucket.Take) { l.oweAs(t, false) }
+
+func (l *ownShare) oweAs(t bucket.Take, refused bool) {
 	if t.Op().MayOwe() {
 		t.Charge, t.MaxWait = !t.Limit.Concurrent(), 0
 		now := time.Now()
-		l.add(debt{Take: t, operations: 1, since: now, drained: now})
+		l.add(debt{Take: t, operations: 1, since: now, drained: now, refused: refused})
 	}
 }
 
@@ -125,6 +132,7 @@ func (l *ownShare) add(d debt) {
 	if before, ok := l.owed[id]; ok && d.Limit.Concurrent() {
 		d.Cost = min(d.Cost, before.Cost) // a place that is to be given back is not renewed
 	} else if ok {
+		d.refused = d.refused || before.refused
 		if before.Cost > 0 && before.drained.Before(d.drained) {
 			d.drained = before.drained
 		}

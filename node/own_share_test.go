@@ -15,7 +15,7 @@ func TestOwedAtChangingRates(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		share.take(&bucket.Take{Name: "own", Key: "k", Limit: limit, Cost: cost, Replace: true}, &peers{nodes: 1})
+		share.take(&bucket.Take{Name: "own", Key: "k", Limit: limit, Cost: cost, Replace: true}, &peers{nodes: 1}, false)
 	}
 	owed, sum := share.takeOwed(), time.Duration(0)
 	for _, take := range owed {

@@ -18,17 +18,25 @@ func isRefusedWrite(err error) bool {
 	return ok
 }
 
-// applyLocal applies the policy local to a take that has failed with this error. If the store has said what is left, the nodes
-// share only that, or a key with one token would get its whole limit again. A take that waits reserves tokens that are yet to come.
-func (n *Node) applyLocal(a *Answer, t *bucket.Take, err error) {
-	if refusal, ok := errors.AsType[refusedWrite](err); ok && t.Asks() && !t.Charge && t.MaxWait == 0 {
-		peek, among := peekOf(*t), n.peers.Load()
-		peek.Lease, peek.DryCost = bucket.LeaseID{}, 0
-		share := n.ownShare.take(&peek, among)
-		if share.Burst-share.Remaining > (refusal.TokensLeft()-t.Wanted())/int64(max(among.sharing(), 1)) {
-			a.Allowed = false
-			return
-		}
+// fitsShareOf reports whether a take stays within this node's share of the tokens that the store has left. A key with one token
+// would otherwise get its whole limit again.
+func (n *Node) fitsShareOf(left int64, t *bucket.Take) bool {
+	if !t.Asks() || t.Charge {
+		return true
 	}
-	n.applyOwnShare(a, t)
+	peek, among := peekOf(*t), n.peers.Load()
+	peek.Lease, peek.DryCost = bucket.LeaseID{}, 0
+	share, spare := n.ownShare.decide(&peek, among), float64(left-t.Wanted())
+	if tokens, per := t.Limit.Rate(); t.MaxWait > 0 && tokens > 0 {
+		spare += float64(tokens) * float64(t.MaxWait) / float64(per)
+	}
+	return float64(share.Burst-share.Remaining)*float64(max(among.sharing(), 1)) <= max(spare, 0)
+}
+
+// creditShare takes a paid debt out of this node's share, since what the store has left reflects it from now on.
+func (n *Node) creditShare(paid debt) {
+	if paid.refused && paid.Cost > 0 {
+		paid.Cost, paid.Charge, paid.Age = -paid.Cost, false, 0
+		n.ownShare.decide(&paid.Take, n.peers.Load())
+	}
 }

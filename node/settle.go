@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -127,7 +128,10 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 
 // pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.
 func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
-	const atOnce = 512
+	atOnce := 512
+	if slices.ContainsFunc(debts, func(d debt) bool { return d.refused }) {
+		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
+	}
 	var b batch
 	unpaid = map[bucketID]bool{}
 	for i, d := range debts {
@@ -164,7 +168,10 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 				n.ownShare.drop(d)
 			} else if err != nil {
 				unpaid[bucketID{d.Name, d.Key}] = true
+				d.refused = d.refused || isRefusedWrite(err)
 				n.ownShare.add(d)
+			} else {
+				n.creditShare(d)
 			}
 		}
 	}

@@ -24,9 +24,7 @@ type conn struct {
 	*redis.Client
 	socket      net.Conn
 	greeted     bool // Redis has accepted the password and the database
-	opened      time.Time
 	lacksScript bool // the first check of the next pipeline has to bring it along
-	readOnly    bool // it leads to a replica
 }
 
 // dial opens a connection, with TLS if the address has it. The first command authenticates and selects the
@@ -46,7 +44,7 @@ func (a address) dial(ctx context.Context) (*conn, error) {
 // connOver turns off all that go-redis does besides sending commands. It must not repeat a command or wait
 // before it sends one. Only the context of a command bounds its time.
 func (a address) connOver(socket net.Conn) *conn {
-	c := &conn{socket: socket, opened: time.Now()}
+	c := &conn{socket: socket}
 	var used atomic.Bool // go-redis dials in other goroutines
 	c.Client = redis.NewClient(&redis.Options{
 		Network:  a.network,

@@ -34,7 +34,11 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 // A key that has usage throughout the listing is in exactly one page, unless there is an error. An error that wraps
 // ErrCursor ends the listing. Any other says why it is incomplete: the rows are valid, and next leads to the rest.
 func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, most int) (rows []bucket.KeyUsage, next string, err error) {
-	return s.list(ctx, q, cursor, most, quotas(func(b storedQuota, now time.Time) bucket.KeyUsage { return b.usage(q, now) }))
+	rows, next, err = s.list(ctx, q, cursor, most, quotas(func(b storedQuota, now time.Time) bucket.KeyUsage { return b.usage(q, now) }))
+	if err == nil {
+		err = s.unwrittenUsage(ctx)
+	}
+	return rows, next, err
 }
 
 // A selection says which buckets a listing has.

@@ -75,7 +75,6 @@ func (s *server) opened(c *conn) {
 	defer s.mu.Unlock()
 	s.open++
 	s.down = nil
-	s.lastRefusal.Store(nil) // the address may lead to another server now
 	s.overdue.Stop()
 	s.releaseLocked(c)
 }

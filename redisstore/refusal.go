@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -21,9 +22,7 @@ var refusals = map[string]string{
 	"READONLY":   "it is a replica. Unless a failover is under way, use the address of the primary",
 }
 
-// readOnlyFor is the age at which a connection to a replica is replaced, since its address may lead to the new primary.
-const readOnlyFor = 250 * time.Millisecond
-
+// errReadOnly ends a connection, since its address may lead to the new primary by now.
 var errReadOnly = errors.New("the connection leads to a replica")
 
 // refusalCause returns a key of refusals, or "" for another error.
@@ -50,8 +49,9 @@ func (e refusedWrite) TokensLeft() int64 { return e.left }
 
 // A refusal is the last one of a server.
 type refusal struct {
-	err error
-	at  time.Time
+	cause string
+	err   error
+	at    time.Time
 }
 
 // refusalLasts is how long after a refusal checks do not try to write. A full Redis accepts some writes as its keys expire. These
@@ -59,10 +59,9 @@ type refusal struct {
 const refusalLasts = 500 * time.Millisecond
 
 // refused reports a refusal. It turns the job into a dry run that has to be sent, or finishes it.
-func (s *server) refused(c *conn, j *job, reply error) (again bool) {
+func (s *server) refused(j *job, reply error) (again bool) {
 	cause, err := refusalCause(reply), fmt.Errorf("write to redis %s: %w", s.name, reply)
-	c.readOnly = cause == "READONLY"
-	s.lastRefusal.Store(&refusal{err, time.Now()})
+	s.lastRefusal.Store(&refusal{cause, err, time.Now()})
 	s.shared.onRefusal(cause)
 	s.shared.failures.reportRefusal(cause, err)
 	if !j.makeDry(err) {
@@ -73,10 +72,17 @@ func (s *server) refused(c *conn, j *job, reply error) (again bool) {
 	return true
 }
 
+func (s *server) recentRefusal() *refusal {
+	if last := s.lastRefusal.Load(); last != nil && time.Since(last.at) < refusalLasts {
+		return last
+	}
+	return nil
+}
+
 // anticipateRefusal treats a new job as refused if another one has just been. That includes dry runs, which would not see owed
 // charges. Slots are never owed, and a full Redis accepts them, since their script deletes before it writes.
 func (s *server) anticipateRefusal(j *job) {
-	if last := s.lastRefusal.Load(); last != nil && time.Since(last.at) < refusalLasts && !j.take.Limit.Concurrent() {
+	if last := s.recentRefusal(); last != nil && (last.cause != "OOM" || !j.take.Limit.Concurrent()) {
 		j.makeDry(last.err)
 	}
 }
@@ -100,4 +106,15 @@ func (j *job) unwritten(dry bucket.Outcome) bucket.Outcome {
 		return bucket.Outcome{Err: refusedWrite{j.refusal, dry.Remaining}}
 	}
 	return dry
+}
+
+// unwrittenUsage returns an error while a server refuses this node's writes.
+func (s *Store) unwrittenUsage(ctx context.Context) error {
+	servers, err := s.router.all(ctx)
+	for _, sv := range servers {
+		if last := sv.recentRefusal(); last != nil {
+			return fmt.Errorf("%s refuses writes with %s, so it lacks the usage that nodes owe", sv.name, last.cause)
+		}
+	}
+	return err
 }

@@ -123,9 +123,6 @@ func (s *server) send(c *conn, jobs []*job) (unsent []*job, broken error) {
 		jobs, broken = s.ask(c, jobs)
 		jobs = waiting(jobs)
 	}
-	if broken == nil && c.readOnly && time.Since(c.opened) > readOnlyFor {
-		broken = errReadOnly
-	}
 	return jobs, broken
 }
 
@@ -169,7 +166,11 @@ func (s *server) ask(c *conn, jobs []*job) (again []*job, broken error) {
 			again, c.lacksScript = append(again, j), true
 			continue
 		case j.refusal == nil && refusalCause(err) != "":
-			if s.refused(c, j, err) {
+			if refusalCause(err) == "READONLY" {
+				broken = errReadOnly
+				s.succeeded() // the server responds, so the dry runs may wait for another connection
+			}
+			if s.refused(j, err) {
 				again = append(again, j)
 			}
 			continue

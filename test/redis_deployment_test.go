@@ -23,6 +23,7 @@ func limitsOfEachKind(size int) string {
 - {name: billed, quota: %[1]d/876000h, keep_usage: 7d}
 - {name: window, window: %[1]d/1h}
 - {name: slots, concurrent: %[1]d, hold: 1h}
+- {name: paced, rate: 1/d, burst: %[1]d, max_wait: 1s}
 - {name: login, window: %[1]d/1h, lockout: 1h}`, size)
 }
 
@@ -105,6 +106,7 @@ func TestRedisThatRefusesWritesLiftsNoLimit(t *testing.T) {
 		t.Run(cause, func(t *testing.T) {
 			server := redistest.Start(t)
 			nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: redisMode(server.URL()), Limits: limitsOfEachKind(10)}).Nodes()
+			expectAllowedOf(t, 6, 6, harness.Check{Limit: "paced", Key: "used"}, nodes...)
 			for _, limit := range append(eachKind, "login") {
 				expectAllowedOf(t, 10, 10, harness.Check{Limit: limit, Key: "spent"}, nodes...)
 				expectAllowedOf(t, 6, 6, harness.Check{Limit: limit, Key: "used"}, nodes...)
@@ -118,6 +120,8 @@ func TestRedisThatRefusesWritesLiftsNoLimit(t *testing.T) {
 				expectAllowedOf(t, 10, 30, harness.Check{Limit: limit, Key: "new"}, nodes...)
 			}
 			expectAllowedOf(t, 10, 30, harness.Check{Limits: eachKind, Key: "all"}, nodes...)
+			expectAllowedOf(t, 4, 30, harness.Check{Limit: "paced", Key: "used", MaxWaitMS: 1000}, nodes...)
+			expectAllowedOf(t, 6, 6, harness.Check{Limits: eachKind[:4], Key: "twice"}, nodes...)
 			expectAllowedOf(t, 5, 6, harness.Check{Limit: "login", Key: "guess", Charge: true}, nodes[0])
 			wait.For(t, harness.Slow, "a dry run to see the owed charges", func() bool {
 				a, err := nodes[0].Check(t.Context(), harness.Check{Limit: "login", Key: "guess", DryRun: true})
@@ -137,6 +141,24 @@ func TestRedisThatRefusesWritesLiftsNoLimit(t *testing.T) {
 					t.Errorf("%s has used %d, expected 10: %v", key, a.Used, err)
 				}
 			}
+			server.Do(c.refuse...)
+			for _, limit := range eachKind[:4] { // slots are not owed
+				expectAllowedOf(t, 4, 30, harness.Check{Limit: limit, Key: "twice"}, nodes...)
+			}
+			wait.For(t, harness.Slow, "the report to admit that usage is missing", func() bool {
+				page := nodes[0].Operate("GET", "/v1/usage/billed", "")
+				return strings.Contains(page, `"complete":false`) && strings.Contains(page, cause)
+			})
 		})
 	}
+}
+
+// The debts of a flood would otherwise fill Redis again whenever it has room.
+func TestRefusedUsageOfARateExpires(t *testing.T) {
+	server := redistest.Start(t, "--maxmemory", "1")
+	n := harness.Start(t, harness.Config{Nodes: 1, Flags: redisMode(server.URL())}).Nodes()[0]
+	if answers, err := harness.Checks(t.Context(), n.HTTP, harness.Keys("default", "invented", 0, 500, 1)); err != nil || !answers[0].Degraded {
+		t.Fatalf("expected degraded responses: %v", err)
+	}
+	wait.For(t, harness.Slow, "refill to pay the debts", func() bool { return n.Metric("tokenring_owed_operations") == 0 })
 }

@@ -109,7 +109,7 @@ func (p *adminPort) unreachable(ctx context.Context) error {
 	var ring admin.RingView
 	_, err := p.read(ctx, http.MethodGet, "/v1/ring", nil, &ring, func() bool { return ring.Partitions != nil })
 	if err == nil && len(ring.Partitions) == 0 {
-		return fmt.Errorf("%s got no response from Redis: try again, or check Redis and the node's log", ring.Node)
+		return fmt.Errorf("%s got no response from Redis, or Redis refuses writes: try again, or check Redis and the node's log", ring.Node)
 	}
 	if err == nil && ring.BelowMinNodes {
 		return fmt.Errorf("%s reaches fewer members than --min-nodes, so no node here decides for this key: see %s", ring.Node, p.command("members"))

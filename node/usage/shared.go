@@ -29,7 +29,7 @@ func (s shared) read(ctx context.Context, f Filter, c *cursor) (p Page, more boo
 	defer cancel()
 	rows, next, err := s.store.Usage(scanning, f.UsageQuery, c.Scan, scanRows)
 	if err != nil {
-		p.Gaps = []Gap{{Reason: Unreachable, Message: "Redis could not be read: " + err.Error()}}
+		p.Gaps = []Gap{{Reason: Unreachable, Message: "Redis could not be read in full: " + err.Error()}}
 	}
 	more = next != "" && (err == nil || next != c.Scan)
 	p.Rows, c.Scan = slices.DeleteFunc(rows, f.hides), next

@@ -202,7 +202,7 @@ func (a *adviser) onChecks(all []told, least minimum, redis bool) {
 	cause, do := "their owner did not respond in time", "Check the nodes for CPU saturation, and the network between them."
 	switch {
 	case redis:
-		cause, do = "Redis did not respond in time", "Check Redis, and the network between it and the nodes."
+		cause, do = "Redis did not respond in time or refused writes", "The log names the cause. Check Redis, its memory, and the network between it and the nodes."
 	case len(least.below) > 0:
 		cause, do = "nodes are below --min-nodes", "Restore the missing members."
 	case least.highest > 1:

@@ -308,7 +308,7 @@ func (n *Node) closeClientPorts(ctx context.Context) (lost error) {
 	}
 	closing.Wait()
 	if left, orphaned := n.node.Settle(forClients), n.node.Orphaned(); left > orphaned {
-		lost = fmt.Errorf("%d owed charges, refunds or releases are dropped, since their owners are unreachable", left)
+		lost = fmt.Errorf("%d owed charges, refunds or releases are dropped, since their owners are unreachable or Redis does not accept them", left)
 	} else if left > 0 {
 		n.log.Warn("charges, refunds or releases may not count, since their owners failed before they confirmed them", "operations", left)
 	}
