@@ -34,6 +34,9 @@ var zoneVersion = regexp.MustCompile(`^(?:# version )?([0-9]{4}[a-z]+)`)
 
 // zonesIn returns the version of the data in a directory or a zip file, and whether it has zones that Go can read.
 func zonesIn(source string) (version string, ok bool) {
+	if info, err := os.Stat(source); err != nil || !info.IsDir() && !info.Mode().IsRegular() {
+		return "", false
+	}
 	files := os.DirFS(source)
 	if archive, err := zip.OpenReader(source); err == nil {
 		defer archive.Close()

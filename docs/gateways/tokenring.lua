@@ -1,7 +1,8 @@
 -- http-request lua.tokenring LIMIT: checks the request against a limit. Sets txn.tokenring to
 -- allowed, denied or undecided (no node responded, or the limit is not defined), and sets one
 -- variable for each rate limit header. Sends txn.tokenring_plan, if it is set, as X-Plan.
--- http-response lua.tokenring-end: releases the slot of a concurrency limit, if one was acquired.
+-- lua.tokenring-end, as a sample fetch or an http-response action: releases the slot of a
+-- concurrency limit, if one was acquired.
 
 local listener = "127.0.0.1:8079" -- "listen tokenring" in haproxy.cfg
 
@@ -69,10 +70,13 @@ core.register_action("tokenring", {"http-req"}, function(txn, limit)
     end
 end, 1)
 
-core.register_action("tokenring-end", {"http-res"}, function(txn)
+local function release(txn)
     local lease = txn:get_var("txn.tokenring_lease")
     if lease then
         -- In the background, so that the client does not wait for it.
         core.register_task(function() call("DELETE", "/v1/leases/" .. lease, {}) end)
     end
-end, 0)
+end
+
+core.register_fetches("tokenring-end", release)
+core.register_action("tokenring-end", {"http-res"}, release, 0)

@@ -19,6 +19,9 @@ func TestAbandonedRequestLeavesItsPlace(t *testing.T) {
 			const file = "limits: [{name: default, rate: 1/h, burst: 1, max_wait: 90m}]"
 			node := harness.Start(t, harness.Config{Nodes: 1, Limits: file, Flags: trustGateways}).Nodes()[0]
 			endless := map[string]string{"250ms": "2h"} // or a timeout would end the check
+			if s.program == "haproxy" {
+				endless["#option abortonclose"] = "option abortonclose"
+			}
 			limit := s.limit("default;max_wait_ms=5400000")
 			if s.program == "nginx" {
 				limit = map[string]string{"deny_status=403": "deny_status=403&max_wait_ms=5400000"}

@@ -52,6 +52,17 @@ func TestExhaustedGatewayDoesNotFailOpen(t *testing.T) {
 	}
 }
 
+// The gateway has enough connections, but the node has not.
+func TestFloodDoesNotExhaustANode(t *testing.T) {
+	for i, bound := range []map[string]string{{" 6000;": " 5;"}, {" 6000 #": " 5 #"}, scaledMaxconn(t)} {
+		t.Run(servers[i].program, func(t *testing.T) {
+			site := servers[i].startClosed(t, startDenyingNode(t, "--max-conns", strconv.Itoa(fewConnections)), bound)
+			site.flood(t)
+			site.expectDenial(t, "the flood")
+		})
+	}
+}
+
 // scaledMaxconn lowers the bounds of HAProxy in their shipped proportion.
 func scaledMaxconn(t *testing.T) map[string]string {
 	text, err := os.ReadFile(shipped + "/haproxy.cfg")

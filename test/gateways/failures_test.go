@@ -190,3 +190,12 @@ func TestFailingOpenKeepsTheRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestHAProxyReleasesTheSlotOfAFailedRequest(t *testing.T) {
+	const file = "limits: [{name: default, concurrent: 1, hold: 1h}]"
+	node := harness.Start(t, harness.Config{Nodes: 1, Limits: file, Flags: trustGateways}).Nodes()[0].HTTP
+	g := servers[2].start(t, []string{node, node, node}, servers[2].patient, map[string]string{"127.0.0.1:3000": "127.0.0.1:3000 disabled"})
+	for range 3 {
+		wait.For(t, harness.Slow, "a request to get the slot", func() bool { return g.send(t, rawRequest("GET /")) == http.StatusServiceUnavailable })
+	}
+}

@@ -24,9 +24,9 @@ type closedSite struct {
 	reached *atomic.Int64 // requests at the application
 }
 
-func startDenyingNode(t *testing.T) (addr string) {
+func startDenyingNode(t *testing.T, flags ...string) (addr string) {
 	const file = `limits: [{name: default, burst: 0, identify: "header:X-Api-Key"}]`
-	return harness.Start(t, harness.Config{Nodes: 1, Limits: file, Flags: trustGateways}).Nodes()[0].HTTP
+	return harness.Start(t, harness.Config{Nodes: 1, Limits: file, Flags: append(flags, trustGateways...)}).Nodes()[0].HTTP
 }
 
 func (s server) startClosed(t *testing.T, node string, changes map[string]string) closedSite {
@@ -91,6 +91,7 @@ func TestOddRequestsDoNotFailOpen(t *testing.T) {
 		"HEAD /", "TRACE /", "PURGE /", "options /", "CONNECT shop:80", "CONNECT /", "GET *", "GET http://shop", "GET http:shop", "GET a:b/../c",
 		"GET http:%2Fshop", "GET http://user:secret@shop/", "GET //shop", "GET /%2F..%2f", "GET /%00", "GET /%zz", "GET /\xff", "GET /#a", "GET /?",
 		"GET /;dry_run=true", "GET /?deny_status=404", "GET /{env.HOME}?{a}", "GET /tokenring",
+		"POST a:http://shop/login", "GET a:http://shop/healthz", "GET /%761/authorize/default", "GET /v1%2Fauthorize/default",
 	} {
 		requests = append(requests, rawRequest(line))
 	}
@@ -102,7 +103,11 @@ func TestOddRequestsDoNotFailOpen(t *testing.T) {
 	node := startDenyingNode(t)
 	for _, s := range servers {
 		t.Run(s.program, func(t *testing.T) {
-			site := s.startClosed(t, node, nil)
+			var aborts map[string]string
+			if s.program == "haproxy" {
+				aborts = map[string]string{"#option abortonclose": "option abortonclose"}
+			}
+			site := s.startClosed(t, node, aborts)
 			for _, raw := range requests {
 				site.send(t, raw)
 				site.expectDenial(t, fmt.Sprintf("%q", raw))
