@@ -96,8 +96,6 @@ type Config struct {
 	Timeout time.Duration // of a round trip, and of the wait for a connection; 100 ms
 	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; 1 h
 	Logger  *slog.Logger  // logs why checks are not decided, at most every ten seconds; nil logs nothing
-	// OnRefusal is called for each write that Redis refuses, with its error code: OOM, MISCONF, NOREPLICAS or READONLY. It may be nil.
-	OnRefusal func(cause string)
 }
 
 func (c Config) withDefaults() Config {
@@ -109,9 +107,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if c.OnRefusal == nil {
-		c.OnRefusal = func(string) {}
 	}
 	return c
 }
@@ -142,8 +137,8 @@ type shared struct {
 	script         *redis.Script
 	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // what the script reads, for listings
 	failures       failureLog
-	onRefusal      func(cause string)
-	running        sync.WaitGroup // goroutines that connect or send checks
+	refused        map[string]*atomic.Uint64 // by the keys of refusals
+	running        sync.WaitGroup            // goroutines that connect or send checks
 }
 
 // silenceLibrary writes a global variable, which running stores read.
@@ -162,7 +157,7 @@ func New(c Config) (*Store, error) {
 		idle: max(1, c.IdleTTL.Milliseconds()),
 		shared: &shared{
 			timeout: c.Timeout, connectTimeout: max(connectTimeout, c.Timeout), probeEvery: probeEvery,
-			script: redis.NewScript(source), failures: failureLog{log: c.Logger}, onRefusal: c.OnRefusal,
+			script: redis.NewScript(source), failures: failureLog{log: c.Logger}, refused: newRefusalCounts(),
 			clock: func(ctx context.Context, pipe redis.Pipeliner) *redis.TimeCmd { return pipe.Time(ctx) },
 		},
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -20,6 +21,23 @@ var refusals = map[string]string{
 	"MISCONF":    "it cannot write to its disk. See its log",
 	"NOREPLICAS": "it has fewer replicas than min-replicas-to-write",
 	"READONLY":   "it is a replica. Unless a failover is under way, use the address of the primary",
+}
+
+func newRefusalCounts() map[string]*atomic.Uint64 {
+	counts := map[string]*atomic.Uint64{}
+	for cause := range refusals {
+		counts[cause] = new(atomic.Uint64)
+	}
+	return counts
+}
+
+// RefusedWrites returns how many writes Redis has refused, for each error code that it can give as the cause, such as OOM.
+func (s *Store) RefusedWrites() map[string]uint64 {
+	counts := map[string]uint64{}
+	for cause, n := range s.shared.refused {
+		counts[cause] = n.Load()
+	}
+	return counts
 }
 
 // errReadOnly ends a connection, since its address may lead to the new primary by now.
@@ -62,7 +80,7 @@ const refusalLasts = 500 * time.Millisecond
 func (s *server) refused(j *job, reply error) (again bool) {
 	cause, err := refusalCause(reply), fmt.Errorf("write to redis %s: %w", s.name, reply)
 	s.lastRefusal.Store(&refusal{cause, err, time.Now()})
-	s.shared.onRefusal(cause)
+	s.shared.refused[cause].Add(1)
 	s.shared.failures.reportRefusal(cause, err)
 	if !j.makeDry(err) {
 		j.finish(bucket.Outcome{Err: refusedWrite{err, math.MaxInt64}})

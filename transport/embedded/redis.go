@@ -16,15 +16,9 @@ func (n *Node) connectRedis() error {
 	if c.RedisURL == "" {
 		return nil
 	}
-	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "tokenring_redis_refused_writes_total",
-		Help: "Operations that Redis has refused to write, by its error code: OOM (it is full), MISCONF, NOREPLICAS or READONLY.",
-	}, []string{"cause"})
-	refusals.WithLabelValues("OOM") // so that the metric exists before the first refusal
 	var err error
 	n.redis, err = redisstore.New(redisstore.Config{
 		URL: c.RedisURL, Timeout: c.ForwardTimeout, IdleTTL: c.IdleTTL, Logger: n.log,
-		OnRefusal: func(cause string) { refusals.WithLabelValues(cause).Inc() },
 	})
 	if err != nil {
 		return err
@@ -33,7 +27,14 @@ func (n *Node) connectRedis() error {
 		Name: "tokenring_redis_evicted_keys",
 		Help: "Keys that the Redis servers have dropped for lack of memory since their start. Buckets among them are full again.",
 	})
-	c.Registry.MustRegister(n.evicted, refusals)
+	c.Registry.MustRegister(n.evicted)
+	for cause := range n.redis.RefusedWrites() {
+		c.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name:        "tokenring_redis_refused_writes_total",
+			Help:        "Operations that Redis has refused to write, by its error code: OOM (it is full), MISCONF, NOREPLICAS or READONLY.",
+			ConstLabels: prometheus.Labels{"cause": cause},
+		}, func() float64 { return float64(n.redis.RefusedWrites()[cause]) }))
+	}
 	return nil
 }
 
