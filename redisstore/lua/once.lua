@@ -22,6 +22,7 @@ end
 -- outlives the bucket.
 local function finish(exists, changed, gone)
   if not gone and exists then redis.call('DEL', KEYS[1]) end
+  if ops == '' and id == '' then return gone and redis.call('PEXPIREAT', KEYS[1], digits(gone)) end -- nearly every check
   local ms, before = math.floor(now / 1000), ops
   if changed and id ~= '' then ops = ops .. ' ' .. id .. string.format('%013.0f', ms) end
   local old = math.max(#ops - most * record, 0)

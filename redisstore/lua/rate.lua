@@ -194,8 +194,7 @@ if kind == '' then
 
   local gone
   if level < capacity then
-    gone = math.ceil(now / 1000) + tonumber(ARGV[7])
-    if reset >= 0 then gone = math.ceil((now + reset) / 1000) end
+    gone = reset >= 0 and math.ceil((now + reset) / 1000) or math.ceil(now / 1000) + tonumber(ARGV[7])
   end
   if excess then
     local ends = excess.at + longestExcess
