@@ -87,7 +87,7 @@ func New(tb testing.TB, c Config) *Cluster {
 		for _, n := range cl.Nodes() {
 			n.end()
 			if tb.Failed() {
-				tb.Logf("%s logged:\n%s", n.ID, n.Log())
+				n.printLogs()
 			}
 		}
 	})
