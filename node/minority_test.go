@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -77,6 +78,24 @@ func TestPausedOwnerRespondsAtOnce(t *testing.T) {
 		// Waiting would block for ever, which synctest reports.
 		if n.Later(t.Context(), []bucket.Take{{Name: "api", Key: "k", Cost: 1}}, outs); outs[0].Err != ErrBelowMinNodes {
 			t.Errorf("%+v, want ErrBelowMinNodes", outs[0])
+		}
+	})
+}
+
+func TestExitOfAPausedOwnerLeavesNoDebtInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		p.set("b", failing(ErrBelowMinNodes))
+		n := cluster(t, Config{Peers: p}, "b")
+		n.SetBelowMinNodes(true, 4)
+		n.one(t.Context(), Check{Limit: "local", Key: keyOf(t, n, "local", "b"), Cost: 1})
+		p.set("b", func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			if setErr(outs, ErrLost); takes[0].Cost != 0 {
+				t.Errorf("%+v was in flight when the owner exited", takes[0])
+			}
+		})
+		if left := n.payAll(t.Context()); left != 1 {
+			t.Errorf("%d operations are owed, expected 1", left)
 		}
 	})
 }

@@ -150,7 +150,11 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 		}
 	}
 	for _, g := range b.groups {
-		for from := 0; from < len(g.takes); from += atOnce {
+		paused := n.ownerIsPaused(ctx, &g)
+		if paused {
+			setErr(g.outs, ErrBelowMinNodes)
+		}
+		for from := 0; !paused && from < len(g.takes); from += atOnce {
 			to := min(from+atOnce, len(g.takes))
 			for j := from; j < to; j++ {
 				g.takes[j].Age = time.Since(debts[g.index[j]].since)
@@ -176,4 +180,16 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 		}
 	}
 	return unpaid
+}
+
+// ownerIsPaused reports whether a node below its minimum should keep the debts of a group. Their owner is likely to refuse them
+// until it is restarted. If they were in flight when it exits, they would be in doubt for good, so a peek goes first.
+func (n *Node) ownerIsPaused(ctx context.Context, g *group) bool {
+	if !n.belowMinNodes() || n.pathTo(g.to) != pathForwarded || slices.ContainsFunc(g.takes, func(t bucket.Take) bool { return t.Repeat }) {
+		return false
+	}
+	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[0])}, outs: make([]bucket.Outcome, 1)}
+	peek.takes[0].Lease = bucket.LeaseID{}
+	n.ask(ctx, n.config.Budget, &peek)
+	return peek.outs[0].Err != nil
 }
