@@ -19,7 +19,12 @@ type chooser struct {
 // choose takes a sample and fills the pool: see the package comment for the order.
 func (v *victims) choose(s *Store, r role, d demand) {
 	v.sample, v.choice = v.sample[:0], choice{pool: v.pool[:0]}
-	s.sample(r, sampleSize, d.bytes, func(b sampled) { v.sample = append(v.sample, b) })
+	s.sample(r, sampleSize, d.bytes, func(b sampled) {
+		// A key whose takes evicted its own bucket would have no limit.
+		if d.taker == nil || b.hash != *d.taker || b.weight > heavyBytes {
+			v.sample = append(v.sample, b)
+		}
+	})
 	most := max(len(v.sample)/poolShare, 1)
 	if r == copied {
 		v.fill(v.sample, most, anyBucket)

@@ -94,7 +94,7 @@ func (s *Store) takePlace(r role, of *class) eviction {
 // payFor evicts as many bytes as a take has added, if the budget for keys is used up. The caller holds no lock.
 func (s *Store) payFor(t *Take, bytes int64) {
 	for bytes > 0 && s.budget.reached(100) {
-		e := s.evict(holding, demand{of: new(s.classOf(t)), bytes: true})
+		e := s.evict(holding, demand{of: new(s.classOf(t)), taker: new(s.hash(t.Key)), bytes: true})
 		if e.result == admitted {
 			break
 		}

@@ -178,3 +178,26 @@ func TestALockOutlastsTheIdleTime(t *testing.T) {
 		}
 	})
 }
+
+// Among exhausted buckets, a new one is the least used. If its take paid for the memory with it, the key would have no limit.
+func TestATakeDoesNotEvictItsOwnBucket(t *testing.T) {
+	for _, l := range lockables(t) {
+		for bytes := int64(8 << 10); bytes < 24<<10; bytes += 1000 {
+			synctest.Test(t, func(t *testing.T) {
+				s, allowed := bucket.New(bucket.Config{MaxBytes: bytes, Elastic: true}), 0
+				for i := range 500 {
+					s.Take(&bucket.Take{Name: "login", Key: strconv.Itoa(i), Limit: l, Cost: 3})
+				}
+				time.Sleep(time.Second) // so that the next eviction takes a new sample
+				for range 20 {
+					if s.Take(&bucket.Take{Name: "login", Key: "new", Limit: l, Cost: 1}).Allowed {
+						allowed++
+					}
+				}
+				if allowed != 3 {
+					t.Fatalf("%q in %d bytes: %d takes allowed, expected 3", l.Kind(), bytes, allowed)
+				}
+			})
+		}
+	}
+}

@@ -9,10 +9,11 @@ import (
 
 // A demand is the reason for an eviction.
 type demand struct {
-	of    *class // that grows; nil for a transfer
-	bytes bool   // memory is short, not places
-	firm  bool   // it may not be admitted above the bound
-	extra bool   // it repays a loan, which is not worth a new sample
+	of    *class  // that grows; nil for a transfer
+	bytes bool    // memory is short, not places
+	firm  bool    // it may not be admitted above the bound
+	taker *uint32 // hash of the bucket whose growth is paid for, or nil
+	extra bool    // it repays a loan, which is not worth a new sample
 }
 
 const (
