@@ -80,7 +80,7 @@ func readPast(h History) (p past, rest Ledger, ok bool) {
 	return p, r.rest, !r.bad
 }
 
-func (b *entry) past() past {
+func (b *cell) past() past {
 	p, _, _ := readPast(b.history())
 	return p
 }
@@ -120,7 +120,7 @@ func (p Period) joined(previous, s span) span {
 }
 
 // span returns the period of a quota's level.
-func (b *entry) span() span {
+func (b *cell) span() span {
 	p := b.rule.Value().period()
 	if p.day == 0 {
 		return p.at(b.level.at - 1)
@@ -129,17 +129,17 @@ func (b *entry) span() span {
 }
 
 // own returns the period of a quota's level with its usage. The period may have ended.
-func (b *entry) own() past { return past{span{b.span().begin, b.level.at}, b.deficit()} }
+func (b *cell) own() past { return past{span{b.span().begin, b.level.at}, b.deficit()} }
 
 // close ends the period of a quota's level, and gives the bucket this history.
-func (b *entry) close(h History) {
+func (b *cell) close(h History) {
 	b.setHistory(h)
 	b.clearLedger()
 	b.level.units = b.rule.Value().capacity()
 }
 
 // closed returns the history that the bucket has once the period of its level is over.
-func (b *entry) closed(now moment) History {
+func (b *cell) closed(now moment) History {
 	if b.deficit() <= 0 && !b.hasLedger() {
 		return b.history()
 	}
@@ -147,11 +147,11 @@ func (b *entry) closed(now moment) History {
 	if b.past().end != s.end {
 		return historyOf(s, b.ledger(now))
 	}
-	return b.kind().joinHistory(b.history(), historyOf(s, b.ledger(now)), now)
+	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
 }
 
 // turnBilled is level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
-func (b *entry) turnBilled(now moment) {
+func (b *cell) turnBilled(now moment) {
 	p := b.rule.Value().period()
 	t := now.clock.in(p)
 	if b.level.at <= t {
@@ -165,7 +165,7 @@ func (b *entry) turnBilled(now moment) {
 }
 
 // lastPeriod returns the last period with usage that has ended by a time.
-func (b *entry) lastPeriod(t int64) past {
+func (b *cell) lastPeriod(t int64) past {
 	if b.level.at <= t && (b.deficit() > 0 || b.hasLedger()) {
 		return b.own()
 	}
@@ -173,7 +173,7 @@ func (b *entry) lastPeriod(t int64) past {
 }
 
 // previous returns the period before the current one at a time, unless it was not used or has ended longer ago than keep.
-func (b *entry) previous(t int64, keep time.Duration) (_ past, ok bool) {
+func (b *cell) previous(t int64, keep time.Duration) (_ past, ok bool) {
 	last, p := b.lastPeriod(t), b.rule.Value().period()
 	if last.used <= 0 || t-last.end >= int64(keep) {
 		return past{}, false
@@ -181,15 +181,15 @@ func (b *entry) previous(t int64, keep time.Duration) (_ past, ok bool) {
 	return last, p.following(last.span, t).begin <= last.end
 }
 
-// usage returns the period that a query names, if the bucket has usage in it.
-func (b *entry) usage(q UsageQuery, now moment) (_ past, ok bool) {
+// usage returns the period with its usage, if it has any. It is the current period, or the previous one for as long as keep.
+func (b *cell) usage(previous bool, keep time.Duration, now moment) (_ past, ok bool) {
 	l := b.rule.Value().Limit
 	if !l.IsQuota() {
 		return past{}, false
 	}
 	t := now.clock.in(l.period())
-	if q.Previous {
-		return b.previous(t, q.Keep)
+	if previous {
+		return b.previous(t, keep)
 	}
 	if b.level.at <= t || b.deficit() <= 0 {
 		return past{}, false
@@ -197,17 +197,27 @@ func (b *entry) usage(q UsageQuery, now moment) (_ past, ok bool) {
 	return b.own(), true
 }
 
+// UsedPeriods yields the ends of the periods for which a quota has usage, in Unix nanoseconds.
+func (b *cell) UsedPeriods(yield func(end int64) bool) {
+	if !b.rule.Value().IsQuota() || b.deficit() > 0 && !yield(b.level.at) {
+		return
+	}
+	if p := b.past(); p.used > 0 {
+		yield(p.end)
+	}
+}
+
 // yields reports whether a bucket that is kept only for its previous period takes over an older version of its quota, as a
 // new bucket would. Redis cannot do otherwise, since its buckets outlive a full cluster restart, after which versions start again.
-func (b *entry) yields(t *Take, now moment) bool {
+func (b *cell) yields(req *request, now moment) bool {
 	r := b.rule.Value()
-	if t.Version >= r.version || !r.billed() || !t.Limit.IsQuota() || b.locked(now) {
+	if req.Version >= r.version || !r.billed() || !req.Limit.IsQuota() || b.locked(now) {
 		return false
 	}
 	return b.deficit() <= 0 || b.level.at <= now.clock.in(r.period())
 }
 
-func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion {
+func (*quotaKind) inherit(b cell, c conversion, req request, now moment) conversion {
 	from := b.rule.Value().Limit
 	switch c.history = b.history(); {
 	case !c.limit.billed() && !from.billed():
@@ -218,8 +228,8 @@ func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion 
 		c.after.open(c.limit, now) // an unused period does not keep its billing day
 	case c.fresh: // the period into which an edit has carried the usage is over
 		// No report shows a period between that of the edit and the previous one, and Redis cannot date it.
-		s := c.limit.period().at(max(t.Since, b.written()))
-		if c.limit.billed() && (s.has(t.Since) || s.end >= c.limit.present(now).begin) {
+		s := c.limit.period().at(max(req.Since, b.written()))
+		if c.limit.billed() && (s.has(req.Since) || s.end >= c.limit.present(now).begin) {
 			c.history = historyOf(s, b.ledger(now))
 		}
 	case c.limit.sameParams(from):
@@ -233,7 +243,7 @@ func (*quotaKind) inherit(b entry, c conversion, t Take, now moment) conversion 
 	return c
 }
 
-func (*quotaKind) retains(b entry, now moment) (needed bool, reported int64) {
+func (*quotaKind) retains(b cell, now moment) (needed bool, reported int64) {
 	l := b.rule.Value().Limit
 	if !l.billed() {
 		return false, 0
@@ -248,8 +258,14 @@ func (*quotaKind) retains(b entry, now moment) (needed bool, reported int64) {
 	return kept || billing.AnchorDay != 0 && t-last.end < longestMonth, 0
 }
 
-func (*quotaKind) exportHistory(b entry, deficit int64, now moment) History {
-	if l := b.rule.Value().Limit; deficit == 0 && l.billed() && b.level.at <= now.clock.in(l.period()) {
+// postponesEdit is true for a period that has yet to be closed, since an edit carries no usage out of a closed one.
+func (k *quotaKind) postponesEdit(b *cell, _ bool, now moment) bool {
+	l := b.rule.Value().Limit
+	return l.billed() && k.ended(l, b.level, now)
+}
+
+func (k *quotaKind) exportHistory(b cell, deficit int64, now moment) History {
+	if l := b.rule.Value().Limit; deficit == 0 && l.billed() && k.ended(l, b.level, now) {
 		return b.closed(now)
 	}
 	return b.history()
@@ -260,9 +276,11 @@ func (*quotaKind) validHistory(h History) bool {
 	return ok && 0 <= p.begin && p.begin < p.end && p.end < math.MaxInt64 && rest.Valid()
 }
 
-// joinHistory adds up the usage of one period, which two copies may have given different billing days. Of two
+func (*quotaKind) joinHistory(a, b History, _ moment) History { return joinPeriods(a, b) }
+
+// joinPeriods adds up the usage of one period, which two copies may have given different billing days. Of two
 // successive periods it keeps the later one.
-func (*quotaKind) joinHistory(a, b History, _ moment) History {
+func joinPeriods(a, b History) History {
 	earlier, earlierLedger, _ := readPast(a)
 	later, laterLedger, _ := readPast(b)
 	if later.end < earlier.end || later.end == earlier.end && later.begin > earlier.begin {
@@ -279,12 +297,12 @@ func (*quotaKind) joinHistory(a, b History, _ moment) History {
 
 // agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
 // the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
-func (b *entry) agreeOnPeriod(other *entry, now moment) {
+func (b *cell) agreeOnPeriod(other *cell, now moment) {
 	l, o := b.rule.Value().Limit, other.rule.Value().Limit
 	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
 		return
 	}
-	h := l.kind().joinHistory(b.history(), other.history(), now)
+	h := joinPeriods(b.history(), other.history())
 	b.closeWith(h, now)
 	other.closeWith(h, now)
 	if b.level.at == other.level.at {
@@ -300,9 +318,9 @@ func (b *entry) agreeOnPeriod(other *entry, now moment) {
 }
 
 // closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket.
-func (b *entry) closeWith(h History, now moment) {
+func (b *cell) closeWith(h History, now moment) {
 	if ended, _, _ := readPast(h); b.rule.Value().billed() && ended.overlaps(b.span()) {
-		b.close(b.kind().joinHistory(h, b.closed(now), now))
+		b.close(joinPeriods(h, b.closed(now)))
 		b.turnBilled(now)
 	}
 }

@@ -186,3 +186,29 @@ type Outcome struct {
 	Err error
 	Usage
 }
+
+func (o *Outcome) set(r *response) { o.Decision, o.Usage = r.Decision, Usage{r.Used, r.Period} }
+
+// fill decodes the take into a zero request.
+func (t *Take) fill(req *request) {
+	req.Op, req.Charge, req.Own, req.Replace, req.Planned = t.Op(), t.Charge, t.Own, t.Replace, t.Planned
+	req.Limit, req.Version, req.Since = t.Limit, t.Version, t.Since
+	req.Cost, req.DryCost, req.MaxWait, req.Age, req.Applied = t.Cost, t.DryCost, t.MaxWait, t.Age, t.Applied
+	req.Lease, req.Period = t.Lease, t.Period
+}
+
+func (t *Take) request() *request {
+	var req request
+	t.fill(&req)
+	return &req
+}
+
+// Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.
+func (t *Take) Asks() bool { return t.DryCost > 0 || t.Op().Consumes() }
+
+// Wanted returns the cost of the take, or that of its dry run.
+func (t *Take) Wanted() int64 { return t.Cost + t.DryCost }
+
+// Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
+// changes nothing.
+func (t *Take) Misses(l Limit, now time.Time) bool { return t.request().Misses(l, now) }

@@ -3,7 +3,6 @@ package bucket
 import (
 	"math"
 	"sync/atomic"
-	"unsafe"
 )
 
 // A budget counts the bytes of a store and its stash against Config.MaxBytes.
@@ -94,35 +93,11 @@ type account struct {
 // Sizes on the heap, with the average slack of slices, tables and size classes.
 const (
 	entryBytes = 92 // with its slot in the index
-	annexBytes = int64(unsafe.Sizeof(annex{}))
-	leaseSize  = int64(unsafe.Sizeof(lease{}))
 	listBytes  = 32 // a slice header
-	rareBytes  = int64(unsafe.Sizeof(rare{}))
-	lockBytes  = int64(unsafe.Sizeof(Lock{}))
-	heldBytes  = 144 // an element of shard.held, with a copy of a short key
 )
 
-func textBytes(length int) int64 { return int64(length+length/8+7) &^ 7 }
-
 // size returns the bytes that the bucket at position i takes.
-func (s *shard) size(i int) int64 {
-	b, n := &s.entries[i], int64(entryBytes)
-	if a := b.more; a != nil {
-		n += annexBytes + textBytes(len(a.key)) + textBytes(len(a.ledger))
-		if a.rare != nil {
-			n += rareBytes + textBytes(len(a.rare.history)) + int64(cap(a.rare.released))*leaseSize
-		}
-		if b.rare().lock != nil {
-			n += lockBytes
-		}
-	}
-	if s.held != nil && b.kind().lists {
-		if held := s.leasesOf(b); held != nil {
-			n += heldBytes + int64(cap(held))*leaseSize
-		}
-	}
-	return n
-}
+func (s *shard) size(i int) int64 { return entryBytes + s.entries[i].HeapBytes() }
 
 // grow adds bytes to the accounts of the shard and its store, and returns them.
 func (s *shard) grow(bytes int64) int64 {

@@ -116,13 +116,8 @@ func (l *losses) add(b *entry) {
 		l.all[c] = loss
 	}
 	loss.Buckets++
-	if r, end := b.rule.Value(), b.kind().exportTime(b.level); end != 0 { // only quotas have periods
-		if b.deficit() > 0 {
-			l.addPeriod(r.name, end)
-		}
-		if p := b.past(); p.used > 0 {
-			l.addPeriod(r.name, p.end)
-		}
+	for end := range b.UsedPeriods {
+		l.addPeriod(b.rule.Value().name, end)
 	}
 }
 

@@ -74,7 +74,7 @@ func (c chooser) chooseUsed(d demand) {
 		c.loans = c.most
 	case large:
 		c.take(g.leads)
-	case d.bytes && d.of != nil && d.of.limit.kind().lists && c.takeHeavy(d.of):
+	case d.bytes && d.of != nil && d.of.limit.HasLeases() && c.takeHeavy(d.of):
 	case c.take(func(b *sampled) bool { return !g.leads(b) }):
 	default:
 		c.take(anyBucket)

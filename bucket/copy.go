@@ -104,7 +104,7 @@ func (s *Store) Forget(partition int) {
 func (s *Store) empty(partition int) {
 	sh := &s.shards[partition]
 	s.copies.Add(-int64(len(sh.entries)))
-	sh.entries, sh.index, sh.held, sh.sender, sh.account.diverged = nil, nil, nil, 0, false
+	sh.entries, sh.index, sh.sender, sh.account.diverged = nil, nil, 0, false
 	sh.recount()
 	s.mark(partition, false)
 }
@@ -123,13 +123,9 @@ func (s *Store) Room(partition int) int {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	room := len(sh.entries)
-	for _, held := range sh.held {
-		room += len(held)
-	}
 	for i := range sh.entries {
-		if b := &sh.entries[i]; b.more != nil {
-			room += len(b.released()) + (len(b.more.key)+len(b.more.ledger)+len(b.history()))/roomBytes
-		}
+		leases, bytes := sh.entries[i].Extras()
+		room += leases + bytes/roomBytes
 	}
 	return room
 }

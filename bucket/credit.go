@@ -55,3 +55,15 @@ func (g *ledger) outgrow(w Writer, deficit int64) {
 	}
 	*spent = high
 }
+
+// Redeem refunds up to so many units from the credit of a writer, if that dates from after a time. It returns how many.
+func (g *ledger) Redeem(w Writer, most, after, now int64) int64 {
+	s := g.of(w)
+	units := min(most, s.credit.units-g.redeemed(s))
+	if units <= 0 || s.credit.refunded <= max(after, g.reset) {
+		return 0
+	}
+	s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
+	g.write(w, -units, now)
+	return units
+}

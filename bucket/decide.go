@@ -1,48 +1,57 @@
 package bucket
 
-// prepared says what judge has done before a kind applies an operation.
-type prepared struct {
-	put        bool // the bucket has another rule or period, so replicas need all of it
-	translated bool // the bucket has kept its limit, and that of the take decides: see editedKind.translates
-}
-
-// judge is apply for any bucket and any operation.
-func (s *shard) judge(i int, t *Take, now moment, o *Outcome) {
-	b, op := &s.entries[i], t.Op()
+// Apply applies an operation: it adopts a newer limit, refills, decides and records. The operation must fit the limit of the
+// request.
+func (b *cell) Apply(req *request, now moment) (o response, c change) {
 	before, l := b.rule, b.rule.Value().Limit
-	p := prepared{translated: t.Replace && l.kind().translates(l, t.Limit)}
+	req.translated = req.Replace && l.translates(req.Limit)
+	var turned bool
 	switch {
-	case p.translated || !b.follows(t, l, now) && !b.yields(t, now) || b.defersPlan(t, now):
-		if !op.Fits(l) { // it has a newer limit of another kind
+	case req.translated || !b.follows(req, l, now) && !b.yields(req, now) || b.defersPlan(req, now):
+		if !req.Op.Fits(l) { // it has a newer limit of another kind
 			o.Decision = Mismatch(l)
-			return
+			return o, c
 		}
-		if op == OpPeek && !p.translated && b.postponesEdit(t, now) {
-			own := Take{Limit: l, Version: before.Value().version, Planned: true, DryCost: t.DryCost, MaxWait: t.MaxWait}
-			s.preview(i, &own, now, o) // which never declines a planned limit
-			return
+		if req.Op == OpPeek && !req.translated && b.postponesEdit(req, now) {
+			own := request{Op: OpPeek, Limit: l, Version: before.Value().version, Planned: true, DryCost: req.DryCost, MaxWait: req.MaxWait}
+			b.preview(&own, now, &o) // which never declines a planned limit
+			return o, c
 		}
-		p.put = l.kind().refresh(s, i, now)
-	case op == OpPeek && s.preview(i, t, now, o):
-		return
+		turned = l.kind().refresh(b, now)
+	case req.Op == OpPeek && b.preview(req, now, &o):
+		return o, c
 	default:
-		p.put = s.adopt(i, t, now)
+		turned = b.switchLimit(req, now)
 	}
-	if op != OpPeek {
-		b.sign(s.writer, now)
+	if req.Op != OpPeek {
+		b.sign(req.Writer, now)
 	}
-	p.put = p.put || b.rule != before
 	if b.rare().lock != nil || b.rule.Value().Options().Lockout > 0 {
-		*o = s.applyLocking(i, *t, p, now)
+		o, c = b.applyLocking(*req, now)
 	} else {
-		*o = b.kind().apply(s, i, *t, p, now)
+		o, c = b.kind().apply(b, *req, now)
 	}
+	if turned || b.rule != before {
+		c.Scope = allChanged
+	}
+	return o, c
 }
 
-func (b *entry) kind() *kindInfo { return b.rule.Value().kind() }
+// DecideFull decides a request that finds no bucket, and leaves nothing to keep.
+func (req *request) DecideFull(now moment) response { return req.Limit.kind().answerFull(*req, now) }
+
+func (l Limit) translates(other Limit) bool {
+	k, ok := l.kind().kind.(planKind)
+	return ok && k.translates(l, other)
+}
+
+func (b *cell) postponesEdit(req *request, now moment) bool {
+	k, ok := b.kind().kind.(historyKind)
+	return ok && k.postponesEdit(b, req.DryCost > 0, now)
+}
 
 // refill brings the level and the ledger of a bucket up to date, but not its leases.
-func (b *entry) refill(now moment) {
+func (b *cell) refill(now moment) {
 	l, ended := b.rule.Value().Limit, false
 	if l.billed() {
 		b.turnBilled(now)
@@ -50,6 +59,3 @@ func (b *entry) refill(now moment) {
 		b.clearLedger()
 	}
 }
-
-// over reports whether the bucket is full, so that nothing is lost if it is dropped.
-func (b *entry) over(l Limit, now moment) bool { return l.kind().over(l, b.level, now) }

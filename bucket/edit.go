@@ -7,14 +7,14 @@ import (
 )
 
 // follows reports whether the bucket takes over the limit of a check in place of its own, which is l.
-func (b *entry) follows(t *Take, l Limit, now moment) bool {
+func (b *cell) follows(req *request, l Limit, now moment) bool {
 	v := b.rule.Value().version
-	planned := t.Planned && (t.Version == v || t.Limit.sameParams(l))
-	return t.Version > v || t.Limit != l && (t.Own && t.Version == v || t.Replace || planned || b.isTombstone(now))
+	planned := req.Planned && (req.Version == v || req.Limit.sameParams(l))
+	return req.Version > v || req.Limit != l && (req.Own && req.Version == v || req.Replace || planned || b.isTombstone(now))
 }
 
 // isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
-func (b *entry) isTombstone(now moment) bool {
+func (b *cell) isTombstone(now moment) bool {
 	if b.deficit() != 0 || !b.hasLedger() && b.released() == nil && b.lock() == (Lock{}) {
 		return false
 	}
@@ -22,26 +22,25 @@ func (b *entry) isTombstone(now moment) bool {
 	return !needed && !b.locked(now)
 }
 
-// adopt gives the bucket at position i the limit of a take, and refreshes it. It keeps its leases if the new limit
-// counts the same. Changed says that replicas need the whole bucket again, even if its rule is the same.
-func (s *shard) adopt(i int, t *Take, now moment) (changed bool) {
-	b := &s.entries[i]
-	if s.leasesOf(b) != nil {
-		s.keep(b.id(), s.leasesUnder(i, t, now))
+// switchLimit gives the bucket the limit of a request, and refreshes it. It keeps its leases if the new limit counts the
+// same. Turned says that it has another period.
+func (b *cell) switchLimit(req *request, now moment) (turned bool) {
+	if b.held() != nil {
+		b.setLists(b.leasesUnder(req, now), b.released())
 	}
-	end := b.kind().exportTime(b.level)
-	b.adopt(t, now)
-	return t.Limit.kind().refresh(s, i, now) || b.kind().exportTime(b.level) != end
+	end := b.periodEnd()
+	b.adopt(req, now)
+	return req.Limit.kind().refresh(b, now) || b.periodEnd() != end
 }
 
-// adopt gives the bucket the limit of a take, and refills it.
-func (b *entry) adopt(t *Take, now moment) {
-	if b.yields(t, now) {
+// adopt is switchLimit without the leases.
+func (b *cell) adopt(req *request, now moment) {
+	if b.yields(req, now) {
 		b.refill(now) // like a bucket that the sweep has dropped, it has no usage to carry over
 	}
-	r, c := b.rule.Value(), b.convert(t, now)
-	if r.kind() == t.Limit.kind() {
-		c = r.kind().inherit(*b, c, *t, now)
+	r, c := b.rule.Value(), b.convert(req, now)
+	if k, ok := r.kind().kind.(historyKind); ok && r.kind() == req.Limit.kind() {
+		c = k.inherit(*b, c, *req, now)
 	}
 	if b.level = c.before; c.ended {
 		b.clearLedger()
@@ -49,12 +48,12 @@ func (b *entry) adopt(t *Take, now moment) {
 	var g ledger
 	if b.hasLedger() {
 		g = b.ledger(now)
-		g.convert(r.Limit, c.limit)
+		convertLedger(&g, r.Limit, c.limit)
 	}
 	if b.level = c.after; c.fresh {
 		b.clearLedger()
 	}
-	r.Limit, r.version = c.limit, t.Version
+	r.Limit, r.version = c.limit, req.Version
 	b.rule = unique.Make(r)
 	if b.setHistory(c.history); b.hasLedger() {
 		b.setLedger(g)
@@ -73,14 +72,16 @@ type conversion struct {
 
 // convert works out the level under the limit of a take, as if the bucket had got it at the time of the edit. What was
 // used stays used, unless it is outlived or the new limit counts something else. It changes nothing in the bucket.
-func (b *entry) convert(t *Take, now moment) (c conversion) {
-	from, l, written := b.rule.Value().Limit, t.Limit, b.written()
-	edit := t.editedAt(now, written)
+func (b *cell) convert(req *request, now moment) (c conversion) {
+	from, l, written := b.rule.Value().Limit, req.Limit, b.written()
+	edit := req.editedAt(now, written)
 	c.limit = l
-	if t.Planned && edit.mono < b.level.at {
+	if req.Planned && edit.mono < b.level.at {
 		edit = now // the bucket has seen that edit, so this is a change of plan
 	}
-	if c.before = b.level; !l.kind().continues(*t, from, b.level, now) {
+	k, periodic := l.kind().kind.(periodicKind)
+	c.before = b.level
+	if !periodic || !k.continues(*req, from, b.level, now) {
 		if c.before, c.ended = from.kind().refill(from, b.level, edit); c.ended {
 			written = 0
 		}
@@ -88,7 +89,7 @@ func (b *entry) convert(t *Take, now moment) (c conversion) {
 	switch used := from.capacity() - c.before.units; {
 	case l == from:
 		c.after = c.before
-	case !l.sameUnits(from) || l.kind().outlived(l, from, max(t.Since, written), now):
+	case !l.sameUnits(from) || periodic && k.outlived(l, from, max(req.Since, written), now):
 		c.after, c.fresh = full(l, now), true
 	case l.sameParams(from):
 		c.after = level{l.capacity() - l.convert(used, from), c.before.at}
@@ -98,69 +99,64 @@ func (b *entry) convert(t *Take, now moment) (c conversion) {
 	return c
 }
 
-// FollowEdits gives the store a function that sets the current limit of a take's key. It is called with the lock of a
-// partition. A bucket adopts an edit with its next take, so without this function the sweep drops the usage of an idle
-// key by its old limit, although it counts in a longer period now.
-func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
-
-// prolong gives the bucket at position i its current limit, if its usage may count for longer under that.
-func (s *shard) prolong(i int, current func(*Take), now moment) {
-	b := &s.entries[i]
-	r := b.rule.Value()
-	t := Take{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version}
-	if current(&t); t.Limit.kind().prolongs(t.Limit, r.Limit) && b.follows(&t, r.Limit, now) {
-		defer s.resized(i, s.size(i))
-		s.adopt(i, &t, now)
-		s.note(i, now.mono, true)
+// Prolong gives the bucket the limit of a request, if its usage may count for longer under that.
+func (b *cell) Prolong(req *request, now moment) change {
+	from := b.rule.Value().Limit
+	if k, ok := req.Limit.kind().kind.(prolongingKind); !ok || !k.prolongs(req.Limit, from) || !b.follows(req, from, now) {
+		return change{}
 	}
+	b.switchLimit(req, now)
+	return change{Scope: allChanged}
+}
+
+// Under returns a read-only view of the bucket with the periods that it would have after a request.
+func (b *cell) Under(req *request, now moment) cell {
+	if l := b.rule.Value().Limit; !req.Limit.sameParams(l) && b.follows(req, l, now) {
+		return b.afterEdit(req, now)
+	}
+	return *b
 }
 
 // sinceRounding is how much later than Take.Since an edit may have happened.
 const sinceRounding = int64(time.Second)
 
 // dated reports whether the time of the edit is known, and does not come from a clock that is ahead.
-func (t *Take) dated(now moment) bool {
-	return t.Since != 0 && t.Since <= now.clock.now()+sinceRounding
+func (req *request) dated(now moment) bool {
+	return req.Since != 0 && req.Since <= now.clock.now()+sinceRounding
 }
 
 // editedAt returns the moment of the edit, or that of a bucket's last write if it is later, or now if it is not known.
-func (t *Take) editedAt(now moment, written int64) moment {
-	if t.dated(now) {
-		now.mono -= max(0, now.clock.now()-max(t.Since+sinceRounding, written))
+func (req *request) editedAt(now moment, written int64) moment {
+	if req.dated(now) {
+		now.mono -= max(0, now.clock.now()-max(req.Since+sinceRounding, written))
 	}
 	return now
 }
 
-// postponesEdit reports whether a peek has to work on a copy of the bucket. An edit that the bucket has not seen yet applies
-// from its last refill, and carries no usage out of a closed period.
-func (b *entry) postponesEdit(t *Take, now moment) bool {
-	l := b.rule.Value().Limit
-	return l.n > 0 && t.DryCost > 0 || l.billed() && b.level.at <= now.clock.in(l.period())
-}
-
-// preview answers a peek with a newer limit and leaves the bucket at position i as it is, unless the kind declines.
-func (s *shard) preview(i int, t *Take, now moment, o *Outcome) (ok bool) {
-	if *o, ok = t.Limit.kind().preview(s, i, *t, now); ok {
-		s.entries[i].lock().answer(t.Limit, t, now, &o.Decision)
+// preview answers a peek with a newer limit and leaves the bucket as it is, unless the kind declines.
+func (b *cell) preview(req *request, now moment, o *response) (ok bool) {
+	if *o, ok = req.Limit.kind().preview(b, *req, now); ok {
+		b.lock().answer(req.Limit, req, now, &o.Decision)
 	}
 	return ok
 }
 
-// leasesUnder returns a copy of the leases that the bucket at position i would have after adopting the limit of a take.
-func (s *shard) leasesUnder(i int, t *Take, now moment) leases {
-	b, l := &s.entries[i], t.Limit
-	from := b.rule.Value().Limit
+// leasesUnder returns a copy of the leases that the bucket would have after adopting the limit of a take.
+func (b *cell) leasesUnder(req *request, now moment) leases {
+	l, from := req.Limit, b.rule.Value().Limit
 	if !l.sameUnits(from) {
 		return nil
 	}
-	held := slices.Clone(s.leasesOf(b)).after(t.editedAt(now, b.written()).mono)
-	l.kind().retime(held, from, l)
+	held := slices.Clone(b.held()).after(req.editedAt(now, b.written()).mono)
+	if k, ok := l.kind().kind.(retimingKind); ok {
+		k.retime(held, from, l)
+	}
 	return held.after(now.mono)
 }
 
 // afterEdit returns a copy of the bucket that has adopted the limit of a take.
-func (b *entry) afterEdit(t *Take, now moment) *entry {
-	edited := b.detached()
-	edited.adopt(t, now)
-	return &edited
+func (b *cell) afterEdit(req *request, now moment) cell {
+	edited := b.Clone()
+	edited.adopt(req, now)
+	return edited
 }

@@ -158,7 +158,7 @@ func (s *Store) evict(r role, d demand) eviction {
 		return eviction{result: tooLate}
 	}
 	b := &sh.entries[i]
-	if (b.level != v.level || b.locked(now)) && b.rank(termsOf(b.rule.Value().Limit, now), now) > v.rank {
+	if (b.level != v.level || b.locked(now)) && b.rank(new(b.rule.Value().gauge(now)), now) > v.rank {
 		return eviction{result: tooLate} // it has been used since
 	}
 	switch e.bytes = sh.size(i); {
@@ -177,7 +177,7 @@ func (s *Store) evict(r role, d demand) eviction {
 
 // count adds a dropped bucket to the statistics, and reports whether it had usage.
 func (s *Store) count(b *entry, now moment) (lossy bool) {
-	if !b.over(b.rule.Value().Limit, now) || b.reported(now) > 0 || b.locked(now) {
+	if !b.Full(now) || b.reported(now) > 0 || b.locked(now) {
 		s.lossy.Add(1)
 		return true
 	}

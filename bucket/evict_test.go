@@ -284,3 +284,6 @@ func TestLossesNameTheirLimit(t *testing.T) {
 		t.Errorf("%+v, want 300 of free, once", got)
 	}
 }
+
+// annexBytes is what the bucket of a quota takes beyond entryBytes.
+const annexBytes = 48

@@ -31,7 +31,7 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 		return false
 	}
 	s.copies.Add(int64(len(fresh) - len(sh.entries) - reserved))
-	sh.entries, sh.index, sh.held, sh.sender = fresh, nil, nil, sender
+	sh.entries, sh.index, sh.sender = fresh, nil, sender
 	sh.recount()
 	s.mark(partition, false)
 	now := s.now()
@@ -98,7 +98,9 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l lease, n
 		s.copies.Add(-1)
 	default:
 		defer sh.resized(i, sh.size(i))
-		if !sh.entries[i].kind().follow(sh, i, *t, l, now) {
+		if b := &sh.entries[i]; t.Kind() != Leased {
+			b.FollowLevel(t.Deficit, now)
+		} else if !b.FollowLease(l, now) {
 			sh.sender = 0
 			return false
 		}

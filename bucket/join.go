@@ -1,11 +1,10 @@
 package bucket
 
 import (
-	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
+	"unique"
 )
 
 // Join merges other copies of buckets into an owned partition or a replica. Join is idempotent, and the order in which
@@ -21,23 +20,24 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 		if st.Writer == 0 {
 			st.Writer = WritersUntil(time.Unix(0, now.clock.now()))
 		}
-		other := newEntry(s.hash(st.Key), st.rule(), st.Key)
-		held := other.load(&st, now)
-		if other.over(st.Limit, now) && !other.remembers(now) {
+		other := newCell(unique.Make(st.rule()), "")
+		other.Import(st.cell(), now)
+		if other.Full(now) && !other.remembers(now) {
 			continue
 		}
-		s.update(sh, &st, func(i int, now moment) {
-			if !sh.joinBucket(i, other, held, now) {
+		s.update(sh, &st, func(b *entry, now moment) change {
+			c, exact := b.Join(other, now)
+			if !exact {
 				inexact++
 			}
+			return c
 		})
 	}
 	return inexact
 }
 
-// update calls f with the lock held, and with the position of the refilled bucket that a state names. A missing
-// bucket is added as a full one.
-func (s *Store) update(sh *shard, st *State, f func(i int, now moment)) {
+// update transforms the bucket that a state names. A missing bucket is added as a full one.
+func (s *Store) update(sh *shard, st *State, f func(*entry, moment) change) {
 	defer s.shed()
 	hash := s.hash(st.Key)
 	sh.mu.Lock()
@@ -53,65 +53,11 @@ func (s *Store) update(sh *shard, st *State, f func(i int, now moment)) {
 			continue
 		}
 		fresh := s.transferred(hash, st)
-		fresh.level = full(st.Limit, s.now())
+		fresh.Fill(s.now())
 		sh.insert(fresh)
 		i = len(sh.entries) - 1
 	}
-	defer sh.resized(i, sh.size(i))
-	now := s.now()
-	if sh.entries[i].kind().refresh(sh, i, now) {
-		sh.note(i, now.mono, true)
-	}
-	f(i, now)
-}
-
-// joinBucket merges another copy, which has these leases, into the bucket at position i.
-func (s *shard) joinBucket(i int, other entry, held leases, now moment) (exact bool) {
-	b := &s.entries[i]
-	before := s.state(i, now)
-	id := bucketID{before.Name, before.Key}
-	other.refill(now)
-	b.agreeOnPeriod(&other, now)
-	mine, theirs := b.ledger(now), other.ledger(now)
-	history, otherHistory := b.history(), other.history()
-	mine.held, mine.released = s.held[id], b.released()
-	theirs.held, theirs.released = held, other.released()
-	reserved := max(b.level.reserved(b.rule.Value().Limit), other.level.reserved(other.rule.Value().Limit))
-	if other.obeysNewer(b) {
-		b.rule, other.rule = other.rule, b.rule
-		b.level, mine, theirs, history, otherHistory = other.level, theirs, mine, otherHistory, history
-	}
-	l, old := b.rule.Value().Limit, other.rule.Value().Limit
-	theirs.convert(old, l) // the other copy may have missed an edit
-	old.kind().retime(theirs.held, old, l)
-	theirs = old.kind().outdate(theirs, old, l, now)
-	exact = mine.join(theirs)
-	written := max(b.written(), other.written())
-	if l.kind() == old.kind() {
-		history = l.kind().joinHistory(history, otherHistory, now)
-	}
-	b.clearLedger()
-	b.setHistory(history)
-	b.setLock(b.lock().join(other.lock()).current(now))
-	l.kind().merge(s, i, id, mine, written, now)
-	b.setLedger(mine)
-	if reserved > 0 && l != old && l.n > 0 && mine.reset == 0 { // a copy has missed an edit
-		b.level.units = min(b.level.units, l.behind(reserved))
-	}
-	if b.level = l.kind().absorb(*b, old, now); s.tracked != 0 && s.state(i, now) != before {
-		s.note(i, now.mono, true)
-	}
-	return exact
-}
-
-// obeysNewer reports whether the limit of b replaces that of another copy. Limits from files all have one version, and so
-// have the plans of a limit.
-func (b *entry) obeysNewer(other *entry) bool {
-	r, o := b.rule.Value(), other.rule.Value()
-	if wins := r.kind().outranks(r.Limit, o.Limit); r.version == o.version && (wins || o.kind().outranks(o.Limit, r.Limit)) {
-		return wins
-	}
-	return cmp.Or(cmp.Compare(r.version, o.version), cmp.Compare(r.writer, o.writer), cmp.Compare(b.written(), other.written())) > 0
+	sh.transform(i, s.now(), f)
 }
 
 // JoinInto merges a partition into that of another store, as [Store.Join] does. Calls for the same two stores must
@@ -137,12 +83,10 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 		return false
 	}
 	stash.copies.Add(n)
-	to.entries, to.index, to.held = make([]entry, n), slices.Clone(from.index), maps.Clone(from.held)
+	to.entries, to.index = make([]entry, n), slices.Clone(from.index)
 	for i, b := range from.entries {
-		to.entries[i] = b.detached()
-	}
-	for id, held := range to.held {
-		to.held[id] = slices.Clone(held)
+		b.cell = b.Clone()
+		to.entries[i] = b
 	}
 	to.recount()
 	return true

@@ -35,7 +35,7 @@ func (o owner) take(cost int64, lease byte) Outcome {
 	return o.Take(&Take{Name: "api", Key: "k", Limit: o.limit, Cost: cost, Lease: LeaseID{lease}})
 }
 
-func (o owner) used() int64 { return o.limit.burst - o.take(0, 0).Remaining }
+func (o owner) used() int64 { return o.limit.Burst() - o.take(0, 0).Remaining }
 
 // copy returns the buckets that survive a sweep.
 func (o owner) copy() []State {

@@ -38,12 +38,8 @@ type journalPart struct {
 
 // A putBucket is a bucket as it was when its step was noted.
 type putBucket struct {
-	entry
-	leases  Leases
-	ledger  Ledger
-	written int64
-	history History
-	lock    Lock
+	entry // for its rule and key
+	state cellState
 }
 
 // putBytes is about what a putBucket and the State that it becomes take, without key, leases and ledger.
@@ -113,11 +109,7 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 		into.All = append(into.All, p.steps...)
 		for k := range p.put {
 			b := &p.put[k]
-			r := b.rule.Value()
-			st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version, Leases: b.leases}
-			st.Writer, st.Written, st.Ledger, st.History = r.writer, b.written, b.ledger, b.history
-			st.End, st.Lock = r.kind().exportTime(b.level), b.lock
-			into.Put = append(into.Put, st)
+			into.Put = append(into.Put, stateOf(b.rule.Value(), b.key(), &b.state))
 		}
 		for _, l := range p.lease {
 			into.Leased, into.Stamps = append(into.Leased, l.id), append(into.Stamps, l.stamp)
@@ -156,15 +148,21 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	return c
 }
 
-// change notes a change of the bucket at position i for the copy in order. put says that it has another limit.
-func (s *shard) change(i int, put bool, now int64) {
+// journalChange adds the steps for a change of the bucket at position i.
+func (s *shard) journalChange(i int, c *change, now int64) {
 	switch {
 	case i >= s.told:
 		s.tellNew(i, now)
-	case put:
-		s.step(i, Put, now)
-	default:
+	case c.Scope == levelChanged:
 		s.step(i, Leveled, now)
+	case c.Scope == leasesChanged:
+		for l := range c.Leases {
+			if s.journal != nil { // a step can find the journal full
+				s.add(i, Leased, max(l.until-now, 0), l, now)
+			}
+		}
+	default:
+		s.step(i, Put, now)
 	}
 }
 
@@ -216,13 +214,9 @@ func (s *shard) add(i int, kind StepKind, deficit int64, l lease, now int64) {
 	}
 	switch kind {
 	case Put:
-		put := putBucket{entry: *b, written: b.written(), history: b.history(), lock: b.lock()}
-		held := s.leasesOf(b)
-		put.leases, put.ledger = held.send(now), b.exportLedger(held)
-		p.put = append(p.put, put)
-		if p.bytes += putBytes + int64(len(put.leases)+len(put.ledger)+len(put.history)); b.more != nil {
-			p.bytes += int64(len(b.more.key))
-		}
+		st := b.Capture(now)
+		p.put = append(p.put, putBucket{*b, st})
+		p.bytes += putBytes + int64(len(st.Leases)+len(st.Ledger)+len(st.History)+len(b.LongKey()))
 	case Leased:
 		p.lease = append(p.lease, l)
 	}

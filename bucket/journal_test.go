@@ -80,8 +80,9 @@ func TestCopiesInOrder(t *testing.T) {
 					change := anyTake(r, key, limits[r.IntN(len(limits))])
 					change.Version = 1
 					o.holder.Take(change)
-				case n < 70 && l.kind() == &rateInfo:
-					o.holder.Merge(0, []State{{Name: "api", Key: key, Limit: l, Deficit: l.capacity() / 2}}, nil, 0)
+				case n < 70 && l.Kind() == "":
+					_, unitsPerToken := l.Rate()
+					o.holder.Merge(0, []State{{Name: "api", Key: key, Limit: l, Deficit: l.Burst() * int64(unitsPerToken) / 2}}, nil, 0)
 				case n < 75:
 					o.holder.Sweep(1)
 				case n < 77:

@@ -15,18 +15,16 @@ var kinds = [...]*kindInfo{
 	&windowInfo,
 }
 
-// A kind is the algorithm of a limit. Implementations have no state, and each gives level.at its own meaning.
+// A kind is the algorithm of a limit. Implementations have no state, and each gives level.at its own meaning. Some also
+// implement historyKind, planKind, periodicKind, prolongingKind or retimingKind.
 //
-// A pointer that passes through an interface escapes to the heap. So a stored bucket is passed as its locked shard and
-// its position, and all that a caller may have on its stack is passed and returned by value.
+// A pointer that passes through an interface escapes to the heap. So all that a caller may have on its stack is passed and
+// returned by value.
 type kind interface {
 	limitKind
 	levelKind
 	decidingKind
-	editedKind
 	replicatedKind
-	mergedKind
-	historyKind
 }
 
 // limitKind is the part of a kind that describes its limits.
@@ -36,7 +34,7 @@ type limitKind interface {
 	parse(text string, tokens int64, per time.Duration, burst int64) (Limit, error)
 	// refills and fillTime implement [Limit.Refills] and [Limit.FillTime].
 	refills(l Limit) bool
-	fillTime(l Limit) time.Duration
+	fillTime(l Limit, c *Clock) time.Duration
 	// deficitBounds returns how many units a bucket can lack, and how many of them it takes over from another limit.
 	deficitBounds(l Limit) (deepest, carried int64)
 }
@@ -45,77 +43,102 @@ type limitKind interface {
 type levelKind interface {
 	// newLevel returns the level of a bucket that lacks so many units from now on.
 	newLevel(l Limit, deficit int64, now moment) level
-	// refill adds what has come back by now. Ended says that the ledger belongs to a period that is over.
+	// refill brings a level up to date. Ended says that the ledger belongs to a period that is over.
 	refill(l Limit, v level, now moment) (_ level, ended bool)
-	// refresh is refill for a stored bucket and its leases. Turned says that replicas need the whole bucket again.
-	refresh(s *shard, i int, now moment) (turned bool)
-	// fullAt returns the time on the store's clock at which a bucket will be full, or math.MaxInt64 for never.
+	// refresh is refill for a whole cell. Turned says that it has begun another period.
+	refresh(b *cell, now moment) (turned bool)
+	// fullAt returns the monotonic time at which a bucket will be full, or math.MaxInt64 for never.
 	fullAt(l Limit, v level, now moment) int64
-	// over reports whether a bucket is full, so that the caller may drop it.
-	over(l Limit, v level, now moment) bool
-	// terms returns what eviction needs to rank the buckets of a limit.
-	terms(l Limit, now moment) terms
+	// expiresBy implements [Cell.ExpiresBy].
+	expiresBy(l Limit, v level, mono int64, now moment) bool
+	// gauge implements [Limit.Gauge].
+	gauge(l Limit, now moment) gauge
 }
 
-// decidingKind is the part of a kind that answers takes.
+// decidingKind is the part of a kind that decides requests.
 type decidingKind interface {
-	// apply applies an operation to a refreshed bucket, and notes the change for the replicas.
-	apply(s *shard, i int, t Take, p prepared, now moment) Outcome
-	// answerFull answers a take that finds no bucket and needs none.
-	answerFull(t Take, now moment) Outcome
+	// apply applies an operation to a refreshed bucket.
+	apply(b *cell, req request, now moment) (response, change)
+	// answerFull decides a request that finds no bucket and needs none.
+	answerFull(req request, now moment) response
+	// preview decides a peek as if the bucket had adopted its limit, which is of this kind. If it declines, the
+	// bucket does adopt the limit.
+	preview(b *cell, req request, now moment) (_ response, ok bool)
 }
 
-// editedKind is the part of a kind that handles a take whose limit is not that of its bucket.
-type editedKind interface {
-	// translates reports whether apply can decide by the other limit while the bucket keeps l: see Take.Replace.
+// replicatedKind is the part of a kind that replicates and merges buckets.
+type replicatedKind interface {
+	// export returns the deficit and the leases as of now. It changes nothing.
+	export(l Limit, v level, held leases, now moment) (deficit int64, sent Leases)
+	// install completes a bucket that has the level and the ledger of an exported state.
+	install(b cell, sent Leases, now moment) cell
+	// followLevel implements [Cell.FollowLevel].
+	followLevel(b *cell, deficit int64, now moment)
+	// completeLedger adds to a stored ledger what its refilled bucket implies. trimLedger prepares it to be stored again.
+	completeLedger(b cell, g ledger, now moment) ledger
+	trimLedger(b cell, g ledger) (cell, ledger)
+	// tombstoneLife returns how long any copy of a bucket may take to become full.
+	tombstoneLife(l Limit, now moment) time.Duration
+	// merge gives a bucket the usage of a joined ledger. Written is the time of the last write to either copy.
+	merge(b *cell, g ledger, written int64, now moment)
+}
+
+// A historyKind keeps a History.
+type historyKind interface {
+	validHistory(h History) bool
+	// inherit completes the conversion of a bucket to another limit of the same kind.
+	inherit(b cell, c conversion, req request, now moment) conversion
+	// joinHistory merges the histories of two copies. It is idempotent and commutative.
+	joinHistory(a, b History, now moment) History
+	// retains reports whether the history of a full bucket is still needed, and how many tokens a report would miss.
+	retains(b cell, now moment) (needed bool, reported int64)
+	// postponesEdit reports whether a peek has to work on a clone, because a refresh would change the effect of an edit
+	// that the bucket has not seen yet.
+	postponesEdit(b *cell, dryRun bool, now moment) bool
+}
+
+// A planKind loses usage when a bucket adopts a smaller limit, so it has to reconcile limits that are in use at once.
+type planKind interface {
+	// translates reports whether apply can decide by the other limit while the bucket keeps l.
 	translates(l, other Limit) bool
-	// preview answers a peek as if the bucket had adopted its limit, which is of this kind. If it declines, the
-	// bucket does adopt the limit.
-	preview(s *shard, i int, t Take, now moment) (_ Outcome, ok bool)
-	// continues reports whether the limit of the take, which is of this kind, takes over a level without a refill.
-	continues(t Take, from Limit, v level, now moment) bool
+	// outranks reports whether a merged bucket gets the limit l rather than another one of the same version.
+	outranks(l, other Limit) bool
+	// absorb returns the level of a merged bucket, one of whose copies had another limit.
+	absorb(b cell, other Limit, now moment) level
+}
+
+// A periodicKind counts in periods of the wall clock. Its level.at is the end of the period, in Unix nanoseconds.
+type periodicKind interface {
+	// ended reports whether the period of a level is over.
+	ended(l Limit, v level, now moment) bool
+	// continues reports whether the limit of the request, which is of this kind, takes over a level without a refill.
+	continues(req request, from Limit, v level, now moment) bool
 	// outlived reports whether usage that l took over at a Unix time, which is 0 if unknown, no longer counts.
 	outlived(l, from Limit, edit int64, now moment) bool
-	// endsSoon reports whether a bucket has usage that an edit could prolong, and that may be gone by the next sweep.
-	endsSoon(l Limit, v level, now moment) bool
-	// prolongs reports whether usage may count for longer under l than under the limit that l replaces.
-	prolongs(l, from Limit) bool
-	// retime changes the leases of a bucket for another limit of the same kind.
-	retime(held leases, from, to Limit)
-	// outdate drops from the ledger of a copy with the limit l what has come back under the newer limit.
+	// outdate drops from the ledger of a copy with the limit l what has expired under the newer limit.
 	outdate(g ledger, l, to Limit, now moment) ledger
+	// exportHistory returns the history of a bucket that is sent with this deficit.
+	exportHistory(b cell, deficit int64, now moment) History
 }
 
-// replicatedKind is the part of a kind that moves buckets between stores.
-type replicatedKind interface {
-	// export returns State.Deficit and State.Leases as of now. It changes nothing.
-	export(l Limit, v level, held leases, now moment) (deficit int64, sent Leases)
-	// exportTime turns level.at into State.End, and importTime turns it back.
-	exportTime(v level) (end int64)
-	importTime(end int64, now moment) int64
-	// install completes a bucket that has the level and the ledger of a state, and returns its leases.
-	install(b entry, sent Leases, now moment) (entry, leases)
-	// follow applies a Leveled or Leased step of a journal. It returns false if the step does not fit the kind.
-	follow(s *shard, i int, step Step, l lease, now moment) bool
-	// age implements [State.After].
-	age(st State, d time.Duration) State
+// A prolongingKind may count usage for longer than the limit that it replaces.
+type prolongingKind interface{ prolongs(l, from Limit) bool }
+
+// A retimingKind changes the expiry of leases for another limit of the same kind.
+type retimingKind interface {
+	retime(held leases, from, to Limit)
 }
 
-// mergedKind is the part of a kind that keeps ledgers and merges copies.
-type mergedKind interface {
-	// completeLedger adds to a stored ledger what its refilled bucket implies. trimLedger prepares it to be stored again.
-	completeLedger(b entry, g ledger, now moment) ledger
-	trimLedger(b entry, g ledger) (entry, ledger)
-	// memory returns how long any copy of a bucket may take to become full, and so how long a tombstone is kept.
-	memory(l Limit) time.Duration
-	// remembers reports whether a merge may still need the ledger or the released leases of a bucket.
-	remembers(b entry, now moment) bool
-	// merge gives a bucket the usage of a joined ledger. Written is the time of the last write to either copy.
-	merge(s *shard, i int, id bucketID, g ledger, written int64, now moment)
-	// shareFork and mergeFork implement [Store.Shared] and the deprecated [Store.Merge] for one bucket.
-	shareFork(st State, base *Base, now moment) State
-	mergeFork(s *shard, i int, st State, base *Base, age int, now moment)
-}
+// The optional interfaces of each kind.
+var (
+	_ historyKind    = (*rateKind)(nil)
+	_ planKind       = (*rateKind)(nil)
+	_ historyKind    = (*quotaKind)(nil)
+	_ periodicKind   = (*quotaKind)(nil)
+	_ prolongingKind = (*quotaKind)(nil)
+	_ prolongingKind = (*windowKind)(nil)
+	_ retimingKind   = (*windowKind)(nil)
+)
 
 // A kindInfo is a kind with its constant properties.
 type kindInfo struct {
@@ -123,7 +146,7 @@ type kindInfo struct {
 	name    string // the first word of Limit.Kind, which is stored and sent
 	counts  units  // decides which operations fit, and between which kinds an edit carries usage
 	credits bool   // a refund counts even if its bucket is full: see credit
-	lists   bool   // buckets have lists in shard.held, so a few of them can take much of the memory
+	lists   bool   // buckets have leases, so a few of them can take much of the memory
 }
 
 // params has the kind of a limit, and those of its parameters that only the kind interprets.
@@ -148,6 +171,9 @@ func (l Limit) kind() *kindInfo {
 
 // HasLeases reports whether State.Leases has the usage of the limit's buckets.
 func (l Limit) HasLeases() bool { return l.kind().lists }
+
+// keepsCredit reports whether a refund counts even if its bucket is full.
+func (l Limit) keepsCredit() bool { return l.kind().credits }
 
 // Options returns the options of the limit.
 func (l Limit) Options() Options {
@@ -205,17 +231,9 @@ func LimitOf(kind string, tokens int64, per time.Duration, burst int64) (Limit, 
 // kindDefaults has the methods in which most kinds agree. It suits a kind whose level runs on the store's clock.
 type kindDefaults struct{}
 
-func (*kindDefaults) refills(Limit) bool                            { return true }
-func (*kindDefaults) translates(_, _ Limit) bool                    { return false }
-func (*kindDefaults) continues(Take, Limit, level, moment) bool     { return false }
-func (*kindDefaults) outlived(_, _ Limit, _ int64, _ moment) bool   { return false }
-func (*kindDefaults) prolongs(_, _ Limit) bool                      { return false }
-func (*kindDefaults) retime(_ leases, _, _ Limit)                   {}
-func (*kindDefaults) outdate(g ledger, _, _ Limit, _ moment) ledger { return g }
-func (*kindDefaults) exportTime(level) (end int64)                  { return 0 }
-func (*kindDefaults) importTime(_ int64, now moment) int64          { return now.mono }
+func (*kindDefaults) refills(Limit) bool { return true }
 
-func (*kindDefaults) install(b entry, _ Leases, _ moment) (entry, leases) { return b, nil }
+func (*kindDefaults) install(b cell, _ Leases, _ moment) cell { return b }
 
 // deficitBounds ends a debt at one full bucket, and carries none over. Reservations come on top of both.
 func (*kindDefaults) deficitBounds(l Limit) (deepest, carried int64) {
@@ -224,18 +242,4 @@ func (*kindDefaults) deficitBounds(l Limit) (deepest, carried int64) {
 
 func (*kindDefaults) newLevel(l Limit, deficit int64, now moment) level {
 	return level{units: l.unitsAt(deficit), at: now.mono}
-}
-
-func (*kindDefaults) age(st State, d time.Duration) State {
-	st.Deficit = st.Limit.deficitAfter(st.Deficit, d)
-	st.Common = st.Limit.deficitAfter(st.Common, d)
-	return st
-}
-
-func (*kindDefaults) remembers(b entry, now moment) bool {
-	_, _, keep := b.head()
-	if released := b.released(); len(released) > 0 {
-		keep = max(keep, released[len(released)-1].until)
-	}
-	return now.clock.steady() < keep
 }

@@ -18,7 +18,7 @@ func TestKindsStayInTheirFiles(t *testing.T) {
 	for _, k := range kinds {
 		name := strings.TrimSuffix(reflect.TypeOf(k.kind).Elem().Name(), "Kind")
 		kindFiles = append(kindFiles, name+".go")
-		allowed[name+"Kind"] = []string{name + ".go"}
+		allowed[name+"Kind"] = []string{name + ".go", "kind.go"}
 		allowed[name+"Info"] = []string{name + ".go", "kind.go"}
 	}
 	for name, file := range map[string]string{"rateKind": "plan.go", "quotaKind": "billing.go"} {

@@ -3,7 +3,6 @@ package bucket
 import (
 	"cmp"
 	"encoding/binary"
-	"math"
 	"slices"
 	"strings"
 )
@@ -61,15 +60,6 @@ func (all leases) after(now int64) leases {
 	return slices.Delete(all, 0, over)
 }
 
-// level returns the level of a bucket with these leases.
-func (all leases) level(l Limit) level {
-	v := level{units: max(l.burst-int64(len(all)), -l.burst), at: math.MinInt64}
-	if len(all) > 0 {
-		v.at = all[len(all)-1].until
-	}
-	return v
-}
-
 // Leases are those of a bucket on their way to another store: of each its ID, and the time in nanoseconds
 // until it runs out. They are a string so that a State can be compared with ==.
 type Leases string
@@ -121,23 +111,4 @@ func leasesOf(ends map[LeaseID]int64) leases {
 	}
 	slices.SortFunc(all, lease.compare)
 	return all[max(0, len(all)-MaxPlaces):]
-}
-
-// hold gives the bucket at position i these leases.
-func (s *shard) hold(i int, id bucketID, all leases) {
-	b := &s.entries[i]
-	b.level = all.level(b.rule.Value().Limit)
-	s.keep(id, all)
-}
-
-// keep stores the leases of a bucket, and leaves its level as it is.
-func (s *shard) keep(id bucketID, all leases) {
-	switch {
-	case len(all) == 0:
-		delete(s.held, id)
-	case s.held == nil:
-		s.held = map[bucketID]leases{id: all}
-	default:
-		s.held[id] = all
-	}
 }

@@ -201,18 +201,45 @@ func (g *ledger) join(other ledger) (exact bool) {
 	return !mine && !theirs
 }
 
-// convert expresses the shares in the units of another limit.
-func (g *ledger) convert(from, to Limit) {
-	if !from.sameUnits(to) {
-		*g = ledger{}
-	}
-	if from.d == to.d {
-		return
-	}
+// Scale converts all amounts with a function, which gets none below zero. Credits are dropped.
+func (g *ledger) Scale(convert func(units int64) int64) {
 	for i := range g.shares {
 		g.shares[i].credit = credit{}
 		for _, t := range [...]*tally{&g.shares[i].spent, &g.shares[i].cleared} {
-			t.units = to.scale(max(t.units, 0), from) - to.scale(max(-t.units, 0), from)
+			t.units = convert(max(t.units, 0)) - convert(max(-t.units, 0))
 		}
 	}
 }
+
+// OnlyTakesOf reports whether the ledger has no other writer than w, no refund and no reset.
+func (g *ledger) OnlyTakesOf(w Writer) bool {
+	return g.reset == 0 && !slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != w || s.refunded() })
+}
+
+// Include gives a writer a share, if there is room.
+func (g *ledger) Include(w Writer) {
+	if len(g.shares) < maxShares {
+		g.of(w)
+	}
+}
+
+// DropUnused drops the shares that record nothing, except that of one writer.
+func (g *ledger) DropUnused(except Writer) {
+	g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.spent.units == 0 && !s.refunded() && s.writer != except })
+}
+
+// DropBefore drops the shares that were last written before a time.
+func (g *ledger) DropBefore(t int64) {
+	g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.last < t })
+}
+
+// LastWrite returns the time of a writer's last write, or 0.
+func (g *ledger) LastWrite(w Writer) int64 {
+	if i, found := g.find(w); found {
+		return g.shares[i].last
+	}
+	return 0
+}
+
+// SetLastWrite sets what LastWrite returns.
+func (g *ledger) SetLastWrite(w Writer, t int64) { g.of(w).last = t }

@@ -63,11 +63,11 @@ func (v *level) take(l Limit, cost int64) bool {
 }
 
 // serve calls take with the cost of an operation. For a dry run it uses a copy of the level, so nothing changes.
-func (v *level) serve(l Limit, t *Take) bool {
-	if t.DryCost > 0 {
-		return new(*v).take(l, t.DryCost)
+func (v *level) serve(l Limit, req *request) bool {
+	if req.DryCost > 0 {
+		return new(*v).take(l, req.DryCost)
 	}
-	return v.take(l, t.Cost)
+	return v.take(l, req.Cost)
 }
 
 // give puts tokens back, up to a full bucket.

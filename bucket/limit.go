@@ -62,7 +62,9 @@ func (l Limit) Refills() bool { return l.kind().refills(l) }
 
 // FillTime returns how long an empty bucket takes to fill at most, rounded up, or Never. For a quota it is the
 // length of the present period.
-func (l Limit) FillTime() time.Duration { return l.kind().fillTime(l) }
+func (l Limit) FillTime() time.Duration { return l.kind().fillTime(l, machineClock) }
+
+var machineClock = NewClock(time.Now)
 
 // MoreAfter returns how long a bucket takes to gain one more whole token. It is worked out from resetAfter,
 // when the bucket is full, and fillTime, in which an empty one fills, since tokens come back in equal steps.
@@ -138,4 +140,11 @@ func (l Limit) scale(units int64, from Limit) int64 {
 	}
 	q, r := bits.Div64(hi, lo, uint64(from.d))
 	return int64(min(min(q, maxDeficit)+min(r, 1), maxDeficit))
+}
+
+// deficitAfter returns what is left of a deficit after an idle time.
+func (l Limit) deficitAfter(deficit int64, d time.Duration) int64 {
+	v := level{units: l.unitsAt(deficit)}
+	v.flow(l, int64(d))
+	return l.capacity() - v.units
 }

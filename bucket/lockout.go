@@ -64,14 +64,14 @@ func (k Lock) next(length time.Duration, now moment) Lock {
 	return Lock{At: at, Until: max(wall+int64(length), at+1)}
 }
 
-func (b *entry) lock() Lock {
+func (b *cell) lock() Lock {
 	if k := b.rare().lock; k != nil {
 		return *k
 	}
 	return Lock{}
 }
 
-func (b *entry) setLock(k Lock) {
+func (b *cell) setLock(k Lock) {
 	if r := b.rare(); k != b.lock() {
 		if r.lock = nil; k != (Lock{}) {
 			r.lock = new(k)
@@ -81,48 +81,50 @@ func (b *entry) setLock(k Lock) {
 }
 
 // locked reports whether the key of the bucket is locked out.
-func (b *entry) locked(now moment) bool {
+func (b *cell) locked(now moment) bool {
 	return b.rare().lock != nil && b.lock().left(b.rule.Value().Limit, now) > 0
 }
 
 // applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Only the denial of a take that the limit
 // could allow begins a lock, and later denials do not extend it.
-func (s *shard) applyLocking(i int, t Take, p prepared, now moment) Outcome {
-	b, op := &s.entries[i], t.Op()
+func (b *cell) applyLocking(req request, now moment) (response, change) {
+	op, changed := req.Op, false
 	l, lock := b.rule.Value().Limit, b.lock().current(now)
 	lockout := l.Options().Lockout
 	if shortened := lock.under(l, now); op != OpPeek && shortened != lock {
-		lock, p.put = shortened, true
+		lock, changed = shortened, true
 	}
 	switch {
 	case op == OpReset:
 		lifted := lock.next(lockout, now)
-		lock, p.put = Lock{lifted.At, max(lifted.Until, lock.Until), true}, true
+		lock, changed = Lock{lifted.At, max(lifted.Until, lock.Until), true}, true
 	case op == OpTake && lock.left(l, now) > 0:
-		t.Cost, t.DryCost = 0, t.Cost
+		req.Op, req.Cost, req.DryCost = OpPeek, 0, req.Cost
 	}
 	b.setLock(lock)
-	o := l.kind().apply(s, i, t, p, now)
-	if t.Op() == OpTake && !o.Allowed && t.Cost <= l.burst && lockout > 0 {
-		lock = lock.next(lockout, now)
+	o, c := l.kind().apply(b, req, now)
+	if req.Op == OpTake && !o.Allowed && req.Cost <= l.burst && lockout > 0 {
+		lock, changed = lock.next(lockout, now), true
 		b.setLock(lock)
-		s.note(i, now.mono, true)
 	}
-	lock.answer(l, &t, now, &o.Decision)
-	return o
+	if changed {
+		c.Scope = allChanged
+	}
+	lock.answer(l, &req, now, &o.Decision)
+	return o, c
 }
 
 // answer changes the decision of a kind into that for a key with this lock.
-func (k Lock) answer(l Limit, t *Take, now moment, d *Decision) {
+func (k Lock) answer(l Limit, req *request, now moment, d *Decision) {
 	left := k.left(l, now)
 	if left == 0 {
-		if !d.Allowed && t.DryCost > 0 { // the real check would begin a lock
+		if !d.Allowed && req.DryCost > 0 { // the real check would begin a lock
 			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)
 		}
 		return
 	}
 	d.LockedFor, d.Remaining, d.ResetAfter = left, 0, notBefore(d.ResetAfter, left)
-	if t.Asks() {
+	if req.deniable() {
 		d.Allowed, d.Wait, d.RetryAfter = false, 0, notBefore(d.RetryAfter, max(left, d.Wait))
 	}
 }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"fmt"
 	"math"
 	"math/big"
 	"testing"
@@ -161,7 +162,7 @@ func TestDecisionsAreExact(t *testing.T) {
 	checkProperty(t, func(t *rapid.T) {
 		r, l := rules(t)
 		now := around(math.MaxInt64/2).Draw(t, "start")
-		b := entry{level: full(l, moment{mono: now}), rule: unique.Make(rule{Limit: l})}
+		b := cell{level: full(l, moment{mono: now}), rule: unique.Make(rule{Limit: l})}
 		o := oracle{tokens: rat(r.burst), at: now, rule: r}
 		version := uint64(0)
 		for step := range rapid.IntRange(1, 40).Draw(t, "steps") {
@@ -174,7 +175,7 @@ func TestDecisionsAreExact(t *testing.T) {
 			case 5:
 				now -= min(now, rapid.Int64Range(0, 1000).Draw(t, "back"))
 			}
-			take := Take{
+			take := request{
 				Limit: l, Version: version,
 				Cost:   around(MaxCost).Draw(t, "cost"),
 				Charge: rapid.IntRange(0, 9).Draw(t, "charge") == 0,
@@ -199,18 +200,18 @@ func TestRetryAfterIsExact(t *testing.T) {
 		if !l.Refills() || l.Burst() == 0 {
 			return
 		}
-		b := entry{level: full(l, moment{}), rule: unique.Make(rule{Limit: l})}
+		b := cell{level: full(l, moment{}), rule: unique.Make(rule{Limit: l})}
 		b.level.units -= around(2*l.capacity()).Draw(t, "missing")
 		cost := 1 + around(min(l.Burst(), MaxCost)-1).Draw(t, "cost")
-		d := b.answer(&Take{Limit: l, Cost: cost}, 0)
+		d := b.answer(&request{Limit: l, Cost: cost}, 0)
 		if d.Allowed {
 			return
 		}
 		early := b
-		if d := early.answer(&Take{Limit: l, Cost: cost}, int64(d.RetryAfter)-1); d.Allowed {
+		if d := early.answer(&request{Limit: l, Cost: cost}, int64(d.RetryAfter)-1); d.Allowed {
 			t.Fatal("allowed before the wait was over")
 		}
-		if d := b.answer(&Take{Limit: l, Cost: cost}, int64(d.RetryAfter)); !d.Allowed {
+		if d := b.answer(&request{Limit: l, Cost: cost}, int64(d.RetryAfter)); !d.Allowed {
 			t.Fatal("denied after the wait")
 		}
 	})
@@ -257,14 +258,14 @@ func FuzzDecide(f *testing.F) {
 			r.per = 1
 		}
 		start = max(start, 0)
-		b := entry{level: full(l, moment{mono: start}), rule: unique.Make(rule{Limit: l})}
+		b := cell{level: full(l, moment{mono: start}), rule: unique.Make(rule{Limit: l})}
 		o := oracle{tokens: rat(burst), at: start, rule: r}
 		now := start
 		for range 5 {
 			if now < math.MaxInt64-max(elapsed, 0) {
 				now += max(elapsed, 0)
 			}
-			got := b.answer(&Take{Limit: l, Cost: cost, Charge: charge}, now)
+			got := b.answer(&request{Limit: l, Cost: cost, Charge: charge}, now)
 			o.refill(now)
 			if want := o.take(cost, charge); got != want {
 				t.Fatalf("%+v decided %+v, want %+v", r, got, want)
@@ -295,17 +296,17 @@ func TestPollingLosesNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b := entry{level: full(l, moment{}), rule: unique.Make(rule{Limit: l})}
+			b := cell{level: full(l, moment{}), rule: unique.Make(rule{Limit: l})}
 			allowed, last := int64(0), int64(0)
 			end := long.Form(100_000*c.every, time.Hour)
 			for now := int64(0); now <= int64(end); now += int64(c.every) {
 				last = now
 				// Take all tokens, so that the bucket is never full and misses no refill.
-				there := b.answer(&Take{Limit: l}, now).Remaining
-				if there > 0 && b.answer(&Take{Limit: l, Cost: there}, now).Allowed {
+				there := b.answer(&request{Limit: l}, now).Remaining
+				if there > 0 && b.answer(&request{Limit: l, Cost: there}, now).Allowed {
 					allowed += there
 				}
-				if b.answer(&Take{Limit: l, Cost: 1}, now).Allowed {
+				if b.answer(&request{Limit: l, Cost: 1}, now).Allowed {
 					t.Fatalf("at %v the bucket gave more than it had", time.Duration(now))
 				}
 			}
@@ -342,15 +343,21 @@ func TestLimitsThatCannotBe(t *testing.T) {
 			t.Errorf("%d/%v, burst %d: a refused limit is not zero", c.tokens, c.per, c.burst)
 		}
 	}
-	if d := (&entry{rule: unique.Make(rule{})}).answer(&Take{Cost: 1}, 5); d.Allowed || d.RetryAfter != Never {
+	if d := (&cell{rule: unique.Make(rule{})}).answer(&request{Cost: 1}, 5); d.Allowed || d.RetryAfter != Never {
 		t.Errorf("the zero limit decided %+v, want never", d)
 	}
 }
 
-func (b *entry) answer(t *Take, now int64) Decision {
-	var o Outcome
-	s := shard{entries: []entry{*b}}
-	s.apply(0, t, moment{mono: now}, &o)
-	*b = s.entries[0]
-	return o.Decision
+// answer decides a request on the general path. The fast path has to agree wherever it applies.
+func (b *cell) answer(req *request, now int64) Decision {
+	fast := *b
+	req.Op = OpOf(req.Cost, req.Charge, req.Lease)
+	r, _ := b.Apply(req, moment{mono: now})
+	if req.Cost >= 0 && fast.IsPlain(&req.Limit, req.Version, 0) {
+		var d Decision
+		if fast.TakePlain(req.Cost, req.Charge, now, &d); d != r.Decision || fast != *b {
+			panic(fmt.Sprintf("%+v: the fast path decides %+v, the general one %+v", req, d, r.Decision))
+		}
+	}
+	return r.Decision
 }

@@ -51,18 +51,18 @@ func (x excess) within(l Limit, v level) level {
 	return v
 }
 
-func (*rateKind) absorb(b entry, other Limit, now moment) level {
+func (*rateKind) absorb(b cell, other Limit, now moment) level {
 	if l := b.rule.Value().Limit; b.hasHistory() && l.burst > other.burst {
 		return excessAt(b.history(), now).within(l, b.level)
 	}
 	return b.level
 }
 
-func (*rateKind) inherit(b entry, c conversion, t Take, now moment) conversion {
+func (*rateKind) inherit(b cell, c conversion, req request, now moment) conversion {
 	from := b.rule.Value().Limit
 	c.keepReservations(from)
 	l := c.limit
-	if c.history = b.history(); !t.Planned || l == from {
+	if c.history = b.history(); !req.Planned || l == from {
 		return c
 	}
 	x := excessAt(c.history, now)
@@ -81,18 +81,16 @@ func (*rateKind) inherit(b entry, c conversion, t Take, now moment) conversion {
 }
 
 // outranks prefers the larger burst, which can hold the usage of both plans.
-func (*rateKind) outranks(l, other Limit) bool {
-	return l.kind() == other.kind() && l.burst > other.burst
-}
+func (*rateKind) outranks(l, other Limit) bool { return l.burst > other.burst }
 
 // followExcess applies to the excess an operation that has changed the bucket's deficit by so many units.
-func (b *entry) followExcess(t *Take, units int64, now moment) {
+func (b *cell) followExcess(req *request, units int64, now moment) {
 	l, x := b.rule.Value().Limit, excessAt(b.history(), now)
 	v := level{units: x.limit.capacity() - x.deficit}
 	switch {
 	case x.deficit == 0:
-	case t.Cost < 0:
-		v.give(x.limit, -t.Cost)
+	case req.Op.Restores():
+		v.give(x.limit, -req.Cost)
 	default:
 		v.units = min(v.units, max(v.units-x.limit.scale(units, l), 0))
 	}
@@ -113,6 +111,11 @@ func (*rateKind) joinHistory(a, b History, now moment) History {
 	return a
 }
 
-func (*rateKind) retains(b entry, now moment) (needed bool, reported int64) {
+func (*rateKind) retains(b cell, now moment) (needed bool, reported int64) {
 	return excessAt(b.history(), now).deficit > 0, 0
+}
+
+// postponesEdit is true for a dry run, since an edit applies from the last refill.
+func (*rateKind) postponesEdit(b *cell, dryRun bool, _ moment) bool {
+	return dryRun && b.rule.Value().n > 0
 }

@@ -42,7 +42,7 @@ func (p *prefetch) readEntries() {
 	var sum int64
 	for i, sh := range p.shards[:p.n] {
 		if at := p.at[i]; at < uint32(len(sh.entries)) {
-			if sum += sh.entries[at].level.at; sh.entries[at].more != nil {
+			if sum += int64(sh.entries[at].short[shortKey-1]); sh.entries[at].level == (level{}) {
 				sum++
 			}
 		}

@@ -3,7 +3,6 @@ package bucket
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
 	"unique"
 )
@@ -52,8 +51,8 @@ func (*quotaKind) parse(text string, _ int64, _ time.Duration, burst int64) (Lim
 
 func (*quotaKind) format(l Limit) string { return quotaInfo.name + " " + l.period().String() }
 
-func (*quotaKind) fillTime(l Limit) time.Duration {
-	present := l.period().at(time.Now().UnixNano())
+func (*quotaKind) fillTime(l Limit, c *Clock) time.Duration {
+	present := l.period().at(c.now())
 	return time.Duration(present.end - present.begin)
 }
 
@@ -72,8 +71,7 @@ func (*quotaKind) refill(l Limit, v level, now moment) (_ level, ended bool) {
 	return v, v.at > end
 }
 
-func (*quotaKind) refresh(s *shard, i int, now moment) (turned bool) {
-	b := &s.entries[i]
+func (*quotaKind) refresh(b *cell, now moment) (turned bool) {
 	end, l := b.level.at, b.rule.Value().Limit
 	if l.billed() {
 		b.turnBilled(now)
@@ -110,62 +108,52 @@ func (*quotaKind) fullAt(l Limit, v level, now moment) int64 {
 	return now.mono
 }
 
-// over also tells the clock of a period that has ended, so that it does not begin again once its bucket is dropped.
-func (k *quotaKind) over(l Limit, v level, now moment) bool {
-	if k.fullAt(l, v, now) > now.mono {
-		return false
-	}
-	if v.units < l.capacity() {
-		now.clock.Heard(v.at)
-	}
-	return true
+func (*quotaKind) gauge(l Limit, now moment) gauge {
+	return gauge{limit: l, expired: now.clock.in(l.period()), spentBelow: l.d, reports: l.Billing().Keep > 0}
 }
 
-func (*quotaKind) terms(l Limit, now moment) terms {
-	return terms{Limit: l, expired: now.clock.in(l.period()), spentBelow: l.d, reports: l.Billing().Keep > 0}
-}
-
-func (k *quotaKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outcome) {
-	b, op := &s.entries[i], t.Op()
-	used := b.deficit()
+func (k *quotaKind) apply(b *cell, req request, now moment) (o response, c change) {
+	op, used := req.Op, b.deficit()
 	k.record(b, op, now, func() {
 		l, allowed := b.rule.Value().Limit, true
 		switch {
-		case b.misses(&t, now):
-		case t.Charge:
-			allowed = k.charge(l, &b.level, t.Cost)
+		case b.misses(&req, now):
+		case req.Charge:
+			allowed = k.charge(l, &b.level, req.Cost)
 		default:
-			allowed = b.level.serve(l, &t)
+			allowed = b.level.serve(l, &req)
 		}
-		k.answer(l, b.level, b.span(), t.waitsFor(), allowed, now, &o)
+		k.answer(l, b.level, b.span(), req.waitsFor(), allowed, now, &o)
 	})
 	if op == OpRefund {
-		b.credit(&t, used, now)
+		b.credit(&req, used, now)
 	}
 	if op.Restores() && b.deficit() <= 0 {
 		b.refill(now) // only usage holds a key in a period that an edit has laid over the previous one
 	}
-	redeemed := op == OpCharge && b.redeem(&t, now)
-	s.noteTokens(i, &t, used, p.put || redeemed, now)
+	c.Scope = b.tokenScope(&req, used)
+	if op == OpCharge && b.redeem(&req, now) {
+		c.Scope = allChanged
+	}
+	return o, c
+}
+
+func (k *quotaKind) answerFull(req request, now moment) (o response) {
+	v := k.newLevel(req.Limit, 0, now)
+	allowed := v.serve(req.Limit, &req)
+	k.answer(req.Limit, v, req.Limit.period().at(v.at-1), req.waitsFor(), allowed, now, &o)
 	return o
 }
 
-func (k *quotaKind) answerFull(t Take, now moment) (o Outcome) {
-	v := k.newLevel(t.Limit, 0, now)
-	allowed := v.serve(t.Limit, &t)
-	k.answer(t.Limit, v, t.Limit.period().at(v.at-1), t.waitsFor(), allowed, now, &o)
-	return o
-}
-
-func (k *quotaKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	b := s.entries[i].afterEdit(&t, now)
-	k.answer(t.Limit, b.level, b.span(), t.DryCost, b.level.serve(t.Limit, &t), now, &o)
+func (k *quotaKind) preview(b *cell, req request, now moment) (o response, ok bool) {
+	edited := b.afterEdit(&req, now)
+	k.answer(req.Limit, edited.level, edited.span(), req.DryCost, edited.level.serve(req.Limit, &req), now, &o)
 	return o, true
 }
 
-// record is entry.record, and also keeps the time of the last take.
-func (*quotaKind) record(b *entry, op Op, now moment, change func()) {
-	if b.record(op, now, change); b.rule.Value().writer != 0 && op.Consumes() {
+// record is cell.record, and also keeps the time of the last take.
+func (*quotaKind) record(b *cell, op Op, now moment, apply func()) {
+	if b.record(op, now, apply); b.rule.Value().writer != 0 && op.Consumes() {
 		b.annex().written = max(b.written(), now.clock.now())
 	}
 }
@@ -182,9 +170,9 @@ func (*quotaKind) charge(l Limit, v *level, tokens int64) bool {
 }
 
 // answer fills in the outcome of a check that was allowed or denied.
-func (*quotaKind) answer(l Limit, v level, period span, cost int64, allowed bool, now moment, o *Outcome) {
+func (*quotaKind) answer(l Limit, v level, period span, cost int64, allowed bool, now moment, o *response) {
 	left := time.Duration(v.at - now.clock.in(l.period()))
-	o.Usage = Usage{Used: l.burst - v.units, Period: period.id()}
+	o.Used, o.Period = l.burst-v.units, period.id()
 	o.Decision = Decision{Allowed: allowed, Burst: l.burst, Remaining: max(v.units, 0), ResetAfter: max(left, 0)}
 	switch {
 	case allowed:
@@ -197,57 +185,54 @@ func (*quotaKind) answer(l Limit, v level, period span, cost int64, allowed bool
 
 // Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
 // changes nothing.
-func (t *Take) Misses(l Limit, now time.Time) bool {
-	return t.Period != 0 && l.IsQuota() && t.missesSpan(l.period().at(now.UnixNano()))
+func (req *request) Misses(l Limit, now time.Time) bool {
+	return req.Period != 0 && l.IsQuota() && req.missesSpan(l.period().at(now.UnixNano()))
 }
 
-func (t *Take) missesSpan(present span) bool {
-	if t.Op() != OpRefund {
+func (req *request) missesSpan(present span) bool {
+	if req.Op != OpRefund {
 		return false
 	}
-	if t.Period != present.id() && t.Since > int64(t.Period) && present.has(t.Since) {
-		return t.Period.endedBy(t.Since) // otherwise the edit has carried its usage into this period
+	if req.Period != present.id() && req.Since > int64(req.Period) && present.has(req.Since) {
+		return req.Period.endedBy(req.Since) // otherwise the edit has carried its usage into this period
 	}
-	return !present.has(int64(t.Period))
+	return !present.has(int64(req.Period))
 }
 
 // misses reports whether an operation changes nothing in a bucket: by Misses, or because it was owed before a reset.
-func (b *entry) misses(t *Take, now moment) bool {
-	return b.overtaken(t, now) || t.Period != 0 && t.missesSpan(b.span())
+func (b *cell) misses(req *request, now moment) bool {
+	return b.overtaken(req, now) || req.Period != 0 && req.missesSpan(b.span())
 }
 
 // credit records the part of a refund that exceeds the usage that the bucket had before it.
-func (b *entry) credit(t *Take, used int64, now moment) {
-	if r := b.rule.Value(); r.writer != 0 && -t.Cost > used && !b.misses(t, now) {
+func (b *cell) credit(req *request, used int64, now moment) {
+	if r := b.rule.Value(); r.writer != 0 && -req.Cost > used && !b.misses(req, now) {
 		g := b.ledger(now)
-		g.addCredit(r.writer, -t.Cost-used, now.clock.now())
+		g.addCredit(r.writer, -req.Cost-used, now.clock.now())
 		b.setLedger(g)
 	}
 }
 
 // redeem refunds a charge that has just been applied, as far as a refund has overtaken it and has become a credit. It
 // reports whether the bucket has changed.
-func (b *entry) redeem(t *Take, now moment) bool {
+func (b *cell) redeem(req *request, now moment) bool {
 	r := b.rule.Value()
-	if t.Age <= 0 || !b.hasLedger() || b.misses(t, now) {
+	if req.Age <= 0 || !b.hasLedger() || b.misses(req, now) {
 		return false
 	}
 	g := b.ledger(now)
-	s := g.of(r.writer)
-	units := min(t.Cost+t.Applied, s.credit.units-g.redeemed(s), b.deficit())
-	if units <= 0 || s.credit.refunded <= max(t.owedSince(now), g.reset) {
+	units := g.Redeem(r.writer, min(req.Cost+req.Applied, b.deficit()), req.owedSince(now), now.clock.now())
+	if units == 0 {
 		return false
 	}
-	s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
-	g.write(r.writer, -units, now.clock.now())
 	b.level.units += units
 	b.setLedger(g)
 	return true
 }
 
 // continues is true if a quota got another period before the period of the bucket had ended.
-func (*quotaKind) continues(t Take, from Limit, v level, now moment) bool {
-	return from.IsQuota() && !t.Limit.sameParams(from) && t.dated(now) && t.Since < v.at
+func (*quotaKind) continues(req request, from Limit, v level, now moment) bool {
+	return from.IsQuota() && !req.Limit.sameParams(from) && req.dated(now) && req.Since < v.at
 }
 
 // outlived is true if the bucket gets another period, and the period of that edit is over.
@@ -264,38 +249,27 @@ func (*quotaKind) outdate(g ledger, l, to Limit, now moment) ledger {
 	switch {
 	case l.sameParams(to):
 	case to.IsQuota():
-		begin := to.present(now).begin
-		g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.last < begin })
+		g.DropBefore(to.present(now).begin)
 	case to.Refills():
-		g.shares = nil
+		g.DropBefore(math.MaxInt64)
 	}
 	return g
 }
 
-func (*quotaKind) remembers(b entry, now moment) bool {
-	return now.clock.in(b.rule.Value().period()) < b.level.at
-}
+func (*quotaKind) ended(l Limit, v level, now moment) bool { return v.at <= now.clock.in(l.period()) }
 
-func (*quotaKind) export(l Limit, v level, _ leases, now moment) (deficit int64, _ Leases) {
-	if now.clock.in(l.period()) >= v.at {
+func (k *quotaKind) export(l Limit, v level, _ leases, now moment) (deficit int64, _ Leases) {
+	if k.ended(l, v, now) {
 		return 0, ""
 	}
 	return l.capacity() - v.units, ""
 }
 
-func (*quotaKind) exportTime(v level) (end int64)       { return v.at }
-func (*quotaKind) importTime(end int64, _ moment) int64 { return end }
-
-func (k *quotaKind) follow(s *shard, i int, step Step, _ lease, now moment) bool {
-	if step.Kind() == Leased {
-		return false
-	}
-	b := &s.entries[i]
-	k.record(b, OpTake, now, func() { b.level.units = b.rule.Value().unitsAt(step.Deficit) })
-	return true
+func (k *quotaKind) followLevel(b *cell, deficit int64, now moment) {
+	k.record(b, OpTake, now, func() { b.level.units = b.rule.Value().unitsAt(deficit) })
 }
 
-func (k *quotaKind) merge(s *shard, i int, id bucketID, g ledger, written int64, now moment) {
-	k.tokenBased.merge(s, i, id, g, written, now)
-	s.entries[i].annex().written = written
+func (k *quotaKind) merge(b *cell, g ledger, written int64, now moment) {
+	k.tokenBased.merge(b, g, written, now)
+	b.annex().written = written
 }

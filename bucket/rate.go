@@ -42,17 +42,16 @@ func (*rateKind) parse(_ string, tokens int64, per time.Duration, burst int64) (
 	return NewLimit(tokens, per, burst)
 }
 
-func (*rateKind) format(Limit) string            { return "" }
-func (*rateKind) refills(l Limit) bool           { return l.n > 0 }
-func (*rateKind) fillTime(l Limit) time.Duration { return l.wait(l.capacity()) }
+func (*rateKind) format(Limit) string                      { return "" }
+func (*rateKind) refills(l Limit) bool                     { return l.n > 0 }
+func (*rateKind) fillTime(l Limit, _ *Clock) time.Duration { return l.wait(l.capacity()) }
 
 func (*rateKind) refill(l Limit, v level, now moment) (_ level, ended bool) {
 	v.flow(l, now.mono)
 	return v, false
 }
 
-func (*rateKind) refresh(s *shard, i int, now moment) (turned bool) {
-	b := &s.entries[i]
+func (*rateKind) refresh(b *cell, now moment) (turned bool) {
 	b.level.flow(b.rule.Value().Limit, now.mono)
 	return false
 }
@@ -65,92 +64,86 @@ func (*rateKind) fullAt(l Limit, v level, _ moment) int64 {
 	return v.at + in
 }
 
-func (k *rateKind) over(l Limit, v level, now moment) bool { return k.fullAt(l, v, now) <= now.mono }
-
-func (*rateKind) terms(l Limit, _ moment) terms {
-	return terms{Limit: l, expired: math.MinInt64, spentBelow: l.d}
+func (*rateKind) gauge(l Limit, _ moment) gauge {
+	return gauge{limit: l, expired: math.MinInt64, spentBelow: l.d}
 }
 
-// apply decides a check of the bucket at position i, and notes the change for the replicas. The caller holds the
-// lock. This is the fast path: a rate whose limit and ledger stay as they are. It bypasses the kind interface, and leaves
-// all else to judge. It returns by how many bytes the bucket has grown.
-func (s *shard) apply(i int, t *Take, now moment, o *Outcome) (grown int64) {
-	b := &s.entries[i]
-	l := b.rule.Value().Limit // copying the whole rule would take longer than deciding
-	if l != t.Limit || l.params != noParams || t.Version > b.rule.Value().version || b.rule.Value().writer != s.writer ||
-		t.Cost < 0 || t.DryCost != 0 || b.more != nil && (b.more.ledger != "" || b.more.rare != nil) {
-		before := s.size(i)
-		s.judge(i, t, now, o)
-		return s.resized(i, before)
-	}
-	b.level.flow(l, now.mono)
-	var allowed bool
-	if t.Charge {
-		allowed = b.level.charge(l, t.Cost)
-	} else {
-		allowed = b.level.take(l, t.Cost)
-	}
-	if s.tracked != 0 && (t.Charge || allowed && t.Cost != 0) {
-		s.note(i, now.mono, false)
-	}
-	b.level.answer(l, t.waitsFor(), allowed, &o.Decision)
-	return 0
+// IsPlain reports whether TakePlain may stand in for Apply: the bucket is a rate whose limit and ledger stay as they are.
+func (b *cell) IsPlain(l *Limit, version uint64, w Writer) bool {
+	// Copying the whole rule would take longer than deciding.
+	return b.rule.Value().Limit == *l && l.params == noParams && version <= b.rule.Value().version && b.rule.Value().writer == w &&
+		(b.more == nil || b.more.ledger == "" && b.more.rare == nil)
 }
 
-func (*rateKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outcome) {
-	b := &s.entries[i]
-	before, used := b.rule, b.deficit()
+// TakePlain is the fast path for a take, a charge or a peek, which needs neither a request nor the kind interface. It reports
+// whether the level has changed.
+func (b *cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (changed bool) {
+	l := b.rule.Value().Limit
+	b.level.flow(l, mono)
+	if charge {
+		allowed := b.level.charge(l, cost)
+		b.level.answer(l, 1, allowed, d)
+		return true
+	}
+	allowed := b.level.take(l, cost)
+	b.level.answer(l, cost, allowed, d)
+	return allowed && cost != 0
+}
+
+func (*rateKind) apply(b *cell, req request, now moment) (o response, c change) {
+	used := b.deficit()
 	// While reservations wait, a refund would give the start time of the last one to a second caller.
-	void := b.overtaken(&t, now) || t.Op() == OpRefund && b.level.reserved(before.Value().Limit) > 0
-	b.record(t.Op(), now, func() {
+	void := b.overtaken(&req, now) || req.Op == OpRefund && b.level.reserved(b.rule.Value().Limit) > 0
+	b.record(req.Op, now, func() {
 		switch l := b.rule.Value().Limit; {
-		case p.translated:
-			b.decideByTime(&t, now, &o.Decision)
+		case req.translated:
+			b.decideByTime(&req, now, &o.Decision)
 		case void:
-			b.level.answer(l, t.waitsFor(), true, &o.Decision)
+			b.level.answer(l, req.waitsFor(), true, &o.Decision)
 		default:
-			b.level.decide(l, &t, &o.Decision)
+			b.level.decide(l, &req, &o.Decision)
 		}
 	})
-	if b.hasHistory() && (b.deficit() != used || t.Cost < 0 && !void) {
-		b.followExcess(&t, b.deficit()-used, now)
-		p.put = true
+	c.Scope = b.tokenScope(&req, used)
+	if b.hasHistory() && (b.deficit() != used || req.Op.Restores() && !void) {
+		b.followExcess(&req, b.deficit()-used, now)
+		c.Scope = allChanged
 	}
-	s.noteTokens(i, &t, used, p.put || b.rule != before, now)
-	return o
+	return o, c
 }
 
-func (*rateKind) answerFull(t Take, now moment) (o Outcome) {
-	v := level{units: t.Limit.capacity(), at: now.mono}
-	v.decide(t.Limit, &t, &o.Decision)
+func (*rateKind) answerFull(req request, now moment) (o response) {
+	v := level{units: req.Limit.capacity(), at: now.mono}
+	v.decide(req.Limit, &req, &o.Decision)
 	return o
 }
 
 // decide applies an operation to the level of a rate, and fills in the decision.
-func (v *level) decide(l Limit, t *Take, d *Decision) {
+func (v *level) decide(l Limit, req *request, d *Decision) {
 	allowed := true
 	switch {
-	case t.Charge:
-		allowed = v.charge(l, t.Cost)
-	case t.Cost > 0:
-		allowed, d.Wait = v.reserve(l, t.Cost, t.MaxWait)
-	case t.DryCost > 0:
-		allowed, d.Wait = new(*v).reserve(l, t.DryCost, t.MaxWait)
-	case t.Applied > 0: // the first response was lost, and no reservation waits longer than the last
-		d.Wait = min(v.reserved(l), t.MaxWait)
+	case req.Charge:
+		allowed = v.charge(l, req.Cost)
+	case req.Op == OpTake:
+		allowed, d.Wait = v.reserve(l, req.Cost, req.MaxWait)
+	case req.DryCost > 0:
+		allowed, d.Wait = new(*v).reserve(l, req.DryCost, req.MaxWait)
+	case req.Applied > 0: // the first response was lost, and no reservation waits longer than the last
+		d.Wait = min(v.reserved(l), req.MaxWait)
 	default:
-		v.give(l, -t.Cost)
+		v.give(l, -req.Cost)
 	}
-	v.answer(l, t.waitsFor(), allowed, d)
+	v.answer(l, req.waitsFor(), allowed, d)
 }
 
 // preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
 // wait for ever. A peek never changes the plan, though.
-func (*rateKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	if !t.dated(now) && !t.Planned {
+func (*rateKind) preview(b *cell, req request, now moment) (o response, ok bool) {
+	if !req.dated(now) && !req.Planned {
 		return o, false
 	}
-	s.entries[i].afterEdit(&t, now).level.decide(t.Limit, &t, &o.Decision)
+	edited := b.afterEdit(&req, now)
+	edited.level.decide(req.Limit, &req, &o.Decision)
 	return o, true
 }
 
@@ -195,21 +188,21 @@ func (*rateKind) translates(l, other Limit) bool { return l.n == 1 && other.n ==
 //
 // Of the checks that took tokens since it was full, the bucket keeps the limit with the largest capacity. Otherwise it
 // would forget what was used beyond a smaller one.
-func (b *entry) decideByTime(t *Take, now moment, d *Decision) {
-	r, own := b.rule.Value(), t.Limit
+func (b *cell) decideByTime(req *request, now moment, d *Decision) {
+	r, own := b.rule.Value(), req.Limit
 	b.level.flow(r.Limit, now.mono)
 	before := r.capacity() - b.level.units
 	left := level{own.capacity() - before, b.level.at}
-	left.decide(own, t, d)
+	left.decide(own, req, d)
 	lacks := own.capacity() - left.units
 	if lacks > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {
-		r.Limit, r.version = own, t.Version
+		r.Limit, r.version = own, req.Version
 		b.rule = unique.Make(r)
 	}
 	b.level.units = r.capacity() - lacks
 }
 
-func (k *rateKind) completeLedger(b entry, g ledger, now moment) ledger {
+func (k *rateKind) completeLedger(b cell, g ledger, now moment) ledger {
 	if g.keep != 0 && g.keep <= now.clock.steady() {
 		g.expire()
 	}
@@ -221,20 +214,15 @@ func (*rateKind) export(l Limit, v level, _ leases, now moment) (deficit int64, 
 	return l.capacity() - v.units, ""
 }
 
-func (*rateKind) install(b entry, _ Leases, now moment) (entry, leases) {
+func (*rateKind) install(b cell, _ Leases, now moment) cell {
 	if b.sharesRefill() { // a journal adds later takes to the deficit alone
 		b.setLedger(b.ledger(now))
 	}
-	return b, nil
+	return b
 }
 
-func (*rateKind) follow(s *shard, i int, step Step, _ lease, now moment) bool {
-	if step.Kind() == Leased {
-		return false
-	}
-	b := &s.entries[i]
+func (*rateKind) followLevel(b *cell, deficit int64, now moment) {
 	l := b.rule.Value().Limit
 	b.level.flow(l, now.mono)
-	b.record(OpTake, now, func() { b.level.units = l.unitsAt(step.Deficit) })
-	return true
+	b.record(OpTake, now, func() { b.level.units = l.unitsAt(deficit) })
 }

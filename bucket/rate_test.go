@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+	"unique"
 
 	"github.com/tokenring/tokenring/test/testseed"
 )
@@ -26,7 +27,7 @@ func TestRatesThatReplaceEachOther(t *testing.T) {
 	for seed := range testseed.Count(t, 200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var want gcra
-		s := shard{entries: []entry{newEntry(0, rule{name: "api"}, "k")}}
+		var b cell
 		now := int64(0)
 		for i := range 200 {
 			interval, burst := 1+r.Int64N(1000), 1+r.Int64N(20)
@@ -35,14 +36,12 @@ func TestRatesThatReplaceEachOther(t *testing.T) {
 				t.Fatal(err)
 			}
 			if i == 0 {
-				s.entries[0] = newEntry(0, rule{Limit: l, name: "api"}, "k")
-				s.entries[0].level = full(l, moment{})
+				b = cell{level: full(l, moment{}), rule: unique.Make(rule{Limit: l})}
 			}
 			now += r.Int64N(2000)
-			take := &Take{Limit: l, Cost: r.Int64N(12) - 2, Replace: true}
+			take := &request{Limit: l, Cost: r.Int64N(12) - 2, Replace: true}
 			allowed, remaining, reset := want.take(now, interval, burst, take.Cost)
-			var got Outcome
-			s.apply(0, take, moment{mono: now}, &got)
+			got := b.answer(take, now)
 			if got.Allowed != allowed || got.Remaining != remaining || int64(got.ResetAfter) != reset || got.Burst != burst {
 				t.Fatalf("seed %d, check %d, %d of %d every %d ns: got %+v, want allowed %v, %d left, full after %d ns",
 					seed, i, take.Cost, burst, interval, got, allowed, remaining, reset)

@@ -170,15 +170,6 @@ func (s *shard) dirty(c location, mark uint8) int {
 	return -1
 }
 
-// note tells all replicas that the bucket at position i has changed. put says that it is new or has another
-// limit.
-func (s *shard) note(i int, now int64, put bool) {
-	if s.tracked&inOrder != 0 {
-		s.change(i, put, now)
-	}
-	s.noteNamed(i, now)
-}
-
 // noteNamed tells the replicas that get changes by name.
 func (s *shard) noteNamed(i int, now int64) {
 	b := &s.entries[i]

@@ -32,19 +32,16 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 	var t Take // outside the loop, since it escapes
 	for i := range sh.entries {
 		b := &sh.entries[i]
-		r := b.rule.Value()
-		if r.name != q.Name {
+		if b.rule.Value().name != q.Name {
 			continue
 		}
-		key := b.key()
-		if current != nil {
-			t = Take{Name: r.name, Key: key, Limit: r.Limit, Version: r.version}
-			if (*current)(&t); !t.Limit.sameParams(r.Limit) && b.follows(&t, r.Limit, now) {
-				b = b.afterEdit(&t, now)
-			}
+		view := b.cell
+		if t = b.take(); current != nil {
+			(*current)(&t)
+			view = b.Under(t.request(), now)
 		}
-		if p, ok := b.usage(q, now); ok {
-			into = append(into, KeyUsage{key, p.used, p.begin, p.end})
+		if p, ok := view.usage(q.Previous, q.Keep, now); ok {
+			into = append(into, KeyUsage{t.Key, p.used, p.begin, p.end})
 		}
 	}
 	return into, nil

@@ -56,9 +56,9 @@ func (c *conversion) keepReservations(from Limit) {
 
 // defersPlan reports whether the bucket keeps its limit until its last reservation has started. A plan that never refills
 // cannot hold that debt, so the start times would be given out again after the next change of plan.
-func (b *entry) defersPlan(t *Take, now moment) bool {
+func (b *cell) defersPlan(req *request, now moment) bool {
 	r, v := b.rule.Value(), b.level
-	if !t.Planned || r.Options().MaxWait == 0 || t.Version > r.version || t.Limit.kind() != r.kind() || t.Limit.Refills() {
+	if !req.Planned || r.Options().MaxWait == 0 || req.Version > r.version || req.Limit.kind() != r.kind() || req.Limit.Refills() {
 		return false
 	}
 	v.flow(r.Limit, now.mono)

@@ -37,29 +37,14 @@ func grade(usage float32) rank {
 	return rank(min(max(g, 0), grades-1))
 }
 
-// terms are what ranking needs of a limit. They spare it a call of the kind and a reading of the time of day for each
-// bucket.
+// terms are what a sample needs of a limit.
 type terms struct {
-	Limit
-	expired    int64                  // a bucket is full if level.at is no later
-	spentBelow int64                  // a bucket with fewer units is exhausted
-	reports    bool                   // the usage of the previous period counts too
-	part       func(key string) uint8 // see Store.divide
+	gauge gauge
+	part  func(key string) uint8 // see Store.divide
 }
 
-func termsOf(l Limit, now moment) *terms { return new(l.kind().terms(l, now)) }
-
-func (b *entry) rank(t *terms, now moment) rank {
-	v := b.level
-	if v.at <= t.expired {
-		v.units = t.capacity()
-	} else {
-		v.flow(t.Limit, now.mono) // adds nothing without a rate
-	}
-	used := t.capacity() - v.units
-	if t.reports {
-		used = max(used, b.reported(now))
-	}
+func (b *entry) rank(g *gauge, now moment) rank {
+	used, spent := g.Read(&b.cell, now)
 	switch locked := b.locked(now); {
 	case locked && b.dirty&late != 0:
 		return rankLateLocked
@@ -71,8 +56,8 @@ func (b *entry) rank(t *terms, now moment) rank {
 	default:
 		return rankFull
 	}
-	r := 2 * grade(float32(used)/float32(max(t.capacity(), 1)))
-	switch spent := v.units < t.spentBelow; {
+	r := 2 * grade(used)
+	switch {
 	case b.dirty&late == 0 && spent:
 		return rankSpent + r
 	case spent:
@@ -121,8 +106,8 @@ func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 			b := &sh.entries[skip]
 			if b.rule != of {
 				if of, t = b.rule, known[b.rule]; t == nil {
-					t = termsOf(of.Value().Limit, now)
-					t.part, known[of] = s.divide(of.Value().name, t.Limit), t
+					t = &terms{of.Value().gauge(now), s.divide(of.Value().name, of.Value().Limit)}
+					known[of] = t
 				}
 			}
 			if t.part != nil && b.dirty&partBits == 0 {
@@ -130,7 +115,7 @@ func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 			}
 			found := sampled{
 				level: b.level, rule: of, location: location{b.hash, uint32(skip)}, shard: uint32(at),
-				weight: 1, rank: b.rank(t, now), marks: b.dirty & (partBits | late | displacing),
+				weight: 1, rank: b.rank(&t.gauge, now), marks: b.dirty & (partBits | late | displacing),
 			}
 			if weigh {
 				found.weight = int32(sh.size(skip))

@@ -6,29 +6,18 @@ import (
 	"unique"
 )
 
-// A rule is a limit with its name and version. Buckets of one limit share their rule, which costs each of
-// them one word.
-type rule struct {
-	Limit
-	version uint64
-	name    string // of the limit
-	writer  Writer // who changed the bucket last
-}
-
 // shortKey is the longest key that a bucket has in itself. The key of an IPv6 network fits.
 const shortKey = 24
 
 // entry is one bucket in a shard. It takes 64 bytes, one cache line, so that a decision waits for memory once
-// and not for each field. The fields that decisions rarely read come last.
+// and not for each field.
 type entry struct {
-	level level
-	rule  unique.Handle[rule]
+	cell
 	hash  uint32
 	mark  uint16 // in a copy, the number of the transfer that brought the bucket last; else see shard.step
 	dirty uint8  // a bit for each replica that has noted a change and not sent it yet; and partBits, late, displacing
 	size  uint8  // length of the key, or longKey
 	short [shortKey]byte
-	more  *annex // nil for most rates
 }
 
 const longKey = 255
@@ -36,18 +25,17 @@ const longKey = 255
 func newEntry(hash uint32, r rule, key string) entry { return keyed(hash, unique.Make(r), key) }
 
 func keyed(hash uint32, r unique.Handle[rule], key string) entry {
-	b := entry{hash: hash, rule: r}
-	if len(key) <= shortKey {
-		b.size = uint8(copy(b.short[:], key))
-	} else {
-		b.size, b.more = longKey, &annex{key: strings.Clone(key)} // a copy, since key may be part of a large message
+	if len(key) > shortKey {
+		return entry{cell: newCell(r, strings.Clone(key)), hash: hash, size: longKey} // key may be part of a large message
 	}
+	b := entry{cell: newCell(r, ""), hash: hash}
+	b.size = uint8(copy(b.short[:], key))
 	return b
 }
 
 func (b *entry) key() string {
 	if b.size == longKey {
-		return b.more.key
+		return b.LongKey()
 	}
 	return string(b.short[:b.size])
 }
@@ -60,7 +48,7 @@ func (b *entry) id() bucketID { return bucketID{b.rule.Value().name, b.key()} }
 // is reports whether b is the bucket of this limit and key.
 func (b *entry) is(name, key string) bool {
 	if b.size == longKey {
-		return b.more.key == key && b.rule.Value().name == name
+		return b.LongKey() == key && b.rule.Value().name == name
 	}
 	return string(b.short[:b.size]) == key && b.rule.Value().name == name
 }
@@ -90,10 +78,9 @@ type shard struct {
 	replicas [Slots]*replica
 	sender   uint64 // of a copy in order: from whom it takes steps; else 0
 
-	held map[bucketID]leases // of concurrent limits; nil if there are none
-
 	writer  Writer // of the partition while it is owned here; 0 if it keeps no ledgers
 	account *account
+	_       [8]byte // fills the second cache line
 }
 
 // inOrder is a bit of shard.tracked: one replica is kept in order.
@@ -132,9 +119,6 @@ func (s *shard) insert(b entry) int64 {
 func (s *shard) remove(i int) {
 	s.sender = 0
 	s.grow(-s.size(i))
-	if s.held != nil {
-		delete(s.held, s.entries[i].id())
-	}
 	s.unlink(s.slotOf(i))
 	last := len(s.entries) - 1
 	if i != last {
@@ -145,7 +129,7 @@ func (s *shard) remove(i int) {
 	s.entries = s.entries[:last]
 	switch {
 	case last == 0:
-		s.entries, s.index, s.held = nil, nil, nil
+		s.entries, s.index = nil, nil
 	case 2*last+8 < cap(s.entries): // the budget does not count unused capacity
 		s.move(last + last/8 + 4)
 		if slots := slotsFor(cap(s.entries)); slots < len(s.index) {

@@ -1,6 +1,9 @@
 package bucket
 
-import "unique"
+import (
+	"time"
+	"unique"
+)
 
 // A State is one bucket as it is sent to another node.
 type State struct {
@@ -25,53 +28,24 @@ type State struct {
 // state returns the bucket at position i as it is now, to be sent to another store.
 func (s *shard) state(i int, now moment) State {
 	b := &s.entries[i]
-	held := s.leasesOf(b)
-	st := b.state(held, now)
-	if st.Deficit > 0 || b.guards(now) {
-		st.Written, st.Ledger = b.written(), b.exportLedger(held)
-	}
-	st.Lock = b.lock().current(now)
-	if needed, _ := b.retains(now); needed || st.Deficit > 0 && b.hasHistory() {
-		st.History = b.kind().exportHistory(*b, st.Deficit, now)
-	}
-	return st
+	return stateOf(b.rule.Value(), b.key(), new(b.Export(now)))
 }
 
-func (s *shard) leasesOf(b *entry) leases {
-	if s.held == nil {
-		return nil
+func stateOf(r rule, key string, st *cellState) State {
+	return State{
+		Name: r.name, Key: key, Limit: r.Limit, Version: r.version, Writer: r.writer, Deficit: st.Deficit, End: st.End,
+		Written: st.Written, Leases: st.Leases, Ledger: st.Ledger, History: st.History, Lock: st.Lock,
 	}
-	return s.held[b.id()]
 }
 
-// exportLedger returns the ledger of the bucket with these leases.
-func (b *entry) exportLedger(held leases) Ledger {
-	if b.more == nil || b.rule.Value().writer == 0 {
-		return ""
+func (st *State) cell() *cellState {
+	return &cellState{
+		Deficit: st.Deficit, End: st.End, Written: st.Written,
+		Leases: st.Leases, Ledger: st.Ledger, History: st.History, Lock: st.Lock,
 	}
-	if len(held) == 0 && b.released() == nil {
-		return b.more.ledger
-	}
-	g, _ := b.more.ledger.decode() // setLedger has written it
-	g.held, g.released = held, b.released()
-	return g.encode()
-}
-
-// state returns the bucket with these leases. It changes nothing, since replicas would not hear of it.
-func (b *entry) state(held leases, now moment) State {
-	r := b.rule.Value()
-	st := State{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version, Writer: r.writer}
-	st.Deficit, st.Leases = r.kind().export(r.Limit, b.level, held, now)
-	st.End = r.kind().exportTime(b.level)
-	return st
 }
 
 func (st *State) rule() rule { return rule{st.Limit, st.Version, st.Name, st.Writer} }
-
-// level turns the deficit of a state into the level of a bucket that counts from now on.
-func (st *State) level(now moment) level {
-	return level{units: st.Limit.unitsAt(st.Deficit), at: st.Limit.kind().importTime(st.End, now)}
-}
 
 // set gives the bucket at position i the limit, the level and the leases of a state.
 func (s *shard) set(i int, st *State, now moment) {
@@ -80,24 +54,7 @@ func (s *shard) set(i int, st *State, now moment) {
 	if r := st.rule(); b.rule.Value() != r {
 		b.rule = unique.Make(r)
 	}
-	if held := b.load(st, now); len(held) > 0 {
-		s.hold(i, b.id(), held)
-	} else {
-		delete(s.held, bucketID{st.Name, st.Key})
-	}
-}
-
-// load gives the bucket the level and the ledger of a state, and returns its leases.
-func (b *entry) load(st *State, now moment) (held leases) {
-	b.clearLedger()
-	b.setHistory(st.History)
-	b.setLock(st.Lock)
-	if st.Written != 0 || st.Ledger != "" {
-		b.annex().written, b.annex().ledger = st.Written, st.Ledger
-	}
-	b.level = st.level(now)
-	*b, held = st.Limit.kind().install(*b, st.Leases, now)
-	return held
+	b.Import(st.cell(), now)
 }
 
 // roomBytes is about the size of a plain bucket in a message.
@@ -111,4 +68,14 @@ func (st *State) Room() int {
 // Empty reports whether the bucket has nothing that another store needs to know.
 func (st *State) Empty() bool {
 	return st.Gone || st.Deficit <= 0 && st.Ledger == "" && st.History == "" && st.Lock == Lock{}
+}
+
+// After returns the bucket as it is after a time without checks. A time below zero changes nothing.
+func (st State) After(d time.Duration) State {
+	st.Deficit, st.Common = st.Limit.deficitAfter(st.Deficit, d), st.Limit.deficitAfter(st.Common, d)
+	if st.Limit.HasLeases() && d > 0 {
+		st.Leases = st.Leases.receive(0).send(int64(d))
+		st.Deficit = int64(st.Leases.Len())
+	}
+	return st
 }

@@ -174,7 +174,7 @@ func (s *Store) takeKnown(t *Take, hash uint32, o *Outcome) (known bool, grown i
 // grown.
 func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	if !s.needsBucket(t) {
-		*o = t.Limit.kind().answerFull(*t, s.now())
+		o.set(new(t.request().DecideFull(s.now())))
 		return 0
 	}
 	marks, freed := s.reserve(new(s.classOf(t)))
@@ -191,7 +191,8 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 		s.keys.Add(-1)
 	} else {
 		fresh := newEntry(hash, rule{t.Limit, t.Version, t.Name, sh.writer}, t.Key)
-		fresh.level, fresh.dirty = full(t.Limit, now), marks
+		fresh.Fill(now)
+		fresh.dirty = marks
 		i = len(sh.entries)
 		grown = sh.insert(fresh)
 	}
@@ -203,8 +204,8 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 func (s *Store) needsBucket(t *Take) bool {
 	switch op := t.Op(); {
 	case !op.Restores():
-		return op == OpCharge || op.Consumes() && t.Cost <= t.Limit.burst
-	case !s.writers.used.Load() || op == OpRefund && !t.Limit.kind().credits:
+		return op == OpCharge || op.Consumes() && t.Cost <= t.Limit.Burst()
+	case !s.writers.used.Load() || op == OpRefund && !t.Limit.keepsCredit():
 		return false
 	case !s.fitsTombstone():
 		s.tombs.Add(1)

@@ -31,19 +31,20 @@ func (s *Store) sweepShard(sh *shard) int {
 	// It goes backwards: removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
-		if l := b.rule.Value().Limit; current != nil && l.kind().endsSoon(l, b.level, now) {
-			sh.prolong(i, *current, now)
+		if current != nil && b.ExpiresBy(now.mono+int64(2*sweepRound), now) {
+			t := b.take()
+			(*current)(&t)
+			sh.transform(i, now, func(b *entry, now moment) change { return b.Prolong(t.request(), now) })
 		}
-		l := b.rule.Value().Limit
-		lossless := b.over(l, now)
-		if !lossless && (l.Refills() || now.mono-b.level.at < s.idleTTL) {
+		lossless := b.Full(now)
+		if !lossless && b.Idle(now) < time.Duration(max(s.idleTTL, 1)) {
 			continue
 		}
 		if b.locked(now) {
 			continue
 		}
 		if lossless && b.remembers(now) {
-			sh.dropUsage(i, now)
+			sh.transform(i, now, (*entry).DropExpired)
 			continue
 		}
 		s.count(b, now)
@@ -54,15 +55,13 @@ func (s *Store) sweepShard(sh *shard) int {
 	return dropped
 }
 
-// dropUsage refreshes the full bucket at position i, unless its history is needed. Like a dropped bucket, a tombstone then has
-// no expired usage that an edit could bring back.
-func (s *shard) dropUsage(i int, now moment) {
-	b := &s.entries[i]
-	if needed, _ := b.retains(now); needed || b.deficit() == 0 {
-		return
-	}
-	defer s.resized(i, s.size(i))
-	if b.kind().refresh(s, i, now) {
-		s.note(i, now.mono, true)
-	}
+// FollowEdits gives the store a function that sets the current limit of a take's key. It is called with the lock of a
+// partition. A bucket adopts an edit with its next take, so without this function the sweep drops the usage of an idle
+// key by its old limit, although it counts in a longer period now.
+func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
+
+// take returns a peek under the bucket's own limit.
+func (b *entry) take() Take {
+	r := b.rule.Value()
+	return Take{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version}
 }

@@ -48,69 +48,71 @@ func (*windowKind) parse(text string, _ int64, _ time.Duration, burst int64) (Li
 
 func (*windowKind) format(l Limit) string { return windowInfo.name + " " + l.hold().String() }
 
-// terms ranks a bucket as exhausted only if the window is full.
-func (*windowKind) terms(l Limit, now moment) terms {
-	return terms{Limit: l, expired: now.mono, spentBelow: 1}
+// gauge ranks a bucket as exhausted only if the window is full.
+func (*windowKind) gauge(l Limit, now moment) gauge {
+	return gauge{limit: l, expired: now.mono, spentBelow: 1}
 }
 
-func (k *windowKind) apply(s *shard, i int, t Take, p prepared, now moment) (o Outcome) {
-	b, put := &s.entries[i], p.put
-	id, l := b.id(), b.rule.Value().Limit
-	free := l.burst - int64(len(s.held[id]))
-	allowed := t.Cost <= 0 && t.DryCost == 0 || t.waitsFor() <= free
-	var changes []lease
-	switch op := t.Op(); {
-	case b.overtaken(&t, now):
+func (k *windowKind) apply(b *cell, req request, now moment) (o response, c change) {
+	l, whole := b.rule.Value().Limit, false
+	free := l.burst - int64(len(b.held()))
+	allowed := req.Cost <= 0 && req.DryCost == 0 || req.waitsFor() <= free
+	switch op := req.Op; {
+	case b.overtaken(&req, now):
 		allowed = true
 	case op == OpReset:
-		b.record(op, now, func() { s.hold(i, id, nil) })
-		put = true
+		b.record(op, now, func() { b.hold(nil) })
+		whole = true
 	case op == OpRefund:
-		changes = k.refund(s, i, id, &t, now)
+		c.hits = k.refund(b, &req, now)
 	case op == OpCharge: // as for a rate, the debt ends at one full window
-		if t.Age >= l.hold() {
-			t.Cost = 0
+		if req.Age >= l.hold() {
+			req.Cost = 0
 		}
-		allowed, changes = t.Cost <= free, k.add(s, i, id, min(t.Cost, free+l.burst), max(t.Age, 0), now)
-		put = put || free == l.burst // even a charge of nothing has made a bucket
+		allowed, c.hits = req.Cost <= free, k.add(b, min(req.Cost, free+l.burst), max(req.Age, 0), now)
+		whole = free == l.burst // even a charge of nothing has made a bucket
 	case allowed:
-		changes = k.add(s, i, id, t.Cost, 0, now)
+		c.hits = k.add(b, req.Cost, 0, now)
 	}
-	s.noteLeases(i, put || len(changes) > mostSteps, now, changes...)
-	k.answer(l, s.held[id], t.waitsFor(), allowed, now, &o.Decision)
-	return o
+	if whole || len(c.hits) > mostSteps {
+		c.Scope = allChanged
+	} else if len(c.hits) > 0 {
+		c.Scope = leasesChanged
+	}
+	k.answer(l, b.held(), req.waitsFor(), allowed, now, &o.Decision)
+	return o, c
 }
 
-// add adds hits of an age to the bucket at position i, and returns them. The writer and its stamp make their ids unique.
-func (*windowKind) add(s *shard, i int, id bucketID, count int64, age time.Duration, now moment) (added []lease) {
-	b, held := &s.entries[i], s.held[id]
+// add adds hits of an age to the bucket, and returns them. The writer and its stamp make their ids unique.
+func (*windowKind) add(b *cell, count int64, age time.Duration, now moment) (added []lease) {
+	held := b.held()
 	for r := b.rule.Value(); count > 0; count-- {
 		hit := lease{until: now.mono + int64(r.hold()-age), writer: r.writer, stamp: b.stamp(0, now)}
 		binary.BigEndian.PutUint64(hit.id[:], uint64(hit.writer))
 		binary.BigEndian.PutUint64(hit.id[8:], uint64(hit.stamp))
 		held, added = held.insert(hit), append(added, hit)
 	}
-	s.hold(i, id, held)
+	b.hold(held)
 	return added
 }
 
 // refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
-func (*windowKind) refund(s *shard, i int, id bucketID, t *Take, now moment) (ended []lease) {
-	latest := now.mono + int64(s.entries[i].rule.Value().hold()-t.Age+ageSlack)
-	for _, hit := range slices.Backward(s.held[id]) {
-		if (t.Age <= 0 || hit.until <= latest) && int64(len(ended)) < -t.Cost {
+func (*windowKind) refund(b *cell, req *request, now moment) (ended []lease) {
+	latest := now.mono + int64(b.rule.Value().hold()-req.Age+ageSlack)
+	for _, hit := range slices.Backward(b.held()) {
+		if (req.Age <= 0 || hit.until <= latest) && int64(len(ended)) < -req.Cost {
 			ended = append(ended, lease{id: hit.id})
 		}
 	}
 	for _, hit := range ended {
-		s.setLease(i, id, hit, now)
+		b.setLease(hit, now)
 	}
 	return ended
 }
 
 // answer fills in the decision for a check of a bucket with these hits.
 func (*windowKind) answer(l Limit, hits leases, cost int64, allowed bool, now moment, d *Decision) {
-	hits.answer(l, 0, true, now.mono, d)
+	decideSlots(l, hits, 0, true, now.mono, d)
 	switch d.Allowed = allowed; {
 	case allowed:
 	case cost > l.burst:
@@ -120,14 +122,14 @@ func (*windowKind) answer(l Limit, hits leases, cost int64, allowed bool, now mo
 	}
 }
 
-func (k *windowKind) answerFull(t Take, now moment) (o Outcome) {
-	k.answer(t.Limit, nil, t.waitsFor(), t.waitsFor() <= t.Limit.burst, now, &o.Decision)
+func (k *windowKind) answerFull(req request, now moment) (o response) {
+	k.answer(req.Limit, nil, req.waitsFor(), req.waitsFor() <= req.Limit.burst, now, &o.Decision)
 	return o
 }
 
-func (k *windowKind) preview(s *shard, i int, t Take, now moment) (o Outcome, ok bool) {
-	hits := s.leasesUnder(i, &t, now)
-	k.answer(t.Limit, hits, t.DryCost, t.DryCost <= max(t.Limit.burst-int64(len(hits)), 0), now, &o.Decision)
+func (k *windowKind) preview(b *cell, req request, now moment) (o response, ok bool) {
+	hits := b.leasesUnder(&req, now)
+	k.answer(req.Limit, hits, req.DryCost, req.DryCost <= max(req.Limit.burst-int64(len(hits)), 0), now, &o.Decision)
 	return o, true
 }
 
@@ -138,8 +140,8 @@ func (*windowKind) retime(hits leases, from, to Limit) {
 	}
 }
 
-func (*windowKind) endsSoon(_ Limit, v level, now moment) bool {
-	return v.at <= now.mono+int64(2*sweepRound)
+func (*windowKind) expiresBy(_ Limit, v level, mono int64, _ moment) bool {
+	return v.at <= mono
 }
 
 func (*windowKind) prolongs(l, from Limit) bool { return from.IsWindow() && l.hold() > from.hold() }

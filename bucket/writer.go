@@ -79,12 +79,6 @@ func (s *Store) Writer(partition int) Writer {
 	return sh.writer
 }
 
-func (b *entry) setWriter(w Writer) {
-	r := b.rule.Value()
-	r.writer = w
-	b.rule = unique.Make(r)
-}
-
 // supersedes reports whether a bucket of another writer has to be ignored. An owner of an older release has had
 // that bucket since, and has left no record of its refunds, resets and releases.
 func (w Writer) supersedes(other Writer) bool {
