@@ -1,13 +1,10 @@
-// Package bucket decides checks: it has the exact arithmetic of one token bucket, and a store that keeps
-// millions of buckets in memory. Each node of the cluster has one such store.
+// Package bucket is the in-memory store of a node, which keeps millions of buckets. A bucket belongs to one limit and one key.
 //
-// A bucket belongs to one limit and one key. Nothing fills it in the background: each check first adds the
-// tokens that have come back since the last check. Tokens are counted in units so small that a whole number
-// of them comes back in each nanosecond. So no fraction of a token is lost, and the state of a bucket is two
-// integers: its units, and the time of the last check.
+// An algorithm transforms one bucket and reports what has changed. Only the store locks, replicates and evicts:
 //
-//	Take ── partition ──> shard: lock, read the clock, find, adopt a newer limit,
-//	                             refill, decide, charge, unlock
+//	Store.Take ──> shard: lock, read the clock, find ──> algo.Cell.Apply ──> shard.commit, unlock
+//
+// The algorithms are in internal/algo, the rules of [Store.Join] in internal/ledger, and periods in internal/calendar.
 //
 // The store has one shard for each partition, each with its own lock. A shard has its buckets in a slice, and
 // an index that finds them: a hash table with open addressing. Each process picks a random seed for the hash,
@@ -52,39 +49,6 @@
 // Transfers into an Elastic store are bounded by MaxBytes alone, and only a flood makes the store shrink afterwards. At
 // MaxBytes, stashes and replicas lose their least used buckets before owned partitions do, and such a replica is
 // [Store.Incomplete].
-//
-// # Kinds of limits
-//
-// A limit is a rate (rate.go), a quota whose tokens all come back when a period ends (quota.go), a bound on the checks
-// in progress (concurrent.go), or a sliding window (window.go). Each file implements the interface kind, and no other code
-// asks which kind a limit has.
-// All buckets lie in the same slice, so one kind costs the others nothing: each gives the level its own meaning, and
-// leases stand in a map beside the slice. Only quotas and locks follow the time of day, by a Clock.
-//
-// To add a kind X:
-//
-//  1. Write X.go with a type XKind, its properties in a variable XInfo, and a constructor that puts
-//     these into the params of a Limit. Embed tokenBased if the level is all the state of a bucket, or else kindDefaults.
-//     The compiler names the missing methods.
-//  2. Keep a list of expiry times, if the kind needs one, as leases in shard.held. The store already counts, sends and
-//     drops those.
-//  3. Add XInfo to the table kinds in kind.go.
-//
-// Its name is stored and sent to peers. Older releases reject it in [LimitOf], so it needs a new protocol version.
-//
-// A bucket's plan and billing day can change with each take: see plan.go and billing.go. For checks that find too few
-// tokens, see reservation.go and lockout.go.
-//
-// # Merging
-//
-// Several copies of a bucket can meet: from the sides of a network partition, from replicas and from disks. So a bucket
-// is a state-based CRDT. Its ledger has a counter for each [Writer], and [Store.Join] takes the later value of each
-// counter. Usage is their sum. Most buckets have one writer, which their rule names, and need no ledger.
-//
-// Counters in each bucket were chosen over a record of sequence numbers in each partition. Such a record only says
-// whether two copies have diverged; to add them up takes their common ancestor too, which would have to be replicated and
-// stored. It also holds only for a whole partition, whereas transfers are cut short and buckets are evicted.
-// docs/splits.md has the rules.
 package bucket
 
 import (
@@ -92,7 +56,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
@@ -125,90 +88,3 @@ func Digest(text string) string {
 func IsDigest(key string) bool {
 	return len(key) == digestBytes && strings.TrimRight(key, "0123456789abcdef") == DigestPrefix
 }
-
-// A Take is one check as a store sees it. It carries the limit itself: the node that was asked has looked up
-// its name, and a store knows no limits by name.
-type Take struct {
-	Partition int    // its number, below Config.Shards
-	Name      string // of the limit; with Key it names the bucket
-	Key       string
-	Limit     Limit
-	Version   uint64 // of Limit; a bucket adopts only a newer limit than its own
-	Cost      int64  // tokens to take; 0 only looks, below 0 gives back
-	// Own says that Limit comes from the limits of this node, not from the node that sent the check. The
-	// bucket then adopts it in place of a different limit of the same version.
-	Own bool
-	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied
-	// if the bucket then owes tokens.
-	Charge bool
-	// Replace decides the check by Limit, even if that of the bucket has a newer version. What was used stays: of a
-	// quota its tokens, and of a rate the time until the bucket is full.
-	Replace bool
-	Lease   LeaseID // of a concurrent limit: names the place that is taken, renewed (cost 0) or given back (below 0)
-	Repeat  bool    // the take may have been applied already, so only a receiver that knows ids may get it
-	// Planned says that Limit can change without a new version: by a plan, a billing day or an override that expires. The
-	// bucket adopts it, and keeps the tokens that were used.
-	Planned bool
-
-	// The billing day and the plan that the caller has named. Stores ignore both. The owner needs them to choose from its
-	// own limit, which may be newer.
-	AnchorDay uint8
-	Plan      string
-
-	// DryCost makes a peek a dry run: it gets the verdict, RetryAfter and Wait of a take with this cost.
-	DryCost int64
-	// MaxWait lets a take of a rate reserve tokens that come back within that time, and within Options.MaxWait.
-	MaxWait time.Duration
-
-	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
-	Period PeriodID // of a refund: the period in which its tokens were taken; 0 for the current one
-	ID     OpID     // lets another node or Redis apply the take once, however often it arrives
-
-	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
-	Age time.Duration
-	// Applied is what an earlier attempt of a charge has cost. Cost is 0 then.
-	Applied int64
-}
-
-// An OpID names one operation that is sent over the network. The zero OpID names none.
-type OpID struct {
-	Stream uint64 // random, for one sender and one receiver
-	Seq    uint64 // counts the operations of the stream from 1
-
-	// Only the sender knows these.
-	To   uint64 // boot of the receiver
-	Sent int64  // of a Repeat: Unix nanoseconds, no later than the first attempt
-}
-
-// An Outcome is the answer of a store to one check: a decision, or an error that says why there is none.
-type Outcome struct {
-	Decision
-	Err error
-	Usage
-}
-
-func (o *Outcome) set(r *response) { o.Decision, o.Usage = r.Decision, Usage{r.Used, r.Period} }
-
-// fill decodes the take into a zero request.
-func (t *Take) fill(req *request) {
-	req.Op, req.Charge, req.Own, req.Replace, req.Planned = t.Op(), t.Charge, t.Own, t.Replace, t.Planned
-	req.Limit, req.Version, req.Since = t.Limit, t.Version, t.Since
-	req.Cost, req.DryCost, req.MaxWait, req.Age, req.Applied = t.Cost, t.DryCost, t.MaxWait, t.Age, t.Applied
-	req.Lease, req.Period = t.Lease, t.Period
-}
-
-func (t *Take) request() *request {
-	var req request
-	t.fill(&req)
-	return &req
-}
-
-// Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.
-func (t *Take) Asks() bool { return t.DryCost > 0 || t.Op().Consumes() }
-
-// Wanted returns the cost of the take, or that of its dry run.
-func (t *Take) Wanted() int64 { return t.Cost + t.DryCost }
-
-// Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
-// changes nothing.
-func (t *Take) Misses(l Limit, now time.Time) bool { return t.request().Misses(l, now) }

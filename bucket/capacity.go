@@ -87,7 +87,7 @@ func (l *losses) addPeriod(name string, end int64) {
 // HasEvicted reports whether this store has evicted usage that a query would list. Since is a time, in Unix nanoseconds,
 // before which none of the listed periods began.
 func (s *Store) HasEvicted(q UsageQuery, since int64) bool {
-	l, now := s.losses, s.clock.now()
+	l, now := s.losses, s.clock.UnixNano()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.anywhere > since || slices.ContainsFunc(l.periods[q.Name], func(end int64) bool {
@@ -99,7 +99,7 @@ func (s *Store) HasEvicted(q UsageQuery, since int64) bool {
 }
 
 func (l *losses) add(b *entry) {
-	c := classOf(b.rule, b.dirty)
+	c := classOf(b.Rule, b.dirty)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	loss := l.all[c]
@@ -111,13 +111,13 @@ func (l *losses) add(b *entry) {
 	}
 	if loss == nil {
 		if loss = (&Loss{Key: b.key()}); c.name != "" {
-			loss.Name = b.rule.Value().name
+			loss.Name = b.Rule.Value().Name
 		}
 		l.all[c] = loss
 	}
 	loss.Buckets++
 	for end := range b.UsedPeriods {
-		l.addPeriod(b.rule.Value().name, end)
+		l.addPeriod(b.Rule.Value().Name, end)
 	}
 }
 
@@ -158,7 +158,7 @@ func (s *Store) mark(partition int, is bool) {
 	a := s.shards[partition].account
 	if a.marked && s.parent == nil && s.shards[partition].role == holding { // an incomplete replica takes over
 		s.losses.mu.Lock()
-		s.losses.anywhere = s.clock.now()
+		s.losses.anywhere = s.clock.UnixNano()
 		s.losses.mu.Unlock()
 	}
 	switch {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
 )
 
 // A class is a limit as eviction sees it. The parameters are part of it, since all Envoy rules with one unit share a
@@ -25,8 +27,8 @@ const (
 
 func partOf(marks uint8) uint8 { return marks & partBits >> partShift }
 
-func classOf(r unique.Handle[rule], marks uint8) class {
-	return class{r.Value().name, r.Value().Limit, partOf(marks)}
+func classOf(r unique.Handle[algo.Rule], marks uint8) class {
+	return class{r.Value().Name, Limit(r.Value().Limit), partOf(marks)}
 }
 
 // family returns a class that stands for all whose names begin with the same word, such as all inline limits.

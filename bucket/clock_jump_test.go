@@ -4,6 +4,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
 // jumping returns an owner that goes on from some copies, and a function that sets its time of day forward.
@@ -26,7 +29,7 @@ func TestReleaseOutlastsAClockJump(t *testing.T) {
 		releaser, jump := jumping(l)
 		acquirer.take(1, 1)
 		releaser.take(-1, 1)
-		jump(2 * strayLife)
+		jump(2 * algo.StrayLife)
 		time.Sleep(time.Second)
 		if used := claim(l, acquirer.copy(), releaser.copy()).used(); used != 0 {
 			t.Errorf("%d slots are in use, want 0", used)
@@ -51,14 +54,14 @@ func TestResetOutlastsAClockJump(t *testing.T) {
 }
 
 func TestTombstonesExpireAfterAClockJump(t *testing.T) {
-	for _, by := range []time.Duration{strayLife, 50 * 365 * 24 * time.Hour} {
+	for _, by := range []time.Duration{algo.StrayLife, 50 * 365 * 24 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			l, _ := NewConcurrent(1, 1000*time.Hour)
 			o, jump := jumping(l)
 			jump(by)
 			o.take(-1, 1)
 			kept := len(o.copy())
-			time.Sleep(min(by, mostBehind)/2 + strayLife)
+			time.Sleep(min(by, calendar.MaxLag)/2 + algo.StrayLife)
 			if left := len(o.copy()); kept != 1 || left != 0 {
 				t.Errorf("after a jump by %v: %d tombstones, and then %d, want 1 and 0", by, kept, left)
 			}

@@ -1,24 +1,29 @@
 package bucket
 
+import (
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
+
 // apply applies a take to the bucket at position i, and returns by how many bytes that has grown. The caller holds the lock.
-func (s *shard) apply(i int, t *Take, now moment, o *Outcome) (grown int64) {
+func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
 	b := &s.entries[i]
-	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain(&t.Limit, t.Version, s.writer) {
+	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
 		return s.applyRequest(i, t, now, o)
 	}
-	if b.TakePlain(t.Cost, t.Charge, now.mono, &o.Decision) && s.tracked != 0 {
-		s.commit(i, &levelChange, 0, now.mono)
+	if b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision)) && s.tracked != 0 {
+		s.commit(i, &levelChange, 0, now.Mono)
 	}
 	return 0
 }
 
 // levelChange is constant. It spares the fast path building one.
-var levelChange = change{Scope: levelChanged}
+var levelChange = algo.Change{Scope: algo.LevelChanged}
 
-func (s *shard) applyRequest(i int, t *Take, now moment, o *Outcome) (grown int64) {
+func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
 	req := t.request()
 	req.Writer = s.writer
-	if req.Op == OpRelease {
+	if req.Op == algo.OpRelease {
 		req.Strays = s.account.store.strays
 	}
 	b := &s.entries[i]
@@ -26,25 +31,25 @@ func (s *shard) applyRequest(i int, t *Take, now moment, o *Outcome) (grown int6
 	r, c := b.Apply(req, now)
 	o.set(&r)
 	grown = b.HeapBytes() - before
-	s.commit(i, &c, grown, now.mono)
+	s.commit(i, &c, grown, now.Mono)
 	return grown
 }
 
 // transform lets a function change the bucket at position i, and commits that.
-func (s *shard) transform(i int, now moment, f func(*entry, moment) change) {
+func (s *shard) transform(i int, now calendar.Moment, f func(*entry, calendar.Moment) algo.Change) {
 	b := &s.entries[i]
 	before := b.HeapBytes()
 	c := f(b, now)
-	s.commit(i, &c, b.HeapBytes()-before, now.mono)
+	s.commit(i, &c, b.HeapBytes()-before, now.Mono)
 }
 
 // commit accounts for a change of the bucket at position i, which has grown by so many bytes, and passes it on to all that
 // follow the partition. The caller holds the lock.
-func (s *shard) commit(i int, c *change, grown, now int64) {
+func (s *shard) commit(i int, c *algo.Change, grown, now int64) {
 	if grown != 0 {
 		s.grow(grown)
 	}
-	if c.Scope == unchanged {
+	if c.Scope == algo.Unchanged {
 		return
 	}
 	if s.tracked&inOrder != 0 {

@@ -1,5 +1,7 @@
 package bucket
 
+import "github.com/tokenring/tokenring/bucket/internal/calendar"
+
 // Begin starts a full transfer of a copy. Install then brings all buckets, and Complete drops those that did
 // not come. Begin, Install and Complete return false if the partition is not a copy.
 func (s *Store) Begin(partition int) bool {
@@ -27,7 +29,7 @@ func (s *Store) Install(partition int, states []State) bool {
 	return true
 }
 
-func (s *Store) install(sh *shard, st *State, now moment) bool {
+func (s *Store) install(sh *shard, st *State, now calendar.Moment) bool {
 	hash := s.hash(st.Key)
 	sh.mu.Lock()
 	if sh.role != copied {
@@ -50,7 +52,7 @@ func (s *Store) install(sh *shard, st *State, now moment) bool {
 	return true
 }
 
-func (s *Store) installNew(sh *shard, st *State, hash uint32, now moment) bool {
+func (s *Store) installNew(sh *shard, st *State, hash uint32, now calendar.Moment) bool {
 	s.reserveForTransfer(copied)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()

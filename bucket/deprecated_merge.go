@@ -1,18 +1,24 @@
 package bucket
 
+import (
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
 // This file has the three-way merge of the released Go API. Nodes do not use it: see join.go.
 
 // A Base holds the buckets of a partition as they were when its history forked: while the holder was silent,
 // a second node began to decide, from its copy or from nothing. Both histories have these buckets in common,
 // so Merge must not count them twice.
 type Base struct {
-	buckets map[bucketID]fork
+	buckets map[bucketID]algo.Fork
 }
 
 // of returns a bucket of the base. A nil base has none.
-func (b *Base) of(st *State) fork {
+func (b *Base) of(st *State) algo.Fork {
 	if b == nil {
-		return fork{}
+		return algo.Fork{}
 	}
 	return b.buckets[bucketID{st.Name, st.Key}]
 }
@@ -22,7 +28,7 @@ func (s *Store) Snapshot(partition int) *Base {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	base := &Base{make(map[bucketID]fork, len(sh.entries))}
+	base := &Base{make(map[bucketID]algo.Fork, len(sh.entries))}
 	for _, b := range sh.entries {
 		base.buckets[b.id()] = b.Fork()
 	}
@@ -47,10 +53,10 @@ func (s *Store) Based(b *Base) []State {
 // Rebase adds buckets to a base and returns it. Their levels count from now on. A nil base is an empty one.
 func (s *Store) Rebase(b *Base, states []State) *Base {
 	if b == nil {
-		b = &Base{make(map[bucketID]fork, len(states))}
+		b = &Base{make(map[bucketID]algo.Fork, len(states))}
 	}
 	for _, st := range states {
-		b.buckets[bucketID{st.Name, st.Key}] = newFork(st.rule(), st.cell(), s.now())
+		b.buckets[bucketID{st.Name, st.Key}] = algo.NewFork(st.rule(), st.cell(), s.now())
 	}
 	return b
 }
@@ -79,9 +85,9 @@ func (s *Store) Shared(states []State, base *Base) {
 	now := s.now()
 	for i := range states {
 		if st := &states[i]; st.Limit.HasLeases() {
-			st.Forked = base.of(st).Leases(now)
+			st.Forked = Leases(base.of(st).Leases(now))
 		} else {
-			st.Common = min(st.Deficit, base.of(st).Deficit(st.Limit, now))
+			st.Common = min(st.Deficit, base.of(st).Deficit(algo.Limit(st.Limit), now))
 		}
 	}
 }
@@ -96,8 +102,8 @@ func (s *Store) Returned(partition int, base *Base, into []State) []State {
 	for id, was := range base.buckets {
 		if forked := was.Leases(now); forked != "" && sh.find(s.hash(id.key), id.name, id.key) < 0 {
 			r, _ := was.Export(now)
-			st := stateOf(r, id.key, &cellState{})
-			st.Forked = forked
+			st := stateOf(r, id.key, &algo.State{})
+			st.Forked = Leases(forked)
 			into = append(into, st)
 		}
 	}
@@ -127,9 +133,9 @@ func (s *Store) Merge(partition int, states []State, base *Base, age int) {
 		if st.Gone || st.Deficit <= 0 && st.Forked == "" {
 			continue
 		}
-		s.update(sh, st, func(b *entry, now moment) change {
+		s.update(sh, st, func(b *entry, now calendar.Moment) algo.Change {
 			own := base.of(st)
-			c := b.MergeBranch(&branch{Rule: st.rule(), State: *st.cell(), Common: st.Common, Forked: st.Forked, Age: age}, &own, now)
+			c := b.MergeBranch(&algo.Branch{Rule: st.rule(), State: *st.cell(), Common: st.Common, Forked: ledger.LeaseText(st.Forked), Age: age}, &own, now)
 			if base != nil && !own.IsZero() {
 				base.buckets[b.id()] = own
 			}

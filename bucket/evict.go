@@ -1,6 +1,10 @@
 package bucket
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
 
 // This file says when buckets are evicted. choose.go says which.
 
@@ -154,11 +158,11 @@ func (s *Store) evict(r role, d demand) eviction {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	now, i := s.now(), int(v.at)
-	if sh.role != r || i >= len(sh.entries) || sh.entries[i].hash != v.hash || sh.entries[i].rule != v.rule {
+	if sh.role != r || i >= len(sh.entries) || sh.entries[i].hash != v.hash || sh.entries[i].Rule != v.rule {
 		return eviction{result: tooLate}
 	}
 	b := &sh.entries[i]
-	if (b.level != v.level || b.locked(now)) && b.rank(new(b.rule.Value().gauge(now)), now) > v.rank {
+	if (b.Level != v.level || b.Locked(now)) && b.rank(new(b.Rule.Value().Gauge(now)), now) > v.rank {
 		return eviction{result: tooLate} // it has been used since
 	}
 	switch e.bytes = sh.size(i); {
@@ -168,20 +172,20 @@ func (s *Store) evict(r role, d demand) eviction {
 	case r == copied && s.parent == nil:
 		s.mark(int(v.shard), true)
 	default:
-		e.own = d.of != nil && *d.of == classOf(b.rule, b.dirty)
+		e.own = d.of != nil && *d.of == classOf(b.Rule, b.dirty)
 		s.losses.add(b)
 	}
-	sh.drop(i, now.mono)
+	sh.drop(i, now.Mono)
 	return e
 }
 
 // count adds a dropped bucket to the statistics, and reports whether it had usage.
-func (s *Store) count(b *entry, now moment) (lossy bool) {
-	if !b.Full(now) || b.reported(now) > 0 || b.locked(now) {
+func (s *Store) count(b *entry, now calendar.Moment) (lossy bool) {
+	if !b.Full(now) || b.Reported(now) > 0 || b.Locked(now) {
 		s.lossy.Add(1)
 		return true
 	}
-	if s.full.Add(1); b.guards(now) {
+	if s.full.Add(1); b.HasTombstone(now) {
 		s.tombs.Add(1)
 	}
 	return false

@@ -1,6 +1,12 @@
 package bucket
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
 
 // This file is the side of the copy: see journal.go.
 
@@ -14,7 +20,7 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 		s.reserveForTransfer(copied)
 	}
 	fresh := make([]entry, len(states), len(states)+len(states)/8+4)
-	var last rule
+	var last algo.Rule
 	for i := range states {
 		st := &states[i]
 		if r := st.rule(); i == 0 || r != last {
@@ -22,7 +28,7 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 			fresh[i] = newEntry(s.hash(st.Key), r, st.Key)
 			continue
 		}
-		fresh[i] = keyed(s.hash(st.Key), fresh[i-1].rule, st.Key)
+		fresh[i] = keyed(s.hash(st.Key), fresh[i-1].Rule, st.Key)
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -55,14 +61,14 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 		}
 		t := &steps.All[i]
 		var bucket *State
-		var l lease
+		var l ledger.Lease
 		switch t.Kind() {
 		case Put:
 			bucket, put = &put[0], put[1:]
 		case Leased:
-			l = lease{id: steps.Leased[leased], until: now.mono + t.Deficit}
+			l = ledger.Lease{ID: ledger.LeaseID(steps.Leased[leased]), Until: now.Mono + t.Deficit}
 			if leased < len(steps.Stamps) {
-				l.stamp = steps.Stamps[leased]
+				l.Stamp = steps.Stamps[leased]
 			}
 			leased++
 		}
@@ -79,7 +85,7 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 }
 
 // follow carries out one step. It returns false if the copy is out of order.
-func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l lease, now moment) bool {
+func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l ledger.Lease, now calendar.Moment) bool {
 	if t.Kind() == Put {
 		return s.followPut(sh, sender, t, put, now)
 	}
@@ -108,7 +114,7 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l lease, n
 	return true
 }
 
-func (s *Store) followPut(sh *shard, sender uint64, t *Step, put *State, now moment) bool {
+func (s *Store) followPut(sh *shard, sender uint64, t *Step, put *State, now calendar.Moment) bool {
 	st := *put
 	st.Deficit = t.Deficit
 	fresh := s.transferred(s.hash(st.Key), &st)

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
 )
 
 // This file finds the limits that are growing, and one that has filled the store before.
@@ -73,7 +75,7 @@ func (a *arrivals) weigh(all []sampled, expendable func(*sampled) bool) *growth 
 		covered += g.top[g.leaders].arrivals
 	}
 	type id struct {
-		rule unique.Handle[rule]
+		rule unique.Handle[algo.Rule]
 		part uint8
 	}
 	var last id

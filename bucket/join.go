@@ -5,27 +5,31 @@ import (
 	"slices"
 	"time"
 	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
 // Join merges other copies of buckets into an owned partition or a replica. Join is idempotent, and the order in which
 // copies arrive does not matter: see the package comment. It returns for how many buckets the common part was not
 // known, so that one of the amounts counts instead of their sum.
 func (s *Store) Join(partition int, states []State) (inexact int) {
-	sh, own := &s.shards[partition], s.Writer(partition)
+	sh, own := &s.shards[partition], ledger.Writer(s.Writer(partition))
 	for _, st := range states {
-		if st.Empty() || own.supersedes(st.Writer) {
+		if st.Empty() || own.Supersedes(ledger.Writer(st.Writer)) {
 			continue
 		}
 		now := s.now()
 		if st.Writer == 0 {
-			st.Writer = WritersUntil(time.Unix(0, now.clock.now()))
+			st.Writer = WritersUntil(time.Unix(0, now.Clock.UnixNano()))
 		}
-		other := newCell(unique.Make(st.rule()), "")
+		other := algo.NewCell(unique.Make(st.rule()), "")
 		other.Import(st.cell(), now)
-		if other.Full(now) && !other.remembers(now) {
+		if other.Full(now) && !other.Needed(now) {
 			continue
 		}
-		s.update(sh, &st, func(b *entry, now moment) change {
+		s.update(sh, &st, func(b *entry, now calendar.Moment) algo.Change {
 			c, exact := b.Join(other, now)
 			if !exact {
 				inexact++
@@ -37,7 +41,7 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 }
 
 // update transforms the bucket that a state names. A missing bucket is added as a full one.
-func (s *Store) update(sh *shard, st *State, f func(*entry, moment) change) {
+func (s *Store) update(sh *shard, st *State, f func(*entry, calendar.Moment) algo.Change) {
 	defer s.shed()
 	hash := s.hash(st.Key)
 	sh.mu.Lock()
@@ -85,7 +89,7 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 	stash.copies.Add(n)
 	to.entries, to.index = make([]entry, n), slices.Clone(from.index)
 	for i, b := range from.entries {
-		b.cell = b.Clone()
+		b.Cell = b.Clone()
 		to.entries[i] = b
 	}
 	to.recount()

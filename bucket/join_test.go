@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
@@ -219,7 +221,7 @@ func TestRefundOutlivesTheBoundOfALedger(t *testing.T) {
 		o.take(900, 0)
 		backup := o.copy()
 		o.take(-700, 0)
-		for range 2 * maxShares {
+		for range 2 * ledger.MaxShares {
 			o = claim(l, o.copy())
 			o.take(1, 0)
 		}
@@ -317,7 +319,7 @@ func TestMadeUpLeasesAreBounded(t *testing.T) {
 			s.Take(&Take{Name: "api", Key: fmt.Sprint(i), Limit: l, Cost: -1, Lease: LeaseID{1}})
 		}
 		kept := s.Len(0)
-		time.Sleep(strayLife)
+		time.Sleep(algo.StrayLife)
 		if s.Sweep(1); kept != 10 || s.Len(0) != 0 {
 			t.Errorf("%d tombstones, and %d after their life: want 10 and 0", kept, s.Len(0))
 		}
@@ -346,8 +348,10 @@ func TestPeekChangesNothing(t *testing.T) {
 }
 
 func FuzzLedger(f *testing.F) {
-	g := ledger{shares: []share{{writer: tagMask, last: 5}, {writer: 1 << 30, spent: tally{3, -4}}}, released: leases{{until: 1 << 62}}}
-	f.Add(string(g.encode()), int64(3))
+	g := ledger.Ledger{Released: ledger.Leases{{Until: 1 << 62}}}
+	g.Write(ledger.TagMask, 0, 5)
+	g.Write(1<<30, -4, 3)
+	f.Add(string(g.Encode()), int64(3))
 	f.Fuzz(func(t *testing.T, text string, deficit int64) {
 		if !Ledger(text).Valid() || deficit < 0 {
 			return

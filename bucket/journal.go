@@ -4,6 +4,9 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
 // To find a changed bucket again by its name, here to send it and at the copy to store it, costs more than the
@@ -29,17 +32,17 @@ const journalParts = 16
 type journalPart struct {
 	mu    sync.Mutex // guards what follows; it may be taken while a shard is locked
 	steps []Step
-	put   []putBucket // the buckets of the steps of kind Put
-	lease []lease     // those of the steps of kind Leased
-	bytes int64       // of put
-	since int64       // time of the first step
-	ended []int       // partitions that are not in order any more since the journal was full
+	put   []putBucket    // the buckets of the steps of kind Put
+	lease []ledger.Lease // those of the steps of kind Leased
+	bytes int64          // of put
+	since int64          // time of the first step
+	ended []int          // partitions that are not in order any more since the journal was full
 }
 
 // A putBucket is a bucket as it was when its step was noted.
 type putBucket struct {
 	entry // for its rule and key
-	state cellState
+	state algo.State
 }
 
 // putBytes is about what a putBucket and the State that it becomes take, without key, leases and ledger.
@@ -97,7 +100,7 @@ type Steps struct {
 // Read moves all steps into a slice that may be used again, and says how old the first one is. It also returns
 // the partitions whose copies are not in order any more.
 func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
-	now := j.store.now().mono
+	now := j.store.now().Mono
 	into.All, into.Put, into.Leased, into.Seq = into.All[:0], into.Put[:0], into.Leased[:0], uint64(now)
 	into.Stamps = into.Stamps[:0]
 	for i := range j.parts {
@@ -109,10 +112,10 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 		into.All = append(into.All, p.steps...)
 		for k := range p.put {
 			b := &p.put[k]
-			into.Put = append(into.Put, stateOf(b.rule.Value(), b.key(), &b.state))
+			into.Put = append(into.Put, stateOf(b.Rule.Value(), b.key(), &b.state))
 		}
 		for _, l := range p.lease {
-			into.Leased, into.Stamps = append(into.Leased, l.id), append(into.Stamps, l.stamp)
+			into.Leased, into.Stamps = append(into.Leased, LeaseID(l.ID)), append(into.Stamps, l.Stamp)
 		}
 		ended = append(ended, p.ended...)
 		clear(p.put)
@@ -130,9 +133,9 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	defer sh.mu.Unlock()
 	k := sh.replicas[slot]
 	now := s.now()
-	c := Changes{Seq: uint64(now.mono)}
+	c := Changes{Seq: uint64(now.Mono)}
 	if len(k.changed)+len(k.gone) > 0 {
-		c.Since = time.Duration(now.mono - k.since)
+		c.Since = time.Duration(now.Mono - k.since)
 	}
 	for i := range sh.entries {
 		sh.entries[i].dirty &^= 1 << slot
@@ -149,16 +152,16 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 }
 
 // journalChange adds the steps for a change of the bucket at position i.
-func (s *shard) journalChange(i int, c *change, now int64) {
+func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 	switch {
 	case i >= s.told:
 		s.tellNew(i, now)
-	case c.Scope == levelChanged:
+	case c.Scope == algo.LevelChanged:
 		s.step(i, Leveled, now)
-	case c.Scope == leasesChanged:
+	case c.Scope == algo.LeasesChanged:
 		for l := range c.Leases {
 			if s.journal != nil { // a step can find the journal full
-				s.add(i, Leased, max(l.until-now, 0), l, now)
+				s.add(i, Leased, max(l.Until-now, 0), l, now)
 			}
 		}
 	default:
@@ -186,11 +189,11 @@ func (s *shard) tellNew(last int, now int64) {
 // step adds a step about the bucket at position i to the journal.
 func (s *shard) step(i int, kind StepKind, now int64) {
 	b := &s.entries[i]
-	s.add(i, kind, b.deficit(), lease{}, now)
+	s.add(i, kind, b.Deficit(), ledger.Lease{}, now)
 }
 
 // add adds a step to the journal. Only a Leased one has a lease.
-func (s *shard) add(i int, kind StepKind, deficit int64, l lease, now int64) {
+func (s *shard) add(i int, kind StepKind, deficit int64, l ledger.Lease, now int64) {
 	b := &s.entries[i]
 	p := &s.journal.parts[s.number%journalParts]
 	p.mu.Lock()

@@ -36,3 +36,24 @@ func BenchmarkTakeOfEachKind(b *testing.B) {
 		})
 	}
 }
+
+// Nothing on the caller's stack escapes through the interface kind.
+func TestKindsAllocateNothing(t *testing.T) {
+	for _, k := range []string{"", "quota 876000h", "hold 1h"} {
+		l, err := LimitOf(k, 0, 0, 5)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var lease LeaseID
+		if OpAcquire.Fits(l) {
+			lease[0] = 1
+		}
+		s := New(Config{})
+		if n := testing.AllocsPerRun(100, func() {
+			s.Take(&Take{Name: "api", Key: "k", Limit: l, Cost: 1, Lease: lease})
+			s.Take(&Take{Name: "api", Key: "unused", Limit: l})
+		}); n != 0 {
+			t.Errorf("kind %q: a take and a peek allocate %v times", k, n)
+		}
+	}
+}

@@ -11,6 +11,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/test/property"
 	"github.com/tokenring/tokenring/test/testseed"
 )
 
@@ -31,8 +33,8 @@ func labelOf(unit string, t time.Time) string {
 // A quota decides as a model that counts by the names of days, weeks, months and years, over many years. Its
 // clock is set back again and again, by up to a day: a period that is over does not come again.
 func TestQuotasAreExact(t *testing.T) {
-	checkProperty(t, func(t *rapid.T) {
-		unit := rapid.SampledFrom(calendarUnits).Draw(t, "unit")
+	property.Check(t, func(t *rapid.T) {
+		unit := rapid.SampledFrom([]string{"day", "week", "month", "year"}).Draw(t, "unit")
 		zone := rapid.SampledFrom([]string{"UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe", "Pacific/Apia"}).Draw(t, "zone")
 		p, err := Calendar(unit, zone)
 		if err != nil {
@@ -43,13 +45,13 @@ func TestQuotasAreExact(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		loc, _ := zoneNamed(zone)
+		loc, _ := time.LoadLocation(zone)
 		clock := time.Date(rapid.IntRange(2000, 2050).Draw(t, "year"), 2, 27, 12, 0, 0, 0, time.UTC)
 		s := New(Config{Clock: NewClock(func() time.Time { return clock })})
 		latest, left := "", burst
 		for step := range rapid.IntRange(1, 100).Draw(t, "steps") {
 			back := time.Duration(rapid.Int64Range(0, int64(24*time.Hour)).Draw(t, "back")) * time.Duration(rapid.IntRange(0, 1).Draw(t, "is set back"))
-			clock = clock.Add(time.Duration(rapid.Int64Range(0, int64(p.length())/4).Draw(t, "after")) - back)
+			clock = clock.Add(time.Duration(rapid.Int64Range(0, int64(calendar.Period(p).Length())/4).Draw(t, "after")) - back)
 			if now := labelOf(unit, clock.In(loc)); now > latest {
 				latest, left = now, burst
 			}

@@ -1,150 +1,137 @@
 package bucket
 
 import (
-	"errors"
-	"math/bits"
 	"time"
-	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// MaxCost is the largest number of tokens that one check may take or give back.
-const MaxCost = 1_000_000_000
+// This file, period.go and state.go give the released names to the types of internal/. They are defined types rather than
+// aliases, so that they offer only the released methods.
 
-// Reset is the cost that fills a bucket completely, whatever it misses.
-const Reset = -1 << 62
+// Bounds of limits.
+const (
+	MaxPlaces    = ledger.MaxLeases  // slots of a concurrency limit
+	MaxHits      = algo.MaxHits      // hits of a window
+	MaxAnchorDay = algo.MaxAnchorDay // Billing.AnchorDay
+	LongestWait  = algo.LongestWait  // Options.MaxWait
+)
 
-// maxCapacity bounds the capacity of a bucket in units. A bucket can be in debt by as much again, and even
-// the distance between full and the deepest debt then fits into an int64.
-const maxCapacity = 1 << 61
-
-// maxDeficit bounds what any bucket lacks, in units.
-const maxDeficit = 2 * maxCapacity
-
-// Never stands for a time that will not come: that of a cost above the burst, or of a full bucket that does
-// not refill.
-const Never time.Duration = -1
+// Never stands for a time that will not come: that of a cost above the burst, or of a full bucket that does not refill.
+const Never = algo.Never
 
 // ErrLimit is wrapped by every error that says why a limit cannot be represented.
-var ErrLimit = errors.New("limit cannot be represented")
+var ErrLimit = calendar.ErrLimit
 
-// A Limit is how many tokens a bucket holds and how they come back: with a rate, all together at the end of a
-// period, or each when a check ends. The zero Limit holds nothing and denies every cost above zero. Limits
-// can be compared with ==: two that were made from the same numbers are equal.
-//
-// Tokens are counted in units, so that nothing is ever rounded. Take a rate of n tokens in d nanoseconds and
-// reduce the fraction n/d. One token is then d units, and n units come back in each nanosecond.
-type Limit struct {
-	burst int64 // tokens in a full bucket
-	n     int64 // units that come back in a nanosecond; 0 if the bucket never refills
-	d     int64 // units in a token; 0 only in the zero Limit
+// A Limit is how many tokens a bucket holds and how it refills. The zero Limit holds nothing and denies every cost above zero.
+// Limits can be compared with ==: two that were made from the same parameters are equal.
+type Limit algo.Limit
 
-	params unique.Handle[params]
+func limitOrError(l algo.Limit, err error) (Limit, error) { return Limit(l), err }
+
+// NewLimit returns a rate: a bucket of burst tokens, which gains so many tokens in each period per. With 0 tokens it never
+// refills, and per is ignored. An error wraps ErrLimit and says what is allowed.
+func NewLimit(tokens int64, per time.Duration, burst int64) (Limit, error) {
+	return limitOrError(algo.NewLimit(tokens, per, burst))
 }
 
-func gcd(a, b int64) int64 {
-	for b != 0 {
-		a, b = b, a%b
-	}
-	return a
+// NewQuota returns a limit of so many tokens in each period.
+func NewQuota(tokens int64, p Period) (Limit, error) {
+	return limitOrError(algo.NewQuota(tokens, calendar.Period(p)))
 }
+
+// NewConcurrent returns a concurrency limit. A slot is taken until it is released, or for the time hold.
+func NewConcurrent(slots int64, hold time.Duration) (Limit, error) {
+	return limitOrError(algo.NewConcurrent(slots, hold))
+}
+
+// NewWindow returns a limit of so many hits in any interval of a length.
+func NewWindow(hits int64, length time.Duration) (Limit, error) {
+	return limitOrError(algo.NewWindow(hits, length))
+}
+
+// LimitOf returns the limit with this Kind, Rate and Burst.
+func LimitOf(kind string, tokens int64, per time.Duration, burst int64) (Limit, error) {
+	return limitOrError(algo.LimitOf(kind, tokens, per, burst))
+}
+
+// Kind returns the kind of a limit as text, to be stored or sent with the other parameters. It is "" for a rate.
+func (l Limit) Kind() string { return algo.Limit(l).Kind() }
+
+// IsQuota reports whether the bucket refills at the end of each period.
+func (l Limit) IsQuota() bool { return algo.Limit(l).IsQuota() }
+
+// IsWindow reports whether the limit is a sliding window. Its FillTime is the length.
+func (l Limit) IsWindow() bool { return algo.Limit(l).IsWindow() }
+
+// Concurrent reports whether it is a concurrency limit.
+func (l Limit) Concurrent() bool { return algo.Limit(l).Concurrent() }
+
+// HasLeases reports whether State.Leases has the usage of the limit's buckets.
+func (l Limit) HasLeases() bool { return algo.Limit(l).HasLeases() }
 
 // Burst is the number of tokens in a full bucket.
-func (l Limit) Burst() int64 { return l.burst }
+func (l Limit) Burst() int64 { return algo.Limit(l).Burst() }
 
-// Rate returns the rate as a reduced fraction: that many tokens come back in that time. With 0 tokens there is
-// no rate.
-func (l Limit) Rate() (tokens int64, per time.Duration) {
-	return l.n, time.Duration(max(l.d, 1))
+// Rate returns the rate as a reduced fraction. With 0 tokens there is no rate.
+func (l Limit) Rate() (tokens int64, per time.Duration) { return algo.Limit(l).Rate() }
+
+// Refills reports whether an idle bucket becomes full again.
+func (l Limit) Refills() bool { return algo.Limit(l).Refills() }
+
+// FillTime returns how long an empty bucket takes to fill at most, rounded up, or Never. For a quota it is the length of the
+// current period.
+func (l Limit) FillTime() time.Duration { return algo.Limit(l).FillTime(machineClock) }
+
+var machineClock = calendar.NewClock(time.Now)
+
+// Share returns the part of the limit that one of n nodes may spend while it cannot reach the others: 1/n of the rate, and
+// 1/n of the burst, quota or slots rounded up. If that rate cannot be represented exactly, it is rounded down, but not to zero.
+func (l Limit) Share(n int) Limit { return Limit(algo.Limit(l).Share(n)) }
+
+// Period returns the start and the end of the period of a quota in which a time lies.
+func (l Limit) Period(t time.Time) (begin, end time.Time) { return algo.Limit(l).Period(t) }
+
+// PeriodAt returns the id of the period of a quota in which a time lies.
+func (l Limit) PeriodAt(t time.Time) PeriodID { return PeriodID(algo.Limit(l).PeriodAt(t)) }
+
+// Monthly reports whether the limit is a quota that can have a billing day.
+func (l Limit) Monthly() bool { return algo.Limit(l).Monthly() }
+
+// Billing has the options of a quota that is sold. It is not part of [Limit.Kind], so older releases read such a bucket as
+// a plain quota.
+type Billing struct {
+	AnchorDay int           // on which monthly periods begin, or the last day of a shorter month; 0 for calendar months
+	Keep      time.Duration // after the end of a period, for which its usage can be read
 }
 
-// Refills reports whether tokens come back.
-func (l Limit) Refills() bool { return l.kind().refills(l) }
+// Billing returns the options of a quota. Other limits have none.
+func (l Limit) Billing() Billing { return Billing(algo.Limit(l).Billing()) }
 
-// FillTime returns how long an empty bucket takes to fill at most, rounded up, or Never. For a quota it is the
-// length of the present period.
-func (l Limit) FillTime() time.Duration { return l.kind().fillTime(l, machineClock) }
-
-var machineClock = NewClock(time.Now)
-
-// MoreAfter returns how long a bucket takes to gain one more whole token. It is worked out from resetAfter,
-// when the bucket is full, and fillTime, in which an empty one fills, since tokens come back in equal steps.
-// The result is Never for a bucket that is full or does not refill.
-func MoreAfter(burst, remaining int64, resetAfter, fillTime time.Duration) time.Duration {
-	if remaining >= burst || resetAfter < 0 {
-		return Never
-	}
-	later := float64(max(0, fillTime)) / float64(burst) * float64(burst-remaining-1)
-	return max(0, resetAfter-time.Duration(later))
+// WithBilling returns the limit with these options. An error wraps ErrLimit.
+func (l Limit) WithBilling(b Billing) (Limit, error) {
+	return limitOrError(algo.Limit(l).WithBilling(algo.Billing(b)))
 }
 
-// Share returns the part of the limit that one of n nodes may spend by itself while it cannot ask the others:
-// 1/n of the rate, and 1/n of the burst, quota or places rounded up. If that rate cannot be represented
-// exactly, it is rounded down, but not to zero.
-func (l Limit) Share(n int) Limit {
-	if n <= 1 || l.burst == 0 {
-		return l
-	}
-	parts := int64(n)
-	share := l
-	share.burst, share.d = (l.burst-1)/parts+1, max(l.d, 1)
-	if share.n == 0 {
-		return share
-	}
-	g := gcd(share.n, parts)
-	share.n, parts = share.n/g, parts/g
-	// What the division leaves over makes a token larger, as far as the capacity allows. Beyond that it
-	// lowers the rate.
-	if room := maxCapacity / share.burst / share.d; parts <= room {
-		share.d *= parts
-	} else {
-		share.n = max(share.n/parts, 1)
-	}
-	return share
+// Options say how a limit treats checks that find too few tokens. They are not part of [Limit.Kind], so older releases read
+// such a bucket without them.
+type Options struct {
+	MaxWait time.Duration // of a rate: how far ahead a take may reserve tokens
+	Lockout time.Duration // for which a key is denied from its first denial on
 }
 
-func (l Limit) capacity() int64 { return l.burst * l.d }
+// For returns those of the options that a limit can have.
+func (o Options) For(l Limit) Options { return Options(algo.Options(o).For(algo.Limit(l))) }
 
-// wait returns how long the given number of units takes to come back, rounded up.
-func (l Limit) wait(units int64) time.Duration {
-	switch {
-	case units <= 0:
-		return 0
-	case l.n == 0:
-		return Never
-	case l.n == 1: // true for most rates, and spares a division
-		return time.Duration(units)
-	}
-	return time.Duration((units-1)/l.n + 1)
+// Options returns the options of the limit.
+func (l Limit) Options() Options { return Options(algo.Limit(l).Options()) }
+
+// WithOptions returns the limit with these options. An error wraps ErrLimit.
+func (l Limit) WithOptions(o Options) (Limit, error) {
+	return limitOrError(algo.Limit(l).WithOptions(algo.Options(o)))
 }
 
-// unitsAt returns the level of a bucket with a deficit. The kind bounds the debt.
-func (l Limit) unitsAt(deficit int64) int64 {
-	deepest, _ := l.kind().deficitBounds(l)
-	return l.capacity() - min(deficit, deepest)
-}
-
-// convert turns a deficit in units of another limit into units of l. The kind bounds the result.
-func (l Limit) convert(deficit int64, from Limit) int64 {
-	_, carried := l.kind().deficitBounds(l)
-	return min(l.scale(deficit, from), carried)
-}
-
-// scale turns units of another limit into units of l, rounded up, and at most maxDeficit.
-func (l Limit) scale(units int64, from Limit) int64 {
-	if l.d == from.d || units <= 0 {
-		return units
-	}
-	hi, lo := bits.Mul64(uint64(units), uint64(l.d))
-	if hi >= uint64(from.d) {
-		return maxDeficit
-	}
-	q, r := bits.Div64(hi, lo, uint64(from.d))
-	return int64(min(min(q, maxDeficit)+min(r, 1), maxDeficit))
-}
-
-// deficitAfter returns what is left of a deficit after an idle time.
-func (l Limit) deficitAfter(deficit int64, d time.Duration) int64 {
-	v := level{units: l.unitsAt(deficit)}
-	v.flow(l, int64(d))
-	return l.capacity() - v.units
-}
+// WithoutLockout returns the limit for a bucket whose denials must not lock its key.
+func (l Limit) WithoutLockout() Limit { return Limit(algo.Limit(l).WithoutLockout()) }

@@ -1,20 +1,21 @@
 package bucket
 
+import "github.com/tokenring/tokenring/bucket/internal/algo"
+
 // An Op is what a take does to its bucket. The released Go API and the peer protocol carry it in the fields
-// Cost, Charge and Lease. [OpOf] decodes them, and the methods of Op read one table of rules.
+// Cost, Charge and Lease. [OpOf] decodes them.
 type Op uint8
 
 // The operations.
 const (
-	OpTake    Op = iota // takes tokens if the bucket has enough
-	OpPeek              // reads the bucket; with a DryCost, as a dry run
-	OpRefund            // puts tokens back
-	OpCharge            // takes tokens that were already spent, and may leave a debt
-	OpReset             // fills the bucket, or releases all of its slots
-	OpAcquire           // takes a slot under a new lease
-	OpRenew             // extends a lease
-	OpRelease           // ends a lease
-	numOps
+	OpTake    = Op(algo.OpTake)    // takes tokens if the bucket has enough
+	OpPeek    = Op(algo.OpPeek)    // reads the bucket; with a DryCost, as a dry run
+	OpRefund  = Op(algo.OpRefund)  // puts tokens back
+	OpCharge  = Op(algo.OpCharge)  // takes tokens that were already spent, and may leave a debt
+	OpReset   = Op(algo.OpReset)   // fills the bucket, or releases all of its slots
+	OpAcquire = Op(algo.OpAcquire) // takes a slot under a new lease
+	OpRenew   = Op(algo.OpRenew)   // extends a lease
+	OpRelease = Op(algo.OpRelease) // ends a lease
 )
 
 // A Permission is what a client needs for an operation.
@@ -27,38 +28,25 @@ const (
 	LeaseHolder                         // only the lease, which cannot be guessed
 )
 
-// units is a set of the things that limits count.
-type units uint8
-
-const (
-	tokenUnit units = 1 << iota
-	slotUnit
-	hitUnit
-
-	costUnits = tokenUnit | hitUnit // those that a check takes by its cost
-	anyUnit   = costUnits | slotUnit
-)
-
-// opRules has the rules of each operation. The methods of Op explain the columns.
-var opRules = [numOps]struct {
-	name                                   string
-	on                                     units
-	needs                                  Permission
-	retry, owe, cached, consumes, restores bool
+// opRules says how nodes treat each operation. The methods of Op explain the columns.
+var opRules = [...]struct {
+	name               string
+	needs              Permission
+	retry, owe, cached bool
 }{
-	OpTake:    {name: "take", on: costUnits, needs: AnyClient, retry: true, owe: true, cached: true, consumes: true},
-	OpPeek:    {name: "peek", on: anyUnit, needs: AnyClient, retry: true},
-	OpRefund:  {name: "refund", on: costUnits, needs: TrustedCaller, owe: true, restores: true},
-	OpCharge:  {name: "charge", on: costUnits, needs: AnyClient, owe: true, consumes: true},
-	OpReset:   {name: "reset", on: anyUnit, needs: TrustedCaller, restores: true},
-	OpAcquire: {name: "acquire", on: slotUnit, needs: AnyClient, retry: true, consumes: true},
-	OpRenew:   {name: "renew", on: slotUnit, needs: LeaseHolder, retry: true, owe: true},
-	OpRelease: {name: "release", on: slotUnit, needs: LeaseHolder, retry: true, owe: true, restores: true},
+	OpTake:    {name: "take", needs: AnyClient, retry: true, owe: true, cached: true},
+	OpPeek:    {name: "peek", needs: AnyClient, retry: true},
+	OpRefund:  {name: "refund", needs: TrustedCaller, owe: true},
+	OpCharge:  {name: "charge", needs: AnyClient, owe: true},
+	OpReset:   {name: "reset", needs: TrustedCaller},
+	OpAcquire: {name: "acquire", needs: AnyClient, retry: true},
+	OpRenew:   {name: "renew", needs: LeaseHolder, retry: true, owe: true},
+	OpRelease: {name: "release", needs: LeaseHolder, retry: true, owe: true},
 }
 
 // Ops returns all operations.
 func Ops() (all []Op) {
-	for op := range numOps {
+	for op := range Op(len(opRules)) {
 		all = append(all, op)
 	}
 	return all
@@ -93,7 +81,7 @@ func (t *Take) Op() Op { return OpOf(t.Cost, t.Charge, t.Lease) }
 func (op Op) String() string { return opRules[op].name }
 
 // Fits reports whether a limit of this kind accepts the operation. Stores respond to a mismatch with [Mismatch].
-func (op Op) Fits(l Limit) bool { return opRules[op].on&l.kind().counts != 0 }
+func (op Op) Fits(l Limit) bool { return algo.Op(op).Fits(algo.Limit(l)) }
 
 // Needs returns the permission that a client must have.
 func (op Op) Needs() Permission { return opRules[op].needs }
@@ -103,7 +91,7 @@ func (op Op) Needs() Permission { return opRules[op].needs }
 func (op Op) MayRetry() bool { return opRules[op].retry }
 
 // NeedsID reports whether the operation adds or subtracts tokens, so that only an [OpID] makes it idempotent.
-func (op Op) NeedsID() bool { return opRules[op].on == costUnits }
+func (op Op) NeedsID() bool { return !algo.Op(op).Idempotent() }
 
 // MayOwe reports whether the operation may be applied later if the owner is unreachable. A late reset would
 // forgive later usage, and a late acquire would take a slot that no client can release.
@@ -115,12 +103,12 @@ func (op Op) MayUseCache() bool { return opRules[op].cached }
 
 // Consumes reports whether the operation uses tokens or a slot. Only such operations are denied by a failure
 // policy, or by a recent denial while the owner is slow.
-func (op Op) Consumes() bool { return opRules[op].consumes }
+func (op Op) Consumes() bool { return algo.Op(op).Consumes() }
 
 // Restores reports whether the operation frees tokens or slots, which invalidates cached denials.
-func (op Op) Restores() bool { return opRules[op].restores }
+func (op Op) Restores() bool { return algo.Op(op).Restores() }
 
 // Mismatch returns the decision for an operation that does not fit the limit l. The bucket stays unchanged. It is
 // a denial and not an error, because nodes of every release take an error for a failed owner: they retry, open the
 // circuit breaker and fail open.
-func Mismatch(l Limit) Decision { return Decision{Burst: l.burst} }
+func Mismatch(l Limit) Decision { return Decision(algo.Mismatch(algo.Limit(l))) }

@@ -1,234 +1,72 @@
 package bucket
 
 import (
-	"errors"
-	"fmt"
-	"math"
-	"slices"
-	"strings"
-	"sync"
 	"time"
-	_ "time/tzdata" // so that time zones are known on machines without them
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// A Period is how often the tokens of a quota come back. Periods follow each other without a gap. They can be
-// compared with ==.
-type Period struct {
-	every time.Duration // counted from 1970-01-01 UTC; 0 if the calendar counts
-	unit  string        // one of calendarUnits
-	zone  string        // name of the time zone whose calendar counts
-	day   uint8         // see Billing.AnchorDay
-}
-
-// calendarUnits are the periods whose length depends on the calendar.
-var calendarUnits = []string{"day", "week", "month", "year"}
-
-// Bounds of periods that do not follow the calendar.
-const (
-	minPeriod = time.Millisecond
-	maxPeriod = 100 * 365 * 24 * time.Hour
-)
+// A Period is how often a quota refills. Periods follow each other without a gap. They can be compared with ==.
+type Period calendar.Period
 
 // ErrZone is wrapped by every error about the name of a time zone.
-var ErrZone = errors.New("unknown time zone")
+var ErrZone = calendar.ErrZone
 
-// Every returns periods of one length.
+// Every returns periods of one length, counted from 1970-01-01 UTC.
 func Every(d time.Duration) (Period, error) {
-	if d < minPeriod || d > maxPeriod {
-		return Period{}, fmt.Errorf("%w: a period lasts from %v to 100 years", ErrLimit, minPeriod)
-	}
-	return Period{every: d}, nil
+	p, err := calendar.Every(d)
+	return Period(p), err
 }
 
-// Calendar returns the days, weeks, months or years of a time zone, which is UTC if zone is "". Weeks begin
-// on Monday.
+// Calendar returns the days, weeks, months or years of a time zone, which is UTC if zone is "". Weeks begin on Monday.
 func Calendar(unit, zone string) (Period, error) {
-	if !slices.Contains(calendarUnits, unit) {
-		return Period{}, fmt.Errorf("%w: a period is a day, week, month or year", ErrLimit)
-	}
-	if zone == "" {
-		zone = time.UTC.String()
-	}
-	if _, err := zoneNamed(zone); err != nil {
-		return Period{}, err
-	}
-	return Period{unit: unit, zone: zone}, nil
+	p, err := calendar.InZone(unit, zone)
+	return Period(p), err
 }
 
-// zones has the time zones that were used, by name.
-var zones sync.Map
+// String returns a text such as 15m0s or "day Europe/Berlin".
+func (p Period) String() string { return calendar.Period(p).String() }
 
-func zoneNamed(name string) (*time.Location, error) {
-	if known, ok := zones.Load(name); ok {
-		return known.(*time.Location), nil
-	}
-	// Local means something else on each machine, and other names must not lead to other files.
-	loc, err := time.LoadLocation(name)
-	if err != nil || name == "" || name == "Local" || strings.ContainsAny(name, ". \x00") {
-		return nil, fmt.Errorf("%w %q: want %s", ErrZone, name, alike(name))
-	}
-	zones.Store(name, loc)
-	return loc, nil
+// A PeriodID names a period by a time in its first millisecond, in Unix nanoseconds. So of the current periods of several
+// quotas, the greatest id names them all. Zero names none.
+type PeriodID int64
+
+// PeriodOf returns the id of the period between two times.
+func PeriodOf(begin, end time.Time) PeriodID { return PeriodID(calendar.PeriodOf(begin, end)) }
+
+// Append appends the text that clients see.
+func (p PeriodID) Append(b []byte) []byte { return calendar.PeriodID(p).Append(b) }
+
+// String returns the text that clients see, or "" for no period.
+func (p PeriodID) String() string { return calendar.PeriodID(p).String() }
+
+// ParsePeriodID reads a text that [PeriodID.String] has returned for a period, and reports whether it is one.
+func ParsePeriodID(s string) (PeriodID, bool) {
+	p, ok := calendar.ParsePeriodID(s)
+	return PeriodID(p), ok
 }
 
-// alike returns the name of a time zone that may have been meant by a wrong one, or examples.
-func alike(name string) string {
-	words := strings.FieldsFunc(strings.ToLower(name), func(r rune) bool { return r == '/' || r == '_' || r == ' ' })
-	for i, word := range words {
-		words[i] = strings.ToUpper(word[:1]) + word[1:]
-	}
-	for _, other := range []string{strings.ToUpper(name), strings.Join(words, "/"), strings.Replace(strings.Join(words, "_"), "_", "/", 1)} {
-		if _, err := time.LoadLocation(other); err == nil && other != "" && other != name && other != "Local" && !strings.Contains(other, ".") {
-			return other
-		}
-	}
-	return "a name such as Europe/Berlin or UTC"
-}
+// A Clock is the wall clock that quotas and lockouts follow. The stores of one node share it.
+type Clock calendar.Clock
 
-// String returns the text that parsePeriod reads, such as 15m0s or "day Europe/Berlin".
-func (p Period) String() string {
-	if p.every > 0 {
-		return p.every.String()
-	}
-	return p.unit + " " + p.zone
-}
+// NewClock returns a clock that reads the time from a function: time.Now, or that of a test.
+func NewClock(wall func() time.Time) *Clock { return (*Clock)(calendar.NewClock(wall)) }
 
-func parsePeriod(s string) (Period, error) {
-	if unit, zone, ok := strings.Cut(s, " "); ok {
-		return Calendar(unit, zone)
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil {
-		return Period{}, fmt.Errorf("%w: %w", ErrLimit, err)
-	}
-	return Every(d)
-}
+// Machine returns the uncorrected time of this machine.
+func (c *Clock) Machine() time.Time { return (*calendar.Clock)(c).Machine() }
 
-// A span is one period, in Unix nanoseconds. It ends before end.
-type span struct{ begin, end int64 }
+// Now returns the corrected time.
+func (c *Clock) Now() time.Time { return (*calendar.Clock)(c).Now() }
 
-func (s span) has(t int64) bool { return s.begin <= t && t < s.end }
+// Correct says how far the time of this machine is ahead of the correct one.
+func (c *Clock) Correct(ahead time.Duration) { (*calendar.Clock)(c).Correct(ahead) }
 
-// spans has the last span that was asked for, by calendar Period. To find one takes ten times as long as a
-// decision, and nearly all checks ask for the present one.
-var spans sync.Map
+// Latest returns the latest start of a period that was opened, in Unix nanoseconds. A node that takes over buckets needs it, in
+// case its own clock is behind: a period that was over must not begin again.
+func (c *Clock) Latest() int64 { return (*calendar.Clock)(c).Latest() }
 
-// at returns the period in which a time lies, given in Unix nanoseconds.
-func (p Period) at(t int64) span {
-	if p.every > 0 {
-		since := t % int64(p.every)
-		if since < 0 {
-			since += int64(p.every)
-		}
-		return span{t - since, t - since + int64(p.every)}
-	}
-	if last, ok := spans.Load(p); ok {
-		if s := last.(span); s.has(t) {
-			return s
-		}
-	}
-	s := p.find(t)
-	spans.Store(p, s)
-	return s
-}
+// Heard gives the clock the Latest of another node, or of an earlier run. One that came from a wrong clock is ignored.
+func (c *Clock) Heard(latest int64) { (*calendar.Clock)(c).Observe(latest) }
 
-// around returns the period of a time, as at does, but leaves the cache spans to the present period.
-func (p Period) around(t int64) span {
-	if last, ok := spans.Load(p); ok && last.(span).has(t) {
-		return last.(span)
-	}
-	return p.find(t)
-}
-
-// find returns the calendar period in which a time lies.
-func (p Period) find(t int64) span {
-	loc, err := zoneNamed(p.zone)
-	if err != nil {
-		loc = time.UTC // cannot happen: Calendar has found the zone
-	}
-	year, month, day := time.Unix(0, t).In(loc).Date()
-	date := time.Date(year, month, day, 0, 0, 0, 0, time.UTC) // a date alone, whatever the time zone
-	switch p.unit {
-	case "week":
-		date = date.AddDate(0, 0, -(int(date.Weekday())+6)%7)
-	case "month":
-		if date = p.dayIn(year, month); date.Day() > day {
-			date = p.dayIn(year, month-1)
-		}
-	case "year":
-		date = date.AddDate(0, 0, 1-date.YearDay())
-	}
-	for s := (span{begin: dayBegins(date, loc)}); ; s.begin = s.end {
-		date = p.after(date)
-		// The period may be over although clocks show its last day: if they were set back over midnight, that
-		// day comes again.
-		if s.end = dayBegins(date, loc); t < s.end {
-			return s
-		}
-	}
-}
-
-// after returns the first day of the next calendar period.
-func (p Period) after(first time.Time) time.Time {
-	switch p.unit {
-	case "day":
-		return first.AddDate(0, 0, 1)
-	case "week":
-		return first.AddDate(0, 0, 7)
-	case "month":
-		return p.dayIn(first.Year(), first.Month()+1)
-	}
-	return first.AddDate(1, 0, 0)
-}
-
-// dayIn returns the date on which a monthly period begins in a month.
-func (p Period) dayIn(year int, month time.Month) time.Time {
-	last := time.Date(year, month+1, 0, 0, 0, 0, 0, time.UTC)
-	return last.AddDate(0, 0, min(max(int(p.day), 1)-last.Day(), 0))
-}
-
-// lastYear is the last one whose end can be written in Unix nanoseconds.
-const lastYear = 2261
-
-// dayBegins returns the first moment at which the clocks of a time zone show a date, or a later one. Midnight
-// may be missing on that day, or come twice, and some zones have left out a whole day.
-func dayBegins(date time.Time, loc *time.Location) int64 {
-	if date.Year() > lastYear {
-		return math.MaxInt64
-	}
-	t := date.Add(-26 * time.Hour).In(loc) // no clock shows the date yet
-	for {
-		_, offset := t.Zone()
-		_, end := t.ZoneBounds() // until then the offset holds
-		if !end.IsZero() && !end.After(t) {
-			end = t.Add(time.Hour) // after 2037, on the last day of a leap year, the library names the moment itself
-		}
-		at := date.Add(-time.Duration(offset) * time.Second)
-		if at.Before(t) {
-			at = t
-		}
-		if end.IsZero() || at.Before(end) {
-			return at.UnixNano()
-		}
-		t = end
-	}
-}
-
-// length returns how long the longest of these periods is, or a little more.
-func (p Period) length() time.Duration {
-	const day = 24 * time.Hour
-	switch p.unit { // clocks may be set back meanwhile
-	case "day":
-		return day + 2*time.Hour
-	case "week":
-		return 8 * day
-	case "month":
-		if p.day != 0 {
-			return 63 * day // after a change of the billing day
-		}
-		return 32 * day
-	case "year":
-		return 367 * day
-	}
-	return p.every
-}
+// Forget drops Latest if it came from a wrong clock, and reports whether it has.
+func (c *Clock) Forget() bool { return (*calendar.Clock)(c).Forget() }

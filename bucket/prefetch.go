@@ -1,6 +1,10 @@
 package bucket
 
-import "runtime"
+import (
+	"runtime"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+)
 
 // Finding a bucket waits for memory twice, for the index and for the entry, and each lock keeps the processor from
 // starting on the next bucket meanwhile. So a batch first reads that memory for several buckets, with all their shards
@@ -42,7 +46,7 @@ func (p *prefetch) readEntries() {
 	var sum int64
 	for i, sh := range p.shards[:p.n] {
 		if at := p.at[i]; at < uint32(len(sh.entries)) {
-			if sum += int64(sh.entries[at].short[shortKey-1]); sh.entries[at].level == (level{}) {
+			if sum += int64(sh.entries[at].short[shortKey-1]); sh.entries[at].Level == (algo.Level{}) {
 				sum++
 			}
 		}

@@ -115,7 +115,7 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 		return Changes{States: into}
 	}
 	now := s.now()
-	c := Changes{Seq: uint64(now.mono), Restart: k.restart}
+	c := Changes{Seq: uint64(now.Mono), Restart: k.restart}
 	if k.restart {
 		k.restart, k.unseen = false, len(sh.entries)
 	}
@@ -125,7 +125,7 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 		most -= into[len(into)-1].Room()
 	}
 	if len(k.changed)+len(k.gone) > 0 && most > 0 {
-		c.Since = time.Duration(now.mono - k.since)
+		c.Since = time.Duration(now.Mono - k.since)
 	}
 	told := min(max(most, 0), len(k.gone))
 	for _, id := range k.gone[:told] {

@@ -27,21 +27,21 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 		return into, err
 	}
 	// One reading of the clock serves all buckets, so that they agree on which period is the current one.
-	now.clock = s.clock.stopped()
+	now.Clock = s.clock.Stopped()
 	current := s.current.Load()
 	var t Take // outside the loop, since it escapes
 	for i := range sh.entries {
 		b := &sh.entries[i]
-		if b.rule.Value().name != q.Name {
+		if b.Rule.Value().Name != q.Name {
 			continue
 		}
-		view := b.cell
+		view := b.Cell
 		if t = b.take(); current != nil {
 			(*current)(&t)
 			view = b.Under(t.request(), now)
 		}
-		if p, ok := view.usage(q.Previous, q.Keep, now); ok {
-			into = append(into, KeyUsage{t.Key, p.used, p.begin, p.end})
+		if p, ok := view.Usage(q.Previous, q.Keep, now); ok {
+			into = append(into, KeyUsage{t.Key, p.Used, p.Begin, p.End})
 		}
 	}
 	return into, nil

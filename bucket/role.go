@@ -1,6 +1,10 @@
 package bucket
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
 
 // Take returns these errors when it has decided nothing and charged nothing.
 var (
@@ -63,7 +67,7 @@ func (s *Store) setRole(partition int, r role) {
 // nothing, since other nodes may believe that this process has ended and decide in its place. Tick then
 // returns false, and only Restart lets the store decide again.
 func (s *Store) Tick() bool {
-	now := s.now().mono
+	now := s.now().Mono
 	if s.stoodStill(now) {
 		return false
 	}
@@ -73,7 +77,7 @@ func (s *Store) Tick() bool {
 }
 
 // Restart lets the store decide again after a gap.
-func (s *Store) Restart() { s.ticked.Store(s.now().mono) }
+func (s *Store) Restart() { s.ticked.Store(s.now().Mono) }
 
 // IgnoreGaps says whether the store goes on deciding after a gap, since there is no other node that could have taken over.
 // Tick reports the gap all the same.
@@ -84,11 +88,11 @@ func (s *Store) stoodStill(now int64) bool {
 }
 
 // refuses returns the error for a check if the shard does not decide now, or nil. The caller holds the lock.
-func (s *Store) refuses(sh *shard, now moment) error {
+func (s *Store) refuses(sh *shard, now calendar.Moment) error {
 	switch {
 	case sh.role == copied:
 		return ErrNotHeld
-	case sh.role == frozen, s.stoodStill(now.mono) && !s.ignoresGaps.Load():
+	case sh.role == frozen, s.stoodStill(now.Mono) && !s.ignoresGaps.Load():
 		return ErrFrozen
 	}
 	return nil

@@ -4,6 +4,9 @@ import (
 	"math"
 	"math/rand/v2"
 	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
 // A sample has runs of buckets at even distances through all shards with a role. So it shows each limit with its true
@@ -39,19 +42,19 @@ func grade(usage float32) rank {
 
 // terms are what a sample needs of a limit.
 type terms struct {
-	gauge gauge
+	gauge algo.Gauge
 	part  func(key string) uint8 // see Store.divide
 }
 
-func (b *entry) rank(g *gauge, now moment) rank {
-	used, spent := g.Read(&b.cell, now)
-	switch locked := b.locked(now); {
+func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {
+	used, spent := g.Read(&b.Cell, now)
+	switch locked := b.Locked(now); {
 	case locked && b.dirty&late != 0:
 		return rankLateLocked
 	case locked:
 		return rankLocked
 	case used > 0:
-	case b.remembers(now):
+	case b.Needed(now):
 		return rankTombstone
 	default:
 		return rankFull
@@ -70,8 +73,8 @@ func (b *entry) rank(g *gauge, now moment) rank {
 
 // A sampled bucket is one as it was when the sample was taken.
 type sampled struct {
-	level level
-	rule  unique.Handle[rule]
+	level algo.Level
+	rule  unique.Handle[algo.Rule]
 	stake *stake // set with grower
 	location
 	shard  uint32
@@ -91,9 +94,9 @@ func (b *sampled) free() bool { return b.rank < rankUsed }
 func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 	now, gap := s.now(), int(max(s.places(r).Load()/(size/sampleRun)-sampleRun, 0))
 	skip, run := rand.IntN(gap+1), sampleRun
-	var of unique.Handle[rule]
+	var of unique.Handle[algo.Rule]
 	var t *terms
-	known := map[unique.Handle[rule]]*terms{}
+	known := map[unique.Handle[algo.Rule]]*terms{}
 	for first, n := rand.IntN(len(s.shards)), 0; n < len(s.shards); n++ {
 		at := (first + n) % len(s.shards)
 		sh := &s.shards[at]
@@ -104,9 +107,9 @@ func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 		}
 		for ; skip < len(sh.entries); skip++ {
 			b := &sh.entries[skip]
-			if b.rule != of {
-				if of, t = b.rule, known[b.rule]; t == nil {
-					t = &terms{of.Value().gauge(now), s.divide(of.Value().name, of.Value().Limit)}
+			if b.Rule != of {
+				if of, t = b.Rule, known[b.Rule]; t == nil {
+					t = &terms{of.Value().Gauge(now), s.divide(of.Value().Name, Limit(of.Value().Limit))}
 					known[of] = t
 				}
 			}
@@ -114,7 +117,7 @@ func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 				b.dirty |= t.part(b.key())
 			}
 			found := sampled{
-				level: b.level, rule: of, location: location{b.hash, uint32(skip)}, shard: uint32(at),
+				level: b.Level, rule: of, location: location{b.hash, uint32(skip)}, shard: uint32(at),
 				weight: 1, rank: b.rank(&t.gauge, now), marks: b.dirty & (partBits | late | displacing),
 			}
 			if weigh {

@@ -4,6 +4,9 @@ import (
 	"strings"
 	"sync"
 	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
 // shortKey is the longest key that a bucket has in itself. The key of an IPv6 network fits.
@@ -12,7 +15,7 @@ const shortKey = 24
 // entry is one bucket in a shard. It takes 64 bytes, one cache line, so that a decision waits for memory once
 // and not for each field.
 type entry struct {
-	cell
+	algo.Cell
 	hash  uint32
 	mark  uint16 // in a copy, the number of the transfer that brought the bucket last; else see shard.step
 	dirty uint8  // a bit for each replica that has noted a change and not sent it yet; and partBits, late, displacing
@@ -22,13 +25,13 @@ type entry struct {
 
 const longKey = 255
 
-func newEntry(hash uint32, r rule, key string) entry { return keyed(hash, unique.Make(r), key) }
+func newEntry(hash uint32, r algo.Rule, key string) entry { return keyed(hash, unique.Make(r), key) }
 
-func keyed(hash uint32, r unique.Handle[rule], key string) entry {
+func keyed(hash uint32, r unique.Handle[algo.Rule], key string) entry {
 	if len(key) > shortKey {
-		return entry{cell: newCell(r, strings.Clone(key)), hash: hash, size: longKey} // key may be part of a large message
+		return entry{Cell: algo.NewCell(r, strings.Clone(key)), hash: hash, size: longKey} // key may be part of a large message
 	}
-	b := entry{cell: newCell(r, ""), hash: hash}
+	b := entry{Cell: algo.NewCell(r, ""), hash: hash}
 	b.size = uint8(copy(b.short[:], key))
 	return b
 }
@@ -43,14 +46,14 @@ func (b *entry) key() string {
 // A bucketID names a bucket in any store.
 type bucketID struct{ name, key string }
 
-func (b *entry) id() bucketID { return bucketID{b.rule.Value().name, b.key()} }
+func (b *entry) id() bucketID { return bucketID{b.Rule.Value().Name, b.key()} }
 
 // is reports whether b is the bucket of this limit and key.
 func (b *entry) is(name, key string) bool {
 	if b.size == longKey {
-		return b.LongKey() == key && b.rule.Value().name == name
+		return b.LongKey() == key && b.Rule.Value().Name == name
 	}
-	return string(b.short[:b.size]) == key && b.rule.Value().name == name
+	return string(b.short[:b.size]) == key && b.Rule.Value().Name == name
 }
 
 // slot is an element of the index: the hash of a bucket, and its position in entries plus one. A free slot
@@ -78,7 +81,7 @@ type shard struct {
 	replicas [Slots]*replica
 	sender   uint64 // of a copy in order: from whom it takes steps; else 0
 
-	writer  Writer // of the partition while it is owned here; 0 if it keeps no ledgers
+	writer  ledger.Writer // of the partition while it is owned here; 0 if it keeps no ledgers
 	account *account
 	_       [8]byte // fills the second cache line
 }

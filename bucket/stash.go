@@ -6,7 +6,7 @@ import "math"
 // Its bytes and its evictions count as those of s. A store with MaxBytes has one stash.
 func (s *Store) NewStash() *Store {
 	stash := New(Config{
-		Shards: len(s.shards), MaxKeys: int(2 * min(s.maxKeys, math.MaxInt/2)), Elastic: s.elastic, Clock: s.clock, Passive: true,
+		Shards: len(s.shards), MaxKeys: int(2 * min(s.maxKeys, math.MaxInt/2)), Elastic: s.elastic, Clock: s.Clock(), Passive: true,
 	})
 	stash.seed, stash.start, stash.lossy, stash.losses = s.seed, s.start, s.lossy, s.losses
 	stash.parent, stash.budget = s, s.budget

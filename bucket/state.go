@@ -3,6 +3,10 @@ package bucket
 import (
 	"time"
 	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
 // A State is one bucket as it is sent to another node.
@@ -26,33 +30,35 @@ type State struct {
 }
 
 // state returns the bucket at position i as it is now, to be sent to another store.
-func (s *shard) state(i int, now moment) State {
+func (s *shard) state(i int, now calendar.Moment) State {
 	b := &s.entries[i]
-	return stateOf(b.rule.Value(), b.key(), new(b.Export(now)))
+	return stateOf(b.Rule.Value(), b.key(), new(b.Export(now)))
 }
 
-func stateOf(r rule, key string, st *cellState) State {
+func stateOf(r algo.Rule, key string, st *algo.State) State {
 	return State{
-		Name: r.name, Key: key, Limit: r.Limit, Version: r.version, Writer: r.writer, Deficit: st.Deficit, End: st.End,
-		Written: st.Written, Leases: st.Leases, Ledger: st.Ledger, History: st.History, Lock: st.Lock,
+		Name: r.Name, Key: key, Limit: Limit(r.Limit), Version: r.Version, Writer: Writer(r.Writer), Deficit: st.Deficit, End: st.End,
+		Written: st.Written, Leases: Leases(st.Leases), Ledger: Ledger(st.Ledger), History: History(st.History), Lock: Lock(st.Lock),
 	}
 }
 
-func (st *State) cell() *cellState {
-	return &cellState{
+func (st *State) cell() *algo.State {
+	return &algo.State{
 		Deficit: st.Deficit, End: st.End, Written: st.Written,
-		Leases: st.Leases, Ledger: st.Ledger, History: st.History, Lock: st.Lock,
+		Leases: ledger.LeaseText(st.Leases), Ledger: ledger.Text(st.Ledger), History: algo.History(st.History), Lock: algo.Lock(st.Lock),
 	}
 }
 
-func (st *State) rule() rule { return rule{st.Limit, st.Version, st.Name, st.Writer} }
+func (st *State) rule() algo.Rule {
+	return algo.Rule{Limit: algo.Limit(st.Limit), Version: st.Version, Name: st.Name, Writer: ledger.Writer(st.Writer)}
+}
 
 // set gives the bucket at position i the limit, the level and the leases of a state.
-func (s *shard) set(i int, st *State, now moment) {
+func (s *shard) set(i int, st *State, now calendar.Moment) {
 	defer s.resized(i, s.size(i))
 	b := &s.entries[i]
-	if r := st.rule(); b.rule.Value() != r {
-		b.rule = unique.Make(r)
+	if r := st.rule(); b.Rule.Value() != r {
+		b.Rule = unique.Make(r)
 	}
 	b.Import(st.cell(), now)
 }
@@ -72,10 +78,43 @@ func (st *State) Empty() bool {
 
 // After returns the bucket as it is after a time without checks. A time below zero changes nothing.
 func (st State) After(d time.Duration) State {
-	st.Deficit, st.Common = st.Limit.deficitAfter(st.Deficit, d), st.Limit.deficitAfter(st.Common, d)
+	st.Deficit, st.Common = algo.Limit(st.Limit).DeficitAfter(st.Deficit, d), algo.Limit(st.Limit).DeficitAfter(st.Common, d)
 	if st.Limit.HasLeases() && d > 0 {
-		st.Leases = st.Leases.receive(0).send(int64(d))
+		st.Leases = Leases(ledger.LeaseText(st.Leases).Decode(0).Encode(int64(d)))
 		st.Deficit = int64(st.Leases.Len())
 	}
 	return st
 }
+
+// Leases are the encoded leases of a bucket: the id of each, and the time until it expires.
+type Leases string
+
+// Valid reports whether the text can have come from a store.
+func (s Leases) Valid() bool { return ledger.LeaseText(s).Valid() }
+
+// Len returns how many leases there are.
+func (s Leases) Len() int { return ledger.LeaseText(s).Len() }
+
+// A Ledger says which writers have used a bucket, and what was refunded, reset or released. It is empty if all usage is that
+// of State.Writer.
+type Ledger string
+
+// Valid reports whether the text can have come from a store.
+func (s Ledger) Valid() bool { return ledger.Text(s).Valid() }
+
+// A History is the previous period of a quota, or the usage of a rate under a larger plan. Most buckets have none.
+type History string
+
+// Valid reports whether the text can have come from a bucket with this limit.
+func (h History) Valid(l Limit) bool { return algo.History(h).Valid(algo.Limit(l)) }
+
+// A Lock is the lockout of a key. It is kept in the key's bucket rather than in a second one, so the two cannot be evicted or
+// transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.
+type Lock struct {
+	At     int64 // Unix nanoseconds of the denial that began it, or of the reset that lifted it
+	Until  int64 // Unix nanoseconds of its end; if it is lifted, of the end of any lock that an older copy may have
+	Lifted bool
+}
+
+// Valid reports whether the lock can have come from a store.
+func (k Lock) Valid() bool { return algo.Lock(k).Valid() }

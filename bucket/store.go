@@ -7,6 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
 // Config says how a Store is built. Zero values stand for the defaults.
@@ -42,7 +45,7 @@ type Store struct {
 	maxKeys int64
 	idleTTL int64 // nanoseconds
 	start   time.Time
-	clock   *Clock
+	clock   *calendar.Clock
 	seed    maphash.Seed
 	shards  []shard
 	writers *writers
@@ -89,7 +92,7 @@ func New(c Config) *Store {
 		maxKeys: int64(c.MaxKeys),
 		idleTTL: int64(c.IdleTTL),
 		start:   time.Now(),
-		clock:   c.Clock,
+		clock:   (*calendar.Clock)(c.Clock),
 		seed:    maphash.MakeSeed(),
 		shards:  make([]shard, c.Shards),
 		writers: newWriters(c.Shards),
@@ -122,10 +125,12 @@ func New(c Config) *Store {
 type counted = atomic.Int64
 
 // now is the present moment.
-func (s *Store) now() moment { return moment{int64(time.Since(s.start)), s.clock} }
+func (s *Store) now() calendar.Moment {
+	return calendar.Moment{Mono: int64(time.Since(s.start)), Clock: s.clock}
+}
 
 // Clock returns the time of day by which the store decides.
-func (s *Store) Clock() *Clock { return s.clock }
+func (s *Store) Clock() *Clock { return (*Clock)(s.clock) }
 
 // hash leaves out the name of the limit. Buckets of one key under several limits nearly always lie in
 // different shards, so they do not collide.
@@ -190,7 +195,7 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	if i >= 0 {
 		s.keys.Add(-1)
 	} else {
-		fresh := newEntry(hash, rule{t.Limit, t.Version, t.Name, sh.writer}, t.Key)
+		fresh := newEntry(hash, algo.Rule{Limit: algo.Limit(t.Limit), Version: t.Version, Name: t.Name, Writer: sh.writer}, t.Key)
 		fresh.Fill(now)
 		fresh.dirty = marks
 		i = len(sh.entries)
@@ -205,7 +210,7 @@ func (s *Store) needsBucket(t *Take) bool {
 	switch op := t.Op(); {
 	case !op.Restores():
 		return op == OpCharge || op.Consumes() && t.Cost <= t.Limit.Burst()
-	case !s.writers.used.Load() || op == OpRefund && !t.Limit.keepsCredit():
+	case !s.writers.used.Load() || op == OpRefund && !algo.Limit(t.Limit).KeepsCredit():
 		return false
 	case !s.fitsTombstone():
 		s.tombs.Add(1)

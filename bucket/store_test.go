@@ -12,6 +12,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/tokenring/tokenring/bucket/internal/algo"
 	"github.com/tokenring/tokenring/test/testseed"
 )
 
@@ -308,7 +309,7 @@ func TestIndexKeepsEntriesFindable(t *testing.T) {
 	rng := testseed.Rand(t)
 	var s shard
 	ids := map[string]uint32{}
-	name := rule{name: "n"}
+	name := algo.Rule{Name: "n"}
 	for step := range 20_000 {
 		if rng.IntN(2+step/5000) == 0 || len(ids) == 0 {
 			id := strings.Repeat("k", rng.IntN(shortKey)) + fmt.Sprint(step) // some keys are short, some are not

@@ -1,6 +1,11 @@
 package bucket
 
-import "time"
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
 
 // The sweep visits some shards in each tick and gets round all of them within sweepRound. It locks one shard
 // at a time.
@@ -12,7 +17,7 @@ const (
 // Sweep visits the given number of shards, starting after those of the last call. It drops each bucket that
 // is full and no tombstone, and each one that never refills and got no check for IdleTTL. It returns how many it dropped.
 func (s *Store) Sweep(shards int) int {
-	s.clock.catchUp()
+	s.clock.CatchUp()
 	dropped := 0
 	for range min(shards, len(s.shards)) {
 		at := int((s.cursor.Add(1) - 1) % uint64(len(s.shards)))
@@ -31,24 +36,24 @@ func (s *Store) sweepShard(sh *shard) int {
 	// It goes backwards: removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
-		if current != nil && b.ExpiresBy(now.mono+int64(2*sweepRound), now) {
+		if current != nil && b.ExpiresBy(now.Mono+int64(2*sweepRound), now) {
 			t := b.take()
 			(*current)(&t)
-			sh.transform(i, now, func(b *entry, now moment) change { return b.Prolong(t.request(), now) })
+			sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
 		}
 		lossless := b.Full(now)
 		if !lossless && b.Idle(now) < time.Duration(max(s.idleTTL, 1)) {
 			continue
 		}
-		if b.locked(now) {
+		if b.Locked(now) {
 			continue
 		}
-		if lossless && b.remembers(now) {
+		if lossless && b.Needed(now) {
 			sh.transform(i, now, (*entry).DropExpired)
 			continue
 		}
 		s.count(b, now)
-		sh.drop(i, now.mono)
+		sh.drop(i, now.Mono)
 		s.keys.Add(-1)
 		dropped++
 	}
@@ -62,6 +67,6 @@ func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
 
 // take returns a peek under the bucket's own limit.
 func (b *entry) take() Take {
-	r := b.rule.Value()
-	return Take{Name: r.name, Key: b.key(), Limit: r.Limit, Version: r.version}
+	r := b.Rule.Value()
+	return Take{Name: r.Name, Key: b.key(), Limit: Limit(r.Limit), Version: r.Version}
 }

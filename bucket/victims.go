@@ -76,7 +76,7 @@ func (v *victims) next(s *Store, r role, d demand) (sampled, eviction) {
 	defer v.mu.Unlock()
 	mayBorrow := d.of != nil && !d.firm && s.mayLend()
 	drained := len(v.pool) == 0 && (v.loans == 0 || v.payers != nil || !mayBorrow)
-	if now := s.now().mono; !d.extra && (drained || now >= v.expires) {
+	if now := s.now().Mono; !d.extra && (drained || now >= v.expires) {
 		v.choose(s, r, d)
 		v.expires, v.strangers = now+poolLife, 0
 	}

@@ -4,7 +4,7 @@ local function spanOf(held)
   if stop and stop == tonumber(held[4]) then return begin, periods end
 end
 
--- Finds the period of a quota with billing, by the rules of bucket/billing.go. Its hash has three more fields:
+-- Finds the period of a quota with billing, by the rules of bucket/internal/algo/billing.go. Its hash has three more fields:
 --   period    begin and end, and the end of the following period. An older release leaves it as it is, so it
 --             counts only if its end is that of the bucket.
 --   billing   as in ARGV, but with the day that the period began with

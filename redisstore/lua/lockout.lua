@@ -1,4 +1,4 @@
--- Applies the rules of bucket/lockout.go to a hash, which has up to two more fields:
+-- Applies the rules of bucket/internal/algo/lockout.go to a hash, which has up to two more fields:
 --   options  of the limit that decides, as in ARGV
 --   lock     the end of the lock, and the time of the denial that began it
 -- Call it when the limit that decides is known. While the key is locked, it turns the cost of a take into a dry one.

@@ -1,4 +1,4 @@
--- A rate is a token bucket, by the rules of bucket/rate.go and bucket/reservation.go. Its hash has the limit that decides
+-- A rate is a token bucket, by the rules of bucket/internal/algo/rate.go and reservation.go. Its hash has the limit that decides
 -- (n, d, burst), its version, and the state (level, at). Reservations are a level below zero.
 -- ARGV    patience  microseconds for which the caller accepts to wait; or empty
 if kind == '' then
@@ -29,7 +29,7 @@ if kind == '' then
   -- A peek does not give the bucket another limit, except a new rate of unknown age, which has to start refilling.
   local preview
   -- The field excess has the level of a plan whose usage did not fit into the burst of the present one: n, d,
-  -- burst, deficit, the time of that, and 1 if it is of another limits file. See bucket/plan.go.
+  -- burst, deficit, the time of that, and 1 if it is of another limits file. See bucket/internal/algo/plan.go.
   -- One that never refills is kept for 31 days.
   local excess, longestExcess = nil, 31 * 86400e6
   local sameLimit = held[1] == ARGV[1] and held[2] == ARGV[2] and held[3] == ARGV[3] and held[4] == version

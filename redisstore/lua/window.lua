@@ -1,4 +1,4 @@
--- A window allows burst hits in any interval of its length, by the rules of bucket/window.go. Its bucket is a hash:
+-- A window allows burst hits in any interval of its length, by the rules of bucket/internal/algo/window.go. Its bucket is a hash:
 --   burst, version, length  the limit that decides
 --   hits                    the time of each hit as a double of 8 bytes, the oldest first
 --   reset                   the time of the last reset, which voids the operations that were owed before it
@@ -7,7 +7,7 @@
 local function window()
   local size, length = 8, tonumber(ARGV[11])
   local grace = 10e6 -- by which the key outlives its hits, so that Store.ProlongWindow still finds it after an edit
-  local ageSlack = 100e3 -- as in bucket/window.go
+  local ageSlack = 100e3 -- as in bucket/internal/algo/window.go
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'length', 'hits', 'ops', 'reset', 'options', 'lock')
   if not recall(held[5]) then return {} end
   local stored = held[2]

@@ -1,0 +1,146 @@
+package algo
+
+import (
+	"time"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// This file keeps the ledger of a cell in step with its level.
+
+// maxTombstoneLife is how long a rate remembers a refund or reset at most, also one that never refills.
+const maxTombstoneLife = 31 * 24 * time.Hour
+
+func (b *Cell) hasLedger() bool { return b.more != nil && b.more.ledger != "" }
+
+func (b *Cell) head() (shares, reset, keep int64) {
+	if !b.hasLedger() {
+		return 0, 0, 0
+	}
+	return b.more.ledger.Head()
+}
+
+// clearLedger begins a new ledger, as for a new period.
+func (b *Cell) clearLedger() {
+	if b.more != nil {
+		b.more.ledger, b.more.written = "", 0
+		b.setLists(b.held(), nil)
+	}
+}
+
+// ledger returns the ledger of a bucket that has just been refilled, without its leases.
+func (b *Cell) ledger(now calendar.Moment) (g ledger.Ledger) {
+	if b.hasLedger() {
+		g, _ = b.more.ledger.Decode() // setLedger has written it
+	}
+	return b.kind().completeLedger(*b, g, now)
+}
+
+// setLedger stores a ledger without its leases, unless the bucket implies all of it.
+func (b *Cell) setLedger(g ledger.Ledger) {
+	r := b.Rule.Value()
+	g.Held, g.Released = nil, nil
+	*b, g = r.kind().trimLedger(*b, g)
+	g.Bound()
+	if !g.OnlyTakesOf(r.Writer) {
+		if r.n > 0 {
+			g.Include(r.Writer) // see sharesRefill
+		}
+		b.annex().ledger = g.Encode()
+	} else if b.more != nil {
+		b.more.ledger = ""
+	}
+}
+
+// sharesRefill reports whether the bucket is a rate that refills the shares of other writers. Its level does not
+// distinguish that from takes, so its ledger is rewritten with each change.
+func (b *Cell) sharesRefill() bool {
+	if b.Rule.Value().n == 0 {
+		return false
+	}
+	shares, _, _ := b.head()
+	return shares > 1
+}
+
+// sign makes w the writer of a bucket that has just been refilled.
+func (b *Cell) sign(w ledger.Writer, now calendar.Moment) {
+	if b.Rule.Value().Writer != w {
+		g := b.ledger(now)
+		b.SetWriter(w)
+		b.setLedger(g)
+	}
+}
+
+// record runs a change of a bucket that has just been refilled, and enters it into the ledger.
+func (b *Cell) record(op Op, now calendar.Moment, apply func()) {
+	r, before := b.Rule.Value(), b.Deficit()
+	if r.Writer == 0 || !op.Restores() && !b.sharesRefill() {
+		apply()
+		return
+	}
+	g := b.ledger(now)
+	apply()
+	switch wall := now.Clock.UnixNano(); {
+	case op == OpReset:
+		g.Reset(wall)
+		g.KeepUntil = max(g.KeepUntil, wall+int64(r.kind().tombstoneLife(r.Limit, now)))
+	case op == OpRefund && b.Deficit() < before:
+		if r.n > 0 {
+			g.Revoke(r.Writer, before-b.Deficit(), wall)
+		} else {
+			g.Write(r.Writer, b.Deficit()-before, wall)
+		}
+		g.KeepUntil = max(g.KeepUntil, wall+int64(r.kind().tombstoneLife(r.Limit, now)))
+	default:
+		g.Reach(b.Deficit(), r.Writer, 0)
+	}
+	b.setLedger(g)
+}
+
+// HasTombstone reports whether the bucket keeps an older copy from undoing a refund, a reset or a release.
+func (b *Cell) HasTombstone(now calendar.Moment) bool {
+	released := b.released()
+	if !b.hasLedger() && released == nil {
+		return false
+	}
+	if k, ok := b.kind().kind.(periodicKind); ok {
+		return !k.ended(b.Rule.Value().Limit, b.Level, now)
+	}
+	_, _, keep := b.head()
+	if len(released) > 0 {
+		keep = max(keep, released[len(released)-1].Until)
+	}
+	return now.Clock.Steady() < keep
+}
+
+// SetWriter attributes to w the usage that the ledger does not list.
+func (b *Cell) SetWriter(w ledger.Writer) {
+	r := b.Rule.Value()
+	r.Writer = w
+	b.Rule = unique.Make(r)
+}
+
+// exportLedger returns the ledger of the bucket with its leases.
+func (b *Cell) exportLedger() ledger.Text {
+	held := b.held()
+	if b.more == nil || b.Rule.Value().Writer == 0 {
+		return ""
+	}
+	if len(held) == 0 && b.released() == nil {
+		return b.more.ledger
+	}
+	g, _ := b.more.ledger.Decode() // setLedger has written it
+	g.Held, g.Released = held, b.released()
+	return g.Encode()
+}
+
+// convertLedger expresses a ledger in the units of another limit.
+func convertLedger(g *ledger.Ledger, from, to Limit) {
+	if !from.sameUnits(to) {
+		*g = ledger.Ledger{}
+	} else if from.d != to.d {
+		g.Scale(func(units int64) int64 { return to.scale(units, from) })
+	}
+}

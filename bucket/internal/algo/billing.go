@@ -1,0 +1,302 @@
+package algo
+
+import (
+	"fmt"
+	"math"
+	"time"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// A quota with Billing keeps its previous period in the same bucket, as its History. A second bucket for each period would
+// double the memory and the replication of every take. Instead, an ended period stays in the level until an operation
+// closes it, and until then the bucket is exported and read as if it had been closed.
+//
+// A billing day can differ in each take. A period with usage keeps the day that it began with. The next period ends on the
+// new day, but not before a month has passed since the previous one ended, or each change would bring an early refill.
+
+// Billing has the options of a quota that is sold. It is not part of [Limit.Kind], so older releases read such a bucket as
+// a plain quota.
+type Billing struct {
+	AnchorDay int           // on which monthly periods begin, or the last day of a shorter month; 0 for calendar months
+	Keep      time.Duration // after the end of a period, for which its usage can be read
+}
+
+// MaxAnchorDay is the highest billing day.
+const MaxAnchorDay = 31
+
+// Billing returns the options of a quota. Other limits have none.
+func (l Limit) Billing() Billing {
+	if !l.IsQuota() {
+		return Billing{}
+	}
+	p := l.params.Value()
+	return Billing{p.period.Day(), p.duration}
+}
+
+// Monthly reports whether the limit is a quota that can have a billing day.
+func (l Limit) Monthly() bool { return l.IsQuota() && l.period().Monthly() }
+
+// WithBilling returns the limit with these options. An error wraps ErrLimit.
+func (l Limit) WithBilling(b Billing) (Limit, error) {
+	switch {
+	case b == l.Billing():
+		return l, nil
+	case !l.IsQuota() || b.Keep < 0 || b.Keep > calendar.MaxPeriod:
+		return Limit{}, fmt.Errorf("%w: only a quota keeps its usage, for up to 100 years", calendar.ErrLimit)
+	case b.AnchorDay != 0 && (!l.Monthly() || b.AnchorDay < 0 || b.AnchorDay > MaxAnchorDay):
+		return Limit{}, fmt.Errorf("%w: only a monthly quota has a billing day, from 1 to %d", calendar.ErrLimit, MaxAnchorDay)
+	}
+	p := l.params.Value()
+	p.period, p.duration = p.period.OnDay(b.AnchorDay), b.Keep
+	l.params = unique.Make(p)
+	return l, nil
+}
+
+// billed reports whether buckets of the limit keep their previous period.
+func (l Limit) billed() bool { return l.Billing() != Billing{} }
+
+// onDayOf returns l for a bucket whose period has begun under another limit with the same periods.
+func (l Limit) onDayOf(other Limit) Limit {
+	b := l.Billing()
+	if day := other.Billing().AnchorDay; day != 0 || b.AnchorDay != 0 {
+		b.AnchorDay = max(day, 1)
+	}
+	l, _ = l.WithBilling(b) // cannot fail, since one of the two has a valid day
+	return l
+}
+
+// A PeriodUsage is a period with its usage in tokens. The History of a quota begins with one.
+type PeriodUsage struct {
+	calendar.Span
+	Used int64
+}
+
+func readPast(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
+	if h == "" {
+		return PeriodUsage{}, "", false
+	}
+	r := ledger.Reader{Rest: ledger.Text(h)}
+	p = PeriodUsage{calendar.Span{Begin: r.Time(), End: r.Time()}, r.Within(0, ledger.MaxDeficit)}
+	return p, r.Rest, !r.Bad
+}
+
+func (b *Cell) past() PeriodUsage {
+	p, _, _ := readPast(b.history())
+	return p
+}
+
+func historyOf(s calendar.Span, g ledger.Ledger) History {
+	g.Bound()
+	return History(ledger.AppendNumbers(nil, s.Begin, s.End, max(g.Sum(), 0))) + History(g.Encode())
+}
+
+// span returns the period of a quota's level.
+func (b *Cell) span() calendar.Span {
+	p := b.Rule.Value().period()
+	if p.Day() == 0 {
+		return p.At(b.Level.at - 1)
+	}
+	return p.Joined(b.past().Span, p.Around(b.Level.at-1))
+}
+
+// own returns the period of a quota's level with its usage. The period may have ended.
+func (b *Cell) own() PeriodUsage {
+	return PeriodUsage{calendar.Span{Begin: b.span().Begin, End: b.Level.at}, b.Deficit()}
+}
+
+// close ends the period of a quota's level, and gives the bucket this history.
+func (b *Cell) close(h History) {
+	b.setHistory(h)
+	b.clearLedger()
+	b.Level.units = b.Rule.Value().capacity()
+}
+
+// closed returns the history that the bucket has once the period of its level is over.
+func (b *Cell) closed(now calendar.Moment) History {
+	if b.Deficit() <= 0 && !b.hasLedger() {
+		return b.history()
+	}
+	s := b.own().Span
+	if b.past().End != s.End {
+		return historyOf(s, b.ledger(now))
+	}
+	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
+}
+
+// turnBilled is level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
+func (b *Cell) turnBilled(now calendar.Moment) {
+	p := b.Rule.Value().period()
+	t := now.Clock.In(p)
+	if b.Level.at <= t {
+		b.close(b.closed(now))
+	}
+	if b.Deficit() <= 0 || b.Level.at-t > int64(p.Length()) {
+		s := p.Following(b.past().Span, t)
+		b.Level.at = s.End
+		now.Clock.Observe(min(s.Begin, t))
+	}
+}
+
+// lastPeriod returns the last period with usage that has ended by a time.
+func (b *Cell) lastPeriod(t int64) PeriodUsage {
+	if b.Level.at <= t && (b.Deficit() > 0 || b.hasLedger()) {
+		return b.own()
+	}
+	return b.past()
+}
+
+// previous returns the period before the current one at a time, unless it was not used or has ended longer ago than keep.
+func (b *Cell) previous(t int64, keep time.Duration) (_ PeriodUsage, ok bool) {
+	last, p := b.lastPeriod(t), b.Rule.Value().period()
+	if last.Used <= 0 || t-last.End >= int64(keep) {
+		return PeriodUsage{}, false
+	}
+	return last, p.Following(last.Span, t).Begin <= last.End
+}
+
+// Usage returns the period with its usage, if it has any. It is the current period, or the previous one for as long as keep.
+func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ PeriodUsage, ok bool) {
+	l := b.Rule.Value().Limit
+	if !l.IsQuota() {
+		return PeriodUsage{}, false
+	}
+	t := now.Clock.In(l.period())
+	if previous {
+		return b.previous(t, keep)
+	}
+	if b.Level.at <= t || b.Deficit() <= 0 {
+		return PeriodUsage{}, false
+	}
+	return b.own(), true
+}
+
+// UsedPeriods yields the ends of the periods for which a quota has usage, in Unix nanoseconds.
+func (b *Cell) UsedPeriods(yield func(end int64) bool) {
+	if !b.Rule.Value().IsQuota() || b.Deficit() > 0 && !yield(b.Level.at) {
+		return
+	}
+	if p := b.past(); p.Used > 0 {
+		yield(p.End)
+	}
+}
+
+// yields reports whether a bucket that is kept only for its previous period takes over an older version of its quota, as a
+// new bucket would. Redis cannot do otherwise, since its buckets outlive a full cluster restart, after which versions start again.
+func (b *Cell) yields(req *Request, now calendar.Moment) bool {
+	r := b.Rule.Value()
+	if req.Version >= r.Version || !r.billed() || !req.Limit.IsQuota() || b.Locked(now) {
+		return false
+	}
+	return b.Deficit() <= 0 || b.Level.at <= now.Clock.In(r.period())
+}
+
+func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment) conversion {
+	from := b.Rule.Value().Limit
+	switch c.history = b.history(); {
+	case !c.limit.billed() && !from.billed():
+	case c.ended:
+		c.history = b.closed(now)
+		c.after.open(c.limit, now)
+	case b.Deficit() <= 0:
+		c.after.open(c.limit, now) // an unused period does not keep its billing day
+	case c.fresh: // the period into which an edit has carried the usage is over
+		// No report shows a period between that of the edit and the previous one, and Redis cannot date it.
+		s := c.limit.period().At(max(req.Since, b.written()))
+		if c.limit.billed() && (s.Has(req.Since) || s.End >= c.limit.currentPeriod(now).Begin) {
+			c.history = historyOf(s, b.ledger(now))
+		}
+	case c.limit.sameParams(from):
+		c.limit = c.limit.onDayOf(from)
+		// A used calendar month keeps its begin, by which reports identify it. With a billing day, it would be joined to an
+		// earlier period, which no report shows any more.
+		if from.period().Day() == 0 && c.limit.period().Day() != 0 && c.limit.period().Joined(b.past().Span, b.span()) != b.span() {
+			c.history = ""
+		}
+	}
+	return c
+}
+
+func (*quotaKind) retains(b Cell, now calendar.Moment) (needed bool, reported int64) {
+	l := b.Rule.Value().Limit
+	if !l.billed() {
+		return false, 0
+	}
+	t, billing := now.Clock.In(l.period()), l.Billing()
+	if previous, ok := b.previous(t, billing.Keep); ok {
+		return true, previous.Used
+	}
+	last := b.lastPeriod(t)
+	// A period that was refunded or reset is kept as a tombstone.
+	kept := t-last.End < int64(min(billing.Keep, l.period().Length())) && last.Used <= 0
+	return kept || billing.AnchorDay != 0 && t-last.End < calendar.LongestMonth, 0
+}
+
+// postponesEdit is true for a period that has yet to be closed, since an edit carries no usage out of a closed one.
+func (k *quotaKind) postponesEdit(b *Cell, _ bool, now calendar.Moment) bool {
+	l := b.Rule.Value().Limit
+	return l.billed() && k.ended(l, b.Level, now)
+}
+
+func (k *quotaKind) exportHistory(b Cell, deficit int64, now calendar.Moment) History {
+	if l := b.Rule.Value().Limit; deficit == 0 && l.billed() && k.ended(l, b.Level, now) {
+		return b.closed(now)
+	}
+	return b.history()
+}
+
+func (*quotaKind) validHistory(h History) bool {
+	p, rest, ok := readPast(h)
+	return ok && 0 <= p.Begin && p.Begin < p.End && p.End < math.MaxInt64 && rest.Valid()
+}
+
+func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return joinPeriods(a, b) }
+
+// joinPeriods adds up the usage of one period, which two copies may have given different billing days. Of two
+// successive periods it keeps the later one.
+func joinPeriods(a, b History) History {
+	earlier, earlierLedger, _ := readPast(a)
+	later, laterLedger, _ := readPast(b)
+	if later.End < earlier.End || later.End == earlier.End && later.Begin > earlier.Begin {
+		a, b, earlier, later, earlierLedger, laterLedger = b, a, later, earlier, laterLedger, earlierLedger
+	}
+	if a == b || a == "" || earlier.End != later.End && !earlier.Overlaps(later.Span) {
+		return b
+	}
+	g, _ := laterLedger.Decode() // historyOf has written both
+	other, _ := earlierLedger.Decode()
+	g.Join(other)
+	return historyOf(earlier.Span, g)
+}
+
+// agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
+// the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
+func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
+	l, o := b.Rule.Value().Limit, other.Rule.Value().Limit
+	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
+		return
+	}
+	h := joinPeriods(b.history(), other.history())
+	b.closeWith(h, now)
+	other.closeWith(h, now)
+	if b.Level.at == other.Level.at {
+		return
+	}
+	from, to := b, other
+	if other.Deficit() > 0 && (b.Deficit() <= 0 || other.Level.at < b.Level.at) {
+		from, to = other, b
+	}
+	r := to.Rule.Value()
+	r.Limit = r.onDayOf(from.Rule.Value().Limit)
+	to.Rule, to.Level.at = unique.Make(r), from.Level.at
+}
+
+// closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket.
+func (b *Cell) closeWith(h History, now calendar.Moment) {
+	if ended, _, _ := readPast(h); b.Rule.Value().billed() && ended.Overlaps(b.span()) {
+		b.close(joinPeriods(h, b.closed(now)))
+		b.turnBilled(now)
+	}
+}

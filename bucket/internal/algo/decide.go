@@ -1,0 +1,65 @@
+package algo
+
+import "github.com/tokenring/tokenring/bucket/internal/calendar"
+
+// Apply applies an operation: it adopts a newer limit, refills, decides and records. The operation must fit the limit of the
+// request.
+func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
+	before, l := b.Rule, b.Rule.Value().Limit
+	req.translated = req.Replace && l.translates(req.Limit)
+	var turned bool
+	switch {
+	case req.translated || !b.follows(req, l, now) && !b.yields(req, now) || b.defersPlan(req, now):
+		if !req.Op.Fits(l) { // it has a newer limit of another kind
+			o.Decision = Mismatch(l)
+			return o, c
+		}
+		if req.Op == OpPeek && !req.translated && b.postponesEdit(req, now) {
+			own := Request{Op: OpPeek, Limit: l, Version: before.Value().Version, Planned: true, DryCost: req.DryCost, MaxWait: req.MaxWait}
+			b.preview(&own, now, &o) // which never declines a planned limit
+			return o, c
+		}
+		turned = l.kind().refresh(b, now)
+	case req.Op == OpPeek && b.preview(req, now, &o):
+		return o, c
+	default:
+		turned = b.switchLimit(req, now)
+	}
+	if req.Op != OpPeek {
+		b.sign(req.Writer, now)
+	}
+	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 {
+		o, c = b.applyLocking(*req, now)
+	} else {
+		o, c = b.kind().apply(b, *req, now)
+	}
+	if turned || b.Rule != before {
+		c.Scope = AllChanged
+	}
+	return o, c
+}
+
+// DecideFull decides a request that finds no bucket, and leaves nothing to keep.
+func (req *Request) DecideFull(now calendar.Moment) Response {
+	return req.Limit.kind().decideFull(*req, now)
+}
+
+func (l Limit) translates(other Limit) bool {
+	k, ok := l.kind().kind.(planKind)
+	return ok && k.translates(l, other)
+}
+
+func (b *Cell) postponesEdit(req *Request, now calendar.Moment) bool {
+	k, ok := b.kind().kind.(historyKind)
+	return ok && k.postponesEdit(b, req.DryCost > 0, now)
+}
+
+// refill brings the level and the ledger of a bucket up to date, but not its leases.
+func (b *Cell) refill(now calendar.Moment) {
+	l, ended := b.Rule.Value().Limit, false
+	if l.billed() {
+		b.turnBilled(now)
+	} else if b.Level, ended = l.kind().refill(l, b.Level, now); ended {
+		b.clearLedger()
+	}
+}

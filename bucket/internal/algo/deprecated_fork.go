@@ -1,0 +1,153 @@
+package algo
+
+import (
+	"slices"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// This file serves only the deprecated bucket.Store.Merge, which states the rules. Nodes use Join.
+
+// A Fork is a bucket as it was when its history forked. The zero value is a full bucket.
+type Fork struct {
+	cell Cell // without an annex
+	held ledger.Leases
+}
+
+// Fork returns the current usage of the bucket.
+func (b *Cell) Fork() Fork { return Fork{Cell{Level: b.Level, Rule: b.Rule}, slices.Clone(b.held())} }
+
+// NewFork returns the fork with an exported state.
+func NewFork(r Rule, st *State, now calendar.Moment) Fork {
+	f := Fork{cell: Cell{Level: st.level(r.Limit, now), Rule: unique.Make(r)}}
+	if st.Leases != "" {
+		f.held = st.Leases.Decode(now.Mono)
+		f.cell.Level = levelOf(r.Limit, f.held)
+	}
+	return f
+}
+
+// IsZero reports whether f is the zero value.
+func (f Fork) IsZero() bool { return f.cell == Cell{} }
+
+// HasLeases reports whether the bucket had any.
+func (f Fork) HasLeases() bool { return f.held != nil }
+
+// Leases returns those that have not expired.
+func (f Fork) Leases(now calendar.Moment) ledger.LeaseText { return f.held.Encode(now.Mono) }
+
+// Full reports whether all usage has expired.
+func (f Fork) Full(now calendar.Moment) bool {
+	return f.cell.kind().fullAt(f.cell.Rule.Value().Limit, f.cell.Level, now) <= now.Mono
+}
+
+// Export returns the fork as it would be by now.
+func (f Fork) Export(now calendar.Moment) (r Rule, st State) {
+	r, st.End = f.cell.Rule.Value(), f.cell.periodEnd()
+	st.Deficit, st.Leases = r.kind().export(r.Limit, f.cell.Level, f.held, now)
+	return r, st
+}
+
+// Deficit returns what the bucket would lack by now, in units of a limit.
+func (f Fork) Deficit(of Limit, now calendar.Moment) int64 {
+	if f.IsZero() {
+		return 0
+	}
+	from := f.cell.Rule.Value().Limit
+	return of.debt(f.cell.Level.lacks(from, now), from)
+}
+
+// A Branch is the other history of a bucket.
+type Branch struct {
+	Rule   Rule
+	State  State
+	Common int64            // deficit at its fork
+	Forked ledger.LeaseText // leases at its fork
+	Age    int              // below 0 if it has forked first, above 0 if last
+}
+
+// MergeBranch adds another history to the bucket, and updates the bucket's own fork.
+func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change {
+	b.kind().refresh(b, now)
+	if other.Rule.Version > b.Rule.Value().Version {
+		b.switchLimit(&Request{Limit: other.Rule.Limit, Version: other.Rule.Version}, now)
+	}
+	if b.kind().hasLeases {
+		common := own.joinLeases(b, other.Forked.Decode(now.Mono), other.Age)
+		b.hold(mergeLeases(b.held(), other.State.Leases.Decode(now.Mono), common))
+		return Change{Scope: AllChanged}
+	}
+	l, from := b.Rule.Value().Limit, other.Rule.Limit
+	mine, theirs, common := b.Deficit(), l.debt(other.State.Deficit, from), l.debt(other.Common, from)
+	if other.State.level(from, now).lacks(from, now) == 0 {
+		theirs, common = 0, 0 // such as a quota whose period is over
+	}
+	b.Level.units = l.unitsAt(max(mine, theirs, mine+theirs-own.join(b, common, other.Age, now)))
+	return Change{Scope: AllChanged}
+}
+
+// join updates the fork of a refreshed bucket for the merged history. It returns the deficit that both histories have in
+// common. All deficits are in units of the bucket's limit.
+func (f *Fork) join(of *Cell, theirs int64, age int, now calendar.Moment) int64 {
+	l := of.Rule.Value().Limit
+	mine := f.Deficit(l, now)
+	joint, common := mine, max(mine, theirs)
+	switch {
+	case age < 0:
+		joint = theirs
+	case age == 0:
+		joint, common = common, min(mine, theirs)
+	}
+	if joint != mine {
+		f.cell = Cell{Level: Level{l.capacity() - joint, of.Level.at}, Rule: of.Rule}
+	}
+	return common
+}
+
+// joinLeases is join for a concurrency limit.
+func (f *Fork) joinLeases(of *Cell, theirs ledger.Leases, age int) ledger.Leases {
+	both := mergeLeases(f.held, theirs, nil)
+	joint, common := f.held, both
+	switch {
+	case age < 0:
+		joint = theirs
+	case age == 0:
+		mine, theirs := f.held.IDs(), theirs.IDs()
+		joint, common = both, slices.DeleteFunc(slices.Clone(both), func(l ledger.Lease) bool { return !mine[l.ID] || !theirs[l.ID] })
+	}
+	if len(joint) > 0 {
+		*f = Fork{Cell{Level: of.Level, Rule: of.Rule}, joint}
+	}
+	return common
+}
+
+// debt is convert for a deficit that may be above the capacity. Slots and tokens do not become each other.
+func (l Limit) debt(deficit int64, from Limit) int64 {
+	if !l.sameUnits(from) {
+		return 0
+	}
+	if over := deficit - from.capacity(); over > 0 {
+		return l.convert(from.capacity(), from) + l.convert(over, from)
+	}
+	return l.convert(deficit, from)
+}
+
+// mergeLeases returns the leases of a bucket after two histories of it have met. A slot that both had when the
+// histories forked counts only if neither has released it since.
+func mergeLeases(all, theirs, common ledger.Leases) ledger.Leases {
+	ends := map[ledger.LeaseID]int64{}
+	mine, other, forked := all.IDs(), theirs.IDs(), common.IDs()
+	for _, l := range all {
+		if !forked[l.ID] || other[l.ID] {
+			ends[l.ID] = l.Until
+		}
+	}
+	for _, l := range theirs {
+		if !forked[l.ID] || mine[l.ID] {
+			ends[l.ID] = max(l.Until, ends[l.ID])
+		}
+	}
+	return ledger.LeasesOf(ends)
+}

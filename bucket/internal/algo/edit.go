@@ -1,0 +1,169 @@
+package algo
+
+import (
+	"slices"
+	"time"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// follows reports whether the bucket takes over the limit of a request instead of its own, which is l.
+func (b *Cell) follows(req *Request, l Limit, now calendar.Moment) bool {
+	v := b.Rule.Value().Version
+	planned := req.Planned && (req.Version == v || req.Limit.sameParams(l))
+	return req.Version > v || req.Limit != l && (req.Own && req.Version == v || req.Replace || planned || b.isTombstone(now))
+}
+
+// isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
+func (b *Cell) isTombstone(now calendar.Moment) bool {
+	if b.Deficit() != 0 || !b.hasLedger() && b.released() == nil && b.lock() == (Lock{}) {
+		return false
+	}
+	needed, _ := b.retains(now)
+	return !needed && !b.Locked(now)
+}
+
+// switchLimit gives the bucket the limit of a request, and refreshes it. It keeps its leases if the new limit counts the
+// same. Turned says that it has another period.
+func (b *Cell) switchLimit(req *Request, now calendar.Moment) (turned bool) {
+	if b.held() != nil {
+		b.setLists(b.leasesUnder(req, now), b.released())
+	}
+	end := b.periodEnd()
+	b.adopt(req, now)
+	return req.Limit.kind().refresh(b, now) || b.periodEnd() != end
+}
+
+// adopt is switchLimit without the leases.
+func (b *Cell) adopt(req *Request, now calendar.Moment) {
+	if b.yields(req, now) {
+		b.refill(now) // like a dropped bucket, it has no usage to carry over
+	}
+	r, c := b.Rule.Value(), b.convert(req, now)
+	if k, ok := r.kind().kind.(historyKind); ok && r.kind() == req.Limit.kind() {
+		c = k.inherit(*b, c, *req, now)
+	}
+	b.Level = c.before
+	if c.ended {
+		b.clearLedger()
+	}
+	var g ledger.Ledger
+	if b.hasLedger() {
+		g = b.ledger(now)
+		convertLedger(&g, r.Limit, c.limit)
+	}
+	b.Level = c.after
+	if c.fresh {
+		b.clearLedger()
+	}
+	r.Limit, r.Version = c.limit, req.Version
+	b.Rule = unique.Make(r)
+	b.setHistory(c.history)
+	if b.hasLedger() {
+		b.setLedger(g)
+	}
+	b.refill(now)
+}
+
+// A conversion is what an edit does to a bucket.
+type conversion struct {
+	before, after Level // at the time of the edit, under the old limit and under the new one
+	ended         bool  // a period of the old limit had ended by then
+	fresh         bool  // no usage is carried over
+	limit         Limit // that the bucket gets
+	history       History
+}
+
+// convert works out the level under the limit of a request, as if the bucket had got it at the time of the edit. What was
+// used stays used, unless it is outlived or the new limit counts something else. It changes nothing in the bucket.
+func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
+	from, l, written := b.Rule.Value().Limit, req.Limit, b.written()
+	edit := req.editedAt(now, written)
+	c.limit = l
+	if req.Planned && edit.Mono < b.Level.at {
+		edit = now // the bucket has seen that edit, so this is a change of plan
+	}
+	k, periodic := l.kind().kind.(periodicKind)
+	c.before = b.Level
+	if !periodic || !k.continues(*req, from, b.Level, now) {
+		c.before, c.ended = from.kind().refill(from, b.Level, edit)
+		if c.ended {
+			written = 0
+		}
+	}
+	switch used := from.capacity() - c.before.units; {
+	case l == from:
+		c.after = c.before
+	case !l.sameUnits(from) || periodic && k.outlived(l, from, max(req.Since, written), now):
+		c.after, c.fresh = full(l, now), true
+	case l.sameParams(from):
+		c.after = Level{l.capacity() - l.convert(used, from), c.before.at}
+	default:
+		c.after = l.kind().newLevel(l, l.convert(used, from), edit)
+	}
+	return c
+}
+
+// Prolong gives the bucket the limit of a request, if its usage may count for longer under that.
+func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
+	from := b.Rule.Value().Limit
+	if k, ok := req.Limit.kind().kind.(prolongingKind); !ok || !k.prolongs(req.Limit, from) || !b.follows(req, from, now) {
+		return Change{}
+	}
+	b.switchLimit(req, now)
+	return Change{Scope: AllChanged}
+}
+
+// Under returns a read-only view of the bucket with the periods that it would have after a request.
+func (b *Cell) Under(req *Request, now calendar.Moment) Cell {
+	if l := b.Rule.Value().Limit; !req.Limit.sameParams(l) && b.follows(req, l, now) {
+		return b.afterEdit(req, now)
+	}
+	return *b
+}
+
+// sinceRounding is how much later than Request.Since an edit may have happened.
+const sinceRounding = int64(time.Second)
+
+// dated reports whether the time of the edit is known, and does not come from a clock that is ahead.
+func (req *Request) dated(now calendar.Moment) bool {
+	return req.Since != 0 && req.Since <= now.Clock.UnixNano()+sinceRounding
+}
+
+// editedAt returns the moment of the edit, or that of a bucket's last write if it is later, or now if it is not known.
+func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment {
+	if req.dated(now) {
+		now.Mono -= max(0, now.Clock.UnixNano()-max(req.Since+sinceRounding, written))
+	}
+	return now
+}
+
+// preview decides a peek with a newer limit and leaves the bucket as it is, unless the kind declines.
+func (b *Cell) preview(req *Request, now calendar.Moment, o *Response) (ok bool) {
+	if *o, ok = req.Limit.kind().preview(b, *req, now); ok {
+		b.lock().respond(req.Limit, req, now, &o.Decision)
+	}
+	return ok
+}
+
+// leasesUnder returns a copy of the leases that the bucket would have after adopting the limit of a request.
+func (b *Cell) leasesUnder(req *Request, now calendar.Moment) ledger.Leases {
+	l, from := req.Limit, b.Rule.Value().Limit
+	if !l.sameUnits(from) {
+		return nil
+	}
+	held := slices.Clone(b.held()).Unexpired(req.editedAt(now, b.written()).Mono)
+	if k, ok := l.kind().kind.(retimingKind); ok {
+		k.retime(held, from, l)
+	}
+	return held.Unexpired(now.Mono)
+}
+
+// afterEdit returns a copy of the bucket that has adopted the limit of a request.
+func (b *Cell) afterEdit(req *Request, now calendar.Moment) Cell {
+	edited := b.Clone()
+	edited.adopt(req, now)
+	return edited
+}

@@ -1,0 +1,74 @@
+package algo
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
+
+// This file says what would be lost if a bucket were dropped. The store decides whether to drop it.
+
+// Full reports whether the bucket has no usage by now. The clock records a period that has ended, so that it does not begin
+// again once its bucket is dropped.
+func (b *Cell) Full(now calendar.Moment) bool {
+	l := b.Rule.Value().Limit
+	if l.kind().fullAt(l, b.Level, now) > now.Mono {
+		return false
+	}
+	if end := b.periodEnd(); end != 0 && b.Deficit() > 0 {
+		now.Clock.Observe(end)
+	}
+	return true
+}
+
+// Idle returns how long a bucket that never refills has had no request, or 0 for any other.
+func (b *Cell) Idle(now calendar.Moment) time.Duration {
+	if b.Rule.Value().Refills() {
+		return 0
+	}
+	return time.Duration(now.Mono - b.Level.at)
+}
+
+// ExpiresBy reports whether the bucket has usage that an edit could prolong, and that may be gone by a monotonic time.
+func (b *Cell) ExpiresBy(mono int64, now calendar.Moment) bool {
+	return b.kind().expiresBy(b.Rule.Value().Limit, b.Level, mono, now)
+}
+
+// Needed reports whether the bucket is needed even if it is full: for its History or its Lock, or as a tombstone.
+func (b *Cell) Needed(now calendar.Moment) bool {
+	needed, _ := b.retains(now)
+	return needed || b.HasTombstone(now) || b.lock().current(now) != Lock{}
+}
+
+// DropExpired refreshes a full bucket, unless its history is needed. Like a dropped bucket, a tombstone then has no expired
+// usage that an edit could bring back.
+func (b *Cell) DropExpired(now calendar.Moment) Change {
+	needed, _ := b.retains(now)
+	return changedIf(!needed && b.Deficit() != 0 && b.kind().refresh(b, now))
+}
+
+// A Gauge measures the usage of many buckets of one limit, without a call of the kind or a reading of the wall clock for each.
+type Gauge struct {
+	limit      Limit
+	expired    int64 // a bucket is full if level.at is no later
+	spentBelow int64 // a bucket with fewer units is exhausted
+	reports    bool  // the usage of the previous period counts too
+}
+
+// Gauge returns a gauge for this moment.
+func (l Limit) Gauge(now calendar.Moment) Gauge { return l.kind().gauge(l, now) }
+
+// Read returns the used fraction of a bucket, which is above 1 in debt.
+func (g *Gauge) Read(b *Cell, now calendar.Moment) (fraction float32, exhausted bool) {
+	v, capacity := b.Level, g.limit.capacity()
+	if v.at <= g.expired {
+		v.units = capacity
+	} else {
+		v.flow(g.limit, now.Mono) // adds nothing without a rate
+	}
+	used := capacity - v.units
+	if g.reports {
+		used = max(used, b.Reported(now))
+	}
+	return float32(used) / float32(max(capacity, 1)), v.units < g.spentBelow
+}

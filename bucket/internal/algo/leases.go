@@ -1,0 +1,105 @@
+package algo
+
+import (
+	"math"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// This file has the leases of a cell, which concurrency limits and windows share.
+
+// StrayLife is how long the release of an unknown lease is remembered at most.
+const StrayLife = time.Hour
+
+func (b *Cell) held() ledger.Leases {
+	if lists := b.rare().lists; lists != nil {
+		return lists.held
+	}
+	return nil
+}
+
+func (b *Cell) released() ledger.Leases {
+	if lists := b.rare().lists; lists != nil {
+		return lists.released
+	}
+	return nil
+}
+
+// setLists stores the leases, and leaves the level as it is. An empty list becomes nil, which frees its memory.
+func (b *Cell) setLists(held, released ledger.Leases) {
+	if len(held) == 0 {
+		held = nil
+	}
+	if len(released) == 0 {
+		released = nil
+	}
+	r := b.rare()
+	switch {
+	case held == nil && released == nil:
+		r.lists = nil
+	case r.lists == nil:
+		r.lists = &leaseLists{held, released}
+	default:
+		*r.lists = leaseLists{held, released}
+		return
+	}
+	b.setRare(r)
+}
+
+// hold gives the bucket these leases, and the level that follows from them.
+func (b *Cell) hold(held ledger.Leases) {
+	b.Level = levelOf(b.Rule.Value().Limit, held)
+	b.setLists(held, b.released())
+}
+
+// levelOf returns the level of a bucket with these leases.
+func levelOf(l Limit, held ledger.Leases) Level {
+	v := Level{units: max(l.burst-int64(len(held)), -l.burst), at: math.MinInt64}
+	if len(held) > 0 {
+		v.at = held[len(held)-1].Until
+	}
+	return v
+}
+
+// setLease adds or renews a lease, or releases it if it has expired. The owner and its replica both do so.
+func (b *Cell) setLease(l ledger.Lease, now calendar.Moment) {
+	held := b.held().Unexpired(now.Mono)
+	l.Writer = b.Rule.Value().Writer
+	if l.Until > now.Mono {
+		if l.Stamp != 0 {
+			b.annex().written = l.Stamp
+		}
+		b.hold(held.With(l))
+		return
+	}
+	if l.Writer != 0 {
+		b.addTombstone(l.ID, held, now)
+	}
+	b.hold(held.Without(l.ID))
+}
+
+// addTombstone lists a lease as released, for as long as another copy may have it. Held are the leases before the release.
+func (b *Cell) addTombstone(id ledger.LeaseID, held ledger.Leases, now calendar.Moment) {
+	hold := b.Rule.Value().hold()
+	l, left := ledger.Lease{ID: id}, int64(min(hold, StrayLife))
+	if at := held.Find(id); at >= 0 {
+		l, left = held[at], max(int64(hold), held[at].Until-now.Mono)
+	}
+	l.Until = now.Clock.UnixNano() + left
+	b.setReleased(b.released().With(l), now)
+}
+
+// setReleased stores those tombstones that have not expired, up to about two for each slot.
+func (b *Cell) setReleased(all ledger.Leases, now calendar.Moment) {
+	most := int(min(2*b.Rule.Value().burst+8, ledger.MaxLeases))
+	b.setLists(b.held(), all.Unexpired(now.Clock.Steady()).Trim(most))
+}
+
+// stamp returns the next stamp of the bucket's writer, which is later than after.
+func (b *Cell) stamp(after int64, now calendar.Moment) int64 {
+	_, reset, _ := b.head()
+	b.annex().written = max(now.Clock.UnixNano(), max(after, reset, b.written())+1)
+	return b.more.written
+}

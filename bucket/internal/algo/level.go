@@ -1,0 +1,82 @@
+package algo
+
+import (
+	"math/bits"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
+
+// A Decision is the result of one check.
+type Decision struct {
+	Allowed    bool
+	Burst      int64         // tokens in a full bucket, by the limit that the bucket obeys
+	Remaining  int64         // whole tokens left, from 0 to Burst
+	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
+	ResetAfter time.Duration // time until the bucket is full, or Never
+	Wait       time.Duration // that the caller of an allowed take has to wait for its tokens: see Request.MaxWait
+	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
+}
+
+// Level is the state of one bucket: how many units it had at a time. It is below zero while the bucket is in
+// debt.
+type Level struct {
+	units int64
+	at    int64 // a time in nanoseconds; the kind of the limit says which, and on which clock
+}
+
+// full is the level of a new bucket.
+func full(l Limit, now calendar.Moment) Level { return l.kind().newLevel(l, 0, now) }
+
+// lacks returns how many units the bucket is below full by now. Leases do not count.
+func (v Level) lacks(l Limit, now calendar.Moment) int64 {
+	deficit, _ := l.kind().export(l, v, nil, now)
+	return deficit
+}
+
+// flow adds the units that have refilled by now, at a rate. The product of time and rate has 128 bits and is
+// compared with what is missing, so it cannot overflow however long the bucket was idle. A whole number of
+// units refills in each nanosecond, so nothing is rounded. If the clock has not advanced, nothing
+// changes.
+func (v *Level) flow(l Limit, now int64) {
+	if now <= v.at {
+		return
+	}
+	hi, back := bits.Mul64(uint64(now-v.at), uint64(l.n))
+	v.at = now
+	if missing := l.capacity() - v.units; hi != 0 || back >= uint64(missing) {
+		v.units = l.capacity()
+	} else {
+		v.units += int64(back)
+	}
+}
+
+// take charges a check to the bucket, which the caller has refilled, and reports whether it is allowed.
+func (v *Level) take(l Limit, cost int64) bool {
+	if cost <= 0 {
+		v.refund(l, -cost)
+		return true
+	}
+	if cost > l.burst || v.units < cost*l.d {
+		return false
+	}
+	v.units -= cost * l.d
+	return true
+}
+
+// serve calls take with the cost of an operation. For a dry run it uses a copy of the level, so nothing changes.
+func (v *Level) serve(l Limit, req *Request) bool {
+	if req.DryCost > 0 {
+		return new(*v).take(l, req.DryCost)
+	}
+	return v.take(l, req.Cost)
+}
+
+// refund puts tokens back, up to a full bucket.
+func (v *Level) refund(l Limit, tokens int64) {
+	if missing := l.capacity() - v.units; l.d == 0 || tokens > missing/l.d {
+		v.units = l.capacity()
+	} else {
+		v.units += tokens * l.d
+	}
+}

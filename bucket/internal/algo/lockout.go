@@ -1,0 +1,142 @@
+package algo
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
+
+// A Lock is the lockout of a key. It is kept in the key's bucket rather than in a second one, so the two cannot be evicted or
+// transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.
+type Lock struct {
+	At     int64 // Unix nanoseconds of the denial that began it, or of the reset that lifted it
+	Until  int64 // Unix nanoseconds of its end; if it is lifted, of the end of any lock that an older copy may have
+	Lifted bool
+}
+
+// Valid reports whether the lock can have come from a store.
+func (k Lock) Valid() bool {
+	return k == Lock{} || 0 < k.At && k.At < k.Until && k.Until-k.At <= 2*int64(calendar.MaxPeriod)
+}
+
+// left returns how long the lock still holds under a limit, or 0. An edit can shorten a lock, but not prolong it.
+func (k Lock) left(l Limit, now calendar.Moment) time.Duration {
+	if k.Until == 0 || k.Lifted {
+		return 0
+	}
+	lockout := l.Options().Lockout
+	return min(max(time.Duration(min(k.Until, k.At+int64(lockout))-now.Clock.UnixNano()), 0), lockout)
+}
+
+// current returns the lock, unless no copy needs it any more.
+func (k Lock) current(now calendar.Moment) Lock {
+	if k.Until == 0 || k.Until <= now.Clock.UnixNano() {
+		return Lock{}
+	}
+	return k
+}
+
+// under returns the lock as an edit has shortened it, so that a later edit does not bring it back.
+func (k Lock) under(l Limit, now calendar.Moment) Lock {
+	if k.left(l, now) > 0 {
+		k.Until = min(k.Until, k.At+int64(l.Options().Lockout))
+	} else if k.Until != 0 {
+		k.Lifted = true
+	}
+	return k
+}
+
+// join returns the later of two locks. Of two versions of one lock, it returns the one that was lifted or shortened.
+func (k Lock) join(other Lock) Lock {
+	switch {
+	case k.At > other.At, k.At == other.At && k.Lifted && !other.Lifted:
+		return k
+	case k.At < other.At, k.Lifted != other.Lifted:
+		return other
+	case k.Lifted:
+		k.Until = max(k.Until, other.Until)
+	default:
+		k.Until = min(k.Until, other.Until)
+	}
+	return k
+}
+
+// next returns a lock of a length that begins now, and wins against k.
+func (k Lock) next(length time.Duration, now calendar.Moment) Lock {
+	wall := now.Clock.UnixNano()
+	at := max(wall, k.At+1)
+	return Lock{At: at, Until: max(wall+int64(length), at+1)}
+}
+
+func (b *Cell) lock() Lock {
+	if k := b.rare().lock; k != nil {
+		return *k
+	}
+	return Lock{}
+}
+
+func (b *Cell) setLock(k Lock) {
+	if r := b.rare(); k != b.lock() {
+		r.lock = nil
+		if k != (Lock{}) {
+			r.lock = new(k)
+		}
+		b.setRare(r)
+	}
+}
+
+// Locked reports whether the key of the bucket is locked out.
+func (b *Cell) Locked(now calendar.Moment) bool {
+	return b.rare().lock != nil && b.lock().left(b.Rule.Value().Limit, now) > 0
+}
+
+// applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Only the denial of a take that the limit
+// could allow begins a lock, and later denials do not extend it.
+func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change) {
+	op, changed := req.Op, false
+	l, lock := b.Rule.Value().Limit, b.lock().current(now)
+	lockout := l.Options().Lockout
+	if shortened := lock.under(l, now); op != OpPeek && shortened != lock {
+		lock, changed = shortened, true
+	}
+	switch {
+	case op == OpReset:
+		lifted := lock.next(lockout, now)
+		lock, changed = Lock{lifted.At, max(lifted.Until, lock.Until), true}, true
+	case op == OpTake && lock.left(l, now) > 0:
+		req.Op, req.Cost, req.DryCost = OpPeek, 0, req.Cost
+	}
+	b.setLock(lock)
+	o, c := l.kind().apply(b, req, now)
+	if req.Op == OpTake && !o.Allowed && req.Cost <= l.burst && lockout > 0 {
+		lock, changed = lock.next(lockout, now), true
+		b.setLock(lock)
+	}
+	if changed {
+		c.Scope = AllChanged
+	}
+	lock.respond(l, &req, now, &o.Decision)
+	return o, c
+}
+
+// respond changes the decision of a kind into that for a key with this lock.
+func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
+	left := k.left(l, now)
+	if left == 0 {
+		if !d.Allowed && req.DryCost > 0 { // the real check would begin a lock
+			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)
+		}
+		return
+	}
+	d.LockedFor, d.Remaining, d.ResetAfter = left, 0, notBefore(d.ResetAfter, left)
+	if req.deniable() {
+		d.Allowed, d.Wait, d.RetryAfter = false, 0, notBefore(d.RetryAfter, max(left, d.Wait))
+	}
+}
+
+func notBefore(d, least time.Duration) time.Duration {
+	if d == Never {
+		return Never
+	}
+	return max(d, least)
+}

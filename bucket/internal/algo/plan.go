@@ -1,0 +1,129 @@
+package algo
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// The plans of a limit share one bucket, which adopts the limit of each Planned take as it adopts an edit. Quotas and
+// concurrency limits keep all usage that way. A rate cannot: after a downgrade its bucket is merely empty, since a debt of the
+// larger burst could take days to refill at the smaller rate. Alternating between two plans would then refill the larger one
+// each time. So the bucket keeps the level of the larger plan as its History, until that would be full again.
+
+// An excess is the level of a plan whose usage did not fit into the burst of the bucket's current plan.
+type excess struct {
+	limit   Limit
+	deficit int64 // units of limit; 0 if there is no excess
+}
+
+func readExcess(h History) (x excess, at int64, ok bool) {
+	r := ledger.Reader{Rest: ledger.Text(h)}
+	n, d, burst := r.Within(0, ledger.MaxDeficit), r.Within(1, maxCapacity), r.Within(0, maxCapacity)
+	x.deficit, at = r.Within(1, ledger.MaxDeficit), r.Time()
+	var err error
+	x.limit, err = NewLimit(n, time.Duration(d), burst)
+	if r.Bad || err != nil {
+		return excess{}, 0, false
+	}
+	return x, at, true
+}
+
+// excessAt returns what is left of an excess by now.
+func excessAt(h History, now calendar.Moment) excess {
+	x, at, ok := readExcess(h)
+	elapsed := time.Duration(now.Clock.UnixNano() - at)
+	if !ok || !x.limit.Refills() && elapsed > maxTombstoneLife {
+		return excess{}
+	}
+	x.deficit = x.limit.DeficitAfter(x.deficit, elapsed)
+	return x
+}
+
+func (x excess) history(now calendar.Moment) History {
+	if x.deficit <= 0 {
+		return ""
+	}
+	return History(ledger.AppendNumbers(nil, x.limit.n, x.limit.d, x.limit.burst, x.deficit, now.Clock.UnixNano()))
+}
+
+// in returns the deficit in units of another limit.
+func (x excess) in(l Limit) int64 { return l.scale(x.deficit, x.limit) }
+
+// within returns a level of another limit that lacks at least the excess, up to an empty bucket.
+func (x excess) within(l Limit, v Level) Level {
+	v.units = min(v.units, max(l.capacity()-x.in(l), 0))
+	return v
+}
+
+func (*rateKind) absorb(b Cell, other Limit, now calendar.Moment) Level {
+	if l := b.Rule.Value().Limit; b.hasHistory() && l.burst > other.burst {
+		return excessAt(b.history(), now).within(l, b.Level)
+	}
+	return b.Level
+}
+
+func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment) conversion {
+	from := b.Rule.Value().Limit
+	c.keepReservations(from)
+	l := c.limit
+	c.history = b.history()
+	if !req.Planned || l == from {
+		return c
+	}
+	x := excessAt(c.history, now)
+	c.after.flow(l, now.Mono)
+	if l.burst > from.burst {
+		c.after = x.within(l, c.after)
+	}
+	clipped := l.scale(from.capacity()-c.before.units, from) > l.capacity()
+	if own := (excess{from, b.Level.lacks(from, now)}); clipped && own.in(l) > x.in(l) {
+		x = own
+	}
+	if x.in(l) <= l.capacity()-max(c.after.units, 0) {
+		x = excess{}
+	}
+	c.history = x.history(now)
+	return c
+}
+
+// outranks prefers the larger burst, which can hold the usage of both plans.
+func (*rateKind) outranks(l, other Limit) bool { return l.burst > other.burst }
+
+// followExcess applies to the excess an operation that has changed the bucket's deficit by so many units.
+func (b *Cell) followExcess(req *Request, units int64, now calendar.Moment) {
+	l, x := b.Rule.Value().Limit, excessAt(b.history(), now)
+	v := Level{units: x.limit.capacity() - x.deficit}
+	switch {
+	case x.deficit == 0:
+	case req.Op.Restores():
+		v.refund(x.limit, -req.Cost)
+	default:
+		v.units = min(v.units, max(v.units-x.limit.scale(units, l), 0))
+	}
+	x.deficit = x.limit.capacity() - v.units
+	b.setHistory(x.history(now))
+}
+
+func (*rateKind) validHistory(h History) bool {
+	_, _, ok := readExcess(h)
+	return ok
+}
+
+func (*rateKind) joinHistory(a, b History, now calendar.Moment) History {
+	x, y := excessAt(a, now), excessAt(b, now)
+	if y.deficit > 0 && (x.deficit == 0 || y.in(x.limit) > x.deficit) {
+		return b
+	}
+	return a
+}
+
+func (*rateKind) retains(b Cell, now calendar.Moment) (needed bool, reported int64) {
+	return excessAt(b.history(), now).deficit > 0, 0
+}
+
+// postponesEdit is true for a dry run, since an edit applies from the last refill.
+func (*rateKind) postponesEdit(b *Cell, dryRun bool, _ calendar.Moment) bool {
+	return dryRun && b.Rule.Value().n > 0
+}

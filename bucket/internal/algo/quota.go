@@ -1,0 +1,283 @@
+package algo
+
+import (
+	"fmt"
+	"math"
+	"time"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// quotaKind is a fixed window: all tokens refill when a period ends. A token is one unit. The time in its level is
+// the end of the period, in Unix nanoseconds.
+type quotaKind struct{ tokenBased }
+
+var quotaInfo = kindInfo{kind: &quotaKind{}, name: "quota", counts: tokenUnit, credits: true}
+
+// NewQuota returns a limit of so many tokens in each period.
+func NewQuota(tokens int64, p calendar.Period) (Limit, error) {
+	if tokens < 1 || tokens > maxCapacity {
+		return Limit{}, fmt.Errorf("%w: a quota has from 1 to %d tokens", calendar.ErrLimit, int64(maxCapacity))
+	}
+	return Limit{burst: tokens, d: 1, params: unique.Make(params{kind: &quotaInfo, period: p})}, nil
+}
+
+// IsQuota reports whether all tokens refill at the end of a period.
+func (l Limit) IsQuota() bool { return l.kind() == &quotaInfo }
+
+func (l Limit) period() calendar.Period { return l.params.Value().period }
+
+// Period returns the begin and the end of the period of a quota in which a time lies.
+func (l Limit) Period(t time.Time) (begin, end time.Time) {
+	s := l.period().At(t.UnixNano())
+	return time.Unix(0, s.Begin), time.Unix(0, s.End)
+}
+
+// PeriodAt returns the id of the period of a quota in which a time lies.
+func (l Limit) PeriodAt(t time.Time) calendar.PeriodID { return l.period().At(t.UnixNano()).ID() }
+
+// currentPeriod returns the current period of a quota.
+func (l Limit) currentPeriod(now calendar.Moment) calendar.Span {
+	p := l.period()
+	return p.At(now.Clock.In(p))
+}
+
+func (*quotaKind) parse(text string, _ int64, _ time.Duration, burst int64) (Limit, error) {
+	p, err := calendar.Parse(text)
+	if err != nil {
+		return Limit{}, err
+	}
+	return NewQuota(burst, p)
+}
+
+func (*quotaKind) format(l Limit) string { return quotaInfo.name + " " + l.period().String() }
+
+func (*quotaKind) fillTime(l Limit, c *calendar.Clock) time.Duration {
+	current := l.period().At(c.UnixNano())
+	return time.Duration(current.End - current.Begin)
+}
+
+// deficitBounds lets a quota keep all its usage.
+func (*quotaKind) deficitBounds(Limit) (deepest, carried int64) {
+	return ledger.MaxDeficit, math.MaxInt64
+}
+
+func (*quotaKind) newLevel(l Limit, deficit int64, now calendar.Moment) Level {
+	v := Level{units: l.unitsAt(deficit)}
+	v.open(l, now)
+	return v
+}
+
+func (*quotaKind) refill(l Limit, v Level, now calendar.Moment) (_ Level, ended bool) {
+	end := v.at
+	v.turn(l, now)
+	return v, v.at > end
+}
+
+func (*quotaKind) refresh(b *Cell, now calendar.Moment) (turned bool) {
+	end, l := b.Level.at, b.Rule.Value().Limit
+	if l.billed() {
+		b.turnBilled(now)
+	} else if b.Level.turn(l, now); b.Level.at > end {
+		b.clearLedger()
+	}
+	return b.Level.at != end
+}
+
+// turn fills the bucket of a quota if its period is over. The period ends at v.at, in Unix nanoseconds.
+func (v *Level) turn(l Limit, now calendar.Moment) {
+	p := l.period()
+	switch left := v.at - now.Clock.In(p); {
+	case left <= 0:
+		v.units = l.capacity()
+		v.open(l, now)
+	case left > int64(p.Length()):
+		// The period began by a clock that was wrong. What was used counts in the current one.
+		v.open(l, now)
+	}
+}
+
+// open begins the current period of a quota.
+func (v *Level) open(l Limit, now calendar.Moment) {
+	current := l.currentPeriod(now)
+	v.at = current.End
+	now.Clock.Observe(current.Begin)
+}
+
+func (*quotaKind) fullAt(l Limit, v Level, now calendar.Moment) int64 {
+	if v.units < l.capacity() {
+		return now.Mono + v.at - now.Clock.In(l.period())
+	}
+	return now.Mono
+}
+
+func (*quotaKind) gauge(l Limit, now calendar.Moment) Gauge {
+	return Gauge{limit: l, expired: now.Clock.In(l.period()), spentBelow: l.d, reports: l.Billing().Keep > 0}
+}
+
+func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
+	op, used := req.Op, b.Deficit()
+	k.record(b, op, now, func() {
+		l, allowed := b.Rule.Value().Limit, true
+		switch {
+		case b.misses(&req, now):
+		case req.Charge:
+			allowed = k.charge(l, &b.Level, req.Cost)
+		default:
+			allowed = b.Level.serve(l, &req)
+		}
+		k.respond(l, b.Level, b.span(), req.waitsFor(), allowed, now, &o)
+	})
+	if op == OpRefund {
+		b.credit(&req, used, now)
+	}
+	if op.Restores() && b.Deficit() <= 0 {
+		b.refill(now) // only usage holds a key in a period that an edit has laid over the previous one
+	}
+	c.Scope = b.tokenScope(&req, used)
+	if op == OpCharge && b.redeem(&req, now) {
+		c.Scope = AllChanged
+	}
+	return o, c
+}
+
+func (k *quotaKind) decideFull(req Request, now calendar.Moment) (o Response) {
+	v := k.newLevel(req.Limit, 0, now)
+	allowed := v.serve(req.Limit, &req)
+	k.respond(req.Limit, v, req.Limit.period().At(v.at-1), req.waitsFor(), allowed, now, &o)
+	return o
+}
+
+func (k *quotaKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
+	edited := b.afterEdit(&req, now)
+	k.respond(req.Limit, edited.Level, edited.span(), req.DryCost, edited.Level.serve(req.Limit, &req), now, &o)
+	return o, true
+}
+
+// record is Cell.record, and also keeps the time of the last take.
+func (*quotaKind) record(b *Cell, op Op, now calendar.Moment, apply func()) {
+	b.record(op, now, apply)
+	if b.Rule.Value().Writer != 0 && op.Consumes() {
+		b.annex().written = max(b.written(), now.Clock.UnixNano())
+	}
+}
+
+// charge takes tokens that were already spent, or refunds them if they are below zero. It reports whether the bucket
+// owes nothing.
+func (*quotaKind) charge(l Limit, v *Level, tokens int64) bool {
+	if tokens < 0 {
+		v.refund(l, -tokens)
+	} else {
+		v.units = l.unitsAt(ledger.Add(l.capacity()-v.units, min(tokens, ledger.MaxDeficit)))
+	}
+	return v.units >= 0
+}
+
+// respond fills in the outcome of a check that was allowed or denied.
+func (*quotaKind) respond(l Limit, v Level, period calendar.Span, cost int64, allowed bool, now calendar.Moment, o *Response) {
+	left := time.Duration(v.at - now.Clock.In(l.period()))
+	o.Used, o.Period = l.burst-v.units, period.ID()
+	o.Decision = Decision{Allowed: allowed, Burst: l.burst, Remaining: max(v.units, 0), ResetAfter: max(left, 0)}
+	switch {
+	case allowed:
+	case cost > l.burst:
+		o.RetryAfter = Never
+	default:
+		o.RetryAfter = o.ResetAfter
+	}
+}
+
+// Misses reports whether the request is a refund of tokens that no longer count in the period of the quota l at now. It then
+// changes nothing.
+func (req *Request) Misses(l Limit, now time.Time) bool {
+	return req.Period != 0 && l.IsQuota() && req.missesSpan(l.period().At(now.UnixNano()))
+}
+
+func (req *Request) missesSpan(current calendar.Span) bool {
+	if req.Op != OpRefund {
+		return false
+	}
+	if req.Period != current.ID() && req.Since > int64(req.Period) && current.Has(req.Since) {
+		return req.Period.EndedBy(req.Since) // otherwise the edit has carried its usage into this period
+	}
+	return !current.Has(int64(req.Period))
+}
+
+// misses reports whether an operation changes nothing in a bucket: by Misses, or because it was owed before a reset.
+func (b *Cell) misses(req *Request, now calendar.Moment) bool {
+	return b.overtaken(req, now) || req.Period != 0 && req.missesSpan(b.span())
+}
+
+// credit records the part of a refund that exceeds the usage that the bucket had before it.
+func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
+	if r := b.Rule.Value(); r.Writer != 0 && -req.Cost > used && !b.misses(req, now) {
+		g := b.ledger(now)
+		g.AddCredit(r.Writer, -req.Cost-used, now.Clock.UnixNano())
+		b.setLedger(g)
+	}
+}
+
+// redeem refunds a charge that has just been applied, as far as a refund has overtaken it and has become a credit. It
+// reports whether the bucket has changed.
+func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
+	r := b.Rule.Value()
+	if req.Age <= 0 || !b.hasLedger() || b.misses(req, now) {
+		return false
+	}
+	g := b.ledger(now)
+	units := g.Redeem(r.Writer, min(req.Cost+req.Applied, b.Deficit()), req.owedSince(now), now.Clock.UnixNano())
+	if units == 0 {
+		return false
+	}
+	b.Level.units += units
+	b.setLedger(g)
+	return true
+}
+
+// continues is true if a quota got another period before the period of the bucket had ended.
+func (*quotaKind) continues(req Request, from Limit, v Level, now calendar.Moment) bool {
+	return from.IsQuota() && !req.Limit.sameParams(from) && req.dated(now) && req.Since < v.at
+}
+
+// outlived is true if the bucket gets another period, and the period of that edit is over.
+func (*quotaKind) outlived(l, from Limit, edit int64, now calendar.Moment) bool {
+	return !l.sameParams(from) && edit != 0 && edit < l.currentPeriod(now).Begin
+}
+
+func (*quotaKind) prolongs(l, from Limit) bool {
+	now, was := l.Billing(), from.Billing()
+	return !l.sameParams(from) || now.Keep > was.Keep || now.AnchorDay != 0 && was.AnchorDay == 0
+}
+
+func (*quotaKind) outdate(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger {
+	switch {
+	case l.sameParams(to):
+	case to.IsQuota():
+		g.DropBefore(to.currentPeriod(now).Begin)
+	case to.Refills():
+		g.DropBefore(math.MaxInt64)
+	}
+	return g
+}
+
+func (*quotaKind) ended(l Limit, v Level, now calendar.Moment) bool {
+	return v.at <= now.Clock.In(l.period())
+}
+
+func (k *quotaKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) (deficit int64, _ ledger.LeaseText) {
+	if k.ended(l, v, now) {
+		return 0, ""
+	}
+	return l.capacity() - v.units, ""
+}
+
+func (k *quotaKind) followLevel(b *Cell, deficit int64, now calendar.Moment) {
+	k.record(b, OpTake, now, func() { b.Level.units = b.Rule.Value().unitsAt(deficit) })
+}
+
+func (k *quotaKind) merge(b *Cell, g ledger.Ledger, written int64, now calendar.Moment) {
+	k.tokenBased.merge(b, g, written, now)
+	b.annex().written = written
+}

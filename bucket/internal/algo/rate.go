@@ -1,0 +1,231 @@
+package algo
+
+import (
+	"fmt"
+	"math"
+	"time"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// rateKind is the token bucket, whose tokens refill continuously. The time in its level is that of the last refill,
+// on the monotonic clock.
+type rateKind struct{ tokenBased }
+
+var rateInfo = kindInfo{kind: &rateKind{}, counts: tokenUnit}
+
+// NewLimit returns a limit of burst tokens, of which the given number refills in each period per. With 0
+// tokens the bucket never refills, and per is ignored. An error wraps ErrLimit and says what is allowed.
+func NewLimit(tokens int64, per time.Duration, burst int64) (Limit, error) {
+	if tokens < 0 || burst < 0 {
+		return Limit{}, fmt.Errorf("%w: rate and burst must not be negative", calendar.ErrLimit)
+	}
+	if tokens == 0 {
+		tokens, per = 0, 1
+	}
+	if per <= 0 {
+		return Limit{}, fmt.Errorf("%w: the time in which tokens refill must be above zero", calendar.ErrLimit)
+	}
+	n, d := tokens, int64(per)
+	if n == 0 {
+		n, d = 0, 1
+	} else {
+		g := gcd(n, d)
+		n, d = n/g, d/g
+	}
+	if burst > maxCapacity/d {
+		return Limit{}, fmt.Errorf("%w: burst %d is too large for this rate, at most %d", calendar.ErrLimit, burst, maxCapacity/d)
+	}
+	return Limit{burst: burst, n: n, d: d}, nil
+}
+
+func (*rateKind) parse(_ string, tokens int64, per time.Duration, burst int64) (Limit, error) {
+	return NewLimit(tokens, per, burst)
+}
+
+func (*rateKind) format(Limit) string                               { return "" }
+func (*rateKind) refills(l Limit) bool                              { return l.n > 0 }
+func (*rateKind) fillTime(l Limit, _ *calendar.Clock) time.Duration { return l.wait(l.capacity()) }
+
+func (*rateKind) refill(l Limit, v Level, now calendar.Moment) (_ Level, ended bool) {
+	v.flow(l, now.Mono)
+	return v, false
+}
+
+func (*rateKind) refresh(b *Cell, now calendar.Moment) (turned bool) {
+	b.Level.flow(b.Rule.Value().Limit, now.Mono)
+	return false
+}
+
+func (*rateKind) fullAt(l Limit, v Level, _ calendar.Moment) int64 {
+	in := int64(l.wait(l.capacity() - v.units))
+	if in < 0 || in > math.MaxInt64-v.at {
+		return math.MaxInt64
+	}
+	return v.at + in
+}
+
+func (*rateKind) gauge(l Limit, _ calendar.Moment) Gauge {
+	return Gauge{limit: l, expired: math.MinInt64, spentBelow: l.d}
+}
+
+// IsPlain reports whether TakePlain may stand in for Apply: the bucket is a rate whose limit and ledger stay as they are.
+func (b *Cell) IsPlain(l *Limit, version uint64, w ledger.Writer) bool {
+	// Copying the whole rule would take longer than deciding.
+	return b.Rule.Value().Limit == *l && l.params == noParams && version <= b.Rule.Value().Version && b.Rule.Value().Writer == w &&
+		(b.more == nil || b.more.ledger == "" && b.more.rare == nil)
+}
+
+// TakePlain is the fast path for a take, a charge or a peek, which needs neither a request nor the kind interface. It reports
+// whether the level has changed.
+func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (changed bool) {
+	l := b.Rule.Value().Limit
+	b.Level.flow(l, mono)
+	if charge {
+		allowed := b.Level.charge(l, cost)
+		b.Level.respond(l, 1, allowed, d)
+		return true
+	}
+	allowed := b.Level.take(l, cost)
+	b.Level.respond(l, cost, allowed, d)
+	return allowed && cost != 0
+}
+
+func (*rateKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
+	used := b.Deficit()
+	// While reservations wait, a refund would give the start time of the last one to a second caller.
+	void := b.overtaken(&req, now) || req.Op == OpRefund && b.Level.reserved(b.Rule.Value().Limit) > 0
+	b.record(req.Op, now, func() {
+		switch l := b.Rule.Value().Limit; {
+		case req.translated:
+			b.decideByTime(&req, now, &o.Decision)
+		case void:
+			b.Level.respond(l, req.waitsFor(), true, &o.Decision)
+		default:
+			b.Level.decide(l, &req, &o.Decision)
+		}
+	})
+	c.Scope = b.tokenScope(&req, used)
+	if b.hasHistory() && (b.Deficit() != used || req.Op.Restores() && !void) {
+		b.followExcess(&req, b.Deficit()-used, now)
+		c.Scope = AllChanged
+	}
+	return o, c
+}
+
+func (*rateKind) decideFull(req Request, now calendar.Moment) (o Response) {
+	v := Level{units: req.Limit.capacity(), at: now.Mono}
+	v.decide(req.Limit, &req, &o.Decision)
+	return o
+}
+
+// decide applies an operation to the level of a rate, and fills in the decision.
+func (v *Level) decide(l Limit, req *Request, d *Decision) {
+	allowed := true
+	switch {
+	case req.Charge:
+		allowed = v.charge(l, req.Cost)
+	case req.Op == OpTake:
+		allowed, d.Wait = v.reserve(l, req.Cost, req.MaxWait)
+	case req.DryCost > 0:
+		allowed, d.Wait = new(*v).reserve(l, req.DryCost, req.MaxWait)
+	case req.Applied > 0: // the first response was lost, and no reservation waits longer than the last
+		d.Wait = min(v.reserved(l), req.MaxWait)
+	default:
+		v.refund(l, -req.Cost)
+	}
+	v.respond(l, req.waitsFor(), allowed, d)
+}
+
+// preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
+// wait for ever. A peek never changes the plan, though.
+func (*rateKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
+	if !req.dated(now) && !req.Planned {
+		return o, false
+	}
+	edited := b.afterEdit(&req, now)
+	edited.Level.decide(req.Limit, &req, &o.Decision)
+	return o, true
+}
+
+// respond fills in the decision for a check that take has allowed or denied. It writes into d, since copying a
+// decision costs as much as making one.
+func (v Level) respond(l Limit, cost int64, allowed bool, d *Decision) {
+	d.Allowed, d.Burst, d.Remaining, d.RetryAfter = allowed, l.burst, 0, 0
+	if v.units > 0 {
+		d.Remaining = v.units / l.d
+	}
+	d.ResetAfter = l.wait(l.capacity() - v.units)
+	switch {
+	case allowed:
+	case cost > l.burst:
+		d.RetryAfter = Never
+	default:
+		d.RetryAfter = l.wait(cost*l.d - v.units)
+	}
+}
+
+// charge takes tokens even if the bucket has too few, since they were already spent. The debt of a rate ends at one full
+// bucket beyond the reservations. Tokens below zero are refunded. It reports whether the bucket owes nothing.
+func (v *Level) charge(l Limit, tokens int64) bool {
+	deepest := min(v.units, -l.capacity()-l.reservable()) // the bucket may lack more by a larger limit: see decideByTime
+	switch {
+	case tokens < 0:
+		v.refund(l, -tokens)
+	case tokens > 2*l.burst && (l.d == 0 || tokens > (v.units-deepest)/l.d):
+		v.units = deepest
+	default:
+		v.units = max(v.units-tokens*l.d, deepest)
+	}
+	return v.units >= 0
+}
+
+// translates is true if tokens refill one by one under both limits. Then a unit is a nanosecond: see decideByTime.
+func (*rateKind) translates(l, other Limit) bool { return l.n == 1 && other.n == 1 }
+
+// decideByTime decides a check by its own rate and burst, which may differ from those of the check before. What a
+// bucket lacks is the time until it is full, and that stays as it is. So the decisions are those of the generic cell
+// rate algorithm (GCRA), which keeps nothing but this time.
+//
+// Of the checks that took tokens since it was full, the bucket keeps the limit with the largest capacity. Otherwise it
+// would forget what was used beyond a smaller one.
+func (b *Cell) decideByTime(req *Request, now calendar.Moment, d *Decision) {
+	r, own := b.Rule.Value(), req.Limit
+	b.Level.flow(r.Limit, now.Mono)
+	before := r.capacity() - b.Level.units
+	left := Level{own.capacity() - before, b.Level.at}
+	left.decide(own, req, d)
+	lacks := own.capacity() - left.units
+	if lacks > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {
+		r.Limit, r.Version = own, req.Version
+		b.Rule = unique.Make(r)
+	}
+	b.Level.units = r.capacity() - lacks
+}
+
+func (k *rateKind) completeLedger(b Cell, g ledger.Ledger, now calendar.Moment) ledger.Ledger {
+	if g.KeepUntil != 0 && g.KeepUntil <= now.Clock.Steady() {
+		g.Expire()
+	}
+	return k.tokenBased.completeLedger(b, g, now)
+}
+
+func (*rateKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) (deficit int64, _ ledger.LeaseText) {
+	v.flow(l, now.Mono)
+	return l.capacity() - v.units, ""
+}
+
+func (*rateKind) install(b Cell, _ ledger.LeaseText, now calendar.Moment) Cell {
+	if b.sharesRefill() { // a journal adds later takes only to the deficit
+		b.setLedger(b.ledger(now))
+	}
+	return b
+}
+
+func (*rateKind) followLevel(b *Cell, deficit int64, now calendar.Moment) {
+	l := b.Rule.Value().Limit
+	b.Level.flow(l, now.Mono)
+	b.record(OpTake, now, func() { b.Level.units = l.unitsAt(deficit) })
+}

@@ -1,0 +1,59 @@
+package algo
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// tokenBased has the methods that kinds share whose level is all their state, as it is for rates and quotas. Their
+// ledgers count units for each writer.
+type tokenBased struct{ kindDefaults }
+
+// tombstoneLife allows for the deepest debt.
+func (*tokenBased) tombstoneLife(l Limit, now calendar.Moment) time.Duration {
+	if fill := l.FillTime(now.Clock); fill != Never && fill <= maxTombstoneLife/2 {
+		return 2*fill + l.Options().MaxWait
+	}
+	return maxTombstoneLife
+}
+
+func (*tokenBased) expiresBy(l Limit, v Level, mono int64, now calendar.Moment) bool {
+	return v.units < l.capacity() && (!l.Refills() || l.kind().fullAt(l, v, now) <= mono)
+}
+
+func (*tokenBased) completeLedger(b Cell, g ledger.Ledger, _ calendar.Moment) ledger.Ledger {
+	g.Reach(b.Deficit(), b.Rule.Value().Writer, b.written())
+	return g
+}
+
+func (*tokenBased) trimLedger(b Cell, g ledger.Ledger) (Cell, ledger.Ledger) {
+	g.DropUnused(b.Rule.Value().Writer)
+	return b, g
+}
+
+func (*tokenBased) merge(b *Cell, g ledger.Ledger, _ int64, _ calendar.Moment) {
+	b.setLists(nil, nil)
+	b.Level.units = b.Rule.Value().unitsAt(max(g.Sum(), 0))
+}
+
+// tokenScope returns what an operation has changed in a bucket that lacked so many units before it.
+func (b *Cell) tokenScope(req *Request, used int64) Scope {
+	switch {
+	case req.Op.Restores(): // which the ledger records
+		return AllChanged
+	case req.Charge || b.Deficit() != used:
+		return LevelChanged
+	}
+	return Unchanged
+}
+
+// overtaken reports whether an operation was owed before the last reset of the bucket, so that it changes nothing.
+func (b *Cell) overtaken(req *Request, now calendar.Moment) bool {
+	if req.Age <= 0 {
+		return false
+	}
+	_, reset, _ := b.head()
+	return reset != 0 && req.owedSince(now) < reset
+}

@@ -1,0 +1,46 @@
+package calendar
+
+import "time"
+
+// This file says where a monthly period begins and ends after its billing day has changed.
+
+// Months differ in length, and an edit of the time zone shifts them by less than zoneShift.
+const (
+	shortestMonth = int64(27 * 24 * time.Hour)
+	LongestMonth  = int64(32 * 24 * time.Hour)
+	zoneShift     = int64(22 * time.Hour)
+)
+
+// Overlaps reports whether s is a billing period that ends within a month of another billing day.
+func (s Span) Overlaps(month Span) bool {
+	return s.End-s.Begin >= shortestMonth && s.End-month.Begin > zoneShift && s.End < month.End
+}
+
+// Following returns the period in which a time lies, for a bucket whose previous period is known.
+func (p Period) Following(previous Span, t int64) Span {
+	s := p.At(t)
+	if p.day != 0 && previous.Overlaps(s) {
+		s = p.find(s.End)
+	}
+	return p.Joined(previous, s)
+}
+
+// Joined lets a period begin where the previous one has ended, if only a change of the billing day lies between them.
+func (p Period) Joined(previous, s Span) Span {
+	if p.day != 0 && previous.End < s.Begin && previous.End > s.Begin-LongestMonth && previous.Overlaps(p.find(s.Begin-1)) {
+		s.Begin = previous.End
+	}
+	return s
+}
+
+// Monthly reports whether the periods are calendar months, which can have a billing day.
+func (p Period) Monthly() bool { return p.unit == "month" }
+
+// Day returns the billing day, or 0.
+func (p Period) Day() int { return int(p.day) }
+
+// OnDay returns monthly periods that begin on a day from 1 to 31, or on the last day of a shorter month.
+func (p Period) OnDay(day int) Period {
+	p.day = uint8(day)
+	return p
+}

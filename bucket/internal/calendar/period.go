@@ -1,0 +1,244 @@
+// Package calendar has the periods of quotas, and the clock that they follow.
+//
+// A [Period] is a rule, such as "month Europe/Berlin". A [Span] is one of its periods, and a [PeriodID] names that for clients.
+// Times are Unix nanoseconds, unless they are called monotonic.
+package calendar
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	_ "time/tzdata" // so that time zones are known on machines without them
+)
+
+// A Period is how often a quota refills. Periods follow each other without a gap. They can be
+// compared with ==.
+type Period struct {
+	every time.Duration // counted from 1970-01-01 UTC; 0 if the calendar counts
+	unit  string        // one of calendarUnits
+	zone  string        // name of the time zone whose calendar counts
+	day   uint8         // see OnDay
+}
+
+// calendarUnits are the periods whose length depends on the calendar.
+var calendarUnits = []string{"day", "week", "month", "year"}
+
+// Bounds of periods that do not follow the calendar.
+const (
+	MinPeriod = time.Millisecond
+	MaxPeriod = 100 * 365 * 24 * time.Hour
+)
+
+// ErrZone is wrapped by every error about the name of a time zone.
+var ErrZone = errors.New("unknown time zone")
+
+// Every returns periods of one length.
+func Every(d time.Duration) (Period, error) {
+	if d < MinPeriod || d > MaxPeriod {
+		return Period{}, fmt.Errorf("%w: a period lasts from %v to 100 years", ErrLimit, MinPeriod)
+	}
+	return Period{every: d}, nil
+}
+
+// InZone returns the days, weeks, months or years of a time zone, which is UTC if zone is "". Weeks begin
+// on Monday.
+func InZone(unit, zone string) (Period, error) {
+	if !slices.Contains(calendarUnits, unit) {
+		return Period{}, fmt.Errorf("%w: a period is a day, week, month or year", ErrLimit)
+	}
+	if zone == "" {
+		zone = time.UTC.String()
+	}
+	if _, err := zoneNamed(zone); err != nil {
+		return Period{}, err
+	}
+	return Period{unit: unit, zone: zone}, nil
+}
+
+// zones has the time zones that were used, by name.
+var zones sync.Map
+
+func zoneNamed(name string) (*time.Location, error) {
+	if known, ok := zones.Load(name); ok {
+		return known.(*time.Location), nil
+	}
+	// Local means something else on each machine, and other names must not lead to other files.
+	loc, err := time.LoadLocation(name)
+	if err != nil || name == "" || name == "Local" || strings.ContainsAny(name, ". \x00") {
+		return nil, fmt.Errorf("%w %q: want %s", ErrZone, name, suggestZone(name))
+	}
+	zones.Store(name, loc)
+	return loc, nil
+}
+
+// suggestZone returns the name of a time zone that may have been meant by a wrong one, or examples.
+func suggestZone(name string) string {
+	words := strings.FieldsFunc(strings.ToLower(name), func(r rune) bool { return r == '/' || r == '_' || r == ' ' })
+	for i, word := range words {
+		words[i] = strings.ToUpper(word[:1]) + word[1:]
+	}
+	for _, other := range []string{strings.ToUpper(name), strings.Join(words, "/"), strings.Replace(strings.Join(words, "_"), "_", "/", 1)} {
+		if _, err := time.LoadLocation(other); err == nil && other != "" && other != name && other != "Local" && !strings.Contains(other, ".") {
+			return other
+		}
+	}
+	return "a name such as Europe/Berlin or UTC"
+}
+
+// String returns the text that Parse reads, such as 15m0s or "day Europe/Berlin".
+func (p Period) String() string {
+	if p.every > 0 {
+		return p.every.String()
+	}
+	return p.unit + " " + p.zone
+}
+
+// Parse reads the text of [Period.String].
+func Parse(s string) (Period, error) {
+	if unit, zone, ok := strings.Cut(s, " "); ok {
+		return InZone(unit, zone)
+	}
+	d, err := time.ParseDuration(s)
+	if err != nil {
+		return Period{}, fmt.Errorf("%w: %w", ErrLimit, err)
+	}
+	return Every(d)
+}
+
+// A Span is one period, in Unix nanoseconds. It ends before end.
+type Span struct{ Begin, End int64 }
+
+// Has reports whether a time lies in the period.
+func (s Span) Has(t int64) bool { return s.Begin <= t && t < s.End }
+
+// spans has the last span that was requested, by calendar Period. To find one takes ten times as long as a
+// decision, and nearly all checks need the current one.
+var spans sync.Map
+
+// At returns the period in which a time lies, given in Unix nanoseconds.
+func (p Period) At(t int64) Span {
+	if p.every > 0 {
+		since := t % int64(p.every)
+		if since < 0 {
+			since += int64(p.every)
+		}
+		return Span{t - since, t - since + int64(p.every)}
+	}
+	if last, ok := spans.Load(p); ok {
+		if s := last.(Span); s.Has(t) {
+			return s
+		}
+	}
+	s := p.find(t)
+	spans.Store(p, s)
+	return s
+}
+
+// Around returns the period of a time, as At does, but leaves the cache spans to the current period.
+func (p Period) Around(t int64) Span {
+	if last, ok := spans.Load(p); ok && last.(Span).Has(t) {
+		return last.(Span)
+	}
+	return p.find(t)
+}
+
+// find returns the calendar period in which a time lies.
+func (p Period) find(t int64) Span {
+	loc, err := zoneNamed(p.zone)
+	if err != nil {
+		loc = time.UTC // cannot happen: InZone has found the zone
+	}
+	year, month, day := time.Unix(0, t).In(loc).Date()
+	date := time.Date(year, month, day, 0, 0, 0, 0, time.UTC) // only a date, whatever the time zone
+	switch p.unit {
+	case "week":
+		date = date.AddDate(0, 0, -(int(date.Weekday())+6)%7)
+	case "month":
+		if date = p.dayIn(year, month); date.Day() > day {
+			date = p.dayIn(year, month-1)
+		}
+	case "year":
+		date = date.AddDate(0, 0, 1-date.YearDay())
+	}
+	for s := (Span{Begin: dayBegins(date, loc)}); ; s.Begin = s.End {
+		date = p.after(date)
+		// The period may be over although clocks show its last day: if they were set back over midnight, that
+		// day comes again.
+		s.End = dayBegins(date, loc)
+		if t < s.End {
+			return s
+		}
+	}
+}
+
+// after returns the first day of the next calendar period.
+func (p Period) after(first time.Time) time.Time {
+	switch p.unit {
+	case "day":
+		return first.AddDate(0, 0, 1)
+	case "week":
+		return first.AddDate(0, 0, 7)
+	case "month":
+		return p.dayIn(first.Year(), first.Month()+1)
+	}
+	return first.AddDate(1, 0, 0)
+}
+
+// dayIn returns the date on which a monthly period begins in a month.
+func (p Period) dayIn(year int, month time.Month) time.Time {
+	last := time.Date(year, month+1, 0, 0, 0, 0, 0, time.UTC)
+	return last.AddDate(0, 0, min(max(int(p.day), 1)-last.Day(), 0))
+}
+
+// lastYear is the last one whose end can be written in Unix nanoseconds.
+const lastYear = 2261
+
+// dayBegins returns the first moment at which the clocks of a time zone show a date, or a later one. Midnight
+// may be missing on that day, or come twice, and some zones have left out a whole day.
+func dayBegins(date time.Time, loc *time.Location) int64 {
+	if date.Year() > lastYear {
+		return math.MaxInt64
+	}
+	t := date.Add(-26 * time.Hour).In(loc) // no clock shows the date yet
+	for {
+		_, offset := t.Zone()
+		_, end := t.ZoneBounds() // until then the offset holds
+		if !end.IsZero() && !end.After(t) {
+			end = t.Add(time.Hour) // after 2037, on the last day of a leap year, the library names the moment itself
+		}
+		at := date.Add(-time.Duration(offset) * time.Second)
+		if at.Before(t) {
+			at = t
+		}
+		if end.IsZero() || at.Before(end) {
+			return at.UnixNano()
+		}
+		t = end
+	}
+}
+
+// Length returns how long the longest of these periods is, or a little more.
+func (p Period) Length() time.Duration {
+	const day = 24 * time.Hour
+	switch p.unit { // clocks may be set back meanwhile
+	case "day":
+		return day + 2*time.Hour
+	case "week":
+		return 8 * day
+	case "month":
+		if p.day != 0 {
+			return 63 * day // after a change of the billing day
+		}
+		return 32 * day
+	case "year":
+		return 367 * day
+	}
+	return p.every
+}
+
+// ErrLimit is wrapped by every error that says why a limit cannot be represented.
+var ErrLimit = errors.New("limit cannot be represented")

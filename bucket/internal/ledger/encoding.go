@@ -1,0 +1,108 @@
+package ledger
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// A Text is an encoded [Ledger]. It says which writers have used a bucket, and what was refunded, reset or released.
+// It is empty if all usage is that of the bucket's last writer. It is stored on disk, so a later release may only
+// append to its format:
+//
+//	ledger  count of shares, reset, keep, the shares, count of held leases, these, count of released ones, these
+//	share   writer, last, spent: tally, cleared: tally, credit: tally and seen
+//	tally   refunded, units
+//	lease   id in 16 bytes, until (0 if held), writer, stamp
+//
+// All numbers are signed varints, and all times are Unix nanoseconds.
+type Text string
+
+// Valid reports whether the text can have come from a store.
+func (s Text) Valid() bool {
+	_, ok := s.Decode()
+	return ok
+}
+
+// AppendNumbers appends varints for a [Reader].
+func AppendNumbers(b []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendVarint(b, n)
+	}
+	return b
+}
+
+// Encode returns the text of the ledger.
+func (g *Ledger) Encode() Text {
+	b := AppendNumbers(make([]byte, 0, 128), int64(len(g.shares)), g.ResetAt, g.KeepUntil)
+	for _, s := range g.shares {
+		b = AppendNumbers(b, int64(s.writer), s.last, s.spent.refunded, s.spent.units, s.cleared.refunded, s.cleared.units)
+		b = AppendNumbers(b, s.credit.refunded, s.credit.units, s.credit.seen)
+	}
+	b = AppendNumbers(b, int64(len(g.Held)))
+	for _, l := range g.Held {
+		b = AppendNumbers(append(b, l.ID[:]...), 0, int64(l.Writer), l.Stamp)
+	}
+	b = AppendNumbers(b, int64(len(g.Released)))
+	for _, l := range g.Released {
+		b = AppendNumbers(append(b, l.ID[:]...), l.Until, int64(l.Writer), l.Stamp)
+	}
+	return Text(b)
+}
+
+// Head returns the first fields without decoding the rest.
+func (s Text) Head() (shares, reset, keep int64) {
+	r := Reader{Rest: s}
+	return r.Within(0, MaxShares), r.Time(), r.Time()
+}
+
+// Decode returns the ledger, and whether the text is valid.
+func (s Text) Decode() (g Ledger, ok bool) {
+	if s == "" {
+		return g, true
+	}
+	r := Reader{Rest: s}
+	g.shares = make([]share, r.Within(0, MaxShares))
+	g.ResetAt, g.KeepUntil = r.Time(), r.Time()
+	for i := range g.shares {
+		w := Writer(r.Time())
+		g.shares[i] = share{writer: w, last: r.Time(), spent: r.tally(), cleared: r.tally(), credit: credit{r.tally(), r.units()}}
+		r.Bad = r.Bad || i > 0 && w <= g.shares[i-1].writer
+	}
+	g.Held, g.Released = r.leases(), r.leases()
+	if r.Bad {
+		return Ledger{}, false
+	}
+	return g, true
+}
+
+// A Reader reads varints. It returns zeros from the first invalid field on.
+type Reader struct {
+	Rest Text
+	Bad  bool
+}
+
+// Within reads a number in a range.
+func (r *Reader) Within(least, most int64) int64 {
+	n, size := binary.Varint([]byte(r.Rest[:min(len(r.Rest), binary.MaxVarintLen64)]))
+	if size <= 0 || n < least || n > most {
+		r.Rest, r.Bad = "", true
+		return 0
+	}
+	r.Rest = r.Rest[size:]
+	return n
+}
+
+// Time reads any number.
+func (r *Reader) Time() int64  { return r.Within(math.MinInt64, math.MaxInt64) }
+func (r *Reader) tally() tally { return tally{r.Time(), r.units()} }
+func (r *Reader) units() int64 { return r.Within(-MaxDeficit, MaxDeficit) }
+
+func (r *Reader) leases() Leases {
+	all := make(Leases, r.Within(0, int64(min(MaxLeases, len(r.Rest)/len(LeaseID{})))))
+	for i := range all {
+		l := &all[i]
+		r.Rest = r.Rest[copy(l.ID[:], r.Rest):]
+		l.Until, l.Writer, l.Stamp = r.Time(), Writer(r.Time()), r.Time()
+	}
+	return all
+}

@@ -1,0 +1,259 @@
+// Package ledger records who has used a bucket, so that its copies can be merged without counting anything twice.
+//
+// Several copies of a bucket can meet: from the sides of a network partition, from replicas and from disks. So a bucket is a
+// state-based CRDT. Its [Ledger] has a counter for each [Writer], and [Ledger.Join] takes the later value of each counter.
+// Usage is their sum. [Leases] merge as an observed-remove set. Most buckets have one writer, and store no ledger.
+//
+// Counters in each bucket were chosen over a record of sequence numbers in each partition. Such a record only says
+// whether two copies have diverged; to add them up takes their common ancestor too, which would have to be replicated and
+// stored. It also holds only for a whole partition, whereas transfers are cut short and buckets are evicted.
+// docs/splits.md has the rules.
+package ledger
+
+import (
+	"cmp"
+	"slices"
+)
+
+// MaxDeficit bounds what any bucket lacks, in units.
+const MaxDeficit = 1 << 62
+
+// MaxShares bounds the ledger of a bucket. A key gains a share with each failover or full restart after which it
+// is used.
+const MaxShares = 32
+
+// A Ledger says which writer has used how much of a bucket. All of its times are Unix nanoseconds.
+type Ledger struct {
+	shares    []share // sorted by writer; only the first can be collective
+	ResetAt   int64   // time of the last reset, or 0
+	KeepUntil int64   // until then an older copy could undo a refund or reset; quotas go by their period instead
+
+	Held, Released Leases // of a concurrency limit
+}
+
+// A share is what one writer has used.
+type share struct {
+	writer  Writer
+	spent   tally // only the writer changes it, unless the limit is a rate that refills
+	cleared tally // the value of spent that a reset has seen
+	credit  credit
+	last    int64 // time of the last write; for a rate, of the first one since the last reset
+}
+
+func (s *share) refunded() bool { return s.spent.refunded != 0 || s.credit.refunded != 0 }
+
+// A tally is a net amount. It only grows between two refunds, so two tallies of one writer show which is later.
+type tally struct {
+	refunded int64 // time of the last refund, or 0
+	units    int64 // negative if the writer has refunded what others took
+}
+
+func (t tally) later(u tally) tally {
+	if cmp.Or(cmp.Compare(t.refunded, u.refunded), cmp.Compare(t.units, u.units)) < 0 {
+		return u
+	}
+	return t
+}
+
+// Add returns a+b, bounded by MaxDeficit in both directions. Both are within that bound.
+func Add(a, b int64) int64 {
+	if a > 0 && b > MaxDeficit-a {
+		return MaxDeficit
+	}
+	return max(a+b, -MaxDeficit)
+}
+
+// value returns how many units of a share count. A reset also voids the earlier shares that it has not seen.
+func (g *Ledger) value(s *share) int64 {
+	if s.last <= g.ResetAt {
+		return 0
+	}
+	return Add(s.spent.units, -s.cleared.units)
+}
+
+// Sum is negative if two sides of a network partition have refunded the same tokens.
+func (g *Ledger) Sum() (units int64) {
+	for i := range g.shares {
+		units = Add(Add(units, g.value(&g.shares[i])), -g.redeemed(&g.shares[i]))
+	}
+	return units
+}
+
+func (g *Ledger) find(w Writer) (int, bool) {
+	return slices.BinarySearchFunc(g.shares, w, func(s share, w Writer) int { return cmp.Compare(s.writer, w) })
+}
+
+// floor returns the collective writer, or 0.
+func (g *Ledger) floor() Writer {
+	if len(g.shares) > 0 && g.shares[0].writer.collective() {
+		return g.shares[0].writer
+	}
+	return 0
+}
+
+// of returns the share of a writer, and adds it if it is missing.
+func (g *Ledger) of(w Writer) *share {
+	i, found := g.find(max(w, g.floor()))
+	if !found {
+		g.shares = slices.Insert(g.shares, i, share{writer: w})
+	}
+	return &g.shares[i]
+}
+
+// Write adds units to the share of a writer at a time, which is 0 if it is not known.
+func (g *Ledger) Write(w Writer, units, at int64) {
+	s := g.of(w)
+	if s.last <= g.ResetAt {
+		s.cleared = s.spent
+	}
+	s.last = max(s.last, cmp.Or(at, w.began()), g.ResetAt+1)
+	s.spent.units = Add(s.spent.units, units)
+	if units < 0 {
+		s.spent.refunded = max(at, s.spent.refunded+1)
+	}
+}
+
+// Reach makes the shares add up to the deficit of their bucket. An increase is usage of the writer w, at the given
+// time. A decrease is refill, which all copies take from the oldest writer first: so no share of an old copy is
+// larger than that of a newer one.
+func (g *Ledger) Reach(deficit int64, w Writer, at int64) {
+	excess := Add(g.Sum(), -deficit)
+	if excess < 0 && deficit > 0 {
+		g.Write(w, -excess, at)
+		g.raise(w, deficit)
+	}
+	for i := 0; i < len(g.shares) && excess > 0; i++ {
+		refill := min(excess, max(g.value(&g.shares[i]), 0))
+		g.shares[i].spent.units -= refill
+		excess -= refill
+	}
+}
+
+// Revoke records the refund of a rate that refills: from the share of w, then from the newest writer back. A negative
+// share would not do here, since it would stop the refill of the others in a copy that is full.
+func (g *Ledger) Revoke(w Writer, units, now int64) {
+	from := func(s *share) {
+		if part := min(units, g.value(s)); part > 0 {
+			s.spent, units = tally{max(now, s.spent.refunded+1), s.spent.units - part}, units-part
+		}
+	}
+	from(g.of(w))
+	for i := range slices.Backward(g.shares) {
+		from(&g.shares[i])
+	}
+}
+
+// Reset records a reset.
+func (g *Ledger) Reset(now int64) {
+	g.ResetAt = max(now, g.ResetAt)
+	for i := range g.shares {
+		s := &g.shares[i]
+		s.cleared, g.ResetAt = s.spent, max(g.ResetAt, s.last, s.credit.refunded)
+	}
+}
+
+// Expire drops the record of a rate's refunds and resets.
+func (g *Ledger) Expire() {
+	for i := range g.shares {
+		s := &g.shares[i]
+		*s = share{writer: s.writer, spent: tally{units: max(g.value(s), 0)}, last: s.last}
+	}
+	g.ResetAt, g.KeepUntil = 0, 0
+}
+
+// fold replaces the shares up to a collective writer with one. It reports whether a single writer was among them. With
+// dated, that share has the time of their last refund, so that it wins against a larger one from before the refund.
+func (g *Ledger) fold(floor Writer, dated bool) (blurred bool) {
+	n, folded := g.find(floor)
+	if n == 0 || folded {
+		return false
+	}
+	all := share{writer: floor}
+	for i := range n {
+		s := &g.shares[i]
+		all.spent.units, all.last = Add(Add(all.spent.units, g.value(s)), -g.redeemed(s)), max(all.last, s.last)
+		if dated {
+			all.spent.refunded = max(all.spent.refunded, s.spent.refunded, s.credit.refunded)
+		}
+		blurred = blurred || !s.writer.collective()
+	}
+	g.shares = slices.Replace(g.shares, 0, n, all)
+	return blurred
+}
+
+// Bound folds the oldest shares if there are more than MaxShares.
+func (g *Ledger) Bound() {
+	if over := len(g.shares) - MaxShares; over > 0 {
+		g.fold(g.shares[over].writer|TagMask, true)
+	}
+}
+
+// datedAt reports whether the ledger has a share of this collective writer that knows of a refund.
+func (g *Ledger) datedAt(floor Writer) bool {
+	return floor != 0 && g.floor() == floor && g.shares[0].refunded()
+}
+
+// Join merges another ledger of the same limit into g. It reports whether the common part of both was known. If
+// not, the amount with the later refund counts, or else the larger one.
+func (g *Ledger) Join(other Ledger) (exact bool) {
+	g.ResetAt, g.KeepUntil = max(g.ResetAt, other.ResetAt), max(g.KeepUntil, other.KeepUntil)
+	other.ResetAt = g.ResetAt
+	g.joinLeases(&other)
+	floor := max(g.floor(), other.floor())
+	dated := g.datedAt(floor) || other.datedAt(floor) // false for usage from an older release, which takes the maximum
+	mine, theirs := g.fold(floor, dated), other.fold(floor, dated)
+	for _, o := range other.shares {
+		s := g.of(o.writer)
+		if s.last == 0 {
+			*s = o
+		}
+		if o.credit.refunded > s.credit.refunded {
+			s.credit = o.credit
+		}
+		s.spent, s.cleared, s.last = s.spent.later(o.spent), s.cleared.later(o.cleared), max(s.last, o.last)
+	}
+	return !mine && !theirs
+}
+
+// Scale converts all amounts with a function, which gets none below zero. Credits are dropped.
+func (g *Ledger) Scale(convert func(units int64) int64) {
+	for i := range g.shares {
+		g.shares[i].credit = credit{}
+		for _, t := range [...]*tally{&g.shares[i].spent, &g.shares[i].cleared} {
+			t.units = convert(max(t.units, 0)) - convert(max(-t.units, 0))
+		}
+	}
+}
+
+// OnlyTakesOf reports whether the ledger has no other writer than w, no refund and no reset.
+func (g *Ledger) OnlyTakesOf(w Writer) bool {
+	return g.ResetAt == 0 && !slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != w || s.refunded() })
+}
+
+// Include gives a writer a share, if there is room.
+func (g *Ledger) Include(w Writer) {
+	if len(g.shares) < MaxShares {
+		g.of(w)
+	}
+}
+
+// DropUnused drops the shares that record nothing, except that of one writer.
+func (g *Ledger) DropUnused(except Writer) {
+	g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.spent.units == 0 && !s.refunded() && s.writer != except })
+}
+
+// DropBefore drops the shares that were last written before a time.
+func (g *Ledger) DropBefore(t int64) {
+	g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.last < t })
+}
+
+// LastWrite returns the time of a writer's last write, or 0.
+func (g *Ledger) LastWrite(w Writer) int64 {
+	if i, found := g.find(w); found {
+		return g.shares[i].last
+	}
+	return 0
+}
+
+// SetLastWrite sets what LastWrite returns.
+func (g *Ledger) SetLastWrite(w Writer, t int64) { g.of(w).last = t }

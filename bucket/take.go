@@ -1,0 +1,136 @@
+package bucket
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// MaxCost is the largest number of tokens that one check may take or give back.
+const MaxCost = 1_000_000_000
+
+// Reset is the cost that fills a bucket completely, whatever it misses.
+const Reset = -1 << 62
+
+// A Take is one check as a store sees it. It carries the limit itself: the node that was asked has looked up
+// its name, and a store knows no limits by name.
+type Take struct {
+	Partition int    // its number, below Config.Shards
+	Name      string // of the limit; with Key it names the bucket
+	Key       string
+	Limit     Limit
+	Version   uint64 // of Limit; a bucket adopts only a newer limit than its own
+	Cost      int64  // tokens to take; 0 only looks, below 0 gives back
+	// Own says that Limit comes from the limits of this node, not from the node that sent the check. The
+	// bucket then adopts it in place of a different limit of the same version.
+	Own bool
+	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied
+	// if the bucket then owes tokens.
+	Charge bool
+	// Replace decides the check by Limit, even if that of the bucket has a newer version. What was used stays: of a
+	// quota its tokens, and of a rate the time until the bucket is full.
+	Replace bool
+	Lease   LeaseID // of a concurrent limit: names the place that is taken, renewed (cost 0) or given back (below 0)
+	Repeat  bool    // the take may have been applied already, so only a receiver that knows ids may get it
+	// Planned says that Limit can change without a new version: by a plan, a billing day or an override that expires. The
+	// bucket adopts it, and keeps the tokens that were used.
+	Planned bool
+
+	// The billing day and the plan that the caller has named. Stores ignore both. The owner needs them to choose from its
+	// own limit, which may be newer.
+	AnchorDay uint8
+	Plan      string
+
+	// DryCost makes a peek a dry run: it gets the verdict, RetryAfter and Wait of a take with this cost.
+	DryCost int64
+	// MaxWait lets a take of a rate reserve tokens that come back within that time, and within Options.MaxWait.
+	MaxWait time.Duration
+
+	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
+	Period PeriodID // of a refund: the period in which its tokens were taken; 0 for the current one
+	ID     OpID     // lets another node or Redis apply the take once, however often it arrives
+
+	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
+	Age time.Duration
+	// Applied is what an earlier attempt of a charge has cost. Cost is 0 then.
+	Applied int64
+}
+
+// An OpID names one operation that is sent over the network. The zero OpID names none.
+type OpID struct {
+	Stream uint64 // random, for one sender and one receiver
+	Seq    uint64 // counts the operations of the stream from 1
+
+	// Only the sender knows these.
+	To   uint64 // boot of the receiver
+	Sent int64  // of a Repeat: Unix nanoseconds, no later than the first attempt
+}
+
+// A LeaseID names the slots that one check has taken. The node that receives the check draws it at random: so a check that is
+// sent twice takes one slot, and nobody else can guess it.
+type LeaseID [16]byte
+
+// A Decision is the answer to one check.
+type Decision struct {
+	Allowed    bool
+	Burst      int64         // tokens in a full bucket, by the limit that the bucket obeys
+	Remaining  int64         // whole tokens left, from 0 to Burst
+	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
+	ResetAfter time.Duration // time until the bucket is full, or Never
+	Wait       time.Duration // that the caller of an allowed take has to wait for its tokens: see Take.MaxWait
+	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
+}
+
+// An Outcome is the answer of a store to one check: a decision, or an error that says why there is none.
+type Outcome struct {
+	Decision
+	Err error
+	Usage
+}
+
+func (o *Outcome) set(r *algo.Response) {
+	o.Decision, o.Usage = Decision(r.Decision), Usage{r.Used, PeriodID(r.Period)}
+}
+
+// fill decodes the take into a zero request.
+func (t *Take) fill(req *algo.Request) {
+	req.Op, req.Charge, req.Own, req.Replace, req.Planned = algo.Op(t.Op()), t.Charge, t.Own, t.Replace, t.Planned
+	req.Limit, req.Version, req.Since = algo.Limit(t.Limit), t.Version, t.Since
+	req.Cost, req.DryCost, req.MaxWait, req.Age, req.Applied = t.Cost, t.DryCost, t.MaxWait, t.Age, t.Applied
+	req.Lease, req.Period = ledger.LeaseID(t.Lease), calendar.PeriodID(t.Period)
+}
+
+func (t *Take) request() *algo.Request {
+	var req algo.Request
+	t.fill(&req)
+	return &req
+}
+
+// Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.
+func (t *Take) Asks() bool { return t.DryCost > 0 || t.Op().Consumes() }
+
+// Wanted returns the cost of the take, or that of its dry run.
+func (t *Take) Wanted() int64 { return t.Cost + t.DryCost }
+
+// Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
+// changes nothing.
+func (t *Take) Misses(l Limit, now time.Time) bool { return t.request().Misses(algo.Limit(l), now) }
+
+// Usage is what a key has used of a quota. It is zero for other limits.
+type Usage struct {
+	Used   int64 // tokens; above the quota after a charge, or after the quota was lowered
+	Period PeriodID
+}
+
+// MoreAfter returns how long a bucket takes to gain one more whole token. It is worked out from resetAfter,
+// when the bucket is full, and fillTime, in which an empty one fills, since tokens come back in equal steps.
+// The result is Never for a bucket that is full or does not refill.
+func MoreAfter(burst, remaining int64, resetAfter, fillTime time.Duration) time.Duration {
+	if remaining >= burst || resetAfter < 0 {
+		return Never
+	}
+	later := float64(max(0, fillTime)) / float64(burst) * float64(burst-remaining-1)
+	return max(0, resetAfter-time.Duration(later))
+}
