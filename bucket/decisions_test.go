@@ -10,22 +10,22 @@ import (
 )
 
 func TestDecisions(t *testing.T) {
-	for _, c := range append(decisions.Cases(), decisions.Kinds()...) {
+	for _, c := range decisions.Load(t, "*") {
 		t.Run(c.Name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(time.Until(decisions.Start))
 				s := bucket.New(bucket.Config{IdleTTL: decisions.IdleTTL})
 				s.Claim(0)
-				for i, step := range c.Steps {
+				for _, step := range c.Steps {
 					take, err := step.Take("api", "key")
 					if err != nil {
-						t.Fatalf("step %d: %v", i, err)
+						t.Fatalf("%s: %v", step.Source, err)
 					}
 					time.Sleep(step.After)
 					// Drop full buckets, so that the result does not depend on when a sweep runs.
 					s.Sweep(1)
 					if got := decisions.RoundUp(s.Take(&take).Decision); got != step.Want {
-						t.Fatalf("step %d: got %+v, want %+v", i, got, step.Want)
+						t.Fatalf("%s\ngot %+v", step.Source, got)
 					}
 				}
 			})

@@ -13,42 +13,42 @@ import (
 	"github.com/tokenring/tokenring/test/testseed"
 )
 
-func TestDecisions(t *testing.T) {
+// The clock stands still here, and the stored buckets age instead, together with their TTL.
+func TestRatesWithAgingKeys(t *testing.T) {
 	rs := redistest.Start(t)
 	client := rs.Client()
 	s := newStore(t, rs.URL())
 	freeze(t, s)
-	for n, c := range decisions.Cases() {
+	for n, c := range decisions.Load(t, "rate*") {
 		t.Run(c.Name, func(t *testing.T) {
-			for i, step := range c.Steps {
+			for _, step := range c.Steps {
 				take, err := step.Take("api", strconv.Itoa(n))
 				if err != nil {
-					t.Fatalf("step %d: %v", i, err)
+					t.Fatalf("%s: %v", step.Source, err)
 				}
 				age(t, client, take, step.After)
 				if got := mustTake(t, s, take); got != step.Want {
-					t.Fatalf("step %d: got %+v, want %+v", i, got, step.Want)
+					t.Fatalf("%s\ngot %+v", step.Source, got)
 				}
 			}
 		})
 	}
 }
 
-// The other kinds and locks need a clock that goes on: what is stored for them has the time in it.
-func TestDecisionsOfOtherKinds(t *testing.T) {
+func TestDecisions(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
-	for n, c := range decisions.Kinds() {
+	for n, c := range decisions.Load(t, "*") {
 		t.Run(c.Name, func(t *testing.T) {
 			now := decisions.Start
-			for i, step := range c.Steps {
+			for _, step := range c.Steps {
 				take, err := step.Take("api", strconv.Itoa(n))
 				if err != nil {
-					t.Fatalf("step %d: %v", i, err)
+					t.Fatalf("%s: %v", step.Source, err)
 				}
 				now = now.Add(step.After)
 				clock.set(now)
 				if got := mustTake(t, s, take); got != step.Want {
-					t.Fatalf("step %d: got %+v, want %+v", i, got, step.Want)
+					t.Fatalf("%s\ngot %+v", step.Source, got)
 				}
 			}
 		})

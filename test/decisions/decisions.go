@@ -1,8 +1,36 @@
-// Package decisions is a table of the answers that a token bucket must give. Every store of buckets is tested
-// with it, so that all stores decide alike.
+// Package decisions has scripts of operations with the decisions that they must get. The same scripts run against the store in
+// memory and against the Lua scripts in Redis:
 //
-// All times in the table are whole microseconds. A store that counts nanoseconds may return shorter waiting
-// times, which become those of the table when they are rounded up to whole microseconds.
+//	go test ./bucket ./redisstore -run TestDecisions/window
+//
+// Each case is the life of one bucket, which is full at [Start]:
+//
+//	case a denied take can be repeated
+//	  limit rate 1/1s burst=3
+//	  take 3 -> allow left=0 reset=3s
+//	  take 1 -> deny  left=0 reset=3s retry=1s
+//	  sleep 1s
+//	  take 1 -> allow left=0 reset=3s  # a comment
+//
+// A line "limit" applies to the operations that follow. It is one of
+//
+//	rate TOKENS/DURATION burst=N, or rate 0 burst=N without refill
+//	quota TOKENS/PERIOD, with a period such as 1m, month or day@Europe/Berlin
+//	window HITS/LENGTH
+//	concurrency SLOTS/HOLD
+//
+// and may have max_wait=, lockout=, anchor_day= and keep_usage=. The options version=N, edited=TIME, planned and replace set
+// Version, Since, Planned and Replace of [bucket.Take].
+//
+// The operations are peek and reset; take, charge, refund and dry-run with a cost; and acquire, renew and release with a letter
+// for the lease. Their options are max_wait=, owed= for Take.Age, and cost= for a lease. A refund names its period with
+// period=TIME. It adds of=PERIOD if the quota had other periods then, or until=TIME for a period with a billing day.
+//
+// The result is allow or deny, with left=, reset=, retry=, wait=, locked= and burst=. A missing field must be 0, and a missing
+// burst that of the limit.
+//
+// "sleep DURATION" and "at TIME" advance the clock. A duration is like 1.5s, 30d12h or never. A time is in UTC, like 2036-03-30,
+// 2036-03-30T12:00:00, or 12:00:00 on the first day. Both are whole microseconds, to which [RoundUp] rounds finer results.
 package decisions
 
 import (
@@ -20,6 +48,7 @@ type Case struct {
 
 // A Step is one check and the decision that it must get.
 type Step struct {
+	Source  string        // file, line and text in the script
 	After   time.Duration // time since the step before
 	Kind    string        // see bucket.LimitOf; with one, only the burst of Rule counts
 	Rule    Rule
@@ -83,10 +112,10 @@ func unixAfterStart(d time.Duration) int64 {
 	return Start.Add(d).UnixNano()
 }
 
-// Start is when the cases of Kinds begin. It is a Tuesday.
+// Start is when each case begins. It is a Tuesday.
 var Start = time.Date(2036, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// IdleTTL is how long a bucket that never refills is kept after its last use, in the table and by default in
+// IdleTTL is how long a bucket that never refills is kept after its last use, in the scripts and by default in
 // every store.
 const IdleTTL = time.Hour
 
