@@ -104,7 +104,7 @@ func (n *Node) place(b *batch, i int) {
 		a.Err = &AnchorError{rule.Name}
 		return
 	}
-	if c.MaxWait > 0 && (a.Kind != Rate || c.Joint) {
+	if c.MaxWait > 0 && (!a.Kind.row().Continuous || c.Joint) {
 		a.Err = &WaitError{rule.Name}
 		return
 	}
@@ -259,12 +259,12 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			n.standIn(b, g, i)
 			continue
 		}
-		if a.Kind == Quota && isBareReceipt(&g.outs[i]) {
+		if a.Kind.row().ReportsUsage && isBareReceipt(&g.outs[i]) {
 			n.answerFromReceipt(b, g, i)
 			continue
 		}
 		a.Decision, a.Usage, a.Node = g.outs[i].Decision, g.outs[i].Usage, id
-		if a.Kind == Quota && a.Period == 0 { // from an older owner
+		if a.Kind.row().ReportsUsage && a.Period == 0 { // from an older owner
 			a.Usage = bucket.Usage{Used: a.Burst - a.Remaining, Period: g.takes[i].Limit.PeriodAt(begin)}
 			g.outs[i].Usage = a.Usage
 		}
@@ -274,7 +274,7 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 		if other, ok := g.decidedBy[i]; ok {
 			a.Node = other
 		}
-		if a.Kind == Concurrent {
+		if a.Kind.row().Leases {
 			a.finishPlace(&g.takes[i], g.lost[i])
 		}
 		// Local denials matter when the partition moves. Allowed local takes are the fast path, and skip the cache.

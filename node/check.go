@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/kinds"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -106,23 +107,15 @@ type Kind uint8
 
 // The kinds of limits.
 const (
-	Rate       Kind = iota // one after another
-	Quota                  // all together, when the period ends
-	Concurrent             // each when its check ends; they are called places
-	Window                 // each when it is as old as the window is long; they are called hits
+	Rate       = Kind(kinds.Rate)       // one after another
+	Quota      = Kind(kinds.Quota)      // all together, when the period ends
+	Concurrent = Kind(kinds.Concurrent) // each when its check ends; they are called places
+	Window     = Kind(kinds.Window)     // each when it is as old as the window is long; they are called hits
 )
 
-func kindOf(l bucket.Limit) Kind {
-	switch {
-	case l.Concurrent():
-		return Concurrent
-	case l.IsQuota():
-		return Quota
-	case l.IsWindow():
-		return Window
-	}
-	return Rate
-}
+func kindOf(l bucket.Limit) Kind { return Kind(kinds.Of(l)) }
+
+func (k Kind) row() *kinds.Row { return &kinds.Table[k] }
 
 // Names of limits with a meaning of their own, see package limits.
 const (

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
 // Usage that is owed during an outage would count as if all of it had happened at the recovery. A plain rate forgets that
@@ -26,7 +27,7 @@ const windowSlots = 256
 
 // slot returns the part of time to which the debt of a window belongs, or 0.
 func (d *debt) slot() int64 {
-	if kindOf(d.Limit) != Window {
+	if kinds.RowOf(d.Limit).Debt != kinds.Expires {
 		return 0
 	}
 	return d.since.UnixNano() / int64(d.Limit.FillTime()/windowSlots)
@@ -35,12 +36,12 @@ func (d *debt) slot() int64 {
 // drain subtracts the tokens that have come back by now, at the share of one of so many nodes. It reports whether that has
 // paid the debt. An operation in doubt stays as it was sent.
 func (d *debt) drain(now time.Time, nodes int) (paid bool) {
-	switch kind := kindOf(d.Limit); {
+	switch fate := kinds.RowOf(d.Limit).Debt; {
 	case d.Repeat || d.Cost <= 0:
 		return false
-	case kind == Window && now.Sub(d.since) >= d.Limit.FillTime():
+	case fate == kinds.Expires && now.Sub(d.since) >= d.Limit.FillTime():
 		d.Cost = 0
-	case kind == Rate && (d.refused || d.Limit.Options() != bucket.Options{}) && d.Limit.Refills():
+	case fate == kinds.Drains && (d.refused || d.Limit.Options() != bucket.Options{}) && d.Limit.Refills():
 		tokens, per := d.Limit.Share(nodes).Rate()
 		interval := float64(per) / float64(tokens)
 		back := int64(min(float64(now.Sub(d.drained))/interval, float64(d.Cost)))

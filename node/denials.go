@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
 // denials remembers what owners or Redis have denied. Without it a client could send more checks than the
@@ -110,7 +111,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 		next.burst, next.cost, next.retry = anyBurst, 0, now+o.LockedFor
 	case op == bucket.OpCharge:
 		next.cost = 0
-	case t.Limit.Concurrent(): // slots are released at any time, through any node
+	case kinds.RowOf(t.Limit).Leases: // slots are released at any time, through any node
 		next.retry = min(next.retry, now+denialTTL)
 	}
 	if !e.covers(t.Limit, next.cost-1, now) { // otherwise the denial of a smaller cost says more

@@ -16,7 +16,7 @@ func (a *Answer) finishDryRun(cost int64) {
 	switch {
 	case cost > a.Burst:
 		a.RetryAfter = bucket.Never
-	case a.Kind == Rate && a.ResetAfter != bucket.Never:
+	case a.Kind.row().Continuous && a.ResetAfter != bucket.Never:
 		a.RetryAfter -= min(time.Duration(float64(a.FillTime)/float64(a.Burst)*float64(a.Burst-cost)), a.ResetAfter)
 	}
 }

@@ -60,7 +60,7 @@ func (c *jointCall) tellApart(j *jointCheck) {
 func (c *jointCall) undo(j *jointCheck, part int) {
 	switch a, p, cost := &c.answers[part], &c.parts[part], c.checks[part].Cost; {
 	case a.Err != nil || !j.ended || !a.Allowed:
-	case p.taken && a.Kind == Quota && !a.Degraded:
+	case p.taken && a.Kind.row().ReportsUsage && !a.Degraded:
 		a.Used = max(a.Used-cost, 0)
 		a.Remaining = max(a.Burst-a.Used, 0)
 	case p.taken:

@@ -42,7 +42,7 @@ func (c *jointCall) foresee(b *batch, before map[int]int) {
 			switch {
 			case shared:
 				balance[i] = balance[earlier]
-			case a.Kind == Quota && a.LockedFor == 0:
+			case a.Kind.row().ReportsUsage && a.LockedFor == 0:
 				balance[i] = a.Burst - a.Used
 			default:
 				balance[i] = a.Remaining

@@ -76,7 +76,7 @@ func (c *jointCall) presumeReserves(b *batch) bool {
 	for _, j := range c.open {
 		for _, i := range j.parts {
 			p, check, a := &c.parts[i], &c.checks[i], &c.answers[i]
-			if a.Err != nil || a.Kind == Concurrent || check.Op() != bucket.OpTake {
+			if a.Err != nil || a.Kind.row().Leases || check.Op() != bucket.OpTake {
 				return false
 			}
 			if !a.Unlimited {

@@ -53,7 +53,7 @@ func (c *jointCall) nameLeases() {
 	for _, j := range c.open {
 		size, id := 0, bucket.LeaseID{}
 		for _, i := range j.parts {
-			if c.answers[i].Kind != Concurrent || c.checks[i].Op() != bucket.OpTake || c.checks[i].Cost != 1 {
+			if !c.answers[i].Kind.row().Leases || c.checks[i].Op() != bucket.OpTake || c.checks[i].Cost != 1 {
 				continue
 			}
 			if size == 0 {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/kinds"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -106,7 +107,7 @@ func newLeaseID() (id bucket.LeaseID) {
 // leaseFor returns the lease id for the take of a check, or an error if the operation does not fit the limit.
 func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 	switch op := c.Op(); {
-	case c.DryCost > 1 && r.Limit.Concurrent():
+	case c.DryCost > 1 && kinds.RowOf(r.Limit).Leases:
 	case op.Fits(r.Limit):
 		return c.lease, nil
 	case op == bucket.OpTake && c.Cost == 1:
@@ -162,7 +163,7 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 	answers := n.giveBack(ctx, n.limits.Load(), n.config.Budget, checks, n.decideAll)
 	err = ErrNoLease
 	for i := range answers {
-		if a := &answers[i]; a.Kind == Concurrent && (a.Allowed || a.Degraded) {
+		if a := &answers[i]; a.Kind.row().Leases && (a.Allowed || a.Degraded) {
 			err = nil
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/kinds"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -68,7 +69,7 @@ func noteDoubts(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 func forOwner(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
-	case t.Op() == bucket.OpTake && kindOf(t.Limit) == Rate && t.Limit.Options().Lockout == 0:
+	case t.Op() == bucket.OpTake && kinds.RowOf(t.Limit).MayRepeat(t.Limit.Options().Lockout > 0):
 		fresh := *t // t stays in doubt until that node may have applied it: see group.adopt
 		fresh.ID, fresh.Repeat = bucket.OpID{}, false
 		return fresh

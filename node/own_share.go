@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/kinds"
 	"github.com/tokenring/tokenring/ring"
 )
 
@@ -68,7 +69,7 @@ func (n *Node) SetMaxBytes(bytes int64) {
 // case. For refused, see debt.
 func (l *ownShare) take(t *bucket.Take, among *peers, refused bool) bucket.Decision {
 	d := l.decide(t, among)
-	if (d.Allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && !t.Limit.Concurrent() { // slots that are taken here end here
+	if (d.Allowed || t.Op() == bucket.OpCharge) && t.Cost != 0 && kinds.RowOf(t.Limit).Debt != kinds.NotOwed {
 		l.oweAs(*t, refused)
 	}
 	return d
@@ -110,7 +111,7 @@ func (l *ownShare) owe(t bucket.Take) { l.oweAs(t, false) }
 
 func (l *ownShare) oweAs(t bucket.Take, refused bool) {
 	if t.Op().MayOwe() {
-		t.Charge, t.MaxWait = !t.Limit.Concurrent(), 0
+		t.Charge, t.MaxWait = !kinds.RowOf(t.Limit).Leases, 0
 		now := time.Now()
 		l.add(debt{Take: t, operations: 1, since: now, drained: now, refused: refused})
 	}
@@ -119,7 +120,7 @@ func (l *ownShare) oweAs(t bucket.Take, refused bool) {
 // add adds a debt to what is owed to its bucket. If there is no room, the debt is dropped.
 func (l *ownShare) add(d debt) {
 	id := owedID{bucketID: bucketID{d.Name, d.Key}, lease: d.Lease, period: d.Period, op: d.ID, slot: d.slot()}
-	if d.Replace && kindOf(d.Limit) == Rate {
+	if d.Replace && kinds.RowOf(d.Limit).Continuous {
 		id.limit = d.Limit
 	}
 	if !d.Repeat {
@@ -129,7 +130,7 @@ func (l *ownShare) add(d debt) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if before, ok := l.owed[id]; ok && d.Limit.Concurrent() {
+	if before, ok := l.owed[id]; ok && kinds.RowOf(d.Limit).Leases {
 		d.Cost = min(d.Cost, before.Cost) // a place that is to be given back is not renewed
 	} else if ok {
 		d.refused = d.refused || before.refused
