@@ -13,9 +13,6 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// periodsSince is the first version of the peer protocol in which a refund can name its period.
-const periodsSince = 5
-
 // overdue is how long checks may have waited before Node.Check and still be sent to other nodes.
 const overdue = time.Second
 
@@ -141,8 +138,8 @@ func (n *Node) place(b *batch, i int) {
 			take.Plan = "" // no limit has such a plan
 		}
 		meter(&take, rule)
-		if c.Period != 0 && n.protocol.Load() < periodsSince && take.Misses(rule.Limit, time.Now()) {
-			take.Cost = 0 // an older owner would refund it in the current period
+		if c.Period != 0 {
+			n.voidLateRefund(&take)
 		}
 		if int64(rule.Needs) > n.protocol.Load() {
 			b.add(ownership.Route{To: tooOld}, i, take)
@@ -167,14 +164,14 @@ func meter(t *bucket.Take, r *limits.Rule) {
 func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
 	if op := t.Op(); !op.MayUseCache() {
 		if op.Restores() {
-			n.floods.forget(t)
+			n.floods.Forget(t)
 		}
 		return false
 	}
-	denial, by, ok := n.floods.answer(t)
+	denial, by, ok := n.floods.Lookup(t)
 	if ok {
 		a.Decision, a.Usage, a.Node = denial.Decision, denial.Usage, by
-		n.denied.repeat(t)
+		n.denied.Repeat(t)
 	}
 	return ok
 }
@@ -265,7 +262,7 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 		}
 		a.Decision, a.Usage, a.Node = g.outs[i].Decision, g.outs[i].Usage, id
 		if a.Kind.row().ReportsUsage && a.Period == 0 { // from an older owner
-			a.Usage = bucket.Usage{Used: a.Burst - a.Remaining, Period: g.takes[i].Limit.PeriodAt(begin)}
+			a.Usage = deriveUsage(g.takes[i].Limit, &a.Decision, begin)
 			g.outs[i].Usage = a.Usage
 		}
 		if cost := g.takes[i].DryCost; cost > 0 {
@@ -279,9 +276,9 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 		}
 		// Local denials matter when the partition moves. Allowed local takes are the fast path, and skip the cache.
 		if path != pathLocal || !a.Allowed || g.takes[i].Op().Restores() {
-			n.denied.add(&g.takes[i], &g.outs[i], begin.Add(took))
+			n.denied.Add(&g.takes[i], &g.outs[i], begin.Add(took))
 		}
-		n.demand.learn(&g.takes[i], &g.outs[i], begin)
+		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
 		if path == pathForwarded {
 			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
 		}
@@ -291,7 +288,7 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 	case b.givesBack:
 		for _, i := range undecided {
 			b.answers[g.index[i]].Degraded = true
-			n.ownShare.owe(g.takes[i])
+			n.owed.Owe(g.takes[i])
 		}
 	default:
 		n.applyPolicies(ctx, b, g, undecided, begin.Add(b.budget))
@@ -304,9 +301,9 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
 	switch op := t.Op(); {
 	case op.Restores():
-		n.floods.forget(t) // the denials before it in the same call were noted just now
+		n.floods.Forget(t) // the denials before it in the same call were noted just now
 	case op.MayUseCache() && !o.Allowed:
-		n.floods.add(t, o, node)
+		n.floods.Add(t, o, node)
 	}
 }
 

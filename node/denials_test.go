@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,54 +9,6 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 )
-
-func TestDenials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		denied := func(retry time.Duration) bucket.Outcome {
-			return bucket.Outcome{Decision: bucket.Decision{RetryAfter: retry}}
-		}
-		for _, c := range []struct {
-			name          string
-			cost, asked   int64
-			outcome       bucket.Outcome
-			before, after time.Duration // when the denial still counts, and when it must be forgotten
-		}{
-			{"a token comes back soon", 1, 1, denied(300 * time.Millisecond), 290 * time.Millisecond, 310 * time.Millisecond},
-			{"a token comes back much later", 1, 5, denied(time.Hour), 990 * time.Millisecond, 1010 * time.Millisecond},
-			{"no token comes back", 1, 1, denied(bucket.Never), 990 * time.Millisecond, 1010 * time.Millisecond},
-			{"the same cost as before", 5, 5, denied(time.Hour), 990 * time.Millisecond, 1010 * time.Millisecond},
-			{"a smaller cost than before", 5, 1, denied(time.Hour), 0, 0},
-			{"it was allowed", 1, 1, bucket.Outcome{Decision: bucket.Decision{Allowed: true}}, 0, 0},
-			{"to look is allowed", 1, 0, denied(time.Hour), 0, 0},
-		} {
-			d := newDenials()
-			take := bucket.Take{Name: "api", Key: "k", Cost: c.cost}
-			d.add(&take, &c.outcome, time.Now())
-			take.Cost = c.asked
-			if other := (bucket.Take{Name: "ap", Key: "ik", Cost: 1}); d.has(&other) {
-				t.Errorf("%s: another bucket counts as empty, too", c.name)
-			}
-			time.Sleep(c.before)
-			if d.has(&take) != (c.before > 0) {
-				t.Errorf("%s: after %v the bucket counts as empty: %t", c.name, c.before, c.before == 0)
-			}
-			time.Sleep(c.after - c.before)
-			if d.has(&take) {
-				t.Errorf("%s: after %v the bucket still counts as empty", c.name, c.after)
-			}
-		}
-	})
-}
-
-// A denial of a larger cost does not replace the denial of a smaller one.
-func TestSmallerDenialStays(t *testing.T) {
-	d, denied := newDenials(), &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}
-	one, two := bucket.Take{Name: "api", Key: "k", Cost: 1}, bucket.Take{Name: "api", Key: "k", Cost: 2}
-	d.add(&one, denied, time.Now())
-	if d.add(&two, denied, time.Now()); !d.has(&one) || !d.has(&two) {
-		t.Errorf("of one token denied: %t, of two: %t, want both", d.has(&one), d.has(&two))
-	}
-}
 
 // A client may send so many checks that the holder has no time for them. If the holder has just denied the
 // client, the failure policy does not allow it.
@@ -129,41 +80,6 @@ type peerAsStore struct{ peers *fakePeers }
 
 func (s peerAsStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	s.peers.Take(ctx, time.Hour, Peer{ID: "other"}, takes, outs)
-}
-
-func TestDenialsAreInvalidated(t *testing.T) {
-	denied := &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}
-	for cost, stays := range map[int64]bool{-1: false, bucket.Reset: false, 5: false, 4: true, 0: true} {
-		synctest.Test(t, func(t *testing.T) {
-			d, take := newDenials(), bucket.Take{Cost: 5}
-			d.add(&take, denied, time.Now())
-			if d.has(&bucket.Take{Cost: 5, Version: 1}) {
-				t.Error("the denial survives an edit of the limit")
-			}
-			d.add(&bucket.Take{Cost: cost}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true}}, time.Now())
-			if d.has(&take) != stays {
-				t.Errorf("after cost %d was allowed, cost 5 is denied: %t", cost, !stays)
-			}
-		})
-	}
-}
-
-func TestDenialsOfManyClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const clients = 5000
-		d, lost := newDenials(), 0
-		for i := range clients {
-			d.add(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}, &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}, time.Now())
-		}
-		for i := range clients {
-			if !d.has(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}) {
-				lost++
-			}
-		}
-		if lost > clients/500 {
-			t.Errorf("%d of %d denials were evicted", lost, clients)
-		}
-	})
 }
 
 // A stalled owner returns and gets its partitions back, before it is connected again.

@@ -24,8 +24,8 @@ func (n *Node) policyOf(rule *limits.Rule, err error) limits.Policy {
 // applyOwnShare answers a take from this node's share of its limit. Err is why the take has failed, or nil.
 func (n *Node) applyOwnShare(a *Answer, t *bucket.Take, err error) {
 	var d bucket.Decision
-	if refusal, refused := errors.AsType[refusedWrite](err); !refused || n.fitsShareOf(refusal.TokensLeft(), t) {
-		d = n.ownShare.take(t, n.peers.Load(), refused)
+	if refusal, refused := errors.AsType[refusedWrite](err); !refused || n.ownShare.Fits(t, n.division(), refusal.TokensLeft()) {
+		d = n.ownShare.Take(t, n.division(), refused)
 	}
 	a.Allowed, a.Wait, a.fromOwnShare = d.Allowed, d.Wait, d.Allowed
 }
@@ -65,7 +65,7 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, undecided 
 			a.owed = true
 		case t.Op() == bucket.OpTake && a.Allowed && keepsUsage(t.Limit):
 			a.owed = true
-			n.ownShare.owe(*t)
+			n.owed.Owe(*t)
 		}
 	}
 }
@@ -96,14 +96,14 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 		a.Degraded = true
 		a.Decision = bucket.Decision{Burst: rule.Limit.Burst(), Allowed: true}
 		if take.Op() == bucket.OpPeek {
-			a.deniedFrom = n.denied.from(take)
+			a.deniedFrom = n.denied.MinCost(take)
 		}
 		// The client does not repeat a charge or a refund, so this node owes both under every failure policy.
 		owed := take.Op() == bucket.OpCharge || take.Op() == bucket.OpRefund && !b.givesBack
 		switch policy := n.policyOf(rule, g.outs[i].Err); {
-		case n.denied.has(take):
+		case n.denied.Has(take):
 			a.Allowed = false
-			n.denied.repeat(take)
+			n.denied.Repeat(take)
 		case policy == limits.Deny:
 			a.Allowed = !take.Asks()
 		case policy == limits.Local, policy == limits.Allow && g.outs[i].Err == errBudget && !take.Charge:
@@ -121,7 +121,7 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 			n.failOpen(a, take)
 		}
 		if owed {
-			n.ownShare.owe(*take)
+			n.owed.Owe(*take)
 		}
 		a.RetryAfter = retryAfter(a.Allowed)
 	}

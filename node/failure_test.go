@@ -182,7 +182,7 @@ func TestOwedToAStoreThatCannotHoldIt(t *testing.T) {
 		asked++
 		setErr(outs, bucket.ErrLimit)
 	})})
-	n.ownShare.owe(bucket.Take{Name: "api", Key: "k", Cost: 1})
+	n.owed.Owe(bucket.Take{Name: "api", Key: "k", Cost: 1})
 	for range 3 {
 		n.payAll(t.Context())
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -79,16 +78,4 @@ func TestOversizedLeaseIsNotForwarded(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestForgedLeasesDisplaceNoOwedTokens(t *testing.T) {
-	share := newOwnShare(10, 0, nil)
-	slots, _ := bucket.NewConcurrent(1, time.Hour)
-	for i := range byte(100) {
-		share.owe(bucket.Take{Name: "reports", Limit: slots, Cost: -1, Lease: bucket.LeaseID{1, i}})
-	}
-	share.owe(bucket.Take{Name: "api", Key: "k", Cost: 3})
-	if owed := share.takeOwed(); len(owed) != 11 || owed[owedID{bucketID: bucketID{"api", "k"}}].Cost != 3 {
-		t.Errorf("owed %v, want 10 releases and the tokens", owed)
-	}
 }

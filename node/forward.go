@@ -157,7 +157,7 @@ func (n *Node) ask(ctx context.Context, budget time.Duration, g *group) {
 	}
 	if n.pathTo(g.to) == pathRedis {
 		begin := time.Now()
-		n.storeIDs.number(g.takes, g.to, g.mayOwe) // ids take memory in Redis
+		n.storeIDs.Number(g.takes, g.to, g.mayOwe) // ids take memory in Redis
 		n.takeHere(ctx, g.takes, g.outs)
 		noteDoubts(g.takes, g.outs, begin.UnixNano())
 		return
@@ -175,17 +175,17 @@ func (n *Node) ask(ctx context.Context, budget time.Duration, g *group) {
 		setErr(g.outs, ErrDown)
 		return
 	}
-	if p.breaker.isOpen() {
+	if p.breaker.IsOpen() {
 		setErr(g.outs, errBreakerOpen)
 		p.counts.count(errBreakerOpen)
 		return
 	}
-	p.ids.number(g.takes, g.to, true)
+	p.ids.Number(g.takes, g.to, true)
 	n.config.Peers.Take(ctx, budget, p.Peer, g.takes, g.outs)
 	noteDoubts(g.takes, g.outs, 0)
 	err := healthOf(ctx, g.outs)
 	if err == nil || budget >= min(fairBudget, n.config.Budget/2) {
-		p.breaker.learn(err)
+		p.breaker.Record(err)
 	}
 	p.counts.count(err)
 }

@@ -119,3 +119,5 @@ func (g *group) markLost(i int) {
 	}
 	g.lost[i] = true
 }
+
+type bucketID struct{ name, key string }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/demand"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -52,13 +53,13 @@ type jointCheck struct {
 // A part is one check of a jointCheck, during one attempt.
 type part struct {
 	turn   int
-	slot   demandSlot // of its bucket; 0 if it has none
-	remote bool       // its bucket is on another node, or in Redis
-	tokens int64      // that the look has found or presumes
-	empty  bool       // they are too few for it
-	locks  bool       // a denial locks its key
-	asked  bool       // it has its answer
-	taken  bool       // it has taken tokens, which are given back if another part is denied
+	slot   demand.Slot // of its bucket; 0 if it has none
+	remote bool        // its bucket is on another node, or in Redis
+	tokens int64       // that the look has found or presumes
+	empty  bool        // they are too few for it
+	locks  bool        // a denial locks its key
+	asked  bool        // it has its answer
+	taken  bool        // it has taken tokens, which are given back if another part is denied
 }
 
 // A jointCall is a call of Node.Check with at least one joint check. It is reused for others.
@@ -327,4 +328,22 @@ func (n *Node) giveBack(
 	to(ctx, b)
 	n.recycle(b)
 	return answers
+}
+
+// takeAllFromOwnShare decides all takes of a batch from this node's share of their limits.
+func (n *Node) takeAllFromOwnShare(_ context.Context, b *batch) {
+	for i := range b.groups {
+		for j := range b.groups[i].takes {
+			n.ownShare.Take(&b.groups[i].takes[j], n.division(), false)
+		}
+	}
+}
+
+// oweAll owes all takes of a batch, so that they follow what is owed to their buckets already.
+func (n *Node) oweAll(_ context.Context, b *batch) {
+	for _, g := range b.groups {
+		for _, t := range g.takes {
+			n.owed.Owe(t)
+		}
+	}
 }

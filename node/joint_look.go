@@ -16,7 +16,7 @@ const plenty = math.MaxInt64 / 2
 type scope uint8
 
 const (
-	// No peek is needed if all buckets are large and have their reserve: see reserveShare. They are unlikely to deny,
+	// No peek is needed if all buckets are large and have their reserve: see package demand. They are unlikely to deny,
 	// and can spare the tokens that a denied check holds for a moment.
 	nowhere scope = iota
 	// Peeks at this node's buckets are enough if only one remote bucket can deny. The take from that bucket comes
@@ -45,7 +45,7 @@ func (c *jointCall) placePeeks(b *batch) {
 	}
 	for _, g := range b.groups {
 		for at, i := range g.index {
-			c.parts[i].slot, c.parts[i].remote = n.demand.slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
+			c.parts[i].slot, c.parts[i].remote = n.demand.Slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
 			c.parts[i].locks = g.takes[at].Limit.Options().Lockout > 0
 		}
 	}
@@ -80,7 +80,7 @@ func (c *jointCall) presumeReserves(b *batch) bool {
 				return false
 			}
 			if !a.Unlimited {
-				p.tokens = c.node.demand.reserve(p.slot, b.rules[i].Limit.Burst(), check.Cost, c.begin)
+				p.tokens = c.node.demand.Reserve(p.slot, b.rules[i].Limit.Burst(), check.Cost, c.begin)
 			}
 			if p.tokens == 0 {
 				return false
@@ -148,4 +148,37 @@ func available(a *Answer) int64 {
 		return plenty
 	}
 	return a.Remaining
+}
+
+// addDemand adds the costs of the open checks to the demand of the node, or subtracts them with a sign of -1.
+func (c *jointCall) addDemand(sign int64) {
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if slot, cost := c.parts[i].slot, c.checks[i].Cost; slot != 0 && cost > 0 {
+				c.node.demand.Add(slot, sign*cost)
+			}
+		}
+	}
+}
+
+// races reports whether other checks may take the tokens that the look has found for a joint check, if every node has
+// as much demand for its buckets as this one.
+func (c *jointCall) races(j *jointCheck) bool {
+	nodes := int64(c.node.peers.Load().nodes)
+	for _, i := range j.parts {
+		p := &c.parts[i]
+		wanted := c.node.demand.Wanted(p.slot)
+		if wanted <= p.tokens/nodes {
+			continue
+		}
+		for _, own := range j.parts {
+			if c.parts[own].slot == p.slot {
+				wanted -= c.checks[own].Cost
+			}
+		}
+		if wanted > 0 {
+			return true
+		}
+	}
+	return false
 }

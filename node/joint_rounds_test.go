@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/demand"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/test/testseed"
@@ -118,7 +119,7 @@ func TestRoundTripsOfLargeLimits(t *testing.T) {
 			rounds  int
 		}{
 			{0, 0, true, 1}, {6998, 0, true, 1}, {0, 0, true, 1}, {0, 0, true, 2},
-			{998, lowFor, false, 4}, {0, 0, false, 2},
+			{998, demand.LowFor, false, 4}, {0, 0, false, 2},
 		} {
 			nodes[1].one(t.Context(), Check{Limit: low, Key: "k", Cost: step.spent})
 			time.Sleep(step.pause)

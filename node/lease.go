@@ -178,7 +178,7 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 func (n *Node) giveBackLater(t *bucket.Take) {
 	back := *t
 	back.Cost = -1
-	n.ownShare.owe(back)
+	n.owed.Owe(back)
 }
 
 // finishPlace finishes the answer of a bucket about a place. Again says that the holder was asked twice, and

@@ -160,11 +160,11 @@ func (m *metrics) registerGauges(n *Node) {
 	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "tokenring_unconfirmed_operations_total",
 		Help: "Owed charges, refunds and releases that were dropped: their owner never confirmed them, or too many were owed.",
-	}, func() float64 { return float64(n.ownShare.dropped.Load()) }))
+	}, func() float64 { return float64(n.owed.Dropped()) }))
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tokenring_owed_operations",
 		Help: "Charges, refunds and releases that wait in this node's memory for their owner. Those of one key may count as one.",
-	}, func() float64 { return float64(n.ownShare.len()) }))
+	}, func() float64 { return float64(n.owed.Len()) }))
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tokenring_members", Help: "Active members of the cluster.",
 	}, func() float64 { return float64(n.peers.Load().nodes) }))

@@ -11,6 +11,7 @@
 // The files follow these steps: batch.go has all four in short, forward.go asks the holder, and failure.go
 // has the failure policies. remote.go answers the questions of other nodes. joint.go decides checks of
 // several limits that are allowed together or not at all. lease.go gives back the places of concurrent limits.
+// The parts that need no routes are below internal/, among them the table of how each kind behaves in a failure.
 //
 // The checks of one call are grouped by the node that decides them. So a call costs one message for each
 // other node, and checks of one bucket stay in their order. To find the node takes one atomic read. A check
@@ -42,7 +43,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/debts"
+	"github.com/tokenring/tokenring/node/internal/dedup"
+	"github.com/tokenring/tokenring/node/internal/demand"
+	"github.com/tokenring/tokenring/node/internal/denials"
+	"github.com/tokenring/tokenring/node/internal/localshare"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/ring"
 )
 
 // Config says what a node is made of. Zero values stand for the defaults, which are named last.
@@ -72,13 +79,15 @@ type Node struct {
 	holders  Holders
 	peers    atomic.Pointer[peers]
 	protocol atomic.Int64 // see SetProtocol
-	ownShare *ownShare
+	ownShare *localshare.Share
+	shares   *bucket.Store // of ownShare
+	owed     *debts.Book
 	settling chan struct{} // holds one while payAll or deposit runs
-	receipts receipts
-	storeIDs *idStream // for a shared store
-	denied   *denials
-	floods   *floods
-	demand   *demand
+	receipts *dedup.Receipts
+	storeIDs *dedup.Stream // for a shared store
+	denied   *denials.Recent
+	floods   *denials.Floods
+	demand   *demand.Tracker
 	metrics  *metrics
 	batches  sync.Pool
 
@@ -95,16 +104,20 @@ func New(c Config) *Node {
 	if c.Budget == 0 {
 		c.Budget = 100 * time.Millisecond
 	}
+	shares := bucket.New(bucket.Config{Shards: ring.Partitions, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes, Elastic: true, Clock: c.Clock})
+	owed := debts.NewBook(shares.MaxKeys(), c.MaxBytes)
 	n := &Node{
 		config:   c,
 		holders:  c.Holders,
-		ownShare: newOwnShare(c.MaxKeys, c.MaxBytes, c.Clock),
+		ownShare: localshare.New(shares, owed),
+		shares:   shares,
+		owed:     owed,
 		settling: make(chan struct{}, 1),
-		receipts: receipts{books: map[uint64]*receiptBook{}},
-		storeIDs: newIDStream(),
-		denied:   newDenials(),
-		floods:   newFloods(),
-		demand:   newDemand(),
+		receipts: dedup.NewReceipts(isMoved),
+		storeIDs: dedup.NewStream(),
+		denied:   denials.NewRecent(),
+		floods:   denials.NewFloods(),
+		demand:   demand.NewTracker(),
 		metrics:  newMetrics(c.Metrics),
 		batches:  sync.Pool{New: func() any { return new(batch) }},
 		stop:     make(chan struct{}),
@@ -134,6 +147,12 @@ func (n *Node) SetLimits(set *limits.Set) {
 	n.limits.Store(n.metrics.withCounts(before, set, others))
 }
 
+// SetMaxBytes changes Config.MaxBytes.
+func (n *Node) SetMaxBytes(bytes int64) {
+	n.shares.SetMaxBytes(bytes)
+	n.owed.SetMaxBytes(bytes)
+}
+
 // SetOthers replaces the names under which checks with a limit of their own can be counted: see Check.Bucket. A
 // name must not be that of a limit.
 func (n *Node) SetOthers(names []string) {
@@ -149,15 +168,6 @@ func (n *Node) Counts(limit string) bool { return n.limits.Load().counts[limit] 
 // SetProtocol sets the highest version of the peer protocol that all members speak. The failure policies answer
 // for rules that need a higher one: older nodes would decide them as other limits.
 func (n *Node) SetProtocol(version int) { n.protocol.Store(int64(version)) }
-
-// SetMixed is SetProtocol for callers that only know whether some members are too old for quotas.
-func (n *Node) SetMixed(mixed bool) {
-	version := math.MaxInt
-	if mixed {
-		version = limits.KindsSince - 1
-	}
-	n.SetProtocol(version)
-}
 
 // Identify returns the header by which gateways tell the clients of a limit apart, or "" for their IP
 // address.
@@ -188,7 +198,7 @@ func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabel
 // Start begins the background work: it charges tokens that could not be charged in time, and probes nodes and
 // stores that have stopped answering.
 func (n *Node) Start() {
-	n.ownShare.buckets.Start()
+	n.shares.Start()
 	n.every(settleEvery, n.settle)
 	n.running.Go(n.probeLoop)
 	n.every(topTurn, n.turnTop)
@@ -214,7 +224,7 @@ func (n *Node) every(interval time.Duration, f func()) {
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() { close(n.stop) })
 	n.running.Wait()
-	return n.ownShare.buckets.Close(ctx)
+	return n.shares.Close(ctx)
 }
 
 // A Store keeps buckets and takes tokens from them: outs[i] is the outcome of takes[i]. A take is a check

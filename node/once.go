@@ -3,9 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
-	"sync/atomic"
-	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/kinds"
@@ -22,29 +19,6 @@ import (
 //	it does not respond for a minute  the operation is dropped and counted in a metric
 //
 // So ids are neither replicated nor saved.
-
-// doubtFor is how long an operation in doubt is sent again. Receivers remember ids for longer.
-const doubtFor = time.Minute
-
-// An idStream numbers the operations for one receiver.
-type idStream struct {
-	id   uint64
-	last atomic.Uint64
-}
-
-func newIDStream() *idStream { return &idStream{id: rand.Uint64() | 1} }
-
-// number gives a new id to each take that is not in doubt and would count twice if it were repeated. Plain takes get one
-// only if all is set.
-func (s *idStream) number(takes []bucket.Take, to uint64, all bool) {
-	seq := s.last.Add(uint64(len(takes))) - uint64(len(takes))
-	for i := range takes {
-		t := &takes[i]
-		if op := t.Op(); !t.Repeat && op.NeedsID() && (all || op != bucket.OpTake) {
-			t.ID = bucket.OpID{Stream: s.id, Seq: seq + 1 + uint64(i), To: to}
-		}
-	}
-}
 
 // noteDoubts marks the takes that may have been applied, and clears the mark of those whose outcome is known now.
 // Sent is for OpID.Sent, which only Redis needs.
@@ -115,7 +89,7 @@ func (n *Node) standIn(b *batch, g *group, i int) {
 	}
 	a.RetryAfter = retryAfter(a.Allowed)
 	if a.owed = a.Allowed && !a.fromOwnShare || t.Op() == bucket.OpCharge; a.owed {
-		n.ownShare.owe(*t)
+		n.owed.Owe(*t)
 	}
 	if !b.givesBack {
 		n.metrics.countDegraded(b.rules[g.index[i]])

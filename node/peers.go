@@ -1,5 +1,11 @@
 package node
 
+import (
+	"github.com/tokenring/tokenring/node/internal/breaker"
+	"github.com/tokenring/tokenring/node/internal/dedup"
+	"github.com/tokenring/tokenring/node/internal/localshare"
+)
+
 // A Peer is one run of another node.
 type Peer struct {
 	ID   string
@@ -20,8 +26,8 @@ type peers struct {
 // A peer is another node, with what this node has learned about it.
 type peer struct {
 	Peer
-	ids     *idStream
-	breaker *breaker
+	ids     *dedup.Stream
+	breaker *breaker.Breaker
 	counts  forwardCounts
 }
 
@@ -35,7 +41,7 @@ func (n *Node) SetPeers(named []Peer, nodes int) {
 			next.byBoot[p.Boot] = known
 		} else {
 			next.byBoot[p.Boot] = &peer{
-				Peer: p, ids: newIDStream(), breaker: newBreaker(max(n.config.Budget, breakAfter)), counts: n.metrics.forwardsTo(p.ID),
+				Peer: p, ids: dedup.NewStream(), breaker: breaker.New(max(n.config.Budget, breakAfter)), counts: n.metrics.forwardsTo(p.ID),
 			}
 		}
 	}
@@ -72,4 +78,12 @@ func (n *Node) idOf(boot uint64) string {
 		return p.ID
 	}
 	return n.config.ID
+}
+
+// sharing returns among how many nodes a limit is divided.
+func (p *peers) sharing() int { return max(p.nodes, p.healthy) }
+
+func (n *Node) division() localshare.Division {
+	p := n.peers.Load()
+	return localshare.Division{Nodes: p.sharing(), Version: p.version}
 }

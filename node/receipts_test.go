@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/dedup"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
@@ -28,7 +29,7 @@ func TestReceipts(t *testing.T) {
 		if got := send(2, 5); got.Remaining != 16 {
 			t.Errorf("the same number in another stream: %+v, want 16 remaining", got)
 		}
-		if got := send(1, 5+mostPages*pageIDs, 5); got.Err != errForgotten {
+		if got := send(1, 5+dedup.Remembered, 5); got.Err != errForgotten {
 			t.Errorf("an id beyond the window: %+v", got)
 		}
 	})

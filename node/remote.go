@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/dedup"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
@@ -24,6 +25,29 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 	for done := 0; done < len(takes); {
 		done += n.takeOnce(ctx, takes[done:], outs[done:])
 	}
+}
+
+var errForgotten = errors.New("the id of the operation is too old to tell whether it was applied")
+
+// takeOnce decides one or more leading takes of another node, and returns how many.
+func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) int {
+	fresh, verdict := n.receipts.Once(takes, outs, func(takes []bucket.Take, outs []bucket.Outcome) { n.takeOwned(ctx, takes, outs) })
+	if fresh > 0 {
+		return fresh
+	}
+	switch t := takes[0]; verdict {
+	case dedup.Forgotten:
+		outs[0] = bucket.Outcome{Err: errForgotten}
+	case dedup.Declined:
+		outs[0] = bucket.Outcome{Err: &MovedError{n.holders.Route(t.Partition).Epoch}}
+	case dedup.Applied:
+		// A charge of nothing says whether the bucket is in debt, as the first response did.
+		t.Cost, t.Applied = 0, t.Cost
+		if n.takeOwned(ctx, []bucket.Take{t}, outs[:1]); outs[0].Err != nil {
+			outs[0] = bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: t.Limit.Burst(), Wait: t.MaxWait}}
+		}
+	}
+	return 1
 }
 
 // takeOwned decides the takes whose partitions this node owns, and says why it cannot decide the others.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/debts"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
@@ -15,7 +16,7 @@ const settleEvery = 250 * time.Millisecond
 
 // settle ages the receipts and sends what this node owes.
 func (n *Node) settle() {
-	n.receipts.age()
+	n.receipts.Age(settleEvery)
 	n.payAll(context.Background())
 }
 
@@ -31,7 +32,7 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 		select {
 		case <-time.After(settleEvery):
 		case <-ctx.Done():
-			return n.ownShare.len()
+			return n.owed.Len()
 		}
 	}
 	return 0
@@ -40,14 +41,7 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 // Orphaned returns how many of the owed operations were sent to an owner that has failed over since, without an answer. They
 // may count already, and no other node can apply them.
 func (n *Node) Orphaned() (operations int) {
-	n.ownShare.mu.Lock()
-	defer n.ownShare.mu.Unlock()
-	for _, d := range n.ownShare.owed {
-		if d.Repeat && d.ID.To != n.holders.Route(d.Partition).To {
-			operations++
-		}
-	}
-	return operations
+	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.holders.Route(d.Partition).To })
 }
 
 // beginSettling waits until no other goroutine is sending owed operations. It returns false if ctx ends first.
@@ -71,17 +65,17 @@ type depositary interface {
 // operations are still owed: those in doubt, which only their receiver may get again.
 func (n *Node) deposit(ctx context.Context, to depositary) (left int) {
 	if !n.beginSettling(ctx) {
-		return n.ownShare.len()
+		return n.owed.Len()
 	}
 	defer n.endSettling()
 	var takes, refunds []bucket.Take
-	var all []debt
-	for _, d := range n.ownShare.takeOwed() {
+	var all []debts.Debt
+	for d := range n.owed.Withdraw() {
 		if d.Repeat {
-			n.ownShare.add(d)
+			n.owed.Add(d)
 			continue
 		}
-		all, d.Age = append(all, d), time.Since(d.since)
+		all, d.Age = append(all, d), time.Since(d.OwedAt)
 		list := &takes
 		if d.Op() == bucket.OpRefund {
 			list = &refunds
@@ -91,29 +85,29 @@ func (n *Node) deposit(ctx context.Context, to depositary) (left int) {
 			*list, rest = append(*list, d.Take), rest-d.Cost
 		}
 	}
-	n.ownShare.paying.Store(0)
+	n.owed.Done()
 	if len(all) > 0 && to.Deposit(ctx, append(takes, refunds...)) != nil {
 		for _, d := range all { // they may still arrive, so they are not owed again
-			n.ownShare.drop(d)
+			n.owed.Drop(d)
 		}
-		return n.ownShare.len() + len(all)
+		return n.owed.Len() + len(all)
 	}
-	return n.ownShare.len()
+	return n.owed.Len()
 }
 
 // payAll sends all that is owed once, and returns how many operations are still owed.
 func (n *Node) payAll(ctx context.Context) (left int) {
 	if !n.beginSettling(ctx) {
-		return n.ownShare.len()
+		return n.owed.Len()
 	}
 	defer n.endSettling()
-	var refunds, others []debt
+	var refunds, others []debts.Debt
 	now, nodes := time.Now(), n.peers.Load().sharing()
-	for _, d := range n.ownShare.takeOwed() {
+	for d := range n.owed.Withdraw() {
 		switch {
-		case d.drain(now, nodes):
-		case d.Repeat && (!n.mayRepeat() || time.Now().After(d.expires)):
-			n.ownShare.drop(d)
+		case d.Drain(now, nodes):
+		case d.Repeat && (!n.mayRepeat() || time.Now().After(d.Expires)):
+			n.owed.Drop(d)
 		case d.Op() == bucket.OpRefund:
 			refunds = append(refunds, d)
 		default:
@@ -122,29 +116,29 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 	}
 	// A refund that overtook the usage that it refunds would find nothing to refund.
 	n.pay(ctx, refunds, n.pay(ctx, others, nil))
-	n.ownShare.paying.Store(0)
-	return n.ownShare.len()
+	n.owed.Done()
+	return n.owed.Len()
 }
 
 // pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.
-func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
+func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
 	atOnce := 512
-	if slices.ContainsFunc(debts, func(d debt) bool { return d.refused }) {
+	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) {
 		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
 	}
 	var b batch
 	unpaid = map[bucketID]bool{}
-	for i, d := range debts {
+	for i, d := range due {
 		switch {
 		case d.Repeat:
 			b.add(ownership.Route{To: d.ID.To}, i, d.Take)
 		case blocked[bucketID{d.Name, d.Key}]:
-			n.ownShare.add(d)
+			n.owed.Add(d)
 		default:
 			if most := min(max(d.Cost, -bucket.MaxCost), bucket.MaxCost); most != d.Cost {
 				rest := d
 				rest.Cost, d.Cost = d.Cost-most, most
-				n.ownShare.add(rest)
+				n.owed.Add(rest)
 			}
 			b.add(n.holders.Route(d.Partition), i, d.Take)
 		}
@@ -157,7 +151,7 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 		for from := 0; !paused && from < len(g.takes); from += atOnce {
 			to := min(from+atOnce, len(g.takes))
 			for j := from; j < to; j++ {
-				g.takes[j].Age = time.Since(debts[g.index[j]].since)
+				g.takes[j].Age = time.Since(due[g.index[j]].OwedAt)
 			}
 			n.ask(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
 			if err := g.outs[to-1].Err; isRefusedWrite(err) { // no breaker opens, and all debts at once would delay the checks
@@ -166,16 +160,16 @@ func (n *Node) pay(ctx context.Context, debts []debt, blocked map[bucketID]bool)
 			}
 		}
 		for j, i := range g.index {
-			d := debts[i]
+			d := due[i]
 			d.Take = g.takes[j]
 			if err := g.outs[j].Err; errors.Is(err, bucket.ErrLimit) { // the store will never apply it
-				n.ownShare.drop(d)
+				n.owed.Drop(d)
 			} else if err != nil {
 				unpaid[bucketID{d.Name, d.Key}] = true
-				d.refused = d.refused || isRefusedWrite(err)
-				n.ownShare.add(d)
+				d.Refused = d.Refused || isRefusedWrite(err)
+				n.owed.Add(d)
 			} else {
-				n.creditShare(d)
+				n.ownShare.Paid(d, n.division())
 			}
 		}
 	}

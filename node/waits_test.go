@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/denials"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
 )
@@ -98,7 +99,7 @@ func TestCachedDenialsRespectWaits(t *testing.T) {
 		hasty := Check{Limit: "vendor", Key: keyOf(t, n, "vendor", "b"), Cost: 1}
 		patient := hasty
 		patient.MaxWait = 2 * time.Second
-		n.waits(t, hasty, 3*floodAfter)
+		n.waits(t, hasty, 3*denials.FloodAfter)
 		if got, want := n.waits(t, patient, 3), []int{1, 2, -1}; !slices.Equal(got, want) {
 			t.Errorf("waits %v, want %v", got, want)
 		}
@@ -106,7 +107,7 @@ func TestCachedDenialsRespectWaits(t *testing.T) {
 		if n.waits(t, patient, 50); p.count("b") != before {
 			t.Errorf("%d checks of a full queue have reached the owner", p.count("b")-before)
 		}
-		time.Sleep(2 * floodHolds)
+		time.Sleep(2 * denials.FloodTTL)
 		p.set("b", failing(errors.New("broken")))
 		if got := n.waits(t, patient, 1); got[0] != -1 {
 			t.Error("a check of a full queue has failed open")
@@ -155,7 +156,7 @@ func TestDryRunsWithoutTheOwner(t *testing.T) {
 				t.Errorf("%s: %v, want %v", limit, got, want)
 			}
 		}
-		if owed := n.ownShare.len(); owed != 0 {
+		if owed := n.owed.Len(); owed != 0 {
 			t.Errorf("%d operations are owed for dry runs", owed)
 		}
 	})
@@ -179,7 +180,7 @@ func TestDeniedDryRunsAndLocksAreRemembered(t *testing.T) {
 					t.Fatalf("%s has failed open", c.Limit)
 				}
 			}
-			time.Sleep(denialTTL / 2)
+			time.Sleep(denials.TTL / 2)
 		}
 	})
 }

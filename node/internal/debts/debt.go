@@ -1,4 +1,4 @@
-package node
+package debts
 
 import (
 	"time"
@@ -12,36 +12,36 @@ import (
 // limit. So the debt of a window, or of a rate with max_wait or lockout, ages while it is owed. So does that of any rate
 // which a full store has refused, or the debts of a flood would fill it again and again.
 
-// A debt is the sum of some owed operations.
-type debt struct {
+// A Debt is the sum of some owed operations.
+type Debt struct {
 	bucket.Take
 	operations uint64
-	since      time.Time // when the last of them was owed
-	expires    time.Time // if it is in doubt
+	OwedAt     time.Time // when the last of them was owed
+	Expires    time.Time // if it is in doubt
 	drained    time.Time // up to which refill has been subtracted from Cost
-	refused    bool      // the store could not write it: see refusedWrite
+	Refused    bool      // the store could not write it
 }
 
 // windowSlots is how many debts the hits of one window's length are summed into. Each is dated by its last hit.
 const windowSlots = 256
 
 // slot returns the part of time to which the debt of a window belongs, or 0.
-func (d *debt) slot() int64 {
+func (d *Debt) slot() int64 {
 	if kinds.RowOf(d.Limit).Debt != kinds.Expires {
 		return 0
 	}
-	return d.since.UnixNano() / int64(d.Limit.FillTime()/windowSlots)
+	return d.OwedAt.UnixNano() / int64(d.Limit.FillTime()/windowSlots)
 }
 
-// drain subtracts the tokens that have come back by now, at the share of one of so many nodes. It reports whether that has
+// Drain subtracts the tokens that have refilled by now, at the share of one of so many nodes. It reports whether that has
 // paid the debt. An operation in doubt stays as it was sent.
-func (d *debt) drain(now time.Time, nodes int) (paid bool) {
+func (d *Debt) Drain(now time.Time, nodes int) (paid bool) {
 	switch fate := kinds.RowOf(d.Limit).Debt; {
 	case d.Repeat || d.Cost <= 0:
 		return false
-	case fate == kinds.Expires && now.Sub(d.since) >= d.Limit.FillTime():
+	case fate == kinds.Expires && now.Sub(d.OwedAt) >= d.Limit.FillTime():
 		d.Cost = 0
-	case fate == kinds.Drains && (d.refused || d.Limit.Options() != bucket.Options{}) && d.Limit.Refills():
+	case fate == kinds.Drains && (d.Refused || d.Limit.Options() != bucket.Options{}) && d.Limit.Refills():
 		tokens, per := d.Limit.Share(nodes).Rate()
 		interval := float64(per) / float64(tokens)
 		back := int64(min(float64(now.Sub(d.drained))/interval, float64(d.Cost)))

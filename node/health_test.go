@@ -25,7 +25,7 @@ func TestBreakerSparesTheWaitAndLetsGo(t *testing.T) {
 			return a, time.Since(begin)
 		}
 		begin := time.Now()
-		for !n.peers.Load().byBoot[bootOf("b")].breaker.isOpen() {
+		for !n.peers.Load().byBoot[bootOf("b")].breaker.IsOpen() {
 			if _, took := ask(); took != 60*time.Millisecond {
 				t.Fatalf("took %v before the breaker opened", took)
 			}

@@ -1,8 +1,7 @@
-package node
+// Package denials caches denials: [Recent] for the failure policies, and [Floods] to spare the owner.
+package denials
 
 import (
-	"context"
-	"errors"
 	"hash/maphash"
 	"math"
 	"sync"
@@ -13,23 +12,25 @@ import (
 	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
-// denials remembers what owners or Redis have denied. Without it a client could send more checks than the
+// Recent remembers what owners or Redis have denied. Without it a client could send more checks than the
 // owner can decide in time, and the failure policy would allow them.
 //
 // It is a set-associative cache. The hash has a random seed, so clients cannot choose keys that evict each other.
-type denials struct {
+type Recent struct {
 	seed  maphash.Seed
 	start time.Time
 	empty atomic.Int64 // from then on all entries have expired, so an allowed operation need not look for one
 	sets  [1 << 12]denialSet
 }
 
+type bucketID struct{ name, key string }
+
 type denialSet struct {
 	mu      sync.Mutex // guards entries
 	entries [8]denial
 }
 
-// A denial is the latest one of a bucket. Its times count from denials.start.
+// A denial is the latest one of a bucket. Its times count from Recent.start.
 type denial struct {
 	hash    uint64
 	burst   int64         // of the rule that was denied; the rules of Envoy and CL.THROTTLE change without a version
@@ -41,13 +42,14 @@ type denial struct {
 // anyBurst is the burst of a denial by a lock, which holds for every plan, cost and wait.
 const anyBurst = math.MaxInt64
 
-// denialTTL is how long a denial is remembered after the client was last denied.
-const denialTTL = time.Second
+// TTL is how long a denial is remembered after the client was last denied.
+const TTL = time.Second
 
-func newDenials() *denials { return &denials{seed: maphash.MakeSeed(), start: time.Now()} }
+// NewRecent returns an empty cache.
+func NewRecent() *Recent { return &Recent{seed: maphash.MakeSeed(), start: time.Now()} }
 
 // set returns the set and the hash of a bucket. The rule's version is part of the hash, so an edit invalidates denials.
-func (d *denials) set(t *bucket.Take) (*denialSet, uint64) {
+func (d *Recent) set(t *bucket.Take) (*denialSet, uint64) {
 	h := maphash.Comparable(d.seed, bucketID{t.Name, t.Key}) + t.Version
 	return &d.sets[h%uint64(len(d.sets))], h
 }
@@ -78,16 +80,16 @@ func (e *denial) covers(l bucket.Limit, cost int64, now time.Duration) bool {
 	return e != nil && now < e.expires && cost >= e.cost && l.Burst() <= e.burst
 }
 
-// extend keeps an entry for another denialTTL. The caller holds the lock of its set.
-func (d *denials) extend(e *denial, now time.Duration) {
-	e.expires = min(now+denialTTL, e.retry)
+// extend keeps an entry for another TTL. The caller holds the lock of its set.
+func (d *Recent) extend(e *denial, now time.Duration) {
+	e.expires = min(now+TTL, e.retry)
 	for empty := d.empty.Load(); empty < int64(e.expires); empty = d.empty.Load() {
-		d.empty.CompareAndSwap(empty, int64(e.expires+denialTTL)) // with a margin, so that it is rarely written
+		d.empty.CompareAndSwap(empty, int64(e.expires+TTL)) // with a margin, so that it is rarely written
 	}
 }
 
-// add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
-func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
+// Add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
+func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	now := at.Sub(d.start)
 	if o.Allowed && int64(now) >= d.empty.Load() {
 		return
@@ -112,7 +114,7 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	case op == bucket.OpCharge:
 		next.cost = 0
 	case kinds.RowOf(t.Limit).Leases: // slots are released at any time, through any node
-		next.retry = min(next.retry, now+denialTTL)
+		next.retry = min(next.retry, now+TTL)
 	}
 	if !e.covers(t.Limit, next.cost-1, now) { // otherwise the denial of a smaller cost says more
 		if e == nil {
@@ -123,9 +125,9 @@ func (d *denials) add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	d.extend(e, now)
 }
 
-// has reports whether the bucket of a take has denied the same or a smaller cost within denialTTL, and would
+// Has reports whether the bucket of a take has denied the same or a smaller cost within TTL, and would
 // still deny it.
-func (d *denials) has(t *bucket.Take) bool {
+func (d *Recent) Has(t *bucket.Take) bool {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,8 +135,8 @@ func (d *denials) has(t *bucket.Take) bool {
 	return t.Asks() && e.covers(t.Limit, t.Wanted(), now) && (e.burst == anyBurst || e.retry-now > t.MaxWait)
 }
 
-// from returns the smallest cost of a take that the bucket is known to deny, or 0.
-func (d *denials) from(t *bucket.Take) int64 {
+// MinCost returns the smallest cost of a take that the bucket is known to deny, or 0.
+func (d *Recent) MinCost(t *bucket.Take) int64 {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,18 +146,13 @@ func (d *denials) from(t *bucket.Take) int64 {
 	return 0
 }
 
-// repeat records that this node has repeated a denial without the owner. So a client that keeps calling stays
+// Repeat records that this node has repeated a denial without the owner. So a client that keeps calling stays
 // denied until its tokens return, however long the owner is slow.
-func (d *denials) repeat(t *bucket.Take) {
+func (d *Recent) Repeat(t *bucket.Take) {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Limit, t.Wanted(), now) {
 		d.extend(e, now)
 	}
-}
-
-// isLate reports whether a take failed for lack of time alone. Its holder probably lives.
-func isLate(err error) bool {
-	return errors.Is(err, ErrLate) || errors.Is(err, errBudget) || errors.Is(err, context.DeadlineExceeded)
 }

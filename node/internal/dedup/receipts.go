@@ -1,17 +1,14 @@
-package node
+package dedup
 
 import (
-	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
-
-// This file is the receiver's side of once.go.
 
 // A receipt says what this node has done with the id of an operation. It takes two bits.
 type receipt uint8
@@ -23,29 +20,29 @@ const (
 	declined // the sender may have given the operation to another owner
 )
 
+// Remembered is how many of the latest ids of a stream have a receipt. They take 512 KiB.
+const Remembered = 2 << 20
+
 const (
-	pageIDs     = 4096
-	mostPages   = 512 // of a stream: two million ids in 512 KiB
-	mostStreams = 8192
-	// forgetAfter is the idle time after which a stream is dropped. It counts rounds of settle, so that a stall of this
-	// node does not age the stream.
-	forgetAfter = int32(10 * doubtFor / settleEvery)
+	pageIDs    = 4096
+	maxPages   = Remembered / pageIDs
+	maxStreams = 8192
 )
 
-var errForgotten = errors.New("the id of the operation is too old to tell whether it was applied")
+// Receipts has a receiptBook for each stream of ids.
+type Receipts struct {
+	moved func(error) bool
 
-// receipts has a receiptBook for each stream of ids.
-type receipts struct {
 	mu    sync.RWMutex // guards books
 	books map[uint64]*receiptBook
 }
 
 // A receiptBook has the receipts of the latest ids of one stream.
 type receiptBook struct {
-	idle atomic.Int32 // rounds of settle since its last use
+	idle atomic.Int64 // nanoseconds since its last use
 
 	mu    sync.Mutex // guards pages; held while operations are applied, so that two copies of one cannot overlap
-	pages [mostPages]*receiptPage
+	pages [maxPages]*receiptPage
 }
 
 type receiptPage struct {
@@ -53,7 +50,48 @@ type receiptPage struct {
 	bits   [pageIDs / 4]receipt
 }
 
-func (r *receipts) of(stream uint64) *receiptBook {
+// NewReceipts returns empty receipts. Moved recognizes the error after which a sender may give an operation to another owner.
+func NewReceipts(moved func(error) bool) *Receipts {
+	return &Receipts{moved: moved, books: map[uint64]*receiptBook{}}
+}
+
+// A Verdict says why an operation is not decided again.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Applied   Verdict = iota + 1
+	Declined          // its partition had moved
+	Forgotten         // its id is too old to know
+)
+
+// Once calls decide for the leading takes that have not been applied, and returns how many these are. If that is 0, the verdict
+// is that of the first take.
+func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func([]bucket.Take, []bucket.Outcome)) (int, Verdict) {
+	first := slices.IndexFunc(takes, func(t bucket.Take) bool { return t.ID.Seq != 0 })
+	if first < 0 {
+		decide(takes, outs)
+		return len(takes), 0
+	}
+	id := takes[first].ID
+	book := r.of(id.Stream)
+	book.mu.Lock()
+	defer book.mu.Unlock()
+	if fresh := book.begin(id.Stream, takes); fresh > 0 {
+		decide(takes[:fresh], outs[:fresh])
+		book.finish(takes[:fresh], outs, r.moved)
+		return fresh, 0
+	}
+	switch p := book.page(id.Seq); {
+	case p == nil:
+		return 0, Forgotten
+	case p.get(id.Seq) == declined:
+		return 0, Declined
+	}
+	return 0, Applied
+}
+
+func (r *Receipts) of(stream uint64) *receiptBook {
 	r.mu.RLock()
 	book := r.books[stream]
 	r.mu.RUnlock()
@@ -64,23 +102,24 @@ func (r *receipts) of(stream uint64) *receiptBook {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if book = r.books[stream]; book == nil {
-		if book = new(receiptBook); len(r.books) < mostStreams { // no cluster has as many nodes
+		if book = new(receiptBook); len(r.books) < maxStreams { // no cluster has as many nodes
 			r.books[stream] = book
 		}
 	}
 	return book
 }
 
-func (r *receipts) age() {
+// Age drops the streams that are idle for long. The caller passes its interval, so that a stall does not age them.
+func (r *Receipts) Age(interval time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.books, func(_ uint64, book *receiptBook) bool { return book.idle.Add(1) > forgetAfter })
+	maps.DeleteFunc(r.books, func(_ uint64, book *receiptBook) bool { return book.idle.Add(int64(interval)) > int64(10*DoubtFor) })
 }
 
 // page returns the page of an id, or nil if a newer one has replaced it.
 func (b *receiptBook) page(seq uint64) *receiptPage {
 	number := seq / pageIDs
-	p := &b.pages[number%mostPages]
+	p := &b.pages[number%maxPages]
 	if *p == nil || (*p).number < number {
 		*p = &receiptPage{number: number}
 	}
@@ -117,48 +156,17 @@ func (b *receiptBook) begin(stream uint64, takes []bucket.Take) int {
 }
 
 // finish records the outcomes of the takes that begin has marked.
-func (b *receiptBook) finish(takes []bucket.Take, outs []bucket.Outcome) {
+func (b *receiptBook) finish(takes []bucket.Take, outs []bucket.Outcome, moved func(error) bool) {
 	for i := range takes {
 		t, o := &takes[i], &outs[i]
 		switch p := b.page(t.ID.Seq); {
 		case t.ID.Seq == 0 || p == nil:
 		case o.Err == nil && (o.Allowed || t.Charge):
 			p.set(t.ID.Seq, applied)
-		case o.Err != nil && isMoved(o.Err):
+		case o.Err != nil && moved(o.Err):
 			p.set(t.ID.Seq, declined)
 		default:
 			p.set(t.ID.Seq, unseen)
 		}
 	}
-}
-
-// takeOnce decides one or more leading takes of another node, and returns how many.
-func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) int {
-	first := slices.IndexFunc(takes, func(t bucket.Take) bool { return t.ID.Seq != 0 })
-	if first < 0 {
-		n.takeOwned(ctx, takes, outs)
-		return len(takes)
-	}
-	id := takes[first].ID
-	book := n.receipts.of(id.Stream)
-	book.mu.Lock()
-	defer book.mu.Unlock()
-	if fresh := book.begin(id.Stream, takes); fresh > 0 {
-		n.takeOwned(ctx, takes[:fresh], outs[:fresh])
-		book.finish(takes[:fresh], outs)
-		return fresh
-	}
-	switch t, p := takes[0], book.page(id.Seq); {
-	case p == nil:
-		outs[0] = bucket.Outcome{Err: errForgotten}
-	case p.get(id.Seq) == declined:
-		outs[0] = bucket.Outcome{Err: &MovedError{n.holders.Route(t.Partition).Epoch}}
-	default:
-		// A charge of nothing says whether the bucket is in debt, as the first response did.
-		t.Cost, t.Applied = 0, t.Cost
-		if n.takeOwned(ctx, []bucket.Take{t}, outs[:1]); outs[0].Err != nil {
-			outs[0] = bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: t.Limit.Burst(), Wait: t.MaxWait}}
-		}
-	}
-	return 1
 }

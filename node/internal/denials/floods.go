@@ -1,4 +1,4 @@
-package node
+package denials
 
 import (
 	"hash/maphash"
@@ -9,47 +9,49 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// floods answers for buckets of other nodes that are denied again and again, without asking these nodes. So a
-// client that ignores its denials costs the holder of its bucket ten messages a second and not thousands.
+// Floods denies takes from buckets of other nodes that are denied again and again, without a call to these nodes. So a
+// client that ignores its denials costs the owner of its bucket ten messages per second and not thousands.
 //
-// Normal clients are never answered from memory: a bucket must have denied floodAfter checks within floodHolds.
-// Its denial then holds for as long, or until its next token comes back. Nothing needs to be invalidated: tokens
-// that are given back through another node, or a new limit, count a moment later.
+// Normal clients are never denied from the cache: a bucket must have denied FloodAfter checks within FloodTTL.
+// Its denial then holds for as long, or until its next token refills. Nothing needs to be invalidated: tokens
+// that are refunded through another node, or a new limit, count a moment later.
 //
-// denials remembers single denials as well, in less memory and without their figures. It only counts when the
-// holder is late.
-type floods struct {
+// Recent remembers single denials as well, in less memory and without their numbers. It only counts when the
+// owner times out.
+type Floods struct {
 	seed  maphash.Seed
 	start time.Time
 	slots [1 << 10]atomic.Pointer[flood] // by the hash of the bucket; each has the flood that was seen last
 }
 
+// So many denials within this time are a flood.
 const (
-	floodAfter = 10
-	floodHolds = 100 * time.Millisecond
+	FloodAfter = 10
+	FloodTTL   = 100 * time.Millisecond
 )
 
-// A flood is a row of denials of one bucket. It never changes.
+// A flood is a series of denials of one bucket. It never changes.
 type flood struct {
 	id      bucketID
 	version uint64 // of the rule
 	limit   bucket.Limit
 	cost    int64 // that was denied last
 	denied  int   // how many checks in a row, from begin on
-	// The times count from floods.start.
+	// The times count from Floods.start.
 	begin, at, until time.Duration
 	decision         bucket.Outcome // at the time at
-	node             string         // id of the holder
+	node             string         // id of the owner
 }
 
-func newFloods() *floods { return &floods{seed: maphash.MakeSeed(), start: time.Now()} }
+// NewFloods returns an empty cache.
+func NewFloods() *Floods { return &Floods{seed: maphash.MakeSeed(), start: time.Now()} }
 
-func (f *floods) slot(t *bucket.Take) *atomic.Pointer[flood] {
+func (f *Floods) slot(t *bucket.Take) *atomic.Pointer[flood] {
 	return &f.slots[maphash.Comparable(f.seed, bucketID{t.Name, t.Key})%uint64(len(f.slots))]
 }
 
 // of returns the flood in a slot if it is one of the bucket of a take, under the same rule.
-func (f *floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
+func (f *Floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
 	now := slot.Load()
 	if now != nil && now.version == t.Version && now.limit == t.Limit && now.id == (bucketID{t.Name, t.Key}) {
 		return now
@@ -57,31 +59,31 @@ func (f *floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
 	return nil
 }
 
-// add notes that another node has denied a take.
-func (f *floods) add(t *bucket.Take, o *bucket.Outcome, node string) {
+// Add records that another node has denied a take.
+func (f *Floods) Add(t *bucket.Take, o *bucket.Outcome, node string) {
 	slot, now := f.slot(t), time.Since(f.start)
 	next := &flood{version: t.Version, limit: t.Limit, cost: t.Cost, denied: 1, begin: now, at: now, decision: *o, node: node}
 	switch before := f.of(slot, t); {
 	case before == nil:
 		next.id = bucketID{strings.Clone(t.Name), strings.Clone(t.Key)} // they may be parts of a whole request
-	case now-before.begin < floodHolds:
+	case now-before.begin < FloodTTL:
 		next.id, next.begin, next.denied = before.id, before.begin, before.denied+1
-	case before.until > 0 && now-before.until < floodHolds: // it goes on
-		next.id, next.denied = before.id, floodAfter
+	case before.until > 0 && now-before.until < FloodTTL: // it goes on
+		next.id, next.denied = before.id, FloodAfter
 	default:
 		next.id = before.id
 	}
-	if next.denied >= floodAfter {
-		next.until = now + floodHolds
+	if next.denied >= FloodAfter {
+		next.until = now + FloodTTL
 		if o.RetryAfter != bucket.Never {
-			next.until = now + min(floodHolds, o.RetryAfter)
+			next.until = now + min(FloodTTL, o.RetryAfter)
 		}
 	}
 	slot.Store(next)
 }
 
-// answer returns the denial of a take by the holder of its bucket, if that is known to hold still.
-func (f *floods) answer(t *bucket.Take) (d bucket.Outcome, node string, ok bool) {
+// Lookup returns the denial of a take by the owner of its bucket, if that is known to hold still.
+func (f *Floods) Lookup(t *bucket.Take) (d bucket.Outcome, node string, ok bool) {
 	known := f.of(f.slot(t), t)
 	if known == nil || known.until == 0 || t.Cost != known.cost {
 		return d, "", false
@@ -99,8 +101,8 @@ func (f *floods) answer(t *bucket.Take) (d bucket.Outcome, node string, ok bool)
 	return d, known.node, true
 }
 
-// forget drops what is known of a bucket that gets tokens back.
-func (f *floods) forget(t *bucket.Take) {
+// Forget drops what is known of a bucket that gets tokens back.
+func (f *Floods) Forget(t *bucket.Take) {
 	slot := f.slot(t)
 	if now := slot.Load(); now != nil && now.id == (bucketID{t.Name, t.Key}) {
 		slot.Store(nil)

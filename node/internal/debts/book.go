@@ -1,0 +1,157 @@
+// Package debts keeps what a node owes to the owners of buckets: usage that a failure policy has allowed, and charges, refunds
+// and releases that no owner has confirmed.
+package debts
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/dedup"
+	"github.com/tokenring/tokenring/node/internal/kinds"
+)
+
+// A Book has the debts of one node, in bounded memory. Its methods may be called concurrently.
+type Book struct {
+	paying  atomic.Int64 // debts between Withdraw and Done
+	dropped atomic.Uint64
+
+	mu     sync.Mutex // guards what follows
+	owed   map[owedID]Debt
+	leases amount // the entries of owed that renew or release a lease
+	tokens amount // the other entries
+	most   amount // bound for each of the two
+}
+
+// NewBook returns a book for so many debts of tokens, and as many of leases. 0 bytes are no bound.
+func NewBook(entries int, bytes int64) *Book {
+	return &Book{owed: map[owedID]Debt{}, most: amount{entries, cmp.Or(bytes, math.MaxInt64)}}
+}
+
+// SetMaxBytes changes the bound of NewBook.
+func (b *Book) SetMaxBytes(bytes int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.most.bytes = cmp.Or(bytes, math.MaxInt64)
+}
+
+// An amount measures entries of Book.owed.
+type amount struct {
+	entries int
+	bytes   int64
+}
+
+// debtBytes is about the size of an entry of Book.owed without its key.
+const debtBytes = 512
+
+// An owedID names what is owed to a bucket: all tokens of the same worth together, one lease, or one operation
+// in doubt.
+type owedID struct {
+	name, key string
+	lease     bucket.LeaseID
+	period    bucket.PeriodID
+	op        bucket.OpID
+	slot      int64        // see Debt.slot
+	limit     bucket.Limit // of checks whose rate replaces that of the bucket, since it says how much time a token is worth
+}
+
+// Owe remembers an operation, if it may be applied later.
+func (b *Book) Owe(t bucket.Take) { b.OweAs(t, false) }
+
+// OweAs is Owe for an operation that a store may have refused to write.
+func (b *Book) OweAs(t bucket.Take, refused bool) {
+	if t.Op().MayOwe() {
+		t.Charge, t.MaxWait = !kinds.RowOf(t.Limit).Leases, 0
+		now := time.Now()
+		b.Add(Debt{Take: t, operations: 1, OwedAt: now, drained: now, Refused: refused})
+	}
+}
+
+// Add adds a debt to what is owed to its bucket. If there is no room, the debt is dropped.
+func (b *Book) Add(d Debt) {
+	id := owedID{name: d.Name, key: d.Key, lease: d.Lease, period: d.Period, op: d.ID, slot: d.slot()}
+	if d.Replace && kinds.RowOf(d.Limit).Continuous {
+		id.limit = d.Limit
+	}
+	if !d.Repeat {
+		d.Expires = time.Time{}
+	} else if d.Expires.IsZero() {
+		d.Expires = time.Now().Add(dedup.DoubtFor)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if before, ok := b.owed[id]; ok && kinds.RowOf(d.Limit).Leases {
+		d.Cost = min(d.Cost, before.Cost) // a slot that is to be released is not renewed
+	} else if ok {
+		d.Refused = d.Refused || before.Refused
+		if before.Cost > 0 && before.drained.Before(d.drained) {
+			d.drained = before.drained
+		}
+		const most = bucket.MaxCost * bucket.MaxCost
+		d.Cost, d.operations = min(max(d.Cost+before.Cost, -most), most), d.operations+before.operations
+		if before.OwedAt.After(d.OwedAt) {
+			d.OwedAt = before.OwedAt
+		}
+	} else if !b.reserve(&d) {
+		b.Drop(d)
+		return
+	}
+	b.owed[id] = d
+}
+
+// Drop gives a debt up.
+func (b *Book) Drop(d Debt) { b.dropped.Add(d.operations) }
+
+// reserve reports whether owed has room for a new entry. Any client can make up leases, so they have a separate
+// bound and cannot displace owed tokens. The caller holds the lock.
+func (b *Book) reserve(d *Debt) bool {
+	used := &b.tokens
+	if d.Op().Needs() == bucket.LeaseHolder {
+		used = &b.leases
+	}
+	if used.entries >= b.most.entries || used.bytes >= b.most.bytes {
+		return false
+	}
+	used.entries, used.bytes = used.entries+1, used.bytes+debtBytes+int64(len(d.Key))
+	return true
+}
+
+// Withdraw removes and returns all debts. Len counts them until Done, before which the caller adds those that it could not pay.
+func (b *Book) Withdraw() iter.Seq[Debt] {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	owed := b.owed
+	b.paying.Store(int64(len(owed)))
+	b.owed, b.leases, b.tokens = map[owedID]Debt{}, amount{}, amount{}
+	return maps.Values(owed)
+}
+
+// Done ends what Withdraw has begun.
+func (b *Book) Done() { b.paying.Store(0) }
+
+// Len returns the number of debts.
+func (b *Book) Len() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.owed) + int(b.paying.Load())
+}
+
+// Count returns how many debts match. The function is called with the lock held.
+func (b *Book) Count(matches func(Debt) bool) (n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, d := range b.owed {
+		if matches(d) {
+			n++
+		}
+	}
+	return n
+}
+
+// Dropped returns how many operations were given up.
+func (b *Book) Dropped() uint64 { return b.dropped.Load() }

@@ -1,0 +1,35 @@
+// Package dedup lets an operation that is sent twice count once. The sender numbers it with a [Stream], and the receiver keeps
+// [Receipts]. node/once.go has the protocol.
+package dedup
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// DoubtFor is how long an operation in doubt is sent again. Receivers remember ids for longer.
+const DoubtFor = time.Minute
+
+// A Stream numbers the operations for one receiver.
+type Stream struct {
+	id   uint64
+	last atomic.Uint64
+}
+
+// NewStream returns a stream with a random id.
+func NewStream() *Stream { return &Stream{id: rand.Uint64() | 1} }
+
+// Number gives a new id to each take that is not in doubt and would count twice if it were repeated. Plain takes get one
+// only if all is set.
+func (s *Stream) Number(takes []bucket.Take, to uint64, all bool) {
+	seq := s.last.Add(uint64(len(takes))) - uint64(len(takes))
+	for i := range takes {
+		t := &takes[i]
+		if op := t.Op(); !t.Repeat && op.NeedsID() && (all || op != bucket.OpTake) {
+			t.ID = bucket.OpID{Stream: s.id, Seq: seq + 1 + uint64(i), To: to}
+		}
+	}
+}

@@ -1,0 +1,60 @@
+// Package demand estimates whether multi-limit checks race for the last tokens of a bucket.
+package demand
+
+import (
+	"hash/maphash"
+	"sync/atomic"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// Tracker tells a multi-limit check whether tokens may be short. It is only a hint: buckets that share a slot cost a round
+// trip, and a shortage that it misses costs another attempt.
+type Tracker struct {
+	seed  maphash.Seed
+	start time.Time
+	slots [1 << 14]struct { // by Slot
+		wanted atomic.Int64 // tokens that the multi-limit checks in flight on this node want
+		low    atomic.Int64 // until then, counted from start, a large bucket is known to lack its reserve
+	}
+}
+
+// A Slot names the slot of a bucket. It is never 0.
+type Slot uint16
+
+// A large bucket is presumed to have a reserve, unless a response has shown otherwise within LowFor.
+const (
+	reserveShare = 8   // the reserve is one in so many tokens of the burst
+	reserveTakes = 100 // a bucket is large if its reserve covers so many takes
+	LowFor       = time.Minute
+)
+
+// NewTracker returns a tracker without demand.
+func NewTracker() *Tracker { return &Tracker{seed: maphash.MakeSeed(), start: time.Now()} }
+
+// Slot returns the slot of a bucket.
+func (d *Tracker) Slot(t *bucket.Take) Slot {
+	return Slot(1 + maphash.Comparable(d.seed, [2]string{t.Name, t.Key})%uint64(len(d.slots)-1))
+}
+
+// Learn records that a large bucket lacks its reserve, if the outcome of a take shows that.
+func (d *Tracker) Learn(t *bucket.Take, o *bucket.Outcome, at time.Time) {
+	if reserve := t.Limit.Burst() / reserveShare; reserve >= reserveTakes && o.Remaining < reserve {
+		d.slots[d.Slot(t)].low.Store(int64(at.Sub(d.start) + LowFor))
+	}
+}
+
+// Reserve returns how many tokens a bucket is presumed to have without a peek: its reserve, or 0.
+func (d *Tracker) Reserve(slot Slot, burst, cost int64, at time.Time) int64 {
+	if reserve := burst / reserveShare; reserve/reserveTakes >= cost && int64(at.Sub(d.start)) >= d.slots[slot].low.Load() {
+		return reserve
+	}
+	return 0
+}
+
+// Add adds to the tokens that checks in flight want of a bucket.
+func (d *Tracker) Add(slot Slot, tokens int64) { d.slots[slot].wanted.Add(tokens) }
+
+// Wanted returns the sum of Add.
+func (d *Tracker) Wanted(slot Slot) int64 { return d.slots[slot].wanted.Load() }
