@@ -19,7 +19,7 @@ const (
 	LongestWait  = algo.LongestWait  // Options.MaxWait
 )
 
-// Never stands for a time that will not come: that of a cost above the burst, or of a full bucket that does not refill.
+// Never stands for a time that will not come: that of a cost above the burst, or the reset of a bucket that never refills.
 const Never = algo.Never
 
 // ErrLimit is wrapped by every error that says why a limit cannot be represented.

@@ -54,7 +54,7 @@ type Take struct {
 
 	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
 	Age time.Duration
-	// Applied is what an earlier attempt of a charge has cost. Cost is 0 then.
+	// Applied is what an earlier attempt has cost. Cost is 0 then.
 	Applied int64
 }
 

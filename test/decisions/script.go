@@ -50,7 +50,7 @@ type parser struct {
 
 func parse(file, text string) ([]Case, error) {
 	var p parser
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		words := strings.Fields(line)
 		source := fmt.Sprintf("%s:%d: %s", file, i+1, strings.Join(words, " "))
@@ -61,20 +61,20 @@ func parse(file, text string) ([]Case, error) {
 		case len(p.cases) == 0:
 			p.fail("expected a case first")
 		case words[0] == "sleep" && len(words) == 2:
-			p.now += p.duration(words[1])
+			p.advance(p.duration(words[1]))
 		case words[0] == "at" && len(words) == 2:
-			p.now = p.time(words[1])
+			p.advance(p.time(words[1]) - p.now)
 		case words[0] == "limit" && len(words) > 2:
 			p.setLimit(words[1], words[2], words[3:])
 		default:
 			p.addStep(source, line)
 		}
-		if p.now < p.since {
-			p.fail("expected a time after the last operation")
-		}
 		if p.err != nil {
 			return nil, fmt.Errorf("%s: %w", source, p.err)
 		}
+	}
+	if len(p.cases) == 0 {
+		return nil, fmt.Errorf("%s: expected a case", file)
 	}
 	for _, c := range p.cases {
 		if len(c.Steps) == 0 {
@@ -85,6 +85,13 @@ func parse(file, text string) ([]Case, error) {
 }
 
 func (p *parser) fail(message string) { p.err = cmp.Or(p.err, errors.New(message)) }
+
+func (p *parser) advance(d time.Duration) {
+	if d < 0 || d%time.Microsecond != 0 {
+		p.fail("expected a later time, in whole microseconds")
+	}
+	p.now += d
+}
 
 func (p *parser) setLimit(kind, amount string, words []string) {
 	l := new(Step)
@@ -108,7 +115,11 @@ func (p *parser) setLimit(kind, amount string, words []string) {
 		"anchor_day": func(s string) { l.Billing.AnchorDay = int(p.number(s)) },
 		"edited":     func(s string) { l.Edited = p.time(s) },
 	})
-	p.limit = l
+	if kind != "rate" && l.Rule.Burst != p.number(count) {
+		p.fail("expected burst only for a rate")
+	}
+	_, err := l.Take("", "")
+	p.limit, p.err = l, cmp.Or(p.err, err)
 }
 
 // quotaKind turns a period such as 1m, day or day@Europe/Berlin into a kind for bucket.LimitOf.
@@ -124,13 +135,19 @@ func (p *parser) addStep(source, line string) {
 	before, after, _ := strings.Cut(line, "->")
 	call, result := strings.Fields(before), strings.Fields(after)
 	if p.limit == nil || len(call) == 0 || len(result) == 0 || result[0] != "allow" && result[0] != "deny" {
-		p.fail("expected a limit, and then lines such as: take 1 -> allow left=2")
+		p.fail("expected sleep DURATION, at TIME, limit KIND AMOUNT, or after a limit lines such as: take 1 -> allow left=2")
 		return
 	}
 	s := *p.limit
 	s.Source, s.After, p.since = source, p.now-p.since, p.now
 	p.options(p.operation(&s, call), map[string]any{
-		"cost": &s.Cost, "max_wait": &s.MaxWait, "owed": &s.Owed,
+		"max_wait": &s.MaxWait, "owed": &s.Owed,
+		"cost": func(cost string) {
+			if s.Lease == 0 {
+				p.fail("expected cost only with a lease")
+			}
+			s.Cost = p.number(cost)
+		},
 		"period": func(t string) { s.Period = p.time(t) },
 		"until":  func(t string) { s.Until = p.time(t) },
 		"of":     func(period string) { s.Named = quotaKind(period) },
@@ -154,8 +171,8 @@ func (p *parser) operation(s *Step, words []string) []string {
 	case op == "reset":
 		s.Cost = bucket.Reset
 		return words[1:]
-	case len(words) < 2:
-		p.fail("expected a cost or a lease")
+	case len(words) < 2 || op != "charge" && words[1][0] == '-':
+		p.fail("expected peek, reset, or an operation with a cost from 0 or a lease")
 		return nil
 	case op == "take", op == "charge":
 		s.Cost, s.Charge = p.number(words[1]), op == "charge"
@@ -190,8 +207,9 @@ func (p *parser) options(words []string, targets map[string]any) {
 		case func(string):
 			target(value)
 		default:
-			p.fail(fmt.Sprintf("unknown option %q: expected one of %v", name, slices.Sorted(maps.Keys(targets))))
+			p.fail(fmt.Sprintf("unknown or repeated option %q: expected one of %v", name, slices.Sorted(maps.Keys(targets))))
 		}
+		delete(targets, name)
 	}
 }
 
@@ -216,10 +234,10 @@ func (p *parser) duration(s string) time.Duration {
 // time returns how long after Start a time is.
 func (p *parser) time(s string) time.Duration {
 	for _, whole := range []string{s, s + "T00:00:00", Start.Format(time.DateOnly) + "T" + s} {
-		if t, err := time.Parse(time.RFC3339, whole+"Z"); err == nil {
+		if t, err := time.Parse(time.RFC3339, whole+"Z"); err == nil && t.After(Start) { // in a Step, 0 is no time
 			return t.Sub(Start)
 		}
 	}
-	p.fail("expected a time such as 2036-03-30, 12:00:00 or 2036-03-30T12:00:00")
+	p.fail("expected a time after the start, such as 2036-03-30, 12:00:00 or 2036-03-30T12:00:00")
 	return 0
 }

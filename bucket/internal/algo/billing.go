@@ -126,7 +126,7 @@ func (b *Cell) closed(now calendar.Moment) History {
 	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
 }
 
-// turnBilled is level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
+// turnBilled is Level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
 func (b *Cell) turnBilled(now calendar.Moment) {
 	p := b.Rule.Value().period()
 	t := now.Clock.In(p)

@@ -9,7 +9,7 @@
 //	rate            rate.go        reservation.go, plan.go
 //	quota           quota.go       billing.go
 //	concurrency     concurrent.go  leases.go
-//	sliding window  window.go      leases.go
+//	sliding window  window.go      concurrent.go, leases.go
 //
 // All kinds share edit.go, lockout.go, expiry.go, transfer.go and join.go, which do not know which kind a limit has. The scripts
 // in test/decisions show each kind by example.

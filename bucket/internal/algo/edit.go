@@ -26,7 +26,7 @@ func (b *Cell) isTombstone(now calendar.Moment) bool {
 }
 
 // switchLimit gives the bucket the limit of a request, and refreshes it. It keeps its leases if the new limit counts the
-// same. Turned says that it has another period.
+// same units. Turned says that it has another period.
 func (b *Cell) switchLimit(req *Request, now calendar.Moment) (turned bool) {
 	if b.held() != nil {
 		b.setLists(b.leasesUnder(req, now), b.released())

@@ -50,7 +50,7 @@ func (b *Cell) DropExpired(now calendar.Moment) Change {
 // A Gauge measures the usage of many buckets of one limit, without a call of the kind or a reading of the wall clock for each.
 type Gauge struct {
 	limit      Limit
-	expired    int64 // a bucket is full if level.at is no later
+	expired    int64 // a bucket is full if Level.at is no later
 	spentBelow int64 // a bucket with fewer units is exhausted
 	reports    bool  // the usage of the previous period counts too
 }

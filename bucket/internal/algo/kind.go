@@ -18,7 +18,7 @@ var kinds = [...]*kindInfo{
 	&windowInfo,
 }
 
-// A kind is the algorithm of a limit. Implementations have no state, and each gives level.at its own meaning. Some also
+// A kind is the algorithm of a limit. Implementations have no state, and each gives Level.at its own meaning. Some also
 // implement historyKind, planKind, periodicKind, prolongingKind or retimingKind.
 //
 // A pointer that passes through an interface escapes to the heap. So all that a caller may have on its stack is passed and
@@ -110,7 +110,7 @@ type planKind interface {
 	absorb(b Cell, other Limit, now calendar.Moment) Level
 }
 
-// A periodicKind counts in periods of the wall clock. Its level.at is the end of the period, in Unix nanoseconds.
+// A periodicKind counts in periods of the wall clock. Its Level.at is the end of the period, in Unix nanoseconds.
 type periodicKind interface {
 	// ended reports whether the period of a level is over.
 	ended(l Limit, v Level, now calendar.Moment) bool

@@ -13,8 +13,8 @@ import (
 // the distance between full and the deepest debt then fits into an int64.
 const maxCapacity = ledger.MaxDeficit / 2
 
-// Never stands for a time that will not come: that of a cost above the burst, or of a full bucket that does
-// not refill.
+// Never stands for a time that will not come: that of a cost above the burst, or the reset of a bucket that
+// never refills.
 const Never time.Duration = -1
 
 // A Limit is how many tokens a bucket holds and how it refills: at a rate, all at once at the end of a

@@ -79,7 +79,7 @@ func (b *Cell) IsPlain(l *Limit, version uint64, w ledger.Writer) bool {
 }
 
 // TakePlain is the fast path for a take, a charge or a peek, which needs neither a request nor the kind interface. It reports
-// whether the level has changed.
+// whether the level may have changed.
 func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (changed bool) {
 	l := b.Rule.Value().Limit
 	b.Level.flow(l, mono)

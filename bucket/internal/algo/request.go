@@ -48,8 +48,8 @@ type Response struct {
 // A Change says what an operation has done to a cell, and so what a replica needs. The zero value is no change.
 type Change struct {
 	Scope Scope
-	lease ledger.Lease  // if only one has changed, which spares an allocation
-	hits  ledger.Leases // otherwise
+	lease ledger.Lease  // of a concurrency limit, which spares an allocation
+	hits  ledger.Leases // of a window
 }
 
 // A Scope is the part of a cell that has changed.
@@ -63,7 +63,7 @@ const (
 	AllChanged          // only with Import
 )
 
-// Leases yields the leases that were added or renewed, and released ones as expired.
+// Leases yields the leases that were added or renewed, and released ones as expired. Scope must be LeasesChanged.
 func (c *Change) Leases(yield func(ledger.Lease) bool) {
 	if c.hits == nil {
 		yield(c.lease)

@@ -14,7 +14,7 @@ type Clock struct {
 
 	made   time.Time    // for its monotonic reading
 	origin atomic.Int64 // the steady time at made, in Unix nanoseconds
-	synced atomic.Int64 // when catchUp last ran, in nanoseconds since made
+	synced atomic.Int64 // when CatchUp last ran, in nanoseconds since made
 }
 
 // NewClock returns a clock that reads the time from a function: time.Now, or that of a test.
@@ -77,7 +77,7 @@ func (c *Clock) UnixNano() int64 { return c.wall().UnixNano() - c.ahead.Load() }
 // the copies that a tombstone guards against age by monotonic clocks.
 func (c *Clock) Steady() int64 { return min(c.UnixNano(), c.origin.Load()+int64(time.Since(c.made))) }
 
-// CatchUp lets the steady time gain on the corrected time, at twice the real speed. It lags by at most mostBehind.
+// CatchUp lets the steady time gain on the corrected time, at twice the real speed. It lags by at most MaxLag.
 // Calls may overlap: one then overwrites the gain of another.
 func (c *Clock) CatchUp() {
 	mono := int64(time.Since(c.made))

@@ -109,7 +109,7 @@ func Parse(s string) (Period, error) {
 	return Every(d)
 }
 
-// A Span is one period, in Unix nanoseconds. It ends before end.
+// A Span is one period, in Unix nanoseconds. End is exclusive.
 type Span struct{ Begin, End int64 }
 
 // Has reports whether a time lies in the period.
@@ -138,7 +138,7 @@ func (p Period) At(t int64) Span {
 	return s
 }
 
-// Around returns the period of a time, as At does, but leaves the cache spans to the current period.
+// Around is At for calendar periods, without updating the cache.
 func (p Period) Around(t int64) Span {
 	if last, ok := spans.Load(p); ok && last.(Span).Has(t) {
 		return last.(Span)

@@ -12,14 +12,14 @@ import (
 // MaxLeases is the most leases that a bucket can have.
 const MaxLeases = 10_000
 
-// A LeaseID names the slots that one check has taken. The node that receives it draws it at random: so a check that
+// A LeaseID names the slots that one check has taken. The node that receives the check draws it at random: so a check that
 // is sent twice takes one slot, and nobody else can guess it.
 type LeaseID [16]byte
 
 // A Lease is one taken slot, or one hit of a window.
 type Lease struct {
 	ID    LeaseID
-	Until int64 // when it expires, on the monotonic clock
+	Until int64 // when it expires, on the monotonic clock; Unix time for a released one
 	// Who acquired or renewed it last, and when: see lease_join.go. Both are 0 from older releases.
 	Writer Writer
 	Stamp  int64
@@ -58,7 +58,7 @@ func (all Leases) Without(id LeaseID) Leases {
 	return all
 }
 
-// Unexpired returns the leases that have not expired yet.
+// Unexpired removes the expired leases in place.
 func (all Leases) Unexpired(now int64) Leases {
 	over := 0
 	for over < len(all) && all[over].Until <= now {

@@ -28,7 +28,7 @@ type Ledger struct {
 	ResetAt   int64   // time of the last reset, or 0
 	KeepUntil int64   // until then an older copy could undo a refund or reset; quotas go by their period instead
 
-	Held, Released Leases // of a concurrency limit
+	Held, Released Leases // of a concurrency limit or a window
 }
 
 // A share is what one writer has used.

@@ -28,7 +28,7 @@ type Book struct {
 	most   amount // bound for each of the two
 }
 
-// NewBook returns a book for so many debts of tokens, and as many of leases. 0 bytes are no bound.
+// NewBook returns a book for so many debts of tokens, and as many of leases. If bytes is 0, only entries are bounded.
 func NewBook(entries int, bytes int64) *Book {
 	return &Book{owed: map[owedID]Debt{}, most: amount{entries, cmp.Or(bytes, math.MaxInt64)}}
 }

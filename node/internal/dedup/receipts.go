@@ -65,7 +65,7 @@ const (
 	Forgotten         // its id is too old to know
 )
 
-// Once calls decide for the leading takes that have not been applied, and returns how many these are. If that is 0, the verdict
+// Once passes the leading takes that have not been applied to decide, and returns how many these are. If that is 0, the verdict
 // is that of the first take.
 func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func([]bucket.Take, []bucket.Outcome)) (int, Verdict) {
 	first := slices.IndexFunc(takes, func(t bucket.Take) bool { return t.ID.Seq != 0 })

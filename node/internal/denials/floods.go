@@ -13,7 +13,7 @@ import (
 // client that ignores its denials costs the owner of its bucket ten messages per second and not thousands.
 //
 // Normal clients are never denied from the cache: a bucket must have denied FloodAfter checks within FloodTTL.
-// Its denial then holds for as long, or until its next token refills. Nothing needs to be invalidated: tokens
+// Its denial then holds for FloodTTL, or until its next token refills. Nothing needs to be invalidated: tokens
 // that are refunded through another node, or a new limit, count a moment later.
 //
 // Recent remembers single denials as well, in less memory and without their numbers. It only counts when the
