@@ -232,7 +232,6 @@ func (r *recorder) mergeFork() {
 	r.other.Shared(states, r.base)
 	states = r.other.Returned(0, r.base, states)
 	r.print("fork", states)
-	//lint:ignore SA1019 released programs call it
 	r.owner.Merge(0, states, r.base, r.IntN(3)-1)
 	fmt.Fprintln(&r.log, "fade", r.owner.Fade(0, r.base))
 	based := r.owner.Based(r.base)
