@@ -80,7 +80,7 @@ test-unit:
 	@go test -vet=off -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
-	@CGO_ENABLED=1 go test -vet=off -race -count=1 -p 3 $(UNIT)
+	@go run ./test/race -count=1 -p 3 $(UNIT)
 
 test-norace:
 	tests=$$(test/select.sh norace) && go test -vet=off -count=1 -p 1 $$tests
@@ -99,7 +99,7 @@ test-simulation:
 
 test-simulation-long:
 	$(SIMULATE) -timeout 20m
-	CGO_ENABLED=1 SEED=1001 go test -vet=off -race -count=1 -run 'Once|Broken' ./test/simulation -args -seeds 6
+	SEED=1001 go run ./test/race -count=1 -run 'Once|Broken' ./test/simulation -args -seeds 6
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption

@@ -65,3 +65,24 @@ func apply(patches []Patch) (map[string]string, error) {
 	}
 	return files, nil
 }
+
+// GoTest runs go test with the patches. If they do not apply, it fails in CI, and elsewhere runs without them.
+func GoTest(patches []Patch, args []string) error {
+	dir, err := os.MkdirTemp("", "overlay")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	command := []string{"test", "-vet=off"}
+	switch flag, err := Write(dir, patches); {
+	case err == nil:
+		command = append(command, flag)
+	case os.Getenv("CI") == "true":
+		return err
+	default:
+		fmt.Fprintf(os.Stderr, "the tests run on the unpatched Go runtime, so they may not repeat exactly: %v\n", err)
+	}
+	test := exec.Command("go", append(command, args...)...)
+	test.Stdout, test.Stderr = os.Stdout, os.Stderr
+	return test.Run()
+}

@@ -12,35 +12,13 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"slices"
 
 	"github.com/tokenring/tokenring/test/overlay"
 )
 
 func main() {
-	if err := run(os.Args[1:]); err != nil {
+	if err := overlay.GoTest(patches, append([]string{"github.com/tokenring/tokenring/test/simulation"}, os.Args[1:]...)); err != nil {
 		fmt.Fprintln(os.Stderr, "repeatable:", err)
 		os.Exit(1)
 	}
-}
-
-func run(args []string) error {
-	dir, err := os.MkdirTemp("", "repeatable")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	command := []string{"test", "-vet=off"}
-	switch flag, err := overlay.Write(dir, patches); {
-	case err == nil:
-		command = append(command, flag)
-	case os.Getenv("CI") == "true":
-		return err
-	default:
-		fmt.Fprintf(os.Stderr, "repeatable: seeds will not repeat exactly: %v\n", err)
-	}
-	test := exec.Command("go", slices.Concat(command, []string{"github.com/tokenring/tokenring/test/simulation"}, args)...)
-	test.Stdout, test.Stderr = os.Stdout, os.Stderr
-	return test.Run()
 }

@@ -1,0 +1,29 @@
+// Race runs go test -race with its arguments, on a runtime whose race detector does not crash in testing/synctest.
+//
+// All timers of a bubble share one context of the detector. But a timer that is already due fires on the thread that receives from
+// it, so two threads can use that context at once: "ThreadSanitizer: CHECK failed", golang/go#78156. With the patch, such a timer
+// uses the context of its P, as it does outside a bubble.
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/tokenring/tokenring/test/overlay"
+)
+
+var patches = []overlay.Patch{
+	{File: "runtime/time.go", Old: "if bubble == nil {\n\t\t\ttsLocal =", New: "if bubble == nil || t.ts == nil {\n\t\t\ttsLocal ="},
+	{File: "runtime/time.go", Old: "if bubble == nil {\n\t\t\tgp.racectx =", New: "if bubble == nil || ts == nil {\n\t\t\tgp.racectx ="},
+}
+
+func main() {
+	err := os.Setenv("CGO_ENABLED", "1")
+	if err == nil {
+		err = overlay.GoTest(patches, append([]string{"-race"}, os.Args[1:]...))
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "race:", err)
+		os.Exit(1)
+	}
+}
