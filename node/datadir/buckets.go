@@ -1,11 +1,14 @@
 package datadir
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
 	"iter"
+	"os"
 	"time"
 )
 
@@ -13,32 +16,38 @@ import (
 type Head struct {
 	Members []string // ids of the nodes in the cluster
 	Latest  int64    // see bucket.Clock
+	Notes   [][]byte // any further state; ReadBuckets returns those of the snapshot and the log in their order
+
+	Continued bool // for WriteBuckets: AppendBuckets may be running, or follow
+	Damaged   bool // from ReadBuckets: buckets are missing
 }
 
-// WriteBuckets replaces the file of buckets.
+// WriteBuckets replaces the file of buckets, and cuts the log of AppendBuckets.
 //
 // It asks parts for one partition after another. The caller may use the memory of a partition again for the
 // next one. Buckets count from the moment when parts hands them over. Empty ones are left out.
 func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
-	if err := d.use(); err != nil {
-		return err
-	}
-	defer d.open.RUnlock()
-	d.bucket.Lock()
-	defer d.bucket.Unlock()
-	err := d.replace(bucketName, func(w *writer) error {
-		begun := d.config.Clock()
-		if err := w.add(kindTime, appendTime(nil, begun, h)); err != nil {
+	err := d.snapshots.run(func() error {
+		first, err := d.rotate(!h.Continued)
+		if err != nil {
 			return err
 		}
-		e, count := newEncoder(), uint64(0)
-		for p := range parts {
-			if err := w.add(kindPartition, e.partition(p, d.config.Clock().since(begun))); err != nil {
+		err = d.replace(bucketName, func(w *writer) error {
+			if err := w.addEntries(h.Notes); err != nil { // first, so that a truncated file has them
 				return err
 			}
-			count++
+			count, err := d.addPartitions(w, d.snapshots, h, parts)
+			end := binary.AppendUvarint(nil, count)
+			if first != 0 {
+				end = binary.AppendUvarint(end, first)
+			}
+			return cmp.Or(err, w.add(kindEnd, end))
+		})
+		if err != nil {
+			return err
 		}
-		return w.add(kindEnd, binary.AppendUvarint(nil, count))
+		d.measureSnapshot()
+		return d.cut(first)
 	})
 	if err != nil {
 		return fmt.Errorf("write the buckets: %w", err)
@@ -46,39 +55,73 @@ func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
 	return nil
 }
 
+func (d *Dir) measureSnapshot() {
+	if info, err := os.Stat(d.path(bucketName)); err == nil {
+		d.changes.snapshotBytes.Store(info.Size())
+	}
+}
+
+// addPartitions writes the time and the partitions, and returns how many these are.
+func (d *Dir) addPartitions(w *writer, l *lane, h Head, parts iter.Seq[*Partition]) (count uint64, err error) {
+	begun := d.config.Clock()
+	if err := w.add(kindTime, appendTime(nil, begun, h)); err != nil {
+		return 0, err
+	}
+	e := newEncoder()
+	for p := range parts {
+		if err := w.add(kindPartition, e.partition(p, d.config.Clock().since(begun))); err != nil {
+			return 0, err
+		}
+		l.progress.Add(1)
+		count++
+	}
+	return count, nil
+}
+
 // ReadBuckets calls each for every partition that can be read, and returns the head that WriteBuckets was
 // given. What has come back to a bucket since then is in it already, and buckets that are full again are left
 // out. If the file is damaged, the log says so, and that is no error. Each may keep the partition, but not
 // write buckets.
 //
+// The log of AppendBuckets follows the snapshot, so a partition may come again, with Changes set.
+//
 // With a *NewerError nothing was read, and nothing can be written. After another error, each has been called
 // for what was read before it.
 func (d *Dir) ReadBuckets(each func(*Partition)) (Head, error) {
-	if err := d.use(); err != nil {
-		return Head{}, err
-	}
-	defer d.open.RUnlock()
-	d.bucket.Lock()
-	defer d.bucket.Unlock()
-	f, err := d.read(bucketName)
-	if errors.Is(err, fs.ErrNotExist) {
-		return Head{}, nil
-	}
-	if err != nil {
-		return Head{}, fmt.Errorf("read the buckets: %w", err)
-	}
 	s := snapshot{now: d.config.Clock(), each: each}
-	err = errors.Join(f.all(s.record), f.Close())
-	if err == nil && (f.damaged || s.damaged || !s.ended) {
-		err = d.setAside(bucketName)
-	}
+	err := d.snapshots.read(func() error {
+		d.measureSnapshot()
+		if err := d.readInto(&s, bucketName); errors.Is(err, fs.ErrNotExist) {
+			s.next = 1
+		} else if err != nil {
+			return err
+		}
+		return d.readChanges(&s, s.next)
+	})
 	if err != nil {
 		return s.head, fmt.Errorf("read the buckets: %w", err)
 	}
 	return s.head, nil
 }
 
-// A snapshot is the file of buckets while it is read.
+// readInto reads the snapshot or a segment of the log.
+func (d *Dir) readInto(s *snapshot, name string) error {
+	f, err := d.read(name)
+	if err != nil {
+		return err
+	}
+	s.damaged, s.ended = false, s.changes
+	if err = f.all(s.record); err == nil && s.changes && f.at < f.size {
+		s.ended, err = f.cutOff()
+	}
+	if err = errors.Join(err, f.Close()); err == nil && (f.damaged || s.damaged || !s.ended) {
+		s.head.Damaged = true
+		return d.setAside(name)
+	}
+	return err
+}
+
+// A snapshot is the file of buckets and its log while they are read.
 type snapshot struct {
 	now     Clock
 	age     time.Duration // how long ago the file was begun; 0 if that cannot be read, so that nothing refills
@@ -87,6 +130,8 @@ type snapshot struct {
 	count   uint64
 	ended   bool // the end was read, and no partition was missing
 	damaged bool
+	next    uint64 // the segment that follows the file of buckets, or 0
+	changes bool   // the log is being read
 }
 
 func (s *snapshot) record(kind byte, body []byte) {
@@ -98,7 +143,9 @@ func (s *snapshot) record(kind byte, body []byte) {
 			s.damaged = true
 			return
 		}
-		s.age, s.head = s.now.since(begun), head
+		s.age, s.head.Members, s.head.Latest = s.now.since(begun), head.Members, head.Latest
+	case kindEntry:
+		s.head.Notes = append(s.head.Notes, bytes.Clone(body))
 	case kindPartition:
 		p := readPartition(body, s.age)
 		if p == nil {
@@ -106,9 +153,11 @@ func (s *snapshot) record(kind byte, body []byte) {
 			return
 		}
 		s.count++
+		p.Changes = s.changes
 		s.each(p)
 	case kindEnd:
 		s.ended = f.number() == s.count && !f.bad
+		s.next = f.number()
 	}
 }
 

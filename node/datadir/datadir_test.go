@@ -72,7 +72,7 @@ func partitions(t testing.TB, n int) []*Partition {
 
 func write(t testing.TB, d *Dir, parts []*Partition) {
 	t.Helper()
-	if err := d.WriteBuckets(Head{[]string{"a", "b"}, latest}, slices.Values(parts)); err != nil {
+	if err := d.WriteBuckets(Head{Members: []string{"a", "b"}, Latest: latest}, slices.Values(parts)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -19,16 +19,19 @@ type Config struct {
 	ID      string       // of the node
 	Logger  *slog.Logger // nil logs nothing
 	Clock   func() Clock // nil is the real one
+	// Sync makes what was written to a file or directory durable; nil is File.Sync. A simulation injects disk faults with it.
+	Sync func(*os.File) error
 }
 
 // A Dir is the directory of one node. Its methods may be called concurrently.
 type Dir struct {
 	config Config
 
-	open   sync.RWMutex // held for reading while a file is used, so that Close waits
-	lock   *os.File     // nil after Close
-	bucket sync.Mutex   // guards the file of buckets
-	logs   sync.Mutex   // guards all logs
+	lock   *os.File
+	unlock sync.Once
+
+	snapshots, logs *lane
+	changes         changeLog
 }
 
 const (
@@ -50,7 +53,10 @@ func Open(c Config) (*Dir, error) {
 	if c.Clock == nil {
 		c.Clock = realClock
 	}
-	d := &Dir{config: c}
+	if c.Sync == nil {
+		c.Sync = (*os.File).Sync
+	}
+	d := &Dir{config: c, snapshots: newLane(10), logs: newLane(5), changes: changeLog{lane: newLane(5)}}
 	if err := create(c.Path); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
@@ -77,7 +83,7 @@ func create(path string) error {
 	}
 	// The directory has to outlive a power cut, as its files do. This fails if the user may not list the
 	// directory above; then the system writes the name some seconds later.
-	_ = syncDir(filepath.Dir(path))
+	_ = syncDir(filepath.Dir(path), (*os.File).Sync)
 	return nil
 }
 
@@ -114,27 +120,18 @@ func (d *Dir) prepare() error {
 	return nil
 }
 
-// Close waits until no file is used, and lets other processes use the directory. It may be called twice.
-func (d *Dir) Close() error {
-	d.open.Lock()
-	defer d.open.Unlock()
-	if d.lock == nil {
-		return nil
+// Close waits until no file is used, and lets other processes use the directory. If a write hangs, it returns an error, and the
+// directory stays locked. It may be called twice.
+func (d *Dir) Close() (err error) {
+	for _, l := range []*lane{d.snapshots, d.changes.lane, d.logs} {
+		if l.close() {
+			err = fmt.Errorf("close the data directory: %w", errHung)
+		}
 	}
-	err := d.lock.Close()
-	d.lock = nil
+	if err == nil {
+		d.unlock.Do(func() { err = d.lock.Close() })
+	}
 	return err
-}
-
-// use keeps the directory from being closed until the caller unlocks d.open. After Close it returns
-// errClosed.
-func (d *Dir) use() error {
-	d.open.RLock()
-	if d.lock == nil {
-		d.open.RUnlock()
-		return errClosed
-	}
-	return nil
 }
 
 func (d *Dir) path(name string) string { return filepath.Join(d.config.Path, name) }

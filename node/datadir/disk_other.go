@@ -8,4 +8,4 @@ import "os"
 func lock(*os.File) error { return nil }
 
 // syncDir does nothing on this system, which does not open directories as files.
-func syncDir(string) error { return nil }
+func syncDir(string, func(*os.File) error) error { return nil }

@@ -25,10 +25,10 @@ func lock(f *os.File) error {
 }
 
 // syncDir writes the names of the files in a directory to disk.
-func syncDir(path string) error {
+func syncDir(path string, sync func(*os.File) error) error {
 	d, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return errors.Join(sync(d), d.Close())
 }

@@ -3,6 +3,8 @@
 //
 //	lock                locked while a node uses the directory; empty
 //	buckets             all buckets of the node, replaced as a whole
+//	changes.N           segments of the log of long-lived buckets that have changed since
+//	changes.failed      empty; exists while that log cannot be written
 //	edits, limits       logs, to which records are added
 //	members             a log with the last addresses of the nodes of the cluster, each a JSON object
 //	NAME.unfinished     was being written when the node or the machine stopped; removed at the next start
@@ -40,11 +42,13 @@
 //	2 time        boot: text, up: number, wall: number, members: number, then the id of each: text,
 //	              latest: number
 //	3 partition   see below
-//	4 end         partitions: number
+//	4 end         partitions: number, and the segment that follows, if any: number
 //	5 entry       what was given to the log: any bytes
 //
 // The first record of each file is its owner. In a log, entries follow. In the file of buckets, the time
-// follows at which it was begun, then the partitions, and then the end, which says how many there are.
+// follows at which it was begun, then the partitions, and then the end, which says how many there are. Its notes
+// are entries before the time. A segment has batches: a time, partitions with the changed buckets, and notes. A graceful stop
+// leaves no segment, so older releases find everything in the file of buckets.
 //
 // Two clocks give the time. Boot is the id of one run of the machine, or empty if the system has none. Up is
 // how long the machine had run, in nanoseconds and with the time of sleep. Wall is the wall clock, in

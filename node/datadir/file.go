@@ -2,8 +2,10 @@ package datadir
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -106,6 +108,36 @@ func (w *writer) add(kind byte, body []byte) error {
 	return err
 }
 
+func (w *writer) addEntries(records [][]byte) error {
+	for _, r := range records {
+		if err := w.add(kindEntry, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// extend writes records to the end of a file, and returns its size. If that fails, it cuts the file back to what it was. If even
+// that fails, a reader passes over what is left there.
+func (d *Dir) extend(name string, write func(*writer) error) (size int64, err error) {
+	f, err := os.OpenFile(d.path(name), os.O_WRONLY, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if size, err = f.Seek(0, io.SeekEnd); err != nil {
+		return 0, err
+	}
+	w := &writer{Writer: bufio.NewWriterSize(f, 64<<10)}
+	if err = cmp.Or(write(w), w.Flush()); err == nil {
+		err = d.config.Sync(f)
+	}
+	if err != nil {
+		return size, errors.Join(err, f.Truncate(size))
+	}
+	return f.Seek(0, io.SeekCurrent)
+}
+
 // replace writes a new file beside the old one, and puts it in its place once it is on disk.
 func (d *Dir) replace(name string, write func(*writer) error) error {
 	if err := d.check(name); err != nil {
@@ -123,7 +155,7 @@ func (d *Dir) replace(name string, write func(*writer) error) error {
 	if err != nil {
 		return errors.Join(err, ignoreMissing(os.Remove(f.Name())))
 	}
-	return syncDir(d.config.Path)
+	return syncDir(d.config.Path, d.config.Sync)
 }
 
 func (d *Dir) fill(f *os.File, write func(*writer) error) error {
@@ -140,7 +172,7 @@ func (d *Dir) fill(f *os.File, write func(*writer) error) error {
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	return f.Sync()
+	return d.config.Sync(f)
 }
 
 // setAside gives a damaged file a second name, under which it stays. The first name goes on to lead to it

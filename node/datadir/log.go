@@ -21,7 +21,7 @@ type Log struct {
 // else is damaged, the log says so, and goes on with the records that can be read.
 func (d *Dir) Log(name string) (*Log, error) {
 	l := &Log{d, name}
-	err := l.do("open", l.mend)
+	err := l.describe("open", d.logs.read(l.mend))
 	var newer *NewerError
 	if err != nil && !errors.As(err, &newer) { // each method returns that one
 		return nil, err
@@ -31,56 +31,32 @@ func (d *Dir) Log(name string) (*Log, error) {
 
 // Read returns all records.
 func (l *Log) Read() (records [][]byte, err error) {
-	err = l.do("read", func() error {
+	err = l.dir.logs.read(func() error {
 		records, _, err = l.read()
 		return err
 	})
-	return records, err
+	return records, l.describe("read", err)
 }
 
 // Append adds records, which are on disk when it returns. After an error the log is as it was. If the power
 // fails meanwhile, the first ones of several records may stay.
 func (l *Log) Append(records ...[]byte) error {
-	return l.do("write", func() error {
-		err := l.dir.check(l.name)
-		if err != nil {
+	return l.describe("write", l.dir.logs.run(func() error {
+		if err := l.dir.check(l.name); err != nil {
 			return err
 		}
-		f, err := os.OpenFile(l.path(), os.O_WRONLY|os.O_APPEND, 0)
+		_, err := l.dir.extend(l.name, func(w *writer) error { return w.addEntries(records) })
 		if errors.Is(err, fs.ErrNotExist) {
 			return l.replace(records)
 		}
-		if err != nil {
-			return err
-		}
-		return errors.Join(add(f, records), f.Close())
-	})
-}
-
-// add writes records to the end of a file. If that fails, it cuts the file back to what it was. If even that
-// fails, a reader passes over what is left there.
-func add(f *os.File, records [][]byte) error {
-	info, err := f.Stat()
-	if err != nil {
 		return err
-	}
-	var b []byte
-	for _, r := range records {
-		b = appendRecord(b, kindEntry, r)
-	}
-	if _, err = f.Write(b); err == nil {
-		err = f.Sync()
-	}
-	if err != nil {
-		return errors.Join(err, f.Truncate(info.Size()))
-	}
-	return nil
+	}))
 }
 
 // Replace replaces all records at once. After an error, or if the power fails, the log has the old ones or
 // the new ones.
 func (l *Log) Replace(records [][]byte) error {
-	return l.do("write", func() error { return l.replace(records) })
+	return l.describe("write", l.dir.logs.run(func() error { return l.replace(records) }))
 }
 
 // Size returns how many bytes the file has, or 0 if there is none.
@@ -94,29 +70,16 @@ func (l *Log) Size() int64 {
 
 func (l *Log) path() string { return l.dir.path(l.name) }
 
-// do keeps others from the logs while f runs.
-func (l *Log) do(what string, f func() error) error {
-	if err := l.dir.use(); err != nil {
-		return err
-	}
-	defer l.dir.open.RUnlock()
-	l.dir.logs.Lock()
-	defer l.dir.logs.Unlock()
-	if err := f(); err != nil {
+// describe adds to an error what was tried.
+func (l *Log) describe(what string, err error) error {
+	if err != nil {
 		return fmt.Errorf("%s the %s: %w", what, l.name, err)
 	}
 	return nil
 }
 
 func (l *Log) replace(records [][]byte) error {
-	return l.dir.replace(l.name, func(w *writer) error {
-		for _, r := range records {
-			if err := w.add(kindEntry, r); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return l.dir.replace(l.name, func(w *writer) error { return w.addEntries(records) })
 }
 
 // read returns all whole records, and how the file ended.

@@ -13,6 +13,8 @@ import (
 type otherEncoder struct {
 	rules, buckets []byte
 	known          map[rule]uint64 // positions of the rules in the table
+	last           rule            // of the previous bucket
+	at             uint64          // position of last
 	count          uint64
 }
 
@@ -23,7 +25,10 @@ func (e *otherEncoder) reset() {
 
 func (e *otherEncoder) bucket(st *bucket.State) {
 	r := rule{st.Name, st.Limit, st.Version}
-	at, ok := e.known[r]
+	at, ok := e.at, e.count > 0 && r == e.last
+	if !ok {
+		at, ok = e.known[r]
+	}
 	if !ok {
 		at = uint64(len(e.known))
 		e.known[r] = at
@@ -35,6 +40,7 @@ func (e *otherEncoder) bucket(st *bucket.State) {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	e.buckets = appendText(b, string(st.Leases))
+	e.last, e.at = r, at
 	e.count++
 }
 

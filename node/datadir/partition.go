@@ -17,6 +17,7 @@ type Partition struct {
 	Version ownership.Version // how much the buckets have; the zero Version if there are none
 	Buckets []bucket.State
 	Age     time.Duration // how long ago it was written; only ReadBuckets sets it
+	Changes bool          // it is from the log, and has to be merged with what came before
 }
 
 // A rule is a limit as a bucket refers to it.
@@ -51,7 +52,7 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	for i := range p.Buckets {
 		switch st := &p.Buckets[i]; {
 		case st.Empty():
-		case st.Limit.Kind() != "":
+		case st.Limit.IsQuota() || st.Limit.HasLeases():
 			e.others.bucket(st)
 			e.otherLedgers.bucket(st)
 		default:

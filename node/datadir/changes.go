@@ -1,0 +1,161 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+)
+
+const (
+	segmentPrefix = "changes."
+	// behindName is an empty file, for which even a full disk has room. It exists while the last write of changes has failed.
+	behindName = "changes.failed"
+	// minCut is the size in bytes below which the log does not call for a snapshot.
+	minCut = 1 << 20
+)
+
+// A changeLog has the buckets that have changed since the snapshot began, in numbered segments. Each run and each snapshot begins a
+// segment, so a torn record is always the last of its file, and the log goes on while a snapshot is written.
+type changeLog struct {
+	lane    *lane  // guards segment and healthy
+	segment uint64 // that is appended to, or 0
+	healthy bool   // there is no file behindName
+
+	bytes, snapshotBytes atomic.Int64
+}
+
+func segmentName(n uint64) string { return segmentPrefix + strconv.FormatUint(n, 10) }
+
+// segments returns the numbers of all segments in ascending order.
+func (d *Dir) segments() (all []uint64, err error) {
+	files, err := os.ReadDir(d.config.Path)
+	for _, f := range files {
+		if n, err := strconv.ParseUint(strings.TrimPrefix(f.Name(), segmentPrefix), 10, 63); err == nil && f.Name() == segmentName(n) {
+			all = append(all, n)
+		}
+	}
+	slices.Sort(all)
+	return all, err
+}
+
+// beginSegment creates the next segment. Number 1 is only for a directory without a snapshot, so a missing one is noticed.
+func (d *Dir) beginSegment() error {
+	all, err := d.segments()
+	if err != nil {
+		return err
+	}
+	next := uint64(1)
+	if len(all) > 0 {
+		next = all[len(all)-1] + 1
+	} else if _, err := os.Stat(d.path(bucketName)); err == nil {
+		next = 2
+	}
+	if err := d.replace(segmentName(next), func(*writer) error { return nil }); err != nil {
+		return err
+	}
+	d.changes.segment = next
+	d.changes.bytes.Store(0)
+	return nil
+}
+
+// AppendBuckets adds changed buckets to the log, where they are on disk when it returns. It reports whether the log has grown so
+// large that WriteBuckets should cut it. After an error, parts may still be running.
+func (d *Dir) AppendBuckets(h Head, parts iter.Seq[*Partition]) (large bool, err error) {
+	c := &d.changes
+	err = c.lane.run(func() error {
+		err := d.appendBatch(h, parts)
+		if err != nil {
+			c.healthy = false
+			_ = os.WriteFile(d.path(behindName), nil, 0o600) // it fails for the same reason, if at all
+		} else if !c.healthy {
+			c.healthy = ignoreMissing(os.Remove(d.path(behindName))) == nil
+		}
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("write changed buckets: %w", err)
+	}
+	return c.bytes.Load() > max(minCut, c.snapshotBytes.Load()/3*2), nil
+}
+
+func (d *Dir) appendBatch(h Head, parts iter.Seq[*Partition]) error {
+	c := &d.changes
+	if c.segment == 0 {
+		if err := d.beginSegment(); err != nil {
+			return err
+		}
+	}
+	size, err := d.extend(segmentName(c.segment), func(w *writer) error {
+		if _, err := d.addPartitions(w, c.lane, h, parts); err != nil {
+			return err
+		}
+		return w.addEntries(h.Notes) // last, since they say that the batch is whole
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		c.segment = 0
+	}
+	c.bytes.Store(size)
+	return err
+}
+
+// rotate returns the number of the first segment that a snapshot which begins now does not replace, or 0 if it replaces all.
+func (d *Dir) rotate(final bool) (uint64, error) {
+	c := &d.changes
+	if final {
+		return 0, nil
+	}
+	var first uint64
+	err := c.lane.run(func() (err error) {
+		if c.segment == 0 || c.bytes.Load() > 0 {
+			err = d.beginSegment()
+		}
+		first = c.segment
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return first, nil
+}
+
+// cut removes what a snapshot has replaced.
+func (d *Dir) cut(first uint64) error {
+	all, err := d.segments()
+	for _, n := range all {
+		if first == 0 || n < first {
+			err = errors.Join(err, os.Remove(d.path(segmentName(n))))
+		}
+	}
+	if first == 0 {
+		err = errors.Join(err, ignoreMissing(os.Remove(d.path(behindName))))
+	}
+	return err
+}
+
+// readChanges reads the log after the snapshot. Next is the segment that has to follow that, or 0.
+func (d *Dir) readChanges(s *snapshot, next uint64) error {
+	all, err := d.segments()
+	if err != nil {
+		return err
+	}
+	_, err = os.Stat(d.path(behindName))
+	missing := next != 0 && !slices.Contains(all, next) && (next > 1 || len(all) > 0) ||
+		len(all) > 0 && all[len(all)-1]-all[0] >= uint64(len(all))
+	if err == nil || missing {
+		s.head.Damaged = true
+		d.config.Logger.Warn("the data directory lacks changes of the last run, since a write has failed or a file is missing", "path", d.config.Path)
+	}
+	s.changes = true
+	for _, n := range all {
+		if err := d.readInto(s, segmentName(n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
