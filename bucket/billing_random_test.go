@@ -245,8 +245,8 @@ func TestDivergedBillingDaysCountOnce(t *testing.T) {
 	})
 }
 
-// A store that is full of previous periods evicts some, and counts each as a loss.
-func TestEvictedPreviousPeriodsAreCounted(t *testing.T) {
+// A store that is full of previous periods keeps them all, and refuses new keys.
+func TestPreviousPeriodsAreNotEvicted(t *testing.T) {
 	const maxKeys = 100
 	billing := bucket.Billing{AnchorDay: 17, Keep: 7 * oneDay}
 	forSeeds(t, 20, func(t *testing.T, seed uint64, _ func(string, ...any)) {
@@ -272,8 +272,8 @@ func TestEvictedPreviousPeriodsAreCounted(t *testing.T) {
 		}
 		previous, _ := s.Usage(0, bucket.UsageQuery{Name: "api", Previous: true, Keep: billing.Keep}, nil)
 		current, _ := s.Usage(0, bucket.UsageQuery{Name: "api"}, nil)
-		if missing, got := maxKeys+added-len(previous)-len(current), s.Stats(); missing != added || got.Lossy != uint64(missing) {
-			t.Fatalf("%d rows are missing after %d new keys: %+v", missing, added, got)
+		if got := s.Stats(); len(previous) != maxKeys || len(current) != 0 || got.Lossy != 0 || len(s.Omissions()) != min(added, 1) {
+			t.Fatalf("%d and %d rows after %d new keys: %+v, %v", len(previous), len(current), added, got, s.Omissions())
 		}
 	})
 }

@@ -31,8 +31,8 @@
 //
 // # Eviction
 //
-// A new client is never refused for lack of room. At MaxKeys, or at four fifths of MaxBytes, it evicts the first of these
-// that a sample of the store has:
+// Billed usage is not evicted for a new key: see billed.go. Any other client is never refused for lack of room. At MaxKeys, or at
+// four fifths of MaxBytes, it evicts the first of these that a sample of the store has:
 //
 //  1. Full buckets, then tombstones.
 //  2. Barely used buckets of another limit that has filled the store, until the growing limits have nearly as many.

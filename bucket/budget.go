@@ -16,6 +16,7 @@ type budget struct {
 	stash                  atomic.Pointer[Store] // the last one of NewStash
 	replicated             atomic.Bool           // see ExpectReplicas
 	surplus                atomic.Bool           // see ExpectSurplus
+	billed                 billedTotals          // of owned buckets
 }
 
 func newBudget(bytes int64) *budget {
@@ -51,9 +52,9 @@ func (s *Store) ExpectReplicas(expected bool) { s.budget.replicated.Store(expect
 // owners take the surplus back. New keys then evict no owned bucket for its sake.
 func (s *Store) ExpectSurplus(expected bool) { s.budget.surplus.Store(expected) }
 
-// withReplicas returns the bytes of owned buckets, and of the replicas that are there or expected.
+// withReplicas returns the bytes of owned buckets with their reserved growth, and of the replicas that are there or expected.
 func (m *budget) withReplicas() int64 {
-	owned, copies := m.owned.Load(), m.copies.Load()
+	owned, copies := m.owned.Load()+m.billed.growth.Load(), m.copies.Load()
 	if m.surplus.Load() {
 		copies = min(copies, owned)
 	}
@@ -67,7 +68,7 @@ func (m *budget) withReplicas() int64 {
 // claim the third that is kept for owned buckets.
 func (m *budget) reached(percent int64) bool {
 	most := m.max.Load()
-	return most > 0 && m.withReplicas() >= m.forKeys()/100*percent && m.owned.Load() >= most/300*percent
+	return most > 0 && m.withReplicas() >= m.forKeys()/100*percent && m.owned.Load()+m.billed.growth.Load() >= most/300*percent
 }
 
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
@@ -84,7 +85,7 @@ func (m *budget) backlog(parts int) int64 {
 // An account has the rarely used fields of a shard, whose lock guards it.
 type account struct {
 	store *Store
-	bytes int64
+	footprint
 	// Of a replica: eviction has dropped usage since its last full transfer began. Of a stash: it is undelivered.
 	marked   bool
 	diverged bool // see KeepsUsage
@@ -99,28 +100,51 @@ const (
 // size returns the bytes that the bucket at position i takes.
 func (s *shard) size(i int) int64 { return entryBytes + s.entries[i].HeapBytes() }
 
-// grow adds bytes to the accounts of the shard and its store, and returns them.
-func (s *shard) grow(bytes int64) int64 {
-	if bytes != 0 && s.account != nil {
-		s.account.bytes += bytes
-		store := s.account.store
-		if store.bytes(s.role).Add(bytes); store.parent != nil && !s.account.marked {
-			store.budget.spare.Add(bytes)
+// A footprint is what some buckets take.
+type footprint struct {
+	bytes  int64
+	billed billedPart
+}
+
+func (b *entry) footprint() footprint {
+	bytes := entryBytes + b.HeapBytes()
+	if !b.Rule.Value().KeepsUsage() {
+		return footprint{bytes: bytes}
+	}
+	return footprint{bytes, billedPart{1, bytes, b.Growth()}}
+}
+
+// resize enters a change into the accounts of the shard and its store, and returns the added bytes.
+func (s *shard) resize(before, after footprint) int64 {
+	bytes := after.bytes - before.bytes
+	if before == after || s.account == nil {
+		return bytes
+	}
+	a, store := s.account, s.account.store
+	a.bytes += bytes
+	if store.bytes(s.role).Add(bytes); store.parent != nil && !a.marked {
+		store.budget.spare.Add(bytes)
+	}
+	if added := after.billed.plus(before.billed, -1); added != (billedPart{}) {
+		a.billed = a.billed.plus(added, 1)
+		if s.role != copied {
+			store.budget.billed.add(added, 1)
 		}
 	}
 	return bytes
 }
 
-// resized accounts for a change of the bucket at position i, which had this size before.
-func (s *shard) resized(i int, before int64) int64 { return s.grow(s.size(i) - before) }
+// resized is resize for the bucket at position i.
+func (s *shard) resized(i int, before footprint) { s.resize(before, s.entries[i].footprint()) }
 
 // recount accounts for a replacement of all buckets.
 func (s *shard) recount() {
-	bytes := int64(0)
+	var sum footprint
 	for i := range s.entries {
-		bytes += s.size(i)
+		f := s.entries[i].footprint()
+		sum = footprint{sum.bytes + f.bytes, sum.billed.plus(f.billed, 1)}
 	}
-	s.grow(bytes - s.account.bytes)
+	s.resize(s.account.footprint, sum)
 }
 
 // bytes returns the counter for shards in a role.

@@ -3,7 +3,6 @@ package bucket
 import (
 	"math"
 	"slices"
-	"strings"
 	"sync"
 )
 
@@ -30,7 +29,7 @@ func (s *Store) Load() Load {
 	load := Load{Keys: float64(s.keys.Load()) * buckets.used / max(buckets.all, 1) / float64(s.maxKeys)}
 	if m := s.budget; m.max.Load() > 0 {
 		perByte := bytes.used / max(bytes.all, 1) / float64(m.forKeys())
-		load.OwnedBytes = float64(m.owned.Load()) * perByte
+		load.OwnedBytes = float64(m.owned.Load()+m.billed.growth.Load()) * perByte
 		load.Bytes = float64(m.withReplicas()) * perByte
 	}
 	return load
@@ -59,46 +58,15 @@ type Loss struct {
 const mostLosses = 256
 
 type losses struct {
-	mu  sync.Mutex // guards what follows; it may be taken while a shard is locked
-	all map[class]*Loss
-
-	// For usage reports, in Unix nanoseconds.
-	periods  map[string][]int64 // by the name of a quota, the latest ends of periods whose usage was evicted, ascending
-	anywhere int64              // when usage of an unknown limit was last lost
+	mu      sync.Mutex // guards what follows; it may be taken while a shard is locked
+	all     map[class]*Loss
+	omitted map[omissionID]Omission
 }
 
-const mostLossPeriods = 96 // of one quota: three months of billing days
-
-// addPeriod records that usage of the period with this end was evicted. The caller holds the lock.
-func (l *losses) addPeriod(name string, end int64) {
-	ends := l.periods[name]
-	at, known := slices.BinarySearch(ends, end)
-	// Names with a space are those of inline limits, which have no reports, and which callers can make up.
-	if known || strings.Contains(name, " ") {
-		return
+func (l *losses) add(b *entry, now int64) {
+	for p := range b.UsedPeriods {
+		l.omitUntil(Omission{b.Rule.Value().Name, "evicted", p.Begin, min(now, p.End-1)}, p.End)
 	}
-	if l.periods == nil {
-		l.periods = map[string][]int64{}
-	}
-	ends = slices.Insert(ends, at, end)
-	l.periods[name] = ends[max(len(ends)-mostLossPeriods, 0):]
-}
-
-// HasEvicted reports whether this store has evicted usage that a query would list. Since is a time, in Unix nanoseconds,
-// before which none of the listed periods began.
-func (s *Store) HasEvicted(q UsageQuery, since int64) bool {
-	l, now := s.losses, s.clock.UnixNano()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.anywhere > since || slices.ContainsFunc(l.periods[q.Name], func(end int64) bool {
-		if q.Previous {
-			return since < end && end <= now && now-end < int64(q.Keep)
-		}
-		return end > now
-	})
-}
-
-func (l *losses) add(b *entry) {
 	c := classOf(b.Rule, b.dirty)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,9 +84,6 @@ func (l *losses) add(b *entry) {
 		l.all[c] = loss
 	}
 	loss.Buckets++
-	for end := range b.UsedPeriods {
-		l.addPeriod(b.Rule.Value().Name, end)
-	}
 }
 
 // TakeLosses returns the losses since the last call. A name comes once for each of its sets of parameters.
@@ -157,9 +122,7 @@ func (s *Store) mark(partition int, is bool) {
 	word, bit := &s.marked[partition/64], uint64(1)<<(partition%64)
 	a := s.shards[partition].account
 	if a.marked && s.parent == nil && s.shards[partition].role == holding { // an incomplete replica takes over
-		s.losses.mu.Lock()
-		s.losses.anywhere = s.clock.UnixNano()
-		s.losses.mu.Unlock()
+		s.losses.omit(Omission{Reason: "evicted", To: s.clock.UnixNano()})
 	}
 	switch {
 	case s.parent == nil || a.marked == is:

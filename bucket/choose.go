@@ -1,6 +1,9 @@
 package bucket
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // This file has the order in which buckets are evicted.
 
@@ -25,12 +28,20 @@ func (v *victims) choose(s *Store, r role, d demand) {
 			v.sample = append(v.sample, b)
 		}
 	})
+	billed := func(b sampled) bool { return !b.free() && b.rule.Value().KeepsUsage() }
+	if r == holding && !d.billed || slices.ContainsFunc(v.sample, func(b sampled) bool { return !billed(b) }) {
+		v.sample = slices.DeleteFunc(v.sample, billed)
+	}
 	most := max(len(v.sample)/poolShare, 1)
+	if d.cheap {
+		v.barren = !v.fill(v.sample, most, func(b *sampled) bool { return b.barelyUsed() || b.marks&late != 0 && b.rank < rankLateLocked })
+		return
+	}
 	if r == copied {
 		v.fill(v.sample, most, anyBucket)
 		return
 	}
-	s.lent.Store(min(s.lent.Load(), max(s.keys.Load()-s.maxKeys, 0))) // the sweep or a handover may have made room
+	s.lent.Store(min(s.lent.Load(), max(s.keys.Load()-s.keyBound(), 0))) // the sweep or a handover may have made room
 	c := chooser{v, s, most, s.overloaded()}
 	free := count(v.sample, c.free)
 	s.roomy.Store(free > len(v.sample)/10)

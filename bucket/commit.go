@@ -11,8 +11,8 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
 		return s.applyRequest(i, t, now, o)
 	}
-	if b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision)) && s.tracked != 0 {
-		s.commit(i, &levelChange, 0, now.Mono)
+	if b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision)) && s.tracked&^logged != 0 { // no plain rate is logged
+		s.commit(i, &levelChange, now.Mono)
 	}
 	return 0
 }
@@ -27,35 +27,35 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 		req.Strays = s.account.store.strays
 	}
 	b := &s.entries[i]
-	before := b.HeapBytes()
+	before := b.footprint()
 	r, c := b.Apply(req, now)
 	o.set(&r)
-	grown = b.HeapBytes() - before
-	s.commit(i, &c, grown, now.Mono)
-	return grown
+	s.commit(i, &c, now.Mono)
+	return s.resize(before, b.footprint())
 }
 
 // transform lets a function change the bucket at position i, and commits that.
 func (s *shard) transform(i int, now calendar.Moment, f func(*entry, calendar.Moment) algo.Change) {
 	b := &s.entries[i]
-	before := b.HeapBytes()
+	before := b.footprint()
 	c := f(b, now)
-	s.commit(i, &c, b.HeapBytes()-before, now.Mono)
+	s.commit(i, &c, now.Mono)
+	s.resize(before, b.footprint())
 }
 
-// commit accounts for a change of the bucket at position i, which has grown by so many bytes, and passes it on to all that
-// follow the partition. The caller holds the lock.
-func (s *shard) commit(i int, c *algo.Change, grown, now int64) {
-	if grown != 0 {
-		s.grow(grown)
-	}
+// commit passes a change of the bucket at position i on to all that follow the partition: replicas and the log. The caller holds
+// the lock.
+func (s *shard) commit(i int, c *algo.Change, now int64) {
 	if c.Scope == algo.Unchanged {
 		return
 	}
 	if s.tracked&inOrder != 0 {
 		s.journalChange(i, c, now)
 	}
-	if s.tracked&^inOrder != 0 {
+	if s.tracked&byName != 0 {
 		s.noteNamed(i, now)
+	}
+	if s.tracked&logged != 0 {
+		s.markUnsaved(i)
 	}
 }

@@ -107,6 +107,7 @@ func (s *Store) empty(partition int) {
 	sh := &s.shards[partition]
 	s.copies.Add(-int64(len(sh.entries)))
 	sh.entries, sh.index, sh.sender, sh.account.diverged = nil, nil, 0, false
+	sh.writer = 0
 	sh.recount()
 	s.mark(partition, false)
 }

@@ -36,7 +36,7 @@ func (s *Store) crowded() bool {
 }
 
 // overloaded reports whether transfers from other nodes have taken the store above MaxKeys.
-func (s *Store) overloaded() bool { return s.elastic && s.keys.Load()-s.lent.Load() > s.maxKeys }
+func (s *Store) overloaded() bool { return s.elastic && s.keys.Load()-s.lent.Load() > s.keyBound() }
 
 // mayLend reports whether a bucket may be admitted above the bounds for new keys. Up to a fifth of MaxKeys are.
 func (s *Store) mayLend() bool {
@@ -72,8 +72,11 @@ func (s *Store) reserveForTransfer(r role) {
 func (s *Store) takePlace(r role, of *class) eviction {
 	places := s.places(r)
 	for {
-		n := places.Load()
-		if n < s.maxKeys {
+		n, bound := places.Load(), s.maxKeys
+		if r != copied {
+			bound = s.keyBound()
+		}
+		if n < bound {
 			if places.CompareAndSwap(n, n+1) {
 				return eviction{}
 			}
@@ -85,7 +88,7 @@ func (s *Store) takePlace(r role, of *class) eviction {
 			continue
 		case e.result == admitted:
 			places.Add(1)
-		case n > s.maxKeys && (e.repay || !s.elastic):
+		case n > bound && (e.repay || !s.elastic):
 			if s.evict(r, demand{of: of, firm: true, extra: s.elastic}).result == evicted {
 				places.Add(-1)
 				s.lent.Add(-min(s.lent.Load(), 1))
@@ -97,7 +100,7 @@ func (s *Store) takePlace(r role, of *class) eviction {
 
 // payFor evicts as many bytes as a take has added, if the budget for keys is used up. The caller holds no lock.
 func (s *Store) payFor(t *Take, bytes int64) {
-	for bytes > 0 && s.budget.reached(100) {
+	for bytes > 0 && s.budget.reached(100) && s.budget.hasEvictableBytes() {
 		e := s.evict(holding, demand{of: new(s.classOf(t)), taker: new(s.hash(t.Key)), bytes: true})
 		if e.result == admitted {
 			break
@@ -131,7 +134,7 @@ func (s *Store) shed() {
 // shedOne evicts a bucket of a shard with a role, and reports whether there was any.
 func (s *Store) shedOne(r role) bool {
 	for s.places(r).Load() > 0 {
-		switch s.evict(r, demand{bytes: true, firm: true}).result {
+		switch s.evict(r, demand{bytes: true, firm: true, billed: true}).result {
 		case evicted:
 			s.places(r).Add(-1)
 			return true
@@ -150,6 +153,9 @@ func (s *Store) evict(r role, d demand) eviction {
 	} else {
 		r = holding
 	}
+	if d.cheap {
+		pool = &s.victims[forBilled]
+	}
 	v, e := pool.next(s, r, d)
 	if e.result != evicted {
 		return e
@@ -165,6 +171,12 @@ func (s *Store) evict(r role, d demand) eviction {
 	if (b.Level != v.level || b.Locked(now)) && b.rank(new(b.Rule.Value().Gauge(now)), now) > v.rank {
 		return eviction{result: tooLate} // it has been used since
 	}
+	if r == holding && !d.billed && b.Rule.Value().KeepsUsage() && v.rank >= rankUsed {
+		return eviction{result: tooLate} // the pool was filled for shed
+	}
+	if s.parent != nil {
+		sh.writer = 0 // see Record
+	}
 	switch e.bytes = sh.size(i); {
 	case s.parent != nil && s.elastic && !sh.account.diverged:
 		s.parent.spares.Add(1)
@@ -173,7 +185,7 @@ func (s *Store) evict(r role, d demand) eviction {
 		s.mark(int(v.shard), true)
 	default:
 		e.own = d.of != nil && *d.of == classOf(b.Rule, b.dirty)
-		s.losses.add(b)
+		s.losses.add(b, now.Clock.UnixNano())
 	}
 	sh.drop(i, now.Mono)
 	return e

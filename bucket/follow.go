@@ -103,7 +103,7 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l ledger.L
 		sh.sender = sender
 		s.copies.Add(-1)
 	default:
-		defer sh.resized(i, sh.size(i))
+		defer sh.resized(i, sh.entries[i].footprint())
 		if b := &sh.entries[i]; t.Kind() != Leased {
 			b.FollowLevel(t.Deficit, now)
 		} else if !b.FollowLease(l, now) {

@@ -93,5 +93,6 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 		to.entries[i] = b
 	}
 	to.recount()
+	to.markAllUnsaved()
 	return true
 }

@@ -54,6 +54,12 @@ func (s *Store) setRole(partition int, r role) {
 	}
 	s.bytes(sh.role).Add(-sh.account.bytes)
 	s.bytes(r).Add(sh.account.bytes)
+	if sh.role == copied && r != copied {
+		s.budget.billed.add(sh.account.billed, 1)
+		sh.markAllUnsaved()
+	} else if sh.role != copied && r == copied {
+		s.budget.billed.add(sh.account.billed, -1)
+	}
 	sh.role, sh.sender = r, 0
 	if r == holding {
 		s.mark(partition, false)

@@ -19,11 +19,14 @@ type entry struct {
 	hash  uint32
 	mark  uint16 // in a copy, the number of the transfer that brought the bucket last; else see shard.step
 	dirty uint8  // a bit for each replica that has noted a change and not sent it yet; and partBits, late, displacing
-	size  uint8  // length of the key, or longKey
+	size  uint8  // length of the key, or longKey; and unsavedBit
 	short [shortKey]byte
 }
 
-const longKey = 255
+const (
+	longKey    = 127
+	unsavedBit = 128
+)
 
 func newEntry(hash uint32, r algo.Rule, key string) entry { return keyed(hash, unique.Make(r), key) }
 
@@ -37,10 +40,10 @@ func keyed(hash uint32, r unique.Handle[algo.Rule], key string) entry {
 }
 
 func (b *entry) key() string {
-	if b.size == longKey {
+	if b.size&^unsavedBit == longKey {
 		return b.LongKey()
 	}
-	return string(b.short[:b.size])
+	return string(b.short[:b.size&^unsavedBit])
 }
 
 // A bucketID names a bucket in any store.
@@ -50,10 +53,10 @@ func (b *entry) id() bucketID { return bucketID{b.Rule.Value().Name, b.key()} }
 
 // is reports whether b is the bucket of this limit and key.
 func (b *entry) is(name, key string) bool {
-	if b.size == longKey {
+	if b.size&^unsavedBit == longKey {
 		return b.LongKey() == key && b.Rule.Value().Name == name
 	}
-	return string(b.short[:b.size]) == key && b.Rule.Value().Name == name
+	return string(b.short[:b.size&^unsavedBit]) == key && b.Rule.Value().Name == name
 }
 
 // slot is an element of the index: the hash of a bucket, and its position in entries plus one. A free slot
@@ -70,7 +73,7 @@ type shard struct {
 	entries []entry
 
 	role    role
-	tracked uint8  // a bit for each replica that is told of changes by name, and inOrder
+	tracked uint8  // who follows the changes
 	pass    uint16 // in a copy, the number of the present transfer
 
 	number uint16 // of this partition, if a replica is kept in order
@@ -83,11 +86,15 @@ type shard struct {
 
 	writer  ledger.Writer // of the partition while it is owned here; 0 if it keeps no ledgers
 	account *account
-	_       [8]byte // fills the second cache line
+	unsaved uint64 // bit n is set if a bucket at a position n modulo 64 may have its unsavedBit
 }
 
-// inOrder is a bit of shard.tracked: one replica is kept in order.
-const inOrder = 1 << 7
+// Bits of shard.tracked.
+const (
+	byName  = 1<<Slots - 1 // replicas that get changes by name
+	logged  = 1 << 6       // see TrackUnsaved
+	inOrder = 1 << 7       // one replica is kept in order
+)
 
 // find returns the position of the bucket of this limit and key, or -1.
 func (s *shard) find(hash uint32, name, key string) int {
@@ -115,18 +122,19 @@ func (s *shard) insert(b entry) int64 {
 	b.mark, s.sender = s.pass, 0
 	s.entries = append(s.entries, b)
 	s.link(b.hash, uint32(len(s.entries)))
-	return s.grow(s.size(len(s.entries) - 1))
+	return s.resize(footprint{}, b.footprint())
 }
 
 // remove drops the bucket at position i and moves the last one into its place.
 func (s *shard) remove(i int) {
 	s.sender = 0
-	s.grow(-s.size(i))
+	s.resize(s.entries[i].footprint(), footprint{})
 	s.unlink(s.slotOf(i))
 	last := len(s.entries) - 1
 	if i != last {
 		s.index[s.slotOf(last)].pos = uint32(i + 1)
 		s.entries[i] = s.entries[last]
+		s.unsaved |= s.unsaved >> (last % 64) & 1 << (i % 64)
 	}
 	s.entries[last] = entry{}
 	s.entries = s.entries[:last]

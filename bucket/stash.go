@@ -20,7 +20,38 @@ func (s *Store) Undelivered(partition int, is bool) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	s.mark(partition, is)
+	if s.mark(partition, is); !is {
+		sh.writer = 0 // see Record
+	}
+}
+
+// Record applies a charge, a refund or a release to a stash, as one more side of a network partition would. The partition becomes
+// undelivered. It gets a new writer after each delivery or eviction, since the counters of a writer must never start again.
+// Record returns false if the stash has no room.
+func (s *Store) Record(t *Take) bool {
+	defer s.shed()
+	sh, hash := &s.shards[t.Partition], s.hash(t.Key)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	i, now := sh.find(hash, t.Name, t.Key), s.now()
+	if i < 0 && (s.copies.Load() >= 2*s.maxKeys || !s.budget.hasSpare(s.budget.needed())) {
+		return false
+	}
+	if t.Limit.Monthly() && t.Limit.PeriodAt(now.Clock.Now()) > PeriodID(sh.writer) {
+		sh.writer = 0 // so that a merge knows on which side of a billing day its usage lies
+	}
+	if sh.writer == 0 {
+		sh.writer = s.writers.next(t.Partition, now.Clock)
+	}
+	s.mark(t.Partition, true)
+	sh.account.diverged = true
+	if i < 0 {
+		i = len(sh.entries)
+		s.copies.Add(1)
+		sh.insertFull(t, hash, 0, now)
+	}
+	sh.apply(i, t, now, new(Outcome))
+	return true
 }
 
 // KeepsUsage says that a partition of a stash has usage that no other node has, until Forget. While it is undelivered, its

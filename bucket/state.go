@@ -55,7 +55,7 @@ func (st *State) rule() algo.Rule {
 
 // set gives the bucket at position i the limit, the level and the leases of a state.
 func (s *shard) set(i int, st *State, now calendar.Moment) {
-	defer s.resized(i, s.size(i))
+	defer s.resized(i, s.entries[i].footprint())
 	b := &s.entries[i]
 	if r := st.rule(); b.Rule.Value() != r {
 		b.Rule = unique.Make(r)

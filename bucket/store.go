@@ -57,9 +57,13 @@ type Store struct {
 	budget  *budget // shared with stashes, as is losses
 	losses  *losses
 	parent  *Store // of a stash
-	victims [2]victims
+	victims [3]victims
+	callers callers
 	marked  []atomic.Uint64 // one bit for each partition: see Incomplete and Undelivered
 	roomy   atomic.Bool     // a tenth of the last sample was full, so the store only seems crowded
+
+	spared    atomic.Int64 // see AllowCompaction
+	compacted atomic.Int64
 
 	keys        counted // places of buckets in held partitions
 	copies      counted // places of buckets in copies
@@ -104,9 +108,10 @@ func New(c Config) *Store {
 
 		elastic: c.Elastic,
 		budget:  newBudget(c.MaxBytes),
-		losses:  &losses{all: map[class]*Loss{}},
+		losses:  &losses{all: map[class]*Loss{}, omitted: map[omissionID]Omission{}},
 		marked:  make([]atomic.Uint64, c.Shards/64+1),
 	}
+	s.spared.Store(-1)
 	for slot := range s.pending {
 		s.pending[slot] = make([]atomic.Uint64, c.Shards/64+1)
 	}
@@ -139,7 +144,7 @@ func (s *Store) hash(key string) uint32 {
 	return uint32(h ^ h>>32)
 }
 
-// Take decides one check and charges it. With the error ErrNotHeld or ErrFrozen it has decided nothing. It denies
+// Take decides one check and charges it. With the error ErrNotHeld, ErrFrozen or ErrFull it has decided nothing. It denies
 // an operation that does not fit the limit: see Mismatch.
 func (s *Store) Take(t *Take) (o Outcome) {
 	if !t.Op().Fits(t.Limit) {
@@ -149,10 +154,15 @@ func (s *Store) Take(t *Take) (o Outcome) {
 	known, grown := s.takeKnown(t, hash, &o)
 	if !known {
 		grown = s.takeNew(t, hash, &o)
-	} else if grown > 0 && s.budget.reached(90) {
-		s.victims[ofOwner].arrive(new(s.classOf(t)))
 	}
-	if grown > 0 {
+	switch {
+	case grown <= 0:
+	case known && t.Limit.IsQuota() && o.LockedFor == 0, algo.Limit(t.Limit).KeepsUsage():
+		s.shed() // the budget has room for a failover, the end of a period, and what admitBilled has let in
+	default:
+		if known && s.budget.reached(90) {
+			s.victims[ofOwner].arrive(new(s.classOf(t)))
+		}
 		s.payFor(t, grown)
 	}
 	return o
@@ -182,7 +192,14 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 		o.set(new(t.request().DecideFull(s.now())))
 		return 0
 	}
-	marks, freed := s.reserve(new(s.classOf(t)))
+	var marks uint8
+	var freed int64
+	if !algo.Limit(t.Limit).KeepsUsage() {
+		marks, freed = s.reserve(new(s.classOf(t)))
+	} else if !s.admitBilled(t, hash) {
+		o.Err = ErrFull
+		return 0
+	}
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -195,13 +212,18 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	if i >= 0 {
 		s.keys.Add(-1)
 	} else {
-		fresh := newEntry(hash, algo.Rule{Limit: algo.Limit(t.Limit), Version: t.Version, Name: t.Name, Writer: sh.writer}, t.Key)
-		fresh.Fill(now)
-		fresh.dirty = marks
 		i = len(sh.entries)
-		grown = sh.insert(fresh)
+		grown = sh.insertFull(t, hash, marks, now)
 	}
 	return grown + sh.apply(i, t, now, o) - freed
+}
+
+// insertFull adds the bucket of a take, and returns its size.
+func (s *shard) insertFull(t *Take, hash uint32, marks uint8, now calendar.Moment) int64 {
+	b := newEntry(hash, algo.Rule{Limit: algo.Limit(t.Limit), Version: t.Version, Name: t.Name, Writer: s.writer}, t.Key)
+	b.Fill(now)
+	b.dirty = marks
+	return s.insert(b)
 }
 
 // needsBucket reports whether an operation on a full bucket leaves something to keep. One that frees tokens or slots
@@ -222,7 +244,7 @@ func (s *Store) needsBucket(t *Take) bool {
 
 // fitsTombstone reports whether a new bucket would evict none with usage.
 func (s *Store) fitsTombstone() bool {
-	return s.keys.Load() < s.maxKeys && !s.budget.reached(100) || s.roomy.Load() || s.overloaded() && s.mayLend()
+	return s.keys.Load() < s.keyBound() && !s.budget.reached(100) || s.roomy.Load() || s.overloaded() && s.mayLend()
 }
 
 // Stats says how many buckets the store has, and how many it has dropped.

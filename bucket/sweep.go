@@ -33,6 +33,10 @@ func (s *Store) sweepShard(sh *shard) int {
 		return 0 // a frozen partition must not change, and the holder decides what a copy drops
 	}
 	now, dropped, current := s.now(), 0, s.current.Load()
+	spare := int(s.spared.Load())
+	if now.Clock.UnixNano()-int64(sh.writer) < int64(settleClaim) {
+		spare = -1
+	}
 	// It goes backwards: removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
@@ -40,6 +44,9 @@ func (s *Store) sweepShard(sh *shard) int {
 			t := b.take()
 			(*current)(&t)
 			sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
+		}
+		if spare >= 0 && b.Rule.Value().IsQuota() {
+			s.compact(sh, i, spare, now)
 		}
 		lossless := b.Full(now)
 		if !lossless && b.Idle(now) < time.Duration(max(s.idleTTL, 1)) {
@@ -65,8 +72,8 @@ func (s *Store) sweepShard(sh *shard) int {
 // key by its old limit, although it counts in a longer period now.
 func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
 
-// take returns a peek under the bucket's own limit.
+// take returns a peek under the bucket's own limit and billing day.
 func (b *entry) take() Take {
 	r := b.Rule.Value()
-	return Take{Name: r.Name, Key: b.key(), Limit: Limit(r.Limit), Version: r.Version}
+	return Take{Name: r.Name, Key: b.key(), Limit: Limit(r.Limit), Version: r.Version, AnchorDay: uint8(r.Billing().AnchorDay)}
 }

@@ -9,11 +9,13 @@ import (
 
 // A demand is the reason for an eviction.
 type demand struct {
-	of    *class  // that grows; nil for a transfer
-	bytes bool    // memory is short, not places
-	firm  bool    // it may not be admitted above the bound
-	taker *uint32 // hash of the bucket whose growth is paid for, or nil
-	extra bool    // it repays a loan, which is not worth a new sample
+	of     *class  // that grows; nil for a transfer
+	bytes  bool    // memory is short, not places
+	firm   bool    // it may not be admitted above the bound
+	taker  *uint32 // hash of the bucket whose growth is paid for, or nil
+	cheap  bool    // only buckets whose loss matters little may go
+	billed bool    // MaxBytes is exceeded, so billed usage may go if there is nothing else
+	extra  bool    // it repays a loan, which is not worth a new sample
 }
 
 const (
@@ -31,6 +33,7 @@ const (
 const (
 	ofOwner = iota
 	ofReplica
+	forBilled
 )
 
 // victims chooses the buckets to evict, for many evictions at once.
@@ -53,6 +56,7 @@ type choice struct {
 	leading bool      // they get most of the new keys
 	surplus bool      // each victim takes a second one with it
 	loans   int       // how many keys of other limits may be admitted above the bound
+	barren  bool      // the sample had nothing cheap, so the next one can wait
 	expires int64
 }
 
@@ -75,7 +79,7 @@ func (v *victims) next(s *Store, r role, d demand) (sampled, eviction) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	mayBorrow := d.of != nil && !d.firm && s.mayLend()
-	drained := len(v.pool) == 0 && (v.loans == 0 || v.payers != nil || !mayBorrow)
+	drained := len(v.pool) == 0 && !v.barren && (v.loans == 0 || v.payers != nil || !mayBorrow)
 	if now := s.now().Mono; !d.extra && (drained || now >= v.expires) {
 		v.choose(s, r, d)
 		v.expires, v.strangers = now+poolLife, 0

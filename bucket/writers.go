@@ -7,6 +7,7 @@ import (
 	"unique"
 
 	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
@@ -30,6 +31,12 @@ func newWriters(partitions int) *writers {
 	return &writers{tag: rand.N(ledger.RandomBits), issued: make([]ledger.Writer, partitions)}
 }
 
+// next returns a new writer for a partition, whose lock is held.
+func (w *writers) next(partition int, c *calendar.Clock) ledger.Writer {
+	w.issued[partition] = max(ledger.Writer(c.UnixNano())&^ledger.TagMask, w.issued[partition]+ledger.TagMask+1)
+	return w.issued[partition] | w.tag
+}
+
 // Claim gives a partition a new writer. Call it before Hold if the last owner has not handed the partition over.
 // A store without writers keeps no ledgers.
 func (s *Store) Claim(partition int) { s.setWriter(partition, 0, 0) }
@@ -47,16 +54,14 @@ func (s *Store) setWriter(partition int, w, flags ledger.Writer) {
 	if sh.writer = w; w != 0 {
 		return
 	}
-	issued := &s.writers.issued[partition]
-	*issued = max(ledger.Writer(s.clock.UnixNano())&^ledger.TagMask, *issued+ledger.TagMask+1)
-	sh.writer = *issued | flags | s.writers.tag
+	sh.writer = s.writers.next(partition, s.clock) | flags
 	var from, to unique.Handle[algo.Rule]
 	for i := range sh.entries {
 		if b := &sh.entries[i]; b.Rule == from {
 			b.Rule = to
 		} else if b.Rule.Value().Writer == 0 {
 			from = b.Rule
-			b.SetWriter(*issued - 1) // all earlier writers
+			b.SetWriter(sh.writer&^ledger.TagMask - 1) // all earlier writers
 			to = b.Rule
 		}
 	}

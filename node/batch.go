@@ -105,15 +105,17 @@ func (n *Node) place(b *batch, i int) {
 		a.Err = &WaitError{rule.Name}
 		return
 	}
+	if rule.Limit.Burst() == 0 && !c.Inline {
+		if own := b.hiddenRule(name, c); own != nil {
+			rule, b.shadows = own, true
+			if c.Op().Needs() == bucket.LeaseHolder {
+				a.Kind = kindOf(own.Limit)
+			}
+		}
+	}
 	var lease bucket.LeaseID
 	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
 		return
-	}
-	if rule.Limit.Burst() == 0 && c.Op() == bucket.OpReset && !c.Inline {
-		// An override that exempts or blocks the key hides its bucket. The usage and the lock must not outlast the reset.
-		if own := b.limits.Resolve(name, ""); own.Limit.Burst() > 0 {
-			rule, b.shadows = own, true
-		}
 	}
 	switch {
 	case rule.Unlimited && !rule.Metered:
@@ -150,6 +152,20 @@ func (n *Node) place(b *batch, i int) {
 			b.add(route, i, take)
 		}
 	}
+}
+
+// hiddenRule returns the rule of the bucket that a ban or an exemption hides, if the check settles earlier usage. Otherwise it
+// returns nil.
+func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
+	own := b.limits.Resolve(name, "")
+	if op := c.Op(); op == bucket.OpTake || op == bucket.OpPeek || own.Limit.Burst() == 0 || !op.Fits(own.Limit) {
+		return nil
+	}
+	chosen := b.newRule()
+	if *chosen, _ = own.Choose(c.Plan, c.AnchorDay); chosen.Limit.Burst() == 0 {
+		*chosen, _ = own.Choose("", c.AnchorDay)
+	}
+	return chosen
 }
 
 // meter turns a take that its rule will not deny into a charge, so that it also counts beyond the quota.
@@ -313,8 +329,10 @@ func (b *batch) applyShadowMode() {
 	for i, r := range b.rules {
 		switch a := &b.answers[i]; {
 		case r == nil || a.Err != nil:
-		case r.Unlimited, r.Limit.Burst() == 0 && a.Allowed:
+		case r.Unlimited, r.Limit.Burst() == 0 && b.checks[i].Cost <= 0 && b.checks[i].DryCost == 0:
 			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
+		case r.Limit.Burst() == 0 && !r.Shadow: // whatever the hidden bucket has said
+			a.Decision = bucket.Decision{RetryAfter: bucket.Never}
 		case r.Shadow && !a.Allowed:
 			a.Allowed, a.ShadowDenied, a.RetryAfter, a.LockedFor = true, true, 0, 0
 		case r.Shadow:

@@ -38,7 +38,7 @@ func healthOf(ctx context.Context, outs []bucket.Outcome) error {
 	err := breaker.ErrUnknownHealth
 	for i := range outs {
 		switch {
-		case outs[i].Err == nil, isMoved(outs[i].Err), outs[i].Err == ErrBelowMinNodes, isRefusedWrite(outs[i].Err):
+		case outs[i].Err == nil, isMoved(outs[i].Err), outs[i].Err == ErrBelowMinNodes, outs[i].Err == bucket.ErrFull, isRefusedWrite(outs[i].Err):
 			return nil
 		case !errors.Is(outs[i].Err, bucket.ErrLimit) && outs[i].Err != ErrNoIDs:
 			err = outs[i].Err

@@ -147,6 +147,9 @@ func (n *Node) SetLimits(set *limits.Set) {
 	n.limits.Store(n.metrics.withCounts(before, set, others))
 }
 
+// Limits returns those that are in force.
+func (n *Node) Limits() *limits.Set { return n.limits.Load().Set }
+
 // SetMaxBytes changes Config.MaxBytes.
 func (n *Node) SetMaxBytes(bytes int64) {
 	n.shares.SetMaxBytes(bytes)
@@ -270,7 +273,7 @@ func (m memory) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outco
 			outs[i] = outs[refused[at]]
 			continue
 		}
-		if outs[i] = m.buckets.Take(&takes[i]); outs[i].Err != nil {
+		if outs[i] = m.buckets.Take(&takes[i]); outs[i].Err != nil && outs[i].Err != bucket.ErrFull {
 			refused = append(refused, i)
 		}
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/breaker"
 	"github.com/tokenring/tokenring/node/internal/dedup"
 	"github.com/tokenring/tokenring/node/internal/localshare"
@@ -66,9 +67,9 @@ func (n *Node) SetBelowMinNodes(below bool, healthyNodes int) {
 func (n *Node) belowMinNodes() bool { return n.peers.Load().below }
 
 // mayFailOpen reports whether a take that has failed with this error may be allowed without counting. If this node or the
-// owner is below its minimum, or Redis refuses writes, that can last, and the key would have no limit meanwhile.
+// owner is below its minimum, or full, or Redis refuses writes, that can last, and the key would have no limit meanwhile.
 func (n *Node) mayFailOpen(err error) bool {
-	return n.peers.Load().healthy == 0 && err != ErrBelowMinNodes && !isRefusedWrite(err)
+	return n.peers.Load().healthy == 0 && err != ErrBelowMinNodes && err != bucket.ErrFull && !isRefusedWrite(err)
 }
 
 // idOf returns the id of the node with this boot. If the boot is 0 or unknown it is the id of this node,

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -61,6 +62,35 @@ type depositary interface {
 	Deposit(ctx context.Context, takes []bucket.Take) error
 }
 
+// A stasher is a [Holders] that saves operations, and delivers them once their owners are back.
+type stasher interface {
+	Stash(takes []bucket.Take) (refused []int)
+}
+
+// retryFullFor is how long the debt of a key is kept that its owner has no room for. A customer who keeps calling is admitted
+// meanwhile, and the debts of a flood must not crowd out others.
+const retryFullFor = 2 * time.Second
+
+// stash moves debts from memory to the stash.
+func (n *Node) stash(to stasher, all []debts.Debt) {
+	var takes []bucket.Take
+	var of []int // by take, the position of its debt
+	for i, d := range all {
+		for t := range d.Parts {
+			takes, of = append(takes, t), append(of, i)
+		}
+	}
+	for _, i := range to.Stash(takes) {
+		d := all[of[i]]
+		d.Cost = takes[i].Cost
+		n.owed.Add(d)
+	}
+}
+
+// Unbilled returns the dates of the operations on billed quotas that this node has dropped, and without an end of those that it
+// still owes.
+func (n *Node) Unbilled() []bucket.Omission { return n.owed.Unbilled() }
+
 // deposit hands over what is owed, since owners may be paused for longer than this node runs. It returns how many
 // operations are still owed: those in doubt, which only their receiver may get again.
 func (n *Node) deposit(ctx context.Context, to depositary) (left int) {
@@ -75,20 +105,17 @@ func (n *Node) deposit(ctx context.Context, to depositary) (left int) {
 			n.owed.Add(d)
 			continue
 		}
-		all, d.Age = append(all, d), time.Since(d.OwedAt)
+		all = append(all, d)
 		list := &takes
 		if d.Op() == bucket.OpRefund {
 			list = &refunds
 		}
-		for rest, more := d.Cost, true; more; more = rest != 0 {
-			d.Cost = min(max(rest, -bucket.MaxCost), bucket.MaxCost)
-			*list, rest = append(*list, d.Take), rest-d.Cost
-		}
+		*list = slices.AppendSeq(*list, d.Parts)
 	}
 	n.owed.Done()
 	if len(all) > 0 && to.Deposit(ctx, append(takes, refunds...)) != nil {
 		for _, d := range all { // they may still arrive, so they are not owed again
-			n.owed.Drop(d)
+			n.owed.Drop(d, "lost")
 		}
 		return n.owed.Len() + len(all)
 	}
@@ -107,7 +134,7 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 		switch {
 		case d.Drain(now, nodes):
 		case d.Repeat && (!n.mayRepeat() || time.Now().After(d.Expires)):
-			n.owed.Drop(d)
+			n.owed.Drop(d, "lost")
 		case d.Op() == bucket.OpRefund:
 			refunds = append(refunds, d)
 		default:
@@ -126,6 +153,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) {
 		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
 	}
+	slices.SortFunc(due, func(a, b debts.Debt) int { return cmp.Compare(b.ID.To, a.ID.To) }) // those in doubt first
 	var b batch
 	unpaid = map[bucketID]bool{}
 	for i, d := range due {
@@ -144,46 +172,56 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 		}
 	}
 	for _, g := range b.groups {
-		paused := n.ownerIsPaused(ctx, &g)
-		if paused {
-			setErr(g.outs, ErrBelowMinNodes)
-		}
-		for from := 0; !paused && from < len(g.takes); from += atOnce {
-			to := min(from+atOnce, len(g.takes))
+		setErr(g.outs, ErrDown)
+		for from, end := 0, n.sendable(ctx, &g); from < end; from += atOnce {
+			to := min(from+atOnce, end)
 			for j := from; j < to; j++ {
 				g.takes[j].Age = time.Since(due[g.index[j]].OwedAt)
 			}
 			n.ask(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
-			if err := g.outs[to-1].Err; isRefusedWrite(err) { // no breaker opens, and all debts at once would delay the checks
+			if err := g.outs[to-1].Err; isRefusedWrite(err) || isLate(err) { // more would delay the checks, or be in doubt too
 				setErr(g.outs[to:], err)
 				break
 			}
 		}
+		to, stashes := n.holders.(stasher)
+		var billed []debts.Debt
 		for j, i := range g.index {
 			d := due[i]
 			d.Take = g.takes[j]
-			if err := g.outs[j].Err; errors.Is(err, bucket.ErrLimit) { // the store will never apply it
-				n.owed.Drop(d)
-			} else if err != nil {
+			switch err := g.outs[j].Err; {
+			case err == nil:
+				n.ownShare.Paid(d, n.division())
+			case errors.Is(err, bucket.ErrLimit): // the store will never apply it
+				n.owed.Drop(d, "lost")
+			case err == bucket.ErrFull && time.Since(d.OwedAt) > retryFullFor:
+				n.owed.Drop(d, "full")
+			case stashes && d.Billed() && !d.Repeat && err != bucket.ErrFull:
+				billed = append(billed, d)
+			default:
 				unpaid[bucketID{d.Name, d.Key}] = true
 				d.Refused = d.Refused || isRefusedWrite(err)
 				n.owed.Add(d)
-			} else {
-				n.ownShare.Paid(d, n.division())
 			}
+		}
+		if len(billed) > 0 {
+			n.stash(to, billed)
 		}
 	}
 	return unpaid
 }
 
-// ownerIsPaused reports whether a node below its minimum should keep the debts of a group. Their owner is likely to refuse them
-// until it is restarted. If they were in flight when it exits, they would be in doubt for good, so a peek goes first.
-func (n *Node) ownerIsPaused(ctx context.Context, g *group) bool {
-	if !n.belowMinNodes() || n.pathTo(g.to) != pathForwarded || slices.ContainsFunc(g.takes, func(t bucket.Take) bool { return t.Repeat }) {
-		return false
+// sendable returns how many leading debts of a group should be sent. Those in doubt have nothing to lose. The others would be in
+// doubt for good if their owner ended without a response, so they wait until it has decided a peek.
+func (n *Node) sendable(ctx context.Context, g *group) int {
+	fresh := slices.IndexFunc(g.takes, func(t bucket.Take) bool { return !t.Repeat })
+	if fresh < 0 || n.pathTo(g.to) != pathForwarded {
+		return len(g.takes)
 	}
-	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[0])}, outs: make([]bucket.Outcome, 1)}
+	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[fresh])}, outs: make([]bucket.Outcome, 1)}
 	peek.takes[0].Lease = bucket.LeaseID{}
-	n.ask(ctx, n.config.Budget, &peek)
-	return peek.outs[0].Err != nil
+	if n.ask(ctx, n.config.Budget, &peek); peek.outs[0].Err != nil && !isMoved(peek.outs[0].Err) {
+		return fresh
+	}
+	return len(g.takes)
 }

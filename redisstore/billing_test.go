@@ -2,7 +2,9 @@ package redisstore
 
 import (
 	_ "embed"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -237,4 +239,34 @@ func TestUsageOfAnOlderNodeAfterAReset(t *testing.T) {
 	if d := mustTake(t, s, take); d.Remaining != 69 {
 		t.Errorf("%+v, expected 69 tokens", d)
 	}
+}
+
+func TestOwedUsageCountsInItsOwnPeriod(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	keep := bucket.Billing{Keep: 7 * day}
+	clock.set(date(2, 1).Add(time.Hour))
+	for _, step := range []struct{ cost, used int64 }{{10, 10}, {5, 15}, {-3, 12}} {
+		owed := monthly(t, keep, 1, step.cost)
+		owed.Charge, owed.Age = true, 2*time.Hour
+		mustTake(t, s, owed)
+		expectRow(t, s, bucket.UsageQuery{Name: "api"}, 0, date(2, 1), date(3, 1))
+		expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: keep.Keep}, step.used, date(1, 1), date(2, 1))
+	}
+}
+
+// The bucket was written with time zone data whose month ended an hour earlier.
+func TestPeriodSurvivesNewTimeZoneData(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	take, end := monthly(t, bucket.Billing{Keep: 7 * day}, 1, 100), date(2, 1)
+	clock.set(date(1, 1))
+	mustTake(t, s, take)
+	for field, value := range clock.client.HGetAll(t.Context(), storeKey(&take)).Val() {
+		clock.client.HSet(t.Context(), storeKey(&take), field, strings.ReplaceAll(value, fmt.Sprint(micros(end)), fmt.Sprint(micros(end.Add(-time.Hour)))))
+	}
+	clock.set(end.Add(-time.Minute))
+	if d := mustTake(t, s, take); d.Allowed {
+		t.Errorf("a second quota in the last minute: %+v", d)
+	}
+	clock.set(end)
+	expectRow(t, s, bucket.UsageQuery{Name: "api", Previous: true, Keep: 7 * day}, 100, date(1, 1), end)
 }

@@ -56,7 +56,7 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 	switch open := now < b.last.End; {
 	case open && !q.Previous:
 		return b.last
-	case open && b.last.Begin <= b.previous.End:
+	case open && follows(b.last, b.previous):
 		row = b.previous
 	case !open && q.Previous && now < b.next:
 		row = b.last
@@ -65,4 +65,10 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 		return bucket.KeyUsage{}
 	}
 	return row
+}
+
+// follows is Span.Follows of bucket/internal/calendar.
+func follows(u, previous bucket.KeyUsage) bool {
+	shorter := time.Duration(min(u.End-u.Begin, previous.End-previous.Begin))
+	return time.Duration(u.Begin-previous.End) <= max(min(22*time.Hour, shorter-2*time.Hour), 0)
 }

@@ -233,7 +233,7 @@ func TestWrongDirectories(t *testing.T) {
 	haveLeft(t, c.Nodes(), "key", 8)
 }
 
-// The disk is full for a while. Checks and commands go on, the log warns, and a metric counts what was not
+// The disk is full for a while. Checks go on, an edit says that it is not saved, the log warns, and a metric counts what was not
 // written. Once there is space again, the node writes everything that it has not written.
 func TestTheDiskFillsUp(t *testing.T) {
 	t.Parallel()
@@ -253,7 +253,10 @@ func TestTheDiskFillsUp(t *testing.T) {
 	for i := range 2 * space / len(name) {
 		overrides = append(overrides, fmt.Sprintf("{key: %s%d, burst: 100}", name, i))
 	}
-	n.Operate("PUT", "/v1/limits", "limits: [{name: many, rate: 0, burst: 9, overrides: ["+strings.Join(overrides, ", ")+"]}]")
+	edit := []byte("limits: [{name: many, rate: 0, burst: 9, overrides: [" + strings.Join(overrides, ", ") + "]}]")
+	if r, err := harness.Do(inTime(t), "PUT", "http://"+n.Admin+"/v1/limits", edit, nil); err != nil || r.Status != 503 {
+		t.Errorf("an edit that was not saved gets status %d, %v", r.Status, err)
+	}
 	for _, what := range []string{"write the buckets", "write edits of limits"} {
 		warned := func(line string) bool {
 			return strings.Contains(line, "state was not written to --data") && strings.Contains(line, what) && strings.Contains(line, "file too large")

@@ -103,7 +103,7 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	if err != nil {
 		return e.explainConflict(err, p, &old)
 	}
-	warnOfFields(c, append(wanted.Warnings(nil), periodWarnings(&old, &now)...))
+	warnOfFields(c, slices.Concat(wanted.Warnings(nil), periodWarnings(&old, &now), secretWarnings(&old, &now)))
 	was := &old
 	if isNew {
 		was = nil
@@ -211,6 +211,15 @@ func periodWarnings(old, now *admin.Limit) []limits.Fault {
 		return nil
 	}
 	return []limits.Fault{{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + old.Quota + " again at once"}}
+}
+
+// secretWarnings returns a warning if the keys of a quota have got other buckets.
+func secretWarnings(old, now *admin.Limit) []limits.Fault {
+	if old.Quota == "" || old.Secret || !now.Secret {
+		return nil
+	}
+	return []limits.Fault{{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
+		"so far: to export that, turn secret off for a moment"}}
 }
 
 func warnOfFields(c *cobra.Command, warnings []limits.Fault) {

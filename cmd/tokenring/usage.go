@@ -9,7 +9,9 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,7 +54,7 @@ JSON.`,
 		}
 		defer end()
 		e := export{port: p, limit: args[0], period: period, progress: progressOn(c.ErrOrStderr())}
-		return e.run(c.Context(), c.OutOrStdout())
+		return e.run(c.Context(), c.OutOrStdout(), c.ErrOrStderr())
 	}, formatCSV)
 	addChoice(c, &period, "period", "", "`period` to list: current, previous", admin.CurrentPeriod, admin.PreviousPeriod)
 	return c
@@ -64,12 +66,13 @@ type export struct {
 	limit, period string
 	progress      progressLine
 
-	page admin.UsagePage // the latest; its rows are reused
-	keys int             // that were printed
-	gaps []usage.Gap
+	page      admin.UsagePage // the latest; its rows are reused
+	keys      int             // that were printed
+	gaps      []usage.Gap
+	intervals []admin.UsageInterval
 }
 
-func (e *export) run(ctx context.Context, stdout io.Writer) error {
+func (e *export) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err := e.fetch(ctx, ""); err != nil {
 		return err
 	}
@@ -93,9 +96,14 @@ func (e *export) run(ctx context.Context, stdout io.Writer) error {
 			break
 		}
 	}
-	_, _ = out.Write(format.end(line[:0], e.keys == 0, e.gaps))
+	_, _ = out.Write(format.end(line[:0], e.keys == 0, &admin.UsageStatus{
+		Complete: len(e.gaps) == 0, Incomplete: e.gaps, Gaps: append([]admin.UsageInterval{}, e.intervals...), Caveat: e.page.Caveat,
+	}))
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("print usage: %w", err)
+	}
+	if _, hasGaps := format.(usageJSON); !hasGaps {
+		e.printGaps(stderr)
 	}
 	return e.verdict()
 }
@@ -114,12 +122,34 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 		}
 		return err
 	}
+	for _, g := range e.page.Gaps { // each page repeats them, perhaps with a later end
+		e.intervals = append(slices.DeleteFunc(e.intervals, func(known admin.UsageInterval) bool {
+			return known.Reason == g.Reason && known.Node == g.Node && known.From.Equal(g.From) && (g.To == nil || known.To != nil && !known.To.After(*g.To))
+		}), g)
+	}
 	for _, g := range e.page.Incomplete {
 		if g.Reason != usage.EarlierPage || len(e.gaps) == 0 {
 			e.gaps = usage.AddGap(e.gaps, g)
 		}
 	}
 	return nil
+}
+
+// printGaps lists the times in which checks may be missing. A complete report can have some.
+func (e *export) printGaps(w io.Writer) {
+	for _, g := range e.intervals {
+		to, node := "now", ""
+		if g.To != nil {
+			to = g.To.Format(time.RFC3339)
+		}
+		if g.Node != "" {
+			node = ", node " + g.Node
+		}
+		fmt.Fprintln(w, printable(fmt.Sprintf("gap: %s from %s to %s (partitions: %d%s)", g.Reason, g.From.Format(time.RFC3339), to, g.Partitions, node)))
+	}
+	if e.page.Caveat != "" {
+		fmt.Fprintln(w, "note:", printable(e.page.Caveat))
+	}
 }
 
 // verdict returns an error with the reasons if the report is incomplete.

@@ -10,14 +10,13 @@ import (
 
 	"github.com/rivo/uniseg"
 
-	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
 // A usageFormat appends the parts of a usage report. The first row, or else the end, comes with the heading.
 type usageFormat interface {
 	row(b []byte, u *admin.KeyUsage, first bool) []byte
-	end(b []byte, empty bool, gaps []usage.Gap) []byte
+	end(b []byte, empty bool, status *admin.UsageStatus) []byte
 }
 
 func newUsageFormat(e *export) usageFormat {
@@ -44,12 +43,11 @@ func (usageJSON) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	return u.AppendJSON(append(b, before...))
 }
 
-func (usageJSON) end(b []byte, empty bool, gaps []usage.Gap) []byte {
+func (usageJSON) end(b []byte, empty bool, status *admin.UsageStatus) []byte {
 	before := "\n"
 	if empty {
 		before = admin.UsageOpening
 	}
-	status := admin.UsageStatus{Complete: len(gaps) == 0, Incomplete: gaps}
 	return status.AppendClosing(append(b, before...))
 }
 
@@ -66,7 +64,7 @@ func (usageCSV) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	return append(append(append(b, ','), u.PeriodEnd...), '\n')
 }
 
-func (usageCSV) end(b []byte, empty bool, _ []usage.Gap) []byte {
+func (usageCSV) end(b []byte, empty bool, _ *admin.UsageStatus) []byte {
 	if empty {
 		return append(b, csvHeading...)
 	}
@@ -146,9 +144,9 @@ func (t usageTable) line(b []byte, key, used, start, end string) []byte {
 	return fmt.Appendf(b, "%*s  %*s  %-*s  %s\n", space, "", t.usedWidth, used, t.timeWidth, start, end)
 }
 
-func (t usageTable) end(b []byte, empty bool, gaps []usage.Gap) []byte {
+func (t usageTable) end(b []byte, empty bool, status *admin.UsageStatus) []byte {
 	switch {
-	case len(gaps) > 0:
+	case !status.Complete:
 		return append(b, "This report is incomplete.\n"...)
 	case empty:
 		return append(b, t.ifEmpty...)

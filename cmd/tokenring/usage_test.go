@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/csv"
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -19,7 +20,7 @@ const january, february = "2027-01-01T00:00:00Z", "2027-02-01T00:00:00Z"
 
 func usagePage(next string, gaps []usage.Gap, keys ...string) admin.UsagePage {
 	p := admin.UsagePage{
-		Usage: []admin.KeyUsage{}, UsageStatus: admin.UsageStatus{NextCursor: next, Complete: gaps == nil, Incomplete: gaps},
+		Usage: []admin.KeyUsage{}, UsageStatus: admin.UsageStatus{Gaps: []admin.UsageInterval{}, NextCursor: next, Complete: gaps == nil, Incomplete: gaps},
 	}
 	for _, key := range keys {
 		p.Usage = append(p.Usage, admin.KeyUsage{Key: key, Used: int64(len(key)), PeriodStart: january, PeriodEnd: february})
@@ -53,7 +54,7 @@ func TestUsageFormats(t *testing.T) {
 			long + "    37  " + period},
 		{none, "text", "No key has used api in the current period.\n"},
 		{none, "csv", "key,used,period_start,period_end\n"},
-		{none, "json", `{"usage":[],"next_cursor":"","complete":true}` + "\n"},
+		{none, "json", `{"usage":[],"next_cursor":"","complete":true,"gaps":[]}` + "\n"},
 	} {
 		if code, out, errs := runAt(t, c.addr, "--admin", "usage", "api", "-o", c.format); code != 0 || out != c.expected || errs != "" {
 			t.Errorf("%s: exit code %d, %s\n%s\nexpected\n%s", c.format, code, errs, out, c.expected)
@@ -146,7 +147,7 @@ func TestUsageProgress(t *testing.T) {
 	port.addr = serveUsage(t, map[string]admin.UsagePage{"": first, "1": usagePage("", nil, "c")})
 	var terminal, out bytes.Buffer
 	e := export{port: port, limit: "api", progress: progressLine{terminal: &terminal}}
-	if err := e.run(t.Context(), &out); err != nil || terminal.String() != "2 keys, 25%\r           \r" || strings.Count(out.String(), "\n") != 4 {
+	if err := e.run(t.Context(), &out, io.Discard); err != nil || terminal.String() != "2 keys, 25%\r           \r" || strings.Count(out.String(), "\n") != 4 {
 		t.Errorf("%v: the terminal shows %q beside\n%s", err, &terminal, &out)
 	}
 }

@@ -121,7 +121,7 @@ func (r *Registry) keep(entries []Entry) {
 	}
 	if !r.unwritten {
 		if err := j.Append(messages(slices.Values(entries))...); err != nil {
-			r.unwritten = true
+			r.unwritten, r.unsaved = true, err
 			r.onError(fmt.Errorf("write edits of limits: %w", err))
 			return
 		}
@@ -132,14 +132,15 @@ func (r *Registry) keep(entries []Entry) {
 
 // keepAll writes the journal of edits anew if it lacks some, or has grown too much. The caller holds the lock.
 func (r *Registry) keepAll() {
-	if !r.unwritten {
+	if !r.unwritten || r.journals.Edits == nil {
 		return
 	}
 	if err := r.journals.Edits.Replace(messages(r.set.edits())); err != nil {
+		r.unsaved = err
 		r.onError(fmt.Errorf("write all edits of limits: %w", err))
 		return
 	}
-	r.unwritten, r.compacted = false, r.journals.Edits.Size()
+	r.unwritten, r.unsaved, r.compacted = false, nil, r.journals.Edits.Size()
 }
 
 // Flush tries again to write edits that could not be written before.
@@ -147,4 +148,12 @@ func (r *Registry) Flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.keepAll()
+}
+
+// Save is Flush, and returns an error if an edit is still not on disk.
+func (r *Registry) Save() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.keepAll()
+	return r.unsaved
 }

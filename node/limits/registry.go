@@ -58,6 +58,7 @@ type registryState struct {
 	compacted int64       // size of the journal of edits when it was last written anew
 	vanished  vanished    // entries that left the limits file between two runs
 	unwritten bool        // it has to be written anew
+	unsaved   error       // why the journal lacks edits, or nil
 	onError   func(error) // see Restore
 
 	started int64 // when this node started, in Unix seconds

@@ -140,3 +140,21 @@ func (m *Machine) recalled(parts []int) {
 // keepsAll reports whether replicas stay although no node needs them, since this node keeps them on disk and is
 // about to end.
 func (m *Machine) keepsAll() bool { return m.config.Keeps && m.self.State >= Leaving }
+
+// Custody says for what of a partition this node answers.
+type Custody struct {
+	Owned bool
+	Stash bool   // it has yet to be delivered
+	Kept  bool   // the replica may have what the owner lacks
+	Owner uint64 // boot of the owner, if this node has a replica
+}
+
+// Custody returns that of a partition.
+func (m *Machine) Custody(i int) Custody {
+	p := &m.parts[i]
+	c := Custody{Owned: p.role.holds(), Stash: p.hasStash(), Kept: p.kept}
+	if !c.Owned && p.version != (Version{}) {
+		c.Owner = p.last.Boot
+	}
+	return c
+}

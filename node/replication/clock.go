@@ -68,6 +68,9 @@ func (k *Keeper) tick() {
 		k.buckets.ExpectSurplus(k.machine.InSmallZone())
 		k.daytime.look(k.now())
 		effects := k.machine.Tick(k.now())
+		if len(effects) > 0 && onlyBeats(effects) || k.now()-k.account.updated >= statusEvery {
+			k.updateStatus()
+		}
 		if !onlyBeats(effects) {
 			k.wake()
 		}

@@ -2,37 +2,60 @@ package replication
 
 import (
 	"context"
-	"math"
+	"fmt"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// Deposit keeps charges, refunds and releases that no owner can apply, since this node is leaving below the minimum. They
-// are applied to new buckets of a new writer, as on one more side of a network partition, and go into the stash. So they
-// reach a node that stays and the last snapshot, and count once when they are merged.
-//
-// Deposit returns once other nodes have them, or ctx ends.
-func (k *Keeper) Deposit(ctx context.Context, takes []bucket.Take) error {
-	side := bucket.New(bucket.Config{Shards: k.buckets.Shards(), MaxKeys: math.MaxInt32, Clock: k.buckets.Clock()})
-	touched := map[int]bool{}
-	for i := range takes {
-		t := &takes[i]
-		if !touched[t.Partition] {
-			touched[t.Partition] = true
-			side.Claim(t.Partition)
+// Stash keeps charges, refunds and releases that no owner can apply now. They are applied to the stash, as on one more side of a
+// network partition. So they are dated, saved and delivered like any other usage, and count once when they are merged. It returns
+// the positions of those for which there was no room.
+func (k *Keeper) Stash(takes []bucket.Take) (refused []int) {
+	const atOnce = 256 // the machine must go on ticking
+	for first := 0; first < len(takes); first += atOnce {
+		k.mu.Lock()
+		touched := map[int]bool{}
+		for i := first; i < min(first+atOnce, len(takes)); i++ {
+			if k.stash.Record(&takes[i]) {
+				touched[takes[i].Partition] = true
+			} else {
+				refused = append(refused, i)
+			}
 		}
-		side.Take(t)
+		for i := range touched {
+			k.older.diverged[i] = true
+			k.eventLocked(func() []ownership.Effect { return k.machine.Stashed(i) })
+			if k.leaving {
+				for _, box := range k.boxes { // a paused partition has merged them, and the goodbye must not overtake its changes
+					k.pushTail(box, i)
+				}
+			}
+		}
+		k.mu.Unlock()
+	}
+	return refused
+}
+
+// Deposit is Stash for a node that is leaving. It returns once other nodes have its whole stash, or ctx ends.
+func (k *Keeper) Deposit(ctx context.Context, takes []bucket.Take) error {
+	if refused := k.Stash(takes); len(refused) > 0 {
+		return fmt.Errorf("stash %d owed operations: %w", len(refused), bucket.ErrFull)
 	}
 	k.mu.Lock()
-	for i := range touched {
-		k.stashFrom(i, side)
-		k.eventLocked(func() []ownership.Effect { return k.machine.Stashed(i) })
-		for _, box := range k.boxes { // a paused partition has merged them, and the goodbye must not overtake its changes
-			k.pushTail(box, i)
-		}
-	}
 	k.drained = make(chan struct{})
 	k.mu.Unlock()
 	return k.Leave(ctx)
+}
+
+// Redrain waits until a node whose Leave has succeeded has also delivered what it has stashed or received since, or ctx ends.
+func (k *Keeper) Redrain(ctx context.Context) {
+	k.mu.Lock()
+	drained := k.drained
+	k.mu.Unlock()
+	select {
+	case <-drained:
+		_ = k.Deposit(ctx, nil) // Stranded says what is left
+	default:
+	}
 }

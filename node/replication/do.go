@@ -35,6 +35,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 			k.markStash(e.Partition)
 			k.join(e.Partition, k.buckets, k.stash)
 		case ownership.MergeStash:
+			k.account.exposed = k.now() + exposedFor
 			k.join(e.Partition, k.stash, k.buckets)
 			k.markStash(e.Partition)
 		case ownership.Unstash:
@@ -43,6 +44,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 		case ownership.Snapshot:
 			k.older.forked[e.Partition] = true
 		case ownership.Lose:
+			k.account.register.Expose(e.Owner)
 			k.lost[e.Owner] = loss{at: k.buckets.Clock().Now(), onDisk: !k.machine.Gathered()}
 		case ownership.RecallFrom:
 			k.recallFrom(e.Boot)

@@ -76,6 +76,7 @@ func (k *Keeper) welcome(h *hearing, in Incoming) bool {
 func (k *Keeper) forgetHearing(h *hearing) {
 	delete(k.hearings, h.boot)
 	delete(k.daytime.others, h.boot)
+	k.account.register.Disconnected(h.boot)
 	k.eventLocked(func() []ownership.Effect { return k.machine.Ended(k.now(), h.boot) })
 }
 
@@ -121,6 +122,9 @@ func (k *Keeper) deal(h *hearing, n Note) bool {
 	defer k.mu.Unlock()
 	k.noticeStop()
 	if h.cut {
+		return false
+	}
+	if len(n.Gaps) > 0 && k.account.register.Receive(n.Gaps, k.wall()) != nil {
 		return false
 	}
 	k.daytime.hear(h.boot, &n, k.now())

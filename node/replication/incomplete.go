@@ -21,6 +21,9 @@ const mostRepairs = 32
 func (k *Keeper) acknowledgement(h *hearing, notes uint64, last Note) Heard {
 	heard := Heard{Notes: notes, Lost: h.lost, Crowded: k.isCrowded()}
 	h.lost = nil
+	if _, ok := last.Message.(ownership.Goodbye); ok {
+		heard.Unsaved = !k.saveReceived()
+	}
 	incomplete := slices.AppendSeq(k.buckets.Incomplete(), maps.Keys(h.ignored))
 	slices.Sort(incomplete)
 	for _, i := range slices.Compact(incomplete) {

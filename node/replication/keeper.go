@@ -11,6 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/internal/gaps"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
@@ -33,6 +36,11 @@ type Config struct {
 	OnState  func(State)   // called by one goroutine, for the first state and each new one
 	Metrics  prometheus.Registerer
 	Logger   *slog.Logger
+	Disk     *datadir.Dir // for SaveChanges and SaveSnapshot, with Keeps
+	// These two inform Gaps, and may be nil. They are called with the keeper's lock, so they must not block.
+	Limits   func() *limits.Set
+	Unbilled func() []bucket.Omission
+
 	// BeforeTick, if set, is called without a lock before each tick. A simulation blocks in it to stall the node.
 	BeforeTick func()
 }
@@ -85,6 +93,9 @@ type Keeper struct {
 	lost    map[uint64]loss       // by the boot whose partitions were taken over without a complete replica
 	older   older
 
+	account accountant
+	saver   saver
+
 	stop      chan struct{}
 	running   sync.WaitGroup
 	closeOnce sync.Once
@@ -111,6 +122,7 @@ func New(c Config) *Keeper {
 		stash: c.Buckets.NewStash(), lost: map[uint64]loss{}, older: newOlder(),
 		drained: make(chan struct{}), stop: make(chan struct{}),
 	}
+	k.account.register, k.saver.turn = gaps.New(c.ID, c.Boot, k.wall()), make(chan struct{}, 1)
 	k.routes.init()
 	signal := make(chan struct{})
 	k.changed.Store(&signal)
@@ -120,6 +132,10 @@ func New(c Config) *Keeper {
 
 // Start runs the clocks, until Close.
 func (k *Keeper) Start() {
+	if k.config.Disk != nil {
+		k.buckets.TrackUnsaved()
+		k.stash.TrackUnsaved()
+	}
 	k.buckets.Restart() // reading what was kept takes time, in which this process did not stand still
 	k.poke()
 	k.running.Go(k.runClock)
@@ -251,7 +267,10 @@ func stateOf(s members.State) ownership.State {
 
 // Gone says that the peer port of a boot refuses connections, or that another boot answers there.
 func (k *Keeper) Gone(boot uint64) {
-	k.event(func() []ownership.Effect { return k.machine.Gone(k.now(), boot) })
+	k.event(func() []ownership.Effect {
+		k.account.register.Gone(boot, k.wall())
+		return k.machine.Gone(k.now(), boot)
+	})
 }
 
 // Route returns where checks of a partition are sent.
@@ -312,14 +331,20 @@ func (k *Keeper) Stranded() (buckets int, silent []string) {
 	return buckets, silent
 }
 
-// Goodbye tells all other nodes that this one ends, and waits until they have heard it.
+// Goodbye tells all other nodes that this one ends, and waits until they have saved what it has handed over.
 func (k *Keeper) Goodbye(ctx context.Context) error {
 	k.mu.Lock()
 	var heard []<-chan struct{}
 	goodbye := k.machine.Goodbye()
+	k.account.stopped = !goodbye.Unfinished
+	k.updateStatus()
+	var unsaved atomic.Bool
 	for _, box := range k.boxes {
 		done := make(chan struct{})
-		box.push(parcel{note: Note{Message: goodbye}, heard: func() { close(done) }})
+		box.push(parcel{note: Note{Message: goodbye}, heard: func() {
+			unsaved.CompareAndSwap(false, box.unsaved)
+			close(done)
+		}})
 		heard = append(heard, done, box.ended)
 	}
 	k.mu.Unlock()
@@ -330,6 +355,9 @@ func (k *Keeper) Goodbye(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+	if unsaved.Load() {
+		return ErrNotSaved
 	}
 	return nil
 }

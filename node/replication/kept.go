@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/datadir"
@@ -14,17 +15,26 @@ import (
 func (k *Keeper) Restore(p *datadir.Partition) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.machine.Restore(p.Number, ownership.Kept{Last: p.Last, Version: p.Version})
+	kept := k.machine.Keep(p.Number)
+	if !p.Changes || p.Last.After(kept.Last) {
+		kept.Last = p.Last
+	}
+	if !p.Changes || p.Version.Compare(kept.Version) > 0 {
+		kept.Version = p.Version
+	}
+	k.machine.Restore(p.Number, kept)
+	// An older release has saved the stash of its own partitions beside their buckets.
+	repeats := p.Version.Seq == math.MaxUint64 && slices.ContainsFunc(p.Buckets, func(st bucket.State) bool { return st.Writer == 0 })
 	// Usage that an older release has counted cannot include that of writers who began after the snapshot.
 	unknown := bucket.WritersUntil(k.buckets.Clock().Machine().Add(-p.Age))
 	for i := range p.Buckets {
 		p.Buckets[i].Writer = cmp.Or(p.Buckets[i].Writer, unknown)
 	}
-	if p.Version.Seq != math.MaxUint64 {
+	if p.Changes || repeats {
+		k.buckets.Join(p.Number, p.Buckets)
+	} else {
 		k.buckets.Install(p.Number, p.Buckets)
-		return
 	}
-	k.buckets.Join(p.Number, p.Buckets) // this node held the partition
 }
 
 // Await tells the keeper how things were when this node stopped, and so for which nodes to wait. Call it before
@@ -34,6 +44,7 @@ func (k *Keeper) Await(h datadir.Head) {
 	defer k.mu.Unlock()
 	k.buckets.Clock().Heard(h.Latest)
 	k.machine.Await(h.Members)
+	k.account.register.Restore(h.Notes, h.Damaged)
 }
 
 // Kept returns what this node should keep on disk. A partition counts until the next one is asked for.

@@ -12,8 +12,9 @@ type Note struct {
 	Steps   *bucket.Steps     // of replicas in order, or nil; then there are no chunks
 	Chunks  []Chunk
 
-	Clock  int64 // time of day at the sender, in Unix nanoseconds; 0 from an older node
-	Latest int64 // see bucket.Clock
+	Clock  int64  // time of day at the sender, in Unix nanoseconds; 0 from an older node
+	Latest int64  // see bucket.Clock
+	Gaps   []byte // changes of the register of gaps, or nil
 }
 
 // Heard acknowledges notes.
@@ -23,6 +24,7 @@ type Heard struct {
 	// Incomplete has all partitions whose replicas have lost buckets to eviction, in ascending order.
 	Incomplete []int
 	Crowded    bool // the node has a zone, and is short of memory for more replicas
+	Unsaved    bool // the last note was a goodbye, and the node could not write to its disk
 }
 
 // ChunkKind says why buckets travel.

@@ -25,6 +25,9 @@ func (k *Keeper) takeMerge(from uint64, c *Chunk) {
 		}
 		return
 	}
+	if len(c.States) > 0 {
+		k.account.exposed = k.now() + exposedFor
+	}
 	k.metrics.inexact.Add(float64(k.buckets.Join(i, c.States)))
 	if c.End {
 		k.eventLocked(func() []ownership.Effect { return k.machine.Merged(i) })
@@ -38,12 +41,12 @@ type loss struct {
 }
 
 // LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner that
-// has not come back.
+// has not come back. It serves the reports of older releases, and covers their nodes, which Gaps does not know.
 func (k *Keeper) LostSince(t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, l := range k.lost {
-		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) {
+	for boot, l := range k.lost {
+		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) && !k.account.register.Recovered(boot) {
 			return true
 		}
 	}

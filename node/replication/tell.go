@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/gaps"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
@@ -36,7 +37,9 @@ type outbox struct {
 	passes  int             // and how many belong to a pass
 	journal *bucket.Journal // changes of the replicas in order, or nil if there are none yet
 	unsent  pendingSteps
-	lined   int // room of the replicas that were put in order since it was last time to send changes
+	lined   int          // room of the replicas that were put in order since it was last time to send changes
+	gaps    gaps.Version // of the register, as it was last sent
+	unsaved bool         // by the last acknowledgement
 	// incomplete is that of the last acknowledgement.
 	incomplete []int
 	fetches    map[int]*export // by partition, the exports that are no stashes
@@ -162,6 +165,7 @@ func (k *Keeper) next(box *outbox) (parcel, bool) {
 	box.sent++
 	p.number = box.sent
 	p.note.Clock, p.note.Latest = k.daytime.clock.Machine().UnixNano(), k.daytime.clock.Latest()
+	p.note.Gaps, box.gaps = k.account.register.Encode(box.gaps)
 	if p.loaded = p.note.Message == nil; p.loaded {
 		box.loads++
 	}
@@ -342,7 +346,7 @@ func (k *Keeper) unheard() (oldest time.Duration) {
 func (k *Keeper) heard(box *outbox, h Heard) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	box.incomplete = h.Incomplete
+	box.incomplete, box.unsaved = h.Incomplete, h.Unsaved
 	k.machine.Acknowledged(k.now(), box.boot, h.Crowded)
 	for _, i := range h.Lost {
 		k.sendAnew(box, i, true)

@@ -65,9 +65,10 @@ type Report struct {
 	FailoverLoad float64 `json:"failover_load,omitempty"`
 	Incomplete   int     `json:"incomplete,omitempty"` // replicas on this node that have lost buckets to eviction
 
-	WithoutZoneCopy int  `json:"without_zone_copy,omitempty"` // partitions without a complete replica in another zone
-	NoReplicas      bool `json:"no_replicas,omitempty"`       // it runs with --replicas 0
-	MinNodes        int  `json:"min_nodes,omitempty"`         // the value of --min-nodes
+	WithoutZoneCopy int      `json:"without_zone_copy,omitempty"` // partitions without a complete replica in another zone
+	NoReplicas      bool     `json:"no_replicas,omitempty"`       // it runs with --replicas 0
+	Volatile        []string `json:"volatile,omitempty"`          // billed quotas that it runs without --data
+	MinNodes        int      `json:"min_nodes,omitempty"`         // the value of --min-nodes
 	// BelowMinNodes says that the node has joined, and decides nothing because of MinNodes. Warning then says so too, for
 	// the page of an older release, and Unreached has only the problems of its connections.
 	BelowMinNodes bool   `json:"below_min_nodes,omitempty"`

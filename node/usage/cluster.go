@@ -210,11 +210,14 @@ func (r *Response) gapsOf(p Part, id string) (gaps []Gap) {
 		g.Partitions = 1
 		gaps = append(gaps, g)
 	}
+	if r.Hidden {
+		gaps = append(gaps, hidden())
+	}
 	if r.Lost {
 		gaps = append(gaps, nodeGap(Lost, id, "took over partitions without a complete replica, so their earlier usage may be lost"))
 	}
 	if r.Evicted {
-		gaps = append(gaps, nodeGap(Evicted, id, "has evicted buckets with usage, and forgets that when it restarts: raise --max-keys or --max-memory"))
+		gaps = append(gaps, nodeGap(Evicted, id, "has evicted buckets with usage: raise --max-keys or --max-memory"))
 	}
 	return gaps
 }

@@ -11,9 +11,13 @@ const (
 	BelowMinNodes Reason = "below_min_nodes" // a node has stopped deciding
 	OldVersion    Reason = "old_version"     // an owner cannot report usage
 	Evicted       Reason = "evicted"         // buckets with usage were evicted
-	Lost          Reason = "lost"            // partitions were taken over without a complete replica
+	Lost          Reason = "lost"            // a node has failed with usage that no other copy has
 	PeriodEnded   Reason = "period_ended"    // the pages are not all of the same period
-	NotKept       Reason = "not_kept"        // keep_usage has passed
+	NotKept       Reason = "not_kept"        // keep_usage has passed or was set too late, or the limit has become secret
+	Crash         Reason = "crash"           // the last moments of a node that has failed; the export still counts as complete
+	Full          Reason = "full"            // new keys were refused for lack of room
+	Pending       Reason = "pending"         // usage is on its way to its owner
+	Isolated      Reason = "isolated"        // the node that serves the export reaches no other
 	EarlierPage   Reason = "earlier_page"    // this page lacks nothing, but an earlier one did
 )
 
@@ -50,4 +54,8 @@ func periodEnded() Gap {
 
 func notKept() Gap {
 	return Gap{Reason: NotKept, Message: "the previous period is no longer kept, since keep_usage has passed"}
+}
+
+func hidden() Gap {
+	return Gap{Reason: NotKept, Message: "usage from before the limit became secret is left out, since its keys are credentials"}
 }

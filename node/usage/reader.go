@@ -32,6 +32,7 @@ type Request struct {
 type Response struct {
 	Parts         []Part
 	BelowMinNodes bool
+	Hidden        bool // rows were left out, since the limit has become secret
 	// These concern any partition, also one that has moved on since.
 	Evicted bool // the node has evicted buckets of the limit with usage
 	Lost    bool // the node has taken partitions over without a complete replica
@@ -88,6 +89,7 @@ func (r *Reader) Read(req Request) (Response, error) {
 		all, err = buckets.Usage(partition, req.UsageQuery, all[:0])
 		part := Part{Away: err != nil}
 		if err == nil {
+			resp.Hidden = resp.Hidden || req.Secret && slices.ContainsFunc(all, req.hides)
 			all = slices.DeleteFunc(all, func(row bucket.KeyUsage) bool { return row.Key <= after || req.hides(row) })
 			count := len(all)
 			part.Rows = slices.Clone(fit(smallest(all, max(left, 0)/rowBytes+1), &left))

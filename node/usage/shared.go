@@ -31,6 +31,10 @@ func (s shared) read(ctx context.Context, f Filter, c *cursor) (p Page, more boo
 	if err != nil {
 		p.Gaps = []Gap{{Reason: Unreachable, Message: "Redis could not be read in full: " + err.Error()}}
 	}
+	if slices.ContainsFunc(rows, f.hides) {
+		p.Gaps = append(p.Gaps, hidden())
+	}
+	p.Caveat = "Redis mode cannot know of keys that Redis has evicted or lost, nor of usage that other nodes or earlier runs have owed"
 	more = next != "" && (err == nil || next != c.Scan)
 	p.Rows, c.Scan = slices.DeleteFunc(rows, f.hides), next
 	return p, more, ctx.Err()

@@ -29,10 +29,12 @@ type Query struct {
 
 // A Page is a part of an export. It may have no rows and still be followed by another.
 type Page struct {
-	Rows     []bucket.KeyUsage
-	Next     string  // cursor of the next page, or "" after the last
-	Gaps     []Gap   // why this page or an earlier one is incomplete
-	Progress float64 // the part of the export that is done; 0 if unknown, and on the last page
+	Rows      []bucket.KeyUsage
+	Next      string     // cursor of the next page, or "" after the last
+	Gaps      []Gap      // why this page or an earlier one is incomplete
+	Intervals []Interval // in which checks may be missing, also if the export is complete
+	Caveat    string     // what the source cannot know, or ""
+	Progress  float64    // the part of the export that is done; 0 if unknown, and on the last page
 }
 
 // A Source reads the rows of an export: see [NewCluster] and [NewShared].
@@ -58,6 +60,7 @@ type Config struct {
 	Limits func() *limits.Set // those in force
 	Now    func() time.Time   // by the clock of the buckets
 	Source Source
+	Gaps   GapSource // may be nil
 }
 
 // A Lister serves the pages of exports. It may be used concurrently.
@@ -82,6 +85,9 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if err := pause(ctx, min(time.Unix(0, c.Due).Sub(l.config.Now()), longestPause)); err != nil {
 		return Page{}, err
 	}
+	// Gaps are read first as well, since usage that closes one may arrive after its partition was read.
+	scope := Scope{Limit: q.Limit, Ended: c.Window.Ended, Await: q.Cursor == ""}
+	intervals := l.gaps(ctx, scope)
 	begin := l.config.Now()
 	p, more, err := l.config.Source.read(ctx, f, &c)
 	if err != nil {
@@ -92,6 +98,13 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if c.Window.isOver(l.config.Now(), q.Previous, p.Rows) {
 		p.Gaps = append(p.Gaps, periodEnded())
 	}
+	scope.Await = false
+	for _, in := range l.gaps(ctx, scope) {
+		if !slices.Contains(intervals, in) {
+			intervals = append(intervals, in)
+		}
+	}
+	p.addIntervals(intervals, c.Window, l.config.Now().UnixNano())
 	if c.Incomplete && len(p.Gaps) == 0 {
 		p.Gaps = []Gap{{Reason: EarlierPage, Message: "an earlier page was incomplete"}}
 	}
@@ -105,6 +118,14 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 		slices.SortFunc(p.Rows, byKey) // for people, who read short reports
 	}
 	return p, nil
+}
+
+func (l *Lister) gaps(ctx context.Context, s Scope) []Interval {
+	if l.config.Gaps == nil {
+		return nil
+	}
+	// Usage that sets out during an export was either allowed after its start, or lay in another gap until then.
+	return slices.DeleteFunc(l.config.Gaps(ctx, s), func(in Interval) bool { return in.Reason == Pending && !s.Await })
 }
 
 // An export takes at least rowTime for each row, 7 s for a million, which leaves CPU time for checks. One that is slower by

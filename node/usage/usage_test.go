@@ -94,9 +94,12 @@ func TestOwnerIsInTheNextPeriod(t *testing.T) {
 // Losses concern the period in which they happen, and evictions only their own limit.
 func TestLosses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, "limits: [{name: api, quota: 900/day, keep_usage: 1d}, {name: other, quota: 9/day}]", 50)
+		c := newTestCluster(t, "limits: [{name: api, quota: 900/day, keep_usage: 1d}, {name: other, quota: 9/day}]", 0)
 		time.Sleep(time.Hour)
 		c.fill("api", 60)
+		for _, s := range c.stores[1:] {
+			s.SetMaxBytes(s.Bytes() / 2)
+		}
 		c.lost[2] = time.Now()
 		all := []string{"evicted a", "evicted b", "evicted c", "lost b"}
 		for i, expected := range []struct{ current, previous, other []string }{
@@ -124,7 +127,7 @@ func TestSecretLimitShowsNoCredential(t *testing.T) {
 		c.charge("api", "key-1", 5)
 		c.charge("api", "192.0.2.1", 6)
 		r := c.export(Query{Limit: "api"}, nil)
-		r.expect(t, map[string]int64{bucket.Digest("key-1"): 5, "192.0.2.1": 6})
+		r.expect(t, map[string]int64{bucket.Digest("key-1"): 5, "192.0.2.1": 6}, "not_kept ")
 	})
 }
 
@@ -148,7 +151,7 @@ func TestSharedStore(t *testing.T) {
 		a, b, down := bucket.Digest("a"), bucket.Digest("b"), errors.New("down")
 		lister := c.listerOf(NewShared(scanner{"": {a, "1", nil}, "1": {"readable", "2", down}, "2": {b, "2", down}}))
 		r := c.exportFrom(func() *Lister { return lister }, Query{Limit: "api"}, nil)
-		r.expect(t, map[string]int64{a: 1, b: 1}, "unreachable ")
+		r.expect(t, map[string]int64{a: 1, b: 1}, "not_kept ", "unreachable ")
 		if r.rows[0].Begin != time.Now().Truncate(day).UnixNano() {
 			t.Errorf("the row %+v lacks the begin of its period", r.rows[0])
 		}

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -15,6 +16,10 @@ type window struct {
 	Start int64 `json:"s"` // of the export
 	Since int64 `json:"b"` // no exported period began earlier
 	Until int64 `json:"e"` // no key gets another current or previous period earlier
+
+	Earliest int64 `json:"f,omitempty"` // is Since, but allows for a month that a new billing day has lengthened
+	Before   int64 `json:"l,omitempty"` // no previous period ended later
+	Ended    int64 `json:"o,omitempty"` // see Scope
 }
 
 // quotasOf returns a quota for each period that keys of a limit can have.
@@ -41,22 +46,26 @@ func quotasOf(set *limits.Set, name string) (quotas []bucket.Limit) {
 	return quotas
 }
 
-// windowOf returns the window of an export that starts now. It reports false if no key has the requested period any more.
+// windowOf returns the window of an export that starts now. It reports false if the first quota, which is the limit's
+// own, no longer has the requested period.
 func windowOf(quotas []bucket.Limit, q bucket.UsageQuery, now time.Time) (w window, kept bool) {
 	w = window{Start: now.UnixNano(), Since: math.MaxInt64, Until: math.MaxInt64}
 	for _, l := range quotas {
 		begin, end := l.Period(now)
-		if !q.Previous {
-			kept = true
-		} else if expires := begin.Add(q.Keep); expires.After(now) {
-			kept, w.Until = true, min(w.Until, expires.UnixNano())
-		}
 		if q.Previous {
+			if expires := begin.Add(q.Keep); expires.After(now) {
+				w.Until = min(w.Until, expires.UnixNano())
+			}
+			w.Ended, w.Before = cmp.Or(w.Ended, begin.UnixNano()), max(w.Before, begin.UnixNano())
 			begin, _ = l.Period(begin.Add(-1))
 		}
 		w.Since, w.Until = min(w.Since, begin.UnixNano()), min(w.Until, end.UnixNano())
 	}
-	return w, kept
+	w.Earliest = w.Since
+	if quotas[0].Billing().AnchorDay != 0 {
+		w.Earliest = time.Unix(0, w.Since).AddDate(0, -1, 0).UnixNano()
+	}
+	return w, !q.Previous || w.Start-w.Ended < int64(q.Keep)
 }
 
 // isOver reports whether a page that was read by now may be of other periods than the first. Its rows show that too, in case

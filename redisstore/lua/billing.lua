@@ -4,6 +4,21 @@ local function spanOf(held)
   if stop and stop == tonumber(held[4]) then return begin, periods end
 end
 
+-- Gives a bucket the end that newer time zone data has for its period, if that is a little later. The rest would otherwise be a
+-- period of its own. Returns whether it has.
+local function align(held, begin, stop)
+  local shift = stop - tonumber(held[4])
+  if shift <= 0 or shift > 3 * 3600e6 or stop - begin < 23 * 3600e6 then return false end
+  local from, to, following = numbers(held[10] or held[13])
+  local periods = held[10] and select(3, numbers(redis.call('HMGET', KEYS[1], 'billing')[1])) or following
+  if to ~= tonumber(held[4]) or periods ~= tonumber(ARGV[1]) then return false end
+  held[held[10] and 10 or 13] = ('%.0f %.0f %.0f'):format(from, stop, following)
+  if held[7] == held[4] then held[7] = ARGV[12] end
+  if held[14] == held[4] then held[14] = ARGV[12] end
+  held[4] = ARGV[12]
+  return true
+end
+
 -- Finds the period of a quota with billing, by the rules of bucket/internal/algo/billing.go. Its hash has three more fields:
 --   period    begin and end, and the end of the following period. An older release leaves it as it is, so it
 --             counts only if its end is that of the bucket.
@@ -86,6 +101,17 @@ local function billed(held, begin, stop, locked, restored)
     if overlaps(before, begin) and pstop > begin - longest then begin = pstop end
   end
 
+  -- An operation that a node has owed since an earlier period belongs to that.
+  local made, named = now - owed, ARGV[21] and tonumber(ARGV[21])
+  if keep > 0 and owed > 0 and made < begin and not resets and (charge or cost < 0) then
+    if pstop and made < pstop then
+      if made >= pbegin and (named or made) >= pbegin then pused = math.max(pused + cost, 0) end
+    elseif before and made >= before and cost > 0 then
+      pbegin, pstop, pused = before, begin, cost
+    end
+    cost, asked = 0, 0
+  end
+
   local function store(spent, restored, unlocks)
     -- Only usage holds a key in a period that an edit has laid over the previous one.
     if not spent and overlaps(begin, stop) then begin, stop = pstop, second end
@@ -99,7 +125,8 @@ local function billed(held, begin, stop, locked, restored)
     end
     if keep > 0 and spent then
       gone = math.max(gone, math.min(stop + keep, second))
-    elseif keep > 0 and pstop and pused > 0 and begin <= pstop then
+    elseif keep > 0 and pstop and pused > 0 and -- as Span.Follows
+      begin - pstop <= math.max(math.min(zoneShift, stop - begin - 2 * hour, pstop - pbegin - 2 * hour), 0) then
       gone = math.max(gone, math.min(pstop + keep, stop))
     end
     if gone <= now then return nil end

@@ -18,6 +18,7 @@ local function quota()
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
     'period', 'options', 'lock', 'span', 'restored')
   if not recall(held[5]) then return {} end
+  local aligned = held[4] and held[4] ~= ARGV[12] and align(held, begin, stop)
   local stored = held[2]
   if stored and stored ~= version then held[2] = standing(stored) end
   local heldOptions = held[11] or ''
@@ -103,15 +104,15 @@ local function quota()
     else
       at = at and math.max(at, begin) or now
     end
-    if gone and not store and held[1] == ARGV[3] and stored == ARGV[4] and held[4] == ARGV[12] and held[7] == held[4] then
+    if gone and not store and not aligned and held[1] == ARGV[3] and stored == ARGV[4] and held[4] == ARGV[12] and held[7] == held[4] then
       redis.call('HSET', KEYS[1], 'level', digits(level), 'at', digits(at)) -- formatting numbers is slow
     elseif gone then
       local ends = (store or held[1]) and digits(stop) or ARGV[12]
       redis.call('HSET', KEYS[1], 'burst', held[1] and digits(burst) or ARGV[3], 'version', version, 'level', digits(level),
         'end', ends, 'at', digits(at), 'of', ends)
     end
-    if gone and not store and span ~= held[13] then redis.call('HSET', KEYS[1], 'span', span) end
-    if gone and restored and tonumber(held[14]) ~= stop then
+    if gone and not store and (aligned or span ~= held[13]) then redis.call('HSET', KEYS[1], 'span', span) end
+    if gone and restored and (aligned or tonumber(held[14]) ~= stop) then
       redis.call('HSET', KEYS[1], 'restored', digits(stop))
     elseif held[14] and not restored then
       redis.call('HDEL', KEYS[1], 'restored')

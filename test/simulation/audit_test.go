@@ -29,6 +29,7 @@ func (c *cluster) audit() {
 				sum.excused.Add(least)
 				least = 0
 			case e.known == owed && got == 0:
+				c.logf("owed %v %v through %s at %v does not count", e.op, e, e.origin.id, e.at.Sub(c.begin))
 				dropped, least = dropped+1, 0
 			case (e.op == bucket.OpRefund || e.op == bucket.OpRelease) && got < least && (evicted[a] || len(evicted) < c.droppedTombstones()):
 				evicted[a], least = true, 0

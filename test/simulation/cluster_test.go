@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/test/long"
@@ -34,6 +32,10 @@ type cluster struct {
 	begin      time.Time
 	replicas   int
 	maxKeys    int // 0 for the default
+	maxBytes   int64
+	diskFaults bool      // have occurred
+	together   time.Time // see noteWitnesses
+	witnessed  int
 	layout     layout
 	watch      watch
 	sum        *totals
@@ -69,6 +71,8 @@ func TestUsageCountsOnce(t *testing.T) {
 	t.Logf("timed limits: %d decisions, %d of them calm or after one crash, %d with a wait, %d locked; %d facts on replicas, "+
 		"%d degraded start times, %d withdrawn hits", sum.rulings.Load(), sum.exact.Load(), sum.waits.Load(), sum.locked.Load(),
 		sum.copied.Load(), sum.paced.Load(), sum.refunds.Load())
+	t.Logf("missing from reports: %d checks within a gap, %d of nodes that have left no trace; %d losses were held to the bound of the log",
+		sum.listed.Load(), sum.traceless.Load(), sum.bounded.Load())
 	// A few seeds other than the recorded ones may lack an occasion by chance.
 	if *seeds != 0 || testing.Short() && os.Getenv("SEED") != "" {
 		return
@@ -98,13 +102,7 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	for i := range 3 + r.IntN(4) {
 		m := &machine{id: fmt.Sprint("n", i)}
 		if disks {
-			dir := t.TempDir()
-			m.path = filepath.Join(dir, "buckets")
-			m.disk, err = datadir.Open(datadir.Config{
-				Path: dir, Cluster: "simulation", ID: m.id, Clock: func() datadir.Clock { return datadir.Clock{Wall: time.Now()} },
-			})
-			c.must(err)
-			t.Cleanup(func() { c.must(m.disk.Close()) })
+			c.mount(m, nil)
 		}
 		c.machines = append(c.machines, m)
 	}
@@ -149,6 +147,7 @@ func (c *cluster) close() {
 		c.end(p, false)
 	}
 	c.background.Wait()
+	synctest.Wait() // for writes that were abandoned
 	if c.t.Failed() {
 		c.t.Log("\n" + strings.Join(c.trace, "\n"))
 	}
@@ -165,13 +164,13 @@ func (c *cluster) step() {
 		switch {
 		case p.left.Load():
 			c.logf("%s has stopped", p.id)
-			c.auditStop(p, c.destroy(func() { c.save(p); c.end(p, false) }))
-		case time.Since(p.saved) >= snapshotEvery:
-			c.save(p)
+			c.auditStop(p, c.destroy(func() { c.saveLast(p); c.end(p, false) }))
 		default:
+			c.keepWriting(p)
 			c.gossip(p)
 		}
 	}
+	c.noteWitnesses()
 }
 
 // advance moves the virtual clock, and returns when all other goroutines are blocked.

@@ -31,6 +31,14 @@
 //     its refund, the usage of that key is off by at most its cost.
 //   - An export during faults repeats no key, and counts nothing twice.
 //
+// # Gaps and disks
+//
+// Disks lose unsynced writes, fill up, hang, and are damaged, emptied or restored from a backup. Nodes are replaced under new ids.
+//
+//   - Each allowed check that the exports lack lies within a gap that they list (I14), unless every trace of its node is gone.
+//   - While all disks work, no crash destroys a confirmed operation on a quota that is older than 2 s.
+//   - TestFloodsSpareBilledUsage adds --max-keys, --max-memory and invented keys.
+//
 // # Windows, reservations and lockouts
 //
 // Their usage expires, so digits cannot show it. Instead, the test sees each decision of a store on these limits, and keeps

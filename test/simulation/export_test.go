@@ -12,14 +12,18 @@ import (
 )
 
 // A statement has the rows of one key in the export. A missing row is zero.
-type statement struct{ previous, current bucket.KeyUsage }
+type statement struct {
+	previous, current bucket.KeyUsage
+	gaps              []usage.Interval
+}
 
 func (s statement) used() int64 { return s.previous.Used + s.current.Used }
 
 // An export is the result of reading all pages.
 type export struct {
-	rows map[string]bucket.KeyUsage // by key
-	gaps []usage.Gap
+	rows      map[string]bucket.KeyUsage // by key
+	gaps      []usage.Gap
+	intervals []usage.Interval // of the last page
 }
 
 // export reads each page through the next of some nodes. It may run beside the goroutine of the test.
@@ -34,18 +38,18 @@ func (c *cluster) export(through []*process, q usage.Query) export {
 			}
 			all.rows[row.Key] = row
 		}
-		q.Cursor, all.gaps = page.Next, append(all.gaps, page.Gaps...)
+		q.Cursor, all.intervals, all.gaps = page.Next, page.Intervals, append(all.gaps, page.Gaps...)
 	}
 	return all
 }
 
 // exportHealed returns the rows of a healed cluster, which has no gap except for what faults have destroyed.
-func (c *cluster) exportHealed(limit string, previous bool) map[string]bucket.KeyUsage {
+func (c *cluster) exportHealed(limit string, previous bool) export {
 	all := c.export(c.running(), usage.Query{Limit: limit, Previous: previous})
 	if i := slices.IndexFunc(all.gaps, func(g usage.Gap) bool { return g.Reason != usage.Lost && g.Reason != usage.EarlierPage }); i >= 0 {
 		c.t.Errorf("the export of %s is incomplete in a healed cluster: %+v", limit, all.gaps[i])
 	}
-	return all.rows
+	return all
 }
 
 // exportDuringFaults starts an export that may lack usage, but must not have too much.
@@ -72,9 +76,10 @@ func (c *cluster) exportDuringFaults() {
 // auditExport compares the usage of both periods with the ledger. It returns how many owed operations were dropped.
 func (c *cluster) auditExport(reader *process) (dropped int) {
 	for _, limit := range billed {
-		previous, current := c.exportHealed(limit, true), c.exportHealed(limit, false)
+		before, after := c.exportHealed(limit, true), c.exportHealed(limit, false)
+		previous, current := before.rows, after.rows
 		for _, a := range c.ledger.of(limit) {
-			s := statement{previous[a.key], current[a.key]}
+			s := statement{previous[a.key], current[a.key], slices.Concat(before.intervals, after.intervals)}
 			delete(previous, a.key)
 			delete(current, a.key)
 			if got := reader.check(a.check(0))[0]; got.Used != s.current.Used {
@@ -124,6 +129,11 @@ func (c *cluster) auditStatement(a *account, s statement) (dropped int) {
 	faults, dropped := c.compare(a, s)
 	switch {
 	case len(faults) == 0:
+		for _, e := range a.entries {
+			if (e.known == confirmed || e.known == owed) && e.times(s.used()) == 0 && !unsettled {
+				c.auditGap(e, s.gaps)
+			}
+		}
 		return dropped
 	case doubt > 0 && least-doubt <= s.used() && s.used() <= most:
 		// Half of a withdrawal is lost. A refund without its take blurs the other digits, so only the sum is checked.
@@ -149,13 +159,15 @@ func (c *cluster) compare(a *account, s statement) (faults []string, dropped int
 			c.sum.excused.Add(least)
 			least = 0
 		case e.known == owed && earlier+later == 0:
+			c.logf("owed %v %v through %s at %v does not count", e.op, e, e.origin.id, e.at.Sub(c.begin))
 			dropped, least = dropped+1, 0
 		}
 		c.sum.required.Add(least)
 		c.sum.previous.Add(earlier)
-		// An operation that was not confirmed may reach its owner after the period has ended. Copies that have
+		// An operation in doubt may reach its owner after the period has ended. Copies that have
 		// diverged on the billing day merge into the period that ends first.
 		misplaced := earlier > 0 && !e.at.Before(periodEnd) || later > 0 && e.known == confirmed && e.answered.Before(periodEnd)
+		misplaced = misplaced || later > 0 && e.known == owed && e.answered.Equal(e.at) && e.answered.Add(time.Second).Before(periodEnd)
 		if earlier+later < least || earlier+later > most || misplaced && !a.movesDay {
 			faults = append(faults, fmt.Sprintf("%s: %s %v #%d (plan %q, day %d) through %s at %v counts %d times in the "+
 				"previous period and %d times in the current one, expected %d to %d", a.key, e.known, e.op, e.position, e.plan, e.day,

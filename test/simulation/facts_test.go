@@ -94,7 +94,7 @@ func (c *cluster) due(k *timedKey, f *fact, r *ruling) bool {
 
 // excuseFacts excuses the facts of which a fault has taken the last copy. A graceful stop with a disk takes none.
 func (c *cluster) excuseFacts(before, after map[string][]bucket.State, ended []*process) {
-	now, saved := time.Now(), len(ended) == 1 && ended[0].left.Load() && ended[0].disk != nil && ended[0].saved.Equal(time.Now())
+	now, saved := time.Now(), len(ended) == 1 && ended[0].saved.Load()
 	for _, k := range c.timed.keys {
 		for _, f := range k.facts {
 			in := func(st bucket.State) bool { return f.in(st, now) }

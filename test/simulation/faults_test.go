@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -16,7 +15,7 @@ var (
 	faults = []fault{
 		(*cluster).kill, (*cluster).cutPower, (*cluster).stop, (*cluster).stall, (*cluster).pause, (*cluster).split,
 		(*cluster).reject, (*cluster).resetConnections, (*cluster).replaceDisk, (*cluster).editLimit, (*cluster).lateStart,
-		(*cluster).breakAnyLinks,
+		(*cluster).breakAnyLinks, (*cluster).failDisk, (*cluster).damageDisk, (*cluster).replaceNode,
 	}
 	repairs = []fault{(*cluster).startOne, (*cluster).startAll, (*cluster).startAll, (*cluster).reconnect}
 )
@@ -118,26 +117,6 @@ func (c *cluster) resetConnections() {
 			conn.wake()
 		}
 	})
-}
-
-// replaceDisk kills a node, and gives it an old backup or an empty disk. The present snapshot is the next backup.
-func (c *cluster) replaceDisk() {
-	m := pick(c.rand, c.machines[:2])
-	present, err := os.ReadFile(m.path)
-	if err != nil {
-		return // it has no snapshot
-	}
-	c.logf("%s: kill, and a backup of %d bytes", m.id, len(m.backup))
-	c.destroy(func() {
-		if m.process != nil {
-			c.end(m.process, false)
-		}
-		c.must(os.Remove(m.path))
-	})
-	if m.backup != nil {
-		c.must(os.WriteFile(m.path, m.backup, 0o600))
-	}
-	m.backup = present
 }
 
 // editLimit lowers a quota below the usage of most keys, or raises it.

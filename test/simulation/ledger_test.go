@@ -3,6 +3,7 @@ package simulation
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -58,8 +59,9 @@ type entry struct {
 	bill
 	cleared   int64 // the usage that a reset saw
 	lease     *lease
-	excused   bool // a fault has destroyed every copy
-	unsettled bool // a fault or the end of the period may have come between the take and the refund of a withdrawal
+	excused   bool       // a fault has destroyed every copy
+	lostWith  []*process // that may have had the last one
+	unsettled bool       // a fault or the end of the period may have come between the take and the refund of a withdrawal
 }
 
 // A decision says how a take, a charge or a refund was answered.
@@ -79,6 +81,7 @@ type totals struct {
 	required, excused, dropped                            atomic.Int64 // operations
 	minorities, resumed, ownShare, retreats, zones        atomic.Int64 // occasions for the audits of zones and the minimum
 	previous, withdrawn, blurred, exports                 atomic.Int64 // see auditExport
+	listed, traceless, bounded                            atomic.Int64 // see gaps_test.go
 	rulings, exact, waits, locked, copied, paced, refunds atomic.Int64 // occasions for the audits of timed limits
 }
 
@@ -193,8 +196,11 @@ func (c *cluster) copiesAt(machines ...*machine) map[string][]bucket.State {
 				add(p)
 			}
 		} else if m.disk != nil {
-			_, err := m.disk.ReadBuckets(add)
+			saved := bucket.New(bucket.Config{Passive: true}) // the log has earlier states of a bucket too
+			_, err := m.disk.ReadBuckets(func(p *datadir.Partition) { saved.Join(0, p.Buckets) })
 			c.must(err)
+			states, _ := saved.Export(0, -1, math.MaxInt, nil)
+			add(&datadir.Partition{Buckets: states})
 		}
 	}
 	return all
@@ -217,6 +223,7 @@ func (c *cluster) destroy(fault func()) (lost []*entry) {
 			pending := e.known != confirmed || e.op == bucket.OpRelease
 			orphaned := pending && slices.Contains(running, e.origin) && e.origin.machine.process == nil
 			if (orphaned || slices.ContainsFunc(before[a.key], e.in)) && !slices.ContainsFunc(after[a.key], e.in) {
+				c.noteLoss(e, ended)
 				if e.excused = true; e.owner != "" {
 					lost = append(lost, e)
 				}

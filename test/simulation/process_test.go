@@ -32,12 +32,12 @@ const (
 // A machine outlives its processes.
 type machine struct {
 	id      string
-	path    string       // of its snapshot
-	disk    *datadir.Dir // nil without --data
-	backup  []byte       // an earlier snapshot
-	process *process     // nil while none runs
-	site    string       // the zone in which the machine fails, even if its process has no --zone
-	flags   flags        // of its next process
+	disk    *disk // nil without --data
+	backup  image
+	wiped   time.Time // when a fault last hit the disk
+	process *process  // nil while none runs
+	site    string    // the zone in which the machine fails, even if its process has no --zone
+	flags   flags     // of its next process
 }
 
 func (m *machine) addr() string { return m.id + ":7947" }
@@ -61,15 +61,19 @@ type process struct {
 	resumed      atomic.Pointer[chan struct{}] // set during a stall, and closed at its end
 	below        atomic.Pointer[time.Time]     // since when the node says that it is below its minimum, or nil
 	overdue      atomic.Bool                   // its graceful stop has timed out
-	calls        sync.WaitGroup                // of clients
-	cancel       context.CancelFunc            // ends a graceful stop; nil before one
+	saved        atomic.Bool                   // and has written its snapshot
+	diskFailed   atomic.Bool
+	calls        sync.WaitGroup     // of clients
+	cancel       context.CancelFunc // ends a graceful stop; nil before one
 
 	// Only the goroutine of the test uses what follows.
-	started, saved, resumes time.Time
-	heard                   map[*process]sighting
-	view                    members.View
-	limits                  int       // position in cluster.edits
-	stopping                time.Time // when its graceful stop began
+	started, resumes time.Time
+	log, snapshot    write
+	witnesses        []*process // see noteWitnesses
+	heard            map[*process]sighting
+	view             members.View
+	limits           int       // position in cluster.edits
+	stopping         time.Time // when its graceful stop began
 	observed
 }
 
@@ -83,13 +87,19 @@ func (c *cluster) start(m *machine) {
 	c.rollOut(m)
 	p := &process{
 		machine: m, flags: m.flags, boot: 1 + c.rand.Uint64N(1<<63), port: c.net.open(m.addr()), metrics: prometheus.NewRegistry(),
-		started: time.Now(), saved: time.Now(), heard: map[*process]sighting{}, observed: observed{contacts: map[*process]contact{}},
+		started: time.Now(), snapshot: write{began: time.Now()}, heard: map[*process]sighting{}, observed: observed{contacts: map[*process]contact{}},
 	}
-	p.buckets = bucket.New(bucket.Config{Shards: partitions, MaxKeys: c.maxKeys, Elastic: true, Passive: true, MaxGap: replication.MaxGap})
+	var dir *datadir.Dir
+	if m.disk != nil {
+		dir = m.disk.Dir
+	}
+	p.buckets = bucket.New(bucket.Config{Shards: partitions, MaxKeys: c.maxKeys, MaxBytes: c.maxBytes, Elastic: true, Passive: true, MaxGap: replication.MaxGap})
+	p.buckets.ExpectReplicas(c.replicas > 0)
 	p.keeper = replication.New(replication.Config{
 		ID: m.id, Boot: p.boot, Replicas: c.replicas, Keeps: m.disk != nil, Buckets: p.buckets, OnState: p.onState,
 		Metrics: p.metrics, Logger: slog.New(slog.DiscardHandler), Snapshot: snapshotEvery, BeforeTick: p.awaitResume,
-		Zone: p.flags.zone, MinNodes: p.flags.minNodes,
+		Zone: p.flags.zone, MinNodes: p.flags.minNodes, Disk: dir,
+		Limits: func() *limits.Set { return p.node.Limits() }, Unbilled: func() []bucket.Omission { return p.node.Unbilled() },
 	})
 	p.pool = peer.NewPool(peer.PoolConfig{ID: m.id, Boot: p.boot, Teller: p.keeper, Dialer: p.port})
 	p.node = node.New(node.Config{
@@ -97,14 +107,14 @@ func (c *cluster) start(m *machine) {
 		Limits: c.edits[0].set, Clock: p.buckets.Clock(), Metrics: p.metrics,
 	})
 	reader := usage.NewReader(usage.ReaderConfig{
-		Buckets: p.buckets, BelowMinNodes: func() bool { return p.below.Load() != nil }, LostSince: p.keeper.LostSince,
+		Buckets: p.buckets, BelowMinNodes: func() bool { return p.below.Load() != nil },
 	})
 	source := usage.NewCluster(usage.ClusterConfig{
 		ID: m.id, Boot: p.boot, Partitions: partitions, Reader: reader, Routes: p.keeper, Peers: p.pool, PageBytes: pageBytes,
 	})
 	// An export depends on no edit of the limits.
 	first := c.edits[0].set
-	p.lister = usage.NewLister(usage.Config{Limits: func() *limits.Set { return first }, Now: time.Now, Source: source})
+	p.lister = usage.NewLister(usage.Config{Limits: func() *limits.Set { return first }, Now: time.Now, Source: source, Gaps: p.keeper.Gaps})
 	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper, Usage: reader})
 	p.relay = peer.EnableRelay(p.pool, p.server, slog.New(slog.DiscardHandler))
 	if m.disk != nil {
@@ -112,6 +122,7 @@ func (c *cluster) start(m *machine) {
 		c.must(err)
 		p.keeper.Await(head)
 	}
+	c.keepWriting(p)
 	p.buckets.Start()
 	p.node.Start()
 	p.keeper.Start()
@@ -177,6 +188,7 @@ func (c *cluster) leave(p *process) {
 		settling, cancel := context.WithTimeout(ctx, 4*time.Second)
 		defer cancel()
 		p.node.Settle(settling)
+		p.keeper.Redrain(settling)
 		_ = p.keeper.Goodbye(ctx)
 		p.left.Store(true)
 	})
@@ -184,6 +196,10 @@ func (c *cluster) leave(p *process) {
 
 // end cuts a process off at once. Nothing that it does while its parts close has an effect.
 func (c *cluster) end(p *process, powerLoss bool) {
+	if used := p.disk; used != nil {
+		c.mount(p.machine, c.image(used, powerLoss))
+		defer used.set(false, false)
+	}
 	c.net.change(func() { p.port.silent = powerLoss })
 	c.must(p.port.Close())
 	p.machine.process = nil
@@ -195,12 +211,6 @@ func (c *cluster) end(p *process, powerLoss bool) {
 		ctx := context.Background()
 		c.must(errors.Join(p.pool.Close(ctx), p.server.Close(ctx), p.keeper.Close(ctx), p.node.Close(ctx), p.buckets.Close(ctx)))
 	})
-}
-
-func (c *cluster) save(p *process) {
-	if p.saved = time.Now(); p.disk != nil {
-		c.must(p.disk.WriteBuckets(p.keeper.Kept()))
-	}
 }
 
 func (p *process) state() members.State {

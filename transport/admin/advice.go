@@ -79,6 +79,7 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 	a.onChecks(all, least, redis)
 	a.onCopies(all)
 	a.onCapacity(all)
+	a.onVolatile(all)
 	a.onEnvoyRules(all)
 	a.onTroubles(all)
 	a.onUnknownPlans(all)

@@ -224,6 +224,9 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
+	if !h.saved(w) {
+		return
+	}
 	h.show(w, id)
 }
 
@@ -234,6 +237,9 @@ func (h limitHandlers) delete(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		respondError(w, err)
+		return
+	}
+	if !h.saved(w) {
 		return
 	}
 	respond(w, http.StatusOK, struct {
@@ -262,7 +268,20 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	log.Applied(prune, changed)
+	if !h.saved(w) {
+		return
+	}
 	h.list(w, r)
+}
+
+// saved reports whether all edits are on disk, and responds with an error if not.
+func (h limitHandlers) saved(w http.ResponseWriter) bool {
+	err := h.registry.Save()
+	if err != nil {
+		respond(w, http.StatusServiceUnavailable, errorBody("unavailable",
+			"the edit is in effect, but this node could not write it to --data, so a restart may undo it: "+err.Error()))
+	}
+	return err == nil
 }
 
 // fileOf returns the limits file in a request, and its parameter prune.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -32,10 +33,47 @@ type UsagePage struct {
 
 // UsageStatus is what follows the rows of a UsagePage.
 type UsageStatus struct {
-	NextCursor string      `json:"next_cursor"` // "" on the last page
-	Complete   bool        `json:"complete"`    // neither this page nor an earlier one lacks anything
-	Incomplete []usage.Gap `json:"incomplete,omitempty"`
-	Progress   float64     `json:"progress,omitempty"` // from 0 to 1, if it is known and more pages follow
+	NextCursor string          `json:"next_cursor"` // "" on the last page
+	Complete   bool            `json:"complete"`    // neither this page nor an earlier one lacks anything
+	Incomplete []usage.Gap     `json:"incomplete,omitempty"`
+	Gaps       []UsageInterval `json:"gaps"` // each allowed check that the report lacks lies within one
+	Caveat     string          `json:"caveat,omitempty"`
+	Progress   float64         `json:"progress,omitempty"` // from 0 to 1, if it is known and more pages follow
+}
+
+// A UsageInterval is a time in which allowed checks may be missing from a report.
+type UsageInterval struct {
+	Reason     usage.Reason `json:"reason"`
+	From       time.Time    `json:"from"`
+	To         *time.Time   `json:"to"` // nil if it has not ended
+	Partitions int          `json:"partitions"`
+	Node       string       `json:"node,omitempty"`
+}
+
+// intervalsOf rounds outwards to whole seconds.
+func intervalsOf(all []usage.Interval) []UsageInterval {
+	shown := make([]UsageInterval, len(all))
+	for i, in := range all {
+		shown[i] = UsageInterval{Reason: in.Reason, From: time.Unix(0, in.From).Truncate(time.Second).UTC(), Partitions: in.Partitions, Node: in.Node}
+		if in.To != 0 {
+			shown[i].To = new(time.Unix(0, in.To-1).Truncate(time.Second).Add(time.Second).UTC())
+		}
+	}
+	return shown
+}
+
+// onVolatile warns of billed quotas on nodes without --data.
+func (a *adviser) onVolatile(all []told) {
+	var nodes, names []string
+	for _, t := range all {
+		if len(t.Volatile) > 0 {
+			nodes, names = append(nodes, t.node), t.Volatile
+		}
+	}
+	if len(nodes) > 0 {
+		a.add(warning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
+			strings.Join(names, ", "), strings.Join(nodes, ", "))
+	}
 }
 
 // KeyUsage is what one key has used in a period. Times are in RFC 3339.
@@ -60,6 +98,7 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status := UsageStatus{NextCursor: page.Next, Complete: len(page.Gaps) == 0, Incomplete: page.Gaps, Progress: page.Progress}
+	status.Gaps, status.Caveat = intervalsOf(page.Intervals), page.Caveat
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	writeUsage(w, page.Rows, &status)

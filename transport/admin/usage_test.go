@@ -39,9 +39,10 @@ func TestUsage(t *testing.T) {
 		{Limit: "api", Previous: true, Cursor: "c1"}: {
 			Rows: []bucket.KeyUsage{{Key: "a\"\n", Used: 7, Begin: begin, End: begin + 15e8}, {Key: "b", Used: 1, Begin: begin, End: begin + 1e9}},
 			Next: "c2", Progress: 0.5, Gaps: []usage.Gap{{Reason: usage.Unreachable, Node: "n", Partitions: 2, Message: "why"}},
+			Intervals: []usage.Interval{{Reason: usage.Crash, From: begin + 5, Partitions: 3}},
 		},
 	}})
-	const empty, invalid = `{"usage":[],"next_cursor":"","complete":true}` + "\n", `{"error":{"code":"invalid_argument","message":"`
+	const empty, invalid = `{"usage":[],"next_cursor":"","complete":true,"gaps":[]}` + "\n", `{"error":{"code":"invalid_argument","message":"`
 	for _, c := range []struct {
 		path   string
 		status int
@@ -52,7 +53,8 @@ func TestUsage(t *testing.T) {
 		{"api?period=previous&cursor=c1", 200, `{"usage":[` +
 			`{"key":"a\"\n","used":7,"period_start":"2027-01-17T00:00:00Z","period_end":"2027-01-17T00:00:01.5Z"},` +
 			`{"key":"b","used":1,"period_start":"2027-01-17T00:00:00Z","period_end":"2027-01-17T00:00:01Z"}],"next_cursor":"c2",` +
-			`"complete":false,"incomplete":[{"reason":"unreachable","node":"n","partitions":2,"message":"why"}],"progress":0.5}`},
+			`"complete":false,"incomplete":[{"reason":"unreachable","node":"n","partitions":2,"message":"why"}],` +
+			`"gaps":[{"reason":"crash","from":"2027-01-17T00:00:00Z","to":null,"partitions":3}],"progress":0.5}`},
 		{"nobody", 404, `{"error":{"code":"unknown_limit"`},
 		{"api?period=last", 400, invalid + `period: \"last\" is not a period: expected current or previous`},
 		{"api?period=current&period=previous", 400, invalid + "period: given 2 times"},

@@ -69,6 +69,7 @@ func New(c Config) (n *Node, err error) {
 
 func assemble(c Config) (*Node, error) {
 	n := &Node{config: c, events: &report.Events{}, recorder: report.New(c.Registry), stop: func() {}, viewChanged: make(chan struct{}, 1)}
+	n.stopWriting = func() {}
 	n.log = slog.New(n.events.Handler(c.Logger.Handler()))
 	n.volatile = n.newVolatile()
 	boot := 1 + rand.Uint64N(1<<63)
@@ -159,6 +160,9 @@ func (n *Node) newKeeper(boot uint64) *replication.Keeper {
 		MinNodes: c.MinNodes,
 		Keeps:    c.Data != nil,
 		Snapshot: c.Snapshot,
+		Disk:     c.Data,
+		Limits:   func() *limits.Set { return n.node.Limits() },
+		Unbilled: func() []bucket.Omission { return n.node.Unbilled() },
 		Buckets:  n.buckets,
 		OnState:  n.onState,
 		Metrics:  c.Registry,

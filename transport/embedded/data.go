@@ -2,12 +2,14 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/replication"
 )
 
 // dataMetrics are about the directory in which a node keeps its state.
@@ -70,29 +72,73 @@ func (n *Node) notWritten(err error) {
 	n.log.Error("state was not written to --data, so it would be lost if all nodes stopped now", "error", err)
 }
 
-// keepWriting writes the buckets, and edits that could not be written before, again and again until ctx ends.
-func (n *Node) keepWriting(ctx context.Context) {
+// startWriting puts this run on record, and then keeps the data directory up to date until the last snapshot.
+func (n *Node) startWriting() {
+	ctx, stop := context.WithCancel(context.Background())
+	n.stopWriting = stop
+	early := make(chan struct{}, 1)
+	if n.keeper != nil {
+		if _, err := n.keeper.SaveChanges(); err != nil {
+			n.notWritten(err)
+		}
+		n.background.Go(func() { n.keepLogging(ctx, early) })
+	}
+	n.background.Go(func() { n.keepWriting(ctx, early) })
+}
+
+// keepLogging writes changed buckets until ctx ends, and calls for a snapshot when the log has grown large.
+func (n *Node) keepLogging(ctx context.Context, early chan<- struct{}) {
+	tick := time.NewTicker(replication.SaveEvery)
+	defer tick.Stop()
+	for failures := 0; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		large, err := n.keeper.SaveChanges()
+		switch failures++; {
+		case err == nil:
+			failures = 0
+		case failures%30 == 1:
+			n.notWritten(err)
+		default:
+			n.data.errors.Inc()
+		}
+		if large {
+			select {
+			case early <- struct{}{}:
+			default:
+			}
+		}
+	}
+}
+
+// keepWriting writes snapshots, and edits that could not be written before, until ctx ends.
+func (n *Node) keepWriting(ctx context.Context, early <-chan struct{}) {
 	tick := time.NewTicker(n.config.Snapshot)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-early:
+			tick.Reset(n.config.Snapshot)
 		case <-tick.C:
-			n.limits.Flush()
-			if err := n.writeBuckets(); err != nil {
-				n.notWritten(err)
-			}
+		}
+		n.limits.Flush()
+		if err := n.writeBuckets(false); err != nil {
+			n.notWritten(err)
 		}
 	}
 }
 
-func (n *Node) writeBuckets() error {
+func (n *Node) writeBuckets(final bool) error {
 	if n.keeper == nil {
 		return nil // they are in Redis
 	}
 	began := time.Now()
-	if err := n.config.Data.WriteBuckets(n.keeper.Kept()); err != nil {
+	if err := n.keeper.SaveSnapshot(final); err != nil {
 		return err
 	}
 	n.data.written.SetToCurrentTime()
@@ -105,12 +151,12 @@ func (n *Node) writeBuckets() error {
 type lastSnapshot struct{ node *Node }
 
 func (s lastSnapshot) Close(context.Context) error {
+	s.node.stopWriting()
 	s.node.background.Wait() // one of them may be writing a snapshot
 	if s.node.config.Data == nil {
 		return nil
 	}
-	s.node.limits.Flush()
-	if err := s.node.writeBuckets(); err != nil {
+	if err := errors.Join(s.node.limits.Save(), s.node.writeBuckets(true)); err != nil {
 		return fmt.Errorf("save the last snapshot in --data: %w", err)
 	}
 	return nil

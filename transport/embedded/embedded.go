@@ -173,10 +173,11 @@ type Node struct {
 	events   *report.Events
 	usage    *usage.Lister
 
-	stop       context.CancelFunc // ends the background tasks, as soon as the node leaves
-	background sync.WaitGroup
-	closed     sync.Once
-	err        error // result of the first Close
+	stop        context.CancelFunc // ends the background tasks, as soon as the node leaves
+	stopWriting context.CancelFunc // ends those that write to Config.Data, when it closes
+	background  sync.WaitGroup
+	closed      sync.Once
+	err         error // result of the first Close
 }
 
 // Limits returns the limits that the node decides by.
@@ -196,6 +197,9 @@ func (n *Node) Failed() <-chan error { return n.members.Failed() }
 // other nodes hear of it. ctx bounds the search for the address to advertise.
 func (n *Node) Start(ctx context.Context) error {
 	ports := &n.config.Ports
+	if n.config.Data != nil {
+		n.startWriting()
+	}
 	n.recorder.Start()
 	n.buckets.Start()
 	if n.redis != nil {
@@ -239,7 +243,6 @@ func (n *Node) Start(ctx context.Context) error {
 		n.background.Go(func() { n.followLimits(untilLeave) })
 	}
 	if n.config.Data != nil {
-		n.background.Go(func() { n.keepWriting(untilLeave) })
 		n.background.Go(func() { n.keepAddresses(untilLeave) })
 	}
 	return nil
@@ -312,8 +315,13 @@ func (n *Node) closeClientPorts(ctx context.Context) (lost error) {
 	} else if left > 0 {
 		n.log.Warn("charges, refunds or releases may not count, since their owners failed before they confirmed them", "operations", left)
 	}
+	if n.keeper != nil {
+		n.keeper.Redrain(forClients)
+	}
 	lost = errors.Join(lost, n.notHandedOver())
-	if err := n.cluster.Goodbye(ctx); err != nil {
+	if err := n.cluster.Goodbye(ctx); errors.Is(err, replication.ErrNotSaved) {
+		lost = errors.Join(lost, err)
+	} else if err != nil {
 		n.log.Warn("not all other nodes could be told that this node ends: they will notice it within seconds", "error", err)
 	}
 	return lost

@@ -20,7 +20,7 @@ func (r reports) Report(limit string) report.Report {
 	all.Denied, all.Events = r.node.TopDenied(""), r.events.List()
 	all.Warning, all.NotReady = r.cluster.warning(), r.cluster.NotReady()
 	all.ShadowDenied, all.Undefined, all.EnvoyRules = r.node.TopShadowDenied(""), r.node.UndefinedLimits(), r.envoyRules()
-	all.BrokenLinks = r.BrokenLinks()
+	all.BrokenLinks, all.Volatile = r.BrokenLinks(), r.volatile.billed(r.node.Limits())
 	all.MinNodes, all.NoReplicas = r.config.MinNodes, r.config.Replicas == 0
 	if all.BelowMinNodes = r.BelowMinNodes(); all.BelowMinNodes {
 		all.Unreached = r.unreached()

@@ -62,6 +62,19 @@ func (v *volatile) warnOf(all iter.Seq2[string, bucket.Limit]) {
 	}
 }
 
+// billed returns the names of the first few billed quotas.
+func (v *volatile) billed(set *limits.Set) (names []string) {
+	if v == nil {
+		return nil
+	}
+	for name, l := range limitsOf(set) {
+		if l.Billing().Keep > 0 && len(names) < 5 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // longLived returns what makes a limit remember a key for a day or longer, or "".
 func longLived(l bucket.Limit) string {
 	switch {

@@ -12,7 +12,7 @@ import (
 
 func noteToWire(n replication.Note) *peerv1.Note {
 	w := noteKind(n)
-	w.ClockUnixNs, w.LatestUnixNs = n.Clock, n.Latest
+	w.ClockUnixNs, w.LatestUnixNs, w.Gaps = n.Clock, n.Latest, n.Gaps
 	return w
 }
 
@@ -68,7 +68,7 @@ func noteKind(n replication.Note) *peerv1.Note {
 
 // noteFromWire reads a note. An error means that the note does not follow the protocol.
 func noteFromWire(n *peerv1.Note) (replication.Note, error) {
-	note := replication.Note{Clock: n.GetClockUnixNs(), Latest: n.GetLatestUnixNs()}
+	note := replication.Note{Clock: n.GetClockUnixNs(), Latest: n.GetLatestUnixNs(), Gaps: n.GetGaps()}
 	var err error
 	switch {
 	case n.GetChunks() != nil:

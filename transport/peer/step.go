@@ -87,12 +87,12 @@ func stepsFromWire(w *peerv1.Steps) (*bucket.Steps, error) {
 }
 
 func heardToWire(h replication.Heard) *peerv1.Heard {
-	return &peerv1.Heard{Count: h.Notes, Lost: partitionsToWire(h.Lost), Incomplete: partitionsToWire(h.Incomplete), Crowded: h.Crowded}
+	return &peerv1.Heard{Count: h.Notes, Lost: partitionsToWire(h.Lost), Incomplete: partitionsToWire(h.Incomplete), Crowded: h.Crowded, Unsaved: h.Unsaved}
 }
 
 func heardFromWire(w *peerv1.Heard) (replication.Heard, error) {
 	var r reader
 	h := replication.Heard{Notes: w.GetCount(), Lost: r.partitions(w.GetLost()), Incomplete: r.partitions(w.GetIncomplete())}
-	h.Crowded = w.GetCrowded()
+	h.Crowded, h.Unsaved = w.GetCrowded(), w.GetUnsaved()
 	return h, r.err
 }

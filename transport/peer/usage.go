@@ -107,7 +107,7 @@ func usageToWire(r *usage.Response) *peerv1.UsageResponse {
 		rows += len(part.Rows)
 	}
 	w := &peerv1.UsageResponse{
-		BelowMinNodes: r.BelowMinNodes, Evicted: r.Evicted, Lost: r.Lost, Sizes: make([]uint32, 0, rows),
+		BelowMinNodes: r.BelowMinNodes, Evicted: r.Evicted, Lost: r.Lost, Hidden: r.Hidden, Sizes: make([]uint32, 0, rows),
 		Used: make([]int64, 0, rows), BeginsUnixNs: make([]int64, 0, rows), EndsUnixNs: make([]int64, 0, rows),
 	}
 	for _, part := range r.Parts {
@@ -135,7 +135,7 @@ func usageFromWire(w *peerv1.UsageResponse, req *usage.Request) (usage.Response,
 	for i, size := range w.Sizes {
 		rows[i], keys = bucket.KeyUsage{Key: keys[:size], Used: w.Used[i], Begin: w.BeginsUnixNs[i], End: w.EndsUnixNs[i]}, keys[size:]
 	}
-	r := usage.Response{Parts: make([]usage.Part, parts), BelowMinNodes: w.BelowMinNodes, Evicted: w.Evicted, Lost: w.Lost}
+	r := usage.Response{Parts: make([]usage.Part, parts), BelowMinNodes: w.BelowMinNodes, Evicted: w.Evicted, Lost: w.Lost, Hidden: w.Hidden}
 	for i, count := range w.Counts {
 		r.Parts[i], rows = usage.Part{Rows: rows[:count], Away: w.Away[i]}, rows[count:]
 	}

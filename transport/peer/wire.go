@@ -170,6 +170,10 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	w := o.wire
 	if out.Err != nil {
 		undecided := &peerv1.Undecided{Seq: seq, Error: out.Err.Error(), BelowMinNodes: errors.Is(out.Err, node.ErrBelowMinNodes)}
+		// An older node takes it for the minimum, and so neither fails open nor opens its breaker.
+		if errors.Is(out.Err, bucket.ErrFull) {
+			undecided.Full, undecided.BelowMinNodes = true, true
+		}
 		if moved, ok := errors.AsType[*node.MovedError](out.Err); ok {
 			undecided.Moved = epochToWire(moved.To)
 		}
@@ -241,6 +245,9 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 }
 
 func undecidedFromWire(u *peerv1.Undecided) error {
+	if u.Full {
+		return bucket.ErrFull
+	}
 	if u.BelowMinNodes {
 		return node.ErrBelowMinNodes
 	}

@@ -140,6 +140,26 @@ func (b *Cell) turnBilled(now calendar.Moment) {
 	}
 }
 
+// settleEnded applies an owed charge or refund to the period in which it was made. It returns false if that is the current one,
+// or if the quota keeps no usage.
+func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
+	l, made, begin := b.Rule.Value().Limit, req.owedSince(now), b.span().Begin
+	if !l.KeepsUsage() || made >= begin || req.Op != OpCharge && req.Op != OpRefund {
+		return false
+	}
+	p, text, _ := readPast(b.history())
+	if made >= p.End {
+		p.Span, text = l.period().At(begin-1), ""
+	}
+	g, _ := text.Decode() // historyOf has written it
+	// No report shows an earlier period.
+	if req.Cost != 0 && p.Has(made) && made >= g.ResetAt && (req.Period == 0 || !req.missesSpan(p.Span)) {
+		g.Write(req.Writer, req.Cost, made)
+		b.setHistory(historyOf(p.Span, g))
+	}
+	return true
+}
+
 // lastPeriod returns the last period with usage that has ended by a time.
 func (b *Cell) lastPeriod(t int64) PeriodUsage {
 	if b.Level.at <= t && (b.Deficit() > 0 || b.hasLedger()) {
@@ -154,7 +174,7 @@ func (b *Cell) previous(t int64, keep time.Duration) (_ PeriodUsage, ok bool) {
 	if last.Used <= 0 || t-last.End >= int64(keep) {
 		return PeriodUsage{}, false
 	}
-	return last, p.Following(last.Span, t).Begin <= last.End
+	return last, p.Following(last.Span, t).Follows(last.Span)
 }
 
 // Usage returns the period with its usage, if it has any. It is the current period, or the previous one for as long as keep.
@@ -173,13 +193,13 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 	return b.own(), true
 }
 
-// UsedPeriods yields the ends of the periods for which a quota has usage, in Unix nanoseconds.
-func (b *Cell) UsedPeriods(yield func(end int64) bool) {
-	if !b.Rule.Value().IsQuota() || b.Deficit() > 0 && !yield(b.Level.at) {
+// UsedPeriods yields the periods for which a quota has usage.
+func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
+	if !b.Rule.Value().IsQuota() || b.Deficit() > 0 && !yield(b.own().Span) {
 		return
 	}
 	if p := b.past(); p.Used > 0 {
-		yield(p.End)
+		yield(p.Span)
 	}
 }
 
@@ -293,10 +313,22 @@ func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	to.Rule, to.Level.at = unique.Make(r), from.Level.at
 }
 
-// closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket.
+// closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket. Writers that began after
+// that period keep their usage in the next one, where other copies may have it too.
 func (b *Cell) closeWith(h History, now calendar.Moment) {
-	if ended, _, _ := readPast(h); b.Rule.Value().billed() && ended.Overlaps(b.span()) {
-		b.close(joinPeriods(h, b.closed(now)))
-		b.turnBilled(now)
+	ended, _, _ := readPast(h)
+	if !b.Rule.Value().billed() || !ended.Overlaps(b.span()) {
+		return
+	}
+	earlier, written := b.ledger(now), b.written()
+	later := earlier.SplitAt(ended.End)
+	if h = joinPeriods(h, b.history()); !earlier.IsEmpty() {
+		h = joinPeriods(h, historyOf(b.own().Span, earlier))
+	}
+	b.close(h)
+	b.turnBilled(now)
+	if !later.IsEmpty() {
+		b.kind().merge(b, later, written, now)
+		b.setLedger(later)
 	}
 }

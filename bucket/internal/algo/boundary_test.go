@@ -16,7 +16,7 @@ import (
 // Each kind has one file, a second one for its History, and only those files and kind.go can tell kinds apart.
 func TestKindsStayInTheirFiles(t *testing.T) {
 	allowed := map[string][]string{} // the files that may use a name
-	kindFiles := []string{"kind.go"}
+	kindFiles := []string{"kind.go", "records.go"}
 	for _, k := range kinds {
 		name := strings.TrimSuffix(reflect.TypeOf(k.kind).Elem().Name(), "Kind")
 		kindFiles = append(kindFiles, name+".go")

@@ -114,6 +114,8 @@ type planKind interface {
 type periodicKind interface {
 	// ended reports whether the period of a level is over.
 	ended(l Limit, v Level, now calendar.Moment) bool
+	// align returns level.at for the end of a period that another node or an earlier run has computed.
+	align(l Limit, end int64) int64
 	// continues reports whether the limit of the request, which is of this kind, takes over a level without a refill.
 	continues(req Request, from Limit, v Level, now calendar.Moment) bool
 	// outlived reports whether usage that l took over at a Unix time, which is 0 if unknown, no longer counts.

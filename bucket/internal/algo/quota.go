@@ -118,6 +118,10 @@ func (*quotaKind) gauge(l Limit, now calendar.Moment) Gauge {
 }
 
 func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
+	if req.Age > 0 && b.settleEnded(&req, now) {
+		k.respond(b.Rule.Value().Limit, b.Level, b.span(), 1, !req.Charge || b.Level.units >= 0, now, &o)
+		return o, Change{Scope: AllChanged}
+	}
 	op, used := req.Op, b.Deficit()
 	k.record(b, op, now, func() {
 		l, allowed := b.Rule.Value().Limit, true
@@ -261,6 +265,8 @@ func (*quotaKind) outdate(g ledger.Ledger, l, to Limit, now calendar.Moment) led
 	}
 	return g
 }
+
+func (*quotaKind) align(l Limit, end int64) int64 { return l.period().Align(end) }
 
 func (*quotaKind) ended(l Limit, v Level, now calendar.Moment) bool {
 	return v.at <= now.Clock.In(l.period())

@@ -66,8 +66,8 @@ func (b *Cell) FollowLease(l ledger.Lease, now calendar.Moment) bool {
 
 // level turns the deficit of a state into a level that counts from now on.
 func (st *State) level(l Limit, now calendar.Moment) Level {
-	if _, ok := l.kind().kind.(periodicKind); ok {
-		return Level{l.unitsAt(st.Deficit), st.End}
+	if k, ok := l.kind().kind.(periodicKind); ok {
+		return Level{l.unitsAt(st.Deficit), k.align(l, st.End)}
 	}
 	return Level{l.unitsAt(st.Deficit), now.Mono}
 }

@@ -16,6 +16,12 @@ func (s Span) Overlaps(month Span) bool {
 	return s.End-s.Begin >= shortestMonth && s.End-month.Begin > zoneShift && s.End < month.End
 }
 
+// Follows reports whether s is the period after another. An edit of the time zone can leave some hours between them.
+func (s Span) Follows(previous Span) bool {
+	shorter := min(s.End-s.Begin, previous.End-previous.Begin)
+	return s.Begin-previous.End <= max(min(zoneShift, shorter-int64(2*time.Hour)), 0)
+}
+
 // Following returns the period in which a time lies, for a bucket whose previous period is known.
 func (p Period) Following(previous Span, t int64) Span {
 	s := p.At(t)

@@ -242,3 +242,17 @@ func (p Period) Length() time.Duration {
 
 // ErrLimit is wrapped by every error that says why a limit cannot be represented.
 var ErrLimit = errors.New("limit cannot be represented")
+
+// maxRuleShift is the most by which an update of time zone data moves a midnight.
+const maxRuleShift = int64(3 * time.Hour)
+
+// Align returns the boundary that an end stands for, which may have been computed with other time zone data.
+func (p Period) Align(end int64) int64 {
+	if p.every > 0 || end <= 0 || end == math.MaxInt64 {
+		return end
+	}
+	if s := p.At(end - maxRuleShift - 1); s.End-end <= maxRuleShift {
+		return s.End
+	}
+	return end
+}

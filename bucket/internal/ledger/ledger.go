@@ -181,6 +181,29 @@ func (g *Ledger) fold(floor Writer, dated bool) (blurred bool) {
 	return blurred
 }
 
+// Compact replaces the shares of the writers that began before w with one, except for the newest few. That share is dated now, so
+// it wins against the same writers in any older copy. Compact reports whether the ledger is shorter.
+func (g *Ledger) Compact(w Writer, spare int, now int64) bool {
+	n, _ := g.find(w &^ TagMask)
+	if n -= spare; n < 2 {
+		return false
+	}
+	g.fold(g.shares[n-1].writer|TagMask, true)
+	g.shares[0].spent.refunded = max(now, g.shares[0].spent.refunded+1)
+	return true
+}
+
+// SplitAt moves the shares of the writers that began at or after a time into a ledger of their own.
+func (g *Ledger) SplitAt(t int64) (later Ledger) {
+	n, _ := g.find(Writer(t))
+	later = Ledger{shares: slices.Clone(g.shares[n:]), ResetAt: g.ResetAt, KeepUntil: g.KeepUntil}
+	g.shares = g.shares[:n]
+	return later
+}
+
+// IsEmpty reports whether the ledger has no share.
+func (g *Ledger) IsEmpty() bool { return len(g.shares) == 0 }
+
 // Bound folds the oldest shares if there are more than MaxShares.
 func (g *Ledger) Bound() {
 	if over := len(g.shares) - MaxShares; over > 0 {

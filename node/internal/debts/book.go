@@ -26,6 +26,8 @@ type Book struct {
 	leases amount // the entries of owed that renew or release a lease
 	tokens amount // the other entries
 	most   amount // bound for each of the two
+
+	unbilled unbilled
 }
 
 // NewBook returns a book for so many debts of tokens, and as many of leases. If bytes is 0, only entries are bounded.
@@ -68,7 +70,7 @@ func (b *Book) OweAs(t bucket.Take, refused bool) {
 	if t.Op().MayOwe() {
 		t.Charge, t.MaxWait = !kinds.RowOf(t.Limit).Leases, 0
 		now := time.Now()
-		b.Add(Debt{Take: t, operations: 1, OwedAt: now, drained: now, Refused: refused})
+		b.Add(Debt{Take: t, operations: 1, OwedAt: now, first: now, drained: now, Refused: refused})
 	}
 }
 
@@ -94,18 +96,19 @@ func (b *Book) Add(d Debt) {
 		}
 		const most = bucket.MaxCost * bucket.MaxCost
 		d.Cost, d.operations = min(max(d.Cost+before.Cost, -most), most), d.operations+before.operations
+		if before.first.Before(d.first) {
+			d.first = before.first
+		}
 		if before.OwedAt.After(d.OwedAt) {
 			d.OwedAt = before.OwedAt
 		}
 	} else if !b.reserve(&d) {
-		b.Drop(d)
+		b.drop(&d, "full")
 		return
 	}
 	b.owed[id] = d
+	b.noteOwed(&d)
 }
-
-// Drop gives a debt up.
-func (b *Book) Drop(d Debt) { b.dropped.Add(d.operations) }
 
 // reserve reports whether owed has room for a new entry. Any client can make up leases, so they have a separate
 // bound and cannot displace owed tokens. The caller holds the lock.
@@ -126,13 +129,19 @@ func (b *Book) Withdraw() iter.Seq[Debt] {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	owed := b.owed
+	b.unbilled.paying, b.unbilled.owed = b.unbilled.owed, nil
 	b.paying.Store(int64(len(owed)))
 	b.owed, b.leases, b.tokens = map[owedID]Debt{}, amount{}, amount{}
 	return maps.Values(owed)
 }
 
 // Done ends what Withdraw has begun.
-func (b *Book) Done() { b.paying.Store(0) }
+func (b *Book) Done() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.paying.Store(0)
+	b.unbilled.paying = nil
+}
 
 // Len returns the number of debts.
 func (b *Book) Len() int {

@@ -17,6 +17,7 @@ type Debt struct {
 	bucket.Take
 	operations uint64
 	OwedAt     time.Time // when the last of them was owed
+	first      time.Time // when the first of them was owed
 	Expires    time.Time // if it is in doubt
 	drained    time.Time // up to which refill has been subtracted from Cost
 	Refused    bool      // the store could not write it
@@ -25,8 +26,11 @@ type Debt struct {
 // windowSlots is how many debts the hits of one window's length are summed into. Each is dated by its last hit.
 const windowSlots = 256
 
-// slot returns the part of time to which the debt of a window belongs, or 0.
+// slot returns the part of time to which the debt of a window or of a billed quota belongs, or 0.
 func (d *Debt) slot() int64 {
+	if d.Billed() {
+		return int64(d.Limit.PeriodAt(d.OwedAt))
+	}
 	if kinds.RowOf(d.Limit).Debt != kinds.Expires {
 		return 0
 	}
@@ -48,4 +52,18 @@ func (d *Debt) Drain(now time.Time, nodes int) (paid bool) {
 		d.Cost, d.drained = d.Cost-back, d.drained.Add(time.Duration(float64(back)*interval))
 	}
 	return d.Cost == 0
+}
+
+// Billed reports whether a usage report would miss the debt.
+func (d *Debt) Billed() bool { return d.Limit.Billing().Keep > 0 }
+
+// Parts yields the debt in takes that stay within bucket.MaxCost.
+func (d Debt) Parts(yield func(bucket.Take) bool) {
+	d.Age = max(time.Since(d.OwedAt), 1)
+	for rest, more := d.Cost, true; more; more = rest != 0 {
+		d.Cost = min(max(rest, -bucket.MaxCost), bucket.MaxCost)
+		if rest -= d.Cost; !yield(d.Take) {
+			return
+		}
+	}
 }

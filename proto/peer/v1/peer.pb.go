@@ -985,6 +985,7 @@ type Undecided struct {
 	// The asked does not hold the partition; this is the newest epoch that it has heard of.
 	Moved         *Epoch `protobuf:"bytes,3,opt,name=moved,proto3" json:"moved,omitempty"`
 	BelowMinNodes bool   `protobuf:"varint,4,opt,name=below_min_nodes,json=belowMinNodes,proto3" json:"below_min_nodes,omitempty"` // the asked reaches too few members to decide
+	Full          bool   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`                                          // it has no room for a new key of a billed quota; below_min_nodes is set too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1047,6 +1048,13 @@ func (x *Undecided) GetBelowMinNodes() bool {
 	return false
 }
 
+func (x *Undecided) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -1067,8 +1075,9 @@ type Note struct {
 	Kind isNote_Kind `protobuf_oneof:"kind"`
 	// Every note says what time of day it is at its sender, and the latest begin of a period that a quota has had
 	// there. Older nodes send neither.
-	ClockUnixNs   int64 `protobuf:"fixed64,15,opt,name=clock_unix_ns,json=clockUnixNs,proto3" json:"clock_unix_ns,omitempty"`
-	LatestUnixNs  int64 `protobuf:"fixed64,16,opt,name=latest_unix_ns,json=latestUnixNs,proto3" json:"latest_unix_ns,omitempty"`
+	ClockUnixNs   int64  `protobuf:"fixed64,15,opt,name=clock_unix_ns,json=clockUnixNs,proto3" json:"clock_unix_ns,omitempty"`
+	LatestUnixNs  int64  `protobuf:"fixed64,16,opt,name=latest_unix_ns,json=latestUnixNs,proto3" json:"latest_unix_ns,omitempty"`
+	Gaps          []byte `protobuf:"bytes,17,opt,name=gaps,proto3" json:"gaps,omitempty"` // changes of the register of gaps in usage reports, as JSON
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1241,6 +1250,13 @@ func (x *Note) GetLatestUnixNs() int64 {
 	return 0
 }
 
+func (x *Note) GetGaps() []byte {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
 type isNote_Kind interface {
 	isNote_Kind()
 }
@@ -1330,6 +1346,7 @@ type Heard struct {
 	// All partitions of the sender whose replicas have lost buckets to eviction. Older nodes send none.
 	Incomplete    []uint32 `protobuf:"varint,3,rep,packed,name=incomplete,proto3" json:"incomplete,omitempty"`
 	Crowded       bool     `protobuf:"varint,4,opt,name=crowded,proto3" json:"crowded,omitempty"` // the receiver has a zone, and is short of memory for more replicas
+	Unsaved       bool     `protobuf:"varint,5,opt,name=unsaved,proto3" json:"unsaved,omitempty"` // the last note was a goodbye, and the receiver could not write to its disk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1388,6 +1405,13 @@ func (x *Heard) GetIncomplete() []uint32 {
 func (x *Heard) GetCrowded() bool {
 	if x != nil {
 		return x.Crowded
+	}
+	return false
+}
+
+func (x *Heard) GetUnsaved() bool {
+	if x != nil {
+		return x.Unsaved
 	}
 	return false
 }
@@ -2393,12 +2417,13 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\aperiods\x18\t \x03(\x03R\aperiods\x12\x19\n" +
 	"\bwaits_ns\x18\n" +
 	" \x03(\x03R\awaitsNs\x12\"\n" +
-	"\rlocked_for_ns\x18\v \x03(\x03R\vlockedForNs\"\x8b\x01\n" +
+	"\rlocked_for_ns\x18\v \x03(\x03R\vlockedForNs\"\x9f\x01\n" +
 	"\tUndecided\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12.\n" +
 	"\x05moved\x18\x03 \x01(\v2\x18.tokenring.peer.v1.EpochR\x05moved\x12&\n" +
-	"\x0fbelow_min_nodes\x18\x04 \x01(\bR\rbelowMinNodes\"\x91\x06\n" +
+	"\x0fbelow_min_nodes\x18\x04 \x01(\bR\rbelowMinNodes\x12\x12\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\"\xa5\x06\n" +
 	"\x04Note\x129\n" +
 	"\bgreeting\x18\x02 \x01(\v2\x1b.tokenring.peer.v1.GreetingH\x00R\bgreeting\x129\n" +
 	"\bannounce\x18\x03 \x01(\v2\x1b.tokenring.peer.v1.AnnounceH\x00R\bannounce\x12-\n" +
@@ -2415,15 +2440,17 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x06chunks\x18\r \x01(\v2\x19.tokenring.peer.v1.ChunksH\x00R\x06chunks\x120\n" +
 	"\x05steps\x18\x0e \x01(\v2\x18.tokenring.peer.v1.StepsH\x00R\x05steps\x12\"\n" +
 	"\rclock_unix_ns\x18\x0f \x01(\x10R\vclockUnixNs\x12$\n" +
-	"\x0elatest_unix_ns\x18\x10 \x01(\x10R\flatestUnixNsB\x06\n" +
-	"\x04kind\"k\n" +
+	"\x0elatest_unix_ns\x18\x10 \x01(\x10R\flatestUnixNs\x12\x12\n" +
+	"\x04gaps\x18\x11 \x01(\fR\x04gapsB\x06\n" +
+	"\x04kind\"\x85\x01\n" +
 	"\x05Heard\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04lost\x18\x02 \x03(\rR\x04lost\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x03(\rR\n" +
 	"incomplete\x12\x18\n" +
-	"\acrowded\x18\x04 \x01(\bR\acrowded\"5\n" +
+	"\acrowded\x18\x04 \x01(\bR\acrowded\x12\x18\n" +
+	"\aunsaved\x18\x05 \x01(\bR\aunsaved\"5\n" +
 	"\x05Epoch\x12\x18\n" +
 	"\acounter\x18\x01 \x01(\x04R\acounter\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x06R\x04boot\"V\n" +

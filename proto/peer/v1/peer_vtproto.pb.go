@@ -1111,6 +1111,16 @@ func (m *Undecided) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Full {
+		i--
+		if m.Full {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.BelowMinNodes {
 		i--
 		if m.BelowMinNodes {
@@ -1184,6 +1194,15 @@ func (m *Note) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
+	}
+	if len(m.Gaps) > 0 {
+		i -= len(m.Gaps)
+		copy(dAtA[i:], m.Gaps)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Gaps)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x8a
 	}
 	if m.LatestUnixNs != 0 {
 		i -= 8
@@ -1530,6 +1549,16 @@ func (m *Heard) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Unsaved {
+		i--
+		if m.Unsaved {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
 	}
 	if m.Crowded {
 		i--
@@ -3232,6 +3261,9 @@ func (m *Undecided) SizeVT() (n int) {
 	if m.BelowMinNodes {
 		n += 2
 	}
+	if m.Full {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3250,6 +3282,10 @@ func (m *Note) SizeVT() (n int) {
 	}
 	if m.LatestUnixNs != 0 {
 		n += 10
+	}
+	l = len(m.Gaps)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3461,6 +3497,9 @@ func (m *Heard) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	if m.Crowded {
+		n += 2
+	}
+	if m.Unsaved {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -7306,6 +7345,26 @@ func (m *Undecided) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.BelowMinNodes = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Full", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Full = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -7910,6 +7969,40 @@ func (m *Note) UnmarshalVT(dAtA []byte) error {
 			}
 			m.LatestUnixNs = int64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 17:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Gaps", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Gaps = append(m.Gaps[:0], dAtA[iNdEx:postIndex]...)
+			if m.Gaps == nil {
+				m.Gaps = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8152,6 +8245,26 @@ func (m *Heard) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Crowded = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unsaved", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Unsaved = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -141,6 +141,7 @@ type UsageResponse struct {
 	BelowMinNodes bool     `protobuf:"varint,9,opt,name=below_min_nodes,json=belowMinNodes,proto3" json:"below_min_nodes,omitempty"`
 	Evicted       bool     `protobuf:"varint,10,opt,name=evicted,proto3" json:"evicted,omitempty"` // the node has evicted buckets of the limit with usage
 	Lost          bool     `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`       // the node has taken partitions over without a complete replica
+	Hidden        bool     `protobuf:"varint,12,opt,name=hidden,proto3" json:"hidden,omitempty"`   // rows were left out, since the limit has become secret
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +253,13 @@ func (x *UsageResponse) GetLost() bool {
 	return false
 }
 
+func (x *UsageResponse) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
 var File_peer_v1_usage_proto protoreflect.FileDescriptor
 
 const file_peer_v1_usage_proto_rawDesc = "" +
@@ -268,7 +276,7 @@ const file_peer_v1_usage_proto_rawDesc = "" +
 	"partitions\x12\x14\n" +
 	"\x05after\x18\a \x01(\fR\x05after\x12\x1d\n" +
 	"\n" +
-	"most_bytes\x18\b \x01(\rR\tmostBytes\"\xa9\x02\n" +
+	"most_bytes\x18\b \x01(\rR\tmostBytes\"\xc1\x02\n" +
 	"\rUsageResponse\x12\x16\n" +
 	"\x06counts\x18\x01 \x03(\rR\x06counts\x12\x12\n" +
 	"\x04away\x18\x02 \x03(\bR\x04away\x12\x10\n" +
@@ -282,7 +290,8 @@ const file_peer_v1_usage_proto_rawDesc = "" +
 	"\x0fbelow_min_nodes\x18\t \x01(\bR\rbelowMinNodes\x12\x18\n" +
 	"\aevicted\x18\n" +
 	" \x01(\bR\aevicted\x12\x12\n" +
-	"\x04lost\x18\v \x01(\bR\x04lostB5Z3github.com/tokenring/tokenring/proto/peer/v1;peerv1b\x06proto3"
+	"\x04lost\x18\v \x01(\bR\x04lost\x12\x16\n" +
+	"\x06hidden\x18\f \x01(\bR\x06hiddenB5Z3github.com/tokenring/tokenring/proto/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_usage_proto_rawDescOnce sync.Once

@@ -1365,6 +1365,8 @@ components:
         next_cursor: {type: string, description: Empty on the last page.}
         complete: {type: boolean, description: False if this page or an earlier one lacks something.}
         incomplete: {type: array, description: Why `complete` is false., items: {$ref: "#/components/schemas/UsageGap"}}
+        gaps: {type: array, description: Each allowed check of a billed quota that the report lacks lies within one., items: {$ref: "#/components/schemas/UsageInterval"}}
+        caveat: {type: string, description: "What the report cannot know, in Redis mode."}
         progress: {type: number, description: "The part that is done, from 0 to 1. Absent on the last page and in Redis mode."}
     KeyUsage:
       type: object
@@ -1378,10 +1380,19 @@ components:
       type: object
       required: [reason, message]
       properties:
-        reason: {type: string, enum: [unreachable, below_min_nodes, old_version, evicted, lost, period_ended, not_kept, earlier_page]}
+        reason: {type: string, enum: [unreachable, below_min_nodes, old_version, evicted, lost, period_ended, not_kept, earlier_page, full, pending, isolated]}
         node: {type: string, description: ID of the node concerned.}
         partitions: {type: integer, description: How many partitions of this page were not read.}
         message: {type: string}
+    UsageInterval:
+      type: object
+      required: [reason, from, to, partitions]
+      properties:
+        reason: {type: string, description: "`crash`, which leaves the report complete, or a reason of `incomplete`."}
+        from: {type: string, format: date-time}
+        to: {type: string, format: date-time, nullable: true, description: Null if the gap has not ended.}
+        partitions: {type: integer, description: "How many partitions the node owned, or all."}
+        node: {type: string, description: ID of the node concerned.}
     CheckHistory:
       type: object
       description: Checks per step. A series is null if there were no checks. A check of several limits counts under each, and once in the total.

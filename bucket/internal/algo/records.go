@@ -1,0 +1,65 @@
+package algo
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// This file says which buckets are records rather than a cache, and bounds their size.
+
+// KeepsUsage reports whether the limit is a billed quota.
+func (l Limit) KeepsUsage() bool { return l.IsQuota() && l.params.Value().duration > 0 }
+
+// longLived is a day on which clocks are set forward.
+const longLived = 23 * time.Hour
+
+// Durable reports whether the bucket is billed, or has usage or a lock that lasts a day or longer.
+func (b *Cell) Durable() bool {
+	switch l := b.Rule.Value().Limit; {
+	case l.params == noParams:
+		return false
+	case l.KeepsUsage(), b.rare().lock != nil && l.Options().Lockout >= longLived:
+		return true
+	case l.IsQuota():
+		return l.period().Length() >= longLived
+	default:
+		return l.IsWindow() && l.hold() >= longLived
+	}
+}
+
+// historyBytes is what HeapBytes gains when a period with one writer ends.
+const historyBytes = 96
+
+// Growth returns by how many bytes a billed bucket will grow when its period ends.
+func (b *Cell) Growth() int64 {
+	if b.hasHistory() {
+		return 0
+	}
+	return historyBytes
+}
+
+// Compact sums up what the writers before w have used of a quota, except for the newest few. More of their usage is ignored if a
+// copy brings it later, so the caller must know that there is none.
+func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
+	if !b.Rule.Value().IsQuota() {
+		return Change{}
+	}
+	changed := false
+	p, text, _ := readPast(b.history())
+	if shares, _, _ := text.Head(); shares >= int64(spare+2) {
+		g, _ := text.Decode() // historyOf has written it
+		if changed = g.Compact(w, spare, now.Clock.UnixNano()); changed {
+			b.setHistory(historyOf(p.Span, g))
+		}
+	}
+	if shares, _, _ := b.head(); shares >= int64(spare+2) {
+		if g := b.ledger(now); g.Compact(w, spare, now.Clock.UnixNano()) {
+			b.SetWriter(w)
+			b.setLedger(g)
+			changed = true
+		}
+	}
+	return changedIf(changed)
+}

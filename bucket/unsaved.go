@@ -1,0 +1,66 @@
+package bucket
+
+import "math/bits"
+
+// The log on disk follows the buckets of billed quotas, and of quotas, windows and locks that last a day or longer. A change only
+// sets two bits, so a check never waits for the disk, and a bucket that changes often is read once for each write of the log.
+
+// TrackUnsaved makes the store record changes for Unsaved. Replicas are left out, since their owners save them.
+func (s *Store) TrackUnsaved() {
+	for i := range s.shards {
+		sh := &s.shards[i]
+		sh.mu.Lock()
+		sh.tracked |= logged
+		sh.mu.Unlock()
+	}
+}
+
+// HasUnsaved reports whether Unsaved may return anything.
+func (s *Store) HasUnsaved() (found bool) {
+	for i := 0; i < len(s.shards) && !found; i++ {
+		sh := &s.shards[i]
+		sh.mu.Lock()
+		found = sh.unsaved != 0
+		sh.mu.Unlock()
+	}
+	return found
+}
+
+// Unsaved appends the long-lived buckets of a partition that have changed or arrived since the last call. With all, it appends
+// the unchanged ones too.
+func (s *Store) Unsaved(partition int, all bool, into []State) []State {
+	sh := &s.shards[partition]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if all {
+		sh.markAllUnsaved()
+	}
+	if sh.unsaved == 0 {
+		return into
+	}
+	now := s.now()
+	now.Clock = s.clock.Stopped() // reading it would take longer than the rest
+	for first := 0; first < len(sh.entries); first += 64 {
+		for set := sh.unsaved; set != 0; set &= set - 1 {
+			if i := first + bits.TrailingZeros64(set); i < len(sh.entries) && sh.entries[i].size&unsavedBit != 0 {
+				sh.entries[i].size &^= unsavedBit
+				into = append(into, sh.state(i, now))
+			}
+		}
+	}
+	sh.unsaved = 0
+	return into
+}
+
+func (s *shard) markUnsaved(i int) {
+	if b := &s.entries[i]; s.tracked&logged != 0 && b.Durable() {
+		b.size |= unsavedBit
+		s.unsaved |= 1 << (i % 64)
+	}
+}
+
+func (s *shard) markAllUnsaved() {
+	for i := range s.entries {
+		s.markUnsaved(i)
+	}
+}

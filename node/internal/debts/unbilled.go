@@ -1,0 +1,70 @@
+package debts
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// unbilled has the dates of the debts that usage reports lack. The lock of the book guards it.
+type unbilled struct {
+	owed, paying, dropped dates
+}
+
+// dates has an omission for each limit and reason.
+type dates map[[2]string]bucket.Omission
+
+// apart is the time after which a drop begins a new omission instead of extending the last one.
+const apart = int64(time.Hour)
+
+func (all *dates) add(o bucket.Omission) {
+	if *all == nil {
+		*all = dates{}
+	}
+	id := [2]string{o.Name, o.Reason}
+	if known, ok := (*all)[id]; ok && (o.To == 0 || o.From-known.To < apart) {
+		o.From, o.To = min(o.From, known.From), max(o.To, known.To)
+	}
+	(*all)[id] = o
+}
+
+// reason returns why a debt is missing. One in doubt was in flight when its owner failed, which bounds it as a crash does.
+func (d *Debt) reason(otherwise string) string {
+	if d.Repeat {
+		return "crash"
+	}
+	return otherwise
+}
+
+func (b *Book) noteOwed(d *Debt) {
+	if d.Billed() && d.Cost > 0 { // a refund may wait for a take in doubt, and hides no check
+
+		b.unbilled.owed.add(bucket.Omission{Name: d.Name, Reason: d.reason("pending"), From: d.first.UnixNano()})
+	}
+}
+
+// Drop gives a debt up, for a reason that usage reports know.
+func (b *Book) Drop(d Debt, reason string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.drop(&d, reason)
+}
+
+func (b *Book) drop(d *Debt, reason string) {
+	b.dropped.Add(d.operations)
+	if d.Billed() {
+		b.unbilled.dropped.add(bucket.Omission{Name: d.Name, Reason: d.reason(reason), From: d.first.UnixNano(), To: d.OwedAt.UnixNano()})
+	}
+}
+
+// Unbilled returns the dates of the billed debts that were dropped, and without an end of those that are still owed.
+func (b *Book) Unbilled() (all []bucket.Omission) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, of := range []dates{b.unbilled.owed, b.unbilled.paying, b.unbilled.dropped} {
+		all = slices.AppendSeq(all, maps.Values(of))
+	}
+	return all
+}

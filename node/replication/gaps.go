@@ -1,0 +1,193 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/gaps"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/usage"
+)
+
+// This file feeds the register of gaps: see package gaps.
+
+const (
+	statusEvery = 250 * time.Millisecond // as often as heartbeats, which carry it
+	// exposedFor is how long old usage that has changed hands counts as unreplicated.
+	exposedFor = 2 * statusEvery
+	// maxLag is the replication lag from which a node is exposed.
+	maxLag = time.Second
+	// awaitNews is how long an export waits for usage that is under way.
+	awaitNews = 4 * time.Second
+	// compactAfter is how long the cluster must have been settled before ledgers are compacted.
+	compactAfter = 5 * time.Second
+)
+
+// An accountant has what the status of this node is made from. The keeper's lock guards it.
+type accountant struct {
+	register  *gaps.Register
+	updated   time.Duration // when the status was
+	exposed   time.Duration // until when, by exposedFor
+	unsettled time.Duration // when compaction was last unsafe
+	stopped   bool
+	custodian int64 // Unix nanoseconds at which this node last had no replica of a run that is gone
+
+	limits  *limits.Set
+	quotas  int       // among the limits
+	known   int       // quotas in the register when the limits were last read
+	expires time.Time // when the next period of one of them ends or is discarded
+}
+
+func (k *Keeper) wall() int64 { return k.buckets.Clock().Now().UnixNano() }
+
+// updateStatus enters the state of this node into the register. The lock is held.
+func (k *Keeper) updateStatus() {
+	a, now := &k.account, k.now()
+	a.updated = now
+	s := gaps.Status{Seen: k.wall()}
+	if k.watchLimits(); a.quotas > 0 { // without quotas there are no reports
+		k.addCustody(&s)
+	}
+	omissions := k.buckets.Omissions()
+	if k.config.Unbilled != nil {
+		omissions = append(omissions, k.config.Unbilled()...)
+	}
+	for _, o := range omissions {
+		if o.To != 0 {
+			a.register.Omit(o)
+		} else {
+			s.Owed, s.Pending = min(cmp.Or(s.Owed, o.From), o.From), s.Pending || o.Reason == string(usage.Pending)
+		}
+	}
+	if s.Stopped = a.stopped; s.Stopped {
+		s.Backers = a.register.Peers()
+	}
+	a.register.Update(s)
+	if !k.config.Keeps { // otherwise once that is saved
+		a.register.TakeOver(a.custodian)
+	}
+	a.register.Compacted(k.buckets.AllowCompaction(k.sparedWriters()))
+}
+
+// sparedWriters returns the argument of AllowCompaction.
+func (k *Keeper) sparedWriters() int {
+	a := &k.account
+	settled, sure := a.register.Settled()
+	if !settled || k.machine.NotReady() != "" || len(k.older.boots) > 0 {
+		a.unsettled = k.now()
+	}
+	switch {
+	case k.now()-a.unsettled < compactAfter:
+		return -1
+	case !sure:
+		return 2 // the last owner, and a stash from its failover
+	}
+	return 0
+}
+
+// addCustody finds the usage that only this node has, and the nodes that have the rest.
+func (k *Keeper) addCustody(s *gaps.Status) {
+	a, orphans := &k.account, false
+	for i := range k.replicas {
+		c := k.machine.Custody(i)
+		s.Pending = s.Pending || c.Stash && k.stash.Len(i) > 0 || c.Kept && k.buckets.Len(i) > 0
+		orphans = orphans || c.Owner != 0 && (c.Kept || k.hearings[c.Owner] == nil)
+		if !c.Owned {
+			continue
+		}
+		s.Partitions++
+		if to := k.backer(i); to == 0 {
+			s.Exposed = s.Exposed || k.buckets.Len(i) > 0
+		} else if !slices.Contains(s.Backers, to) {
+			s.Backers = append(s.Backers, to)
+		}
+	}
+	if s.Pending {
+		a.exposed = k.now() + exposedFor
+	}
+	s.Exposed = s.Exposed || s.Pending || k.now() < a.exposed && !a.stopped || k.unheard() > maxLag
+	if !orphans {
+		a.custodian = s.Seen
+	}
+}
+
+// backer returns the boot of a node with a complete replica of an owned partition, or 0.
+func (k *Keeper) backer(i int) uint64 {
+	for _, r := range k.replicas[i] {
+		if r != nil && !r.passing {
+			if box := k.boxes[r.to]; box != nil && !box.lacks(i) {
+				return r.to
+			}
+		}
+	}
+	return 0
+}
+
+// watchLimits records which periods the limits of this node no longer keep.
+func (k *Keeper) watchLimits() {
+	if k.config.Limits == nil {
+		return
+	}
+	a, set, now := &k.account, k.config.Limits(), k.buckets.Clock().Now()
+	if set == a.limits && now.Before(a.expires) && a.known == a.register.Quotas() {
+		return
+	}
+	a.known = a.register.Quotas()
+	before := cmp.Or(a.limits, set)
+	a.limits, a.quotas, a.expires = set, 0, now.Add(time.Minute)
+	for name := range set.Names() {
+		rule := set.Resolve(name, "")
+		if rule == nil || !rule.Limit.IsQuota() {
+			if a.register.WasQuota(name) { // here its buckets turn into another kind
+				a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.Add(time.Minute).UnixNano()})
+			}
+			continue
+		}
+		if was := before.Resolve(name, ""); was != nil && skipsPeriod(was.Limit, rule.Limit, now) {
+			a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.UnixNano()})
+		}
+		keep := rule.Limit.Billing().Keep
+		begin, end := rule.Limit.Period(now.Add(-keep))
+		a.quotas++
+		a.register.Discard(name, max(begin.UnixNano(), 1))
+		if end = end.Add(keep); end.Before(a.expires) {
+			a.expires = end
+		}
+	}
+}
+
+// skipsPeriod reports whether a billed quota gets a time zone in which another period is current. Its usage then moves into that.
+func skipsPeriod(from, to bucket.Limit, now time.Time) bool {
+	if from.Billing().Keep == 0 || from.Kind() == to.Kind() || strings.Fields(from.Kind())[1] != strings.Fields(to.Kind())[1] {
+		return false
+	}
+	to, _ = to.WithBilling(from.Billing()) // which is valid for the same unit
+	begin, end := from.Period(now)
+	other, _ := to.Period(now)
+	return other.Sub(begin).Abs() > end.Sub(begin)/2
+}
+
+// Gaps is a [usage.GapSource].
+func (k *Keeper) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
+	ctx, cancel := context.WithTimeout(ctx, awaitNews)
+	defer cancel()
+	for since := k.wall(); ; {
+		k.mu.Lock()
+		if s.Await {
+			k.updateStatus()
+		}
+		if r := k.account.register; !s.Await || ctx.Err() != nil || r.Current(since) {
+			defer k.mu.Unlock()
+			return r.Gaps(s)
+		}
+		k.mu.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-time.After(statusEvery / 5):
+		}
+	}
+}

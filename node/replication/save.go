@@ -1,0 +1,119 @@
+package replication
+
+import (
+	"errors"
+	"iter"
+	"math"
+	"runtime"
+	"time"
+
+	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/internal/gaps"
+	"github.com/tokenring/tokenring/node/ownership"
+)
+
+// SaveEvery is how often SaveChanges should be called.
+const SaveEvery = time.Second
+
+// ErrNotSaved says that a node which has received partitions could not write them to its disk.
+var ErrNotSaved = errors.New("a node that has taken over partitions could not write them to its --data")
+
+// A saver has the state of writing to Config.Disk.
+type saver struct {
+	turn         chan struct{} // holds one during SaveChanges; guards the flags
+	failed       bool          // the last write has taken changes from the stores, and lost them
+	begun, ended bool
+
+	version gaps.Version // of the register in the last snapshot; guarded by the keeper's lock
+}
+
+// head returns what the disk records of the whole node. All that happened before is in the stores by then. The lock is held.
+func (k *Keeper) head(after gaps.Version) (datadir.Head, gaps.Version) {
+	k.updateStatus()
+	note, version := k.account.register.Save(after)
+	return datadir.Head{
+		Members: k.machine.Companions(), Latest: k.buckets.Clock().Latest(), Notes: [][]byte{note}, Continued: true,
+	}, version
+}
+
+// SaveSnapshot writes all buckets to Config.Disk. The final one says that this node has decided its last check.
+func (k *Keeper) SaveSnapshot(final bool) error {
+	if final {
+		_, _ = k.SaveChanges() // in case the snapshot fails or is cut short; its result counts
+		k.saver.turn <- struct{}{}
+		defer func() { <-k.saver.turn }()
+		k.saver.ended = true
+	}
+	_, parts := k.Kept()
+	k.mu.Lock()
+	k.account.stopped = k.account.stopped || final
+	h, version := k.head(0)
+	k.mu.Unlock()
+	h.Continued = !final
+	if err := k.config.Disk.WriteBuckets(h, parts); err != nil {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.saver.version = version
+	return nil
+}
+
+// SaveChanges writes the long-lived buckets that have changed to Config.Disk. It reports whether a snapshot is due early. Call it
+// once before Start, so that the next run knows of this one.
+func (k *Keeper) SaveChanges() (due bool, err error) {
+	s := &k.saver
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	if s.ended {
+		return false, nil
+	}
+	k.mu.Lock()
+	h, _ := k.head(s.version)
+	custodian, reports := k.account.custodian, k.account.quotas > 0
+	k.mu.Unlock()
+	// With quotas, even an empty batch is news: it narrows the gap of a crash.
+	if s.begun && !s.failed && !reports && !k.buckets.HasUnsaved() && !k.stash.HasUnsaved() {
+		return false, nil
+	}
+	due, err = k.config.Disk.AppendBuckets(h, k.unsaved(s.failed))
+	s.begun, s.failed = true, err != nil
+	if err == nil {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.account.register.TakeOver(custodian)
+	}
+	return due, err
+}
+
+func (k *Keeper) unsaved(all bool) iter.Seq[*datadir.Partition] {
+	return func(yield func(*datadir.Partition) bool) {
+		var p datadir.Partition
+		for i := range k.replicas {
+			p.Number, p.Buckets = i, k.stash.Unsaved(i, all, k.buckets.Unsaved(i, all, p.Buckets[:0]))
+			if len(p.Buckets) == 0 {
+				continue
+			}
+			k.mu.Lock()
+			kept := k.machine.Keep(i)
+			k.mu.Unlock()
+			if kept.Version.Seq != math.MaxUint64 {
+				kept.Version = ownership.Version{Seq: 1} // the log does not follow a replica
+			}
+			p.Last, p.Version = kept.Last, kept.Version
+			if !yield(&p) {
+				return
+			}
+			runtime.Gosched() // checks that wait for this core go first
+		}
+	}
+}
+
+// saveReceived runs before the goodbye of a node is acknowledged, and reports whether what that has handed over is on disk.
+func (k *Keeper) saveReceived() bool {
+	if k.config.Disk == nil {
+		return true
+	}
+	_, err := k.SaveChanges() // the next regular call reports a failure that lasts
+	return err == nil
+}
