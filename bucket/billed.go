@@ -69,7 +69,11 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	}
 	switch tookOver := billed > 1.2; {
 	case load < 1:
-	case (!othersSmall || tookOver) && s.mayLend() && s.lent.Load() < s.maxKeys/10 && !s.budget.reached(100):
+		if s.keys.Load() < s.maxKeys {
+			s.lentToBilled.Store(0)
+		}
+	case (!othersSmall || tookOver) && s.mayLend() && s.lentToBilled.Load() < s.maxKeys/10 && !s.budget.reached(100):
+		s.lentToBilled.Add(1)
 		s.lent.Add(1)
 	case !othersSmall && s.displace(t):
 	case s.callers.returns(hash, t, 10*(load-1)):
@@ -140,7 +144,8 @@ func (s *Store) AllowCompaction(spare int) (last int64) {
 // settleClaim is how long after a claim its partition is not compacted, since AllowCompaction may not reflect the failure yet.
 const settleClaim = 5 * time.Second
 
-func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) {
+// compact reports whether the ledger stays long, since stashes have added writers that are newer than the owner's.
+func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) (long bool) {
 	sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change {
 		c := b.Compact(sh.writer, spare, now)
 		if c.Scope != algo.Unchanged {
@@ -148,4 +153,5 @@ func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) {
 		}
 		return c
 	})
+	return sh.entries[i].Writers() > spare+3
 }

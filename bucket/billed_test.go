@@ -187,3 +187,61 @@ func TestUnsavedHasEachLongLivedChangeOnce(t *testing.T) {
 		}
 	})
 }
+
+// One side of a network partition compacts the share of the owner on the other side, which goes on counting.
+func TestCompactionKeepsTheUsageOfALivingWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		far, near := bucket.New(bucket.Config{}), bucket.New(bucket.Config{})
+		for _, s := range []*bucket.Store{far, far, near} {
+			far.JoinInto(0, near)
+			s.Claim(0)
+			bill(t, s, "acme", 1)
+			time.Sleep(time.Minute)
+		}
+		near.AllowCompaction(0)
+		near.Sweep(1)
+		bill(t, far, "acme", 100)
+		far.JoinInto(0, near)
+		if got := invoices(near, false)["acme"]; got != 103 || near.AllowCompaction(0) == 0 {
+			t.Errorf("%d tokens, expected 103 after a compaction", got)
+		}
+	})
+}
+
+func TestWritersOfStashesAreCompacted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := bucket.New(bucket.Config{})
+		s.Claim(0)
+		s.AllowCompaction(0)
+		for range 40 {
+			time.Sleep(time.Minute)
+			stash, take := bucket.New(bucket.Config{}).NewStash(), billedTake(t, "UTC", 1000, monthlyBill, 1)
+			take.Key, take.Charge = "acme", true
+			stash.Record(take)
+			stash.JoinInto(0, s)
+			s.Sweep(1)
+		}
+		if got := invoices(s, false)["acme"]; got != 40 || s.Bytes() > 300 {
+			t.Errorf("%d tokens in %d bytes", got, s.Bytes())
+		}
+	})
+}
+
+func TestIdleKeysBecomeBilledWithTheirLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := bucket.New(bucket.Config{MaxKeys: 100})
+		take := billedTake(t, "UTC", 1000, bucket.Billing{}, 1)
+		s.Take(take)
+		s.FollowEdits(func(take *bucket.Take) {
+			take.Limit, take.Version = billedTake(t, "UTC", 1000, monthlyBill, 0).Limit, 9
+		})
+		s.Sweep(1)
+		for i := range 1000 {
+			s.Take(&bucket.Take{Name: "flood", Key: strconv.Itoa(i), Limit: take.Limit, Cost: 5})
+			bill(t, s, strconv.Itoa(i), 5)
+		}
+		if invoices(s, false)[take.Key] != 1 {
+			t.Error("the idle key was evicted")
+		}
+	})
+}

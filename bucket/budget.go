@@ -74,6 +74,12 @@ func (m *budget) reached(percent int64) bool {
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
 func (m *budget) hasSpare(bytes int64) bool { return m.max.Load() == 0 || bytes < m.max.Load()/10*9 }
 
+// hasStashRoom reports whether the undelivered stash would fit into what its owners keep free for transfers.
+func (m *budget) hasStashRoom() bool {
+	most := m.max.Load()
+	return most == 0 || m.hasSpare(m.needed()) && m.stashed.Load()-m.spare.Load() < most/5
+}
+
 // backlog returns how many bytes of changes may wait for one replica's node, divided among some parts.
 func (m *budget) backlog(parts int) int64 {
 	if m.max.Load() == 0 {

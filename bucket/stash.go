@@ -34,7 +34,7 @@ func (s *Store) Record(t *Take) bool {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	i, now := sh.find(hash, t.Name, t.Key), s.now()
-	if i < 0 && (s.copies.Load() >= 2*s.maxKeys || !s.budget.hasSpare(s.budget.needed())) {
+	if i < 0 && (s.copies.Load() >= 2*s.maxKeys || !s.budget.hasStashRoom()) {
 		return false
 	}
 	if t.Limit.Monthly() && t.Limit.PeriodAt(now.Clock.Now()) > PeriodID(sh.writer) {

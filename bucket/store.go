@@ -65,13 +65,14 @@ type Store struct {
 	spared    atomic.Int64 // see AllowCompaction
 	compacted atomic.Int64
 
-	keys        counted // places of buckets in held partitions
-	copies      counted // places of buckets in copies
-	lent        counted // how many of keys were admitted above the bounds: see mayLend
-	frozen      counted // number of frozen partitions
-	maxGap      int64
-	ticked      atomic.Int64
-	ignoresGaps atomic.Bool
+	keys         counted // places of buckets in held partitions
+	copies       counted // places of buckets in copies
+	lent         counted // how many of keys were admitted above the bounds: see mayLend
+	lentToBilled counted // the same for billed keys, since the store last had room
+	frozen       counted // number of frozen partitions
+	maxGap       int64
+	ticked       atomic.Int64
+	ignoresGaps  atomic.Bool
 	// pending has one bit for each partition, set while its copy in the slot lacks something.
 	pending [Slots][]atomic.Uint64
 	noted   atomic.Bool   // a change has been noted since AwaitChange looked

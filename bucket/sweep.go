@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"time"
+	"unique"
 
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
@@ -21,12 +22,13 @@ func (s *Store) Sweep(shards int) int {
 	dropped := 0
 	for range min(shards, len(s.shards)) {
 		at := int((s.cursor.Add(1) - 1) % uint64(len(s.shards)))
-		dropped += s.sweepShard(&s.shards[at])
+		dropped += s.sweepShard(at)
 	}
 	return dropped
 }
 
-func (s *Store) sweepShard(sh *shard) int {
+func (s *Store) sweepShard(partition int) int {
+	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.role != holding {
@@ -37,16 +39,16 @@ func (s *Store) sweepShard(sh *shard) int {
 	if now.Clock.UnixNano()-int64(sh.writer) < int64(settleClaim) {
 		spare = -1
 	}
+	long := false
+	var unbilled unique.Handle[algo.Rule]
 	// It goes backwards: removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
-		if current != nil && b.ExpiresBy(now.Mono+int64(2*sweepRound), now) {
-			t := b.take()
-			(*current)(&t)
-			sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
+		if current != nil {
+			sh.followEdit(i, *current, &unbilled, now)
 		}
 		if spare >= 0 && b.Rule.Value().IsQuota() {
-			s.compact(sh, i, spare, now)
+			long = s.compact(sh, i, spare, now) || long
 		}
 		lossless := b.Full(now)
 		if !lossless && b.Idle(now) < time.Duration(max(s.idleTTL, 1)) {
@@ -64,6 +66,9 @@ func (s *Store) sweepShard(sh *shard) int {
 		s.keys.Add(-1)
 		dropped++
 	}
+	if long && spare == 0 {
+		sh.writer = s.writers.next(partition, s.clock) // so that the next sweep can compact all others
+	}
 	return dropped
 }
 
@@ -71,6 +76,22 @@ func (s *Store) sweepShard(sh *shard) int {
 // partition. A bucket adopts an edit with its next take, so without this function the sweep drops the usage of an idle
 // key by its old limit, although it counts in a longer period now.
 func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
+
+// followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction. Unbilled is the last
+// rule of a quota that has not become billed, which spares most buckets the lookup.
+func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
+	b := &s.entries[i]
+	expires := b.ExpiresBy(now.Mono+int64(2*sweepRound), now)
+	if !expires && (b.Rule == *unbilled || !b.Rule.Value().IsQuota() || b.Rule.Value().KeepsUsage()) {
+		return
+	}
+	t := b.take()
+	if current(&t); !expires && !algo.Limit(t.Limit).KeepsUsage() {
+		*unbilled = b.Rule
+		return
+	}
+	s.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
+}
 
 // take returns a peek under the bucket's own limit and billing day.
 func (b *entry) take() Take {

@@ -25,7 +25,7 @@ func (n *Node) policyOf(rule *limits.Rule, err error) limits.Policy {
 func (n *Node) applyOwnShare(a *Answer, t *bucket.Take, err error) {
 	var d bucket.Decision
 	if refusal, refused := errors.AsType[refusedWrite](err); !refused || n.ownShare.Fits(t, n.division(), refusal.TokensLeft()) {
-		d = n.ownShare.Take(t, n.division(), refused)
+		d = n.ownShare.Take(t, n.division(), refused || err == bucket.ErrFull)
 	}
 	a.Allowed, a.Wait, a.fromOwnShare = d.Allowed, d.Wait, d.Allowed
 }

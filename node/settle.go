@@ -150,7 +150,7 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 // pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.
 func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
 	atOnce := 512
-	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) {
+	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) && n.config.Holders == nil {
 		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
 	}
 	slices.SortFunc(due, func(a, b debts.Debt) int { return cmp.Compare(b.ID.To, a.ID.To) }) // those in doubt first
@@ -189,18 +189,19 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 		for j, i := range g.index {
 			d := due[i]
 			d.Take = g.takes[j]
-			switch err := g.outs[j].Err; {
+			err := g.outs[j].Err
+			d.Refused = d.Refused || isRefusedWrite(err) || err == bucket.ErrFull
+			switch {
 			case err == nil:
 				n.ownShare.Paid(d, n.division())
 			case errors.Is(err, bucket.ErrLimit): // the store will never apply it
 				n.owed.Drop(d, "lost")
-			case err == bucket.ErrFull && time.Since(d.OwedAt) > retryFullFor:
+			case (stashes && d.Refused || err == bucket.ErrFull) && time.Since(d.OwedAt) > retryFullFor:
 				n.owed.Drop(d, "full")
-			case stashes && d.Billed() && !d.Repeat && err != bucket.ErrFull:
+			case stashes && d.Billed() && !d.Repeat && !d.Refused:
 				billed = append(billed, d)
 			default:
 				unpaid[bucketID{d.Name, d.Key}] = true
-				d.Refused = d.Refused || isRefusedWrite(err)
 				n.owed.Add(d)
 			}
 		}

@@ -72,7 +72,8 @@ func TestRefusedKeysLeaveAGapThatOutlastsARestart(t *testing.T) {
 
 func TestKeepUsageSetTooLateAndWithoutData(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: "limits: [{name: api, quota: 5/year}]"}).Nodes()[0]
-	expectUsage(t, exportUsage(t, n, "api"), nil)
+	used := chargeKeys(t, n, 10, 1)
+	expectUsage(t, exportUsage(t, n, "api"), used)
 	n.Command("limits", "set", "api", "--keep-usage", "400d")
 	if page := exportUsage(t, n, "api", "--period", "previous"); page.Complete || !hasInterval(page, "not_kept") {
 		t.Errorf("the previous period was not kept, and has the gaps %+v", page.Gaps)

@@ -67,9 +67,13 @@ func (d *Dir) addPartitions(w *writer, l *lane, h Head, parts iter.Seq[*Partitio
 	if err := w.add(kindTime, appendTime(nil, begun, h)); err != nil {
 		return 0, err
 	}
-	e := newEncoder()
+	e, began := newEncoder(), time.Now()
 	for p := range parts {
-		if err := w.add(kindPartition, e.partition(p, d.config.Clock().since(begun))); err != nil {
+		after := time.Since(began) // which spares the log a system call for every few buckets
+		if l == d.snapshots {
+			after = d.config.Clock().since(begun)
+		}
+		if err := w.add(kindPartition, e.partition(p, after)); err != nil {
 			return 0, err
 		}
 		l.progress.Add(1)

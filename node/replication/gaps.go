@@ -36,6 +36,7 @@ type accountant struct {
 	stopped   bool
 	custodian int64 // Unix nanoseconds at which this node last had no replica of a run that is gone
 
+	counts  bool // this node has owned buckets
 	limits  *limits.Set
 	quotas  int       // among the limits
 	known   int       // quotas in the register when the limits were last read
@@ -59,8 +60,10 @@ func (k *Keeper) updateStatus() {
 	for _, o := range omissions {
 		if o.To != 0 {
 			a.register.Omit(o)
-		} else {
-			s.Owed, s.Pending = min(cmp.Or(s.Owed, o.From), o.From), s.Pending || o.Reason == string(usage.Pending)
+		} else if o.Reason != string(usage.Full) { // which the owner has recorded
+			pending := o.Reason == string(usage.Pending)
+			s.Owed, s.Pending = min(cmp.Or(s.Owed, o.From), o.From), s.Pending || pending
+			s.Overdue = s.Overdue || pending && s.Seen-o.From > int64(awaitNews)
 		}
 	}
 	if s.Stopped = a.stopped; s.Stopped {
@@ -133,6 +136,10 @@ func (k *Keeper) watchLimits() {
 		return
 	}
 	a, set, now := &k.account, k.config.Limits(), k.buckets.Clock().Now()
+	// A node that has just started may lack the edits of the cluster, but has no usage to discard either.
+	if !a.counts && k.buckets.Stats().Keys > 0 {
+		a.counts, a.expires = true, now
+	}
 	if set == a.limits && now.Before(a.expires) && a.known == a.register.Quotas() {
 		return
 	}
@@ -142,18 +149,21 @@ func (k *Keeper) watchLimits() {
 	for name := range set.Names() {
 		rule := set.Resolve(name, "")
 		if rule == nil || !rule.Limit.IsQuota() {
-			if a.register.WasQuota(name) { // here its buckets turn into another kind
+			if a.counts && a.register.WasQuota(name) { // here its buckets turn into another kind
 				a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.Add(time.Minute).UnixNano()})
 			}
 			continue
 		}
-		if was := before.Resolve(name, ""); was != nil && skipsPeriod(was.Limit, rule.Limit, now) {
+		if was := before.Resolve(name, ""); a.counts && was != nil && skipsPeriod(was.Limit, rule.Limit, now) {
 			a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.UnixNano()})
 		}
 		keep := rule.Limit.Billing().Keep
 		begin, end := rule.Limit.Period(now.Add(-keep))
 		a.quotas++
-		a.register.Discard(name, max(begin.UnixNano(), 1))
+		a.register.AddQuota(name)
+		if a.counts {
+			a.register.Discard(name, begin.UnixNano())
+		}
 		if end = end.Add(keep); end.Before(a.expires) {
 			a.expires = end
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"iter"
 	"math"
-	"runtime"
 	"time"
 
 	"github.com/tokenring/tokenring/node/datadir"
@@ -89,6 +88,7 @@ func (k *Keeper) SaveChanges() (due bool, err error) {
 func (k *Keeper) unsaved(all bool) iter.Seq[*datadir.Partition] {
 	return func(yield func(*datadir.Partition) bool) {
 		var p datadir.Partition
+		burst, paused := 0, 0
 		for i := range k.replicas {
 			p.Number, p.Buckets = i, k.stash.Unsaved(i, all, k.buckets.Unsaved(i, all, p.Buckets[:0]))
 			if len(p.Buckets) == 0 {
@@ -104,7 +104,11 @@ func (k *Keeper) unsaved(all bool) iter.Seq[*datadir.Partition] {
 			if !yield(&p) {
 				return
 			}
-			runtime.Gosched() // checks that wait for this core go first
+			// Short bursts keep checks from waiting for this core. The pauses add up to 130 ms at most.
+			if burst += len(p.Buckets); burst >= 64 && i-paused >= 32 {
+				time.Sleep(time.Millisecond)
+				burst, paused = 0, i
+			}
 		}
 	}
 }
@@ -114,6 +118,15 @@ func (k *Keeper) saveReceived() bool {
 	if k.config.Disk == nil {
 		return true
 	}
-	_, err := k.SaveChanges() // the next regular call reports a failure that lasts
-	return err == nil
+	saved := make(chan bool, 1)
+	go func() {
+		_, err := k.SaveChanges() // the next regular call reports a failure that lasts
+		saved <- err == nil
+	}()
+	select {
+	case ok := <-saved:
+		return ok
+	case <-time.After(4 * time.Second): // the other node waits for five
+		return false
+	}
 }

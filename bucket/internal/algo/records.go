@@ -40,21 +40,21 @@ func (b *Cell) Growth() int64 {
 	return historyBytes
 }
 
-// Compact sums up what the writers before w have used of a quota, except for the newest few. More of their usage is ignored if a
+// Compact sums up what the writers before w have used of a quota, except for the newest few. More of their usage may not add up if a
 // copy brings it later, so the caller must know that there is none.
 func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
-	if !b.Rule.Value().IsQuota() {
+	if !b.Rule.Value().IsQuota() || b.more == nil {
 		return Change{}
 	}
 	changed := false
 	p, text, _ := readPast(b.history())
-	if shares, _, _ := text.Head(); shares >= int64(spare+2) {
+	if text.SharesBefore(w) >= spare+2 {
 		g, _ := text.Decode() // historyOf has written it
 		if changed = g.Compact(w, spare, now.Clock.UnixNano()); changed {
 			b.setHistory(historyOf(p.Span, g))
 		}
 	}
-	if shares, _, _ := b.head(); shares >= int64(spare+2) {
+	if b.more.ledger.SharesBefore(w) >= spare+2 {
 		if g := b.ledger(now); g.Compact(w, spare, now.Clock.UnixNano()) {
 			b.SetWriter(w)
 			b.setLedger(g)
@@ -62,4 +62,10 @@ func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 		}
 	}
 	return changedIf(changed)
+}
+
+// Writers returns how many writers the ledger lists.
+func (b *Cell) Writers() int {
+	shares, _, _ := b.head()
+	return int(shares)
 }

@@ -55,6 +55,19 @@ func (s Text) Head() (shares, reset, keep int64) {
 	return r.Within(0, MaxShares), r.Time(), r.Time()
 }
 
+// SharesBefore counts the shares of the writers that began before w, without allocating.
+func (s Text) SharesBefore(w Writer) (n int) {
+	const otherFields = 8
+	r := Reader{Rest: s}
+	shares, _, _ := r.Within(0, MaxShares), r.Time(), r.Time()
+	for ; n < int(shares) && Writer(r.Time()) < w&^TagMask; n++ {
+		for range otherFields {
+			r.Time()
+		}
+	}
+	return n
+}
+
 // Decode returns the ledger, and whether the text is valid.
 func (s Text) Decode() (g Ledger, ok bool) {
 	if s == "" {

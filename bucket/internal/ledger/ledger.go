@@ -233,6 +233,10 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 		if o.credit.refunded > s.credit.refunded {
 			s.credit = o.credit
 		}
+		// Writers that went on after their shares were compacted elsewhere have the better sum.
+		if o.writer.collective() && cmp.Compare(o.last, s.last)*cmp.Compare(o.spent.units, s.spent.units) > 0 {
+			o.spent = tally{max(o.spent.refunded, s.spent.refunded), max(o.spent.units, s.spent.units)}
+		}
 		s.spent, s.cleared, s.last = s.spent.later(o.spent), s.cleared.later(o.cleared), max(s.last, o.last)
 	}
 	return !mine && !theirs

@@ -32,8 +32,11 @@ func (all *dates) add(o bucket.Omission) {
 
 // reason returns why a debt is missing. One in doubt was in flight when its owner failed, which bounds it as a crash does.
 func (d *Debt) reason(otherwise string) string {
-	if d.Repeat {
+	switch {
+	case d.Repeat:
 		return "crash"
+	case d.Refused:
+		return "full"
 	}
 	return otherwise
 }

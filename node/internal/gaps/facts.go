@@ -73,6 +73,9 @@ func (r *Register) Discard(name string, end int64) {
 	}
 }
 
+// AddQuota records the name of a quota.
+func (r *Register) AddQuota(name string) { r.Discard(name, 1) }
+
 // WasQuota reports whether any node has had a quota of this name.
 func (r *Register) WasQuota(name string) bool { return r.facts.Discarded[name] != 0 }
 
@@ -92,13 +95,27 @@ func (r *Register) mergeFacts(in *facts) {
 	}
 }
 
-// Compacted says when this node has last compacted a ledger.
-func (r *Register) Compacted(at int64) { r.compacted = at }
-
-// noteLateUsage records a loss if a run has gone on unheard since a time, or comes back with usage of its own, and ledgers were
-// compacted meanwhile.
-func (r *Register) noteLateUsage(x *run, since int64) {
-	if since+briefly < r.compacted && (x.Exposed || x.Seen-since > briefly && !x.Stopped) {
-		r.Omit(bucket.Omission{Reason: string(usage.Lost), To: x.Seen})
+// Compacted says when this node has last compacted a ledger. Usage that absent runs bring later may not add up any more, so their
+// return no longer closes their gaps.
+func (r *Register) Compacted(at int64) {
+	if at <= r.compacted {
+		return
 	}
+	r.compacted = at
+	for _, x := range r.runs {
+		if r.live(x) || x.GivenUp || x.Seen+briefly > at {
+			continue
+		}
+		for _, g := range r.gapsOf(x) {
+			if g.Reason == usage.Lost {
+				r.lose(g.From, g.To)
+			}
+			x.GivenUp = true
+			r.touch(x)
+		}
+	}
+}
+
+func (r *Register) lose(from, to int64) {
+	r.Omit(bucket.Omission{Reason: string(usage.Lost), From: from, To: to})
 }

@@ -100,6 +100,12 @@ func TestGapsOfRuns(t *testing.T) {
 			n.beat(110, n.a, n.c)
 			n.lose(true, 3)
 		}, "b crash 98-101, c crash 108-110"},
+		"a return after compaction": {func(n *trio) {
+			n.lose(false, 2)
+			n.c.Compacted(5000 * second)
+			n.beat(5000, n.a, n.c)
+			n.beat(6000, n.a, n.b, n.c)
+		}, " lost 98-6000"},
 		"isolation": {func(n *trio) {
 			n.a = New("a", 9, second)
 			n.b = New("b", 2, second)

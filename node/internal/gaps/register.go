@@ -26,6 +26,7 @@ type Status struct {
 	Exposed    bool  `json:"x,omitempty"` // it has usage, older than the replication lag, that no other node has
 	Pending    bool  `json:"u,omitempty"` // it has usage that has yet to reach the owner
 	Owed       int64 `json:"o,omitempty"` // date of the oldest billed operation that it owes and has not saved, or 0
+	Overdue    bool  `json:"v,omitempty"` // some of those have found no room in its stash
 	Stopped    bool  `json:"s,omitempty"` // it decides nothing any more
 	// Backers are the runs that have copies of its usage. Each removes itself once it has taken over from a run that is gone.
 	Backers []uint64 `json:"k,omitempty"`
@@ -39,6 +40,7 @@ type run struct {
 	Status
 	Damaged bool  `json:"d,omitempty"` // it began with a damaged disk, and nothing is known to make up for that
 	Gone    int64 `json:"g,omitempty"` // when its port first refused connections after Seen
+	GivenUp bool  `json:"c,omitempty"` // ledgers were compacted after Seen
 	// A later run has read its disk, which had everything up to Saved except for what was owed since SavedOwed.
 	Saved     int64 `json:"r,omitempty"`
 	SavedOwed int64 `json:"w,omitempty"`
@@ -167,25 +169,29 @@ func (r *Register) mergeRun(in *run) {
 		if in.Seen > r.facts.Horizon {
 			r.runs[in.Boot] = in
 			r.touch(in)
-			r.noteLateUsage(in, in.Began)
+			if in.Pending && in.Began+briefly < r.compacted { // it has decided in isolation
+				r.lose(in.Began, in.Seen)
+			}
 		}
 		return
 	}
 	before := *x
 	switch {
 	case in.Seen > x.Seen:
-		r.noteLateUsage(in, x.Seen)
+		if x.GivenUp && in.Seen-x.Seen > briefly && !x.Stopped {
+			r.lose(x.Seen-lag, in.Seen)
+		}
+		x.GivenUp = in.GivenUp
 		x.Status, x.Damaged, x.Gone = in.Status, in.Damaged, in.Gone
 	case in.Seen == x.Seen:
-		x.Exposed, x.Gone = x.Exposed || in.Exposed, earliest(x.Gone, in.Gone)
+		x.Exposed, x.GivenUp, x.Gone = x.Exposed || in.Exposed, x.GivenUp || in.GivenUp, earliest(x.Gone, in.Gone)
 		x.Backers = slices.DeleteFunc(x.Backers, func(b uint64) bool { return !slices.Contains(in.Backers, b) })
 	}
 	if in.Saved > x.Saved {
-		r.noteLateUsage(in, in.Saved)
 		x.Saved, x.SavedOwed = in.Saved, in.SavedOwed
 	}
 	same := x.Seen == before.Seen && x.Exposed == before.Exposed && x.Gone == before.Gone && len(x.Backers) == len(before.Backers)
-	if !same && x.heard == 0 || x.Saved != before.Saved {
+	if !same && x.heard == 0 || x.Saved != before.Saved || x.GivenUp != before.GivenUp {
 		r.touch(x)
 	}
 }

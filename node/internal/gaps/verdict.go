@@ -68,6 +68,9 @@ func (r *Register) gapsOf(x *run) (all []usage.Interval) {
 	if live && x.Pending {
 		add(usage.Pending, 0, 0)
 	}
+	if !live && x.Overdue {
+		add(usage.Lost, x.Owed-lag, x.Seen)
+	}
 	if live || x.Stopped && (x.Saved >= x.Seen || replicated) {
 		if x.Owed != 0 {
 			add(usage.Crash, x.Owed-lag, x.Seen)
@@ -138,12 +141,12 @@ func (r *Register) Current(since int64) bool {
 // Settled reports whether no run is expected to bring usage that its owner lacks. Sure is false if a node has only refused
 // connections and been replaced under another id, so that it may still be deciding behind a firewall.
 func (r *Register) Settled() (settled, sure bool) {
-	sure, newest := true, int64(0)
+	sure, newest, alone := true, int64(0), len(r.Peers()) == 0
 	for _, x := range r.runs {
 		newest = max(newest, x.Began)
 	}
 	for _, x := range r.runs {
-		if r.self.Seen-x.Seen > awaited || !x.Pending && r.live(x) {
+		if r.self.Seen-x.Seen > awaited && (!alone || x.ID == r.self.ID) || !x.Pending && r.live(x) {
 			continue
 		}
 		for _, g := range r.gapsOf(x) {
