@@ -245,3 +245,31 @@ func TestIdleKeysBecomeBilledWithTheirLimit(t *testing.T) {
 		}
 	})
 }
+
+// For some hours around each boundary, two zones are in different periods.
+func TestEditOfTheTimeZoneNearABoundary(t *testing.T) {
+	for zone, after := range map[string]time.Duration{"Asia/Tokyo": -time.Hour, "America/Lima": time.Hour} {
+		for _, day := range []int{0, 1} {
+			synctest.Test(t, func(t *testing.T) {
+				s, stale := bucket.New(bucket.Config{}), bucket.New(bucket.Config{})
+				billing := bucket.Billing{AnchorDay: day, Keep: monthlyBill.Keep}
+				s.Claim(0)
+				s.Take(billedTake(t, "UTC", 1000, billing, 900))
+				time.Sleep(31*oneDay + after)
+				s.Take(billedTake(t, "UTC", 1000, billing, 20))
+				s.JoinInto(0, stale)
+				edited := billedTake(t, zone, 1000, billing, 1)
+				edited.Version, edited.Since = 9, time.Now().UnixNano()
+				s.Take(edited)
+				january := map[bool]int64{true: 920, false: 900}[after < 0]
+				for i := range 3 {
+					if previous, current := invoices(s, true)[edited.Key], invoices(s, false)[edited.Key]; previous != january || current != 921-january {
+						t.Errorf("%s, day %d, after %d merges: %d and %d tokens, expected %d of 921 in January", zone, day, i, previous, current, january)
+					}
+					stale.JoinInto(0, s)
+					time.Sleep(oneDay)
+				}
+			})
+		}
+	}
+}

@@ -75,7 +75,7 @@ func (c *customer) edit() {
 		o.kind = pick(c.Rand, "hold 1m0s", "hold 5m0s")
 	case strings.HasPrefix(o.kind, "quota"):
 		if c.IntN(5) == 0 {
-			o.kind = pick(c.Rand, "quota month UTC", "quota month Europe/Berlin", "quota week UTC")
+			o.kind = pick(c.Rand, "quota month UTC", "quota month Europe/Berlin", "quota week UTC", "quota month America/Lima", "quota week Asia/Tokyo")
 		}
 		o.billing.Keep = pick(c.Rand, 0, 7*day, 90*day)
 		if !strings.Contains(o.kind, "month") {

@@ -69,6 +69,6 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 
 // follows is Span.Follows of bucket/internal/calendar.
 func follows(u, previous bucket.KeyUsage) bool {
-	shorter := time.Duration(min(u.End-u.Begin, previous.End-previous.Begin))
-	return time.Duration(u.Begin-previous.End) <= max(min(22*time.Hour, shorter-2*time.Hour), 0)
+	shorter, longer := min(u.End-u.Begin, previous.End-previous.Begin), max(u.End-u.Begin, previous.End-previous.Begin)
+	return u.Begin <= previous.End || longer/3 < shorter && u.Begin-previous.End <= min(int64(22*time.Hour), shorter-int64(2*time.Hour))
 }

@@ -80,6 +80,26 @@ local function billed(held, begin, stop, locked, restored)
   local function overlaps(from, to)
     return day > 0 and pstop and pstop - pbegin >= shortest and pstop - from > zoneShift and pstop < to
   end
+  -- As Span.Matches.
+  local function matches(from, to, otherFrom, otherTo)
+    local shorter, longer = math.min(to - from, otherTo - otherFrom), math.max(to - from, otherTo - otherFrom)
+    local alike = shorter >= 23 * hour and longer - shorter <= 2 * hour or shorter >= shortest and longer < 2 * longest
+    local most = math.min(shorter / 2, zoneShift)
+    return alike and -most <= otherTo - to and otherTo - to < most
+  end
+  -- Reports whether the previous period has already covered the present one.
+  local function covered()
+    return overlaps(begin, stop) or before and pstop and pstop < stop and matches(pbegin, pstop, begin, stop)
+  end
+  -- Returns the bucket's period in the time zone of the limit, or nil. The begin is exact for those that reports show.
+  local function counterpart()
+    local from, to = numbers(ARGV[23])
+    local length = stop - begin
+    for _, s in ipairs({{begin, stop}, {before, begin}, {before - length, before}, from and {from, to}, from and {from - length, from}}) do
+      if matches(obegin, ostop, s[1], s[2]) then return (pstop or 0) < s[2] and s end
+    end
+    return covered() and matches(obegin, ostop, stop, second) and {stop, second}
+  end
   if open and (same or not follows) then
     day = follows and day > 0 and math.max(oday, 1) or oday
     begin, stop, second, periods = obegin or begin, ostop, onext, operiods or same and periods
@@ -87,7 +107,13 @@ local function billed(held, begin, stop, locked, restored)
       pstop = nil -- as in memory, where it would move the begin of this calendar month
     end
   else
-    if not open or edit > 0 and edit < begin then
+    local moved = open and known and before and math.max(day, 1) == math.max(oday, 1) and counterpart()
+    if moved then
+      if moved[2] <= begin then
+        if overlaps(moved[1] - (stop - begin), moved[1]) then moved[1] = pstop end
+        pbegin, pstop, pused, used, restored = moved[1], moved[2], used, 0, false
+      end
+    elseif not open or edit > 0 and edit < begin then
       if open and before then -- an edit has carried the usage into a period that is over
         local from, to = before, begin
         if edit < before then from, to = numbers(ARGV[23]) end
@@ -97,7 +123,7 @@ local function billed(held, begin, stop, locked, restored)
       end
       used, restored = 0, restored and lasts and (same or edit == 0 or edit >= begin)
     end
-    if used == 0 and overlaps(begin, stop) then before, begin, stop, second = begin, stop, second, third end
+    if (used == 0 or moved and moved[1] == stop) and covered() then before, begin, stop, second = begin, stop, second, third end
     if overlaps(before, begin) and pstop > begin - longest then begin = pstop end
   end
 
@@ -112,9 +138,14 @@ local function billed(held, begin, stop, locked, restored)
     cost, asked = 0, 0
   end
 
+  -- As Span.Follows, of the present period and the previous one.
+  local function succeeds()
+    local shorter, longer = math.min(stop - begin, pstop - pbegin), math.max(stop - begin, pstop - pbegin)
+    return begin <= pstop or longer / 3 < shorter and begin - pstop <= math.min(zoneShift, shorter - 2 * hour)
+  end
   local function store(spent, restored, unlocks)
     -- Only usage holds a key in a period that an edit has laid over the previous one.
-    if not spent and overlaps(begin, stop) then begin, stop = pstop, second end
+    if not spent and covered() then begin, stop = pstop, second end
     local counts = spent or restored
     local gone, last = math.max(counts and stop or 0, (unlocks or 0) * 1000), counts and stop or pstop or 0
     if day > 0 then gone = math.max(gone, last + longest) end
@@ -125,8 +156,7 @@ local function billed(held, begin, stop, locked, restored)
     end
     if keep > 0 and spent then
       gone = math.max(gone, math.min(stop + keep, second))
-    elseif keep > 0 and pstop and pused > 0 and -- as Span.Follows
-      begin - pstop <= math.max(math.min(zoneShift, stop - begin - 2 * hour, pstop - pbegin - 2 * hour), 0) then
+    elseif keep > 0 and pstop and pused > 0 and succeeds() then
       gone = math.max(gone, math.min(pstop + keep, stop))
     end
     if gone <= now then return nil end

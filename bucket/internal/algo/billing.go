@@ -213,8 +213,30 @@ func (b *Cell) yields(req *Request, now calendar.Moment) bool {
 	return b.Deficit() <= 0 || b.Level.at <= now.Clock.In(r.period())
 }
 
+// endInZoneOf returns the end of a used period under a limit with another time zone. The period stays the same although that zone
+// is already in the next one, or still in one that the key has used up.
+func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
+	from := b.Rule.Value().Limit
+	if !l.billed() || !from.billed() || l.sameParams(from) || b.Deficit() <= 0 || max(l.period().Day(), 1) != max(from.period().Day(), 1) {
+		return 0, false
+	}
+	s, ok := l.period().Counterpart(b.own().Span)
+	return s.End, ok && b.past().End < s.End && s.End <= l.period().Following(b.past().Span, now.Clock.In(l.period())).End
+}
+
+// moveToZoneOf applies an edit of the time zone to a copy that has missed it.
+func (b *Cell) moveToZoneOf(l Limit, now calendar.Moment) {
+	if end, ok := b.endInZoneOf(l, now); ok {
+		r := b.Rule.Value()
+		r.params = l.params
+		b.Rule, b.Level.at = unique.Make(r), end
+		b.refill(now)
+	}
+}
+
 func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment) conversion {
 	from := b.Rule.Value().Limit
+	end, rezoned := b.endInZoneOf(c.limit, now)
 	switch c.history = b.history(); {
 	case !c.limit.billed() && !from.billed():
 	case c.ended:
@@ -222,6 +244,8 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 		c.after.open(c.limit, now)
 	case b.Deficit() <= 0:
 		c.after.open(c.limit, now) // an unused period does not keep its billing day
+	case rezoned:
+		c.after, c.fresh = Level{c.limit.unitsAt(b.Deficit()), end}, false
 	case c.fresh: // the period into which an edit has carried the usage is over
 		// No report shows a period between that of the edit and the previous one, and Redis cannot date it.
 		s := c.limit.period().At(max(req.Since, b.written()))
@@ -282,7 +306,7 @@ func joinPeriods(a, b History) History {
 	if later.End < earlier.End || later.End == earlier.End && later.Begin > earlier.Begin {
 		a, b, earlier, later, earlierLedger, laterLedger = b, a, later, earlier, laterLedger, earlierLedger
 	}
-	if a == b || a == "" || earlier.End != later.End && !earlier.Overlaps(later.Span) {
+	if a == b || a == "" || earlier.End != later.End && !earlier.Overlaps(later.Span) && !earlier.Matches(later.Span) {
 		return b
 	}
 	g, _ := laterLedger.Decode() // historyOf has written both
@@ -294,6 +318,11 @@ func joinPeriods(a, b History) History {
 // agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
 // the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
 func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
+	if b.obeysNewer(other) {
+		other.moveToZoneOf(b.Rule.Value().Limit, now)
+	} else {
+		b.moveToZoneOf(other.Rule.Value().Limit, now)
+	}
 	l, o := b.Rule.Value().Limit, other.Rule.Value().Limit
 	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
 		return

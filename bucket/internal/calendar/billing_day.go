@@ -2,7 +2,7 @@ package calendar
 
 import "time"
 
-// This file says where a monthly period begins and ends after its billing day has changed.
+// This file says where a period begins and ends after its billing day or its time zone has changed.
 
 // Months differ in length, and an edit of the time zone shifts them by less than zoneShift.
 const (
@@ -18,15 +18,30 @@ func (s Span) Overlaps(month Span) bool {
 
 // Follows reports whether s is the period after another. An edit of the time zone can leave some hours between them.
 func (s Span) Follows(previous Span) bool {
-	shorter := min(s.End-s.Begin, previous.End-previous.Begin)
-	return s.Begin-previous.End <= max(min(zoneShift, shorter-int64(2*time.Hour)), 0)
+	shorter, longer := min(s.End-s.Begin, previous.End-previous.Begin), max(s.End-s.Begin, previous.End-previous.Begin)
+	return s.Begin <= previous.End || longer/3 < shorter && s.Begin-previous.End <= min(zoneShift, shorter-int64(2*time.Hour))
+}
+
+// Matches reports whether two periods are the same day, week, month or year, each in its own time zone.
+func (s Span) Matches(o Span) bool {
+	const hour = int64(time.Hour)
+	shorter, longer := min(s.End-s.Begin, o.End-o.Begin), max(s.End-s.Begin, o.End-o.Begin)
+	alike := shorter >= 23*hour && longer-shorter <= 2*hour || shorter >= shortestMonth && longer < 2*LongestMonth
+	most := min(shorter/2, zoneShift)
+	return alike && -most <= o.End-s.End && o.End-s.End < most
+}
+
+// Counterpart returns the period that matches one of another time zone.
+func (p Period) Counterpart(s Span) (_ Span, ok bool) {
+	o := p.Around(s.End - min((s.End-s.Begin)/2, zoneShift) - 1)
+	return o, s.Matches(o)
 }
 
 // Following returns the period in which a time lies, for a bucket whose previous period is known.
 func (p Period) Following(previous Span, t int64) Span {
 	s := p.At(t)
-	if p.day != 0 && previous.Overlaps(s) {
-		s = p.find(s.End)
+	if p.day != 0 && previous.Overlaps(s) || previous.End < s.End && previous.Matches(s) {
+		s = p.Around(s.End)
 	}
 	return p.Joined(previous, s)
 }

@@ -140,6 +140,9 @@ func (p Period) At(t int64) Span {
 
 // Around is At for calendar periods, without updating the cache.
 func (p Period) Around(t int64) Span {
+	if p.every > 0 {
+		return p.At(t)
+	}
 	if last, ok := spans.Load(p); ok && last.(Span).Has(t) {
 		return last.(Span)
 	}
