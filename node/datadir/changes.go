@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -100,8 +101,11 @@ func (d *Dir) appendBatch(h Head, parts iter.Seq[*Partition]) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		c.segment = 0
 	}
-	c.bytes.Store(size)
-	return err
+	before := c.bytes.Swap(size)
+	if err != nil {
+		return err
+	}
+	return d.setMark(mark{c.segment, uint64(before)}) // the gap of a crash covers the last batch
 }
 
 // rotate returns the number of the first segment that a snapshot which begins now does not replace, or 0 if it replaces all.
@@ -126,6 +130,11 @@ func (d *Dir) rotate(final bool) (uint64, error) {
 
 // cut removes what a snapshot has replaced.
 func (d *Dir) cut(first uint64) error {
+	if first == 0 {
+		if err := cmp.Or(d.setMark(mark{}), d.config.Sync(d.lock)); err != nil {
+			return err
+		}
+	}
 	all, err := d.segments()
 	for _, n := range all {
 		if first == 0 || n < first {
@@ -147,9 +156,9 @@ func (d *Dir) readChanges(s *snapshot, next uint64) error {
 	_, err = os.Stat(d.path(behindName))
 	missing := next != 0 && !slices.Contains(all, next) && (next > 1 || len(all) > 0) ||
 		len(all) > 0 && all[len(all)-1]-all[0] >= uint64(len(all))
-	if err == nil || missing {
+	if err == nil || missing || !s.head.Damaged && d.endsBeforeMark(next) {
 		s.head.Damaged = true
-		d.config.Logger.Warn("the data directory lacks changes of the last run, since a write has failed or a file is missing", "path", d.config.Path)
+		d.config.Logger.Warn("the data directory lacks changes of the last run, since a write has failed or a file is missing or cut short", "path", d.config.Path)
 	}
 	s.changes = true
 	for _, n := range all {

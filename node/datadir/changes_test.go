@@ -80,6 +80,17 @@ func TestLogOfChanges(t *testing.T) {
 		"no snapshot": {func(l *logged) error { return os.Remove(l.path("buckets")) }, "bc [b c] true"},
 		"a full disk": {failOnce, "abc [b c] true"},
 		"room again":  {func(l *logged) error { return errors.Join(failOnce(l), l.append("d")) }, "abcd [b c d] false"},
+		"no snapshot after a stop": {func(l *logged) error {
+			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), os.Remove(l.path("buckets")))
+		}, " [] true"},
+		"no log after a restart": {func(l *logged) error {
+			l.changes.segment = 0
+			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), l.append("d"), os.Remove(l.path("changes.2")))
+		}, "z [] true"},
+		"a log that is cut short": {func(l *logged) error {
+			size := l.changes.bytes.Load()
+			return errors.Join(l.append("d"), l.append("e"), os.Truncate(l.path("changes.2"), size))
+		}, "abc [b c] true"},
 		"a torn write": {func(l *logged) error {
 			return l.rewrite("changes.2", func(b []byte) []byte { return b[:len(b)-3] })
 		}, "abc [b] false"},

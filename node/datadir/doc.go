@@ -1,7 +1,7 @@
 // Package datadir keeps the state of a node in a directory, so that it outlives the end of all nodes: its
 // buckets, and logs such as that of the edits of limits. Nothing else touches these files.
 //
-//	lock                locked while a node uses the directory; empty
+//	lock                locked while a node uses the directory; empty, or a segment and its least size, in 8 bytes each
 //	buckets             all buckets of the node, replaced as a whole
 //	changes.N           segments of the log of long-lived buckets that have changed since
 //	changes.failed      empty; exists while that log cannot be written
