@@ -82,3 +82,21 @@ func TestKeepUsageSetTooLateAndWithoutData(t *testing.T) {
 		return strings.Contains(n.Operate("GET", "/v1/overview", ""), "Billed usage of api is only in memory")
 	})
 }
+
+func TestEditsThatCostUsageLeaveAGap(t *testing.T) {
+	long.Only(t)
+	for name, edits := range map[string][]string{
+		"unlimited for a moment":           {"--unlimited --unset keep-usage", "--quota 5/876000h --keep-usage 35d"},
+		"a short period for a moment":      {"--quota 5/s", "--quota 5/876000h"},
+		"an unlimited key was not metered": {"--unset keep-usage", "--key vip --unlimited", "--keep-usage 35d"},
+	} {
+		n := startBilled(t, 1).Nodes()[0]
+		chargeKeys(t, n, 10, 1)
+		for _, edit := range edits {
+			n.Command(strings.Fields("limits set api " + edit)...)
+		}
+		if page := exportUsage(t, n, "api"); page.Complete || !hasInterval(page, "not_kept") {
+			t.Errorf("%s: the report has the gaps %+v", name, page.Gaps)
+		}
+	}
+}

@@ -215,8 +215,11 @@ func periodWarnings(old, now *admin.Limit) []limits.Fault {
 
 // secretWarnings returns a warning if the keys of a quota have got other buckets.
 func secretWarnings(old, now *admin.Limit) []limits.Fault {
-	if old.Quota == "" || old.Secret || !now.Secret {
+	if old.Quota == "" || old.Secret == now.Secret {
 		return nil
+	}
+	if old.Secret {
+		return []limits.Fault{{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"}}
 	}
 	return []limits.Fault{{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
 		"so far: to export that, turn secret off for a moment"}}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -50,7 +49,10 @@ func (k *Keeper) updateStatus() {
 	a, now := &k.account, k.now()
 	a.updated = now
 	s := gaps.Status{Seen: k.wall()}
-	if k.watchLimits(); a.quotas > 0 { // without quotas there are no reports
+	if k.config.Limits != nil {
+		k.watchLimits(k.config.Limits())
+	}
+	if a.quotas > 0 { // without quotas there are no reports
 		k.addCustody(&s)
 	}
 	omissions := k.buckets.Omissions()
@@ -130,12 +132,16 @@ func (k *Keeper) backer(i int) uint64 {
 	return 0
 }
 
+// OnLimits takes each new set of limits, since one that is soon replaced may cost usage too.
+func (k *Keeper) OnLimits(set *limits.Set) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.watchLimits(set)
+}
+
 // watchLimits records which periods the limits of this node no longer keep.
-func (k *Keeper) watchLimits() {
-	if k.config.Limits == nil {
-		return
-	}
-	a, set, now := &k.account, k.config.Limits(), k.buckets.Clock().Now()
+func (k *Keeper) watchLimits(set *limits.Set) {
+	a, now := &k.account, k.buckets.Clock().Now()
 	// A node that has just started may lack the edits of the cluster, but has no usage to discard either.
 	if !a.counts && k.buckets.Stats().Keys > 0 {
 		a.counts, a.expires = true, now
@@ -154,8 +160,8 @@ func (k *Keeper) watchLimits() {
 			}
 			continue
 		}
-		if was := before.Resolve(name, ""); a.counts && was != nil && skipsPeriod(was.Limit, rule.Limit, now) {
-			a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.UnixNano()})
+		if until := uncountedUntil(before, rule, now); a.counts && !until.IsZero() {
+			a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: until.UnixNano()})
 		}
 		keep := rule.Limit.Billing().Keep
 		begin, end := rule.Limit.Period(now.Add(-keep))
@@ -170,15 +176,24 @@ func (k *Keeper) watchLimits() {
 	}
 }
 
-// skipsPeriod reports whether a billed quota gets a time zone in which another period is current. Its usage then moves into that.
-func skipsPeriod(from, to bucket.Limit, now time.Time) bool {
-	if from.Billing().Keep == 0 || from.Kind() == to.Kind() || strings.Fields(from.Kind())[1] != strings.Fields(to.Kind())[1] {
-		return false
+// uncountedUntil returns the time before which earlier limits have not kept all usage that a billed quota reports, or zero.
+func uncountedUntil(before *limits.Set, rule *limits.Rule, now time.Time) time.Time {
+	was := before.Resolve(rule.Name, "")
+	if was == nil || !was.Limit.IsQuota() || rule.Limit.Billing().Keep == 0 {
+		return time.Time{}
 	}
-	to, _ = to.WithBilling(from.Billing()) // which is valid for the same unit
-	begin, end := from.Period(now)
-	other, _ := to.Period(now)
-	return other.Sub(begin).Abs() > end.Sub(begin)/2
+	if was.Limit.Billing().Keep == 0 && !was.Planned { // so unlimited keys were not metered
+		for e := range before.EntriesOf(rule.Name) {
+			if e.Unlimited {
+				return now
+			}
+		}
+	}
+	begin, end := was.Limit.Period(now)
+	if from, to := rule.Limit.Period(now); from.Before(begin) && to.Sub(from) > end.Sub(begin)/4*5 { // more than months differ by
+		return begin
+	}
+	return time.Time{}
 }
 
 // Gaps is a [usage.GapSource].

@@ -22,6 +22,9 @@ func (t teller) Gone(boot uint64) {
 // onLimits passes new limits on to the parts that need them.
 func (n *Node) onLimits(set *limits.Set) {
 	n.node.SetLimits(set)
+	if n.keeper != nil {
+		n.keeper.OnLimits(set)
+	}
 	n.versions.setNeeded(set.Needs())
 	n.volatile.warnOf(limitsOf(set))
 }

@@ -72,8 +72,8 @@ func (r *Register) gapsOf(x *run) (all []usage.Interval) {
 		add(usage.Lost, x.Owed-lag, x.Seen)
 	}
 	if live || x.Stopped && (x.Saved >= x.Seen || replicated) {
-		if x.Owed != 0 {
-			add(usage.Crash, x.Owed-lag, x.Seen)
+		if x.Owed != 0 { // to an owner that has failed, so this node is not named
+			all = append(all, usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen})
 		}
 		return all
 	}
