@@ -2,6 +2,8 @@ package test
 
 import (
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -98,5 +100,29 @@ func TestEditsThatCostUsageLeaveAGap(t *testing.T) {
 		if page := exportUsage(t, n, "api"); page.Complete || !hasInterval(page, "not_kept") {
 			t.Errorf("%s: the report has the gaps %+v", name, page.Gaps)
 		}
+	}
+}
+
+func TestUsageOfAFailurePolicyOutlivesItsNode(t *testing.T) {
+	long.Only(t)
+	c := startBilled(t, 2, "--min-nodes", "2")
+	n := c.Nodes()[0]
+	c.Nodes()[1].Kill()
+	wait.For(t, harness.Slow, "the node to miss the other", func() bool { return n.Metric("tokenring_below_min_nodes") == 1 })
+	check := harness.Keys("api", "customer", 0, 1, 1)[0]
+	if a, err := n.Check(inTime(t), check); err != nil || !a.Allowed || !a.Degraded {
+		t.Fatalf("the failure policy has not allowed the check: %+v, %v", a, err)
+	}
+	wait.For(t, harness.Slow, "the key in the log", func() bool {
+		log, err := os.ReadFile(filepath.Join(n.Data, "changes.1"))
+		return err == nil && strings.Contains(string(log), check.Key)
+	})
+	n.Kill()
+	for _, n := range c.Nodes() {
+		n.Restart()
+	}
+	c.WaitSettled(true)
+	if got := usedByKey(t, exportUsage(t, n, "api").Usage); got[check.Key] != 1 {
+		t.Errorf("the report has %v, expected 1 token", got)
 	}
 }
