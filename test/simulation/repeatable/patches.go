@@ -20,6 +20,9 @@ var patches = []overlay.Patch{
 	{File: "runtime/proc.go", Old: "if pp.schedtick%61 == 0 &&", New: "if !simulation.on && pp.schedtick%61 == 0 &&"},
 	{File: "runtime/proc.go", Old: "if preempted && sched.gcwaiting.Load() {",
 		New: "if simulation.on && gp.bubble != nil { runqput(pp, gp, false) } else if preempted && sched.gcwaiting.Load() {"},
+	// A burst must fit into the local queue, or a goroutine from outside changes which others overflow into the global one.
+	{File: "runtime/runtime2.go", Old: "[256]guintptr", New: "[2048]guintptr"},
+	{File: "runtime/proc.go", Old: "batch *[256]guintptr", New: "batch *[2048]guintptr"},
 
 	// Maps and maphash get fixed hash keys, and the hash function that does not depend on the CPU.
 	{File: "runtime/alg.go", Old: "func alginit() {", New: "func alginit() { for i := range hashkey { hashkey[i] = uintptr(splitMix(uint64(i) + 1)) }; return"},
