@@ -200,7 +200,13 @@ func (m *Machine) win(i int) {
 		m.emit(Lose{p.last.Boot})
 	}
 	p.stashed = p.stashed || p.retained != 0
+	logged := m.unfetchedLog(i)
 	m.hold(i, p.last.claimed(m.self.Boot), Claimed)
+	if logged != 0 {
+		m.send(logged, Fetch{Claim: Recall, Parts: []int{i}})
+		m.setRole(i, Frozen, p.epoch, Offered)
+		p.deadline = m.now + merging
+	}
 	m.settle(i)
 }
 

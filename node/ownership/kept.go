@@ -48,6 +48,18 @@ func (m *Machine) worth(p *partition, v Version, at uint64) Version {
 	return v
 }
 
+// unfetchedLog returns the boot that has the last owner's disk, if a claim has preferred a replica to it, or 0. That replica may
+// come from a snapshot, which is older than the owner's log. So with Config.MinNodes the new owner waits for both.
+func (m *Machine) unfetchedLog(i int) uint64 {
+	p := &m.parts[i]
+	for _, boot := range m.order {
+		if m.hasMinimum() && boot != p.fetch && m.usable(boot) && p.claim.answers[boot][i].Copy == (Version{true, p.last, 1<<64 - 1}) {
+			return boot
+		}
+	}
+	return 0
+}
+
 // Await names the nodes that were in the cluster when this node stopped. It comes before all events.
 func (m *Machine) Await(ids []string) {
 	m.awaited = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == m.self.ID })

@@ -41,6 +41,8 @@ var namedCases = []struct {
 		"the audit allowed the replication lag of a direct link, although the connection was still relayed"},
 	{"StopOfASupersededOwner", 6515729056602541, (*cluster).run,
 		"a paused owner that stopped below the minimum sent its usage in an outdated epoch, which the receiver ignored"},
+	{"ReplicaOlderThanTheOwnersLog", 1048, (*cluster).run,
+		"a claim went on from the snapshot of a replica, although the restarted owner had more in its log"},
 }
 
 func TestNamedCases(t *testing.T) {
