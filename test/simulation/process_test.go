@@ -72,7 +72,8 @@ type process struct {
 	witnesses        []*process // see noteWitnesses
 	heard            map[*process]sighting
 	view             members.View
-	limits           int       // position in cluster.edits
+	limits           int // position in cluster.edits
+	ended            time.Time
 	stopping         time.Time // when its graceful stop began
 	observed
 }
@@ -202,7 +203,7 @@ func (c *cluster) end(p *process, powerLoss bool) {
 	}
 	c.net.change(func() { p.port.silent = powerLoss })
 	c.must(p.port.Close())
-	p.machine.process = nil
+	p.machine.process, p.ended = nil, time.Now()
 	p.resume()
 	if p.leaving() {
 		p.cancel()

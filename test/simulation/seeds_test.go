@@ -43,6 +43,9 @@ var namedCases = []struct {
 		"a paused owner that stopped below the minimum sent its usage in an outdated epoch, which the receiver ignored"},
 	{"ReplicaOlderThanTheOwnersLog", 1048, (*cluster).run,
 		"a claim went on from the snapshot of a replica, although the restarted owner had more in its log"},
+	{"ReplicaOutlivesItsOwnerBelowTheMinimum", 1381, (*cluster).run,
+		"the audit measured the bound of the log from the crash of a replica that had never become the owner"},
+	{"ReplicaCrashesDuringItsFailover", 1439, (*cluster).run, "the audit did the same for one that had yet to write its first log"},
 }
 
 func TestNamedCases(t *testing.T) {
