@@ -188,6 +188,32 @@ func TestUnsavedHasEachLongLivedChangeOnce(t *testing.T) {
 	})
 }
 
+// Changes reach a replica by position or by name, and it may be set aside before they are saved.
+func TestUnsavedHasTheChangesOfReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newMovingOwner(t, 1)
+		replicas := []*bucket.Store{o.ordered, o.named}
+		for _, s := range replicas {
+			s.TrackUnsaved()
+		}
+		for used := range int64(3) {
+			bill(t, o.Store, "acme", 1)
+			o.replicate()
+			for i, s := range replicas {
+				if used == 2 {
+					stash := s.NewStash()
+					stash.TrackUnsaved()
+					s.JoinInto(0, stash)
+					s = stash
+				}
+				if got := s.Unsaved(0, false, nil); len(got) != 1 || got[0].Deficit != used+1 || s.HasUnsaved() {
+					t.Errorf("replica %d has %+v after %d takes", i, got, used+1)
+				}
+			}
+		}
+	})
+}
+
 // One side of a network partition compacts the share of the owner on the other side, which goes on counting.
 func TestCompactionKeepsTheUsageOfALivingWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -110,6 +110,7 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l ledger.L
 			sh.sender = 0
 			return false
 		}
+		sh.markUnsaved(i)
 	}
 	return true
 }

@@ -93,6 +93,6 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 		to.entries[i] = b
 	}
 	to.recount()
-	to.markAllUnsaved()
+	to.unsaved = from.unsaved // the rest is on disk already
 	return true
 }

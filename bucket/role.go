@@ -56,7 +56,7 @@ func (s *Store) setRole(partition int, r role) {
 	s.bytes(r).Add(sh.account.bytes)
 	if sh.role == copied && r != copied {
 		s.budget.billed.add(sh.account.billed, 1)
-		sh.markAllUnsaved()
+		sh.markAllUnsaved() // so that the log names this node as the owner
 	} else if sh.role != copied && r == copied {
 		s.budget.billed.add(sh.account.billed, -1)
 	}

@@ -61,6 +61,7 @@ func (s *shard) set(i int, st *State, now calendar.Moment) {
 		b.Rule = unique.Make(r)
 	}
 	b.Import(st.cell(), now)
+	s.markUnsaved(i)
 }
 
 // roomBytes is about the size of a plain bucket in a message.

@@ -5,7 +5,8 @@ import "math/bits"
 // The log on disk follows the buckets of billed quotas, and of quotas, windows and locks that last a day or longer. A change only
 // sets two bits, so a check never waits for the disk, and a bucket that changes often is read once for each write of the log.
 
-// TrackUnsaved makes the store record changes for Unsaved. Replicas are left out, since their owners save them.
+// TrackUnsaved makes the store record changes for Unsaved, also those of replicas: once an owner has crashed, they are the only
+// copy of its last second, and no timeout tells them so soon enough.
 func (s *Store) TrackUnsaved() {
 	for i := range s.shards {
 		sh := &s.shards[i]

@@ -98,7 +98,7 @@ func (k *Keeper) unsaved(all bool) iter.Seq[*datadir.Partition] {
 			kept := k.machine.Keep(i)
 			k.mu.Unlock()
 			if kept.Version.Seq != math.MaxUint64 {
-				kept.Version = ownership.Version{Seq: 1} // the log does not follow a replica
+				kept.Version = ownership.Version{Seq: 1} // the log lacks its rates, so a claim prefers a snapshot
 			}
 			p.Last, p.Version = kept.Last, kept.Version
 			if !yield(&p) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
@@ -25,13 +24,7 @@ func (c *cluster) noteLoss(e *entry, ended []*process) {
 		return
 	}
 	c.sum.bounded.Add(1)
-	crash := time.Now()
-	// Only owners log. Until a replica could have taken over and written its log, the bound is that of the owner's crash.
-	if o := e.decider; o != nil && !o.ended.IsZero() &&
-		(time.Since(o.ended) <= noticing+replication.SaveEvery || len(c.running())+len(ended) < o.flags.minNodes) {
-		crash = o.ended
-	}
-	if !slices.ContainsFunc(ended, func(p *process) bool { return min(crash.Sub(e.answered), time.Since(p.resumes)) <= unsavedFor }) {
+	if !slices.ContainsFunc(ended, func(p *process) bool { return min(time.Since(e.answered), time.Since(p.resumes)) <= unsavedFor }) {
 		c.failf("a crash has destroyed %v, which was confirmed %v ago", e, time.Since(e.answered))
 	}
 }

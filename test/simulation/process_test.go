@@ -72,8 +72,7 @@ type process struct {
 	witnesses        []*process // see noteWitnesses
 	heard            map[*process]sighting
 	view             members.View
-	limits           int // position in cluster.edits
-	ended            time.Time
+	limits           int       // position in cluster.edits
 	stopping         time.Time // when its graceful stop began
 	observed
 }
@@ -203,7 +202,7 @@ func (c *cluster) end(p *process, powerLoss bool) {
 	}
 	c.net.change(func() { p.port.silent = powerLoss })
 	c.must(p.port.Close())
-	p.machine.process, p.ended = nil, time.Now()
+	p.machine.process = nil
 	p.resume()
 	if p.leaving() {
 		p.cancel()

@@ -44,8 +44,9 @@ var namedCases = []struct {
 	{"ReplicaOlderThanTheOwnersLog", 1048, (*cluster).run,
 		"a claim went on from the snapshot of a replica, although the restarted owner had more in its log"},
 	{"ReplicaOutlivesItsOwnerBelowTheMinimum", 1381, (*cluster).run,
-		"the audit measured the bound of the log from the crash of a replica that had never become the owner"},
-	{"ReplicaCrashesDuringItsFailover", 1439, (*cluster).run, "the audit did the same for one that had yet to write its first log"},
+		"the last second of a crashed owner was on no disk for as long as its replica could not take over"},
+	{"ReplicaCrashesDuringItsFailover", 1439, (*cluster).run, "it was on no disk during a failover"},
+	{"ReplicaCrashesBehindABrokenLink", 1673, (*cluster).run, "it was on no disk while a broken link delayed a failover"},
 }
 
 func TestNamedCases(t *testing.T) {

@@ -52,7 +52,7 @@ func (r *Register) replicated(x *run) bool {
 		case x.Stopped: // it has waited until they had saved what it gave them
 			return b.Seen < x.Seen-lag
 		}
-		return !b.Stopped || b.Seen < x.Seen // the log of one that has crashed lacks its replicas
+		return !b.Stopped || b.Seen < x.Seen // one that has crashed before TakeOver may not have saved its replicas
 	})
 }
 
