@@ -199,11 +199,11 @@ func TestBillingDaysAtRandom(t *testing.T) {
 	})
 }
 
-// Two owners that know nothing of each other can give a key different billing days. The n-th take costs 4^n tokens, so each digit of
-// the merged usage says how often one take counts.
+// Owners that know nothing of each other can give a key different billing days, and can first see it after one of these. The n-th
+// take costs 4^n tokens, so each digit of the merged usage says how often one take counts.
 func TestDivergedBillingDaysCountOnce(t *testing.T) {
 	const keep, takes = 25 * oneDay, 14
-	forSeeds(t, 100, func(t *testing.T, seed uint64, logf func(string, ...any)) {
+	forSeeds(t, 400, func(t *testing.T, seed uint64, logf func(string, ...any)) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		time.Sleep(9 * oneDay) // so that all days below are ahead, and no second period ends
 		copies := [][]bucket.State{nil}
@@ -216,15 +216,19 @@ func TestDivergedBillingDaysCountOnce(t *testing.T) {
 			s.Claim(0)
 			return s
 		}
-		owners := []*bucket.Store{claim(), claim()}
+		owners := []*bucket.Store{claim(), claim(), claim(), claim(), claim()}[:2+r.IntN(4)]
 		var expected int64
 		for n := range takes {
-			i, old := r.IntN(len(owners)), r.IntN(len(copies))
-			if r.IntN(3) == 0 {
+			i, old := r.IntN(min(len(owners), 1+n/2)), r.IntN(len(copies))
+			switch r.IntN(8) {
+			case 0, 1, 2:
 				logf("owner %d joins copy %d", i, old)
 				owners[i].Join(0, copies[old])
+			case 3:
+				logf("owner %d is replaced from copy %d", i, old)
+				owners[i] = claim(copies[old])
 			}
-			billing := bucket.Billing{AnchorDay: []int{17, 17 + 3*int(seed%2), 17 - 3*int(seed%4/3)}[r.IntN(3)], Keep: keep}
+			billing := bucket.Billing{AnchorDay: []int{14, 14 + 3*int(seed%2), 14 + 2*int(seed%4/2)}[r.IntN(3)], Keep: keep}
 			got := owners[i].Take(billedTake(t, "UTC", 1<<40, billing, 1<<(2*n)))
 			logf("owner %d takes #%d with day %d: %s until %v, as copy %d",
 				i, n, billing.AnchorDay, strconv.FormatInt(got.Used, 4), time.Now().Add(got.ResetAfter).UTC(), len(copies))

@@ -37,9 +37,6 @@ func (s *Store) Record(t *Take) bool {
 	if i < 0 && (s.copies.Load() >= 2*s.maxKeys || !s.budget.hasStashRoom()) {
 		return false
 	}
-	if t.Limit.Monthly() && t.Limit.PeriodAt(now.Clock.Now()) > PeriodID(sh.writer) {
-		sh.writer = 0 // so that a merge knows on which side of a billing day its usage lies
-	}
 	if sh.writer == 0 {
 		sh.writer = s.writers.next(t.Partition, now.Clock)
 	}

@@ -154,7 +154,7 @@ func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
 	g, _ := text.Decode() // historyOf has written it
 	// No report shows an earlier period.
 	if req.Cost != 0 && p.Has(made) && made >= g.ResetAt && (req.Period == 0 || !req.missesSpan(p.Span)) {
-		g.Write(req.Writer, req.Cost, made)
+		g.Write(l.writerIn(p.Span, req.Writer), req.Cost, made)
 		b.setHistory(historyOf(p.Span, g))
 	}
 	return true
@@ -294,70 +294,4 @@ func (k *quotaKind) exportHistory(b Cell, deficit int64, now calendar.Moment) Hi
 func (*quotaKind) validHistory(h History) bool {
 	p, rest, ok := readPast(h)
 	return ok && 0 <= p.Begin && p.Begin < p.End && p.End < math.MaxInt64 && rest.Valid()
-}
-
-func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return joinPeriods(a, b) }
-
-// joinPeriods adds up the usage of one period, which two copies may have given different billing days. Of two
-// successive periods it keeps the later one.
-func joinPeriods(a, b History) History {
-	earlier, earlierLedger, _ := readPast(a)
-	later, laterLedger, _ := readPast(b)
-	if later.End < earlier.End || later.End == earlier.End && later.Begin > earlier.Begin {
-		a, b, earlier, later, earlierLedger, laterLedger = b, a, later, earlier, laterLedger, earlierLedger
-	}
-	if a == b || a == "" || earlier.End != later.End && !earlier.Overlaps(later.Span) && !earlier.Matches(later.Span) {
-		return b
-	}
-	g, _ := laterLedger.Decode() // historyOf has written both
-	other, _ := earlierLedger.Decode()
-	g.Join(other)
-	return historyOf(earlier.Span, g)
-}
-
-// agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
-// the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
-func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
-	if b.obeysNewer(other) {
-		other.moveToZoneOf(b.Rule.Value().Limit, now)
-	} else {
-		b.moveToZoneOf(other.Rule.Value().Limit, now)
-	}
-	l, o := b.Rule.Value().Limit, other.Rule.Value().Limit
-	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
-		return
-	}
-	h := joinPeriods(b.history(), other.history())
-	b.closeWith(h, now)
-	other.closeWith(h, now)
-	if b.Level.at == other.Level.at {
-		return
-	}
-	from, to := b, other
-	if other.Deficit() > 0 && (b.Deficit() <= 0 || other.Level.at < b.Level.at) {
-		from, to = other, b
-	}
-	r := to.Rule.Value()
-	r.Limit = r.onDayOf(from.Rule.Value().Limit)
-	to.Rule, to.Level.at = unique.Make(r), from.Level.at
-}
-
-// closeWith ends the period of a refilled copy if it overlaps the previous period of the merged bucket. Writers that began after
-// that period keep their usage in the next one, where other copies may have it too.
-func (b *Cell) closeWith(h History, now calendar.Moment) {
-	ended, _, _ := readPast(h)
-	if !b.Rule.Value().billed() || !ended.Overlaps(b.span()) {
-		return
-	}
-	earlier, written := b.ledger(now), b.written()
-	later := earlier.SplitAt(ended.End)
-	if h = joinPeriods(h, b.history()); !earlier.IsEmpty() {
-		h = joinPeriods(h, historyOf(b.own().Span, earlier))
-	}
-	b.close(h)
-	b.turnBilled(now)
-	if !later.IsEmpty() {
-		b.kind().merge(b, later, written, now)
-		b.setLedger(later)
-	}
 }

@@ -26,7 +26,7 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 		turned = b.switchLimit(req, now)
 	}
 	if req.Op != OpPeek {
-		b.sign(req.Writer, now)
+		b.sign(b.nameOf(req.Writer), now)
 	}
 	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 {
 		o, c = b.applyLocking(*req, now)

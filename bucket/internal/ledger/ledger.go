@@ -193,12 +193,13 @@ func (g *Ledger) Compact(w Writer, spare int, now int64) bool {
 	return true
 }
 
-// SplitAt moves the shares of the writers that began at or after a time into a ledger of their own.
-func (g *Ledger) SplitAt(t int64) (later Ledger) {
-	n, _ := g.find(Writer(t))
-	later = Ledger{shares: slices.Clone(g.shares[n:]), ResetAt: g.ResetAt, KeepUntil: g.KeepUntil}
-	g.shares = g.shares[:n]
-	return later
+// Extract moves the shares of the writers that began in a half-open interval into a ledger of their own.
+func (g *Ledger) Extract(from, to int64) (part Ledger) {
+	i, _ := g.find(Writer(from))
+	j, _ := g.find(Writer(to))
+	part = Ledger{shares: slices.Clone(g.shares[i:j]), ResetAt: g.ResetAt, KeepUntil: g.KeepUntil}
+	g.shares = slices.Delete(g.shares, i, j)
+	return part
 }
 
 // IsEmpty reports whether the ledger has no share.

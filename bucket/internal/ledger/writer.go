@@ -17,3 +17,16 @@ func (w Writer) collective() bool { return w&TagMask == TagMask }
 
 // began returns the Unix time of the claim in nanoseconds, rounded down by up to 17 ms.
 func (w Writer) began() int64 { return int64(w &^ TagMask) }
+
+// Since returns the name of w in a period that begins at a time. If w is older, that is a writer of its own, which begins with
+// the period. So any copy can tell on which side of that time its usage lies.
+func (w Writer) Since(t int64) Writer {
+	if w == 0 || w.began() >= t {
+		return w
+	}
+	const golden = 0x9e3779b97f4a7c15 // a multiplicative hash, since the writers of one node have the same tag
+	return (Writer(t)+TagMask)&^TagMask | w*golden>>42&RandomBits
+}
+
+// IsNameOf reports whether w is another writer, or the result of its Since.
+func (w Writer) IsNameOf(other Writer) bool { return w == other.Since(w.began()) }

@@ -1,0 +1,110 @@
+package algo
+
+import (
+	"math"
+	"unique"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
+)
+
+// This file merges copies of a quota that have different billing days, as after a network partition.
+//
+// The period that ends first wins, so a merge can move usage into another period, and a later merge can move it again. Each counter
+// of a ledger must then go where all its older versions go. So it belongs to the period in which its writer began, and a writer
+// takes a new name in each month.
+
+// writerIn returns the name of a writer in a period of the limit.
+func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
+	if l.billed() && l.Monthly() {
+		return w.Since(s.Begin)
+	}
+	return w
+}
+
+// nameOf returns the name under which a writer changes a bucket that has just been refilled. A sole writer keeps the name under
+// which it has begun the period, since a second one would need a ledger.
+func (b *Cell) nameOf(w ledger.Writer) ledger.Writer {
+	switch r := b.Rule.Value(); {
+	case !r.IsQuota():
+		return w
+	case b.Deficit() > 0 && !b.hasLedger() && r.Writer.IsNameOf(w):
+		return r.Writer
+	default:
+		return r.writerIn(b.span(), w)
+	}
+}
+
+func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return joinPeriods(a, b) }
+
+// joinPeriods adds up the usage of one period, which two copies may have given different billing days. Of two
+// successive periods it keeps the later one.
+func joinPeriods(a, b History) History {
+	earlier, earlierLedger, _ := readPast(a)
+	later, laterLedger, _ := readPast(b)
+	if later.End < earlier.End || later.End == earlier.End && later.Begin > earlier.Begin {
+		a, b, earlier, later, earlierLedger, laterLedger = b, a, later, earlier, laterLedger, earlierLedger
+	}
+	if a == b || a == "" || earlier.End != later.End && !earlier.Overlaps(later.Span) && !earlier.Matches(later.Span) {
+		return b
+	}
+	g, _ := laterLedger.Decode() // historyOf has written both
+	other, _ := earlierLedger.Decode()
+	g.Join(other)
+	return historyOf(earlier.Span, g)
+}
+
+// agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
+// the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
+func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
+	if b.obeysNewer(other) {
+		other.moveToZoneOf(b.Rule.Value().Limit, now)
+	} else {
+		b.moveToZoneOf(other.Rule.Value().Limit, now)
+	}
+	l, o := b.Rule.Value().Limit, other.Rule.Value().Limit
+	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
+		return
+	}
+	ended, _, _ := readPast(joinPeriods(b.history(), other.history()))
+	b.cutAt(ended.Span, now)
+	other.cutAt(ended.Span, now)
+	if b.Level.at == other.Level.at {
+		return
+	}
+	from, to := b, other
+	if other.Deficit() > 0 && (b.Deficit() <= 0 || other.Level.at < b.Level.at) {
+		from, to = other, b
+	}
+	r := to.Rule.Value()
+	r.Limit = r.onDayOf(from.Rule.Value().Limit)
+	to.Rule, to.Level.at = unique.Make(r), from.Level.at
+}
+
+// cutAt gives a refilled copy the previous period of the merged bucket, if one of its own periods reaches beyond that.
+func (b *Cell) cutAt(ended calendar.Span, now calendar.Moment) {
+	if !b.Rule.Value().billed() {
+		return
+	}
+	past, text, _ := readPast(b.history())
+	var earlier, later ledger.Ledger
+	written := b.written()
+	switch {
+	case ended.Overlaps(b.span()):
+		earlier = b.ledger(now)
+		later = earlier.Extract(ended.End, math.MaxInt64)
+		b.close(joinPeriods(b.history(), historyOf(ended, earlier)))
+	case ended.Overlaps(past.Span):
+		earlier, _ = text.Decode()                   // historyOf has written it
+		later = earlier.Extract(ended.End, past.End) // still newer writers have only settled what they owed
+		later.Join(b.ledger(now))
+		b.close(historyOf(ended, earlier))
+	default:
+		return
+	}
+	b.turnBilled(now)
+	if !later.IsEmpty() {
+		b.kind().merge(b, later, written, now)
+		b.setLedger(later)
+	}
+}
