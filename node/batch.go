@@ -154,11 +154,11 @@ func (n *Node) place(b *batch, i int) {
 	}
 }
 
-// hiddenRule returns the rule of the bucket that a ban or an exemption hides, if the check settles earlier usage. Otherwise it
-// returns nil.
+// hiddenRule returns the rule of the bucket that a ban or an exemption of its key or its whole limit hides, if the check settles
+// earlier usage. Otherwise it returns nil.
 func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
-	own := b.limits.Resolve(name, "")
-	if op := c.Op(); op == bucket.OpTake || op == bucket.OpPeek || own.Limit.Burst() == 0 || !op.Fits(own.Limit) {
+	own := b.limits.withBuckets(name)
+	if op := c.Op(); op == bucket.OpTake || op == bucket.OpPeek || own == nil || !op.Fits(own.Limit) {
 		return nil
 	}
 	chosen := b.newRule()

@@ -88,15 +88,25 @@ type countedLimits struct {
 	*limits.Set
 	others []string // names of SetOthers
 	counts map[string]*checkCounts
+	// hidden has the last rule with buckets of each limit that now denies or allows everything: see hiddenRule.
+	hidden map[string]*limits.Rule
 
 	undefined *topDenied // counts the names of undefined limits in place of keys; all sets share it
 	planless  *prometheus.CounterVec
 }
 
+// withBuckets returns the rule of a limit without its overrides, or its last one that had buckets, or nil.
+func (l *countedLimits) withBuckets(name string) *limits.Rule {
+	if r := l.Resolve(name, ""); r != nil && r.Limit.Burst() > 0 {
+		return r
+	}
+	return l.hidden[name]
+}
+
 // withCounts returns a set of limits with their counters. It deletes the counters of limits that only the set
 // before had.
 func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []string) *countedLimits {
-	now := &countedLimits{Set: set, others: others, counts: map[string]*checkCounts{}, planless: m.planless}
+	now := &countedLimits{Set: set, others: others, counts: map[string]*checkCounts{}, hidden: map[string]*limits.Rule{}, planless: m.planless}
 	if before == nil {
 		before = &countedLimits{undefined: &topDenied{}}
 	}
@@ -109,6 +119,9 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 	for name := range set.Names() {
 		keep(name)
 		rule := set.Resolve(name, "")
+		if rule.Limit.Burst() == 0 && before.Set != nil {
+			now.hidden[name] = before.withBuckets(name)
+		}
 		if rule.Identify != "" {
 			m.headerless.WithLabelValues(name)
 		}
