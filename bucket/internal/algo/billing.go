@@ -58,6 +58,27 @@ func (l Limit) WithBilling(b Billing) (Limit, error) {
 // billed reports whether buckets of the limit keep their previous period.
 func (l Limit) billed() bool { return l.Billing() != Billing{} }
 
+// writerIn returns the name of a writer in a period of the limit.
+func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
+	if l.billed() && l.Monthly() {
+		return w.Since(s.Begin)
+	}
+	return w
+}
+
+// nameOf returns the name under which a writer changes a bucket that has just been refilled. A sole writer keeps the name under
+// which it has begun the period, since a second one would need a ledger.
+func (b *Cell) nameOf(w ledger.Writer) ledger.Writer {
+	switch r := b.Rule.Value(); {
+	case !r.IsQuota():
+		return w
+	case b.Deficit() > 0 && !b.hasLedger() && r.Writer.IsNameOf(w):
+		return r.Writer
+	default:
+		return r.writerIn(b.span(), w)
+	}
+}
+
 // onDayOf returns l for a bucket whose period has begun under another limit with the same periods.
 func (l Limit) onDayOf(other Limit) Limit {
 	b := l.Billing()

@@ -12,28 +12,7 @@ import (
 //
 // The period that ends first wins, so a merge can move usage into another period, and a later merge can move it again. Each counter
 // of a ledger must then go where all its older versions go. So it belongs to the period in which its writer began, and a writer
-// takes a new name in each month.
-
-// writerIn returns the name of a writer in a period of the limit.
-func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
-	if l.billed() && l.Monthly() {
-		return w.Since(s.Begin)
-	}
-	return w
-}
-
-// nameOf returns the name under which a writer changes a bucket that has just been refilled. A sole writer keeps the name under
-// which it has begun the period, since a second one would need a ledger.
-func (b *Cell) nameOf(w ledger.Writer) ledger.Writer {
-	switch r := b.Rule.Value(); {
-	case !r.IsQuota():
-		return w
-	case b.Deficit() > 0 && !b.hasLedger() && r.Writer.IsNameOf(w):
-		return r.Writer
-	default:
-		return r.writerIn(b.span(), w)
-	}
-}
+// takes a new name in each month: see nameOf.
 
 func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return joinPeriods(a, b) }
 
