@@ -35,7 +35,8 @@
 //
 // Disks lose unsynced writes, fill up, hang, and are damaged, emptied or restored from a backup. Nodes are replaced under new ids.
 //
-//   - Each allowed check that the exports lack lies within a gap that they list (I14), unless every trace of its node is gone.
+//   - Each allowed check that the exports lack lies within a gap that they list (I14), unless every trace of the
+//     node that allowed it is gone.
 //   - While all disks work, no crash destroys a confirmed operation on a quota that is older than 2 s.
 //   - TestFloodsSpareBilledUsage adds --max-keys, --max-memory and invented keys.
 //

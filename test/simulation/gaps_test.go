@@ -13,14 +13,7 @@ const unsavedFor = 2 * time.Second
 
 // noteLoss enters that a fault has destroyed the last copy of an operation, and holds that to the bound of the log.
 func (c *cluster) noteLoss(e *entry, ended []*process) {
-	if e.lostWith != nil {
-		return
-	}
-	e.lostWith = slices.Clone(c.processes)
-	if !c.diskFaults {
-		e.lostWith = ended
-	}
-	if c.machines[0].disk == nil || c.diskFaults || e.known != confirmed || !e.lasting() {
+	if e.excused || c.machines[0].disk == nil || c.diskFaults || e.known != confirmed || !e.lasting() {
 		return
 	}
 	c.sum.bounded.Add(1)
@@ -48,16 +41,25 @@ func (p *process) onRecord() bool {
 	return survives(p) || slices.ContainsFunc(p.witnesses, survives)
 }
 
+// allowedBy returns the process that has allowed a check: its owner, or the node that has owed it.
+func (c *cluster) allowedBy(e *entry) *process {
+	for _, p := range slices.Backward(c.processes) {
+		if p.id == e.owner && !p.started.After(e.answered) {
+			return p
+		}
+	}
+	return e.origin
+}
+
 // auditGap checks that an allowed check which the reports lack lies within a gap that they list (I14).
 func (c *cluster) auditGap(e *entry, gaps []usage.Interval) {
 	listed := slices.ContainsFunc(gaps, func(g usage.Interval) bool {
 		return g.From <= e.answered.UnixNano() && (g.To == 0 || e.at.UnixNano() <= g.To)
 	})
-	traceless := slices.ContainsFunc(e.lostWith, func(p *process) bool { return !p.onRecord() })
 	switch {
 	case listed:
 		c.sum.listed.Add(1)
-	case traceless:
+	case !c.allowedBy(e).onRecord():
 		c.sum.traceless.Add(1)
 	default:
 		var list []string

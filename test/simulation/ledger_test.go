@@ -59,9 +59,8 @@ type entry struct {
 	bill
 	cleared   int64 // the usage that a reset saw
 	lease     *lease
-	excused   bool       // a fault has destroyed every copy
-	lostWith  []*process // that may have had the last one
-	unsettled bool       // a fault or the end of the period may have come between the take and the refund of a withdrawal
+	excused   bool // a fault has destroyed every copy
+	unsettled bool // a fault or the end of the period may have come between the take and the refund of a withdrawal
 }
 
 // A decision says how a take, a charge or a refund was answered.
