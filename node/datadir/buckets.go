@@ -32,11 +32,12 @@ func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
 		if err != nil {
 			return err
 		}
+		begun := d.config.Clock()
 		err = d.replace(bucketName, func(w *writer) error {
 			if err := w.addEntries(h.Notes); err != nil { // first, so that a truncated file has them
 				return err
 			}
-			count, err := d.addPartitions(w, d.snapshots, h, parts)
+			count, err := d.addPartitions(w, d.snapshots, begun, h, parts)
 			end := binary.AppendUvarint(nil, count)
 			if first != 0 {
 				end = binary.AppendUvarint(end, first)
@@ -47,7 +48,7 @@ func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
 			return err
 		}
 		d.measureSnapshot()
-		return d.cut(first)
+		return d.cut(first, begun)
 	})
 	if err != nil {
 		return fmt.Errorf("write the buckets: %w", err)
@@ -62,8 +63,7 @@ func (d *Dir) measureSnapshot() {
 }
 
 // addPartitions writes the time and the partitions, and returns how many these are.
-func (d *Dir) addPartitions(w *writer, l *lane, h Head, parts iter.Seq[*Partition]) (count uint64, err error) {
-	begun := d.config.Clock()
+func (d *Dir) addPartitions(w *writer, l *lane, begun Clock, h Head, parts iter.Seq[*Partition]) (count uint64, err error) {
 	if err := w.add(kindTime, appendTime(nil, begun, h)); err != nil {
 		return 0, err
 	}
@@ -100,7 +100,7 @@ func (d *Dir) ReadBuckets(each func(*Partition)) (Head, error) {
 		} else if err != nil {
 			return err
 		}
-		return d.readChanges(&s, s.next)
+		return d.readChanges(&s)
 	})
 	if err != nil {
 		return s.head, fmt.Errorf("read the buckets: %w", err)
@@ -128,6 +128,7 @@ func (d *Dir) readInto(s *snapshot, name string) error {
 // A snapshot is the file of buckets and its log while they are read.
 type snapshot struct {
 	now     Clock
+	begun   time.Time
 	age     time.Duration // how long ago the file was begun; 0 if that cannot be read, so that nothing refills
 	head    Head
 	each    func(*Partition)
@@ -147,7 +148,7 @@ func (s *snapshot) record(kind byte, body []byte) {
 			s.damaged = true
 			return
 		}
-		s.age, s.head.Members, s.head.Latest = s.now.since(begun), head.Members, head.Latest
+		s.begun, s.age, s.head.Members, s.head.Latest = begun.Wall, s.now.since(begun), head.Members, head.Latest
 	case kindEntry:
 		s.head.Notes = append(s.head.Notes, bytes.Clone(body))
 	case kindPartition:

@@ -93,7 +93,7 @@ func (d *Dir) appendBatch(h Head, parts iter.Seq[*Partition]) error {
 		}
 	}
 	size, err := d.extend(segmentName(c.segment), func(w *writer) error {
-		if _, err := d.addPartitions(w, c.lane, h, parts); err != nil {
+		if _, err := d.addPartitions(w, c.lane, d.config.Clock(), h, parts); err != nil {
 			return err
 		}
 		return w.addEntries(h.Notes) // last, since they say that the batch is whole
@@ -129,9 +129,9 @@ func (d *Dir) rotate(final bool) (uint64, error) {
 }
 
 // cut removes what a snapshot has replaced.
-func (d *Dir) cut(first uint64) error {
+func (d *Dir) cut(first uint64, begun Clock) error {
 	if first == 0 {
-		if err := cmp.Or(d.setMark(mark{}), d.config.Sync(d.lock)); err != nil {
+		if err := cmp.Or(d.setMark(mark{least: uint64(begun.Wall.UnixNano())}), d.config.Sync(d.lock)); err != nil {
 			return err
 		}
 	}
@@ -147,18 +147,18 @@ func (d *Dir) cut(first uint64) error {
 	return err
 }
 
-// readChanges reads the log after the snapshot. Next is the segment that has to follow that, or 0.
-func (d *Dir) readChanges(s *snapshot, next uint64) error {
+// readChanges reads the log after the snapshot.
+func (d *Dir) readChanges(s *snapshot) error {
 	all, err := d.segments()
 	if err != nil {
 		return err
 	}
 	_, err = os.Stat(d.path(behindName))
-	missing := next != 0 && !slices.Contains(all, next) && (next > 1 || len(all) > 0) ||
+	missing := s.next != 0 && !slices.Contains(all, s.next) && (s.next > 1 || len(all) > 0) ||
 		len(all) > 0 && all[len(all)-1]-all[0] >= uint64(len(all))
-	if err == nil || missing || !s.head.Damaged && d.endsBeforeMark(next) {
+	if err == nil || missing || !s.head.Damaged && d.endsBeforeMark(s) {
 		s.head.Damaged = true
-		d.config.Logger.Warn("the data directory lacks changes of the last run, since a write has failed or a file is missing or cut short", "path", d.config.Path)
+		d.config.Logger.Warn("the data directory lacks changes of the last run, since a write has failed or a file is missing, outdated or cut short", "path", d.config.Path)
 	}
 	s.changes = true
 	for _, n := range all {

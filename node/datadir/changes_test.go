@@ -83,6 +83,16 @@ func TestLogOfChanges(t *testing.T) {
 		"no snapshot after a stop": {func(l *logged) error {
 			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), os.Remove(l.path("buckets")))
 		}, " [] true"},
+		"an older snapshot after a stop": {func(l *logged) error {
+			err := l.WriteBuckets(Head{}, withKey("y"))
+			older, _ := os.ReadFile(l.path("buckets"))
+			return errors.Join(err, l.WriteBuckets(Head{}, withKey("z")), os.WriteFile(l.path("buckets"), older, 0o600))
+		}, "y [] true"},
+		"a newer snapshot of an earlier release": {func(l *logged) error {
+			err := l.WriteBuckets(Head{}, withKey("y"))
+			lock, _ := os.ReadFile(l.path("lock"))
+			return errors.Join(err, l.WriteBuckets(Head{}, withKey("z")), os.WriteFile(l.path("lock"), lock, 0o600))
+		}, "z [] false"},
 		"no log after a restart": {func(l *logged) error {
 			l.changes.segment = 0
 			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), l.append("d"), os.Remove(l.path("changes.2")))

@@ -1,7 +1,8 @@
 // Package datadir keeps the state of a node in a directory, so that it outlives the end of all nodes: its
 // buckets, and logs such as that of the edits of limits. Nothing else touches these files.
 //
-//	lock                locked while a node uses the directory; empty, or a segment and its least size, in 8 bytes each
+//	lock                locked while a node uses the directory; empty, or two numbers of 8 bytes: a segment and its
+//	                    least size, or after a graceful stop 0 and the wall time of its snapshot
 //	buckets             all buckets of the node, replaced as a whole
 //	changes.N           segments of the log of long-lived buckets that have changed since
 //	changes.failed      empty; exists while that log cannot be written
