@@ -30,7 +30,7 @@ var causes = map[Reason]string{
 	Lost:     "was lost in a failure",
 	Evicted:  "was evicted: raise --max-keys or --max-memory",
 	Full:     "was not counted, for lack of room for new keys: raise --max-keys or --max-memory",
-	NotKept:  "was not kept, since keep_usage had passed or was not set on every node",
+	NotKept:  "was not kept, since keep_usage had passed or was not set on every node, or an edit changed the limit's kind, period or secret",
 	Pending:  "has yet to reach its owner: export again",
 	Isolated: "may be on nodes that it cannot reach",
 }
