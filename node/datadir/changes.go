@@ -73,7 +73,10 @@ func (d *Dir) AppendBuckets(h Head, parts iter.Seq[*Partition]) (large bool, err
 		err := d.appendBatch(h, parts)
 		if err != nil {
 			c.healthy = false
-			_ = os.WriteFile(d.path(behindName), nil, 0o600) // it fails for the same reason, if at all
+			// Without inodes or descriptors, only the open lock file can be written. If that fails too, it is for the same reason.
+			if os.WriteFile(d.path(behindName), nil, 0o600) != nil {
+				_ = d.setMark(unreached)
+			}
 		} else if !c.healthy {
 			c.healthy = ignoreMissing(os.Remove(d.path(behindName))) == nil
 		}

@@ -80,6 +80,14 @@ func TestLogOfChanges(t *testing.T) {
 		"no snapshot": {func(l *logged) error { return os.Remove(l.path("buckets")) }, "bc [b c] true"},
 		"a full disk": {failOnce, "abc [b c] true"},
 		"room again":  {func(l *logged) error { return errors.Join(failOnce(l), l.append("d")) }, "abcd [b c d] false"},
+		"files that cannot be opened": {func(l *logged) error {
+			away := l.config.Path + ".away"
+			err := os.Rename(l.config.Path, away)
+			if l.append("x") == nil {
+				return errors.New("the write has succeeded")
+			}
+			return errors.Join(err, os.Rename(away, l.config.Path))
+		}, "abc [b c] true"},
 		"no snapshot after a stop": {func(l *logged) error {
 			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), os.Remove(l.path("buckets")))
 		}, " [] true"},

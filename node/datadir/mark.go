@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"encoding/binary"
+	"math"
 	"os"
 )
 
@@ -11,6 +12,9 @@ type mark struct {
 	segment uint64 // 0 after a graceful stop, whose snapshot has everything
 	least   uint64 // size of the segment in bytes, or time of that snapshot in Unix nanoseconds
 }
+
+// unreached is beyond the end of any log, so the next start takes the log for cut short.
+var unreached = mark{segment: math.MaxInt64}
 
 func (d *Dir) setMark(m mark) error {
 	_, err := d.lock.WriteAt(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, m.segment), m.least), 0)
