@@ -41,14 +41,15 @@ func (p *process) onRecord() bool {
 	return survives(p) || slices.ContainsFunc(p.witnesses, survives)
 }
 
-// allowedBy returns the process that has allowed a check: its owner, or the node that has owed it.
-func (c *cluster) allowedBy(e *entry) *process {
+// traceless reports whether the process that has allowed a check is not on record. That is the node that has owed it, or its owner.
+// A response names only the id of an owner, which can have restarted while the rest of the batch was waiting.
+func (c *cluster) traceless(e *entry) bool {
 	for _, p := range slices.Backward(c.processes) {
-		if p.id == e.owner && !p.started.After(e.answered) {
-			return p
+		if p.id == e.owner && !p.started.After(e.answered) && (!p.onRecord() || !p.started.After(e.at)) {
+			return !p.onRecord()
 		}
 	}
-	return e.origin
+	return e.owner == "" && !e.origin.onRecord()
 }
 
 // auditGap checks that an allowed check which the reports lack lies within a gap that they list (I14).
@@ -59,13 +60,14 @@ func (c *cluster) auditGap(e *entry, gaps []usage.Interval) {
 	switch {
 	case listed:
 		c.sum.listed.Add(1)
-	case !c.allowedBy(e).onRecord():
+	case c.traceless(e):
 		c.sum.traceless.Add(1)
 	default:
 		var list []string
 		for _, g := range gaps {
 			list = append(list, fmt.Sprintf("%s %s %v to %v", g.Reason, g.Node, time.Unix(0, g.From).Sub(c.begin), time.Unix(0, g.To).Sub(c.begin)))
 		}
-		c.t.Errorf("%s %v through %s at %v, decided by %q, is missing outside the gaps %q", e.known, e, e.origin.id, e.at.Sub(c.begin), e.owner, list)
+		c.t.Errorf("%s %v through %s from %v to %v, decided by %q, is missing outside the gaps %q",
+			e.known, e, e.origin.id, e.at.Sub(c.begin), e.answered.Sub(c.begin), e.owner, list)
 	}
 }

@@ -47,6 +47,7 @@ var namedCases = []struct {
 		"the last second of a crashed owner was on no disk for as long as its replica could not take over"},
 	{"ReplicaCrashesDuringItsFailover", 1439, (*cluster).run, "it was on no disk during a failover"},
 	{"ReplicaCrashesBehindABrokenLink", 1673, (*cluster).run, "it was on no disk while a broken link delayed a failover"},
+	{"OwnerRestartsDuringABatch", 905, (*cluster).run, "the audit took the next run of an owner for the one that had allowed a check"},
 }
 
 func TestNamedCases(t *testing.T) {
