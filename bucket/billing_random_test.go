@@ -55,6 +55,46 @@ func billedTake(t *testing.T, zone string, quota int64, b bucket.Billing, cost i
 	return &bucket.Take{Name: "api", Key: "k", Limit: l, Cost: cost, Own: true, Planned: true}
 }
 
+// The plan, the quota and the billing day of a key outlast handovers, failovers, merges and restarts.
+func TestQuotaRemembersItsTier(t *testing.T) {
+	forSeeds(t, 48, func(t *testing.T, seed uint64, logf func(string, ...any)) {
+		const keep = 40 * oneDay
+		o := newMovingOwner(t, seed)
+		for _, step := range []struct {
+			after       time.Duration
+			tier        bucket.Tier
+			day         uint8 // that the caller names
+			quota, cost int64
+			reports     string // the previous period and the current one
+		}{
+			{16 * oneDay, bucket.Tier{Plan: "pro"}, 17, 100, 50, " 0 until 1, pro 100 until 17"},
+			{0, bucket.Tier{}, 0, 10, 1, " 0 until 1, pro 100 until 17"}, // denied
+			{0, bucket.Tier{Override: true}, 0, 500, 1, " 0 until 1, pro 500 until 17"},
+			{0, bucket.Tier{Plan: "max", Unlimited: true}, 0, 9000, 1, " 0 until 1, max -1 until 17"},
+			{32 * oneDay, bucket.Tier{Plan: "pro", Grant: 5}, 0, 105, 1, "max -1 until 17, pro 105 until 17"},
+			{0, bucket.Tier{}, 0, 10, 1, "max -1 until 17,  10 until 17"},
+		} {
+			time.Sleep(step.after)
+			take := billedTake(t, "UTC", step.quota, bucket.Billing{AnchorDay: max(int(step.day), 1), Keep: keep}, step.cost)
+			take.Tier, take.AnchorDay = step.tier, step.day
+			take.Tier.KeepsDay = step.day == 0
+			o.Take(take)
+			for range 3 {
+				logf("%s", o.disturb())
+			}
+			var reports []string
+			for _, previous := range []bool{true, false} {
+				rows, _ := o.Usage(0, bucket.UsageQuery{Name: "api", Previous: previous, Keep: keep}, nil)
+				row := append(rows, bucket.KeyUsage{})[0]
+				reports = append(reports, fmt.Sprint(row.Plan, " ", row.Quota, " until ", time.Unix(0, row.End).UTC().Day()))
+			}
+			if got := strings.Join(reports, ", "); got != step.reports {
+				t.Fatalf("%+v: the reports have %q", step, got)
+			}
+		}
+	})
+}
+
 // reported returns the row of the only key, which is zero if the report has none.
 func reported(t *testing.T, s *bucket.Store, previous bool, keep time.Duration) (row bucket.KeyUsage) {
 	rows, err := s.Usage(0, bucket.UsageQuery{Name: "api", Previous: previous, Keep: keep}, nil)
@@ -63,6 +103,7 @@ func reported(t *testing.T, s *bucket.Store, previous bool, keep time.Duration) 
 	}
 	if len(rows) == 1 {
 		row = rows[0]
+		row.Quota = 0 // see TestQuotaRemembersItsTier
 	}
 	return row
 }
@@ -120,11 +161,21 @@ func (m *billingModel) turn() {
 func (m *billingModel) check(t *testing.T, o *movingOwner, take *bucket.Take) {
 	day, quota := take.Limit.Billing().AnchorDay, take.Limit.Burst()
 	end, used := m.end(day), m.current.used+take.Cost
+	got := o.Take(take)
+	// A period that begins with the end of the last one has a quota for all its days. check verifies that begin below.
+	begin := m.onDay(end, -1, day)
+	if m.current.used > 0 {
+		begin = m.current.begin
+	} else if got.Period == bucket.PeriodOf(m.previous.end, end) {
+		begin = m.previous.end
+	}
+	if days := int64(end.Sub(begin).Round(oneDay) / oneDay); days > 31 {
+		quota = (quota*12*days + 364) / 365
+	}
 	allowed := used <= quota || take.Cost <= 0
 	if !allowed && !take.Charge || take.Period != 0 && take.Period != m.current.id {
 		used = m.current.used
 	}
-	got := o.Take(take)
 	if got.Allowed != allowed || got.Used != used || got.Burst != quota || !time.Now().Add(got.ResetAfter).Equal(end) {
 		t.Fatalf("%+v until %v, expected allowed %t with %d used until %v", got, time.Now().Add(got.ResetAfter).UTC(), allowed, used, end.UTC())
 	}

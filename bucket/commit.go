@@ -29,7 +29,7 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 	b := &s.entries[i]
 	before := b.footprint()
 	r, c := b.Apply(req, now)
-	o.set(&r)
+	o.set(t, &r, b.Rule.Value().Tiers)
 	s.commit(i, &c, now.Mono)
 	return s.resize(before, b.footprint())
 }

@@ -91,6 +91,9 @@ var machineClock = calendar.NewClock(time.Now)
 // 1/n of the burst, quota or slots rounded up. If that rate cannot be represented exactly, it is rounded down, but not to zero.
 func (l Limit) Share(n int) Limit { return Limit(algo.Limit(l).Share(n)) }
 
+// Plus returns a quota with so many more tokens in each period. Other limits stay as they are.
+func (l Limit) Plus(tokens int64) Limit { return Limit(algo.Limit(l).Plus(tokens)) }
+
 // Period returns the start and the end of the period of a quota in which a time lies.
 func (l Limit) Period(t time.Time) (begin, end time.Time) { return algo.Limit(l).Period(t) }
 

@@ -16,6 +16,7 @@ const (
 	OpAcquire = Op(algo.OpAcquire) // takes a slot under a new lease
 	OpRenew   = Op(algo.OpRenew)   // extends a lease
 	OpRelease = Op(algo.OpRelease) // ends a lease
+	OpUnlock  = Op(algo.OpUnlock)  // ends a lockout
 )
 
 // A Permission is what a client needs for an operation.
@@ -42,6 +43,7 @@ var opRules = [...]struct {
 	OpAcquire: {name: "acquire", needs: AnyClient, retry: true},
 	OpRenew:   {name: "renew", needs: LeaseHolder, retry: true, owe: true},
 	OpRelease: {name: "release", needs: LeaseHolder, retry: true, owe: true},
+	OpUnlock:  {name: "unlock", needs: TrustedCaller},
 }
 
 // Ops returns all operations.
@@ -65,6 +67,8 @@ func OpOf(cost int64, charge bool, lease LeaseID) Op {
 		return OpRelease
 	case cost == Reset:
 		return OpReset
+	case cost == Unlock:
+		return OpUnlock
 	case cost < 0:
 		return OpRefund
 	case charge:

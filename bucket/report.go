@@ -7,13 +7,26 @@ type UsageQuery struct {
 	Name     string // of the limit
 	Previous bool
 	Keep     time.Duration // the limit's present Billing.Keep
+	Only     Selection
 }
+
+// A Selection says which keys a query lists.
+type Selection uint8
+
+// The selections. The last two apply to every kind of limit, and their rows have only a key.
+const (
+	KeysWithUsage Selection = iota // of a quota, in the period
+	AllKeys                        // that have a bucket
+	LockedKeys
+)
 
 // A KeyUsage is what one key has used in one period.
 type KeyUsage struct {
 	Key        string
-	Used       int64 // tokens, overage included
-	Begin, End int64 // Unix nanoseconds
+	Used       int64  // tokens, overage included
+	Begin, End int64  // Unix nanoseconds
+	Plan       string // the last that applied in the period
+	Quota      int64  // tokens that applied last; -1 if they were unlimited, and 0 from an older release
 }
 
 // Usage appends the keys of a partition that have usage, in no order. It changes no bucket, and reads each as a peek would
@@ -35,13 +48,20 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 		if b.Rule.Value().Name != q.Name {
 			continue
 		}
+		if q.Only != KeysWithUsage {
+			if q.Only == AllKeys || b.Locked(now) {
+				into = append(into, KeyUsage{Key: b.key()})
+			}
+			continue
+		}
 		view := b.Cell
 		if t = b.take(); current != nil {
 			(*current)(&t)
 			view = b.Under(t.request(), now)
 		}
 		if p, ok := view.Usage(q.Previous, q.Keep, now); ok {
-			into = append(into, KeyUsage{t.Key, p.Used, p.Begin, p.End})
+			tier := b.TierOf(p.Span)
+			into = append(into, KeyUsage{t.Key, p.Used, p.Begin, p.End, tier.Plan, tier.Quota})
 		}
 	}
 	return into, nil

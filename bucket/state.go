@@ -27,6 +27,7 @@ type State struct {
 	Ledger  Ledger
 	History History
 	Lock    Lock
+	Tiers   Tiers
 }
 
 // state returns the bucket at position i as it is now, to be sent to another store.
@@ -39,6 +40,7 @@ func stateOf(r algo.Rule, key string, st *algo.State) State {
 	return State{
 		Name: r.Name, Key: key, Limit: Limit(r.Limit), Version: r.Version, Writer: Writer(r.Writer), Deficit: st.Deficit, End: st.End,
 		Written: st.Written, Leases: Leases(st.Leases), Ledger: Ledger(st.Ledger), History: History(st.History), Lock: Lock(st.Lock),
+		Tiers: Tiers(r.Tiers),
 	}
 }
 
@@ -50,7 +52,7 @@ func (st *State) cell() *algo.State {
 }
 
 func (st *State) rule() algo.Rule {
-	return algo.Rule{Limit: algo.Limit(st.Limit), Version: st.Version, Name: st.Name, Writer: ledger.Writer(st.Writer)}
+	return algo.Rule{Limit: algo.Limit(st.Limit), Version: st.Version, Name: st.Name, Writer: ledger.Writer(st.Writer), Tiers: algo.Tiers(st.Tiers)}
 }
 
 // set gives the bucket at position i the limit, the level and the leases of a state.
@@ -108,6 +110,12 @@ type History string
 
 // Valid reports whether the text can have come from a bucket with this limit.
 func (h History) Valid(l Limit) bool { return algo.History(h).Valid(algo.Limit(l)) }
+
+// Tiers are the plan, the quota and the billing day that applied in the last periods of a quota.
+type Tiers string
+
+// Valid reports whether the text can have come from a store.
+func (s Tiers) Valid() bool { return algo.Tiers(s).Valid() }
 
 // A Lock is the lockout of a key. It is kept in the key's bucket rather than in a second one, so the two cannot be evicted or
 // transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.

@@ -190,7 +190,7 @@ func (s *Store) takeKnown(t *Take, hash uint32, o *Outcome) (known bool, grown i
 // grown.
 func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	if !s.needsBucket(t) {
-		o.set(new(t.request().DecideFull(s.now())))
+		o.set(t, new(t.request().DecideFull(s.now())), "")
 		return 0
 	}
 	var marks uint8

@@ -14,6 +14,9 @@ const MaxCost = 1_000_000_000
 // Reset is the cost that fills a bucket completely, whatever it misses.
 const Reset = -1 << 62
 
+// Unlock is the cost that ends a lockout, and leaves the usage as it is.
+const Unlock = Reset + 1
+
 // A Take is one check as a store sees it. It carries the limit itself: the node that was asked has looked up
 // its name, and a store knows no limits by name.
 type Take struct {
@@ -38,10 +41,19 @@ type Take struct {
 	// bucket adopts it, and keeps the tokens that were used.
 	Planned bool
 
-	// The billing day and the plan that the caller has named. Stores ignore both. The owner needs them to choose from its
-	// own limit, which may be newer.
+	// Held marks a take that another limit of its check may still deny, and later the refund or the charge of nothing that
+	// settles it. No lock begins in between.
+	Held bool
+	// Locks makes a denied charge begin a lock. It stands for a take that a quota in shadow mode has to count.
+	Locks bool
+	// Recall asks a quota for Outcome.Customer.
+	Recall bool
+
+	// The billing day and the plan that the caller has named. The owner needs them to choose from its own limit, which may be
+	// newer. A quota remembers the day.
 	AnchorDay uint8
 	Plan      string
+	Tier      Tier
 
 	// DryCost makes a peek a dry run: it gets the verdict, RetryAfter and Wait of a take with this cost.
 	DryCost int64
@@ -56,6 +68,24 @@ type Take struct {
 	Age time.Duration
 	// Applied is what an earlier attempt has cost. Cost is 0 then.
 	Applied int64
+}
+
+// A Tier says where the limit of a take comes from, so that a quota can remember it. The zero Tier stands for the parameters of
+// the limit itself.
+type Tier struct {
+	Plan      string // that applies
+	Grant     int64  // tokens of the quota that were granted
+	Override  bool   // the parameters are those of an override
+	Unlimited bool   // the quota only counts
+	KeepsDay  bool   // the billing day is only the limit's default, so one that the key remembers wins
+	StandIn   bool   // the limit only serves to reach the bucket, as that of a blocked key does, and is not remembered
+}
+
+// A Customer is what the bucket of a quota remembers of its key.
+type Customer struct {
+	Plan      string // that applied last
+	AnchorDay int    // that a caller has named last, or 0
+	PeriodEnd int64  // Unix nanoseconds
 }
 
 // An OpID names one operation that is sent over the network. The zero OpID names none.
@@ -88,10 +118,16 @@ type Outcome struct {
 	Decision
 	Err error
 	Usage
+	Customer *Customer // nil without Take.Recall
 }
 
-func (o *Outcome) set(r *algo.Response) {
+// set fills in the outcome of a take from the response of a bucket that remembers these tiers.
+func (o *Outcome) set(t *Take, r *algo.Response, tiers algo.Tiers) {
 	o.Decision, o.Usage = Decision(r.Decision), Usage{r.Used, PeriodID(r.Period)}
+	if t.Recall && r.Period != 0 {
+		last := tiers.Last()
+		o.Customer = &Customer{last.Plan, int(last.Day), r.End}
+	}
 }
 
 // fill decodes the take into a zero request.
@@ -99,6 +135,7 @@ func (t *Take) fill(req *algo.Request) {
 	req.Op, req.Charge, req.Own, req.Replace, req.Planned = algo.Op(t.Op()), t.Charge, t.Own, t.Replace, t.Planned
 	req.Limit, req.Version, req.Since = algo.Limit(t.Limit), t.Version, t.Since
 	req.Cost, req.DryCost, req.MaxWait, req.Age, req.Applied = t.Cost, t.DryCost, t.MaxWait, t.Age, t.Applied
+	req.Held, req.Locks, req.Tier, req.NamedDay = t.Held, t.Locks, algo.Tier(t.Tier), t.AnchorDay
 	req.Lease, req.Period = ledger.LeaseID(t.Lease), calendar.PeriodID(t.Period)
 }
 

@@ -95,7 +95,7 @@ func (n *Node) place(b *batch, i int) {
 	*a = Answer{
 		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
-		HasLockout: rule.Limit.Options().Lockout > 0,
+		HasLockout: rule.Limit.Options().Lockout > 0, Shadow: rule.Shadow,
 	}
 	if c.AnchorDay != 0 && (!rule.Anchored() || c.AnchorDay < 0 || c.AnchorDay > bucket.MaxAnchorDay) {
 		a.Err = &AnchorError{rule.Name}
@@ -105,9 +105,15 @@ func (n *Node) place(b *batch, i int) {
 		a.Err = &WaitError{rule.Name}
 		return
 	}
+	if ban := rule.Layer(limits.Ban); ban != nil {
+		if rule, a.Err = b.ban(i, ban); a.Err != nil {
+			return
+		}
+	}
+	hidden := false
 	if rule.Limit.Burst() == 0 && !c.Inline {
 		if own := b.hiddenRule(name, c); own != nil {
-			rule, b.shadows = own, true
+			rule, b.shadows, hidden = own, true, true
 			if c.Op().Needs() == bucket.LeaseHolder {
 				a.Kind = kindOf(own.Limit)
 			}
@@ -121,17 +127,19 @@ func (n *Node) place(b *batch, i int) {
 	case rule.Unlimited && !rule.Metered:
 		a.Allowed = true
 	case rule.Limit.Burst() == 0:
-		a.Allowed = c.Cost <= 0 && c.DryCost == 0
+		a.Allowed = !c.asks()
 		if !a.Allowed {
 			a.RetryAfter = bucket.Never
 		}
 	default:
 		partition := ring.Partition(name, key)
 		take := bucket.Take{
-			Partition: partition, Name: name, Key: key,
-			Limit: rule.Limit, Version: rule.Version, Own: true, Cost: c.Cost,
-			Charge: c.Charge, Replace: c.Bucket != "", Lease: lease, Since: rule.Since, Period: c.Period,
-			Planned: rule.Planned, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay), DryCost: c.DryCost,
+			Partition: partition, Name: name, Key: key, Cost: c.Cost, Charge: c.Charge, Replace: c.Bucket != "", Lease: lease,
+			Period: c.Period, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay), DryCost: c.DryCost, Held: c.held, Recall: c.Recall,
+		}
+		rule.Apply(&take, choice)
+		if take.Tier.StandIn = hidden; c.Cost == bucket.Unlock {
+			take.Cost = unlockCost(rule.Limit)
 		}
 		if c.MaxWait > 0 {
 			take.MaxWait = min(c.MaxWait, rule.Limit.Options().MaxWait)
@@ -143,7 +151,7 @@ func (n *Node) place(b *batch, i int) {
 		if c.Period != 0 {
 			n.voidLateRefund(&take)
 		}
-		if int64(rule.Needs) > n.protocol.Load() {
+		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < limits.LayersSince {
 			b.add(ownership.Route{To: tooOld}, i, take)
 			return
 		}
@@ -155,10 +163,10 @@ func (n *Node) place(b *batch, i int) {
 }
 
 // hiddenRule returns the rule of the bucket that a ban or an exemption of its key or its whole limit hides, if the check settles
-// earlier usage. Otherwise it returns nil.
+// earlier usage or is an operator's peek at a quota. Otherwise it returns nil.
 func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
 	own := b.limits.withBuckets(name)
-	if op := c.Op(); op == bucket.OpTake || op == bucket.OpPeek || own == nil || !op.Fits(own.Limit) {
+	if op := c.Op(); own == nil || op == bucket.OpTake || op == bucket.OpPeek && !(c.Recall && own.Limit.IsQuota()) || !op.Fits(own.Limit) {
 		return nil
 	}
 	chosen := b.newRule()
@@ -171,8 +179,19 @@ func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
 // meter turns a take that its rule will not deny into a charge, so that it also counts beyond the quota.
 func meter(t *bucket.Take, r *limits.Rule) {
 	if r.Metered && t.Op() == bucket.OpTake {
-		t.Charge = true
+		t.Charge, t.Locks = true, !r.Unlimited && r.Limit.Options().Lockout > 0
 	}
+}
+
+// unlockCost returns the cost that unlocks a key. A rate or a window is reset, or the key's next check would lock it again.
+func unlockCost(l bucket.Limit) int64 {
+	switch {
+	case l.Options().Lockout == 0:
+		return 0
+	case l.IsQuota():
+		return bucket.Unlock
+	}
+	return bucket.Reset
 }
 
 // denyFlood answers a check from memory if its bucket, which another node holds, denies one check after another.
@@ -276,7 +295,7 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			n.answerFromReceipt(b, g, i)
 			continue
 		}
-		a.Decision, a.Usage, a.Node = g.outs[i].Decision, g.outs[i].Usage, id
+		a.Decision, a.Usage, a.Customer, a.Node = g.outs[i].Decision, g.outs[i].Usage, g.outs[i].Customer, id
 		if a.Kind.row().ReportsUsage && a.Period == 0 { // from an older owner
 			a.Usage = deriveUsage(g.takes[i].Limit, &a.Decision, begin)
 			g.outs[i].Usage = a.Usage
@@ -324,12 +343,14 @@ func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
 }
 
 // applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers. It also allows
-// unlimited ones that a quota has only counted.
+// unlimited ones that a quota has only counted, and denies those of banned keys.
 func (b *batch) applyShadowMode() {
 	for i, r := range b.rules {
 		switch a := &b.answers[i]; {
 		case r == nil || a.Err != nil:
-		case r.Unlimited, r.Limit.Burst() == 0 && b.checks[i].Cost <= 0 && b.checks[i].DryCost == 0:
+		case a.BannedFor != 0 && b.checks[i].asks():
+			a.Decision, a.Unlimited = bucket.Decision{RetryAfter: a.BannedFor, ResetAfter: a.BannedFor}, false
+		case r.Unlimited, r.Limit.Burst() == 0 && !b.checks[i].asks():
 			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
 		case r.Limit.Burst() == 0 && !r.Shadow: // whatever the hidden bucket has said
 			a.Decision = bucket.Decision{RetryAfter: bucket.Never}

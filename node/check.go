@@ -54,7 +54,10 @@ type Check struct {
 	// MaxWait lets a check of one rate reserve its tokens, as far as the limit's max_wait allows. The caller has to sleep for
 	// Answer.Wait.
 	MaxWait time.Duration
+	// Recall is for operators. The check reaches the bucket of a banned key, and a quota fills in Answer.Customer.
+	Recall bool
 
+	held   bool           // see bucket.Take.Held
 	lease  bucket.LeaseID // of a concurrent limit
 	stored bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
 	// uncached says that a cached denial may be out of date, so the owner is asked. It is only set for takes.
@@ -91,12 +94,15 @@ type Answer struct {
 	Degraded     bool          // the failure policy answered, since the holder did not answer in time
 	// ShadowDenied says that the limit would have denied the check, but is in shadow mode.
 	ShadowDenied bool
-	HasLockout   bool  // the limit locks keys that it denies
-	deniedFrom   int64 // of a degraded peek: the smallest cost that was denied lately, or 0
-	fromOwnShare bool  // the tokens were taken from this node's share of the limit
-	owed         bool  // the answer is degraded, but the tokens count at the owner: see standIn
-	unenforced   bool  // see Check.Unenforced
-	metered      bool  // the quota has counted the tokens even if it had too few: see Rule.Metered
+	Shadow       bool             // the limit is in shadow mode, so its numbers do not bind the client
+	BannedFor    time.Duration    // until the ban of the key ends, or bucket.Never; 0 if it has none
+	Customer     *bucket.Customer // see Check.Recall; nil from an older owner
+	HasLockout   bool             // the limit locks keys that it denies
+	deniedFrom   int64            // of a degraded peek: the smallest cost that was denied lately, or 0
+	fromOwnShare bool             // the tokens were taken from this node's share of the limit
+	owed         bool             // the answer is degraded, but the tokens count at the owner: see standIn
+	unenforced   bool             // see Check.Unenforced
+	metered      bool             // the quota has counted the tokens even if it had too few: see Rule.Metered
 	unknownPlan  bool
 	decisive     bool // see Verdict
 	Err          error

@@ -35,6 +35,9 @@ import (
 // All checks of one call are decided together, in turns. The checks of one bucket have the same turn, so they stay
 // in their order, and foresee tells each what the earlier ones will leave.
 //
+// A limit with a lockout is told which tokens a check may still give back, and whether it has: see bucket.Take.Held. That costs an
+// allowed check one more round trip, unless the limit was the last to be asked.
+//
 // Tokens to give back are sent to the present holder. If it cannot be reached, they are owed, and settle
 // gives them back later.
 
@@ -214,7 +217,7 @@ func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
 	for _, j := range c.open {
 		for _, i := range j.parts {
 			if p := &c.parts[i]; p.turn == turn && !p.asked && c.asks(j, p, all) {
-				at = append(at, i)
+				at, c.checks[i].held = append(at, i), p.locks && c.mayGiveBack(j, i)
 			}
 		}
 	}
@@ -227,6 +230,12 @@ func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
 	}
 	c.take(ctx, b, at)
 	c.node.recycle(b)
+}
+
+// mayGiveBack reports whether another part has denied a take, or can still do so.
+func (c *jointCall) mayGiveBack(j *jointCheck, part int) bool {
+	open := func(other int) bool { return other != part && !c.parts[other].asked }
+	return c.checks[part].Op() == bucket.OpTake && (j.ended || slices.ContainsFunc(j.parts, open))
 }
 
 // asks reports whether a part is decided in its turn. A part that has a lockout and seems to lack tokens is decided even if
@@ -269,20 +278,21 @@ func (c *jointCall) record(at []int) {
 }
 
 // giveBackDenied gives back the tokens that were taken for denied joint checks. They go back to where they
-// came from: to the holders, to this node's own share of a limit, or to the failure policies.
+// came from: to the holders, to this node's own share of a limit, or to the failure policies. It also confirms
+// the held tokens of allowed checks.
 func (c *jointCall) giveBackDenied(ctx context.Context) {
 	var toHolders, toOwed, toOwnShare, toPolicies []Check
 	for _, j := range c.open {
-		if !j.ended {
-			continue
-		}
 		for _, part := range j.parts {
-			if !c.parts[part].taken {
+			if !c.parts[part].taken || !j.ended && (!c.checks[part].held || c.answers[part].Degraded) {
 				continue
 			}
 			back := c.checks[part]
 			back.Cost, back.Period = -back.Cost, c.answers[part].Period
 			switch a := &c.answers[part]; {
+			case !j.ended:
+				back.Cost, back.Charge, back.Period = 0, true, 0
+				toHolders = append(toHolders, back)
 			case a.fromOwnShare:
 				toOwnShare = append(toOwnShare, back)
 			case a.owed:

@@ -15,6 +15,7 @@ func Verdict(parts []Answer) Answer {
 	for i := range parts {
 		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
 		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
+		answer.BannedFor = cmp.Or(answer.BannedFor, parts[i].BannedFor)
 		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
 	}
 	return answer

@@ -35,7 +35,7 @@ func (c *jointCall) placePeeks(b *batch) {
 			check, a := &c.checks[i], &c.answers[i]
 			cost, charge := check.Cost, check.Charge
 			// The lease of an earlier attempt was released, and the owners remember that.
-			check.Cost, check.Charge, check.lease = 0, false, bucket.LeaseID{}
+			check.Cost, check.Charge, check.lease, check.held = 0, false, bucket.LeaseID{}, false
 			n.place(b, i)
 			if check.Cost, check.Charge = cost, charge; a.Err == nil {
 				_, a.Err = leaseFor(check, b.rules[i]) // a cost that a limit refuses takes nothing from the others

@@ -27,7 +27,7 @@ func (c *jointCall) plan(peeked scope) {
 			last = max(last, c.parts[i].turn)
 		}
 	}
-	// Limits with a lockout follow the others: a token that a denied check held for a moment could lock another caller out.
+	// Limits with a lockout follow the others, so that few of their tokens are held.
 	others := last + 1
 	for _, j := range c.open {
 		for _, i := range j.parts {

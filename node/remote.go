@@ -73,8 +73,10 @@ func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket
 // sent. So it still knows what was used when the holder's limit needs a bucket again.
 func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	r := set.Resolve(t.Name, t.Key)
+	var chosen limits.Rule
+	var choice limits.Choice
 	if r != nil && r.Planned {
-		chosen, _ := r.Choose(t.Plan, int(t.AnchorDay))
+		chosen, choice = r.Choose(t.Plan, int(t.AnchorDay))
 		r = &chosen
 	}
 	switch {
@@ -83,7 +85,7 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	case r.Version == t.Version && (r.Key(t.Key) != t.Key || !r.Secret && bucket.IsDigest(t.Key)):
 		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
 	default:
-		t.Limit, t.Version, t.Since, t.Planned, t.Own = r.Limit, r.Version, r.Since, r.Planned, true
+		r.Apply(t, choice)
 		refit(t)
 	}
 }

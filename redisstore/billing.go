@@ -38,6 +38,15 @@ func (p period) actual(reply []any) bucket.PeriodID {
 	return bucket.PeriodOf(time.UnixMicro(begin), time.UnixMicro(end))
 }
 
+// actualEnd is actual for the end of the period, in Unix nanoseconds.
+func (p period) actualEnd(reply []any) int64 {
+	end := p.end
+	if len(reply) == 2 {
+		end, _ = reply[1].(int64)
+	}
+	return end * int64(time.Microsecond)
+}
+
 // periodKind returns the number by which a bucket remembers the unit and the time zone of its periods.
 func periodKind(l bucket.Limit) int64 { return int64(uint32(xxhash.Sum64String(l.Kind()))) }
 

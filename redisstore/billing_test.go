@@ -37,7 +37,7 @@ func expectRow(t *testing.T, s *Store, q bucket.UsageQuery, used int64, begin, e
 	t.Helper()
 	var want []bucket.KeyUsage
 	if used > 0 {
-		want = append(want, bucket.KeyUsage{Key: "key", Used: used, Begin: begin.UnixNano(), End: end.UnixNano()})
+		want = append(want, bucket.KeyUsage{Key: "key", Used: used, Quota: 100, Begin: begin.UnixNano(), End: end.UnixNano()})
 	}
 	if got := report(t, s, q); !slices.Equal(got, want) {
 		t.Errorf("%+v: got %v, expected %v", q, got, want)
@@ -108,8 +108,8 @@ func TestProlongKeepsIdleKeys(t *testing.T) {
 	anchored := bucket.Billing{AnchorDay: 17, Keep: 7 * day}
 	prolong(anchored, 1)
 	clock.set(date(2, 16))
-	if d := mustTake(t, s, monthly(t, anchored, 0, 1)); d.Remaining != 99 || d.ResetAfter != date(3, 17).Sub(clock.now) {
-		t.Errorf("got %+v, expected a period until 17 March", d)
+	if d := mustTake(t, s, monthly(t, anchored, 0, 1)); d.Remaining != 147 || d.ResetAfter != date(3, 17).Sub(clock.now) {
+		t.Errorf("got %+v, expected a period until 17 March, with a quota of 148 for its 45 days", d)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestSharesBucketsWithTheReleasedScript(t *testing.T) {
 		{date(1, 3), current, monthly(t, billed, 2, 10), 80},
 		{date(1, 20), released, monthly(t, plain, 1, 10), 70},
 		{date(1, 20), current, monthly(t, billed, 2, 10), 60},
-		{date(2, 2), current, monthly(t, billed, 2, 5), 95},   // until 17 March
+		{date(2, 2), current, monthly(t, billed, 2, 5), 143},  // until 17 March: 148 for 45 days
 		{date(2, 3), released, monthly(t, plain, 3, 5), 90},   // until 1 March, and the field period is stale
 		{date(2, 20), current, monthly(t, billed, 4, 10), 80}, // the calendar month goes on
 	} {

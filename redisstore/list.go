@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -34,9 +35,40 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 // A key that has usage throughout the listing is in exactly one page, unless there is an error. An error that wraps
 // ErrCursor ends the listing. Any other says why it is incomplete: the rows are valid, and next leads to the rest.
 func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, most int) (rows []bucket.KeyUsage, next string, err error) {
+	if q.Only != bucket.KeysWithUsage {
+		return s.keys(ctx, q, cursor, most)
+	}
 	rows, next, err = s.list(ctx, q, cursor, most, quotas(func(b storedQuota, now time.Time) bucket.KeyUsage { return b.usage(q, now) }))
 	if err == nil {
 		err = s.unwrittenUsage(ctx)
+	}
+	return rows, next, err
+}
+
+// keys is Usage for the keys of a limit of any kind. The caller may delete them meanwhile, so a key can be listed twice. The first
+// byte of a cursor is the position of a kind.
+func (s *Store) keys(ctx context.Context, q bucket.UsageQuery, cursor string, most int) ([]bucket.KeyUsage, string, error) {
+	kinds := [...]string{"", "quota", "window", "concurrent"}
+	cursor = cmp.Or(cursor, "0")
+	at := int(cursor[0] - '0')
+	if at >= len(kinds) {
+		return nil, "", errForeignCursor
+	}
+	selected := func(_ string, values []any, now time.Time) (row bucket.KeyUsage) {
+		if q.Only == bucket.AllKeys || numbers(values[0])[0] > now.UnixMicro() {
+			row.Used = 1
+		}
+		return row
+	}
+	rows, next, err := s.list(ctx, q, cursor[1:], most, selection{kinds[at], []string{"lock"}, selected})
+	if errors.Is(err, errShrunk) {
+		err = nil
+	}
+	if next == "" {
+		at++
+	}
+	if at < len(kinds) {
+		next = strconv.Itoa(at) + next
 	}
 	return rows, next, err
 }

@@ -105,9 +105,10 @@ func (c *customer) next(t *testing.T) visit {
 	if o.billing.AnchorDay != 0 {
 		o.billing.AnchorDay = pick(c.Rand, o.billing.AnchorDay, o.billing.AnchorDay, 2, 29, 31, 1+c.IntN(31))
 	}
-	step := decisions.Step{
-		Kind: o.kind, Rule: pick(c.Rand, o.plans...), Billing: o.billing, Version: o.version,
-		Planned: o.planned(),
+	plan := c.IntN(len(o.plans))
+	step := decisions.Step{Kind: o.kind, Rule: o.plans[plan], Billing: o.billing, Version: o.version, Planned: o.planned()}
+	if strings.HasPrefix(o.kind, "quota") {
+		step.Tier = bucket.Tier{Plan: []string{"", "pro", "a b"}[plan], Override: c.IntN(8) == 0, Unlimited: c.IntN(16) == 0}
 	}
 	take, err := step.Take(c.name, "key")
 	if err != nil {
@@ -281,8 +282,8 @@ func (v *visit) query(previous bool) bucket.UsageQuery {
 func (v *visit) String() string {
 	l := v.take.Limit
 	tokens, per := l.Rate()
-	return fmt.Sprintf("%v: %q %d/%v burst %d %+v version %d planned %v: %v %d period %v",
-		v.at, l.Kind(), tokens, per, l.Burst(), l.Billing(), v.take.Version, v.take.Planned, v.take.Op(), v.take.Cost, v.take.Period)
+	return fmt.Sprintf("%v: %q %d/%v burst %d %+v version %d planned %v: %v %d period %v %+v",
+		v.at, l.Kind(), tokens, per, l.Burst(), l.Billing(), v.take.Version, v.take.Planned, v.take.Op(), v.take.Cost, v.take.Period, v.take.Tier)
 }
 
 // report returns the rows of all pages.

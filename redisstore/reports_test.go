@@ -25,7 +25,7 @@ func TestReportsAfterEdits(t *testing.T) {
 	plain, kept := bucket.Billing{}, bucket.Billing{Keep: keep}
 	onDay := func(day int) bucket.Billing { return bucket.Billing{AnchorDay: day, Keep: keep} }
 	row := func(used int64, begin, end time.Time) []bucket.KeyUsage {
-		return []bucket.KeyUsage{{Key: "key", Used: used, Begin: begin.UnixNano(), End: end.UnixNano()}}
+		return []bucket.KeyUsage{{Key: "key", Used: used, Quota: 100, Begin: begin.UnixNano(), End: end.UnixNano()}}
 	}
 	jan, feb, mar, apr := date(1, 1), date(2, 1), date(3, 1), date(4, 1)
 	s, clock := newStoreWithClock(t, redistest.Start(t))

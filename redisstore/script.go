@@ -19,7 +19,7 @@ var luaFiles embed.FS
 
 // source is the script. A file can use the local names of those before it. Rates come first among the kinds, since Lua
 // creates each function that it passes anew for every check.
-var source = concatenate("take", "once", "lockout", "rate", "billing", "quota", "window", "concurrent")
+var source = concatenate("take", "once", "lockout", "rate", "billing", "tier", "quota", "window", "concurrent")
 
 func concatenate(names ...string) string {
 	var script strings.Builder
@@ -106,6 +106,7 @@ func keyOf(kind, name, key string) string { return "tokenring{}" + kind + ":" + 
 const (
 	chargeArg   = 5
 	deadlineArg = 17
+	flagsArg    = 23
 )
 
 // readOnly is the value at chargeArg for a dry run.
@@ -137,9 +138,12 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	if t.DryCost > 0 && t.Op() == bucket.OpPeek {
 		cost, charge = t.DryCost, readOnly
 	}
-	options := optionsArg(t.Limit.Options())
+	if t.Op() == bucket.OpUnlock {
+		cost = 0
+	}
+	options, last := optionsArg(t.Limit.Options()), lastArgs(t)
 	args := []any{n, d, t.Limit.Burst(), version, cost, charge, s.idle, s.uptimeArg(t)}
-	extended := periods || options != "" || hasDeadline(t)
+	extended := periods || options != "" || hasDeadline(t) || last != nil
 	more := t.Since != 0 || t.ID.Seq != 0 || extended || t.Age > 0 && t.Limit.IsWindow()
 	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
 		return args, nil
@@ -178,7 +182,29 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	if periods {
 		args = appendPeriods(args, t, now)
 	}
-	return args, nil
+	for last != nil && len(args) < flagsArg {
+		args = append(args, "")
+	}
+	return append(args, last...), nil
+}
+
+// lastArgs returns the arguments from flags on, or nil if the take needs none.
+func lastArgs(t *bucket.Take) []any {
+	var tier bucket.Tier
+	var day uint8
+	if t.Limit.IsQuota() {
+		tier, day = t.Tier, t.AnchorDay
+	}
+	var flags []byte
+	for i, set := range [...]bool{t.Held, t.Locks, t.Recall, t.Op() == bucket.OpUnlock, tier.Override, tier.Unlimited, tier.KeepsDay, tier.StandIn} {
+		if set {
+			flags = append(flags, "hlruonks"[i])
+		}
+	}
+	if flags == nil && day == 0 && tier == (bucket.Tier{}) {
+		return nil
+	}
+	return []any{flags, day, tier.Grant, tier.Plan}
 }
 
 // optionsArg returns options as the script stores them.
@@ -213,10 +239,14 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 	if ok && len(values) == 0 && j.take.Repeat {
 		return bucket.Outcome{Err: errForgotten}, now
 	}
+	values, o.Customer = cutCustomer(values)
 	values, wait, locked, now := cutTimes(values)
 	if j.period.id != 0 && (len(values) == 6 || len(values) == 8) {
 		used, _ := values[5].(int64)
 		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period.actual(values[6:])}
+		if o.Customer != nil {
+			o.Customer.PeriodEnd = j.period.actualEnd(values[6:])
+		}
 		reply.SetVal(values[:5])
 	} else if !now.IsZero() {
 		reply.SetVal(values)

@@ -189,6 +189,9 @@ func (s *server) ask(c *conn, jobs []*job) (again []*job, broken error) {
 
 // answer finishes a check with the reply of the script. It returns false if the check has to be sent again.
 func (s *server) answer(j *job, reply *redis.Cmd) bool {
+	if j.take.Tier.KeepsDay && j.redate(reply) {
+		return false
+	}
 	o := bucket.Outcome{Err: errOtherTime}
 	now, refused := otherTime(reply)
 	if !refused {

@@ -9,7 +9,7 @@ import (
 )
 
 // quotaFields are the fields of a quota's hash that parseQuota reads. lua/quota.lua explains them.
-var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing", "span"}
+var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing", "span", "tier", "earlier"}
 
 // A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, next is 0.
 // If an older release has written such a bucket, it has only the usage and the end of last.
@@ -18,12 +18,16 @@ type storedQuota struct {
 	next     int64           // end of the period after that
 	previous bucket.KeyUsage // the last period before it with usage, a refund or a reset
 	billing  bucket.Billing
+
+	burst         int64
+	tier, earlier storedTier
 }
 
 // parseQuota reads the values of quotaFields. A missing one counts as 0.
 func parseQuota(values []any) (b storedQuota) {
 	const micro = int64(time.Microsecond)
 	b.last = bucket.KeyUsage{Used: numbers(values[0])[0] - numbers(values[1])[0], End: numbers(values[2])[0] * micro}
+	b.burst, b.tier, b.earlier = numbers(values[0])[0], parseTier(values[7]), parseTier(values[8])
 	switch period, span := numbers(values[3]), numbers(values[6]); b.last.End {
 	case period[1] * micro:
 		b.last.Begin, b.next = period[0]*micro, period[2]*micro
@@ -55,15 +59,17 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 	now := at.UnixNano()
 	switch open := now < b.last.End; {
 	case open && !q.Previous:
-		return b.last
+		row = b.last
 	case open && follows(b.last, b.previous):
 		row = b.previous
 	case !open && q.Previous && now < b.next:
 		row = b.last
 	}
-	if now-row.End >= int64(q.Keep) {
+	if row.End == 0 || now-row.End >= int64(q.Keep) {
 		return bucket.KeyUsage{}
 	}
+	tier := b.tierOf(row.End)
+	row.Plan, row.Quota = tier.plan, tier.quota
 	return row
 }
 

@@ -94,6 +94,7 @@ type checkAnswer struct {
 	Plan       string `json:"plan"`
 	Wait       int64  `json:"wait_ms"`
 	Locked     bool   `json:"locked"`
+	Banned     bool   `json:"banned"`
 
 	Results []checkAnswer `json:"results"` // one for each of several limits
 }
@@ -272,7 +273,7 @@ func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
 	switch {
 	case charged && a.Degraded:
 		return "accepted, and charged when the key's owner decides again"
-	case charged && a.Locked:
+	case charged && (a.Locked || a.Banned):
 		verdict = "charged"
 	case charged && !*a.Allowed:
 		owes := "charged, and the key owes tokens"
@@ -307,6 +308,10 @@ func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
 func (a checkAnswer) figures(withUsed bool) string {
 	var line string
 	switch {
+	case a.Banned && a.Burst == 0 && a.ResetAfter > 0:
+		return "banned, the ban ends " + when(a.ResetAfter, time.Now())
+	case a.Banned && a.Burst == 0:
+		return "banned"
 	case a.Burst == 0 && !a.Degraded:
 		return "a burst of 0, which denies everything"
 	case a.Degraded:

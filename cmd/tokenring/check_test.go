@@ -66,7 +66,7 @@ func TestCheckAndKeyWithPlans(t *testing.T) {
 			"  calls: allowed, 4 of 5 left\n  monthly, plan pro: allowed, 95 of 100 left, 5 used, full THEN", ""},
 		{"key show monthly k --plan pro", 0, "k in monthly, plan pro: 95 of 100 left, 5 used, full THEN (node a)", ""},
 		{"key show monthly k --plan gold", 0, "k in monthly: 5 of 10 left, 5 used, full THEN (node a)", `plan "gold" did not apply`},
-		{"key reset monthly k --plan pro", 0, "k in monthly, plan pro: 100 of 100 left, 0 used, full THEN (node a)", ""},
+		{"key reset monthly k --plan pro", 0, "k in monthly, plan pro: 100 of 100 left, 0 used, full THEN (node a)\nerased its usage of 5", ""},
 		{"check monthly big --cost 500 --plan pro", 0, "allowed, unlimited, 500 used (limit monthly, plan vip, node a)", `plan "pro" did not apply`},
 		{"key show monthly big", 0, "big in monthly, plan vip, by the override for big: unlimited, 500 used (node a)", ""},
 		{"check monthly new --anchor-day 17", 0, "allowed, 9 of 10 left, 1 used, full THEN (limit monthly, node a)", ""},
@@ -79,7 +79,7 @@ func TestCheckAndKeyWithPlans(t *testing.T) {
 		{"check monthly k --anchor-day x", 2, "", "--anchor-day"},
 		{"check calls k --anchor-day 17", 2, "", "anchor_day: "},
 		{"key show calls k --anchor-day 17", 1, "", "anchor_day: "},
-		{"key show monthly k", 0, "k in monthly: 10 of 10 left, full THEN (node a)", ""},
+		{"key show monthly k", 0, "k in monthly, plan pro: 100 of 100 left, 0 used, full THEN (node a)", ""},
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -50,6 +51,10 @@ type address struct {
 	addr string // host:port
 
 	kept *http.Client // see keepAlive; nil if each request opens a connection
+
+	patience  time.Duration // for the next requests, beyond askTimeout
+	etag      string        // of the last response
+	condition http.Header   // of the next edits: see adminPort.editing
 }
 
 func httpAddress() address  { return address{flag: "addr", port: "HTTP", addr: "127.0.0.1:8080"} }
@@ -93,7 +98,7 @@ func (a *address) keepAlive() (end func(), err error) {
 
 // ask sends a request and returns the status and body of the answer.
 func (a *address) ask(ctx context.Context, method, path string, body []byte) (int, []byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout+time.Duration(len(body))*perByte)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout+a.patience+time.Duration(len(body))*perByte)
 	defer cancel()
 	scheme, settings, err := a.security()
 	if err != nil {
@@ -107,6 +112,9 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("User-Agent", "tokenring") // nodes take Go's default for a released CLI, which drops newer fields
 	}
+	if method != http.MethodGet {
+		maps.Copy(req.Header, a.condition)
+	}
 	if token := token(); token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
@@ -115,6 +123,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 		return 0, nil, a.noAnswer(err)
 	}
 	defer resp.Body.Close()
+	a.etag = resp.Header.Get("ETag")
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, mostAnswer))
 	if err != nil {
 		return 0, nil, fmt.Errorf("read answer of %s: %w", a.addr, err)
@@ -169,6 +178,12 @@ func (a *address) local() bool {
 type refusedError struct{ code, message string }
 
 func (e *refusedError) Error() string { return e.message }
+
+// refusedWith reports whether a node has answered with an error of this code.
+func refusedWith(err error, code string) bool {
+	refused, ok := errors.AsType[*refusedError](err)
+	return ok && refused.code == code
+}
 
 // refusal returns the error for an answer that is not the expected one. It adds what the user can do.
 func (a *address) refusal(status int, answer []byte) error {

@@ -2,10 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,63 +16,141 @@ import (
 func newKey() *cobra.Command {
 	return newGroup(&cobra.Command{
 		Use:   "key",
-		Short: "Show or reset the usage of a key",
+		Short: "Show, ban, unlock or reset a key, or grant it tokens",
 		Example: `  tokenring key show api user:123
-  tokenring key reset api user:123`,
+  tokenring key ban api 203.0.113.0/24 --for 7d
+  tokenring key grant api acme 5000
+  tokenring key unlock login alice`,
 		SuggestFor: []string{"keys"},
-	}, newKeyCommand("show", "Show the remaining tokens of a key, without consuming any", http.MethodGet, otherReadVerbs("show")...),
-		newKeyCommand("reset", "Reset the usage of a key, and end its lockout", http.MethodDelete))
+	}, newKeyShow(), newKeyBan(), newKeyUnban(), newKeyGrant(), newKeyUnlock(), newKeyReset())
 }
 
-func newKeyCommand(name, short, method string, aliases ...string) *cobra.Command {
+// A keyTarget is what the command line of a key command names.
+type keyTarget struct {
+	limit, key string
+	all        bool // every key; only some commands have the flag
+}
+
+// path returns the path and the query of a request about the target. The suffix follows the name of the limit.
+func (t *keyTarget) path(suffix string) (string, error) {
+	query, err := "?all=true", checkLimitName(t.limit)
+	if err == nil && !t.all {
+		query, err = keyQuery(t.key)
+	}
+	return "/v1/keys/" + url.PathEscape(t.limit) + suffix + query, err
+}
+
+// newKeyCommand completes a command that takes LIMIT KEY, and then so many more arguments, which do gets.
+func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Command, *adminPort, []string) error) *cobra.Command {
 	var flag limitFlag
-	var limit, key string
-	var who customer
-	c := newAdminCommand(&cobra.Command{
-		Use:     name + " LIMIT KEY",
-		Aliases: aliases,
-		Short:   short,
-		Long:    short + ".\n\nName the limit before the key or with --limit. For a secret limit, KEY is the\nkey or its digest. If checks name a plan or a billing day, name them here too:\nthe node does not remember them for a key.",
-		Example: fmt.Sprintf("  tokenring key %[1]s api user:123\n  tokenring key %[1]s user:123 --limit api\n"+
-			"  tokenring key %[1]s api acme --plan pro --anchor-day 17\n  tokenring key %[1]s default 203.0.113.7 -o json", name),
-		Args: func(c *cobra.Command, args []string) (err error) {
-			if len(args) == 1 && !c.Flags().Changed("limit") {
-				return formError(c, args) // key reset api must not seem to have reset that limit
-			}
-			limit, key, err = flag.with(c, args)
-			return err
-		},
-		ValidArgsFunction: offerLimit,
-	}, func(c *cobra.Command, p *adminPort, _ []string) error {
-		return askKey(c, p, method, limit, key, &who)
-	})
+	c.Long += "\n\nName the limit before the key or with --limit. For a secret limit, KEY is the\nkey or its digest."
+	c.ValidArgsFunction = offerLimit
+	c.Args = func(c *cobra.Command, args []string) (err error) {
+		named := c.Flags().Changed("limit")
+		switch {
+		case t.all && named && len(args) == 0:
+			t.limit = string(flag)
+		case t.all && !named && len(args) == 1:
+			t.limit = args[0]
+		case t.all:
+			err = fmt.Errorf("--all takes no key: expected %s LIMIT --all", c.CommandPath())
+		case more > 0 && (named && len(args) != 1+more || !named && len(args) != 2+more):
+			err = fmt.Errorf("wrong number of arguments, %d: expected %s", len(args), c.Parent().CommandPath()+" "+c.Use)
+		case len(args) == 1 && !named:
+			err = formError(c, args) // key reset api must not seem to have reset that limit
+		default:
+			t.limit, t.key, err = flag.with(c, args[:len(args)-more])
+		}
+		return err
+	}
+	newAdminCommand(c, func(c *cobra.Command, p *adminPort, args []string) error { return do(c, p, args[len(args)-more:]) })
 	flag.addTo(c, "`name` of the limit, in place of the argument LIMIT")
+	return c
+}
+
+func newKeyShow() *cobra.Command {
+	var t keyTarget
+	var who customer
+	c := newKeyCommand(&cobra.Command{
+		Use:     "show LIMIT KEY",
+		Aliases: otherReadVerbs("show"),
+		Short:   "Show the remaining tokens of a key, without consuming any",
+		Long: `Show the remaining tokens of a key, without consuming any. A quota remembers the
+plan and the billing day of each key. For other limits, name the plan.`,
+		Example: `  tokenring key show api user:123
+  tokenring key show user:123 --limit api
+  tokenring key show api acme --plan pro --anchor-day 17
+  tokenring key show default 203.0.113.7 -o json`,
+	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error {
+		a, answer, err := p.askKey(c, http.MethodGet, &t, "", &who)
+		if err != nil {
+			return err
+		}
+		return show(c, p.format, answer, a.lines(&t, &who))
+	})
 	who.addFlags(c)
 	return c
 }
 
-func askKey(c *cobra.Command, p *adminPort, method, limit, key string, who *customer) error {
-	if err := checkLimitName(limit); err != nil {
-		return err
-	}
-	query, err := keyQuery(key)
+// askKey sends a request to which the node responds with the state of a key.
+func (p *adminPort) askKey(c *cobra.Command, method string, t *keyTarget, suffix string, who *customer) (a keyState, answer []byte, err error) {
+	path, err := t.path(suffix)
 	if err != nil {
-		return err
+		return a, nil, err
 	}
-	var a keyState
-	answer, err := p.read(c.Context(), method, "/v1/keys/"+url.PathEscape(limit)+query+who.query(), nil, &a, func() bool { return a.valid() })
-	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "unavailable" || err == nil && a.Degraded {
-		return p.unreachable(c.Context())
+	answer, err = p.read(c.Context(), method, path+who.query(), nil, &a, func() bool { return a.valid() })
+	if refusedWith(err, "unavailable") || err == nil && a.Degraded {
+		return a, nil, p.unreachable(c.Context())
 	} else if err != nil {
-		return err
-	}
-	rule := "" // names the override for the key, if there is one
-	if a.Override != "" {
-		rule = ", by the override for " + printable(a.Override)
+		return a, nil, p.explainOldRoute(err)
 	}
 	who.notePlan(c, &a.checkAnswer)
-	text := fmt.Sprintf("%s in %s%s%s: %s (node %s)\n", shownKey(key, a.Key), limit, a.planNote(), rule, a.describe(who.given(), time.Now()), a.Node)
-	return show(c, p.format, answer, text)
+	return a, answer, nil
+}
+
+// explainOldRoute rewords the refusal of a route below /v1/keys that the node lacks.
+func (p *adminPort) explainOldRoute(err error) error {
+	if refusedWith(err, "not_found") && strings.HasPrefix(err.Error(), "there is nothing at") {
+		return fmt.Errorf("the node at %s is too old for this command, and nothing was changed: upgrade all nodes first", p.addr)
+	}
+	return err
+}
+
+// lines returns all that applies to a key, for people.
+func (k *keyState) lines(t *keyTarget, who *customer) string {
+	rule := "" // names the override for the key, if there is one
+	if k.Override != "" {
+		rule = ", by the override for " + printable(k.Override)
+	}
+	if k.AnchorDay != 0 && who.AnchorDay == nil && k.Override == "" {
+		rule = fmt.Sprint(", billing day ", k.AnchorDay)
+	}
+	text := fmt.Sprintf("%s in %s%s%s: %s (node %s)\n", shownKey(t.key, k.Key), t.limit, k.planNote(), rule, k.describe(who.given(), time.Now()), k.Node)
+	if k.Ban != nil {
+		text += "banned" + k.through(k.Ban) + " " + until(k.Ban) + ", so every take is denied\n"
+	}
+	if k.Grant != nil {
+		text += fmt.Sprintf("granted %d%s %s\n", k.Grant.Amount, k.through(k.Grant), until(k.Grant))
+	}
+	if k.PlanUnknown && who.Plan == "" {
+		text += "these are the limit's own numbers: if the key's checks name a plan, add --plan\n"
+	}
+	return text
+}
+
+// through names the network of a ban or a grant that is not the key's own.
+func (k *keyState) through(y *admin.Layer) string {
+	if y.Key == k.Key {
+		return ""
+	}
+	return " with " + printable(y.Key)
+}
+
+func until(y *admin.Layer) string {
+	if y.Expires == "" {
+		return "without an end"
+	}
+	return "until " + y.Expires
 }
 
 // A keyState is the admin port's response about a key. Durations are in milliseconds.
@@ -81,6 +159,12 @@ type keyState struct {
 	Window      int64 `json:"window_ms"`
 	LockedFor   int64 `json:"locked_for_ms"`
 	ReservedFor int64 `json:"reserved_for_ms"`
+
+	Ban         *admin.Layer `json:"ban"`
+	Grant       *admin.Layer `json:"grant"`
+	AnchorDay   int          `json:"anchor_day"`
+	PlanUnknown bool         `json:"plan_unknown"`
+	restored
 }
 
 // describe says what the key has left, or for how long it is locked out.

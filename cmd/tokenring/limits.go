@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -80,6 +81,9 @@ func getLimits(c *cobra.Command, p *adminPort, args []string) error {
 	if p.format == formatYAML {
 		if text, err = limitsFile(all); err != nil {
 			return err
+		}
+		if slices.ContainsFunc(all.Limits, func(l admin.Limit) bool { return len(l.Bans)+len(l.Grants) > 0 }) {
+			warn(c, "a limits file has no bans and grants, so they are left out: -o json lists them")
 		}
 	}
 	return show(c, p.format, answer, text)
@@ -186,6 +190,7 @@ func explain(p *adminPort, l *admin.Limit) string {
 		fmt.Fprintf(&b, " (%s)", l.Changed)
 	}
 	b.WriteString("\n" + listPlans(l))
+	b.WriteString(listLayers(p, l, "BANNED", l.Bans) + listLayers(p, l, "GRANTED", l.Grants))
 	if len(l.Overrides) == 0 {
 		return b.String()
 	}
@@ -206,6 +211,28 @@ func explain(p *adminPort, l *admin.Limit) string {
 		fmt.Fprintf(&b, "%s expired: %s deletes one\n", count(n, "override"), p.command("limits rm "+l.Name+" --key KEY"))
 	}
 	return b.String()
+}
+
+// listLayers returns a table of the first bans or grants of a limit after an empty line, or "" if it has none.
+func listLayers(p *adminPort, l *admin.Limit, heading string, all []admin.Layer) string {
+	if len(all) == 0 {
+		return ""
+	}
+	t := newTable(heading, "EXPIRES")
+	if all[0].Amount > 0 {
+		t = newTable(heading, "EXPIRES", "AMOUNT")
+	}
+	for _, y := range all[:min(len(all), mostOverrides)] {
+		if cells := []any{printable(y.Key), cmp.Or(y.Expires, never)}; y.Amount > 0 {
+			t.row(append(cells, int(y.Amount))...)
+		} else {
+			t.row(cells...)
+		}
+	}
+	if more := len(all) - mostOverrides; more > 0 {
+		return fmt.Sprintf("\n%sand %d more: %s shows all\n", t, more, p.command("limits get "+l.Name+" -o json"))
+	}
+	return "\n" + t.String()
 }
 
 // amounts returns the rate and the burst for the columns of a table. The burst is an int if there is one, and
@@ -256,6 +283,13 @@ func options(l *admin.Limit) string {
 	}
 	if l.Expired {
 		all = append(all, "expired")
+	}
+	if l.Resumes != nil {
+		for _, r := range *l.Resumes {
+			later := following(&admin.Terms{Then: &r.Then})
+			later.Expires = r.Expires
+			all = append(all, "then "+describeOverride(&admin.Override{Terms: later}))
+		}
 	}
 	if l.Then != nil {
 		all = append(all, "then "+describeOverride(&admin.Override{Terms: following(&l.Terms)}))

@@ -56,7 +56,15 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 	if err != nil {
 		return p.explainOldNode(err)
 	}
-	text := changes(before.Limits, after.Limits)
+	for _, l := range after.Limits {
+		at, existed := slices.BinarySearchFunc(before.Limits, l.Name, func(l admin.Limit, name string) int { return strings.Compare(l.Name, name) })
+		if existed {
+			for _, w := range editWarnings(&before.Limits[at], &l) {
+				warn(c, "%s: %s: %s", l.Name, w.Field, w.Message)
+			}
+		}
+	}
+	text := droppedLines(answer) + changes(before.Limits, after.Limits)
 	if prune {
 		for _, name := range slices.Sorted(maps.Keys(before.Dormant)) {
 			text += fmt.Sprintf("%s: dormant overrides: %d deleted or replaced\n", name, before.Dormant[name])

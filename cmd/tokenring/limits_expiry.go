@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -53,21 +52,20 @@ func following(t *admin.Terms) admin.Terms {
 	return then
 }
 
-// setThen lets a permanent override return after an edit that changes it for a limited time.
-func (e *edit) setThen(wanted *limits.Spec, base *admin.Terms) {
-	switch was, changes := specOf(&admin.Limit{Terms: *base}), e.changes(); {
-	case slices.Contains(changes, "then"):
-	case wanted.Expires == nil:
-		wanted.Then = nil
-	case was.Expires == nil && was != limits.Spec{} && len(changes) > 1:
-		text, _ := json.Marshal(was) // cannot fail for this type
-		wanted.Then = new(string(text))
-	}
-}
-
 // expiryWarning returns what the operator may not expect about the expiry of an edited override, or "".
 func (e *edit) expiryWarning(now *admin.Override) string {
-	if now.Expires == "" || slices.Contains(e.changes(), "expires") {
+	switch changes := e.changes(); {
+	case now.Expires == "":
+		return ""
+	case slices.Contains(changes, "expires"):
+		asked, _ := limits.ParseExpires(*e.values.Expires) // the node has accepted both
+		if at, _ := limits.ParseExpires(now.Expires); at.After(asked) {
+			return "the key has the same override until " + now.Expires + ", which stays: to shorten it, use only --expires"
+		}
+		return ""
+	case e.flags.Changed("plan") && now.Plan != *e.values.Plan:
+		return "the plan applies when the temporary override ends at " + now.Expires + ": limits rm --temporary ends it now"
+	case !slices.ContainsFunc(changes, func(name string) bool { return name != "plan" && name != "anchor_day" }):
 		return ""
 	}
 	return "the override still expires at " + now.Expires + ": --expires never makes it permanent"

@@ -104,6 +104,7 @@ func removePlan(c *cobra.Command, p *adminPort, limit, name string) error {
 	if err != nil {
 		return err
 	}
+	p.expectUnchanged(true)
 	if _, ok := old.Plans[name]; !ok {
 		return fmt.Errorf("limit %q has no plan %q: %s shows its plans", limit, name, p.command("limits get "+limit))
 	}

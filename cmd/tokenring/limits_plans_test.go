@@ -56,24 +56,31 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 			"fast plan 1: deleted (before: 20/s, burst 70)\nfast plan pro: quota 9/day (before: 100/s, burst 100)"},
 		{"set saas --quota 2000/month", "saas: quota 2000/month, " + billing + "\n  before: quota 1000/month, " + billing +
 			"\n3 plans and 4 overrides not changed: see tokenring limits get saas"},
-		{"set saas --unset keep-usage,plan_from", "saas: quota 1000/month, anchor_day: 1\n  before: quota 1000/month, " + billing},
+		{"set saas --unset keep-usage,plan_from", "saas: quota 1000/month, anchor_day: 1\n  before: quota 1000/month, " + billing +
+			"\nwarning: keep_usage: the usage of the previous period is being discarded: if that is a mistake, set it again at once"},
 		{"set new --quota 5/month --anchor-day 31 --keep-usage 2d", "new: quota 5/month, anchor_day: 31, keep_usage: 2d (new)"},
 
 		{"set saas --key k --plan pro --anchor-day 17 --expires 2099-01-01", "saas for k: plan pro, anchor_day: 17, expires: 2099-01-01T00:00:00Z (new)"},
 		{"set saas --key k --anchor-day 3", "saas for k: as the limit, anchor_day: 3 (new)"},
 		{"set saas --key acme --anchor-day 3", "saas for acme: plan pro, anchor_day: 3 (before: plan pro, anchor_day: 17)"},
-		{"set saas --key acme --quota 7/month", "saas for acme: quota 7/month, anchor_day: 17 (before: plan pro, anchor_day: 17)"},
-		{"set saas --key acme --unlimited", "saas for acme: unlimited, anchor_day: 17 (before: plan pro, anchor_day: 17)"},
-		{"set saas --key acme --unset plan", "saas for acme: as the limit, anchor_day: 17 (before: plan pro, anchor_day: 17)"},
-		{"set saas --key acme --unset anchor-day", "saas for acme: plan pro (before: plan pro, anchor_day: 17)"},
-		{"set saas --key boosted --plan pro", "saas for boosted: plan pro, expires: 2099-01-01T00:00:00Z\n  before: quota 5000/month, expires: 2099-01-01T00:00:00Z\n" +
+		{"set saas --key acme --quota 7/month", "saas for acme: quota 7/month, anchor_day: 17 (before: plan pro, anchor_day: 17)\ndropped: plan pro"},
+		{"set saas --key acme --unlimited", "saas for acme: unlimited, anchor_day: 17 (before: plan pro, anchor_day: 17)\ndropped: plan pro"},
+		{"set saas --key acme --unset plan", "saas for acme: as the limit, anchor_day: 17 (before: plan pro, anchor_day: 17)\ndropped: plan pro"},
+		{"set saas --key acme --unset anchor-day", "saas for acme: plan pro (before: plan pro, anchor_day: 17)\ndropped: anchor_day 17"},
+		{"set saas --key boosted --plan pro", "saas for boosted: quota 5000/month, expires: 2099-01-01T00:00:00Z, then plan pro\n" +
+			"  before: quota 5000/month, expires: 2099-01-01T00:00:00Z\n" +
+			"warning: the plan applies when the temporary override ends at 2099-01-01T00:00:00Z: limits rm --temporary ends it now"},
+		{"set saas --key boosted --quota 9/month", "saas for boosted: quota 9/month, expires: 2099-01-01T00:00:00Z\n  before: quota 5000/month, expires: 2099-01-01T00:00:00Z\n" +
 			"warning: the override still expires at 2099-01-01T00:00:00Z: --expires never makes it permanent"},
 		{"set saas --key boosted --expires never", "saas for boosted: quota 5000/month\n  before: quota 5000/month, expires: 2099-01-01T00:00:00Z"},
 		{"set saas --key acme --unlimited --expires 2099-01-01", "saas for acme: unlimited, anchor_day: 17, expires: 2099-01-01T00:00:00Z, then plan pro, anchor_day: 17\n" +
 			"  before: plan pro, anchor_day: 17"},
-		{"set saas --key acme --expires 2099-01-01", "saas for acme: plan pro, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17"},
-		{"set saas --key acme --unlimited --expires 2099-01-01 --unset then", "saas for acme: unlimited, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17"},
-		{"set fast --key back --burst 7", "fast for back: 10/s, burst 7\n  before: 10/s, burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired, then plan pro"},
+		{"set saas --key acme --expires 2099-01-01", "saas for acme: plan pro, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17\n" +
+			"dropped: plan pro, anchor_day 17"},
+		{"set saas --key acme --unlimited --expires 2099-01-01 --unset then", "saas for acme: unlimited, anchor_day: 17, expires: 2099-01-01T00:00:00Z\n  before: plan pro, anchor_day: 17\n" +
+			"dropped: plan pro, anchor_day 17"},
+		{"set fast --key back --burst 7", "fast for back: 10/s, burst 7\n  before: 10/s, burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired, then plan pro\n" +
+			"dropped: plan pro"},
 		{"set fast --key back --unlimited --expires 2099-01-01", "fast for back: unlimited, expires: 2099-01-01T00:00:00Z, then plan pro\n" +
 			"  before: 10/s, burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired, then plan pro"},
 		{"set saas --plan Pro --quota 5/month", "saas plan Pro: quota 5/month (new)\n" + `warning: "Pro" is a new plan beside "pro", since names are case-sensitive`},
@@ -107,6 +114,9 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"set saas --key billed --unset anchor-day", "! delete it with tokenring limits rm saas --key KEY"},
 		{"set saas --unset expires", `! --unset: "expires" is not a field of a limit: expected rate, `},
 		{"set saas --anchor-day 3 --unset anchor-day", "! --anchor-day and --unset anchor-day are mutually exclusive"},
+		{"set saas --key k --quota 1/s --expires 1h", "! expected the same"},
+		{"rm saas --key acme --temporary", "! has no temporary override for this key"},
+		{"rm saas --temporary", "! add --key"},
 		{"rm saas --plan pro", `! "pro"`},
 		{"rm saas --plan gold", `! limit "saas" has no plan "gold"`},
 		{"rm saas --plan=", `! --plan: "" is not a name`},
@@ -204,7 +214,7 @@ forgiven  -                     0  file
 	}
 }
 
-// An export restores the same limits in another cluster, with the expired override, and is no change in its own.
+// An export restores the same limits in another cluster, except for the expired override, and is no change in its own.
 func TestExportWithPlans(t *testing.T) {
 	t.Chdir(t.TempDir())
 	addr, r := startRegistry(t, paidLimits)
@@ -220,7 +230,9 @@ func TestExportWithPlans(t *testing.T) {
 		t.Errorf("in the same cluster: %s", out)
 	}
 	other, restored := startRegistry(t, "limits: []")
-	if _, out := limitsAt(t, other, "apply l.yaml"); !maps.Equal(written(restored.Set()), written(before)) {
+	want := written(before)
+	delete(want, limits.ID{Limit: "saas", Key: "forgiven"})
+	if _, out := limitsAt(t, other, "apply l.yaml"); !maps.Equal(written(restored.Set()), want) {
 		t.Errorf("in another cluster: %s", out)
 	}
 }
@@ -238,7 +250,7 @@ saas for forgiven: burst 0, which denies everything, expires: 2097-01-01T00:00:0
   before: burst 0, which denies everything, expires: 2020-01-01T00:00:00Z, expired
 dry run: 0 to create, 4 to change, 0 to delete; nothing was changed
 `},
-		{"apply l.yaml", repriced + "saas: overrides: 0 new, 3 changed, 0 deleted\n1 changed, 2 as before\n"},
+		{"apply l.yaml", "dropped: saas: key \"boosted\": quota 5000/month, expires 2099-01-01T00:00:00Z\n" + repriced + "saas: overrides: 0 new, 3 changed, 0 deleted\n1 changed, 2 as before\n"},
 	} {
 		if _, got := limitsAt(t, addr, c.args); got != c.want {
 			t.Errorf("%s:\n%sexpected\n%s", c.args, got, c.want)

@@ -12,30 +12,38 @@ import (
 
 func newLimitsRemove() *cobra.Command {
 	var key, plan string
+	var temporary bool
 	c := newAdminCommand(&cobra.Command{
 		Use:   "rm NAME",
 		Short: "Delete a limit, or one of its overrides or plans",
-		Long: `Delete a limit with its overrides, or one override. Checks that name a deleted
-limit get an error. Deleting the limit "default" restores its built-in rate and
-burst. The command also deletes dormant overrides, whose limit was removed from
-the limits file.
+		Long: `Delete a limit with its overrides, bans and grants, or the temporary and the
+permanent override of one key. Checks that name a deleted limit get an error.
+Deleting the limit "default" restores its built-in rate and burst. The command
+also deletes dormant overrides, whose limit was removed from the limits file.
 
 With --plan it deletes one plan, unless an override names it. Checks that still
 name the plan get the limit's own parameters, and keys keep their usage.`,
 		Example: `  tokenring limits rm api
   tokenring limits rm api --key user:123
+  tokenring limits rm api --key user:123 --temporary
   tokenring limits rm api --plan pro`,
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
 		SuggestFor:        []string{"delete", "del", "remove"},
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
-		if c.Flags().Changed("plan") {
-			return removePlan(c, p, args[0], plan)
+		switch {
+		case temporary && key == "":
+			return errors.New("--temporary applies to an override: add --key")
+		case c.Flags().Changed("plan"):
+			return p.editing(c, func() error { return removePlan(c, p, args[0], plan) })
+		case temporary:
+			return p.editing(c, func() error { return removeTemporary(c, p, args[0], key) })
 		}
 		return removeLimit(c, p, args[0], key)
 	})
 	c.Flags().StringVar(&key, "key", "", "delete only the override for this `key`")
 	c.Flags().StringVar(&plan, "plan", "", "delete only the plan with this `name`")
+	c.Flags().BoolVar(&temporary, "temporary", false, "with --key, end only the temporary override, and keep the permanent one")
 	completePlans(c)
 	return c
 }
@@ -67,5 +75,5 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 	case name == limits.DefaultName:
 		text = "default has its built-in rate and burst again: see " + p.command("limits get default") + "\n"
 	}
-	return show(c, p.format, answer, text)
+	return show(c, p.format, answer, text+droppedLines(answer))
 }

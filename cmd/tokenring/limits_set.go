@@ -46,8 +46,9 @@ assigns a plan to the key. An override has a plan or its own parameters: setting
 one removes the other.
 
 --expires takes a duration from now, a date for 00:00 UTC, an RFC 3339 time, or
-never. If the same command changes a permanent override, that override returns
-after the expiry; --unset then prevents this. Later edits keep the expiry.
+never. If the same command changes an override that lasts longer, that returns
+after the expiry; --unset then prevents this. Later, --plan and --anchor-day
+change the permanent override, and other flags the temporary one.
 
 Rates, quotas and windows accept forms such as 100/m, 100/minute, 10_000/day,
 1.5k/hour and "1000/30 days". Only a quota can be per month or year. Settings
@@ -61,7 +62,7 @@ that have no effect cause a warning on stderr.`,
   tokenring limits set saas --quota 1000/month --anchor-day 1 --keep-usage 7d
   tokenring limits set saas --plan pro --quota 200000/month
   tokenring limits set saas --key acme --plan pro --anchor-day 17
-  tokenring limits set saas --key spammer --burst 0 --expires 24h
+  tokenring limits set saas --key acme --quota 1M/month --expires 24h
   tokenring limits set saas --unset keep-usage
   tokenring limits set api --burst 0
   tokenring limits set api --shadow=false`,
@@ -83,10 +84,16 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	if err := e.validate(); err != nil {
 		return err
 	}
+	if err := e.resolveExpiry(time.Now()); err != nil {
+		return err
+	}
+	return p.editing(c, func() error { return e.attempt(c, p, name) })
+}
+
+func (e *edit) attempt(c *cobra.Command, p *adminPort, name string) error {
 	old, _, err := p.limit(c, name)
-	refused, _ := errors.AsType[*refusedError](err)
-	isNew := refused != nil && refused.code == "unknown_limit" && e.scope == limits.InLimit
-	switch {
+	isNew := refusedWith(err, "unknown_limit") && e.scope == limits.InLimit
+	switch p.expectUnchanged(!isNew); {
 	case err != nil && !isNew:
 		return err
 	case e.key != "":
@@ -103,7 +110,7 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	if err != nil {
 		return e.explainConflict(err, p, &old)
 	}
-	warnOfFields(c, slices.Concat(wanted.Warnings(nil), periodWarnings(&old, &now), secretWarnings(&old, &now)))
+	warnOfFields(c, append(wanted.Warnings(nil), editWarnings(&old, &now)...))
 	was := &old
 	if isNew {
 		was = nil
@@ -134,6 +141,9 @@ func (e *edit) explainConflict(err error, p *adminPort, old *admin.Limit) error 
 	advice := "remove them with --unset " + strings.Join(kept, ",")
 	if slices.Contains(kept, "plans") {
 		advice += ", or change the limit and its plans together with --plans or " + p.command("limits apply FILE")
+	}
+	if slices.Contains(kept, "keep-usage") {
+		advice += ". That ends its usage reports: to open it for a while and keep counting, use --shadow"
 	}
 	return fmt.Errorf("%w\nFields that you omit keep their values: %s", err, advice)
 }
@@ -197,38 +207,25 @@ func (e *edit) edited(old *admin.Limit) (limits.Spec, error) {
 // specOf returns the fields of a limit in a response.
 func specOf(l *admin.Limit) (s limits.Spec) {
 	bare := *l
-	bare.Overrides = nil
+	bare.Overrides, bare.Bans, bare.Grants = nil, nil, nil
 	text, _ := json.Marshal(bare) // neither can fail, since both types have the fields of the admin API
 	_ = json.Unmarshal(text, &s)
 	return s
 }
 
-// periodWarnings returns a warning if a quota that keeps its usage has got another period, since 1000/m is easily typed for
-// 1000/month.
-func periodWarnings(old, now *admin.Limit) []limits.Fault {
-	_, was, _ := strings.Cut(old.Quota, "/")
-	if _, is, _ := strings.Cut(now.Quota, "/"); old.KeepUsage == "" || is == "" || is == was {
-		return nil
-	}
-	return []limits.Fault{{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + old.Quota + " again at once"}}
-}
-
-// secretWarnings returns a warning if the keys of a quota have got other buckets.
-func secretWarnings(old, now *admin.Limit) []limits.Fault {
-	if old.Quota == "" || old.Secret == now.Secret {
-		return nil
-	}
-	if old.Secret {
-		return []limits.Fault{{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"}}
-	}
-	return []limits.Fault{{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
-		"so far: to export that, turn secret off for a moment"}}
+// editWarnings returns what keys have lost by an edit of their limit.
+func editWarnings(old, now *admin.Limit) []limits.Fault {
+	return new(specOf(now)).EditWarnings(new(specOf(old)))
 }
 
 func warnOfFields(c *cobra.Command, warnings []limits.Fault) {
 	for _, w := range warnings {
-		fmt.Fprintf(c.ErrOrStderr(), "warning: %s: %s\n", w.Field, w.Message)
+		warn(c, "%s: %s", w.Field, w.Message)
 	}
+}
+
+func warn(c *cobra.Command, format string, args ...any) {
+	fmt.Fprintf(c.ErrOrStderr(), "warning: "+format+"\n", args...)
 }
 
 // burstIsDefault reports whether the burst probably was not chosen, but is the default: the number in the
@@ -236,45 +233,6 @@ func warnOfFields(c *cobra.Command, warnings []limits.Fault) {
 func burstIsDefault(t *admin.Terms) bool {
 	tokens, _, err := limits.ParseRate(t.Rate)
 	return t.Origin == limits.FromNobody || t.Burst == nil || err == nil && tokens == *t.Burst
-}
-
-func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) error {
-	if err := e.resolveExpiry(time.Now()); err != nil {
-		return err
-	}
-	var old, now admin.Override
-	key, digest, was := e.key, digestIn(of, e.key), ""
-	if of.Secret {
-		key = digest
-	}
-	for _, o := range of.Overrides {
-		if digestIn(of, o.Key) == digest {
-			old, was = o, describeOverride(&o)
-		}
-	}
-	base := e.inherited(&old.Terms)
-	wanted, err := e.edited(&admin.Limit{Terms: base})
-	if err != nil {
-		return err
-	}
-	if e.setThen(&wanted, &base); wanted == (limits.Spec{Expires: wanted.Expires, Then: wanted.Then}) {
-		if was == "" {
-			return errors.New("the override would change nothing: expected --plan, --anchor-day, or a parameter such as --rate")
-		}
-		return fmt.Errorf("the override would change nothing: delete it with %s", p.command("limits rm "+of.Name+" --key KEY"))
-	}
-	answer, err := p.put(c, of.Name, key, wanted, &now, func() bool { return now.Origin != "" })
-	if err != nil {
-		return err
-	}
-	if doubt := limits.KeyWarning(e.key); doubt != "" {
-		fmt.Fprintf(c.ErrOrStderr(), "warning: --key %s\n", doubt)
-	}
-	warnOfFields(c, wanted.Warnings(new(specOf(of))))
-	if doubt := e.expiryWarning(&now); doubt != "" {
-		fmt.Fprintf(c.ErrOrStderr(), "warning: %s\n", doubt)
-	}
-	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now))+"\n")
 }
 
 // put sends a limit, or the override for a key, in the format of the limits file. It decodes the answer,

@@ -233,7 +233,9 @@ func TestLimitsApply(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"l.yaml", "api: overrides: 2 new, 0 changed, 0 deleted\nnew: 1/s, burst 1 (new)\nnew: overrides: 1 new, 0 changed, 0 deleted\n" +
 			"plain: 20/s, burst 20 (before: 10/s, burst 10)\n3 changed, 5 as before\n5 limits or overrides that are not in the file stay: --prune deletes them\n"},
-		{"l.yaml --prune", "api: overrides: 0 new, 0 changed, 1 deleted\nbanned: deleted\nblocked: deleted\nnever: deleted\nopen: deleted\n5 changed, 3 as before\n"},
+		{"l.yaml --prune", "dropped: api: key \"user:1\": 100/m, burst 50\ndropped: banned: burst 0\ndropped: blocked: 100/m, burst 0\n" +
+			"dropped: never: 0, burst 5\ndropped: open: unlimited, identify header:X-User-Id, shadow\n" +
+			"api: overrides: 0 new, 0 changed, 1 deleted\nbanned: deleted\nblocked: deleted\nnever: deleted\nopen: deleted\n5 changed, 3 as before\n"},
 	} {
 		code, out, errs := runAt(t, addr, "--admin", append([]string{"limits", "apply"}, strings.Fields(c.args)...)...)
 		if code != 0 || out != c.want || errs != "" {
@@ -261,7 +263,7 @@ func TestLimitsRemove(t *testing.T) {
 		{[]string{"api"}, 0, "api is deleted", 6},
 		{[]string{"api"}, 1, `tokenring: limit "api" is not defined`, 6},
 		{[]string{"default"}, 0, "default has its built-in rate and burst again", 6},
-		{[]string{"open", "-o", "json"}, 0, `{"name":"open","deleted":true}`, 5},
+		{[]string{"open", "-o", "json"}, 0, `{"name":"open","deleted":true,"dropped":["unlimited, identify header:X-User-Id, shadow"]}`, 5},
 	} {
 		code, out, errs := runAt(t, addr, "--admin", append([]string{"limits", "rm"}, c.args...)...)
 		if left := len(written(r.Set())); code != c.code || (out == "") != (code == 1) || (errs == "") != (code == 0) || !strings.HasPrefix(out+errs, c.want) || left != c.left {

@@ -26,7 +26,7 @@ const exitIncomplete = 2
 const interrupted usage.Reason = "interrupted"
 
 func newUsage() *cobra.Command {
-	period := admin.CurrentPeriod
+	period, wide := admin.CurrentPeriod, false
 	c := newAdminCommand(&cobra.Command{
 		Use:   "usage LIMIT",
 		Short: "List what each key has used of a quota",
@@ -40,7 +40,7 @@ on standard error and exits with 2.
 In CSV, a key that a spreadsheet would read as a formula, number or date has an
 apostrophe in front. Remove one leading apostrophe to get the exact key, or use
 JSON.`,
-		Example:           "  tokenring usage api\n  tokenring usage api --period previous -o csv > usage.csv",
+		Example:           "  tokenring usage api\n  tokenring usage api --period previous -o csv --wide > usage.csv",
 		Annotations:       exits("0 complete, 1 error, 2 incomplete"),
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
@@ -53,9 +53,10 @@ JSON.`,
 			return err
 		}
 		defer end()
-		e := export{port: p, limit: args[0], period: period, progress: progressOn(c.ErrOrStderr())}
+		e := export{port: p, limit: args[0], period: period, wide: wide, progress: progressOn(c.ErrOrStderr())}
 		return e.run(c.Context(), c.OutOrStdout(), c.ErrOrStderr())
 	}, formatCSV)
+	c.Flags().BoolVar(&wide, "wide", false, "add the columns plan, quota and overage, which JSON always has")
 	addChoice(c, &period, "period", "", "`period` to list: current, previous", admin.CurrentPeriod, admin.PreviousPeriod)
 	return c
 }
@@ -64,6 +65,7 @@ JSON.`,
 type export struct {
 	port          *adminPort
 	limit, period string
+	wide          bool
 	progress      progressLine
 
 	page      admin.UsagePage // the latest; its rows are reused

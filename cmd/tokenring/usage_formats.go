@@ -24,12 +24,12 @@ func newUsageFormat(e *export) usageFormat {
 	case formatJSON:
 		return usageJSON{}
 	case formatCSV:
-		return usageCSV{}
+		return usageCSV{e.wide}
 	}
 	if e.period == admin.PreviousPeriod { // with billing days, that of some keys may have expired
-		return newUsageTable(&e.page, "No usage of "+e.limit+" is kept from the previous period.\n")
+		return newUsageTable(&e.page, e.wide, "No usage of "+e.limit+" is kept from the previous period.\n")
 	}
-	return newUsageTable(&e.page, "No key has used "+e.limit+" in the current period.\n")
+	return newUsageTable(&e.page, e.wide, "No key has used "+e.limit+" in the current period.\n")
 }
 
 // usageJSON is one page with all rows, each on its own line.
@@ -51,22 +51,42 @@ func (usageJSON) end(b []byte, empty bool, status *admin.UsageStatus) []byte {
 	return status.AppendClosing(append(b, before...))
 }
 
-type usageCSV struct{}
+type usageCSV struct{ wide bool }
 
-const csvHeading = "key,used,period_start,period_end\n"
+func (f usageCSV) heading(b []byte) []byte {
+	if b = append(b, "key,used,period_start,period_end"...); f.wide {
+		b = append(b, ",plan,quota,overage"...)
+	}
+	return append(b, '\n')
+}
 
-func (usageCSV) row(b []byte, u *admin.KeyUsage, first bool) []byte {
+// allowance returns the quota and the overage of a row, which are empty if an older node has not sent them.
+func allowance(u *admin.KeyUsage) (quota, overage string) {
+	switch {
+	case u.Quota == 0:
+		return "", ""
+	case u.Quota < 0:
+		return "unlimited", "0"
+	}
+	return strconv.FormatInt(u.Quota, 10), strconv.FormatInt(u.Overage, 10)
+}
+
+func (f usageCSV) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	if first {
-		b = append(b, csvHeading...)
+		b = f.heading(b)
 	}
 	b = strconv.AppendInt(append(appendCSVText(b, u.Key), ','), u.Used, 10)
 	b = append(append(b, ','), u.PeriodStart...)
-	return append(append(append(b, ','), u.PeriodEnd...), '\n')
+	if b = append(append(b, ','), u.PeriodEnd...); f.wide {
+		quota, overage := allowance(u)
+		b = append(appendCSVText(append(b, ','), u.Plan), ","+quota+","+overage...)
+	}
+	return append(b, '\n')
 }
 
-func (usageCSV) end(b []byte, empty bool, _ *admin.UsageStatus) []byte {
+func (f usageCSV) end(b []byte, empty bool, _ *admin.UsageStatus) []byte {
 	if empty {
-		return append(b, csvHeading...)
+		return f.heading(b)
 	}
 	return b
 }
@@ -114,11 +134,12 @@ func isOfDate(word string) bool {
 // A usageTable has the layout of a table, but fixes its widths by the first page.
 type usageTable struct {
 	keyWidth, usedWidth, timeWidth int
+	wide                           bool
 	ifEmpty                        string
 }
 
-func newUsageTable(first *admin.UsagePage, ifEmpty string) usageTable {
-	t := usageTable{len("KEY"), len("USED"), len("2006-01-02T15:04:05Z"), ifEmpty}
+func newUsageTable(first *admin.UsagePage, wide bool, ifEmpty string) usageTable {
+	t := usageTable{len("KEY"), len("USED"), len("2006-01-02T15:04:05Z"), wide, ifEmpty}
 	if first.NextCursor != "" {
 		t.keyWidth, t.usedWidth = columns, 10
 	}
@@ -133,9 +154,18 @@ func newUsageTable(first *admin.UsagePage, ifEmpty string) usageTable {
 
 func (t usageTable) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	if first {
-		b = t.line(b, "KEY", "USED", "PERIOD START", "PERIOD END")
+		b = t.line(b, "KEY", "USED", "PERIOD START", t.last("PERIOD END", "QUOTA", "OVERAGE", "PLAN"))
 	}
-	return t.line(b, printable(u.Key), strconv.FormatInt(u.Used, 10), u.PeriodStart, u.PeriodEnd)
+	quota, overage := allowance(u)
+	return t.line(b, printable(u.Key), strconv.FormatInt(u.Used, 10), u.PeriodStart, t.last(u.PeriodEnd, quota, overage, printable(u.Plan)))
+}
+
+// last returns the end of a row.
+func (t usageTable) last(end, quota, overage, plan string) string {
+	if !t.wide {
+		return end
+	}
+	return strings.TrimRight(fmt.Sprintf("%-*s  %10s  %10s  %s", t.timeWidth, end, quota, overage, plan), " ")
 }
 
 func (t usageTable) line(b []byte, key, used, start, end string) []byte {

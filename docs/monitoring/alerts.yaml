@@ -211,8 +211,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }} failed to reload the limits file"
           description: >-
-            The previous limits remain in effect, but no node can start with this file. Correct the lines named in
-            the log.
+            The previous limits remain in effect. The file is invalid, so that no node can start with it, or it would
+            demote customers. Correct what the log names.
+      - alert: TokenringLimitsFilesDiffer
+        expr: max by (namespace, job) (tokenring_limits_file_differs) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} have different limits files"
+          description: >-
+            A check may get other limits on each node. Give all nodes the same file. The admin page names the nodes.
       - alert: TokenringEnvoyLimitsRefused
         expr: |
           sum by (namespace, job) (increase(tokenring_envoy_reloads_total{result="error"}[30m])) > 0

@@ -284,6 +284,15 @@ tests:
       - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
         eval_time: 25m
         exp_samples: [{labels: '{alertname="TokenringLimitsFileRefused", job="failing"}', value: 1}]
+  - name: Limits files differ
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_limits_file_differs{job="failing"}', values: 0x5 2x20}
+      - {series: 'tokenring_limits_file_differs{job="healthy"}', values: 0x25}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="TokenringLimitsFilesDiffer", job="failing"}', value: 1}]
   - name: Envoy rules are rejected, but not a successful reload
     interval: 1m
     input_series:

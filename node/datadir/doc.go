@@ -62,7 +62,8 @@
 //	partition   number, last: epoch, version, after: number,
 //	            rules: number, then each rule, buckets: number, then each bucket,
 //	            other rules: number, then each, other buckets: number, then each,
-//	            a ledger for each bucket, then for each other bucket
+//	            a ledger for each bucket, then for each other bucket,
+//	            tiers: number, then each [bucket.Tiers]: text, then the position of each other bucket's: number
 //	ledger      flags: number, then writer: number (flag 1), written: number (2), [bucket.Ledger]: text (4),
 //	            billing day: number and nanoseconds for which usage is kept: number (8), [bucket.History]: text (16)
 //	epoch       counter: number, boot: number
@@ -81,7 +82,7 @@
 // each nanosecond as many units come back as the rule has tokens. With 5 tokens a second, which is 1 in 200
 // 000 000 ns, a token has 200 000 000 units. If tokens is 0, nothing comes back, and per is 1. A bucket
 // without a deficit is full, and is in the file only if it has a ledger or a history. Without flag 1, the writer is that of the
-// bucket before in the same list, or 0. Files of e8f5857 end before the ledgers.
+// bucket before in the same list, or 0. Files of e8f5857 end before the ledgers, and those of 56d3547 before the tiers.
 //
 // Other buckets are those of quotas and concurrent limits. Their kind is that of [bucket.Limit], and a token
 // is one unit. The end is that of the period of a quota, in nanoseconds since 1970. Each lease has 24 bytes:

@@ -35,10 +35,11 @@ type encoder struct {
 	at                    uint64          // position of last
 	others                otherEncoder
 	ledgers, otherLedgers ledgerEncoder
+	tiers                 tiersEncoder
 }
 
 func newEncoder() *encoder {
-	return &encoder{known: map[rule]uint64{}, others: otherEncoder{known: map[rule]uint64{}}}
+	return &encoder{known: map[rule]uint64{}, others: otherEncoder{known: map[rule]uint64{}}, tiers: tiersEncoder{known: map[bucket.Tiers]uint64{}}}
 }
 
 // partition returns the body of a partition whose buckets are as they were some time after the head's.
@@ -48,6 +49,7 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	e.others.reset()
 	e.ledgers.reset()
 	e.otherLedgers.reset()
+	e.tiers.reset()
 	count := uint64(0)
 	for i := range p.Buckets {
 		switch st := &p.Buckets[i]; {
@@ -55,6 +57,7 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 		case st.Limit.IsQuota() || st.Limit.HasLeases():
 			e.others.bucket(st)
 			e.otherLedgers.bucket(st)
+			e.tiers.bucket(st)
 		default:
 			e.bucket(st)
 			e.ledgers.bucket(st)
@@ -72,7 +75,7 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	b = binary.AppendUvarint(b, uint64(after))
 	b = append(binary.AppendUvarint(b, uint64(len(e.known))), e.rules...)
 	b = append(binary.AppendUvarint(b, count), e.buckets...)
-	e.body = append(append(e.others.append(b), e.ledgers.body...), e.otherLedgers.body...)
+	e.body = e.tiers.append(append(append(e.others.append(b), e.ledgers.body...), e.otherLedgers.body...))
 	return e.body
 }
 
@@ -134,6 +137,9 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	if len(f.rest) > 0 { // not in files of earlier releases
 		f.ledgers(p.Buckets)
 		f.ledgers(others)
+	}
+	if len(f.rest) > 0 {
+		f.tiers(others)
 	}
 	p.Buckets = append(p.Buckets, others...)
 	for i := range p.Buckets {

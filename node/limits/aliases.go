@@ -77,11 +77,11 @@ func (s *Set) finder() func(ID) *Entry {
 	byIdentity := map[*limit]map[string]*Entry{} // built when a digest is sought among readable keys
 	return func(id ID) *Entry {
 		l := s.limits[id.Limit]
-		if e := s.Find(id); e != nil || id.Key == "" || l == nil || l.rule == nil {
+		if e := s.stored(id); e != nil || id.Key == "" || l == nil || l.rule == nil {
 			return e
 		}
 		for _, key := range append([]string{l.rule.Key(id.Key)}, l.aliasesOf(id.Key)...) {
-			if e := s.Find(ID{id.Limit, key}); e != nil {
+			if e := s.stored(ID{id.Limit, key}); e != nil {
 				return e
 			}
 		}
@@ -144,7 +144,7 @@ func (s *Set) tracker(files ...*Set) func(ID) (present *Entry, highest uint64) {
 // Locate returns the ID of the limit or override that an operator means, who may name a key in any spelling or by
 // its digest.
 func (s *Set) Locate(id ID) ID {
-	if e := s.finder()(id); e != nil {
+	if e := cmp.Or(s.finder()(id), s.Find(id)); e != nil {
 		return e.ID
 	}
 	if l := s.limits[id.Limit]; l != nil {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -49,7 +48,7 @@ func (t *Terms) readCatalog() (*catalog, error) {
 		return nil, err
 	}
 	c.base, _ = t.limit(t)
-	c.base = billed(c.base, c.billing)
+	c.base = billed(t.withOptions(c.base), c.billing)
 	for name, plan := range plans {
 		l, _ := plan.limit(t)
 		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited}
@@ -93,20 +92,6 @@ func (c *catalog) admit(t, of *Terms) *fieldError {
 	}
 }
 
-// outdates returns an error if an override, now or after its expiry, uses what its limit has and would lose by an edit.
-func (l *limit) outdates(override, edit *Terms, next *catalog) error {
-	for _, t := range [...]*Terms{override, override.following()} {
-		if t == nil || t.Expired(time.Now()) {
-			continue
-		}
-		wrong := next.admit(t, edit)
-		if was := l.catalog.admit(t, &l.entry.Terms); wrong != nil && was == nil {
-			return fmt.Errorf("limit %q has overrides that would no longer be valid, so change those first: %w", l.entry.Limit, wrong)
-		}
-	}
-	return nil
-}
-
 // options are what a Rule has beyond its numbers.
 type options struct {
 	catalog *catalog
@@ -117,6 +102,8 @@ type options struct {
 
 	expires int64 // Unix nanoseconds, or 0
 	then    *Rule // applies from then on
+
+	ban, grant *Entry // of the key, or nil
 }
 
 // addOptions completes a rule that has the numbers of its limit or override. Own is nil for a limit.
@@ -185,8 +172,30 @@ func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 	if c.anchored() && anchorDay != 0 {
 		chosen.Limit = billed(chosen.Limit, bucket.Billing{AnchorDay: anchorDay, Keep: c.billing.Keep})
 	}
+	if !chosen.Unlimited {
+		chosen.Limit = chosen.Limit.Plus(r.granted())
+	}
 	as.Unknown = plan != as.Plan
 	return chosen, as
+}
+
+func (r *Rule) granted() int64 {
+	if e := r.Layer(Grant); e != nil {
+		return e.Extras.terms.Value().Grant
+	}
+	return 0
+}
+
+// Apply gives a take the limit of a rule that Choose has returned with this choice, or of one that needs no choice.
+func (r *Rule) Apply(t *bucket.Take, as Choice) {
+	t.Limit, t.Version, t.Since, t.Planned, t.Own = r.Limit, r.Version, r.Since, r.Planned, true
+	if t.Tier = (bucket.Tier{}); r.options == nil || !r.Limit.IsQuota() {
+		return
+	}
+	t.Tier = bucket.Tier{
+		Plan: as.Plan, Grant: r.granted(), Override: r.options.ownNumbers, Unlimited: r.Unlimited,
+		KeepsDay: r.Anchored() && r.options.anchorDay == 0 && t.AnchorDay == 0,
+	}
 }
 
 // HasPlans reports whether the limit of the rule has plans.

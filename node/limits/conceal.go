@@ -52,13 +52,13 @@ func (s *Set) concealed(entries []Entry) []Entry {
 	if len(secret) == 0 && !aliased {
 		return entries
 	}
-	all, positions := make([]Entry, 0, len(entries)), map[ID]int{}
+	all, positions := make([]Entry, 0, len(entries)), map[slot]int{}
 	for _, e := range entries {
 		if of := secret[e.Limit]; of != nil {
 			e.Key = of.overrideKey(e.Key)
 		}
-		if at, again := positions[e.ID]; !again {
-			positions[e.ID], all = len(all), append(all, e)
+		if at, again := positions[e.slot()]; !again {
+			positions[e.slot()], all = len(all), append(all, e)
 		} else if old := &all[at]; e.Version > old.Version || e.Version == old.Version && old.Deleted {
 			all[at] = e
 		}

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"iter"
 	"slices"
 )
 
@@ -29,13 +30,13 @@ func deletions(now *Set, id ID) []Entry {
 	return entries
 }
 
-// missing returns the edits that delete all present entries which are in the set from but not in the set to.
-func missing(from, to, now *Set) []Entry {
+// missing returns the edits that delete all present entries which are among from but not in the set to.
+func missing(from iter.Seq[*Entry], to, now *Set) []Entry {
 	var entries []Entry
 	find := to.finder()
-	for e := range from.Entries() {
+	for e := range from {
 		gone := find(e.ID) == nil
-		withLimit := e.Key != "" && to.Find(ID{Limit: e.Limit}) == nil
+		withLimit := e.Key != "" && to.stored(ID{Limit: e.Limit}) == nil
 		if gone && !withLimit {
 			entries = append(entries, deletions(now, e.ID)...)
 		}
@@ -45,13 +46,17 @@ func missing(from, to, now *Set) []Entry {
 
 // applying returns the edits that give the set now the entries of the set wanted, and with prune no others.
 func applying(wanted, now *Set, prune bool) (entries []Entry) {
-	for e := range wanted.Entries() {
-		if old := now.Find(e.ID); (e.Origin != FromNobody || prune) && (old == nil || old.Terms != e.Terms) {
-			entries = append(entries, *e)
+	for e := range wanted.allStored() {
+		switch old, is := now.Find(e.ID), e.unexpired(); {
+		case old != nil && old.Terms == e.Terms:
+		case is == nil && old != nil:
+			entries = append(entries, deletions(now, e.ID)...)
+		case is != nil && (e.Origin != FromNobody || prune) && (old == nil || old.asWritten() != is.Terms):
+			entries = append(entries, *is)
 		}
 	}
 	if prune {
-		entries = slices.Concat(entries, missing(now, wanted, now), unwantedDormant(now, wanted))
+		entries = slices.Concat(entries, missing(now.Entries(), wanted, now), unwantedDormant(now, wanted))
 	}
 	return entries
 }
@@ -59,8 +64,8 @@ func applying(wanted, now *Set, prune bool) (entries []Entry) {
 // differences returns a change for each limit and override that differs between two limits files. The set now has
 // the present limits: a deletion includes the overrides that were added to them since. fileEdits decides which count.
 func differences(from, to, now *Set) []Entry {
-	changes, find := missing(from, to, now), from.finder()
-	for e := range to.Entries() {
+	changes, find := missing(from.allStored(), to, now), from.finder()
+	for e := range to.allStored() {
 		if old := find(e.ID); old == nil || old.Terms != e.Terms {
 			changes = append(changes, *e)
 		}

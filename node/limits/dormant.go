@@ -63,7 +63,7 @@ func unwantedDormant(now, wanted *Set) (entries []Entry) {
 	find := wanted.finder()
 	for name := range now.Dormant() {
 		if whole := (ID{Limit: name}); find(whole) == nil {
-			if now.Find(whole) == nil { // a limit in force is deleted with all its overrides anyway
+			if now.stored(whole) == nil { // a limit in force is deleted with all its overrides anyway
 				entries = append(entries, deletions(now, whole)...)
 			}
 			continue

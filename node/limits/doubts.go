@@ -24,6 +24,10 @@ func (s *Spec) Warnings(of *Spec) (all []Fault) {
 	if s.Quota != nil && s.KeepUsage != nil {
 		all = append(all, keepWarnings(*s.Quota, *s.KeepUsage)...)
 	}
+	if s.Quota != nil && of != nil && of.Quota != nil && isShorter(*s.Quota, *of.Quota) {
+		all = append(all, Fault{Field: "quota", Message: quote(*s.Quota) + " has a shorter period than the limit's " + quote(*of.Quota) +
+			", so the key gets all of that again if the override is removed"})
+	}
 	return all
 }
 
@@ -32,19 +36,26 @@ func (e *Entry) warnings(of *Entry) []Fault {
 	if e.Expired(time.Now()) && e.following() == nil {
 		return []Fault{{Field: "expires", Message: "has passed, so the override no longer applies: remove it"}}
 	}
+	if wrong := e.refills(&of.Terms); wrong != nil {
+		return []Fault{{Field: wrong.field, Message: wrong.err.Error()}}
+	}
 	return append(zoneWarnings(e.Quota, of.Timezone, e != of), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
 }
 
-// keepWarnings returns a warning if keep_usage probably has minutes in place of months.
+// keepWarnings returns a warning if keep_usage promises more than is kept, or probably has minutes in place of months.
 func keepWarnings(quota, keepUsage string) []Fault {
 	if keepUsage == "" {
 		return nil
 	}
 	keep, wrong := parseKeep(keepUsage)
+	if length := periodLength(quota); length > 0 && keep-length > length/2 {
+		return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " promises more than is kept: only the previous period of " + quote(quota) +
+			" can be read, until the next one ends. Export each period in time"}}
+	}
 	if r, err := parseRatio(quota, quotasAllowed); err != nil || wrong != nil || !r.followsCalendar() || keep >= time.Hour {
 		return nil
 	}
-	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: for a month, write 31d"}}
+	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: for a month, write 32d"}}
 }
 
 // zoneWarnings returns the warnings for a quota and the time zone of its limit.

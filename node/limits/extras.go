@@ -40,6 +40,12 @@ type ExtraTerms struct {
 	Expires  string `json:"expires,omitempty"`  // RFC 3339, in UTC
 	Then     string `json:"then,omitempty"`     // see Spec.Then
 	Inherits bool   `json:"inherits,omitempty"` // the override has no numbers of its own
+
+	// Of layers, which have Expires too:
+	Layer     string `json:"layer,omitempty"`      // Ban, Grant or a boost
+	Grant     int64  `json:"grant,omitempty"`      // tokens
+	Boosts    string `json:"boosts,omitempty"`     // a JSON list of Terms; in an override, see Terms.Resumed
+	KeptUntil int64  `json:"kept_until,omitempty"` // Unix seconds at which the layer can be forgotten; 0 for never
 }
 
 // Extras holds ExtraTerms in one word, since a million overrides may have none. It can be compared with ==.
@@ -79,12 +85,20 @@ func (t *Terms) Expired(now time.Time) bool {
 	return at != 0 && at <= now.UnixNano()
 }
 
+// Expiry returns when an override or a layer stops applying, or the zero time.
+func (t *Terms) Expiry() (at time.Time) {
+	if nanos := t.Extras.Terms().expiry(); nanos != 0 {
+		at = time.Unix(0, nanos)
+	}
+	return at
+}
+
 // expiry returns Expires in Unix nanoseconds, or 0.
 func (x ExtraTerms) expiry() int64 {
 	if x.Expires == "" {
 		return 0
 	}
-	at, _ := parseExpires(x.Expires) // entries are validated when they are read
+	at, _ := ParseExpires(x.Expires) // entries are validated when they are read
 	return at.UnixNano()
 }
 
@@ -112,6 +126,9 @@ func (x ExtraTerms) describe() (parts []string) {
 	if x.Expires != "" {
 		parts = append(parts, "expires "+x.Expires)
 	}
+	for _, t := range x.boosts(0) {
+		parts = append(parts, "resumes ("+(&Entry{Terms: t}).Describe()+")")
+	}
 	if x.Then != "" {
 		parts = append(parts, "then "+x.Then)
 	}
@@ -128,7 +145,13 @@ func (e *Entry) validateExtras() error {
 	if err == nil {
 		_, err = e.readCatalog()
 	}
+	if err == nil && x.Layer != "" {
+		err = e.validateLayer()
+	}
 	switch {
+	case err != nil:
+	case x.Layer == "" && (x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0):
+		return errors.New("an edit mixes the fields of layers and overrides")
 	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout != "":
 		return errors.New("an edit mixes the fields of limits and overrides")
 	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
@@ -138,7 +161,7 @@ func (e *Entry) validateExtras() error {
 	case x.AnchorDay < 0 || x.AnchorDay > bucket.MaxAnchorDay:
 		return fmt.Errorf("anchor_day: %d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
 	case x.Expires != "":
-		_, err = parseExpires(x.Expires)
+		_, err = ParseExpires(x.Expires)
 	}
 	if err != nil || x.Then == "" {
 		return err
@@ -207,7 +230,7 @@ func parseKeep(s string) (time.Duration, error) {
 }
 
 func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) error {
-	at, err := parseExpires(*s.Expires)
+	at, err := ParseExpires(*s.Expires)
 	x.Expires = at.UTC().Format(time.RFC3339Nano)
 	return err
 }
@@ -215,7 +238,8 @@ func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) error {
 // The years of an expiry are those that Unix nanoseconds can hold.
 const firstYear, lastYear = 1971, 2261
 
-func parseExpires(s string) (time.Time, error) {
+// ParseExpires reads the field expires.
+func ParseExpires(s string) (time.Time, error) {
 	text := strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1)
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {

@@ -16,7 +16,7 @@ func mergeBytes(n int) int { return 110*n + 256<<10 }
 // known returns everything that a message can change, as text.
 func known(r *Registry) string {
 	var all []string
-	for e := range r.Set().all() {
+	for e := range r.Set().edits() {
 		all = append(all, e.text())
 	}
 	slices.Sort(all)

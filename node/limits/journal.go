@@ -54,7 +54,7 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 			before[i].Version = 0
 		}
 		old := newSet(before, r.config.OnFailure)
-		if slices.EqualFunc(slices.Collect(old.Entries()), slices.Collect(r.file.Entries()), sameTerms) {
+		if slices.EqualFunc(slices.Collect(old.allStored()), slices.Collect(r.file.allStored()), sameTerms) {
 			return nil
 		}
 		r.adoptFile(old)
@@ -72,11 +72,11 @@ func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	}
 	var all []Entry
 	for _, data := range records {
-		entries, err := r.readEdits(data)
+		m, err := r.readMessage(data)
 		if err := cmp.Or(err, r.vanished.read(data)); err != nil {
 			return nil, err
 		}
-		all = append(all, entries...)
+		all = append(all, m.Edits...)
 	}
 	return all, nil
 }
@@ -87,6 +87,16 @@ func (r *Registry) adoptFile(before *Set) {
 	edits, spared := r.fileEdits(before, differences(before, r.file, r.set))
 	r.vanished.add(before, r.file)
 	r.warnOfSpared(spared)
+	replaced := r.set.replacedBy(edits)
+	for i := range edits {
+		e, was := &edits[i], r.set.stored(edits[i].ID)
+		if was != nil && was.Version == 0 {
+			was = before.stored(e.ID)
+		}
+		if e.Key == "" && !e.Deleted && was != nil {
+			e.Terms, _ = r.holdBack(e.Limit, &was.Terms, &e.Terms, replaced)
+		}
+	}
 	if edits = r.set.concealed(edits); len(edits) > 0 {
 		r.stamp(edits, FromFile, "", r.version+1)
 		r.adopt(edits)
@@ -99,7 +109,7 @@ func (r *Registry) keepFile() error {
 		return nil
 	}
 	entries := func(yield func(Entry) bool) {
-		for e := range r.file.Entries() {
+		for e := range r.file.allStored() {
 			kept := *e
 			kept.Version = 1 // an edit has to have one; it does not count
 			if !yield(kept) {

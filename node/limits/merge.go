@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"iter"
 	"slices"
+	"time"
 )
 
 // maxMessageBytes is about the size of a message. Other nodes accept 20 MB, which is enough even if all keys
@@ -19,12 +20,20 @@ const maxMessageBytes = 3 << 20
 // changes too.
 const maxHeard = 8
 
-// A message brings edits to other nodes, in JSON.
+// A message brings edits to other nodes, in JSON. Older releases skip its other members, also in a journal after a rollback.
 type message struct {
-	Edits []Entry `json:"edits"`
+	Edits  []Entry `json:"edits"`
+	Layers []Entry `json:"layers,omitempty"` // encode moves them here
+	Offers []Entry `json:"offers,omitempty"` // see Set.offers
 }
 
 func (m message) encode() []byte {
+	m.Edits = slices.DeleteFunc(m.Edits, func(e Entry) bool {
+		if e.layer() != "" {
+			m.Layers = append(m.Layers, e)
+		}
+		return e.layer() != ""
+	})
 	for i := range m.Edits {
 		m.Edits[i].addFallback()
 	}
@@ -34,7 +43,8 @@ func (m message) encode() []byte {
 
 // size returns about how many bytes an entry takes in a message.
 func (e *Entry) size() int {
-	return len(e.Key) + len(e.Earlier) + len(e.Displaced) + 2*len(e.Extras.Terms().Plans) + 150
+	x := e.Extras.Terms()
+	return len(e.Key) + len(e.Earlier) + len(e.Displaced) + 2*len(x.Plans) + 2*len(x.Boosts) + 150
 }
 
 func messages(entries iter.Seq[Entry]) [][]byte {
@@ -65,22 +75,47 @@ func (r *Registry) Messages() [][]byte {
 // Digest returns a number that is the same on two nodes if they know the same edits, and hardly ever
 // otherwise.
 func (r *Registry) Digest() uint64 {
-	digest := uint64(0)
+	digest, layered := uint64(0), r.sharesLayers()
 	for _, l := range r.Set().limits {
-		digest ^= l.digest
+		if digest ^= l.digest; layered && l.layers != nil {
+			digest ^= l.layers.digest
+		}
 	}
 	return digest
+}
+
+// sharesLayers reports whether all members know layers. Otherwise deleted ones must not count as a difference.
+func (r *Registry) sharesLayers() bool { return len(r.config.Older(LayersSince)) == 0 }
+
+// EditsOf returns a message with the edits of a limit, and those of one of its keys if the ID has one.
+func (r *Registry) EditsOf(id ID) []byte {
+	set := r.Set()
+	all := []*Entry{set.written(ID{Limit: id.Limit})}
+	if id.Key != "" {
+		all = append(all, set.written(id))
+		for _, kind := range layerKinds {
+			all = append(all, set.limits[id.Limit].layerEntry(kind, id.Key))
+		}
+	}
+	m := message{Edits: []Entry{}}
+	for _, e := range all {
+		if e != nil && e.Version > 0 {
+			m.Edits = append(m.Edits, *e)
+		}
+	}
+	return m.encode()
 }
 
 // Merge adopts those edits from another node that are newer than the ones here, and reports whether there
 // were any. If one edit in the message is invalid, nothing changes.
 func (r *Registry) Merge(data []byte) (news bool, err error) {
-	edits, err := r.readEdits(data)
+	m, err := r.readMessage(data)
 	if err != nil {
 		return false, fmt.Errorf("read edits of limits: %w", err)
 	}
-	newer := r.merge(edits)
+	newer := r.merge(m.Edits)
 	r.undoOwnRemovals(newer)
+	r.holdBackFor(m.Offers)
 	return len(newer) > 0, nil
 }
 
@@ -89,13 +124,18 @@ func (r *Registry) merge(edits []Entry) []Entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	newer := slices.DeleteFunc(r.set.concealed(edits), func(e Entry) bool {
-		old := r.set.written(e.ID)
-		return old != nil && !e.replaces(old)
+		if old := r.set.replaced(&e); old != nil {
+			return !e.replaces(old)
+		}
+		return e.Extras.Terms().keptUntil() <= time.Now().UnixNano() // this node has forgotten it already
 	})
 	if len(newer) == 0 {
 		return nil
 	}
 	for _, e := range newer {
+		if e.layer() != "" {
+			continue
+		}
 		// If default is removed from a file, the edit has the built-in limit, and its origin is FromNobody.
 		if e.Origin != FromCommand {
 			heard := append(r.heard[e.ID], e.Terms)
@@ -111,14 +151,16 @@ func (r *Registry) merge(edits []Entry) []Entry {
 	return newer
 }
 
-// readEdits reads a message up to the first invalid edit. Anyone who reaches the gossip port can send
-// messages. One with six million empty edits would take gigabytes.
-func (r *Registry) readEdits(data []byte) ([]Entry, error) {
-	var edits, skipped []Entry
-	seen, ofLaterKind := map[ID]bool{}, laterKinds()
-	d := json.NewDecoder(bytes.NewReader(data))
-	err := enclosed(d, '{', '}', func() error {
-		if name, err := d.Token(); err != nil || name != "edits" {
+// readMessage reads a message up to the first invalid edit, and leaves the layers among the edits. Anyone who reaches the gossip
+// port can send messages. One with six million empty edits would take gigabytes.
+func (r *Registry) readMessage(data []byte) (m message, err error) {
+	var skipped []Entry
+	ofLaterKind, d := laterKinds(), json.NewDecoder(bytes.NewReader(data))
+	seen := map[*[]Entry]map[slot]bool{&m.Edits: {}, &m.Offers: {}}
+	err = enclosed(d, '{', '}', func() error {
+		name, err := d.Token()
+		list := map[json.Token]*[]Entry{"edits": &m.Edits, "layers": &m.Edits, "offers": &m.Offers}[name]
+		if err != nil || list == nil {
 			var other json.RawMessage // a field that only newer releases know
 			return cmp.Or(err, d.Decode(&other))
 		}
@@ -130,17 +172,17 @@ func (r *Registry) readEdits(data []byte) ([]Entry, error) {
 			if err := cmp.Or(err, e.validate()); err != nil {
 				return err
 			}
-			if seen[e.ID] {
+			if seen[list][e.slot()] {
 				return fmt.Errorf("two edits of limit %q for one key", e.Limit)
 			}
-			seen[e.ID] = true
+			seen[list][e.slot()] = true
 			if ofLaterKind(&e, data[begin:d.InputOffset()]) {
 				skipped = append(skipped, e)
 			} else {
-				if len(edits) == cap(edits) {
-					edits = append(make([]Entry, 0, 2*len(edits)), edits...) // append alone would leave more garbage
+				if len(*list) == cap(*list) {
+					*list = append(make([]Entry, 0, 2*len(*list)), *list...) // append alone would leave more garbage
 				}
-				edits = append(edits, e)
+				*list = append(*list, e)
 			}
 			return nil
 		})
@@ -150,7 +192,7 @@ func (r *Registry) readEdits(data []byte) ([]Entry, error) {
 		r.config.Logger.Warn("ignored edits of a later release, whose kind of limit this node does not know: "+
 			"upgrade it, or set these limits again", "limits", names, "overrides", overrides)
 	}
-	return edits, err
+	return m, err
 }
 
 // enclosed reads a JSON object or list. It calls item for each element, and item has to read the element.

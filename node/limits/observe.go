@@ -1,12 +1,18 @@
 package limits
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+	"time"
+)
 
 // Observed returns a view of the registry that passes the changes of each edit made through it to observe, sorted by
 // ID. Their keys are as LoggedKey returns them. observe is called without a lock, before other nodes get
 // the edit.
 func (r *Registry) Observed(observe func([]Change)) *Registry {
-	return &Registry{registryState: r.registryState, observe: observe}
+	view := *r
+	view.observe = observe
+	return &view
 }
 
 // LoggedKey returns the form in which a key may be logged. That is its digest if the limit is secret, and also if it
@@ -22,20 +28,31 @@ func (s *Set) LoggedKey(limit, key string) string {
 // changesBy returns the changes of edits that have turned one set into another. Unlike changesOf, it does not visit
 // other overrides, of which there may be a million.
 func changesBy(edits []Entry, before, after *Set) (changes []Change) {
-	findBefore, findAfter, seen := before.finder(), after.finder(), map[*Entry]bool{}
+	findBefore, findAfter, seen := before.viewer(), after.viewer(), map[ID]bool{}
 	for i := range edits {
 		e := &edits[i]
-		c := Change{ID: e.ID, Before: findBefore(e.ID)}
-		l := before.limits[e.Limit]
-		if old := before.written(e.ID); c.Before == nil && e.Key != "" && old != nil && l.isDormant(old) {
-			c.Before, c.Dormant = old, true
-		}
-		if !e.Deleted {
-			c.After = e
-		} else if c.Before == nil || seen[c.Before] || findAfter(e.ID) != nil {
-			continue // it deletes only another spelling of a key
+		c, l := Change{ID: e.ID}, before.limits[e.Limit]
+		if kind := e.layer(); kind == Ban || kind == Grant {
+			if old := l.layerOf(kind, e.Key); old != nil && old.ends > time.Now().UnixNano() {
+				c.Before = &old.entry
+			}
+			if !e.Deleted {
+				c.After = e
+			}
 		} else {
-			seen[c.Before] = true
+			c.Before, c.After = findBefore(e.ID), findAfter(e.ID)
+			if old := before.written(e.ID); c.Before == nil && e.Key != "" && old != nil && l.isDormant(old) {
+				c.Before, c.Dormant = old, true
+			}
+			// A key may have several edits: for its boosts, and to delete other spellings.
+			shown := cmp.Or(c.Before, c.After)
+			if shown == nil || seen[shown.ID] || c.Before != nil && c.After != nil && *c.Before == *c.After {
+				continue
+			}
+			seen[shown.ID] = true
+		}
+		if c.Before == nil && c.After == nil {
+			continue
 		}
 		c.Key = after.LoggedKey(c.Limit, before.LoggedKey(c.Limit, c.Key)) // the same edit may change the limit
 		if c.Dormant && l.rule == nil {

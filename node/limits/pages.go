@@ -9,8 +9,8 @@ import (
 // shards that differ, a page at a time.
 const shards = 256
 
-// hashedEdits returns what edits does, each entry after its hash.
-func (s *Set) hashedEdits() iter.Seq2[uint64, *Entry] {
+// hashedEdits returns what edits does, each entry after its hash. It can leave out the layers.
+func (s *Set) hashedEdits(layered bool) iter.Seq2[uint64, *Entry] {
 	return func(yield func(uint64, *Entry) bool) {
 		for _, l := range s.limits {
 			if l.entry.Version > 0 && !yield(l.entry.hash(), &l.entry) {
@@ -21,31 +21,36 @@ func (s *Set) hashedEdits() iter.Seq2[uint64, *Entry] {
 					return
 				}
 			}
+			for y := range l.layers.all {
+				if layered && !yield(y.hash, &y.entry) {
+					return
+				}
+			}
 		}
 	}
 }
 
 func shardOf(hash uint64) int { return int(hash >> 32 % shards) }
 
-func (s *Set) shardDigests() []uint64 {
+func (s *Set) shardDigests(layered bool) []uint64 {
 	digests := make([]uint64, shards)
-	for hash := range s.hashedEdits() {
+	for hash := range s.hashedEdits(layered) {
 		digests[shardOf(hash)] ^= hash
 	}
 	return digests
 }
 
 // ShardDigests returns a digest of each shard of the edits, for Page at another node.
-func (r *Registry) ShardDigests() []uint64 { return r.Set().shardDigests() }
+func (r *Registry) ShardDigests() []uint64 { return r.Set().shardDigests(r.sharesLayers()) }
 
 // Page returns a message with the edits of the shards that differ from another node's digests, or nil if there are
 // none. It begins at the shard from, and takes whole shards up to the size of a message. next is where the following
 // page begins, or 0 after the last one.
 func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
-	set := r.Set()
-	ours := set.shardDigests()
+	set, layered := r.Set(), r.sharesLayers()
+	ours := set.shardDigests(layered)
 	var differing [shards][]*Entry
-	for hash, e := range set.hashedEdits() {
+	for hash, e := range set.hashedEdits(layered) {
 		if shard := shardOf(hash); shard >= from && (len(theirs) != shards || theirs[shard] != ours[shard]) {
 			differing[shard] = append(differing[shard], e)
 		}
@@ -64,5 +69,5 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	if edits = slices.Collect(r.sendable(slices.Values(edits))); len(edits) == 0 {
 		return nil, next
 	}
-	return message{edits}.encode(), next
+	return message{Edits: edits, Offers: set.offers()}.encode(), next
 }

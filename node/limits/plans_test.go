@@ -116,8 +116,8 @@ func TestInvalidPlans(t *testing.T) {
 func TestRepricingIsOneEdit(t *testing.T) {
 	a, b := newNode(t, "a", plansFile), newNode(t, "b", plansFile)
 	a.Reload(parse(t, strings.Replace(plansFile, "100k", "200k", 1)))
-	if edits, err := b.readEdits(a.told[0]); len(edits) != 1 || len(a.told) != 1 {
-		t.Fatalf("%d edits in %d messages: %v", len(edits), len(a.told), err)
+	if m, err := b.readMessage(a.told[0]); len(m.Edits) != 1 || len(a.told) != 1 {
+		t.Fatalf("%d edits in %d messages: %v", len(m.Edits), len(a.told), err)
 	}
 	b.hear(t, a)
 	if got := chosen(b.Set(), "acme", "", 0); got != "pro: 200000, day 17" {
@@ -178,7 +178,7 @@ func TestTheEarlierOverrideFollowsABoost(t *testing.T) {
 		must(t, a.PutOverride("", ID{"api", "k"}, []byte(`{"burst":0,"expires":"2000-01-02","then":{"plan":"suspended","anchor_day":17}}`)))
 		must(t, a.PutOverride("", ID{"api", "j"}, []byte(`{"plan":"vip","expires":"2000-01-02","then":{"quota":"1k/Month","anchor_day":9}}`)))
 		b.hear(t, a)
-		for _, want := range []string{": 0, day 0; vip: 1000, day 1 unlimited", "suspended: 0, day 0; : 1000, day 9"} {
+		for _, want := range []string{": 0, day 0; vip: 1000, day 9 unlimited", "suspended: 0, day 0; : 1000, day 9"} {
 			if got := chosen(b.Set(), "k", "pro", 0) + "; " + chosen(b.Set(), "j", "pro", 0); got != want || b.Set().Override("api", "j") != "j" {
 				t.Errorf("at %v: %s, want %s", time.Now().UTC(), got, want)
 			}

@@ -27,7 +27,7 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 		return nil, err
 	}
 	next, compared := now.With(edits), map[string]bool{}
-	findNext := next.finder()
+	findNext := next.viewer()
 	var changes []Change
 	for i := range edits {
 		if name := edits[i].Limit; !compared[name] {
@@ -41,23 +41,23 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 
 // changesOf compares a limit and its overrides in two sets. A key that only becomes a digest is no change.
 func changesOf(name string, now, next *Set, findNext func(ID) *Entry) (changes []Change) {
-	existed := map[*Entry]bool{}
+	existed := map[ID]bool{}
 	for before := range now.EntriesOf(name) {
 		after := findNext(before.ID)
-		if existed[after] = true; after == nil || after.Terms != before.Terms {
+		if existed[cmp.Or(after, before).ID] = true; after == nil || after.Terms != before.Terms {
 			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after})
 		}
 	}
 	for _, before := range now.dormant(name) {
 		after, l := findNext(before.ID), next.limits[name]
 		stays := next.written(ID{name, l.entry.overrideKey(before.Key)})
-		if after != nil && !existed[after] || after == nil && (stays == nil || !l.isDormant(stays)) {
+		if after != nil && !existed[after.ID] || after == nil && (stays == nil || !l.isDormant(stays)) {
 			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after, Dormant: true})
-			existed[after] = true
+			existed[cmp.Or(after, before).ID] = true
 		}
 	}
 	for after := range next.EntriesOf(name) {
-		if !existed[after] {
+		if !existed[after.ID] {
 			changes = append(changes, Change{ID: after.ID, After: after})
 		}
 	}

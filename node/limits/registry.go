@@ -1,21 +1,17 @@
 package limits
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"go.yaml.in/yaml/v3"
 
-	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
 )
 
@@ -33,14 +29,18 @@ type RegistryConfig struct {
 	// refuses such nodes if they want to join later. It gets a lower version when the edits in force need less.
 	Older   func(version int) []string
 	Require func(version int)
-	Logger  *slog.Logger
+	// Turn waits until no other command in the cluster edits this override, or anything of this limit if the key is "", or
+	// anything at all if the limit is "" too. That lasts until end is called. It returns messages for Merge with the last such edits.
+	Turn   func(ID) (messages [][]byte, end func(), err error)
+	Logger *slog.Logger
 }
 
 // A Registry has the limits of a running cluster, as far as this node has heard of edits. Its methods may be
 // called concurrently.
 type Registry struct {
 	*registryState
-	observe func([]Change) // may be nil; see Observed
+	observe      func([]Change)   // may be nil; see Observed
+	precondition func(*Set) error // may be nil; see If
 }
 
 // registryState is what all views of a registry share.
@@ -61,6 +61,8 @@ type registryState struct {
 	unsaved   error       // why the journal lacks edits, or nil
 	onError   func(error) // see Restore
 
+	fileDigest atomic.Pointer[fileDigest] // the last result of FileDigest
+
 	started int64 // when this node started, in Unix seconds
 }
 
@@ -78,6 +80,9 @@ func NewRegistry(c RegistryConfig) *Registry {
 	if c.Older == nil {
 		c.Older = func(int) []string { return nil }
 	}
+	if c.Turn == nil {
+		c.Turn = func(ID) ([][]byte, func(), error) { return nil, func() {}, nil }
+	}
 	if c.Require == nil {
 		c.Require = func(int) {}
 	}
@@ -93,150 +98,6 @@ func (r *Registry) Set() *Set {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.set
-}
-
-// A NotDefinedError says that there is no limit or override with this ID.
-type NotDefinedError struct{ ID }
-
-func (e *NotDefinedError) Error() string {
-	if e.Key == "" {
-		return fmt.Sprintf("limit %q is not defined", e.Limit)
-	}
-	return fmt.Sprintf("limit %q has no override for the key %s", e.Limit, quote(e.Key))
-}
-
-// PutLimit creates or replaces a limit. The body has the fields of the limits file, in JSON or YAML.
-// Overrides that the body does not name stay. Edits carry the name of who made them, unless by is "".
-func (r *Registry) PutLimit(by, name string, body []byte) error {
-	if !ValidName(name) || slices.Contains(reserved, name) {
-		return fmt.Errorf("%s cannot name a limit: %s, and neither inline nor unknown", quote(name), nameAllowed)
-	}
-	p := r.newParser()
-	if root := p.body(body); root != nil {
-		p.limit(root, "", name)
-	}
-	if err := p.bodyError(); err != nil {
-		return err
-	}
-	err := r.edit(FromCommand, by, func(*Set) ([]Entry, error) { return p.entries, nil })
-	if err == nil {
-		logWarnings(r.config.Logger.With("limit", name), p.warnings)
-	}
-	return err
-}
-
-// PutOverride creates or replaces the override of a limit for one key. As in the limits file, the override
-// takes missing fields from the limit.
-func (r *Registry) PutOverride(by string, id ID, body []byte) error {
-	if !ValidKey(id.Key) {
-		return fmt.Errorf("%s is not a key: want 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
-	}
-	p := r.newParser()
-	root := p.body(body) // before the lock is taken, since a long body takes time
-	if doubt := KeyWarning(id.Key); doubt != "" {
-		p.warnings = append(p.warnings, Fault{Field: "key", Message: doubt})
-	}
-	err := r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
-		of := now.Find(ID{Limit: id.Limit})
-		if of == nil {
-			return nil, &NotDefinedError{ID{Limit: id.Limit}}
-		}
-		if root != nil {
-			p.bodyOverride(root, of, of.overrideKey(id.Key))
-		}
-		if len(p.entries) > 0 && p.entries[0].Expired(time.Now()) {
-			return nil, fmt.Errorf("expires: %s has passed: expected a time in the future", p.entries[0].Extras.Terms().Expires)
-		}
-		return p.entries, p.bodyError()
-	})
-	if err == nil {
-		logWarnings(r.config.Logger.With("limit", id.Limit), p.warnings)
-	}
-	return err
-}
-
-// newParser returns a parser for the text of a command.
-func (r *Registry) newParser() *parser {
-	p := newParser(r.config.OnFailure, r.config.Keep)
-	p.ofCommand = true
-	return p
-}
-
-// body returns the root of a request body that has one limit or override, or nil.
-func (p *parser) body(data []byte) *yaml.Node {
-	if len(bytes.TrimSpace(data)) == 0 {
-		p.faults = append(p.faults, Fault{Line: 1, Message: `the body is empty: want such as {"rate":"10/s","burst":20}`})
-		return nil
-	}
-	p.byProgram = json.Valid(data)
-	return p.document(data)
-}
-
-// bodyOverride reads a request body with one override. The request has named its key.
-func (p *parser) bodyOverride(root *yaml.Node, of *Entry, key string) {
-	f := p.fields(root, "", overrideFields)
-	if other, ok := p.text(f["key"], "key"); ok && of.overrideKey(other) != key {
-		p.fault(f["key"], "key", "%s is another key: want %s, or no key", quote(of.overrideKey(other)), quote(key))
-	}
-	if f != nil {
-		p.overrideOf(root, f, "", of, key)
-	}
-}
-
-// bodyError returns all faults of a request body as one error. It leaves out their lines, since a body is
-// short.
-func (p *parser) bodyError() error {
-	var faults []string
-	for i, f := range p.faults {
-		if i == maxShownFaults {
-			faults = append(faults, fmt.Sprintf("and %d more", len(p.faults)-maxShownFaults))
-			break
-		}
-		if f.Field != "" {
-			f.Message = f.Field + ": " + f.Message
-		}
-		faults = append(faults, f.Message)
-	}
-	if faults == nil {
-		return nil
-	}
-	return errors.New(strings.Join(faults, "; "))
-}
-
-// Apply makes an edit of each entry in a limits file that differs from the present one. Other limits and
-// overrides stay, or are deleted if prune is set, also dormant ones. If the file has a fault, nothing changes.
-func (r *Registry) Apply(by string, file []byte, prune bool) error {
-	wanted, err := r.parse(file)
-	if err != nil {
-		return err
-	}
-	err = r.edit(FromCommand, by, func(now *Set) ([]Entry, error) { return applying(wanted, now, prune), nil })
-	if err == nil {
-		logWarnings(r.config.Logger, wanted.warnings)
-	}
-	return err
-}
-
-// parse reads a limits file that came with a command.
-func (r *Registry) parse(file []byte) (*Set, error) {
-	p := r.newParser()
-	p.byProgram = json.Valid(file)
-	return p.set(file)
-}
-
-// Delete removes an override, or a limit with all its overrides, also dormant ones. The limit default becomes the
-// built-in one.
-func (r *Registry) Delete(by string, id ID) error {
-	return r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
-		id := now.Locate(id)
-		if now.Find(id) != nil {
-			return deletions(now, id), nil
-		}
-		if id, ok := now.locateDormant(id); ok {
-			return deletions(now, id), nil
-		}
-		return nil, &NotDefinedError{id}
-	})
 }
 
 // edit makes edits of the entries that a function returns, and sends them to all other nodes.
@@ -273,12 +134,11 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 // The caller holds the lock.
 func (r *Registry) prepare(origin, by string, made []Entry) ([]Entry, error) {
 	made = append(made, leftovers(r.set, made)...)
-	err := r.understood(made)
-	if err == nil && origin == FromCommand {
-		err = fitsOverrides(r.set, made)
-	}
-	if err != nil || len(made) == 0 {
+	if err := cmp.Or(r.understood(made), r.set.admit(made, origin)); err != nil || len(made) == 0 {
 		return nil, err
+	}
+	if origin == FromCommand {
+		made = r.layerEdits(made)
 	}
 	version, err := r.next()
 	if err != nil {
@@ -298,7 +158,7 @@ func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
 	withEarlier := len(r.config.Older(keepsEarlier)) == 0
 	for i := range made {
 		e := &made[i]
-		if !withEarlier {
+		if !withEarlier || e.layer() != "" {
 			e.Earlier, e.Displaced = "", ""
 		} else if origin == FromCommand && (e.Key != "" || !e.isRemoval()) {
 			e.Earlier = r.set.historyOf(e.ID)
@@ -307,7 +167,9 @@ func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
 			continue // fileEdits has added to its history, or restored it
 		}
 		e.Version, e.Node, e.Time, e.By = cmp.Or(e.Version, version), r.config.Node, time.Now().Unix(), by
-		if e.Origin != FromNobody {
+		if e.Origin == backToFile {
+			e.Origin = FromFile
+		} else if e.Origin != FromNobody {
 			e.Origin = origin
 		}
 	}
@@ -335,16 +197,22 @@ func (r *Registry) adopt(entries []Entry) {
 	}
 	r.warnOfDeletions(entries)
 	before := r.set
-	r.set = r.set.With(entries)
-	if version := r.set.needs(true); version != r.needs {
-		r.needs = version
-		r.config.Require(version)
-	}
+	r.publish(r.set.With(entries))
 	r.unwritten = r.unwritten || slices.ContainsFunc(entries, before.becomesSecret) // the journal has its readable keys
 	r.warnOfDormant(before, entries)
 	r.warnOfCredentials(before, entries)
 	r.warnOfFileEdits(before, entries)
-	r.config.OnChange(r.set)
+	r.warnOfLosses(before, entries)
 	r.report(entries)
 	r.keep(entries)
+}
+
+// publish puts a set in force. The caller holds the lock.
+func (r *Registry) publish(s *Set) {
+	r.set = s
+	if version := s.needs(true); version != r.needs {
+		r.needs = version
+		r.config.Require(version)
+	}
+	r.config.OnChange(s)
 }

@@ -1,6 +1,10 @@
 package limits
 
-import "slices"
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
 
 // Reload makes edits of all changes in the limits file since it was read last. Entries that have not changed
 // in the file stay as they are, since a command may have edited them. What a command has made is never deleted, and
@@ -9,10 +13,18 @@ import "slices"
 // Each node reads its own file, and some see a change a minute later than others. If another node has already
 // made an edit of the same change, this one does not repeat it: a command may have come after that edit.
 func (r *Registry) Reload(file *Set) {
+	if err := r.TryReload(file); err != nil {
+		r.config.Logger.Error("the changed limits file is not taken over", "error", err)
+	}
+}
+
+// TryReload is Reload, but returns why the file is refused. Nothing has changed then.
+func (r *Registry) TryReload(file *Set) error {
 	var before *Set
 	var spared []Entry
+	var heard map[ID][]Terms
 	err := r.edit(FromFile, "", func(now *Set) (edits []Entry, _ error) {
-		before, r.file = r.file, file
+		before, r.file, heard = r.file, file, maps.Clone(r.heard)
 		edits, spared = r.fileEdits(before, slices.DeleteFunc(differences(before, file, now), r.wasHeard))
 		return edits, nil
 	})
@@ -21,13 +33,36 @@ func (r *Registry) Reload(file *Set) {
 	if err != nil {
 		// The next change of the file is compared with the last one that was taken over.
 		r.file = before
-		r.config.Logger.Error("the changed limits file is not taken over: once this is mended, change it again or run tokenring limits apply", "error", err)
-		return
+		maps.Copy(heard, r.heard)
+		r.heard = heard
+		return fmt.Errorf("%w. Once this is mended, change the file again or run tokenring limits apply", err)
 	}
 	r.warnOfSpared(spared)
 	if err := r.keepFile(); err != nil {
 		r.onError(err)
 	}
+	return nil
+}
+
+// FileDigest returns a number that is the same on two nodes if the limits files that they have taken over mean the same.
+func (r *Registry) FileDigest() uint32 {
+	r.mu.Lock()
+	file := r.file
+	r.mu.Unlock()
+	if known := r.fileDigest.Load(); known != nil && known.of == file {
+		return known.sum
+	}
+	next := &fileDigest{of: file}
+	for e := range file.allStored() { // without the lock, since there may be a million
+		next.sum += uint32(hashOf(file, e))
+	}
+	r.fileDigest.Store(next)
+	return next.sum
+}
+
+type fileDigest struct {
+	of  *Set
+	sum uint32
 }
 
 // undoOwnRemovals brings back the entries that an earlier run of this node has deleted because its limits file lacked
@@ -113,6 +148,9 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 				e.Version = highest + 1 + uint64(uint8(e.sum())) // differs for different edits: see nodeMask
 			}
 			e.Displaced = old.displacedBy(was)
+			if byCommand && was != nil && e.Key == "" && !old.Deleted && !e.isRemoval() {
+				r.keepCommands(&e, was, old)
+			}
 			edits = append(edits, e)
 		}
 	}

@@ -15,7 +15,7 @@ func (r *Registry) report(entries []Entry) {
 	}
 	if len(entries) == 1 {
 		now := entries[0].Describe()
-		if entries[0].Key != "" {
+		if kind := entries[0].layer(); entries[0].Key != "" && kind != Ban && kind != Grant {
 			now = "override: " + now
 		}
 		about = append(about, "now", now)
@@ -25,6 +25,9 @@ func (r *Registry) report(entries []Entry) {
 
 // Describe returns all settings of a limit or an override, for logs.
 func (e *Entry) Describe() string {
+	if e.layer() != "" {
+		return e.describeLayer()
+	}
 	parts := []string{e.Terms.String()}
 	if e.OnFailure != "" {
 		parts = append(parts, "on_failure "+e.OnFailure)
@@ -57,7 +60,7 @@ func logWarnings(log *slog.Logger, warnings []Fault) {
 func (r *Registry) warnOfDeletions(entries []Entry) {
 	var names []string
 	for _, e := range entries {
-		if e.Key == "" && e.Deleted && e.Origin == FromFile && r.set.Find(e.ID) != nil {
+		if e.Key == "" && e.Deleted && e.Origin == FromFile && r.set.stored(e.ID) != nil {
 			names = append(names, e.Limit)
 		}
 	}
@@ -74,7 +77,7 @@ func (r *Registry) warnOfDormant(before *Set, entries []Entry) {
 		if e.Key != "" {
 			continue
 		}
-		was, is := before.Find(e.ID), r.set.Find(e.ID)
+		was, is := before.stored(e.ID), r.set.stored(e.ID)
 		if was == nil && is == nil || was != nil && is != nil && was.kindOf() == is.kindOf() {
 			continue
 		}
@@ -115,7 +118,7 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	var displacing []Entry
 	for _, e := range entries {
 		old := before.written(e.ID)
-		if e.Origin != FromFile || e.Deleted || old == nil || old.Deleted {
+		if e.Origin != FromFile && e.Displaced == "" || e.Deleted || old == nil || old.Deleted {
 			continue
 		}
 		if old.Origin == FromCommand && old.Terms != e.Terms {
@@ -137,7 +140,7 @@ func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 		if e.Key != "" || e.Origin != FromCommand || r.set.written(e.ID).Version != e.Version {
 			continue
 		}
-		if old, advice := before.Find(e.ID), e.secretAdvice(); advice != "" && (old == nil || old.secretAdvice() != advice) {
+		if old, advice := before.stored(e.ID), e.secretAdvice(); advice != "" && (old == nil || old.secretAdvice() != advice) {
 			r.config.Logger.Warn(advice, "limit", e.Limit)
 		}
 	}
@@ -150,7 +153,7 @@ func (r *Registry) warnOfFile(newer []Entry) {
 	var overruled []Entry
 	for _, e := range newer {
 		old := r.set.written(e.ID)
-		if old != nil && old.Version == 0 && old.Origin == FromFile && old.Terms != e.Terms && e.Time <= r.started {
+		if e.layer() == "" && old != nil && old.Version == 0 && old.Origin == FromFile && old.Terms != e.Terms && e.Time <= r.started {
 			overruled = append(overruled, e)
 		}
 	}

@@ -20,12 +20,12 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 	// An expiry keeps the version, or an override that a later limits file prolongs would have the lower one.
 	first := l.ruleAfter(0, covering, before.onFailure)
 	first.Version, first.Since = version, since
-	first.keepSince(before.Resolve(l.entry.Limit, key))
+	first.keepSince(before.withoutLayers(l.entry.Limit, key))
 	for r := first; r.expires() != 0; r = r.options.then {
 		next := l.ruleAfter(r.expires(), covering, before.onFailure)
 		next.Version, next.Since, next.Planned, r.options.then = version, max(since, r.expires()), true, next
 		if next.keepSince(r); r.expires() <= time.Now().UnixNano() {
-			next.keepSince(before.Resolve(l.entry.Limit, key))
+			next.keepSince(before.withoutLayers(l.entry.Limit, key))
 		}
 	}
 	return *first

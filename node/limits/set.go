@@ -22,6 +22,12 @@
 // A limits file may be truncated, misspelled or rolled back, so its changes never delete what a command has made:
 // see fileEdits. Overrides whose limit is gone are dormant until it returns.
 //
+// Bans, grants and boosts are entries of their own, so that none overwrites another: see layers.go. An edit that reads what it
+// changes would still race with another node's, so commands take turns: see RegistryConfig.Turn. That was chosen over
+// forwarding them to a leader, since validation, the journal and the audit log stay on the node that got the command.
+//
+// Every edit passes the rules in gate.go, wherever it comes from.
+//
 // # New fields
 //
 // A field is a row of the table in fields.go, with a member of Spec for what was written and one of Terms for what is
@@ -78,11 +84,13 @@ type limit struct {
 	rule       *Rule    // nil if the limit is deleted or was never defined
 	catalog    *catalog // nil if the limit has no Extras
 	overrides  overrideTable
+	layers     *layers             // nil if there are none
+	expires    int64               // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
 	networks   *networks           // overrides for networks; nil if there are none
 	aliases    map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
 	superseded map[string]bool     // keys of aliases that are not in force
 	demands    map[demand]int      // number of overrides with each
-	digest     uint64              // of all entries; see Registry.Digest
+	digest     uint64              // of all entries but layers; see Registry.Digest
 }
 
 type override struct {
@@ -116,7 +124,9 @@ func (s *Set) With(entries []Entry) *Set {
 			next.limits[e.Limit] = next.limits[e.Limit].clone()
 			changed[e.Limit] = nil
 		}
-		if next.limits[e.Limit].put(e) {
+		if l := next.limits[e.Limit]; e.layer() != "" {
+			l.putLayer(*e, s.onFailure)
+		} else if l.put(e) {
 			changed[e.Limit] = append(changed[e.Limit], e.Key)
 		}
 	}
@@ -137,7 +147,7 @@ func (l *limit) clone() *limit {
 		return new(limit)
 	}
 	next := *l
-	next.overrides, next.demands = l.overrides.clone(), maps.Clone(l.demands)
+	next.overrides, next.layers, next.demands = l.overrides.clone(), l.layers.clone(), maps.Clone(l.demands)
 	return &next
 }
 
@@ -160,6 +170,7 @@ func (l *limit) put(e *Entry) bool {
 	o := &override{entry: *e, hash: e.hash()}
 	l.overrides.set(e.Key, o)
 	l.account(o, +1)
+	l.noteExpiry(e)
 	return true
 }
 
@@ -178,7 +189,9 @@ func (l *limit) build(before *Set, changed []string) {
 			l.rule = l.entry.ruleFor(&l.entry, l.catalog, before.onFailure)
 			l.rule.keepSince(before.Resolve(l.entry.Limit, ""))
 		}
+		l.rebuildLayers(before.onFailure, nil)
 	}
+	l.layers.settle()
 	if slices.ContainsFunc(changed, func(key string) bool { return key == "" || l.isAlias(key) || l.aliasesOf(key) != nil }) {
 		if l.indexAliases(); l.entry.Secret {
 			l.conceal()
@@ -213,11 +226,21 @@ func (l *limit) counts(e *Entry) bool {
 
 // Override returns the key of the override that counts for a key, or "" if there is none.
 func (s *Set) Override(name, key string) string {
-	if l := s.limits[name]; l != nil {
-		for _, o := range l.covering(key) {
-			if l.counts(&o.entry) && o.entry.inForce(time.Now(), &l.entry.Terms) != nil {
-				return o.entry.Key
-			}
+	l := s.limits[name]
+	if l == nil {
+		return ""
+	}
+	if boost, _, _ := l.boostFor(key, time.Now().UnixNano()); boost != nil {
+		return boost.entry.Key
+	}
+	return l.storedOverride(key)
+}
+
+// storedOverride is Override without boosts.
+func (l *limit) storedOverride(key string) string {
+	for _, o := range l.covering(key) {
+		if l.counts(&o.entry) && o.entry.inForce(time.Now(), &l.entry.Terms) != nil {
+			return o.entry.Key
 		}
 	}
 	return ""
@@ -230,6 +253,21 @@ func (s *Set) Resolve(name, key string) *Rule {
 	if l == nil || l.rule == nil {
 		return nil
 	}
+	if l.layers != nil {
+		return l.withLayers(l.present(key), key)
+	}
+	return l.present(key)
+}
+
+// withoutLayers is Resolve for the limit and its overrides.
+func (s *Set) withoutLayers(name, key string) *Rule {
+	if l := s.limits[name]; l != nil && l.rule != nil {
+		return l.present(key)
+	}
+	return nil
+}
+
+func (l *limit) present(key string) *Rule {
 	r := l.find(key)
 	for r.expires() != 0 && r.expires() <= time.Now().UnixNano() {
 		r = r.options.then
@@ -255,12 +293,13 @@ func (l *limit) find(key string) *Rule {
 
 func (s *Set) Names() iter.Seq[string] { return slices.Values(s.names) }
 
-// Entries returns all limits that are not deleted, sorted by name, each followed by its overrides, sorted by
-// key.
-func (s *Set) Entries() iter.Seq[*Entry] {
+// allStored is Entries as they are stored: without boosts, and with expired overrides.
+func (s *Set) allStored() iter.Seq[*Entry] { return s.each(s.storedOf) }
+
+func (s *Set) each(entriesOf func(name string) iter.Seq[*Entry]) iter.Seq[*Entry] {
 	return func(yield func(*Entry) bool) {
 		for _, name := range s.names {
-			for e := range s.EntriesOf(name) {
+			for e := range entriesOf(name) {
 				if !yield(e) {
 					return
 				}
@@ -269,8 +308,8 @@ func (s *Set) Entries() iter.Seq[*Entry] {
 	}
 }
 
-// EntriesOf returns a limit and its overrides, or nothing if it is not defined.
-func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
+// storedOf is allStored for one limit.
+func (s *Set) storedOf(name string) iter.Seq[*Entry] {
 	return func(yield func(*Entry) bool) {
 		l := s.limits[name]
 		if l == nil || l.rule == nil || !yield(&l.entry) {
@@ -284,31 +323,23 @@ func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 	}
 }
 
-// all returns all entries in no order, also deleted ones.
-func (s *Set) all() iter.Seq[*Entry] {
-	return func(yield func(*Entry) bool) {
-		for _, l := range s.limits {
-			if l.entry.Limit != "" && !yield(&l.entry) {
+// edits returns all entries that do not stand only in this node's own limits file, in no order.
+func (s *Set) edits() iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		for _, e := range s.hashedEdits(true) {
+			if !yield(*e) {
 				return
-			}
-			for _, o := range l.overrides.all {
-				if !yield(&o.entry) {
-					return
-				}
 			}
 		}
 	}
 }
 
-// edits returns all entries that do not stand only in this node's own limits file, in no order.
-func (s *Set) edits() iter.Seq[Entry] {
-	return func(yield func(Entry) bool) {
-		for e := range s.all() {
-			if e.Version > 0 && !yield(*e) {
-				return
-			}
-		}
+// replaced returns the entry that an edit competes with, or nil.
+func (s *Set) replaced(e *Entry) *Entry {
+	if kind := e.layer(); kind != "" {
+		return s.limits[e.Limit].layerEntry(kind, e.Key)
 	}
+	return s.written(e.ID)
 }
 
 // written returns the newest entry with this ID, which may be a deletion, or nil if there never was one.
@@ -328,8 +359,8 @@ func (s *Set) written(id ID) *Entry {
 	return &l.entry
 }
 
-// Find returns the limit or override with this ID, or nil if there is none.
-func (s *Set) Find(id ID) *Entry {
+// stored is Find for what allStored returns.
+func (s *Set) stored(id ID) *Entry {
 	e, l := s.written(id), s.limits[id.Limit]
 	if e == nil || l.rule == nil || !l.counts(e) {
 		return nil

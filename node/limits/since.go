@@ -45,6 +45,9 @@ func (s *Set) Needs() int { return s.needs(false) }
 func (s *Set) needs(editsOnly bool) int {
 	version := firstVersion
 	for _, l := range s.limits {
+		if l.layers != nil && l.layers.live > 0 {
+			version = LayersSince
+		}
 		if l.rule == nil {
 			continue
 		}
@@ -87,7 +90,12 @@ func (l *limit) overridesNeed(of *Terms, editsOnly bool) int {
 	return version
 }
 
-func (t *Terms) needs() int { return needs(t, newFields) }
+func (t *Terms) needs() int {
+	if t.layer() != "" {
+		return LayersSince
+	}
+	return needs(t, newFields)
+}
 
 // fieldsSince reads the tags of a struct type, such as `since:"5"`.
 func fieldsSince(t reflect.Type) map[int]int {
@@ -127,6 +135,15 @@ func (e *OlderNodesError) Error() string {
 		e.Limit, strings.Join(e.Nodes, ", "))
 }
 
+// A layersError is the OlderNodesError for a ban or a grant, whose limit can be used.
+type layersError struct{ *OlderNodesError }
+
+func (e layersError) Unwrap() error { return e.OlderNodesError }
+
+func (e layersError) Error() string {
+	return "bans and grants cannot be used before all nodes understand them: upgrade " + strings.Join(e.Nodes, ", ") + " first"
+}
+
 // understood returns an error if some members do not understand one of the entries. There may be a million
 // entries, so it looks at the members once, for the entry that needs the highest version. The caller holds
 // the lock.
@@ -143,6 +160,9 @@ func (r *Registry) understood(entries []Entry) error {
 		}
 	}
 	if older := r.config.Older(version); len(older) > 0 {
+		if version == LayersSince {
+			return layersError{&OlderNodesError{newest, older}}
+		}
 		return &OlderNodesError{newest, older}
 	}
 	return nil
@@ -191,7 +211,7 @@ func laterKinds() func(e *Entry, text []byte) bool {
 	strict := json.NewDecoder(&in) // shared, since a message may have a million entries
 	strict.DisallowUnknownFields()
 	return func(e *Entry, text []byte) bool {
-		if e.Deleted || e.Unlimited || e.inherits() || e.kindOf() != "" {
+		if e.Deleted || e.Unlimited || e.layer() != "" || e.inherits() || e.kindOf() != "" {
 			return false
 		}
 		in.Write(bytes.TrimLeft(text, ", \t\r\n"))

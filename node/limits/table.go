@@ -2,41 +2,43 @@ package limits
 
 import "maps"
 
-// An overrideTable has the overrides of a limit by key, with deleted ones. Each edit works on a clone, which copies only
+// A table has the overrides or the layers of a limit by key, with deleted ones. Each edit works on a clone, which copies only
 // the recent changes. The zero value is an empty table.
-type overrideTable struct {
-	settled map[string]*override // shared with clones, and never changed
-	recent  map[string]*override // nil stands for a key that was removed
+type table[T any] struct {
+	settled map[string]*T // shared with clones, and never changed
+	recent  map[string]*T // nil stands for a key that was removed
 }
 
-// mostRecent is how many changes a table collects before it copies all overrides.
+type overrideTable = table[override]
+
+// mostRecent is how many changes a table collects before it copies all values.
 const mostRecent = 512
 
-func (t overrideTable) clone() overrideTable { return overrideTable{t.settled, maps.Clone(t.recent)} }
+func (t table[T]) clone() table[T] { return table[T]{t.settled, maps.Clone(t.recent)} }
 
-func (t overrideTable) get(key string) *override {
+func (t table[T]) get(key string) *T {
 	if o, ok := t.recent[key]; ok {
 		return o
 	}
 	return t.settled[key]
 }
 
-// set stores an override, or removes the key if o is nil.
-func (t *overrideTable) set(key string, o *override) {
+// set stores a value, or removes the key if o is nil.
+func (t *table[T]) set(key string, o *T) {
 	if t.recent == nil {
-		t.recent = map[string]*override{}
+		t.recent = map[string]*T{}
 	}
 	t.recent[key] = o
 }
 
 // settle ends an edit.
-func (t *overrideTable) settle() {
+func (t *table[T]) settle() {
 	if len(t.recent) > mostRecent {
-		*t = overrideTable{settled: maps.Collect(t.all)}
+		*t = table[T]{settled: maps.Collect(t.all)}
 	}
 }
 
-func (t overrideTable) all(yield func(string, *override) bool) {
+func (t table[T]) all(yield func(string, *T) bool) {
 	for key, o := range t.recent {
 		if o != nil && !yield(key, o) {
 			return
@@ -49,6 +51,6 @@ func (t overrideTable) all(yield func(string, *override) bool) {
 	}
 }
 
-func (t overrideTable) keys(yield func(string) bool) {
-	t.all(func(key string, _ *override) bool { return yield(key) })
+func (t table[T]) keys(yield func(string) bool) {
+	t.all(func(key string, _ *T) bool { return yield(key) })
 }

@@ -25,7 +25,7 @@ func hashOf(file *Set, e *Entry) uint64 {
 // add remembers the entries that are in the file from but not in the file to.
 func (v *vanished) add(from, to *Set) {
 	find, known := to.finder(), v.tester(from)
-	for e := range from.Entries() {
+	for e := range from.allStored() {
 		if find(e.ID) == nil && !known(e) {
 			v.Hashes = append(v.Hashes, hashOf(from, e))
 		}

@@ -51,6 +51,8 @@ type Member struct {
 	Plain    bool   // it has neither gossip keys nor a certificate
 	RESP     string // its listen address for Redis clients; "" if it has none
 	Zone     string // its availability zone; "" if it has none
+	// LimitsFile is a digest of the limits file that it has taken over, or 0 if that is not known.
+	LimitsFile uint32
 	// Cleared is set for this node alone, once it may become active: see the package comment.
 	Cleared bool
 	Alone   bool // it has seeds, but has reached none of them since it started

@@ -11,8 +11,9 @@ import (
 const (
 	MinProtocol = 3
 	// Since 4, nodes ask over gRPC and report what they did, and gossip names the boot that it is for. Since 5,
-	// limits can be secret, buckets have ledgers, and operations have ids.
-	MaxProtocol = 5
+	// limits can be secret, buckets have ledgers, and operations have ids. Since 6, keys have bans, grants and boosts, and edits
+	// take turns.
+	MaxProtocol = 6
 )
 
 // meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.
@@ -29,6 +30,7 @@ type meta struct {
 	Guest       bool   `json:"g,omitempty"` // went on alone, and no other node has connected to it since
 	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 	Zone        string `json:"z,omitempty"`
+	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
 }
 
 // metaPrefix is how encoded metadata begins, in every version.
@@ -38,6 +40,10 @@ func (m meta) encode(limit int) ([]byte, error) {
 	data, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("encode node metadata: %w", err)
+	}
+	if len(data) > limit && m.LimitsFile != 0 { // it must not keep a node out that an older release lets in
+		m.LimitsFile = 0
+		return m.encode(limit)
 	}
 	if len(data) > limit {
 		return nil, fmt.Errorf("encode node metadata: id, cluster name, zone and address take %d bytes together, at most %d fit", len(data), limit)

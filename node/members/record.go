@@ -200,7 +200,8 @@ func (r *record) me() Member {
 
 func (r *record) meLocked() Member {
 	return Member{ID: r.self.ID, Boot: r.self.Boot, State: r.self.State, Peer: r.self.Peer, RESP: r.self.RESP, Zone: r.self.Zone, Self: true,
-		Protocol: r.self.MaxProtocol, Plain: !r.self.Secured, Cleared: r.cleared && !r.isolated(), Alone: r.alone}
+		LimitsFile: r.self.LimitsFile,
+		Protocol:   r.self.MaxProtocol, Plain: !r.self.Secured, Cleared: r.cleared && !r.isolated(), Alone: r.alone}
 }
 
 // view returns the present View. Of an id whose boots are all dead it lists the one that died last, and other
@@ -284,7 +285,7 @@ func (r *record) put(n *memberlist.Node) {
 	}
 	next := entry{meta: string(n.Meta), guest: m.Guest, Member: Member{
 		ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured,
-		Gossip: gossipOf(n), RESP: m.RESP, Zone: m.Zone,
+		Gossip: gossipOf(n), RESP: m.RESP, Zone: m.Zone, LimitsFile: m.LimitsFile,
 	}}
 	if before := r.others[n.Name]; before.Boot == next.Boot && before.Peer == next.Peer {
 		next.probeState, next.diedAt = before.probeState, before.diedAt

@@ -39,3 +39,15 @@ func (r *record) require(version int) bool {
 	r.self.MinProtocol = max(MinProtocol, version)
 	return r.self.MinProtocol != before
 }
+
+// SetLimitsFile tells the other members the digest of this node's limits file. Call it after Start.
+func (m *Members) SetLimitsFile(digest uint32) {
+	m.record.mu.Lock()
+	changed := m.record.self.LimitsFile != digest
+	m.record.self.LimitsFile = digest
+	m.record.mu.Unlock()
+	if changed {
+		m.record.poke()
+		m.running.Go(m.tellState)
+	}
+}

@@ -80,6 +80,8 @@ type Report struct {
 	Warning  string `json:"warning,omitempty"`
 	NotReady string `json:"not_ready,omitempty"`
 
+	OtherFiles []string `json:"other_files,omitempty"` // members whose limits file has differed for more than a minute
+
 	OverTCP int `json:"over_tcp,omitempty"` // other nodes that do not answer over UDP
 
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"` // from this node; Warning names them too

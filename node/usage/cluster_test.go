@@ -63,7 +63,7 @@ func TestShortReportIsOneSortedPage(t *testing.T) {
 		r := c.export(Query{Limit: "api"}, nil)
 		r.expect(t, used)
 		begin, end := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2000, 2, 1, 0, 0, 0, 0, time.UTC)
-		if first := (bucket.KeyUsage{Key: "key-0", Used: 1, Begin: begin.UnixNano(), End: end.UnixNano()}); r.pages != 1 ||
+		if first := (bucket.KeyUsage{Key: "key-0", Used: 1, Quota: 100, Begin: begin.UnixNano(), End: end.UnixNano()}); r.pages != 1 ||
 			!slices.IsSortedFunc(r.rows, byKey) || r.rows[0] != first {
 			t.Errorf("%d pages that begin with %+v", r.pages, r.rows[:3])
 		}

@@ -31,8 +31,8 @@ end
 --         edited    after those of quota.lua: begin and end of the period of the last edit, if that is earlier
 --                   than the calendar; or missing
 -- Sets burst and version to those that decide. Returns the usage, the begin and the end of the period, a
--- function that stores the fields, and whether restored still applies. The function returns when the hash expires,
--- which is not before its lock ends, and the end to store.
+-- function that stores the fields, whether restored still applies, the billing day, and for how long a period is kept. The function
+-- returns when the hash expires, which is not before its lock ends, and the end to store.
 local function billed(held, begin, stop, locked, restored)
   local hour = 3600e6
   local shortest, longest, zoneShift = 27 * 24 * hour, 32 * 24 * hour, 22 * hour
@@ -176,5 +176,5 @@ local function billed(held, begin, stop, locked, restored)
     end
     return math.ceil(gone / 1000), stop
   end
-  return used, begin, stop, store, restored
+  return used, begin, stop, store, restored, day, keep
 end

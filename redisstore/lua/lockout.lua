@@ -1,15 +1,16 @@
--- Applies the rules of bucket/internal/algo/lockout.go to a hash, which has up to two more fields:
+-- Applies the rules of bucket/internal/algo/lockout.go and unconfirmed.go to a hash, which has up to three more fields:
 --   options  of the limit that decides, as in ARGV
 --   lock     the end of the lock, and the time of the denial that began it
+--   unconfirmed  holds, the highest cost that was denied meanwhile, when the holds are given up, and when late usage has expired
 -- Call it when the limit that decides is known. While the key is locked, it turns the cost of a take into a dry one.
 -- Returns two functions:
 --   answer   changes the reply of a kind into that for this key, and adds the wait of a reservation. It returns the
 --            millisecond until which the hash is needed for the lock, or nil.
---   store    writes both fields, if the hash is kept
+--   store    writes these fields, if the hash is kept
 local function lockout(heldOptions, heldLock)
   local length, left, lock = numbers(options) or 0, 0, heldLock
   local ends, at = numbers(lock)
-  if lock and ends > now and not resets then
+  if lock and ends > now and not resets and not unlocks then
     left = math.max(math.min(ends - at, length) - math.max(now - at, 0), 0)
   else
     lock = false
@@ -20,11 +21,37 @@ local function lockout(heldOptions, heldLock)
   end
   if left > 0 and cost > 0 and not charge then cost, dry = 0, cost end
 
+  local heldUnconfirmed, unconfirmed = length > 0 and not peek and redis.call('HMGET', KEYS[1], 'unconfirmed')[1], false
+  -- Follows an operation on an unlocked key, and reports whether a lock begins.
+  local function locks(reply, delay)
+    local holdLife, longestLate = 2e6, 31 * 86400e6
+    local holds, highest, heldUntil, lateUntil = numbers(heldUnconfirmed or '0 0 0 0')
+    if heldUntil <= now then holds, highest, heldUntil = 0, 0, 0 end
+    if lateUntil <= now then lateUntil = 0 end
+    local wasFull = reply[1] == 1 and (delay or 0) == 0 and reply[3] + cost >= reply[2]
+    if cost > 0 and (wasFull or charge and cost > reply[2]) then holds, highest, heldUntil, lateUntil = 0, 0, 0, 0 end
+    local takes, denied = cost > 0 and (not charge or flags:find('l')), false
+    if owed > 0 then
+      if cost > 0 then lateUntil = math.max(lateUntil, now + (reply[5] < 0 and longestLate or math.min(reply[5], longestLate))) end
+    elseif takes and reply[1] == 0 then
+      denied = cost <= reply[2]
+      if denied and holds > 0 and (kind ~= '' or (ARGV[11] or '') == '') then highest = math.max(highest, cost) end
+    elseif takes and flags:find('h') then
+      holds = holds + 1
+      if holds == 1 then heldUntil = now + holdLife end
+    elseif asked <= 0 and holds > 0 and flags:find('h') then
+      holds = holds - 1
+      if holds == 0 then denied, highest, heldUntil = highest > reply[3], 0, 0 end
+    end
+    unconfirmed = holds + lateUntil > 0 and string.format('%.0f %.0f %.0f %.0f', holds, highest, heldUntil, lateUntil)
+    return denied and not unconfirmed
+  end
+
   local function answer(reply, delay)
     local function notBefore(i, least)
       if reply[i] >= 0 then reply[i] = math.max(reply[i], least) end
     end
-    if reply[1] == 0 and length > 0 and cost > 0 and cost <= burst and not charge then
+    if length > 0 and left == 0 and not peek and not resets and locks(reply, delay) then
       left, ends = length, now + length
       lock = string.format('%.0f %.0f', ends, now)
     end
@@ -54,6 +81,7 @@ local function lockout(heldOptions, heldLock)
     end
     set('options', options ~= '' and options, heldOptions)
     set('lock', lock, heldLock)
+    if not peek then set('unconfirmed', unconfirmed, heldUnconfirmed) end
   end
   return answer, store
 end

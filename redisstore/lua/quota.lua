@@ -16,7 +16,9 @@ local function quota()
   local begin, stop = tonumber(ARGV[11]), tonumber(ARGV[12])
   if now < begin or now >= stop then return {now} end
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
-    'period', 'options', 'lock', 'span', 'restored')
+    'period', 'options', 'lock', 'span', 'restored', 'tier')
+  local keysDay = held[15] and otherDay(held[15])
+  if keysDay then return {now, keysDay} end
   if not recall(held[5]) then return {} end
   local aligned = held[4] and held[4] ~= ARGV[12] and align(held, begin, stop)
   local stored = held[2]
@@ -26,12 +28,14 @@ local function quota()
   if locked and tonumber(held[4]) <= now and not replace and not planned and newer(held[2], version) then
     burst, version = tonumber(held[1]), held[2] -- a node that has missed an edit must not ignore a lock from an earlier period
   end
-  local level, store, kept = burst, nil, false
+  local level, store, kept, extra, isBilled = burst, nil, false, 0, false
   local restored = held[14] and held[14] == held[4]
   local span = ARGV[11] .. ' ' .. ARGV[12] .. ' ' .. ARGV[1]
   if (ARGV[19] or '') ~= '' or held[10] then
-    local used
-    used, begin, stop, store, restored = billed(held, begin, stop, locked, restored)
+    local used, day, keep
+    used, begin, stop, store, restored, day, keep = billed(held, begin, stop, locked, restored)
+    isBilled = day + keep > 0
+    if day > 0 then extra = prorated(begin, stop) end
     level = burst - used
   elseif held[1] and tonumber(held[4]) > now then
     local used = tonumber(held[1]) - tonumber(held[3])
@@ -74,6 +78,7 @@ local function quota()
     credit, credited = credit + level - cost - burst, now
   end
   local allowed, retry, reset = 1, 0, stop - now
+  burst, level = burst + extra, level + extra
   if charge then
     level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
     if asked > 0 and owed > 0 and now - owed < credited then
@@ -90,6 +95,7 @@ local function quota()
   end
   local reply = {allowed, burst, math.max(level, 0), retry, reset, burst - level}
   if store or kept then reply[7], reply[8] = begin, stop end
+  burst, level = burst - extra, level - extra
   local gone = answer and answer(reply, 0)
   if not peek then
     if store then
@@ -119,11 +125,13 @@ local function quota()
     end
     if gone and version ~= (stored or unedited) then redis.call('HSET', KEYS[1], 'adopted', digits(now)) end
     if gone and storeLock then storeLock() end
+    if gone and (asked > 0 or asked == 0 and charge) then remember(held[15], reply, stop, isBilled) end
     finish(held[1], charge or reply[1] == 1, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then
       redis.call('HSET', KEYS[1], 'credit', digits(credit), 'credited', digits(credited))
     end
   end
+  if flags:find('r') then reply[#reply + 1] = held[15] or '' end
   return reply
 end
 

@@ -20,13 +20,16 @@
 --         owed     microseconds for which a node has owed the operation, or 0
 --         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
 --         deadline microseconds after which the check must not be applied, or empty: see hasDeadline in clock.go
---         Those from uptime on may be missing. A quota can have more: see billing.lua and quota.lua.
+--         Five for quotas: see billing.lua and quota.lua.
+--         flags    a letter for each of Take.Held (h), Take.Locks (l), Take.Recall (r) and an unlock (u), and for Override (o),
+--                  Unlimited (n), KeepsDay (k) and StandIn (s) of Take.Tier
+--         Three for tier.lua. Those from uptime on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
 -- reset_after, -1 standing for never. For a quota, its usage follows, and the begin and the end
 -- of its period if these can differ from ARGV. If the caller has to wait, the key is locked or the check has a deadline, the
 -- last value is a list: the wait, the rest of the lock, and the time. It returns nothing if it cannot tell
--- whether a repeat was applied before, and only the time if that is past the deadline.
+-- whether a repeat was applied before, and only the time if that is past the deadline. See also tier.lua.
 --
 -- Every number is an integer that a double holds exactly: burst * d and the units that can be reserved are
 -- at most 2^51 together, so that a level, a debt and what is between them stay far below 2^53.
@@ -39,7 +42,9 @@ if ARGV[13] then since, age, owed = tonumber(ARGV[13]), tonumber(ARGV[15]), tonu
 -- Dry is a cost that decides the verdict, but is not taken.
 local dry = 0
 if dryRun then cost, dry = 0, cost end
-local asked, peek, resets = cost, cost == 0 and not charge, cost < -2 ^ 52
+local flags = ARGV[24] or ''
+local unlocks = flags ~= '' and flags:find('u')
+local asked, peek, resets = cost, cost == 0 and not charge and not unlocks, cost < -2 ^ 52
 
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]

@@ -33,7 +33,7 @@ const (
   {name: tokens, quota: 9000/876000h}, {name: billed, quota: 1000/month, anchor_day: 1}, {name: window, window: 20/24h},
   {name: paced, rate: 1/h, burst: 20, max_wait: 2h}, {name: unpaced, rate: 1/h, burst: 20}, {name: quick, rate: 25/s, burst: 1, max_wait: 1m},
   {name: locking-rate, rate: 1/h, burst: 20, lockout: 100h}, {name: locking-quota, quota: 20/876000h, lockout: 100h},
-  {name: locking-window, window: 20/24h, lockout: 100h}]`
+  {name: locking-window, window: 20/24h, lockout: 100h}, {name: trial, rate: 0, burst: 20, shadow: true}]`
 	rulesFile  = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 20}}]"
 	tokensFile = "anonymous: %t\ntokens: [{name: a, token: " + keyToken + ", may: [key]}, {name: b, token: " + checkToken + ", may: [check]}]"
 )

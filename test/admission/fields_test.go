@@ -92,7 +92,7 @@ func testFields(t *testing.T, anonymous bool, nodes []*harness.Node) {
 				cells++
 				burst := front.check(sessions[cells%len(sessions)].withPlans(row.header), row.call).burst
 				after := effect{
-					tiers:  freeSize - inspectKey(operator, "GET", "tiers", who.key()),
+					tiers:  target{operator, call{Limit: "tiers", Key: who.key()}}.check(0).Used,
 					tokens: tokensSize - inspectKey(operator, "GET", "tokens", who.key()),
 				}
 				if got, expected := (effect{burst, after.tiers - before.tiers, after.tokens - before.tokens}), row.expected(c); got != expected {

@@ -58,14 +58,14 @@ var frontEnds = []frontEnd{
 	{name: "HTTP", pkg: "httpapi", counter: namedLimits, check: overHTTP, lease: leaseOverHTTP},
 	{name: "HTTP batch", pkg: "httpapi", counter: namedLimits, check: inHTTPBatch},
 	{name: "gateway", pkg: "httpapi", counter: namedLimits, check: asGateway,
-		lacks: []bucket.Op{bucket.OpPeek, bucket.OpRefund, bucket.OpCharge, bucket.OpReset}},
+		lacks: []bucket.Op{bucket.OpPeek, bucket.OpRefund, bucket.OpCharge, bucket.OpReset, bucket.OpUnlock}},
 	{name: "gRPC", pkg: "grpcapi", counter: namedLimits, check: overGRPC, lease: leaseOverGRPC},
 	{name: "gRPC batch", pkg: "grpcapi", counter: namedLimits, check: inGRPCBatch},
 	{name: "gRPC stream", pkg: "grpcapi", counter: namedLimits, check: inGRPCStream},
 	{name: "RESP", pkg: "resp", counter: namedLimits, namesKeys: true, check: overRESP, lease: leaseOverRESP, lacks: []bucket.Op{bucket.OpCharge}},
-	{name: "CL.THROTTLE", pkg: "resp", counter: throttles, namesKeys: true, check: throttle, lacks: []bucket.Op{bucket.OpCharge}},
-	{name: "Envoy", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoy, lacks: []bucket.Op{bucket.OpReset}},
-	{name: "Envoy JSON", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoyJSON, lacks: []bucket.Op{bucket.OpReset}},
+	{name: "CL.THROTTLE", pkg: "resp", counter: throttles, namesKeys: true, check: throttle, lacks: []bucket.Op{bucket.OpCharge, bucket.OpUnlock}},
+	{name: "Envoy", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoy, lacks: []bucket.Op{bucket.OpReset, bucket.OpUnlock}},
+	{name: "Envoy JSON", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoyJSON, lacks: []bucket.Op{bucket.OpReset, bucket.OpUnlock}},
 }
 
 // A counter is a family of buckets, as an operator sees it.

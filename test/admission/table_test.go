@@ -33,6 +33,7 @@ var operations = map[bucket.Op]operation{
 	bucket.OpCharge:  {cost: 3, charge: true, kinds: []string{"rate", "quota", "window"}, needs: bucket.AnyClient, left: 15},
 	bucket.OpRefund:  {cost: -1, kinds: []string{"rate", "quota", "window"}, needs: bucket.TrustedCaller, left: 19},
 	bucket.OpReset:   {cost: bucket.Reset, kinds: kinds, needs: bucket.TrustedCaller, left: 20},
+	bucket.OpUnlock:  {cost: bucket.Unlock, kinds: kinds, needs: bucket.TrustedCaller, left: 18},
 	bucket.OpRenew:   {kinds: []string{"slots"}, needs: bucket.LeaseHolder, left: 18},
 	bucket.OpRelease: {kinds: []string{"slots"}, needs: bucket.LeaseHolder, left: 19},
 }
@@ -68,8 +69,8 @@ func (c cell) applies() bool {
 		return false
 	case o.needs == bucket.LeaseHolder:
 		return true
-	case c.op == bucket.OpReset && c.front.name != "CL.THROTTLE":
-		return false // only the admin port resets the key of a named limit
+	case c.op == bucket.OpUnlock, c.op == bucket.OpReset && c.front.name != "CL.THROTTLE":
+		return false // only the admin port unlocks or resets the key of a named limit
 	default:
 		return c.admitted() && (c.caller.trusted || o.needs == bucket.AnyClient && !c.front.namesKeys)
 	}
@@ -119,6 +120,7 @@ func TestOperations(t *testing.T) {
 			t.Logf("%d combinations", cells)
 			t.Run("fields", func(t *testing.T) { testFields(t, anonymous, nodes) })
 			t.Run("modes", func(t *testing.T) { testModes(t, anonymous, nodes) })
+			t.Run("support", func(t *testing.T) { testSupport(t, anonymous, nodes) })
 			t.Run("escapes", func(t *testing.T) { testEscapes(t, nodes) })
 		})
 	}

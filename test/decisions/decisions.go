@@ -20,11 +20,12 @@
 //	concurrency SLOTS/HOLD
 //
 // and may have max_wait=, lockout=, anchor_day= and keep_usage=. The options version=N, edited=TIME, planned and replace set
-// Version, Since, Planned and Replace of [bucket.Take].
+// Version, Since, Planned and Replace of [bucket.Take], and grant=N and default_day set Grant and KeepsDay of its Tier.
 //
-// The operations are peek and reset; take, charge, refund and dry-run with a cost; and acquire, renew and release with a letter
+// The operations are peek, reset and unlock; take, charge, refund and dry-run with a cost; and acquire, renew and release with a letter
 // for the lease. Their options are max_wait=, owed= for Take.Age, and cost= for a lease. A refund names its period with
-// period=TIME. It adds of=PERIOD if the quota had other periods then, or until=TIME for a period with a billing day.
+// period=TIME. It adds of=PERIOD if the quota had other periods then, or until=TIME for a period with a billing day. The
+// options held and locks set those fields, and named says that the caller has named the limit's billing day.
 //
 // The result is allow or deny, with left=, reset=, retry=, wait=, locked= and burst=. A missing field must be 0, and a missing
 // burst that of the limit.
@@ -71,6 +72,10 @@ type Step struct {
 	Dry     int64         // see Take.DryCost
 	MaxWait time.Duration // of the take
 	Owed    time.Duration // see Take.Age
+
+	Tier        bucket.Tier
+	Held, Locks bool
+	NamesDay    bool // the caller has named the billing day
 }
 
 // A Rule is a limit: a bucket holds up to Burst tokens, and gets Tokens of them back every Per.
@@ -98,10 +103,14 @@ func (s Step) Take(name, key string) (bucket.Take, error) {
 			period = named.PeriodAt(Start.Add(s.Period))
 		}
 	}
+	var day uint8
+	if s.NamesDay {
+		day = uint8(s.Billing.AnchorDay)
+	}
 	return bucket.Take{
 		Name: name, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
 		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: period, Planned: s.Planned,
-		DryCost: s.Dry, MaxWait: s.MaxWait, Age: s.Owed,
+		DryCost: s.Dry, MaxWait: s.MaxWait, Age: s.Owed, Tier: s.Tier, Held: s.Held, Locks: s.Locks, AnchorDay: day,
 	}, err
 }
 

@@ -111,6 +111,7 @@ func (p *parser) setLimit(kind, amount string, words []string) {
 	}
 	p.options(words, map[string]any{
 		"burst": &l.Rule.Burst, "version": &l.Version, "planned": &l.Planned, "replace": &l.Replace,
+		"grant": &l.Tier.Grant, "default_day": &l.Tier.KeepsDay,
 		"max_wait": &l.Options.MaxWait, "lockout": &l.Options.Lockout, "keep_usage": &l.Billing.Keep,
 		"anchor_day": func(s string) { l.Billing.AnchorDay = int(p.number(s)) },
 		"edited":     func(s string) { l.Edited = p.time(s) },
@@ -141,7 +142,7 @@ func (p *parser) addStep(source, line string) {
 	s := *p.limit
 	s.Source, s.After, p.since = source, p.now-p.since, p.now
 	p.options(p.operation(&s, call), map[string]any{
-		"max_wait": &s.MaxWait, "owed": &s.Owed,
+		"max_wait": &s.MaxWait, "owed": &s.Owed, "held": &s.Held, "locks": &s.Locks, "named": &s.NamesDay,
 		"cost": func(cost string) {
 			if s.Lease == 0 {
 				p.fail("expected cost only with a lease")
@@ -168,8 +169,8 @@ func (p *parser) operation(s *Step, words []string) []string {
 	switch {
 	case op == "peek":
 		return words[1:]
-	case op == "reset":
-		s.Cost = bucket.Reset
+	case op == "reset", op == "unlock":
+		s.Cost = map[string]int64{"reset": bucket.Reset, "unlock": bucket.Unlock}[op]
 		return words[1:]
 	case len(words) < 2 || op != "charge" && words[1][0] == '-':
 		p.fail("expected peek, reset, or an operation with a cost from 0 or a lease")

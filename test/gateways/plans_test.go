@@ -97,7 +97,11 @@ func wantPlanOf(t *testing.T, g *gateway, line, key string) {
 	wantAllowed(t, g, line, 4, "X-Api-Key: "+key, "X-Plan: free", "Connection: X-Plan")
 	wantAllowed(t, g, line, 2, "X-Api-Key: "+strings.ToUpper(key))
 	wantAllowed(t, g, line, 2, "X-Api-Key: "+key+", other")
-	wantAllowed(t, g, line, 2, "X-Api-Key: other-"+key, "X-Api-Key: "+key)
+	both := []string{"X-Api-Key: other-" + key, "X-Api-Key: " + key}
+	for range 2 { // these are denied too if the gateway forwards both headers, since the second key is used up
+		sendRaw(t, "127.0.0.2", g.addr, line, both...)
+	}
+	wantAllowed(t, g, line, 0, both...)
 }
 
 func TestClientsCannotChooseTheirPlan(t *testing.T) {

@@ -56,6 +56,7 @@ type Answer struct {
 	Plan         string `json:"plan"`
 	WaitMS       int64  `json:"wait_ms"`
 	Locked       bool   `json:"locked"`
+	Banned       bool   `json:"banned"`
 	Error        *Error `json:"error"`
 
 	Results []Answer `json:"results"` // one for each of Check.Limits

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // A bill is what an operation on a quota in billed has besides its entry.
@@ -13,6 +14,7 @@ type bill struct {
 	plan     string
 	day      int
 	edit     int // of the limits at its origin
+	oldest   int // the same, of the node that is furthest behind
 	response node.Answer
 }
 
@@ -27,6 +29,9 @@ func (c *cluster) callBilled() {
 	if c.rand.IntN(12) == 0 {
 		c.editPlans(p)
 	}
+	if c.timed.layers.IntN(20) == 0 {
+		c.editLayers(p)
+	}
 	if c.rand.IntN(100) == 0 {
 		c.exportDuringFaults()
 	}
@@ -40,7 +45,7 @@ func (c *cluster) callBilled() {
 	var checks []node.Check
 	for i, a := range accounts {
 		e := a.open(p)
-		e.op, e.bill = op, bill{plan: plan, day: day, edit: p.limits}
+		e.op, e.bill = op, bill{plan: plan, day: day, edit: p.limits, oldest: c.oldestEdit()}
 		check := a.check(e.cost())
 		check.Charge, check.Plan, check.AnchorDay = op == bucket.OpCharge, plan, day
 		check.Joint, check.Itemized = i < len(accounts)-1, len(accounts) > 1
@@ -93,7 +98,7 @@ func (e *entry) conclude(allowed bool) {
 }
 
 // auditVerdict checks that an operation was decided by its plan. Any version of the limits may count from that of its
-// origin on, since the owner may have a later one.
+// origin on, since the owner may have a later one. So may earlier grants and boosts, which are those of the owner.
 func (c *cluster) auditVerdict(e *entry) {
 	a := &e.response
 	if a.Err != nil {
@@ -101,10 +106,18 @@ func (c *cluster) auditVerdict(e *entry) {
 	}
 	var plans []string
 	var quotas []int64
-	for _, edit := range c.edits[e.edit:] {
+	banned := map[bool]bool{} // what the key may have been
+	first := e.edit
+	for version := func(i int) uint64 { return c.edits[i].set.Resolve(e.limit, e.key).Version }; first > e.oldest && version(first-1) == version(first); {
+		first--
+	}
+	for i := first; i < len(c.edits); i++ {
+		edit := c.edits[i]
 		for _, at := range []time.Time{e.at, e.answered} {
 			plan, tokens := edit.prices.quotaOf(e, at)
-			plans, quotas = append(plans, plan), append(quotas, tokens)
+			_, is := c.edits[max(i, e.edit)].prices.layer(limits.Ban, e, at)
+			grant, _ := edit.prices.layer(limits.Grant, e, at)
+			plans, quotas, banned[is] = append(plans, plan), append(quotas, e.prorated(tokens, grant.quota)...), true
 		}
 	}
 	got := a.Burst
@@ -112,6 +125,9 @@ func (c *cluster) auditVerdict(e *entry) {
 		got = unlimited
 	}
 	switch {
+	case !banned[a.BannedFor != 0] || a.BannedFor != 0 && a.Allowed && e.op == bucket.OpTake && !e.joint:
+		c.failf("%v got %+v, although its key is banned: %v", e, a, banned)
+	case a.BannedFor != 0:
 	case !slices.Contains(plans, a.Plan) || !slices.Contains(quotas, got):
 		c.failf("%v with the plan %q got the plan %q and a quota of %d, expected one of %q and %d",
 			e, e.plan, a.Plan, got, slices.Compact(plans), slices.Compact(quotas))
@@ -123,6 +139,30 @@ func (c *cluster) auditVerdict(e *entry) {
 	case e.known == confirmed && (a.Used < e.cost() || a.Used > got != a.ShadowDenied) && !c.attempts.fittedAtFirst(e, quotas):
 		c.failf("%v is allowed with %d of %d tokens used: %+v", e, a.Used, got, a)
 	}
+}
+
+// oldestEdit returns the earliest version of the limits that a running node has.
+func (c *cluster) oldestEdit() int {
+	oldest := len(c.edits) - 1
+	for _, m := range c.machines {
+		if m.process != nil {
+			oldest = min(oldest, m.process.limits)
+		}
+	}
+	return oldest
+}
+
+// prorated returns the quotas that a plan with a grant can have in the period of an operation. A new billing day may have made
+// that up to two months long.
+func (e *entry) prorated(tokens, grant int64) []int64 {
+	if tokens == unlimited {
+		return []int64{tokens}
+	}
+	all := []int64{tokens + grant}
+	for days := int64(32); e.movesDay && days <= 62; days++ {
+		all = append(all, tokens/365*12*days+(tokens%365*12*days+364)/365+grant)
+	}
+	return all
 }
 
 // unsettle notes the operations of an account that may be between the take and the refund of a withdrawal, by these copies.

@@ -94,7 +94,7 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	}
 	c.net = &network{latency: c.upTo(8 * time.Millisecond), ports: map[string]*port{}, sides: map[string]int{}, cuts: map[link]bool{}}
 	c.net.written.Reset()
-	prices := priceList{policy: pick(r, policies), pro: 5_000_000, overrides: map[string]override{}}
+	prices := priceList{policy: pick(r, policies), pro: 5_000_000, overrides: map[string][]override{}}
 	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)+timedFile()), limits.Allow)
 	c.must(err)
 	c.registry, c.edits = limits.NewRegistry(limits.RegistryConfig{Read: set}), []edit{{set, prices}}

@@ -22,9 +22,10 @@
 //
 // Three quotas have keep_usage: one with plans and billing days, one with the policy allow, and one in shadow mode. Their
 // period ends during the faults. Callers name plans and days, alone or in checks of several limits with a cost for each.
-// Meanwhile plans are repriced, and overrides are set, expire and are deleted.
+// Meanwhile plans are repriced, and overrides are set, expire and are deleted. So are bans and grants.
 //
-//   - Each response has the quota of its plan, by limits no older than those of the node that was called.
+//   - Each response has the quota of its plan and grant, and no take of a banned key is allowed, by limits no older than those of
+//     the node that was called.
 //   - The exports of the current and the previous period together meet the rules above, also beyond the quota. A confirmed
 //     operation is in the period in which it was decided, and periods follow each other a month or more apart.
 //   - A check that one limit denies counts for no other. If a fault or the end of the period has separated its take from
@@ -53,8 +54,8 @@
 // Each verdict, wait and figure must lie between these bounds. So no window holds more due hits than its number, no start
 // time is closer to a due one than the rate allows, also across edits, and nothing is denied without usage. Further:
 //
-//   - A key shows the last lock or reset that is due, or a later one. Only the denial of a take begins a lock,
-//     and only an edit shortens it.
+//   - A key shows the last lock, unlock or reset that is due, or a later one. Only the denial of a take begins a lock, at once
+//     or when the hits that other checks hold are settled. Only an edit shortens it.
 //   - A dry run makes no fact, and gets the verdict of a take. Dry runs also go to the keys of the ledger.
 //   - A client is told what a store has decided. A request counts once, but that of a rate once for each owner that gets it.
 //   - A check of two windows counts for both or neither while the cluster is steady.

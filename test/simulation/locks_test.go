@@ -55,6 +55,12 @@ func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
 	lockout := r.limit.Options().Lockout
 	denied := lockout > 0 && !r.Allowed && r.asks() > 0 && r.asks() <= r.Burst
 	locks := denied && r.take.Op() == bucket.OpTake
+	held, settles := k.followHolds(r)
+	if locks && held && r.LockedFor == 0 {
+		k.deferred = true
+		return false
+	}
+	locks = locks || settles && k.deferred && r.LockedFor == lockout
 	c.sum.locked.Add(count(r.LockedFor > 0))
 	switch {
 	case r.LockedFor > 0 && (r.Remaining > 0 || r.Allowed && r.asks() > 0 || r.ResetAfter < r.LockedFor):
@@ -70,6 +76,20 @@ func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
 		c.failOn(k, "request %s finds a lock of %v, want one of %v", r.take.Plan, r.LockedFor, slices.Compact(may))
 	}
 	return r.LockedFor > 0
+}
+
+// followHolds reports whether the store of a ruling may have had held hits, and whether the ruling settles one.
+func (k *timedKey) followHolds(r *ruling) (held, settles bool) {
+	const holdLife = 2 * time.Second
+	held = slices.ContainsFunc(k.holds, func(h *ruling) bool { return h.by == r.by && r.at.Sub(h.at) < holdLife })
+	if settles = r.take.Held && r.take.Cost <= 0 && r.take.Op() != bucket.OpPeek; settles {
+		if i := slices.IndexFunc(k.holds, func(h *ruling) bool { return h.by == r.by && h.take.Plan == r.take.Plan }); i >= 0 {
+			k.holds = slices.Delete(k.holds, i, i+1)
+		}
+	} else if r.take.Held && r.takes() {
+		k.holds = append(k.holds, r)
+	}
+	return held, settles
 }
 
 // enterReset lifts the lock of a key, and ends its usage.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
@@ -25,7 +26,18 @@ var periodEnd = time.Date(2000, time.January, 17, 0, 0, 0, 0, time.UTC)
 type priceList struct {
 	policy    string
 	pro       int64
-	overrides map[string]override // by key
+	overrides map[string][]override  // by key: the first that has not expired applies
+	layers    map[[2]string]override // bans and grants, by kind and key; a grant has its tokens as quota
+}
+
+func (o override) appliesAt(at time.Time) bool { return o.expires.IsZero() || at.Before(o.expires) }
+
+// layer returns the ban or the grant of an operation's key at a time.
+func (p priceList) layer(kind string, e *entry, at time.Time) (o override, ok bool) {
+	if o, ok = p.layers[[2]string{kind, e.key}]; ok && o.appliesAt(at) {
+		return o, true
+	}
+	return override{}, false
 }
 
 // An override has a plan, a quota or neither.
@@ -49,13 +61,14 @@ func billedLimits(tiers priceList) string {
   - {name: trial, quota: %d/day, keep_usage: 1d, on_failure: local, shadow: true}`, tiers.fields(), quota, freeQuota)
 }
 
-// quotaOf returns the plan that applies to an operation at a time, and its quota.
+// quotaOf returns the plan that applies to an operation at a time, and its quota without a grant.
 func (p priceList) quotaOf(e *entry, at time.Time) (plan string, tokens int64) {
 	if e.limit != "tiers" {
 		return "", map[string]int64{"metered": quota, "trial": freeQuota}[e.limit]
 	}
 	plan = e.plan
-	if o, ok := p.overrides[e.key]; ok && (o.expires.IsZero() || at.Before(o.expires)) {
+	if i := slices.IndexFunc(p.overrides[e.key], func(o override) bool { return o.appliesAt(at) }); i >= 0 {
+		o := p.overrides[e.key][i]
 		if o.quota != 0 {
 			return "", o.quota
 		}
@@ -99,16 +112,54 @@ func (c *cluster) editPlans(at *process) {
 	a := pick(c.rand, c.ledger.of("tiers"))
 	id := limits.ID{Limit: a.limit, Key: a.key}
 	prices.overrides = maps.Clone(prices.overrides)
-	if _, ok := prices.overrides[a.key]; ok && c.rand.IntN(2) == 0 {
+	if old, ok := prices.overrides[a.key]; ok && c.rand.IntN(2) == 0 {
 		c.logf("%s: %s has no override", at.id, a.key)
 		delete(prices.overrides, a.key)
-		c.must(c.registry.Delete("", id))
+		if err := c.registry.Delete("", id); (err == nil) != old[len(old)-1].appliesAt(time.Now()) {
+			c.failf("the deletion of %v: %v", old, err)
+		}
 	} else {
 		o := c.anyOverride(a)
 		c.logf("%s: %s has the override %s", at.id, a.key, o.body())
-		prices.overrides[a.key] = o
+		prices.overrides[a.key] = o.over(prices.overrides[a.key])
 		c.must(c.registry.PutOverride("", id, o.body()))
 	}
+	c.publish(at, prices)
+}
+
+// over returns the overrides of a key after a PUT. Longer temporary ones resume, unless the PUT only shortens the present one.
+func (o override) over(before []override) []override {
+	all := []override{o}
+	for i, old := range slices.DeleteFunc(slices.Clone(before), func(old override) bool { return !old.appliesAt(time.Now()) }) {
+		shortened := old
+		if shortened.expires = o.expires; !o.expires.IsZero() && old.expires.After(o.expires) && (i > 0 || shortened != o) {
+			all = append(all, old)
+		}
+	}
+	return all
+}
+
+// editLayers bans a key of tiers for some seconds, grants it tokens, or removes one of these. One node hears of it first.
+func (c *cluster) editLayers(at *process) {
+	r, prices := c.timed.layers, c.edits[len(c.edits)-1].prices
+	kind, key := pick(r, []string{limits.Ban, limits.Grant, limits.Grant}), pick(r, c.ledger.of("tiers")).key
+	id := limits.ID{Limit: "tiers", Key: key}
+	layers := map[[2]string]override{}
+	maps.Copy(layers, prices.layers)
+	if c.registry.Expire(); r.IntN(3) == 0 {
+		c.logf("%s: %s has no %s", at.id, key, kind)
+		delete(layers, [2]string{kind, key})
+		_, err := c.registry.DeleteLayer("", kind, id)
+		c.must(err)
+	} else {
+		o := override{quota: 1 + r.Int64N(100_000), expires: time.Now().Add(time.Duration(1+r.IntN(3)) * time.Second)}
+		c.logf("%s: %s has a %s of %d until %v", at.id, key, kind, o.quota, o.expires)
+		_, err := c.registry.PutLayer("", kind, id, o.quota, o.expires)
+		if c.must(err); kind == limits.Grant || o.expires.After(layers[[2]string{kind, key}].expires) {
+			layers[[2]string{kind, key}] = o
+		}
+	}
+	prices.layers = layers
 	c.publish(at, prices)
 }
 

@@ -39,7 +39,7 @@ func (c *cluster) callTimed() {
 	case l.rand.IntN(12) == 0:
 		c.dryRunOn(pick(l.rand, c.ledger.accounts), p)
 	case len(k.requests) >= mostRequests:
-	case what == "reset" && c.maxKeys > 0: // a full store may drop its tombstone
+	case (what == "reset" || what == "unlock") && c.maxKeys > 0: // a full store may drop its tombstone
 	case what == "joint":
 		others := slices.DeleteFunc(slices.Clone(l.keys), func(o *timedKey) bool { return o == k || !slices.Contains(o.mix, what) })
 		other := pick(l.rand, others)
@@ -75,6 +75,8 @@ func (c *cluster) newRequest(origin *process, k *timedKey, what string) *request
 		q.Charge = true
 	case "reset":
 		q.Cost = bucket.Reset
+	case "unlock":
+		q.Cost = bucket.Unlock
 	case "dry":
 		q.Cost, q.DryCost = 0, 1+l.rand.Int64N(2)
 	}
@@ -135,7 +137,7 @@ func (c *cluster) auditResponse(q *request, allowed bool) {
 	switch {
 	case a.Err != nil || a.Lease != "" || a.Wait > q.maxWait:
 		c.failOn(k, "request %s got %+v", q.Plan, a)
-	case a.Degraded && k.policy == "deny" && a.Allowed && !q.joint && q.Op() != bucket.OpReset:
+	case a.Degraded && k.policy == "deny" && a.Allowed && !q.joint && !q.Op().Restores():
 		c.failOn(k, "the policy deny has allowed request %s", q.Plan)
 	case q.fromShare() && q.MaxWait > 0:
 		c.auditPacing(q)

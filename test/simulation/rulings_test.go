@@ -115,6 +115,8 @@ func (c *cluster) enter(k *timedKey, r *ruling) {
 	c.sum.exact.Add(count(c.timed.state != rough))
 	if r.take.Op() == bucket.OpReset {
 		c.enterReset(k, r)
+	} else if r.take.Op() == bucket.OpUnlock {
+		k.add(r, unlock)
 	}
 	wasLocked := c.auditLock(k, r)
 	used := c.usage(k, r)

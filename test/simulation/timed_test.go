@@ -33,7 +33,7 @@ var timedLimits = []*timedLimit{
 	{"ban", "deny", []string{"window: 1/1s, lockout: 1h", "window: 2/1s, lockout: 2h", "window: 3/1s, lockout: 30m"},
 		[]string{"take", "take", "large", "large", "dry", "dry", "reset"}},
 	{"throttle", "deny", []string{"rate: 1/s, burst: 2, max_wait: 1s, lockout: 3s"}, []string{"wait", "wait", "large", "large", "dry", "dry", "reset"}},
-	{"tries", "deny", []string{"quota: 3/month, lockout: 4s"}, []string{"take", "take", "large", "dry", "dry", "reset"}},
+	{"tries", "deny", []string{"quota: 3/month, lockout: 4s"}, []string{"take", "take", "large", "dry", "unlock", "reset"}},
 }
 
 func (l *timedLimit) fields(variant int) string {
@@ -55,12 +55,15 @@ type timedKey struct {
 	key       string
 	partition int
 	requests  []*request
-	facts     []*fact // in the order of their decisions
+	facts     []*fact   // in the order of their decisions
+	holds     []*ruling // takes that wait for the verdict of their check
+	deferred  bool      // a denial has waited for them
 }
 
 // A timeline is the state of the audits of timedLimits. Apart from its queue, only the goroutine of the test uses it.
 type timeline struct {
 	rand     *rand.Rand // its own, so that these calls do not change the faults of a seed
+	layers   *rand.Rand // the same for bans and grants
 	keys     []*timedKey
 	requests []*request
 	editing  bool
@@ -71,7 +74,7 @@ type timeline struct {
 }
 
 func newTimeline(seed uint64) *timeline {
-	l := &timeline{rand: rand.New(rand.NewPCG(seed, 1)), editing: seed%2 == 1}
+	l := &timeline{rand: rand.New(rand.NewPCG(seed, 1)), layers: rand.New(rand.NewPCG(seed, 2)), editing: seed%2 == 1}
 	for _, k := range timedKeys() {
 		l.keys = append(l.keys, &k)
 	}

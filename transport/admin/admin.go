@@ -3,7 +3,7 @@
 // gossip keys.
 //
 // Processes on the machine of the node may use everything without a token, so the port is only open on
-// loopback by default. Other machines need a token with the permission admin, or read for read-only access.
+// loopback by default. Other machines need a token with the permission admin, support for single keys, or read.
 package admin
 
 import (
@@ -30,6 +30,7 @@ import (
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/openapi"
+	"github.com/tokenring/tokenring/transport/internal/turns"
 	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/sockets"
 )
@@ -90,7 +91,7 @@ type router interface {
 	HandleFunc(pattern string, h func(http.ResponseWriter, *http.Request))
 }
 
-// register adds all routes of the admin port. A new one needs the admin permission unless it is in readRoutes.
+// register adds all routes of the admin port. A new one needs the admin permission unless permissionFor says otherwise.
 func register(mux router, c Config) {
 	mux.Handle("GET /metrics", MetricsHandler(c.Metrics))
 	mux.HandleFunc("GET /v1/ring", func(w http.ResponseWriter, _ *http.Request) {
@@ -98,7 +99,8 @@ func register(mux router, c Config) {
 	})
 	who := auditor{c.Tokens, c.Audit}
 	limitHandlers{c.Limits, who}.register(mux)
-	keyHandler{c.Limiter, c.Limits, c.Envoy, who}.register(mux)
+	keys, _ := c.Usage.(keyLister)
+	keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, keys, who}.register(mux)
 	keyringHandler{c.Keyring, who}.register(mux)
 	overviews := &overviewer{config: c}
 	overviews.register(mux)
@@ -182,7 +184,9 @@ func respondError(w http.ResponseWriter, err error) {
 		status, code = http.StatusNotFound, "not_found"
 	case errors.Is(err, errTooLarge):
 		status, code = http.StatusRequestEntityTooLarge, "body_too_large"
-	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing):
+	case errors.Is(err, errChanged):
+		status, code = http.StatusPreconditionFailed, "precondition_failed"
+	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy):
 		status, code = http.StatusServiceUnavailable, "unavailable"
 	}
 	respond(w, status, errorBody(code, err.Error()))

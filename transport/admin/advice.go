@@ -83,6 +83,7 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 	a.onEnvoyRules(all)
 	a.onTroubles(all)
 	a.onUnknownPlans(all)
+	a.onFiles(all)
 	sortAdvice(a)
 	return a
 }

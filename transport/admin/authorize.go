@@ -22,8 +22,11 @@ var readRoutes = []string{
 
 // permissionFor returns the permission that a request needs. One without a route only gets a 404 or 405.
 func permissionFor(mux *http.ServeMux, r *http.Request) identity.Right {
-	if _, pattern := mux.Handler(r); pattern == "" || slices.Contains(readRoutes, pattern) {
+	switch _, pattern := mux.Handler(r); {
+	case pattern == "" || slices.Contains(readRoutes, pattern):
 		return identity.MayRead
+	case strings.Contains(pattern, " /v1/keys/") && !r.URL.Query().Has("all"):
+		return identity.MaySupport
 	}
 	return identity.MayAdmin
 }
@@ -42,10 +45,14 @@ func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
 		authorization, needed := r.Header.Get("Authorization"), permissionFor(mux, r)
 		permitted := tokens != nil && tokens.Allow(authorization, needed)
 		switch {
+		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MaySupport):
+			respond(w, http.StatusForbidden, errorBody("permission_denied",
+				"this token may only read, and ban, grant, unlock or reset single keys: all other changes require the admin permission"))
 		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MayRead):
 			// This also holds on this machine, where a dashboard or its reverse proxy may run.
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this token is read-only: changes, dry runs, profiles and the keyring require the admin permission"))
+				"this token is read-only: changes, dry runs, profiles and the keyring require the admin permission, "+
+					"or support for single keys"))
 		case !permitted && tokens != nil && !isLocal(r):
 			e, status := request.AsError(tokens.Verify(authorization, needed)), http.StatusForbidden
 			// A browser only asks for another token after a 401. The page itself says why its figures are refused.

@@ -151,6 +151,9 @@ func TestReadPermission(t *testing.T) {
 		"GET /v1/limits/{name}": read, "PUT /v1/limits/{name}": admin, "DELETE /v1/limits/{name}": admin,
 		"GET /v1/limits/{name}/overrides": read, "PUT /v1/limits/{name}/overrides": admin, "DELETE /v1/limits/{name}/overrides": admin,
 		"GET /v1/keys/{limit}": read, "DELETE /v1/keys/{limit}": admin,
+		"PATCH /v1/limits/{name}/overrides": admin, "DELETE /v1/keys/{limit}/lock": admin,
+		"PUT /v1/keys/{limit}/ban": admin, "DELETE /v1/keys/{limit}/ban": admin,
+		"PUT /v1/keys/{limit}/grant": admin, "DELETE /v1/keys/{limit}/grant": admin,
 		"GET /v1/keyring": admin, "POST /v1/keyring/{change}": admin,
 		"GET /debug/pprof/": admin, "GET /debug/pprof/cmdline": admin, "GET /debug/pprof/profile": admin,
 		"GET /debug/pprof/symbol": admin, "GET /debug/pprof/trace": admin,
@@ -159,6 +162,7 @@ func TestReadPermission(t *testing.T) {
 tokens:
   - {name: operator, token: administrates-all, may: [admin]}
   - {name: dashboard, token: reads-everything, may: [read]}
+  - {name: helpdesk, token: helps-the-customers, may: [support]}
   - {name: gateway, token: checks-for-others, may: [key]}`))
 	if err != nil {
 		t.Fatal(err)
@@ -180,13 +184,16 @@ tokens:
 			from, token string
 			allowed     bool
 			refusal     string
+			query       string
 		}{
-			{"192.0.2.1:1", "administrates-all", true, ""},
-			{"192.0.2.1:1", "reads-everything", readable, "this token is read-only"},
-			{"127.0.0.1:1", "reads-everything", readable, "this token is read-only"},
-			{"192.0.2.1:1", "checks-for-others", false, "permission_denied"},
+			{"192.0.2.1:1", "administrates-all", true, "", "?all=true"},
+			{"192.0.2.1:1", "reads-everything", readable, "this token is read-only", ""},
+			{"127.0.0.1:1", "reads-everything", readable, "this token is read-only", ""},
+			{"192.0.2.1:1", "helps-the-customers", readable || strings.HasPrefix(path, "/v1/keys/"), "single keys", "?key=k"},
+			{"127.0.0.1:1", "helps-the-customers", readable, "single keys", "?key=k&%61ll=true"},
+			{"192.0.2.1:1", "checks-for-others", false, "permission_denied", ""},
 		} {
-			r, w := httptest.NewRequest(method, "http://node-1"+path, nil), httptest.NewRecorder()
+			r, w := httptest.NewRequest(method, "http://node-1"+path+c.query, nil), httptest.NewRecorder()
 			r.RemoteAddr = c.from
 			r.Header.Set("Authorization", "Bearer "+c.token)
 			h.ServeHTTP(w, r)

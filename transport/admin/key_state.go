@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -16,8 +17,8 @@ func isTighter(a, b *node.Answer) bool {
 	return cmp.Or(cmp.Compare(a.LockedFor, b.LockedFor), cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Used, b.Used)) > 0
 }
 
-// keyState returns the JSON of a peek or a reset, with the members that only operators get.
-func keyState(set *limits.Set, a *node.Answer) []byte {
+// keyState returns the JSON of a peek, a reset or an unlock, with the members that only operators get. The total may be nil.
+func keyState(set *limits.Set, a *node.Answer, total *restored) []byte {
 	b := request.AppendAnswer(nil, a, request.NewFigures(a))
 	b = b[:len(b)-1] // the closing brace
 	if override := set.Override(a.Limit, a.Key); override != "" {
@@ -33,7 +34,41 @@ func keyState(set *limits.Set, a *node.Answer) []byte {
 	}
 	appendDuration("locked_for_ms", a.LockedFor)
 	appendDuration("reserved_for_ms", reservedFor(set, a))
-	return append(b, '}')
+	more, _ := json.Marshal(struct { // cannot fail for these types
+		customer
+		*restored
+	}{customerIn(set, a), total})
+	if len(more) > len("{}") {
+		b = append(b, ',')
+	}
+	return append(b, more[1:]...)
+}
+
+// A customer has what applies to a key beside its override.
+type customer struct {
+	Ban       *Layer `json:"ban,omitempty"`
+	Grant     *Layer `json:"grant,omitempty"`
+	AnchorDay int    `json:"anchor_day,omitempty"` // that its callers have named last
+	// PlanUnknown says that the limit has plans, and that its buckets do not remember one.
+	PlanUnknown bool `json:"plan_unknown,omitempty"`
+}
+
+func customerIn(set *limits.Set, a *node.Answer) (c customer) {
+	rule := set.Resolve(a.Limit, a.Key)
+	if rule == nil {
+		return c
+	}
+	if e := rule.Layer(limits.Ban); e != nil {
+		c.Ban = new(layerOf(e))
+	}
+	if e := rule.Layer(limits.Grant); e != nil {
+		c.Grant = new(layerOf(e))
+	}
+	if a.Customer != nil {
+		c.AnchorDay = a.Customer.AnchorDay
+	}
+	c.PlanUnknown = rule.HasPlans() && a.Customer == nil && a.Plan == "" && !a.Degraded && set.Override(a.Limit, a.Key) == ""
+	return c
 }
 
 // reservedFor returns for how long the tokens that come back to a rate with max_wait are already taken. Reservations are a

@@ -8,11 +8,13 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
@@ -23,17 +25,24 @@ var errUnreachable = errors.New("the node that decides for this key could not be
 
 var errKeyParameter = errors.New("key: want one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
 
-// A keyHandler shows and fills single buckets. Any node can, since it asks the holder of the bucket.
+// A keyHandler shows and changes single keys. Any node can, since it asks the owner of the bucket.
 type keyHandler struct {
 	limiter request.Limiter
 	limits  *limits.Registry
 	envoy   Envoy // may be nil
+	cluster Cluster
+	lister  keyLister // may be nil
 	auditor
 }
 
 func (h keyHandler) register(mux router) {
-	mux.HandleFunc("GET /v1/keys/{limit}", func(w http.ResponseWriter, r *http.Request) { h.check(w, r, 0) })
-	mux.HandleFunc("DELETE /v1/keys/{limit}", func(w http.ResponseWriter, r *http.Request) { h.check(w, r, bucket.Reset) })
+	mux.HandleFunc("GET /v1/keys/{limit}", h.show)
+	mux.HandleFunc("DELETE /v1/keys/{limit}", func(w http.ResponseWriter, r *http.Request) { h.restore(w, r, bucket.Reset) })
+	mux.HandleFunc("DELETE /v1/keys/{limit}/lock", func(w http.ResponseWriter, r *http.Request) { h.restore(w, r, bucket.Unlock) })
+	for _, kind := range []string{limits.Ban, limits.Grant} {
+		mux.HandleFunc("PUT /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.putLayer(w, r, kind) })
+		mux.HandleFunc("DELETE /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.deleteLayer(w, r, kind) })
+	}
 }
 
 // bucketKeys returns the keys of the buckets that an operator may mean by one key. A client with an IPv6
@@ -93,7 +102,7 @@ func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, 
 		return nil, &node.UnknownLimitError{Name: limit}
 	}
 	for _, key := range bucketKeys(key) {
-		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: customer.Plan, AnchorDay: customer.AnchorDay})
+		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: customer.Plan, AnchorDay: customer.AnchorDay, Recall: true})
 	}
 	return checks, nil
 }
@@ -104,50 +113,150 @@ func (h keyHandler) decide(ctx context.Context, checks []node.Check) []node.Answ
 	return answers
 }
 
-// reset is decide for resets. It peeks at the buckets in the same call, so that the audit log has their usage.
-func (h keyHandler) reset(r *http.Request, resets []node.Check) []node.Answer {
-	checks := slices.Concat(resets, resets)
-	for i := range resets {
-		checks[i].Cost = 0
-	}
-	// A reset that was sent takes effect without its caller, and must be audited. The limiter has its own timeout.
-	answers := h.decide(context.WithoutCancel(r.Context()), checks)
-	before, after := answers[:len(resets)], answers[len(resets):]
-	for i := range after {
-		if after[i].Err == nil {
-			limit := resets[i].Limit
-			h.audit(r).Reset(limit, h.limits.Set().LoggedKey(limit, after[i].Key), &before[i], &after[i])
+// peek returns the answers to checks as peeks. One without a plan gets the plan that its key remembers, and keeps it.
+func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer {
+	answers := h.decide(ctx, peeksOf(checks))
+	again := false
+	for i, a := range answers {
+		if a.Customer != nil && checks[i].Plan == "" && a.Customer.Plan != a.Plan {
+			checks[i].Plan, again = a.Customer.Plan, true
 		}
 	}
-	return after
+	if again {
+		return h.decide(ctx, peeksOf(checks))
+	}
+	return answers
 }
 
-func (h keyHandler) check(w http.ResponseWriter, r *http.Request, cost int64) {
-	checks, err := h.checksOf(r, cost)
+func peeksOf(checks []node.Check) []node.Check {
+	peeks := slices.Clone(checks)
+	for i := range peeks {
+		peeks[i].Cost = 0
+	}
+	return peeks
+}
+
+func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
+	checks, err := h.checksOf(r, 0)
 	if err != nil {
 		respondError(w, err)
 		return
 	}
-	var answers []node.Answer
-	if cost == bucket.Reset {
-		answers = h.reset(r, checks)
-	} else {
-		answers = h.decide(r.Context(), checks)
+	h.respond(w, tightest(h.peek(r.Context(), checks)), nil)
+}
+
+// restore serves a reset or an unlock, which the cost selects.
+func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) {
+	if r.URL.Query().Has("all") {
+		h.restoreAll(w, r, cost)
+		return
 	}
+	checks, err := h.checksOf(r, cost)
+	if err == nil && cost == bucket.Unlock {
+		err = h.mayUnlock(r.PathValue("limit"))
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	if rule := h.limits.Set().Resolve(checks[0].Limit, ""); rule != nil && rule.HasPlans() {
+		h.peek(r.Context(), checks) // for the plan
+	}
+	var total restored
+	if a := tightest(h.apply(r, checks, &total)); a.Degraded {
+		respondError(w, errUnreachable)
+	} else {
+		h.respond(w, a, &total)
+	}
+}
+
+// mayUnlock returns an error unless a limit has locks, and all nodes can end them.
+func (h keyHandler) mayUnlock(limit string) error {
+	if e := h.limits.Set().Find(limits.ID{Limit: limit}); e == nil || e.Extras.Terms().Lockout == "" {
+		return fmt.Errorf("limit %q has no lockout, so none of its keys is locked: to let a key go on, give it a grant or reset it", limit)
+	}
+	return h.understood("unlocking")
+}
+
+// understood returns an error if some members are too old for a feature of keys.
+func (h keyHandler) understood(feature string) error {
+	var older []string
+	for _, m := range h.cluster.View() {
+		if m.State != members.Dead && !m.Self && m.Protocol < limits.LayersSince {
+			older = append(older, m.ID)
+		}
+	}
+	if older != nil {
+		return fmt.Errorf("%s cannot be used before all nodes understand it: upgrade %s first", feature, strings.Join(older, ", "))
+	}
+	return nil
+}
+
+// restored sums up what resets or unlocks have done.
+type restored struct {
+	Keys     int   `json:"count"`            // that had usage or a lock
+	Unlocked int   `json:"unlocked"`         // how many of them had a lock
+	Erased   int64 `json:"erased"`           // tokens, hits or slots; those of a locked rate or window are not known
+	Billed   bool  `json:"billed,omitempty"` // the erased usage is gone from the report of a quota with keep_usage
+
+	audited, failed int
+}
+
+// mostAudited is how many keys of one request get a line in the audit log.
+const mostAudited = 1000
+
+// apply is decide for resets or unlocks. It peeks at the buckets in the same call, for the audit log and the total.
+func (h keyHandler) apply(r *http.Request, checks []node.Check, total *restored) []node.Answer {
+	// An operation that was sent takes effect without its caller, and must be audited. The limiter has its own timeout.
+	answers := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
+	set, limit := h.limits.Set(), checks[0].Limit
+	for i, c := range checks {
+		before, after := &answers[i], &answers[len(checks)+i]
+		if after.Err != nil || after.Degraded {
+			total.failed++
+		} else {
+			total.add(before, after)
+		}
+		if total.audited++; after.Err == nil && total.audited <= mostAudited {
+			h.audit(r).Restored(c.Op(), limit, set.LoggedKey(limit, after.Key), before, after)
+		}
+	}
+	if e := set.Find(limits.ID{Limit: limit}); e != nil {
+		total.Billed = total.Erased > 0 && e.Extras.Terms().KeepUsage != ""
+	}
+	return answers[len(checks):]
+}
+
+func (t *restored) add(before, after *node.Answer) {
+	erased := max(before.Used-after.Used, 0)
+	if before.Period == 0 && before.LockedFor == 0 && !before.Degraded {
+		erased = max(before.Burst-before.Remaining, 0)
+	}
+	if t.Erased += erased; before.LockedFor > 0 {
+		t.Unlocked++
+	}
+	if erased > 0 || before.LockedFor > 0 {
+		t.Keys++
+	}
+}
+
+// tightest returns the most interesting answer for the buckets of one client.
+func tightest(answers []node.Answer) *node.Answer {
 	a := &answers[0]
 	if other := &answers[len(answers)-1]; a.Err == nil && (isTighter(other, a) || other.Degraded) {
-		a = other
+		return other
 	}
-	switch {
-	case a.Err != nil:
+	return a
+}
+
+// respond sends the state of a key. The total may be nil.
+func (h keyHandler) respond(w http.ResponseWriter, a *node.Answer, total *restored) {
+	if a.Err != nil {
 		respondError(w, a.Err)
-		return
-	case a.Degraded && cost != 0:
-		respondError(w, errUnreachable)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	// An error means that the connection is broken, so it cannot be reported to the client.
-	_, _ = w.Write(append(keyState(h.limits.Set(), a), '\n'))
+	_, _ = w.Write(append(keyState(h.limits.Set(), a, total), '\n'))
 }

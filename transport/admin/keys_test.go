@@ -41,16 +41,16 @@ func TestKeysWithPlans(t *testing.T) {
 			status  int
 			parts   string // of the body, separated by spaces; ! in front of one that must be missing
 		}{
-			{"GET monthly?key=k", 200, `"burst":10, "remaining":0, "used":40, !"plan"`},
+			{"GET monthly?key=k", 200, `"burst":100, "remaining":60, "used":40, "plan":"pro"`},
 			{"GET monthly?key=k&plan=pro", 200, `"burst":100, "remaining":60, "used":40, "plan":"pro"`},
 			{"GET monthly?key=k&plan=gold", 200, `"burst":10, "used":40, !"plan"`},
-			{"GET monthly?key=k&plan=", 200, `"burst":10, !"plan"`},
+			{"GET monthly?key=k&plan=", 200, `"burst":100, "plan":"pro"`},
 			{"GET monthly?key=big&plan=pro", 200, `"burst":-1, "used":500, "plan":"vip" "override":"big"`},
 			{"GET monthly?key=2001:db8::1&plan=vip", 200, `"key":"2001:db8::1" "used":7,`},
 			{"GET monthly?key=k&anchor_day=17", 200, `"reset_after_ms":2678400000,`}, // a period with usage keeps its end
 			{"DELETE monthly?key=k&plan=pro", 200, `"remaining":100, "used":0, "plan":"pro"`},
 			{"DELETE monthly?key=big", 200, `"burst":-1, "used":0,`},
-			{"GET monthly?key=k", 200, `"remaining":10, "used":0,`},
+			{"GET monthly?key=k", 200, `"remaining":100, "used":0,`},
 			{"GET monthly?key=big", 200, `"used":0,`},
 
 			{"GET monthly?plan=pro", 400, `"key:`},

@@ -1,11 +1,9 @@
 package admin
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"maps"
 	"net/http"
 	"net/url"
@@ -20,142 +18,43 @@ const mostBody = 16 << 20
 
 var errTooLarge = fmt.Errorf("the body is too large: want at most %d bytes", mostBody)
 
-// Limits is the answer to GET /v1/limits. In YAML it is a limits file. In JSON it has the same fields and
-// some more.
-type Limits struct {
-	Limits []Limit `json:"limits" yaml:"limits"`
-	// Dormant has the number of overrides that do not apply since their limit is gone or has another kind, by its name.
-	Dormant map[string]int `json:"dormant,omitempty" yaml:"-"`
-}
-
-// A Limit is one limit with its overrides.
-type Limit struct {
-	Name      string `json:"name" yaml:"name"`
-	Terms     `yaml:",inline"`
-	OnFailure string          `json:"on_failure,omitempty" yaml:"on_failure,omitempty"`
-	Identify  string          `json:"identify,omitempty" yaml:"identify,omitempty"`
-	Secret    bool            `json:"secret,omitempty" yaml:"secret,omitempty"`
-	Shadow    bool            `json:"shadow,omitempty" yaml:"shadow,omitempty"`
-	MaxWait   string          `json:"max_wait,omitempty" yaml:"max_wait,omitempty"`
-	Lockout   string          `json:"lockout,omitempty" yaml:"lockout,omitempty"`
-	Plans     map[string]Plan `json:"plans,omitempty" yaml:"plans,omitempty"`
-	PlanFrom  string          `json:"plan_from,omitempty" yaml:"plan_from,omitempty"`
-	KeepUsage string          `json:"keep_usage,omitempty" yaml:"keep_usage,omitempty"`
-	Overrides []Override      `json:"overrides,omitempty" yaml:"overrides,omitempty"`
-}
-
-// A Plan has the parameters of one tier of a limit.
-type Plan struct {
-	Rate       string `json:"rate,omitempty" yaml:"rate,omitempty"`
-	Burst      *int64 `json:"burst,omitempty" yaml:"burst,omitempty"`
-	Quota      string `json:"quota,omitempty" yaml:"quota,omitempty"`
-	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
-	Window     string `json:"window,omitempty" yaml:"window,omitempty"`
-	Unlimited  bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
-}
-
-// Then has the fields of the override that follows one which expires.
-type Then struct {
-	Plan      `yaml:",inline"`
-	Name      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of a plan, in place of parameters
-	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
-}
-
-// An Override has the rate and the burst of one key, in place of those of the limit.
-type Override struct {
-	Key   string `json:"key" yaml:"key"`
-	Terms `yaml:",inline"`
-}
-
-// Terms are the fields that limits and overrides have in common.
-type Terms struct {
-	Rate      string `json:"rate,omitempty" yaml:"rate,omitempty"`
-	Burst     *int64 `json:"burst,omitempty" yaml:"burst,omitempty"` // nil if unlimited, or if there is no rate
-	Unlimited bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
-
-	// In place of rate and burst. An override has the time zone and the hold of its limit.
-	Quota      string `json:"quota,omitempty" yaml:"quota,omitempty"`
-	Timezone   string `json:"timezone,omitempty" yaml:"timezone,omitempty"`
-	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
-	Hold       string `json:"hold,omitempty" yaml:"hold,omitempty"`
-	Window     string `json:"window,omitempty" yaml:"window,omitempty"`
-
-	Plan      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of an override, in place of all of the above
-	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
-	Expires   string `json:"expires,omitempty" yaml:"expires,omitempty"` // of an override, in RFC 3339
-	Then      *Then  `json:"then,omitempty" yaml:"then,omitempty"`
-	Expired   bool   `json:"expired,omitempty" yaml:"-"` // by the clock of the node that responds
-
-	Version uint64 `json:"version" yaml:"-"`           // the edit with the highest one counts; 0 if there was none
-	Origin  string `json:"origin" yaml:"-"`            // built-in, file or command
-	Node    string `json:"node,omitempty" yaml:"-"`    // id of the node where the last edit was made
-	Changed string `json:"changed,omitempty" yaml:"-"` // time of the last edit, by the clock of that node
-	By      string `json:"by,omitempty" yaml:"-"`      // name of the token of who made it; "" without a token
-}
-
-func termsOf(e *limits.Entry) Terms {
-	extra := e.Extras.Terms()
-	t := Terms{
-		Plan: extra.Plan, AnchorDay: extra.AnchorDay, Expires: extra.Expires, Expired: extra.Expires != "" && e.Expired(time.Now()),
-		Version: e.Version, Origin: e.Origin, Node: e.Node, By: e.By,
-	}
-	if !extra.Inherits {
-		t.Rate, t.Unlimited, t.Quota, t.Timezone, t.Concurrent, t.Hold = e.Rate, e.Unlimited, e.Quota, e.Timezone, e.Concurrent, e.Hold
-		if t.Window = e.Window; !e.Unlimited && e.Quota == "" && e.Concurrent == 0 && e.Window == "" {
-			t.Burst = &e.Burst
-		}
-	}
-	if extra.Then != "" {
-		then := new(Then)
-		_ = json.Unmarshal([]byte(extra.Then), then) // cannot fail, since the registry has validated the text
-		t.Then = then
-	}
-	if e.Time != 0 {
-		t.Changed = time.Unix(e.Time, 0).UTC().Format(time.RFC3339)
-	}
-	return t
-}
-
-// showLimits converts entries, in which each limit comes before its overrides.
-func showLimits(entries iter.Seq[*limits.Entry]) Limits {
-	all := Limits{Limits: []Limit{}}
-	for e := range entries {
-		if e.Key != "" {
-			l := &all.Limits[len(all.Limits)-1]
-			l.Overrides = append(l.Overrides, Override{Key: e.Key, Terms: termsOf(e)})
-			continue
-		}
-		all.Limits = append(all.Limits, limitOf(e))
-	}
-	return all
-}
-
-// limitOf converts one entry, without overrides.
-func limitOf(e *limits.Entry) Limit {
-	l := Limit{Name: e.Limit, Terms: termsOf(e), OnFailure: e.OnFailure, Secret: e.Secret, Shadow: e.Shadow}
-	if e.Identify != "" {
-		l.Identify = "header:" + e.Identify
-	}
-	extra := e.Extras.Terms()
-	l.KeepUsage, l.MaxWait, l.Lockout = extra.KeepUsage, extra.MaxWait, extra.Lockout
-	if extra.PlanFrom != "" {
-		l.PlanFrom = "header:" + extra.PlanFrom
-	}
-	if extra.Plans != "" {
-		_ = json.Unmarshal([]byte(extra.Plans), &l.Plans) // cannot fail, since the registry has written the text
-	}
-	return l
-}
-
 // limitHandlers show limits and edit them. The registry tells all other nodes of an edit.
 type limitHandlers struct {
 	registry *limits.Registry
 	auditor
 }
 
-// audited returns the registry for the edits of a request.
-func (h limitHandlers) audited(r *http.Request) *limits.Registry {
-	return h.registry.Observed(h.audit(r).Edited)
+// mostDropped is how many settings a response names. A limit may be deleted with a million overrides.
+const mostDropped = 100
+
+// An editResult has what the edit of a request has done.
+type editResult struct {
+	changes int
+	Dropped []string `json:"dropped,omitempty"` // settings that are gone
+}
+
+// editor returns the registry for the edit of an ID by a request: with its preconditions, and audited.
+func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult) *limits.Registry {
+	return h.registry.If(precondition(r, id)).Observed(func(changes []limits.Change) {
+		h.audit(r).Edited(changes)
+		result.changes = len(changes)
+		for i, c := range changes {
+			if len(result.Dropped) >= mostDropped {
+				result.Dropped = append(result.Dropped, fmt.Sprintf("and what %d more changes drop", len(changes)-i))
+				break
+			}
+			prefix := ""
+			if id.Limit == "" {
+				prefix = c.Limit + ": "
+			}
+			if c.Key != "" && id.Key == "" {
+				prefix += fmt.Sprintf("key %q: ", c.Key)
+			}
+			for _, text := range c.Dropped() {
+				result.Dropped = append(result.Dropped, prefix+text)
+			}
+		}
+	})
 }
 
 func (h limitHandlers) register(mux router) {
@@ -167,14 +66,21 @@ func (h limitHandlers) register(mux router) {
 	mux.HandleFunc("DELETE /v1/limits/{name}", h.delete)
 	mux.HandleFunc("GET /v1/limits/{name}/overrides", h.get)
 	mux.HandleFunc("PUT /v1/limits/{name}/overrides", h.put)
+	mux.HandleFunc("PATCH /v1/limits/{name}/overrides", h.put)
 	mux.HandleFunc("DELETE /v1/limits/{name}/overrides", h.delete)
 }
 
-func (h limitHandlers) list(w http.ResponseWriter, _ *http.Request) {
+func (h limitHandlers) list(w http.ResponseWriter, _ *http.Request) { h.showAll(w, editResult{}) }
+
+func (h limitHandlers) showAll(w http.ResponseWriter, result editResult) {
 	set := h.registry.Set()
-	all := showLimits(set.Entries())
+	all := showLimits(set.Entries()).withLayers(set)
 	all.Dormant = maps.Collect(set.Dormant())
-	respond(w, http.StatusOK, all)
+	w.Header().Set("ETag", tagOf(set, limits.ID{}))
+	respond(w, http.StatusOK, struct {
+		Limits
+		editResult
+	}{all, result})
 }
 
 func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
@@ -183,24 +89,33 @@ func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	h.show(w, id)
+	h.show(w, id, editResult{})
 }
 
 // show answers with one limit, or one override, as it is now. It looks at nothing else, since there may be a
 // million overrides.
-func (h limitHandlers) show(w http.ResponseWriter, id limits.ID) {
+func (h limitHandlers) show(w http.ResponseWriter, id limits.ID, result editResult) {
 	set := h.registry.Set()
 	id = set.Locate(id)
 	e := set.Find(id)
+	if e != nil {
+		w.Header().Set("ETag", tagOf(set, id))
+	}
 	switch {
 	case set.Find(limits.ID{Limit: id.Limit}) == nil:
 		respondError(w, &limits.NotDefinedError{ID: limits.ID{Limit: id.Limit}})
 	case e == nil:
 		respondError(w, &limits.NotDefinedError{ID: id})
 	case id.Key != "":
-		respond(w, http.StatusOK, Override{Key: e.Key, Terms: termsOf(e)})
+		respond(w, http.StatusOK, struct {
+			Override
+			editResult
+		}{Override{Key: e.Key, Terms: termsOf(e)}, result})
 	default:
-		respond(w, http.StatusOK, showLimits(set.EntriesOf(id.Limit)).Limits[0])
+		respond(w, http.StatusOK, struct {
+			Limit
+			editResult
+		}{showLimits(set.EntriesOf(id.Limit)).withLayers(set).Limits[0], result})
 	}
 }
 
@@ -213,40 +128,43 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	if err == nil && fromReleasedCLI(r, body) {
 		err = wouldDropFields(h.registry.Set(), id)
 	}
-	switch {
+	var result editResult
+	switch editor := h.editor(r, id, &result); {
 	case err != nil:
 	case id.Key == "":
-		err = h.audited(r).PutLimit(h.author(r), id.Limit, body)
+		err = editor.PutLimit(h.author(r), id.Limit, body)
+	case r.Method == http.MethodPatch:
+		err = editor.PatchOverride(h.author(r), id, body)
 	default:
-		err = h.audited(r).PutOverride(h.author(r), id, body)
+		err = editor.PutOverride(h.author(r), id, body)
 	}
-	if err != nil {
-		respondError(w, err)
-		return
+	switch set := h.registry.Set(); {
+	case !confirm(w, h.registry, err):
+	case r.Method == http.MethodPatch && set.Find(set.Locate(id)) == nil:
+		h.showDeleted(w, id, result)
+	default:
+		h.show(w, id, result)
 	}
-	if !h.saved(w) {
-		return
-	}
-	h.show(w, id)
 }
 
 func (h limitHandlers) delete(w http.ResponseWriter, r *http.Request) {
+	var result editResult
 	id, err := idOf(r)
 	if err == nil {
-		err = h.audited(r).Delete(h.author(r), id)
+		err = h.editor(r, id, &result).Delete(h.author(r), id)
 	}
-	if err != nil {
-		respondError(w, err)
-		return
+	if confirm(w, h.registry, err) {
+		h.showDeleted(w, id, result)
 	}
-	if !h.saved(w) {
-		return
-	}
+}
+
+func (h limitHandlers) showDeleted(w http.ResponseWriter, id limits.ID, result editResult) {
 	respond(w, http.StatusOK, struct {
 		Name    string `json:"name"`
 		Key     string `json:"key,omitempty"`
 		Deleted bool   `json:"deleted"`
-	}{id.Limit, h.registry.Set().Locate(id).Key, true})
+		editResult
+	}{id.Limit, h.registry.Set().Locate(id).Key, true, result})
 }
 
 // apply edits all limits that differ in a limits file. With prune=true it also deletes what the file does not
@@ -256,28 +174,23 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	if err == nil && sendsYAMLAsJSON(r, body) {
 		err = applyWouldDropFields(h.registry, body, prune)
 	}
-	log, changed := h.audit(r), 0
+	var result editResult
 	if err == nil {
-		err = h.registry.Observed(func(changes []limits.Change) {
-			changed = len(changes)
-			log.Edited(changes)
-		}).Apply(h.author(r), body, prune)
+		err = h.editor(r, limits.ID{}, &result).Apply(h.author(r), body, prune)
 	}
-	if err != nil {
-		respondError(w, err)
-		return
+	if err == nil {
+		h.audit(r).Applied(prune, result.changes)
 	}
-	log.Applied(prune, changed)
-	if !h.saved(w) {
-		return
+	if confirm(w, h.registry, err) {
+		h.showAll(w, result)
 	}
-	h.list(w, r)
 }
 
-// saved reports whether all edits are on disk, and responds with an error if not.
-func (h limitHandlers) saved(w http.ResponseWriter) bool {
-	err := h.registry.Save()
+// confirm reports whether an edit has ended without an error and is on disk. Otherwise it responds with an error.
+func confirm(w http.ResponseWriter, registry *limits.Registry, err error) bool {
 	if err != nil {
+		respondError(w, err)
+	} else if err = registry.Save(); err != nil {
 		respond(w, http.StatusServiceUnavailable, errorBody("unavailable",
 			"the edit is in effect, but this node could not write it to --data, so a restart may undo it: "+err.Error()))
 	}

@@ -70,7 +70,7 @@ func TestResponsesCanBePutBack(t *testing.T) {
 		}
 	}
 	for e := range original.Entries() {
-		if now := a.limits.Set().Find(e.ID); now == nil || now.Terms != e.Terms {
+		if now := a.limits.Set().Find(e.ID); (now == nil) != e.Expired(time.Now()) || now != nil && now.Terms != e.Terms {
 			t.Errorf("%v was %s, and is %+v", e.ID, e.Describe(), now)
 		}
 	}

@@ -82,6 +82,10 @@ type KeyUsage struct {
 	Used        int64  `json:"used"`
 	PeriodStart string `json:"period_start"`
 	PeriodEnd   string `json:"period_end"`
+	Plan        string `json:"plan"` // the last that applied in the period
+	// Quota is what applied last, with a grant, or -1 for unlimited. It is 0 if an older release owns the key.
+	Quota   int64 `json:"quota"`
+	Overage int64 `json:"overage"` // Used beyond Quota
 }
 
 type usageHandler struct{ lister UsageLister }
@@ -119,7 +123,11 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 		if i > 0 {
 			b = append(b, ',')
 		}
-		if b = (&KeyUsage{row.Key, row.Used, format(row.Begin), format(row.End)}).AppendJSON(b); len(b) >= piece {
+		shown := KeyUsage{row.Key, row.Used, format(row.Begin), format(row.End), row.Plan, row.Quota, 0}
+		if row.Quota > 0 {
+			shown.Overage = max(row.Used-row.Quota, 0)
+		}
+		if b = shown.AppendJSON(b); len(b) >= piece {
 			if _, err := w.Write(b); err != nil {
 				return
 			}

@@ -13,12 +13,17 @@ import (
 
 const beforeKey, beforeUsed, beforeStart, beforeEnd = `{"key":`, `,"used":`, `,"period_start":`, `,"period_end":`
 
+const beforePlan, beforeQuota, beforeOverage = `,"plan":`, `,"quota":`, `,"overage":`
+
 // AppendJSON appends the row as JSON.
 func (u *KeyUsage) AppendJSON(b []byte) []byte {
 	b = request.AppendString(append(b, beforeKey...), u.Key)
 	b = strconv.AppendInt(append(b, beforeUsed...), u.Used, 10)
 	b = request.AppendString(append(b, beforeStart...), u.PeriodStart)
 	b = request.AppendString(append(b, beforeEnd...), u.PeriodEnd)
+	b = request.AppendString(append(b, beforePlan...), u.Plan)
+	b = strconv.AppendInt(append(b, beforeQuota...), u.Quota, 10)
+	b = strconv.AppendInt(append(b, beforeOverage...), u.Overage, 10)
 	return append(b, '}')
 }
 
@@ -36,7 +41,9 @@ func (p *UsagePage) Parse(data []byte) error {
 	*p = UsagePage{Usage: p.Usage[:0]}
 	r := rowReader{rest: string(data), ok: true}
 	for more := r.cut(UsageOpening); more; more = r.cut(",") {
-		row := KeyUsage{r.text(beforeKey), r.number(beforeUsed), r.text(beforeStart), r.text(beforeEnd)}
+		row := KeyUsage{
+			r.text(beforeKey), r.number(beforeUsed), r.text(beforeStart), r.text(beforeEnd), r.text(beforePlan), r.number(beforeQuota), r.number(beforeOverage),
+		}
 		if !r.ok || !r.cut("}") {
 			break
 		}
@@ -68,7 +75,7 @@ func (r *rowReader) text(before string) (value string) {
 
 func (r *rowReader) number(before string) int64 {
 	r.ok = r.ok && r.cut(before)
-	end := max(strings.IndexByte(r.rest, ','), 0)
+	end := max(strings.IndexAny(r.rest, ",}"), 0)
 	n, err := strconv.ParseInt(r.rest[:end], 10, 64)
 	r.rest, r.ok = r.rest[end:], r.ok && err == nil
 	return n

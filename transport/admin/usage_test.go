@@ -51,8 +51,8 @@ func TestUsage(t *testing.T) {
 		{"api", 200, empty},
 		{"api?period=current&cursor=", 200, empty},
 		{"api?period=previous&cursor=c1", 200, `{"usage":[` +
-			`{"key":"a\"\n","used":7,"period_start":"2027-01-17T00:00:00Z","period_end":"2027-01-17T00:00:01.5Z"},` +
-			`{"key":"b","used":1,"period_start":"2027-01-17T00:00:00Z","period_end":"2027-01-17T00:00:01Z"}],"next_cursor":"c2",` +
+			`{"key":"a\"\n","used":7,"period_start":"2027-01-17T00:00:00Z","period_end":"2027-01-17T00:00:01.5Z","plan":"","quota":0,"overage":0},` +
+			`{"key":"b","used":1,"period_start":"2027-01-17T00:00:00Z","period_end":"2027-01-17T00:00:01Z","plan":"","quota":0,"overage":0}],"next_cursor":"c2",` +
 			`"complete":false,"incomplete":[{"reason":"unreachable","node":"n","partitions":2,"message":"why"}],` +
 			`"gaps":[{"reason":"crash","from":"2027-01-17T00:00:00Z","to":null,"partitions":3}],"progress":0.5}`},
 		{"nobody", 404, `{"error":{"code":"unknown_limit"`},

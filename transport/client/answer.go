@@ -27,7 +27,9 @@ type Answer struct {
 	Plan         string        // that applied; "" if the parameters are those of the limit or of an override
 	Wait         time.Duration // to sleep before going on, since the tokens are reserved: see Check.MaxWait
 	Locked       bool          // the key is locked out, and is denied even if it has tokens
+	Banned       bool          // the key is banned
 
+	shadow     bool
 	hasLockout bool
 	kind       tokenringv1.Kind
 	results    *[]Answer // a pointer keeps Answer comparable
@@ -70,6 +72,7 @@ func answerOf(r *tokenringv1.CheckResponse) Answer {
 		RetryAfter: milliseconds(r.RetryAfterMs), ResetAfter: milliseconds(r.ResetAfterMs), FillTime: milliseconds(r.FillTimeMs),
 		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
 		Used: r.Used, Period: r.Period, Plan: r.Plan, Wait: milliseconds(r.WaitMs), Locked: r.Locked, hasLockout: r.HasLockout,
+		Banned: r.Banned, shadow: r.Shadow || r.ShadowDenied,
 	}
 	if len(r.Results) > 0 {
 		results := make([]Answer, len(r.Results))

@@ -212,7 +212,7 @@ func TestAnswers(t *testing.T) {
 		{Check{Limit: "banned", Cost: -3}, Answer{Limit: "banned", Burst: 20, Remaining: -3, RetryAfter: 1500 * time.Millisecond, ResetAfter: 12 * time.Second}},
 		{Check{Limit: "never", Look: true}, Answer{Limit: "never", Burst: 20, RetryAfter: Never, ResetAfter: Never}},
 		{Check{Limit: "lost", Look: true}, Answer{Limit: "lost", Burst: 20, RetryAfter: time.Second, Degraded: true}},
-		{Check{Limit: "shadow", Look: true}, Answer{Allowed: true, Limit: "shadow", Burst: 20, ResetAfter: 600 * time.Millisecond, ShadowDenied: true}},
+		{Check{Limit: "shadow", Look: true}, Answer{Allowed: true, Limit: "shadow", Burst: 20, ResetAfter: 600 * time.Millisecond, ShadowDenied: true, shadow: true}},
 	} {
 		test.want.Node = "a"
 		if got, err := c.Check(t.Context(), test.check); err != nil || got != test.want {

@@ -104,15 +104,16 @@ func (c *Client) Unchecked() uint64 { return c.unchecked.Load() }
 // headers sets the headers that a node sets over HTTP.
 func (a *Answer) headers(set func(name, value string)) {
 	policies, states := make([]byte, 0, 128), make([]byte, 0, 128) // these stay on the stack
-	if a.hasNumbers() {
-		policies, states = a.appendPolicy(policies), a.appendState(states)
-		set("X-RateLimit-Limit", strconv.FormatInt(a.Burst, 10))
-		set("X-RateLimit-Remaining", strconv.FormatInt(a.Remaining, 10))
-		if a.ResetAfter != Never {
-			set("X-RateLimit-Reset", strconv.FormatInt(seconds(a.ResetAfter), 10))
+	first := a.firstLimit()
+	if first.hasNumbers() {
+		policies, states = first.appendPolicy(policies), first.appendState(states)
+		set("X-RateLimit-Limit", strconv.FormatInt(first.Burst, 10))
+		set("X-RateLimit-Remaining", strconv.FormatInt(first.Remaining, 10))
+		if first.ResetAfter != Never {
+			set("X-RateLimit-Reset", strconv.FormatInt(seconds(first.ResetAfter), 10))
 		}
 	}
-	for _, r := range a.otherLimits() {
+	for _, r := range a.otherLimits(first) {
 		policies, states = r.appendPolicy(policies), r.appendState(states)
 	}
 	if len(policies) > 0 {
@@ -130,13 +131,25 @@ func (a *Answer) headers(set func(name, value string)) {
 	}
 }
 
-func (a *Answer) hasNumbers() bool { return a.Burst >= 0 && !a.Degraded }
+// hasNumbers is false in shadow mode too: a client that follows the headers would stop.
+func (a *Answer) hasNumbers() bool { return a.Burst >= 0 && !a.Degraded && !a.shadow }
 
-// otherLimits returns the results that the headers list after the answer's own limit. Of a limit with several keys,
+// firstLimit returns the answer itself. If its limit is in shadow mode, it returns the tightest result that is enforced.
+func (a *Answer) firstLimit() *Answer {
+	first, results := a, a.Results()
+	for i := 0; a.shadow && i < len(results); i++ {
+		if r := &results[i]; r.hasNumbers() && (first.shadow || r.Remaining < first.Remaining) {
+			first = r
+		}
+	}
+	return first
+}
+
+// otherLimits returns the results that the headers list after the first limit. Of a limit with several keys,
 // that is the one with the fewest tokens left.
-func (a *Answer) otherLimits() (listed []Answer) {
+func (a *Answer) otherLimits(first *Answer) (listed []Answer) {
 	for _, r := range a.Results() {
-		if r.Limit == a.Limit || !r.hasNumbers() {
+		if r.Limit == first.Limit || !r.hasNumbers() {
 			continue
 		}
 		if at := slices.IndexFunc(listed, func(l Answer) bool { return l.Limit == r.Limit }); at < 0 {

@@ -50,10 +50,7 @@ var guarded = []struct {
 	{limit: "partners", status: 200},
 	{limit: "lost", status: 429, code: codes.ResourceExhausted, body: `"rate_limited"`, retry: time.Second,
 		headers: map[string]string{"retry-after": "1", "x-ratelimit-degraded": "true"}},
-	{limit: "shadow", status: 200, headers: map[string]string{
-		"x-ratelimit-limit": "20", "x-ratelimit-remaining": "1", "x-ratelimit-reset": "1",
-		"ratelimit-policy": `"shadow";q=20`, "ratelimit": `"shadow";r=1;t=1`, "x-ratelimit-shadow-denied": "true",
-	}},
+	{limit: "shadow", status: 200, headers: map[string]string{"x-ratelimit-shadow-denied": "true"}},
 	{limit: "a b", status: 400, code: codes.InvalidArgument, body: `"code":"invalid_argument","message":"no name"`},
 	{limit: "apo", status: 200, headers: map[string]string{"x-ratelimit-degraded": "true"}},
 	{limit: "half", status: 200, headers: map[string]string{

@@ -122,7 +122,8 @@ func TestHeadersAreThoseOfANode(t *testing.T) {
 	}{
 		{"monthly hourly", "1 1", []int64{50, 1}, "", 2},
 		{"hourly slots monthly", "1 1 1", []int64{1, 1, 60}, "", 3},
-		{"hourly trial", "1 1", []int64{1, 11}, "", 2},
+		{"hourly trial", "1 1", []int64{1, 11}, "", 1},
+		{"trial hourly", "4 4", []int64{9, 1}, "", 1},
 		{"monthly hourly monthly hourly", "2 2 3 3", []int64{1, 1, 9, 2}, "", 2},
 		{"monthly hourly", "1 1", nil, "pro", 2},
 		{"monthly slots", "1 1", nil, "vip", 1},

@@ -108,7 +108,7 @@ func assemble(c Config) (*Node, error) {
 	peers.Decider = n.node
 	peers.Origin = func() members.Origin { return n.members.Origin() }
 	peers.Reached = func() { n.members.Reached() }
-	peers.Report = reports{n}.Report
+	peers.Report, peers.Turn = reports{n}.Report, n.grantTurn
 	n.usage, peers.Usage = n.newUsage(boot)
 	n.peers = peer.NewServer(peers)
 	n.cluster.mesh = peer.EnableRelay(n.pool, n.peers, n.log)
@@ -121,6 +121,7 @@ func assemble(c Config) (*Node, error) {
 	n.members = n.newMembers(boot, refused)
 	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
 	registerMembership(c.Registry, n.members, n.cluster.mesh.BrokenLinks)
+	n.files = newFileWatch(c.Registry, n.log)
 	n.buildServers()
 	n.capacity = n.newCapacity()
 	if err := n.restore(); err != nil {
@@ -181,6 +182,7 @@ func (n *Node) newLimits() *limits.Registry {
 		Tell:      func(messages [][]byte) { n.members.Tell(messages) },
 		Older:     func(version int) []string { return n.members.Older(version) },
 		Require:   func(version int) { n.versions.setEdits(version) },
+		Turn:      n.takeTurn,
 		Logger:    n.log,
 	})
 }

@@ -39,6 +39,7 @@ import (
 	"github.com/tokenring/tokenring/transport/grpcapi"
 	"github.com/tokenring/tokenring/transport/httpapi"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/turns"
 	"github.com/tokenring/tokenring/transport/peer"
 	"github.com/tokenring/tokenring/transport/resp"
 	"github.com/tokenring/tokenring/transport/secure"
@@ -166,6 +167,8 @@ type Node struct {
 	addresses   *addressBook  // nil without Config.Data
 	viewChanged chan struct{} // holds one: the address book may be out of date
 
+	turns    turns.Queue
+	files    *fileWatch
 	versions *versionGate
 	capacity *capacity
 	volatile *volatile
@@ -231,6 +234,7 @@ func (n *Node) Start(ctx context.Context) error {
 	n.stop = stop
 	n.background.Go(func() { n.logReadiness(untilLeave) })
 	n.background.Go(func() { n.versions.run(untilLeave) })
+	n.background.Go(func() { n.tendLimits(untilLeave) })
 	n.background.Go(func() { n.capacity.run(untilLeave) })
 	n.volatile.warnOf(limitsOf(n.limits.Set()))
 	if n.config.AcceptPlain {

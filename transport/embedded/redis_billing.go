@@ -51,8 +51,9 @@ func (n *Node) prolong(ctx context.Context, set *limits.Set, name string, billin
 func currentRule(set *limits.Set) func(*bucket.Take) {
 	return func(t *bucket.Take) {
 		if rule := set.Resolve(t.Name, t.Key); rule != nil {
-			r, _ := rule.Choose("", 0)
-			t.Limit, t.Version, t.Since, t.Planned, t.Own = r.Limit, r.Version, r.Since, r.Planned, true
+			r, choice := rule.Choose("", 0)
+			r.Apply(t, choice)
+			t.Tier.StandIn = true
 		}
 	}
 }

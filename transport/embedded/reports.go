@@ -21,6 +21,7 @@ func (r reports) Report(limit string) report.Report {
 	all.Warning, all.NotReady = r.cluster.warning(), r.cluster.NotReady()
 	all.ShadowDenied, all.Undefined, all.EnvoyRules = r.node.TopShadowDenied(""), r.node.UndefinedLimits(), r.envoyRules()
 	all.BrokenLinks, all.Volatile = r.BrokenLinks(), r.volatile.billed(r.node.Limits())
+	all.OtherFiles = r.files.others()
 	all.MinNodes, all.NoReplicas = r.config.MinNodes, r.config.Replicas == 0
 	if all.BelowMinNodes = r.BelowMinNodes(); all.BelowMinNodes {
 		all.Unreached = r.unreached()

@@ -55,7 +55,7 @@ func (s *Service) answer(
 		m.OverallCode = over
 	}
 	s.tracer.Span(ctx).Verdict(m.OverallCode == ok, denied && s.config.Shadow)
-	s.addHeaders(m)
+	c.addHeaders(m)
 	if s.config.Metadata {
 		m.DynamicMetadata = c.metadata(r, m.Statuses)
 	}

@@ -105,6 +105,9 @@ func TestHeaders(t *testing.T) {
 		{"none", Config{}, []string{"user=a"}, "[] []"},
 		{"for the client", Config{ResponseHeaders: names}, []string{"plan=a", "user=a"}, "[RateLimit-Limit:10 RateLimit-Remaining:9 RateLimit-Reset] []"},
 		{"for the backend", Config{RequestHeaders: Headers{"L", "M", "R"}}, []string{"user=a"}, "[] [L:10 M:9 R]"},
+		{"in shadow mode", Config{ResponseHeaders: names, RequestHeaders: Headers{"L", "M", "R"}}, []string{"trial=a", "user=a"},
+			"[RateLimit-Limit:10 RateLimit-Remaining:9 RateLimit-Reset] [L:1 M:0 R]"},
+		{"all in shadow mode", Config{ResponseHeaders: names, Shadow: true}, []string{"user=a"}, "[] []"},
 		{"without a limit", Config{ResponseHeaders: names}, []string{"vip=a", "x=y"}, "[] []"},
 		{"for each unit", Config{ResponseHeaders: names, PerUnit: true}, []string{"user=a", "plan=a"},
 			"[RateLimit-Limit-Minutes:100 RateLimit-Remaining-Minutes:99 RateLimit-Limit-Days:10 RateLimit-Remaining-Days:9 " +

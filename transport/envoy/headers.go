@@ -10,21 +10,26 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 
-// addHeaders adds the headers that the settings ask for, with the figures of the tightest limit.
-func (s *Service) addHeaders(m *rlsv3.RateLimitResponse) {
+// addHeaders adds the headers that the settings ask for, with the figures of the tightest limit. Clients do not get those of a
+// limit in shadow mode, or they would stop.
+func (c *call) addHeaders(m *rlsv3.RateLimitResponse) {
+	s := c.service
 	if s.config.ResponseHeaders == (Headers{}) && s.config.RequestHeaders == (Headers{}) {
 		return
 	}
-	tightest := tightestOf(m.GetStatuses(), rules.NoUnit)
-	if tightest == nil {
-		return
+	var enforced []*descriptorStatus
+	for i, st := range m.GetStatuses() {
+		if a := c.asked[i].answer; !s.config.Shadow && (a == nil || !a.Shadow) {
+			enforced = append(enforced, st)
+		}
 	}
-	m.ResponseHeadersToAdd = s.headers(s.config.ResponseHeaders, m.GetStatuses(), tightest)
-	m.RequestHeadersToAdd = s.headers(s.config.RequestHeaders, m.GetStatuses(), tightest)
+	m.ResponseHeadersToAdd = s.headers(s.config.ResponseHeaders, enforced)
+	m.RequestHeadersToAdd = s.headers(s.config.RequestHeaders, m.GetStatuses())
 }
 
-func (s *Service) headers(names Headers, statuses []*descriptorStatus, tightest *descriptorStatus) []*corev3.HeaderValue {
-	if names == (Headers{}) {
+func (s *Service) headers(names Headers, statuses []*descriptorStatus) []*corev3.HeaderValue {
+	tightest := tightestOf(statuses, rules.NoUnit)
+	if names == (Headers{}) || tightest == nil {
 		return nil
 	}
 	var all []*corev3.HeaderValue

@@ -185,7 +185,7 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.WaitMs = request.InUnits(a.Wait, time.Millisecond)
 	m.Locked, m.HasLockout = a.LockedFor > 0, a.HasLockout
 	m.Degraded = a.Degraded
-	m.ShadowDenied = a.ShadowDenied
+	m.ShadowDenied, m.Shadow, m.Banned = a.ShadowDenied, a.Shadow, a.BannedFor != 0
 	m.Node = a.Node
 	m.Lease = a.Lease
 	m.Plan = a.Plan

@@ -32,16 +32,16 @@ var (
 // be repeated.
 func (r *reply) limitHeaders(res *request.Response, charged bool) {
 	a := res.Answer
-	f := request.NewFigures(a)
-	if hasFigures(a) {
+	first := firstLimit(res)
+	if f := request.NewFigures(first); hasFigures(first) {
 		r.numberHeader(headerLimit, f.Burst)
 		r.numberHeader(headerRemaining, f.Remaining)
 		if f.ResetAfter != bucket.Never {
 			r.numberHeader(headerReset, request.InUnits(f.ResetAfter, time.Second))
 		}
 	}
-	r.listLimits(res)
-	if !a.Allowed && f.RetryAfter != bucket.Never && !charged {
+	r.listLimits(first, otherLimits(res, first))
+	if f := request.NewFigures(a); !a.Allowed && f.RetryAfter != bucket.Never && !charged {
 		r.numberHeader(headerRetryAfter, max(request.InUnits(f.RetryAfter, time.Second), 1))
 	}
 	if a.Lease != "" {
@@ -58,15 +58,26 @@ func (r *reply) limitHeaders(res *request.Response, charged bool) {
 	}
 }
 
-func hasFigures(a *node.Answer) bool { return !a.Unlimited && !a.Degraded }
+// hasFigures is false in shadow mode too: a client that follows the headers would stop.
+func hasFigures(a *node.Answer) bool { return !a.Unlimited && !a.Degraded && !a.Shadow }
+
+// firstLimit returns the result that has decided. If that is in shadow mode, it returns the tightest one that is enforced.
+func firstLimit(res *request.Response) *node.Answer {
+	first := res.Answer
+	for i := 0; res.Shadow && i < len(res.Results); i++ {
+		if a := &res.Results[i]; hasFigures(a) && (first.Shadow || a.Remaining < first.Remaining) {
+			first = a
+		}
+	}
+	return first
+}
 
 // listLimits adds RateLimit-Policy and RateLimit. The limit that has decided comes first, since clients that expect a
 // single item read that one.
-func (r *reply) listLimits(res *request.Response) {
-	others := otherLimits(res)
+func (r *reply) listLimits(first *node.Answer, others []*node.Answer) {
 	start := len(r.values)
-	if hasFigures(res.Answer) {
-		r.values = appendPolicy(r.values, res.Answer)
+	if hasFigures(first) {
+		r.values = appendPolicy(r.values, first)
 	} else if len(others) == 0 {
 		return
 	}
@@ -76,8 +87,8 @@ func (r *reply) listLimits(res *request.Response) {
 	r.header(headerPolicy)
 
 	start = len(r.values)
-	if hasFigures(res.Answer) {
-		r.values = appendRemaining(r.values, res.Answer)
+	if hasFigures(first) {
+		r.values = appendRemaining(r.values, first)
 	}
 	for _, a := range others {
 		r.values = appendRemaining(appendSeparator(r.values, start), a)
@@ -87,11 +98,11 @@ func (r *reply) listLimits(res *request.Response) {
 
 // otherLimits returns the results to list after the limit that has decided. Clients match the items of the two headers
 // by name, so a limit with several keys is listed once, with the key that has the fewest tokens left.
-func otherLimits(res *request.Response) (others []*node.Answer) {
+func otherLimits(res *request.Response, first *node.Answer) (others []*node.Answer) {
 	for i := range res.Results {
 		a := &res.Results[i]
 		switch at := slices.IndexFunc(others, func(other *node.Answer) bool { return other.Limit == a.Limit }); {
-		case a.Limit == res.Limit || !hasFigures(a):
+		case a.Limit == first.Limit || !hasFigures(a):
 		case at < 0:
 			others = append(others, a)
 		case a.Remaining < others[at].Remaining:

@@ -29,7 +29,7 @@ func TestAuthorizeKeys(t *testing.T) {
 		{"with the path that the gateway's client asked for", get("/v1/authorize/api/some/path,x//%2F?deny_status=200&limit=%zz"), "127.0.0.1"},
 		{"with no more than a slash", get("/v1/authorize/api/"), "127.0.0.1"},
 		{"header", get("/v1/authorize/per-key", "x-api-key: k 1"), "k 1"},
-		{"first of two headers", get("/v1/authorize/per-key", "X-Api-Key: a", "X-Api-Key: b"), "a"},
+		{"the same header twice", get("/v1/authorize/per-key", "X-Api-Key: a", "X-Api-Key: a"), "a"},
 		{"no header", get("/v1/authorize/per-key", "X-Forwarded-For: 203.0.113.9"), "203.0.113.9"},
 		{"empty header", get("/v1/authorize/per-key", "X-Api-Key: "), "127.0.0.1"},
 		{"another client's address", get("/v1/authorize/per-key", "X-Api-Key: 198.51.100.1"), "127.0.0.1"},
@@ -132,5 +132,17 @@ func TestAuthorizeStatus(t *testing.T) {
 			status = 404
 		}
 		conn.receive("GET").wantError(t, c.target, status, c.code, c.message)
+	}
+}
+
+// The service behind the gateway may read either header.
+func TestAuthorizeCountsBothKeysOfARepeatedHeader(t *testing.T) {
+	l := &limiter{answer: byName}
+	_, addr := start(t, Config{Limiter: l, Identify: identify})
+	conn := dial(t, addr)
+	conn.send(get("/v1/authorize/per-key,api", "X-Api-Key: a", "X-Api-Key: b", "X-Api-Key: c"))
+	conn.receive("GET")
+	if got := l.checks(); len(got) != 3 || got[0].Key != "a" || got[2].Limit != "per-key" || got[2].Key != "c" {
+		t.Errorf("asked %+v, expected the keys a and c of per-key", got)
 	}
 }

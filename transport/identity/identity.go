@@ -323,6 +323,11 @@ func (r *Resolver) Named(gateway netip.Addr, value string) string {
 	if _, ok := parsePrefix(value); ok {
 		return ""
 	}
+	if strings.Contains(value, "/") { // overrides and bans also match a network that no list of proxies accepts
+		if _, err := netip.ParsePrefix(value); err == nil {
+			return ""
+		}
+	}
 	return bucket.KeyOf(value) // signed tokens, for example, can be longer than keys may be
 }
 

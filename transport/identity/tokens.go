@@ -24,10 +24,12 @@ const (
 	MayCheck Right = "check" // send checks for the client's own address
 	MayKey   Right = "key"   // send checks as a trusted caller, which may choose the key
 	MayRead  Right = "read"  // use the read-only part of the admin port, without profiles and the keyring
-	MayAdmin Right = "admin" // use the admin port of a node from other machines
+	// MaySupport is MayRead, and the routes of the admin port that ban, grant, unlock or reset one key.
+	MaySupport Right = "support"
+	MayAdmin   Right = "admin" // use the admin port of a node from other machines
 )
 
-const rightsWanted = "want check, key, read or admin"
+const rightsWanted = "want check, key, read, support or admin"
 
 // ErrToken is wrapped by the error for a request whose token is unknown, or missing although one is needed.
 var ErrToken = errors.New("want Authorization: Bearer TOKEN, with a token that this node knows")
@@ -211,7 +213,7 @@ func (g *grants) add(e entry) error {
 		return errors.New("token: this is one of an example or a template, which everybody knows: want random characters, " + random)
 	}
 	for _, right := range e.May {
-		if right != MayCheck && right != MayKey && right != MayRead && right != MayAdmin {
+		if right != MayCheck && right != MayKey && right != MayRead && right != MaySupport && right != MayAdmin {
 			return fmt.Errorf("may: %q is no right: %s", right, rightsWanted)
 		}
 	}
@@ -288,9 +290,10 @@ func (g *grants) of(authorization string) *grant {
 }
 
 // may reports whether a token has a right. MayKey includes MayCheck: a client that may choose any key may also
-// be limited by its own address. MayAdmin includes MayRead.
+// be limited by its own address. MayAdmin includes MaySupport, and that MayRead.
 func (k *grant) may(wanted Right) bool {
 	return k != nil && slices.ContainsFunc(k.rights, func(r Right) bool {
-		return r == wanted || r == MayKey && wanted == MayCheck || r == MayAdmin && wanted == MayRead
+		return r == wanted || r == MayKey && wanted == MayCheck ||
+			r == MayAdmin && wanted == MaySupport || (r == MayAdmin || r == MaySupport) && wanted == MayRead
 	})
 }

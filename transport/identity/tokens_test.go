@@ -170,7 +170,7 @@ func TestBadTokenFiles(t *testing.T) {
 	for file, want := range map[string]string{
 		"tokens: [{name: a, token: secret, may: [check]}]":                 "tokens[0] (\"a\"): token: want 16 to 512",
 		"tokens: [{name: a, token: 'secret secret secret', may: [check]}]": "without spaces",
-		"tokens: [{name: a, token: secretsecretsecret, may: [all]}]":       "\"all\" is no right: want check, key, read or admin",
+		"tokens: [{name: a, token: secretsecretsecret, may: [all]}]":       "\"all\" is no right: want check, key, read, support or admin",
 		"tokens: [{name: a, token: secretsecretsecret}]":                   "may: is empty",
 		"tokens:\n- name: a\n  rights: [check]":                            "line 3: \"rights\" is no field: want a list tokens",
 		"tokens:\n- name: a\n  token: secret\n- name: b":                   "line 2: tokens[0] (\"a\"): token: want 16 to 512",

@@ -18,18 +18,37 @@ type rule struct {
 	limit   bucket.Limit
 	version uint64
 	writer  bucket.Writer
+	tiers   bucket.Tiers
 	choice
 }
 
-// A choice has the fields of a take that concern plans.
+// A choice has the fields of a take that many takes share.
 type choice struct {
-	planned   bool
-	anchorDay uint8
-	plan      string
+	planned, held, locks, recall bool
+	anchorDay                    uint8
+	plan                         string
+	tier                         bucket.Tier
+}
+
+func choiceOf(t *bucket.Take) choice {
+	return choice{t.Planned, t.Held, t.Locks, t.Recall, t.AnchorDay, t.Plan, t.Tier}
+}
+
+// take returns a take of the rule.
+func (r *rule) take(key string, cost int64) bucket.Take {
+	return bucket.Take{
+		Name: r.name, Key: key, Limit: r.limit, Version: r.version, Cost: cost,
+		Planned: r.planned, Held: r.held, Locks: r.locks, Recall: r.recall, AnchorDay: r.anchorDay, Plan: r.plan, Tier: r.tier,
+	}
+}
+
+// state returns a bucket of the rule.
+func (r *rule) state(key string, deficit int64) bucket.State {
+	return bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Writer: r.writer, Tiers: r.tiers, Deficit: deficit}
 }
 
 func ruleOf(st *bucket.State) rule {
-	return rule{name: st.Name, limit: st.Limit, version: st.Version, writer: st.Writer}
+	return rule{name: st.Name, limit: st.Limit, version: st.Version, writer: st.Writer, tiers: st.Tiers}
 }
 
 // A bucketsWriter writes the columns that name the buckets of a message.
@@ -82,6 +101,8 @@ func (n *bucketsWriter) appendRule(r rule) uint32 {
 		AnchorDay: uint32(r.limit.Billing().AnchorDay), KeepNs: int64(r.limit.Billing().Keep),
 		MaxWaitNs: int64(r.limit.Options().MaxWait), LockoutNs: int64(r.limit.Options().Lockout),
 		Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
+		Tiers: []byte(r.tiers), Held: r.held, Locks: r.locks, Recall: r.recall, TierPlan: []byte(r.tier.Plan), TierGrant: r.tier.Grant,
+		TierOverride: r.tier.Override, TierUnlimited: r.tier.Unlimited, TierKeepsDay: r.tier.KeepsDay, TierStandIn: r.tier.StandIn,
 	}
 	return uint32(at)
 }
@@ -138,7 +159,8 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 		return rule{}, fmt.Errorf("the name of a limit has %d bytes or contains a zero byte: want at most %d, and none",
 			len(r.GetLimit()), maxName)
 	case r.GetTokens() > math.MaxInt64 || r.GetPer() > math.MaxInt64 || r.GetBurst() > math.MaxInt64,
-		len(r.GetNamedPlan()) > maxName || max(r.GetAnchorDay(), r.GetNamedAnchorDay()) > bucket.MaxAnchorDay:
+		max(len(r.GetNamedPlan()), len(r.GetTierPlan())) > maxName || max(r.GetAnchorDay(), r.GetNamedAnchorDay()) > bucket.MaxAnchorDay,
+		r.GetTierGrant() < 0 || len(r.GetTiers()) > 4*maxName || !bucket.Tiers(r.GetTiers()).Valid():
 		return rule{}, fmt.Errorf("limit %q is out of range", r.GetLimit())
 	}
 	l, err := bucket.LimitOf(r.GetKind(), int64(r.GetTokens()), time.Duration(r.GetPer()), int64(r.GetBurst()))
@@ -151,8 +173,12 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 	if err == nil {
 		l, err = l.WithOptions(bucket.Options{MaxWait: time.Duration(r.GetMaxWaitNs()), Lockout: time.Duration(r.GetLockoutNs())})
 	}
-	named := choice{r.GetPlanned(), uint8(r.GetNamedAnchorDay()), string(r.GetNamedPlan())}
-	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter()), named}, err
+	tier := bucket.Tier{
+		Plan: string(r.GetTierPlan()), Grant: r.GetTierGrant(), Override: r.GetTierOverride(), Unlimited: r.GetTierUnlimited(),
+		KeepsDay: r.GetTierKeepsDay(), StandIn: r.GetTierStandIn(),
+	}
+	named := choice{r.GetPlanned(), r.GetHeld(), r.GetLocks(), r.GetRecall(), uint8(r.GetNamedAnchorDay()), string(r.GetNamedPlan()), tier}
+	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter()), bucket.Tiers(r.GetTiers()), named}, err
 }
 
 // next returns the rule and the key of the next bucket, or the reason why that bucket cannot be used. It may

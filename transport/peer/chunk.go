@@ -140,7 +140,7 @@ func statesFromWire(w *peerv1.Chunks) ([]bucket.State, error) {
 		if deficit > math.MaxInt64 {
 			return nil, fmt.Errorf("a deficit of %d units is out of range", deficit)
 		}
-		states[i] = bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Writer: r.writer, Deficit: int64(deficit)}
+		states[i] = r.state(key, int64(deficit))
 	}
 	for i, common := range w.GetCommons() {
 		if common > uint64(states[i].Deficit) {

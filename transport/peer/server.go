@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/refusals"
 	"github.com/tokenring/tokenring/node/report"
@@ -52,6 +53,8 @@ type ServerConfig struct {
 	// node does not tell.
 	Report func(limit string) report.Report
 	Usage  UsageReader // nil refuses requests for usage
+	// Turn waits for a turn to edit limits, and returns a message with this node's edits of the scope. With nil, requests are refused.
+	Turn func(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error)
 }
 
 // Server answers other nodes on the peer port.
@@ -262,6 +265,8 @@ func (s *Server) serveFrames(conn net.Conn, greeted func()) {
 		s.answerInquiry(conn, c)
 	case hello.Purpose == peerv1.Purpose_USAGE && s.config.Usage != nil:
 		s.answerUsage(conn, c)
+	case hello.Purpose == peerv1.Purpose_TURN && s.config.Turn != nil:
+		s.grantTurn(conn, c)
 	default:
 		_ = c.check(fmt.Errorf("read hello: purpose %d is not served", hello.Purpose))
 	}

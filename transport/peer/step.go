@@ -75,7 +75,7 @@ func stepsFromWire(w *peerv1.Steps) (*bucket.Steps, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read steps: %w", err)
 		}
-		s.Put = append(s.Put, bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Writer: r.writer})
+		s.Put = append(s.Put, r.state(key, 0))
 	}
 	if s.Leased, err = readLeaseIDs(w.GetLeases(), leased); err == nil {
 		err = readDetails(w.GetDetails(), s.Put)

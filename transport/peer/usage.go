@@ -16,6 +16,9 @@ import (
 // usageSince is the first version of the protocol in which owners list usage.
 const usageSince = 5
 
+// selectionsSince is the first version in which they list other keys.
+const selectionsSince = 6
+
 const (
 	maxUsageRequest = 32 << 10 // bytes; all partitions and the longest key take a third of that
 	usageTimeout    = 5 * time.Second
@@ -44,7 +47,7 @@ func (p *Pool) Usage(ctx context.Context, boot uint64, req usage.Request) (resp 
 	switch {
 	case to.Addr == "" || speech.Version == 0:
 		return resp, node.ErrDown
-	case speech.Version < usageSince:
+	case speech.Version < usageSince, speech.Version < selectionsSince && req.Only != bucket.KeysWithUsage:
 		return resp, usage.ErrTooOld
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -82,7 +85,7 @@ func (s *Server) answerUsage(conn net.Conn, c *framedConn) {
 func usageRequestToWire(r *usage.Request) *peerv1.UsageRequest {
 	w := &peerv1.UsageRequest{
 		Limit: r.Name, Previous: r.Previous, KeepNs: int64(r.Keep), Secret: r.Secret, SinceUnixNs: r.Since,
-		After: []byte(r.After), MostBytes: uint32(r.Bytes),
+		After: []byte(r.After), MostBytes: uint32(r.Bytes), Only: uint32(r.Only),
 	}
 	for _, partition := range r.Partitions {
 		w.Partitions = append(w.Partitions, uint32(partition))
@@ -91,7 +94,7 @@ func usageRequestToWire(r *usage.Request) *peerv1.UsageRequest {
 }
 
 func usageRequestFromWire(w *peerv1.UsageRequest) usage.Request {
-	q := bucket.UsageQuery{Name: w.Limit, Previous: w.Previous, Keep: time.Duration(w.KeepNs)}
+	q := bucket.UsageQuery{Name: w.Limit, Previous: w.Previous, Keep: time.Duration(w.KeepNs), Only: bucket.Selection(w.Only)}
 	r := usage.Request{
 		Filter: usage.Filter{UsageQuery: q, Secret: w.Secret}, Since: w.SinceUnixNs, After: string(w.After), Bytes: int(w.MostBytes),
 	}
@@ -110,11 +113,16 @@ func usageToWire(r *usage.Response) *peerv1.UsageResponse {
 		BelowMinNodes: r.BelowMinNodes, Evicted: r.Evicted, Lost: r.Lost, Hidden: r.Hidden, Sizes: make([]uint32, 0, rows),
 		Used: make([]int64, 0, rows), BeginsUnixNs: make([]int64, 0, rows), EndsUnixNs: make([]int64, 0, rows),
 	}
+	plans := map[string]uint32{}
 	for _, part := range r.Parts {
 		w.Counts, w.Away, w.Cut = append(w.Counts, uint32(len(part.Rows))), append(w.Away, part.Away), part.Cut
 		for _, row := range part.Rows {
 			w.Keys, w.Sizes, w.Used = append(w.Keys, row.Key...), append(w.Sizes, uint32(len(row.Key))), append(w.Used, row.Used)
 			w.BeginsUnixNs, w.EndsUnixNs = append(w.BeginsUnixNs, row.Begin), append(w.EndsUnixNs, row.End)
+			if _, known := plans[row.Plan]; !known {
+				plans[row.Plan], w.PlanNames = uint32(len(plans)), append(w.PlanNames, []byte(row.Plan))
+			}
+			w.Quotas, w.Plans = append(w.Quotas, row.Quota), append(w.Plans, plans[row.Plan])
 		}
 	}
 	return w
@@ -135,12 +143,33 @@ func usageFromWire(w *peerv1.UsageResponse, req *usage.Request) (usage.Response,
 	for i, size := range w.Sizes {
 		rows[i], keys = bucket.KeyUsage{Key: keys[:size], Used: w.Used[i], Begin: w.BeginsUnixNs[i], End: w.EndsUnixNs[i]}, keys[size:]
 	}
+	if err := readTiers(w, rows); err != nil {
+		return usage.Response{}, err
+	}
 	r := usage.Response{Parts: make([]usage.Part, parts), BelowMinNodes: w.BelowMinNodes, Evicted: w.Evicted, Lost: w.Lost, Hidden: w.Hidden}
 	for i, count := range w.Counts {
 		r.Parts[i], rows = usage.Part{Rows: rows[:count], Away: w.Away[i]}, rows[count:]
 	}
 	r.Parts[parts-1].Cut = w.Cut
 	return r, nil
+}
+
+// readTiers adds the plan and the quota to each row, unless an older owner has sent none.
+func readTiers(w *peerv1.UsageResponse, rows []bucket.KeyUsage) error {
+	if len(w.Plans) != len(w.Quotas) || len(w.Plans) != 0 && len(w.Plans) != len(rows) {
+		return errUsageColumns
+	}
+	names := make([]string, len(w.PlanNames))
+	for i, name := range w.PlanNames {
+		names[i] = string(name)
+	}
+	for i, at := range w.Plans {
+		if !below(at, len(names)) {
+			return errUsageColumns
+		}
+		rows[i].Plan, rows[i].Quota = names[at], w.Quotas[i]
+	}
+	return nil
 }
 
 func total(column []uint32) (sum uint64) {

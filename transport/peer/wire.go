@@ -89,8 +89,7 @@ func checksToWire(questions []question) *peerv1.Checks {
 	buckets := bucketsWriter{wire: peerv1.BucketsFromVTPool()}
 	for i := range questions {
 		q := &questions[i]
-		named := choice{q.take.Planned, q.take.AnchorDay, q.take.Plan}
-		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version, choice: named}, q.take.Key)
+		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version, choice: choiceOf(&q.take)}, q.take.Key)
 		w.Seqs, w.Costs = append(w.Seqs, q.seq), append(w.Costs, q.take.Cost)
 		w.BudgetsUs = append(w.BudgetsUs, uint32(min(q.left.Microseconds(), math.MaxUint32)))
 		if q.take.Charge {
@@ -128,12 +127,10 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 		case err != nil:
 		case q.left == 0:
 			err = errExpired
-		case (cost > bucket.MaxCost || cost < -bucket.MaxCost) && cost != bucket.Reset:
+		case (cost > bucket.MaxCost || cost < -bucket.MaxCost) && cost != bucket.Reset && cost != bucket.Unlock:
 			err = fmt.Errorf("cost %d is out of range", cost)
 		default:
-			q.take = bucket.Take{
-				Name: r.name, Key: key, Limit: r.limit, Version: r.version, Cost: cost, Planned: r.planned, AnchorDay: r.anchorDay, Plan: r.plan,
-			}
+			q.take = r.take(key, cost)
 		}
 		into, wrong = append(into, q), append(wrong, err)
 	}
@@ -183,6 +180,11 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	if out.Period != 0 {
 		others := make([]int64, len(w.Seqs)-len(w.Used))
 		w.Used, w.Periods = append(append(w.Used, others...), out.Used), append(append(w.Periods, others...), int64(out.Period))
+	}
+	if c := out.Customer; c != nil {
+		w.Customers = append(w.Customers, &peerv1.Customer{
+			At: uint32(len(w.Seqs)), Plan: []byte(c.Plan), AnchorDay: uint32(c.AnchorDay), PeriodEndUnixNs: c.PeriodEnd,
+		})
 	}
 	w.WaitsNs, w.LockedForNs = appendSparse(w.WaitsNs, len(w.Seqs), out.Wait), appendSparse(w.LockedForNs, len(w.Seqs), out.LockedFor)
 	w.Seqs, w.Allowed = append(w.Seqs, seq), append(w.Allowed, out.Allowed)
@@ -236,6 +238,11 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 		}}})
 		if i < len(w.Used) {
 			into[i].outcome.Usage = bucket.Usage{Used: max(w.Used[i], 0), Period: bucket.PeriodID(w.Periods[i])}
+		}
+	}
+	for _, c := range w.GetCustomers() {
+		if below(c.GetAt(), n) && len(c.GetPlan()) <= maxName && c.GetAnchorDay() <= bucket.MaxAnchorDay {
+			into[c.GetAt()].outcome.Customer = &bucket.Customer{Plan: string(c.GetPlan()), AnchorDay: int(c.GetAnchorDay()), PeriodEnd: c.GetPeriodEndUnixNs()}
 		}
 	}
 	for _, u := range w.GetUndecided() {

@@ -51,6 +51,9 @@ func AppendAnswer(b []byte, a *node.Answer, f Figures) []byte {
 	if a.LockedFor > 0 {
 		b = append(b, `,"locked":true`...)
 	}
+	if a.BannedFor != 0 {
+		b = append(b, `,"banned":true`...)
+	}
 	if a.Plan != "" {
 		b = AppendString(append(b, `,"plan":`...), a.Plan)
 	}

@@ -98,7 +98,7 @@ func del(c *conn, cmd command) error {
 	c.ask(func(r *reply, answers []node.Answer) {
 		for pair := range slices.Chunk(answers, 2) {
 			if before := &pair[0]; before.ResetAfter != 0 || before.Degraded {
-				audit.For(config.Audit, who).Reset(database, before.Key, before, &pair[1])
+				audit.For(config.Audit, who).Restored(bucket.OpReset, database, before.Key, before, &pair[1])
 			}
 		}
 		countUsed(r, answers)

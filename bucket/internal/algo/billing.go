@@ -15,7 +15,8 @@ import (
 // closes it, and until then the bucket is exported and read as if it had been closed.
 //
 // A billing day can differ in each take. A period with usage keeps the day that it began with. The next period ends on the
-// new day, but not before a month has passed since the previous one ended, or each change would bring an early refill.
+// new day, but not before a month has passed since the previous one ended, or each change would bring an early refill. Its quota
+// grows in proportion. The bucket keeps counting by the monthly quota, and only decisions add the rest.
 
 // Billing has the options of a quota that is sold. It is not part of [Limit.Kind], so older releases read such a bucket as
 // a plain quota.
@@ -121,6 +122,26 @@ func (b *Cell) span() calendar.Span {
 		return p.At(b.Level.at - 1)
 	}
 	return p.Joined(b.past().Span, p.Around(b.Level.at-1))
+}
+
+// prorated returns the tokens that a period has beyond the quota, if a new billing day has made it longer than any month. A
+// grant, which is part of the quota, does not grow.
+func (l Limit) prorated(s calendar.Span, grant int64) int64 {
+	const day, year = int64(24 * time.Hour), 365
+	days := (s.End - s.Begin + day/2) / day
+	if days <= MaxAnchorDay || l.period().Day() == 0 {
+		return 0
+	}
+	monthly, share := max(l.burst-grant, 0), 12*days-year // in 365ths
+	return min(monthly/year*share+(monthly%year*share+year-1)/year, maxCapacity-l.burst)
+}
+
+// inPeriod returns the limit and the level by which a quota decides in the period of its level, and that period.
+func (b *Cell) inPeriod(req *Request) (l Limit, v Level, s calendar.Span) {
+	l, v, s = b.Rule.Value().Limit, b.Level, b.span()
+	extra := l.prorated(s, req.Tier.Grant)
+	l.burst, v.units = l.burst+extra, v.units+extra
+	return l, v, s
 }
 
 // own returns the period of a quota's level with its usage. The period may have ended.

@@ -16,6 +16,7 @@ type Rule struct {
 	Version uint64
 	Name    string        // of the limit
 	Writer  ledger.Writer // who changed the bucket last
+	Tiers   Tiers
 }
 
 // A Cell is the state of one bucket. It takes 32 bytes, which leaves half of a cache line for the key. Its methods change
@@ -39,7 +40,7 @@ type annex struct {
 // rare has the fields that few annexes need.
 type rare struct {
 	history History
-	lock    *Lock // it is replaced, never changed
+	lock    *lockState // it is replaced, never changed
 	lists   *leaseLists
 }
 

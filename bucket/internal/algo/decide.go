@@ -5,6 +5,7 @@ import "github.com/tokenring/tokenring/bucket/internal/calendar"
 // Apply applies an operation: it adopts a newer limit, refills, decides and records. The operation must fit the limit of the
 // request.
 func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
+	b.recallDay(req)
 	before, l := b.Rule, b.Rule.Value().Limit
 	req.translated = req.Replace && l.translates(req.Limit)
 	var turned bool
@@ -16,6 +17,7 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 		}
 		if req.Op == OpPeek && !req.translated && b.postponesEdit(req, now) {
 			own := Request{Op: OpPeek, Limit: l, Version: before.Value().Version, Planned: true, DryCost: req.DryCost, MaxWait: req.MaxWait}
+			own.Tier.Grant = req.Tier.Grant
 			b.preview(&own, now, &o) // which never declines a planned limit
 			return o, c
 		}
@@ -28,10 +30,13 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 	if req.Op != OpPeek {
 		b.sign(b.nameOf(req.Writer), now)
 	}
-	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 {
+	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || req.Op == OpUnlock {
 		o, c = b.applyLocking(*req, now)
 	} else {
 		o, c = b.kind().apply(b, *req, now)
+	}
+	if req.Op.Consumes() && b.Rule.Value().hasTiers() {
+		b.remember(req, &o, now)
 	}
 	if turned || b.Rule != before {
 		c.Scope = AllChanged

@@ -7,11 +7,11 @@
 //
 //	Kind            File           Related files
 //	rate            rate.go        reservation.go, plan.go
-//	quota           quota.go       billing.go
+//	quota           quota.go       billing.go, tier.go
 //	concurrency     concurrent.go  leases.go
 //	sliding window  window.go      concurrent.go, leases.go
 //
-// All kinds share edit.go, lockout.go, expiry.go, transfer.go and join.go, which do not know which kind a limit has. The scripts
+// All kinds share edit.go, lockout.go, unconfirmed.go, expiry.go, transfer.go and join.go, which do not know which kind a limit has. The scripts
 // in test/decisions show each kind by example.
 //
 // Leases live in their cell. A map beside the store's table would cost a second lookup and more memory, and every caller would

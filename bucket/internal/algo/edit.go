@@ -58,7 +58,9 @@ func (b *Cell) adopt(req *Request, now calendar.Moment) {
 	if c.fresh {
 		b.clearLedger()
 	}
-	r.Limit, r.Version = c.limit, req.Version
+	if r.Limit, r.Version = c.limit, req.Version; !r.hasTiers() {
+		r.Tiers = ""
+	}
 	b.Rule = unique.Make(r)
 	b.setHistory(c.history)
 	if b.hasLedger() {

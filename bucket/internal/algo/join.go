@@ -2,6 +2,7 @@ package algo
 
 import (
 	"cmp"
+	"unique"
 
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
@@ -18,10 +19,15 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	history, otherHistory := b.history(), other.history()
 	mine.Held, mine.Released = b.held(), b.released()
 	theirs.Held, theirs.Released = other.held(), other.released()
+	tiers := b.Rule.Value().Tiers.join(other.Rule.Value().Tiers)
 	reserved := max(b.Level.reserved(b.Rule.Value().Limit), other.Level.reserved(other.Rule.Value().Limit))
 	if other.obeysNewer(b) {
 		b.Rule, other.Rule = other.Rule, b.Rule
 		b.Level, mine, theirs, history, otherHistory = other.Level, theirs, mine, otherHistory, history
+	}
+	if r := b.Rule.Value(); r.hasTiers() && r.Tiers != tiers {
+		r.Tiers = tiers
+		b.Rule = unique.Make(r)
 	}
 	l, old := b.Rule.Value().Limit, other.Rule.Value().Limit
 	exact = mine.Join(editLedger(theirs, old, l, now))

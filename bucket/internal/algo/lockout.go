@@ -68,30 +68,38 @@ func (k Lock) next(length time.Duration, now calendar.Moment) Lock {
 	return Lock{At: at, Until: max(wall+int64(length), at+1)}
 }
 
-func (b *Cell) lock() Lock {
+// A lockState is the lock of a bucket, and what keeps a new one from beginning.
+type lockState struct {
+	Lock
+	unconfirmed
+}
+
+func (b *Cell) lockState() lockState {
 	if k := b.rare().lock; k != nil {
 		return *k
 	}
-	return Lock{}
+	return lockState{}
 }
 
-func (b *Cell) setLock(k Lock) {
-	if r := b.rare(); k != b.lock() {
+func (b *Cell) setLockState(k lockState) {
+	if r := b.rare(); k != b.lockState() {
 		r.lock = nil
-		if k != (Lock{}) {
+		if k != (lockState{}) {
 			r.lock = new(k)
 		}
 		b.setRare(r)
 	}
 }
 
+func (b *Cell) lock() Lock     { return b.lockState().Lock }
+func (b *Cell) setLock(k Lock) { b.setLockState(lockState{k, b.lockState().unconfirmed}) }
+
 // Locked reports whether the key of the bucket is locked out.
 func (b *Cell) Locked(now calendar.Moment) bool {
 	return b.rare().lock != nil && b.lock().left(b.Rule.Value().Limit, now) > 0
 }
 
-// applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Only the denial of a take that the limit
-// could allow begins a lock, and later denials do not extend it.
+// applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Later denials do not extend a lock.
 func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change) {
 	op, changed := req.Op, false
 	l, lock := b.Rule.Value().Limit, b.lock().current(now)
@@ -100,18 +108,25 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 		lock, changed = shortened, true
 	}
 	switch {
-	case op == OpReset:
+	case op == OpReset, op == OpUnlock:
 		lifted := lock.next(lockout, now)
-		lock, changed = Lock{lifted.At, max(lifted.Until, lock.Until), true}, true
+		if lock, changed = (Lock{lifted.At, max(lifted.Until, lock.Until), true}), true; op == OpUnlock {
+			req.Op, req.Cost = OpPeek, 0
+		}
 	case op == OpTake && lock.left(l, now) > 0:
 		req.Op, req.Cost, req.DryCost = OpPeek, 0, req.Cost
 	}
 	b.setLock(lock)
 	o, c := l.kind().apply(b, req, now)
-	if req.Op == OpTake && !o.Allowed && req.Cost <= l.burst && lockout > 0 {
-		lock, changed = lock.next(lockout, now), true
-		b.setLock(lock)
+	pending := b.lockState().unconfirmed
+	switch {
+	case lockout == 0: // the key may return to a plan that has one
+	case op == OpReset, lock.left(l, now) > 0:
+		pending = unconfirmed{}
+	case pending.locks(&req, &o.Decision, now.Mono):
+		lock, changed, pending = lock.next(lockout, now), true, unconfirmed{}
 	}
+	b.setLockState(lockState{lock, pending})
 	if changed {
 		c.Scope = AllChanged
 	}

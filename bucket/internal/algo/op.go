@@ -13,6 +13,7 @@ const (
 	OpAcquire           // takes a slot under a new lease
 	OpRenew             // extends a lease
 	OpRelease           // ends a lease
+	OpUnlock            // ends a lockout, and is a peek otherwise
 	numOps
 )
 
@@ -41,6 +42,7 @@ var effects = [numOps]struct {
 	OpAcquire: {on: slotUnit, consumes: true},
 	OpRenew:   {on: slotUnit},
 	OpRelease: {on: slotUnit, restores: true},
+	OpUnlock:  {on: anyUnit, restores: true},
 }
 
 // Fits reports whether a limit of this kind accepts the operation.

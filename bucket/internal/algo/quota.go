@@ -27,6 +27,14 @@ func NewQuota(tokens int64, p calendar.Period) (Limit, error) {
 // IsQuota reports whether all tokens refill at the end of a period.
 func (l Limit) IsQuota() bool { return l.kind() == &quotaInfo }
 
+// Plus returns a quota with so many more tokens, as far as it can hold them.
+func (l Limit) Plus(tokens int64) Limit {
+	if tokens > 0 && l.IsQuota() {
+		l.burst += min(tokens, maxCapacity-l.burst)
+	}
+	return l
+}
+
 func (l Limit) period() calendar.Period { return l.params.Value().period }
 
 // Period returns the begin and the end of the period of a quota in which a time lies.
@@ -119,20 +127,23 @@ func (*quotaKind) gauge(l Limit, now calendar.Moment) Gauge {
 
 func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	if req.Age > 0 && b.settleEnded(&req, now) {
-		k.respond(b.Rule.Value().Limit, b.Level, b.span(), 1, !req.Charge || b.Level.units >= 0, now, &o)
+		l, v, span := b.inPeriod(&req)
+		k.respond(l, v, span, 1, !req.Charge || v.units >= 0, now, &o)
 		return o, Change{Scope: AllChanged}
 	}
 	op, used := req.Op, b.Deficit()
 	k.record(b, op, now, func() {
-		l, allowed := b.Rule.Value().Limit, true
+		l, v, span := b.inPeriod(&req)
+		allowed, before := true, v.units
 		switch {
 		case b.misses(&req, now):
 		case req.Charge:
-			allowed = k.charge(l, &b.Level, req.Cost)
+			allowed = k.charge(l, &v, req.Cost)
 		default:
-			allowed = b.Level.serve(l, &req)
+			allowed = v.serve(l, &req)
 		}
-		k.respond(l, b.Level, b.span(), req.waitsFor(), allowed, now, &o)
+		b.Level.units += v.units - before
+		k.respond(l, v, span, req.waitsFor(), allowed, now, &o)
 	})
 	if op == OpRefund {
 		b.credit(&req, used, now)
@@ -156,7 +167,8 @@ func (k *quotaKind) decideFull(req Request, now calendar.Moment) (o Response) {
 
 func (k *quotaKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
 	edited := b.afterEdit(&req, now)
-	k.respond(req.Limit, edited.Level, edited.span(), req.DryCost, edited.Level.serve(req.Limit, &req), now, &o)
+	l, v, span := edited.inPeriod(&req)
+	k.respond(l, v, span, req.DryCost, v.serve(l, &req), now, &o)
 	return o, true
 }
 
@@ -182,7 +194,7 @@ func (*quotaKind) charge(l Limit, v *Level, tokens int64) bool {
 // respond fills in the outcome of a check that was allowed or denied.
 func (*quotaKind) respond(l Limit, v Level, period calendar.Span, cost int64, allowed bool, now calendar.Moment, o *Response) {
 	left := time.Duration(v.at - now.Clock.In(l.period()))
-	o.Used, o.Period = l.burst-v.units, period.ID()
+	o.Used, o.Period, o.End = l.burst-v.units, period.ID(), v.at
 	o.Decision = Decision{Allowed: allowed, Burst: l.burst, Remaining: max(v.units, 0), ResetAfter: max(left, 0)}
 	switch {
 	case allowed:

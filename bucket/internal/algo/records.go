@@ -20,7 +20,7 @@ func (b *Cell) Durable() bool {
 	switch l := b.Rule.Value().Limit; {
 	case l.params == noParams:
 		return false
-	case l.KeepsUsage(), b.rare().lock != nil && l.Options().Lockout >= longLived:
+	case l.KeepsUsage(), b.lock() != Lock{} && l.Options().Lockout >= longLived:
 		return true
 	case l.IsQuota():
 		return l.period().Length() >= longLived

@@ -14,12 +14,17 @@ type Request struct {
 	Own     bool
 	Replace bool
 	Planned bool
+	Held    bool
+	Locks   bool
 	// translated says that the bucket keeps its limit while that of the request decides: see planKind.translates.
 	translated bool
 
 	Limit   Limit
 	Version uint64
 	Since   int64
+
+	Tier     Tier
+	NamedDay uint8 // bucket.Take.AnchorDay
 
 	Cost    int64 // tokens; negative for a refund, a reset or a release
 	DryCost int64
@@ -43,6 +48,7 @@ type Response struct {
 	Decision
 	Used   int64             // tokens of a quota
 	Period calendar.PeriodID // of a quota
+	End    int64             // of that period, in Unix nanoseconds
 }
 
 // A Change says what an operation has done to a cell, and so what a replica needs. The zero value is no change.

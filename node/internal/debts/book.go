@@ -68,7 +68,7 @@ func (b *Book) Owe(t bucket.Take) { b.OweAs(t, false) }
 // OweAs is Owe for an operation that a store may have refused to write.
 func (b *Book) OweAs(t bucket.Take, refused bool) {
 	if t.Op().MayOwe() {
-		t.Charge, t.MaxWait = !kinds.RowOf(t.Limit).Leases, 0
+		t.Charge, t.MaxWait, t.Held, t.Locks = !kinds.RowOf(t.Limit).Leases, 0, false, false
 		now := time.Now()
 		b.Add(Debt{Take: t, operations: 1, OwedAt: now, first: now, drained: now, Refused: refused})
 	}

@@ -46,6 +46,9 @@ const (
 	// serve it from version 4 on.
 	Purpose_INQUIRE Purpose = 4
 	Purpose_USAGE   Purpose = 5 // to list the usage of a quota, from version 5 on
+	// To edit limits without a race, from version 6 on. The opener sends a TurnRequest, gets a Turn when earlier edits have ended,
+	// and closes the connection after its own.
+	Purpose_TURN Purpose = 6
 )
 
 // Enum value maps for Purpose.
@@ -57,6 +60,7 @@ var (
 		3: "MEET",
 		4: "INQUIRE",
 		5: "USAGE",
+		6: "TURN",
 	}
 	Purpose_value = map[string]int32{
 		"NONE":    0,
@@ -65,6 +69,7 @@ var (
 		"MEET":    3,
 		"INQUIRE": 4,
 		"USAGE":   5,
+		"TURN":    6,
 	}
 )
 
@@ -184,6 +189,105 @@ func (x *Hello) GetRelay() bool {
 	return false
 }
 
+// TurnRequest names what an edit reads and writes.
+type TurnRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         string                 `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"` // empty for all limits
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`     // empty for the limit and all its keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TurnRequest) Reset() {
+	*x = TurnRequest{}
+	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TurnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TurnRequest) ProtoMessage() {}
+
+func (x *TurnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TurnRequest.ProtoReflect.Descriptor instead.
+func (*TurnRequest) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TurnRequest) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
+}
+
+func (x *TurnRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+// Turn is also sent without edits each second, first by the node that is asked and then by the one that edits. The other one
+// gives up when that stops.
+type Turn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Edits         []byte                 `protobuf:"bytes,1,opt,name=edits,proto3" json:"edits,omitempty"` // those that the sender has for the limit and the key, as in gossip
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Turn) Reset() {
+	*x = Turn{}
+	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Turn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Turn) ProtoMessage() {}
+
+func (x *Turn) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Turn.ProtoReflect.Descriptor instead.
+func (*Turn) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Turn) GetEdits() []byte {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
 type Inquiry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Limit         string                 `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"` // if it is set, the report only has the keys that this limit has denied most
@@ -193,7 +297,7 @@ type Inquiry struct {
 
 func (x *Inquiry) Reset() {
 	*x = Inquiry{}
-	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	mi := &file_peer_v1_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +309,7 @@ func (x *Inquiry) String() string {
 func (*Inquiry) ProtoMessage() {}
 
 func (x *Inquiry) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	mi := &file_peer_v1_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +322,7 @@ func (x *Inquiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Inquiry.ProtoReflect.Descriptor instead.
 func (*Inquiry) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{1}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Inquiry) GetLimit() string {
@@ -238,7 +342,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	mi := &file_peer_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -250,7 +354,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	mi := &file_peer_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -263,7 +367,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Report) GetJson() []byte {
@@ -286,7 +390,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_peer_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -298,7 +402,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_peer_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -311,7 +415,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Origin) GetSeeds() []uint64 {
@@ -357,7 +461,7 @@ type Buckets struct {
 
 func (x *Buckets) Reset() {
 	*x = Buckets{}
-	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_peer_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +473,7 @@ func (x *Buckets) String() string {
 func (*Buckets) ProtoMessage() {}
 
 func (x *Buckets) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_peer_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +486,7 @@ func (x *Buckets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Buckets.ProtoReflect.Descriptor instead.
 func (*Buckets) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Buckets) GetRules() []*Rule {
@@ -434,14 +538,26 @@ type Rule struct {
 	LockoutNs int64 `protobuf:"varint,14,opt,name=lockout_ns,json=lockoutNs,proto3" json:"lockout_ns,omitempty"`
 	// From version 5 on: the limit is a sliding window, and kind has its length as a hold. Older nodes refuse a whole
 	// message for one unknown kind, and buckets outlive their limit, so they get such a bucket as a concurrency limit.
-	Window        bool `protobuf:"varint,15,opt,name=window,proto3" json:"window,omitempty"`
+	Window bool `protobuf:"varint,15,opt,name=window,proto3" json:"window,omitempty"`
+	// From version 6 on. Older nodes may ignore these.
+	Tiers []byte `protobuf:"bytes,16,opt,name=tiers,proto3" json:"tiers,omitempty"` // of buckets that are sent: see bucket.Tiers
+	// Of checks: see bucket.Tier and bucket.Take.
+	TierPlan      []byte `protobuf:"bytes,17,opt,name=tier_plan,json=tierPlan,proto3" json:"tier_plan,omitempty"`
+	TierGrant     int64  `protobuf:"varint,18,opt,name=tier_grant,json=tierGrant,proto3" json:"tier_grant,omitempty"`
+	TierOverride  bool   `protobuf:"varint,19,opt,name=tier_override,json=tierOverride,proto3" json:"tier_override,omitempty"`
+	TierUnlimited bool   `protobuf:"varint,20,opt,name=tier_unlimited,json=tierUnlimited,proto3" json:"tier_unlimited,omitempty"`
+	TierKeepsDay  bool   `protobuf:"varint,21,opt,name=tier_keeps_day,json=tierKeepsDay,proto3" json:"tier_keeps_day,omitempty"`
+	Held          bool   `protobuf:"varint,22,opt,name=held,proto3" json:"held,omitempty"`
+	Locks         bool   `protobuf:"varint,23,opt,name=locks,proto3" json:"locks,omitempty"`
+	Recall        bool   `protobuf:"varint,24,opt,name=recall,proto3" json:"recall,omitempty"`
+	TierStandIn   bool   `protobuf:"varint,25,opt,name=tier_stand_in,json=tierStandIn,proto3" json:"tier_stand_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +569,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +582,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Rule) GetLimit() string {
@@ -574,6 +690,76 @@ func (x *Rule) GetWindow() bool {
 	return false
 }
 
+func (x *Rule) GetTiers() []byte {
+	if x != nil {
+		return x.Tiers
+	}
+	return nil
+}
+
+func (x *Rule) GetTierPlan() []byte {
+	if x != nil {
+		return x.TierPlan
+	}
+	return nil
+}
+
+func (x *Rule) GetTierGrant() int64 {
+	if x != nil {
+		return x.TierGrant
+	}
+	return 0
+}
+
+func (x *Rule) GetTierOverride() bool {
+	if x != nil {
+		return x.TierOverride
+	}
+	return false
+}
+
+func (x *Rule) GetTierUnlimited() bool {
+	if x != nil {
+		return x.TierUnlimited
+	}
+	return false
+}
+
+func (x *Rule) GetTierKeepsDay() bool {
+	if x != nil {
+		return x.TierKeepsDay
+	}
+	return false
+}
+
+func (x *Rule) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
+func (x *Rule) GetLocks() bool {
+	if x != nil {
+		return x.Locks
+	}
+	return false
+}
+
+func (x *Rule) GetRecall() bool {
+	if x != nil {
+		return x.Recall
+	}
+	return false
+}
+
+func (x *Rule) GetTierStandIn() bool {
+	if x != nil {
+		return x.TierStandIn
+	}
+	return false
+}
+
 // Detail is what only the buckets of quotas and concurrent limits have, and those with a ledger.
 type Detail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -594,7 +780,7 @@ type Detail struct {
 
 func (x *Detail) Reset() {
 	*x = Detail{}
-	mi := &file_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +792,7 @@ func (x *Detail) String() string {
 func (*Detail) ProtoMessage() {}
 
 func (x *Detail) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +805,7 @@ func (x *Detail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detail.ProtoReflect.Descriptor instead.
 func (*Detail) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Detail) GetAt() uint32 {
@@ -717,7 +903,7 @@ type Checks struct {
 
 func (x *Checks) Reset() {
 	*x = Checks{}
-	mi := &file_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +915,7 @@ func (x *Checks) String() string {
 func (*Checks) ProtoMessage() {}
 
 func (x *Checks) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +928,7 @@ func (x *Checks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checks.ProtoReflect.Descriptor instead.
 func (*Checks) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Checks) GetBuckets() *Buckets {
@@ -864,15 +1050,16 @@ type Outcomes struct {
 	Used    []int64 `protobuf:"varint,8,rep,packed,name=used,proto3" json:"used,omitempty"` // tokens
 	Periods []int64 `protobuf:"varint,9,rep,packed,name=periods,proto3" json:"periods,omitempty"`
 	// From version 5 on. Each column ends with its last value above 0.
-	WaitsNs       []int64 `protobuf:"varint,10,rep,packed,name=waits_ns,json=waitsNs,proto3" json:"waits_ns,omitempty"`
-	LockedForNs   []int64 `protobuf:"varint,11,rep,packed,name=locked_for_ns,json=lockedForNs,proto3" json:"locked_for_ns,omitempty"`
+	WaitsNs       []int64     `protobuf:"varint,10,rep,packed,name=waits_ns,json=waitsNs,proto3" json:"waits_ns,omitempty"`
+	LockedForNs   []int64     `protobuf:"varint,11,rep,packed,name=locked_for_ns,json=lockedForNs,proto3" json:"locked_for_ns,omitempty"`
+	Customers     []*Customer `protobuf:"bytes,12,rep,name=customers,proto3" json:"customers,omitempty"` // from version 6 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1071,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1084,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Outcomes) GetSeqs() []uint64 {
@@ -977,6 +1164,82 @@ func (x *Outcomes) GetLockedForNs() []int64 {
 	return nil
 }
 
+func (x *Outcomes) GetCustomers() []*Customer {
+	if x != nil {
+		return x.Customers
+	}
+	return nil
+}
+
+// Customer is what a check with recall learns: see bucket.Customer.
+type Customer struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	At              uint32                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"` // position of the outcome
+	Plan            []byte                 `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	AnchorDay       uint32                 `protobuf:"varint,3,opt,name=anchor_day,json=anchorDay,proto3" json:"anchor_day,omitempty"`
+	PeriodEndUnixNs int64                  `protobuf:"fixed64,4,opt,name=period_end_unix_ns,json=periodEndUnixNs,proto3" json:"period_end_unix_ns,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Customer) Reset() {
+	*x = Customer{}
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Customer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Customer) ProtoMessage() {}
+
+func (x *Customer) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Customer.ProtoReflect.Descriptor instead.
+func (*Customer) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Customer) GetAt() uint32 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Customer) GetPlan() []byte {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *Customer) GetAnchorDay() uint32 {
+	if x != nil {
+		return x.AnchorDay
+	}
+	return 0
+}
+
+func (x *Customer) GetPeriodEndUnixNs() int64 {
+	if x != nil {
+		return x.PeriodEndUnixNs
+	}
+	return 0
+}
+
 // Undecided says why nothing was decided and nothing charged.
 type Undecided struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -992,7 +1255,7 @@ type Undecided struct {
 
 func (x *Undecided) Reset() {
 	*x = Undecided{}
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1267,7 @@ func (x *Undecided) String() string {
 func (*Undecided) ProtoMessage() {}
 
 func (x *Undecided) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1280,7 @@ func (x *Undecided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Undecided.ProtoReflect.Descriptor instead.
 func (*Undecided) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Undecided) GetSeq() uint64 {
@@ -1084,7 +1347,7 @@ type Note struct {
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1359,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1372,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Note) GetKind() isNote_Kind {
@@ -1353,7 +1616,7 @@ type Heard struct {
 
 func (x *Heard) Reset() {
 	*x = Heard{}
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1628,7 @@ func (x *Heard) String() string {
 func (*Heard) ProtoMessage() {}
 
 func (x *Heard) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1641,7 @@ func (x *Heard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heard.ProtoReflect.Descriptor instead.
 func (*Heard) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Heard) GetCount() uint64 {
@@ -1426,7 +1689,7 @@ type Epoch struct {
 
 func (x *Epoch) Reset() {
 	*x = Epoch{}
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1701,7 @@ func (x *Epoch) String() string {
 func (*Epoch) ProtoMessage() {}
 
 func (x *Epoch) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1714,7 @@ func (x *Epoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Epoch.ProtoReflect.Descriptor instead.
 func (*Epoch) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Epoch) GetCounter() uint64 {
@@ -1480,7 +1743,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1755,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1768,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetBoot() uint64 {
@@ -1550,7 +1813,7 @@ type Holdings struct {
 
 func (x *Holdings) Reset() {
 	*x = Holdings{}
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1825,7 @@ func (x *Holdings) String() string {
 func (*Holdings) ProtoMessage() {}
 
 func (x *Holdings) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1838,7 @@ func (x *Holdings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holdings.ProtoReflect.Descriptor instead.
 func (*Holdings) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Holdings) GetPartitions() []uint32 {
@@ -1617,7 +1880,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1892,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1905,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Greeting) GetMembers() []*Member {
@@ -1676,7 +1939,7 @@ type Announce struct {
 
 func (x *Announce) Reset() {
 	*x = Announce{}
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1951,7 @@ func (x *Announce) String() string {
 func (*Announce) ProtoMessage() {}
 
 func (x *Announce) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1964,7 @@ func (x *Announce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announce.ProtoReflect.Descriptor instead.
 func (*Announce) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Announce) GetMembers() []*Member {
@@ -1726,7 +1989,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +2001,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +2014,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 type Goodbye struct {
@@ -1763,7 +2026,7 @@ type Goodbye struct {
 
 func (x *Goodbye) Reset() {
 	*x = Goodbye{}
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +2038,7 @@ func (x *Goodbye) String() string {
 func (*Goodbye) ProtoMessage() {}
 
 func (x *Goodbye) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +2051,7 @@ func (x *Goodbye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Goodbye.ProtoReflect.Descriptor instead.
 func (*Goodbye) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Goodbye) GetUnfinished() bool {
@@ -1809,7 +2072,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +2084,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +2097,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Handover) GetMembers() []*Member {
@@ -1869,7 +2132,7 @@ type Ask struct {
 
 func (x *Ask) Reset() {
 	*x = Ask{}
-	mi := &file_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +2144,7 @@ func (x *Ask) String() string {
 func (*Ask) ProtoMessage() {}
 
 func (x *Ask) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +2157,7 @@ func (x *Ask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ask.ProtoReflect.Descriptor instead.
 func (*Ask) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Ask) GetClaim() uint64 {
@@ -1933,7 +2196,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2208,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2221,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Answer) GetClaim() uint64 {
@@ -2020,7 +2283,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2295,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2308,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Fetch) GetClaim() uint64 {
@@ -2088,7 +2351,7 @@ type Chunks struct {
 
 func (x *Chunks) Reset() {
 	*x = Chunks{}
-	mi := &file_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2363,7 @@ func (x *Chunks) String() string {
 func (*Chunks) ProtoMessage() {}
 
 func (x *Chunks) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2376,7 @@ func (x *Chunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunks.ProtoReflect.Descriptor instead.
 func (*Chunks) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Chunks) GetParts() *Holdings {
@@ -2233,7 +2496,7 @@ type Steps struct {
 
 func (x *Steps) Reset() {
 	*x = Steps{}
-	mi := &file_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2508,7 @@ func (x *Steps) String() string {
 func (*Steps) ProtoMessage() {}
 
 func (x *Steps) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2521,7 @@ func (x *Steps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Steps.ProtoReflect.Descriptor instead.
 func (*Steps) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Steps) GetPartitions() []uint32 {
@@ -2335,7 +2598,12 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\ato_boot\x18\x03 \x01(\x06R\x06toBoot\x124\n" +
 	"\apurpose\x18\x04 \x01(\x0e2\x1a.tokenring.peer.v1.PurposeR\apurpose\x121\n" +
 	"\x06origin\x18\x05 \x01(\v2\x19.tokenring.peer.v1.OriginR\x06origin\x12\x14\n" +
-	"\x05relay\x18\x06 \x01(\bR\x05relay\"\x1f\n" +
+	"\x05relay\x18\x06 \x01(\bR\x05relay\"5\n" +
+	"\vTurnRequest\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"\x1c\n" +
+	"\x04Turn\x12\x14\n" +
+	"\x05edits\x18\x01 \x01(\fR\x05edits\"\x1f\n" +
 	"\aInquiry\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\"\x1c\n" +
 	"\x06Report\x12\x12\n" +
@@ -2352,7 +2620,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x14\n" +
-	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\x94\x03\n" +
+	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xbe\x05\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\x04R\x06tokens\x12\x10\n" +
@@ -2372,7 +2640,18 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\vmax_wait_ns\x18\r \x01(\x03R\tmaxWaitNs\x12\x1d\n" +
 	"\n" +
 	"lockout_ns\x18\x0e \x01(\x03R\tlockoutNs\x12\x16\n" +
-	"\x06window\x18\x0f \x01(\bR\x06window\"\xb7\x02\n" +
+	"\x06window\x18\x0f \x01(\bR\x06window\x12\x14\n" +
+	"\x05tiers\x18\x10 \x01(\fR\x05tiers\x12\x1b\n" +
+	"\ttier_plan\x18\x11 \x01(\fR\btierPlan\x12\x1d\n" +
+	"\n" +
+	"tier_grant\x18\x12 \x01(\x03R\ttierGrant\x12#\n" +
+	"\rtier_override\x18\x13 \x01(\bR\ftierOverride\x12%\n" +
+	"\x0etier_unlimited\x18\x14 \x01(\bR\rtierUnlimited\x12$\n" +
+	"\x0etier_keeps_day\x18\x15 \x01(\bR\ftierKeepsDay\x12\x12\n" +
+	"\x04held\x18\x16 \x01(\bR\x04held\x12\x14\n" +
+	"\x05locks\x18\x17 \x01(\bR\x05locks\x12\x16\n" +
+	"\x06recall\x18\x18 \x01(\bR\x06recall\x12\"\n" +
+	"\rtier_stand_in\x18\x19 \x01(\bR\vtierStandIn\"\xb7\x02\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
@@ -2404,7 +2683,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tdry_costs\x18\r \x03(\x03R\bdryCosts\x12 \n" +
 	"\fmax_waits_ns\x18\x0e \x03(\x03R\n" +
 	"maxWaitsNs\x12\x17\n" +
-	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\xe9\x02\n" +
+	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\xa4\x03\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +
@@ -2417,7 +2696,14 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\aperiods\x18\t \x03(\x03R\aperiods\x12\x19\n" +
 	"\bwaits_ns\x18\n" +
 	" \x03(\x03R\awaitsNs\x12\"\n" +
-	"\rlocked_for_ns\x18\v \x03(\x03R\vlockedForNs\"\x9f\x01\n" +
+	"\rlocked_for_ns\x18\v \x03(\x03R\vlockedForNs\x129\n" +
+	"\tcustomers\x18\f \x03(\v2\x1b.tokenring.peer.v1.CustomerR\tcustomers\"z\n" +
+	"\bCustomer\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\rR\x02at\x12\x12\n" +
+	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
+	"\n" +
+	"anchor_day\x18\x03 \x01(\rR\tanchorDay\x12+\n" +
+	"\x12period_end_unix_ns\x18\x04 \x01(\x10R\x0fperiodEndUnixNs\"\x9f\x01\n" +
 	"\tUndecided\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12.\n" +
@@ -2526,14 +2812,15 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x03seq\x18\x06 \x01(\x04R\x03seq\x12\x16\n" +
 	"\x06leases\x18\a \x01(\fR\x06leases\x123\n" +
 	"\adetails\x18\b \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails\x12\x16\n" +
-	"\x06stamps\x18\t \x03(\x10R\x06stamps*H\n" +
+	"\x06stamps\x18\t \x03(\x10R\x06stamps*R\n" +
 	"\aPurpose\x12\b\n" +
 	"\x04NONE\x10\x00\x12\a\n" +
 	"\x03ASK\x10\x01\x12\b\n" +
 	"\x04TELL\x10\x02\x12\b\n" +
 	"\x04MEET\x10\x03\x12\v\n" +
 	"\aINQUIRE\x10\x04\x12\t\n" +
-	"\x05USAGE\x10\x052L\n" +
+	"\x05USAGE\x10\x05\x12\b\n" +
+	"\x04TURN\x10\x062L\n" +
 	"\x04Peer\x12D\n" +
 	"\x06Decide\x12\x19.tokenring.peer.v1.Checks\x1a\x1b.tokenring.peer.v1.Outcomes(\x010\x01B5Z3github.com/tokenring/tokenring/proto/peer/v1;peerv1b\x06proto3"
 
@@ -2550,81 +2837,85 @@ func file_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_peer_v1_peer_proto_goTypes = []any{
-	(Purpose)(0),      // 0: tokenring.peer.v1.Purpose
-	(*Hello)(nil),     // 1: tokenring.peer.v1.Hello
-	(*Inquiry)(nil),   // 2: tokenring.peer.v1.Inquiry
-	(*Report)(nil),    // 3: tokenring.peer.v1.Report
-	(*Origin)(nil),    // 4: tokenring.peer.v1.Origin
-	(*Buckets)(nil),   // 5: tokenring.peer.v1.Buckets
-	(*Rule)(nil),      // 6: tokenring.peer.v1.Rule
-	(*Detail)(nil),    // 7: tokenring.peer.v1.Detail
-	(*Checks)(nil),    // 8: tokenring.peer.v1.Checks
-	(*Outcomes)(nil),  // 9: tokenring.peer.v1.Outcomes
-	(*Undecided)(nil), // 10: tokenring.peer.v1.Undecided
-	(*Note)(nil),      // 11: tokenring.peer.v1.Note
-	(*Heard)(nil),     // 12: tokenring.peer.v1.Heard
-	(*Epoch)(nil),     // 13: tokenring.peer.v1.Epoch
-	(*Member)(nil),    // 14: tokenring.peer.v1.Member
-	(*Holdings)(nil),  // 15: tokenring.peer.v1.Holdings
-	(*Greeting)(nil),  // 16: tokenring.peer.v1.Greeting
-	(*Announce)(nil),  // 17: tokenring.peer.v1.Announce
-	(*Beat)(nil),      // 18: tokenring.peer.v1.Beat
-	(*Goodbye)(nil),   // 19: tokenring.peer.v1.Goodbye
-	(*Handover)(nil),  // 20: tokenring.peer.v1.Handover
-	(*Ask)(nil),       // 21: tokenring.peer.v1.Ask
-	(*Answer)(nil),    // 22: tokenring.peer.v1.Answer
-	(*Fetch)(nil),     // 23: tokenring.peer.v1.Fetch
-	(*Chunks)(nil),    // 24: tokenring.peer.v1.Chunks
-	(*Steps)(nil),     // 25: tokenring.peer.v1.Steps
+	(Purpose)(0),        // 0: tokenring.peer.v1.Purpose
+	(*Hello)(nil),       // 1: tokenring.peer.v1.Hello
+	(*TurnRequest)(nil), // 2: tokenring.peer.v1.TurnRequest
+	(*Turn)(nil),        // 3: tokenring.peer.v1.Turn
+	(*Inquiry)(nil),     // 4: tokenring.peer.v1.Inquiry
+	(*Report)(nil),      // 5: tokenring.peer.v1.Report
+	(*Origin)(nil),      // 6: tokenring.peer.v1.Origin
+	(*Buckets)(nil),     // 7: tokenring.peer.v1.Buckets
+	(*Rule)(nil),        // 8: tokenring.peer.v1.Rule
+	(*Detail)(nil),      // 9: tokenring.peer.v1.Detail
+	(*Checks)(nil),      // 10: tokenring.peer.v1.Checks
+	(*Outcomes)(nil),    // 11: tokenring.peer.v1.Outcomes
+	(*Customer)(nil),    // 12: tokenring.peer.v1.Customer
+	(*Undecided)(nil),   // 13: tokenring.peer.v1.Undecided
+	(*Note)(nil),        // 14: tokenring.peer.v1.Note
+	(*Heard)(nil),       // 15: tokenring.peer.v1.Heard
+	(*Epoch)(nil),       // 16: tokenring.peer.v1.Epoch
+	(*Member)(nil),      // 17: tokenring.peer.v1.Member
+	(*Holdings)(nil),    // 18: tokenring.peer.v1.Holdings
+	(*Greeting)(nil),    // 19: tokenring.peer.v1.Greeting
+	(*Announce)(nil),    // 20: tokenring.peer.v1.Announce
+	(*Beat)(nil),        // 21: tokenring.peer.v1.Beat
+	(*Goodbye)(nil),     // 22: tokenring.peer.v1.Goodbye
+	(*Handover)(nil),    // 23: tokenring.peer.v1.Handover
+	(*Ask)(nil),         // 24: tokenring.peer.v1.Ask
+	(*Answer)(nil),      // 25: tokenring.peer.v1.Answer
+	(*Fetch)(nil),       // 26: tokenring.peer.v1.Fetch
+	(*Chunks)(nil),      // 27: tokenring.peer.v1.Chunks
+	(*Steps)(nil),       // 28: tokenring.peer.v1.Steps
 }
 var file_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: tokenring.peer.v1.Hello.purpose:type_name -> tokenring.peer.v1.Purpose
-	4,  // 1: tokenring.peer.v1.Hello.origin:type_name -> tokenring.peer.v1.Origin
-	6,  // 2: tokenring.peer.v1.Buckets.rules:type_name -> tokenring.peer.v1.Rule
-	5,  // 3: tokenring.peer.v1.Checks.buckets:type_name -> tokenring.peer.v1.Buckets
-	10, // 4: tokenring.peer.v1.Outcomes.undecided:type_name -> tokenring.peer.v1.Undecided
-	13, // 5: tokenring.peer.v1.Undecided.moved:type_name -> tokenring.peer.v1.Epoch
-	16, // 6: tokenring.peer.v1.Note.greeting:type_name -> tokenring.peer.v1.Greeting
-	17, // 7: tokenring.peer.v1.Note.announce:type_name -> tokenring.peer.v1.Announce
-	18, // 8: tokenring.peer.v1.Note.beat:type_name -> tokenring.peer.v1.Beat
-	19, // 9: tokenring.peer.v1.Note.goodbye:type_name -> tokenring.peer.v1.Goodbye
-	20, // 10: tokenring.peer.v1.Note.handover:type_name -> tokenring.peer.v1.Handover
-	15, // 11: tokenring.peer.v1.Note.accepted:type_name -> tokenring.peer.v1.Holdings
-	15, // 12: tokenring.peer.v1.Note.refused:type_name -> tokenring.peer.v1.Holdings
-	21, // 13: tokenring.peer.v1.Note.ask:type_name -> tokenring.peer.v1.Ask
-	22, // 14: tokenring.peer.v1.Note.answer:type_name -> tokenring.peer.v1.Answer
-	23, // 15: tokenring.peer.v1.Note.fetch:type_name -> tokenring.peer.v1.Fetch
-	15, // 16: tokenring.peer.v1.Note.drop:type_name -> tokenring.peer.v1.Holdings
-	24, // 17: tokenring.peer.v1.Note.chunks:type_name -> tokenring.peer.v1.Chunks
-	25, // 18: tokenring.peer.v1.Note.steps:type_name -> tokenring.peer.v1.Steps
-	14, // 19: tokenring.peer.v1.Greeting.members:type_name -> tokenring.peer.v1.Member
-	15, // 20: tokenring.peer.v1.Greeting.held:type_name -> tokenring.peer.v1.Holdings
-	15, // 21: tokenring.peer.v1.Greeting.last:type_name -> tokenring.peer.v1.Holdings
-	14, // 22: tokenring.peer.v1.Announce.members:type_name -> tokenring.peer.v1.Member
-	15, // 23: tokenring.peer.v1.Announce.held:type_name -> tokenring.peer.v1.Holdings
-	14, // 24: tokenring.peer.v1.Handover.members:type_name -> tokenring.peer.v1.Member
-	15, // 25: tokenring.peer.v1.Handover.parts:type_name -> tokenring.peer.v1.Holdings
-	15, // 26: tokenring.peer.v1.Handover.from:type_name -> tokenring.peer.v1.Holdings
-	14, // 27: tokenring.peer.v1.Ask.members:type_name -> tokenring.peer.v1.Member
-	15, // 28: tokenring.peer.v1.Ask.parts:type_name -> tokenring.peer.v1.Holdings
-	14, // 29: tokenring.peer.v1.Answer.members:type_name -> tokenring.peer.v1.Member
-	15, // 30: tokenring.peer.v1.Answer.last:type_name -> tokenring.peer.v1.Holdings
-	15, // 31: tokenring.peer.v1.Answer.copies:type_name -> tokenring.peer.v1.Holdings
-	15, // 32: tokenring.peer.v1.Chunks.parts:type_name -> tokenring.peer.v1.Holdings
-	15, // 33: tokenring.peer.v1.Chunks.forks:type_name -> tokenring.peer.v1.Holdings
-	5,  // 34: tokenring.peer.v1.Chunks.buckets:type_name -> tokenring.peer.v1.Buckets
-	7,  // 35: tokenring.peer.v1.Chunks.details:type_name -> tokenring.peer.v1.Detail
-	5,  // 36: tokenring.peer.v1.Steps.put:type_name -> tokenring.peer.v1.Buckets
-	7,  // 37: tokenring.peer.v1.Steps.details:type_name -> tokenring.peer.v1.Detail
-	8,  // 38: tokenring.peer.v1.Peer.Decide:input_type -> tokenring.peer.v1.Checks
-	9,  // 39: tokenring.peer.v1.Peer.Decide:output_type -> tokenring.peer.v1.Outcomes
-	39, // [39:40] is the sub-list for method output_type
-	38, // [38:39] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	6,  // 1: tokenring.peer.v1.Hello.origin:type_name -> tokenring.peer.v1.Origin
+	8,  // 2: tokenring.peer.v1.Buckets.rules:type_name -> tokenring.peer.v1.Rule
+	7,  // 3: tokenring.peer.v1.Checks.buckets:type_name -> tokenring.peer.v1.Buckets
+	13, // 4: tokenring.peer.v1.Outcomes.undecided:type_name -> tokenring.peer.v1.Undecided
+	12, // 5: tokenring.peer.v1.Outcomes.customers:type_name -> tokenring.peer.v1.Customer
+	16, // 6: tokenring.peer.v1.Undecided.moved:type_name -> tokenring.peer.v1.Epoch
+	19, // 7: tokenring.peer.v1.Note.greeting:type_name -> tokenring.peer.v1.Greeting
+	20, // 8: tokenring.peer.v1.Note.announce:type_name -> tokenring.peer.v1.Announce
+	21, // 9: tokenring.peer.v1.Note.beat:type_name -> tokenring.peer.v1.Beat
+	22, // 10: tokenring.peer.v1.Note.goodbye:type_name -> tokenring.peer.v1.Goodbye
+	23, // 11: tokenring.peer.v1.Note.handover:type_name -> tokenring.peer.v1.Handover
+	18, // 12: tokenring.peer.v1.Note.accepted:type_name -> tokenring.peer.v1.Holdings
+	18, // 13: tokenring.peer.v1.Note.refused:type_name -> tokenring.peer.v1.Holdings
+	24, // 14: tokenring.peer.v1.Note.ask:type_name -> tokenring.peer.v1.Ask
+	25, // 15: tokenring.peer.v1.Note.answer:type_name -> tokenring.peer.v1.Answer
+	26, // 16: tokenring.peer.v1.Note.fetch:type_name -> tokenring.peer.v1.Fetch
+	18, // 17: tokenring.peer.v1.Note.drop:type_name -> tokenring.peer.v1.Holdings
+	27, // 18: tokenring.peer.v1.Note.chunks:type_name -> tokenring.peer.v1.Chunks
+	28, // 19: tokenring.peer.v1.Note.steps:type_name -> tokenring.peer.v1.Steps
+	17, // 20: tokenring.peer.v1.Greeting.members:type_name -> tokenring.peer.v1.Member
+	18, // 21: tokenring.peer.v1.Greeting.held:type_name -> tokenring.peer.v1.Holdings
+	18, // 22: tokenring.peer.v1.Greeting.last:type_name -> tokenring.peer.v1.Holdings
+	17, // 23: tokenring.peer.v1.Announce.members:type_name -> tokenring.peer.v1.Member
+	18, // 24: tokenring.peer.v1.Announce.held:type_name -> tokenring.peer.v1.Holdings
+	17, // 25: tokenring.peer.v1.Handover.members:type_name -> tokenring.peer.v1.Member
+	18, // 26: tokenring.peer.v1.Handover.parts:type_name -> tokenring.peer.v1.Holdings
+	18, // 27: tokenring.peer.v1.Handover.from:type_name -> tokenring.peer.v1.Holdings
+	17, // 28: tokenring.peer.v1.Ask.members:type_name -> tokenring.peer.v1.Member
+	18, // 29: tokenring.peer.v1.Ask.parts:type_name -> tokenring.peer.v1.Holdings
+	17, // 30: tokenring.peer.v1.Answer.members:type_name -> tokenring.peer.v1.Member
+	18, // 31: tokenring.peer.v1.Answer.last:type_name -> tokenring.peer.v1.Holdings
+	18, // 32: tokenring.peer.v1.Answer.copies:type_name -> tokenring.peer.v1.Holdings
+	18, // 33: tokenring.peer.v1.Chunks.parts:type_name -> tokenring.peer.v1.Holdings
+	18, // 34: tokenring.peer.v1.Chunks.forks:type_name -> tokenring.peer.v1.Holdings
+	7,  // 35: tokenring.peer.v1.Chunks.buckets:type_name -> tokenring.peer.v1.Buckets
+	9,  // 36: tokenring.peer.v1.Chunks.details:type_name -> tokenring.peer.v1.Detail
+	7,  // 37: tokenring.peer.v1.Steps.put:type_name -> tokenring.peer.v1.Buckets
+	9,  // 38: tokenring.peer.v1.Steps.details:type_name -> tokenring.peer.v1.Detail
+	10, // 39: tokenring.peer.v1.Peer.Decide:input_type -> tokenring.peer.v1.Checks
+	11, // 40: tokenring.peer.v1.Peer.Decide:output_type -> tokenring.peer.v1.Outcomes
+	40, // [40:41] is the sub-list for method output_type
+	39, // [39:40] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_peer_proto_init() }
@@ -2632,7 +2923,7 @@ func file_peer_v1_peer_proto_init() {
 	if File_peer_v1_peer_proto != nil {
 		return
 	}
-	file_peer_v1_peer_proto_msgTypes[10].OneofWrappers = []any{
+	file_peer_v1_peer_proto_msgTypes[13].OneofWrappers = []any{
 		(*Note_Greeting)(nil),
 		(*Note_Announce)(nil),
 		(*Note_Beat)(nil),
@@ -2653,7 +2944,7 @@ func file_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_peer_proto_rawDesc), len(file_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

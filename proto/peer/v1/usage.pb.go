@@ -35,6 +35,7 @@ type UsageRequest struct {
 	Partitions    []uint32               `protobuf:"varint,6,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`                  // ascending
 	After         []byte                 `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`                                    // in the first partition, only greater keys count
 	MostBytes     uint32                 `protobuf:"varint,8,opt,name=most_bytes,json=mostBytes,proto3" json:"most_bytes,omitempty"`
+	Only          uint32                 `protobuf:"varint,9,opt,name=only,proto3" json:"only,omitempty"` // from version 6 on: see bucket.Selection
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -125,6 +126,13 @@ func (x *UsageRequest) GetMostBytes() uint32 {
 	return 0
 }
 
+func (x *UsageRequest) GetOnly() uint32 {
+	if x != nil {
+		return x.Only
+	}
+	return 0
+}
+
 // UsageResponse has the requested partitions in order, and the rows of one after those of the one before.
 type UsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -133,11 +141,15 @@ type UsageResponse struct {
 	Away   []bool   `protobuf:"varint,2,rep,packed,name=away,proto3" json:"away,omitempty"`     // the node does not decide for it now
 	Cut    bool     `protobuf:"varint,3,opt,name=cut,proto3" json:"cut,omitempty"`              // the last partition has more rows, and later ones were not read
 	// Of rows, as columns of one length.
-	Keys          []byte   `protobuf:"bytes,4,opt,name=keys,proto3" json:"keys,omitempty"`           // concatenated
-	Sizes         []uint32 `protobuf:"varint,5,rep,packed,name=sizes,proto3" json:"sizes,omitempty"` // of the keys, in bytes
-	Used          []int64  `protobuf:"varint,6,rep,packed,name=used,proto3" json:"used,omitempty"`
-	BeginsUnixNs  []int64  `protobuf:"fixed64,7,rep,packed,name=begins_unix_ns,json=beginsUnixNs,proto3" json:"begins_unix_ns,omitempty"`
-	EndsUnixNs    []int64  `protobuf:"fixed64,8,rep,packed,name=ends_unix_ns,json=endsUnixNs,proto3" json:"ends_unix_ns,omitempty"`
+	Keys         []byte   `protobuf:"bytes,4,opt,name=keys,proto3" json:"keys,omitempty"`           // concatenated
+	Sizes        []uint32 `protobuf:"varint,5,rep,packed,name=sizes,proto3" json:"sizes,omitempty"` // of the keys, in bytes
+	Used         []int64  `protobuf:"varint,6,rep,packed,name=used,proto3" json:"used,omitempty"`
+	BeginsUnixNs []int64  `protobuf:"fixed64,7,rep,packed,name=begins_unix_ns,json=beginsUnixNs,proto3" json:"begins_unix_ns,omitempty"`
+	EndsUnixNs   []int64  `protobuf:"fixed64,8,rep,packed,name=ends_unix_ns,json=endsUnixNs,proto3" json:"ends_unix_ns,omitempty"`
+	// From version 6 on.
+	Quotas        []int64  `protobuf:"zigzag64,13,rep,packed,name=quotas,proto3" json:"quotas,omitempty"`
+	Plans         []uint32 `protobuf:"varint,14,rep,packed,name=plans,proto3" json:"plans,omitempty"` // positions in plan_names
+	PlanNames     [][]byte `protobuf:"bytes,15,rep,name=plan_names,json=planNames,proto3" json:"plan_names,omitempty"`
 	BelowMinNodes bool     `protobuf:"varint,9,opt,name=below_min_nodes,json=belowMinNodes,proto3" json:"below_min_nodes,omitempty"`
 	Evicted       bool     `protobuf:"varint,10,opt,name=evicted,proto3" json:"evicted,omitempty"` // the node has evicted buckets of the limit with usage
 	Lost          bool     `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`       // the node has taken partitions over without a complete replica
@@ -232,6 +244,27 @@ func (x *UsageResponse) GetEndsUnixNs() []int64 {
 	return nil
 }
 
+func (x *UsageResponse) GetQuotas() []int64 {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+func (x *UsageResponse) GetPlans() []uint32 {
+	if x != nil {
+		return x.Plans
+	}
+	return nil
+}
+
+func (x *UsageResponse) GetPlanNames() [][]byte {
+	if x != nil {
+		return x.PlanNames
+	}
+	return nil
+}
+
 func (x *UsageResponse) GetBelowMinNodes() bool {
 	if x != nil {
 		return x.BelowMinNodes
@@ -264,7 +297,7 @@ var File_peer_v1_usage_proto protoreflect.FileDescriptor
 
 const file_peer_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x13peer/v1/usage.proto\x12\x11tokenring.peer.v1\"\xea\x01\n" +
+	"\x13peer/v1/usage.proto\x12\x11tokenring.peer.v1\"\xfe\x01\n" +
 	"\fUsageRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\bR\bprevious\x12\x17\n" +
@@ -276,7 +309,8 @@ const file_peer_v1_usage_proto_rawDesc = "" +
 	"partitions\x12\x14\n" +
 	"\x05after\x18\a \x01(\fR\x05after\x12\x1d\n" +
 	"\n" +
-	"most_bytes\x18\b \x01(\rR\tmostBytes\"\xc1\x02\n" +
+	"most_bytes\x18\b \x01(\rR\tmostBytes\x12\x12\n" +
+	"\x04only\x18\t \x01(\rR\x04only\"\x8e\x03\n" +
 	"\rUsageResponse\x12\x16\n" +
 	"\x06counts\x18\x01 \x03(\rR\x06counts\x12\x12\n" +
 	"\x04away\x18\x02 \x03(\bR\x04away\x12\x10\n" +
@@ -286,7 +320,11 @@ const file_peer_v1_usage_proto_rawDesc = "" +
 	"\x04used\x18\x06 \x03(\x03R\x04used\x12$\n" +
 	"\x0ebegins_unix_ns\x18\a \x03(\x10R\fbeginsUnixNs\x12 \n" +
 	"\fends_unix_ns\x18\b \x03(\x10R\n" +
-	"endsUnixNs\x12&\n" +
+	"endsUnixNs\x12\x16\n" +
+	"\x06quotas\x18\r \x03(\x12R\x06quotas\x12\x14\n" +
+	"\x05plans\x18\x0e \x03(\rR\x05plans\x12\x1d\n" +
+	"\n" +
+	"plan_names\x18\x0f \x03(\fR\tplanNames\x12&\n" +
 	"\x0fbelow_min_nodes\x18\t \x01(\bR\rbelowMinNodes\x12\x18\n" +
 	"\aevicted\x18\n" +
 	" \x01(\bR\aevicted\x12\x12\n" +

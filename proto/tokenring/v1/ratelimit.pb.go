@@ -457,7 +457,11 @@ type CheckResponse struct {
 	DryRun bool `protobuf:"varint,22,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The limit has a lockout. Do not resend its checks after a lost response: the second attempt
 	// could be denied because of the first, and lock the key.
-	HasLockout    bool `protobuf:"varint,23,opt,name=has_lockout,json=hasLockout,proto3" json:"has_lockout,omitempty"`
+	HasLockout bool `protobuf:"varint,23,opt,name=has_lockout,json=hasLockout,proto3" json:"has_lockout,omitempty"`
+	// The limit is in shadow mode, so its numbers do not belong in headers for the client.
+	Shadow bool `protobuf:"varint,24,opt,name=shadow,proto3" json:"shadow,omitempty"`
+	// The key is banned.
+	Banned        bool `protobuf:"varint,25,opt,name=banned,proto3" json:"banned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -653,6 +657,20 @@ func (x *CheckResponse) GetHasLockout() bool {
 	return false
 }
 
+func (x *CheckResponse) GetShadow() bool {
+	if x != nil {
+		return x.Shadow
+	}
+	return false
+}
+
+func (x *CheckResponse) GetBanned() bool {
+	if x != nil {
+		return x.Banned
+	}
+	return false
+}
+
 // Error says what is wrong with a check, as over HTTP.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -839,7 +857,7 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\v_anchor_day\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\xa3\x05\n" +
+	"\rLeaseResponse\"\xd3\x05\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -866,7 +884,9 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\x06locked\x18\x15 \x01(\bR\x06locked\x12\x17\n" +
 	"\adry_run\x18\x16 \x01(\bR\x06dryRun\x12\x1f\n" +
 	"\vhas_lockout\x18\x17 \x01(\bR\n" +
-	"hasLockout\"5\n" +
+	"hasLockout\x12\x16\n" +
+	"\x06shadow\x18\x18 \x01(\bR\x06shadow\x12\x16\n" +
+	"\x06banned\x18\x19 \x01(\bR\x06banned\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +

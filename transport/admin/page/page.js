@@ -312,6 +312,11 @@ function describeBucket(b) {
   const tiles = [tile('Key', key(b.key)), tile('Limit', b.limit)];
   if (b.override) tiles.push(tile('Override', key(b.override)));
   if (b.plan) tiles.push(tile('Plan', b.plan));
+  else if (b.plan_unknown) tiles.push(tile('Plan', "not known, so these are the limit's own numbers"));
+  if (b.anchor_day) tiles.push(tile('Billing day', number(b.anchor_day)));
+  const until = (layer) => (layer.expires ? `until ${moment(Date.parse(layer.expires))}` : 'without an end');
+  if (b.ban) tiles.push(tile('Banned', `${b.ban.key === b.key ? '' : `with ${printable(b.ban.key)}, `}${until(b.ban)}`, 'denied'));
+  if (b.grant) tiles.push(tile('Grant', `${number(b.grant.amount)} ${until(b.grant)}`));
   if (b.locked_for_ms) {
     tiles.push(tile('Locked out', `for ${lasting(b.locked_for_ms)}, until ${moment(Date.now() + b.locked_for_ms)}`, 'denied'));
   }

@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
@@ -34,7 +35,7 @@ type GatewayRequest struct {
 func (g *Gate) AppendForGateway(
 	to []node.Check, e identity.Evidence, sent Headers, asked GatewayRequest,
 ) (checks []node.Check, address string, err error) {
-	names := asked.Limits
+	names := g.repeatAmbiguous(asked, sent)
 	r := request.Request{Limits: names, MaxWaitMS: asked.MaxWaitMS, DryRun: asked.DryRun}
 	var client identity.Client
 	var digests []int // positions of the checks for which the client has sent a digest
@@ -42,6 +43,9 @@ func (g *Gate) AppendForGateway(
 		key := ""
 		if header := g.config.Identify(name); header != "" {
 			value := limits.CanonicalValue(header, string(sent.Peek(header)))
+			if i >= len(asked.Limits) {
+				value = lastValue(header, sent)
+			}
 			key = g.config.Identity.NamedBy(header, e.Peer, value)
 			if bucket.IsDigest(value) {
 				digests = append(digests, len(to)+i)
@@ -71,6 +75,27 @@ func (g *Gate) AppendForGateway(
 		address = ""
 	}
 	return to, address, nil
+}
+
+// repeatAmbiguous returns the limits of a request, and once more those whose header the client has sent with different values.
+// The service behind the gateway may read the first or the last, so both keys count. Only a single limit can wait.
+func (g *Gate) repeatAmbiguous(asked GatewayRequest, sent Headers) []string {
+	names := slices.Clip(asked.Limits)
+	for _, name := range asked.Limits {
+		header := g.config.Identify(name)
+		if header == "" || asked.MaxWaitMS != nil || len(names) >= request.MaxLimits || len(sent.PeekAll(header)) < 2 {
+			continue
+		}
+		if lastValue(header, sent) != limits.CanonicalValue(header, string(sent.Peek(header))) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func lastValue(header string, sent Headers) string {
+	all := sent.PeekAll(header)
+	return limits.CanonicalValue(header, string(all[len(all)-1]))
 }
 
 // unknownPlan is not a valid name, so the node treats and counts it as an unknown plan. An error in its place would

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
@@ -91,6 +92,9 @@ func (l Log) Edited(changes []limits.Change) {
 		level, subject, verb := slog.LevelInfo, "limit", "set"
 		if c.Key != "" {
 			subject = "override"
+			if layer := cmp.Or(c.After, c.Before).Extras.Terms().Layer; layer != "" {
+				subject = layer
+			}
 			if overrides++; overrides > maxOverrides {
 				level = slog.LevelDebug
 			}
@@ -120,9 +124,15 @@ func (l Log) Applied(prune bool, changes int) {
 	l.write(slog.LevelInfo, "limits.apply", slog.Bool("prune", prune), slog.Int("changes", changes))
 }
 
-// Reset records the reset of a bucket, from the results of a peek and of the reset that followed it.
-func (l Log) Reset(limit, key string, before, after *node.Answer) {
-	l.change(slog.LevelInfo, "key.reset", limit, key, usage(before), usage(after))
+// Restored records a reset or an unlock, from its result and that of a peek before it.
+func (l Log) Restored(op bucket.Op, limit, key string, before, after *node.Answer) {
+	l.change(slog.LevelInfo, "key."+op.String(), limit, key, usage(before), usage(after))
+}
+
+// RestoredAll records a reset or an unlock of all keys of a limit. Restored has recorded the first of them.
+func (l Log) RestoredAll(op bucket.Op, limit string, keys int, erased int64, complete bool) {
+	l.write(slog.LevelInfo, "keys."+op.String(), slog.String("limit", limit), slog.Int("count", keys), slog.Int64("erased", erased),
+		slog.Bool("complete", complete))
 }
 
 func usage(a *node.Answer) string {

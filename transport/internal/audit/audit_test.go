@@ -29,14 +29,27 @@ func TestEveryFieldIsDescribed(t *testing.T) {
 		}
 	}
 	for f := range reflect.TypeFor[limits.ExtraTerms]().Fields() {
-		var extra limits.ExtraTerms
-		var changed limits.Entry
-		setField(&extra, f, `{"pro":{"unlimited":true}}`)
-		text, _ := json.Marshal(extra)
-		if err := json.Unmarshal(text, &changed.Extras); err != nil || describe(&changed) == describe(&limits.Entry{}) {
-			t.Errorf("the audit log does not show a change of %s (%v)", f.Name, err)
+		described := f.Name == "KeptUntil" // it follows from the expiry
+		for _, extra := range []limits.ExtraTerms{{}, {Layer: limits.Grant}} {
+			for _, text := range []string{`{"pro":{"unlimited":true}}`, `[{"rate":"1/s","extras":{"expires":"2099-01-01T00:00:00Z"}}]`} {
+				changed := extra
+				setField(&changed, f, text)
+				described = described || describe(entryWith(t, extra)) != describe(entryWith(t, changed))
+			}
+		}
+		if !described {
+			t.Errorf("the audit log does not show a change of %s", f.Name)
 		}
 	}
+}
+
+func entryWith(t *testing.T, extra limits.ExtraTerms) *limits.Entry {
+	var e limits.Entry
+	text, _ := json.Marshal(extra)
+	if err := json.Unmarshal(text, &e.Extras); err != nil {
+		t.Fatal(err)
+	}
+	return &e
 }
 
 // setField gives a field of a struct a value other than zero.

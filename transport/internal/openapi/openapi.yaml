@@ -396,18 +396,23 @@ paths:
         <<: *adminErrors
         "200": &limitList
           description: All limits.
+          headers: &etag {ETag: {$ref: "#/components/headers/ETag"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/LimitList"}}}
     put:
       <<: *adminOperation
       operationId: applyLimits
       summary: Apply a limits file
       description: Creates or updates every limit and override in the file, on all nodes.
-      parameters: [{$ref: "#/components/parameters/Prune"}]
+      parameters: [{$ref: "#/components/parameters/Prune"}, {$ref: "#/components/parameters/IfMatch"}]
       requestBody: {$ref: "#/components/requestBodies/LimitsFile"}
       responses:
-        <<: &editErrors
-          <<: *adminErrors
-          "413": {$ref: "#/components/responses/BodyTooLarge"}
+        <<:
+          - &editErrors
+            <<: *adminErrors
+            "413": {$ref: "#/components/responses/BodyTooLarge"}
+          - &conflicts
+            "412": {$ref: "#/components/responses/PreconditionFailed"}
+            "503": {$ref: "#/components/responses/Unavailable"}
         "200": *limitList
 
   /v1/limits/diff:
@@ -438,24 +443,27 @@ paths:
           "404": {$ref: "#/components/responses/NotFound"}
         "200": &limit
           description: The limit.
+          headers: *etag
           content: {application/json: {schema: {$ref: "#/components/schemas/Limit"}}}
     put:
       <<: *adminOperation
       operationId: putLimit
       summary: Create or replace a limit
       description: Applies to all nodes. Existing overrides are kept.
+      parameters: &conditions [{$ref: "#/components/parameters/IfMatch"}, {$ref: "#/components/parameters/IfNoneMatch"}]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/LimitSpec"}}}
       responses:
-        <<: *editErrors
+        <<: [*editErrors, *conflicts]
         "200": *limit
     delete:
       <<: *adminOperation
       operationId: deleteLimit
-      summary: Delete a limit and its overrides
+      summary: Delete a limit with its overrides, bans and grants
+      parameters: *conditions
       responses: &deleteResponses
-        <<: *lookupErrors
+        <<: [*lookupErrors, *conflicts]
         "200":
           description: It was deleted.
           content: {application/json: {schema: {$ref: "#/components/schemas/Deletion"}}}
@@ -473,53 +481,136 @@ paths:
         <<: *lookupErrors
         "200": &override
           description: The override.
+          headers: *etag
           content: {application/json: {schema: {$ref: "#/components/schemas/Override"}}}
     put:
       <<: *adminOperation
       operationId: putOverride
       summary: Create or replace the override of a key
+      description: Replaces the temporary and the permanent override, except that a longer temporary one resumes. Bans and grants stay.
+      parameters: *conditions
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/OverrideSpec"}}}
       responses:
-        <<: [*editErrors, *lookupErrors]
+        <<: [*editErrors, *lookupErrors, *conflicts]
         "200": *override
+    patch:
+      <<: *adminOperation
+      operationId: patchOverride
+      summary: Change some fields of the override of a key
+      description: |
+        Creates the override if there is none. Without `expires`, `plan` and `anchor_day` change the permanent override, also
+        while a temporary one applies.
+      parameters: *conditions
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/OverridePatch"}}}
+      responses:
+        <<: [*editErrors, *lookupErrors, *conflicts]
+        "200":
+          description: The override, or its deletion if no field is left.
+          headers: *etag
+          content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/Override"}, {$ref: "#/components/schemas/Deletion"}]}}}
     delete:
       <<: *adminOperation
       operationId: deleteOverride
-      summary: Delete the override of a key
+      summary: Delete the temporary and the permanent override of a key
+      parameters: *conditions
       responses: *deleteResponses
 
   /v1/keys/{limit}:
     servers: *admin
     parameters:
-      - name: limit
+      - &keyLimit
+        name: limit
         in: path
         required: true
-        description: Name of a limit, or of an Envoy rule such as `envoy:shop.user`.
+        description: Name of a limit. To get or reset one key, also that of an Envoy rule such as `envoy:shop.user`.
         schema: {type: string}
-      - {$ref: "#/components/parameters/Key"}
-      - {name: plan, in: query, description: The key's plan. An override wins over it., schema: {type: string, maxLength: 64}}
+      - {name: plan, in: query, description: The key's plan. A quota remembers it. An override wins over it., schema: {type: string, maxLength: 64}}
       - {name: anchor_day, in: query, description: "The key's billing day, for a monthly quota that has an `anchor_day`.", schema: {type: integer, minimum: 1, maximum: 31}}
     get:
       <<: *adminOperation
       operationId: getKey
       summary: Get the state of a key
       description: Peeks at the bucket, and takes no tokens.
+      parameters: [{$ref: "#/components/parameters/Key"}]
       responses:
         <<: *lookupErrors
-        "200": &keyState
+        "200":
           description: The state of the bucket.
           content: {application/json: {schema: {$ref: "#/components/schemas/KeyState"}}}
     delete:
       <<: *adminOperation
       operationId: resetKey
       summary: Reset a key
-      description: Refills the bucket. For a concurrency limit, it ends all leases of the key.
-      responses:
+      description: Erases its usage, also from the report of a quota, and ends its lockout. For a concurrency limit, it ends all leases of the key.
+      parameters: &keyOrAll
+        - {name: key, in: query, description: "The key, unless `all` is given.", schema: {type: string, minLength: 1, maxLength: 1024}}
+        - {name: all, in: query, description: Every key of the limit. It needs the `admin` permission., schema: {type: boolean, enum: [true]}}
+      responses: &restoreResponses
         <<: *lookupErrors
-        "200": *keyState
+        "200":
+          description: The state of the key afterwards, or the totals for all keys.
+          content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/KeyState"}, {$ref: "#/components/schemas/KeyTotals"}]}}}
         "503": {$ref: "#/components/responses/Unavailable"}
+
+  /v1/keys/{limit}/lock:
+    servers: *admin
+    parameters: [*keyLimit]
+    delete:
+      <<: *adminOperation
+      operationId: unlockKey
+      summary: End the lockout of a key
+      description: A quota keeps its usage. A rate or a window is reset, since the key's next check would otherwise lock it again.
+      parameters: *keyOrAll
+      responses: *restoreResponses
+
+  /v1/keys/{limit}/ban:
+    servers: *admin
+    parameters: &layerParameters [*keyLimit, {$ref: "#/components/parameters/Key"}]
+    put:
+      <<: *adminOperation
+      operationId: banKey
+      summary: Ban a key or a network
+      description: Denies every take, whatever else applies. A ban that lasts longer stays. The fields may also be in the query.
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/BanSpec"}}}
+      responses: &layerResponses
+        <<: [*editErrors, *lookupErrors]
+        "200":
+          description: What is in force now.
+          content: {application/json: {schema: {$ref: "#/components/schemas/LayerResult"}}}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      <<: *adminOperation
+      operationId: unbanKey
+      summary: Lift the ban of a key or a network
+      responses: &layerDeletion
+        <<: *lookupErrors
+        "200":
+          description: The key has none of its own any more.
+          content: {application/json: {schema: {$ref: "#/components/schemas/LayerDeletion"}}}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
+  /v1/keys/{limit}/grant:
+    servers: *admin
+    parameters: *layerParameters
+    put:
+      <<: *adminOperation
+      operationId: putGrant
+      summary: Add tokens to the quota of a key
+      description: Sets the grant, so repeating it adds nothing. By default it ends with the key's period. The fields may also be in the query.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/GrantSpec"}}}
+      responses: *layerResponses
+    delete:
+      <<: *adminOperation
+      operationId: deleteGrant
+      summary: Remove the grant of a key
+      responses: *layerDeletion
 
   /v1/usage/{name}:
     servers: *admin
@@ -784,7 +875,7 @@ components:
         client's own address, and `key` makes the client a trusted caller.
 
         On the admin port, requests from other machines need a token. The `admin` permission allows everything, and
-        `read` allows reading, except for profiles and the keyring.
+        `read` allows reading, except for profiles and the keyring. `support` adds the routes below `/v1/keys`, except `all=true`.
     basic:
       type: http
       scheme: basic
@@ -818,6 +909,16 @@ components:
       required: true
       description: The key, in up to 1024 bytes of UTF-8. A secret limit also accepts the key's digest.
       schema: {type: string, minLength: 1, maxLength: 1024}
+    IfMatch:
+      name: If-Match
+      in: header
+      description: An `ETag`, or `*`. The edit fails with 412 if the entry has changed, or does not exist.
+      schema: {type: string}
+    IfNoneMatch:
+      name: If-None-Match
+      in: header
+      description: With `*`, the edit fails with 412 if the entry exists.
+      schema: {type: string}
     Prune:
       name: prune
       in: query
@@ -826,7 +927,7 @@ components:
 
   headers:
     X-RateLimit-Limit:
-      description: Bucket size. Like the next two headers, it is absent if the key is unlimited or the response is degraded.
+      description: Bucket size. Like the next two headers, it is absent if the key is unlimited, the limit is in shadow mode or the response is degraded.
       schema: {type: integer, format: int64}
     X-RateLimit-Remaining:
       description: Tokens or slots left.
@@ -852,6 +953,9 @@ components:
     X-RateLimit-Shadow-Denied:
       description: Present and true if a limit in shadow mode would have denied the check.
       schema: {type: boolean}
+    ETag:
+      description: For `If-Match`. It is the same on all nodes. That of a limit does not cover its overrides.
+      schema: {type: string}
     WWW-Authenticate:
       description: The authentication schemes that the port accepts.
       schema: {type: string}
@@ -889,6 +993,9 @@ components:
     NotFound:
       description: The limit is not defined (`unknown_limit`), or the lease or override does not exist (`not_found`).
       content: *error
+    PreconditionFailed:
+      description: Another edit has come first, and nothing was changed (`precondition_failed`).
+      content: *error
     BodyTooLarge:
       description: The request body is too large (`body_too_large`).
       content: *error
@@ -918,7 +1025,7 @@ components:
           type: string
           description: The kind of error, for programs.
           enum: [invalid_argument, unauthenticated, permission_denied, unknown_limit, not_found, method_not_allowed,
-            body_too_large, unsupported_media_type, tls_required, unavailable, internal]
+            body_too_large, unsupported_media_type, tls_required, unavailable, internal, precondition_failed]
         message: {type: string, description: What is wrong and what is allowed. The wording may change.}
     Status:
       type: object
@@ -979,6 +1086,7 @@ components:
         shadow_denied: {type: boolean, description: Present and true if a limit in shadow mode would have denied the check.}
         wait_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds that the caller has to sleep before it proceeds. Absent if it need not wait.}
         locked: {type: boolean, description: "Present and true if the key is locked out, and so is denied even if it has tokens."}
+        banned: {type: boolean, description: Present and true if the key is banned.}
         plan: {type: string, description: "The plan that applied, if any."}
         used: {type: integer, format: int64, description: Tokens of a quota used in this period. It can exceed `burst` after a charge.}
         period: {type: string, description: "Opaque ID of the quota period, for a later refund."}
@@ -1015,7 +1123,13 @@ components:
       type: object
       required: *decided
       properties:
-        <<: *decision
+        <<:
+          - *decision
+          - &totals
+            count: {type: integer, description: "Of a reset or an unlock: the keys that had usage or a lock."}
+            unlocked: {type: integer, description: How many of them had a lock.}
+            erased: {type: integer, format: int64, description: The usage that is gone. That of a locked rate or window is not known.}
+            billed: {type: boolean, description: The usage is gone from the report of a quota with `keep_usage`.}
         override: {type: string, description: "Key or network of the override that applies, if any."}
         window_ms: {type: integer, format: int64, minimum: 1, description: Length of a sliding window in milliseconds. Absent for other kinds.}
         locked_for_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds until the key's lockout ends. Absent if it has none.}
@@ -1024,6 +1138,58 @@ components:
           format: int64
           minimum: 1
           description: Milliseconds for which reservations and charges have taken the tokens of a rate with `max_wait` in advance.
+        ban: {$ref: "#/components/schemas/Layer"}
+        grant: {$ref: "#/components/schemas/Layer"}
+        anchor_day: {type: integer, description: The billing day that the key's callers have named last.}
+        plan_unknown: {type: boolean, description: "The limit has plans and is no quota, so the numbers are its own unless `plan` is given."}
+
+    KeyTotals:
+      type: object
+      required: [limit, count, unlocked, erased]
+      additionalProperties: false
+      properties:
+        <<: *totals
+        limit: {type: string}
+    BanSpec:
+      type: object
+      additionalProperties: false
+      example: {for: 7d}
+      properties: &lifetime
+        for: {type: string, description: "A duration from now, such as `30m` or `7d`."}
+        expires: {type: string, description: "In place of `for`: an RFC 3339 time, or a date for 00:00 UTC."}
+    GrantSpec:
+      type: object
+      required: [amount]
+      additionalProperties: false
+      example: {amount: 5000}
+      properties:
+        <<: *lifetime
+        amount: {type: integer, format: int64, minimum: 1, description: Tokens to add in each period.}
+    Layer:
+      type: object
+      description: A ban or a grant.
+      required: [key]
+      properties: &layer
+        key: {type: string, description: "The key or network, or the key's digest if the limit is secret."}
+        amount: {type: integer, format: int64, description: Tokens of a grant.}
+        expires: {type: string, format: date-time, description: Absent if it has no end.}
+        changed: {type: string, format: date-time}
+        by: {type: string, description: Name of the token that set it.}
+    LayerResult:
+      type: object
+      required: [limit, key]
+      properties:
+        <<: *layer
+        limit: {type: string}
+        kept: {type: boolean, description: "The key has a longer ban, which stays."}
+    LayerDeletion:
+      type: object
+      required: [limit, key, deleted]
+      properties:
+        limit: {type: string}
+        key: {type: string}
+        deleted: {type: boolean, description: False if the key had none of its own.}
+        covered_by: {$ref: "#/components/schemas/Layer"}
 
     EnvoyRequest:
       type: object
@@ -1127,9 +1293,32 @@ components:
     Then:
       type: object
       description: The override that follows one which expires.
-      properties:
+      properties: &then
         <<: [*amount, *anchor]
         plan: {type: string, description: "A plan, in place of parameters."}
+    Resumed:
+      type: object
+      description: A temporary override that a shorter one hides at present.
+      required: [expires]
+      properties:
+        <<: *then
+        expires: {type: string, format: date-time}
+    OverridePatch:
+      type: object
+      description: Some fields of an override. `null` removes one. A plan and parameters replace each other.
+      additionalProperties: false
+      example: {plan: pro}
+      properties:
+        rate: {type: string, nullable: true}
+        burst: {type: integer, format: int64, nullable: true}
+        quota: {type: string, nullable: true}
+        concurrent: {type: integer, nullable: true}
+        window: {type: string, nullable: true}
+        unlimited: {type: boolean, nullable: true}
+        plan: {type: string, nullable: true}
+        anchor_day: {type: integer, nullable: true}
+        expires: {type: string, nullable: true}
+        then: {type: object, nullable: true, properties: *then}
     OverrideSpec:
       type: object
       description: An override has the kind of its limit, is unlimited, has a `burst` of 0, or names a plan or a billing day.
@@ -1150,7 +1339,8 @@ components:
       required: [version, origin]
       properties: &terms
         <<: [*amount, *timing, *anchor, *assignment]
-        expired: {type: boolean, description: "The override has expired, and only its `then` applies."}
+        expired: {type: boolean, description: "The override of a limits file has expired, and only its `then` applies."}
+        resumes: {type: array, description: "What applies, in this order, between `expires` and `then`.", items: {$ref: "#/components/schemas/Resumed"}}
         version: {type: integer, format: int64, description: The edit with the highest version wins. 0 if there was no edit.}
         origin: {type: string, enum: [built-in, file, command]}
         node: {type: string, description: ID of the node where the last edit was made.}
@@ -1163,17 +1353,22 @@ components:
         <<: [*terms, *options, *denial, *billing]
         name: {type: string}
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
+        bans: {type: array, items: {$ref: "#/components/schemas/Layer"}}
+        grants: {type: array, items: {$ref: "#/components/schemas/Layer"}}
+        dropped: &dropped {type: array, description: "Only in the response to an edit: about the first 100 settings that it has removed.", items: {type: string}}
     Override:
       type: object
       required: [key, version, origin]
       properties:
         <<: *terms
+        dropped: *dropped
         key: {type: string, description: "The key or network, or the key's digest if the limit is secret."}
     LimitList:
       type: object
       required: [limits]
       properties:
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}}
+        dropped: *dropped
         dormant:
           type: object
           description: By limit, the number of overrides that do not apply because the limit is gone or has another kind.
@@ -1185,6 +1380,7 @@ components:
         name: {type: string, description: Name of the limit.}
         key: {type: string, description: "Key of the override, if one was deleted."}
         deleted: {type: boolean}
+        dropped: *dropped
     Diff:
       type: object
       required: [created, changed, deleted, changes, omitted]
@@ -1376,6 +1572,9 @@ components:
         used: {type: integer, format: int64, description: "Tokens, overage included."}
         period_start: {type: string, format: date-time}
         period_end: {type: string, format: date-time}
+        plan: {type: string, description: "The last plan that applied in the period, or empty."}
+        quota: {type: integer, format: int64, description: "Tokens that applied last, with a grant. -1 for unlimited, and 0 if an older release owns the key."}
+        overage: {type: integer, format: int64, description: "`used` beyond `quota`."}
     UsageGap:
       type: object
       required: [reason, message]

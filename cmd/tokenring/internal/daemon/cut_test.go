@@ -22,12 +22,13 @@ func TestAFileThatIsCutWithinALine(t *testing.T) {
 	f := &limitsReader{
 		path: path, reloads: newReloads(prometheus.NewRegistry()), log: slog.New(slog.DiscardHandler),
 		parse: func(data []byte) (*limits.Set, error) { return limits.Parse(data, limits.Allow) },
-		apply: func(set *limits.Set) {
+		apply: func(set *limits.Set) error {
 			if e := set.Find(limits.ID{Limit: "plan"}); e != nil {
 				applied = append(applied, e.Quota)
 			} else {
 				applied = append(applied, "none")
 			}
+			return nil
 		},
 	}
 	f.watch(sumOf([]byte(first + head + "month\n")))

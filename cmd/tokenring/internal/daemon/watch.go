@@ -183,7 +183,7 @@ func (w *watcher) unreadable(err error) {
 func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, log *slog.Logger) (all []*watcher) {
 	reloads := newReloads(metrics)
 	if s.LimitsFile != "" {
-		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.Reload, reloads: reloads, log: log}
+		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, reloads: reloads, log: log}
 		all = append(all, f.watch(s.limitsSum))
 	}
 	for shownTo, c := range map[string]*certificates{"nodes": s.peers, "clients": s.clients} {
@@ -222,7 +222,7 @@ func watchSecrets(what string, paths []string, sum [sha256.Size]byte, log *slog.
 type limitsReader struct {
 	path    string
 	parse   func([]byte) (*limits.Set, error)
-	apply   func(*limits.Set)
+	apply   func(*limits.Set) error
 	reloads *prometheus.CounterVec // by result: success or error
 	log     *slog.Logger
 	applied []byte // the contents that were read last without a fault
@@ -276,6 +276,9 @@ func (f *limitsReader) reload(data []byte) {
 		err = fmt.Errorf("%s is the former file cut off within a line, as if it were half-written: "+
 			"want a line end after the last line", f.path)
 	}
+	if err == nil {
+		err = f.apply(set)
+	}
 	if err != nil {
 		f.refuse(err)
 		return
@@ -284,5 +287,4 @@ func (f *limitsReader) reload(data []byte) {
 	f.reloads.WithLabelValues("success").Inc()
 	f.log.Info("limits file read again", "file", f.path)
 	warnOfLimits(set, f.path, f.log)
-	f.apply(set)
 }

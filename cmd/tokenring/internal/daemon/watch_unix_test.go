@@ -23,7 +23,7 @@ func TestWatcherDoesNotWaitForAPipe(t *testing.T) {
 	f := &limitsReader{
 		path: path, reloads: newReloads(prometheus.NewRegistry()), log: slog.New(slog.DiscardHandler),
 		parse: func(data []byte) (*limits.Set, error) { return limits.Parse(data, limits.Allow) },
-		apply: func(s *limits.Set) { used = append(used, s) },
+		apply: func(s *limits.Set) error { used = append(used, s); return nil },
 	}
 	w := f.watch(sumOf())
 	look := func() {

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// restored is what a reset or an unlock has done.
+type restored struct {
+	Keys     *int  `json:"count"` // nil from an older node
+	Unlocked int   `json:"unlocked"`
+	Erased   int64 `json:"erased"`
+	Billed   bool  `json:"billed"`
+}
+
+func newKeyReset() *cobra.Command {
+	var t keyTarget
+	var who customer
+	var yes bool
+	c := newKeyCommand(&cobra.Command{
+		Use:   "reset LIMIT KEY",
+		Short: "Erase the usage of a key, and end its lockout",
+		Long: `Erase the usage of a key, and end its lockout. For a quota, that is all usage of
+the current period, which its report then lacks. To keep it, use key unlock or
+key grant.`,
+		Example: `  tokenring key reset api user:123
+  tokenring key reset user:123 --limit api
+  tokenring key reset api --all --yes`,
+	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error {
+		switch {
+		case t.all && who.given():
+			return errors.New("--plan and --anchor-day apply to one key: remove them, or --all")
+		case t.all && !yes:
+			return fmt.Errorf("this would erase the usage of every key of %s, also from its report: add --yes, or use %s to end only the lockouts",
+				printable(t.limit), p.command("key unlock LIMIT --all"))
+		}
+		return p.restore(c, &t, "", &who)
+	})
+	c.Flags().BoolVar(&t.all, "all", false, "reset every key of the limit; needs --yes")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm --all")
+	who.addFlags(c)
+	return c
+}
+
+func newKeyUnlock() *cobra.Command {
+	var t keyTarget
+	c := newKeyCommand(&cobra.Command{
+		Use:   "unlock LIMIT KEY",
+		Short: "End the lockout of a key, and keep the usage of a quota",
+		Long: `End the lockout of a key. A quota keeps its usage. A rate or a window starts
+anew, since the key's next check would otherwise lock it again.`,
+		Example: `  tokenring key unlock login alice
+  tokenring key unlock login --all`,
+	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error { return p.restore(c, &t, "/lock", &customer{}) })
+	c.Flags().BoolVar(&t.all, "all", false, "unlock every locked key of the limit")
+	return c
+}
+
+// restore sends a reset, or with a suffix an unlock, and says what it has done.
+func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *customer) error {
+	if t.all {
+		return p.restoreAll(c, t, suffix)
+	}
+	a, answer, err := p.askKey(c, http.MethodDelete, t, suffix, who)
+	if err != nil {
+		return err
+	}
+	text := a.lines(t, who)
+	if a.Unlocked > 0 {
+		text += "ended its lockout\n"
+	}
+	if a.Erased > 0 {
+		text += fmt.Sprintf("erased its usage of %d\n", a.Erased)
+	}
+	switch {
+	case a.Billed:
+		warnOfBilled(c, t, a.Erased)
+	case a.Keys != nil && *a.Keys == 0 && suffix != "" && a.Used != nil && *a.Used > 0:
+		warn(c, "the key was not locked, so nothing has changed")
+	case a.Keys != nil && *a.Keys == 0:
+		warn(c, "the key had no usage and no lockout, so nothing has changed: %s", unknownKeyAdvice(t.key))
+	}
+	if suffix != "" && a.Used != nil && a.Burst > 0 && a.Remaining == 0 {
+		warn(c, "its quota is used up, so its next check locks it again: %s adds to it", p.command("key grant "+t.limit+" KEY AMOUNT"))
+	}
+	return show(c, p.format, answer, text)
+}
+
+func unknownKeyAdvice(key string) string {
+	if _, err := netip.ParsePrefix(key); err == nil || strings.ContainsAny(key, "*?%") {
+		return "a pattern or a network stands only for itself here, and --all for every key"
+	}
+	return "check its spelling and its limit"
+}
+
+func warnOfBilled(c *cobra.Command, t *keyTarget, erased int64) {
+	warn(c, "%d billed tokens are gone from the usage report: key unlock and key grant let a customer go on without that. "+
+		"To put them back, use tokenring check %s KEY --charge --cost AMOUNT", erased, t.limit)
+}
+
+func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) error {
+	path, err := t.path(suffix)
+	if err != nil {
+		return err
+	}
+	var done restored
+	p.patience = time.Hour // there may be millions of keys
+	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &done, func() bool { return done.Keys != nil })
+	if refusedWith(err, "invalid_argument") && strings.HasPrefix(err.Error(), "key: ") {
+		return fmt.Errorf("the node at %s is too old for --all, and nothing was changed: upgrade all nodes first", p.addr)
+	} else if err != nil {
+		return p.explainOldRoute(err)
+	}
+	text := fmt.Sprintf("%s: unlocked %s\n", t.limit, count(done.Unlocked, "key"))
+	if suffix == "" {
+		text = fmt.Sprintf("%s: reset %s, erased a usage of %d, and ended %s\n", t.limit, count(*done.Keys, "key"), done.Erased, count(done.Unlocked, "lockout"))
+	}
+	if done.Billed {
+		warnOfBilled(c, t, done.Erased)
+	}
+	return show(c, p.format, answer, text)
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/client"
+	"github.com/tokenring/tokenring/transport/embedded"
+)
+
+func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
+	const file = `limits:
+  - {name: api, quota: 1000/` + century + `, keep_usage: 1d, plans: {pro: {quota: 100000/` + century + `}}}
+  - {name: login, window: 1/24h, lockout: 1h}`
+	ports := embedded.Ports{Peer: succeeds(net.Listen("tcp", "127.0.0.1:0")), Admin: succeeds(net.Listen("tcp", "127.0.0.1:0"))}
+	n := succeeds(embedded.Run(t.Context(), embedded.Config{
+		ID: "a", Gossip: "127.0.0.1:0", Ports: ports, Limits: succeeds(limits.Parse([]byte(file), limits.Allow)), Logger: slog.New(slog.DiscardHandler),
+	}))
+	defer n.Stop(context.Background())
+	for _, check := range []client.Check{
+		{Limit: "api", Key: "acme", Plan: "pro", Cost: 4200}, {Limit: "api", Key: "free", Cost: 1200, Charge: true},
+		{Limit: "login", Key: "ann"}, {Limit: "login", Key: "ann"}, {Limit: "login", Key: "bob"}, {Limit: "login", Key: "bob"},
+	} {
+		succeeds(n.Client().Check(t.Context(), check))
+	}
+	for _, step := range []struct {
+		command string
+		code    int
+		prints  []string
+	}{
+		{"key show api acme", 0, []string{"95800 of 100000", "pro"}},
+		{"usage api -o csv --wide", 0, []string{"period_end,plan,quota,overage", "Z,pro,100000,0", "Z,,1000,200"}},
+		{"key grant api free 300", 0, []string{"300"}},
+		{"usage api -o csv --wide", 0, []string{"Z,,1300,0"}},
+		{"key grant login ann 5", 1, []string{"quota"}},
+		{"key ban api 10.0.0.0/8 --for 7d", 0, []string{"banned"}},
+		{"key unban api 10.1.2.3", 1, []string{"10.0.0.0/8"}},
+		{"key unlock api acme", 1, []string{"has no lockout"}},
+		{"key unlock login ann", 0, []string{"ended its lockout"}},
+		{"key unlock login --all", 0, []string{"unlocked 1 key"}},
+		{"key reset api acme", 0, []string{"erased its usage of 4200", "key unlock and key grant"}},
+		{"key reset api acne", 0, []string{"check its spelling"}},
+		{"key reset api fr*", 0, []string{"a pattern", "--all"}},
+		{"key reset api --all", 1, []string{"add --yes"}},
+		{"key reset api --all --yes", 0, []string{"reset 1 key, erased a usage of 1200", "1200 billed tokens"}},
+		{"limits rm api", 0, []string{"dropped", "10.0.0.0/8", "grant"}},
+	} {
+		code, out, errs := runAt(t, ports.Admin.Addr().String(), "--admin", strings.Fields(step.command)...)
+		for _, text := range step.prints {
+			if code != step.code || !strings.Contains(out+errs, text) {
+				t.Errorf("%s: %d %s%s, expected %d and %q", step.command, code, out, errs, step.code, text)
+			}
+		}
+	}
+}

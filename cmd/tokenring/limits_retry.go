@@ -1,0 +1,51 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// retryFor is how long a command starts anew while other edits keep overtaking it.
+const retryFor = 30 * time.Second
+
+// editing runs a function that reads an entry, calls expectUnchanged and writes the entry back, until no other edit has come in between.
+func (p *adminPort) editing(c *cobra.Command, edit func() error) error {
+	for deadline, longest := time.Now().Add(retryFor), 10*time.Millisecond; ; longest = min(2*longest, time.Second) {
+		p.condition = nil
+		if err := edit(); !refusedWith(err, "precondition_failed") {
+			return err
+		} else if time.Now().After(deadline) {
+			return fmt.Errorf("other edits have overtaken this one for %v, so it has changed nothing: try again", retryFor)
+		}
+		select {
+		case <-time.After(rand.N(longest)):
+		case <-c.Context().Done():
+			return fmt.Errorf("nothing was changed: %w", c.Context().Err())
+		}
+	}
+}
+
+// expectUnchanged makes the next edit fail if the entry of the last response has changed, or has come to exist. Older nodes
+// send no ETag, and ignore both headers.
+func (p *adminPort) expectUnchanged(exists bool) {
+	if !exists {
+		p.condition = http.Header{"If-None-Match": {"*"}}
+	} else if p.etag != "" {
+		p.condition = http.Header{"If-Match": {p.etag}}
+	}
+}
+
+// droppedLines returns a line for each setting that is gone by the response to an edit.
+func droppedLines(answer []byte) (lines string) {
+	var body struct{ Dropped []string }
+	_ = json.Unmarshal(answer, &body) // it has been parsed before
+	for _, text := range body.Dropped {
+		lines += "dropped: " + text + "\n"
+	}
+	return lines
+}

@@ -1,0 +1,277 @@
+package limits
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// A command's temporary override is a boost, whether it raises the limit or lowers it. All boosts of a key are one layer, above
+// the override that it has from a file or a command. That override is not touched, so it can be edited meanwhile, and a limits file
+// stays in charge of it. view.go shows both as the one override with expires and then that the released API has.
+//
+// Beside older nodes, and from a limits file, such an override is stored as it was written.
+
+// mostBoosts bounds those of one key.
+const mostBoosts = 8
+
+// A boostRule is a boost for checks.
+type boostRule struct {
+	expires int64 // Unix nanoseconds
+	rule    *Rule // nil if the limit has got another kind
+}
+
+// readBoosts parses ExtraTerms.Boosts.
+func readBoosts(id ID, text string) (all []Terms, err error) {
+	if text == "" {
+		return nil, nil
+	}
+	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) == 0 || len(all) > mostBoosts {
+		return nil, fmt.Errorf("boosts: expected a list of 1 to %d overrides", mostBoosts)
+	}
+	for _, t := range all {
+		if x := t.Extras.Terms(); t.Deleted || x.Expires == "" || x.Layer+x.Boosts+x.Then != "" {
+			return nil, errors.New("boosts: expected overrides that expire")
+		}
+		if err := (&Entry{ID: id, Terms: t, Version: 1}).validate(); err != nil {
+			return nil, fmt.Errorf("boosts: %w", err)
+		}
+	}
+	return all, nil
+}
+
+// boosts returns those that have not expired by a Unix time in nanoseconds.
+func (x ExtraTerms) boosts(at int64) (all []Terms) {
+	if x.Boosts != "" {
+		_ = json.Unmarshal([]byte(x.Boosts), &all) // entries are validated when they are read
+	}
+	return slices.DeleteFunc(all, func(t Terms) bool { return t.Expired(time.Unix(0, at)) })
+}
+
+func formatBoosts(all []Terms) string {
+	if len(all) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(all) // cannot fail for this type
+	return string(text)
+}
+
+// boostsOf returns the boosts in force that were set for a key, and their layer.
+func (l *limit) boostsOf(key string) ([]Terms, *Entry) {
+	for _, y := range l.ownLayers(boost, key) {
+		all := y.entry.Extras.Terms().boosts(time.Now().UnixNano())
+		return slices.DeleteFunc(all, func(t Terms) bool { return !t.fits(&l.entry.Terms) }), &y.entry
+	}
+	return nil, nil
+}
+
+func (l *limit) boostRules(e *Entry, onFailure Policy) (rules []boostRule) {
+	for _, t := range e.Extras.Terms().boosts(0) {
+		b := boostRule{expires: t.Extras.Terms().expiry()}
+		if l.rule != nil && t.fits(&l.entry.Terms) {
+			b.rule = t.ruleFor(&l.entry, l.catalog, onFailure)
+		}
+		rules = append(rules, b)
+	}
+	return rules
+}
+
+// boostFor returns the boost that applies to the key of a check, if any. Changed is when one last began or ended, or 0.
+func (l *limit) boostFor(key string, now int64) (from *layer, rule *Rule, changed int64) {
+	if l.layers == nil {
+		return nil, nil, 0
+	}
+	l.matching(l.layers.table(boost), key, func(y *layer) bool {
+		changed = max(changed, y.entry.Time*int64(time.Second))
+		for _, b := range y.boosts {
+			if b.expires <= now {
+				changed = max(changed, b.expires)
+			} else if b.rule != nil {
+				from, rule = y, b.rule
+				return false
+			}
+		}
+		return true
+	})
+	if from == nil {
+		return nil, nil, changed
+	}
+	if network, ok := networkOf(from.entry.Key); ok {
+		other := l.storedOverride(key)
+		if smaller, ok := networkOf(other); other != "" && (!ok || smaller.Bits() > network.Bits()) {
+			return nil, nil, 0
+		}
+	}
+	return from, rule, changed
+}
+
+// boosted returns the rule of a key by its boost, or by one that has just ended.
+func (l *limit) boosted(below *Rule, key string, now int64) Rule {
+	r := *below
+	_, own, changed := l.boostFor(key, now)
+	if own != nil {
+		r = *own
+		r.Version, r.Needs = below.Version, max(r.Needs, below.Needs)
+	} else if changed == 0 {
+		return r
+	}
+	if r.Planned, r.Since = true, max(below.Since, changed); own != nil || !l.changedPeriod(key, below) {
+		r.keepSince(below)
+	}
+	return r
+}
+
+// changedPeriod reports whether a boost of a key has had other periods than its rule, or another length.
+func (l *limit) changedPeriod(key string, r *Rule) (changed bool) {
+	l.matching(l.layers.table(boost), key, func(y *layer) bool {
+		changed = slices.ContainsFunc(y.boosts, func(b boostRule) bool {
+			return b.rule != nil && b.rule.Limit.Burst() > 0 && b.rule.Limit.Kind() != r.Limit.Kind()
+		})
+		return !changed
+	})
+	return changed
+}
+
+// parts returns the temporary and the permanent part of an override at present, or nil.
+func (t *Terms) parts() (temporary, permanent *Terms) {
+	x := t.Extras.Terms()
+	if x.Expires == "" {
+		return nil, t
+	}
+	if !t.Expired(time.Now()) {
+		temporary = new(*t)
+		x.Then, x.Boosts = "", ""
+		temporary.Extras = extrasOf(x)
+	}
+	return temporary, t.following()
+}
+
+// sameNumbers reports whether two overrides differ at most in their expiry.
+func sameNumbers(a, b Terms) bool {
+	x, y := a.Extras.Terms(), b.Extras.Terms()
+	x.Expires, y.Expires = "", ""
+	a.Extras, b.Extras = extrasOf(x), extrasOf(y)
+	return a == b
+}
+
+// Values of Entry.Origin before an edit is stamped.
+const (
+	backToFile  = "back to file" // the entry is that of the limits file
+	withoutThen = "without then" // nothing is to follow this temporary override, not even the file's
+)
+
+// layerEdits returns the edits of a command as they are stored. An override stands for the whole view of its key, so it replaces
+// the boosts too, and a deleted limit takes its layers along. The caller holds the lock.
+func (r *Registry) layerEdits(made []Entry) []Entry {
+	var edits []Entry
+	find, inFile, layered := r.set.finder(), r.file.finder(), r.sharesLayers()
+	removed := map[*layer]bool{}
+	remove := func(l *limit, y *layer) {
+		if !removed[y] {
+			edits, removed[y] = append(edits, l.removals([]*layer{y})...), true
+		}
+	}
+	for _, e := range made {
+		l := r.set.limits[e.Limit]
+		temporary, _ := e.parts()
+		switch {
+		case e.layer() != "":
+		case e.Key == "" && e.isRemoval() && l != nil:
+			for y := range l.layers.all {
+				if y.live && (e.Deleted || y.entry.layer() == boost) {
+					remove(l, y)
+				}
+			}
+		case temporary != nil && layered:
+			edits = append(edits, l.boostEdits(&e, find(e.ID), inFile(e.ID))...)
+			continue
+		case e.Key != "":
+			boosts := l.ownLayers(boost, e.Key)
+			for _, y := range boosts {
+				remove(l, y)
+			}
+			if below := find(e.ID); boosts != nil && below != nil && below.Terms == e.Terms {
+				continue // it only ends the boosts, and a limits file stays in charge
+			}
+		}
+		edits = append(edits, e)
+	}
+	return edits
+}
+
+// boostEdits returns the edits that give a key the temporary override e. Below is its stored override, and inFile that of the
+// limits file. These two and l may be nil.
+func (l *limit) boostEdits(e, below, inFile *Entry) (edits []Entry) {
+	first, wanted := e.parts()
+	before, stored := l.boostsOf(e.Key)
+	var temporary, permanent *Terms
+	if below != nil {
+		temporary, permanent = below.parts()
+	}
+	ofFile := below != nil && below.Origin == FromFile
+	// Without then, the key returns to the limits file, unless the edit only gives its override an expiry.
+	if e.Origin == withoutThen || inFile != nil && sameNumbers(*first, inFile.Terms) || permanent != nil && sameNumbers(*first, *permanent) {
+		inFile = nil
+	} else if wanted == nil && ofFile {
+		wanted = permanent
+	}
+	stays := wanted == permanent || wanted != nil && permanent != nil && *wanted == *permanent
+	if stays = stays && (temporary == nil || ofFile && !sameNumbers(*temporary, *first)); !stays {
+		edits = append(edits, l.overrideBelow(e, wanted, inFile))
+		if temporary != nil {
+			before = append(before, *temporary)
+		}
+	}
+	all := []Terms{*first}
+	for i, t := range before {
+		if t.Extras.Terms().expiry() > all[len(all)-1].Extras.Terms().expiry() && (i > 0 || !sameNumbers(t, *first)) {
+			all = append(all, t)
+		}
+	}
+	if len(all) > mostBoosts {
+		all = slices.Delete(all, 1, len(all)-mostBoosts+1) // the longest stay
+	}
+	x := ExtraTerms{Layer: boost, Boosts: formatBoosts(all), Expires: all[len(all)-1].Extras.Terms().Expires}
+	id := e.ID
+	if stored != nil {
+		id = stored.ID // it may be a digest
+	}
+	return append(edits, l.layerEdit(id, x, false, l.graceOf(&all[len(all)-1])))
+}
+
+// overrideBelow returns the edit of the override that is to follow e. Without terms, that is the one of the file, if any.
+func (l *limit) overrideBelow(e *Entry, wanted *Terms, inFile *Entry) Entry {
+	switch {
+	case wanted != nil:
+		return Entry{ID: e.ID, Terms: *wanted}
+	case l.accepts(inFile) && inFile.Extras.Terms().Expires == "":
+		return Entry{ID: e.ID, Terms: inFile.Terms, Origin: backToFile}
+	}
+	return Entry{ID: e.ID, Terms: Terms{Deleted: true}}
+}
+
+// accepts reports whether an override, which may be nil, is valid for the limit as it is now.
+func (l *limit) accepts(e *Entry) bool {
+	return e != nil && e.fits(&l.entry.Terms) && l.catalog.admit(&e.Terms, &l.entry.Terms) == nil
+}
+
+// graceOf returns how long after its end a boost is remembered. Until its buckets are full, they need the time of that end.
+func (l *limit) graceOf(t *Terms) time.Duration {
+	const longest = 31 * 24 * time.Hour
+	if l == nil || l.rule == nil {
+		return longest
+	}
+	r, _ := t.ruleFor(&l.entry, l.catalog, Allow).Choose("", 0)
+	switch fill := r.Limit.FillTime(); {
+	case r.Limit.Burst() == 0, r.Limit.IsQuota() && r.Limit.Kind() == l.rule.Limit.Kind():
+		return 0
+	case fill == bucket.Never || fill > longest/2:
+		return longest
+	default:
+		return 2 * fill // the deepest debt
+	}
+}

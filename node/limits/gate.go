@@ -1,0 +1,231 @@
+package limits
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"time"
+)
+
+// Every edit passes this gate, so that none takes a plan from the customers who have it, or hands out a quota twice. A command or a
+// reload that fails is refused. A node cannot refuse to start, since only a running one can mend the overrides. So it holds back
+// the limits that fail.
+
+// admit returns an error if edits must not be made. If they come from a file, overrides may become dormant.
+func (s *Set) admit(made []Entry, origin string) error {
+	replaced, limits := s.replacedBy(made), map[string]*Terms{}
+	for i := range made {
+		if e, l := &made[i], s.limits[made[i].Limit]; e.Key == "" && !e.Deleted {
+			if limits[e.Limit] = &e.Terms; l == nil {
+				continue
+			}
+			if err := l.strands(&l.entry.Terms, &e.Terms, replaced, origin); err != nil {
+				return err
+			}
+		}
+	}
+	for i := range made {
+		e, of := &made[i], limits[made[i].Limit]
+		if l := s.limits[e.Limit]; of == nil && l != nil {
+			of = &l.entry.Terms
+		}
+		if old := s.stored(e.ID); e.Quota != "" && of != nil && (old == nil || old.Terms != e.Terms) {
+			if wrong := e.refills(of); wrong != nil {
+				return fmt.Errorf("an override of limit %q: %w", e.Limit, wrong)
+			}
+		}
+	}
+	return nil
+}
+
+// replacedBy returns the overrides that edits replace. A command's override stands for the boosts of its key too.
+func (s *Set) replacedBy(made []Entry) map[ID]bool {
+	replaced, find := map[ID]bool{}, s.finder()
+	for i := range made {
+		replaced[made[i].ID] = true // find misses a dormant override
+		if e := find(made[i].ID); e != nil {
+			replaced[e.ID] = true
+		}
+	}
+	return replaced
+}
+
+// strands returns an error if a change of the limit leaves an override without its kind, plan, billing day or period.
+func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) error {
+	if *from == *to {
+		return nil
+	}
+	was, next := from.catalog(), to.catalog()
+	check := func(t *Terms) error {
+		switch {
+		case t == nil || !t.fits(from):
+		case t.fits(to):
+			if wrong := next.admit(t, to); wrong != nil && was.admit(t, from) == nil {
+				return fmt.Errorf("limit %q has overrides that would no longer be valid, so change those first: %w", l.entry.Limit, wrong)
+			}
+		case origin == FromCommand:
+			which := "overrides"
+			if l.rule == nil {
+				which = "dormant overrides"
+			}
+			return fmt.Errorf("limit %q has %s with a %s, and would have a %s: delete them first, or apply a limits file that "+
+				"changes both, with --prune if it lacks them", l.entry.Limit, which, nouns[t.kindOf()], nouns[to.kindOf()])
+		}
+		return nil
+	}
+	for _, o := range l.overrides.all {
+		if e := &o.entry; !e.Deleted && !l.superseded[e.Key] && !replaced[e.ID] && !l.isRemoved() {
+			temporary, permanent := e.parts()
+			if err := cmp.Or(check(temporary), check(permanent)); err != nil {
+				return err
+			}
+		}
+	}
+	for y := range l.layers.all {
+		if origin == FromCommand && replaced[y.entry.ID] {
+			continue
+		}
+		for _, t := range y.entry.Extras.Terms().boosts(time.Now().UnixNano()) {
+			if err := check(&t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// refills returns an error if a temporary override has a shorter period than the quota that follows it. All usage would end with
+// its first period.
+func (t *Terms) refills(of *Terms) *fieldError {
+	temporary, then := t.parts()
+	if then == nil || then.Quota == "" {
+		then = of
+	}
+	if temporary == nil || !isShorter(t.Quota, then.Quota) {
+		return nil
+	}
+	return &fieldError{"quota", fmt.Errorf("%s has a shorter period than the %s that follows it, so the key would get all of that again: "+
+		"expected the same period, or a second limit to slow the key down", quote(t.Quota), quote(then.Quota))}
+}
+
+// isShorter reports whether one quota has shorter periods than another, beyond what months differ by.
+func isShorter(quota, other string) bool {
+	a, b := periodLength(quota), periodLength(other)
+	return a > 0 && a+a/8 < b
+}
+
+// periodLength returns about how long the periods of a quota are, or 0 if it is invalid.
+func periodLength(quota string) time.Duration {
+	const day = 24 * time.Hour
+	r, err := parseRatio(quota, quotasAllowed)
+	if err != nil {
+		return 0
+	}
+	return cmp.Or(map[string]time.Duration{"month": 31 * day, "year": 366 * day}[r.name], r.length)
+}
+
+// holdBack returns the terms that a limit gets at a start, if it had others before. It reports whether these are not those of the
+// file. They have its new plans, which its overrides may name. The caller holds the lock.
+func (r *Registry) holdBack(name string, before, file *Terms, replaced map[ID]bool) (Terms, bool) {
+	err := r.set.limits[name].strands(before, file, replaced, FromFile)
+	if err == nil {
+		return *file, false
+	}
+	r.config.Logger.Error("a limit stays as it was before this node started, since its limits file would demote customers: "+
+		"change their overrides, then run tokenring limits apply", "limit", name, "error", err)
+	s := before.fields()
+	plans, _ := ParsePlans(file.Extras.Terms().Plans) // entries are validated when they are read
+	old, _ := ParsePlans(before.Extras.Terms().Plans)
+	if maps.Copy(plans, old); len(plans) > 0 {
+		s.Plans = new(FormatPlans(plans))
+	}
+	if both, err := r.termsOf(name, s); err == nil {
+		return both, true
+	}
+	return *before, true
+}
+
+// termsOf validates the fields of a limit.
+func (r *Registry) termsOf(name string, s Spec) (Terms, error) {
+	p := r.newParser()
+	if root := p.body([]byte(s.text())); root != nil {
+		p.limit(root, "", name)
+	}
+	if err := p.bodyError(); err != nil {
+		return Terms{}, err
+	}
+	return p.entries[0].Terms, nil
+}
+
+// offers returns the limits that this node has only from its file, and that edits may depend on. A node that starts without a
+// journal learns from them what its own file changes.
+func (s *Set) offers() (all []Entry) {
+	for _, l := range s.limits {
+		if l.entry.Version == 0 && l.catalog != nil && (l.digest != 0 || l.layers != nil) {
+			e := l.entry
+			e.Version = 1 // an edit has to have one
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// catchingUp is for how long after its start a node compares its file with the offers of others.
+const catchingUp = time.Minute
+
+// holdBackFor passes this node's limits file through the gate, now that it has edits of the cluster.
+func (r *Registry) holdBackFor(offers []Entry) {
+	if len(offers) == 0 || time.Since(time.Unix(r.started, 0)) > catchingUp {
+		return
+	}
+	err := r.edit(FromFile, "", func(now *Set) (edits []Entry, _ error) {
+		for _, offer := range offers {
+			if own := now.stored(offer.ID); own != nil && own.Version == 0 {
+				if terms, held := r.holdBack(own.Limit, &offer.Terms, &own.Terms, nil); held {
+					// The low version yields to every other edit.
+					edits = append(edits, Entry{ID: own.ID, Terms: terms, Version: 1 + uint64(uint8(terms.sum()))})
+				}
+			}
+		}
+		return edits, nil
+	})
+	if err != nil {
+		r.config.Logger.Error("the limits file of this node demotes customers: run tokenring limits apply with a file that has their plans", "error", err)
+	}
+}
+
+// EditWarnings returns what keys lose if a limit with the fields before gets these.
+func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
+	if before.Quota == nil {
+		return nil
+	}
+	switch billed := before.KeepUsage != nil; {
+	case !billed:
+	case s.Quota == nil:
+		all = append(all, Fault{Field: "quota", Message: "the limit no longer counts usage for invoices, and reports of this period will be incomplete: " +
+			"if that is a mistake, set " + *before.Quota + " and keep_usage again at once"})
+	case s.KeepUsage == nil:
+		all = append(all, Fault{Field: "keep_usage", Message: "the usage of the previous period is being discarded: if that is a mistake, set it again at once"})
+	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m is easily typed for 1000/month
+		all = append(all, Fault{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + *before.Quota + " again at once"})
+	}
+	switch {
+	case before.Secret && !s.Secret:
+		all = append(all, Fault{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"})
+	case s.Secret && !before.Secret:
+		all = append(all, Fault{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
+			"so far: to export that, turn secret off for a moment"})
+	}
+	return all
+}
+
+// warnOfLosses logs the EditWarnings of new entries.
+func (r *Registry) warnOfLosses(before *Set, entries []Entry) {
+	for i := range entries {
+		if e := &entries[i]; e.Key == "" && e.Node == r.config.Node {
+			if was, is := before.stored(e.ID), r.set.stored(e.ID); was != nil && is != nil && was.Terms != is.Terms {
+				logWarnings(r.config.Logger.With("limit", e.Limit), new(is.fields()).EditWarnings(new(was.fields())))
+			}
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package usage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+)
+
+// Keys passes the selected keys of a limit of any kind to visit, page by page, until that returns an error. A key may come twice.
+// If some owners could not be read, it visits all other keys, and then returns an error.
+func (l *Lister) Keys(ctx context.Context, limit string, only bucket.Selection, visit func(keys []string) error) error {
+	rule := l.config.Limits().Resolve(limit, "")
+	if rule == nil {
+		return &node.UnknownLimitError{Name: limit}
+	}
+	f := Filter{bucket.UsageQuery{Name: limit, Only: only}, rule.Secret}
+	var missed error
+	for c, more := (cursor{}), true; more; {
+		var p Page
+		var err error
+		if p, more, err = l.config.Source.read(ctx, f, &c); err != nil {
+			return fmt.Errorf("list the keys of %q: %w", limit, err)
+		}
+		for _, g := range p.Gaps {
+			if g.Reason != Lost && g.Reason != Evicted && g.Reason != NotKept { // such keys are gone
+				missed = errors.New(g.Message)
+			}
+		}
+		keys := make([]string, len(p.Rows))
+		for i := range p.Rows {
+			keys[i] = p.Rows[i].Key
+		}
+		if err := visit(keys); err != nil {
+			return err
+		}
+	}
+	return missed
+}

@@ -1,0 +1,71 @@
+package redisstore
+
+import (
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// This file reads what lua/tier.lua writes.
+
+// A storedTier is what applied last in one period. The zero value stands for a missing field.
+type storedTier struct {
+	end   int64 // Unix nanoseconds
+	quota int64
+	day   int
+	plan  string
+}
+
+func parseTier(field any) storedTier {
+	text, _ := field.(string)
+	words, n := strings.SplitN(text, " ", 4), numbers(text)
+	if len(words) < 4 {
+		return storedTier{}
+	}
+	return storedTier{n[0] * int64(time.Microsecond), n[1], int(n[2]), words[3]}
+}
+
+// tierOf is Cell.TierOf of bucket/internal/algo.
+func (b storedQuota) tierOf(end int64) storedTier {
+	distance := func(t storedTier) int64 { return max(t.end-end, end-t.end) }
+	t := b.tier
+	if b.earlier.end != 0 && distance(b.earlier) < distance(t) {
+		t = b.earlier
+	}
+	if t.end == 0 || b.billing == (bucket.Billing{}) && t.plan == "" && t.quota >= 0 {
+		t.quota = b.burst
+	}
+	return t
+}
+
+// cutCustomer removes the response to Take.Recall from the end of a reply.
+func cutCustomer(values []any) ([]any, *bucket.Customer) {
+	if n := len(values); n > 0 {
+		if text, ok := values[n-1].(string); ok {
+			t := parseTier(text)
+			return values[:n-1], &bucket.Customer{Plan: t.plan, AnchorDay: t.day}
+		}
+	}
+	return values, nil
+}
+
+// redate prepares a check for the billing day of its key, if the script has returned only that and its time. It reports whether
+// the check has to be sent again.
+func (j *job) redate(reply *redis.Cmd) bool {
+	values, err := reply.Int64Slice()
+	if err != nil || len(values) != 2 {
+		return false
+	}
+	billing := j.take.Limit.Billing()
+	billing.AnchorDay = int(values[1])
+	l, err := j.take.Limit.WithBilling(billing)
+	if err != nil {
+		return false
+	}
+	j.take.Limit, j.take.Tier.KeepsDay = l, false
+	_ = j.encode(time.UnixMicro(values[0])) // there was no error the first time
+	return true
+}

@@ -1,0 +1,195 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// This file serves the bans and grants of keys.
+
+// A layerRequest has what a PUT of a ban or a grant names.
+type layerRequest struct {
+	id     limits.ID
+	amount int64
+	until  time.Time // zero if it is not named
+}
+
+// readLayer reads the fields of a PUT, each from the query or from a JSON object in the body.
+func readLayer(w http.ResponseWriter, r *http.Request, kind string) (asked layerRequest, err error) {
+	fields, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil || len(fields["key"]) != 1 || !limits.ValidKey(fields.Get("key")) {
+		return asked, errKeyParameter
+	}
+	body, err := readBody(w, r)
+	if err == nil {
+		err = addMembers(fields, body)
+	}
+	if err != nil {
+		return asked, err
+	}
+	known := []string{"key", "for", "expires"}
+	if kind == limits.Grant {
+		known = append(known, "amount")
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if !slices.Contains(known, name) {
+			return asked, fmt.Errorf("%s is not a field of a %s: expected %s", request.Quote(name), kind, strings.Join(known[1:], ", "))
+		} else if len(fields[name]) > 1 {
+			return asked, fmt.Errorf("%s is given twice: expected it once", name)
+		}
+	}
+	asked.id = limits.ID{Limit: r.PathValue("limit"), Key: fields.Get("key")}
+	if kind == limits.Grant {
+		if asked.amount, err = limits.ParseNumber(fields.Get("amount")); err != nil {
+			return asked, fmt.Errorf("amount: %s is not a number of tokens: expected one such as 5000", request.Quote(fields.Get("amount")))
+		}
+	}
+	asked.until, err = endOf(fields)
+	return asked, err
+}
+
+// addMembers adds the numbers and strings of a JSON object to fields. The body may be empty.
+func addMembers(fields url.Values, body []byte) error {
+	if body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))); len(body) == 0 {
+		return nil
+	}
+	if body[0] != '{' || !json.Valid(body) {
+		return errors.New(`the body is not a JSON object: expected one such as {"for":"7d"}, or none`)
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
+	for _, _ = d.Token(); d.More(); { // no call fails, since the JSON is valid
+		token, _ := d.Token()
+		name, _ := token.(string)
+		var raw json.RawMessage
+		_ = d.Decode(&raw)
+		if text := string(raw); text != "null" {
+			_ = json.Unmarshal(raw, &text) // any other value stays as it is
+			fields.Add(name, text)
+		}
+	}
+	return nil
+}
+
+// endOf returns the time that the field for or expires names.
+func endOf(fields url.Values) (time.Time, error) {
+	switch {
+	case fields.Has("for") && fields.Has("expires"):
+		return time.Time{}, errors.New("for and expires exclude each other: expected one of the two")
+	case fields.Has("expires"):
+		at, err := limits.ParseExpires(fields.Get("expires"))
+		if err != nil {
+			return at, fmt.Errorf("expires: %w", err)
+		}
+		return at, nil
+	case !fields.Has("for"):
+		return time.Time{}, nil
+	}
+	const longest = 100 * 365 * 24 * time.Hour
+	d, err := input.Duration(fields.Get("for"))
+	if err != nil || d <= 0 || d > longest {
+		return time.Time{}, fmt.Errorf("for: %s is not a valid duration: expected one such as 30m, 24h or 7d, of at most 36500d", request.Quote(fields.Get("for")))
+	}
+	return time.Now().Add(d).Add(time.Second - 1).Truncate(time.Second), nil // many keys then share one expiry in memory
+}
+
+// editor returns the registry for the edit of a request.
+func (h keyHandler) editor(r *http.Request) *limits.Registry {
+	return h.limits.Observed(h.audit(r).Edited).If(func(*limits.Set) error {
+		if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
+			return errors.New("bans and grants have no ETag: expected a request without If-Match and If-None-Match")
+		}
+		return nil
+	})
+}
+
+func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string) {
+	asked, err := readLayer(w, r, kind)
+	if err == nil && kind == limits.Grant && asked.until.IsZero() {
+		asked.until, err = h.periodEnd(r.Context(), asked.id)
+	}
+	var e limits.Entry
+	if err == nil {
+		e, err = h.editor(r).PutLayer(h.author(r), kind, asked.id, asked.amount, asked.until)
+	}
+	if !confirm(w, h.limits, err) {
+		return
+	}
+	if kind == limits.Grant {
+		h.updateReport(r.Context(), asked.id)
+	}
+	respond(w, http.StatusOK, struct {
+		Limit string `json:"limit"`
+		Layer
+		Kept bool `json:"kept,omitempty"` // a longer ban stays
+	}{e.Limit, layerOf(&e), !e.Expiry().Equal(asked.until)})
+}
+
+func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind string) {
+	key, err := keyOf(r)
+	id, found := limits.ID{Limit: r.PathValue("limit"), Key: key}, false
+	if err == nil {
+		found, err = h.editor(r).DeleteLayer(h.author(r), kind, id)
+	}
+	if !confirm(w, h.limits, err) {
+		return
+	}
+	if kind == limits.Grant && found {
+		h.updateReport(r.Context(), id)
+	}
+	result := struct {
+		Limit     string `json:"limit"`
+		Key       string `json:"key"`
+		Deleted   bool   `json:"deleted"`
+		CoveredBy *Layer `json:"covered_by,omitempty"` // that of a network, which still applies
+	}{Limit: id.Limit, Deleted: found}
+	set := h.limits.Set()
+	if rule := set.Resolve(id.Limit, ""); rule != nil {
+		result.Key = rule.Key(key)
+		if e := set.Resolve(id.Limit, result.Key).Layer(kind); e != nil {
+			result.CoveredBy = new(layerOf(e))
+		}
+	}
+	respond(w, http.StatusOK, result)
+}
+
+// periodEnd returns when the current period of a key ends. It is zero if the limit can have no grant.
+func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, error) {
+	if e := h.limits.Set().Find(limits.ID{Limit: id.Limit}); e == nil || e.Quota == "" {
+		return time.Time{}, nil
+	}
+	if err := h.understood("a grant"); err != nil {
+		return time.Time{}, err
+	}
+	a := &h.decide(ctx, []node.Check{{Limit: id.Limit, Key: bucketKeys(id.Key)[0], Recall: true}})[0]
+	switch {
+	case a.Err != nil:
+		return time.Time{}, a.Err
+	case a.Customer == nil:
+		return time.Time{}, errUnreachable
+	}
+	return time.Unix(0, a.Customer.PeriodEnd), nil
+}
+
+// updateReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
+// report with the key's next check.
+func (h keyHandler) updateReport(ctx context.Context, id limits.ID) {
+	ctx, checks := context.WithoutCancel(ctx), []node.Check{{Limit: id.Limit, Key: id.Key, Recall: true}}
+	if a := &h.peek(ctx, checks)[0]; a.Used > 0 {
+		checks[0].Charge = true
+		h.decide(ctx, checks) // the node owes it if the owner does not respond
+	}
+}

@@ -1,0 +1,59 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/transport/internal/turns"
+)
+
+// turnTimeout leaves time for a limits file with a million overrides that is being applied.
+const turnTimeout = time.Minute
+
+// takeTurn is limits.RegistryConfig.Turn. Nodes of older releases grant no turns, and take none.
+func (n *Node) takeTurn(scope limits.ID) (messages [][]byte, end func(), err error) {
+	var arbiters []turns.Arbiter
+	byID := func(a, b members.Member) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) }
+	for _, m := range slices.SortedFunc(slices.Values(n.members.View()), byID) {
+		switch {
+		case m.Self:
+			arbiters = append(arbiters, func(ctx context.Context, scope limits.ID) ([]byte, func(), error) {
+				end, err := n.turns.Wait(ctx, scope)
+				return nil, end, err
+			})
+		case m.State != members.Dead && m.Protocol >= limits.LayersSince:
+			arbiters = append(arbiters, func(ctx context.Context, scope limits.ID) ([]byte, func(), error) { return n.pool.Turn(ctx, m, scope) })
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), turnTimeout)
+	defer cancel()
+	return turns.Take(ctx, scope, arbiters)
+}
+
+// grantTurn is the turns.Arbiter of this node, for other nodes.
+func (n *Node) grantTurn(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error) {
+	if end, err = n.turns.Wait(ctx, scope); err != nil {
+		return nil, nil, err
+	}
+	return n.limits.EditsOf(scope), end, nil
+}
+
+// tendLimits forgets expired layers and compares the limits files of the members, until ctx ends.
+func (n *Node) tendLimits(ctx context.Context) {
+	tick := time.NewTicker(2 * time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			n.limits.Expire()
+			n.members.SetLimitsFile(max(n.limits.FileDigest(), 1))
+			n.files.compare(n.members.View(), now)
+		}
+	}
+}
