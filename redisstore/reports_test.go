@@ -53,6 +53,13 @@ func TestReportsAfterEdits(t *testing.T) {
 			[]use{{jan, date(1, 20), month, onDay(17), 5}, {mar, mar, month, kept, 1}, {date(3, 6), date(3, 6), month, onDay(2), 1}},
 			row(2, mar, apr), nil,
 		},
+		"usage that is refunded after an edit of the time zone is not billed, whatever was refunded before": {
+			[]use{
+				{jan, jan, month, kept, -2}, {jan, jan, month, kept, 1}, {jan, date(1, 2), month, kept, -2}, {jan, date(1, 2), month, kept, 1},
+				{date(1, 3), date(1, 3), berlin, kept, 11}, {date(1, 3), date(1, 4), berlin, kept, -17}, {date(1, 3), date(2, 2), berlin, kept, 1},
+			},
+			row(1, feb.Add(-time.Hour), mar.Add(-time.Hour)), nil,
+		},
 		"a reset does not cut short the previous period after an edit of the time zone": {
 			[]use{
 				{jan, jan, month, onDay(1), 5}, {jan, feb, month, onDay(1), 3},
@@ -77,6 +84,7 @@ func TestReportsAfterEdits(t *testing.T) {
 			got := map[string]results{"redis": visitStore(t, s, clock, visits)[len(visits)-1]}
 			synctest.Test(t, func(*testing.T) {
 				memory := bucket.New(bucket.Config{})
+				memory.Claim(0)
 				for _, v := range visits {
 					got["memory"] = v.inMemory(memory)
 				}

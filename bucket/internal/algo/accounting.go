@@ -90,7 +90,7 @@ func (b *Cell) record(op Op, now calendar.Moment, apply func()) {
 		if r.n > 0 {
 			g.Revoke(r.Writer, before-b.Deficit(), wall)
 		} else {
-			g.Write(r.Writer, b.Deficit()-before, wall)
+			g.Refund(r.Writer, before-b.Deficit(), b.Deficit(), wall)
 		}
 		g.KeepUntil = max(g.KeepUntil, wall+int64(r.kind().tombstoneLife(r.Limit, now)))
 	default:

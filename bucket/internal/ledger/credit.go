@@ -56,6 +56,16 @@ func (g *Ledger) raise(w Writer, deficit int64) {
 	*spent = high
 }
 
+// Refund lowers the share of w by so many units, and by what raise has added to them, so that the shares add up to a deficit.
+func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
+	if g.Write(w, -units, now); g.Sum() <= deficit {
+		return
+	}
+	spent := &g.of(w).spent.units
+	*spent = Add(*spent, -MaxDeficit/2)
+	g.raise(w, deficit)
+}
+
 // Redeem refunds up to so many units from the credit of a writer, if that dates from after a time. It returns how many.
 func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
 	s := g.of(w)
