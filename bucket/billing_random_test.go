@@ -70,6 +70,7 @@ func TestQuotaRemembersItsTier(t *testing.T) {
 			{16 * oneDay, bucket.Tier{Plan: "pro"}, 17, 100, 50, " 0 until 1, pro 100 until 17"},
 			{0, bucket.Tier{}, 0, 10, 1, " 0 until 1, pro 100 until 17"}, // denied
 			{0, bucket.Tier{Override: true}, 0, 500, 1, " 0 until 1, pro 500 until 17"},
+			{0, bucket.Tier{Plan: "pro"}, 0, 20, 1, " 0 until 1, pro 500 until 17"}, // denied
 			{0, bucket.Tier{Plan: "max", Unlimited: true}, 0, 9000, 1, " 0 until 1, max -1 until 17"},
 			{32 * oneDay, bucket.Tier{Plan: "pro", Grant: 5}, 0, 105, 1, "max -1 until 17, pro 105 until 17"},
 			{0, bucket.Tier{}, 0, 10, 1, "max -1 until 17,  10 until 17"},

@@ -26,6 +26,9 @@ local function remember(held, reply, stop, isBilled)
   elseif plan == '' and lastPlan ~= '' and (reply[1] == 0 or cost == 0) then
     plan, quota = lastPlan, lastQuota
   end
+  if running and not charge and reply[1] == 0 and plan == lastPlan and quota >= 0 and (lastQuota < 0 or lastQuota > quota) then
+    quota = lastQuota
+  end
   if (ARGV[25] or '0') ~= '0' then day = ARGV[25] end
   local tier = digits(stop) .. ' ' .. digits(quota) .. ' ' .. day .. ' ' .. plan
   if held and not running then redis.call('HSET', KEYS[1], 'earlier', held) end

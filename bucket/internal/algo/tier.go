@@ -131,6 +131,10 @@ func (b *Cell) remember(req *Request, o *Response, now calendar.Moment) {
 	case last.Plan != "" && (!o.Allowed || req.Cost == 0): // a caller that forgets the plan must not hide it
 		next.Plan, next.Quota = last.Plan, last.Quota
 	}
+	// What a boost or a grant has allowed does not become overage by a denial after its end.
+	if running && req.Op == OpTake && !o.Allowed && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
+		next.Quota = last.Quota
+	}
 	if running {
 		next.changes, last = last.changes, all[1]
 	}
