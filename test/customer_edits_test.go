@@ -77,6 +77,55 @@ func TestParallelEdits(t *testing.T) {
 	expectEverywhere("/v1/limits/user", fmt.Sprintf(`"window":"%d/`, 100+winner), 1)
 }
 
+// A node that has just started must not edit an entry by what it knew before.
+func TestEditThroughAStartingNode(t *testing.T) {
+	long.Only(t)
+	c := harness.Start(t, harness.Config{Nodes: 2, Limits: customerLimits})
+	n, other := c.Nodes()[1], c.Nodes()[0]
+	for round := range 5 {
+		n.Leave()
+		path := fmt.Sprint("/v1/limits/api/overrides?key=", round)
+		other.Operate("PATCH", path, `{"plan":"pro"}`)
+		var edit sync.WaitGroup
+		edit.Go(func() {
+			for ctx := inTime(t); ctx.Err() == nil; { // until the port is open
+				if _, err := harness.Do(ctx, "PATCH", "http://"+n.Admin+path, []byte(`{"quota":"9/876000h","expires":"2099-01-01"}`), nil); err == nil {
+					return
+				}
+			}
+		})
+		n.Start()
+		edit.Wait()
+		if got := other.Operate("GET", path, ""); !strings.Contains(got, `"then":{"plan":"pro"}`) {
+			t.Fatalf("round %d: %s, expected the boost and the plan", round, got)
+		}
+		c.WaitSettled(false)
+	}
+}
+
+func TestResetOfAllKeysFailsWhileSomeAreOnlyOnAFailedNode(t *testing.T) {
+	long.Only(t)
+	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Limits: customerLimits})
+	n, failing := c.Nodes()[2], c.Nodes()[:2]
+	c.WaitSettled(true)
+	for _, n := range failing {
+		n.Stop() // so that neither replaces the other
+	}
+	for _, n := range failing {
+		n.Kill()
+	}
+	c.WaitSettled(false)
+	reply, err := harness.Do(inTime(t), "DELETE", "http://"+n.Admin+"/v1/keys/api?all=true", nil, nil)
+	if err != nil || reply.Status != http.StatusServiceUnavailable || !strings.Contains(string(reply.Body), "return with it") {
+		t.Errorf("%d %s, %v, expected that not all keys were reached", reply.Status, reply.Body, err)
+	}
+	for _, n := range failing {
+		n.Start()
+	}
+	c.WaitSettled(false)
+	n.Operate("DELETE", "/v1/keys/api?all=true", "")
+}
+
 // Attempts on a locked account hold hits of their address for a moment. That must lock no address below its limit.
 func TestARaceLocksOnlyKeysAboveTheirLimit(t *testing.T) {
 	long.Only(t)

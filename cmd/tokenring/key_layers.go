@@ -81,7 +81,8 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	}
 	var now struct {
 		admin.Layer
-		Kept bool
+		Kept     bool
+		Warnings []string
 	}
 	body, _ := json.Marshal(fields) // cannot fail for this type
 	answer, err := p.read(c.Context(), http.MethodPut, path, body, &now, func() bool { return now.Key != "" })
@@ -91,6 +92,9 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	if doubt := limits.KeyWarning(t.key); doubt != "" {
 		warn(c, "the key %s", doubt)
 	}
+	for _, text := range now.Warnings {
+		warn(c, "%s", text)
+	}
 	if now.Kept {
 		warn(c, "the key has a longer ban, which stays: to shorten it, unban the key first")
 	}
@@ -98,7 +102,7 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	if kind == limits.Grant {
 		state = fmt.Sprint("granted ", now.Amount)
 	}
-	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now.Layer)))
+	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now.Layer))+droppedLines(answer))
 }
 
 func (p *adminPort) deleteLayer(c *cobra.Command, t *keyTarget, kind string) error {

@@ -80,7 +80,11 @@ func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *
 	}
 	switch {
 	case a.Billed:
-		warnOfBilled(c, t, a.Erased)
+		undo := fmt.Sprintf("use tokenring check %s KEY --charge --cost %d", t.limit, a.Erased)
+		if a.Plan != "" {
+			undo += " --plan " + a.Plan
+		}
+		warnOfBilled(c, a.Erased, undo)
 	case a.Keys != nil && *a.Keys == 0 && suffix != "" && a.Used != nil && *a.Used > 0:
 		warn(c, "the key was not locked, so nothing has changed")
 	case a.Keys != nil && *a.Keys == 0:
@@ -99,9 +103,9 @@ func unknownKeyAdvice(key string) string {
 	return "check its spelling and its limit"
 }
 
-func warnOfBilled(c *cobra.Command, t *keyTarget, erased int64) {
+func warnOfBilled(c *cobra.Command, erased int64, undo string) {
 	warn(c, "%d billed tokens are gone from the usage report: key unlock and key grant let a customer go on without that. "+
-		"To put them back, use tokenring check %s KEY --charge --cost AMOUNT", erased, t.limit)
+		"To put them back, %s", erased, undo)
 }
 
 func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) error {
@@ -122,7 +126,7 @@ func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) er
 		text = fmt.Sprintf("%s: reset %s, erased a usage of %d, and ended %s\n", t.limit, count(*done.Keys, "key"), done.Erased, count(done.Unlocked, "lockout"))
 	}
 	if done.Billed {
-		warnOfBilled(c, t, done.Erased)
+		warnOfBilled(c, done.Erased, "charge each key its usage with tokenring check --charge: the audit log has that of the first 1000")
 	}
 	return show(c, p.format, answer, text)
 }

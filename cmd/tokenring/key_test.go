@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -27,6 +29,10 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 	} {
 		succeeds(n.Client().Check(t.Context(), check))
 	}
+	others := filepath.Join(t.TempDir(), "others.yaml")
+	if err := os.WriteFile(others, []byte("limits: [{name: other, rate: 1/s}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for _, step := range []struct {
 		command string
 		code    int
@@ -36,17 +42,21 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 		{"usage api -o csv --wide", 0, []string{"period_end,plan,quota,overage", "Z,pro,100000,0", "Z,,1000,200"}},
 		{"key grant api free 300", 0, []string{"300"}},
 		{"usage api -o csv --wide", 0, []string{"Z,,1300,0"}},
+		{"key grant api free 200", 0, []string{"dropped: grant of 300"}},
 		{"key grant login ann 5", 1, []string{"quota"}},
 		{"key ban api 10.0.0.0/8 --for 7d", 0, []string{"banned"}},
+		{"key grant api 10.1.2.3 5 --for 1week", 0, []string{"the key is banned"}},
 		{"key unban api 10.1.2.3", 1, []string{"10.0.0.0/8"}},
 		{"key unlock api acme", 1, []string{"has no lockout"}},
 		{"key unlock login ann", 0, []string{"ended its lockout"}},
 		{"key unlock login --all", 0, []string{"unlocked 1 key"}},
-		{"key reset api acme", 0, []string{"erased its usage of 4200", "key unlock and key grant"}},
+		{"key reset api acme", 0, []string{"erased its usage of 4200", "key unlock and key grant", "--cost 4200 --plan pro"}},
 		{"key reset api acne", 0, []string{"check its spelling"}},
 		{"key reset api fr*", 0, []string{"a pattern", "--all"}},
 		{"key reset api --all", 1, []string{"add --yes"}},
 		{"key reset api --all --yes", 0, []string{"reset 1 key, erased a usage of 1200", "1200 billed tokens"}},
+		{"limits apply --dry-run --prune " + others, 0, []string{"api: deleted", "1 ban, 2 grants"}},
+		{"limits set api --unset plans", 0, []string{"checks that still name pro"}},
 		{"limits rm api", 0, []string{"dropped", "10.0.0.0/8", "grant"}},
 	} {
 		code, out, errs := runAt(t, ports.Admin.Addr().String(), "--admin", strings.Fields(step.command)...)

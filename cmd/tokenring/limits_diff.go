@@ -27,7 +27,12 @@ func previewLimits(c *cobra.Command, p *adminPort, file string, prune bool) erro
 	}
 	var b strings.Builder
 	for i := range diff.Changes {
-		b.WriteString(describeChange(&diff.Changes[i]) + "\n")
+		change := &diff.Changes[i]
+		if b.WriteString(describeChange(change) + "\n"); change.Key == "" && change.Before != nil && change.After != nil {
+			for _, w := range editWarnings(change.Before, change.After) {
+				warn(c, "%s, once applied: %s: %s", change.Name, w.Field, w.Message)
+			}
+		}
 	}
 	if diff.Omitted > 0 {
 		fmt.Fprintf(&b, "and %d more\n", diff.Omitted)
@@ -48,6 +53,9 @@ func describeChange(c *admin.Change) string {
 		was += ", dormant"
 	}
 	if c.After == nil {
+		if l := c.Before; l != nil && len(l.Bans)+len(l.Grants) > 0 {
+			was += fmt.Sprintf(", %s, %s", count(len(l.Bans), "ban"), count(len(l.Grants), "grant"))
+		}
 		return compare(name, was, "deleted")
 	}
 	if lines := limitChanges(name, c.Before, c.After); len(lines) > 0 && !c.Dormant {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
@@ -20,11 +19,11 @@ var beginsWithYear = regexp.MustCompile(`^\d{4}-`)
 // times.
 func (e *edit) resolveExpiry(now time.Time) error {
 	typed := e.values.Expires
-	d, err := input.Duration(*typed)
+	d, err := limits.ParseLifetime(*typed)
 	switch {
 	case !e.flags.Changed("expires") || *typed == never || beginsWithYear.MatchString(*typed):
 		return nil
-	case err != nil || d <= 0:
+	case err != nil:
 		return fmt.Errorf("--expires: %q is not a time in the future: expected a duration such as 24h or 7d, a date such as 2027-03-01, "+
 			"an RFC 3339 time, or never", *typed)
 	}

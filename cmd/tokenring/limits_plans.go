@@ -133,6 +133,7 @@ func (p *adminPort) replacePlan(c *cobra.Command, old *admin.Limit, name string,
 	if err != nil {
 		return err
 	}
+	warnOfFields(c, editWarnings(old, &now))
 	return show(c, p.format, answer, comparePlan(old.Name, name, old, &now)+"\n")
 }
 

@@ -38,6 +38,10 @@ func limitsAt(t *testing.T, addr, args string) (code int, printed string) {
 }
 
 // Each command changes one entry, and in it only what it prints.
+func stillNamed(plans string) string {
+	return "\nwarning: plans: checks that still name " + plans + " now get the limit's own numbers: if callers do, put the plan back until they have stopped"
+}
+
 func TestEditsOfPlansAndExpiry(t *testing.T) {
 	const billing = "plan_from: header:X-Plan, anchor_day: 1, keep_usage: 7d"
 	for _, c := range []struct{ args, want string }{
@@ -48,12 +52,12 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"set fast --plan pro --rate 200/s", "fast plan pro: 200/s, burst 200 (before: 100/s, burst 100)"},
 		{"set fast --plan 1 --rate 30/s", "fast plan 1: 30/s, burst 70 (before: 20/s, burst 70)"},
 		{"set fast --plan 1 --unset burst", "fast plan 1: 20/s, burst 20 (before: 20/s, burst 70)"},
-		{"rm saas --plan staff", "saas plan staff: deleted (before: unlimited)"},
+		{"rm saas --plan staff", "saas plan staff: deleted (before: unlimited)" + stillNamed("staff")},
 		{"set fast --rate 5/s", "fast: 5/s, burst 5 (before: 10/s, burst 10)\n2 plans not changed: see tokenring limits get fast"},
-		{"set fast --unset plans", "fast plan 1: deleted (before: 20/s, burst 70)\nfast plan pro: deleted (before: 100/s, burst 100)"},
+		{"set fast --unset plans", "fast plan 1: deleted (before: 20/s, burst 70)\nfast plan pro: deleted (before: 100/s, burst 100)" + stillNamed("1 or pro")},
 		{"set fast --plan-from header:x-tier", "fast: 10/s, burst 10, plan_from: header:X-Tier (before: 10/s, burst 10)"},
 		{`set fast --quota 5/day --plans {"pro":{"quota":"9/day"}}`, "fast: quota 5/day (before: 10/s, burst 10)\n" +
-			"fast plan 1: deleted (before: 20/s, burst 70)\nfast plan pro: quota 9/day (before: 100/s, burst 100)"},
+			"fast plan 1: deleted (before: 20/s, burst 70)\nfast plan pro: quota 9/day (before: 100/s, burst 100)" + stillNamed("1")},
 		{"set saas --quota 2000/month", "saas: quota 2000/month, " + billing + "\n  before: quota 1000/month, " + billing +
 			"\n3 plans and 4 overrides not changed: see tokenring limits get saas"},
 		{"set saas --unset keep-usage,plan_from", "saas: quota 1000/month, anchor_day: 1\n  before: quota 1000/month, " + billing +

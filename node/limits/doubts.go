@@ -120,8 +120,8 @@ func KeyWarning(key string) string {
 	case strings.HasPrefix(strings.ToLower(key), bucket.DigestPrefix) && !bucket.IsDigest(key):
 		return "looks like a digest but is not one, " + alone + "a client with exactly this key: write sha256: and 64 lower-case hex digits"
 	case strings.Contains(key, "*") && wildcard.MatchString(key):
-		return "contains *, but overrides have no wildcards, so it matches only this exact key: " +
-			"add an override for each key, or define a separate limit for the group"
+		return "contains *, but keys have no wildcards, so it matches only this exact key: " +
+			"name each key, or define a separate limit for the group"
 	case unfilled.MatchString(key):
 		return "looks like a placeholder, " + alone + "a client with exactly this key: write the key in its place"
 	}

@@ -1,8 +1,10 @@
 package limits
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"time"
 )
 
 // Dropped describes each setting that a change removes, rather than giving it another value.
@@ -11,7 +13,7 @@ func (c *Change) Dropped() (all []string) {
 	case c.Before == nil:
 		return nil
 	case c.Before.layer() != "":
-		if c.After == nil {
+		if c.After == nil || c.After.cutsShort(c.Before) {
 			all = []string{c.Before.Describe()}
 		}
 		return all
@@ -47,6 +49,12 @@ func (c *Change) Dropped() (all []string) {
 		all = append(all, droppedFields(permanent, then)...)
 	}
 	return all
+}
+
+// cutsShort reports whether a grant has fewer tokens than the one that it replaces, or ends more than a minute earlier.
+func (e *Entry) cutsShort(before *Entry) bool {
+	is, was := e.Extras.Terms(), before.Extras.Terms()
+	return is.Grant < was.Grant || cmp.Or(is.expiry(), forever) < cmp.Or(was.expiry(), forever)-int64(time.Minute)
 }
 
 func droppedFields(before, after *Terms) (all []string) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -56,12 +58,13 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 		return nil
 	}
 	was, next := from.catalog(), to.catalog()
-	check := func(t *Terms) error {
+	check := func(key string, t *Terms) error {
 		switch {
 		case t == nil || !t.fits(from):
 		case t.fits(to):
 			if wrong := next.admit(t, to); wrong != nil && was.admit(t, from) == nil {
-				return fmt.Errorf("limit %q has overrides that would no longer be valid, so change those first: %w", l.entry.Limit, wrong)
+				return fmt.Errorf("limit %q has overrides that would no longer be valid, such as that of %s, so change those first: %w",
+					l.entry.Limit, quote(l.loggedKey(key)), wrong)
 			}
 		case origin == FromCommand:
 			which := "overrides"
@@ -76,7 +79,7 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 	for _, o := range l.overrides.all {
 		if e := &o.entry; !e.Deleted && !l.superseded[e.Key] && !replaced[e.ID] && !l.isRemoved() {
 			temporary, permanent := e.parts()
-			if err := cmp.Or(check(temporary), check(permanent)); err != nil {
+			if err := cmp.Or(check(e.Key, temporary), check(e.Key, permanent)); err != nil {
 				return err
 			}
 		}
@@ -86,7 +89,7 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 			continue
 		}
 		for _, t := range y.entry.Extras.Terms().boosts(time.Now().UnixNano()) {
-			if err := check(&t); err != nil {
+			if err := check(y.entry.Key, &t); err != nil {
 				return err
 			}
 		}
@@ -173,18 +176,27 @@ func (s *Set) offers() (all []Entry) {
 // catchingUp is for how long after its start a node compares its file with the offers of others.
 const catchingUp = time.Minute
 
-// holdBackFor passes this node's limits file through the gate, now that it has edits of the cluster.
+// holdBackFor passes this node's limits file through the gate again, now that it has edits of the cluster. It compares the file with
+// the offers of another node, and with the limits of this node's last run.
 func (r *Registry) holdBackFor(offers []Entry) {
-	if len(offers) == 0 || time.Since(time.Unix(r.started, 0)) > catchingUp {
+	if time.Since(time.Unix(r.started, 0)) > catchingUp {
+		return
+	}
+	r.mu.Lock()
+	earlier := slices.Concat(offers, r.replaced)
+	r.mu.Unlock()
+	if len(earlier) == 0 {
 		return
 	}
 	err := r.edit(FromFile, "", func(now *Set) (edits []Entry, _ error) {
-		for _, offer := range offers {
-			if own := now.stored(offer.ID); own != nil && own.Version == 0 {
-				if terms, held := r.holdBack(own.Limit, &offer.Terms, &own.Terms, nil); held {
-					// The low version yields to every other edit.
-					edits = append(edits, Entry{ID: own.ID, Terms: terms, Version: 1 + uint64(uint8(terms.sum()))})
-				}
+		for i, was := range earlier {
+			own := now.stored(was.ID)
+			if own == nil || i < len(offers) && own.Version != 0 || i >= len(offers) && own.Node != r.config.Node {
+				continue
+			}
+			if terms, held := r.holdBack(own.Limit, &was.Terms, &own.Terms, nil); held && terms != own.Terms {
+				// The low version yields to every later edit.
+				edits = append(edits, Entry{ID: own.ID, Terms: terms, Earlier: own.Earlier, Version: own.Version + 1 + uint64(uint8(terms.sum()))})
 			}
 		}
 		return edits, nil
@@ -196,8 +208,16 @@ func (r *Registry) holdBackFor(offers []Entry) {
 
 // EditWarnings returns what keys lose if a limit with the fields before gets these.
 func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
+	if before.Plans != nil && !s.Unlimited {
+		was, _ := ParsePlans(*before.Plans) // both have been validated
+		is, _ := ParsePlans(*cmp.Or(s.Plans, new("")))
+		if maps.DeleteFunc(was, func(name string, _ Spec) bool { _, stays := is[name]; return stays }); len(was) > 0 {
+			all = append(all, Fault{Field: "plans", Message: "checks that still name " + strings.Join(slices.Sorted(maps.Keys(was)), " or ") +
+				" now get the limit's own numbers: if callers do, put the plan back until they have stopped"})
+		}
+	}
 	if before.Quota == nil {
-		return nil
+		return all
 	}
 	switch billed := before.KeepUsage != nil; {
 	case !billed:

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +35,18 @@ func TestNoPathDemotesCustomers(t *testing.T) {
 			assign(t, start(t, "a", file, j))
 			start(t, "a", next, j)
 			return start(t, "a", next, j)
+		},
+		"restart of a node that has missed the overrides": func(t *testing.T, next string) *Registry {
+			j, other := disk(), newNode(t, "b", file)
+			start(t, "a", file, j)
+			assign(t, other.Registry)
+			r := start(t, "a", next, j)
+			(&testNode{Registry: r}).hear(t, other)
+			for _, m := range r.Messages() {
+				_, err := other.Merge(m)
+				must(t, err)
+			}
+			return other.Registry
 		},
 		"rolling restart without journals": func(t *testing.T, next string) *Registry {
 			old, first, last := newNode(t, "a", file), newNode(t, "b", next), newNode(t, "c", next)
@@ -106,7 +119,11 @@ func TestAFileEditKeepsWhatCommandsHaveSet(t *testing.T) {
 	for _, step := range [][2]string{{next, after}, {file, before}} {
 		must(t, a.TryReload(parse(t, step[0])))
 		b.hear(t, a)
-		must(t, b.TryReload(parse(t, step[0])))
+		var log strings.Builder
+		b.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		if must(t, b.TryReload(parse(t, step[0]))); strings.Contains(log.String(), "earlier values") {
+			t.Errorf("the node that reads the file later has logged %s", &log)
+		}
 		a.hear(t, b)
 		for _, n := range []*testNode{a, b} {
 			if got := n.Set().Find(ID{Limit: "api"}).Describe(); got != step[1] {

@@ -95,6 +95,7 @@ func (r *Registry) adoptFile(before *Set) {
 		}
 		if e.Key == "" && !e.Deleted && was != nil {
 			e.Terms, _ = r.holdBack(e.Limit, &was.Terms, &e.Terms, replaced)
+			r.replaced = append(r.replaced, *was)
 		}
 	}
 	if edits = r.set.concealed(edits); len(edits) > 0 {

@@ -249,6 +249,8 @@ func TestPatchOverride(t *testing.T) {
 		{boosted, `{"plan":"max"}`, `quota 7/month, anchor_day 3, expires 2200-01-01T00:00:00Z, then {"plan":"max","anchor_day":3}`, ""},
 		{boosted, `{"plan":null,"anchor_day":null}`, "quota 7/month, expires 2200-01-01T00:00:00Z", "plan pro, anchor_day 3"},
 		{boosted, `{"quota":null}`, "plan pro, anchor_day 3", "quota 7/month, anchor_day 3, expires 2200-01-01T00:00:00Z"},
+		{boosted, `{"quota":null,"anchor_day":9}`, "plan pro, anchor_day 9", "quota 7/month, anchor_day 3, expires 2200-01-01T00:00:00Z"},
+		{boosted, `{"quota":null,"plan":null}`, "as the limit, anchor_day 3", "quota 7/month, anchor_day 3, expires 2200-01-01T00:00:00Z; plan pro"},
 		{boosted, `{"expires":null}`, "quota 7/month, anchor_day 3", "plan pro"},
 		{boosted, `{"expires":"2100-01-01"}`, `quota 7/month, anchor_day 3, expires 2100-01-01T00:00:00Z, then {"plan":"pro","anchor_day":3}`,
 			"quota 7/month, anchor_day 3, expires 2200-01-01T00:00:00Z"},

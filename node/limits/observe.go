@@ -17,8 +17,9 @@ func (r *Registry) Observed(observe func([]Change)) *Registry {
 
 // LoggedKey returns the form in which a key may be logged. That is its digest if the limit is secret, and also if it
 // identifies clients by a header that usually holds a credential: logs have more readers than the admin port.
-func (s *Set) LoggedKey(limit, key string) string {
-	l := s.limits[limit]
+func (s *Set) LoggedKey(limit, key string) string { return s.limits[limit].loggedKey(key) }
+
+func (l *limit) loggedKey(key string) string {
 	if l == nil || key == "" || !l.entry.Secret && !credentialHeader.MatchString(l.entry.Identify) {
 		return key
 	}

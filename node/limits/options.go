@@ -16,6 +16,15 @@ const (
 	lockoutAllowed = "expected a duration such as 15m, from 1ms to 36500d"
 )
 
+// ParseLifetime parses for how long a ban, a grant or a temporary override lasts, such as 7d or "7 days".
+func ParseLifetime(s string) (time.Duration, error) {
+	const longest = 100 * 365 * 24 * time.Hour
+	if d, err := parseHold(s); err == nil && d <= longest {
+		return d, nil
+	}
+	return 0, fmt.Errorf("%s is not a valid duration: expected one such as 30m, 24h or 7d, of at most 36500d", quote(s))
+}
+
 // parseOption parses max_wait or lockout, which have the spellings of a hold.
 func parseOption(s string, most time.Duration, allowed string) (time.Duration, error) {
 	if d, err := input.Duration(s); s == "0" || err == nil && d == 0 {

@@ -41,6 +41,12 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 			next.Then = new(null)
 		}
 	case s.Expires != nil && !next.hasNumbers() && (s.hasNumbers() || next.AnchorDay == nil):
+		if slices.Contains(named, "anchor_day") {
+			permanent.AnchorDay = next.AnchorDay
+		}
+		if slices.Contains(named, "plan") && s.Plan == nil {
+			permanent.Plan = nil
+		}
 		next = permanent
 	case next.Expires == nil:
 		next.Then = nil

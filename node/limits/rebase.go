@@ -9,6 +9,27 @@ import (
 // keep what commands have set. Was is the file's entry before, and present the one in force. If the two do not go together, the
 // edit stays as it is. The caller holds the lock.
 func (r *Registry) keepCommands(e, was, present *Entry) {
+	terms, err := r.rebased(e, was, present)
+	if err != nil || terms == e.Terms {
+		return
+	}
+	// It stays the command's entry. Nodes that read the same file later find its terms among the earlier ones, and change nothing.
+	e.Earlier = withFileTerms(e.Earlier, e)
+	e.Terms, e.Origin, e.Node, e.Time = terms, FromCommand, r.config.Node, time.Now().Unix()
+	e.Version = present.Version + 1 + uint64(uint8(e.sum()))
+}
+
+// inEffect reports whether a limit has all that a file's edit changes, as after keepCommands on another node.
+func (r *Registry) inEffect(e, was, present *Entry) bool {
+	if e.Key != "" || was == nil || e.isRemoval() || present.Deleted {
+		return false
+	}
+	terms, err := r.rebased(e, was, present)
+	return err == nil && terms == present.Terms
+}
+
+// rebased returns the present terms of a limit with the changes between two files.
+func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	from, to, s := was.fields(), e.fields(), present.fields()
 	changed := func(f *Field) bool { return f.Of(&from).String() != f.Of(&to).String() }
 	amount := false // its fields depend on each other
@@ -22,14 +43,7 @@ func (r *Registry) keepCommands(e, was, present *Entry) {
 		}
 	}
 	s.Plans = rebasePlans(was, e, present)
-	terms, err := r.termsOf(e.Limit, s)
-	if err != nil || terms == e.Terms {
-		return
-	}
-	// It stays the command's entry. Nodes that read the same file later find its terms among the earlier ones, and change nothing.
-	e.Earlier = withFileTerms(e.Earlier, e)
-	e.Terms, e.Origin, e.Node, e.Time = terms, FromCommand, r.config.Node, time.Now().Unix()
-	e.Version = present.Version + 1 + uint64(uint8(e.sum()))
+	return r.termsOf(e.Limit, s)
 }
 
 // rebasePlans returns the present plans with the changes between two files.

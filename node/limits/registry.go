@@ -56,6 +56,7 @@ type registryState struct {
 
 	journals  Journals    // none without Restore
 	compacted int64       // size of the journal of edits when it was last written anew
+	replaced  []Entry     // limits as they were before the limits file changed between two runs
 	vanished  vanished    // entries that left the limits file between two runs
 	unwritten bool        // it has to be written anew
 	unsaved   error       // why the journal lacks edits, or nil

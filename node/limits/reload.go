@@ -132,7 +132,7 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 			edits, spared = append(edits, restored), append(spared, e)
 		// A limit that a command has deleted may return, since nothing is limited without it. An override may not.
 		case byCommand && (!old.Deleted || e.Key != "" && !e.Deleted) && !r.set.limits[e.Limit].isRemoved() && (accidental || old.Terms == e.Terms):
-			if old.Terms != e.Terms && (was != nil || !e.Deleted) {
+			if old.Terms != e.Terms && (was != nil || !e.Deleted) && !r.inEffect(&e, was, old) {
 				spared = append(spared, e)
 			}
 			if e.Earlier != old.Earlier && !annotated[old.ID] {

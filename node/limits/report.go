@@ -129,7 +129,7 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 		}
 	}
 	if names, overrides := summarize(displacing); names != "" {
-		r.config.Logger.Warn("new values in the limits file replace those of commands, which apply again if the file is rolled back",
+		r.config.Logger.Warn("the limits file has new values for entries that commands have set: these apply until the file is rolled back",
 			"limits", names, "overrides", overrides)
 	}
 }

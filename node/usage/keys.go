@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,9 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 )
+
+// ErrLost says that a listing lacks only keys of which a failure has left no replica. They return if their node does.
+var ErrLost = errors.New("a failed node has keys that no other node has, and these return with it")
 
 // Keys passes the selected keys of a limit of any kind to visit, page by page, until that returns an error. A key may come twice.
 // If some owners could not be read, it visits all other keys, and then returns an error.
@@ -25,7 +29,11 @@ func (l *Lister) Keys(ctx context.Context, limit string, only bucket.Selection, 
 			return fmt.Errorf("list the keys of %q: %w", limit, err)
 		}
 		for _, g := range p.Gaps {
-			if g.Reason != Lost && g.Reason != Evicted && g.Reason != NotKept { // such keys are gone
+			switch g.Reason {
+			case Evicted, NotKept: // such keys are gone
+			case Lost:
+				missed = cmp.Or(missed, ErrLost)
+			default:
 				missed = errors.New(g.Message)
 			}
 		}

@@ -3,7 +3,7 @@
 // gossip keys.
 //
 // Processes on the machine of the node may use everything without a token, so the port is only open on
-// loopback by default. Other machines need a token with the permission admin, support for single keys, or read.
+// loopback by default. Other machines need a token with the permission admin, support or read.
 package admin
 
 import (
@@ -100,7 +100,7 @@ func register(mux router, c Config) {
 	who := auditor{c.Tokens, c.Audit}
 	limitHandlers{c.Limits, who}.register(mux)
 	keys, _ := c.Usage.(keyLister)
-	keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, keys, who}.register(mux)
+	keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, who}.register(mux)
 	keyringHandler{c.Keyring, who}.register(mux)
 	overviews := &overviewer{config: c}
 	overviews.register(mux)

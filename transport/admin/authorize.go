@@ -47,12 +47,12 @@ func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
 		switch {
 		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MaySupport):
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this token may only read, and ban, grant, unlock or reset single keys: all other changes require the admin permission"))
+				"this token may only read, and ban, grant, unlock or reset a key that it names: all other changes require the admin permission"))
 		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MayRead):
 			// This also holds on this machine, where a dashboard or its reverse proxy may run.
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
 				"this token is read-only: changes, dry runs, profiles and the keyring require the admin permission, "+
-					"or support for single keys"))
+					"or support to change a key"))
 		case !permitted && tokens != nil && !isLocal(r):
 			e, status := request.AsError(tokens.Verify(authorization, needed)), http.StatusForbidden
 			// A browser only asks for another token after a 401. The page itself says why its figures are refused.

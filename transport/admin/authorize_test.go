@@ -189,8 +189,8 @@ tokens:
 			{"192.0.2.1:1", "administrates-all", true, "", "?all=true"},
 			{"192.0.2.1:1", "reads-everything", readable, "this token is read-only", ""},
 			{"127.0.0.1:1", "reads-everything", readable, "this token is read-only", ""},
-			{"192.0.2.1:1", "helps-the-customers", readable || strings.HasPrefix(path, "/v1/keys/"), "single keys", "?key=k"},
-			{"127.0.0.1:1", "helps-the-customers", readable, "single keys", "?key=k&%61ll=true"},
+			{"192.0.2.1:1", "helps-the-customers", readable || strings.HasPrefix(path, "/v1/keys/"), "a key that it names", "?key=k"},
+			{"127.0.0.1:1", "helps-the-customers", readable, "a key that it names", "?key=k&%61ll=true"},
 			{"192.0.2.1:1", "checks-for-others", false, "permission_denied", ""},
 		} {
 			r, w := httptest.NewRequest(method, "http://node-1"+path+c.query, nil), httptest.NewRecorder()

@@ -60,3 +60,11 @@ func listsTag(values []string, tag string) bool {
 		return listed == tag || listed == "*"
 	})
 }
+
+// unconditional returns an error for a condition on a key, which its sender would otherwise rely on.
+func unconditional(r *http.Request) error {
+	if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
+		return errors.New("keys, bans and grants have no ETag: expected a request without If-Match and If-None-Match")
+	}
+	return nil
+}

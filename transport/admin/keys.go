@@ -31,6 +31,7 @@ type keyHandler struct {
 	limits  *limits.Registry
 	envoy   Envoy // may be nil
 	cluster Cluster
+	peers   Connections
 	lister  keyLister // may be nil
 	auditor
 }
@@ -147,6 +148,10 @@ func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
 
 // restore serves a reset or an unlock, which the cost selects.
 func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) {
+	if err := unconditional(r); err != nil {
+		respondError(w, err)
+		return
+	}
 	if r.URL.Query().Has("all") {
 		h.restoreAll(w, r, cost)
 		return
@@ -158,9 +163,6 @@ func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) 
 	if err != nil {
 		respondError(w, err)
 		return
-	}
-	if rule := h.limits.Set().Resolve(checks[0].Limit, ""); rule != nil && rule.HasPlans() {
-		h.peek(r.Context(), checks) // for the plan
 	}
 	var total restored
 	if a := tightest(h.apply(r, checks, &total)); a.Degraded {
@@ -207,9 +209,12 @@ const mostAudited = 1000
 
 // apply is decide for resets or unlocks. It peeks at the buckets in the same call, for the audit log and the total.
 func (h keyHandler) apply(r *http.Request, checks []node.Check, total *restored) []node.Answer {
+	set, limit := h.limits.Set(), checks[0].Limit
+	if rule := set.Resolve(limit, ""); rule != nil && rule.HasPlans() {
+		h.peek(r.Context(), checks) // for the plans
+	}
 	// An operation that was sent takes effect without its caller, and must be audited. The limiter has its own timeout.
 	answers := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
-	set, limit := h.limits.Set(), checks[0].Limit
 	for i, c := range checks {
 		before, after := &answers[i], &answers[len(checks)+i]
 		if after.Err != nil || after.Degraded {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/usage"
 )
 
 // A keyLister is a UsageLister that can also list the keys of any limit: see usage.Lister.Keys.
@@ -47,6 +49,10 @@ func (h keyHandler) restoreAll(w http.ResponseWriter, r *http.Request, cost int6
 		}
 		return r.Context().Err()
 	})
+	failed := func(m members.Member) bool { return !m.Self && (m.State == members.Dead || !h.peers.Connected(m.Boot)) }
+	if errors.Is(err, usage.ErrLost) && !slices.ContainsFunc(h.cluster.View(), failed) {
+		err = nil // the nodes are back without those keys
+	}
 	if err == nil && total.failed > 0 {
 		err = fmt.Errorf("the owners of %d keys did not respond", total.failed)
 	}

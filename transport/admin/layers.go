@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/request"
@@ -98,22 +97,21 @@ func endOf(fields url.Values) (time.Time, error) {
 	case !fields.Has("for"):
 		return time.Time{}, nil
 	}
-	const longest = 100 * 365 * 24 * time.Hour
-	d, err := input.Duration(fields.Get("for"))
-	if err != nil || d <= 0 || d > longest {
-		return time.Time{}, fmt.Errorf("for: %s is not a valid duration: expected one such as 30m, 24h or 7d, of at most 36500d", request.Quote(fields.Get("for")))
+	d, err := limits.ParseLifetime(fields.Get("for"))
+	if err != nil {
+		return time.Time{}, fmt.Errorf("for: %w", err)
 	}
 	return time.Now().Add(d).Add(time.Second - 1).Truncate(time.Second), nil // many keys then share one expiry in memory
 }
 
-// editor returns the registry for the edit of a request.
-func (h keyHandler) editor(r *http.Request) *limits.Registry {
-	return h.limits.Observed(h.audit(r).Edited).If(func(*limits.Set) error {
-		if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
-			return errors.New("bans and grants have no ETag: expected a request without If-Match and If-None-Match")
+// editor returns the registry for the edit of a request, which calls changed with each of its changes.
+func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits.Registry {
+	return h.limits.Observed(func(all []limits.Change) {
+		h.audit(r).Edited(all)
+		for _, c := range all {
+			changed(c)
 		}
-		return nil
-	})
+	}).If(func(*limits.Set) error { return unconditional(r) })
 }
 
 func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string) {
@@ -122,8 +120,9 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 		asked.until, err = h.periodEnd(r.Context(), asked.id)
 	}
 	var e limits.Entry
+	var dropped []string
 	if err == nil {
-		e, err = h.editor(r).PutLayer(h.author(r), kind, asked.id, asked.amount, asked.until)
+		e, err = h.editor(r, func(c limits.Change) { dropped = append(dropped, c.Dropped()...) }).PutLayer(h.author(r), kind, asked.id, asked.amount, asked.until)
 	}
 	if !confirm(w, h.limits, err) {
 		return
@@ -134,15 +133,17 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 	respond(w, http.StatusOK, struct {
 		Limit string `json:"limit"`
 		Layer
-		Kept bool `json:"kept,omitempty"` // a longer ban stays
-	}{e.Limit, layerOf(&e), !e.Expiry().Equal(asked.until)})
+		Kept     bool     `json:"kept,omitempty"` // a longer ban stays
+		Dropped  []string `json:"dropped,omitempty"`
+		Warnings []string `json:"warnings,omitempty"`
+	}{e.Limit, layerOf(&e), !e.Expiry().Equal(asked.until), dropped, h.limits.Set().LayerWarnings(kind, asked.id)})
 }
 
 func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind string) {
 	key, err := keyOf(r)
 	id, found := limits.ID{Limit: r.PathValue("limit"), Key: key}, false
 	if err == nil {
-		found, err = h.editor(r).DeleteLayer(h.author(r), kind, id)
+		found, err = h.editor(r, func(limits.Change) {}).DeleteLayer(h.author(r), kind, id)
 	}
 	if !confirm(w, h.limits, err) {
 		return

@@ -42,10 +42,10 @@ func (h limitHandlers) diff(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	respond(w, http.StatusOK, showDiff(changes))
+	respond(w, http.StatusOK, showDiff(changes, h.registry.Set()))
 }
 
-func showDiff(changes []limits.Change) Diff {
+func showDiff(changes []limits.Change, now *limits.Set) Diff {
 	d := Diff{Changes: []Change{}, Omitted: max(0, len(changes)-mostChanges)}
 	slices.SortStableFunc(changes, func(a, b limits.Change) int { return min(len(a.Key), 1) - min(len(b.Key), 1) })
 	for _, c := range changes {
@@ -63,6 +63,9 @@ func showDiff(changes []limits.Change) Diff {
 		shown := Change{Name: c.Limit, Key: c.Key, Dormant: c.Dormant}
 		if c.Before != nil {
 			shown.Before = new(limitOf(c.Before))
+		}
+		if c.After == nil && c.Key == "" {
+			shown.Before.addLayers(now)
 		}
 		if c.After != nil { // without a version, node and time, since no edit was made
 			shown.After = new(limitOf(&limits.Entry{ID: c.ID, Terms: c.After.Terms, Origin: c.After.Origin}))

@@ -51,15 +51,18 @@ func layerOf(e *limits.Entry) Layer {
 // withLayers adds the bans and grants of each limit.
 func (all Limits) withLayers(set *limits.Set) Limits {
 	for i := range all.Limits {
-		l := &all.Limits[i]
-		for _, e := range set.Layers(l.Name, limits.Ban) {
-			l.Bans = append(l.Bans, layerOf(e))
-		}
-		for _, e := range set.Layers(l.Name, limits.Grant) {
-			l.Grants = append(l.Grants, layerOf(e))
-		}
+		all.Limits[i].addLayers(set)
 	}
 	return all
+}
+
+func (l *Limit) addLayers(set *limits.Set) {
+	for _, e := range set.Layers(l.Name, limits.Ban) {
+		l.Bans = append(l.Bans, layerOf(e))
+	}
+	for _, e := range set.Layers(l.Name, limits.Grant) {
+		l.Grants = append(l.Grants, layerOf(e))
+	}
 }
 
 // A Plan has the parameters of one tier of a limit.

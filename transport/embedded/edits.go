@@ -16,6 +16,7 @@ const turnTimeout = time.Minute
 
 // takeTurn is limits.RegistryConfig.Turn. Nodes of older releases grant no turns, and take none.
 func (n *Node) takeTurn(scope limits.ID) (messages [][]byte, end func(), err error) {
+	n.awaitMembers()
 	var arbiters []turns.Arbiter
 	byID := func(a, b members.Member) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) }
 	for _, m := range slices.SortedFunc(slices.Values(n.members.View()), byID) {
@@ -32,6 +33,15 @@ func (n *Node) takeTurn(scope limits.ID) (messages [][]byte, end func(), err err
 	ctx, cancel := context.WithTimeout(context.Background(), turnTimeout)
 	defer cancel()
 	return turns.Take(ctx, scope, arbiters)
+}
+
+// awaitMembers delays a command while the node joins. Until then, it would change entries that the others have long replaced. A
+// node that cannot join edits as the side of a network partition does.
+func (n *Node) awaitMembers() {
+	const longest = 10 * time.Second
+	for begin := time.Now(); n.started.Load() && n.members.State() == members.Joining && time.Since(begin) < longest; {
+		time.Sleep(5 * time.Millisecond)
+	}
 }
 
 // grantTurn is the turns.Arbiter of this node, for other nodes.

@@ -19,6 +19,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -179,6 +180,7 @@ type Node struct {
 	stop        context.CancelFunc // ends the background tasks, as soon as the node leaves
 	stopWriting context.CancelFunc // ends those that write to Config.Data, when it closes
 	background  sync.WaitGroup
+	started     atomic.Bool // gossip runs
 	closed      sync.Once
 	err         error // result of the first Close
 }
@@ -226,6 +228,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := n.members.Start(ctx); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
+	n.started.Store(true)
 	// Edits of limits on the admin port are sent to the other members, so gossip has to run before.
 	if ports.Admin != nil {
 		n.admin.Start(ports.Admin)

@@ -1182,6 +1182,8 @@ components:
         <<: *layer
         limit: {type: string}
         kept: {type: boolean, description: "The key has a longer ban, which stays."}
+        dropped: {type: array, description: A larger or longer grant that this one has replaced., items: {type: string}}
+        warnings: {type: array, description: Why it may not have the intended effect., items: {type: string}}
     LayerDeletion:
       type: object
       required: [limit, key, deleted]

@@ -232,7 +232,7 @@ var settings = []setting{
 		usage: "CA certificate for mTLS with clients; a client with a certificate from this CA is a trusted caller (default none)",
 		set:   func(s *Settings, v string) error { s.TLSClientCA = v; return nil }},
 	{name: "tokens", kind: "file",
-		usage: "file of bearer tokens and their permissions (check, key, read, admin); reloaded on change (default none)",
+		usage: "file of bearer tokens and their permissions (check, key, read, support, admin); reloaded on change (default none)",
 		set:   func(s *Settings, v string) error { s.TokensFile = v; return nil }},
 	{name: "drain", kind: "duration", value: "5s",
 		usage: "graceful shutdown delay: how long a stopping node keeps serving after it has handed over its buckets, so that load " +
