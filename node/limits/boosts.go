@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -194,7 +195,7 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 			for _, y := range boosts {
 				remove(l, y)
 			}
-			if below := find(e.ID); boosts != nil && below != nil && below.Terms == e.Terms {
+			if below := cmp.Or(find(e.ID), r.set.written(e.ID), &Entry{Terms: Terms{Deleted: true}}); boosts != nil && below.Terms == e.Terms {
 				continue // it only ends the boosts, and a limits file stays in charge
 			}
 		}

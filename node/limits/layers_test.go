@@ -308,3 +308,15 @@ func TestGrantIsPartOfTheTier(t *testing.T) {
 		t.Errorf("the take is %+v", take)
 	}
 }
+
+// The deletion of a boost is no command about the override, or the file could not bring back one that it has had.
+func TestEndingABoostLeavesTheFileInCharge(t *testing.T) {
+	const without = "limits: [{name: api, quota: 1000/month}]"
+	const with = "limits: [{name: api, quota: 1000/month, overrides: [{key: k, quota: 50/month}]}]"
+	r := newNode(t, "a", with).Registry
+	must(t, r.TryReload(parse(t, without)))
+	boostBy(t, r, "k", 7, time.Hour)
+	must(t, r.Delete("", ID{"api", "k"}))
+	must(t, r.TryReload(parse(t, with)))
+	wantQuotas(t, r, "after the reload", map[string]int64{"k": 50})
+}
