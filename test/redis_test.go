@@ -39,8 +39,9 @@ func TestRedisStopsUnderLoad(t *testing.T) {
 				wait.For(t, harness.Slow, "checks under load", func() bool { n, _ := l.seen(0, none); return n > before+by })
 			}
 			grow(1000)
-			gone := time.Now()
+			leaving := time.Now()
 			c.away(server)
+			gone := time.Now()
 			grow(6000)
 			back := time.Now()
 			c.back(server)
@@ -52,14 +53,15 @@ func TestRedisStopsUnderLoad(t *testing.T) {
 			again := time.Since(back)
 			grow(1000)
 			samples := l.end()
-			assessRedis(t, samples, gone, back)
+			assessRedis(t, samples, leaving, gone, back)
 			t.Logf("Redis was used again %v after its return", again.Round(time.Millisecond))
 			speed.Within(t, "using Redis again", again, time.Second)
 		})
 	}
 }
 
-func assessRedis(t *testing.T, samples []sample, gone, back time.Time) {
+// Redis has stopped between leaving and gone.
+func assessRedis(t *testing.T, samples []sample, leaving, gone, back time.Time) {
 	t.Helper()
 	var away []sample
 	var slowest, lastDegraded time.Duration
@@ -69,7 +71,7 @@ func assessRedis(t *testing.T, samples []sample, gone, back time.Time) {
 			continue
 		}
 		asked := s.at.Add(-s.took)
-		if s.answer.Degraded && s.at.Before(gone) {
+		if s.answer.Degraded && s.at.Before(leaving) {
 			t.Errorf("a check was degraded while Redis answered: %+v", s.answer)
 		}
 		if s.answer.Degraded && !s.answer.Allowed {
