@@ -97,9 +97,10 @@ test-system-long: test-binary
 test-simulation:
 	$(SIMULATE) -short
 
+# In .ci/run, these get only the CPU time that other tests leave.
 test-simulation-long:
-	$(SIMULATE) -timeout 20m
-	SEED=1001 go run ./test/race -count=1 -run 'Once|Broken' ./test/simulation -args -seeds 6
+	$(SIMULATE) -timeout 2h
+	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds 6
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption

@@ -25,6 +25,11 @@ beside() { # stage, name, command...
 	printf '%s\n' "$("$@" 2>&1)" &
 }
 
+# Runs a program on the CPU time that all others leave. Linux shares that time between sessions first, so nice alone would not do.
+idly() { # program, arguments...
+	setsid --wait sh -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"' sh "$@"
+}
+
 # Waits for all stages, lists them, and fails if one has failed or has left no result.
 finish() {
 	wait

@@ -40,7 +40,7 @@ func readCPU() (t cpuTime) {
 	line, _, _ := strings.Cut(string(text), "\n")
 	for i, field := range strings.Fields(line) { // cpu user nice system idle iowait ...
 		ticks, _ := strconv.ParseFloat(field, 64)
-		if t.all += ticks; i == 4 || i == 5 {
+		if t.all += ticks; i == 2 || i == 4 || i == 5 { // a process with a low priority yields its time
 			t.idle += ticks
 		}
 	}
