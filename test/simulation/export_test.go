@@ -82,7 +82,9 @@ func (c *cluster) auditExport(reader *process) (dropped int) {
 			s := statement{previous[a.key], current[a.key], slices.Concat(before.intervals, after.intervals)}
 			delete(previous, a.key)
 			delete(current, a.key)
-			if got := reader.check(a.check(0))[0]; got.Used != s.current.Used {
+			peek := a.check(0)
+			peek.Recall = true // as key show does; other peeks of a banned key do not reach its bucket
+			if got := reader.check(peek)[0]; got.Used != s.current.Used {
 				c.t.Errorf("%s has used %d tokens by a peek, and %d by the export", a.key, got.Used, s.current.Used)
 			}
 			c.auditPeriods(a, s)

@@ -48,6 +48,7 @@ var namedCases = []struct {
 	{"ReplicaCrashesDuringItsFailover", 1439, (*cluster).run, "it was on no disk during a failover"},
 	{"ReplicaCrashesBehindABrokenLink", 1673, (*cluster).run, "it was on no disk while a broken link delayed a failover"},
 	{"OwnerRestartsDuringABatch", 905, (*cluster).run, "the audit took the next run of an owner for the one that had allowed a check"},
+	{"BanOutlastsTheFaults", 3422, (*cluster).run, "the audit read the usage of a banned key by a client's peek"},
 }
 
 func TestNamedCases(t *testing.T) {
