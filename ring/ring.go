@@ -14,6 +14,9 @@
 // removes members, since it takes seconds to build a large ring anew. The heir of a partition is its owner in
 // the placement without the present owner, which Without returns.
 //
+// Redis Cluster clients choose a node by a key's hash slot, which is independent of that hash. So buckets whose name begins
+// with SlotPrefix get their partition from the slot instead. They have names of their own because no existing bucket may move.
+//
 // All nodes must agree on how placement is computed. Fingerprint is a digest of everything that goes into it
 // besides the members. Nodes compare it when they meet.
 //
@@ -33,6 +36,7 @@ package ring
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/buraksezer/consistent"
 	"github.com/cespare/xxhash/v2"
@@ -55,6 +59,9 @@ func Fingerprint() uint64 {
 
 // Partition returns the partition of the bucket that belongs to a limit and a key.
 func Partition(limit, key string) int {
+	if strings.HasPrefix(limit, SlotPrefix) {
+		return OfSlot(Slot(key))
+	}
 	var space [128]byte
 	id := append(space[:0], limit...)
 	id = append(id, 0)

@@ -51,6 +51,8 @@ type Member struct {
 	Plain    bool   // it has neither gossip keys nor a certificate
 	RESP     string // its listen address for Redis clients; "" if it has none
 	Zone     string // its availability zone; "" if it has none
+	// RESPAdvertise is the address that Redis Cluster clients get in place of RESP, or "".
+	RESPAdvertise string
 	// LimitsFile is a digest of the limits file that it has taken over, or 0 if that is not known.
 	LimitsFile uint32
 	// Cleared is set for this node alone, once it may become active: see the package comment.
@@ -81,6 +83,9 @@ type Config struct {
 	Relay       Relay    // for broken links; may be nil, and is not used with Transport
 	Shared      Shared   // what all nodes have to know alike; may be nil
 	Keyring     *Keyring // keys of gossip; with nil it is not encrypted
+	// BySlot says that this node places the keys of Redis clients by their hash slot. Nodes that differ in it are refused.
+	BySlot        bool
+	RESPAdvertise string // see Member
 	// Proven leaves a member out of the View until its peer port has answered the Prober, for which it needs
 	// a certificate. With a gossip key alone, any program could list itself as a member.
 	Proven bool
@@ -138,7 +143,9 @@ func New(c Config) *Members {
 	m.record.init(meta{
 		ID: c.ID, Boot: c.Boot, State: Joining, Cluster: c.Cluster, Fingerprint: c.Fingerprint,
 		MinProtocol: MinProtocol, MaxProtocol: MaxProtocol, Secured: c.Keyring != nil, RESP: c.RESP, Zone: c.Zone,
+		BySlot: c.BySlot, RESPAdvertise: c.RESPAdvertise,
 	})
+	m.record.require(MinProtocol)
 	return m
 }
 
@@ -352,6 +359,9 @@ func (m *Members) run(ctx context.Context) {
 		m.publish()
 		if from, err := m.record.takeRefusal(); err != nil {
 			m.config.Refused.Add(from, refusals.Member, err)
+		}
+		if refusal := m.record.outrankedBy(); refusal != nil {
+			m.fail(refusal)
 		}
 	}
 }

@@ -218,6 +218,7 @@ func TestRefusals(t *testing.T) {
 	}{
 		{"another cluster", Config{ID: "b", Cluster: "other"}, `its --cluster is "test", this node's is "other"`},
 		{"another placement", Config{ID: "b", Fingerprint: 7}, "it places keys in another way"},
+		{"placement by slot", Config{ID: "b", BySlot: true}, "its --resp-placement is hash, this node's is slot"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := start(t, Config{ID: "a"})

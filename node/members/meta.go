@@ -11,9 +11,11 @@ import (
 const (
 	MinProtocol = 3
 	// Since 4, nodes ask over gRPC and report what they did, and gossip names the boot that it is for. Since 5,
-	// limits can be secret, buckets have ledgers, and operations have ids. Since 6, keys have bans, grants and boosts, and edits
-	// take turns.
+	// limits can be secret, buckets have ledgers, and operations have ids. Since 6, keys have bans, grants and boosts, edits take
+	// turns, and keys can be placed by hash slot.
 	MaxProtocol = 6
+
+	slotsSince = 6
 )
 
 // meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.
@@ -31,6 +33,9 @@ type meta struct {
 	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 	Zone        string `json:"z,omitempty"`
 	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
+
+	BySlot        bool   `json:"h,omitempty"` // see Config.BySlot
+	RESPAdvertise string `json:"a,omitempty"`
 }
 
 // metaPrefix is how encoded metadata begins, in every version.
@@ -46,7 +51,7 @@ func (m meta) encode(limit int) ([]byte, error) {
 		return m.encode(limit)
 	}
 	if len(data) > limit {
-		return nil, fmt.Errorf("encode node metadata: id, cluster name, zone and address take %d bytes together, at most %d fit", len(data), limit)
+		return nil, fmt.Errorf("encode node metadata: id, cluster name, zone and addresses take %d bytes together, at most %d fit", len(data), limit)
 	}
 	return data, nil
 }
@@ -69,6 +74,8 @@ func decodeMeta(data []byte) (meta, error) {
 type RefusedError struct {
 	ID, Peer string // the other node
 	Reason   string
+
+	outranks bool // the other node is active in a cluster of this name, but with another --resp-placement
 }
 
 func (e *RefusedError) Error() string {
@@ -81,6 +88,8 @@ func (m meta) refuse(other meta) *RefusedError {
 	switch {
 	case other.Cluster != m.Cluster:
 		reason = fmt.Sprintf("its --cluster is %q, this node's is %q", other.Cluster, m.Cluster)
+	case other.BySlot != m.BySlot:
+		return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: m.otherPlacement(other), outranks: other.State == Active}
 	case other.MaxProtocol < m.MinProtocol || other.MinProtocol > m.MaxProtocol:
 		reason = fmt.Sprintf("it speaks versions %d to %d of the protocol between nodes, this node %d to %d",
 			other.MinProtocol, other.MaxProtocol, m.MinProtocol, m.MaxProtocol)
@@ -90,4 +99,23 @@ func (m meta) refuse(other meta) *RefusedError {
 		return nil
 	}
 	return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: reason}
+}
+
+// otherPlacement explains why a node is refused that differs in BySlot.
+func (m meta) otherPlacement(other meta) string {
+	if other.MaxProtocol < slotsSince {
+		return "its release is too old for --resp-placement slot: upgrade all nodes first"
+	}
+	name := map[bool]string{false: "hash", true: "slot"}
+	return fmt.Sprintf("its --resp-placement is %s, this node's is %s, so a key would have two buckets: expected the same on all nodes. "+
+		"To change it, stop all nodes before you start the first with the new value", name[other.BySlot], name[m.BySlot])
+}
+
+// leastProtocol returns the version that other nodes need even without any limits. Older nodes do not know BySlot, and refuse
+// this node for its version.
+func (m meta) leastProtocol() int {
+	if m.BySlot {
+		return slotsSince
+	}
+	return MinProtocol
 }

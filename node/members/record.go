@@ -37,6 +37,7 @@ type record struct {
 	places        map[string]place // by gossip address
 	refusal       error            // why the last refused node cannot be in one cluster with this one
 	refusedID     string           // id of that node, until takeRefusal
+	outranked     *RefusedError    // see outrankedBy
 	met           bool             // this node has met the cluster, or goes on alone
 	alone         bool             // it has seeds, and has reached none since it started
 	firstExchange time.Time        // when states were first exchanged; zero before
@@ -200,8 +201,8 @@ func (r *record) me() Member {
 
 func (r *record) meLocked() Member {
 	return Member{ID: r.self.ID, Boot: r.self.Boot, State: r.self.State, Peer: r.self.Peer, RESP: r.self.RESP, Zone: r.self.Zone, Self: true,
-		LimitsFile: r.self.LimitsFile,
-		Protocol:   r.self.MaxProtocol, Plain: !r.self.Secured, Cleared: r.cleared && !r.isolated(), Alone: r.alone}
+		LimitsFile: r.self.LimitsFile, RESPAdvertise: r.self.RESPAdvertise,
+		Protocol: r.self.MaxProtocol, Plain: !r.self.Secured, Cleared: r.cleared && !r.isolated(), Alone: r.alone}
 }
 
 // view returns the present View. Of an id whose boots are all dead it lists the one that died last, and other
@@ -285,7 +286,7 @@ func (r *record) put(n *memberlist.Node) {
 	}
 	next := entry{meta: string(n.Meta), guest: m.Guest, Member: Member{
 		ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured,
-		Gossip: gossipOf(n), RESP: m.RESP, Zone: m.Zone, LimitsFile: m.LimitsFile,
+		Gossip: gossipOf(n), RESP: m.RESP, Zone: m.Zone, LimitsFile: m.LimitsFile, RESPAdvertise: m.RESPAdvertise,
 	}}
 	if before := r.others[n.Name]; before.Boot == next.Boot && before.Peer == next.Peer {
 		next.probeState, next.diedAt = before.probeState, before.diedAt
@@ -326,6 +327,9 @@ func (r *record) admit(n *memberlist.Node) error {
 	defer r.mu.Unlock()
 	if refusal := r.self.refuse(other); refusal != nil {
 		r.refusal, r.refusedID = refusal, other.ID
+		if refusal.outranks && len(r.others) == 0 && r.firstExchange.IsZero() {
+			r.outranked = refusal
+		}
 		r.poke()
 		return refusal
 	}

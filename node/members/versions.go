@@ -36,7 +36,7 @@ func (r *record) require(version int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.self.MinProtocol
-	r.self.MinProtocol = max(MinProtocol, version)
+	r.self.MinProtocol = max(r.self.leastProtocol(), version)
 	return r.self.MinProtocol != before
 }
 

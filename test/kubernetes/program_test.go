@@ -70,3 +70,12 @@ func TestFieldsOfLimits(t *testing.T) {
 		}
 	}
 }
+
+// Cluster clients are sent to the Service, unless they can call the owners.
+func TestAddressForRedisClusterClients(t *testing.T) {
+	for settings, want := range map[string]bool{"{}": true, "{resp-placement: hash}": true, "{resp-placement: slot}": false} {
+		if got := strings.Contains(rendered(t, parse(t, "{resp: true, settings: "+settings+"}")), "--resp-advertise="); got != want {
+			t.Errorf("with the settings %s, the Service is advertised: %v", settings, got)
+		}
+	}
+}

@@ -189,7 +189,7 @@ func (n *Node) newLimits() *limits.Registry {
 
 func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 	c := &n.config
-	return members.New(members.Config{
+	config := members.Config{
 		ID:          c.ID,
 		Boot:        boot,
 		Cluster:     c.Cluster,
@@ -211,7 +211,11 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		Refused:     refused,
 		OnView:      n.onView,
 		Logger:      n.log,
-	})
+	}
+	if c.RESPPlacement == PlacementSlot {
+		config.BySlot, config.RESPAdvertise = true, c.RESPAdvertise
+	}
+	return members.New(config)
 }
 
 func tlsBetweenNodes(c *Config) *tls.Config {
@@ -299,10 +303,14 @@ func (n *Node) buildServers() {
 		grpc.Guest = &grpcapi.Guest{Name: envoy.Name, Health: "ratelimit", Register: n.envoy.Register, Decode: envoy.Decode}
 	}
 	n.http, n.grpc = httpapi.New(http), grpcapi.New(grpc)
-	n.resp = resp.New(resp.Config{
+	redis := resp.Config{
 		Limiter: n.node, Leases: n.node, Identity: who, Queue: queue, TLS: secured, IdleTimeout: c.KeepAlive, Logger: n.log,
 		Audit: c.Audit, ID: c.ID, Advertise: c.RESPAdvertise, Others: func() []resp.Node { return respNodes(n.members.View()) },
-	})
+	}
+	if c.RESPPlacement == PlacementSlot {
+		redis.Owners = n.owners
+	}
+	n.resp = resp.New(redis)
 	n.admin = admin.NewServer(admin.Handler(operators), secured, n.log)
 	if c.Ports.Metrics != nil {
 		n.metrics = admin.NewServer(admin.MetricsOnly(c.Registry, c.MetricsPath), secured, n.log)

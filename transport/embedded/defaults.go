@@ -32,6 +32,7 @@ func DefaultConfig() Config {
 		MaxConns:       20_000,
 		MaxSleepers:    httpapi.DefaultMaxSleepers,
 		KeepAlive:      620 * time.Second,
+		RESPPlacement:  PlacementHash,
 		ClientIPHeader: "X-Forwarded-For",
 		TrustedProxies: loopback,
 		TrustedCallers: slices.Clone(loopback),

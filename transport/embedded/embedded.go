@@ -52,6 +52,12 @@ const (
 	BackendRedis   = "redis"   // in Redis, which all nodes share
 )
 
+// The values of Config.RESPPlacement: how the keys of CL.THROTTLE are spread over the nodes.
+const (
+	PlacementHash = "hash" // as all other keys
+	PlacementSlot = "slot" // by their Redis hash slot, so that Redis Cluster clients can call the owner
+)
+
 const (
 	// closeTimeout bounds each of the two halves of Close.
 	closeTimeout = 5 * time.Second
@@ -95,6 +101,7 @@ type Config struct {
 	MaxSleepers    int           // requests of gateways that wait at once; at most half of MaxConns applies
 	KeepAlive      time.Duration // how long an idle HTTP connection stays open
 	RESPAdvertise  string        // host:port that clients of Redis Cluster get in place of the addresses of all nodes
+	RESPPlacement  string        // PlacementHash, for which "" stands, or PlacementSlot; the same on all nodes
 	ProxyProtocol  bool
 	ClientIPHeader string
 	TrustedProxies []netip.Prefix

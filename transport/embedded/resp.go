@@ -3,8 +3,10 @@ package embedded
 import (
 	"net"
 	"net/netip"
+	"strconv"
 
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/resp"
 )
 
@@ -13,6 +15,11 @@ func respNodes(view []members.Member) (all []resp.Node) {
 	for _, m := range view {
 		listen, err := netip.ParseAddrPort(m.RESP)
 		if err != nil || m.Self || m.State != members.Active {
+			continue
+		}
+		if host, port, err := net.SplitHostPort(m.RESPAdvertise); err == nil {
+			number, _ := strconv.Atoi(port) // that node has checked its setting
+			all = append(all, resp.Node{ID: m.ID, Host: host, Port: number})
 			continue
 		}
 		host, _, err := net.SplitHostPort(m.Peer)
@@ -25,6 +32,19 @@ func respNodes(view []members.Member) (all []resp.Node) {
 		all = append(all, resp.Node{ID: m.ID, Host: host, Port: int(listen.Port())})
 	}
 	return all
+}
+
+// owners returns the id of each partition's owner, or "" if it has none.
+func (n *Node) owners() []string {
+	ids := map[uint64]string{}
+	for _, m := range n.members.View() {
+		ids[m.Boot] = m.ID
+	}
+	owners := make([]string, ring.Partitions)
+	for partition := range owners {
+		owners[partition] = ids[n.keeper.Route(partition).To]
+	}
+	return owners
 }
 
 // addrOf returns the address of a listener, or "" if it is nil.

@@ -245,6 +245,15 @@ func (p *problems) backend(c *Config) {
 	if c.Backend == BackendRedis && c.MinNodes > 0 {
 		p.add(fatal, "MinNodes", "it does not apply to Backend redis, where Redis decides and nodes own no keys", "")
 	}
+	switch c.RESPPlacement {
+	case "", PlacementHash:
+	case PlacementSlot:
+		if c.Backend == BackendRedis {
+			p.add(fatal, "RESPPlacement", "slot does not apply to Backend redis, where Redis decides and nodes own no keys", "")
+		}
+	default:
+		p.add(fatal, "RESPPlacement", fmt.Sprintf("%q is unknown", c.RESPPlacement), PlacementHash+" or "+PlacementSlot)
+	}
 	if c.RedisURL != "" {
 		// A new store does not connect. Its errors do not repeat the URL, which may have a password.
 		store, err := redisstore.New(redisstore.Config{URL: c.RedisURL})

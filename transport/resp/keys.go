@@ -5,34 +5,63 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/internal/audit"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
 // databases are the names under which the buckets of CL.THROTTLE are kept, by the number that SELECT takes. With their
 // spaces they are no names of limits. They are stored and sent to other nodes, so they must not change.
-var databases = func() (names [16]string) {
+var databases, databasesBySlot = databaseNames("redis "), databaseNames(ring.SlotPrefix)
+
+func databaseNames(prefix string) (names [16]string) {
 	for i := range names {
-		names[i] = "redis db " + strconv.Itoa(i)
+		names[i] = prefix + "db " + strconv.Itoa(i)
 	}
 	return names
-}()
+}
 
 // IsDatabase reports whether a store keeps the buckets of CL.THROTTLE under this name.
-func IsDatabase(name string) bool { return slices.Contains(databases[:], name) }
+func IsDatabase(name string) bool {
+	return slices.Contains(databases[:], name) || slices.Contains(databasesBySlot[:], name)
+}
 
 // emptyKey stands for the empty key, which Redis allows and nodes do not.
 const emptyKey = bucket.DigestPrefix
 
 // checkOf returns a check of the bucket that CL.THROTTLE has for a key.
 func (c *conn) checkOf(key []byte, limit bucket.Limit, cost int64) node.Check {
-	return node.Check{
-		Inline: true, Bucket: databases[c.database], Key: cmp.Or(bucket.KeyOf(string(key)), emptyKey), Rule: limit, Cost: cost,
+	text := string(key)
+	check := node.Check{Inline: true, Bucket: c.databaseName(), Key: cmp.Or(bucket.KeyOf(text), emptyKey), Rule: limit, Cost: cost}
+	if check.Key != text && c.server.config.Owners != nil {
+		// A digest has another slot than the key by which the client has chosen the node.
+		check.Key = "{" + strconv.FormatUint(uint64(hashTags()[ring.Slot(text)]), 36) + "}" + check.Key
 	}
+	return check
+}
+
+// hashTags returns for each slot the least positive number whose digits in base 36 have that slot. Stored keys contain them.
+var hashTags = sync.OnceValue(func() []uint32 {
+	tags := make([]uint32, ring.Slots)
+	for n, missing := uint32(1), ring.Slots; missing > 0; n++ {
+		if tag := &tags[ring.Slot(strconv.FormatUint(uint64(n), 36))]; *tag == 0 {
+			*tag, missing = n, missing-1
+		}
+	}
+	return tags
+})
+
+// databaseName returns the name of the buckets in the selected database.
+func (c *conn) databaseName() string {
+	if c.server.config.Owners != nil {
+		return databasesBySlot[c.database]
+	}
+	return databases[c.database]
 }
 
 // anyRate is the limit of checks that look at a bucket or fill it. The time until a bucket is full is the same by all
@@ -91,7 +120,7 @@ func exists(c *conn, cmd command) error {
 // del peeks at each bucket, and then fills it. Applications delete keys as a precaution, so the audit log leaves out
 // buckets that were full anyway.
 func del(c *conn, cmd command) error {
-	config, database := &c.server.config, databases[c.database]
+	config, database := &c.server.config, c.databaseName()
 	who := audit.Actor{
 		Via: audit.ViaRESP, Remote: c.net.RemoteAddr().String(), Token: config.Identity.TokenName(c.authorization), Cert: audit.CertName(c.net),
 	}

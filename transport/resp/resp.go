@@ -38,8 +38,12 @@ type Config struct {
 	Others   func() []Node    // returns the other nodes, for clients of Redis Cluster; nil if there are none
 	Queue    *fairqueue.Queue // where large batches wait for their turn; may be nil
 	TLS      *tls.Config      // nil is plain text
-	// Advertise is host:port of a load balancer. If it is set, clients of Redis Cluster get it in place of all nodes.
+	// Advertise is host:port of a load balancer. If it is set, clients of Redis Cluster get it in place of all nodes, or with Owners
+	// only in place of this one.
 	Advertise string
+	// Owners returns the id of each partition's owner, or "". If it is set, the keys of CL.THROTTLE are placed by their hash slot,
+	// and Redis Cluster clients are told the owners. Set it on all nodes or on none, or a key has two buckets.
+	Owners func() []string
 	// IdleTimeout is the longest time between two commands; 2 min. Trusted callers have no such bound: the pools of
 	// Redis clients expect that connections stay open.
 	IdleTimeout time.Duration

@@ -56,6 +56,7 @@ func TestOneValidator(t *testing.T) {
 		{"--keepalive-timeout=-1s", "KeepAlive", config{KeepAlive: -1}, true},
 		{"--on-failure=redis", "OnFailure", config{OnFailure: limits.Redis}, true},
 		{"--max-memory=1MiB", "MaxMemory", config{MaxMemory: 1 << 20}, true},
+		{"--resp-placement=slots", "RESPPlacement", config{RESPPlacement: "slots"}, false},
 		{"--zone=a/b", "Zone", config{Zone: "a/b"}, false},
 		{"--min-nodes=-1", "MinNodes", config{MinNodes: -1}, false},
 		{"--max-sleepers=-1", "MaxSleepers", config{MaxSleepers: -1}, false},

@@ -40,7 +40,7 @@ func defaults() Settings {
 	return Settings{
 		Config: embedded.Config{
 			ID: "host", Cluster: "tokenring", Gossip: ":7946",
-			Limits: limits.Default(limits.Allow), Backend: "cluster", ForwardTimeout: 100 * time.Millisecond,
+			Limits: limits.Default(limits.Allow), Backend: "cluster", RESPPlacement: "hash", ForwardTimeout: 100 * time.Millisecond,
 			Replicas: 1, MaxKeys: 1_000_000, MaxConns: 20_000, MaxSleepers: 5000, IdleTTL: time.Hour, Snapshot: 30 * time.Second,
 			ClientIPHeader: "X-Forwarded-For", KeepAlive: 620 * time.Second,
 			TrustedProxies: prefixes("127.0.0.0/8", "::1/128"), TrustedCallers: prefixes("127.0.0.0/8", "::1/128"),
@@ -64,7 +64,7 @@ var everySetting = map[string]string{
 	"on-failure": "local", "forward-timeout": "1m", "replicas": "0", "max-keys": "2147483647", "max-memory": "64MiB", "max-conns": "1", "idle-ttl": "1ns",
 	"trusted-proxies": "10.0.0.0/8,192.0.2.1,2001:db8::/32", "trusted-callers": "", "trust-client-id": "true", "drain": "0s",
 	"gossip-keys": "gossip.keys", "peer-cert": "tls.crt", "peer-key": "tls.key", "peer-ca": "ca.crt", "require-secure": "true",
-	"zone": "eu-west-1a", "min-nodes": "0", // Redis mode refuses others
+	"zone": "eu-west-1a", "min-nodes": "0", "resp-placement": "hash", // Redis mode refuses others
 	"unready-alone": "true", "client-ip-header": "CF-Connecting-IP", "proxy-protocol": "true", "keepalive-timeout": "1m",
 	"data": "state", "snapshot": "1s", "envoy-config": "", "envoy-callers": "10.1.0.0/16,10.2.0.3",
 	"log-level": "warn", "log-format": "json", "max-sleepers": "7",
@@ -77,7 +77,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 		Config: embedded.Config{
 			ID: "node-1", Cluster: "eu.west", Gossip: "10.0.0.1:0", Advertise: "node-1.example.org",
 			Join: []string{"a:7946", "[2001:db8::1]:7946", "10.0.0.2:1"}, UnreadyAlone: true, Zone: "eu-west-1a",
-			ClientIPHeader: "CF-Connecting-IP", ProxyProtocol: true, KeepAlive: time.Minute, RESPAdvertise: "limits:6379",
+			ClientIPHeader: "CF-Connecting-IP", ProxyProtocol: true, KeepAlive: time.Minute, RESPAdvertise: "limits:6379", RESPPlacement: "hash",
 			Limits: limits.Default(limits.Local), Backend: "redis", RedisURL: "redis://a,redis://b:1/2", OnFailure: limits.Local,
 			ForwardTimeout: time.Minute, Snapshot: time.Second, MaxKeys: 1<<31 - 1, MaxMemory: 64 << 20, MaxConns: 1, MaxSleepers: 7, IdleTTL: 1,
 			TrustedProxies: prefixes("10.0.0.0/8", "192.0.2.1/32", "2001:db8::/32"), TrustClientID: true,

@@ -54,7 +54,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 - --metrics=:9090
 {{- if .Values.resp }}
 - --resp=:6379
-{{- if not (hasKey .Values.settings "resp-advertise") }}
+{{- if not (or (hasKey .Values.settings "resp-advertise") (eq (get .Values.settings "resp-placement") "slot")) }}
 - --resp-advertise={{ include "tokenring.name" . }}.$(POD_NAMESPACE).svc:6379
 {{- end }}
 {{- end }}

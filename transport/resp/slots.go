@@ -1,0 +1,124 @@
+package resp
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tokenring/tokenring/ring"
+)
+
+// A Node is a member of the cluster, with the address at which it answers Redis clients.
+type Node struct {
+	ID   string
+	Host string
+	Port int
+}
+
+func (n Node) onLoopback() bool { return net.ParseIP(n.Host).IsLoopback() }
+
+// A shard is a node with the hash slots for which Redis Cluster clients call it.
+type shard struct {
+	Node
+	ranges []slotRange
+}
+
+// redisID returns an id of 40 characters, as those of Redis are.
+func (s *shard) redisID() string {
+	sum := sha256.Sum256([]byte(s.ID))
+	return hex.EncodeToString(sum[:20])
+}
+
+type slotRange struct {
+	first, last int
+	shard       *shard
+}
+
+// A slotMap tells Redis Cluster clients which node to call for each hash slot. It is only advice: every node answers for every
+// key, so a stale map costs a forward, and no client is ever redirected. A node cannot tell cluster clients from standalone
+// ones, for which MOVED is an error.
+type slotMap struct {
+	self   *shard
+	shards []*shard    // by id
+	ranges []slotRange // by slot
+}
+
+// slotMap returns the map for this client. It names the owners if keys are placed by slot, and otherwise only spreads the
+// load. The map of owners has thousands of ranges, so a client that may not send keys does not get it.
+func (c *conn) slotMap() slotMap {
+	m, byNode := c.reachableShards()
+	var owners []string
+	if config := &c.server.config; config.Owners != nil && c.admitKeys() == nil {
+		owners = config.Owners()
+	}
+	for i, s := range m.shards {
+		for slot := i * ring.Slots / len(m.shards); slot < (i+1)*ring.Slots/len(m.shards); slot++ {
+			if owners == nil {
+				m.add(slot, s)
+			} else {
+				m.add(slot, cmp.Or(byNode[owners[ring.OfSlot(slot)]], s))
+			}
+		}
+	}
+	for _, r := range m.ranges {
+		r.shard.ranges = append(r.shard.ranges, r)
+	}
+	return m
+}
+
+func (m *slotMap) add(slot int, s *shard) {
+	if n := len(m.ranges); n > 0 && m.ranges[n-1].shard == s {
+		m.ranges[n-1].last = slot
+	} else {
+		m.ranges = append(m.ranges, slotRange{slot, slot, s})
+	}
+}
+
+// reachableShards returns a map without ranges, and its shards by node id.
+func (c *conn) reachableShards() (m slotMap, byNode map[string]*shard) {
+	byNode = map[string]*shard{}
+	byID := map[string]*shard{}
+	for _, n := range c.reachableNodes() {
+		id := n.ID
+		if c.server.config.Advertise != "" { // the nodes behind a load balancer are one shard
+			n.ID = net.JoinHostPort(n.Host, strconv.Itoa(n.Port))
+		}
+		if byID[n.ID] == nil {
+			byID[n.ID] = &shard{Node: n}
+			m.shards = append(m.shards, byID[n.ID])
+		}
+		byNode[id] = byID[n.ID]
+	}
+	m.self = m.shards[0]
+	slices.SortFunc(m.shards, func(a, b *shard) int { return strings.Compare(a.ID, b.ID) })
+	return m, byNode
+}
+
+// reachableNodes returns the nodes that the client can use, this one first. Unless it advertises an address, this one has the
+// address at which the client has reached it. A client that came over loopback stays there, since other addresses may not trust it.
+func (c *conn) reachableNodes() []Node {
+	config := &c.server.config
+	self := Node{ID: config.ID}
+	if host, port, err := net.SplitHostPort(config.Advertise); err == nil {
+		self.Host = host
+		self.Port, _ = strconv.Atoi(port) // the setting was checked
+		if config.Owners == nil {
+			return []Node{self}
+		}
+		return append([]Node{self}, config.Others()...)
+	}
+	if addr, ok := c.net.LocalAddr().(*net.TCPAddr); ok {
+		self.Host, self.Port = addr.IP.String(), addr.Port
+	}
+	all := []Node{self}
+	for _, n := range config.Others() {
+		if n.onLoopback() == self.onLoopback() {
+			all = append(all, n)
+		}
+	}
+	return all
+}
