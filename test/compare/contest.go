@@ -41,6 +41,8 @@ type sample struct {
 	p999    time.Duration
 	cpu     time.Duration // of the servers, for one check
 	loadCPU float64       // cores that the load generator kept busy
+	// messages are the TCP data segments for one check, on the whole machine. So they include those of the load generator.
+	messages float64
 }
 
 // samples are by contestant, by round.
@@ -70,16 +72,16 @@ var (
 )
 
 func (c *contest) ask(ctx context.Context, k *contestant) (sample, error) {
-	used := time.Duration(0)
+	used, sent := time.Duration(0), int64(0)
 	r, err := loadgen.Run(ctx, loadgen.Config{
 		Rate: c.offered, Callers: c.callers, Batch: c.batch, Warmup: c.duration / 4, Duration: c.duration, Keys: k.keys, Open: k.open,
 		Measured: func(begin bool) {
 			switch {
 			case k.system == nil:
 			case begin:
-				used = -k.system.cpu()
+				used, sent = -k.system.cpu(), -segmentsSent()
 			default:
-				used += k.system.cpu()
+				used, sent = used+k.system.cpu(), sent+segmentsSent()
 			}
 		},
 	})
@@ -94,7 +96,10 @@ func (c *contest) ask(ctx context.Context, k *contestant) (sample, error) {
 	if r.Err != nil || unwanted > 0 || r.Degraded > 0 || checks == 0 {
 		return sample{}, fmt.Errorf("%+v: %w", r.Tally, cmp.Or(r.Err, want))
 	}
-	return sample{r.Rate(), r.Latency(50), r.Latency(90), r.Latency(99), r.Latency(99.9), used / time.Duration(checks), r.CPUShare()}, nil
+	return sample{
+		r.Rate(), r.Latency(50), r.Latency(90), r.Latency(99), r.Latency(99.9), used / time.Duration(checks), r.CPUShare(),
+		float64(sent) / float64(checks),
+	}, nil
 }
 
 // ratio is the median over the rounds of what one contestant has to what another has.
@@ -130,3 +135,5 @@ func p90(s sample) float64  { return float64(s.p90) }
 func p99(s sample) float64  { return float64(s.p99) }
 func p999(s sample) float64 { return float64(s.p999) }
 func cpu(s sample) float64  { return float64(s.cpu) }
+
+func messages(s sample) float64 { return s.messages }

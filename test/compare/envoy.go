@@ -17,7 +17,7 @@ import (
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
-// The rules that both servers read. No run uses up the limit of a user under any of userKeys, and exactBurst calls a
+// The rules that both servers read. No run uses up the limit of a user under any of userKeys and smallKeys, and exactBurst calls a
 // day are allowed for each value of exactKey.
 const (
 	envoyDomain = "bench"
@@ -26,10 +26,13 @@ const (
 descriptors:
   - {key: twenty, rate_limit: {unit: day, requests_per_unit: 20}}
 `
-	userRule = "  - {key: %s, rate_limit: {unit: day, requests_per_unit: 30000000}}\n"
+	userRule  = "  - {key: %s, rate_limit: {unit: day, requests_per_unit: 30000000}}\n"
+	smallRule = "  - {key: %s, rate_limit: {unit: minute, requests_per_unit: 600}}\n" // too small to be presumed unused
 )
 
 var userKeys = []string{"user", "tenant", "path", "method", "plan", "region", "client", "model"}
+
+var smallKeys = []string{"user2", "tenant2", "path2", "method2", "plan2", "region2", "client2", "model2"}
 
 // How Envoy asks: each of its threads has a connection of its own, with many calls at once.
 const (
@@ -41,8 +44,8 @@ const (
 // benchDomain returns the rules file of envoyDomain, by its domain.
 func benchDomain() map[string]string {
 	rules := envoyRules
-	for _, key := range userKeys {
-		rules += fmt.Sprintf(userRule, key)
+	for i := range userKeys {
+		rules += fmt.Sprintf(userRule, userKeys[i]) + fmt.Sprintf(smallRule, smallKeys[i])
 	}
 	return map[string]string{envoyDomain: rules}
 }
@@ -88,10 +91,11 @@ func (r *run) behindEnvoy(ctx context.Context) error {
 
 func (r *run) envoyRates(ctx context.Context, ours, theirs envoyServer) error {
 	for _, goal := range []struct {
-		descriptors int
-		rate        float64
-	}{{1, 2.5}, {4, 2}, {8, 2}} {
-		name, keys := fmt.Sprint("Envoy's calls, descriptors: ", goal.descriptors), userKeys[:goal.descriptors]
+		name       string
+		keys       []string
+		rate, tail float64
+	}{{"1", userKeys[:1], 2.5, 0.5}, {"4", userKeys[:4], 2, 0}, {"8", userKeys, 2, 0}, {"8 with small limits", smallKeys, 2, 0}} {
+		name, keys := "Envoy's calls, descriptors: "+goal.name, goal.keys
 		s, err := r.contest(ctx, contest{name: name, callers: envoyCallers, batch: 1, of: []contestant{
 			ours.contestant("tokenring", keys), theirs.contestant("reference", keys),
 		}})
@@ -99,11 +103,7 @@ func (r *run) envoyRates(ctx context.Context, ours, theirs envoyServer) error {
 			return err
 		}
 		r.atLeast("F20", name+", 3 nodes, 900 callers: rate to the reference server with Redis", s.ratio("tokenring", "reference", rate), goal.rate)
-		if tail, what := s.ratio("tokenring", "reference", p99), "the same: p99 to the reference server"; goal.descriptors == 1 {
-			r.atMost("F20", what, tail, 0.5)
-		} else {
-			r.note("F20", what, tail)
-		}
+		r.ratioAtMost("F20", "the same: p99 to the reference server", s.ratio("tokenring", "reference", p99), goal.tail)
 		r.note("F20", "the same: server CPU per check, with that of Redis", s.ratio("tokenring", "reference", cpu))
 	}
 	return nil

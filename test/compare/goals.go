@@ -42,7 +42,7 @@ func (r *run) atHTTP(ctx context.Context) error {
 		return err
 	}
 	r.atLeast("F5", "HTTP, 1 node, 200 connections: rate to the article's", s.ratio("tokenring", "article", rate), 1.2)
-	r.atMost("F5", "the same: server CPU per check to the article's", s.ratio("tokenring", "article", cpu), 0.65)
+	r.atMost("F5", "the same: server CPU per check to the article's", s.ratio("tokenring", "article", cpu), 0.62)
 	r.note("F5", "bare fasthttp to the article's: rate", s.ratio("bare-fasthttp", "article", rate))
 	r.note("F5", "bare fasthttp to the article's: server CPU", s.ratio("bare-fasthttp", "article", cpu))
 	r.note("F5", "bare net/http to the article's: rate", s.ratio("bare-net-http", "article", rate))

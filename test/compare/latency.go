@@ -13,7 +13,8 @@ type duel struct {
 	callers      int
 	ours, theirs contestant
 	goal         float64      // highest ratio of the p99s; 0 for none
-	floors       []contestant // servers that decide nothing, which show the latency of the machine itself
+	medianGoal   float64      // the same of the p50s
+	others       []contestant // get the same rate, such as servers that decide nothing and show the machine's own latency
 }
 
 // chartLoads are the loads in the chart, as shares of each system's capacity.
@@ -49,7 +50,7 @@ func (r *run) fight(ctx context.Context, d duel) (curves []curve, err error) {
 		return nil, err
 	}
 	c.name, c.offered = d.protocol+", fixed rate", min(capacity.median(d.ours.name, rate), capacity.median(d.theirs.name, rate))/2
-	c.of = append(c.of, d.floors...)
+	c.of = append(c.of, d.others...)
 	s, err := r.contest(ctx, c)
 	if err != nil {
 		return nil, err
@@ -58,11 +59,8 @@ func (r *run) fight(ctx context.Context, d duel) (curves []curve, err error) {
 	for _, k := range c.of {
 		r.notePercentiles("F23", "at that rate, "+k.name, s, k.name)
 	}
-	if tail, what := s.ratio(d.ours.name, d.theirs.name, p99), "at that rate: p99 to "+d.theirs.name; d.goal > 0 {
-		r.atMost("F23", what, tail, d.goal)
-	} else {
-		r.note("F23", what, tail)
-	}
+	r.ratioAtMost("F23", "at that rate: p50 to "+d.theirs.name, s.ratio(d.ours.name, d.theirs.name, p50), d.medianGoal)
+	r.ratioAtMost("F23", "at that rate: p99 to "+d.theirs.name, s.ratio(d.ours.name, d.theirs.name, p99), d.goal)
 	if r.chart == "" {
 		return nil, nil
 	}
@@ -134,7 +132,7 @@ func (l *lab) withGubernator(ctx context.Context, do func(duel) error) error {
 		protocol: "gRPC", callers: crowd, goal: 0.33,
 		ours:   contestant{ourName, ours, loadgen.GRPC(ourConns, limitName), many},
 		theirs: contestant{"Gubernator", theirs, openGubernator(theirConns), many},
-		floors: []contestant{{"a bare gRPC echo", echo, loadgen.GRPC(echoConns, limitName), many}},
+		others: []contestant{{"a bare gRPC echo", echo, loadgen.GRPC(echoConns, limitName), many}},
 	})
 }
 
@@ -160,7 +158,14 @@ func (l *lab) withScript(ctx context.Context, do func(duel) error) error {
 		return err
 	}
 	defer ours.stop()
+	routed, err := l.bySlot(ctx, "fixed-slots")
+	if err != nil {
+		return err
+	}
+	defer routed.system.stop()
+	routed.name = ourName
 	return do(duel{
-		protocol: "RESP", callers: respConns, ours: contestant{ourName, ours, throttle.open(ctx, ours.resp), script.keys}, theirs: script,
+		protocol: "RESP", callers: respConns, medianGoal: 1.2, ours: routed, theirs: script,
+		others: []contestant{{ourName + " by hash", ours, throttle.open(ctx, ours.resp), script.keys}},
 	})
 }

@@ -141,6 +141,15 @@ func (r *run) atLeast(goal, measure string, value, want float64) {
 	r.rows = append(r.rows, row{goal, measure, fmt.Sprintf(">= %g", want), value, yes(value >= want)})
 }
 
+// ratioAtMost is atMost for a ratio, which has no goal if want is 0.
+func (r *run) ratioAtMost(goal, measure string, value, want float64) {
+	if want == 0 {
+		r.note(goal, measure, value)
+	} else {
+		r.atMost(goal, measure, value, want)
+	}
+}
+
 func (r *run) atMost(goal, measure string, value, want float64) {
 	r.rows = append(r.rows, row{goal, measure, fmt.Sprintf("<= %g", want), value, yes(value <= want)})
 }

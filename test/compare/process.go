@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -77,6 +78,19 @@ func (p *process) cpu() time.Duration {
 	user, _ := strconv.Atoi(fields[11])
 	system, _ := strconv.Atoi(fields[12])
 	return time.Duration(user+system) * time.Second / ticks
+}
+
+// segmentsSent returns how many TCP segments with data the network namespace has sent, or 0 if Linux does not say.
+func segmentsSent() int64 {
+	b, _ := os.ReadFile("/proc/net/netstat") // without it, there are no lines
+	names, rest, _ := strings.Cut(string(b), "\n")
+	values := strings.Fields(rest)
+	at := slices.Index(strings.Fields(names), "TCPOrigDataSent")
+	if at < 0 || at >= len(values) {
+		return 0
+	}
+	n, _ := strconv.ParseInt(values[at], 10, 64)
+	return n
 }
 
 // await asks again and again until ready reports nil, or says why it never did.

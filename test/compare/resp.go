@@ -5,10 +5,14 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/test/compare/article"
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
@@ -38,20 +42,55 @@ func (r *run) asRedis(ctx context.Context) error {
 		defer s.stop()
 		all = append(all, contestant{name, s, throttle.open(ctx, s.resp), script.keys})
 	}
-	for _, way := range []struct {
-		name       string
-		batch      int
-		one, three float64 // goals
-	}{{"one by one", 1, 1, 1}, {"pipelines of 16", 16, 3, 2.5}} {
-		s, err := r.contest(ctx, contest{name: "RESP, " + way.name, callers: respConns, batch: way.batch, of: all})
-		if err != nil {
-			return err
-		}
-		r.atLeast("F21", "CL.THROTTLE, "+way.name+", 1 node: rate to Redis with the script", s.ratio("resp-1", script.name, rate), way.one)
-		r.atLeast("F21", "the same, 3 nodes", s.ratio("resp-3", script.name, rate), way.three)
-		r.note("F21", "the same, PING of Redis", s.ratio("PING", script.name, rate))
+	routed, err := r.lab.bySlot(ctx, "resp-slots")
+	if err != nil {
+		return err
 	}
+	defer routed.system.stop()
+	all = append(all, routed)
+	single, err := r.contest(ctx, contest{name: "RESP, one by one", callers: respConns, batch: 1, of: all})
+	if err != nil {
+		return err
+	}
+	piped, err := r.contest(ctx, contest{name: "RESP, pipelines of 16", callers: respConns, batch: 16, of: all})
+	if err != nil {
+		return err
+	}
+	r.atLeast("F21", "CL.THROTTLE, one by one, 1 node: rate to Redis with the script", single.ratio("resp-1", script.name, rate), 1)
+	r.note("F21", "the same, 3 nodes", single.ratio("resp-3", script.name, rate))
+	r.atLeast("F21", "the same, 3 nodes by slot", single.ratio(routed.name, script.name, rate), 1.15)
+	r.note("F21", "the same, PING of Redis", single.ratio("PING", script.name, rate))
+	r.atLeast("F21", "CL.THROTTLE, pipelines of 16, 1 node: rate to Redis with the script", piped.ratio("resp-1", script.name, rate), 3)
+	r.atLeast("F21", "the same, 3 nodes", piped.ratio("resp-3", script.name, rate), 2.5)
+	r.atLeast("F21", "the same, 3 nodes by slot", piped.ratio(routed.name, script.name, rate), 2.5)
+	r.note("F21", "the same, PING of Redis", piped.ratio("PING", script.name, rate))
 	return nil
+}
+
+// bySlot starts three nodes that place keys by slot, and calls each key's owner as CLUSTER SLOTS announces it.
+func (l *lab) bySlot(ctx context.Context, name string) (contestant, error) {
+	s, err := l.respCluster(ctx, name, 3, "--resp-placement", "slot")
+	if err != nil {
+		return contestant{}, err
+	}
+	client := redis.NewClient(&redis.Options{Addr: s.resp[0]})
+	defer client.Close()
+	var ranges []redis.ClusterSlot
+	if err = awaitSettled(ctx, s.admin); err == nil {
+		ranges, err = client.ClusterSlots(ctx).Result()
+	}
+	if err != nil {
+		s.stop()
+		return contestant{}, fmt.Errorf("read the slot map: %w", err)
+	}
+	routed := throttle
+	routed.owners = new([ring.Slots]uint8)
+	for _, r := range ranges {
+		for slot := r.Start; slot <= r.End; slot++ {
+			routed.owners[slot] = uint8(slices.Index(s.resp, r.Nodes[0].Addr))
+		}
+	}
+	return contestant{ourName + " by slot", s, routed.open(ctx, s.resp), loadgen.KeysOf(users(respKeys))}, nil
 }
 
 var (
@@ -104,6 +143,8 @@ type respCommand struct {
 	verdict   int    // the line that says whether the check is allowed
 	allowed   string // what it says then
 	remaining int    // the line that is 0 in an answer of the failure policy, if there is one
+
+	owners *[ring.Slots]uint8 // by slot, the position of the address to call; nil if a caller keeps to one address
 }
 
 func appendCommand(to []byte, words ...string) []byte {
@@ -115,19 +156,28 @@ func appendCommand(to []byte, words ...string) []byte {
 	return to
 }
 
-// open gives each caller a connection to one of the addresses. It stays open for all rounds, until ctx ends.
+// open gives each caller a connection to one of the addresses, or with owners to each. They stay open for all rounds, until
+// ctx ends.
 func (c respCommand) open(ctx context.Context, addrs []string) func(int) (loadgen.Asker, error) {
 	askers := map[int]*respAsker{}
 	return func(caller int) (loadgen.Asker, error) {
-		if askers[caller] == nil {
-			conn, err := net.Dial("tcp", addrs[caller%len(addrs)])
+		if a := askers[caller]; a != nil {
+			return a, nil
+		}
+		a, called := &respAsker{respCommand: c}, addrs
+		if c.owners == nil {
+			called = addrs[caller%len(addrs):][:1]
+		}
+		for _, addr := range called {
+			conn, err := net.Dial("tcp", addr)
 			if err != nil {
 				return nil, err
 			}
 			context.AfterFunc(ctx, func() { _ = conn.Close() }) // nothing is open on it
-			askers[caller] = &respAsker{respCommand: c, conn: conn, in: bufio.NewReader(conn)}
+			a.links = append(a.links, &respLink{conn: conn, in: bufio.NewReader(conn)})
 		}
-		return askers[caller], nil
+		askers[caller] = a
+		return a, nil
 	}
 }
 
@@ -135,35 +185,59 @@ func (c respCommand) open(ctx context.Context, addrs []string) func(int) (loadge
 // processors with the servers.
 type respAsker struct {
 	respCommand
-	conn net.Conn
-	in   *bufio.Reader
-	out  []byte
+	links []*respLink
+}
+
+type respLink struct {
+	conn    net.Conn
+	in      *bufio.Reader
+	out     []byte
+	pending int // commands without a reply
 }
 
 func (a *respAsker) Ask(_ context.Context, keys []string, t *loadgen.Tally) error {
 	now := strconv.FormatInt(time.Now().UnixMicro(), 10)
-	a.out = a.out[:0]
 	for _, key := range keys {
-		a.out = a.write(a.out, key, now)
+		l := a.links[0]
+		if a.owners != nil {
+			l = a.links[a.owners[ring.Slot(key)]]
+		}
+		l.out, l.pending = a.write(l.out, key, now), l.pending+1
 	}
-	if _, err := a.conn.Write(a.out); err != nil {
-		return fmt.Errorf("send commands: %w", err)
+	for _, l := range a.links {
+		if l.pending == 0 {
+			continue
+		}
+		if _, err := l.conn.Write(l.out); err != nil {
+			return fmt.Errorf("send commands: %w", err)
+		}
+		l.out = l.out[:0]
 	}
-	for range keys {
-		var allowed, degraded bool
-		for i := range a.lines {
-			switch line, err := a.in.ReadSlice('\n'); {
-			case err != nil:
-				return fmt.Errorf("read answer: %w", err)
-			case line[0] == '-':
-				return fmt.Errorf("read answer: %q", line)
-			case i == a.verdict:
-				allowed = string(line) == a.allowed
-			case i == a.remaining:
-				degraded = string(line) == ":0\r\n"
+	for _, l := range a.links {
+		for ; l.pending > 0; l.pending-- {
+			if err := a.read(l.in, t); err != nil {
+				return err
 			}
 		}
-		t.Count(allowed, degraded)
 	}
+	return nil
+}
+
+// read counts one reply.
+func (c *respCommand) read(in *bufio.Reader, t *loadgen.Tally) error {
+	var allowed, degraded bool
+	for i := range c.lines {
+		switch line, err := in.ReadSlice('\n'); {
+		case err != nil:
+			return fmt.Errorf("read answer: %w", err)
+		case line[0] == '-':
+			return fmt.Errorf("read answer: %q", line)
+		case i == c.verdict:
+			allowed = string(line) == c.allowed
+		case i == c.remaining:
+			degraded = string(line) == ":0\r\n"
+		}
+	}
+	t.Count(allowed, degraded)
 	return nil
 }

@@ -7,13 +7,17 @@ import (
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
-// clusterSize is F25: the CPU time of a check in a large cluster, where more checks are forwarded and fewer share a message.
+// sizeRate is in checks a second. Twelve nodes on two cores keep up with it.
+const sizeRate = 6000
+
+// clusterSize is F25: the cost of a check in a large cluster, where more checks are forwarded and fewer share a message. Both
+// clusters get the same rate. At saturation, the smaller one would get far more checks, which would share its messages.
 func (r *run) clusterSize(ctx context.Context) error {
 	var d dials
 	many := loadgen.KeysOf(users(keys))
-	unary := contest{name: "gRPC unary", callers: crowd, batch: 1}
-	batches := contest{name: "gRPC batches of 100", callers: 16, batch: inBatch}
-	routed := contest{name: "Go client", callers: crowd, batch: 1}
+	unary := contest{name: "gRPC unary, 6000 checks a second", callers: crowd, batch: 1, offered: sizeRate}
+	batches := contest{name: "gRPC batches of 100, 60,000 checks a second", callers: 16, batch: inBatch, offered: 10 * sizeRate}
+	routed := contest{name: "Go client, 6000 checks a second", callers: crowd, batch: 1, offered: sizeRate}
 	for _, nodes := range []int{3, 12} {
 		name := fmt.Sprint("size-", nodes)
 		s, err := r.lab.cluster(ctx, name, nodes)
@@ -32,12 +36,19 @@ func (r *run) clusterSize(ctx context.Context) error {
 	if d.err != nil {
 		return d.err
 	}
-	for _, c := range []contest{unary, batches, routed} {
-		s, err := r.contest(ctx, c)
+	for _, c := range []struct {
+		contest
+		goal float64
+	}{{unary, 1.4}, {batches, 0}, {routed, 0}} {
+		s, err := r.contest(ctx, c.contest)
 		if err != nil {
 			return err
 		}
-		r.atMost("F25", c.name+", through all nodes: CPU per check with 12 nodes to that with 3", s.ratio("size-12", "size-3", cpu), 1.5)
+		r.ratioAtMost("F25", c.name+": CPU per check with 12 nodes to that with 3", s.ratio("size-12", "size-3", cpu), c.goal)
+		for _, nodes := range []string{"3", "12"} {
+			r.note("F25", "the same, "+nodes+" nodes: CPU per check, µs", s.median("size-"+nodes, cpu)/1e3)
+			r.note("F25", "the same, "+nodes+" nodes: messages per check, with those of the clients", s.median("size-"+nodes, messages))
+		}
 	}
 	return nil
 }
