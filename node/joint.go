@@ -168,7 +168,7 @@ func (c *jointCall) attempt(ctx context.Context) {
 	c.placePeeks(b)
 	c.addDemand(1)
 	defer c.addDemand(-1)
-	if peeked := c.look(ctx, b); peeked == nowhere {
+	if peeked := c.look(ctx, b); peeked == nowhere || peeked == everywhere && c.needsNoTurns(b) {
 		c.takeAtOnce(ctx, b)
 	} else {
 		c.plan(peeked)

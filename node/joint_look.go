@@ -182,3 +182,17 @@ func (c *jointCall) races(j *jointCheck) bool {
 	}
 	return false
 }
+
+// needsNoTurns reports whether the call is one check of plain takes, and the owners that were asked first have found enough tokens for
+// all of them.
+func (c *jointCall) needsNoTurns(b *batch) bool {
+	if len(c.all) > 1 || c.retry || b.shadows || !c.uncontested() {
+		return false
+	}
+	for i := range c.parts {
+		if p, a := &c.parts[i], &c.answers[i]; p.slot == 0 || p.locks || a.Degraded || a.Kind.row().Leases || c.checks[i].Op() != bucket.OpTake {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(b.groups, func(g group) bool { return g.decidedBy != nil })
+}
