@@ -1,6 +1,10 @@
 package members
 
-import "github.com/hashicorp/memberlist"
+import (
+	"strings"
+
+	"github.com/hashicorp/memberlist"
+)
 
 // The delegates are the record, with the methods that memberlist calls.
 type (
@@ -25,14 +29,20 @@ func (d *eventDelegate) NotifyLeave(n *memberlist.Node)   { (*record)(d).remove(
 func (d *admission) NotifyAlive(n *memberlist.Node) error { return (*record)(d).admit(n) }
 
 func (d *admission) NotifyMerge(nodes []*memberlist.Node) error {
-	for _, n := range nodes {
-		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter.
-		if !isLiving(n) {
+	r, refusal := (*record)(d), error(nil)
+	id, _, _ := strings.Cut(r.name(), "@")
+	for _, n := range nodes { // all of them, since any may outrank this node
+		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter. Nor do those of an
+		// earlier run of this node, once another member was refused.
+		if !isLiving(n) || refusal != nil && strings.HasPrefix(n.Name, id+"@") {
 			continue
 		}
-		if err := (*record)(d).admit(n); err != nil {
-			return err
+		if err := r.admit(n); err != nil {
+			refusal = err
 		}
 	}
-	return (*record)(d).exchanged(nodes)
+	if refusal != nil {
+		return refusal
+	}
+	return r.exchanged(nodes)
 }

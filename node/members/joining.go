@@ -83,11 +83,3 @@ func (r *record) rivals() []Member {
 	}
 	return slices.Collect(maps.Values(all))
 }
-
-// outrankedBy returns why this node has to end although it may be active, or nil. A node that has no seeds, or has reached none,
-// begins a cluster. If its real cluster finds it and has another placement, the two would go on apart, and both be ready.
-func (r *record) outrankedBy() *RefusedError {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.outranked
-}

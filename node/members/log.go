@@ -47,6 +47,9 @@ func refusal(line string) (from, what string, ok bool) {
 	if strings.Contains(what, errItself.Error()) || strings.Contains(what, errMisdirected.Error()) {
 		return "", "", false
 	}
+	if strings.Contains(what, refusedText) {
+		return "", "", false // run records it as a refused member
+	}
 	for _, own := range []string{"Failed to send", "Failed to forward", "Failed to push"} {
 		if strings.HasPrefix(what, own) && !strings.Contains(what, errForeign.Error()) {
 			return "", "", false // this node failed to send something

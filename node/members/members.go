@@ -143,7 +143,7 @@ func New(c Config) *Members {
 	m.record.init(meta{
 		ID: c.ID, Boot: c.Boot, State: Joining, Cluster: c.Cluster, Fingerprint: c.Fingerprint,
 		MinProtocol: MinProtocol, MaxProtocol: MaxProtocol, Secured: c.Keyring != nil, RESP: c.RESP, Zone: c.Zone,
-		BySlot: c.BySlot, RESPAdvertise: c.RESPAdvertise,
+		BySlot: c.BySlot, RESPAdvertise: c.RESPAdvertise, Started: time.Now().UnixMilli(),
 	})
 	m.record.require(MinProtocol)
 	return m

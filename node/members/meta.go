@@ -36,6 +36,7 @@ type meta struct {
 
 	BySlot        bool   `json:"h,omitempty"` // see Config.BySlot
 	RESPAdvertise string `json:"a,omitempty"`
+	Started       int64  `json:"t,omitempty"` // Unix milliseconds, for outranks; 0 from an older release
 }
 
 // metaPrefix is how encoded metadata begins, in every version.
@@ -46,8 +47,8 @@ func (m meta) encode(limit int) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode node metadata: %w", err)
 	}
-	if len(data) > limit && m.LimitsFile != 0 { // it must not keep a node out that an older release lets in
-		m.LimitsFile = 0
+	if len(data) > limit && (m.LimitsFile != 0 || m.Started != 0) { // they must not keep a node out that an older release lets in
+		m.LimitsFile, m.Started = 0, 0
 		return m.encode(limit)
 	}
 	if len(data) > limit {
@@ -75,11 +76,13 @@ type RefusedError struct {
 	ID, Peer string // the other node
 	Reason   string
 
-	outranks bool // the other node is active in a cluster of this name, but with another --resp-placement
+	placement bool // the other node has the same cluster name, but differs in BySlot
 }
 
+const refusedText = "cannot be in one cluster with node"
+
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("cannot be in one cluster with node %q at %s: %s", e.ID, e.Peer, e.Reason)
+	return fmt.Sprintf(refusedText+" %q at %s: %s", e.ID, e.Peer, e.Reason)
 }
 
 // refuse returns why two nodes cannot be in one cluster, or nil.
@@ -89,7 +92,7 @@ func (m meta) refuse(other meta) *RefusedError {
 	case other.Cluster != m.Cluster:
 		reason = fmt.Sprintf("its --cluster is %q, this node's is %q", other.Cluster, m.Cluster)
 	case other.BySlot != m.BySlot:
-		return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: m.otherPlacement(other), outranks: other.State == Active}
+		return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: m.otherPlacement(other), placement: true}
 	case other.MaxProtocol < m.MinProtocol || other.MinProtocol > m.MaxProtocol:
 		reason = fmt.Sprintf("it speaks versions %d to %d of the protocol between nodes, this node %d to %d",
 			other.MinProtocol, other.MaxProtocol, m.MinProtocol, m.MaxProtocol)
@@ -99,23 +102,4 @@ func (m meta) refuse(other meta) *RefusedError {
 		return nil
 	}
 	return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: reason}
-}
-
-// otherPlacement explains why a node is refused that differs in BySlot.
-func (m meta) otherPlacement(other meta) string {
-	if other.MaxProtocol < slotsSince {
-		return "its release is too old for --resp-placement slot: upgrade all nodes first"
-	}
-	name := map[bool]string{false: "hash", true: "slot"}
-	return fmt.Sprintf("its --resp-placement is %s, this node's is %s, so a key would have two buckets: expected the same on all nodes. "+
-		"To change it, stop all nodes before you start the first with the new value", name[other.BySlot], name[m.BySlot])
-}
-
-// leastProtocol returns the version that other nodes need even without any limits. Older nodes do not know BySlot, and refuse
-// this node for its version.
-func (m meta) leastProtocol() int {
-	if m.BySlot {
-		return slotsSince
-	}
-	return MinProtocol
 }

@@ -14,10 +14,11 @@ import (
 // entry is what is known of a member: what it last said about itself in gossip, and what this node has seen.
 type entry struct {
 	Member
-	meta   string    // its metadata, as it was received
-	guest  bool      // its metadata says that it is a guest: see reach.go
-	diedAt time.Time // when gossip last found it dead; it may be listed again since
-	goneAt time.Time // when its peer port last refused connections, or another boot answered there
+	meta    string    // its metadata, as it was received
+	guest   bool      // its metadata says that it is a guest: see reach.go
+	started int64     // see meta.Started
+	diedAt  time.Time // when gossip last found it dead; it may be listed again since
+	goneAt  time.Time // when its peer port last refused connections, or another boot answered there
 	// missedPings counts the probes in a row that it has answered over TCP, but not by UDP.
 	missedPings int
 	probeState
@@ -284,7 +285,7 @@ func (r *record) put(n *memberlist.Node) {
 	if err != nil || m.Boot == r.self.Boot {
 		return // admit has reported the error; or the member is this node itself
 	}
-	next := entry{meta: string(n.Meta), guest: m.Guest, Member: Member{
+	next := entry{meta: string(n.Meta), guest: m.Guest, started: m.Started, Member: Member{
 		ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured,
 		Gossip: gossipOf(n), RESP: m.RESP, Zone: m.Zone, LimitsFile: m.LimitsFile, RESPAdvertise: m.RESPAdvertise,
 	}}
@@ -327,7 +328,7 @@ func (r *record) admit(n *memberlist.Node) error {
 	defer r.mu.Unlock()
 	if refusal := r.self.refuse(other); refusal != nil {
 		r.refusal, r.refusedID = refusal, other.ID
-		if refusal.outranks && len(r.others) == 0 && r.firstExchange.IsZero() {
+		if refusal.placement && r.outranks(other) {
 			r.outranked = refusal
 		}
 		r.poke()

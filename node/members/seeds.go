@@ -116,7 +116,8 @@ func (m *Members) isCutOff() bool {
 // logged once, and ends this node if it is joining and the two can never be in one cluster.
 func (m *Members) exchangeFailed(addr string, err error) {
 	refusal := m.record.refusalIn(err)
-	if refused, ok := refusal.(*RefusedError); ok && m.record.state() == Joining {
+	refused, _ := refusal.(*RefusedError)
+	if refused != nil && m.record.state() == Joining {
 		m.fail(refused)
 		return
 	}
@@ -130,7 +131,10 @@ func (m *Members) exchangeFailed(addr string, err error) {
 	if !m.remarks.isNew(addr, refusal.Error()) {
 		return
 	}
-	if m.search.has(addr) {
+	if refused != nil && refused.placement {
+		m.config.Logger.Error("a node of this cluster has another --resp-placement, and shares no limits with this one: stop it, "+
+			"unless it has exited by itself", "addr", addr, "error", refusal)
+	} else if m.search.has(addr) {
 		m.config.Logger.Warn("a seed belongs to another cluster, and nothing is shared with it: take it out of --join before the next start, or the two become one",
 			"addr", addr, "error", refusal)
 	} else {

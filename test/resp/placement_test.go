@@ -160,6 +160,33 @@ func TestNodeWithAnotherPlacementEnds(t *testing.T) {
 	}
 }
 
+// The changed nodes have formed a cluster before the last unchanged one finds them.
+func TestYoungerClusterWithAnotherPlacementEnds(t *testing.T) {
+	long.Only(t)
+	for _, way := range [][2]string{{"hash", "slot"}, {"slot", "hash"}} {
+		c := harness.Start(t, config(3, "--resp-placement", way[0]))
+		c.WaitSettled(true)
+		changed, last := c.Nodes()[:2], c.Nodes()[2]
+		last.Stop()
+		for _, n := range changed {
+			n.Kill()
+		}
+		for _, n := range changed {
+			n.Seeds = []string{changed[0].Gossip}
+			n.Restart("--resp-placement", way[1])
+		}
+		wait.For(t, harness.Slow, "the changed nodes to be ready", func() bool { return changed[0].Ready() && changed[1].Ready() })
+		last.Continue()
+		for _, n := range changed {
+			refused(t, n, fmt.Sprintf("its --resp-placement is %s, this node's is %s", way[0], way[1]))
+		}
+		wait.For(t, harness.Slow, "the unchanged node to be ready", last.Ready)
+		if strings.Contains(last.Log(), "take it out of --join") {
+			t.Errorf("the log advises to keep the nodes apart:\n%s", last.Log())
+		}
+	}
+}
+
 func TestPlacementBySlotBesideAnOldNode(t *testing.T) {
 	long.Only(t)
 	for _, commit := range released.Commits(t) {

@@ -6,7 +6,7 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-const clusterUsage = "SLOTS | SHARDS | NODES | MYID | INFO"
+const clusterUsage = "SLOTS | SHARDS | NODES | MYID | INFO | KEYSLOT key"
 
 // cluster answers what Redis Cluster clients ask before they send anything else.
 func cluster(c *conn, cmd command) error {
@@ -21,6 +21,10 @@ func cluster(c *conn, cmd command) error {
 	case "MYID":
 		m, _ := c.reachableShards()
 		return c.say(m.self.redisID())
+	case "KEYSLOT":
+		if len(cmd) == 3 {
+			return c.say(ring.Slot(string(cmd[2])))
+		}
 	case "INFO":
 		m, _ := c.reachableShards()
 		return c.say(verbatim(fmt.Sprintf("cluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%[1]d\r\n"+

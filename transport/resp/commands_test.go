@@ -143,6 +143,7 @@ func TestCommands(t *testing.T) {
 			"COMMAND GETKEYS TOKENRING.CHECK api a 2 -> ['a']", "COMMAND GETKEYS del a b -> ['a' 'b']", "COMMAND GETKEYS TTL -> -ERR…",
 			"COMMAND GETKEYS TOKENRING.CHECK vendor a MAX_WAIT_MS 500 DRY_RUN WITHLOCKED -> ['a']",
 			"COMMAND INFO tokenring.check -> [['tokenring.check' -3 [+write] 2 2 1 [] [] [] []]]",
+			"CLUSTER KEYSLOT {foo}:posts -> 12182", "CLUSTER KEYSLOT -> -ERR…KEYSLOT key",
 			"CLUSTER SLOTS -> [[0 8191 ['10.0.0.1' 6379 '…']] [8192 16383 ['10.0.0.2' 6379 '…']]]",
 			"CLUSTER NODES -> '… 10.0.0.2:6379@0 myself,master - 0 0 1 connected 8192-16383\n'",
 		},

@@ -99,7 +99,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 		s.warn(log)
 		log.Info("started", "version", c.Version, "http", listenAddrs(c.Ports.HTTP), "grpc", listenAddrs(c.Ports.GRPC),
 			"resp", listenAddrs(c.Ports.RESP), "admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
-			"backend", s.Backend, "max-memory", sizeText(s.MaxMemory), "secure", s.securedPorts())
+			"backend", s.Backend, "resp-placement", s.RESPPlacement, "max-memory", sizeText(s.MaxMemory), "secure", s.securedPorts())
 		go manager.tellReady(ctx, n.Ready)
 		go bound.run(ctx, n.SetMaxMemory)
 		select {

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"crypto/sha256"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"strconv"
@@ -101,7 +102,12 @@ var settings = []setting{
 		set:   func(s *Settings, v string) error { s.RESPAdvertise = strings.Join(entries(v), ","); return nil }},
 	{name: "resp-placement", field: "RESPPlacement", kind: "name", value: nodeDefaults.RESPPlacement,
 		usage: "placement of CL.THROTTLE keys, the same on all nodes: hash, or slot so that Redis Cluster clients call each key's owner",
-		set:   func(s *Settings, v string) error { s.RESPPlacement = v; return nil }},
+		set: func(s *Settings, v string) error {
+			if s.RESPPlacement = v; v == "" { // which a Config takes for the default
+				return errors.New("it is empty: expected hash or slot")
+			}
+			return nil
+		}},
 	{name: "admin", field: "Ports.Admin", kind: "address", value: "127.0.0.1:8082",
 		usage: "listen address of the admin API, admin page, /metrics and pprof; a non-loopback address requires --tokens",
 		set:   func(s *Settings, v string) error { return SetListen(&s.Admin, v) }},
