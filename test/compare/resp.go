@@ -77,6 +77,7 @@ func (l *lab) bySlot(ctx context.Context, name string) (contestant, error) {
 	defer client.Close()
 	var ranges []redis.ClusterSlot
 	if err = awaitSettled(ctx, s.admin); err == nil {
+		//lint:ignore SA1019 most cluster clients still send this command
 		ranges, err = client.ClusterSlots(ctx).Result()
 	}
 	if err != nil {

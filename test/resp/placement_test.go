@@ -36,6 +36,7 @@ func announced(t *testing.T, n *harness.Node) []string {
 			tables[command][slot] = addr
 		}
 	}
+	//lint:ignore SA1019 most cluster clients still send this command
 	for _, s := range client.ClusterSlots(t.Context()).Val() {
 		note("SLOTS", s.Nodes[0].Addr, s.Start, s.End)
 	}
