@@ -172,19 +172,30 @@ func report(t *testing.T, c *harness.Cluster) {
 }
 
 // spend takes tokens from each bucket of a kind, and wants the checks to be allowed, or to be denied. A check
-// is sent again as long as its answer is degraded.
+// whose answer is degraded may have counted, so it is sent again only if a peek through the same node finds that it has not.
 func spend(t *testing.T, nodes []*harness.Node, kind string, tokens int, allowed bool) {
 	t.Helper()
 	var callers sync.WaitGroup
 	for i := range splitKeys {
 		callers.Go(func() {
+			c := harness.Check{Limit: "ten", Key: fmt.Sprintf("%s-%d", kind, i)}
+			peek := harness.Check{Limit: c.Limit, Key: c.Key, Cost: new(int64)}
 			for k := range tokens {
-				c := harness.Check{Limit: "ten", Key: fmt.Sprintf("%s-%d", kind, i)}
 				var a harness.Answer
-				err := wait.Until(harness.Slow, func() bool {
+				before := int64(-1) // tokens, once a peek has found them
+				decide := func(c harness.Check) bool {
 					var err error
 					a, err = nodes[(i+k)%len(nodes)].Check(inTime(t), c)
 					return err == nil && !a.Degraded
+				}
+				err := wait.Until(harness.Slow, func() bool {
+					if !decide(peek) {
+						return false
+					} else if a.Remaining < before {
+						return true // the peek is allowed, as the take was
+					}
+					before = a.Remaining
+					return decide(c)
 				})
 				if err != nil || a.Allowed != allowed {
 					t.Errorf("token %d of %s: %+v, %v, want allowed %t", k+1, c.Key, a, err, allowed)
