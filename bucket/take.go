@@ -118,12 +118,13 @@ type Outcome struct {
 	Decision
 	Err error
 	Usage
-	Customer *Customer // nil without Take.Recall
+	Customer  *Customer // nil without Take.Recall
+	LockBegan bool      // this take has locked the key; owners of older releases do not say so
 }
 
 // set fills in the outcome of a take from the response of a bucket that remembers these tiers.
 func (o *Outcome) set(t *Take, r *algo.Response, tiers algo.Tiers) {
-	o.Decision, o.Usage = Decision(r.Decision), Usage{r.Used, PeriodID(r.Period)}
+	o.Decision, o.Usage, o.LockBegan = Decision(r.Decision), Usage{r.Used, PeriodID(r.Period)}, r.LockBegan
 	if t.Recall && r.Period != 0 {
 		last := tiers.Last()
 		o.Customer = &Customer{last.Plan, int(last.Day), r.End}

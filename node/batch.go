@@ -52,6 +52,7 @@ func (n *Node) check(ctx context.Context, budget, whole time.Duration, checks []
 	}
 	n.decideBatch(ctx, set, budget, checks, answers)
 	set.count(answers)
+	n.observe(set, checks, answers[:len(checks)])
 }
 
 // decideBatch decides checks independently of each other, and ignores Check.Joint. The budget is the longest
@@ -314,6 +315,7 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			n.denied.Add(&g.takes[i], &g.outs[i], begin.Add(took))
 		}
 		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
+		n.observeOutcome(b.rules[at], a.Plan, &g.takes[i], &g.outs[i])
 		if path == pathForwarded {
 			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
 		}

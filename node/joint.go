@@ -38,6 +38,9 @@ import (
 // A limit with a lockout is told which tokens a check may still give back, and whether it has: see bucket.Take.Held. That costs an
 // allowed check one more round trip, unless the limit was the last to be asked.
 //
+// A quota with thresholds is asked after all other limits, for one more round trip. Otherwise tokens that are only held could
+// cross a threshold, which the next check would cross again.
+//
 // Tokens to give back are sent to the present holder. If it cannot be reached, they are owed, and settle
 // gives them back later.
 
@@ -61,6 +64,7 @@ type part struct {
 	tokens int64       // that the look has found or presumes
 	empty  bool        // they are too few for it
 	locks  bool        // a denial locks its key
+	last   bool        // it has thresholds, which tokens that are given back must not cross
 	asked  bool        // it has its answer
 	taken  bool        // it has taken tokens, which are given back if another part is denied
 }
@@ -168,7 +172,7 @@ func (c *jointCall) attempt(ctx context.Context) {
 	c.placePeeks(b)
 	c.addDemand(1)
 	defer c.addDemand(-1)
-	if peeked := c.look(ctx, b); peeked == nowhere || peeked == everywhere && c.needsNoTurns(b) {
+	if peeked := c.look(ctx, b); !c.hasLast() && (peeked == nowhere || peeked == everywhere && c.needsNoTurns(b)) {
 		c.takeAtOnce(ctx, b)
 	} else {
 		c.plan(peeked)

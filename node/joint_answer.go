@@ -41,6 +41,7 @@ func (c *jointCall) conclude(j *jointCheck) {
 		}
 	}
 	c.limits.count(answers[best:][:1])
+	c.observe(j)
 	if parts := answers[first:][:len(j.parts)]; !c.checks[first].Itemized {
 		verdict := Verdict(parts)
 		for i := range parts {
@@ -54,6 +55,15 @@ func (c *jointCall) tellApart(j *jointCheck) {
 	for _, part := range j.parts {
 		c.undo(j, part)
 		c.limits.count(c.answers[part:][:1])
+	}
+	c.observe(j)
+}
+
+// observe reports the parts of a joint check, unless it was refused with an error.
+func (c *jointCall) observe(j *jointCheck) {
+	first, end := j.parts[0], j.parts[0]+len(j.parts)
+	if !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil }) {
+		c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])
 	}
 }
 

@@ -47,6 +47,7 @@ func (c *jointCall) placePeeks(b *batch) {
 		for at, i := range g.index {
 			c.parts[i].slot, c.parts[i].remote = n.demand.Slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
 			c.parts[i].locks = g.takes[at].Limit.Options().Lockout > 0
+			c.parts[i].last = b.rules[i].NotifyAt() != nil
 		}
 	}
 }
@@ -58,7 +59,7 @@ func (c *jointCall) look(ctx context.Context, b *batch) scope {
 		if c.presumeReserves(b) && c.uncontested() {
 			return nowhere
 		}
-		if c.remoteTakes() <= 1 {
+		if c.remoteTakes() <= 1 && !c.hasLast() {
 			if c.peek(ctx, b, here); c.uncontested() {
 				return here
 			}
@@ -88,6 +89,11 @@ func (c *jointCall) presumeReserves(b *batch) bool {
 		}
 	}
 	return true
+}
+
+// hasLast reports whether a part has to follow the others of its check.
+func (c *jointCall) hasLast() bool {
+	return slices.ContainsFunc(c.parts, func(p part) bool { return p.last })
 }
 
 // remoteTakes returns how many buckets elsewhere can deny a check of several limits.

@@ -27,16 +27,9 @@ func (c *jointCall) plan(peeked scope) {
 			last = max(last, c.parts[i].turn)
 		}
 	}
-	// Limits with a lockout follow the others, so that few of their tokens are held.
-	others := last + 1
-	for _, j := range c.open {
-		for _, i := range j.parts {
-			if p := &c.parts[i]; p.locks && peeked == everywhere {
-				p.turn += others
-				last = max(last, p.turn)
-			}
-		}
-	}
+	// Limits with a lockout follow the others, so that few of their tokens are held, and then those with thresholds.
+	last = c.postpone(last, func(p *part) bool { return p.locks && peeked == everywhere })
+	last = c.postpone(last, func(p *part) bool { return p.last })
 	// Parts whose holder did not answer the look come last, since asking again may use up the time budget.
 	for _, j := range c.open {
 		for _, i := range j.parts {
@@ -46,6 +39,20 @@ func (c *jointCall) plan(peeked scope) {
 		}
 	}
 	c.turns = last + 2
+}
+
+// postpone moves some parts behind the last turn, in their order, and returns the new last turn.
+func (c *jointCall) postpone(last int, moves func(*part) bool) int {
+	others := last + 1
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if p := &c.parts[i]; moves(p) {
+				p.turn += others
+				last = max(last, p.turn)
+			}
+		}
+	}
+	return last
 }
 
 // nameLeases gives the places of each joint check the same id, since they belong to one lease.

@@ -34,7 +34,7 @@ type metrics struct {
 // checkCounts counts the checks of one limit.
 type checkCounts struct {
 	allowed, denied, failed, shadowed prometheus.Counter
-	top, shadowTop                    topDenied
+	top, shadowTop, busiest           topDenied
 	beside                            *besideCounts
 }
 

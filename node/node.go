@@ -61,6 +61,8 @@ type Config struct {
 	Peers   Peers
 	Redis   Store // for the failure policy redis; nil if this node has no Redis
 
+	Observer Observer // may be nil
+
 	Limits       *limits.Set   // in force until SetLimits; limits.Default
 	InlinePolicy limits.Policy // failure policy of limits that checks bring along
 	Budget       time.Duration // longest wait for the holder and the policy redis together; 100 ms

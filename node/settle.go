@@ -194,6 +194,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 			switch {
 			case err == nil:
 				n.ownShare.Paid(d, n.division())
+				n.observeOutcome(n.Limits().Resolve(d.Name, d.Key), d.Tier.Plan, &g.takes[j], &g.outs[j])
 			case errors.Is(err, bucket.ErrLimit): // the store will never apply it
 				n.owed.Drop(d, "lost")
 			case (stashes && d.Refused || err == bucket.ErrFull) && time.Since(d.OwedAt) > retryFullFor:

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/input"
@@ -40,9 +41,9 @@ type deniedPlace struct {
 	inherited int64 // part of the count that other keys may have caused
 }
 
-func (c *deniedCount) add(key string) {
+func (c *deniedCount) add(key string, n int64) {
 	if at, ok := c.at[key]; ok {
-		c.places[at].count++
+		c.places[at].count += n
 		return
 	}
 	if c.at == nil {
@@ -51,10 +52,10 @@ func (c *deniedCount) add(key string) {
 	if len(c.places) < topKeys {
 		key = strings.Clone(key) // it may be part of a whole request
 		c.at[key] = len(c.places)
-		c.places = append(c.places, deniedPlace{key: key, count: 1})
+		c.places = append(c.places, deniedPlace{key: key, count: n})
 		return
 	}
-	if rand.Int64N(c.lowest+1) > 0 {
+	if rand.Int64N(c.lowest+n) >= n {
 		return
 	}
 	at := 0
@@ -68,7 +69,7 @@ func (c *deniedCount) add(key string) {
 	delete(c.at, p.key)
 	key = strings.Clone(key)
 	c.at[key] = at
-	*p = deniedPlace{key: key, count: p.count + 1, inherited: p.count}
+	*p = deniedPlace{key: key, count: p.count + n, inherited: p.count}
 }
 
 // A topDenied knows which keys of one limit were denied most in the last minutes. It counts in turns, and
@@ -76,18 +77,37 @@ func (c *deniedCount) add(key string) {
 type topDenied struct {
 	mu          sync.Mutex
 	now, before deniedCount
+	samples     int64         // in the present turn
+	skip        atomic.Uint32 // sample counts one key in 2^skip
 }
 
 func (t *topDenied) add(key string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.now.add(key)
+	t.now.add(key, 1)
+}
+
+// sample is add for allowed checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
+// fewer it counts, and the more each of them weighs.
+func (t *topDenied) sample(key string) {
+	const perStep, mostSkip = 1 << 14, 6
+	weight := uint32(1) << t.skip.Load()
+	if weight > 1 && rand.Uint32()&(weight-1) != 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.now.add(key, int64(weight))
+	if t.samples++; t.samples%perStep == 0 {
+		t.skip.Store(uint32(min(t.samples/perStep, mostSkip)))
+	}
 }
 
 func (t *topDenied) turn() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.before, t.now = t.now, deniedCount{}
+	t.before, t.now, t.samples = t.now, deniedCount{}, 0
+	t.skip.Store(0)
 }
 
 // list appends the keys of both turns. It counts only denials that the keys themselves have caused.
@@ -119,6 +139,11 @@ func (n *Node) TopDenied(limit string) []DeniedKey {
 // TopShadowDenied is TopDenied for checks that were allowed only because of shadow mode.
 func (n *Node) TopShadowDenied(limit string) []DeniedKey {
 	return n.topOf(limit, func(c *checkCounts) *topDenied { return &c.shadowTop })
+}
+
+// TopChecked is TopDenied for all checks with a cost, which DeniedKey.Denied then counts. On a busy limit that is an estimate.
+func (n *Node) TopChecked(limit string) []DeniedKey {
+	return n.topOf(limit, func(c *checkCounts) *topDenied { return &c.busiest })
 }
 
 func (n *Node) topOf(limit string, top func(*checkCounts) *topDenied) []DeniedKey {
@@ -156,6 +181,7 @@ func (n *Node) turnTop() {
 	for _, counts := range set.counts {
 		counts.top.turn()
 		counts.shadowTop.turn()
+		counts.busiest.turn()
 	}
 	set.undefined.turn()
 }

@@ -240,7 +240,8 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 		return bucket.Outcome{Err: errForgotten}, now
 	}
 	values, o.Customer = cutCustomer(values)
-	values, wait, locked, now := cutTimes(values)
+	values, times := cutTimes(values)
+	now = times.now
 	if j.period.id != 0 && (len(values) == 6 || len(values) == 8) {
 		used, _ := values[5].(int64)
 		o.Usage = bucket.Usage{Used: max(used, 0), Period: j.period.actual(values[6:])}
@@ -252,26 +253,32 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 		reply.SetVal(values)
 	}
 	if o.Decision, o.Err = decision(reply); o.Err == nil {
-		o.Wait, o.LockedFor = wait, locked
+		o.Wait, o.LockedFor, o.LockBegan = times.wait, times.locked, times.lockBegan
 	}
 	return o, now
 }
 
-// cutTimes removes Decision.Wait, Decision.LockedFor and the time of Redis from the end of a reply. It leaves invalid ones for
-// decision to refuse.
-func cutTimes(values []any) (rest []any, wait, locked time.Duration, now time.Time) {
+// replyTimes are what lockout.lua adds to a reply.
+type replyTimes struct {
+	wait, locked time.Duration
+	now          time.Time // of Redis
+	lockBegan    bool
+}
+
+// cutTimes removes the times from the end of a reply. It leaves invalid ones for decision to refuse.
+func cutTimes(values []any) (rest []any, times replyTimes) {
 	if len(values) == 0 {
-		return values, 0, 0, now
+		return values, times
 	}
-	if last, _ := values[len(values)-1].([]any); len(last) == 3 {
+	if last, _ := values[len(values)-1].([]any); len(last) == 3 || len(last) == 4 {
 		w, isWait := last[0].(int64)
 		l, isLock := last[1].(int64)
 		at, isTime := last[2].(int64)
 		if isWait && isLock && isTime && min(w, l) >= 0 && max(w, l) <= maxTime {
-			return values[:len(values)-1], microseconds(w), microseconds(l), time.UnixMicro(at)
+			return values[:len(values)-1], replyTimes{microseconds(w), microseconds(l), time.UnixMicro(at), len(last) == 4}
 		}
 	}
-	return values, 0, 0, now
+	return values, times
 }
 
 // decision reads the reply of the script.

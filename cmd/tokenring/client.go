@@ -175,7 +175,10 @@ func (a *address) local() bool {
 }
 
 // A refusedError is the error that a node has answered with.
-type refusedError struct{ code, message string }
+type refusedError struct {
+	code, message string
+	noAdminRoute  bool // an admin port does not know the path, perhaps because its node is too old
+}
 
 func (e *refusedError) Error() string { return e.message }
 
@@ -193,7 +196,8 @@ func (a *address) refusal(status int, answer []byte) error {
 	if json.Unmarshal(answer, &body) != nil || body.Error.Message == "" {
 		return fmt.Errorf("%s does not answer as the %s port of a node does: status %d: %.100q", a.addr, a.port, status, answer)
 	}
-	e := &refusedError{body.Error.Code, body.Error.Message}
+	e := &refusedError{code: body.Error.Code, message: body.Error.Message}
+	e.noAdminRoute = strings.HasPrefix(e.message, "there is nothing at")
 	switch {
 	case e.code == "unknown_limit":
 		e.message += ": " + a.command("limits get") + " lists all limits"

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -74,9 +75,11 @@ func newKeyShow() *cobra.Command {
 	c := newKeyCommand(&cobra.Command{
 		Use:     "show LIMIT KEY",
 		Aliases: otherReadVerbs("show"),
-		Short:   "Show the remaining tokens of a key, without consuming any",
-		Long: `Show the remaining tokens of a key, without consuming any. A quota remembers the
-plan and the billing day of each key. For other limits, name the plan.`,
+		Short:   "Show what a key has left, its rule and its recent events",
+		Long: `Show what a key has left, without consuming anything. Also show which rule,
+plan, grant or ban applies and where it came from, and the key's recent denials,
+lockouts and thresholds. A quota remembers the plan and the billing day of each
+key. For other limits, name the plan.`,
 		Example: `  tokenring key show api user:123
   tokenring key show user:123 --limit api
   tokenring key show api acme --plan pro --anchor-day 17
@@ -86,7 +89,16 @@ plan and the billing day of each key. For other limits, name the plan.`,
 		if err != nil {
 			return err
 		}
-		return show(c, p.format, answer, a.lines(&t, &who))
+		text := a.lines(&t, &who) + a.Rule.explain(&a)
+		if a.Rule == nil && !strings.HasPrefix(t.limit, "envoy:") { // an older node
+			return show(c, p.format, answer, text)
+		}
+		if recent, err := p.recentEvents(c.Context(), t.limit, a.eventKey(t.key)); err == nil {
+			answer, text = recent.addTo(answer), text+recent.summary(p, t.limit, a.Key)
+		} else if !lacksRoute(err) {
+			warn(c, "the key's events are not shown: %v", err)
+		}
+		return show(c, p.format, answer, text)
 	})
 	who.addFlags(c)
 	return c
@@ -108,12 +120,22 @@ func (p *adminPort) askKey(c *cobra.Command, method string, t *keyTarget, suffix
 	return a, answer, nil
 }
 
-// explainOldRoute rewords the refusal of a route below /v1/keys that the node lacks.
+// explainOldRoute rewords the refusal of a route that changes keys, which the node lacks.
 func (p *adminPort) explainOldRoute(err error) error {
-	if refusedWith(err, "not_found") && strings.HasPrefix(err.Error(), "there is nothing at") {
+	if lacksRoute(err) {
 		return fmt.Errorf("the node at %s is too old for this command, and nothing was changed: upgrade all nodes first", p.addr)
 	}
 	return err
+}
+
+func lacksRoute(err error) bool {
+	e, ok := errors.AsType[*refusedError](err)
+	return ok && e.noAdminRoute
+}
+
+// tooOld returns the error for a node that cannot be asked for something yet.
+func (p *adminPort) tooOld() error {
+	return fmt.Errorf("the node at %s is too old for this: upgrade it, or name another node with --admin", p.addr)
 }
 
 // lines returns all that applies to a key, for people.
@@ -164,6 +186,7 @@ type keyState struct {
 	Grant       *admin.Layer `json:"grant"`
 	AnchorDay   int          `json:"anchor_day"`
 	PlanUnknown bool         `json:"plan_unknown"`
+	Rule        *appliedRule `json:"rule"` // nil from an older node, and for a rule for Envoy
 	restored
 }
 

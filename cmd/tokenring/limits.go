@@ -37,7 +37,7 @@ the limits and start the nodes with serve --limits:
 		Example: `  tokenring limits get
   tokenring limits set api --rate 100/m
   tokenring limits apply limits.yaml`,
-	}, newLimitsGet(), newLimitsSet(), newLimitsRemove(), newLimitsApply())
+	}, newLimitsGet(), newLimitsSet(), newLimitsRemove(), newLimitsApply(), newLimitsSuggest())
 }
 
 func newLimitsGet() *cobra.Command {

@@ -31,6 +31,7 @@ var fieldSamples = map[string]struct{ typed, shown, with string }{
 	"plan":       {"pro", "pro", ""},
 	"anchor_day": {"17", "17", "quota=5/month"},
 	"keep_usage": {"1w", "7d", "quota=5/week"},
+	"notify_at":  {"[100, 80]", "[80,100]", "quota=5/week"},
 	"then":       {`{"quota":"1k/Month"}`, `{"quota":"1000/month"}`, "quota=5/month expires=2099-03-01"},
 	"expires":    {"2099-03-01", "2099-03-01T00:00:00Z", "quota=5/month"},
 }

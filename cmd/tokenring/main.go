@@ -78,8 +78,8 @@ func newRoot() *cobra.Command {
 		Example: `  tokenring serve
   tokenring cluster --nodes 3
   tokenring check user:123`,
-	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newUsage(),
-		newKeyring(), newValidate(), newBench(), newVersion())
+	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newEvents(),
+		newUsage(), newKeyring(), newValidate(), newBench(), newVersion())
 	addVersionFlag(root)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	addHelp(root)

@@ -14,23 +14,58 @@ import (
 )
 
 func newTop() *cobra.Command {
-	return newAdminCommand(&cobra.Command{
+	by := "denied"
+	c := newAdminCommand(&cobra.Command{
 		Use:   "top LIMIT",
-		Short: "List the keys that a limit denies most",
+		Short: "List the keys that a limit denies most, or its busiest keys",
 		Long: `List the keys that a limit denied most in the last five to ten minutes, across
 all nodes. Checks that only shadow mode allowed are listed separately, under
-SHADOW DENIED. Counts are lower bounds. A secret limit shows digests.`,
-		Example:           "  tokenring top api\n  tokenring top api -o json",
+SHADOW DENIED. Counts are lower bounds. A secret limit shows digests.
+
+With --by checks, list the keys with the most checks, whether allowed or denied.
+On a busy limit these counts are estimates.`,
+		Example:           "  tokenring top api\n  tokenring top api --by checks\n  tokenring top api -o json",
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
-	}, listTop)
+	}, func(c *cobra.Command, p *adminPort, args []string) error {
+		if err := checkLimitName(args[0]); err != nil {
+			return err
+		}
+		if by == "checks" {
+			return listBusiest(c, p, args[0])
+		}
+		return listTop(c, p, args[0])
+	})
+	addChoice(c, &by, "by", "", "what to count: denied or checks", "denied", "checks")
+	return c
 }
 
-func listTop(c *cobra.Command, p *adminPort, args []string) error {
-	limit := args[0]
-	if err := checkLimitName(limit); err != nil {
+func listBusiest(c *cobra.Command, p *adminPort, limit string) error {
+	var top struct {
+		Keys []struct {
+			Key    string
+			Checks int
+		}
+		Missing []admin.Missing
+	}
+	answer, err := p.read(c.Context(), http.MethodGet, "/v1/top?by=checks&limit="+url.QueryEscape(limit), nil, &top, func() bool { return top.Keys != nil })
+	if refusedWith(err, "invalid_argument") { // older nodes know only the parameter limit
+		return p.tooOld()
+	} else if err != nil {
 		return err
 	}
+	t, text := newTable("KEY", "CHECKS"), limit+" has had no checks in the last five minutes.\n"
+	for _, k := range top.Keys {
+		t.row(printable(k.Key), k.Checks)
+		text = t.String()
+	}
+	for _, m := range top.Missing {
+		text += fmt.Sprintf("Checks on %s are missing: %s.\n", m.Node, printable(m.Why))
+	}
+	return show(c, p.format, answer, text)
+}
+
+func listTop(c *cobra.Command, p *adminPort, limit string) error {
 	var top admin.Top
 	answer, err := p.read(c.Context(), http.MethodGet, "/v1/top?limit="+url.QueryEscape(limit), nil, &top, func() bool { return top.Keys != nil })
 	if err != nil {

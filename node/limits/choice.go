@@ -17,6 +17,7 @@ import (
 type catalog struct {
 	plans    map[string]tier
 	planFrom string
+	notifyAt []int
 	billing  bucket.Billing
 	base     bucket.Limit // the limit's own numbers
 }
@@ -26,6 +27,7 @@ type tier struct {
 	name      string
 	limit     bucket.Limit
 	unlimited bool
+	text      string // see Set.Parameters
 }
 
 // catalog returns the catalog of a limit that has been validated.
@@ -36,13 +38,16 @@ func (t *Terms) catalog() *catalog {
 
 func (t *Terms) readCatalog() (*catalog, error) {
 	x := t.Extras.Terms()
-	if x.Plans == "" && x.KeepUsage == "" && x.AnchorDay == 0 {
+	if x.Plans == "" && x.KeepUsage == "" && x.AnchorDay == 0 && x.NotifyAt == "" {
 		return nil, nil
 	}
 	c := &catalog{plans: map[string]tier{}, planFrom: x.PlanFrom, billing: bucket.Billing{AnchorDay: int(x.AnchorDay)}}
 	plans, err := planTerms(x.Plans, t)
 	if err == nil && x.KeepUsage != "" {
 		c.billing.Keep, err = parseKeep(x.KeepUsage)
+	}
+	if err == nil && x.NotifyAt != "" {
+		c.notifyAt, err = parseNotifyAt(x.NotifyAt)
 	}
 	if err != nil {
 		return nil, err
@@ -51,7 +56,7 @@ func (t *Terms) readCatalog() (*catalog, error) {
 	c.base = billed(t.withOptions(c.base), c.billing)
 	for name, plan := range plans {
 		l, _ := plan.limit(t)
-		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited}
+		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited, plan.String()}
 	}
 	return c, nil
 }

@@ -32,6 +32,7 @@ type ExtraTerms struct {
 	KeepUsage string `json:"keep_usage,omitempty"`
 	MaxWait   string `json:"max_wait,omitempty"`
 	Lockout   string `json:"lockout,omitempty"`
+	NotifyAt  string `json:"notify_at,omitempty"` // a JSON list of percentages, sorted
 
 	AnchorDay int64 `json:"anchor_day,omitempty"`
 
@@ -117,6 +118,9 @@ func (x ExtraTerms) describe() (parts []string) {
 	if x.KeepUsage != "" {
 		parts = append(parts, "keep_usage "+x.KeepUsage)
 	}
+	if x.NotifyAt != "" {
+		parts = append(parts, "notify_at "+x.NotifyAt)
+	}
 	if x.MaxWait != "" {
 		parts = append(parts, "max_wait "+x.MaxWait)
 	}
@@ -152,7 +156,7 @@ func (e *Entry) validateExtras() error {
 	case err != nil:
 	case x.Layer == "" && (x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0):
 		return errors.New("an edit mixes the fields of layers and overrides")
-	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout != "":
+	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt != "":
 		return errors.New("an edit mixes the fields of limits and overrides")
 	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
 		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))

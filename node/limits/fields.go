@@ -164,6 +164,12 @@ var fieldTable = [...]Field{
 		noun:  "a duration", Allowed: keepAllowed, extra: storeKeepUsage,
 	},
 	{
+		Name: "notify_at", Scope: InLimit,
+		Of:    func(s *Spec) Value { return Value{Text: &s.NotifyAt, JSON: true} },
+		Usage: "`percentages` of a key's quota at which its usage causes a threshold event, such as 80,100",
+		noun:  "a list of percentages", Allowed: notifyAllowed, canonical: canonicalNotifyAt, extra: storeNotifyAt,
+	},
+	{
 		Name: "expires", Scope: InOverride,
 		Of:    func(s *Spec) Value { return Value{Text: &s.Expires} },
 		Usage: "`time` at which the override stops applying, such as 2027-03-01T00:00:00Z",

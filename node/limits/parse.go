@@ -263,6 +263,8 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 			*v.Number = p.count(n, path, field)
 		case field.Name == "plans":
 			*v.Text = p.plans(n, path)
+		case field.Name == "notify_at" && n.Kind == yaml.SequenceNode:
+			*v.Text = p.percentages(n, path)
 		case field.Name == "then":
 			*v.Text = p.then(n, path)
 		case field.noun == "":

@@ -55,7 +55,7 @@ func (t *Terms) ruleFor(of *Entry, c *catalog, onFailure Policy) *Rule {
 		Name: of.Limit, Limit: of.withOptions(amount), Version: of.Version, Unlimited: numbers.Unlimited,
 		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret, Since: of.Time * int64(time.Second),
 	}
-	if version := max(t.needs(), of.needs()); version > firstVersion {
+	if version := max(t.ownerNeeds(), of.ownerNeeds()); version > firstVersion {
 		r.Needs = uint8(version)
 	}
 	if of.OnFailure != "" {

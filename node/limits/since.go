@@ -54,6 +54,9 @@ func (s *Set) needs(editsOnly bool) int {
 		if !editsOnly || l.entry.Version > 0 {
 			version = max(version, int(l.rule.Needs))
 		}
+		if editsOnly && l.entry.Version > 0 {
+			version = max(version, l.entry.needs())
+		}
 		version = max(version, l.overridesNeed(&l.entry.Terms, editsOnly))
 	}
 	return version
@@ -90,12 +93,19 @@ func (l *limit) overridesNeed(of *Terms, editsOnly bool) int {
 	return version
 }
 
+// needs returns the version that a node must speak to keep and to pass on an edit with these terms.
 func (t *Terms) needs() int {
-	if t.layer() != "" {
+	switch {
+	case t.layer() != "":
 		return LayersSince
+	case t.Extras.Terms().NotifyAt != "":
+		return notifySince
 	}
-	return needs(t, newFields)
+	return t.ownerNeeds()
 }
+
+// ownerNeeds returns the version that an owner must speak to decide by these terms.
+func (t *Terms) ownerNeeds() int { return needs(t, newFields) }
 
 // fieldsSince reads the tags of a struct type, such as `since:"5"`.
 func fieldsSince(t reflect.Type) map[int]int {
@@ -148,7 +158,7 @@ func (e layersError) Error() string {
 // entries, so it looks at the members once, for the entry that needs the highest version. The caller holds
 // the lock.
 func (r *Registry) understood(entries []Entry) error {
-	version, newest := 0, ""
+	version, newest := 0, new(Entry)
 	for i := range entries {
 		e := &entries[i]
 		v := e.needs()
@@ -156,14 +166,14 @@ func (r *Registry) understood(entries []Entry) error {
 			v = max(v, l.overridesNeed(&e.Terms, true)) // the edit may bring overrides back into force
 		}
 		if v > version {
-			version, newest = v, e.Limit
+			version, newest = v, e
 		}
 	}
 	if older := r.config.Older(version); len(older) > 0 {
-		if version == LayersSince {
-			return layersError{&OlderNodesError{newest, older}}
+		if newest.layer() != "" {
+			return layersError{&OlderNodesError{newest.Limit, older}}
 		}
-		return &OlderNodesError{newest, older}
+		return &OlderNodesError{newest.Limit, older}
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ type Spec struct {
 	Plans     *string // see ParsePlans
 	PlanFrom  *string
 	KeepUsage *string
+	NotifyAt  *string // percentages, separated by commas or as a JSON list
 	AnchorDay *int64
 	Plan      *string
 	Expires   *string
@@ -32,7 +33,7 @@ type Value struct {
 	Text   **string
 	Number **int64
 	Switch *bool
-	JSON   bool // the text is a JSON object
+	JSON   bool // the text is a JSON object or list
 }
 
 // Given reports whether the field has a value. A switch that is off has none.
@@ -127,7 +128,7 @@ func (s *Spec) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	for f := range Fields(InLimit | InOverride) {
-		if raw, v := members[f.Name], f.Of(s); v.JSON && bytes.HasPrefix(raw, []byte("{")) {
+		if raw, v := members[f.Name], f.Of(s); v.JSON && len(raw) > 0 && (raw[0] == '{' || raw[0] == '[') {
 			var text bytes.Buffer
 			_ = json.Compact(&text, raw) // cannot fail, since it has been parsed
 			*v.Text = new(text.String())

@@ -127,7 +127,7 @@ func (t *Terms) fields() Spec {
 	s.Secret, s.Shadow = t.Secret, t.Shadow
 	for to, text := range map[**string]string{
 		&s.Timezone: t.Timezone, &s.Hold: t.Hold, &s.OnFailure: t.OnFailure, &s.MaxWait: x.MaxWait, &s.Lockout: x.Lockout,
-		&s.Plans: x.Plans, &s.KeepUsage: x.KeepUsage, &s.Expires: x.Expires, &s.Then: x.Then,
+		&s.Plans: x.Plans, &s.KeepUsage: x.KeepUsage, &s.NotifyAt: x.NotifyAt, &s.Expires: x.Expires, &s.Then: x.Then,
 	} {
 		if text != "" {
 			*to = &text

@@ -96,6 +96,8 @@ type Report struct {
 
 	// ShadowDenied has the keys with the most shadow denials. It is nil only from a release that does not track them.
 	ShadowDenied []node.DeniedKey `json:"shadow_denied"`
+	// Busiest has the keys with the most checks, in a report about one limit. It is nil from a release that does not track them.
+	Busiest []node.DeniedKey `json:"busiest,omitzero"`
 	// Undefined has the number of checks for each undefined limit.
 	Undefined map[string]int `json:"undefined,omitempty"`
 	// EnvoyRules is set if the node serves Envoy without any rule.

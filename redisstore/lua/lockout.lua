@@ -51,7 +51,8 @@ local function lockout(heldOptions, heldLock)
     local function notBefore(i, least)
       if reply[i] >= 0 then reply[i] = math.max(reply[i], least) end
     end
-    if length > 0 and left == 0 and not peek and not resets and locks(reply, delay) then
+    local began = length > 0 and left == 0 and not peek and not resets and locks(reply, delay)
+    if began then
       left, ends = length, now + length
       lock = string.format('%.0f %.0f', ends, now)
     end
@@ -66,7 +67,8 @@ local function lockout(heldOptions, heldLock)
       notBefore(4, length) -- the real check would begin a lock
     end
     if delay > 0 or left > 0 or deadline then
-      reply[#reply + 1] = {delay, left, time[1] * 1000000 + time[2]} -- now may have been moved up to the last write
+      -- now may have been moved up to the last write
+      reply[#reply + 1] = {delay, left, time[1] * 1000000 + time[2], began and 1 or nil}
     end
     return lock and math.ceil(ends / 1000) or nil
   end

@@ -26,7 +26,7 @@ const (
   - {name: daily, quota: 5/876000h}
   - {name: slots, concurrent: 1, hold: 1h}
   - {name: trial, burst: 0, shadow: true}
-  - {name: tiers, quota: 5/month, anchor_day: 1, plans: {pro: {quota: 50/month}, top: {unlimited: true}}}
+  - {name: tiers, quota: 5/month, anchor_day: 1, notify_at: [1], plans: {pro: {quota: 50/month}, top: {unlimited: true}}}
   - {name: paced, rate: 1/h, burst: 1, max_wait: 2h}
   - {name: login, window: 1/1h, lockout: 1h}
   - {name: banned, burst: 0}`
@@ -255,6 +255,9 @@ func edits(p port) {
 func state(p port) {
 	for _, limit := range []string{"api", "daily", "slots", "trial"} {
 		p.valid(200, "GET /v1/top?limit="+limit, "")
+		p.valid(200, "GET /v1/top?by=checks&limit="+limit, "")
+		p.valid(200, "GET /v1/limits/"+limit+"?most=0", "")
+		p.valid(200, "GET /v1/limits/"+limit+"/suggest?rate=5/m&burst=2", "")
 		p.valid(200, "GET /v1/keys/"+limit+"?key=ann", "")
 		p.valid(200, "DELETE /v1/keys/"+limit+"?key=ann", "")
 	}
@@ -278,6 +281,10 @@ func state(p port) {
 	p.valid(200, "GET /v1/usage/daily?period=current", "")
 	p.valid(400, "GET /v1/usage/daily?period=previous", "")
 	p.valid(404, "GET /v1/top?limit=nobody", "")
+	p.valid(200, "GET /v1/events?since=1h&type=denied,locked,threshold", "")
+	p.valid(200, "GET /v1/events?limit=api&order=newest&page_size=1", "")
+	p.valid(400, "GET /v1/events?cursor=x", "")
+	p.valid(404, "GET /v1/limits/nobody/suggest", "")
 	p.invalid(400, "GET /v1/top", "")
 	for _, path := range []string{"/v1/overview", "/v1/members", "/v1/ring", "/v1/keyring", "/rlconfig"} {
 		p.valid(200, "GET "+path, "")

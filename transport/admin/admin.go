@@ -1,5 +1,5 @@
 // Package admin serves the admin port of a node. Operators, and the commands of the program tokenring, look
-// at metrics, members, partitions, limits, single buckets, usage and profiles there, and change limits, buckets and
+// at metrics, members, partitions, limits, single buckets, usage, events and profiles there, and change limits, buckets and
 // gossip keys.
 //
 // Processes on the machine of the node may use everything without a token, so the port is only open on
@@ -71,6 +71,8 @@ type Config struct {
 	Keyring     Keyring
 	Reports     Reports
 	Usage       UsageLister
+	Events      eventFeed               // may be nil
+	Traffic     trafficAnalyser         // may be nil
 	Counts      func(limit string) bool // whether checks are counted under this name
 	Envoy       Envoy                   // nil if Envoy's service is off
 	// Tokens are the tokens that operators may show. With nil, other machines may only read the metrics.
@@ -106,6 +108,8 @@ func register(mux router, c Config) {
 	overviews.register(mux)
 	mux.HandleFunc("GET /v1/members", overviews.members)
 	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage})
+	mux.Handle("GET /v1/events", eventsHandler{c.Events, c.Limits, c.Counts})
+	mux.Handle("GET /v1/limits/{name}/suggest", suggestHandler{c.Traffic, c.Counts})
 	registerPage(mux)
 	mux.HandleFunc("GET "+openapi.Path, func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, json.RawMessage(openapi.JSON()))
@@ -159,13 +163,17 @@ func withJSONErrors(mux *http.ServeMux) http.Handler {
 		}
 		probe := &statusProbe{header: http.Header{}}
 		mux.ServeHTTP(probe, r)
-		code, message := "not_found", fmt.Sprintf("there is nothing at %q", r.URL.Path)
-		if probe.status == http.StatusMethodNotAllowed {
-			w.Header().Set("Allow", probe.header.Get("Allow"))
-			code, message = "method_not_allowed", fmt.Sprintf("%s is not allowed here, but %s", r.Method, probe.header.Get("Allow"))
+		if probe.status != http.StatusMethodNotAllowed {
+			respondNoRoute(w, r)
+			return
 		}
-		respond(w, max(probe.status, http.StatusNotFound), errorBody(code, message))
+		w.Header().Set("Allow", probe.header.Get("Allow"))
+		respond(w, probe.status, errorBody("method_not_allowed", fmt.Sprintf("%s is not allowed here, but %s", r.Method, probe.header.Get("Allow"))))
 	})
+}
+
+func respondNoRoute(w http.ResponseWriter, r *http.Request) {
+	respond(w, http.StatusNotFound, errorBody("not_found", fmt.Sprintf("there is nothing at %q", r.URL.Path)))
 }
 
 func errorBody(code, message string) any {

@@ -17,8 +17,9 @@ func isTighter(a, b *node.Answer) bool {
 	return cmp.Or(cmp.Compare(a.LockedFor, b.LockedFor), cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Used, b.Used)) > 0
 }
 
-// keyState returns the JSON of a peek, a reset or an unlock, with the members that only operators get. The total may be nil.
-func keyState(set *limits.Set, a *node.Answer, total *restored) []byte {
+// keyState returns the JSON of a peek, a reset or an unlock, with the members that only operators get. The plan is the one that the
+// request has named, and the total may be nil.
+func keyState(set *limits.Set, a *node.Answer, plan string, total *restored) []byte {
 	b := request.AppendAnswer(nil, a, request.NewFigures(a))
 	b = b[:len(b)-1] // the closing brace
 	if override := set.Override(a.Limit, a.Key); override != "" {
@@ -34,10 +35,14 @@ func keyState(set *limits.Set, a *node.Answer, total *restored) []byte {
 	}
 	appendDuration("locked_for_ms", a.LockedFor)
 	appendDuration("reserved_for_ms", reservedFor(set, a))
+	who := customerIn(set, a)
+	if total == nil {
+		who.Rule = ruleOf(set, a, plan)
+	}
 	more, _ := json.Marshal(struct { // cannot fail for these types
 		customer
 		*restored
-	}{customerIn(set, a), total})
+	}{who, total})
 	if len(more) > len("{}") {
 		b = append(b, ',')
 	}
@@ -51,6 +56,41 @@ type customer struct {
 	AnchorDay int    `json:"anchor_day,omitempty"` // that its callers have named last
 	// PlanUnknown says that the limit has plans, and that its buckets do not remember one.
 	PlanUnknown bool `json:"plan_unknown,omitempty"`
+
+	Rule *appliedRule `json:"rule,omitempty"`
+}
+
+// An appliedRule says which parameters apply to a key, and where they come from.
+type appliedRule struct {
+	Parameters string    `json:"parameters"`
+	Shadow     bool      `json:"shadow,omitempty"`
+	Lockout    string    `json:"lockout,omitempty"`
+	Limit      Terms     `json:"limit"`
+	Override   *Override `json:"override,omitempty"`
+	// PlanFrom says who has named the plan: override, request, or last_check if the bucket of a quota remembers it.
+	PlanFrom string `json:"plan_from,omitempty"`
+}
+
+// ruleOf explains the answer for a key. Named is the plan in the operator's request.
+func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
+	limit, override := set.Find(limits.ID{Limit: a.Limit}), set.OverrideOf(a.Limit, a.Key)
+	if limit == nil { // a rule for Envoy
+		return nil
+	}
+	r := &appliedRule{Parameters: set.Parameters(a.Limit, a.Key, a.Plan), Shadow: limit.Shadow, Lockout: limit.Extras.Terms().Lockout, Limit: termsOf(limit)}
+	if override != nil {
+		r.Override = &Override{Key: override.Key, Terms: termsOf(override)}
+	}
+	switch {
+	case a.Plan == "":
+	case override != nil && r.Override.Plan == a.Plan:
+		r.PlanFrom = "override"
+	case named != "":
+		r.PlanFrom = "request"
+	default:
+		r.PlanFrom = "last_check"
+	}
+	return r
 }
 
 func customerIn(set *limits.Set, a *node.Answer) (c customer) {

@@ -46,13 +46,13 @@ func TestKeyStateOfWindowsReservationsAndLockouts(t *testing.T) {
 		send(2, node.Check{Limit: "daily", Key: "k", Cost: 5})
 		time.Sleep(time.Second)
 
-		shows("login?key=once", `"remaining":1, "window_ms":900000} !locked`)
-		shows("login?key=own", `"window_ms":3600000}`)
-		shows("login?key=k", `"locked":true "locked_for_ms":1799000}`)
+		shows("login?key=once", `"remaining":1, "window_ms":900000, !locked`)
+		shows("login?key=own", `"window_ms":3600000,`)
+		shows("login?key=k", `"locked":true "locked_for_ms":1799000,`)
 		shows("login?key=2001:db8::1", `"key":"2001:db8::1" "locked":true`)
-		shows("vendor?key=k", `"reserved_for_ms":3000} !window_ms`)
+		shows("vendor?key=k", `"reserved_for_ms":3000, !window_ms`)
 		shows("vendor?key=idle", `!reserved`)
-		shows("strict?key=k", `"locked_for_ms":59000} !reserved`)
+		shows("strict?key=k", `"locked_for_ms":59000, !reserved`)
 		shows("plain?key=k", `"remaining":0, !reserved`)
 
 		for limit, want := range map[string]string{

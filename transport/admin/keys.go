@@ -143,7 +143,7 @@ func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	h.respond(w, tightest(h.peek(r.Context(), checks)), nil)
+	h.respond(w, r, tightest(h.peek(r.Context(), checks)), nil)
 }
 
 // restore serves a reset or an unlock, which the cost selects.
@@ -168,7 +168,7 @@ func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) 
 	if a := tightest(h.apply(r, checks, &total)); a.Degraded {
 		respondError(w, errUnreachable)
 	} else {
-		h.respond(w, a, &total)
+		h.respond(w, r, a, &total)
 	}
 }
 
@@ -255,7 +255,7 @@ func tightest(answers []node.Answer) *node.Answer {
 }
 
 // respond sends the state of a key. The total may be nil.
-func (h keyHandler) respond(w http.ResponseWriter, a *node.Answer, total *restored) {
+func (h keyHandler) respond(w http.ResponseWriter, r *http.Request, a *node.Answer, total *restored) {
 	if a.Err != nil {
 		respondError(w, a.Err)
 		return
@@ -263,5 +263,5 @@ func (h keyHandler) respond(w http.ResponseWriter, a *node.Answer, total *restor
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	// An error means that the connection is broken, so it cannot be reported to the client.
-	_, _ = w.Write(append(keyState(h.limits.Set(), a, total), '\n'))
+	_, _ = w.Write(append(keyState(h.limits.Set(), a, r.URL.Query().Get("plan"), total), '\n'))
 }

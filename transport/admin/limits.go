@@ -84,6 +84,10 @@ func (h limitHandlers) showAll(w http.ResponseWriter, result editResult) {
 }
 
 func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
+	if !strings.HasSuffix(r.Pattern, "/overrides") && r.URL.Query().Has("most") {
+		h.excerpt(w, r)
+		return
+	}
 	id, err := idOf(r)
 	if err != nil {
 		respondError(w, err)
@@ -127,6 +131,8 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil && fromReleasedCLI(r, body) {
 		err = wouldDropFields(h.registry.Set(), id)
+	} else if err == nil && id.Key == "" {
+		err = wouldDropThresholds(r, h.registry.Set(), id)
 	}
 	var result editResult
 	switch editor := h.editor(r, id, &result); {

@@ -29,6 +29,7 @@ type Limit struct {
 	Plans     map[string]Plan `json:"plans,omitempty" yaml:"plans,omitempty"`
 	PlanFrom  string          `json:"plan_from,omitempty" yaml:"plan_from,omitempty"`
 	KeepUsage string          `json:"keep_usage,omitempty" yaml:"keep_usage,omitempty"`
+	NotifyAt  []int           `json:"notify_at,omitempty" yaml:"notify_at,omitempty,flow"`
 	Overrides []Override      `json:"overrides,omitempty" yaml:"overrides,omitempty"`
 	Bans      []Layer         `json:"bans,omitempty" yaml:"-"`
 	Grants    []Layer         `json:"grants,omitempty" yaml:"-"`
@@ -180,6 +181,9 @@ func limitOf(e *limits.Entry) Limit {
 	}
 	if extra.Plans != "" {
 		_ = json.Unmarshal([]byte(extra.Plans), &l.Plans) // cannot fail, since the registry has written the text
+	}
+	if extra.NotifyAt != "" {
+		_ = json.Unmarshal([]byte(extra.NotifyAt), &l.NotifyAt) // as above
 	}
 	return l
 }

@@ -35,6 +35,7 @@ func unreleasedFields(e *limits.Entry) (names []string) {
 		{"window", e.Window != ""}, {"secret", e.Secret}, {"max_wait", extra.MaxWait != ""}, {"lockout", extra.Lockout != ""},
 		{"plans", extra.Plans != ""}, {"plan_from", extra.PlanFrom != ""}, {"plan", extra.Plan != ""},
 		{"anchor_day", extra.AnchorDay != 0}, {"keep_usage", extra.KeepUsage != ""}, {"expires", extra.Expires != ""},
+		{"notify_at", extra.NotifyAt != ""},
 	} {
 		if f.has {
 			names = append(names, f.name)
@@ -47,6 +48,14 @@ func unreleasedFields(e *limits.Entry) (names []string) {
 // entry and writes it back without them, which would take away every customer's plan, or make a ban permanent.
 func wouldDropFields(set *limits.Set, id limits.ID) error {
 	return dropError("set", unreleasedFields(set.Find(set.Locate(id))), "")
+}
+
+// wouldDropThresholds is wouldDropFields for the CLI of 56d3547, which knows all other fields. Later ones send a precondition.
+func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
+	if e := set.Find(id); r.UserAgent() == "tokenring" && unconditional(r) == nil && e != nil && e.Extras.Terms().NotifyAt != "" {
+		return dropError("set", []string{"notify_at"}, "")
+	}
+	return nil
 }
 
 // applyWouldDropFields is wouldDropFields for a limits file, which a released CLI may have exported without these fields.

@@ -48,10 +48,12 @@ func TestLimitsAndKeys(t *testing.T) {
 			`{"name":"api","rate":"10/h","burst":15,edited,"on_failure":"deny","identify":"header:X-Key","shadow":true,"overrides":[` + vip + `]}`},
 		{"PUT", "/v1/limits/api", `{"rate":"0","burst":30}`, 200, `{"name":"api","rate":"0","burst":30,edited,"overrides":[` + vip +
 			`],"dropped":["on_failure deny","identify header:X-Key","shadow"]}`},
-		{"GET", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":30,"remaining":15` + left},
+		{"GET", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":30,"remaining":15` + strings.TrimSuffix(left, "}") +
+			`,"rule":{"parameters":"0, burst 30","limit":{"rate":"0","burst":30,edited}}}`},
 		{"PUT", "/v1/limits/api/overrides?key=k", `{"burst":100}`, 200, `{"key":"k","rate":"0","burst":100,edited}`},
 		{"GET", "/v1/limits/api/overrides?key=k", "", 200, `{"key":"k","rate":"0","burst":100,edited}`},
-		{"GET", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":100,"remaining":85` + strings.TrimSuffix(left, "}") + `,"override":"k"}`},
+		{"GET", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":100,"remaining":85` + strings.TrimSuffix(left, "}") +
+			`,"override":"k","rule":{"parameters":"0, burst 100, by an override","limit":{"rate":"0","burst":30,edited},"override":{"key":"k","rate":"0","burst":100,edited}}}`},
 		{"DELETE", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":100,"remaining":100,"retry_after_ms":0,"reset_after_ms":0,"degraded":false,"node":"node-1","override":"k","count":1,"unlocked":0,"erased":15}`},
 		{"DELETE", "/v1/limits/api/overrides?key=k", "", 200, `{"name":"api","key":"k","deleted":true,"dropped":["0, burst 100"]}`},
 		{"DELETE", "/v1/limits/api/overrides?key=k", "", 404, `{"error":{"code":"not_found","message":"limit \"api\" has no override for the key \"k\""}}`},
@@ -71,7 +73,7 @@ func TestLimitsAndKeys(t *testing.T) {
 		{"PUT", "/v1/limits/default", "\n", 400, `{"error":{"code":"invalid_argument","message":"the body is empty: want such as {\"rate\":\"10/s\",\"burst\":20}"}}`},
 		{"PUT", "/v1/limits/default", strings.Repeat(" ", mostBody+1), 413, `{"error":{"code":"body_too_large","message":"the body is too large: want at most 16777216 bytes"}}`},
 		{"PUT", "/v1/limits/default", "{" + strings.Repeat("[],", 23) + "}", 400, `{"error":{"code":"invalid_argument","message":"` +
-			strings.Repeat("is not a field: want name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, overrides; ", 20) + `and 4 more"}}`},
+			strings.Repeat("is not a field: want name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; ", 20) + `and 4 more"}}`},
 		{"DELETE", "/v1/limits", "", 405, `{"error":{"code":"method_not_allowed","message":"DELETE is not allowed here, but GET, HEAD, PUT"}}`},
 	} {
 		w := httptest.NewRecorder()

@@ -80,6 +80,7 @@ type LimitFigures struct {
 	Plans     map[string]Plan `json:"plans,omitempty"`
 	PlanFrom  string          `json:"plan_from,omitempty"`
 	KeepUsage string          `json:"keep_usage,omitempty"`
+	NotifyAt  []int           `json:"notify_at,omitempty"`
 	MaxWait   string          `json:"max_wait,omitempty"`
 	Lockout   string          `json:"lockout,omitempty"`
 
@@ -287,7 +288,7 @@ func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
 		if e.Key == "" {
 			shown := limitOf(e)
 			l.Terms, l.Shadow, l.MaxWait, l.Lockout = &shown.Terms, shown.Shadow, shown.MaxWait, shown.Lockout
-			l.Plans, l.PlanFrom, l.KeepUsage = shown.Plans, shown.PlanFrom, shown.KeepUsage
+			l.Plans, l.PlanFrom, l.KeepUsage, l.NotifyAt = shown.Plans, shown.PlanFrom, shown.KeepUsage, shown.NotifyAt
 			continue
 		}
 		l.Overridden = true

@@ -2,11 +2,13 @@ package admin
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // topKeys returns the keys with the most denials, and those with the most shadow denials, over all nodes.
@@ -53,14 +55,19 @@ type Top struct {
 }
 
 func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
-	params := r.URL.Query()
-	limit := params.Get("limit")
-	if limit == "" || len(params) != 1 || len(params["limit"]) != 1 {
-		respondError(w, errors.New("limit: want one in the query, ?limit=NAME"))
-		return
+	params, err := readQuery(r, "limit", "by")
+	limit, by := params.Get("limit"), params.Get("by")
+	switch {
+	case err != nil:
+	case limit == "":
+		err = errors.New("limit: want one in the query, ?limit=NAME")
+	case params.Has("by") && by != "denied" && by != "checks":
+		err = fmt.Errorf("by: %s is unknown: expected denied or checks", request.Quote(by))
+	case !o.config.Counts(limit):
+		err = &limits.NotDefinedError{ID: limits.ID{Limit: limit}}
 	}
-	if !o.config.Counts(limit) {
-		respondError(w, &limits.NotDefinedError{ID: limits.ID{Limit: limit}})
+	if err != nil {
+		respondError(w, err)
 		return
 	}
 	all := o.ask(r.Context(), limit)
@@ -70,9 +77,40 @@ func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
 			top.Missing = append(top.Missing, Missing{m.ID, "it is dead"})
 		}
 	}
+	if by == "checks" {
+		respond(w, http.StatusOK, busiestOf(all, &top))
+		return
+	}
 	top.Keys, top.ShadowKeys = topKeys(all)
 	if rule := o.config.Limits.Set().Resolve(limit, ""); rule != nil && rule.Shadow || len(top.ShadowKeys) > 0 {
 		top.ShadowMissing = withoutShadow(all)
 	}
 	respond(w, http.StatusOK, top)
+}
+
+// busiest is the response to GET /v1/top?by=checks.
+type busiest struct {
+	Limit   string       `json:"limit"`
+	Keys    []checkedKey `json:"keys"`
+	Missing []Missing    `json:"missing,omitzero"`
+}
+
+type checkedKey struct {
+	Limit  string `json:"limit"`
+	Key    string `json:"key"`
+	Checks int64  `json:"checks"`
+}
+
+func busiestOf(all []told, top *Top) busiest {
+	b := busiest{Limit: top.Limit, Keys: []checkedKey{}, Missing: top.Missing}
+	var counts []node.DeniedKey
+	for _, t := range all {
+		if counts = append(counts, t.Busiest...); t.err == nil && t.Busiest == nil {
+			b.Missing = append(b.Missing, Missing{t.node, "its version is too old"})
+		}
+	}
+	for _, k := range mostDenied(counts) {
+		b.Keys = append(b.Keys, checkedKey{k.Limit, k.Key, k.Denied})
+	}
+	return b
 }

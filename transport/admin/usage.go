@@ -3,10 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
-	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -138,17 +135,9 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 }
 
 func usageQuery(r *http.Request) (q usage.Query, err error) {
-	params, err := url.ParseQuery(r.URL.RawQuery)
+	params, err := readQuery(r, "period", "cursor")
 	if err != nil {
-		return q, fmt.Errorf("query: %w: expected period and cursor, URL-encoded", err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(params)) {
-		if name != "period" && name != "cursor" {
-			return q, fmt.Errorf("unknown parameter %.64q: expected period or cursor", name)
-		}
-		if len(params[name]) > 1 {
-			return q, fmt.Errorf("%s: given %d times: expected it once", name, len(params[name]))
-		}
+		return q, err
 	}
 	period := params.Get("period")
 	if period != "" && period != CurrentPeriod && period != PreviousPeriod {

@@ -102,13 +102,14 @@ func assemble(c Config) (*Node, error) {
 	n.cluster.belowMinNodes = new(atomic.Bool)
 
 	n.pool = peer.NewPool(pool)
-	core.Peers = n.pool
+	n.activity = n.newActivity(boot)
+	core.Peers, core.Observer = n.pool, n.activity
 	n.node = node.New(core)
 	n.limits = n.newLimits()
 	peers.Decider = n.node
 	peers.Origin = func() members.Origin { return n.members.Origin() }
 	peers.Reached = func() { n.members.Reached() }
-	peers.Report, peers.Turn = reports{n}.Report, n.grantTurn
+	peers.Report, peers.Turn, peers.Query = reports{n}.Report, n.grantTurn, n.activity.survey.Serve
 	n.usage, peers.Usage = n.newUsage(boot)
 	n.peers = peer.NewServer(peers)
 	n.cluster.mesh = peer.EnableRelay(n.pool, n.peers, n.log)
@@ -293,6 +294,8 @@ func (n *Node) buildServers() {
 		Keyring:     n.members,
 		Reports:     reports{n},
 		Usage:       n.usage,
+		Events:      n.activity.events,
+		Traffic:     n.activity.traffic,
 		Counts:      n.node.Counts,
 		Tokens:      c.Tokens,
 		Audit:       c.Audit,

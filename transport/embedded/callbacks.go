@@ -22,6 +22,7 @@ func (t teller) Gone(boot uint64) {
 // onLimits passes new limits on to the parts that need them.
 func (n *Node) onLimits(set *limits.Set) {
 	n.node.SetLimits(set)
+	n.activity.events.FollowLimits()
 	if n.keeper != nil {
 		n.keeper.OnLimits(set)
 	}
@@ -34,6 +35,7 @@ func (n *Node) onView(v members.View) {
 	n.node.SetProtocol(n.members.Protocol())
 	n.pool.SetMembers(v)
 	n.cluster.SetView(v)
+	n.activity.survey.SetView(v)
 	select {
 	case n.viewChanged <- struct{}{}:
 	default:

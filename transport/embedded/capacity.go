@@ -40,6 +40,7 @@ func localBytes(maxMemory int64) int64 { return stateBytes(maxMemory) / 16 }
 func (n *Node) SetMaxMemory(bytes int64) {
 	n.buckets.SetMaxBytes(stateBytes(bytes))
 	n.node.SetMaxBytes(localBytes(bytes))
+	n.activity.setMaxMemory(bytes)
 	n.capacity.maxMemory.Set(float64(bytes))
 }
 

@@ -37,7 +37,7 @@ func newDataMetrics(r prometheus.Registerer) *dataMetrics {
 
 func dataError(err error) error { return &ConfigError{Field: "Data", Problem: err.Error(), cause: err} }
 
-// restore takes over the buckets and the edits of limits that the node has kept from an earlier run.
+// restore takes over the buckets, the edits of limits and the events that the node has kept from an earlier run.
 func (n *Node) restore() error {
 	dir := n.config.Data
 	if dir == nil {
@@ -53,6 +53,9 @@ func (n *Node) restore() error {
 		return err
 	}
 	if err := n.limits.Restore(limits.Journals{Edits: edits, File: file}, n.notWritten); err != nil {
+		return err
+	}
+	if err := n.restoreEvents(); err != nil {
 		return err
 	}
 	if n.keeper == nil {
@@ -77,6 +80,9 @@ func (n *Node) startWriting() {
 	ctx, stop := context.WithCancel(context.Background())
 	n.stopWriting = stop
 	early := make(chan struct{}, 1)
+	if err := n.activity.file.Replace(n.activity.events.Running()); err != nil {
+		n.notWritten(err)
+	}
 	if n.keeper != nil {
 		if _, err := n.keeper.SaveChanges(); err != nil {
 			n.notWritten(err)
@@ -156,7 +162,7 @@ func (s lastSnapshot) Close(context.Context) error {
 	if s.node.config.Data == nil {
 		return nil
 	}
-	if err := errors.Join(s.node.limits.Save(), s.node.writeBuckets(true)); err != nil {
+	if err := errors.Join(s.node.limits.Save(), s.node.writeBuckets(true), s.node.saveEvents()); err != nil {
 		return fmt.Errorf("save the last snapshot in --data: %w", err)
 	}
 	return nil

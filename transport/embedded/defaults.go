@@ -29,6 +29,7 @@ func DefaultConfig() Config {
 		MaxKeys:        1_000_000,
 		IdleTTL:        time.Hour,
 		Snapshot:       30 * time.Second,
+		Events:         24 * time.Hour,
 		MaxConns:       20_000,
 		MaxSleepers:    httpapi.DefaultMaxSleepers,
 		KeepAlive:      620 * time.Second,
@@ -61,6 +62,7 @@ func (c Config) completed() Config {
 	c.MaxKeys = cmp.Or(c.MaxKeys, d.MaxKeys)
 	c.IdleTTL = cmp.Or(c.IdleTTL, d.IdleTTL)
 	c.Snapshot = cmp.Or(c.Snapshot, d.Snapshot)
+	c.Events = cmp.Or(c.Events, d.Events)
 	c.MaxConns = cmp.Or(c.MaxConns, d.MaxConns)
 	c.MaxSleepers = cmp.Or(c.MaxSleepers, d.MaxSleepers)
 	c.KeepAlive = cmp.Or(c.KeepAlive, d.KeepAlive)

@@ -97,6 +97,10 @@ type Config struct {
 	Data     *datadir.Dir  // where the node keeps its state; with nil, it ends with the process
 	Snapshot time.Duration // how often the buckets are written there
 
+	Events    time.Duration // for how long denials, lockouts and thresholds stay in the feed
+	NoEvents  bool          // the node keeps none
+	LogEvents []string      // the types of events that are also written to Logger
+
 	MaxConns       int           // open HTTP connections; the limits for gRPC follow from it
 	MaxSleepers    int           // requests of gateways that wait at once; at most half of MaxConns applies
 	KeepAlive      time.Duration // how long an idle HTTP connection stays open
@@ -183,6 +187,7 @@ type Node struct {
 	recorder *report.Recorder
 	events   *report.Events
 	usage    *usage.Lister
+	activity *activity
 
 	stop        context.CancelFunc // ends the background tasks, as soon as the node leaves
 	stopWriting context.CancelFunc // ends those that write to Config.Data, when it closes
@@ -246,6 +251,8 @@ func (n *Node) Start(ctx context.Context) error {
 	n.background.Go(func() { n.versions.run(untilLeave) })
 	n.background.Go(func() { n.tendLimits(untilLeave) })
 	n.background.Go(func() { n.capacity.run(untilLeave) })
+	n.background.Go(func() { n.activity.events.Run(untilLeave) })
+	n.background.Go(func() { n.activity.traffic.Run(untilLeave) })
 	n.volatile.warnOf(limitsOf(n.limits.Set()))
 	if n.config.AcceptPlain {
 		n.background.Go(func() { warnOfPlainNodes(untilLeave, n.config.Logger) })

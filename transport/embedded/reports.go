@@ -11,10 +11,10 @@ import (
 // reports tells operators what this node and others have done.
 type reports struct{ *Node }
 
-// Report returns what this node has done, or with a limit only which keys that has denied most.
+// Report returns what this node has done, or with a limit only its top keys.
 func (r reports) Report(limit string) report.Report {
 	if limit != "" {
-		return report.Report{Denied: r.node.TopDenied(limit), ShadowDenied: r.node.TopShadowDenied(limit)}
+		return report.Report{Denied: r.node.TopDenied(limit), ShadowDenied: r.node.TopShadowDenied(limit), Busiest: r.node.TopChecked(limit)}
 	}
 	all := r.recorder.Report()
 	all.Denied, all.Events = r.node.TopDenied(""), r.events.List()

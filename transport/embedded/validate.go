@@ -84,6 +84,7 @@ func (c *Config) problems(adminAddr string) problems {
 	p.names(c)
 	p.addresses(c)
 	p.numbers(c)
+	p.events(c)
 	p.backend(c)
 	p.security(c, adminAddr)
 	return p

@@ -20,7 +20,7 @@ const requireAfter = 10 * time.Second
 var features = map[int]string{
 	limits.KindsSince:  "quotas and concurrent limits",
 	limits.SecretSince: "windows, reservations, lockouts, plans, expiry and secret limits",
-	limits.LayersSince: "bans, grants and temporary overrides by command",
+	limits.LayersSince: "bans, grants, temporary overrides by command or notify_at",
 }
 
 // A versionGate refuses nodes that are too old for the limits in force, and admits them again when those limits

@@ -55,6 +55,8 @@ type ServerConfig struct {
 	Usage  UsageReader // nil refuses requests for usage
 	// Turn waits for a turn to edit limits, and returns a message with this node's edits of the scope. With nil, requests are refused.
 	Turn func(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error)
+	// Query responds to a request that another node has passed to Pool.Query. With nil, requests are refused.
+	Query func(request []byte) ([]byte, error)
 }
 
 // Server answers other nodes on the peer port.
@@ -267,6 +269,8 @@ func (s *Server) serveFrames(conn net.Conn, greeted func()) {
 		s.answerUsage(conn, c)
 	case hello.Purpose == peerv1.Purpose_TURN && s.config.Turn != nil:
 		s.grantTurn(conn, c)
+	case hello.Purpose == peerv1.Purpose_QUERY && s.config.Query != nil:
+		s.answerQuery(conn, c)
 	default:
 		_ = c.check(fmt.Errorf("read hello: purpose %d is not served", hello.Purpose))
 	}

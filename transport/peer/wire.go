@@ -186,6 +186,9 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 			At: uint32(len(w.Seqs)), Plan: []byte(c.Plan), AnchorDay: uint32(c.AnchorDay), PeriodEndUnixNs: c.PeriodEnd,
 		})
 	}
+	if out.LockBegan {
+		w.LocksBegan = append(w.LocksBegan, uint32(len(w.Seqs)))
+	}
 	w.WaitsNs, w.LockedForNs = appendSparse(w.WaitsNs, len(w.Seqs), out.Wait), appendSparse(w.LockedForNs, len(w.Seqs), out.LockedFor)
 	w.Seqs, w.Allowed = append(w.Seqs, seq), append(w.Allowed, out.Allowed)
 	w.Bursts, w.Remaining = append(w.Bursts, uint64(out.Burst)), append(w.Remaining, uint64(out.Remaining))
@@ -243,6 +246,11 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 	for _, c := range w.GetCustomers() {
 		if below(c.GetAt(), n) && len(c.GetPlan()) <= maxName && c.GetAnchorDay() <= bucket.MaxAnchorDay {
 			into[c.GetAt()].outcome.Customer = &bucket.Customer{Plan: string(c.GetPlan()), AnchorDay: int(c.GetAnchorDay()), PeriodEnd: c.GetPeriodEndUnixNs()}
+		}
+	}
+	for _, at := range w.GetLocksBegan() {
+		if below(at, n) {
+			into[at].outcome.LockBegan = true
 		}
 	}
 	for _, u := range w.GetUndecided() {

@@ -124,7 +124,7 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	case op == OpReset, lock.left(l, now) > 0:
 		pending = unconfirmed{}
 	case pending.locks(&req, &o.Decision, now.Mono):
-		lock, changed, pending = lock.next(lockout, now), true, unconfirmed{}
+		lock, changed, pending, o.LockBegan = lock.next(lockout, now), true, unconfirmed{}, true
 	}
 	b.setLockState(lockState{lock, pending})
 	if changed {

@@ -49,6 +49,8 @@ type Response struct {
 	Used   int64             // tokens of a quota
 	Period calendar.PeriodID // of a quota
 	End    int64             // of that period, in Unix nanoseconds
+
+	LockBegan bool // this request has locked the key
 }
 
 // A Change says what an operation has done to a cell, and so what a replica needs. The zero value is no change.

@@ -49,6 +49,8 @@ const (
 	// To edit limits without a race, from version 6 on. The opener sends a TurnRequest, gets a Turn when earlier edits have ended,
 	// and closes the connection after its own.
 	Purpose_TURN Purpose = 6
+	// To read a node's events or its sample of traffic, from version 6 on. Each side sends one Report, the opener first.
+	Purpose_QUERY Purpose = 7
 )
 
 // Enum value maps for Purpose.
@@ -61,6 +63,7 @@ var (
 		4: "INQUIRE",
 		5: "USAGE",
 		6: "TURN",
+		7: "QUERY",
 	}
 	Purpose_value = map[string]int32{
 		"NONE":    0,
@@ -70,6 +73,7 @@ var (
 		"INQUIRE": 4,
 		"USAGE":   5,
 		"TURN":    6,
+		"QUERY":   7,
 	}
 )
 
@@ -1050,9 +1054,11 @@ type Outcomes struct {
 	Used    []int64 `protobuf:"varint,8,rep,packed,name=used,proto3" json:"used,omitempty"` // tokens
 	Periods []int64 `protobuf:"varint,9,rep,packed,name=periods,proto3" json:"periods,omitempty"`
 	// From version 5 on. Each column ends with its last value above 0.
-	WaitsNs       []int64     `protobuf:"varint,10,rep,packed,name=waits_ns,json=waitsNs,proto3" json:"waits_ns,omitempty"`
-	LockedForNs   []int64     `protobuf:"varint,11,rep,packed,name=locked_for_ns,json=lockedForNs,proto3" json:"locked_for_ns,omitempty"`
-	Customers     []*Customer `protobuf:"bytes,12,rep,name=customers,proto3" json:"customers,omitempty"` // from version 6 on
+	WaitsNs     []int64 `protobuf:"varint,10,rep,packed,name=waits_ns,json=waitsNs,proto3" json:"waits_ns,omitempty"`
+	LockedForNs []int64 `protobuf:"varint,11,rep,packed,name=locked_for_ns,json=lockedForNs,proto3" json:"locked_for_ns,omitempty"`
+	// From version 6 on.
+	Customers     []*Customer `protobuf:"bytes,12,rep,name=customers,proto3" json:"customers,omitempty"`
+	LocksBegan    []uint32    `protobuf:"varint,13,rep,packed,name=locks_began,json=locksBegan,proto3" json:"locks_began,omitempty"` // positions of the outcomes whose checks have locked their keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1167,6 +1173,13 @@ func (x *Outcomes) GetLockedForNs() []int64 {
 func (x *Outcomes) GetCustomers() []*Customer {
 	if x != nil {
 		return x.Customers
+	}
+	return nil
+}
+
+func (x *Outcomes) GetLocksBegan() []uint32 {
+	if x != nil {
+		return x.LocksBegan
 	}
 	return nil
 }
@@ -2683,7 +2696,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tdry_costs\x18\r \x03(\x03R\bdryCosts\x12 \n" +
 	"\fmax_waits_ns\x18\x0e \x03(\x03R\n" +
 	"maxWaitsNs\x12\x17\n" +
-	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\xa4\x03\n" +
+	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\xc5\x03\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +
@@ -2697,7 +2710,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\bwaits_ns\x18\n" +
 	" \x03(\x03R\awaitsNs\x12\"\n" +
 	"\rlocked_for_ns\x18\v \x03(\x03R\vlockedForNs\x129\n" +
-	"\tcustomers\x18\f \x03(\v2\x1b.tokenring.peer.v1.CustomerR\tcustomers\"z\n" +
+	"\tcustomers\x18\f \x03(\v2\x1b.tokenring.peer.v1.CustomerR\tcustomers\x12\x1f\n" +
+	"\vlocks_began\x18\r \x03(\rR\n" +
+	"locksBegan\"z\n" +
 	"\bCustomer\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
@@ -2812,7 +2827,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x03seq\x18\x06 \x01(\x04R\x03seq\x12\x16\n" +
 	"\x06leases\x18\a \x01(\fR\x06leases\x123\n" +
 	"\adetails\x18\b \x03(\v2\x19.tokenring.peer.v1.DetailR\adetails\x12\x16\n" +
-	"\x06stamps\x18\t \x03(\x10R\x06stamps*R\n" +
+	"\x06stamps\x18\t \x03(\x10R\x06stamps*]\n" +
 	"\aPurpose\x12\b\n" +
 	"\x04NONE\x10\x00\x12\a\n" +
 	"\x03ASK\x10\x01\x12\b\n" +
@@ -2820,7 +2835,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x04MEET\x10\x03\x12\v\n" +
 	"\aINQUIRE\x10\x04\x12\t\n" +
 	"\x05USAGE\x10\x05\x12\b\n" +
-	"\x04TURN\x10\x062L\n" +
+	"\x04TURN\x10\x06\x12\t\n" +
+	"\x05QUERY\x10\a2L\n" +
 	"\x04Peer\x12D\n" +
 	"\x06Decide\x12\x19.tokenring.peer.v1.Checks\x1a\x1b.tokenring.peer.v1.Outcomes(\x010\x01B5Z3github.com/tokenring/tokenring/proto/peer/v1;peerv1b\x06proto3"
 

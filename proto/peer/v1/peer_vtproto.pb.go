@@ -1063,6 +1063,26 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.LocksBegan) > 0 {
+		var pksize2 int
+		for _, num := range m.LocksBegan {
+			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num := range m.LocksBegan {
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x6a
+	}
 	if len(m.Customers) > 0 {
 		for iNdEx := len(m.Customers) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Customers[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1076,34 +1096,13 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.LockedForNs) > 0 {
-		var pksize2 int
-		for _, num := range m.LockedForNs {
-			pksize2 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize2
-		j1 := i
-		for _, num1 := range m.LockedForNs {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j1++
-			}
-			dAtA[j1] = uint8(num)
-			j1++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
-		i--
-		dAtA[i] = 0x5a
-	}
-	if len(m.WaitsNs) > 0 {
 		var pksize4 int
-		for _, num := range m.WaitsNs {
+		for _, num := range m.LockedForNs {
 			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num1 := range m.WaitsNs {
+		for _, num1 := range m.LockedForNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
@@ -1115,16 +1114,16 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
 		i--
-		dAtA[i] = 0x52
+		dAtA[i] = 0x5a
 	}
-	if len(m.Periods) > 0 {
+	if len(m.WaitsNs) > 0 {
 		var pksize6 int
-		for _, num := range m.Periods {
+		for _, num := range m.WaitsNs {
 			pksize6 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize6
 		j5 := i
-		for _, num1 := range m.Periods {
+		for _, num1 := range m.WaitsNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
@@ -1136,16 +1135,16 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
 		i--
-		dAtA[i] = 0x4a
+		dAtA[i] = 0x52
 	}
-	if len(m.Used) > 0 {
+	if len(m.Periods) > 0 {
 		var pksize8 int
-		for _, num := range m.Used {
+		for _, num := range m.Periods {
 			pksize8 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize8
 		j7 := i
-		for _, num1 := range m.Used {
+		for _, num1 := range m.Periods {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
@@ -1156,6 +1155,27 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j7++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
+		i--
+		dAtA[i] = 0x4a
+	}
+	if len(m.Used) > 0 {
+		var pksize10 int
+		for _, num := range m.Used {
+			pksize10 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize10
+		j9 := i
+		for _, num1 := range m.Used {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j9++
+			}
+			dAtA[j9] = uint8(num)
+			j9++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
 		i--
 		dAtA[i] = 0x42
 	}
@@ -1172,75 +1192,55 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.ResetsAfterNs) > 0 {
-		var pksize10 int
+		var pksize12 int
 		for _, num := range m.ResetsAfterNs {
-			pksize10 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize12 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize10
-		j9 := i
+		i -= pksize12
+		j11 := i
 		for _, num := range m.ResetsAfterNs {
-			x11 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x11 >= 1<<7 {
-				dAtA[j9] = uint8(uint64(x11)&0x7f | 0x80)
-				j9++
-				x11 >>= 7
+			x13 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x13 >= 1<<7 {
+				dAtA[j11] = uint8(uint64(x13)&0x7f | 0x80)
+				j11++
+				x13 >>= 7
 			}
-			dAtA[j9] = uint8(x11)
-			j9++
+			dAtA[j11] = uint8(x13)
+			j11++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.RetriesAfterNs) > 0 {
-		var pksize13 int
+		var pksize15 int
 		for _, num := range m.RetriesAfterNs {
-			pksize13 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize15 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize13
-		j12 := i
+		i -= pksize15
+		j14 := i
 		for _, num := range m.RetriesAfterNs {
-			x14 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x14 >= 1<<7 {
-				dAtA[j12] = uint8(uint64(x14)&0x7f | 0x80)
-				j12++
-				x14 >>= 7
+			x16 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x16 >= 1<<7 {
+				dAtA[j14] = uint8(uint64(x16)&0x7f | 0x80)
+				j14++
+				x16 >>= 7
 			}
-			dAtA[j12] = uint8(x14)
-			j12++
+			dAtA[j14] = uint8(x16)
+			j14++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize13))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize15))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Remaining) > 0 {
-		var pksize16 int
-		for _, num := range m.Remaining {
-			pksize16 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize16
-		j15 := i
-		for _, num := range m.Remaining {
-			for num >= 1<<7 {
-				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j15++
-			}
-			dAtA[j15] = uint8(num)
-			j15++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
-		i--
-		dAtA[i] = 0x22
-	}
-	if len(m.Bursts) > 0 {
 		var pksize18 int
-		for _, num := range m.Bursts {
+		for _, num := range m.Remaining {
 			pksize18 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize18
 		j17 := i
-		for _, num := range m.Bursts {
+		for _, num := range m.Remaining {
 			for num >= 1<<7 {
 				dAtA[j17] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1250,6 +1250,26 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j17++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
+		i--
+		dAtA[i] = 0x22
+	}
+	if len(m.Bursts) > 0 {
+		var pksize20 int
+		for _, num := range m.Bursts {
+			pksize20 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize20
+		j19 := i
+		for _, num := range m.Bursts {
+			for num >= 1<<7 {
+				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j19++
+			}
+			dAtA[j19] = uint8(num)
+			j19++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1267,22 +1287,22 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x12
 	}
 	if len(m.Seqs) > 0 {
-		var pksize20 int
+		var pksize22 int
 		for _, num := range m.Seqs {
-			pksize20 += protohelpers.SizeOfVarint(uint64(num))
+			pksize22 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize20
-		j19 := i
+		i -= pksize22
+		j21 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j21] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j19++
+				j21++
 			}
-			dAtA[j19] = uint8(num)
-			j19++
+			dAtA[j21] = uint8(num)
+			j21++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize22))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3091,6 +3111,7 @@ func (m *Outcomes) ResetVT() {
 			mm.Reset()
 		}
 		f11 := m.Customers[:0]
+		f12 := m.LocksBegan[:0]
 		m.Reset()
 		m.Seqs = f0
 		m.Allowed = f1
@@ -3104,6 +3125,7 @@ func (m *Outcomes) ResetVT() {
 		m.WaitsNs = f9
 		m.LockedForNs = f10
 		m.Customers = f11
+		m.LocksBegan = f12
 	}
 }
 func (m *Outcomes) ReturnToVTPool() {
@@ -3575,6 +3597,13 @@ func (m *Outcomes) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if len(m.LocksBegan) > 0 {
+		l = 0
+		for _, e := range m.LocksBegan {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8019,6 +8048,82 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 13:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.LocksBegan = append(m.LocksBegan, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.LocksBegan) == 0 && cap(m.LocksBegan) < elementCount {
+					m.LocksBegan = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.LocksBegan = append(m.LocksBegan, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field LocksBegan", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

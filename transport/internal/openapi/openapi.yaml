@@ -437,6 +437,11 @@ paths:
       <<: *adminOperation
       operationId: getLimit
       summary: Get a limit with its overrides
+      parameters:
+        - name: most
+          in: query
+          description: Return only so many each of the overrides, bans and grants, and no `ETag`.
+          schema: {type: integer, minimum: 0, maximum: 1000}
       responses:
         <<: &lookupErrors
           <<: *adminErrors
@@ -634,15 +639,56 @@ paths:
     get:
       <<: *adminOperation
       operationId: getTop
-      summary: List the most denied keys of a limit
+      summary: List the most denied or the busiest keys of a limit
       description: Covers the last five to ten minutes on all nodes.
       parameters:
         - {name: limit, in: query, required: true, description: Name of the limit., schema: {type: string}}
+        - {name: by, in: query, description: What to count., schema: {type: string, enum: [denied, checks], default: denied}}
       responses:
         <<: *lookupErrors
         "200":
-          description: Up to 50 keys, most denied first.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Top"}}}
+          description: Up to 50 keys, the highest count first.
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Top"}, {$ref: "#/components/schemas/Busiest"}]}}}
+
+  /v1/events:
+    servers: *admin
+    get:
+      <<: *adminOperation
+      operationId: listEvents
+      summary: List the denials, lockouts and thresholds of all nodes
+      description: To follow the feed, repeat the request with the same filters and the last `next_cursor`, at any node.
+      parameters:
+        - {name: limit, in: query, description: Only the events of this limit., schema: {type: string}}
+        - {name: key, in: query, description: "Only those of this key, which may be a digest.", schema: {type: string}}
+        - {name: type, in: query, description: "Only these types, separated by commas: `denied`, `locked` or `threshold`.", schema: {type: string}}
+        - {name: since, in: query, description: "A duration such as `2h`, or a time. A cursor keeps that of its first request.", schema: {type: string}}
+        - {name: cursor, in: query, description: The `next_cursor` of an earlier response., schema: {type: string}}
+        - name: order
+          in: query
+          description: "`newest` returns only the latest page and no cursor. Its denials may still be counting."
+          schema: {type: string, enum: [oldest, newest], default: oldest}
+        - {name: page_size, in: query, description: The most events to return., schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
+      responses:
+        <<: *lookupErrors
+        "200":
+          description: One page of events.
+          content: {application/json: {schema: {$ref: "#/components/schemas/FeedPage"}}}
+
+  /v1/limits/{name}/suggest:
+    servers: *admin
+    parameters: [{$ref: "#/components/parameters/Name"}]
+    get:
+      <<: *adminOperation
+      operationId: suggestLimit
+      summary: Propose numbers for a limit from its traffic
+      parameters:
+        - {name: rate, in: query, description: "A further candidate, such as `100/m`.", schema: {type: string}}
+        - {name: burst, in: query, description: Its burst. Defaults to the number in the rate., schema: {type: integer, format: int64, minimum: 1}}
+      responses:
+        <<: *lookupErrors
+        "200":
+          description: The distribution of peaks, and the candidates.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Suggestion"}}}
 
   /v1/overview:
     servers: *admin
@@ -1131,6 +1177,17 @@ components:
             erased: {type: integer, format: int64, description: The usage that is gone. That of a locked rate or window is not known.}
             billed: {type: boolean, description: The usage is gone from the report of a quota with `keep_usage`.}
         override: {type: string, description: "Key or network of the override that applies, if any."}
+        rule:
+          type: object
+          description: What applies to the key, and where it comes from. Absent for a rule for Envoy, and after a reset or an unlock.
+          required: [parameters, limit]
+          properties:
+            parameters: {type: string, description: "For people, such as `quota 1000/month, plus a grant of 50`."}
+            shadow: {type: boolean}
+            lockout: {type: string}
+            limit: {$ref: "#/components/schemas/Terms"}
+            override: {$ref: "#/components/schemas/Override"}
+            plan_from: {type: string, description: Who has named the plan., enum: [override, request, last_check]}
         window_ms: {type: integer, format: int64, minimum: 1, description: Length of a sliding window in milliseconds. Absent for other kinds.}
         locked_for_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds until the key's lockout ends. Absent if it has none.}
         reserved_for_ms:
@@ -1284,6 +1341,10 @@ components:
             plans: {type: object, description: Tiers by name. They share one bucket per key., additionalProperties: {$ref: "#/components/schemas/Plan"}}
             plan_from: {type: string, description: "The header in which trusted gateways name the plan, such as `header:X-Plan`."}
             keep_usage: {type: string, description: "How long the previous period of a quota stays readable, such as `7d`."}
+            notify_at:
+              type: array
+              description: Percentages of a key's quota at which its usage causes a `threshold` event.
+              items: {type: integer, minimum: 1, maximum: 500}
           - &anchor
             anchor_day: {type: integer, format: int64, minimum: 1, maximum: 31, description: The billing day of a monthly quota.}
         name: {<<: *limitName, description: "Required in a limits file. Otherwise optional, and equal to the name in the path."}
@@ -1357,6 +1418,7 @@ components:
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
         bans: {type: array, items: {$ref: "#/components/schemas/Layer"}}
         grants: {type: array, items: {$ref: "#/components/schemas/Layer"}}
+        omitted: {type: object, description: "With `most`: how many `overrides`, `bans` and `grants` are left out.", additionalProperties: {type: integer}}
         dropped: &dropped {type: array, description: "Only in the response to an edit: about the first 100 settings that it has removed.", items: {type: string}}
     Override:
       type: object
@@ -1503,6 +1565,105 @@ components:
         limit: {type: string}
         key: {type: string, description: "The key, or its digest if the limit is secret."}
         denied: {type: integer, format: int64, description: Lower bound of its denials.}
+    Busiest:
+      type: object
+      description: The response with `by=checks`.
+      required: [limit, keys]
+      properties:
+        limit: {type: string}
+        keys:
+          type: array
+          items:
+            type: object
+            required: [limit, key, checks]
+            properties:
+              limit: {type: string}
+              key: {type: string}
+              checks: {type: integer, format: int64, description: An estimate on a busy limit.}
+        missing: *missing
+    FeedPage:
+      type: object
+      required: [events, next_cursor, more, complete, gaps, begins]
+      properties:
+        events: {type: array, items: {$ref: "#/components/schemas/FeedEvent"}}
+        next_cursor: {type: string, description: "Continues behind this page, also if no event follows yet. Empty with `order=newest`."}
+        more: {type: boolean, description: Further events can be read at once.}
+        complete: {type: boolean, description: There are no gaps.}
+        gaps: {type: array, items: {$ref: "#/components/schemas/FeedGap"}}
+        begins: {type: string, format: date-time, description: No node has events from before this time.}
+    FeedEvent:
+      type: object
+      required: [id, type, time, limit, key, plan, node]
+      properties:
+        id: {type: string}
+        type: &eventType {type: string, enum: [denied, locked, threshold]}
+        time: {type: string, format: date-time}
+        limit: {type: string}
+        key: {type: string, description: "The key, or its digest if the limit is secret."}
+        plan: {type: string, description: "The plan that applied, or empty."}
+        node: {type: string, description: The node that answered the check.}
+        count: {type: integer, format: int64, description: "Of `denied`: the denials from `time` to `last_time`."}
+        last_time: {type: string, format: date-time}
+        reason: {type: string, enum: [exhausted, locked, banned, too_large, degraded]}
+        shadow: {type: boolean, description: The checks were allowed nevertheless.}
+        cost: {type: integer, format: int64, description: Of the first denied check.}
+        burst: {type: integer, format: int64, description: As in the response to that check.}
+        parameters: {type: string, description: "The limit's numbers at that time, such as `10/s, burst 20`."}
+        until: {type: string, format: date-time, description: "Of `locked`: the end of the lockout."}
+        percent: {type: integer, description: "Of `threshold`: the one that was crossed."}
+        used: {type: integer, format: int64}
+        quota: {type: integer, format: int64, description: "That applied to the key, with its grant."}
+        period: {type: string, description: As in the response to the check.}
+    FeedGap:
+      type: object
+      required: [reason, message]
+      properties:
+        reason: {type: string, enum: [dropped, expired, unreachable, departed, "off"]}
+        node: {type: string}
+        limit: {type: string}
+        type: *eventType
+        from: {type: string, format: date-time}
+        to: {type: string, format: date-time}
+        message: {type: string}
+    Suggestion:
+      type: object
+      required: [limit, enough, complete, missing, peaks]
+      properties:
+        limit: {type: string}
+        enough: {type: boolean, description: There was enough traffic to propose a candidate.}
+        complete: {type: boolean, description: All nodes have responded. Otherwise peaks and denials are too low.}
+        missing: *missing
+        peaks: {type: array, items: {$ref: "#/components/schemas/Peaks"}}
+    Peaks:
+      type: object
+      description: The distribution of the most tokens that each key has asked for in any interval of one length.
+      required: [per, checks, keys, sampled_keys, exact, p50, p90, p99, p99_9, max, histogram, candidates]
+      properties:
+        per: {type: string, enum: [second, minute, hour]}
+        from: {type: string, format: date-time, description: The sample reaches from then until now.}
+        checks: &count {type: integer, format: int64}
+        keys: *count
+        sampled_keys: {type: integer, description: How many keys the figures were estimated from.}
+        exact: {type: boolean, description: The sample has every check.}
+        p50: *count
+        p90: *count
+        p99: *count
+        p99_9: *count
+        max: *count
+        histogram:
+          type: array
+          items: {type: object, required: [from, to, keys], properties: {from: *count, to: *count, keys: *count}}
+        candidates: {type: array, items: {$ref: "#/components/schemas/Candidate"}}
+        note: {type: string, description: Why no candidate is proposed.}
+    Candidate:
+      type: object
+      required: [rate, burst, keys_denied, requests_denied]
+      properties:
+        rate: {type: string}
+        burst: *count
+        keys_denied: {type: number, description: "The share of keys, from 0 to 1, that would have been denied at least once."}
+        requests_denied: {type: number, description: The share of checks.}
+        own: {type: boolean, description: The request has named it.}
     MissingNode:
       type: object
       required: [node, why]

@@ -57,6 +57,8 @@ func TestOneValidator(t *testing.T) {
 		{"--on-failure=redis", "OnFailure", config{OnFailure: limits.Redis}, true},
 		{"--max-memory=1MiB", "MaxMemory", config{MaxMemory: 1 << 20}, true},
 		{"--resp-placement=slots", "RESPPlacement", config{RESPPlacement: "slots"}, false},
+		{"--events=31d", "Events", config{Events: -1}, false},
+		{"--log-events=denials", "LogEvents", config{LogEvents: []string{"denials"}}, false},
 		{"--zone=a/b", "Zone", config{Zone: "a/b"}, false},
 		{"--min-nodes=-1", "MinNodes", config{MinNodes: -1}, false},
 		{"--max-sleepers=-1", "MaxSleepers", config{MaxSleepers: -1}, false},

@@ -42,7 +42,7 @@ func defaults() Settings {
 			ID: "host", Cluster: "tokenring", Gossip: ":7946",
 			Limits: limits.Default(limits.Allow), Backend: "cluster", RESPPlacement: "hash", ForwardTimeout: 100 * time.Millisecond,
 			Replicas: 1, MaxKeys: 1_000_000, MaxConns: 20_000, MaxSleepers: 5000, IdleTTL: time.Hour, Snapshot: 30 * time.Second,
-			ClientIPHeader: "X-Forwarded-For", KeepAlive: 620 * time.Second,
+			ClientIPHeader: "X-Forwarded-For", KeepAlive: 620 * time.Second, Events: 24 * time.Hour,
 			TrustedProxies: prefixes("127.0.0.0/8", "::1/128"), TrustedCallers: prefixes("127.0.0.0/8", "::1/128"),
 		},
 		HTTP: ":8080", GRPC: ":8081", Admin: "127.0.0.1:8082", Peer: ":7947", Drain: 5 * time.Second,
@@ -67,7 +67,7 @@ var everySetting = map[string]string{
 	"zone": "eu-west-1a", "min-nodes": "0", "resp-placement": "hash", // Redis mode refuses others
 	"unready-alone": "true", "client-ip-header": "CF-Connecting-IP", "proxy-protocol": "true", "keepalive-timeout": "1m",
 	"data": "state", "snapshot": "1s", "envoy-config": "", "envoy-callers": "10.1.0.0/16,10.2.0.3",
-	"log-level": "warn", "log-format": "json", "max-sleepers": "7",
+	"log-level": "warn", "log-format": "json", "max-sleepers": "7", "events": "0", "log-events": "locked, threshold",
 	"accept-plain": "false", // true does not go with require-secure: see TestSettingsThatDoNotFitTogether
 	"tokens":       "tokens.yaml", "tls-cert": "tls.crt", "tls-key": "tls.key", "tls-client-ca": "clients/ca.crt",
 }
@@ -81,6 +81,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 			Limits: limits.Default(limits.Local), Backend: "redis", RedisURL: "redis://a,redis://b:1/2", OnFailure: limits.Local,
 			ForwardTimeout: time.Minute, Snapshot: time.Second, MaxKeys: 1<<31 - 1, MaxMemory: 64 << 20, MaxConns: 1, MaxSleepers: 7, IdleTTL: 1,
 			TrustedProxies: prefixes("10.0.0.0/8", "192.0.2.1/32", "2001:db8::/32"), TrustClientID: true,
+			NoEvents: true, LogEvents: []string{"locked", "threshold"},
 		},
 		memoryGiven: true, LogLevel: slog.LevelWarn, LogJSON: true,
 		HTTP: "127.0.0.1:0", GRPC: "[::1]:9000", Admin: "localhost:9001", RESP: ":6379", Metrics: ":9002", Peer: ":0", DataDir: "state",

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// followEvery is how often events --follow polls.
+const followEvery = time.Second
+
+func newEvents() *cobra.Command {
+	var r eventReader
+	c := newAdminCommand(&cobra.Command{
+		Use:   "events [LIMIT [KEY]]",
+		Short: "List denials, lockouts and crossed thresholds",
+		Long: `List the denials, lockouts and crossed thresholds of all nodes, the oldest
+first. Nodes keep them for 24 hours, unless --events says otherwise. Each node
+folds repeated denials of a key into one event. For a secret limit, KEY is the
+key or its digest.
+
+With -o json, the output is one object, as from GET /v1/events. With --follow it
+is one line of JSON for each event.`,
+		Example: `  tokenring events api user:123 --since 2h
+  tokenring events --type locked,threshold --follow
+  tokenring events login -o json`,
+		Annotations:       exits("0 complete, 1 error, 2 events may be missing"),
+		ValidArgsFunction: offerLimit,
+		Args: func(c *cobra.Command, args []string) error {
+			if err := misplacedValue(c.Flags(), args); err != nil || len(args) <= 2 {
+				return err
+			}
+			return fmt.Errorf("wrong number of arguments, %d: expected tokenring events [LIMIT [KEY]]", len(args))
+		},
+	}, r.run)
+	c.Flags().StringSliceVar(&r.types, "type", nil, "only these `types`: denied, locked or threshold")
+	complete(c, "type", "denied", "locked", "threshold")
+	c.Flags().StringVar(&r.since, "since", "", "only events after this `time`, such as 2h or 2027-03-01T09:00:00Z")
+	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "keep printing new events until interrupted")
+	return c
+}
+
+// An eventReader is one run of tokenring events.
+type eventReader struct {
+	types  []string
+	since  string
+	follow bool
+
+	all  eventPage       // what -o json prints at the end
+	seen map[string]bool // the messages of the gaps that were printed, and are still being reported
+}
+
+func (r *eventReader) query(c *cobra.Command, args []string) (url.Values, error) {
+	query := url.Values{"type": {strings.Join(r.types, ",")}, "since": {r.since}}
+	for _, flag := range []string{"type", "since"} {
+		if c.Flags().Changed(flag) && query.Get(flag) == "" {
+			return nil, fmt.Errorf("--%s is empty: expected a value, or no such flag", flag)
+		}
+	}
+	if len(args) > 1 {
+		if _, err := keyQuery(args[1]); err != nil {
+			return nil, err
+		}
+		query.Set("key", args[1])
+	}
+	if len(args) == 0 {
+		return query, nil
+	}
+	query.Set("limit", args[0])
+	return query, checkLimitName(args[0])
+}
+
+func (r *eventReader) run(c *cobra.Command, p *adminPort, args []string) error {
+	query, err := r.query(c, args)
+	if err != nil {
+		return err
+	}
+	end, err := p.keepAlive()
+	if err != nil {
+		return err
+	}
+	defer end()
+	r.all, r.seen = eventPage{Raw: []json.RawMessage{}, Gaps: []eventGap{}, Complete: true}, map[string]bool{}
+	for ctx, found := c.Context(), 0; ; {
+		page, err := p.events(ctx, query)
+		_, refused := errors.AsType[*refusedError](err)
+		switch {
+		case err == nil:
+			if err := r.print(c, p.format, page); err != nil {
+				return err
+			}
+			found += len(page.Raw)
+			if query.Set("cursor", page.NextCursor); page.More {
+				continue
+			} else if !r.follow {
+				return r.finish(c, p.format, found)
+			}
+		case r.follow && ctx.Err() != nil:
+		case lacksRoute(err):
+			return p.tooOld()
+		case !r.follow || refused || !query.Has("cursor"):
+			return err
+		default: // the node may be restarting, and the cursor keeps the place
+			r.warnOf(c, []eventGap{{Message: err.Error()}})
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(followEvery):
+		}
+	}
+}
+
+func (r *eventReader) print(c *cobra.Command, format string, page *eventPage) error {
+	var text strings.Builder
+	for i, e := range page.events {
+		switch {
+		case format != formatJSON:
+			fmt.Fprintf(&text, "%s  %s  %s  %s\n", localTime(e.Time), e.Limit, printable(e.Key), e.describe())
+		case r.follow:
+			fmt.Fprintf(&text, "%s\n", page.Raw[i])
+		default:
+			r.all.Raw = append(r.all.Raw, page.Raw[i])
+		}
+	}
+	if _, err := io.WriteString(c.OutOrStdout(), text.String()); err != nil {
+		return fmt.Errorf("print events: %w", err)
+	}
+	r.all.NextCursor, r.all.Begins, r.all.Complete = page.NextCursor, page.Begins, r.all.Complete && page.Complete
+	r.warnOf(c, page.Gaps)
+	return nil
+}
+
+// warnOf prints each gap once, for as long as it lasts.
+func (r *eventReader) warnOf(c *cobra.Command, gaps []eventGap) {
+	seen := r.seen
+	if r.follow {
+		r.seen = map[string]bool{}
+	}
+	for _, gap := range gaps {
+		id := gap.Reason + " " + gap.Node + " " + gap.Limit + " " + gap.Type // the message of a flood changes with each poll
+		if !seen[id] {
+			warn(c, "%s", printable(gap.Message))
+			if !r.follow {
+				r.all.Gaps = append(r.all.Gaps, gap)
+			}
+		}
+		r.seen[id] = true
+	}
+}
+
+func (r *eventReader) finish(c *cobra.Command, format string, found int) error {
+	text := ""
+	if found == 0 {
+		text = "No events were found. The feed reaches back to " + localTime(r.all.Begins) + ".\n"
+	}
+	answer, _ := json.Marshal(r.all) // cannot fail, since it has been parsed
+	if err := show(c, format, answer, text); err != nil || r.all.Complete {
+		return err
+	}
+	return &exitError{code: exitIncomplete}
+}
+
+// An eventPage is the response to GET /v1/events.
+type eventPage struct {
+	Raw        []json.RawMessage `json:"events"` // so that -o json has the fields of later releases
+	NextCursor string            `json:"next_cursor"`
+	More       bool              `json:"more"`
+	Complete   bool              `json:"complete"`
+	Gaps       []eventGap        `json:"gaps"`
+	Begins     time.Time         `json:"begins"`
+
+	events []event
+}
+
+type eventGap struct {
+	Reason  string `json:"reason"`
+	Node    string `json:"node,omitempty"`
+	Limit   string `json:"limit,omitempty"`
+	Type    string `json:"type,omitempty"`
+	From    string `json:"from,omitempty"`
+	To      string `json:"to,omitempty"`
+	Message string `json:"message"`
+}
+
+func (p *adminPort) events(ctx context.Context, query url.Values) (*eventPage, error) {
+	var page eventPage
+	_, err := p.read(ctx, http.MethodGet, "/v1/events?"+query.Encode(), nil, &page, func() bool {
+		page.events = make([]event, len(page.Raw))
+		for i, raw := range page.Raw {
+			if json.Unmarshal(raw, &page.events[i]) != nil {
+				return false
+			}
+		}
+		return page.Raw != nil
+	})
+	return &page, err
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"fmt"
+	"time"
+)
+
+// An event is one entry of the feed.
+type event struct {
+	Type, Limit, Key, Plan string
+	Time                   time.Time
+
+	denial
+	Count    int64
+	LastTime time.Time `json:"last_time"`
+	Cost     int64
+
+	Until time.Time
+
+	Percent     int
+	Used, Quota int64
+}
+
+// A denial has what equal denials have in common.
+type denial struct {
+	Reason, Parameters string
+	Shadow             bool
+}
+
+func localTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+
+// describe says what has happened, without the time, the limit and the key.
+func (e *event) describe() string {
+	plan := ""
+	if e.Plan != "" {
+		plan = ", plan " + e.Plan
+	}
+	switch e.Type {
+	case "locked":
+		return "locked out until " + localTime(e.Until) + plan
+	case "threshold":
+		return fmt.Sprintf("reached %d%% of its quota, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
+	case "denied":
+		return e.describeDenials() + " (" + e.Parameters + plan + ")"
+	}
+	return printable(e.Type)
+}
+
+func (e *event) describeDenials() string {
+	text := "denied"
+	if e.Shadow {
+		text = "shadow denied"
+	}
+	if e.Count > 1 {
+		text += fmt.Sprintf(" %d times", e.Count)
+	}
+	if took := e.LastTime.Sub(e.Time).Round(time.Second); took > 0 {
+		text += fmt.Sprint(" in ", took)
+	}
+	return text + ": " + e.Reason + map[string]string{
+		"too_large": fmt.Sprintf(", the cost %d exceeds the limit", e.Cost),
+		"degraded":  ", by the failure policy",
+	}[e.Reason]
+}

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/transport/admin"
+)
+
+// This file has what key show says beyond the state of a bucket: the rule of the key, and its recent events.
+
+// An appliedRule says which parameters apply to a key, and where they come from.
+type appliedRule struct {
+	Parameters string
+	Shadow     bool
+	Lockout    string
+	Limit      admin.Terms
+	Override   *admin.Override
+	PlanFrom   string `json:"plan_from"`
+}
+
+// explain returns the lines about the rule of a key, which may be nil.
+func (r *appliedRule) explain(k *keyState) string {
+	if r == nil {
+		return ""
+	}
+	rule := r.Parameters
+	if r.Lockout != "" {
+		rule += ", lockout " + r.Lockout
+	}
+	if r.Shadow {
+		rule += ", in shadow mode"
+	}
+	text := "\n"
+	line := func(name, value string) { text += fmt.Sprintf("%-9s %s\n", name+":", value) }
+	line("rule", rule)
+	line("limit", k.Limit+", "+originOf(&r.Limit))
+	if o := r.Override; o != nil {
+		until := ""
+		if o.Expires != "" {
+			until = " until " + o.Expires
+		}
+		line("override", "for "+printable(o.Key)+until+", "+originOf(&o.Terms))
+	}
+	if r.PlanFrom != "" {
+		sources := map[string]string{"override": "assigned by the override", "request": "named with --plan", "last_check": "named by the key's last check"}
+		line("plan", k.Plan+", "+sources[r.PlanFrom])
+	}
+	if y := k.Grant; y != nil {
+		line("grant", originOf(&admin.Terms{Changed: y.Changed, By: y.By}))
+	}
+	if y := k.Ban; y != nil {
+		line("ban", originOf(&admin.Terms{Changed: y.Changed, By: y.By}))
+	}
+	return text
+}
+
+// originOf says where a limit, an override, a grant or a ban comes from.
+func originOf(t *admin.Terms) string {
+	text := "set by command"
+	switch t.Origin {
+	case "built-in":
+		return "built in"
+	case "file":
+		text = "from the limits file"
+	}
+	if t.By != "" {
+		text += " with the token " + printable(t.By)
+	}
+	if t.Node != "" {
+		text += " on " + t.Node
+	}
+	if t.Changed != "" {
+		text += " at " + t.Changed
+	}
+	return text
+}
+
+// eventKey returns the key by which to look for the events of this state. An IPv6 address also finds those of its network.
+func (k *keyState) eventKey(typed string) string {
+	if _, err := netip.ParseAddr(typed); err == nil {
+		return typed
+	}
+	return k.Key
+}
+
+// recentEvents are the latest events of a key.
+type recentEvents struct{ *eventPage }
+
+func (p *adminPort) recentEvents(ctx context.Context, limit, key string) (recentEvents, error) {
+	page, err := p.events(ctx, url.Values{"limit": {limit}, "key": {key}, "order": {"newest"}, "page_size": {"100"}})
+	return recentEvents{page}, err
+}
+
+// addTo adds the events to the JSON object of a key.
+func (r recentEvents) addTo(state []byte) []byte {
+	events, _ := json.Marshal(r.Raw) // cannot fail, since it has been parsed
+	return fmt.Appendf(state[:len(state)-1], `,"events":%s,"events_complete":%t}`, events, r.Complete)
+}
+
+// summary lists the first few events, with the denials of all nodes together.
+func (r recentEvents) summary(p *adminPort, limit, key string) string {
+	const most = 10
+	all, text := foldDenials(r.events), "\nRecent events, the newest first:\n"
+	if len(all) == 0 {
+		text = "\nNo denials, lockouts or thresholds since " + localTime(r.Begins) + ".\n"
+	}
+	for _, e := range all[:min(len(all), most)] {
+		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), e.describe())
+	}
+	if len(all) > most || r.More {
+		text += "All of them: " + p.command("events "+shellWord(limit)+" "+shellWord(key)) + "\n"
+	}
+	for _, gap := range r.Gaps {
+		text += "Incomplete: " + printable(gap.Message) + ".\n"
+	}
+	return text
+}
+
+// foldDenials joins equal denials that different nodes have counted, or that follow each other closely. The newest come first.
+func foldDenials(events []event) (all []event) {
+	const pause = time.Minute
+	for _, e := range events {
+		at := slices.IndexFunc(all, func(later event) bool {
+			return e.Type == "denied" && later.denial == e.denial && later.Plan == e.Plan && later.Time.Sub(e.LastTime) < pause
+		})
+		if at < 0 {
+			all = append(all, e)
+		} else if all[at].Count += e.Count; e.Time.Before(all[at].Time) {
+			all[at].Time = e.Time
+		}
+	}
+	return all
+}
+
+// shellWord quotes a text for a command line that people copy.
+func shellWord(s string) string {
+	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789:._/@-") == "" {
+		return s
+	}
+	if printable(s) != s {
+		return "KEY"
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,110 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/internal/events"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+type eventFeed interface {
+	Read(context.Context, events.Query) (events.Page, error)
+}
+
+// eventsHandler serves GET /v1/events.
+type eventsHandler struct {
+	feed   eventFeed
+	limits *limits.Registry
+	counts func(limit string) bool
+}
+
+func (h eventsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h.feed == nil {
+		respondNoRoute(w, r)
+		return
+	}
+	q, err := h.query(r)
+	var page events.Page
+	if err == nil {
+		page, err = h.feed.Read(r.Context(), q)
+	}
+	// A deleted limit still has its history, and a follower waits for it to come back. Any other name is a typo.
+	if err == nil && q.Limit != "" && q.Cursor == "" && len(page.Events) == 0 && !h.counts(q.Limit) {
+		err = &limits.NotDefinedError{ID: limits.ID{Limit: q.Limit}}
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	respond(w, http.StatusOK, page)
+}
+
+// query reads the parameters. An empty one counts as left out.
+func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
+	params, err := readQuery(r, "limit", "key", "type", "since", "cursor", "order", "page_size")
+	if err != nil {
+		return q, err
+	}
+	q.Limit, q.Cursor, q.Newest = params.Get("limit"), params.Get("cursor"), params.Get("order") == "newest"
+	if order := params.Get("order"); order != "" && order != "oldest" && !q.Newest {
+		return q, fmt.Errorf("order: %s is unknown: expected oldest or newest", request.Quote(order))
+	}
+	if key := params.Get("key"); key != "" && !limits.ValidKey(key) {
+		return q, errors.New("key: it is too long or not text: expected 1 to 1024 bytes of UTF-8, or the digest of a longer key")
+	} else if key != "" {
+		q.Keys = spellings(h.limits.Set(), q.Limit, key)
+	}
+	if names := params.Get("type"); names != "" {
+		for name := range strings.SplitSeq(names, ",") {
+			kind, err := events.ParseType(strings.TrimSpace(name))
+			if err != nil {
+				return q, fmt.Errorf("type: %w", err)
+			}
+			if !slices.Contains(q.Types, kind) {
+				q.Types = append(q.Types, kind)
+			}
+		}
+	}
+	if size := params.Get("page_size"); size != "" {
+		n, err := input.Int(size)
+		if q.Most = int(n); err != nil || n < 1 || n > events.MaxPage {
+			return q, fmt.Errorf("page_size: %s is out of range: expected 1 to %d", request.Quote(size), events.MaxPage)
+		}
+	}
+	if since := params.Get("since"); since != "" {
+		q.Since, err = parseSince(since)
+	}
+	return q, err
+}
+
+// spellings returns the keys under which the events of a client may have been recorded, also before an edit of secret.
+func spellings(set *limits.Set, limit, key string) []string {
+	all := bucketKeys(key)
+	if rule := set.Resolve(limit, ""); rule != nil {
+		key = limits.CanonicalValue(rule.Identify, key)
+	} else {
+		all = append(all, bucket.Digest(key))
+		key = limits.CanonicalValue("Authorization", key)
+	}
+	return append(all, key, bucket.Digest(key))
+}
+
+// parseSince reads a duration before now, or a time.
+func parseSince(s string) (time.Time, error) {
+	if d, err := limits.ParseLifetime(s); err == nil {
+		return time.Now().Add(-d), nil
+	}
+	if at, err := limits.ParseExpires(s); err == nil {
+		return at, nil
+	}
+	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected such as 2h or 2027-03-01T09:00:00Z, with %%2B for a plus sign in a URL", request.Quote(s))
+}

@@ -1,0 +1,138 @@
+// Package events records denials, lockouts and crossed thresholds, and reads them from all nodes as one feed.
+//
+//	node.Observer ── record.go ──> store.go ── read.go ──> survey ──> feed.go ──> GET /v1/events
+//
+// The node that has answered a check records it, so buckets need no state for events, and Redis mode works alike. The owner's
+// response tells which one check has begun a lock, and between which two usages a check lies. So each lock and each crossing is
+// recorded once, although nodes do not compare their events.
+//
+// Each node numbers its events, and a cursor has the last number that its consumer has got from each run of each node. Clocks
+// play no part in that, and the events of a node that has just joined are read from its first one.
+//
+// Events are not replicated. A node keeps them across a graceful restart if it has a data directory, and every other loss is a
+// gap in the response.
+package events
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// A Type says what has happened.
+type Type string
+
+// The types of events.
+const (
+	Denied    Type = "denied"
+	Locked    Type = "locked"
+	Threshold Type = "threshold"
+)
+
+var types = [...]Type{Denied, Locked, Threshold}
+
+// ParseType reads the name of a type.
+func ParseType(s string) (Type, error) {
+	if !slices.Contains(types[:], Type(s)) {
+		return "", fmt.Errorf("%.40q is not a type of event: expected denied, locked or threshold", s)
+	}
+	return Type(s), nil
+}
+
+// A Reason says why a check was denied.
+type Reason string
+
+// The reasons.
+const (
+	Exhausted Reason = "exhausted"
+	LockedOut Reason = "locked"
+	Banned    Reason = "banned"
+	TooLarge  Reason = "too_large"
+	Degraded  Reason = "degraded"
+)
+
+var reasons = [...]Reason{Exhausted, LockedOut, Banned, TooLarge, Degraded}
+
+// An Event is one entry of the feed. Its JSON is that of the admin API, of the peer protocol and of the data directory.
+type Event struct {
+	ID    string    `json:"id"`
+	Type  Type      `json:"type"`
+	Time  time.Time `json:"time"` // by the clock of its node
+	Limit string    `json:"limit"`
+	Key   string    `json:"key"`
+	Plan  string    `json:"plan"`
+	Node  string    `json:"node"` // that has answered the check
+
+	// Of denials:
+	Count      int64     `json:"count,omitempty"`
+	LastTime   time.Time `json:"last_time,omitzero"`
+	Reason     Reason    `json:"reason,omitempty"`
+	Shadow     *bool     `json:"shadow,omitempty"`
+	Cost       int64     `json:"cost,omitempty"`       // of the first one
+	Burst      *int64    `json:"burst,omitempty"`      // as in the response to the check
+	Parameters string    `json:"parameters,omitempty"` // such as "10/s, burst 20"
+
+	Until time.Time `json:"until,omitzero"` // the end of a lock
+
+	// Of thresholds:
+	Percent int    `json:"percent,omitempty"`
+	Used    int64  `json:"used,omitempty"`
+	Quota   int64  `json:"quota,omitempty"`
+	Period  string `json:"period,omitempty"` // as in the response to the check
+}
+
+// A record is an Event in memory. Times are Unix milliseconds.
+type record struct {
+	key, plan string
+	text      string // Parameters or Period
+	time      int64
+	last      int64 // of the last denial; time for other types
+	since     int64 // when the denials began that this record continues; 0 if it continues none that a consumer has read
+
+	id   uint64 // the number that the store had reached
+	seq  uint64 // its position for cursors; 0 while it is held back: see record.isDue
+	fold uint64 // its key in store.open
+
+	count, burst int64
+	amount       int64 // Cost, Until or Used
+	percent      int16
+	reason       uint8 // index of reasons
+	shadow       bool
+	sealed       bool // a cursor has passed it, so it must not change
+}
+
+func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+
+// event returns the record without its id and its node.
+func (r *record) event(s *stream) Event {
+	e := Event{Type: s.kind, Time: timeOf(r.time), Limit: s.limit, Key: r.key, Plan: r.plan}
+	switch s.kind {
+	case Denied:
+		e.Count, e.LastTime, e.Reason, e.Shadow = r.count, timeOf(r.last), reasons[r.reason], new(r.shadow)
+		e.Cost, e.Burst, e.Parameters = r.amount, new(r.burst), r.text
+	case Locked:
+		e.Until = timeOf(r.amount)
+	case Threshold:
+		e.Percent, e.Used, e.Quota, e.Period = int(r.percent), r.amount, r.burst, r.text
+	}
+	return e
+}
+
+// recordOf is the reverse of record.event.
+func recordOf(e *Event) *record {
+	r := &record{key: e.Key, plan: e.Plan, time: e.Time.UnixMilli(), last: e.Time.UnixMilli()}
+	switch e.Type {
+	case Denied:
+		r.count, r.last, r.reason, r.shadow = e.Count, e.LastTime.UnixMilli(), indexOf(e.Reason), e.Shadow != nil && *e.Shadow
+		if r.amount, r.text = e.Cost, e.Parameters; e.Burst != nil {
+			r.burst = *e.Burst
+		}
+	case Locked:
+		r.amount = e.Until.UnixMilli()
+	case Threshold:
+		r.percent, r.amount, r.burst, r.text = int16(e.Percent), e.Used, e.Quota, e.Period
+	}
+	return r
+}
+
+func indexOf(r Reason) uint8 { return uint8(max(slices.Index(reasons[:], r), 0)) }

@@ -1,0 +1,209 @@
+package events
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+// This file merges the events of all nodes.
+
+// MaxPage is the most events in a Page.
+const MaxPage = 1000
+
+// A Query selects events. Zero values select all.
+type Query struct {
+	Limit string
+	Keys  []string // the spellings of one key
+	Types []Type
+	Since time.Time // events that ended before are left out; a cursor has its own
+	Most  int       // up to MaxPage
+
+	Cursor string
+	// Newest returns the latest events first, and no cursor. It shows denials that are still being counted.
+	Newest bool
+}
+
+// A Page is the response to a Query.
+type Page struct {
+	Events     []Event `json:"events"`
+	NextCursor string  `json:"next_cursor"`
+	More       bool    `json:"more"` // further events can be read at once
+	Complete   bool    `json:"complete"`
+	Gaps       []Gap   `json:"gaps"`
+	// Begins is the time before which no node has events, because of their retention or their start.
+	Begins time.Time `json:"begins"`
+}
+
+// A Gap says which events a Page may lack.
+type Gap struct {
+	Reason  GapReason `json:"reason"`
+	Node    string    `json:"node,omitempty"`
+	Limit   string    `json:"limit,omitempty"`
+	Type    Type      `json:"type,omitempty"`
+	From    time.Time `json:"from,omitzero"`
+	To      time.Time `json:"to,omitzero"`
+	Message string    `json:"message"`
+}
+
+// A GapReason says why events are missing.
+type GapReason string
+
+// The reasons for a gap.
+const (
+	Dropped     GapReason = "dropped"     // for lack of memory
+	Expired     GapReason = "expired"     // before the cursor reached them
+	Unreachable GapReason = "unreachable" // the cursor gets them when the node responds again
+	Departed    GapReason = "departed"    // the node has ended, and is not back with its events
+	Off         GapReason = "off"
+)
+
+// Read returns events of all nodes. The error is about the query.
+func (l *Log) Read(ctx context.Context, q Query) (Page, error) {
+	c, r, err := l.prepare(&q)
+	if err != nil {
+		return Page{}, err
+	}
+	result, now := l.topic.Ask(ctx, r), time.Now()
+	page := Page{Events: []Event{}, Gaps: []Gap{}, Begins: now.UTC()}
+	var retention time.Duration
+	for _, node := range result.Replies {
+		own := time.Duration(node.Reply.Retention) * time.Millisecond
+		retention, page.Gaps = max(retention, own), append(page.Gaps, node.Reply.Gaps...)
+		page.Begins = timeOf(min(page.Begins.UnixMilli(), max(node.Reply.Begins.UnixMilli(), now.Add(-own).UnixMilli())))
+	}
+	page.Gaps = append(page.Gaps, c.absences(&result, now, retention)...)
+	page.Complete = len(page.Gaps) == 0
+	if q.Newest {
+		page.addNewest(result.Replies, q.Most)
+		return page, nil
+	}
+	page.addNext(result.Replies, q.Most, &c)
+	c.forget(hourOf(now.Add(-retention - 2*runSlack)))
+	page.NextCursor = c.String()
+	return page, nil
+}
+
+func hourOf(t time.Time) int64 { return t.Unix() / 3600 }
+
+// prepare returns the cursor of a query, and the request for each node.
+func (l *Log) prepare(q *Query) (c cursor, r request, err error) {
+	c.runs, q.Most = map[uint64]position{}, cmp.Or(q.Most, MaxPage)
+	switch {
+	case q.Cursor != "" && q.Newest:
+		return c, r, errors.New("cursor: it continues with the oldest events: expected no order=newest beside it")
+	case q.Cursor != "":
+		if c, err = parseCursor(q.Cursor); err != nil {
+			return c, r, err
+		}
+	case !q.Since.IsZero():
+		c.since = max(q.Since.UnixMilli(), 0)
+	}
+	r = request{Limit: q.Limit, Types: q.Types, Since: c.since, Newest: q.Newest, Follows: q.Cursor != "", After: map[uint64]uint64{}}
+	r.Most = min(q.Most, max(3*MaxPage/len(l.config.Cluster.Members()), 50)) // so that a large cluster does not send much in vain
+	for _, key := range q.Keys {
+		r.Keys = append(r.Keys, xxhash.Sum64String(key))
+	}
+	for boot, p := range c.runs {
+		r.After[boot] = p.seq
+	}
+	return c, r, nil
+}
+
+// absences returns a gap for each run whose events no node has offered. A follower hears of a run that has ended only once.
+func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention time.Duration) (gaps []Gap) {
+	known := map[uint64]bool{}
+	mark := func(boot uint64, gone bool) {
+		known[boot], c.runs[boot] = true, position{c.runs[boot].seq, hourOf(now), gone}
+	}
+	for _, node := range result.Replies {
+		for _, run := range node.Reply.Runs {
+			mark(run.Boot, false)
+		}
+	}
+	for _, m := range result.Missing {
+		if _, has := c.runs[m.Boot]; has {
+			mark(m.Boot, false)
+		}
+		gaps = append(gaps, Gap{Reason: Unreachable, Node: m.Node, Message: fmt.Sprintf("events are missing because of %s: %s", m.Node, m.Why)})
+	}
+	for _, d := range result.Departed {
+		if known[d.Boot] || d.At.UnixMilli() < c.since || d.At.Before(now.Add(-retention)) {
+			continue
+		}
+		if !c.runs[d.Boot].gone {
+			gaps = append(gaps, Gap{Reason: Departed, Node: d.Node, To: timeOf(d.At.UnixMilli()), Message: fmt.Sprintf(
+				"the events that %s recorded before %s are missing: only a graceful restart with --data keeps them", d.Node, clock(d.At))})
+		}
+		mark(d.Boot, true)
+	}
+	if result.Missing != nil {
+		return gaps // those nodes may have the other runs
+	}
+	unknown := false
+	for boot, p := range c.runs {
+		if !known[boot] && !p.gone {
+			unknown, c.runs[boot] = true, position{p.seq, p.hour, true}
+		}
+	}
+	if unknown {
+		gaps = append(gaps, Gap{Reason: Departed, Message: "nodes that the cursor knows have ended, so their last events may be missing"})
+	}
+	return gaps
+}
+
+// addNewest adds the latest events of all nodes.
+func (p *Page) addNewest(all []survey.Replied[reply], most int) {
+	for _, node := range all {
+		for _, e := range node.Reply.Entries {
+			p.Events = append(p.Events, e.Event)
+		}
+		p.More = p.More || node.Reply.More
+	}
+	end := func(e *Event) int64 { return max(e.Time.UnixMilli(), e.LastTime.UnixMilli()) }
+	slices.SortStableFunc(p.Events, func(a, b Event) int { return cmp.Compare(end(&b), end(&a)) })
+	p.Events, p.More = p.Events[:min(len(p.Events), most)], p.More || len(p.Events) > most
+}
+
+// addNext merges the events of all nodes by time, keeps those of each node in their order, and moves the cursor.
+func (p *Page) addNext(all []survey.Replied[reply], most int, c *cursor) {
+	taken := make([]int, len(all)) // by node
+	left := func(node int) []entry { return all[node].Reply.Entries[taken[node]:] }
+	for len(p.Events) < most {
+		next := -1
+		for node := range all {
+			if len(left(node)) > 0 && (next < 0 || left(node)[0].Time.Before(left(next)[0].Time)) {
+				next = node
+			}
+		}
+		if next < 0 {
+			break
+		}
+		p.Events = append(p.Events, left(next)[0].Event)
+		if taken[next]++; len(left(next)) == 0 && all[next].Reply.More {
+			break // its next event may be earlier than those of the others
+		}
+	}
+	for node := range all {
+		r, upTo := &all[node].Reply, uint64(math.MaxUint64)
+		if len(left(node)) > 0 {
+			p.More, upTo = true, left(node)[0].Seq-1
+		} else if r.More && taken[node] > 0 {
+			p.More, upTo = true, r.Entries[taken[node]-1].Seq
+		}
+		for i, run := range r.Runs {
+			at := c.runs[run.Boot]
+			at.seq = max(at.seq, min(upTo, run.Head))
+			at.gone = i < len(r.Runs)-1 && at.seq >= run.Head // it has ended and was read, so nothing is lost when it is forgotten
+			c.runs[run.Boot] = at
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package events
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+// MaxBytes is the most memory that the events of one node take.
+const MaxBytes = 16 << 20
+
+// Config describes the events of one node. Only Logged may be left out.
+type Config struct {
+	Node      string
+	Boot      uint64
+	Retention time.Duration // 0 records nothing
+	Bytes     int64         // of memory, at most MaxBytes
+	Limits    func() *limits.Set
+	Cluster   *survey.Cluster
+	Logged    []Type // these are also written to Logger
+	Logger    *slog.Logger
+	Metrics   prometheus.Registerer
+}
+
+// A Log records the events of one node, and reads those of all. Its methods may be called concurrently.
+type Log struct {
+	config Config
+	topic  *survey.Topic[request, reply]
+
+	mu      sync.Mutex // guards what follows
+	store   *store
+	runs    []run           // earlier ones whose events were restored, the oldest first
+	begins  time.Time       // the start of the first of all these runs
+	refused *[4096]uint64   // the record.fold of denials that were refused lately, by its low bits
+	secret  map[string]bool // limits whose keys are all digests
+}
+
+// A run is one process of a node. Its events have the numbers from those of the run before up to Head.
+type run struct {
+	Boot  uint64 `json:"boot"`
+	Head  uint64 `json:"head"`
+	Ended int64  `json:"ended,omitempty"` // Unix milliseconds
+}
+
+const (
+	surveyTimeout = 2 * time.Second
+	expireEvery   = time.Minute
+	// runSlack is how much longer than its events a run is remembered, since other nodes notice its end later.
+	runSlack = time.Hour
+)
+
+// New returns an empty log, and registers it with the cluster.
+func New(c Config) *Log {
+	l := &Log{config: c, store: newStore(c.Bytes), begins: time.Now()}
+	l.topic = survey.Register(c.Cluster, "events", surveyTimeout, l.read)
+	for i, kind := range types {
+		c.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "tokenring_events_dropped_total", ConstLabels: prometheus.Labels{"type": string(kind)},
+			Help: "Events that were dropped before their retention had passed, for lack of memory, by type.",
+		}, func() float64 {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return float64(l.store.dropped[i])
+		}))
+	}
+	return l
+}
+
+// SetBytes changes Config.Bytes.
+func (l *Log) SetBytes(bytes int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.store.setBudget(bytes)
+}
+
+// Run frees the memory of expired events until ctx ends.
+func (l *Log) Run(ctx context.Context) {
+	tick := time.NewTicker(expireEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			l.mu.Lock()
+			l.expire()
+			l.mu.Unlock()
+		}
+	}
+}
+
+// horizon returns the time before which events have expired.
+func (l *Log) horizon(now int64) int64 { return now - l.config.Retention.Milliseconds() }
+
+// expire needs the lock.
+func (l *Log) expire() {
+	now := time.Now().UnixMilli()
+	l.store.expire(l.horizon(now), now)
+	for len(l.runs) > 0 && l.runs[0].Ended < l.horizon(now)-runSlack.Milliseconds() {
+		l.runs = l.runs[1:]
+	}
+	l.conceal()
+}
+
+// conceal replaces the keys of limits that have become secret with their digests. It needs the lock.
+func (l *Log) conceal() {
+	set, secret := l.config.Limits(), map[string]bool{}
+	for limit := range l.store.streams {
+		if rule := set.Resolve(limit, ""); rule != nil && rule.Secret {
+			if secret[limit] = true; !l.secret[limit] {
+				l.store.rekey(limit, rule.Key)
+			}
+		}
+	}
+	l.secret = secret
+}
+
+// FollowLimits has to be called after the limits have changed.
+func (l *Log) FollowLimits() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.conceal()
+}

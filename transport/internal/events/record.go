@@ -1,0 +1,227 @@
+package events
+
+import (
+	"cmp"
+	"fmt"
+	"math/bits"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// foldFor is how many milliseconds of denials one event counts at most.
+const foldFor = 10 * minuteMS
+
+// Answered records the denials among the answers. Peeks and dry runs deny nobody.
+func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
+	denied := func(i int) bool {
+		a := &answers[i]
+		return (!a.Allowed || a.ShadowDenied) && a.Err == nil && checks[i].Cost > 0
+	}
+	first := 0
+	for first < len(answers) && !denied(first) {
+		first++
+	}
+	if first == len(answers) || l.config.Retention == 0 {
+		return
+	}
+	now, logs := time.Now().UnixMilli(), slices.Contains(l.config.Logged, Denied)
+	var logged []Event
+	func() {
+		l.mu.Lock()
+		defer l.mu.Unlock() // front ends recover from panics
+		var st *stream
+		for i := first; i < len(answers); i++ {
+			if !denied(i) {
+				continue
+			}
+			if st == nil || st.limit != answers[i].Limit {
+				st = l.store.stream(answers[i].Limit, Denied)
+			}
+			if r := l.deny(st, &checks[i], &answers[i], now); r != nil && logs {
+				logged = append(logged, l.eventOf(r, st))
+			}
+		}
+	}()
+	for i := range logged {
+		l.log(&logged[i])
+	}
+}
+
+func reasonOf(c *node.Check, a *node.Answer) Reason {
+	switch {
+	case a.BannedFor != 0:
+		return Banned
+	case a.Degraded:
+		return Degraded
+	case a.LockedFor > 0:
+		return LockedOut
+	case a.Burst > 0 && c.Cost > a.Burst && !c.Charge:
+		return TooLarge
+	}
+	return Exhausted
+}
+
+// deny counts one denial, and returns its record if that is new. It needs the lock.
+func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record {
+	s, reason, shadow := l.store, indexOf(reasonOf(c, a)), a.ShadowDenied || c.Unenforced
+	fold := foldOf(st, a, reason, shadow)
+	before := s.open[fold]
+	if before != nil && (before.key != a.Key || now < before.last || now-before.last >= foldFor) {
+		before = nil
+	}
+	if before != nil && !before.sealed && now-before.time < foldFor {
+		before.count, before.last = before.count+1, now
+		return nil
+	}
+	in := anyKey
+	if st.refuses(anyKey, now) && (before != nil || l.wasRefused(fold)) {
+		in = repeatedKey
+	}
+	if st.refuses(in, now) {
+		s.lose(st, now, now, s.next())
+		return nil
+	}
+	r := &record{
+		key: strings.Clone(a.Key), plan: a.Plan, time: now, last: now, id: s.next(), fold: fold,
+		count: 1, burst: a.Burst, amount: c.Cost, reason: reason, shadow: shadow,
+	}
+	l.describe(r, st.limit, c)
+	if r.seq = r.id; before != nil && before.sealed {
+		r.seq, r.since = 0, cmp.Or(before.since, before.time)
+	}
+	if !s.add(st, in, r) {
+		s.lose(st, now, now, r.id)
+		return nil
+	}
+	s.open[fold] = r
+	return r
+}
+
+// foldOf returns a hash of all that denials must have in common to be counted in one event.
+func foldOf(st *stream, a *node.Answer, reason uint8, shadow bool) uint64 {
+	const odd = 0x9e3779b97f4a7c15
+	fold := xxhash.Sum64String(a.Key) ^ st.seed
+	if a.Plan != "" {
+		fold = fold*odd + xxhash.Sum64String(a.Plan)
+	}
+	if fold = (fold*odd+uint64(a.Burst))*odd + uint64(reason)<<1; shadow {
+		fold++
+	}
+	if a.Kind != node.Quota { // whose FillTime is the length of the present period
+		fold = fold*odd + uint64(a.FillTime)
+	}
+	return fold
+}
+
+// wasRefused reports whether the same denial was refused a moment ago, and remembers this one. It needs the lock.
+func (l *Log) wasRefused(fold uint64) bool {
+	if l.refused == nil {
+		l.refused = new([4096]uint64)
+	}
+	at := &l.refused[fold>>52]
+	was := *at == fold
+	*at = fold
+	return was
+}
+
+// describe adds the parameters to a denial, and conceals its key if the limit has become secret since the check began.
+func (l *Log) describe(r *record, limit string, c *node.Check) {
+	if c.Inline {
+		r.text = inlineParameters(c.Rule)
+		return
+	}
+	set := l.config.Limits()
+	r.text, r.key = set.Parameters(limit, r.key, r.plan), concealed(set, limit, r.key)
+}
+
+func concealed(set *limits.Set, limit, key string) string {
+	if rule := set.Resolve(limit, ""); rule != nil {
+		return rule.Key(key)
+	}
+	return key
+}
+
+func inlineParameters(l bucket.Limit) string {
+	tokens, per := l.Rate()
+	switch kind, period, _ := strings.Cut(l.Kind(), " "); {
+	case l.Concurrent():
+		return fmt.Sprint("concurrent ", l.Burst())
+	case kind != "":
+		return fmt.Sprintf("%s %d/%s", kind, l.Burst(), period)
+	case tokens == 0:
+		return fmt.Sprint("0, burst ", l.Burst())
+	case time.Second%per == 0:
+		return fmt.Sprintf("%d/s, burst %d", tokens*int64(time.Second/per), l.Burst())
+	}
+	return fmt.Sprintf("%d/%v, burst %d", tokens, per, l.Burst())
+}
+
+// Decided records the lock that a take has begun, and the thresholds that it has crossed.
+func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
+	if o.LockBegan && !rule.Shadow {
+		l.add(rule.Name, Locked, &record{key: t.Key, plan: plan, amount: time.Now().Add(o.LockedFor).UnixMilli()})
+	}
+	if t.Cost <= 0 || !o.Allowed && !t.Charge || t.Tier.Unlimited || t.Tier.StandIn {
+		return
+	}
+	for _, percent := range rule.NotifyAt() {
+		if !reaches(o.Used-t.Cost, o.Burst, percent) && reaches(o.Used, o.Burst, percent) {
+			l.add(rule.Name, Threshold, &record{
+				key: t.Key, plan: plan, percent: int16(percent), amount: o.Used, burst: o.Burst, text: o.Period.String(),
+			})
+		}
+	}
+}
+
+// reaches reports whether a usage is at least a percentage of a quota.
+func reaches(used, quota int64, percent int) bool {
+	usedHigh, usedLow := bits.Mul64(uint64(max(used, 0)), 100)
+	markHigh, markLow := bits.Mul64(uint64(quota), uint64(percent))
+	return usedHigh > markHigh || usedHigh == markHigh && usedLow >= markLow
+}
+
+// add records a lock or a threshold. It is logged even if it is not kept.
+func (l *Log) add(limit string, kind Type, r *record) {
+	l.mu.Lock()
+	st := l.store.stream(limit, kind)
+	r.key, r.time, r.id = concealed(l.config.Limits(), limit, strings.Clone(r.key)), time.Now().UnixMilli(), l.store.next()
+	if r.last, r.seq = r.time, r.id; l.config.Retention > 0 && !l.store.add(st, anyKey, r) {
+		l.store.lose(st, r.time, r.last, r.seq)
+	}
+	e := l.eventOf(r, st)
+	l.mu.Unlock()
+	if slices.Contains(l.config.Logged, kind) {
+		l.log(&e)
+	}
+}
+
+// eventOf needs the lock.
+func (l *Log) eventOf(r *record, st *stream) Event {
+	e, boot := r.event(st), l.config.Boot
+	if at := slices.IndexFunc(l.runs, func(run run) bool { return r.id <= run.Head }); at >= 0 {
+		boot = l.runs[at].Boot
+	}
+	e.ID, e.Node = fmt.Sprintf("%x-%d", boot, r.id), l.config.Node
+	return e
+}
+
+// log writes the fields of an event. Unlike the feed, logs leave the node, so they hide every key that may be a credential.
+func (l *Log) log(e *Event) {
+	fields := []any{"type", e.Type, "id", e.ID, "limit", e.Limit, "key", l.config.Limits().LoggedKey(e.Limit, e.Key), "plan", e.Plan}
+	switch e.Type {
+	case Denied:
+		fields = append(fields, "reason", e.Reason, "shadow", *e.Shadow, "cost", e.Cost, "parameters", e.Parameters)
+	case Locked:
+		fields = append(fields, "until", e.Until)
+	case Threshold:
+		fields = append(fields, "percent", e.Percent, "used", e.Used, "quota", e.Quota, "period", e.Period)
+	}
+	l.config.Logger.Info("event", fields...)
+}

@@ -1,0 +1,144 @@
+package events
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+// A node keeps its events in one file of its data directory: a header, and then one record for each event, all in JSON. While it
+// runs, the file has only a header that says so. So the next run knows of a crash, and no key stays readable on disk after its
+// limit has become secret.
+
+type header struct {
+	Running  uint64             `json:"running,omitempty"` // boot
+	Events   int                `json:"events"`
+	Begins   time.Time          `json:"begins"`
+	Runs     []run              `json:"runs"`
+	Departed []survey.Departure `json:"departed"`
+	Losses   []savedLoss        `json:"losses"`
+	Expired  map[Type]uint64    `json:"expired"`
+}
+
+type savedLoss struct {
+	Limit string `json:"limit"`
+	Type  Type   `json:"type"`
+	loss
+}
+
+type saved struct {
+	entry
+	Number  uint64 `json:"number"` // record.id
+	Flooded bool   `json:"flooded,omitempty"`
+}
+
+// Running returns the records of the file while the node runs.
+func (l *Log) Running() [][]byte {
+	text, _ := json.Marshal(header{Running: l.config.Boot, Departed: l.config.Cluster.Departures()}) // cannot fail for this type
+	return [][]byte{text}
+}
+
+// Save returns the records of the file for a node that has given its last response.
+func (l *Log) Save() [][]byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expire()
+	s, all := l.store, [][]byte{nil}
+	h := header{Begins: l.begins, Departed: l.config.Cluster.Departures(), Expired: map[Type]uint64{}}
+	for i, kind := range types {
+		h.Expired[kind] = s.pools[i].expired
+		for _, g := range s.pools[i].groups {
+			for _, r := range g.records {
+				e := saved{entry{r.event(g.stream), r.seq}, r.id, g.flooded}
+				if e.Seq == 0 {
+					e.Seq = s.next()
+				}
+				text, _ := json.Marshal(e) // cannot fail for this type
+				all = append(all, text)
+			}
+		}
+		for limit, streams := range s.streams {
+			if lost := streams[i].lost; lost.Seq > 0 {
+				h.Losses = append(h.Losses, savedLoss{limit, kind, lost})
+			}
+		}
+	}
+	h.Events, h.Runs = len(all)-1, append(slices.Clone(l.runs), run{l.config.Boot, s.seq, time.Now().UnixMilli()})
+	all[0], _ = json.Marshal(h) // nor for this one
+	return all
+}
+
+// Restore takes over the records of the file, before the first check. If they are damaged, it takes none, and the feed reports the
+// loss.
+func (l *Log) Restore(records [][]byte) error {
+	if len(records) == 0 {
+		return nil
+	}
+	lost := func(boot uint64) {
+		l.config.Cluster.Remember(survey.Departure{Node: l.config.Node, Boot: boot, At: time.Now()})
+	}
+	h, events, err := decode(records)
+	l.config.Cluster.Remember(h.Departed...)
+	switch {
+	case err != nil:
+		lost(0)
+		return fmt.Errorf("read events: %w", err)
+	case h.Running != 0:
+		lost(h.Running)
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.store
+	l.runs, l.begins, s.seq = h.Runs, h.Begins, h.Runs[len(h.Runs)-1].Head
+	for i, kind := range types {
+		s.pools[i].expired = h.Expired[kind]
+	}
+	for _, saved := range h.Losses {
+		st := s.stream(saved.Limit, saved.Type)
+		st.lost, st.used = saved.loss, saved.To
+	}
+	for i := range events {
+		s.restore(&events[i])
+	}
+	l.expire()
+	return nil
+}
+
+func decode(records [][]byte) (h header, events []saved, err error) {
+	if err := json.Unmarshal(records[0], &h); err != nil {
+		return h, nil, err
+	}
+	if h.Events != len(records)-1 || h.Running == 0 && len(h.Runs) == 0 {
+		return h, nil, errors.New("records are missing")
+	}
+	unknown := func(kind Type) bool { return !slices.Contains(types[:], kind) } // of a later release
+	h.Losses = slices.DeleteFunc(h.Losses, func(l savedLoss) bool { return unknown(l.Type) })
+	events = make([]saved, len(records)-1)
+	for i := range events {
+		if err := json.Unmarshal(records[i+1], &events[i]); err != nil {
+			return h, nil, err
+		}
+	}
+	return h, slices.DeleteFunc(events, func(e saved) bool { return unknown(e.Type) }), nil
+}
+
+// restore adds a saved event behind the others. It may have less room than it had.
+func (s *store) restore(e *saved) {
+	st, r := s.stream(e.Limit, e.Type), recordOf(&e.Event)
+	r.id, r.seq, r.sealed = e.Number, e.Seq, true
+	p := st.pool
+	if n := len(p.groups); n == 0 || p.groups[n-1].stream != st || p.groups[n-1].minute != r.time/minuteMS {
+		p.groups = append(p.groups, &group{stream: st, minute: r.time / minuteMS, flooded: e.Flooded, bytes: groupBytes})
+		p.bytes += groupBytes
+	}
+	g := p.groups[len(p.groups)-1]
+	g.records, g.newest, st.used = append(g.records, r), max(g.newest, r.seq), max(st.used, r.last)
+	for g.bytes, p.bytes = g.bytes+r.bytes(), p.bytes+r.bytes(); p.bytes > p.budget; {
+		s.evict(p.victim())
+	}
+}

@@ -1,0 +1,259 @@
+package events
+
+import (
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// This file bounds the memory of events. Each type has a fixed part of it, so denials never displace lockouts or thresholds.
+//
+// Within a type, the records of one limit and one minute form a group. If there is no room, the largest group loses its newest
+// records. A flood is the largest group, so it only loses its own keys. Once a group has had to refuse a record, it counts as
+// many times larger, so a flood that lasts for hours does not wear down the ordinary minutes either. Thresholds are for consumers
+// that poll, so there the oldest go first.
+
+const (
+	minuteMS    = 60_000
+	floodWeight = 16
+
+	// Bytes beside texts. A record has a pointer in its group, and may have an entry in store.open.
+	recordBytes = 128 + 16 + 48
+	groupBytes  = 96
+)
+
+// A pool has the records of one type.
+type pool struct {
+	budget, bytes int64
+	groups        []*group // the oldest first
+	expired       uint64   // the highest seq that has outlived the retention
+}
+
+// A stream stands for the events of one type and one limit.
+type stream struct {
+	limit   string
+	kind    Type
+	seed    uint64 // a hash of the limit
+	pool    *pool
+	current [2]*group // those of the last minute, by lane
+	lost    loss
+	used    int64 // when it last got or lost a record
+}
+
+// A lane separates the keys that a flood denies once from those that are denied again, which are more likely to be customers.
+type lane int
+
+const (
+	anyKey lane = iota
+	repeatedKey
+)
+
+// A loss describes records that were dropped.
+type loss struct {
+	From int64  `json:"from"`
+	To   int64  `json:"to"`
+	Seq  uint64 `json:"seq"` // the highest among them
+}
+
+type group struct {
+	stream  *stream
+	minute  int64
+	records []*record // the oldest first
+	bytes   int64
+	newest  uint64 // the highest seq
+	held    int    // records without one
+	flooded bool
+}
+
+func (g *group) weight() int64 {
+	if g.flooded {
+		return g.bytes * floodWeight
+	}
+	return g.bytes
+}
+
+// A store has the events of one node. It is not safe for concurrent use.
+type store struct {
+	pools   [len(types)]pool
+	streams map[string]*[len(types)]stream // by limit
+	open    map[uint64]*record             // the latest denial of each key and reason, by record.fold
+	seq     uint64                         // the last number that was given out
+	dropped [len(types)]int64              // records, for metrics
+}
+
+func newStore(budget int64) *store {
+	s := &store{streams: map[string]*[len(types)]stream{}, open: map[uint64]*record{}}
+	s.setBudget(budget)
+	return s
+}
+
+func (s *store) setBudget(bytes int64) {
+	for i, share := range [...]int64{2, 4, 4} {
+		p := &s.pools[i]
+		for p.budget = bytes / share; p.bytes > p.budget; {
+			s.evict(p.victim())
+		}
+	}
+}
+
+func (s *store) stream(limit string, kind Type) *stream {
+	all := s.streams[limit]
+	if all == nil {
+		all = new([len(types)]stream)
+		for i, kind := range types {
+			all[i] = stream{limit: limit, kind: kind, seed: xxhash.Sum64String("limit " + limit), pool: &s.pools[i]}
+		}
+		s.streams[limit] = all
+	}
+	return &all[slices.Index(types[:], kind)]
+}
+
+// refuses reports whether a lane is known to take no more records in this minute.
+func (st *stream) refuses(l lane, now int64) bool {
+	g := st.current[l]
+	return g != nil && g.flooded && g.minute == now/minuteMS
+}
+
+// bytes allows for the size classes of the allocator. The name of the plan belongs to the limit.
+func (r *record) bytes() int64 { return recordBytes + int64(len(r.key)+len(r.text))*9/8 + 16 }
+
+// add stores a record that has its numbers, unless there is no room for it.
+func (s *store) add(st *stream, l lane, r *record) bool {
+	p, g, size := st.pool, st.current[l], r.bytes()
+	if g == nil || g.minute != r.time/minuteMS {
+		g = &group{stream: st, minute: r.time / minuteMS}
+		st.current[l] = g
+	}
+	// One minute leaves room for the next, in which the flood may be over.
+	if most := p.budget / [...]int64{anyKey: 2, repeatedKey: 8}[l]; g.bytes+size > most && st.kind != Threshold {
+		g.flooded = true
+	}
+	for !g.flooded && p.bytes+size+groupBytes > p.budget && len(p.groups) > 0 {
+		if victim := p.victim(); victim != g || st.kind == Threshold {
+			s.evict(victim)
+		} else {
+			g.flooded = true
+		}
+	}
+	if g.flooded {
+		return false
+	}
+	if len(g.records) == 0 {
+		p.groups, size = append(p.groups, g), size+groupBytes
+	}
+	g.records, g.bytes, p.bytes, st.used = append(g.records, r), g.bytes+size, p.bytes+size, r.time
+	if g.newest = max(g.newest, r.seq); r.seq == 0 {
+		g.held++
+	}
+	return true
+}
+
+// victim returns the group that has to make room. The pool must not be empty.
+func (p *pool) victim() *group {
+	victim := p.groups[0]
+	if victim.stream.kind != Threshold {
+		for _, g := range p.groups {
+			if g.weight() > victim.weight() {
+				victim = g
+			}
+		}
+	}
+	return victim
+}
+
+// evict drops a part of a group, so that the search for a victim is seldom needed.
+func (s *store) evict(g *group) {
+	n := (len(g.records) + 7) / 8
+	gone, kept := g.records[len(g.records)-n:], g.records[:len(g.records)-n]
+	if g.stream.kind == Threshold {
+		gone, kept = g.records[:n], g.records[n:]
+	}
+	for _, r := range gone {
+		s.lose(g.stream, r.time, r.last, s.release(g, r))
+	}
+	if g.records = slices.Clone(kept); len(kept) == 0 {
+		p := g.stream.pool
+		g.bytes, p.bytes, p.groups = 0, p.bytes-groupBytes, slices.DeleteFunc(p.groups, func(other *group) bool { return other == g })
+	}
+}
+
+// release takes a record out of the accounts, and returns a seq that no cursor has passed without it.
+func (s *store) release(g *group, r *record) (seq uint64) {
+	g.bytes, g.stream.pool.bytes = g.bytes-r.bytes(), g.stream.pool.bytes-r.bytes()
+	if s.open[r.fold] == r {
+		delete(s.open, r.fold)
+	}
+	if r.seq == 0 {
+		g.held--
+		return s.next()
+	}
+	return r.seq
+}
+
+func (s *store) next() uint64 {
+	s.seq++
+	return s.seq
+}
+
+// lose notes that a record was dropped, or was not stored.
+func (s *store) lose(st *stream, from, to int64, seq uint64) {
+	if st.lost.Seq == 0 {
+		st.lost.From = from
+	}
+	st.lost, st.used = loss{min(st.lost.From, from), max(st.lost.To, to), max(st.lost.Seq, seq)}, max(st.used, to)
+	s.dropped[slices.Index(types[:], st.kind)]++
+}
+
+// expire forgets what has ended before a time, and the denials that nothing continues any more.
+func (s *store) expire(before, now int64) {
+	for i := range s.pools {
+		p := &s.pools[i]
+		p.groups = slices.DeleteFunc(p.groups, func(g *group) bool {
+			if g.minute*minuteMS >= before || slices.ContainsFunc(g.records, func(r *record) bool { return r.last >= before }) {
+				return false
+			}
+			for _, r := range g.records {
+				p.expired = max(p.expired, s.release(g, r))
+			}
+			g.records, g.bytes, p.bytes = nil, 0, p.bytes-groupBytes
+			return true
+		})
+	}
+	for limit, all := range s.streams {
+		for i := range all {
+			if all[i].lost.To < before {
+				all[i].lost = loss{}
+			}
+		}
+		if !slices.ContainsFunc(all[:], func(st stream) bool { return st.used+2*foldFor >= before }) {
+			delete(s.streams, limit)
+		}
+	}
+	open := map[uint64]*record{} // a map does not shrink
+	for fold, r := range s.open {
+		if now-r.last < foldFor {
+			open[fold] = r
+		}
+	}
+	s.open = open
+}
+
+// rekey replaces the keys of a limit.
+func (s *store) rekey(limit string, key func(string) string) {
+	for i := range s.pools {
+		p := &s.pools[i]
+		for _, g := range p.groups {
+			if g.stream.limit != limit {
+				continue
+			}
+			for _, r := range g.records {
+				before := r.bytes()
+				r.key = key(r.key)
+				g.bytes, p.bytes = g.bytes+r.bytes()-before, p.bytes+r.bytes()-before
+			}
+		}
+		for p.bytes > p.budget {
+			s.evict(p.victim())
+		}
+	}
+}

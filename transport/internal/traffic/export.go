@@ -1,0 +1,80 @@
+package traffic
+
+import (
+	"encoding/binary"
+	"time"
+)
+
+// This file passes one tier of a node to the node that analyses it.
+
+type request struct {
+	Limit string `json:"limit"`
+	Unit  int    `json:"unit"` // index of units
+	Cells int    `json:"cells"`
+}
+
+// Times are Unix milliseconds.
+type reply struct {
+	Begins int64      `json:"begins"` // earlier checks were given up; 0 if none were
+	Slots  []wireSlot `json:"slots"`
+}
+
+type wireSlot struct {
+	Start     int64  `json:"start"`
+	Width     int64  `json:"width"`
+	Checks    int64  `json:"checks"`
+	Threshold uint8  `json:"threshold"`
+	Cells     []byte `json:"cells"` // of cellBytes each, little-endian
+}
+
+// export returns a tier, with a higher threshold if it has too many cells.
+func (s *Sampler) export(q request) (r reply) {
+	s.keeping.Lock()
+	defer s.keeping.Unlock()
+	s.flush()
+	all := s.history.limits[q.Limit]
+	if all == nil || q.Unit < 0 || q.Unit >= len(all) || len(all[q.Unit].slots) == 0 {
+		return r
+	}
+	t, origin := &all[q.Unit], time.Now().UnixMilli()-s.now()
+	t.compact(t.slots[len(t.slots)-1])
+	if t.begins > 0 {
+		r.Begins = origin + t.begins
+	}
+	least := t.thresholdFor(q.Cells)
+	var kept []cell
+	for _, slot := range t.slots {
+		w := wireSlot{Start: origin + slot.start, Width: slot.width, Checks: slot.checks, Threshold: max(slot.threshold, least)}
+		kept = kept[:0]
+		for _, c := range slot.cells {
+			if c.Level+c.Rank >= w.Threshold {
+				kept = append(kept, c)
+			}
+		}
+		w.Cells, _ = binary.Append(nil, binary.LittleEndian, kept) // cannot fail for this type
+		r.Slots = append(r.Slots, w)
+	}
+	return r
+}
+
+// thresholdFor returns the lowest threshold that leaves at most so many cells.
+func (t *tier) thresholdFor(most int) (threshold uint8) {
+	var counts [64]int // by level plus rank
+	total := 0
+	for _, s := range t.slots {
+		for _, c := range s.cells {
+			counts[c.Level+c.Rank]++
+		}
+		total += len(s.cells)
+	}
+	for ; total > max(most, 0); threshold++ {
+		total -= counts[threshold]
+	}
+	return threshold
+}
+
+func (w *wireSlot) cells() []cell {
+	all := make([]cell, len(w.Cells)/cellBytes)
+	_, _ = binary.Decode(w.Cells, binary.LittleEndian, all) // cannot fail, since the length fits
+	return all
+}

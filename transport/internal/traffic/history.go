@@ -1,0 +1,213 @@
+package traffic
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// This file keeps the sample of one node. Each limit has a tier for each unit, since a peak per second needs exact times and one
+// per hour needs many hours. A tier keeps a day while there is room. Then it gives up its oldest slots, down to the least span of its
+// unit, and only then raises its threshold.
+
+// A unit is a length of time for which peaks are measured. Its times are in milliseconds.
+type unit struct {
+	name, symbol string
+	length       int64
+	slot         int64 // the checks of a key in so much time share a cell
+	leastSpan    int64
+}
+
+var units = [...]unit{
+	{"second", "s", 1000, 1000, (6 * time.Minute).Milliseconds()},
+	{"minute", "m", 60_000, 10_000, time.Hour.Milliseconds()},
+	{"hour", "h", 3_600_000, 600_000, retention},
+}
+
+const (
+	retention = 24 * 3_600_000 // milliseconds
+	cellBytes = 16
+	slotBytes = 96
+)
+
+// A cell has the checks of one key and rank in one slot. Its fields are exported for package binary.
+type cell struct {
+	ID          uint32 // with Level, it stands for the key
+	Checks      uint32
+	Tokens      float32
+	First, Last uint8 // times, in 255ths of the slot
+	Level, Rank uint8
+}
+
+func (c *cell) order() uint64 { return uint64(c.ID)<<16 | uint64(c.Level)<<8 | uint64(c.Rank) }
+
+type slot struct {
+	start, width int64
+	checks       int64 // all, whether sampled or not
+	threshold    uint8
+	cells        []cell
+	compacted    int // how many cells the last compaction has left
+}
+
+func (s *slot) bytes() int64 { return slotBytes + cellBytes*int64(cap(s.cells)) }
+
+// compact applies the threshold, merges the cells of each key and rank, and frees spare memory.
+func (s *slot) compact() {
+	all := slices.DeleteFunc(s.cells, func(c cell) bool { return c.Level+c.Rank < s.threshold })
+	if len(s.cells) > s.compacted {
+		slices.SortFunc(all, func(a, b cell) int { return cmp.Compare(a.order(), b.order()) })
+	}
+	merged := all[:0]
+	for _, c := range all {
+		if n := len(merged); n > 0 && merged[n-1].order() == c.order() {
+			m := &merged[n-1]
+			m.Checks, m.Tokens, m.First, m.Last = m.Checks+c.Checks, m.Tokens+c.Tokens, min(m.First, c.First), max(m.Last, c.Last)
+		} else {
+			merged = append(merged, c)
+		}
+	}
+	s.cells, s.compacted = slices.Clone(merged), len(merged)
+}
+
+type tier struct {
+	slots     []*slot // the oldest first
+	bytes     int64
+	threshold uint8 // of new slots
+	begins    int64 // the end of the last slot that was given up
+}
+
+type tiers [len(units)]tier
+
+// A batch has the checks of one limit in about a second.
+type batch struct {
+	inflow
+	cells []*batchCell
+}
+
+// A history is not safe for concurrent use.
+type history struct {
+	limits map[string]*tiers
+	budget int64
+	share  int64 // the most bytes of one tier
+}
+
+func (h *history) setBudget(bytes int64) {
+	h.budget, h.share = bytes, bytes/int64(len(units))
+	h.fit()
+}
+
+func (h *history) lowestThreshold(limit string) uint8 {
+	if all := h.limits[limit]; all != nil {
+		return min(all[0].threshold, all[1].threshold, all[2].threshold)
+	}
+	return 0
+}
+
+func (h *history) add(b *batch) {
+	if h.limits[b.name] == nil {
+		h.limits[b.name] = new(tiers)
+	}
+	for i := range units {
+		h.limits[b.name][i].add(&units[i], b, h.share)
+	}
+}
+
+func (t *tier) add(u *unit, b *batch, share int64) {
+	if n := len(t.slots); n == 0 || b.last > t.slots[n-1].start+t.slots[n-1].width {
+		t.closeSlot(u, b.first, share)
+		t.slots = append(t.slots, &slot{start: b.first, width: max(u.slot, b.last-b.first), threshold: t.threshold})
+		t.bytes += slotBytes
+	}
+	s := t.slots[len(t.slots)-1]
+	before, raised := s.bytes(), b.threshold > s.threshold
+	s.checks, s.threshold = s.checks+b.checks, max(s.threshold, b.threshold)
+	part := func(at int64) uint8 { return uint8((max(at-s.start, 0)*255 + s.width/2) / s.width) }
+	for _, c := range b.cells {
+		if level := levelOf(c.hash); level+c.rank >= s.threshold {
+			s.cells = append(s.cells, cell{uint32(c.hash >> 32), c.checks, c.tokens, part(c.first), part(c.last), level, c.rank})
+		}
+	}
+	if raised || len(s.cells) > 2*s.compacted+1024 {
+		s.compact()
+	}
+	t.bytes += s.bytes() - before
+}
+
+// closeSlot ends the newest slot, and lowers the threshold if the traffic has become small enough for that.
+func (t *tier) closeSlot(u *unit, now, share int64) {
+	if len(t.slots) == 0 {
+		t.threshold = 0
+		return
+	}
+	s := t.slots[len(t.slots)-1]
+	t.compact(s)
+	steps := max(now-s.start-s.width, 0) / u.slot // slots without any checks
+	if 3*cellBytes*int64(len(s.cells))*(u.leastSpan/u.slot) < share {
+		steps++
+	}
+	t.threshold -= uint8(min(steps, int64(t.threshold)))
+}
+
+func (t *tier) compact(s *slot) {
+	before := s.bytes()
+	s.compact()
+	t.bytes += s.bytes() - before
+}
+
+// fit shrinks the largest tiers until all have room.
+func (h *history) fit() {
+	for {
+		var total int64
+		for _, all := range h.limits {
+			for i := range all {
+				if t := &all[i]; t.bytes > h.share {
+					t.shrink(&units[i], h.share*7/8)
+				}
+				total += all[i].bytes
+			}
+		}
+		if total <= h.budget {
+			if total < h.budget*3/4 {
+				h.share = min(h.share*9/8+slotBytes, h.budget/int64(len(units)))
+			}
+			return
+		}
+		h.share = h.share * 7 / 8
+	}
+}
+
+func (t *tier) shrink(u *unit, to int64) {
+	for t.compact(t.slots[len(t.slots)-1]); t.bytes > to; {
+		newest := t.slots[len(t.slots)-1]
+		if newest.start-t.slots[0].start > u.leastSpan || t.bytes <= 2*slotBytes*int64(len(t.slots)) {
+			t.dropOldest()
+			continue
+		}
+		t.threshold++
+		for _, s := range t.slots {
+			if s.threshold < t.threshold {
+				s.threshold = t.threshold
+				t.compact(s)
+			}
+		}
+	}
+}
+
+func (t *tier) dropOldest() {
+	s := t.slots[0]
+	t.slots[0] = nil
+	t.slots, t.bytes, t.begins = t.slots[1:], t.bytes-s.bytes(), s.start+s.width
+}
+
+func (h *history) expire(now int64) {
+	for name, all := range h.limits {
+		for i := range all {
+			for t := &all[i]; len(t.slots) > 0 && t.slots[0].start+t.slots[0].width < now-retention; {
+				t.dropOldest()
+			}
+		}
+		if !slices.ContainsFunc(all[:], func(t tier) bool { return len(t.slots) > 0 }) {
+			delete(h.limits, name)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/tokenring/tokenring/node/members"
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+)
+
+// queriesSince is the first version of the protocol in which nodes record events and sample traffic.
+const queriesSince = 6
+
+const (
+	maxQuery     = 1 << 20  // bytes; the longest cursor takes a fifth of that
+	maxQueryData = 16 << 20 // bytes of a response
+	queryTimeout = 10 * time.Second
+)
+
+var errNoQueries = errors.New("its version is too old")
+
+// Query sends a request of package survey to another node, and returns its response. It ends with ctx.
+func (p *Pool) Query(ctx context.Context, of members.Member, request []byte) ([]byte, error) {
+	if of.Protocol < queriesSince {
+		return nil, errNoQueries
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c, err := p.open(ctx, of.Peer, speechOf(of), p.hello(of.Boot, peerv1.Purpose_QUERY))
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	if err := c.Send(&peerv1.Report{Json: request}); err != nil {
+		return nil, fmt.Errorf("send query: %w", err)
+	}
+	c.Limit(maxQueryData)
+	var response peerv1.Report
+	if err := c.receive(&response); err != nil {
+		return nil, fmt.Errorf("receive response: %w", err)
+	}
+	return response.Json, nil
+}
+
+// answerQuery serves the request of a node that has said hello.
+func (s *Server) answerQuery(conn net.Conn, c *framedConn) {
+	var request peerv1.Report
+	c.Limit(maxQuery)
+	if conn.SetDeadline(time.Now().Add(queryTimeout)) != nil || c.receive(&request) != nil {
+		return
+	}
+	if response, err := s.config.Query(request.Json); c.check(err) == nil {
+		_ = c.Send(&peerv1.Report{Json: response}) // the other node notices an error as well
+	}
+}
