@@ -105,7 +105,7 @@ test-simulation-long:
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
 	@test/deps.sh
-	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/resp ./test/released ./cmd/tokenring/...
+	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/events ./test/resp ./test/released ./cmd/tokenring/...
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep

@@ -56,7 +56,7 @@ func (t *Terms) readCatalog() (*catalog, error) {
 	c.base = billed(t.withOptions(c.base), c.billing)
 	for name, plan := range plans {
 		l, _ := plan.limit(t)
-		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited, plan.String()}
+		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited, plan.parameters()}
 	}
 	return c, nil
 }

@@ -23,11 +23,11 @@ func (s *Set) Parameters(name, key, plan string) string {
 		return ""
 	}
 	l := s.limits[name]
-	text := l.entry.Terms.String()
+	text := l.entry.parameters()
 	if l.catalog.has(plan) {
 		text = l.catalog.plans[plan].text
 	} else if e := s.OverrideOf(name, key); e != nil && !e.inherits() {
-		text = e.Terms.String() + ", by an override"
+		text = e.parameters() + ", by an override"
 	} else if rule.HasPlans() {
 		text += ", without a plan"
 	}
@@ -35,4 +35,11 @@ func (s *Set) Parameters(name, key, plan string) string {
 		text += fmt.Sprint(", plus a grant of ", rule.granted())
 	}
 	return text
+}
+
+func (t *Terms) parameters() string {
+	if t.Rate != "" && !t.Unlimited {
+		return "rate " + t.String()
+	}
+	return t.String()
 }

@@ -30,6 +30,7 @@ var recipes = map[string]int{
 	"Wait in Go":                        1,
 	"Wait at a gateway":                 2,
 	"SaaS plans":                        6,
+	"Quota notices":                     2,
 	"LLM budget":                        2,
 	"Python middleware":                 3,
 	"Node.js middleware":                3,

@@ -57,6 +57,7 @@ type Answer struct {
 	WaitMS       int64  `json:"wait_ms"`
 	Locked       bool   `json:"locked"`
 	Banned       bool   `json:"banned"`
+	ShadowDenied bool   `json:"shadow_denied"`
 	Error        *Error `json:"error"`
 
 	Results []Answer `json:"results"` // one for each of Check.Limits

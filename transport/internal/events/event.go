@@ -70,7 +70,7 @@ type Event struct {
 	Shadow     *bool     `json:"shadow,omitempty"`
 	Cost       int64     `json:"cost,omitempty"`       // of the first one
 	Burst      *int64    `json:"burst,omitempty"`      // as in the response to the check
-	Parameters string    `json:"parameters,omitempty"` // such as "10/s, burst 20"
+	Parameters string    `json:"parameters,omitempty"` // such as "rate 10/s, burst 20"
 
 	Until time.Time `json:"until,omitzero"` // the end of a lock
 

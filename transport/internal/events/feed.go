@@ -130,13 +130,11 @@ func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention
 		}
 	}
 	for _, m := range result.Missing {
-		if _, has := c.runs[m.Boot]; has {
-			mark(m.Boot, false)
-		}
 		gaps = append(gaps, Gap{Reason: Unreachable, Node: m.Node, Message: fmt.Sprintf("events are missing because of %s: %s", m.Node, m.Why)})
 	}
 	for _, d := range result.Departed {
-		if known[d.Boot] || d.At.UnixMilli() < c.since || d.At.Before(now.Add(-retention)) {
+		back := slices.ContainsFunc(result.Missing, func(m survey.Missing) bool { return m.Node == d.Node }) // perhaps with its events
+		if known[d.Boot] || back || d.At.UnixMilli() < c.since || d.At.Before(now.Add(-retention)) {
 			continue
 		}
 		if !c.runs[d.Boot].gone {
@@ -145,8 +143,13 @@ func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention
 		}
 		mark(d.Boot, true)
 	}
-	if result.Missing != nil {
-		return gaps // those nodes may have the other runs
+	if result.Missing != nil { // those nodes may have any other run, so no position is forgotten
+		for boot, p := range c.runs {
+			if !p.gone {
+				mark(boot, false)
+			}
+		}
+		return gaps
 	}
 	unknown := false
 	for boot, p := range c.runs {

@@ -93,7 +93,7 @@ func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record
 		count: 1, burst: a.Burst, amount: c.Cost, reason: reason, shadow: shadow,
 	}
 	l.describe(r, st.limit, c)
-	if r.seq = r.id; before != nil && before.sealed {
+	if r.seq = r.id; before != nil && (before.sealed || before.since != 0) {
 		r.seq, r.since = 0, cmp.Or(before.since, before.time)
 	}
 	if !s.add(st, in, r) {
@@ -156,11 +156,11 @@ func inlineParameters(l bucket.Limit) string {
 	case kind != "":
 		return fmt.Sprintf("%s %d/%s", kind, l.Burst(), period)
 	case tokens == 0:
-		return fmt.Sprint("0, burst ", l.Burst())
+		return fmt.Sprint("rate 0, burst ", l.Burst())
 	case time.Second%per == 0:
-		return fmt.Sprintf("%d/s, burst %d", tokens*int64(time.Second/per), l.Burst())
+		return fmt.Sprintf("rate %d/s, burst %d", tokens*int64(time.Second/per), l.Burst())
 	}
-	return fmt.Sprintf("%d/%v, burst %d", tokens, per, l.Burst())
+	return fmt.Sprintf("rate %d/%v, burst %d", tokens, per, l.Burst())
 }
 
 // Decided records the lock that a take has begun, and the thresholds that it has crossed.

@@ -1608,7 +1608,7 @@ components:
         shadow: {type: boolean, description: The checks were allowed nevertheless.}
         cost: {type: integer, format: int64, description: Of the first denied check.}
         burst: {type: integer, format: int64, description: As in the response to that check.}
-        parameters: {type: string, description: "The limit's numbers at that time, such as `10/s, burst 20`."}
+        parameters: {type: string, description: "The limit's numbers at that time, such as `rate 10/s, burst 20`."}
         until: {type: string, format: date-time, description: "Of `locked`: the end of the lockout."}
         percent: {type: integer, description: "Of `threshold`: the one that was crossed."}
         used: {type: integer, format: int64}

@@ -157,7 +157,6 @@ type Replied[Reply any] struct {
 // Missing is a member that has not replied, or this node if it has reached none of its seeds.
 type Missing struct {
 	Node string `json:"node"`
-	Boot uint64 `json:"-"`
 	Why  string `json:"why"`
 }
 
@@ -175,7 +174,7 @@ func (t *Topic[Request, Reply]) Ask(ctx context.Context, r Request) (result Resu
 	departed := map[uint64]Departure{}
 	for i, m := range view {
 		if errs[i] != nil {
-			result.Missing = append(result.Missing, Missing{m.ID, m.Boot, errs[i].Error()})
+			result.Missing = append(result.Missing, Missing{m.ID, errs[i].Error()})
 			continue
 		}
 		result.Replies = append(result.Replies, Replied[Reply]{m.ID, responses[i].Body})

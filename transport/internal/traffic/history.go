@@ -28,6 +28,8 @@ const (
 	retention = 24 * 3_600_000 // milliseconds
 	cellBytes = 16
 	slotBytes = 96
+	// leastCells is how few cells are worth a slot. With hundreds of busy limits, a shorter span says more than a thinner sample.
+	leastCells = 32
 )
 
 // A cell has the checks of one key and rank in one slot. Its fields are exported for package binary.
@@ -142,7 +144,7 @@ func (t *tier) closeSlot(u *unit, now, share int64) {
 	s := t.slots[len(t.slots)-1]
 	t.compact(s)
 	steps := max(now-s.start-s.width, 0) / u.slot // slots without any checks
-	if 3*cellBytes*int64(len(s.cells))*(u.leastSpan/u.slot) < share {
+	if len(s.cells) < leastCells/2 || 3*cellBytes*int64(len(s.cells))*(u.leastSpan/u.slot) < share {
 		steps++
 	}
 	t.threshold -= uint8(min(steps, int64(t.threshold)))
@@ -179,7 +181,7 @@ func (h *history) fit() {
 func (t *tier) shrink(u *unit, to int64) {
 	for t.compact(t.slots[len(t.slots)-1]); t.bytes > to; {
 		newest := t.slots[len(t.slots)-1]
-		if newest.start-t.slots[0].start > u.leastSpan || t.bytes <= 2*slotBytes*int64(len(t.slots)) {
+		if newest.start-t.slots[0].start > u.leastSpan || t.bytes <= (slotBytes+leastCells*cellBytes)*int64(len(t.slots)) {
 			t.dropOldest()
 			continue
 		}

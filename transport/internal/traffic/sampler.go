@@ -36,8 +36,9 @@ const (
 	flushEvery    = time.Second
 	halveEvery    = 5 * time.Minute // so that ranks follow the traffic
 	surveyTimeout = 5 * time.Second
-	// bytesPerBatchCell divides the budget for the size of a batch. Its cells and their index take a fifth of that.
-	bytesPerBatchCell = 384
+	// bytesPerBatchCell divides the budget for the size of a batch. Its cells and their index take a third of it at most, and
+	// the history has the rest.
+	bytesPerBatchCell = 512
 )
 
 // A Sampler samples the traffic of one node, and analyses that of all. Its methods may be called concurrently.
@@ -96,7 +97,7 @@ func New(bytes int64, cluster *survey.Cluster) *Sampler {
 func (s *Sampler) SetBytes(bytes int64) {
 	s.keeping.Lock()
 	defer s.keeping.Unlock()
-	s.history.setBudget(bytes * 3 / 4)
+	s.history.setBudget(bytes * 2 / 3)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.most = int(max(bytes/bytesPerBatchCell, 1))

@@ -1,0 +1,395 @@
+package events
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+const limitsFile = `limits:
+- {name: api, rate: 1/s, burst: 5}
+- {name: other, rate: 1/s}
+- {name: login, window: 1/1h, lockout: 1h}
+- {name: monthly, quota: 100/month, notify_at: [80, 100]}
+`
+
+// A cluster has logs that reach each other without a network. It needs a synctest bubble.
+type cluster struct {
+	t       *testing.T
+	set     *limits.Set
+	bytes   int64
+	nodes   []*Log
+	boots   uint64
+	stalled map[*Log]bool
+}
+
+func inCluster(t *testing.T, nodes int, bytes int64, test func(*cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, bytes: bytes, stalled: map[*Log]bool{}}
+		c.setLimits(limitsFile)
+		for i := range nodes {
+			c.start(fmt.Sprint("node-", i), nil)
+		}
+		test(c)
+	})
+}
+
+func (c *cluster) setLimits(file string) {
+	var err error
+	if c.set, err = limits.Parse([]byte(file), limits.Allow); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) start(id string, file [][]byte) *Log {
+	c.boots++
+	l := New(Config{
+		Node: id, Boot: c.boots, Retention: 24 * time.Hour, Bytes: c.bytes, Limits: func() *limits.Set { return c.set },
+		Cluster: survey.New(id, c.boots, c), Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
+	})
+	if err := l.Restore(file); err != nil {
+		c.t.Log(err)
+	}
+	go l.Run(c.t.Context())
+	c.nodes = append(c.nodes, l)
+	c.spreadView()
+	return l
+}
+
+func (c *cluster) stop(l *Log) {
+	c.nodes = slices.DeleteFunc(c.nodes, func(other *Log) bool { return other == l })
+	c.spreadView()
+}
+
+func (c *cluster) spreadView() {
+	for i, l := range c.nodes {
+		var view members.View
+		for j := range c.nodes {
+			m := c.nodes[(i+j)%len(c.nodes)].config
+			view = append(view, members.Member{ID: m.Node, Boot: m.Boot, State: members.Active, Self: j == 0})
+		}
+		l.config.Cluster.SetView(view)
+	}
+}
+
+func (c *cluster) Query(_ context.Context, of members.Member, request []byte) ([]byte, error) {
+	l := c.nodes[slices.IndexFunc(c.nodes, func(l *Log) bool { return l.config.Boot == of.Boot })]
+	if c.stalled[l] {
+		return nil, errors.New("stalled")
+	}
+	return l.config.Cluster.Serve(request)
+}
+
+func deny(l *Log, limit, key string) {
+	l.Answered([]node.Check{{Cost: 1}}, []node.Answer{{Limit: limit, Key: key, Decision: bucket.Decision{Burst: 5}}})
+}
+
+func (c *cluster) lock(l *Log, key string) {
+	l.Decided(c.set.Resolve("login", key), "", &bucket.Take{Key: key}, &bucket.Outcome{LockBegan: true, Decision: bucket.Decision{LockedFor: time.Hour}})
+}
+
+func (c *cluster) cross(l *Log, key string) {
+	o := bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 100}, Usage: bucket.Usage{Used: 80, Period: 1}}
+	l.Decided(c.set.Resolve("monthly", key), "", &bucket.Take{Key: key, Cost: 1}, &o)
+}
+
+// read returns all pages as one.
+func (c *cluster) read(q Query) (all Page) {
+	c.t.Helper()
+	for all.Complete, all.More = true, true; all.More; q.Cursor = all.NextCursor {
+		page, err := c.nodes[0].Read(c.t.Context(), q)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		all.Events, all.Gaps, all.Complete = append(all.Events, page.Events...), append(all.Gaps, page.Gaps...), all.Complete && page.Complete
+		all.NextCursor, all.More = page.NextCursor, page.More && !q.Newest
+	}
+	return all
+}
+
+// expect compares the keys and counts of a page, and then the reasons of its gaps.
+func (c *cluster) expect(q Query, want string) (cursor string) {
+	c.t.Helper()
+	page := c.read(q)
+	var got []string
+	for _, e := range page.Events {
+		got = append(got, fmt.Sprint(e.Key, ":", e.Count))
+	}
+	for _, gap := range page.Gaps {
+		got = append(got, "!"+string(gap.Reason))
+	}
+	if text := strings.Join(slices.Compact(got), " "); text != want || page.Complete == strings.Contains(want, "!") {
+		c.t.Errorf("%+v: %.300s, complete %t, expected %s", q, text, page.Complete, want)
+	}
+	return page.NextCursor
+}
+
+func TestDenialsAreFoldedAndExpire(t *testing.T) {
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		for range 15 {
+			deny(c.nodes[0], "api", "ann")
+			c.expect(Query{Keys: []string{"nobody"}}, "")
+			c.read(Query{Newest: true})
+			c.read(Query{Types: []Type{Threshold}})
+			time.Sleep(time.Minute)
+		}
+		stale := c.expect(Query{}, "ann:10 ann:5")
+		time.Sleep(time.Hour)
+		deny(c.nodes[0], "other", "bob")
+		c.expect(Query{Since: time.Now().Add(-62 * time.Minute)}, "ann:5 bob:1")
+		c.expect(Query{Limit: "api", Newest: true}, "ann:5 ann:10")
+		time.Sleep(23*time.Hour + time.Minute)
+		current := c.expect(Query{}, "bob:1")
+		time.Sleep(2 * time.Hour)
+		c.expect(Query{Cursor: current}, "")
+		c.expect(Query{Cursor: c.expect(Query{Cursor: stale}, "!expired")}, "")
+		if s := c.nodes[0].store; s.pools[0].bytes != 0 || len(s.streams)+len(s.open) > 0 {
+			t.Errorf("%d bytes, %d limits and %d keys are left", s.pools[0].bytes, len(s.streams), len(s.open))
+		}
+	})
+}
+
+// Two consumers poll any node at their own pace, while nodes join, stall, and restart with their data.
+func TestFollowersMissAndRepeatNothing(t *testing.T) {
+	r := testseed.Rand(t)
+	inCluster(t, 2, MaxBytes, func(c *cluster) {
+		var cursors [2]string
+		seen, got, want := [2]map[string]bool{{}, {}}, [2]map[string]int64{{}, {}}, map[string]int64{}
+		poll := func(i int, via *Log) bool {
+			page, err := via.Read(c.t.Context(), Query{Cursor: cursors[i], Most: 1 + r.IntN(30)})
+			if err != nil || slices.ContainsFunc(page.Gaps, func(g Gap) bool { return g.Reason != Unreachable }) {
+				t.Fatal(page.Gaps, err)
+			}
+			for _, e := range page.Events {
+				if seen[i][e.ID] {
+					t.Fatalf("%+v is repeated", e)
+				}
+				seen[i][e.ID] = true
+				got[i][string(e.Type)+e.Key] += max(e.Count, 1)
+			}
+			cursors[i] = page.NextCursor
+			return page.More
+		}
+		for step := range 6000 {
+			l, key := c.nodes[r.IntN(len(c.nodes))], strconv.Itoa(r.IntN(20))
+			switch n := r.IntN(1000); {
+			case n < 2 && len(c.nodes) < 6:
+				c.start(fmt.Sprint("joined-", step), nil)
+			case n < 6:
+				c.stop(l)
+				c.start(l.config.Node, l.Save())
+			case n < 20:
+				c.stalled[l] = !c.stalled[l]
+			case n < 30:
+				poll(0, l)
+			case n < 130:
+				poll(1, l)
+			case n < 200:
+				c.cross(l, key)
+				want["threshold"+key]++
+			default:
+				deny(l, "api", key)
+				want["denied"+key]++
+			}
+			time.Sleep(time.Duration(r.IntN(400)) * time.Millisecond)
+		}
+		clear(c.stalled)
+		time.Sleep(10 * time.Minute)
+		for i := range cursors {
+			for poll(i, c.nodes[0]) {
+			}
+			if fmt.Sprint(got[i]) != fmt.Sprint(want) {
+				t.Errorf("consumer %d has\n%v, expected\n%v", i, got[i], want)
+			}
+		}
+	})
+}
+
+func TestAFollowerDoesNotUnfoldDenials(t *testing.T) {
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		cursor := ""
+		for range 3600 {
+			deny(c.nodes[0], "api", "ann")
+			cursor = c.read(Query{Cursor: cursor}).NextCursor
+			time.Sleep(time.Second)
+		}
+		if events := len(c.read(Query{}).Events); events > 40 {
+			t.Errorf("an hour of denials has become %d events", events)
+		}
+	})
+}
+
+func TestAFloodDisplacesNothing(t *testing.T) {
+	inCluster(t, 1, 1<<20, func(c *cluster) {
+		l := c.nodes[0]
+		for i := range 200 {
+			deny(l, "other", fmt.Sprint("earlier-", i))
+			deny(l, "api", fmt.Sprint("earlier-", i))
+			time.Sleep(5 * time.Second)
+		}
+		c.lock(l, "alice")
+		c.cross(l, "acme")
+		deny(l, "api", "ann")
+		for i := range 100_000 { // for five hours, and each key is denied twice and locked
+			key := fmt.Sprint("flood-", i)
+			deny(l, "api", key)
+			deny(l, "api", key)
+			if c.lock(l, key); i%1000 == 999 {
+				time.Sleep(3 * time.Minute)
+			}
+		}
+		earlier := slices.DeleteFunc(c.read(Query{}).Events, func(e Event) bool { return strings.HasPrefix(e.Key, "flood-") })
+		if len(earlier) != 403 {
+			t.Errorf("%d of 403 earlier events are left", len(earlier))
+		}
+		for i := range 5000 {
+			deny(l, "api", fmt.Sprint("more-", i))
+		}
+		for range 30 {
+			deny(l, "api", "during")
+		}
+		c.expect(Query{Limit: "api", Keys: []string{"during"}}, "during:29 !dropped")
+		c.expect(Query{Types: []Type{Threshold}}, "acme:0")
+		c.expect(Query{Limit: "other", Keys: []string{"earlier-0"}}, "earlier-0:1")
+		cursor := c.read(Query{}).NextCursor
+		time.Sleep(time.Minute)
+		deny(l, "api", "after")
+		c.expect(Query{Cursor: cursor}, "after:1")
+		c.expect(Query{Since: time.Now()}, "after:1")
+		c.stop(l)
+		c.start("node-0", l.Save())
+		c.expect(Query{Limit: "api", Keys: []string{"ann"}}, "ann:1 !dropped")
+	})
+}
+
+func TestTheNewestThresholdsStay(t *testing.T) {
+	inCluster(t, 1, 1<<20, func(c *cluster) {
+		first, cursor := c.expect(Query{}, ""), ""
+		for i := range 5000 {
+			c.cross(c.nodes[0], strconv.Itoa(i))
+			cursor = c.expect(Query{Cursor: cursor}, fmt.Sprint(i, ":0"))
+		}
+		c.expect(Query{Cursor: first, Keys: []string{"0"}}, "!dropped")
+	})
+}
+
+func heapInUse() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// The keys come over a day, so that every part of the memory fills.
+func TestTenMillionDeniedKeys(t *testing.T) {
+	alloc.SkipUnderRace(t)
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		before, most := heapInUse(), int64(0)
+		for i := range 10_000_000 {
+			key := strconv.Itoa(i)
+			if i%1009 == 0 {
+				key = strings.Repeat(key, 1024)[:i%1024+1]
+			}
+			if deny(c.nodes[0], "api", key); i%100 == 0 {
+				c.lock(c.nodes[0], key)
+				c.cross(c.nodes[0], key)
+			}
+			if i%100_000 == 0 {
+				time.Sleep(14 * time.Minute)
+				most = max(most, heapInUse()-before)
+			}
+		}
+		if t.Logf("at most %.1f MiB", float64(most)/(1<<20)); most > MaxBytes || most < MaxBytes/2 {
+			t.Errorf("the events take %d bytes, expected from half to all of %d", most, MaxBytes)
+		}
+	})
+}
+
+func TestLossesOfNodesAreGaps(t *testing.T) {
+	inCluster(t, 3, MaxBytes, func(c *cluster) {
+		leaver := c.nodes[2]
+		cursor := c.expect(Query{}, "")
+		deny(leaver, "api", "ann")
+		c.stalled[leaver] = true
+		cursor = c.expect(Query{Cursor: cursor}, "!unreachable")
+		c.stop(leaver)
+		c.expect(Query{}, "!departed")
+		cursor = c.expect(Query{Cursor: c.expect(Query{Cursor: cursor}, "!departed")}, "")
+		back := c.start("node-2", leaver.Save())
+		c.expect(Query{}, "ann:1")
+		cursor = c.expect(Query{Cursor: cursor}, "ann:1")
+
+		// The others hide no loss from a node that knows nothing of it.
+		c.stop(back)
+		c.start("new", nil)
+		slices.Reverse(c.nodes)
+		c.expect(Query{}, "!departed")
+		time.Sleep(time.Second)
+		c.expect(Query{Since: time.Now()}, "")
+		time.Sleep(24 * time.Hour)
+		cursor = c.expect(Query{}, "")
+
+		c.nodes = nil // a full cluster restart without data
+		alone := c.start("node-0", nil)
+		c.expect(Query{Cursor: c.expect(Query{Cursor: cursor}, "!departed")}, "")
+		deny(alone, "api", "bob")
+		for _, file := range [][][]byte{alone.Running(), alone.Save()[:1], {alone.Save()[0], []byte("{")}} {
+			c.nodes = nil
+			c.start("node-0", file)
+			c.expect(Query{}, "!departed")
+		}
+	})
+}
+
+func TestKeysOfALimitThatBecomesSecret(t *testing.T) {
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		deny(c.nodes[0], "api", "sk-1")
+		readable := c.nodes[0].Save()
+		c.setLimits(strings.Replace(limitsFile, "burst: 5", "secret: true", 1))
+		c.nodes[0].FollowLimits()
+		deny(c.nodes[0], "api", "sk-2") // was in flight
+		c.expect(Query{}, bucket.Digest("sk-1")+":1 "+bucket.Digest("sk-2")+":1")
+		c.nodes = nil
+		c.start("node-0", readable)
+		c.expect(Query{}, bucket.Digest("sk-1")+":1")
+	})
+}
+
+func TestThresholdsOfHugeQuotas(t *testing.T) {
+	const quota = 1 << 60
+	if reaches(quota-1, quota, 100) || !reaches(quota, quota, 100) || reaches(4*quota, quota, 500) || reaches(0, 1, 1) || reaches(2, 3, 67) {
+		t.Error("a usage is compared inexactly")
+	}
+}
+
+func FuzzCursor(f *testing.F) {
+	f.Add((&cursor{since: 5, runs: map[uint64]position{1: {2, 3, true}, 1 << 63: {}}}).String())
+	f.Fuzz(func(t *testing.T, text string) {
+		if c, err := parseCursor(text); err == nil {
+			if again, err := parseCursor(c.String()); err != nil || fmt.Sprint(again) != fmt.Sprint(c) {
+				t.Errorf("%v has become %v, %v", c, again, err)
+			}
+			if _, err := parseCursor(text[:len(text)/2]); err == nil {
+				t.Error("half of a cursor is accepted")
+			}
+		}
+	})
+}
