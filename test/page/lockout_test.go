@@ -21,9 +21,11 @@ func TestPageOfALockout(t *testing.T) {
 	p := open(t, "http://"+n.Admin+"/")
 	p.waitFor("#limits", "window 1/1h30m\nlockout 3h")
 	p.waitFor("#limits", "waits up to 5s")
-	read[bool](p, `document.querySelector('#lookup-limit').value = 'login'; document.querySelector('#lookup-key').value = 'alice';
-		document.querySelector('#lookup').requestSubmit(); true`)
-	p.waitFor("#found", "Locked out\nfor ")
-	p.waitFor("#found", "Remaining\n0 of 1\nWindow\n1 h 30 min")
+	p.waitFor("#recent-notices", "alice in login\nLocked out until ")
+	p.lookUp("login", "alice", "")
+	p.waitFor("#state", "Locked out\nfor ")
+	p.waitFor("#state", "Remaining\n0 of 1\nWindow\n1 h 30 min")
+	p.waitFor("#rule", "Lockout\n3h")
+	p.waitFor("#key-events", "Locked out until ")
 	fitsAllWidths(p, "lockout")
 }

@@ -15,7 +15,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
 	"github.com/tokenring/tokenring/test/harness"
@@ -47,9 +46,10 @@ func open(t *testing.T, url string) tab {
 	reading.Go(func() {
 		for m, err := range messages {
 			// A node that is stopped cannot send its figures, one whose token has lost its right
-			// refuses to, and the page says so. It also says why a lookup has failed.
+			// refuses to, and the page says so. It also says which names are not defined, and which rates are invalid.
 			expected := strings.Contains(m.Text, "ERR_CONNECTION_REFUSED") || strings.Contains(m.Text, "status of 403") ||
-				strings.Contains(m.Text, "status of 404") && strings.Contains(m.URL, "/v1/keys/")
+				strings.Contains(m.Text, "status of 404") && strings.Contains(m.URL, "/v1/") ||
+				strings.Contains(m.Text, "status of 400") && strings.Contains(m.URL, "/suggest?rate=")
 			if err == nil && !expected {
 				t.Errorf("the browser reports: %s (%s)", m, m.URL)
 			}
@@ -84,12 +84,12 @@ func read[T any](p tab, expression string) T {
 	return get(p, chromedp.Evaluate[T](expression))
 }
 
-// waitFor waits until an element has a text.
+// waitFor waits until an element that is not hidden has a text.
 func (p tab) waitFor(selector, text string) {
 	p.t.Helper()
 	found := ""
 	err := wait.Until(harness.Slow, func() bool {
-		found = read[string](p, fmt.Sprintf("document.querySelector(%q)?.innerText ?? ''", selector))
+		found = read[string](p, fmt.Sprintf("document.querySelector(%q)?.innerText ?? ''", selector+":not([hidden], [hidden] *)"))
 		return strings.Contains(found, text)
 	})
 	if err != nil {
@@ -190,7 +190,7 @@ func TestPageOfACluster(t *testing.T) {
 	p.waitFor("#limits", "inline\tinline, sent with each check")
 	// With the tabulator key people reach each table that may be wider than the window.
 	reached := map[string]bool{}
-	for range 4 {
+	for range read[int](p, `document.querySelectorAll('a, input, button, [tabindex="0"]').length`) {
 		p.do(chromedp.KeyEvent("\t"))
 		reached[read[string](p, "document.activeElement.getAttribute('aria-labelledby') ?? ''")] = true
 	}
@@ -205,10 +205,7 @@ func TestPageOfACluster(t *testing.T) {
 		t.Errorf("a cluster without zones mentions them: %s", nodes)
 	}
 	fitsAllWidths(p, "width")
-	dark := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: "dark"}}}
-	if _, err := chromedp.Call(p.Context, emulation.SetEmulatedMedia, dark); err != nil {
-		t.Fatal(err)
-	}
+	p.prefer("dark")
 	if light := read[bool](p, "getComputedStyle(document.body).backgroundColor === 'rgb(246, 247, 248)'"); light {
 		t.Error("the page is light in dark mode")
 	}
@@ -237,7 +234,16 @@ func TestPageOfACluster(t *testing.T) {
 	}
 	p.waitFor("#advice", `undefined limit: "lgin"`)
 	p.picture("killed")
+	p.visit("#/limits/ten")
+	p.waitFor("#busiest-missing", "The counts of "+nodes[1].ID+" are missing: it is dead.")
+	p.waitFor("#limit-denials", "Incomplete: ")
+	p.picture("limit-incomplete")
 	nodes[0].Kill()
+	p.visit("#/limits/trial/keys/" + credential)
+	p.waitFor("#stale", "This node is not responding")
+	p.waitFor("#state-section", "Loading failed")
+	p.expectNowhere(credential)
+	p.follow("nav a")
 	p.waitFor("#advice", "This node is not responding, so the data below is stale")
 }
 
@@ -245,7 +251,7 @@ func TestPageOfACluster(t *testing.T) {
 func showsShadowMode(p tab, n *harness.Node, digest string) {
 	p.t.Helper()
 	const denials = "145" // of 3 × 50 checks, with a quota of 5
-	p.waitFor("#shadow", digest+"\n\ttrial\t"+denials)
+	p.waitFor("#shadow", short(digest)+"\ttrial\t"+denials)
 	p.waitFor("#limits", "shadow mode")
 	if denied := read[string](p, "document.querySelector('#denied').innerText"); strings.Contains(denied, "trial") {
 		p.t.Errorf("shadow denials are listed as real ones: %s", denied)
@@ -261,38 +267,37 @@ func showsShadowMode(p tab, n *harness.Node, digest string) {
 
 func looksUpKeys(p tab, digest string) {
 	p.t.Helper()
-	address := read[string](p, "location.href")
-	for _, c := range []struct{ limit, key, want string }{
-		{"ten", "a&b=c #?", "10 of 10"},
-		{"open", "x", "unlimited"},
-		{"ten", "a&b=c #?", "10 of 10"}, // the first lookup took nothing
-		{"ten", hostile, hostile + "\nLimit\nten\nRemaining\n0 of 10\nResets\nnever"},
-		{"tne", "x", `limit "tne" is not defined`},
-		{"trial", credential, digest + "\nLimit\ntrial\nRemaining\n0 of 5\nUsed\n150"}, // a shadow quota counts beyond its limit
+	for _, c := range []struct{ limit, key, shown, want string }{
+		{"ten", "a&b=c #?/%", "a&b=c #?/%", "10 of 10"},
+		{"open", "x", "x", "unlimited"},
+		{"ten", "a&b=c #?/%", "a&b=c #?/%", "10 of 10"}, // the first lookup took nothing
+		{"ten", hostile, hostile, "Remaining\n0 of 10\nResets\nnever"},
+		{"trial", credential, digest, "Remaining\n0 of 5\nUsed\n150"}, // a shadow quota counts beyond its limit
 	} {
-		read[bool](p, fmt.Sprintf(`document.querySelector('#lookup-limit').value = %q; document.querySelector('#lookup-key').value = %q;
-			document.querySelector('#lookup-key').focus(); true`, c.limit, c.key))
-		p.do(chromedp.KeyEvent("\r"))
-		p.waitFor("#found", c.want)
-		if now, images := read[string](p, "location.href"), read[int](p, "document.images.length"); now != address || images != 0 {
-			p.t.Errorf("after the lookup of %s the address is %s, and there are %d images", c.key, now, images)
+		p.lookUp(c.limit, c.key, "")
+		p.waitFor("#view-title", "Key "+c.shown)
+		p.waitFor("#state", c.want)
+		if images := read[int](p, "document.images.length"); images != 0 {
+			p.t.Errorf("after the lookup of %s there are %d images", c.key, images)
 		}
 	}
-	if shown := read[string](p, "document.documentElement.outerHTML + document.querySelector('#lookup-key').value"); strings.Contains(shown, credential) {
-		p.t.Error("the page shows the key of a secret limit")
-	}
+	// Each of the three nodes has counted its own denials.
+	p.waitFor("#key-events", "Shadow denied 145 times")
+	p.expectNowhere(credential)
+	p.lookUp("tne", "x", "")
+	p.waitFor("#found", `limit "tne" is not defined`)
+	p.follow("nav a")
+	p.waitFor("#recent-denials", "Denied 140 times")
 }
 
 // fitsAllWidths expects that nothing is cut off or scrolls sideways, on a phone and on both sides of the width at which
 // rows become cards.
 func fitsAllWidths(p tab, picture string) {
 	p.t.Helper()
-	const tooWide = `[document.documentElement, ...document.querySelectorAll('section, .wide, td, tbody th, dd')].
+	const tooWide = `[document.documentElement, ...document.querySelectorAll('section, .wide, td, tbody th, dd, li, figure')].
 		filter((e) => e.scrollWidth > e.clientWidth + 1).map((e) => e.tagName + ' ' + e.innerText.slice(0, 40))`
 	for _, width := range []int64{390, 768, 1000, 1200} {
-		if _, err := chromedp.Call(p.Context, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: 900, DeviceScaleFactor: 1}); err != nil {
-			p.t.Fatal(err)
-		}
+		p.do(chromedp.EmulateViewport(width, 900))
 		if got := read[int64](p, "innerWidth"); got != width {
 			p.t.Fatalf("the window is %d px wide, want %d", got, width)
 		}

@@ -41,8 +41,10 @@ func TestPageOfPlans(t *testing.T) {
 	p.waitFor("#limits tbody tr:first-child th", "monthly")
 	p.waitFor(fmt.Sprintf(cell, "Allowed"), "0.2")
 	p.waitFor(fmt.Sprintf(cell, "Denied by other"), "0.3")
-	read[bool](p, `document.querySelector('#lookup-limit').value = 'monthly'; document.querySelector('#lookup-key').value = 'acme';
-		document.querySelector('#lookup').requestSubmit(); true`)
-	p.waitFor("#found", "Plan\npro\nRemaining\n99,990 of 100,000\nUsed\n10")
 	fitsAllWidths(p, "plans")
+	p.follow("#limits a")
+	p.waitFor("#limit-now", "Denied by another limit")
+	p.lookUp("monthly", "acme", "")
+	p.waitFor("#state", "Remaining\n99,990 of 100,000\nUsed\n10")
+	p.waitFor("#rule", "Plan\npro\nassigned by the override")
 }

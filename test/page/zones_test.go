@@ -10,7 +10,7 @@ import (
 // Somebody watches a cluster lose one zone, and then so many nodes that it stops deciding.
 func TestPageOfZones(t *testing.T) {
 	long := "a-zone-with-the-longest-name-" + strings.Repeat("x", 35)
-	c := harness.New(t, harness.Config{Nodes: 3, Flags: []string{"--min-nodes", "2"}})
+	c := harness.New(t, harness.Config{Nodes: 3, Limits: "limits: [{name: login, rate: 1/s, on_failure: deny}]", Flags: []string{"--min-nodes", "2"}})
 	nodes := c.Nodes()
 	for i, zone := range []string{"eu-west-1a", "eu-west-1b", long} {
 		nodes[i].Start("--zone", zone)
@@ -33,4 +33,14 @@ func TestPageOfZones(t *testing.T) {
 	p.waitFor("#advice", "No node here takes over their keys")
 	p.waitFor("#nodes tr.error", "below minimum")
 	fitsAllWidths(p, "below-minimum")
+
+	// No owner responds for a key now, and its rule and events are still there.
+	if _, err := nodes[0].Check(t.Context(), harness.Check{Limit: "login", Key: "alice"}); err != nil {
+		t.Fatal(err)
+	}
+	p.lookUp("login", "alice", "")
+	p.waitFor("#degraded", "the key's owner did not respond in time")
+	p.waitFor("#rule", "1/s")
+	p.waitFor("#key-events", "Denied: degraded, by the failure policy")
+	fitsAllWidths(p, "degraded")
 }
