@@ -178,6 +178,11 @@ lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds ar
 	@test/licences.sh
 	@test/reproducible.sh
 
+.PHONY: lint-scripts
+lint-scripts: ## Runs eslint and tsc on the JavaScript, and flake8 on the Python
+	@test/deps.sh lint-scripts
+	@test/lint-scripts.sh
+
 .PHONY: vulncheck
 vulncheck: ## Looks for known vulnerabilities with govulncheck; fails if its database is unreachable
 	@test/vulncheck.sh

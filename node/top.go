@@ -21,8 +21,10 @@ type DeniedKey struct {
 }
 
 const (
-	topKeys = 64              // that are counted for each limit
-	topTurn = 5 * time.Minute // how long a topDenied counts before it begins anew
+	topKeys = 64 // that are counted for each limit
+	// busyKeys is topKeys for all checks, which far more keys share than share the denials.
+	busyKeys = 256
+	topTurn  = 5 * time.Minute // how long a topDenied counts before it begins anew
 )
 
 // A deniedCount counts denials by key in bounded memory. If there is no place for a key, it may take that of the
@@ -41,7 +43,7 @@ type deniedPlace struct {
 	inherited int64 // part of the count that other keys may have caused
 }
 
-func (c *deniedCount) add(key string, n int64) {
+func (c *deniedCount) add(key string, n int64, places int) {
 	if at, ok := c.at[key]; ok {
 		c.places[at].count += n
 		return
@@ -49,7 +51,7 @@ func (c *deniedCount) add(key string, n int64) {
 	if c.at == nil {
 		c.at = map[string]int{}
 	}
-	if len(c.places) < topKeys {
+	if len(c.places) < places {
 		key = strings.Clone(key) // it may be part of a whole request
 		c.at[key] = len(c.places)
 		c.places = append(c.places, deniedPlace{key: key, count: n})
@@ -84,7 +86,7 @@ type topDenied struct {
 func (t *topDenied) add(key string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.now.add(key, 1)
+	t.now.add(key, 1, topKeys)
 }
 
 // sample is add for allowed checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
@@ -97,7 +99,7 @@ func (t *topDenied) sample(key string) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.now.add(key, int64(weight))
+	t.now.add(key, int64(weight), busyKeys)
 	if t.samples++; t.samples%perStep == 0 {
 		t.skip.Store(uint32(min(t.samples/perStep, mostSkip)))
 	}

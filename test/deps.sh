@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that the tests need beside Go, with the system's package manager. For each program
 # that cannot be installed it names the tests that are skipped. With CI=true this script fails instead. With
-# the argument "model" or "page" it only installs the programs that this target of make needs, and with "clients"
+# the argument "model", "page" or "lint-scripts" it only installs the programs that this target of make needs, and with "clients"
 # the Redis clients of Debian.
 set -euo pipefail
 
@@ -28,6 +28,11 @@ clients)
 	       node                         nodejs        - - node-redis
 	       /usr/share/doc/php-redis     php-redis     - - phpredis
 	       php                          php-cli       - - phpredis'
+	;;
+lint-scripts)
+	needs='eslint eslint          - eslint     the style of JavaScript
+	       tsc    node-typescript - typescript the types of JavaScript
+	       flake8 flake8          - flake8     the style of Python'
 	;;
 page)
 	needs='chromium chromium chromium chromium the page of the admin port

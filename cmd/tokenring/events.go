@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // followEvery is how often events --follow polls.
@@ -31,7 +33,7 @@ With -o json, the output is one object, as from GET /v1/events. With --follow it
 is one line of JSON for each event.`,
 		Example: `  tokenring events api user:123 --since 2h
   tokenring events --type locked,threshold --follow
-  tokenring events login -o json`,
+  tokenring events --key alice -o json`,
 		Annotations:       exits("0 complete, 1 error, 2 events may be missing"),
 		ValidArgsFunction: offerLimit,
 		Args: func(c *cobra.Command, args []string) error {
@@ -43,6 +45,7 @@ is one line of JSON for each event.`,
 	}, r.run)
 	c.Flags().StringSliceVar(&r.types, "type", nil, "only these `types`: denied, locked or threshold")
 	complete(c, "type", "denied", "locked", "threshold")
+	c.Flags().StringVar(&r.key, "key", "", "only this `key`, in all limits unless one is named")
 	c.Flags().StringVar(&r.since, "since", "", "only events after this `time`, such as 2h or 2027-03-01T09:00:00Z")
 	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "keep printing new events until interrupted")
 	return c
@@ -51,6 +54,7 @@ is one line of JSON for each event.`,
 // An eventReader is one run of tokenring events.
 type eventReader struct {
 	types  []string
+	key    string
 	since  string
 	follow bool
 
@@ -59,13 +63,19 @@ type eventReader struct {
 }
 
 func (r *eventReader) query(c *cobra.Command, args []string) (url.Values, error) {
-	query := url.Values{"type": {strings.Join(r.types, ",")}, "since": {r.since}}
-	for _, flag := range []string{"type", "since"} {
+	if at, err := time.ParseInLocation(timeLayout, r.since, time.Local); err == nil { // copied from the output
+		r.since = at.Format(time.RFC3339)
+	}
+	query := url.Values{"type": {strings.Join(r.types, ",")}, "since": {r.since}, "key": {r.key}}
+	for _, flag := range []string{"type", "since", "key"} {
 		if c.Flags().Changed(flag) && query.Get(flag) == "" {
 			return nil, fmt.Errorf("--%s is empty: expected a value, or no such flag", flag)
 		}
 	}
 	if len(args) > 1 {
+		if r.key != "" {
+			return nil, errors.New("the key is given twice: expected KEY or --key")
+		}
 		if _, err := keyQuery(args[1]); err != nil {
 			return nil, err
 		}
@@ -124,7 +134,7 @@ func (r *eventReader) print(c *cobra.Command, format string, page *eventPage) er
 	for i, e := range page.events {
 		switch {
 		case format != formatJSON:
-			fmt.Fprintf(&text, "%s  %s  %s  %s\n", localTime(e.Time), e.Limit, printable(e.Key), e.describe())
+			fmt.Fprintf(&text, "%s  %s  %s  %s  %s\n", localTime(e.Time), e.Node, e.Limit, printable(e.Key), e.describe())
 		case r.follow:
 			fmt.Fprintf(&text, "%s\n", page.Raw[i])
 		default:
@@ -160,7 +170,10 @@ func (r *eventReader) warnOf(c *cobra.Command, gaps []eventGap) {
 func (r *eventReader) finish(c *cobra.Command, format string, found int) error {
 	text := ""
 	if found == 0 {
-		text = "No events were found. The feed reaches back to " + localTime(r.all.Begins) + ".\n"
+		text = "No events were found. "
+	}
+	if d, err := limits.ParseLifetime(r.since); found == 0 || err == nil && d > time.Since(r.all.Begins) {
+		text += "The feed reaches back to " + localTime(r.all.Begins) + ".\n"
 	}
 	answer, _ := json.Marshal(r.all) // cannot fail, since it has been parsed
 	if err := show(c, format, answer, text); err != nil || r.all.Complete {

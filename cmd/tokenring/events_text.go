@@ -7,8 +7,8 @@ import (
 
 // An event is one entry of the feed.
 type event struct {
-	Type, Limit, Key, Plan string
-	Time                   time.Time
+	Type, Limit, Key, Plan, Node string
+	Time                         time.Time
 
 	denial
 	Count    int64
@@ -27,7 +27,9 @@ type denial struct {
 	Shadow             bool
 }
 
-func localTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+const timeLayout = "2006-01-02 15:04:05 MST"
+
+func localTime(t time.Time) string { return t.Local().Format(timeLayout) }
 
 // describe says what has happened, without the time, the limit and the key.
 func (e *event) describe() string {

@@ -49,7 +49,7 @@ func (r *appliedRule) explain(k *keyState) string {
 		line("override", "for "+printable(o.Key)+until+", "+originOf(&o.Terms))
 	}
 	if r.PlanFrom != "" {
-		sources := map[string]string{"override": "assigned by the override", "request": "named with --plan", "last_check": "named by the key's last check"}
+		sources := map[string]string{"override": "assigned by the override", "request": "named with --plan", "last_check": "named by the last check that counted"}
 		line("plan", k.Plan+", "+sources[r.PlanFrom])
 	}
 	if y := k.Grant; y != nil {

@@ -33,6 +33,9 @@ func (ff *fieldFlags) addTo(c *cobra.Command) {
 		case v.Number != nil:
 			*v.Number = new(int64)
 			ff.flags.Var((*fieldNumber)(*v.Number), f.Flag(), f.Usage)
+		case f.Name == "notify_at":
+			*v.Text = new(string)
+			ff.flags.Var((*fieldList)(*v.Text), f.Flag(), f.Usage)
 		case f.Choices != nil:
 			*v.Text = new(string)
 			choices := slices.Clone(f.Choices)
@@ -70,6 +73,20 @@ func (n *fieldNumber) Set(s string) error {
 		*n = fieldNumber(v)
 	}
 	return err
+}
+
+// A fieldList is the value of a flag that may be repeated.
+type fieldList string
+
+func (l *fieldList) String() string { return string(*l) }
+func (l *fieldList) Type() string   { return "string" }
+
+func (l *fieldList) Set(s string) error {
+	if *l != "" {
+		s = string(*l) + "," + s
+	}
+	*l = fieldList(s)
+	return nil
 }
 
 // given returns the fields whose flags are on the command line. For a plan, --plan is its name and not a field.

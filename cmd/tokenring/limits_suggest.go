@@ -123,7 +123,7 @@ func (s *suggestion) describe(p *adminPort) string {
 	if !s.Enough {
 		notes = append(notes, fmt.Sprintf("No numbers are proposed for %s, %s.", s.Limit, s.Peaks[len(s.Peaks)-1].Note))
 	} else {
-		notes = append(notes, "Try one in a new limit that denies nothing, and name both limits in your checks:\n  "+
+		notes = append(notes, "To try one, name a second limit in shadow mode in your checks, such as:\n  "+
 			p.command(fmt.Sprintf("limits set %s --rate %s --burst %d --shadow", trialName(s.Limit), shellWord(example.Rate), example.Burst)))
 	}
 	return text + strings.Join(notes, "\n") + "\n"
@@ -131,7 +131,7 @@ func (s *suggestion) describe(p *adminPort) string {
 
 // trialName returns the name of a limit for trying a candidate. Shadow mode on the limit itself would lift it.
 func trialName(limit string) string {
-	if name := limit + "-trial"; limits.ValidName(name) {
+	if name := strings.TrimSuffix(limit, "-trial") + "-trial"; limits.ValidName(name) {
 		return name
 	}
 	return "trial"

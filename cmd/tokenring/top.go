@@ -23,7 +23,7 @@ all nodes. Checks that only shadow mode allowed are listed separately, under
 SHADOW DENIED. Counts are lower bounds. A secret limit shows digests.
 
 With --by checks, list the keys with the most checks, whether allowed or denied.
-On a busy limit these counts are estimates.`,
+With many keys or checks, these counts are estimates.`,
 		Example:           "  tokenring top api\n  tokenring top api --by checks\n  tokenring top api -o json",
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
@@ -57,7 +57,7 @@ func listBusiest(c *cobra.Command, p *adminPort, limit string) error {
 	t, text := newTable("KEY", "CHECKS"), limit+" has had no checks in the last five minutes.\n"
 	for _, k := range top.Keys {
 		t.row(printable(k.Key), k.Checks)
-		text = t.String()
+		text = t.String() + "These are estimates for the last five to ten minutes.\n"
 	}
 	for _, m := range top.Missing {
 		text += fmt.Sprintf("Checks on %s are missing: %s.\n", m.Node, printable(m.Why))

@@ -1,6 +1,9 @@
 package limits
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // This file tells people what applies to a key. Keys are those that Rule.Key has returned.
 
@@ -15,23 +18,27 @@ func (s *Set) OverrideOf(name, key string) *Entry {
 	return nil
 }
 
-// Parameters returns the numbers that apply to a key with a plan, as they were written, or "" if the limit is not defined. The
-// plan is the one that Rule.Choose has chosen.
+// Parameters returns the numbers that apply to a check of a key, as they were written, or "" if the limit is not defined. The plan is
+// the one that the check names.
 func (s *Set) Parameters(name, key, plan string) string {
 	rule := s.Resolve(name, key)
 	if rule == nil {
 		return ""
 	}
-	l := s.limits[name]
+	l, override := s.limits[name], s.OverrideOf(name, key)
+	chosen, choice := rule.Choose(plan, 0)
 	text := l.entry.parameters()
-	if l.catalog.has(plan) {
-		text = l.catalog.plans[plan].text
-	} else if e := s.OverrideOf(name, key); e != nil && !e.inherits() {
-		text = e.parameters() + ", by an override"
-	} else if rule.HasPlans() {
+	switch {
+	case choice.Plan != "":
+		text = l.catalog.plans[choice.Plan].text
+	case override != nil && !override.inherits():
+		text = override.parameters() + ", by an override"
+	case rule.HasPlans() && choice.Unknown:
+		text += ", since the plan " + quote(cmp.Or(rule.options.plan, plan)) + " is not defined"
+	case rule.HasPlans():
 		text += ", without a plan"
 	}
-	if chosen, _ := rule.Choose(plan, 0); rule.granted() > 0 && chosen.Limit.IsQuota() && !chosen.Unlimited {
+	if rule.granted() > 0 && chosen.Limit.IsQuota() && !chosen.Unlimited {
 		text += fmt.Sprint(", plus a grant of ", rule.granted())
 	}
 	return text

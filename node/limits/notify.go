@@ -52,7 +52,7 @@ func canonicalNotifyAt(s string) (string, error) {
 }
 
 func storeNotifyAt(s *Spec, x *ExtraTerms, of *Terms) (err error) {
-	if of.Quota == "" {
+	if blocks := of.kindOf() == "" && !of.Unlimited; of.Quota == "" && !blocks { // a block keeps them for the quota that follows it
 		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month, or no notify_at")
 	}
 	x.NotifyAt, err = canonicalNotifyAt(*s.NotifyAt)

@@ -102,6 +102,12 @@ func TestEachCrossingIsOneEvent(t *testing.T) {
 		nodes[0].Command("key", "grant", "yearly", "takes", "50")
 		send(t, nodes[:1], 30, harness.Check{Limit: "yearly", Key: "takes"})
 		crossed("takes", 100, 80)
+		nodes[0].Command("key", "ban", "yearly", "banned")
+		nodes[0].Command("limits", "set", "yearly", "--key", "blocked", "--burst", "0")
+		for _, key := range []string{"banned", "blocked"} {
+			send(t, nodes[:1], 1, harness.Check{Limit: "yearly", Key: key, Cost: new(int64(45)), Charge: true})
+			crossed(key, 50, 80)
+		}
 
 		// Checks that race for another limit must not cross with tokens that they give back.
 		for i := range 30 {
@@ -235,10 +241,30 @@ func TestEventsOfAnOutage(t *testing.T) {
 }
 
 func TestEventsTurnedOff(t *testing.T) {
-	nodes := harness.Start(t, harness.Config{Nodes: 1, Limits: limitsFile, Flags: []string{"--events", "0", "--log-events", "threshold"}}).Nodes()
+	c := harness.New(t, harness.Config{Nodes: 1, Limits: limitsFile, Data: true})
+	nodes := c.Nodes()
+	nodes[0].Start("--events", "0", "--log-events", "threshold", "--log-level", "error")
+	c.WaitReady()
 	send(t, nodes, 60, harness.Check{Limit: "yearly", Key: "ann"})
 	expectOutput(t, nodes[0], "events", 2, "No events", "--events 0")
 	wait.For(t, harness.Slow, "both thresholds to be logged", func() bool { return strings.Count(nodes[0].Log(), "type=threshold") == 2 })
+	nodes[0].Leave()
+	nodes[0].Restart("--events", "24h")
+	c.WaitReady()
+	expectOutput(t, nodes[0], "events", 2, "recorded before")
+}
+
+func TestALostFileOfEventsIsAGap(t *testing.T) {
+	c := harness.Start(t, harness.Config{Nodes: 1, Data: true})
+	n := c.Nodes()[0]
+	expectOutput(t, n, "events", 0)
+	n.Leave()
+	if err := os.Truncate(filepath.Join(n.Data, "events"), 0); err != nil {
+		t.Fatal(err)
+	}
+	n.Restart()
+	c.WaitReady()
+	expectOutput(t, n, "events", 2, "recorded before")
 }
 
 func TestEventsBesideAnOldNode(t *testing.T) {

@@ -14,9 +14,11 @@ func TestSupportExplainsADenial(t *testing.T) {
 	nodes := harness.Start(t, harness.Config{Nodes: 3, Limits: limitsFile, Flags: patient}).Nodes()
 	n := nodes[0]
 	send(t, nodes, 80, harness.Check{Limit: "yearly", Key: "acme"})
+	send(t, nodes, 1, harness.Check{Limit: "yearly", Key: "acme", Plan: "Pro"})
 	send(t, nodes, 1, harness.Check{Limit: "yearly", Key: "acme", Plan: "pro"})
+	expectOutput(t, n, "events --key acme --since 2h", 0, `denied: exhausted (quota 50/876000h, since the plan "Pro" is not defined)`, "The feed reaches back to")
 	expectOutput(t, n, "key show yearly acme", 0, "449 of 500 left", "rule:     quota 500/876000h\n", "limit:    yearly, from the limits file",
-		"plan:     pro, named by the key's last check", "denied 30 times", "exhausted (quota 50/876000h, without a plan)", "reached 100% of its quota, 50 of 50 used")
+		"plan:     pro, named by the last check that counted", "denied 30 times", "exhausted (quota 50/876000h, without a plan)", "reached 100% of its quota, 50 of 50 used")
 	shown := decode[struct {
 		Events   []event
 		Complete bool `json:"events_complete"`
@@ -82,6 +84,8 @@ func TestBadParameters(t *testing.T) {
 	} {
 		expectOutput(t, n, line, 1, want)
 	}
-	expectOutput(t, n, "limits set yearly --notify-at 90%,50,50", 0, "notify_at: [50,90]")
+	expectOutput(t, n, "limits set yearly --notify-at 90%,50 --notify-at 50", 0, "notify_at: [50,90]")
+	expectOutput(t, n, "limits set small --quota 5/day --notify-at 50,90", 0, "notify_at: [50,90]")
+	expectOutput(t, n, "limits set small --burst 0", 0, "denies everything, notify_at: [50,90]")
 	expectOutput(t, n, "limits suggest api", 0, "too little traffic")
 }

@@ -32,6 +32,8 @@ func mailServer(t *testing.T, down *atomic.Bool) (addr string, mails chan string
 					_ = c.PrintfLine("354 go on")
 					text, _ := c.ReadDotBytes()
 					mails <- string(text)
+				case "RCPT TO:<GONE@EXAMPLE.COM>":
+					reply = "550 no such user"
 				case "QUIT":
 					reply = "221 bye"
 				}
@@ -49,6 +51,7 @@ func TestRecipeQuotaNotices(t *testing.T) {
 	term.run(t, blocks[0])
 	var down atomic.Bool
 	addr, mails := mailServer(t, &down)
+	blocks[1] = replaced(t, blocks[1], `{"acme":`, `{"gone": "gone@example.com", "acme":`)
 	script := term.save(t, "notify.py", replaced(t, replaced(t, blocks[1], "127.0.0.1:25", addr), "127.0.0.1:8082", term.node.Admin))
 	use := func(key string, cost int64) {
 		if _, err := term.node.Check(t.Context(), harness.Check{Limit: "monthly", Key: key, Cost: &cost}); err != nil {
@@ -66,6 +69,7 @@ func TestRecipeQuotaNotices(t *testing.T) {
 	use("acme", 799)
 	expect("below the threshold", true, 0)
 	use("unknown", 900)
+	use("gone", 900)
 	use("acme", 1)
 	down.Store(true)
 	expect("without a mail server", false, 0)
@@ -74,6 +78,9 @@ func TestRecipeQuotaNotices(t *testing.T) {
 	use("acme", -5)
 	use("acme", 10)
 	expect("after a second crossing", true, 1)
+	term.run(t, "tokenring key grant monthly acme 1000")
+	use("acme", 800)
+	expect("at the threshold of a larger quota", true, 2)
 	if mail := <-mails; !strings.Contains(mail, "To: billing@acme.example") || !strings.Contains(mail, "80% of your quota") || !strings.Contains(mail, "800 of 1000") {
 		t.Errorf("the mail is\n%s", mail)
 	}

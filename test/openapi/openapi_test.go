@@ -292,7 +292,7 @@ func state(p port) {
 }
 
 func diagnostics(p port) {
-	for _, path := range []string{"/metrics", "/", "/page.css", "/page.js", "/favicon.ico"} {
+	for _, path := range []string{"/metrics", "/", "/page.css", "/page.js", "/scripts/api.js", "/favicon.ico"} {
 		p.valid(200, "GET "+path, "")
 	}
 	for _, profile := range []string{"", "heap?gc=1", "goroutine?debug=1", "cmdline", "symbol", "profile?seconds=1", "trace?seconds=0.01"} {

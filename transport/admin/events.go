@@ -103,8 +103,10 @@ func parseSince(s string) (time.Time, error) {
 	if d, err := limits.ParseLifetime(s); err == nil {
 		return time.Now().Add(-d), nil
 	}
-	if at, err := limits.ParseExpires(s); err == nil {
-		return at, nil
+	for _, text := range []string{s, strings.ReplaceAll(s, " ", "+")} { // in a URL, the plus sign of a zone reads as a space
+		if at, err := limits.ParseExpires(text); err == nil {
+			return at, nil
+		}
 	}
-	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected such as 2h or 2027-03-01T09:00:00Z, with %%2B for a plus sign in a URL", request.Quote(s))
+	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected such as 2h or 2027-03-01T09:00:00Z", request.Quote(s))
 }

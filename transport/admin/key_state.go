@@ -77,7 +77,7 @@ func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	if limit == nil { // a rule for Envoy
 		return nil
 	}
-	r := &appliedRule{Parameters: set.Parameters(a.Limit, a.Key, a.Plan), Shadow: limit.Shadow, Lockout: limit.Extras.Terms().Lockout, Limit: termsOf(limit)}
+	r := &appliedRule{Parameters: set.Parameters(a.Limit, a.Key, cmp.Or(a.Plan, named)), Shadow: limit.Shadow, Lockout: limit.Extras.Terms().Lockout, Limit: termsOf(limit)}
 	if override != nil {
 		r.Override = &Override{Key: override.Key, Terms: termsOf(override)}
 	}

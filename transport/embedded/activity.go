@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -36,7 +37,7 @@ func (n *Node) newActivity(boot uint64) *activity {
 	c, cluster := &n.config, survey.New(n.config.ID, boot, n.pool)
 	config := events.Config{
 		Node: c.ID, Boot: boot, Retention: c.Events, Bytes: activityBytes(c.MaxMemory, events.MaxBytes), Cluster: cluster,
-		Limits: func() *limits.Set { return n.node.Limits() }, Logger: c.Logger, Metrics: c.Registry,
+		Limits: func() *limits.Set { return n.node.Limits() }, Logger: c.Audit, Metrics: c.Registry,
 	}
 	if c.NoEvents {
 		config.Retention = 0
@@ -62,15 +63,12 @@ func (a *activity) setMaxMemory(bytes int64) {
 }
 
 // restoreEvents takes over the events of the last run. A node that cannot read them still starts.
-func (n *Node) restoreEvents() (err error) {
-	if n.activity.file, err = n.config.Data.Log("events"); err != nil {
+func (n *Node) restoreEvents(ranBefore bool) (err error) {
+	if n.activity.file, err = n.config.Data.Log("events"); err != nil || !ranBefore && n.activity.file.Size() == 0 {
 		return err
 	}
 	records, err := n.activity.file.Read()
-	if err == nil {
-		err = n.activity.events.Restore(records)
-	}
-	if err != nil {
+	if err = errors.Join(err, n.activity.events.Restore(records)); err != nil {
 		n.log.Warn("the events in --data cannot be read, so the feed lacks them", "error", err)
 	}
 	return nil

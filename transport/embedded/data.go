@@ -52,10 +52,10 @@ func (n *Node) restore() error {
 	if err != nil {
 		return err
 	}
-	if err := n.limits.Restore(limits.Journals{Edits: edits, File: file}, n.notWritten); err != nil {
+	if err := n.restoreEvents(file.Size() > 0); err != nil {
 		return err
 	}
-	if err := n.restoreEvents(); err != nil {
+	if err := n.limits.Restore(limits.Journals{Edits: edits, File: file}, n.notWritten); err != nil {
 		return err
 	}
 	if n.keeper == nil {

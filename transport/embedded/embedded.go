@@ -99,7 +99,7 @@ type Config struct {
 
 	Events    time.Duration // for how long denials, lockouts and thresholds stay in the feed
 	NoEvents  bool          // the node keeps none
-	LogEvents []string      // the types of events that are also written to Logger
+	LogEvents []string      // the types of events that are also written to Audit
 
 	MaxConns       int           // open HTTP connections; the limits for gRPC follow from it
 	MaxSleepers    int           // requests of gateways that wait at once; at most half of MaxConns applies

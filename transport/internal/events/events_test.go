@@ -65,8 +65,8 @@ func (c *cluster) start(id string, file [][]byte) *Log {
 		Node: id, Boot: c.boots, Retention: 24 * time.Hour, Bytes: c.bytes, Limits: func() *limits.Set { return c.set },
 		Cluster: survey.New(id, c.boots, c), Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	})
-	if err := l.Restore(file); err != nil {
-		c.t.Log(err)
+	if file != nil {
+		_ = l.Restore(file) // the tests of damaged files expect a gap
 	}
 	go l.Run(c.t.Context())
 	c.nodes = append(c.nodes, l)
@@ -351,7 +351,7 @@ func TestLossesOfNodesAreGaps(t *testing.T) {
 		alone := c.start("node-0", nil)
 		c.expect(Query{Cursor: c.expect(Query{Cursor: cursor}, "!departed")}, "")
 		deny(alone, "api", "bob")
-		for _, file := range [][][]byte{alone.Running(), alone.Save()[:1], {alone.Save()[0], []byte("{")}} {
+		for _, file := range [][][]byte{{}, alone.Running(), alone.Save()[:1], {alone.Save()[0], []byte("{")}} {
 			c.nodes = nil
 			c.start("node-0", file)
 			c.expect(Query{}, "!departed")

@@ -71,7 +71,7 @@ func reasonOf(c *node.Check, a *node.Answer) Reason {
 // deny counts one denial, and returns its record if that is new. It needs the lock.
 func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record {
 	s, reason, shadow := l.store, indexOf(reasonOf(c, a)), a.ShadowDenied || c.Unenforced
-	fold := foldOf(st, a, reason, shadow)
+	fold := foldOf(st, c, a, reason, shadow)
 	before := s.open[fold]
 	if before != nil && (before.key != a.Key || now < before.last || now-before.last >= foldFor) {
 		before = nil
@@ -105,11 +105,11 @@ func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record
 }
 
 // foldOf returns a hash of all that denials must have in common to be counted in one event.
-func foldOf(st *stream, a *node.Answer, reason uint8, shadow bool) uint64 {
+func foldOf(st *stream, c *node.Check, a *node.Answer, reason uint8, shadow bool) uint64 {
 	const odd = 0x9e3779b97f4a7c15
 	fold := xxhash.Sum64String(a.Key) ^ st.seed
-	if a.Plan != "" {
-		fold = fold*odd + xxhash.Sum64String(a.Plan)
+	if plan := cmp.Or(a.Plan, c.Plan); plan != "" {
+		fold = fold*odd + xxhash.Sum64String(plan)
 	}
 	if fold = (fold*odd+uint64(a.Burst))*odd + uint64(reason)<<1; shadow {
 		fold++
@@ -134,11 +134,11 @@ func (l *Log) wasRefused(fold uint64) bool {
 // describe adds the parameters to a denial, and conceals its key if the limit has become secret since the check began.
 func (l *Log) describe(r *record, limit string, c *node.Check) {
 	if c.Inline {
-		r.text = inlineParameters(c.Rule)
+		r.text = roundDurations.Replace(inlineParameters(c.Rule))
 		return
 	}
 	set := l.config.Limits()
-	r.text, r.key = set.Parameters(limit, r.key, r.plan), concealed(set, limit, r.key)
+	r.text, r.key = set.Parameters(limit, r.key, c.Plan), concealed(set, limit, r.key)
 }
 
 func concealed(set *limits.Set, limit, key string) string {
@@ -147,6 +147,9 @@ func concealed(set *limits.Set, limit, key string) string {
 	}
 	return key
 }
+
+// roundDurations shortens what time.Duration writes.
+var roundDurations = strings.NewReplacer("h0m0s", "h", "m0s", "m")
 
 func inlineParameters(l bucket.Limit) string {
 	tokens, per := l.Rate()
@@ -157,8 +160,11 @@ func inlineParameters(l bucket.Limit) string {
 		return fmt.Sprintf("%s %d/%s", kind, l.Burst(), period)
 	case tokens == 0:
 		return fmt.Sprint("rate 0, burst ", l.Burst())
-	case time.Second%per == 0:
-		return fmt.Sprintf("rate %d/s, burst %d", tokens*int64(time.Second/per), l.Burst())
+	}
+	for i, unit := range []time.Duration{time.Second, time.Minute, time.Hour, 24 * time.Hour} {
+		if unit%per == 0 {
+			return fmt.Sprintf("rate %d/%c, burst %d", tokens*int64(unit/per), "smhd"[i], l.Burst())
+		}
 	}
 	return fmt.Sprintf("rate %d/%v, burst %d", tokens, per, l.Burst())
 }
@@ -168,7 +174,7 @@ func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.
 	if o.LockBegan && !rule.Shadow {
 		l.add(rule.Name, Locked, &record{key: t.Key, plan: plan, amount: time.Now().Add(o.LockedFor).UnixMilli()})
 	}
-	if t.Cost <= 0 || !o.Allowed && !t.Charge || t.Tier.Unlimited || t.Tier.StandIn {
+	if t.Cost <= 0 || !o.Allowed && !t.Charge || t.Tier.Unlimited {
 		return
 	}
 	for _, percent := range rule.NotifyAt() {
@@ -214,7 +220,7 @@ func (l *Log) eventOf(r *record, st *stream) Event {
 
 // log writes the fields of an event. Unlike the feed, logs leave the node, so they hide every key that may be a credential.
 func (l *Log) log(e *Event) {
-	fields := []any{"type", e.Type, "id", e.ID, "limit", e.Limit, "key", l.config.Limits().LoggedKey(e.Limit, e.Key), "plan", e.Plan}
+	fields := []any{"type", e.Type, "event_id", e.ID, "limit", e.Limit, "key", l.config.Limits().LoggedKey(e.Limit, e.Key), "plan", e.Plan}
 	switch e.Type {
 	case Denied:
 		fields = append(fields, "reason", e.Reason, "shadow", *e.Shadow, "cost", e.Cost, "parameters", e.Parameters)

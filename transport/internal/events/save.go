@@ -44,11 +44,15 @@ func (l *Log) Running() [][]byte {
 
 // Save returns the records of the file for a node that has given its last response.
 func (l *Log) Save() [][]byte {
+	if l.config.Retention == 0 {
+		return l.Running() // the events of this run are missing, as after a crash
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expire()
 	s, all := l.store, [][]byte{nil}
-	h := header{Begins: l.begins, Departed: l.config.Cluster.Departures(), Expired: map[Type]uint64{}}
+	begins := timeOf(max(l.begins.UnixMilli(), l.horizon(time.Now().UnixMilli()))) // the next run may have a longer retention
+	h := header{Begins: begins, Departed: l.config.Cluster.Departures(), Expired: map[Type]uint64{}}
 	for i, kind := range types {
 		h.Expired[kind] = s.pools[i].expired
 		for _, g := range s.pools[i].groups {
@@ -72,12 +76,9 @@ func (l *Log) Save() [][]byte {
 	return all
 }
 
-// Restore takes over the records of the file, before the first check. If they are damaged, it takes none, and the feed reports the
-// loss.
+// Restore takes over the records of the file that an earlier run has left, before the first check. If they are missing or damaged,
+// it takes none, and the feed reports the loss.
 func (l *Log) Restore(records [][]byte) error {
-	if len(records) == 0 {
-		return nil
-	}
 	lost := func(boot uint64) {
 		l.config.Cluster.Remember(survey.Departure{Node: l.config.Node, Boot: boot, At: time.Now()})
 	}
@@ -87,7 +88,7 @@ func (l *Log) Restore(records [][]byte) error {
 	case err != nil:
 		lost(0)
 		return fmt.Errorf("read events: %w", err)
-	case h.Running != 0:
+	case len(h.Runs) == 0:
 		lost(h.Running)
 		return nil
 	}
@@ -110,6 +111,9 @@ func (l *Log) Restore(records [][]byte) error {
 }
 
 func decode(records [][]byte) (h header, events []saved, err error) {
+	if len(records) == 0 {
+		return h, nil, nil
+	}
 	if err := json.Unmarshal(records[0], &h); err != nil {
 		return h, nil, err
 	}

@@ -816,6 +816,17 @@ paths:
         <<: *adminErrors
         "200": {description: The script., content: {text/javascript: {schema: {type: string}}}}
 
+  /scripts/{file}:
+    servers: *admin
+    get:
+      <<: *adminOperation
+      operationId: getPageModule
+      summary: Get a module that the script of the admin page imports
+      parameters: [{name: file, in: path, required: true, description: Its name can change with any release., schema: {type: string}}]
+      responses:
+        <<: *lookupErrors
+        "200": {description: The module., content: {text/javascript: {schema: {type: string}}}}
+
   /favicon.ico:
     servers: *admin
     get:
@@ -1579,7 +1590,7 @@ components:
             properties:
               limit: {type: string}
               key: {type: string}
-              checks: {type: integer, format: int64, description: An estimate on a busy limit.}
+              checks: {type: integer, format: int64, description: An estimate if there are many keys or checks.}
         missing: *missing
     FeedPage:
       type: object

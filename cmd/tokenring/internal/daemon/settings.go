@@ -256,7 +256,7 @@ var settings = []setting{
 			return err
 		}},
 	{name: "log-events", field: "LogEvents", kind: "type,...", list: true,
-		usage: "types of events that are also logged at the level info: denied, locked or threshold (default none)",
+		usage: "types of events that are also logged, at every log level: denied, locked or threshold (default none)",
 		set:   func(s *Settings, v string) error { s.LogEvents = entries(v); return nil }},
 	{name: LogLevelName, kind: "level", value: "info",
 		usage: "minimum log level: debug, info, warn or error; audit lines are written at every level",

@@ -6,7 +6,7 @@ import { keyLink, limitLink } from './routes.js';
 
 /** @typedef {import('./api.js').KeyState} KeyState */
 
-const planSources = { override: 'assigned by the override', request: 'named in this lookup', last_check: "named by the key's last check" };
+const planSources = { override: 'assigned by the override', request: 'named in this lookup', last_check: 'named by the last check that counted' };
 
 /**
  * Returns what only the key's owner knows.

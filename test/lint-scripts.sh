@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# Lints all JavaScript and Python, and checks the types of what is shipped.
+set -euxo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# Debian's eslint finds its modules only by this path, and lacks one that the default format needs.
+NODE_PATH=/usr/share/nodejs eslint -f unix --no-eslintrc -c test/eslintrc.json transport/admin/page
+tsc --allowJs --checkJs --noEmit --strict --target es2022 --module es2022 --lib es2022,dom,dom.iterable transport/admin/page/page.js
+flake8 --max-line-length 150 test transport
