@@ -34,7 +34,7 @@ is one line of JSON for each event.`,
 		Example: `  tokenring events api user:123 --since 2h
   tokenring events --type locked,threshold --follow
   tokenring events --key alice -o json`,
-		Annotations:       exits("0 complete, 1 error, 2 events may be missing"),
+		Annotations:       exits("0 complete, or --follow was interrupted; 1 error; 2 incomplete"),
 		ValidArgsFunction: offerLimit,
 		Args: func(c *cobra.Command, args []string) error {
 			if err := misplacedValue(c.Flags(), args); err != nil || len(args) <= 2 {
@@ -157,7 +157,7 @@ func (r *eventReader) warnOf(c *cobra.Command, gaps []eventGap) {
 	}
 	for _, gap := range gaps {
 		id := gap.Reason + " " + gap.Node + " " + gap.Limit + " " + gap.Type // the message of a flood changes with each poll
-		if !seen[id] {
+		if !seen[id] && !r.seen[id] {
 			warn(c, "%s", printable(gap.Message))
 			if !r.follow {
 				r.all.Gaps = append(r.all.Gaps, gap)

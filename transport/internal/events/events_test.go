@@ -359,6 +359,19 @@ func TestLossesOfNodesAreGaps(t *testing.T) {
 	})
 }
 
+func TestTheFirstNodeOfARestartKnowsOfTheOthers(t *testing.T) {
+	inCluster(t, 2, MaxBytes, func(c *cluster) {
+		first, second := c.nodes[0], c.nodes[1]
+		deny(second, "api", "ann")
+		file := first.Save()
+		c.nodes = nil
+		c.start("node-0", file)
+		c.expect(Query{}, "!departed")
+		c.start("node-1", second.Save())
+		c.expect(Query{}, "ann:1")
+	})
+}
+
 func TestKeysOfALimitThatBecomesSecret(t *testing.T) {
 	inCluster(t, 1, MaxBytes, func(c *cluster) {
 		deny(c.nodes[0], "api", "sk-1")

@@ -139,7 +139,7 @@ func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention
 		}
 		if !c.runs[d.Boot].gone {
 			gaps = append(gaps, Gap{Reason: Departed, Node: d.Node, To: timeOf(d.At.UnixMilli()), Message: fmt.Sprintf(
-				"the events that %s recorded before %s are missing: only a graceful restart with --data keeps them", d.Node, clock(d.At))})
+				"the events that %s recorded before %s are missing, unless it stopped gracefully and returns with its --data", d.Node, clock(d.At))})
 		}
 		mark(d.Boot, true)
 	}

@@ -52,7 +52,7 @@ func (l *Log) Save() [][]byte {
 	l.expire()
 	s, all := l.store, [][]byte{nil}
 	begins := timeOf(max(l.begins.UnixMilli(), l.horizon(time.Now().UnixMilli()))) // the next run may have a longer retention
-	h := header{Begins: begins, Departed: l.config.Cluster.Departures(), Expired: map[Type]uint64{}}
+	h := header{Begins: begins, Departed: append(l.config.Cluster.Departures(), l.config.Cluster.Others()...), Expired: map[Type]uint64{}}
 	for i, kind := range types {
 		h.Expired[kind] = s.pools[i].expired
 		for _, g := range s.pools[i].groups {

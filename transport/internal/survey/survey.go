@@ -75,6 +75,16 @@ func (c *Cluster) Departures() []Departure {
 	return slices.Clone(c.departed)
 }
 
+// Others returns the other members as if they departed now. A node that stops cannot know what becomes of them.
+func (c *Cluster) Others() (all []Departure) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, boot := range slices.Sorted(maps.Keys(c.serving)) {
+		all = append(all, Departure{c.serving[boot], boot, time.Now()})
+	}
+	return all
+}
+
 // Remember adds departures that an earlier run has known.
 func (c *Cluster) Remember(all ...Departure) {
 	c.mu.Lock()

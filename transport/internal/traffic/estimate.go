@@ -46,18 +46,37 @@ func merge(all []reply, from int64) *sample {
 	s.spans = make([]span, 0, size)
 	for _, r := range all {
 		for _, w := range r.Slots {
-			if w.Start+w.Width <= from {
-				continue
-			}
-			s.from, s.checks, s.exact = min(cmp.Or(s.from, w.Start), w.Start), s.checks+w.Checks, s.exact && w.Threshold == 0
-			for _, c := range w.cells() {
-				first, last := int64(c.First)*w.Width/255, int64(max(c.Last, c.First))*w.Width/255
-				s.spans = append(s.spans, span{w.Start + first, c.ID, uint32(last - first), c.Checks, c.Tokens, c.Level, w.Threshold - min(c.Rank, w.Threshold)})
+			if w.Start+w.Width > from {
+				s.add(&w, from)
 			}
 		}
 	}
 	slices.SortFunc(s.spans, func(a, b span) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.level, b.level)) })
 	return s
+}
+
+// add takes the checks of a slot from a time on. Within a cell, it takes them to be spread evenly.
+func (s *sample) add(w *wireSlot, from int64) {
+	var sampled, kept float64
+	for _, c := range w.cells() {
+		first, last := w.Start+int64(c.First)*w.Width/255, w.Start+int64(max(c.Last, c.First))*w.Width/255
+		checks := float64(c.Checks)
+		if sampled += checks; last < from {
+			continue
+		}
+		if first < from {
+			checks, first = math.Ceil(checks*float64(last-from+1)/float64(last-first+1)), from
+		}
+		tokens := c.Tokens * float32(checks/float64(c.Checks))
+		s.spans, kept = append(s.spans, span{first, c.ID, uint32(last - first), uint32(checks), tokens, c.Level, w.Threshold - min(c.Rank, w.Threshold)}), kept+checks
+	}
+	checks, start := w.Checks, max(w.Start, from)
+	if w.Start < from {
+		checks = int64(float64(checks) * kept / max(sampled, 1))
+	}
+	if checks > 0 {
+		s.from, s.checks, s.exact = min(cmp.Or(s.from, start), start), s.checks+checks, s.exact && w.Threshold == 0 && w.Start >= from
+	}
 }
 
 // An arrival is one check, or several that are spread over some milliseconds.

@@ -124,7 +124,7 @@ func analyse(u *unit, result *survey.Result[reply], own []Candidate) Peaks {
 		Per: u.name, Checks: s.checks, Keys: int64(math.Round(d.keys)), SampledKeys: d.sampled, Exact: s.exact,
 		P50: d.percentile(0.5), P90: d.percentile(0.9), P99: d.percentile(0.99), P999: d.percentile(0.999), Candidates: []Candidate{},
 	}
-	if len(d.steps) > 0 {
+	if len(d.steps) > 0 && s.checks > 0 {
 		p.From, p.Max = time.UnixMilli(s.from).UTC(), d.steps[len(d.steps)-1].peak
 	}
 	p.Histogram = d.histogram(p.Max)

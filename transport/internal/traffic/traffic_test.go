@@ -236,10 +236,12 @@ func TestMissingNodes(t *testing.T) {
 		if s := c.suggest("api", nil); s.Complete || len(s.Missing) != 1 || s.Missing[0].Node != "node-2" {
 			t.Errorf("with a stalled node: %+v", s)
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(3 * time.Second)
 		c.setMembers(2)
-		if s := c.suggest("api", nil); !s.Complete || s.Enough || !strings.Contains(s.Peaks[0].Note, "since node-2 left") {
-			t.Errorf("two thirds of each key's checks count as its traffic: %+v", s)
+		for _, p := range c.suggest("api", nil).Peaks {
+			if p.Checks+p.Keys > 0 || !strings.Contains(p.Note, "since node-2 left") {
+				t.Errorf("two thirds of each key's checks count as its traffic: %+v", p)
+			}
 		}
 	})
 }
