@@ -153,12 +153,12 @@ func (n *Node) place(b *batch, i int) {
 			n.voidLateRefund(&take)
 		}
 		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < limits.LayersSince {
-			b.add(ownership.Route{To: tooOld}, i, take)
+			b.add(ownership.Route{To: tooOld}, i, &take)
 			return
 		}
 		route := n.holders.Route(partition)
 		if route.To == n.config.Boot || c.uncached || !n.denyFlood(a, &take) {
-			b.add(route, i, take)
+			b.add(route, i, &take)
 		}
 	}
 }
@@ -315,7 +315,9 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			n.denied.Add(&g.takes[i], &g.outs[i], begin.Add(took))
 		}
 		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
-		n.observeOutcome(b.rules[at], a.Plan, &g.takes[i], &g.outs[i])
+		if o := &g.outs[i]; o.LockBegan || o.Period != 0 { // a plain rate is spared the call
+			n.observeOutcome(b.rules[at], a.Plan, &g.takes[i], o)
+		}
 		if path == pathForwarded {
 			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
 		}

@@ -115,7 +115,7 @@ func (n *Node) askPolicies(ctx context.Context, b *batch, g *group, undecided []
 			// Without Redis the check is allowed. The limit may come from a node that has one.
 			fallback := *take
 			fallback.ID, fallback.Repeat, fallback.Limit = bucket.OpID{}, false, take.Limit.WithoutLockout()
-			redis.add(g.routes[i], g.index[i], fallback)
+			redis.add(g.routes[i], g.index[i], &fallback)
 			inGroup = append(inGroup, i)
 		default:
 			n.failOpen(a, take)

@@ -126,7 +126,7 @@ func (n *Node) askAgain(g *group, changed bool) (again batch, down bool) {
 				g.markLost(i)
 			}
 			g.routes[i] = r
-			again.add(r, i, forOwner(&g.takes[i], r.To))
+			again.add(r, i, new(forOwner(&g.takes[i], r.To)))
 		}
 		down = down || isDown
 	}

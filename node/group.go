@@ -69,7 +69,7 @@ func (n *Node) recycle(b *batch) {
 }
 
 // add puts a take into the group of the node that its route names.
-func (b *batch) add(r ownership.Route, index int, t bucket.Take) {
+func (b *batch) add(r ownership.Route, index int, t *bucket.Take) {
 	for i := range b.groups {
 		if b.groups[i].to == r.To {
 			b.groups[i].add(r, index, t)
@@ -90,8 +90,8 @@ func (g *group) reset(to uint64) {
 	*g = group{to: to, takes: g.takes[:0], outs: g.outs[:0], routes: g.routes[:0], index: g.index[:0]}
 }
 
-func (g *group) add(r ownership.Route, index int, t bucket.Take) {
-	g.takes = append(g.takes, t)
+func (g *group) add(r ownership.Route, index int, t *bucket.Take) {
+	g.takes = append(g.takes, *t)
 	g.outs = append(g.outs, bucket.Outcome{})
 	g.routes = append(g.routes, r)
 	g.index = append(g.index, index)

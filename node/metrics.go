@@ -185,27 +185,39 @@ func (m *metrics) registerGauges(n *Node) {
 
 // count counts answers by limit and result.
 func (l *countedLimits) count(answers []Answer) {
-	var of *checkCounts // looked up again only if an answer has another limit than the one before
-	for i := range answers {
-		a := &answers[i]
-		if i == 0 || a.Limit != answers[i-1].Limit {
-			of = l.counts[a.Limit]
-		}
+	for len(answers) > 0 {
+		answers = answers[l.countFirst(answers):]
+	}
+}
+
+// countFirst counts the leading answers that have the same limit, and returns how many they are. A batch then needs few atomic
+// operations and locks.
+func (l *countedLimits) countFirst(answers []Answer) (n int) {
+	of, allowed, denied := l.counts[answers[0].Limit], 0, 0
+	for ; n < len(answers) && answers[n].Limit == answers[0].Limit; n++ {
+		a := &answers[n]
 		l.countUnknownPlan(a)
 		switch {
 		case a.Err != nil:
 			of.failed.Inc()
 			l.countUndefined(a.Err)
 		case a.Allowed && !a.ShadowDenied:
-			of.allowed.Inc()
+			allowed++
 		case a.Allowed || a.unenforced:
-			of.allowed.Inc()
+			allowed++
 			of.countShadowDenial(a.Key)
 		default:
-			of.denied.Inc()
-			of.top.add(a.Key)
+			denied++
 		}
 	}
+	if allowed > 0 {
+		of.allowed.Add(float64(allowed))
+	}
+	if denied > 0 {
+		of.denied.Add(float64(denied))
+		of.top.addDenied(answers[:n])
+	}
+	return n
 }
 
 func (l *countedLimits) countUnknownPlan(a *Answer) {

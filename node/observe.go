@@ -1,6 +1,8 @@
 package node
 
 import (
+	"math/rand/v2"
+
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 )
@@ -18,13 +20,14 @@ type Observer interface {
 // observe counts the busiest keys, and passes answers on to the Observer.
 func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) {
 	var of *checkCounts
+	draw := rand.Uint32()
 	for i := range answers {
 		a := &answers[i]
 		if i == 0 || a.Limit != answers[i-1].Limit {
 			of = set.counts[a.Limit]
 		}
 		if a.Err == nil && checks[i].Cost > 0 {
-			of.busiest.sample(a.Key)
+			of.busiest.sample(a.Key, draw+uint32(i))
 		}
 	}
 	if n.config.Observer != nil {

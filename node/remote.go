@@ -102,7 +102,7 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 		again.reset(n.config.Boot)
 		for i := range takes {
 			if outs[i].Err == bucket.ErrFrozen {
-				again.add(ownership.Route{}, i, takes[i])
+				again.add(ownership.Route{}, i, &takes[i])
 			}
 		}
 		n.Take(ctx, again.takes, again.outs)

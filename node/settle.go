@@ -159,7 +159,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 	for i, d := range due {
 		switch {
 		case d.Repeat:
-			b.add(ownership.Route{To: d.ID.To}, i, d.Take)
+			b.add(ownership.Route{To: d.ID.To}, i, &d.Take)
 		case blocked[bucketID{d.Name, d.Key}]:
 			n.owed.Add(d)
 		default:
@@ -168,7 +168,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 				rest.Cost, d.Cost = d.Cost-most, most
 				n.owed.Add(rest)
 			}
-			b.add(n.holders.Route(d.Partition), i, d.Take)
+			b.add(n.holders.Route(d.Partition), i, &d.Take)
 		}
 	}
 	for _, g := range b.groups {

@@ -89,14 +89,27 @@ func (t *topDenied) add(key string) {
 	t.now.add(key, 1, topKeys)
 }
 
-// sample is add for allowed checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
-// fewer it counts, and the more each of them weighs.
-func (t *topDenied) sample(key string) {
-	const perStep, mostSkip = 1 << 14, 6
-	weight := uint32(1) << t.skip.Load()
-	if weight > 1 && rand.Uint32()&(weight-1) != 0 {
-		return
+// addDenied adds the keys of those answers that deny.
+func (t *topDenied) addDenied(answers []Answer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range answers {
+		if a := &answers[i]; a.Err == nil && !a.Allowed && !a.unenforced {
+			t.now.add(a.Key, 1, topKeys)
+		}
 	}
+}
+
+// sample is add for allowed checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
+// fewer it counts, and the more each of them weighs. The draw is a random number.
+func (t *topDenied) sample(key string, draw uint32) {
+	if weight := uint32(1) << t.skip.Load(); draw&(weight-1) == 0 {
+		t.addSample(key, weight)
+	}
+}
+
+func (t *topDenied) addSample(key string, weight uint32) {
+	const perStep, mostSkip = 1 << 14, 8
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.now.add(key, int64(weight), busyKeys)

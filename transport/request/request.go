@@ -72,11 +72,11 @@ type Request struct {
 // each of them. The error is an *Error that says why the client may not ask for it.
 func (r *Request) Append(to []node.Check, client identity.Client) ([]node.Check, error) {
 	if r.Limits == nil && r.Keys == nil && r.Costs == nil {
-		c, err := r.Check(client)
-		if err != nil {
+		all := append(to, node.Check{}) // filled in place, since a batch would spend much time on copies
+		if err := r.fill(&all[len(to)], client); err != nil {
 			return to, err
 		}
-		return append(to, c), nil
+		return all, nil
 	}
 	if err := r.validateLimits(); err != nil {
 		return to, err
@@ -172,11 +172,19 @@ func ValidPlan(plan string) bool { return len(plan) <= limits.MaxNameBytes && ut
 
 // Check returns the check of a request that names one limit, or none for the default limit. Its errors are
 // those of Append.
-func (r *Request) Check(client identity.Client) (node.Check, error) {
-	if err := r.validate(); err != nil {
+func (r *Request) Check(client identity.Client) (c node.Check, err error) {
+	if err := r.fill(&c, client); err != nil {
 		return node.Check{}, err
 	}
-	c := node.Check{Limit: r.Limit, Cost: 1, Charge: r.Charge, Plan: r.Plan, MaxWait: r.maxWait()}
+	return c, nil
+}
+
+// fill is Check for a check that is zero.
+func (r *Request) fill(c *node.Check, client identity.Client) error {
+	if err := r.validate(); err != nil {
+		return err
+	}
+	c.Limit, c.Cost, c.Charge, c.Plan, c.MaxWait = r.Limit, 1, r.Charge, r.Plan, r.maxWait()
 	if r.AnchorDay != nil {
 		c.AnchorDay = int(*r.AnchorDay)
 	}
@@ -186,10 +194,10 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 	if r.Period != "" {
 		var ok bool
 		if c.Period, ok = bucket.ParsePeriodID(r.Period); !ok {
-			return node.Check{}, Invalid("period: %s is not the id of a period: want the period of an earlier response, unchanged", Quote(r.Period))
+			return Invalid("period: %s is not the id of a period: want the period of an earlier response, unchanged", Quote(r.Period))
 		}
 		if c.Cost > 0 {
-			return node.Check{}, Invalid("period: only a refund can name a period: want a negative cost, or no period")
+			return Invalid("period: only a refund can name a period: want a negative cost, or no period")
 		}
 	}
 	if r.DryRun {
@@ -197,7 +205,7 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 	}
 	use := Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline(), Plan: r.Plan != "", AnchorDay: r.AnchorDay != nil}
 	if err := Permit(client, use); err != nil {
-		return node.Check{}, err
+		return err
 	}
 	if r.Key != nil {
 		c.Key = *r.Key
@@ -207,11 +215,11 @@ func (r *Request) Check(client identity.Client) (node.Check, error) {
 	if r.inline() {
 		rule, err := r.amount().Limit()
 		if err != nil {
-			return node.Check{}, Invalid("%v", err)
+			return Invalid("%v", err)
 		}
 		c.Rule, c.Inline = rule, true
 	}
-	return c, nil
+	return nil
 }
 
 // inline reports whether the check brings its limit along.

@@ -39,19 +39,16 @@ func ParseType(s string) (Type, error) {
 	return Type(s), nil
 }
 
-// A Reason says why a check was denied.
-type Reason string
-
-// The reasons.
+// Why a check was denied.
 const (
-	Exhausted Reason = "exhausted"
-	LockedOut Reason = "locked"
-	Banned    Reason = "banned"
-	TooLarge  Reason = "too_large"
-	Degraded  Reason = "degraded"
+	exhausted = iota
+	lockedOut
+	banned
+	tooLarge
+	degraded
 )
 
-var reasons = [...]Reason{Exhausted, LockedOut, Banned, TooLarge, Degraded}
+var reasons = [...]string{exhausted: "exhausted", lockedOut: "locked", banned: "banned", tooLarge: "too_large", degraded: "degraded"}
 
 // An Event is one entry of the feed. Its JSON is that of the admin API, of the peer protocol and of the data directory.
 type Event struct {
@@ -66,7 +63,7 @@ type Event struct {
 	// Of denials:
 	Count      int64     `json:"count,omitempty"`
 	LastTime   time.Time `json:"last_time,omitzero"`
-	Reason     Reason    `json:"reason,omitempty"`
+	Reason     string    `json:"reason,omitempty"`
 	Shadow     *bool     `json:"shadow,omitempty"`
 	Cost       int64     `json:"cost,omitempty"`       // of the first one
 	Burst      *int64    `json:"burst,omitempty"`      // as in the response to the check
@@ -83,22 +80,24 @@ type Event struct {
 
 // A record is an Event in memory. Times are Unix milliseconds.
 type record struct {
+	// A repeated denial touches only these, which share a cache line.
+	time    int64
+	last    int64 // of the last denial; time for other types
+	count   int64
+	sealed  bool // a cursor has passed it, so it must not change
+	shadow  bool
+	reason  uint8 // index of reasons
+	percent int16
+
+	id    uint64 // the number that the store had reached
+	seq   uint64 // its position for cursors; 0 while it is held back: see record.isDue
+	fold  uint64 // its key in store.open
+	since int64  // when the denials began that this record continues; 0 if it continues none that a consumer has read
+
 	key, plan string
 	text      string // Parameters or Period
-	time      int64
-	last      int64 // of the last denial; time for other types
-	since     int64 // when the denials began that this record continues; 0 if it continues none that a consumer has read
-
-	id   uint64 // the number that the store had reached
-	seq  uint64 // its position for cursors; 0 while it is held back: see record.isDue
-	fold uint64 // its key in store.open
-
-	count, burst int64
-	amount       int64 // Cost, Until or Used
-	percent      int16
-	reason       uint8 // index of reasons
-	shadow       bool
-	sealed       bool // a cursor has passed it, so it must not change
+	burst     int64
+	amount    int64 // Cost, Until or Used
 }
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
@@ -135,4 +134,4 @@ func recordOf(e *Event) *record {
 	return r
 }
 
-func indexOf(r Reason) uint8 { return uint8(max(slices.Index(reasons[:], r), 0)) }
+func indexOf(r string) uint8 { return uint8(max(slices.Index(reasons[:], r), 0)) }

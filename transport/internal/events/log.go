@@ -37,7 +37,7 @@ type Log struct {
 	store   *store
 	runs    []run           // earlier ones whose events were restored, the oldest first
 	begins  time.Time       // the start of the first of all these runs
-	refused *[4096]uint64   // the record.fold of denials that were refused lately, by its low bits
+	refused *[1024]uint64   // the record.fold of denials that were refused lately, by its high bits
 	secret  map[string]bool // limits whose keys are all digests
 }
 
@@ -66,7 +66,7 @@ func New(c Config) *Log {
 		}, func() float64 {
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			return float64(l.store.dropped[i])
+			return float64(l.store.pools[i].dropped)
 		}))
 	}
 	return l

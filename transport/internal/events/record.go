@@ -3,12 +3,11 @@ package events
 import (
 	"cmp"
 	"fmt"
+	"hash/maphash"
 	"math/bits"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
@@ -54,26 +53,27 @@ func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	}
 }
 
-func reasonOf(c *node.Check, a *node.Answer) Reason {
+// reasonOf returns an index of reasons.
+func reasonOf(c *node.Check, a *node.Answer) uint8 {
 	switch {
 	case a.BannedFor != 0:
-		return Banned
+		return banned
 	case a.Degraded:
-		return Degraded
+		return degraded
 	case a.LockedFor > 0:
-		return LockedOut
+		return lockedOut
 	case a.Burst > 0 && c.Cost > a.Burst && !c.Charge:
-		return TooLarge
+		return tooLarge
 	}
-	return Exhausted
+	return exhausted
 }
 
 // deny counts one denial, and returns its record if that is new. It needs the lock.
 func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record {
-	s, reason, shadow := l.store, indexOf(reasonOf(c, a)), a.ShadowDenied || c.Unenforced
+	s, reason, shadow := l.store, reasonOf(c, a), a.ShadowDenied || c.Unenforced
 	fold := foldOf(st, c, a, reason, shadow)
-	before := s.open[fold]
-	if before != nil && (before.key != a.Key || now < before.last || now-before.last >= foldFor) {
+	before := s.open.find(fold)
+	if before != nil && (now < before.last || now-before.last >= foldFor) {
 		before = nil
 	}
 	if before != nil && !before.sealed && now-before.time < foldFor {
@@ -85,7 +85,7 @@ func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record
 		in = repeatedKey
 	}
 	if st.refuses(in, now) {
-		s.lose(st, now, now, s.next())
+		st.lose(now, now, s.next())
 		return nil
 	}
 	r := &record{
@@ -97,19 +97,20 @@ func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record
 		r.seq, r.since = 0, cmp.Or(before.since, before.time)
 	}
 	if !s.add(st, in, r) {
-		s.lose(st, now, now, r.id)
+		st.lose(now, now, r.id)
 		return nil
 	}
-	s.open[fold] = r
+	s.open.put(r)
 	return r
 }
 
-// foldOf returns a hash of all that denials must have in common to be counted in one event.
+// foldOf returns a hash of all that denials must have in common to be counted in one event. Clients cannot make
+// it collide, since its seed is random.
 func foldOf(st *stream, c *node.Check, a *node.Answer, reason uint8, shadow bool) uint64 {
 	const odd = 0x9e3779b97f4a7c15
-	fold := xxhash.Sum64String(a.Key) ^ st.seed
+	fold := maphash.String(st.seed, a.Key)
 	if plan := cmp.Or(a.Plan, c.Plan); plan != "" {
-		fold = fold*odd + xxhash.Sum64String(plan)
+		fold = fold*odd + maphash.String(st.seed, plan)
 	}
 	if fold = (fold*odd+uint64(a.Burst))*odd + uint64(reason)<<1; shadow {
 		fold++
@@ -123,9 +124,9 @@ func foldOf(st *stream, c *node.Check, a *node.Answer, reason uint8, shadow bool
 // wasRefused reports whether the same denial was refused a moment ago, and remembers this one. It needs the lock.
 func (l *Log) wasRefused(fold uint64) bool {
 	if l.refused == nil {
-		l.refused = new([4096]uint64)
+		l.refused = new([1024]uint64)
 	}
-	at := &l.refused[fold>>52]
+	at := &l.refused[fold>>54]
 	was := *at == fold
 	*at = fold
 	return was
@@ -199,7 +200,7 @@ func (l *Log) add(limit string, kind Type, r *record) {
 	st := l.store.stream(limit, kind)
 	r.key, r.time, r.id = concealed(l.config.Limits(), limit, strings.Clone(r.key)), time.Now().UnixMilli(), l.store.next()
 	if r.last, r.seq = r.time, r.id; l.config.Retention > 0 && !l.store.add(st, anyKey, r) {
-		l.store.lose(st, r.time, r.last, r.seq)
+		st.lose(r.time, r.last, r.seq)
 	}
 	e := l.eventOf(r, st)
 	l.mu.Unlock()

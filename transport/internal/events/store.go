@@ -1,9 +1,8 @@
 package events
 
 import (
+	"hash/maphash"
 	"slices"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 // This file bounds the memory of events. Each type has a fixed part of it, so denials never displace lockouts or thresholds.
@@ -27,13 +26,14 @@ type pool struct {
 	budget, bytes int64
 	groups        []*group // the oldest first
 	expired       uint64   // the highest seq that has outlived the retention
+	dropped       int64    // records, for metrics
 }
 
 // A stream stands for the events of one type and one limit.
 type stream struct {
 	limit   string
 	kind    Type
-	seed    uint64 // a hash of the limit
+	seed    maphash.Seed
 	pool    *pool
 	current [2]*group // those of the last minute, by lane
 	lost    loss
@@ -76,13 +76,12 @@ func (g *group) weight() int64 {
 type store struct {
 	pools   [len(types)]pool
 	streams map[string]*[len(types)]stream // by limit
-	open    map[uint64]*record             // the latest denial of each key and reason, by record.fold
-	seq     uint64                         // the last number that was given out
-	dropped [len(types)]int64              // records, for metrics
+	open    latest
+	seq     uint64 // the last number that was given out
 }
 
 func newStore(budget int64) *store {
-	s := &store{streams: map[string]*[len(types)]stream{}, open: map[uint64]*record{}}
+	s := &store{streams: map[string]*[len(types)]stream{}}
 	s.setBudget(budget)
 	return s
 }
@@ -101,7 +100,7 @@ func (s *store) stream(limit string, kind Type) *stream {
 	if all == nil {
 		all = new([len(types)]stream)
 		for i, kind := range types {
-			all[i] = stream{limit: limit, kind: kind, seed: xxhash.Sum64String("limit " + limit), pool: &s.pools[i]}
+			all[i] = stream{limit: limit, kind: kind, seed: maphash.MakeSeed(), pool: &s.pools[i]}
 		}
 		s.streams[limit] = all
 	}
@@ -169,7 +168,7 @@ func (s *store) evict(g *group) {
 		gone, kept = g.records[:n], g.records[n:]
 	}
 	for _, r := range gone {
-		s.lose(g.stream, r.time, r.last, s.release(g, r))
+		g.stream.lose(r.time, r.last, s.release(g, r))
 	}
 	if g.records = slices.Clone(kept); len(kept) == 0 {
 		p := g.stream.pool
@@ -180,9 +179,7 @@ func (s *store) evict(g *group) {
 // release takes a record out of the accounts, and returns a seq that no cursor has passed without it.
 func (s *store) release(g *group, r *record) (seq uint64) {
 	g.bytes, g.stream.pool.bytes = g.bytes-r.bytes(), g.stream.pool.bytes-r.bytes()
-	if s.open[r.fold] == r {
-		delete(s.open, r.fold)
-	}
+	s.open.remove(r)
 	if r.seq == 0 {
 		g.held--
 		return s.next()
@@ -196,12 +193,12 @@ func (s *store) next() uint64 {
 }
 
 // lose notes that a record was dropped, or was not stored.
-func (s *store) lose(st *stream, from, to int64, seq uint64) {
+func (st *stream) lose(from, to int64, seq uint64) {
 	if st.lost.Seq == 0 {
 		st.lost.From = from
 	}
 	st.lost, st.used = loss{min(st.lost.From, from), max(st.lost.To, to), max(st.lost.Seq, seq)}, max(st.used, to)
-	s.dropped[slices.Index(types[:], st.kind)]++
+	st.pool.dropped++
 }
 
 // expire forgets what has ended before a time, and the denials that nothing continues any more.
@@ -229,13 +226,7 @@ func (s *store) expire(before, now int64) {
 			delete(s.streams, limit)
 		}
 	}
-	open := map[uint64]*record{} // a map does not shrink
-	for fold, r := range s.open {
-		if now-r.last < foldFor {
-			open[fold] = r
-		}
-	}
-	s.open = open
+	s.open.sweep(now)
 }
 
 // rekey replaces the keys of a limit.

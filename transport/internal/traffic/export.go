@@ -29,8 +29,8 @@ type wireSlot struct {
 
 // export returns a tier, with a higher threshold if it has too many cells.
 func (s *Sampler) export(q request) (r reply) {
-	s.keeping.Lock()
-	defer s.keeping.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.flush()
 	all := s.history.limits[q.Limit]
 	if all == nil || q.Unit < 0 || q.Unit >= len(all) || len(all[q.Unit].slots) == 0 {

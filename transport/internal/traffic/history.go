@@ -41,7 +41,10 @@ type cell struct {
 	Level, Rank uint8
 }
 
-func (c *cell) order() uint64 { return uint64(c.ID)<<16 | uint64(c.Level)<<8 | uint64(c.Rank) }
+// order returns a number of orderBits bits that equal keys and ranks have in common.
+func (c *cell) order() uint64 { return uint64(c.ID)<<11 | uint64(c.Level)<<5 | uint64(c.Rank) }
+
+const orderBits = 43
 
 type slot struct {
 	start, width int64
@@ -55,9 +58,10 @@ func (s *slot) bytes() int64 { return slotBytes + cellBytes*int64(cap(s.cells)) 
 
 // compact applies the threshold, merges the cells of each key and rank, and frees spare memory.
 func (s *slot) compact() {
+	unsorted := len(s.cells) > s.compacted
 	all := slices.DeleteFunc(s.cells, func(c cell) bool { return c.Level+c.Rank < s.threshold })
-	if len(s.cells) > s.compacted {
-		slices.SortFunc(all, func(a, b cell) int { return cmp.Compare(a.order(), b.order()) })
+	if unsorted {
+		all = sortCells(all)
 	}
 	merged := all[:0]
 	for _, c := range all {
@@ -71,6 +75,32 @@ func (s *slot) compact() {
 	s.cells, s.compacted = slices.Clone(merged), len(merged)
 }
 
+// sortCells sorts by order. Comparisons would take most of the CPU time of a flush, so many cells get a radix sort.
+func sortCells(all []cell) []cell {
+	if len(all) < 256 {
+		slices.SortFunc(all, func(a, b cell) int { return cmp.Compare(a.order(), b.order()) })
+		return all
+	}
+	const digit = 11 // bits
+	other := make([]cell, len(all))
+	for shift := 0; shift < orderBits; shift += digit {
+		var next [1<<digit + 1]int32
+		for i := range all {
+			next[all[i].order()>>shift&(1<<digit-1)+1]++
+		}
+		for i := 1; i < len(next); i++ {
+			next[i] += next[i-1]
+		}
+		for i := range all {
+			at := &next[all[i].order()>>shift&(1<<digit-1)]
+			other[*at] = all[i]
+			*at++
+		}
+		all, other = other, all
+	}
+	return all
+}
+
 type tier struct {
 	slots     []*slot // the oldest first
 	bytes     int64
@@ -82,8 +112,18 @@ type tiers [len(units)]tier
 
 // A batch has the checks of one limit in about a second.
 type batch struct {
-	inflow
-	cells []*batchCell
+	first, last int64
+	checks      int64
+	threshold   uint8
+	cells       []batchCell
+}
+
+type batchCell struct {
+	hash        uint64
+	first, last int64
+	checks      uint32
+	tokens      float32
+	rank        uint8
 }
 
 // A history is not safe for concurrent use.
@@ -105,12 +145,12 @@ func (h *history) lowestThreshold(limit string) uint8 {
 	return 0
 }
 
-func (h *history) add(b *batch) {
-	if h.limits[b.name] == nil {
-		h.limits[b.name] = new(tiers)
+func (h *history) add(name string, b *batch) {
+	if h.limits[name] == nil {
+		h.limits[name] = new(tiers)
 	}
 	for i := range units {
-		h.limits[b.name][i].add(&units[i], b, h.share)
+		h.limits[name][i].add(&units[i], b, h.share)
 	}
 }
 
@@ -123,8 +163,10 @@ func (t *tier) add(u *unit, b *batch, share int64) {
 	s := t.slots[len(t.slots)-1]
 	before, raised := s.bytes(), b.threshold > s.threshold
 	s.checks, s.threshold = s.checks+b.checks, max(s.threshold, b.threshold)
-	part := func(at int64) uint8 { return uint8((max(at-s.start, 0)*255 + s.width/2) / s.width) }
-	for _, c := range b.cells {
+	scale := 255 / float64(s.width)
+	part := func(at int64) uint8 { return uint8(float64(max(at-s.start, 0))*scale + 0.5) }
+	for i := range b.cells {
+		c := &b.cells[i]
 		if level := levelOf(c.hash); level+c.rank >= s.threshold {
 			s.cells = append(s.cells, cell{uint32(c.hash >> 32), c.checks, c.tokens, part(c.first), part(c.last), level, c.rank})
 		}

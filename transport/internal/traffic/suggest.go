@@ -86,9 +86,9 @@ func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Su
 	case <-ctx.Done():
 		return Suggestion{}, ctx.Err()
 	}
-	s.keeping.Lock()
+	s.mu.Lock()
 	cells := int(s.history.budget/cellBytes) / len(s.cluster.Members())
-	s.keeping.Unlock()
+	s.mu.Unlock()
 	all := Suggestion{Limit: limit, Missing: []survey.Missing{}}
 	for i := range units {
 		result := s.topic.Ask(ctx, request{limit, i, cells})

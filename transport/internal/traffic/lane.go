@@ -1,0 +1,176 @@
+package traffic
+
+import (
+	"math/bits"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/tokenring/tokenring/node"
+)
+
+// This file is the part that runs for each check.
+
+func levelOf(hash uint64) uint8 { return uint8(bits.TrailingZeros32(uint32(hash))) }
+
+// ranks has Morris counters, by some bits of a key's hash. Each step takes twice as many checks as the one before, so they are
+// seldom written. Keys that share a counter only get a higher rank.
+type ranks [1 << 15]atomic.Uint32
+
+const highestRank = 30
+
+// count counts a check with the help of a random number, and returns its rank.
+func (r *ranks) count(hash uint64, random uint32) uint8 {
+	counter := &r[hash>>49]
+	rank := counter.Load()
+	if random&(2<<rank-1) == 0 && rank < highestRank {
+		counter.Store(rank + 1)
+	}
+	return uint8(rank) &^ 1 // each change begins another cell, so there are few
+}
+
+func (r *ranks) halve() {
+	for i := range r {
+		if rank := r[i].Load(); rank > 0 {
+			r[i].Store(rank - 1)
+		}
+	}
+}
+
+// A lane has a part of the checks of the present second.
+type lane struct {
+	mu     sync.Mutex // guards what follows
+	ranks  *ranks
+	random rand.PCG
+	limits map[string]*inflow
+	last   *inflow
+	cells  []laneCell
+	index  map[uint64]int32 // of cells, by hash and rank
+	most   int              // cells
+	_      [64]byte         // keeps other lanes out of its cache lines
+}
+
+// An inflow has the checks of one limit in a lane.
+type inflow struct {
+	name        string
+	seed        uint64
+	threshold   uint8
+	cells       int
+	checks      int64
+	first, last int64
+	to          *batch   // during drain
+	_           [56]byte // fills two cache lines, which no other lane writes to
+}
+
+// A laneCell has the checks of one key and rank.
+type laneCell struct {
+	of *inflow
+	batchCell
+}
+
+func newLane(r *ranks) *lane {
+	return &lane{ranks: r, random: *rand.NewPCG(rand.Uint64(), 0), limits: map[string]*inflow{}, index: map[uint64]int32{}}
+}
+
+// addFirst samples the leading checks that have the same limit, and returns how many they are. It needs the lock.
+func (l *lane) addFirst(checks []node.Check, answers []node.Answer, now int64) (n int) {
+	in, counted := l.inflow(answers[0].Limit), int64(0)
+	now = max(now, in.last) // another call may have read the clock later, and got the lock earlier
+	for ; n < len(answers) && answers[n].Limit == in.name; n++ {
+		if checks[n].Cost <= 0 || answers[n].Err != nil {
+			continue
+		}
+		counted++
+		hash := xxhash.Sum64String(answers[n].Key) ^ in.seed
+		if rank := l.ranks.count(hash, uint32(l.random.Uint64())); levelOf(hash)+rank >= in.threshold {
+			l.keep(in, hash, rank, checks[n].Cost, now)
+		}
+	}
+	if in.checks == 0 {
+		in.first = now
+	}
+	in.checks, in.last = in.checks+counted, now
+	return n
+}
+
+func (l *lane) inflow(limit string) *inflow {
+	if l.last == nil || l.last.name != limit {
+		if l.last = l.limits[limit]; l.last == nil {
+			l.last = &inflow{name: limit, seed: xxhash.Sum64String("limit " + limit)}
+			l.limits[limit] = l.last
+		}
+	}
+	return l.last
+}
+
+func (l *lane) keep(in *inflow, hash uint64, rank uint8, cost, now int64) {
+	if at, known := l.index[hash^uint64(rank)]; known {
+		c := &l.cells[at]
+		c.checks, c.tokens, c.last = c.checks+1, c.tokens+float32(cost), now
+		return
+	}
+	l.index[hash^uint64(rank)] = int32(len(l.cells))
+	l.cells, in.cells = append(l.cells, laneCell{in, batchCell{hash, now, now, 1, float32(cost), rank}}), in.cells+1
+	if len(l.cells) >= l.most {
+		l.thin()
+	}
+}
+
+// thin raises the thresholds of the limits with the most cells, until there is room.
+func (l *lane) thin() {
+	for len(l.cells) > l.most*3/4 {
+		largest := 0
+		for _, in := range l.limits {
+			largest = max(largest, in.cells)
+		}
+		for _, in := range l.limits {
+			if in.cells > largest/2 {
+				in.threshold++
+			}
+		}
+		l.cells = slices.DeleteFunc(l.cells, func(c laneCell) bool {
+			gone := levelOf(c.hash)+c.rank < c.of.threshold
+			if gone {
+				c.of.cells--
+			}
+			return gone
+		})
+	}
+	clear(l.index)
+	for at, c := range l.cells {
+		l.index[c.hash^uint64(c.rank)] = int32(at)
+	}
+}
+
+// drain moves all checks to the batches of their limits. What no tier would keep is left out from then on.
+func (l *lane) drain(to map[string]*batch, lowestThreshold func(limit string) uint8) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, in := range l.limits {
+		if in.checks == 0 {
+			delete(l.limits, name)
+			continue
+		}
+		if to[name] == nil {
+			to[name] = &batch{first: in.first, last: in.last}
+		}
+		b := to[name]
+		b.first, b.last, b.checks, b.threshold = min(b.first, in.first), max(b.last, in.last), b.checks+in.checks, max(b.threshold, in.threshold)
+		if b.cells = slices.Grow(b.cells, in.cells); len(l.cells) < l.most/4 && in.threshold > 0 {
+			in.threshold--
+		}
+		in.threshold, in.cells, in.checks, in.to = max(in.threshold, lowestThreshold(name)), 0, 0, b
+	}
+	for i := range l.cells {
+		b := l.cells[i].of.to
+		b.cells = append(b.cells, l.cells[i].batchCell)
+	}
+	for _, in := range l.limits {
+		in.to = nil
+	}
+	clear(l.index)
+	l.cells, l.last = l.cells[:0], nil
+}
