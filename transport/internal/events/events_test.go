@@ -335,7 +335,7 @@ func TestLossesOfNodesAreGaps(t *testing.T) {
 		cursor = c.expect(Query{Cursor: c.expect(Query{Cursor: cursor}, "!departed")}, "")
 		back := c.start("node-2", leaver.Save())
 		c.expect(Query{}, "ann:1")
-		cursor = c.expect(Query{Cursor: cursor}, "ann:1")
+		c.expect(Query{Cursor: cursor}, "ann:1")
 
 		// The others hide no loss from a node that knows nothing of it.
 		c.stop(back)

@@ -217,29 +217,37 @@ func denials(all []arrival, rate, burst float64) (denied float64) {
 }
 
 // predict fills in the shares that candidates would have denied.
+//
+// The number of all checks is known, so it is known by how many the sample misjudges it. A regression over the uncertain terms says how
+// many of those would have been denied.
 func (s *sample) predict(candidates []Candidate) {
-	var keys, checks, checksBefore float64
-	before := make([]float64, len(candidates)) // denials by the term before
+	type sums struct{ keys, denied, before, covariance float64 }
+	var keys, checks, checksBefore, variance float64
+	all := make([]sums, len(candidates))
 	for t := range s.terms() {
-		if t.first {
-			keys, checksBefore = keys+t.weight, 0
-			clear(before)
-		}
 		own := 0.0
 		for _, a := range t.arrivals {
 			own += a.checks
 		}
-		checks, checksBefore = checks+t.weight*(own-checksBefore), own
-		for i := range candidates {
-			c := &candidates[i]
-			denied := denials(t.arrivals, c.perMS, float64(c.Burst))
-			c.KeysDenied += t.weight * (min(denied, 1) - min(before[i], 1))
-			c.RequestsDenied, before[i] = c.RequestsDenied+t.weight*(denied-before[i]), denied
+		if t.first {
+			keys, checksBefore = keys+t.weight, 0
+		}
+		more := own - checksBefore
+		noise := t.weight * (t.weight - 1) * more
+		checks, checksBefore, variance = checks+t.weight*more, own, variance+noise*more
+		for i, c := range candidates {
+			sum, denied := &all[i], denials(t.arrivals, c.perMS, float64(c.Burst))
+			if t.first {
+				sum.before = 0
+			}
+			sum.keys += t.weight * (min(denied, 1) - min(sum.before, 1))
+			sum.denied += t.weight * (denied - sum.before)
+			sum.covariance, sum.before = sum.covariance+noise*(denied-sum.before), denied
 		}
 	}
 	share := func(part, whole float64) float64 { return math.Round(1e6*min(max(part/max(whole, 1), 0), 1)) / 1e6 }
-	for i := range candidates {
-		c := &candidates[i]
-		c.KeysDenied, c.RequestsDenied = share(c.KeysDenied, keys), share(c.RequestsDenied, checks)
+	for i, sum := range all {
+		denied := sum.denied + (float64(s.checks)-checks)*sum.covariance/max(variance, 1)
+		candidates[i].KeysDenied, candidates[i].RequestsDenied = share(sum.keys, keys), share(denied, float64(s.checks))
 	}
 }

@@ -37,7 +37,7 @@ const (
 	mostLanes     = 4
 	// bytesPerLaneCell divides the budget for the size of a lane. The CPU time of sampling grows with that size. All lanes
 	// take far less than the third of the budget that the history leaves.
-	bytesPerLaneCell = 3072
+	bytesPerLaneCell = 2048
 )
 
 // A Sampler samples the traffic of one node, and analyses that of all. Its methods may be called concurrently.

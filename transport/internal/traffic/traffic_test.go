@@ -154,6 +154,12 @@ func TestPredictions(t *testing.T) {
 			c.send(r, 15_000, 10*time.Millisecond, 100, zipf(r, 1.05, 1))
 			return 2
 		},
+		"too fast for the lanes": func(c *cluster, r *rand.Rand) int {
+			next := zipf(r, 1.05, 3)
+			c.send(r, 2000, time.Millisecond, 300, next)
+			time.Sleep(time.Minute)
+			return 2
+		},
 		"many busy keys for hours": func(c *cluster, r *rand.Rand) int {
 			c.send(r, 150_000, 50*time.Millisecond, 10, zipf(r, 1.2, 50))
 			return 3
