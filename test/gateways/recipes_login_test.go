@@ -66,8 +66,9 @@ accounts 5 5 5 5 0 60m in
 	if got := string(term.run(t, "python3 attempts.py 2>&1")); got != want {
 		t.Errorf("got\n%sexpected\n%s", got, want)
 	}
-	if shown, reset, _ := strings.Cut(string(term.run(t, blocks[2])), "\n"); !strings.Contains(shown, "locked") || strings.Contains(reset, "locked") {
-		t.Errorf("key show printed %q and key reset %q, expected a lock only before the reset", shown, reset)
+	show, unlock, _ := strings.Cut(blocks[2], "\n")
+	if shown, reset := string(term.run(t, show)), string(term.run(t, unlock)); !strings.Contains(shown, "locked out, unlocks") || strings.Contains(reset, "locked") {
+		t.Errorf("key show printed %q and key unlock %q, expected a lock only before the second", shown, reset)
 	}
 	term.run(t, `python3 -c 'import login; assert login.login("alice", "192.0.2.9", lambda: True)'`)
 }

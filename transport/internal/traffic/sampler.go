@@ -9,7 +9,7 @@
 //
 //	level + rank >= threshold
 //
-// A quiet limit has the threshold 0, and keeps everything. If memory runs short the threshold rises. The sample then has all checks
+// A quiet limit has the threshold 0, and keeps everything. If memory runs short, or a second has too many keys, it rises. The sample then has all checks
 // of a few keys, and all but the first checks of the busiest ones. A rank does not depend on the level, so the chance of each check
 // to be kept is known, and estimate.go is unbiased even if nodes have different thresholds and ranks.
 //
