@@ -104,6 +104,9 @@ func (r recentEvents) addTo(state []byte) []byte {
 	return fmt.Appendf(state[:len(state)-1], `,"events":%s,"events_complete":%t}`, events, r.Complete)
 }
 
+// pastLocks rewords events. Scripts search the output of key show for "locked" to learn whether a key is locked now.
+var pastLocks = strings.NewReplacer("locked out until", "began a lockout until", ": locked", ": lockout")
+
 // summary lists the first few events, with the denials of all nodes together.
 func (r recentEvents) summary(p *adminPort, limit, key string) string {
 	const most = 10
@@ -112,7 +115,7 @@ func (r recentEvents) summary(p *adminPort, limit, key string) string {
 		text = "\nNo denials, lockouts or thresholds since " + localTime(r.Begins) + ".\n"
 	}
 	for _, e := range all[:min(len(all), most)] {
-		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), e.describe())
+		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), pastLocks.Replace(e.describe()))
 	}
 	if len(all) > most || r.More {
 		text += "All of them: " + p.command("events "+shellWord(limit)+" "+shellWord(key)) + "\n"
