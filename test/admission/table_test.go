@@ -139,7 +139,7 @@ func requireRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	servesNoClients := []string{"admin", "embedded", "internal/admission", "internal/audit", "internal/tracing", "peer", "request"}
+	servesNoClients := []string{"admin", "embedded", "internal/admission", "internal/audit", "internal/events", "internal/tracing", "internal/traffic", "peer", "request"}
 	for line := range strings.Lines(strings.ReplaceAll(string(out), module, "")) {
 		imports := strings.Fields(line)
 		pkg, admits := strings.TrimPrefix(imports[0], "transport/"), slices.Contains(imports, "transport/internal/admission")
