@@ -30,11 +30,13 @@ func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	if first == len(answers) || l.config.Retention == 0 {
 		return
 	}
-	now, logs := time.Now().UnixMilli(), slices.Contains(l.config.Logged, Denied)
+	logs := slices.Contains(l.config.Logged, Denied)
 	var logged []Event
 	func() {
 		l.mu.Lock()
 		defer l.mu.Unlock() // front ends recover from panics
+		// Read before the lock, the time could go back from one call to the next, which would end a fold.
+		now := time.Now().UnixMilli()
 		var st *stream
 		for i := first; i < len(answers); i++ {
 			if !denied(i) {
