@@ -22,7 +22,7 @@ type DeniedKey struct {
 
 const (
 	topKeys = 64 // that are counted for each limit
-	// busyKeys is topKeys for all checks, which far more keys share than share the denials.
+	// busyKeys is topKeys for the count of all checks. Checks spread over far more keys than denials do.
 	busyKeys = 256
 	topTurn  = 5 * time.Minute // how long a topDenied counts before it begins anew
 )
@@ -100,7 +100,7 @@ func (t *topDenied) addDenied(answers []Answer) {
 	}
 }
 
-// sample is add for allowed checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
+// sample is add for a count of all checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
 // fewer it counts, and the more each of them weighs. The draw is a random number.
 func (t *topDenied) sample(key string, draw uint32) {
 	if weight := uint32(1) << t.skip.Load(); draw&(weight-1) == 0 {

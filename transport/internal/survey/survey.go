@@ -41,7 +41,8 @@ type Departure struct {
 	At   time.Time `json:"at"`
 }
 
-// mostDepartures bounds those that a node remembers. Whatever an earlier one affects, a later one nearly always affects too.
+// mostDepartures bounds the departures that a node remembers. A query that reaches back to a forgotten one also covers the
+// later ones.
 const mostDepartures = 128
 
 // New returns the cluster of a node that knows only itself.

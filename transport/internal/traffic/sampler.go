@@ -85,7 +85,7 @@ func (s *Sampler) SetBytes(bytes int64) {
 
 func (s *Sampler) now() int64 { return time.Since(s.begin).Milliseconds() }
 
-// Answered samples the checks that have asked for tokens, whatever their answers.
+// Answered samples the checks that have asked for tokens, both allowed and denied ones.
 func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
 	l, now := s.nearby.Get().(*lane), s.now()
 	defer s.nearby.Put(l)

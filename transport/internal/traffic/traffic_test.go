@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -252,13 +251,6 @@ func TestMissingNodes(t *testing.T) {
 	})
 }
 
-func heapInUse() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
 func TestMemoryIsBounded(t *testing.T) {
 	alloc.SkipUnderRace(t)
 	for name, limit := range map[string]func(int) string{
@@ -267,14 +259,14 @@ func TestMemoryIsBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				before, c := heapInUse(), newCluster(t, MaxBytes)
+				before, c := alloc.LiveHeap(), newCluster(t, MaxBytes)
 				for i := range 10_000_000 {
 					if check(c.nodes[0], limit(i), i, 1); i%20_000 == 0 {
 						time.Sleep(time.Second / 2)
 					}
 					if i%250_000 == 0 {
 						synctest.Wait()
-						if used := heapInUse() - before; used > MaxBytes {
+						if used := alloc.LiveHeap() - before; used > MaxBytes {
 							t.Fatalf("%d bytes after %d keys, expected at most %d", used, i, MaxBytes)
 						}
 					}
