@@ -94,7 +94,7 @@ func (m *Mesh) dial(ctx context.Context, addr string) (net.Conn, error) {
 func (m *Mesh) dialMember(ctx context.Context, x *member, addr string) (net.Conn, error) {
 	begin := time.Now()
 	conn, err := m.dial(ctx, addr)
-	if err != nil && x != nil && (ctx.Err() == nil || time.Since(begin) >= dialAttempts*dialStagger) {
+	if err != nil && x != nil && (!ended(ctx) || time.Since(begin) >= dialAttempts*dialStagger) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if x.dialed != nil {
@@ -102,6 +102,12 @@ func (m *Mesh) dialMember(ctx context.Context, x *member, addr string) (net.Conn
 		}
 	}
 	return conn, err
+}
+
+// ended reports whether a context has ended. A dial fails at the deadline, which can be before the context says so.
+func ended(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
 // A greeted connection has passed Config.Greet.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"syscall"
@@ -114,7 +115,10 @@ func (n *network) dial(ctx context.Context, from uint64, addr string) (net.Conn,
 	n.mu.Unlock()
 	var to uint64
 	_, err := fmt.Sscan(addr[strings.IndexByte(addr, '-')+1:], &to)
+	deadline, bounded := ctx.Deadline()
 	switch f := n.fate(from, to); {
+	case bounded && !time.Now().Before(deadline): // as in package net
+		return nil, os.ErrDeadlineExceeded
 	case f == dropped || f == unopened:
 		<-ctx.Done()
 		return nil, ctx.Err()

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -35,6 +36,32 @@ func TestEachKindOfBrokenLink(t *testing.T) {
 			})
 		})
 	}
+}
+
+// overdueContext is a context whose deadline has passed, and whose timer has yet to fire.
+type overdueContext struct{ context.Context }
+
+func (overdueContext) Deadline() (time.Time, bool) { return time.Now(), true }
+
+// A caller that has spent its time on the broken link must not end the link to the relay, and with it all tunnels.
+func TestDialWithoutTimeKeepsTheLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 3)
+		n.set(1, 2, dropped)
+		time.Sleep(noticed)
+		tunnel, err := n.nodes[0].DialPeer(t.Context(), 2, peerAddr(2))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer tunnel.Close()
+		if _, err := n.nodes[0].DialPeer(overdueContext{t.Context()}, 2, peerAddr(2)); err == nil {
+			t.Fatal("a connection has opened after its deadline")
+		}
+		synctest.Wait()
+		if _, err := io.WriteString(tunnel, "thirteen byte"); err != nil {
+			t.Errorf("the open tunnel: %v", err)
+		}
+	})
 }
 
 // A link that flaps moves the connections once, and they return when it has been stable.
