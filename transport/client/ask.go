@@ -54,7 +54,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	open = g.open
 	var tried []*link
 	var doubtful []int // places of checks that a node may have applied
-	for range len(c.links) + 1 {
+	for range len(c.links) + 2 { // one node may only have restarted, and a peek may come before a repeat
 		l, pace := g.first, &c.router.turns
 		if l != nil {
 			pace, g.first = &l.direct, nil
@@ -72,13 +72,19 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 		var err error
 		open, err = l.ask(ctx, left, withPeeks(checks, doubtful), answers, open)
 		pace.learn(time.Since(asked))
+		if err == nil && len(doubtful) > 0 {
+			if open, doubtful = c.splitRepeatable(checks, answers, doubtful); len(open) > 0 {
+				g.first = l
+				continue
+			}
+		}
 		sent := unanswered(err)
 		// Tokens may have been put back already, and doing so twice would allow too much.
 		if err == nil || ctx.Err() != nil || sent && refunds {
 			break
 		}
 		if sent {
-			doubtful = c.addDoubtful(doubtful, checks, answers, open)
+			doubtful = addDoubtful(doubtful, checks, answers, open)
 		}
 		if !errors.Is(err, mux.ErrLost) && !errors.Is(err, mux.ErrUnread) { // otherwise the node may only have restarted
 			tried = append(tried, l)

@@ -12,7 +12,8 @@ import (
 )
 
 // A node may have applied a check although its answer was lost. A quota would keep the error of a second attempt until
-// its period ends, so the client sends a peek in place of that attempt. Nodes do the same when an owner changes.
+// its period ends, so the client sends a peek in place of that attempt. Nodes do the same when an owner changes. The take
+// is repeated only if the peek shows that no quota is involved, since the client may not have seen the limit before.
 // A window counts as a quota here, since it would keep the second hit for its whole length. So does a limit with a lockout,
 // which the second attempt could begin.
 
@@ -64,16 +65,28 @@ func (q *quotas) learn(c *Check, a *Answer) {
 	q.shadowed.Store(&next)
 }
 
-// addDoubtful adds the places of those unanswered checks that must not be sent again. A check that has an error
+// addDoubtful adds the places of those unanswered checks that may have taken tokens. A check that has an error
 // was not applied: the node is too old for it.
-func (c *Client) addDoubtful(doubtful []int, checks []Check, answers []Answer, open []int) []int {
+func addDoubtful(doubtful []int, checks []Check, answers []Answer, open []int) []int {
 	for _, at := range open {
-		quota, _ := c.quotas.find(&checks[at])
-		if (quota || checks[at].Charge) && checks[at].sign() > 0 && answers[at].Err == nil && !slices.Contains(doubtful, at) {
+		if checks[at].sign() > 0 && answers[at].Err == nil && !slices.Contains(doubtful, at) {
 			doubtful = append(doubtful, at)
 		}
 	}
 	return doubtful
+}
+
+// splitRepeatable returns which of the doubtful checks may be sent again, now that their peeks are answered, and the rest.
+func (c *Client) splitRepeatable(checks []Check, answers []Answer, doubtful []int) (again, rest []int) {
+	for _, at := range doubtful {
+		if quota, _ := c.quotas.find(&checks[at]); quota || checks[at].Charge || answers[at].Err != nil {
+			rest = append(rest, at)
+		} else {
+			again = append(again, at)
+		}
+	}
+	slices.Sort(again) // checks of one bucket are decided in their order
+	return again, rest
 }
 
 // withPeeks returns the checks with peeks at the given places.

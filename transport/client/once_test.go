@@ -46,6 +46,19 @@ func TestLostAnswers(t *testing.T) {
 	}
 }
 
+// The client has no earlier answer that shows the kind of the limit.
+func TestFirstAnswerIsLost(t *testing.T) {
+	for limit, times := range map[string]int64{"quota": 1, "window": 1, "lockout": 1, "api": 2} {
+		n := &fakeNode{name: "a"}
+		n.restarts.Store(1)
+		addr, _ := serve(t, listen(t, "127.0.0.1:0"), n)
+		a, err := start(t, patient(addr)).Check(t.Context(), Check{Limit: limit, Cost: 3})
+		if err != nil || !a.Allowed || a.Degraded != (times == 1) || n.spent.Load() != 3*times {
+			t.Errorf("%s: %+v, %v, and %d tokens spent, expected %d", limit, a, err, n.spent.Load(), 3*times)
+		}
+	}
+}
+
 // A check in doubt may not have been counted, so a client that fails closed does not allow it.
 func TestPoliciesForChecksInDoubt(t *testing.T) {
 	for _, test := range []struct {
