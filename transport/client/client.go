@@ -59,13 +59,13 @@
 //
 // A check whose answer was lost may have been applied. What the client does then depends on the check:
 //
-//   - A charge, or a take of a limit that earlier answers have shown to be a quota or a window, is not sent again. The
+//   - A charge, or a take of a quota, a window or a limit with a lockout, is not sent again. The
 //     client reads the bucket at another node, and answers from that with Degraded set. If the owner of the key is
 //     unreachable too, it allows the check unless Config.OnFailure is Deny. With Deny, it denies such a take in
 //     any case, since it may not have been counted.
 //   - A refund is not sent again either. Config.OnFailure answers.
-//   - Other checks are sent again. That can take tokens of a rate twice until they refill, or a second slot until
-//     its lease expires, but never allows more than the limit.
+//   - Other checks are sent again. That can take tokens of a rate twice until they refill, or a second slot, but never
+//     allows more than the limit. The slot is released if the first response still arrives, and otherwise expires.
 //
 // If no node answers in time, Config.OnFailure decides. By default, the check is allowed.
 //
@@ -169,6 +169,8 @@ type Client struct {
 	logged    atomic.Int64 // when complain logged last, in Unix seconds
 	unchecked atomic.Uint64
 	releasing sync.WaitGroup // places that are being given back
+	// releasingLate grows for as long as a link is open, so Close waits for it last.
+	releasingLate sync.WaitGroup
 
 	local   Decider // nil if nodes are asked across the network
 	links   []*link
@@ -247,7 +249,11 @@ func (c *Client) Close(ctx context.Context) error {
 		c.settle()
 		c.releasing.Wait() // each takes no longer than Config.Timeout
 		for _, l := range c.links {
-			c.closeErr = errors.Join(c.closeErr, l.Mux.Close(ctx), l.conn.Close())
+			c.closeErr = errors.Join(c.closeErr, l.Mux.Close(ctx))
+		}
+		c.releasingLate.Wait()
+		for _, l := range c.links {
+			c.closeErr = errors.Join(c.closeErr, l.conn.Close())
 		}
 	})
 	return c.closeErr

@@ -110,6 +110,17 @@ func (c *Client) keep(a *Answer) (release func()) {
 	}
 }
 
+// releaseLate releases the lease of a response that has come too late for its caller, as after a stall of the node.
+func (c *Client) releaseLate(r *tokenringv1.CheckResponse) {
+	if lease := r.Lease; lease != "" {
+		c.releasingLate.Go(func() {
+			if err := c.Release(context.Background(), lease); err != nil {
+				c.complain("the slot of a late response could not be released, so it stays taken until its lease expires", err)
+			}
+		})
+	}
+}
+
 // hold returns the time after which the first slot of the answer's lease expires. Of several limits, the answer itself
 // may be about a quota, whose FillTime is its period.
 func (a *Answer) hold() (shortest time.Duration) {

@@ -97,8 +97,9 @@ func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
 			r.Id = number
 			return r
 		},
-		Number:  func(r *tokenringv1.CheckResponse) uint64 { return r.Id },
-		OnState: func(bool) { c.settle() },
+		Number:    func(r *tokenringv1.CheckResponse) uint64 { return r.Id },
+		OnState:   func(bool) { c.settle() },
+		OnDropped: c.releaseLate,
 	})
 	return l, nil
 }

@@ -68,6 +68,7 @@ type Config[Q, A any] struct {
 	MinBackoff  time.Duration // shortest time between two attempts; by default 25 ms
 	MaxBackoff  time.Duration // longest time between two attempts; by default 500 ms
 	OnState     func(up bool) // called when the stream has opened and when it has ended
+	OnDropped   func(A)       // called with an answer for which no caller waits; it must not block or use the mux
 }
 
 func (c Config[Q, A]) withDefaults() Config[Q, A] {
@@ -78,6 +79,9 @@ func (c Config[Q, A]) withDefaults() Config[Q, A] {
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, 500*time.Millisecond)
 	if c.OnState == nil {
 		c.OnState = func(bool) {}
+	}
+	if c.OnDropped == nil {
+		c.OnDropped = func(A) {}
 	}
 	return c
 }
@@ -306,6 +310,7 @@ func (m *Mux[Q, A]) deliver(answers []A) {
 	for _, a := range answers {
 		at := m.config.Number(a) - m.first
 		if at >= uint64(len(m.pending)) || !m.pending[at].waits() {
+			m.config.OnDropped(a)
 			continue
 		}
 		s := m.pending[at]
