@@ -232,6 +232,9 @@ type conn struct {
 // RemoteAddr returns the same pointer each time, by which Vouch finds the connection.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
+// NetConn returns the wrapped connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func (c *conn) Close() error {
 	err := c.Conn.Close()
 	c.leave()

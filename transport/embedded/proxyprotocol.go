@@ -74,6 +74,9 @@ func (c *sniffingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// NetConn returns the wrapped connection.
+func (c *sniffingConn) NetConn() net.Conn { return c.Conn }
+
 // CloseWrite closes the sending side of the connection alone.
 func (c *sniffingConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {

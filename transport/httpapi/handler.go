@@ -183,8 +183,14 @@ func (s *Server) check(x *exchange) error {
 	if res.Err != nil {
 		return res.Err
 	}
+	if err := s.releaseAbandoned(x, res.Lease); err != nil {
+		return err
+	}
 	x.limitHeaders(&res, x.fields.Charge)
-	x.out = append(request.AppendResponse(x.out, &res), '\n')
+	if x.out = request.AppendResponse(x.out, &res); x.prefers(preferDetails) {
+		x.out = appendDetails(x.out, &res)
+	}
+	x.out = append(x.out, '\n')
 	if !res.Allowed && !x.fields.Charge { // clients repeat a 429, and the tokens were charged
 		x.status = 429
 	}

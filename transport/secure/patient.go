@@ -21,6 +21,9 @@ type patient struct {
 	by atomic.Pointer[time.Time] // deadline for writing; nil if none was set
 }
 
+// NetConn returns the wrapped connection.
+func (p *patient) NetConn() net.Conn { return p.Conn }
+
 func (p *patient) SetDeadline(t time.Time) error {
 	if err := p.SetWriteDeadline(t); err != nil {
 		return err

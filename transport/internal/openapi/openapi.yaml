@@ -163,6 +163,7 @@ paths:
         - name: window
           in: query
           schema: &inlineWindowField {type: string, description: "Inline sliding window such as `5/15m`, in place of `limit`. Trusted callers only."}
+        - &prefer {$ref: "#/components/parameters/Prefer"}
         - &forwardedFor {$ref: "#/components/parameters/ForwardedFor"}
         - &traceparent {$ref: "#/components/parameters/Traceparent"}
         - &tracestate {$ref: "#/components/parameters/Tracestate"}
@@ -181,7 +182,7 @@ paths:
       description: |
         Takes tokens from the bucket of one limit and key, or a slot of a concurrency limit. If the bucket's owner does
         not respond in time, the limit's failure policy decides and the response has `degraded: true`.
-      parameters: [*forwardedFor, *traceparent, *tracestate]
+      parameters: [*prefer, *forwardedFor, *traceparent, *tracestate]
       requestBody:
         description: Up to 64 KiB. Without a body, the limit `default` is checked for the client's IP address.
         content: {application/json: {schema: {$ref: "#/components/schemas/Check"}}}
@@ -944,6 +945,13 @@ components:
       in: header
       description: The client's address. It is only read from `--trusted-proxies`, and `--client-ip-header` can name another header.
       schema: {type: string}
+    Prefer:
+      name: Prefer
+      in: header
+      description: |
+        A list for client libraries. `details` adds `repeatable`, `hold_ms` and `fill_time_ms` to the response. With
+        `release-on-close`, a slot is released if the connection was closed before the response.
+      schema: {type: string}
     Traceparent:
       name: traceparent
       in: header
@@ -1158,6 +1166,9 @@ components:
           type: array
           items: {$ref: "#/components/schemas/LimitResult"}
           description: One result for each of `limits`, in order.
+        repeatable: {type: boolean, description: "With `Prefer: details`: whether such a take may be sent again after a lost response."}
+        hold_ms: {type: integer, format: int64, description: "With `Prefer: details` and a lease: milliseconds after which it expires unless it is renewed."}
+        fill_time_ms: {type: integer, format: int64, description: "With `Prefer: details` and a rate that refills: milliseconds in which an empty bucket fills."}
     Batch:
       type: object
       additionalProperties: false

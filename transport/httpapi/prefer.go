@@ -1,0 +1,66 @@
+package httpapi
+
+import (
+	"bytes"
+	"strconv"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/internal/nonblock"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// Client libraries opt in to two things with the header Prefer (RFC 7240), which older nodes ignore. Neither is the
+// default: released programs may decode responses strictly, or close their sending side and still read the response.
+const (
+	preferDetails = "details"
+	preferRelease = "release-on-close"
+)
+
+// prefers reports whether the request names a preference.
+func (x *exchange) prefers(name string) bool {
+	for _, list := range x.sent.PeekAll("Prefer") {
+		for item := range bytes.SplitSeq(list, []byte(",")) {
+			if bytes.EqualFold(bytes.TrimSpace(item), []byte(name)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// appendDetails adds to the JSON of a response what a client needs to fail over, to renew a lease and to pace itself.
+func appendDetails(b []byte, res *request.Response) []byte {
+	results := res.Results
+	if results == nil {
+		results = []node.Answer{*res.Answer}
+	}
+	repeatable, hold := true, time.Duration(0)
+	for i := range results {
+		a := &results[i]
+		repeatable = repeatable && (a.Kind == node.Rate || a.Kind == node.Concurrent) && !a.HasLockout
+		if a.Lease != "" && (hold == 0 || a.FillTime < hold) {
+			hold = a.FillTime
+		}
+	}
+	b = strconv.AppendBool(append(b[:len(b)-1], `,"repeatable":`...), repeatable) // in place of the closing brace
+	if res.Lease != "" {
+		b = strconv.AppendInt(append(b, `,"hold_ms":`...), request.InUnits(hold, time.Millisecond), 10)
+	}
+	if res.Kind == node.Rate && res.FillTime > 0 {
+		b = strconv.AppendInt(append(b, `,"fill_time_ms":`...), request.InUnits(res.FillTime, time.Millisecond), 10)
+	}
+	return append(b, '}')
+}
+
+// releaseAbandoned releases a lease that its caller has stopped waiting for, as after a stall of this node. Nobody else
+// could. The error keeps a caller that still reads from using the slot.
+func (s *Server) releaseAbandoned(x *exchange, lease string) error {
+	if lease == "" || x.conn == nil || !x.prefers(preferRelease) || !nonblock.PeerClosed(x.conn.Conn) {
+		return nil
+	}
+	_ = s.gate.Lease(x.ctx, bucket.OpRelease, lease) // it fails only if the lease has ended already
+	return request.Invalid("the connection was closed before the response, so the slot is released: " +
+		"expected an open connection with Prefer: " + preferRelease)
+}
