@@ -36,6 +36,10 @@ DIST = bin/dist
 dist: ## Builds the archives and packages of a release, VERSION=v1.2.3, in bin/dist
 	@VERSION="$(VERSION)" VERSION_ORIGIN="$(origin VERSION)" PLATFORMS="$(PLATFORMS)" DIST="$(DIST)" SBOM="$(SBOM)" NFPM="$(NFPM)" docs/deploy/dist.sh
 
+.PHONY: clients
+clients: ## Builds the wheel and the npm tarball of the Python and Node.js clients in bin/dist
+	@VERSION="$(VERSION)" VERSION_ORIGIN="$(origin VERSION)" DIST="$(DIST)" docs/deploy/dist.sh clients
+
 .PHONY: image
 image: ## Builds the container image tokenring:VERSION
 	@docker build --build-arg GOPROXY="$$(go env GOPROXY 2>/dev/null)" \
@@ -59,7 +63,7 @@ test-binary:
 	@go build -ldflags "-s -w" -o '$(TEST_BINARY)' ./cmd/tokenring
 
 .PHONY: test-deps
-test-deps: ## Installs Redis, gateways, Prometheus and Redis clients for the tests, with the system's package manager
+test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web frameworks for the tests, with the system's package manager
 	@test/deps.sh
 	@test/deps.sh clients
 
@@ -105,7 +109,7 @@ test-simulation-long:
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
 	@test/deps.sh
-	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/events ./test/resp ./test/released ./cmd/tokenring/...
+	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/clients ./test/events ./test/resp ./test/released ./cmd/tokenring/...
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep
@@ -179,7 +183,7 @@ lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds ar
 	@test/reproducible.sh
 
 .PHONY: lint-scripts
-lint-scripts: ## Runs eslint and tsc on the JavaScript, and flake8 on the Python
+lint-scripts: ## Runs eslint and tsc on the JavaScript, and flake8 and mypy on the Python
 	@test/deps.sh lint-scripts
 	@test/lint-scripts.sh
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs the programs that the tests need beside Go, with the system's package manager. For each program
 # that cannot be installed it names the tests that are skipped. With CI=true this script fails instead. With
-# the argument "model", "page" or "lint-scripts" it only installs the programs that this target of make needs, and with "clients"
-# the Redis clients of Debian.
+# the argument "model", "page" or "lint-scripts" it only installs the programs that this target of make needs, with "wheel"
+# those that build the Python package, and with "clients" Debian's Redis clients and web frameworks.
 set -euo pipefail
 
 # In each line: a command or a path, its packages for apt, dnf and brew, and what is not tested without it.
@@ -27,12 +27,31 @@ clients)
 	       /usr/share/doc/node-redis    node-redis    - - node-redis
 	       node                         nodejs        - - node-redis
 	       /usr/share/doc/php-redis     php-redis     - - phpredis
-	       php                          php-cli       - - phpredis'
+	       php                          php-cli       - - phpredis
+	       /usr/share/doc/python3-httpx       python3-httpx       - - the Python client
+	       /usr/share/doc/python3-setuptools  python3-setuptools  - - the wheel
+	       /usr/share/doc/python3-wheel       python3-wheel       - - the wheel
+	       /usr/share/doc/python3-pip         python3-pip         - - installing the wheel
+	       /usr/share/doc/python3-flask       python3-flask       - - Flask
+	       /usr/share/doc/python3-django      python3-django      - - Django
+	       /usr/share/doc/python3-gunicorn    python3-gunicorn    - - Flask and Django
+	       /usr/share/doc/python3-fastapi     python3-fastapi     - - FastAPI
+	       /usr/share/doc/python3-uvicorn     python3-uvicorn     - - FastAPI
+	       /usr/share/doc/python3-wsproto     python3-wsproto     - - WebSockets
+	       /usr/share/doc/node-express        node-express        - - Express
+	       npm                                npm                 - - installing the npm tarball'
 	;;
 lint-scripts)
 	needs='eslint eslint          - eslint     the style of JavaScript
 	       tsc    node-typescript - typescript the types of JavaScript
-	       flake8 flake8          - flake8     the style of Python'
+	       flake8 flake8          - flake8     the style of Python
+	       mypy   mypy            - mypy       the types of Python'
+	! command -v apt-get >/dev/null || needs+='
+	       /usr/share/doc/python3-httpx python3-httpx - - the types of Python'
+	;;
+wheel)
+	needs='/usr/share/doc/python3-setuptools python3-setuptools python3-setuptools python-setuptools the wheel
+	       /usr/share/doc/python3-wheel      python3-wheel      python3-wheel      python-setuptools the wheel'
 	;;
 page)
 	needs='chromium chromium chromium chromium the page of the admin port

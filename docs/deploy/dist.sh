@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Builds the files of a release: see the target dist in the Makefile, which sets the variables below. The
 # files depend on the commit and the version alone, so that anybody can build a release again and compare it.
+# With the argument "clients", it only builds the packages for Python and Node.js.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-: "${VERSION:?}" "${PLATFORMS:?}" "${DIST:?}" "${SBOM:?}" "${NFPM:?}"
+: "${VERSION:?}" "${DIST:?}"
 
 if [[ ! $VERSION =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[a-z]+\.?[0-9]+)?$ ]]; then
 	if [[ ${VERSION_ORIGIN:-} != file ]]; then # "file" means that the Makefile chose it, not the user
@@ -55,6 +56,10 @@ normalize() { # directory
 	find "$1" -exec touch --no-dereference --date "@$SOURCE_DATE_EPOCH" {} +
 }
 
+archive() { # directory in $work
+	tar -C "$work" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$1" | gzip -9n
+}
+
 platform() { # os arch
 	local name=tokenring_${VERSION}_$1_$2 format
 	echo "dist: builds for $1/$2" # which takes minutes the first time
@@ -63,8 +68,7 @@ platform() { # os arch
 		-o "$work/$name/tokenring" ./cmd/tokenring
 	$SBOM -version "$VERSION" -output "$out/$name.sbom.json" "$work/$name/tokenring"
 	normalize "$work/$name"
-	tar -C "$work" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$name" |
-		gzip -9n >"$out/$name.tar.gz"
+	archive "$name" >"$out/$name.tar.gz"
 	[[ $1 == linux ]] || return 0
 	cp docs/deploy/{nfpm.yaml,postinstall.sh,preremove.sh,postremove.sh} "$work/$name"
 	for format in deb rpm; do
@@ -72,8 +76,55 @@ platform() { # os arch
 	done
 }
 
+# Prints a Python that can build a wheel. The one on the path may not see the system's packages.
+wheel_builder() {
+	local python
+	for python in python3 /usr/bin/python3; do
+		"$python" -c 'import sys, setuptools; setuptools.dist.Distribution().get_command_class("bdist_wheel")
+sys.exit(int(setuptools.__version__.split(".")[0]) < 61)' >/dev/null 2>&1 && echo "$python" && return
+	done
+	return 1
+}
+
+# Copies the source of a client to $work/package, with the licence.
+client_source() { # directory
+	rm -rf "$work/package"
+	mkdir "$work/package"
+	(cd "$1" && sources . | grep -zvE '__pycache__|\.egg-info/|^\./build/' | xargs -0 cp --parents -t "$work/package")
+	cp LICENSE "$work/package"
+}
+
+clients() {
+	local number=${VERSION#v} python
+	python=$(wheel_builder) || { test/deps.sh wheel >&2 && python=$(wheel_builder); } || {
+		echo "dist: the wheel needs python3 with setuptools 61 or later and wheel: install them" >&2
+		exit 1
+	}
+	rm -f "$out"/tokenring-*.{whl,tgz}
+
+	client_source transport/client/nodejs
+	sed -i "s/\"version\": \"[^\"]*\"/\"version\": \"$number\"/" "$work/package/package.json"
+	normalize "$work/package"
+	archive package >"$out/tokenring-$number.tgz"
+
+	# Python knows only some labels of a pre-release.
+	[[ $number =~ ^[0-9.]+(-(a|alpha|b|beta|c|rc|pre|preview|dev)\.?[0-9]+)?$ ]] || number=${number%%-*}.dev${number##*[!0-9]}
+	client_source transport/client/python
+	sed -i "s/^version = .*/version = \"$number\"/" "$work/package/pyproject.toml"
+	normalize "$work/package"
+	(cd "$work/package" && umask 022 && "$python" -c 'import sys, setuptools.build_meta as backend; backend.build_wheel(sys.argv[1])' "$out") \
+		>"$work/wheel.log" 2>&1 || { cat "$work/wheel.log" >&2 && exit 1; }
+}
+
 mkdir -p "$out"
+if [[ ${1:-} == clients ]]; then
+	clients
+	ls -l "$out"/tokenring-*.{whl,tgz}
+	exit
+fi
+: "${PLATFORMS:?}" "${SBOM:?}" "${NFPM:?}"
 rm -f "$out"/{SHA256SUMS,tokenring[-_]*} # of the build before
+clients
 common "$work/common"
 for each in $PLATFORMS; do
 	platform "${each%/*}" "${each#*/}"

@@ -69,8 +69,8 @@ func TestSameBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if !bytes.Equal(sums[0], sums[1]) || bytes.Count(sums[0], []byte("\n")) != 4 {
-		t.Errorf("want the same four files twice:\n%s\n%s", sums[0], sums[1])
+	if !bytes.Equal(sums[0], sums[1]) || bytes.Count(sums[0], []byte("\n")) != 6 {
+		t.Errorf("want the same six files twice:\n%s\n%s", sums[0], sums[1])
 	}
 }
 

@@ -5,6 +5,8 @@ package gateways
 import (
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/packages"
 )
 
 // attempts uses the login recipe, and prints what each story's attempts got.
@@ -12,13 +14,14 @@ const attempts = `
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from login import TooManyAttempts, check, login, login_asking_first
+from login import LIMITS, limiter, login, login_asking_first
+from tokenring import RateLimited
 
 def attempt(how, user, address, verify):
     try:
         return "in" if how(user, address, verify) else "wrong"
-    except TooManyAttempts as denial:
-        return f"{round(denial.args[0] / 600_000) * 10}m"
+    except RateLimited as denial:
+        return f"{round(denial.result.retry_after / 600) * 10}m"
 
 right, wrong = lambda: True, lambda: False
 
@@ -38,7 +41,7 @@ def at_once(how, user, address, count, verdict):
 
 for how, user, address in (login, "alice", "192.0.2.1"), (login_asking_first, "bob", "192.0.2.2"):
     print(*[attempt(how, user, address, verify) for verify in [right] * 21 + [wrong] * 4 + [right, wrong, right]][20:])
-    print("elsewhere", attempt(how, user, "192.0.2.9", right), check(user, "192.0.2.9", cost=0)["results"][0]["locked"])
+    print("elsewhere", attempt(how, user, "192.0.2.9", right), limiter.check(LIMITS, [user, "192.0.2.9"], cost=0).results[0].locked)
     print("guesses", at_once(how, user + "2", address + "0", 12, False), attempt(how, user + "2", address + "0", right))
     print("logins", at_once(how, user + "3", address + "1", 6, True))
 
@@ -46,12 +49,20 @@ print("accounts", *(Counter(attempt(login, f"victim{n}", "192.0.2.3", wrong) for
       attempt(login, "carol", "192.0.2.3", right), attempt(login, "carol", "192.0.2.4", right))
 `
 
-func TestRecipeLogin(t *testing.T) {
-	server{program: "python3"}.need(t)
-	t.Parallel()
+const attemptsInNode = `
+const attempt = (user, verdict) =>
+  login(user, "192.0.2.5", () => verdict).then((ok) => (ok ? "in" : "wrong"), (error) => Math.round(error.result.retryAfterMs / 6e5) * 10 + "m");
+const outcomes = [];
+for (const verdict of [...Array(21).fill(true), false, false, false, false, true, false, true]) outcomes.push(await attempt("dave", verdict));
+console.log(outcomes.slice(20).join(" "));
+const guesses = await Promise.all(Array.from({ length: 12 }, () => attempt("erin", false)));
+console.log(guesses.filter((outcome) => outcome === "wrong").length + " guesses");
+`
+
+func login(t *testing.T, p packages.Project) {
 	blocks := examples(t, "Login protection")
-	term := newTerminal(t, blocks[0])
-	term.save(t, "login.py", strings.Replace(blocks[1], "timeout=2", "timeout=20", 1)+"\n\n"+examples(t, "Ask first and count only failures")[0])
+	term := projectTerminal(t, p, blocks[0])
+	term.saveProgram(t, "login.py", blocks[1]+"\n\n"+examples(t, "Ask first and count only failures")[0])
 	term.save(t, "attempts.py", attempts)
 	const want = `in wrong wrong wrong wrong in wrong 30m
 elsewhere 30m True
@@ -66,7 +77,11 @@ accounts 5 5 5 5 0 60m in
 	if got := string(term.run(t, "python3 attempts.py 2>&1")); got != want {
 		t.Errorf("got\n%sexpected\n%s", got, want)
 	}
-	show, unlock, _ := strings.Cut(blocks[2], "\n")
+	term.saveProgram(t, "login.mjs", blocks[2]+attemptsInNode)
+	if got := string(term.run(t, "node login.mjs 2>&1")); got != "in wrong wrong wrong wrong in wrong 30m\n5 guesses\n" {
+		t.Errorf("login.mjs printed %q", got)
+	}
+	show, unlock, _ := strings.Cut(blocks[3], "\n")
 	if shown, reset := string(term.run(t, show)), string(term.run(t, unlock)); !strings.Contains(shown, "locked out, unlocks") || strings.Contains(reset, "locked") {
 		t.Errorf("key show printed %q and key unlock %q, expected a lock only before the second", shown, reset)
 	}

@@ -20,11 +20,12 @@ import (
 type terminal struct {
 	node *harness.Node
 	dir  string
+	env  []string // further variables
 }
 
 // newTerminal starts a node and applies a limits file, as the recipes say.
 func newTerminal(t *testing.T, limits string) terminal {
-	term := terminal{harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0], t.TempDir()}
+	term := terminal{node: harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0], dir: t.TempDir()}
 	writeFile(t, term.dir, "limits.yaml", limits)
 	term.run(t, "tokenring limits apply limits.yaml")
 	return term
@@ -36,6 +37,7 @@ func (term terminal) run(t *testing.T, script string) []byte {
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = term.dir, &stderr
 	cmd.Env = append(os.Environ(), "BINARY="+harness.Binary(t), "TOKENRING_ADMIN="+term.node.Admin, "TOKENRING_HTTP="+term.node.HTTP)
+	cmd.Env = append(cmd.Env, term.env...)
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
@@ -110,61 +112,5 @@ func TestRecipeSaaSPlans(t *testing.T) {
 	}
 	if rows := term.readCSV(t, "previous.csv"); len(rows) > 0 {
 		t.Errorf("the previous period has %v", rows)
-	}
-}
-
-// llmCalls uses the recipe with a model that reports a given number of tokens. After each call it prints the
-// outcome, the requests and tokens used, and the free slots.
-const llmCalls = `
-import budget
-from budget import OverBudget, send, within_budget
-
-def send_checked(method, path, **fields):
-    assert fields.get("cost", 0) >= 0 or fields["period"], "a refund must name its period"
-    return send(method, path, **fields)
-
-budget.send = send_checked
-
-def call(estimate, generate):
-    try:
-        outcome = within_budget("ada", estimate, generate)
-    except OverBudget as denial:
-        outcome = denial.args[0]
-    except ZeroDivisionError:
-        outcome = "failed"
-    requests, tokens, slots = send("POST", "/v1/check", key="ada", limits=["llm-requests", "llm-tokens", "llm-slots"], cost=0)["results"]
-    print(outcome, requests["burst"] - requests["remaining"], tokens["used"], slots["remaining"])
-    return outcome, estimate
-
-call(500, lambda: ("exact", 500))
-call(500, lambda: ("less", 200))
-call(500, lambda: ("more", 840))
-call(60, lambda: 1 / 0)
-call(99000, lambda: ("too large", 1))
-call(100, lambda: call(100, lambda: call(100, lambda: ("third", 100))))
-call(200, lambda: ("overage", 100000))
-call(1, lambda: ("exhausted", 1))
-`
-
-func TestRecipeLLMBudget(t *testing.T) {
-	server{program: "python3"}.need(t)
-	blocks := examples(t, "LLM budget")
-	// Nothing refills during the test.
-	term := newTerminal(t, strings.NewReplacer("60/m", "1/h", "/day", "/876000h").Replace(blocks[0]))
-	writeFile(t, term.dir, "budget.py", strings.NewReplacer("127.0.0.1:8080", term.node.HTTP, "timeout=2", "timeout=20").Replace(blocks[1]))
-	writeFile(t, term.dir, "calls.py", llmCalls)
-	const want = `exact 1 500 2
-less 2 700 2
-more 3 1540 2
-failed 4 1600 2
-llm-tokens 4 1600 2
-llm-slots 6 1800 0
-llm-slots 6 1800 1
-llm-slots 6 1800 2
-overage 7 101800 2
-llm-tokens 7 101800 2
-`
-	if got := string(term.run(t, "python3 calls.py 2>&1")); got != want {
-		t.Errorf("got\n%sexpected\n%s", got, want)
 	}
 }

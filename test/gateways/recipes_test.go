@@ -22,7 +22,7 @@ var recipes = map[string]int{
 	"Limits per route and method":       1,
 	"nginx":                             3,
 	"Caddy":                             2,
-	"Login protection":                  3,
+	"Login protection":                  4,
 	"Ask first and count only failures": 1,
 	"Workers under a vendor's rate":     1,
 	"Wait in a shell script":            1,
@@ -31,17 +31,19 @@ var recipes = map[string]int{
 	"Wait at a gateway":                 2,
 	"SaaS plans":                        6,
 	"Quota notices":                     2,
-	"LLM budget":                        2,
+	"LLM budget":                        3,
 	"Python middleware":                 3,
-	"Node.js middleware":                3,
+	"Node.js middleware":                1,
 }
 
 var headingOrBlock = regexp.MustCompile("(?ms)^#+ ([^\n]*)$|^```[^\n]*\n(.*?)^```$")
 
 // recipeBlocks returns the code blocks of docs/recipes.md by the heading above them.
-func recipeBlocks(t *testing.T) map[string][]string {
+func recipeBlocks(t *testing.T) map[string][]string { return pageBlocks(t, "recipes.md") }
+
+func pageBlocks(t *testing.T, name string) map[string][]string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/recipes.md")
+	page, err := os.ReadFile("../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/packages"
 )
 
 // A vendor stands in for the one of the recipes. Its rate is so low that workers who do not wait are too fast even on a
@@ -70,10 +71,10 @@ func TestRecipeWaitInAShellScript(t *testing.T) {
 }
 
 func TestRecipeWaitOverHTTP(t *testing.T) {
-	server{program: "python3"}.need(t)
 	t.Parallel()
 	v := newVendor(t, "")
-	v.term.save(t, "worker.py", replaced(t, v.example(t, "Wait over HTTP"), "timeout=2", "timeout=20"))
+	v.term.env = packages.Linked(t, v.term.dir).Env
+	v.term.saveProgram(t, "worker.py", v.example(t, "Wait over HTTP"))
 	v.wantPaced(t, func() { v.term.run(t, "python3 worker.py") })
 
 	// With a queue that is always too long, the worker sleeps for the retry time. It gives up if no token will come.
@@ -82,8 +83,8 @@ func TestRecipeWaitOverHTTP(t *testing.T) {
 		t.Errorf("%d requests arrived after denials, expected 5", got)
 	}
 	out := v.term.run(t, "tokenring limits set vendor --key acme --burst 0; ! python3 worker.py 2>&1")
-	if !strings.Contains(string(out), "429") || len(v.taken()) > 0 {
-		t.Errorf("a blocked worker printed %s, expected a 429 and no request", out)
+	if !strings.Contains(string(out), "RateLimited") || len(v.taken()) > 0 {
+		t.Errorf("a blocked worker printed %s, expected RateLimited and no request", out)
 	}
 }
 

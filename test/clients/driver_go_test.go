@@ -1,0 +1,130 @@
+//go:build linux
+
+package clients
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/test/harness"
+	goclient "github.com/tokenring/tokenring/transport/client"
+)
+
+// A goDriver runs commands with the Go client, as its manual says.
+type goDriver struct {
+	t    *testing.T
+	log  logFile
+	kept sync.Map // by the id of a command: a client, an estimate, or the function that leaves a slot
+}
+
+type estimate struct {
+	check  goclient.Check
+	answer goclient.Answer
+}
+
+func (g *goDriver) do(c command) reply {
+	r := g.run(c)
+	r.ID = c.ID
+	return r
+}
+
+func (g *goDriver) run(c command) reply {
+	if c.Op == "new" {
+		return g.connect(c)
+	}
+	kept, _ := g.kept.Load(c.Client)
+	earlier, _ := g.kept.Load(c.Of)
+	cl, sent, ctx := kept.(*goclient.Client), c.Check, g.t.Context()
+	check := goclient.Check{
+		Limit: sent.Limit, Limits: sent.Limits, Key: sent.Key, Keys: sent.Keys, Costs: sent.Costs, Plan: sent.Plan, AnchorDay: sent.AnchorDay,
+		DryRun: sent.DryRun, Charge: c.Op == "charge", MaxWait: time.Duration(sent.MaxWaitMS) * time.Millisecond,
+	}
+	if sent.Cost != nil {
+		check.Cost, check.Look = *sent.Cost, *sent.Cost == 0
+	}
+	switch c.Op {
+	case "wait":
+		return replyOf(cl.WaitCheck(ctx, check))
+	case "enter":
+		return g.enter(cl, c.ID, check)
+	case "leave":
+		earlier.(func())()
+		return reply{}
+	case "settle":
+		e := earlier.(estimate)
+		due := c.Used - e.check.Costs[slices.Index(e.check.Limits, sent.Limit)]
+		check = goclient.Check{Limit: sent.Limit, Key: e.check.Key, Plan: e.check.Plan, Cost: due, Look: due == 0, Charge: due > 0}
+		if due < 0 {
+			check.Period = e.answer.Period
+		}
+	case "refund":
+		check.Cost = -check.Cost
+	}
+	a, err := cl.Check(ctx, check)
+	g.kept.Store(c.ID, estimate{check, a})
+	return replyOf(a, err)
+}
+
+func (g *goDriver) connect(c command) reply {
+	cl, err := goclient.New(goclient.Config{
+		Addrs: c.URLs, Token: c.Token, Timeout: time.Duration(c.TimeoutMS) * time.Millisecond, Logger: slog.New(slog.NewTextHandler(g.log, nil)),
+		OnFailure: map[string]goclient.Policy{"allow": goclient.Allow, "deny": goclient.Deny, "raise": goclient.Fail}[c.Policy],
+	})
+	if err != nil {
+		return reply{Failure: err.Error()}
+	}
+	cl.Start()
+	g.t.Cleanup(func() { _ = cl.Close(context.Background()) })
+	g.kept.Store(c.ID, cl)
+	return reply{}
+}
+
+// enter holds a slot in the middleware, which is what renews a lease in Go.
+func (g *goDriver) enter(cl *goclient.Client, id int64, check goclient.Check) reply {
+	replies, ended := make(chan reply, 2), make(chan struct{})
+	inside, leave := context.WithCancel(g.t.Context())
+	g.kept.Store(id, func() { leave(); <-ended })
+	limit := cl.Middleware(goclient.HTTPConfig{Choose: func(_ *http.Request, c *goclient.Check) bool { *c = check; return true }})
+	go func() {
+		defer close(ended)
+		limit(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			replies <- reply{Answer: harness.Answer{Allowed: true, Degraded: w.Header().Get("X-RateLimit-Degraded") != ""}}
+			<-inside.Done()
+		})).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+		replies <- reply{Failure: "limited"}
+	}()
+	return <-replies
+}
+
+func replyOf(a goclient.Answer, err error) reply {
+	r := reply{Answer: answerOf(a)}
+	if refusal, ok := errors.AsType[*goclient.Error](err); ok {
+		r.Failure = refusal.Code
+	} else if errors.Is(err, goclient.ErrNever) || errors.Is(err, goclient.ErrWaitTooLong) {
+		r.Failure = "limited"
+	} else if err != nil {
+		r.Failure = "unavailable"
+	}
+	return r
+}
+
+func answerOf(a goclient.Answer) harness.Answer {
+	h := harness.Answer{
+		Allowed: a.Allowed, Limit: a.Limit, Key: a.Key, Burst: a.Burst, Remaining: a.Remaining, RetryAfterMS: a.RetryAfter.Milliseconds(),
+		Degraded: a.Degraded, Used: a.Used, Plan: a.Plan, Locked: a.Locked, Period: a.Period,
+	}
+	if a.RetryAfter == goclient.Never {
+		h.RetryAfterMS = -1
+	}
+	for _, one := range a.Results() {
+		h.Results = append(h.Results, answerOf(one))
+	}
+	return h
+}

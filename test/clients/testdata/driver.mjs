@@ -1,0 +1,47 @@
+// Runs the commands of the conformance suite.
+import { createInterface } from "node:readline";
+import { Client, RateLimited, Refused, Unavailable } from "tokenring";
+import address from "./node_modules/tokenring/lib/address.js";
+
+const clients = new Map(), results = new Map(), slots = new Map();
+
+function start(c) {
+  if (c.op === "new") {
+    clients.set(c.client, new Client({ urls: c.urls, token: c.token, timeout: c.timeout_ms, onFailure: c.policy.replace("raise", "throw") }));
+    return undefined;
+  }
+  if (c.op === "address") return { key: new address.Proxies(c.proxies, c.header).key(c.peer, c.forwarded ?? "") };
+  const client = clients.get(c.client), sent = c.check ?? {};
+  const fields = {
+    limit: sent.limits ?? sent.limit, key: sent.keys ?? sent.key, cost: sent.costs ?? sent.cost, plan: sent.plan, anchorDay: sent.anchor_day,
+    dryRun: sent.dry_run, timeout: sent.max_wait_ms,
+  };
+  const check = JSON.parse(JSON.stringify(fields)); // without those that are undefined
+  if (c.op === "enter") {
+    return new Promise((entered, failed) => {
+      const ended = client.slot(check, (result) => new Promise((leave) => {
+        slots.set(c.id, () => (leave(), ended));
+        entered(result);
+      })).catch(failed);
+    });
+  }
+  if (c.op === "leave") return slots.get(c.of)();
+  if (c.op === "settle") return client.settle(results.get(c.of), c.used ?? 0, { limit: sent.limit });
+  return client[c.op](check);
+}
+
+const describe = (r) => ({ ...r, retry_after_ms: r.retryAfterMs === null ? -1 : r.retryAfterMs, results: r.results?.map(describe) });
+
+createInterface({ input: process.stdin }).on("line", async (line) => {
+  const c = JSON.parse(line);
+  let reply;
+  try {
+    results.set(c.id, await start(c));
+    reply = describe(results.get(c.id) ?? {});
+  } catch (error) {
+    if (error instanceof RateLimited) reply = { ...describe(error.result), failure: "limited" };
+    else if (error instanceof Unavailable) reply = { failure: error.inDoubt ? "in doubt" : "unavailable" };
+    else reply = { failure: error instanceof Refused ? error.code : String(error.stack) };
+  }
+  console.log(JSON.stringify({ ...reply, id: c.id }));
+});

@@ -1,0 +1,86 @@
+"""Runs the commands of the conformance suite with the sync client, or with the argument "async" with the async one."""
+
+import asyncio
+import json
+import logging
+import sys
+import threading
+
+import tokenring
+from tokenring._address import Proxies
+
+ASYNC = sys.argv[1:] == ["async"]
+clients, results, slots = {}, {}, {}
+printing = threading.Lock()
+logging.basicConfig(format="%(levelname)s %(message)s")
+
+
+def start(c):
+    """Returns the outcome of a command, or an awaitable of it."""
+    if c["op"] == "new":
+        kind = tokenring.AsyncClient if ASYNC else tokenring.Client
+        clients[c["client"]] = kind(c["urls"], token=c.get("token"), timeout=c["timeout_ms"] / 1000, on_failure=c["policy"])
+        return None
+    if c["op"] == "address":
+        return Proxies(c["proxies"], c["header"]).key(c["peer"], c.get("forwarded", ""))
+    client, check = clients[c["client"]], c.get("check", {})
+    args = (check.get("limits") or check.get("limit"), check.get("keys") or check.get("key"))
+    options = {"cost": check.get("costs") or check.get("cost", 1), **{k: check[k] for k in ("plan", "anchor_day", "dry_run") if k in check}}
+    if c["op"] == "enter":
+        slot = slots[c["id"]] = client.slot(*args, **options)
+        return slot.__aenter__() if ASYNC else slot.__enter__()
+    if c["op"] == "leave":
+        slot = slots.pop(c["of"])
+        return slot.__aexit__(None, None, None) if ASYNC else slot.__exit__(None, None, None)
+    if c["op"] == "settle":
+        return client.settle(results[c["of"]], c.get("used", 0), limit=check.get("limit"))
+    if c["op"] == "wait" and "max_wait_ms" in check:
+        options["timeout"] = check["max_wait_ms"] / 1000
+    return getattr(client, c["op"])(*args, **options)
+
+
+def describe(r):
+    fields = {name: getattr(r, name) for name in ("allowed", "limit", "key", "burst", "remaining", "degraded", "used", "plan", "locked", "period")}
+    return {**fields, "retry_after_ms": -1 if r.retry_after is None else round(r.retry_after * 1000), "results": list(map(describe, r.results))}
+
+
+def respond(c, outcome):
+    reply = {"id": c["id"]}
+    if isinstance(outcome, tokenring.Result):
+        results[c["id"]] = outcome
+        reply |= describe(outcome)
+    elif isinstance(outcome, str):
+        reply["key"] = outcome
+    elif isinstance(outcome, tokenring.RateLimited):
+        reply |= describe(outcome.result) | {"failure": "limited"}
+    elif isinstance(outcome, tokenring.Unavailable):
+        reply["failure"] = "in doubt" if outcome.in_doubt else "unavailable"
+    elif isinstance(outcome, Exception):
+        reply["failure"] = outcome.code if isinstance(outcome, tokenring.Refused) else repr(outcome)
+    with printing:
+        print(json.dumps(reply), flush=True)
+
+
+def run(c):
+    try:
+        respond(c, start(c))
+    except Exception as error:
+        respond(c, error)
+
+
+async def run_async(c):
+    try:
+        outcome = start(c)
+        respond(c, await outcome if asyncio.iscoroutine(outcome) else outcome)
+    except Exception as error:
+        respond(c, error)
+
+
+loop = asyncio.new_event_loop()
+threading.Thread(target=loop.run_forever, daemon=True).start()
+running = []
+for line in sys.stdin:
+    if ASYNC:
+        running.append(asyncio.run_coroutine_threadsafe(run_async(json.loads(line)), loop))
+    else:
+        threading.Thread(target=run, args=(json.loads(line),), daemon=True).start()

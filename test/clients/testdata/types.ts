@@ -1,0 +1,13 @@
+// The declarations of the Node.js package describe its code, and accept and refuse what they should.
+import * as declared from "../../../transport/client/nodejs";
+import * as implemented from "../../../transport/client/nodejs/lib/index.js";
+
+export const same: Omit<typeof declared, "SKIP"> = implemented;
+
+const client = new declared.Client({ urls: ["http://127.0.0.1:8080"], onFailure: "deny" });
+export const text: Promise<string> = client.slot({ limit: ["a", "b"], key: 7, cost: [1, 5] }, async (result) => result.limit);
+declared.rateLimit({ client, choose: async (req, address) => (req.url === "/" ? declared.SKIP : { limit: "a", key: [null, address] }) });
+// @ts-expect-error: a check needs a key
+client.check({ limit: "a" });
+// @ts-expect-error: nothing is no choice
+declared.rateLimit({ client, choose: () => undefined });

@@ -1,0 +1,200 @@
+/** A client for Tokenring, a distributed rate limiter. All times are in milliseconds. */
+
+export type Key = string | number | bigint;
+
+/** One limit, or several that must all allow the check. `key` and `cost` are one for all, or an array with one for each. */
+export interface Check {
+  /** The default is the limit named `default`. */
+  limit?: string | readonly string[];
+  key: Key | readonly Key[];
+  /** The default is 1. A cost of 0 peeks. */
+  cost?: number | readonly number[];
+  plan?: string | null;
+  /** The customer's billing day, 1 to 31. */
+  anchorDay?: number | null;
+  /** Returns the verdict, and takes nothing. */
+  dryRun?: boolean;
+}
+
+export interface Charge extends Omit<Check, "dryRun" | "cost"> {
+  cost: number | readonly number[];
+}
+
+export interface Refund extends Omit<Check, "dryRun"> {
+  /** That of the result that took the tokens, so that a quota's next period is not credited. */
+  period?: string;
+}
+
+export interface Wait {
+  limit?: string;
+  key: Key;
+  cost?: number;
+  plan?: string | null;
+  /** The longest wait. By default there is no bound. */
+  timeout?: number;
+  /** Ends the wait. Tokens that are reserved already are not refunded. */
+  signal?: AbortSignal;
+}
+
+/** With several limits, it describes the one that denied the check or is closest to that, and `results` has all. */
+export interface Result {
+  allowed: boolean;
+  limit: string;
+  key: string;
+  /** -1 if the key is unlimited. */
+  burst: number;
+  /** -1 if the key is unlimited. */
+  remaining: number;
+  /** 0 if the check is allowed, and null if it never can be. */
+  retryAfterMs: number | null;
+  /** Until the bucket is full, or null for never. */
+  resetAfterMs: number | null;
+  /** A failure policy has decided, so only `allowed` and `retryAfterMs` count. */
+  degraded: boolean;
+  shadowDenied: boolean;
+  locked: boolean;
+  banned: boolean;
+  plan?: string;
+  /** Of a quota, in this period. */
+  used?: number;
+  period?: string;
+  /** A credential, which contains the key. */
+  lease?: string;
+  node?: string;
+  results: Result[];
+  /** For the response to your client. */
+  headers: Record<string, string>;
+}
+
+export interface Logger {
+  warn(message: string): void;
+  error(message: string): void;
+}
+
+export interface ClientOptions {
+  /** The HTTP ports of the nodes, or a load balancer. */
+  urls: string | readonly string[];
+  token?: string;
+  /** Bounds a call with all its failovers. The default is 1000. */
+  timeout?: number;
+  /** If no node responds, `allow` (the default) and `deny` log an error and give a degraded result. `throw` throws Unavailable. */
+  onFailure?: "allow" | "deny" | "throw";
+  /** The default is `console`. */
+  logger?: Logger;
+  /** Replaces the built-in `fetch`, for example to present a client certificate. It must not retry. */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>;
+}
+
+/** A client of one cluster. Create it once. A wrong call rejects with Refused or a TypeError. */
+export class Client {
+  constructor(options: ClientOptions);
+  /** Takes tokens from all its limits or from none. A denial is a result, not an error. */
+  check(check: Check): Promise<Result>;
+  /** Counts tokens that are spent already, even beyond the limit. It is never sent twice. */
+  charge(charge: Charge): Promise<Result>;
+  /** Returns tokens. It is never sent twice. */
+  refund(refund: Refund): Promise<Result>;
+  /**
+   * Charges or refunds the difference between an allowed check and what was used, and gives null if nothing is due. `limit` names
+   * one of several. A degraded estimate is not refunded, since it may not have been counted.
+   */
+  settle(estimate: Result, used: number, options?: { limit?: string }): Promise<Result | null>;
+  /** Resolves when the tokens of a rate are there. If that would take more than `timeout`, it rejects with RateLimited at once. */
+  wait(wait: Wait): Promise<Result>;
+  /** Runs a check, and holds its slots until the promise of `work` settles. It rejects with RateLimited if the check is denied. */
+  slot<T>(check: Omit<Check, "dryRun">, work: (result: Result) => T | PromiseLike<T>): Promise<T>;
+  /** Gives whether the lease was still valid. It rejects with Unavailable if no node responds. */
+  renew(lease: string): Promise<boolean>;
+  /** Gives whether the lease was still valid. It rejects with Unavailable if no node responds. */
+  release(lease: string): Promise<boolean>;
+}
+
+export class TokenringError extends Error {
+  constructor(message: string);
+}
+
+/** The call is wrong, and nothing was taken. */
+export class Refused extends TokenringError {
+  constructor(code: string, detail: string);
+  /** That of the HTTP API: invalid_argument, unknown_limit, unauthenticated or permission_denied. */
+  readonly code: string;
+}
+
+/** No node has responded in time. */
+export class Unavailable extends TokenringError {
+  constructor(message: string, inDoubt: boolean);
+  /** A node may have applied the operation, so do not repeat it. */
+  readonly inDoubt: boolean;
+}
+
+/** `wait` or `slot` was denied. */
+export class RateLimited extends TokenringError {
+  constructor(result: Result);
+  readonly result: Result;
+}
+
+/** `choose` returns it to let a request pass without a check. Returning nothing is an error, so that a mistake is no bypass. */
+export const SKIP: unique symbol;
+
+/** The check of a request. Without a key, the client's address is limited. */
+export interface Choice extends Omit<Check, "key"> {
+  key?: Key | null | readonly (Key | null | undefined)[];
+  /** A request that has to wait for a rate is delayed by up to this time instead of being denied. */
+  maxWait?: number;
+}
+
+interface Closes {
+  readonly destroyed: boolean;
+  once(event: "close", listener: () => void): unknown;
+  off(event: "close", listener: () => void): unknown;
+}
+
+/** What the middleware needs of a request of Express, Connect or node:http. */
+export interface HttpRequest {
+  method?: string;
+  url?: string;
+  headers: Record<string, string | string[] | undefined>;
+  socket: Closes & { readonly remoteAddress?: string; readonly localAddress?: string };
+  ip?: string;
+  /** Set by the middleware. */
+  tokenring?: Result;
+}
+
+/** What the middleware needs of a response. */
+export interface HttpResponse extends Closes {
+  statusCode: number;
+  readonly headersSent: boolean;
+  setHeader(name: string, value: string): unknown;
+  end(body: string): unknown;
+}
+
+export type Middleware<Req, Res> = (req: Req, res: Res, next: (error?: unknown) => void) => void;
+
+export interface RateLimitOptions<Req, Res> {
+  client: Client;
+  /** Without `choose`, each request takes one token of this limit, with the client's address as the key. */
+  limit?: string | readonly string[];
+  /** Returns the check of a request. `address` is the client's as a key. */
+  choose?: (req: Req, address: string) => Choice | typeof SKIP | PromiseLike<Choice | typeof SKIP>;
+  /** Addresses or networks. Without them, the client is `req.ip`, which follows the setting `trust proxy` of Express. */
+  trustedProxies?: string | readonly string[];
+  /** Where trusted proxies name the client. The default is X-Forwarded-For. */
+  clientIpHeader?: string;
+  /** Responds in place of the default 429. */
+  denied?: (req: Req, res: Res, next: (error?: unknown) => void) => unknown;
+}
+
+/** Returns middleware that checks each request and sets the rate limit headers. A slot is held until the response ends or the client leaves. */
+export function rateLimit<Req extends HttpRequest = HttpRequest, Res extends HttpResponse = HttpResponse>(
+  options: RateLimitOptions<Req, Res>,
+): Middleware<Req, Res>;
+
+declare global {
+  namespace Express {
+    interface Request {
+      tokenring?: Result;
+    }
+  }
+}
+
+export {};

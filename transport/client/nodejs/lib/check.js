@@ -1,0 +1,135 @@
+"use strict";
+// A check and its result, and their form in the HTTP API.
+
+const { createHash } = require("node:crypto");
+const { invalid, wrongType } = require("./errors");
+
+/** @typedef {import("../index").Result} Result */
+/**
+ * The body of a response.
+ * @typedef {{allowed: boolean, limit?: string, key?: string, burst?: number, remaining?: number, retry_after_ms?: number,
+ *   reset_after_ms?: number, wait_ms?: number, degraded?: boolean, shadow_denied?: boolean, locked?: boolean, banned?: boolean,
+ *   plan?: string, used?: number, period?: string, lease?: string, node?: string, results?: Decision[], repeatable?: boolean,
+ *   hold_ms?: number, fill_time_ms?: number}} Decision
+ */
+/** @typedef {{charge?: true, period?: string, dry_run?: true, max_wait_ms?: number}} Mode */
+
+const MAX_KEY = 1024; // bytes
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+/** A check whose arguments have the right types. The node validates the rest. */
+class Call {
+  /** @param {import("../index").Check} check @param {Mode} [mode] */
+  constructor({ limit = "default", key, cost = 1, plan, anchorDay, dryRun = false }, mode = {}) {
+    const names = typeof limit === "string" ? limit.split(",").map((name) => name.trim()) : limit;
+    if (!Array.isArray(names) || names.some((name) => typeof name !== "string")) throw wrongType("limit", "a name or an array of names", limit);
+    if (names.length === 0 || names.includes("")) throw invalid("limit: is empty: expected the name of a limit");
+    if (typeof (plan ?? "") !== "string") throw wrongType("plan", "a name", plan);
+    if (typeof dryRun !== "boolean") throw wrongType("dryRun", "true or false", dryRun);
+    /** @type {string[]} */
+    this.limits = [...names];
+    this.several = names.length > 1 || typeof limit !== "string";
+    this.keys = each("key", key, names.length).map(keyOf);
+    this.costs = each("cost", cost, names.length).map((one) => whole("cost", one));
+    this.plan = plan || undefined;
+    this.anchorDay = anchorDay === undefined || anchorDay === null ? undefined : whole("anchorDay", anchorDay);
+    /** @type {Mode} */
+    this.mode = dryRun ? { ...mode, dry_run: true } : mode;
+  }
+
+  /** Whether the call can change a bucket. */
+  changes() {
+    return !this.mode.dry_run && this.costs.some((cost) => cost !== 0);
+  }
+
+  /** Whether it is a charge or a refund. */
+  settles() {
+    return this.mode.charge === true || this.costs.some((cost) => cost < 0);
+  }
+
+  /**
+   * Returns the request. It has only the fields that are needed, since older nodes refuse those that they lack.
+   * @param {Mode} [more]
+   */
+  json(more) {
+    const { limits, keys, costs } = this;
+    const who = this.several ? { limits, keys } : { limit: limits[0], key: keys[0] };
+    const cost = costs.some((one) => one !== costs[0]) ? { costs } : { cost: costs[0] };
+    return JSON.stringify(Object.assign(who, cost, { plan: this.plan, anchor_day: this.anchorDay }, this.mode, more));
+  }
+
+  /**
+   * Returns the decision of the failure policy.
+   * @param {boolean} allowed @returns {Decision}
+   */
+  undecided(allowed) {
+    const results = this.limits.map((limit, at) => ({ allowed, limit, key: this.keys[at], degraded: true, retry_after_ms: allowed ? 0 : 1000 }));
+    return this.several ? { ...results[0], results } : results[0];
+  }
+
+  /**
+   * Returns the charge or refund that brings one limit of this allowed check to what was used, or null if none is due.
+   * @param {number} at @param {number} used @param {Decision} decision of that limit
+   * @param {boolean} delivered false if no node has received the check
+   */
+  settlement(at, used, { degraded, period }, delivered) {
+    const due = delivered ? used - this.costs[at] : used;
+    if (due === 0 || (due < 0 && degraded && !period)) return null; // a refund of tokens that were never taken would exceed the limit
+    const { limits, keys, plan, anchorDay } = this;
+    /** @type {Mode} */
+    const mode = due > 0 ? { charge: true } : { period };
+    if (anchorDay === undefined) return new Call({ limit: limits[at], key: keys[at], cost: due, plan }, mode);
+    // A billing day needs a limit that has billing days, so the other limits get a peek.
+    return new Call({ limit: limits, key: keys, cost: limits.map((_, i) => (i === at ? due : 0)), plan, anchorDay }, mode);
+  }
+}
+
+/** @param {string} name @param {unknown} value @param {number} count @returns {unknown[]} */
+function each(name, value, count) {
+  if (!Array.isArray(value)) return Array(count).fill(value);
+  if (value.length !== count) throw invalid(`${name}: has ${value.length} entries for ${count} limits: expected one for each, or one for all`);
+  return [...value];
+}
+
+/** @param {string} name @param {unknown} value */
+function whole(name, value) {
+  if (typeof value !== "number" || !Number.isSafeInteger(value)) throw wrongType(name, "a whole number", value);
+  return value;
+}
+
+/** @param {string} text */
+function isKey(text) {
+  const fits = text.length <= MAX_KEY / 3 || (text.length <= MAX_KEY && new TextEncoder().encode(text).length <= MAX_KEY);
+  return text !== "" && fits && !LONE_SURROGATE.test(text);
+}
+
+/** @param {unknown} key */
+function keyOf(key) {
+  if (typeof key === "bigint" || Number.isSafeInteger(key)) return String(key);
+  if (typeof key !== "string") throw wrongType("key", "a string or a whole number", key);
+  // A node may close the connection of a long request, which would look like its failure.
+  if (!isKey(key)) throw invalid(`key: has ${key.length} characters: expected 1 to ${MAX_KEY} bytes of UTF-8`);
+  return key;
+}
+
+/**
+ * Returns the text, or its digest if it is no valid key, as a node does for a header.
+ * @param {string} text
+ */
+function keyFor(text) {
+  return isKey(text) ? text : "sha256:" + createHash("sha256").update(text).digest("hex");
+}
+
+/** @param {Decision} body @param {Record<string, string>} headers @returns {Result} */
+function resultOf(body, headers) {
+  const { retry_after_ms: retry = 0, reset_after_ms: reset = 0 } = body;
+  return {
+    allowed: body.allowed, limit: body.limit ?? "", key: body.key ?? "", burst: body.burst ?? 0, remaining: body.remaining ?? 0,
+    retryAfterMs: retry < 0 ? null : retry, resetAfterMs: reset < 0 ? null : reset, degraded: body.degraded ?? false,
+    shadowDenied: body.shadow_denied ?? false, locked: body.locked ?? false, banned: body.banned ?? false,
+    plan: body.plan, used: body.used, period: body.period, lease: body.lease, node: body.node,
+    results: body.results?.map((one) => resultOf(one, {})) ?? [], headers,
+  };
+}
+
+module.exports = { Call, keyFor, resultOf, whole };

@@ -1,0 +1,8 @@
+"use strict";
+// One CommonJS module serves `import` too, so that a program with both has one copy of each class.
+
+const { Client } = require("./client");
+const { RateLimited, Refused, TokenringError, Unavailable } = require("./errors");
+const { SKIP, rateLimit } = require("./middleware");
+
+module.exports = { Client, RateLimited, Refused, SKIP, TokenringError, Unavailable, rateLimit };
