@@ -186,6 +186,7 @@ func wrongCalls(t *testing.T, c client, n *harness.Node) {
 		"unknown_limit": {{Limit: "apo", Key: "k"}, {Limits: []string{"rps", "apo"}, Key: "k"}},
 		"invalid_argument": {
 			{Limit: "rps", Key: strings.Repeat("k", 1025)}, {Limit: "rps", Key: strings.Repeat("k", 5<<20)}, {Limit: "no name", Key: "k"},
+			{Limit: "rps", Key: "k", Plan: strings.Repeat("é", 33_000)},
 			{Limit: "rps", Key: "k", Plan: strings.Repeat("p", 5<<20)}, {Limit: "monthly", Key: "k", AnchorDay: 32},
 			{Limits: []string{"rps", "tokens"}, Key: "k", Costs: []int64{1, 2, 3}}, {Limit: "one", Key: "k", Cost: cost(2)},
 		},

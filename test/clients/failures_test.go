@@ -83,7 +83,9 @@ func prepare(t *testing.T, d *driver, nodes []*harness.Node, victim *harness.Nod
 		l.check = check{Limit: limit, Key: ownedKey(t, d, victim, limit, false), Cost: cost(1)}
 		wait.For(t, harness.Slow, "the client to use the node that will fail", func() bool {
 			before := allowedChecks(victim, limit)
-			together(6, func(i int) reply { return l.client.call("check", check{Limit: limit, Key: fmt.Sprint("warm-", i), Cost: cost(0)}) })
+			together(6, func(i int) reply {
+				return l.client.call("check", check{Limit: limit, Key: fmt.Sprint("warm-", i), Cost: cost(0)})
+			})
 			return allowedChecks(victim, limit) > before
 		})
 		return l

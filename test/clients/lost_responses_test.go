@@ -5,11 +5,13 @@ package clients
 import (
 	"bytes"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -106,8 +108,8 @@ func TestLostResponses(t *testing.T) {
 				awaitFree(t, n, "one", d.key(key))
 			}
 		}
-		if log := d.log.text(); bytes.Contains([]byte(log), []byte("a slot")) {
-			t.Errorf("a release whose response was lost is logged as a failure:\n%s", log)
+		if strings.Contains(d.log.text(), "a slot") {
+			t.Error("a release whose response was lost is logged as a failure")
 		}
 	})
 }
@@ -129,6 +131,7 @@ func TestDegradedEstimates(t *testing.T) {
 		b.lose.Store(&loss)
 		c.settle(c.call("check", take), "tokens", 130)
 		expect("only its excess is charged", 230)
+		d.log.await(t, "the usage of tokens may be wrong: 30 were used")
 
 		addr := b.Listener.Addr().String()
 		b.Close()
@@ -138,12 +141,53 @@ func TestDegradedEstimates(t *testing.T) {
 		}
 		d.log.await(t, `(?s)(a charge of 100 for tokens (was not|may not have been) counted.*){2}`)
 		unsent := c.call("check", take)
+		c.settle(unsent, "tokens", 30) // it is not sent either, so it may be repeated
 		l, err := net.Listen("tcp", addr)
 		must(t, err)
 		defer l.Close()
 		go func() { _ = http.Serve(l, b.Config.Handler) }()
 		c.settle(unsent, "tokens", 30)
 		expect("all is charged if the estimate was never sent", 260)
+	})
+}
+
+// A wrong URL is logged and gets no traffic. Alone, it is a failure that leaves no doubt.
+func TestWrongURLs(t *testing.T) {
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limits}).Nodes()[0]
+	unknownCA := httptest.NewUnstartedServer(http.NotFoundHandler())
+	unknownCA.Config.ErrorLog = log.New(io.Discard, "", 0)
+	unknownCA.StartTLS()
+	defer unknownCA.Close()
+	moved := httptest.NewServer(http.RedirectHandler("http://"+n.HTTP, http.StatusPermanentRedirect))
+	defer moved.Close()
+	each(t, overHTTP, func(t *testing.T, d *driver) {
+		for _, wrong := range []string{"http://" + n.Admin, unknownCA.URL, strings.Replace(moved.URL, "http", "https", 1), moved.URL} {
+			options, take := command{URLs: []string{wrong}, Policy: "raise", TimeoutMS: patient.Milliseconds()}, check{Limit: "quota", Key: wrong}
+			if r := d.connectWith(options).call("check", take); r.Failure != "unavailable" {
+				t.Errorf("%s: %+v", wrong, r)
+			}
+			options.URLs = append(options.URLs, "http://"+n.HTTP)
+			c := d.connectWith(options)
+			if allowed, _ := count(t, together(30, func(int) reply { return c.call("check", take) })); allowed != 20 {
+				t.Errorf("beside %s: %d allowed, expected 20", wrong, allowed)
+			}
+			d.log.await(t, wrong+" is left out")
+		}
+	})
+}
+
+func TestEndlessResponse(t *testing.T) {
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for ; r.Context().Err() == nil; time.Sleep(10 * time.Millisecond) {
+			_, _ = io.WriteString(w, " ")
+			w.(http.Flusher).Flush()
+		}
+	}))
+	defer slow.Close()
+	each(t, overHTTP, func(t *testing.T, d *driver) {
+		if r := d.connectWith(command{URLs: []string{slow.URL}, Policy: "deny", TimeoutMS: 300}).call("check", check{Limit: "a", Key: "k"}); !r.Degraded {
+			t.Errorf("%+v, expected the failure policy", r)
+		}
 	})
 }
 

@@ -19,12 +19,13 @@ func saasMiddleware(t *testing.T, p packages.Project) {
 	packages.NeedExpress(t)
 	// The rates do not refill during the test, and the billing day is two weeks away.
 	term := projectTerminal(t, p, strings.ReplaceAll(examples(t, "SaaS plans")[0], "/s", "/24h"))
+	term.run(t, "tokenring limits set default --rate 1/h --burst 10")
 	end := time.Now().UTC().AddDate(0, 0, 14)
 	day := fmt.Sprint(": ", end.Day(), " }")
 	python, express := examples(t, "Python middleware"), examples(t, "Node.js middleware")[0]
 	term.save(t, "plans.py", replaced(t, python[0], ": 17}", day))
 	term.saveProgram(t, "flask_app.py", python[1])
-	term.saveProgram(t, "fastapi_app.py", python[2])
+	term.saveProgram(t, "fastapi_app.py", python[2]+examples(t, "Limits in a handler")[0])
 
 	for i, command := range []string{
 		"python3 -m flask --app flask_app run --port 3000", "python3 -m uvicorn fastapi_app:app --port 3000", "node app.cjs",
@@ -45,6 +46,11 @@ func saasMiddleware(t *testing.T, p packages.Project) {
 		}
 		if pro, unknown := allowed("X-Api-Key: secret-1"), allowed("X-Api-Key: acme"); pro != 30 || unknown != 5 {
 			t.Errorf("%s: of 30 requests, a customer with the pro plan got %d and a stranger %d, expected 30 and 5", command, pro, unknown)
+		}
+		for n := 0; n < 3 && strings.Contains(command, "fastapi"); n++ {
+			if got := sendRaw(t, "127.0.41.1", addr, "GET /export"); got.Status != []int{200, 200, 429}[n] || len(got.Header["Ratelimit"]) != 1+n/2 {
+				t.Errorf("export %d got %d %v", n+1, got.Status, got.Header)
+			}
 		}
 	}
 	term.run(t, "tokenring usage monthly -o csv > usage.csv")

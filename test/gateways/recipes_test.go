@@ -33,6 +33,7 @@ var recipes = map[string]int{
 	"Quota notices":                     2,
 	"LLM budget":                        3,
 	"Python middleware":                 3,
+	"Limits in a handler":               1,
 	"Node.js middleware":                1,
 }
 

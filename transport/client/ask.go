@@ -54,7 +54,8 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	open = g.open
 	var tried []*link
 	var doubtful []int // places of checks that a node may have applied
-	for range len(c.links) + 2 { // one node may only have restarted, and a peek may come before a repeat
+	// One node may only have restarted, and a peek may come before a repeat.
+	for range len(c.links) + 2 {
 		l, pace := g.first, &c.router.turns
 		if l != nil {
 			pace, g.first = &l.direct, nil

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import * as imported from "tokenring";
 
 const { Client, rateLimit } = imported, urls = [process.env.NODE], logged = [];
@@ -32,6 +33,7 @@ test("wrong settings", () => {
 test("wrong calls", async () => {
   for (const [fields, named] of [
     [{ key: undefined }, /key/], [{ key: "" }, /key/], [{ key: {} }, /key/], [{ key: NaN }, /key/], [{ key: "\ud800" }, /key/], [{ cost: NaN }, /cost/],
+    [{ limit: undefined }, /limit/], [{ cost: -1 }, /refund/],
     [{ cost: null }, /cost/], [{ cost: "1" }, /cost/], [{ plan: 1 }, /plan/], [{ anchor_day: 17 }, /anchorDay/], [{ dryRun: "false" }, /dryRun/],
   ]) await assert.rejects(client.check({ limit: "twenty", key: "k", ...fields }), named);
 });
@@ -52,6 +54,9 @@ test("work that fails releases its slot, and a lost slot is logged", async () =>
 test("a signal ends a wait", async () => {
   await client.check({ limit: "rps", key: "js", cost: 5 });
   await assert.rejects(client.wait({ limit: "rps", key: "js", signal: AbortSignal.timeout(50) }), { name: /AbortError|TimeoutError/ });
+  const control = new AbortController(), waiting = client.wait({ limit: "rps", key: "aborted", signal: control.signal });
+  control.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
 });
 
 test("node:http, with a response of its own and an unknown proxy", async () => {
@@ -65,4 +70,19 @@ test("node:http, with a response of its own and an unknown proxy", async () => {
   server.close().closeAllConnections();
   assert.deepEqual(statuses, [200, 200, 200, 402]);
   assert.equal(logged.filter((line) => line.includes("trustedProxies")).length, 1);
+});
+
+test("stacked middleware lists all limits", async () => {
+  const outer = rateLimit({ client, limit: "window" }), inner = rateLimit({ client, limit: "locking" });
+  const server = createServer((req, res) => outer(req, res, () => inner(req, res, () => res.end()))).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { headers } = await fetch(`http://127.0.0.1:${server.address().port}`);
+  server.close().closeAllConnections();
+  assert.match(headers.get("RateLimit"), /^"locking";r=19.*, "window";r=19/);
+});
+
+test("a denial is a 429 for Express, and its log has no key", async () => {
+  const error = await client.slot({ limit: "twenty", key: "hush", cost: 21 }, () => {}).catch((denial) => denial);
+  assert.deepEqual([error.status, error.headers["X-RateLimit-Limit"], error.result.key], [429, "20", "hush"]);
+  assert.doesNotMatch(inspect(error), /hush/);
 });

@@ -13,8 +13,8 @@ from wsgiref.validate import validator
 import httpx
 
 import tokenring
-from tokenring import asgi, wsgi
 
+asgi, wsgi = tokenring.asgi, tokenring.wsgi
 URL = os.environ["NODE"]
 limiter = tokenring.Client([URL], timeout=60, on_failure="raise")
 
@@ -29,6 +29,7 @@ class Arguments(unittest.TestCase):
             ([], {}, "urls"), (["127.0.0.1:8080"], {}, "http://"), (["localhost"], {}, "http://"), (["http://a:b"], {}, "urls"),
             (["http://a/v1/check"], {}, "path"), (["http://me:secret@a"], {}, "token"), (URL, {"timeout": 0}, "timeout"),
             (URL, {"timeout": "1"}, "timeout"), (URL, {"on_failure": "open"}, '"deny"'), (URL, {"token": "a\nb"}, "token"),
+            (URL, {"token": "\n"}, "token"), (["me:secret@a"], {}, "token"), (["http://a?token=secret"], {}, "token"),
         ]:
             with self.subTest(urls=urls, **options), self.assertRaisesRegex((TypeError, ValueError), named) as raised:
                 tokenring.Client(urls, **options)
@@ -37,6 +38,7 @@ class Arguments(unittest.TestCase):
     def test_wrong_calls(self):
         for key, options, named in [
             (None, {}, "key"), ("", {}, "key"), (b"k", {}, "key"), (True, {}, "key"), ("\ud800", {}, "key"), (["a", "b"], {}, "key"),
+            ("k", {"cost": -1}, "refund"),
             ("k", {"cost": 1.5}, "cost"), ("k", {"cost": None}, "cost"), ("k", {"plan": 1}, "plan"), ("k", {"anchor_day": "17"}, "anchor_day"),
         ]:
             with self.subTest(key=key, **options), self.assertRaisesRegex((TypeError, tokenring.Refused), named):
@@ -84,6 +86,9 @@ class Sync(unittest.TestCase):
         with self.assertRaises(ZeroDivisionError), limiter.slot("one", "fails"):
             1 / 0
         self.assertTrue(free("fails"))
+
+    def test_slot_is_no_decorator(self):
+        self.assertFalse(callable(limiter.slot("one", "decorated")))
 
     def test_own_lease(self):
         lease = limiter.check("one", "own").lease
@@ -141,6 +146,24 @@ class Async(unittest.TestCase):
         for steps in range(15):
             asyncio.run(cancel_after(steps))
             self.assertEqual((free(f"cancelled-{steps}"), limiter.check("tokens", f"cancelled-{steps}", cost=0).used), (True, 1), steps)
+
+    def test_silent_node(self):
+        """A cancelled check ends, and a check does not queue behind charges."""
+        async def calls(url):
+            async with tokenring.AsyncClient([url], timeout=3600) as client:
+                for steps in range(20):
+                    task = asyncio.create_task(client.check("quota", "silent"))
+                    for _ in range(steps):
+                        await asyncio.sleep(0)
+                    task.cancel()
+            client = tokenring.AsyncClient([url], timeout=0.2)
+            charges = [asyncio.create_task(client.charge("quota", "silent", 1)) for _ in range(200)]
+            await asyncio.sleep(0.01)
+            await client.check("quota", "silent")
+            return sum(charge.done() for charge in charges)
+
+        with socket.create_server(("127.0.0.1", 0), backlog=500) as silent, self.assertLogs("tokenring"):
+            self.assertLess(asyncio.run(asyncio.wait_for(calls(f"http://127.0.0.1:{silent.getsockname()[1]}"), 60)), 150)
 
     @unittest.skipUnless(os.environ.get("SPEED"), "on a busy machine, the response may take longer than the grace")
     def test_blocked_loop(self):

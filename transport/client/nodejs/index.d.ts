@@ -4,8 +4,7 @@ export type Key = string | number | bigint;
 
 /** One limit, or several that must all allow the check. `key` and `cost` are one for all, or an array with one for each. */
 export interface Check {
-  /** The default is the limit named `default`. */
-  limit?: string | readonly string[];
+  limit: string | readonly string[];
   key: Key | readonly Key[];
   /** The default is 1. A cost of 0 peeks. */
   cost?: number | readonly number[];
@@ -26,11 +25,11 @@ export interface Refund extends Omit<Check, "dryRun"> {
 }
 
 export interface Wait {
-  limit?: string;
+  limit: string;
   key: Key;
   cost?: number;
   plan?: string | null;
-  /** The longest wait. By default there is no bound. */
+  /** The longest wait for tokens. By default there is no bound. The client's timeout bounds each check. */
   timeout?: number;
   /** Ends the wait. Tokens that are reserved already are not refunded. */
   signal?: AbortSignal;
@@ -104,9 +103,9 @@ export class Client {
   /** Runs a check, and holds its slots until the promise of `work` settles. It rejects with RateLimited if the check is denied. */
   slot<T>(check: Omit<Check, "dryRun">, work: (result: Result) => T | PromiseLike<T>): Promise<T>;
   /** Gives whether the lease was still valid. It rejects with Unavailable if no node responds. */
-  renew(lease: string): Promise<boolean>;
+  renew(lease: string | undefined): Promise<boolean>;
   /** Gives whether the lease was still valid. It rejects with Unavailable if no node responds. */
-  release(lease: string): Promise<boolean>;
+  release(lease: string | undefined): Promise<boolean>;
 }
 
 export class TokenringError extends Error {
@@ -131,13 +130,18 @@ export class Unavailable extends TokenringError {
 export class RateLimited extends TokenringError {
   constructor(result: Result);
   readonly result: Result;
+  /** 429. Express responds with it and with `headers` if no handler catches the error. */
+  readonly status: number;
+  readonly headers: Record<string, string>;
 }
 
 /** `choose` returns it to let a request pass without a check. Returning nothing is an error, so that a mistake is no bypass. */
 export const SKIP: unique symbol;
 
 /** The check of a request. Without a key, the client's address is limited. */
-export interface Choice extends Omit<Check, "key"> {
+export interface Choice extends Omit<Check, "limit" | "key"> {
+  /** The default is the limit named `default`. */
+  limit?: Check["limit"];
   key?: Key | null | readonly (Key | null | undefined)[];
   /** A request that has to wait for a rate is delayed by up to this time instead of being denied. */
   maxWait?: number;
@@ -164,6 +168,7 @@ export interface HttpRequest {
 export interface HttpResponse extends Closes {
   statusCode: number;
   readonly headersSent: boolean;
+  getHeader(name: string): unknown;
   setHeader(name: string, value: string): unknown;
   end(body: string): unknown;
 }

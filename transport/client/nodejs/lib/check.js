@@ -19,8 +19,8 @@ const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /** A check whose arguments have the right types. The node validates the rest. */
 class Call {
-  /** @param {import("../index").Check} check @param {Mode} [mode] */
-  constructor({ limit = "default", key, cost = 1, plan, anchorDay, dryRun = false }, mode = {}) {
+  /** @param {import("../index").Check} check @param {Mode} [mode] @param {boolean} [refunds] */
+  constructor({ limit, key, cost = 1, plan, anchorDay, dryRun = false }, mode = {}, refunds = false) {
     const names = typeof limit === "string" ? limit.split(",").map((name) => name.trim()) : limit;
     if (!Array.isArray(names) || names.some((name) => typeof name !== "string")) throw wrongType("limit", "a name or an array of names", limit);
     if (names.length === 0 || names.includes("")) throw invalid("limit: is empty: expected the name of a limit");
@@ -31,6 +31,11 @@ class Call {
     this.several = names.length > 1 || typeof limit !== "string";
     this.keys = each("key", key, names.length).map(keyOf);
     this.costs = each("cost", cost, names.length).map((one) => whole("cost", one));
+    const negative = this.costs.find((one) => one < 0); // which a client of the middleware could use as a refund
+    if (negative) throw invalid(`cost: is ${negative}: expected a number of tokens from 0 on; refund returns tokens`);
+    this.refunds = refunds;
+    /** @type {(() => void) | undefined} called if no node has received it */
+    this.ifUnsent = undefined;
     this.plan = plan || undefined;
     this.anchorDay = anchorDay === undefined || anchorDay === null ? undefined : whole("anchorDay", anchorDay);
     /** @type {Mode} */
@@ -44,7 +49,7 @@ class Call {
 
   /** Whether it is a charge or a refund. */
   settles() {
-    return this.mode.charge === true || this.costs.some((cost) => cost < 0);
+    return this.mode.charge === true || this.refunds;
   }
 
   /**
@@ -52,7 +57,7 @@ class Call {
    * @param {Mode} [more]
    */
   json(more) {
-    const { limits, keys, costs } = this;
+    const { limits, keys } = this, costs = this.refunds ? this.costs.map((one) => -one) : this.costs;
     const who = this.several ? { limits, keys } : { limit: limits[0], key: keys[0] };
     const cost = costs.some((one) => one !== costs[0]) ? { costs } : { cost: costs[0] };
     return JSON.stringify(Object.assign(who, cost, { plan: this.plan, anchor_day: this.anchorDay }, this.mode, more));
@@ -68,19 +73,16 @@ class Call {
   }
 
   /**
-   * Returns the charge or refund that brings one limit of this allowed check to what was used, or null if none is due.
-   * @param {number} at @param {number} used @param {Decision} decision of that limit
-   * @param {boolean} delivered false if no node has received the check
+   * Returns a charge for one limit of this check, or a refund if a negative amount is due.
+   * @param {number} at @param {number} due @param {string | undefined} period
    */
-  settlement(at, used, { degraded, period }, delivered) {
-    const due = delivered ? used - this.costs[at] : used;
-    if (due === 0 || (due < 0 && degraded && !period)) return null; // a refund of tokens that were never taken would exceed the limit
+  settlement(at, due, period) {
     const { limits, keys, plan, anchorDay } = this;
     /** @type {Mode} */
     const mode = due > 0 ? { charge: true } : { period };
-    if (anchorDay === undefined) return new Call({ limit: limits[at], key: keys[at], cost: due, plan }, mode);
+    if (anchorDay === undefined) return new Call({ limit: limits[at], key: keys[at], cost: Math.abs(due), plan }, mode, due < 0);
     // A billing day needs a limit that has billing days, so the other limits get a peek.
-    return new Call({ limit: limits, key: keys, cost: limits.map((_, i) => (i === at ? due : 0)), plan, anchorDay }, mode);
+    return new Call({ limit: limits, key: keys, cost: limits.map((_, i) => (i === at ? Math.abs(due) : 0)), plan, anchorDay }, mode, due < 0);
   }
 }
 
@@ -99,8 +101,12 @@ function whole(name, value) {
 
 /** @param {string} text */
 function isKey(text) {
-  const fits = text.length <= MAX_KEY / 3 || (text.length <= MAX_KEY && new TextEncoder().encode(text).length <= MAX_KEY);
-  return text !== "" && fits && !LONE_SURROGATE.test(text);
+  return text !== "" && fits(text, MAX_KEY) && !LONE_SURROGATE.test(text);
+}
+
+/** @param {string} text @param {number} bytes of UTF-8 */
+function fits(text, bytes) {
+  return text.length <= bytes / 3 || (text.length <= bytes && new TextEncoder().encode(text).length <= bytes);
 }
 
 /** @param {unknown} key */
@@ -132,4 +138,4 @@ function resultOf(body, headers) {
   };
 }
 
-module.exports = { Call, keyFor, resultOf, whole };
+module.exports = { Call, fits, keyFor, resultOf, whole };

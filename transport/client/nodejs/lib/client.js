@@ -3,7 +3,7 @@
 
 const { setTimeout: timer } = require("node:timers/promises");
 const { Call, whole } = require("./check");
-const { Core, LONGEST_WAIT, cores } = require("./core");
+const { Core, LONGEST_WAIT, cores, estimates } = require("./core");
 const { RateLimited, duration, expectFields, invalid, wrongType } = require("./errors");
 const { Pacer } = require("./pacer");
 
@@ -33,43 +33,50 @@ class Client {
   async charge(charge) {
     expectFields("charge", charge, FIELDS);
     if (charge.cost === undefined) throw wrongType("cost", "a whole number", undefined);
-    return (await coreOf(this).decide(unsigned(new Call(charge, { charge: true })))).result;
+    return (await coreOf(this).decide(new Call(charge, { charge: true }))).result;
   }
 
   /** @param {import("../index").Refund} refund */
   async refund(refund) {
     expectFields("refund", refund, [...FIELDS, "period"]);
-    const call = unsigned(new Call(refund, { period: refund.period }));
-    call.costs = call.costs.map((cost) => -cost);
-    return (await coreOf(this).decide(call)).result;
+    return (await coreOf(this).decide(new Call(refund, { period: refund.period }, true))).result;
   }
 
   /** @param {Result} estimate @param {number} used @param {{limit?: string}} [options] */
   async settle(estimate, used, options = {}) {
     expectFields("settle", options, ["limit"]);
     if (whole("used", used) < 0 || used > MAX_COST) throw invalid(`used: is ${used}: expected the tokens that were used, 0 to ${MAX_COST}`);
-    const outcome = coreOf(this).outcomes.get(estimate), limits = outcome?.call.limits ?? [];
+    const outcome = estimates.get(estimate), limits = outcome?.call.limits ?? [];
     const { limit } = options, at = limit === undefined ? 0 : limits.indexOf(limit);
     if (limit === undefined && limits.length > 1) throw invalid(`limit: is missing: expected the one to settle, of ${limits.join(", ")}`);
     if (!outcome || at < 0 || outcome.settled?.has(at)) {
       throw invalid("nothing to settle: expected the result of an allowed check of this limit, and only once");
     }
     if (at !== limits.lastIndexOf(limits[at])) throw invalid(`limit: the check has several keys for "${limit}": expected charge or refund for each`);
-    outcome.settled = new Set([...(outcome.settled ?? []), at]);
-    const call = outcome.call.settlement(at, used, outcome.decision.results?.[at] ?? outcome.decision, outcome.delivered);
-    return call && (await coreOf(this).decide(call)).result;
+    const settled = (outcome.settled = (outcome.settled ?? new Set()).add(at)), part = outcome.decision.results?.[at] ?? outcome.decision;
+    const estimated = outcome.call.costs[at], unknown = outcome.delivered && part.degraded && !part.period;
+    if (unknown && used + estimated > 0) {
+      coreOf(this).logger.error(`tokenring: the usage of ${limits[at]} may be wrong: ${used} were used, ` +
+        `and its estimate of ${estimated} is degraded, so it may or may not have been counted`);
+    }
+    const due = outcome.delivered ? used - estimated : used;
+    if (due === 0 || (due < 0 && unknown)) return null; // a refund of tokens that were never taken would exceed the limit
+    const call = outcome.call.settlement(at, due, part.period);
+    call.ifUnsent = () => settled.delete(at);
+    return (await coreOf(this).decide(call)).result;
   }
 
   /** @param {import("../index").Wait} wait */
   async wait(wait) {
     expectFields("wait", wait, ["limit", "key", "cost", "plan", "timeout", "signal"]);
     const { timeout = Infinity, signal } = wait, call = new Call(wait), pacer = /** @type {Pacer} */ (pacers.get(this));
-    if (!call.changes() || call.settles()) throw invalid(`cost: is ${call.costs[0]}: expected at least 1 to wait for`);
+    if (!call.changes()) throw invalid(`cost: is ${call.costs[0]}: expected at least 1 to wait for`);
     const end = performance.now() + duration("timeout", timeout), left = () => Math.max(end - performance.now(), 0);
     for (let denials = 1; ; denials++) {
       if (signal?.aborted) throw signal.reason;
       call.mode.max_wait_ms = Math.max(Math.floor(Math.min(left(), LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
       const { decision, result } = await coreOf(this).decide(call);
+      if (signal?.aborted) throw signal.reason;
       pacer.learn(call, decision);
       if (result.allowed) {
         const most = left(), paced = result.degraded && !decision.wait_ms;
@@ -103,12 +110,12 @@ class Client {
     }
   }
 
-  /** @param {string} lease */
+  /** @param {string | undefined} lease */
   renew(lease) {
     return coreOf(this).lease("PUT", lease);
   }
 
-  /** @param {string} lease */
+  /** @param {string | undefined} lease */
   release(lease) {
     return coreOf(this).lease("DELETE", lease);
   }
@@ -119,13 +126,6 @@ function coreOf(client) {
   const core = cores.get(client);
   if (!core) throw wrongType("client", "a Client", client);
   return core;
-}
-
-/** @param {Call} call */
-function unsigned(call) {
-  const least = Math.min(...call.costs);
-  if (least < 0) throw invalid(`cost: is ${least}: expected a number of tokens from 0 on`);
-  return call;
 }
 
 /**

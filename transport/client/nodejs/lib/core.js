@@ -4,14 +4,13 @@
 const { Refused, TokenringError, Unavailable, duration, expectFields } = require("./errors");
 const { resultOf } = require("./check");
 const { Attempts, Nodes } = require("./nodes");
+const { Turns } = require("./turns");
 
 /** @typedef {import("./check").Call} Call */
 /** @typedef {import("./check").Decision} Decision */
 /** @typedef {import("../index").Result} Result */
 /** @typedef {{call: Call, decision: Decision, result: Result, delivered: boolean}} Outcome delivered: a node may have received the call */
 
-// More checks at once would only queue in the node or the event loop until they time out, and a flood would fail open.
-const MAX_IN_FLIGHT = 32;
 const LOG_EVERY = 10e3; // ms between equal complaints
 const LONGEST_WAIT = 24 * 3600e3; // ms that one check asks to wait, or one timer sleeps
 // Not X-RateLimit-Lease, with which a client could release its own slot.
@@ -32,13 +31,8 @@ class Core {
     this.logger = logger;
     /** @type {Map<string, number>} */
     this.logged = new Map();
-    this.inFlight = 0;
-    /** @type {(() => void)[]} */
-    this.queued = [];
-    /** @type {(() => void)[]} the head of the queue, reversed, since shift is slow on a long array */
-    this.next = [];
-    /** @type {WeakMap<Result, Outcome & {settled?: Set<number>}>} */
-    this.outcomes = new WeakMap();
+    this.checks = new Turns();
+    this.settlements = new Turns(); // an outage does not cut their queue short
   }
 
   /**
@@ -57,9 +51,8 @@ class Core {
    * @param {Call} call @returns {Promise<Outcome>}
    */
   async decide(call, held = false) {
-    const outages = this.nodes.outages;
-    if (this.inFlight < MAX_IN_FLIGHT) this.inFlight++;
-    else await new Promise((resolve) => this.queued.push(() => resolve(undefined)));
+    const outages = this.nodes.outages, turns = call.settles() ? this.settlements : this.checks;
+    await turns.take();
     try {
       if (outages !== this.nodes.outages && !call.settles()) { // or each queued check would wait for its own timeout
         throw new Unavailable("no node has responded to the checks before this one", false);
@@ -67,13 +60,11 @@ class Core {
       const answer = await this.send(call, held ? "details, release-on-close" : "details");
       return this.outcome(call, /** @type {Decision} */ (answer.body), headersOf(answer.headers), true);
     } catch (error) {
+      if (error instanceof Unavailable && !error.inDoubt) call.ifUnsent?.();
       if (!(error instanceof Unavailable) || this.onFailure === "throw") throw error;
       return this.fail(call, error);
     } finally {
-      if (this.next.length === 0 && this.queued.length > 0) [this.next, this.queued] = [this.queued.reverse(), []];
-      const wake = this.next.pop();
-      if (wake) wake();
-      else this.inFlight--;
+      turns.end();
     }
   }
 
@@ -104,7 +95,7 @@ class Core {
   /** @param {Call} call @param {Unavailable} error */
   fail(call, error) {
     if (call.settles()) { // each one, since it is lost usage
-      this.logger.error(`tokenring: a ${call.mode.charge ? "charge" : "refund"} of ${call.costs.map(Math.abs)} for ${call.limits} ` +
+      this.logger.error(`tokenring: a ${call.mode.charge ? "charge" : "refund"} of ${call.costs} for ${call.limits} ` +
         `${error.inDoubt ? "may not have been counted" : "was not counted"}: ${error.message}`);
     } else {
       this.complain(`rate limit check failed, so onFailure=${this.onFailure} decides`, error);
@@ -116,15 +107,16 @@ class Core {
   /** @param {Call} call @param {Decision} decision @param {Record<string, string>} headers @param {boolean} delivered */
   outcome(call, decision, headers, delivered) {
     const outcome = { call, decision, result: resultOf(decision, headers), delivered };
-    if (decision.allowed && !call.settles() && !call.mode.dry_run) this.outcomes.set(outcome.result, outcome);
+    if (decision.allowed && !call.settles() && !call.mode.dry_run) estimates.set(outcome.result, outcome);
     return outcome;
   }
 
   /**
    * Renews (PUT) or releases (DELETE) a lease, and gives whether it was still valid.
-   * @param {"PUT" | "DELETE"} method @param {string} lease
+   * @param {"PUT" | "DELETE"} method @param {string | undefined} lease
    */
   async lease(method, lease) {
+    if (lease === undefined) return false; // of a denied or degraded result
     if (typeof lease !== "string" || lease === "") throw new TypeError("lease: expected the lease of an allowed check of a concurrency limit");
     const attempts = new Attempts(this.nodes);
     try {
@@ -178,4 +170,7 @@ function headersOf(all) {
 /** @type {WeakMap<object, Core>} by client, which has no other way to show its core only to the middleware */
 const cores = new WeakMap();
 
-module.exports = { Core, LONGEST_WAIT, cores };
+/** @type {WeakMap<Result, Outcome & {settled?: Set<number>}>} the results that can be settled */
+const estimates = new WeakMap();
+
+module.exports = { Core, LONGEST_WAIT, cores, estimates };

@@ -30,6 +30,10 @@ class RateLimited extends TokenringError {
   constructor(result) {
     super(`denied by limit "${result.limit}": ` + (result.retryAfterMs === null ? "waiting would not help" : `retry in ${result.retryAfterMs} ms`));
     this.result = result;
+    Object.defineProperty(this, "result", { enumerable: false }); // keeps a secret key out of logs
+    // Express responds with these to an error that no handler has caught.
+    this.status = 429;
+    this.headers = result.headers;
   }
 }
 

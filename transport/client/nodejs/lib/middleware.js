@@ -110,9 +110,9 @@ function callOf(returned, address) {
    * @param {import("../index").Key | null | undefined} chosen
    */
   const keyOf = (chosen) => (typeof chosen === "string" ? keyFor(chosen || address) : chosen ?? keyFor(address));
-  const { key, maxWait = 0 } = choice, waitMs = Math.floor(Math.min(duration("maxWait", maxWait), LONGEST_WAIT));
+  const { limit = "default", key, maxWait = 0 } = choice, waitMs = Math.floor(Math.min(duration("maxWait", maxWait), LONGEST_WAIT));
   const keys = Array.isArray(key) ? key.map(keyOf) : keyOf(/** @type {import("../index").Key | null | undefined} */ (key));
-  return new Call({ ...choice, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
+  return new Call({ ...choice, limit, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
 }
 
 /**
@@ -136,7 +136,10 @@ function untilClosed({ socket }, res, release) {
 /** @param {Req} req @param {Res} res @param {import("../index").Result} result */
 function describe(req, res, result) {
   req.tokenring = result;
-  for (const name in result.headers) res.setHeader(name, result.headers[name]);
+  for (const name in result.headers) {
+    const earlier = name.startsWith("RateLimit") && res.getHeader(name); // each of several middlewares adds its limits to these lists
+    res.setHeader(name, earlier ? `${result.headers[name]}, ${earlier}` : result.headers[name]);
+  }
 }
 
 /**

@@ -1,6 +1,7 @@
 "use strict";
 // The nodes of a client, their health, and one request with failover.
 
+const { fits } = require("./check");
 const { Refused, Unavailable, invalid } = require("./errors");
 
 /** @typedef {{url: string, up: boolean, probeAt: number, reported: boolean}} Node up: it has responded, and has not failed since */
@@ -10,7 +11,7 @@ const { Refused, Unavailable, invalid } = require("./errors");
 
 const PROBE_EVERY = 1000; // ms between probes of a node that has failed
 const GRACE = 50; // ms to read a response that may have arrived while the event loop was blocked
-const MAX_BODY = 64 << 10; // characters; a node reads as many bytes
+const MAX_BODY = 64 << 10; // bytes that a node reads
 const TIMED_OUT = "timed out";
 
 class Nodes {
@@ -59,8 +60,8 @@ class Nodes {
   async probe(node, ms) {
     const outcome = await this.exchange(`${node.url}/readyz`, "GET", {}, undefined, ms);
     if ("trouble" in outcome) return outcome.trouble;
-    node.up = ![502, 503, 504].includes(outcome.status);
-    return node.up ? "" : "not ready";
+    node.up = outcome.status === 200;
+    return node.up ? "" : `not ready, or no HTTP port of a node: status ${outcome.status}`;
   }
 
   /**
@@ -126,7 +127,7 @@ class Attempts {
    * @param {string} method @param {string} path @param {string} [json] @param {string} [prefer] @returns {Promise<Answer | null>}
    */
   async send(method, path, json, prefer) {
-    if (json && json.length > MAX_BODY) throw invalid(`the check has ${json.length} characters: expected at most ${MAX_BODY} bytes`);
+    if (json && !fits(json, MAX_BODY)) throw invalid(`the check has ${json.length} characters: expected at most ${MAX_BODY} bytes`);
     const { nodes } = this, node = this.left[0];
     // A probe cannot be in doubt, so it goes first to a node that may have stalled.
     const trouble = !node.up && this.left.length > 1 && (await nodes.probe(node, this.patience()));
@@ -134,12 +135,13 @@ class Attempts {
     const outcome = await nodes.exchange(node.url + path, method, prefer ? { ...nodes.headers, prefer } : nodes.headers, json, this.patience());
     if ("trouble" in outcome) return this.fail(outcome);
     const { status } = outcome, body = parse(outcome.text), refusal = objectOf(body.error);
-    if (status >= 400 && status < 500 && "code" in refusal) {
-      node.up = true;
+    if (status >= 400 && status < 500 && refusal.code && !(json && refusal.code === "not_found")) { // as from the admin port
+      if (refusal.code !== "not_found") node.up = true;
       throw new Refused(String(refusal.code), String(refusal.message));
     }
     if ((status !== 200 && status !== 429) || !(json ? typeof body.allowed === "boolean" : "status" in body)) {
-      return this.fail({ trouble: `status ${status}, and no response of a node's HTTP port`, lost: status < 300 || status >= 500 });
+      const message = refusal.message ? `: ${String(refusal.message).slice(0, 200)}` : "";
+      return this.fail({ trouble: `status ${status}, and no response of a node's HTTP port${message}`, lost: status < 300 || status >= 500 });
     }
     node.up = true;
     node.reported = false;
@@ -180,14 +182,15 @@ class Attempts {
 /** @param {string} text */
 function baseOf(text) {
   const expected = "expected the HTTP port of a node, such as http://127.0.0.1:8080";
+  // The message must not repeat a secret.
+  if (/[@?]/.test(text)) throw new TypeError("urls: a URL has a user or a query: expected a token in the option token");
   let url;
   try {
     url = new URL(text);
   } catch {
-    throw new TypeError(`urls: ${JSON.stringify(text.replace(/.*@/, ""))} is not valid: ${expected}`);
+    throw new TypeError(`urls: ${JSON.stringify(text)} is not valid: ${expected}`);
   }
-  if (url.username || url.password) throw new TypeError("urls: a URL has a user or a password: expected a token in the option token");
-  if (!/^https?:$/.test(url.protocol) || url.search || url.hash) throw new TypeError(`urls: ${JSON.stringify(text)} is not valid: ${expected}`);
+  if (!/^https?:$/.test(url.protocol) || url.hash) throw new TypeError(`urls: ${JSON.stringify(text)} is not valid: ${expected}`);
   const base = url.origin + url.pathname.replace(/\/+$/, "");
   if (base.endsWith("/v1/check")) throw new TypeError(`urls: ${JSON.stringify(text)} has the path of the API: ${expected}`);
   return base;
@@ -211,8 +214,9 @@ function parse(text) {
 function failureOf(error) {
   let cause = objectOf(objectOf(error).cause ?? error);
   if (Array.isArray(cause.errors)) cause = objectOf(cause.errors[0]); // a name with several addresses
-  const unsent = cause.syscall === "connect" || cause.syscall === "getaddrinfo" || /CERT|_SIGNATURE$|CONNECT_TIMEOUT/.test(String(cause.code));
-  return { trouble: `${unsent ? "cannot connect" : "no response of a node's HTTP port"}: ${cause.message}`, lost: !unsent };
+  const unsent = cause.syscall === "connect" || cause.syscall === "getaddrinfo" ||
+    /CERT|_SIGNATURE|WRONG_VERSION_NUMBER|CONNECT_TIMEOUT|unexpected redirect|bad port/.test(String(cause.code ?? cause.message));
+  return { trouble: `${unsent ? "cannot connect" : "no response of a node's HTTP port, or one with TLS"}: ${cause.message}`, lost: !unsent };
 }
 
 module.exports = { Attempts, Nodes };

@@ -7,10 +7,13 @@
 AsyncClient has the same methods. tokenring.wsgi and tokenring.asgi have middleware.
 """
 
+from . import asgi, wsgi
 from ._async import AsyncClient
 from ._check import Check, Result
 from ._errors import Error, RateLimited, Refused, Unavailable
 from ._guard import SKIP, Request, Skip
 from ._sync import Client
 
-__all__ = ["SKIP", "AsyncClient", "Check", "Client", "Error", "RateLimited", "Refused", "Request", "Result", "Skip", "Unavailable"]
+__all__ = [
+    "SKIP", "AsyncClient", "Check", "Client", "Error", "RateLimited", "Refused", "Request", "Result", "Skip", "Unavailable", "asgi", "wsgi",
+]

@@ -10,19 +10,25 @@ from contextlib import asynccontextmanager
 
 import httpx
 
-from ._check import Call, Costs, Keys, Limits, Result
-from ._core import MAX_IN_FLIGHT, Core, Policy, charge_of, deadline, refund_of, renewal_interval
+from ._check import Call, Costs, Key, Keys, Limits, Result
+from ._core import MAX_IN_FLIGHT, Core, Policy, deadline, renewal_interval
 from ._errors import Error, RateLimited
-from ._nodes import Send, Spawn, Steps, T
+from ._nodes import Response, Send, Spawn, Steps, T
 
 GRACE = 0.05  # seconds to read a response that may have arrived while the event loop was blocked
+
+
+def _abort(task: asyncio.Task[T]) -> None:
+    """Cancels a task until it ends. anyio can swallow a cancellation while it connects."""
+    if task.cancel():
+        task.get_loop().call_later(GRACE, _abort, task)
 
 
 class _Pool:
     """The connections of one event loop. Each request has a transport to itself, since a shared one slows down as it grows."""
 
     def __init__(self) -> None:
-        self.turns = asyncio.Semaphore(MAX_IN_FLIGHT)
+        self.turns = {settles: asyncio.Semaphore(MAX_IN_FLIGHT) for settles in (False, True)}
         self.idle: list[httpx.AsyncHTTPTransport] = []
         self.tasks: set[asyncio.Task[object]] = set()  # that aclose waits for; the loop would not keep them alive
 
@@ -62,13 +68,13 @@ class AsyncClient:
 
     async def charge(self, limit: Limits, key: Keys, cost: Costs, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
         """Counts tokens that are spent already, even beyond the limit. It is never sent twice."""
-        return await self._finish(self._decide(charge_of(limit, key, cost, plan, anchor_day)))
+        return await self._finish(self._decide(Call(limit, key, cost, plan, anchor_day, charge=True)))
 
     async def refund(
         self, limit: Limits, key: Keys, cost: Costs = 1, *, plan: str | None = None, anchor_day: int | None = None, period: str | None = None,
     ) -> Result:
         """Returns tokens. With the period of the result that took them, a quota's next period is not credited. It is never sent twice."""
-        return await self._finish(self._decide(refund_of(limit, key, cost, plan, anchor_day, period)))
+        return await self._finish(self._decide(Call(limit, key, cost, plan, anchor_day, refunds=True, period=period)))
 
     async def settle(self, estimate: Result, used: int, *, limit: str | None = None) -> Result | None:
         """Charges or refunds the difference between an allowed check and what was used. It returns None if nothing is due."""
@@ -77,7 +83,7 @@ class AsyncClient:
             return None
         return await self._finish(self._decide(call))
 
-    async def wait(self, limit: str, key: str | int, *, cost: int = 1, plan: str | None = None, timeout: float | None = None) -> Result:
+    async def wait(self, limit: str, key: Key, *, cost: int = 1, plan: str | None = None, timeout: float | None = None) -> Result:
         """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once."""
         call, end = Call(limit, key, cost, plan, None), deadline(timeout)
         denials = itertools.count(1)
@@ -100,11 +106,11 @@ class AsyncClient:
         finally:
             await release()
 
-    async def renew(self, lease: str) -> bool:
+    async def renew(self, lease: str | None) -> bool:
         """Renews the lease of a check, and returns whether it was still valid. It raises Unavailable if no node responds."""
         return await self._run(self._core.lease("PUT", lease))
 
-    async def release(self, lease: str) -> bool:
+    async def release(self, lease: str | None) -> bool:
         """Releases the lease of a check, and returns whether it was still valid. It raises Unavailable if no node responds."""
         return await self._finish(self._run(self._core.lease("DELETE", lease)))
 
@@ -167,7 +173,7 @@ class AsyncClient:
 
     async def _decide(self, call: Call, held: bool = False) -> Result:
         outages = self._core.nodes.outages
-        async with self._pool().turns:
+        async with self._pool().turns[call.settles]:
             return await self._run(self._core.decide(call, outages, held))
 
     async def _run(self, steps: Steps[T]) -> T:
@@ -179,12 +185,12 @@ class AsyncClient:
                     step = next(steps)
                 else:
                     outcome = await self._send(step)
-                    step = steps.send(outcome) if isinstance(outcome, httpx.Response) else steps.throw(outcome)
+                    step = steps.send(outcome) if isinstance(outcome, Response) else steps.throw(outcome)
         except StopIteration as stop:
             value: T = stop.value
             return value
 
-    async def _send(self, step: Send) -> httpx.Response | httpx.RequestError:
+    async def _send(self, step: Send) -> Response | Exception:
         loop = asyncio.get_running_loop()
         step.request.extensions = {"timeout": {"connect": step.seconds * 0.9}}  # ends first, since it leaves no doubt
         task, end = self._spawn(self._exchange(step.request)), loop.time() + step.seconds
@@ -194,16 +200,16 @@ class AsyncClient:
                 await asyncio.wait([task], timeout=GRACE)
             return task.result() if task.done() else httpx.ReadTimeout("")
         finally:
-            task.cancel()
+            _abort(task)
 
-    async def _exchange(self, request: httpx.Request) -> httpx.Response | httpx.RequestError:
+    async def _exchange(self, request: httpx.Request) -> Response | Exception:
         pool, nodes = self._pool(), self._core.nodes
         transport = pool.idle.pop() if pool.idle else httpx.AsyncHTTPTransport(verify=nodes.tls, limits=nodes.limits)
-        outcome: httpx.Response | httpx.RequestError
+        outcome: Response | Exception
         try:
-            outcome = await transport.handle_async_request(request)
-            await outcome.aread()
-        except httpx.RequestError as error:
+            response = await transport.handle_async_request(request)
+            outcome = Response(response.status_code, response.headers, await response.aread())
+        except Exception as error:  # older versions of httpx pass on those of ssl and anyio
             outcome = error
         except BaseException:
             await transport.aclose()  # a cancelled request can leave its connection in any state

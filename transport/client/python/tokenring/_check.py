@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TypedDict
+from uuid import UUID
 
-from ._errors import invalid
+from ._errors import invalid, log
 
 Limits = str | Sequence[str]
-Keys = str | int | Sequence[str | int]
+Key = str | int | UUID
+Keys = Key | Sequence[Key]
 Costs = int | Sequence[int]
 Fields = dict[str, object]  # of a request
 
@@ -26,7 +28,7 @@ class Check:
     """
 
     limit: Limits = "default"
-    key: str | int | None | Sequence[str | int | None] = None
+    key: Key | None | Sequence[Key | None] = None
     _: KW_ONLY
     cost: Costs = 1
     plan: str | None = None
@@ -74,14 +76,17 @@ class Take:
         """Returns the charge or refund that brings the take to what was used, or None if none is due."""
         call = self.call
         due = used if self.counted is False else used - call.costs[self.at]
+        if self.counted is None and (used or due):
+            log.error("the usage of %s may be wrong: %d were used, and its estimate of %d is degraded, so it may or may not have been counted",
+                      call.limits[self.at], used, call.costs[self.at])
         if due == 0 or due < 0 and not self.counted:  # a refund of tokens that were never taken would exceed the limit
             return None
         mode = {"charge": due > 0, "period": due < 0 and self.period}
         if call.anchor_day is None:
-            return Call(call.limits[self.at], call.keys[self.at], due, call.plan, None, **mode)
+            return Call(call.limits[self.at], call.keys[self.at], abs(due), call.plan, None, refunds=due < 0, **mode)
         # A billing day needs a limit that has billing days, so the other limits get a peek.
-        costs = [due if at == self.at else 0 for at in range(len(call.limits))]
-        return Call(call.limits, call.keys, costs, call.plan, call.anchor_day, **mode)
+        costs = [abs(due) if at == self.at else 0 for at in range(len(call.limits))]
+        return Call(call.limits, call.keys, costs, call.plan, call.anchor_day, refunds=due < 0, **mode)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -94,7 +99,7 @@ class Result:
 
     allowed: bool
     limit: str
-    key: str
+    key: str = field(repr=False)  # only a node knows whether it is secret
     burst: int = 0  # -1 if the key is unlimited
     remaining: int = 0  # -1 if the key is unlimited
     retry_after: float | None = 0
@@ -109,7 +114,7 @@ class Result:
     lease: str | None = field(default=None, repr=False)  # a credential, which contains the key
     node: str | None = None
     results: tuple[Result, ...] = ()
-    headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # for the response to your client
+    headers: dict[str, str] = field(default_factory=dict, repr=False)  # for the response to your client
 
     _body: Decision = field(default_factory=lambda: Decision(), repr=False)
     _unsettled: list[Take] = field(default_factory=list, repr=False)
@@ -118,7 +123,7 @@ class Result:
         return self.allowed
 
 
-def result_of(body: Decision, headers: Mapping[str, str]) -> Result:
+def result_of(body: Decision, headers: dict[str, str]) -> Result:
     def seconds(ms: int) -> float | None:
         return None if ms < 0 else ms / 1000
 
@@ -135,9 +140,11 @@ def result_of(body: Decision, headers: Mapping[str, str]) -> Result:
 class Call:
     """A check whose arguments have the right types. The node validates the rest."""
 
-    __slots__ = ("limits", "keys", "costs", "several", "plan", "anchor_day", "mode")
+    __slots__ = ("limits", "keys", "costs", "several", "plan", "anchor_day", "mode", "refunds", "if_unsent")
 
-    def __init__(self, limit: Limits, key: Keys, cost: Costs, plan: str | None, anchor_day: int | None, **mode: object) -> None:
+    def __init__(
+        self, limit: Limits, key: Keys, cost: Costs, plan: str | None, anchor_day: int | None, *, refunds: bool = False, **mode: object,
+    ) -> None:
         names = [name.strip() for name in limit.split(",")] if isinstance(limit, str) else limit
         if not isinstance(names, (list, tuple)) or not all(isinstance(name, str) for name in names):
             raise TypeError(f"limit: expected a name or a list of names, not {type(limit).__name__}")
@@ -149,6 +156,10 @@ class Call:
         self.several = len(names) > 1 or not isinstance(limit, str)
         self.keys = [_key(one) for one in self._each("key", key)]
         self.costs = [whole("cost", one) for one in self._each("cost", cost)]
+        if min(self.costs) < 0:  # which a client of the middleware could use as a refund
+            raise invalid(f"cost: is {min(self.costs)}: expected a number of tokens from 0 on; refund() returns tokens")
+        self.refunds = refunds
+        self.if_unsent: Callable[[], None] | None = None  # called if no node has received it
         self.plan = plan
         self.anchor_day = None if anchor_day is None else whole("anchor_day", anchor_day)
         self.mode = {name: value for name, value in mode.items() if value}
@@ -168,15 +179,16 @@ class Call:
     @property
     def settles(self) -> bool:
         """Whether it is a charge or a refund."""
-        return "charge" in self.mode or min(self.costs) < 0
+        return "charge" in self.mode or self.refunds
 
     def fields(self) -> Fields:
         """Returns the request. It has only the fields that are needed, since older nodes refuse those that they lack."""
         fields: Fields = {"limits": self.limits, "keys": self.keys} if self.several else {"limit": self.limits[0], "key": self.keys[0]}
-        if len(set(self.costs)) > 1:
-            fields["costs"] = self.costs
+        costs = [-cost for cost in self.costs] if self.refunds else self.costs
+        if len(set(costs)) > 1:
+            fields["costs"] = costs
         else:
-            fields["cost"] = self.costs[0]
+            fields["cost"] = costs[0]
         if self.plan:
             fields["plan"] = self.plan
         if self.anchor_day is not None:
@@ -210,8 +222,10 @@ def whole(name: str, value: object) -> int:
 
 
 def _key(key: object) -> str:
+    if isinstance(key, UUID):
+        return str(key)
     if not isinstance(key, (str, int)) or isinstance(key, bool):
-        raise TypeError(f"key: expected a string or a whole number, not {type(key).__name__}")
+        raise TypeError(f"key: expected a string, a whole number or a UUID, not {type(key).__name__}")
     # A node may close the connection of a long request, which would look like its failure.
     if isinstance(key, str) and not _is_key(key):
         raise invalid(f"key: has {len(key)} characters: expected 1 to {MAX_KEY} bytes of UTF-8")

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Literal, cast
 from urllib.parse import quote
 
-from ._check import Call, Costs, Decision, Keys, Limits, Result, result_of, whole
+from ._check import Call, Decision, Result, result_of, whole
 from ._errors import Error, RateLimited, Refused, Unavailable, invalid, log
 from ._nodes import Attempts, Nodes, Reply, Steps
 from ._pacer import Pacer
@@ -19,6 +19,7 @@ from ._pacer import Pacer
 Policy = Literal["allow", "deny", "raise"]
 
 # More checks at once would only queue in the node or the event loop until they time out, and a flood would fail open.
+# Charges and refunds have as many turns of their own, since an outage does not cut their queue short.
 MAX_IN_FLIGHT = 32
 MAX_COST = 1_000_000_000
 LOG_EVERY = 10  # seconds between equal complaints
@@ -97,10 +98,12 @@ class Core:
         raise attempts.failure()
 
     def _fail(self, call: Call, error: Unavailable) -> Result:
+        if call.if_unsent and not error.in_doubt:
+            call.if_unsent()
         if self.on_failure == "raise":
             raise error
         if call.settles:  # each one, since it is lost usage
-            log.error("a %s of %s for %s %s: %s", "charge" if "charge" in call.mode else "refund", ",".join(str(abs(c)) for c in call.costs),
+            log.error("a %s of %s for %s %s: %s", "charge" if "charge" in call.mode else "refund", ",".join(map(str, call.costs)),
                       ",".join(call.limits), "may not have been counted" if error.in_doubt else "was not counted", error)
         else:
             self.complain(f"rate limit check failed, so on_failure={self.on_failure} decides", error)
@@ -108,6 +111,8 @@ class Core:
 
     def settlement(self, result: Result, used: int, limit: str | None) -> Call | None:
         """Returns the charge or refund that turns an estimate into the real cost, or None if none is due."""
+        if not isinstance(result, Result):
+            raise TypeError(f"estimate: expected the Result of a check, not {type(result).__name__}")
         if whole("used", used) < 0:
             raise invalid(f"used: is {used}: expected the tokens that were used, from 0 on")
         if used > MAX_COST:
@@ -121,11 +126,13 @@ class Core:
             if not takes:
                 raise invalid("nothing to settle: expected the result of an allowed check of this limit, and only once")
             result._unsettled.remove(takes[0])
-        return takes[0].settlement(used)
+        if call := takes[0].settlement(used):
+            call.if_unsent = lambda: result._unsettled.append(takes[0])
+        return call
 
     def next_wait(self, call: Call, end: float) -> Call:
         """Sets how long the next check of wait() may reserve ahead. Even 1 ms makes a node refuse a limit that is no rate."""
-        if not call.changes or call.settles:
+        if not call.changes:
             raise invalid(f"cost: is {call.costs[0]}: expected at least 1 to wait for")
         call.mode["max_wait_ms"] = max(int(min(end - time.monotonic(), LONGEST_WAIT) * 1000), 1)
         return call
@@ -148,8 +155,10 @@ class Core:
         spread = min(result.retry_after / 20, 1) + 0.001 * (1 << min(denials, 8))
         return result.retry_after + random.uniform(0, min(spread, (left - result.retry_after) / 2))
 
-    def lease(self, method: str, lease: str) -> Steps[bool]:
+    def lease(self, method: str, lease: str | None) -> Steps[bool]:
         """Renews (PUT) or releases (DELETE) a lease, and returns whether it was still valid."""
+        if lease is None:  # of a denied or degraded result
+            return False
         if not isinstance(lease, str) or not lease:
             raise TypeError("lease: expected the lease of an allowed check of a concurrency limit")
         attempts = Attempts(self.nodes)
@@ -181,22 +190,6 @@ class Core:
 
 def deadline(timeout: float | None) -> float:
     return math.inf if timeout is None else time.monotonic() + duration("timeout", timeout)
-
-
-def charge_of(limit: Limits, key: Keys, cost: Costs, plan: str | None, anchor_day: int | None) -> Call:
-    return _unsigned(Call(limit, key, cost, plan, anchor_day, charge=True))
-
-
-def refund_of(limit: Limits, key: Keys, cost: Costs, plan: str | None, anchor_day: int | None, period: str | None) -> Call:
-    call = _unsigned(Call(limit, key, cost, plan, anchor_day, period=period))
-    call.costs = [-one for one in call.costs]
-    return call
-
-
-def _unsigned(call: Call) -> Call:
-    if min(call.costs) < 0:
-        raise invalid(f"cost: is {min(call.costs)}: expected a number of tokens from 0 on")
-    return call
 
 
 def renewal_interval(result: Result) -> float:

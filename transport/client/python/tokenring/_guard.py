@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ._address import Proxies
-from ._check import Call, Check, Limits, Result, key_for
+from ._check import Call, Check, Key, Limits, Result, key_for
 from ._core import LONGEST_WAIT, Core, duration
 from ._errors import Error, Refused, Unavailable
 
 RESULT = "tokenring.result"  # its name in the WSGI environ and the ASGI scope
+LISTS = {"ratelimit", "ratelimit-policy"}  # headers to which each of several middlewares adds its limits
 MAX_PENDING = 2000  # checks of one middleware; further requests get a 503
 
 
@@ -89,7 +90,7 @@ class Guard:
         if len(self.pending) >= MAX_PENDING:
             raise _Overloaded()
 
-        def key(chosen: str | int | None) -> str | int:
+        def key(chosen: Key | None) -> Key:
             """A client must not get past the limit with a key that is missing or too long."""
             if chosen is None or chosen == "":
                 return request.address

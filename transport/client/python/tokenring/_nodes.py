@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import json
 import random
+import re
 import ssl
 import time
 from collections.abc import Generator, Iterator, Sequence
@@ -34,26 +35,33 @@ class Spawn:
 
 @dataclass(slots=True)
 class Send:
-    """A step that gets the response to a request, or an httpx.RequestError."""
+    """A step that gets the response to a request, or an exception."""
 
     request: httpx.Request
     seconds: float
 
 
+@dataclass(slots=True)
+class Response:
+    status: int
+    headers: httpx.Headers
+    body: bytes
+
+
 T = TypeVar("T")
-Steps = Generator[Send | Spawn, httpx.Response | None, T]
+Steps = Generator[Send | Spawn, Response | None, T]
 
 
 class _Node:
     def __init__(self, url: str) -> None:
         expected = "expected the HTTP port of a node, such as http://127.0.0.1:8080"
+        if "@" in url or "?" in url:  # the message must not repeat a secret
+            raise ValueError("urls: a URL has a user or a query: expected a token in the argument token")
         try:
             parsed = httpx.URL(url)
         except httpx.InvalidURL as error:
             raise ValueError(f"urls: {error}: {expected}") from None
-        if parsed.userinfo:
-            raise ValueError("urls: a URL has a user or a password: expected a token in the argument token")
-        if parsed.scheme not in ("http", "https") or not parsed.host or parsed.query or parsed.fragment or (parsed.port or 0) > 65535:
+        if parsed.scheme not in ("http", "https") or not parsed.host or parsed.fragment or (parsed.port or 0) > 65535:
             raise ValueError(f"urls: {url!r} is not valid: {expected}")
         self.url = str(parsed).rstrip("/")
         if self.url.endswith("/v1/check"):
@@ -86,10 +94,9 @@ class Nodes:
         self.outages = 0  # calls that have timed out on all nodes
         self.headers = {"Content-Type": "application/json", "User-Agent": "tokenring-python"}
         if token:
-            token = token.strip()  # as read from a file
-            if not token.isascii() or not token.isprintable():
-                raise ValueError("token: expected printable ASCII characters")
-            self.headers["Authorization"] = "Bearer " + token
+            if not isinstance(token, str) or not re.fullmatch("[ -~]+", token.strip()):
+                raise ValueError("token: expected a string of printable ASCII characters")
+            self.headers["Authorization"] = "Bearer " + token.strip()  # as read from a file
 
     def in_turn(self) -> list[_Node]:
         """Returns all nodes. Those that are up come first, and take turns."""
@@ -113,11 +120,11 @@ class Nodes:
         """Returns why the node is not ready, or None."""
         try:
             response = yield Send(httpx.Request("GET", node.url + "/readyz"), seconds)
-        except httpx.RequestError as error:
+        except Exception as error:
             return _describe(error)
         assert response is not None
-        node.up = response.status_code not in (502, 503, 504)
-        return None if node.up else "not ready"
+        node.up = response.status == 200
+        return None if node.up else f"not ready, or no HTTP port of a node: status {response.status}"
 
 
 @dataclass(slots=True)
@@ -163,17 +170,19 @@ class Attempts:
         headers = {**self._nodes.headers, "Prefer": prefer} if prefer else self._nodes.headers
         try:
             response = yield Send(httpx.Request(method, url, content=content, headers=headers), self._patience())
-        except httpx.RequestError as error:
-            self._fail(_describe(error), lost=not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)))
+        except Exception as error:
+            self._fail(_describe(error), lost=not _is_unsent(error))
             return None
         assert response is not None
-        status, body = response.status_code, _parse(response)
+        status, body = response.status, _parse(response.body)
         refusal = body.get("error")
-        if 400 <= status < 500 and isinstance(refusal, dict) and "code" in refusal:
-            node.up = True
-            raise Refused(str(refusal["code"]), str(refusal.get("message")))
+        code, message = (refusal.get("code"), refusal.get("message")) if isinstance(refusal, dict) else (None, None)
+        if 400 <= status < 500 and code and not (fields and code == "not_found"):  # as from the admin port
+            node.up |= code != "not_found"
+            raise Refused(str(code), str(message))
         if status not in (200, 429) or not (isinstance(body.get("allowed"), bool) if fields else "status" in body):
-            self._fail(f"status {status}, and no response of a node's HTTP port", lost=not 300 <= status < 500)
+            detail = f": {message!s:.200}" if message else ""
+            self._fail(f"status {status}, and no response of a node's HTTP port{detail}", lost=not 300 <= status < 500)
             return None
         node.up, node.reported = True, False
         yield from self._nodes.revive()
@@ -198,17 +207,22 @@ class Attempts:
         raise self.failure()
 
 
-def _parse(response: httpx.Response) -> dict[str, object]:
+def _parse(text: bytes) -> dict[str, object]:
     try:
-        body = json.loads(response.content)
-    except ValueError:
+        body = json.loads(text)
+    except (ValueError, RecursionError):
         return {}
     return body if isinstance(body, dict) else {}
 
 
-def _describe(error: httpx.RequestError) -> str:
+def _is_unsent(error: Exception) -> bool:
+    handshake = isinstance(error, ssl.SSLError) and getattr(error, "reason", "") in ("CERTIFICATE_VERIFY_FAILED", "WRONG_VERSION_NUMBER")
+    return handshake or isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout))
+
+
+def _describe(error: Exception) -> str:
     if isinstance(error, httpx.TimeoutException):
         return _TIMED_OUT
-    if isinstance(error, httpx.ConnectError):
+    if _is_unsent(error):
         return f"cannot connect: {error}"
-    return f"no response of a node's HTTP port: {str(error) or type(error).__name__}"
+    return f"no response of a node's HTTP port, or one with TLS: {str(error) or type(error).__name__}"

@@ -8,15 +8,15 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, suppress
 
 import httpx
 
-from ._check import Call, Costs, Keys, Limits, Result
-from ._core import MAX_IN_FLIGHT, Core, Policy, charge_of, deadline, refund_of, renewal_interval
+from ._check import Call, Costs, Key, Keys, Limits, Result
+from ._core import MAX_IN_FLIGHT, Core, Policy, deadline, renewal_interval
 from ._errors import RateLimited
-from ._nodes import Send, Spawn, Steps, T
+from ._nodes import Response, Send, Spawn, Steps, T
 
 
 class _Deadline(dict[str, float]):
@@ -24,10 +24,10 @@ class _Deadline(dict[str, float]):
 
     def __init__(self, seconds: float) -> None:
         super().__init__(connect=seconds, read=seconds, write=seconds, pool=seconds)
-        self._end = time.monotonic() + seconds
+        self.end = time.monotonic() + seconds
 
     def get(self, phase: str, default: object = None) -> float:
-        return max(self._end - time.monotonic(), 0.001)
+        return max(self.end - time.monotonic(), 0.001)
 
 
 def _send_at_once(response: httpx.Response) -> None:
@@ -42,7 +42,7 @@ class _Pool:
 
     def __init__(self) -> None:
         self.pid = os.getpid()
-        self.turns = threading.Semaphore(MAX_IN_FLIGHT)
+        self.turns = {settles: threading.Semaphore(MAX_IN_FLIGHT) for settles in (False, True)}
         self.idle: list[httpx.HTTPTransport] = []
 
 
@@ -84,13 +84,13 @@ class Client:
 
     def charge(self, limit: Limits, key: Keys, cost: Costs, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
         """Counts tokens that are spent already, even beyond the limit. It is never sent twice."""
-        return self._decide(charge_of(limit, key, cost, plan, anchor_day))
+        return self._decide(Call(limit, key, cost, plan, anchor_day, charge=True))
 
     def refund(
         self, limit: Limits, key: Keys, cost: Costs = 1, *, plan: str | None = None, anchor_day: int | None = None, period: str | None = None,
     ) -> Result:
         """Returns tokens. With the period of the result that took them, a quota's next period is not credited. It is never sent twice."""
-        return self._decide(refund_of(limit, key, cost, plan, anchor_day, period))
+        return self._decide(Call(limit, key, cost, plan, anchor_day, refunds=True, period=period))
 
     def settle(self, estimate: Result, used: int, *, limit: str | None = None) -> Result | None:
         """Charges or refunds the difference between an allowed check and what was used. It returns None if nothing is due.
@@ -100,7 +100,7 @@ class Client:
         call = self._core.settlement(estimate, used, limit)
         return self._decide(call) if call else None
 
-    def wait(self, limit: str, key: str | int, *, cost: int = 1, plan: str | None = None, timeout: float | None = None) -> Result:
+    def wait(self, limit: str, key: Key, *, cost: int = 1, plan: str | None = None, timeout: float | None = None) -> Result:
         """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once."""
         call, end = Call(limit, key, cost, plan, None), deadline(timeout)
         denials = itertools.count(1)
@@ -110,22 +110,17 @@ class Client:
             if result.allowed:
                 return result
 
-    @contextmanager
-    def slot(self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, anchor_day: int | None = None) -> Iterator[Result]:
+    def slot(
+        self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, anchor_day: int | None = None,
+    ) -> AbstractContextManager[Result]:
         """Runs a check, and holds its slots while a `with` block runs. It raises RateLimited if the check is denied."""
-        result, release = self._hold(Call(limit, key, cost, plan, anchor_day))
-        if not result.allowed:
-            raise RateLimited(result)
-        try:
-            yield result
-        finally:
-            release()
+        return _Slot(self, Call(limit, key, cost, plan, anchor_day))
 
-    def renew(self, lease: str) -> bool:
+    def renew(self, lease: str | None) -> bool:
         """Renews the lease of a check, and returns whether it was still valid. It raises Unavailable if no node responds."""
         return self._run(self._core.lease("PUT", lease))
 
-    def release(self, lease: str) -> bool:
+    def release(self, lease: str | None) -> bool:
         """Releases the lease of a check, and returns whether it was still valid. It raises Unavailable if no node responds."""
         return self._run(self._core.lease("DELETE", lease))
 
@@ -155,7 +150,7 @@ class Client:
 
     def _decide(self, call: Call, held: bool = False) -> Result:
         outages = self._core.nodes.outages
-        with self._own_pool().turns:
+        with self._own_pool().turns[call.settles]:
             return self._run(self._core.decide(call, outages, held))
 
     def _run(self, steps: Steps[T]) -> T:
@@ -167,30 +162,52 @@ class Client:
                     step = next(steps)
                 else:
                     outcome = self._send(step)
-                    step = steps.send(outcome) if isinstance(outcome, httpx.Response) else steps.throw(outcome)
+                    step = steps.send(outcome) if isinstance(outcome, Response) else steps.throw(outcome)
         except StopIteration as stop:
             value: T = stop.value
             return value
 
-    def _send(self, step: Send) -> httpx.Response | httpx.RequestError:
+    def _send(self, step: Send) -> Response | Exception:
         pool, nodes = self._own_pool(), self._core.nodes
         try:
             transport = pool.idle.pop()
         except IndexError:
             transport = httpx.HTTPTransport(verify=nodes.tls, limits=nodes.limits)
-        step.request.extensions = {"timeout": _Deadline(step.seconds)}
+        timeout, body = _Deadline(step.seconds), b""
+        step.request.extensions = {"timeout": timeout}
         try:
             response = transport.handle_request(step.request)
             try:
                 _send_at_once(response)
-                response.read()
+                for chunk in response.iter_raw():
+                    if body and time.monotonic() > timeout.end:  # each read has the whole timeout
+                        return httpx.ReadTimeout("")
+                    body += chunk
             finally:
                 response.close()
-            return response
-        except httpx.RequestError as error:
+            return Response(response.status_code, response.headers, body)
+        except (httpx.RequestError, OSError) as error:
             return error
         finally:
             if pool is self._pool:
                 pool.idle.append(transport)
             else:
                 transport.close()
+
+
+class _Slot(AbstractContextManager[Result]):
+    """Unlike a contextmanager it is no decorator, which would hold nothing while an async function or a generator runs."""
+
+    def __init__(self, client: Client, call: Call) -> None:
+        self._client, self._call = client, call
+        self._releases: list[Callable[[], None]] = []
+
+    def __enter__(self) -> Result:
+        result, release = self._client._hold(self._call)
+        if not result.allowed:
+            raise RateLimited(result)
+        self._releases.append(release)
+        return result
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._releases.pop()()

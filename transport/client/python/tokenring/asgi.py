@@ -11,7 +11,7 @@ from typing import Any
 from ._async import AsyncClient
 from ._check import Check, Limits, Result
 from ._errors import Error
-from ._guard import RESULT, SKIP, Guard, Refusal, Request, Skip, delay, denial
+from ._guard import LISTS, RESULT, SKIP, Guard, Refusal, Request, Skip, delay, denial
 
 __all__ = ["RateLimitMiddleware"]
 
@@ -59,8 +59,8 @@ class RateLimitMiddleware:
         async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = list(message.get("headers", ()))
-                own = {name.lower() for name, _ in headers}
-                message = {**message, "headers": headers + [header for header in extra if header[0] not in own]}
+                own = {name.decode("latin-1").lower() for name, _ in headers} - LISTS
+                message = {**message, "headers": headers + [header for header in extra if header[0].decode() not in own]}
             await send(message)
 
         if not result.allowed:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from ._check import Check, Limits, Result
 from ._errors import Error
-from ._guard import RESULT, SKIP, Guard, Refusal, Request, Skip, delay, denial
+from ._guard import LISTS, RESULT, SKIP, Guard, Refusal, Request, Skip, delay, denial
 from ._sync import Client
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class RateLimitMiddleware:
         environ[RESULT], extra = result, list(result.headers.items())
 
         def start(status: str, headers: list[tuple[str, str]], exc_info: OptExcInfo | None = None) -> Callable[[bytes], object]:
-            own = {name.lower() for name, _ in headers}
+            own = {name.lower() for name, _ in headers} - LISTS
             return start_response(status, [*headers, *(header for header in extra if header[0].lower() not in own)], exc_info)
 
         if not result.allowed:
