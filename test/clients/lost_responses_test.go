@@ -25,9 +25,9 @@ import (
 // A balancer passes requests to a node. It can lose the response to one that the node has applied.
 type balancer struct {
 	*httptest.Server
-	lose  atomic.Pointer[http.HandlerFunc] // responds to the next request that is no probe or dry run
-	down  atomic.Bool
-	conns atomic.Int64
+	lose          atomic.Pointer[http.HandlerFunc] // responds to the next request that is no probe or dry run
+	down          atomic.Bool
+	conns, probes atomic.Int64
 }
 
 func startBalancer(t *testing.T, n *harness.Node) *balancer {
@@ -35,6 +35,9 @@ func startBalancer(t *testing.T, n *harness.Node) *balancer {
 	b.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body) // the node refuses one that is cut
 		r.Body = io.NopCloser(bytes.NewReader(body))
+		if r.Method == http.MethodGet {
+			b.probes.Add(1)
+		}
 		if b.down.Load() {
 			http.Error(w, "no server", http.StatusServiceUnavailable)
 			return
@@ -200,7 +203,7 @@ func TestConnectionsAreReused(t *testing.T) {
 			c.call("check", check{Limit: "twenty", Key: "k"})
 			c.call("check", check{Limit: "apo", Key: "k"})
 		}
-		if conns := b.conns.Load(); conns > 2 { // fetch alternates between two
+		if conns := b.conns.Load(); conns > 5 { // fetch alternates between two, and closes them after a pause
 			t.Errorf("100 calls have opened %d connections", conns)
 		}
 	})
@@ -224,8 +227,10 @@ func TestOutageAndReturn(t *testing.T) {
 		speed.Within(t, "11 waits", time.Since(begin), 1500*time.Millisecond)
 
 		a.down.Store(false)
-		c.call("check", check{Limit: "twenty", Key: "k"})
-		d.log.await(t, b.URL+" is left out")
+		probes := b.probes.Load()
+		wait.For(t, harness.Slow, "probes that fail", func() bool {
+			return c.call("check", check{Limit: "twenty", Key: "k", Cost: cost(0)}).Allowed && b.probes.Load() >= probes+3
+		})
 		b.down.Store(false)
 		var used atomic.Bool
 		note := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { used.Store(true) })

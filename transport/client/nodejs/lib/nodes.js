@@ -48,8 +48,11 @@ class Nodes {
   revive() {
     for (const node of this.all) {
       if (node.up || performance.now() < node.probeAt) continue;
-      node.probeAt = performance.now() + this.timeout + PROBE_EVERY;
-      this.probe(node, this.timeout / 4).then((trouble) => trouble && this.report(node, trouble));
+      node.probeAt = Infinity;
+      this.probe(node, this.timeout / 4).then((trouble) => {
+        node.probeAt = performance.now() + PROBE_EVERY;
+        if (trouble) this.report(node, trouble);
+      });
     }
   }
 

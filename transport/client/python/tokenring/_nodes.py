@@ -109,11 +109,12 @@ class Nodes:
         """Probes the nodes that are down in the background, so that no call waits for them."""
         for node in self._all:
             if not node.up and (now := time.monotonic()) >= node.probe_at:
-                node.probe_at = now + self.timeout + PROBE_EVERY
+                node.probe_at = now + self.timeout + PROBE_EVERY  # in case its event loop ends first
                 yield Spawn(self._revive(node))
 
     def _revive(self, node: _Node) -> Steps[None]:
         if trouble := (yield from self.probe(node, self.timeout / 4)):
+            node.probe_at = time.monotonic() + PROBE_EVERY
             node.report(trouble)
 
     def probe(self, node: _Node, seconds: float) -> Steps[str | None]:
