@@ -165,6 +165,27 @@ class Async(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0), backlog=500) as silent, self.assertLogs("tokenring"):
             self.assertLess(asyncio.run(asyncio.wait_for(calls(f"http://127.0.0.1:{silent.getsockname()[1]}"), 60)), 150)
 
+    def test_busy_loop_closes_its_connection(self):
+        """Only the close tells a node that has stalled to release the slot."""
+        async def give_up(silent):
+            async with tokenring.AsyncClient([f"http://127.0.0.1:{silent.getsockname()[1]}"], timeout=3600) as client:
+                task = asyncio.create_task(client.check("one", "busy"))
+                conn, _ = await asyncio.to_thread(silent.accept)
+                conn.settimeout(10)
+                await asyncio.to_thread(conn.recv, 1)
+                await asyncio.sleep(0.1)
+                task.cancel()
+                for _ in range(12):
+                    time.sleep(0.06)
+                    await asyncio.sleep(0)
+            with conn, conn.makefile("rb") as request:
+                self.assertIn(b"/v1/check", request.read())  # returns at the close
+
+        gc.disable()
+        self.addCleanup(gc.enable)
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            asyncio.run(give_up(silent))
+
     @unittest.skipUnless(os.environ.get("SPEED"), "on a busy machine, the response may take longer than the grace")
     def test_blocked_loop(self):
         async def blocked():

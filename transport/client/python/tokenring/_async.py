@@ -18,12 +18,6 @@ from ._nodes import Response, Send, Spawn, Steps, T
 GRACE = 0.05  # seconds to read a response that may have arrived while the event loop was blocked
 
 
-def _abort(task: asyncio.Task[T]) -> None:
-    """Cancels a task until it ends. anyio can swallow a cancellation while it connects."""
-    if task.cancel():
-        task.get_loop().call_later(GRACE, _abort, task)
-
-
 class _Pool:
     """The connections of one event loop. Each request has a transport to itself, since a shared one slows down as it grows."""
 
@@ -191,8 +185,14 @@ class AsyncClient:
             return value
 
     async def _send(self, step: Send) -> Response | Exception:
-        loop = asyncio.get_running_loop()
-        step.request.extensions = {"timeout": {"connect": step.seconds * 0.9}}  # ends first, since it leaves no doubt
+        loop, abandoned = asyncio.get_running_loop(), False
+
+        async def trace(event: str, info: object) -> None:
+            # anyio can swallow a cancellation while it connects. A second one could interrupt the closing of the connection.
+            if abandoned and event == "http11.send_request_headers.started":
+                raise asyncio.CancelledError
+
+        step.request.extensions = {"timeout": {"connect": step.seconds * 0.9}, "trace": trace}  # that timeout leaves no doubt
         task, end = self._spawn(self._exchange(step.request)), loop.time() + step.seconds
         try:
             await asyncio.wait([task], timeout=step.seconds)
@@ -200,7 +200,7 @@ class AsyncClient:
                 await asyncio.wait([task], timeout=GRACE)
             return task.result() if task.done() else httpx.ReadTimeout("")
         finally:
-            _abort(task)
+            abandoned = task.cancel()
 
     async def _exchange(self, request: httpx.Request) -> Response | Exception:
         pool, nodes = self._pool(), self._core.nodes
