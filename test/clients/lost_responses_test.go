@@ -105,6 +105,10 @@ func TestLostResponses(t *testing.T) {
 						t.Errorf("%s, %d URLs: %+v failed with %q and left %d", name, copies, step, r.Failure, left)
 					}
 				}
+				b.lose.Store(&loss)
+				if r := c.call("check", check{Limit: "quota", Key: key, Cost: cost(19)}); r.Allowed || !r.Degraded {
+					t.Errorf("%s: the lost take of the last tokens: %+v, expected a denial that is degraded", name, r)
+				}
 				entered := c.call("enter", check{Limit: "one", Key: key})
 				b.lose.Store(&loss)
 				c.leave(entered)

@@ -86,7 +86,10 @@ class Core {
         if (error instanceof Refused) return null; // by a node that is too old for dry runs
         throw error;
       });
-      if (trial && !trial.body.allowed) return trial;
+      if (trial && !trial.body.allowed) {
+        if (!trial.body.repeatable) trial.body.degraded = true; // the lost take may have got the last tokens, and counts then
+        return trial;
+      }
       if (!trial?.body.repeatable) break;
     }
     throw attempts.failure();

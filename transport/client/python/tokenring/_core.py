@@ -91,9 +91,11 @@ class Core:
                 trial = _result((yield from attempts.repeat("POST", "/v1/check", fields | {"dry_run": True}, prefer)))
             except Refused:  # by a node that is too old for dry runs
                 break
+            repeatable = trial._body.get("repeatable")
             if not trial.allowed:
+                trial.degraded |= not repeatable  # the lost take may have got the last tokens, and counts then
                 return trial
-            if not trial._body.get("repeatable"):
+            if not repeatable:
                 break
         raise attempts.failure()
 
