@@ -48,7 +48,7 @@ func HeaderName(s string) error {
 		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
 		return !letter && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
 	}) {
-		return fmt.Errorf("%q is not the name of a header: want such as X-Forwarded-For, without a colon", s)
+		return fmt.Errorf("%q is not the name of a header: expected one such as X-Forwarded-For, without a colon", s)
 	}
 	return nil
 }

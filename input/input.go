@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -63,7 +62,7 @@ func (e *ThousandsError) Error() string {
 	if whole, zeros := strings.CutSuffix(e.Text, ".000"); zeros && !strings.Contains(whole, ".") {
 		want += " or " + whole
 	}
-	return fmt.Sprintf("%.40q is not clear, since the dot may stand between thousands: want %.80s", e.Text, want)
+	return fmt.Sprintf("%.40q is ambiguous, since the dot may separate thousands: expected %.80s", e.Text, want)
 }
 
 var thousands = regexp.MustCompile(`^[+-]?[0-9]+(\.[0-9]{3})+$`)
@@ -99,28 +98,9 @@ func Whole(s string) (int64, bool) {
 func Bool(s string) (bool, error) {
 	on, err := strconv.ParseBool(s)
 	if err != nil {
-		return false, fmt.Errorf("%.40q is not a switch: want true or false", s)
+		return false, fmt.Errorf("%.40q is not a boolean: expected true or false", s)
 	}
 	return on, nil
-}
-
-var days = regexp.MustCompile(`([0-9]*\.?[0-9]+)([dw])`)
-
-// Duration reads a duration like time.ParseDuration. It also knows days (d) of 24 hours and weeks (w) of
-// seven days.
-func Duration(s string) (time.Duration, error) {
-	hours := days.ReplaceAllStringFunc(s, func(part string) string {
-		n, _ := strconv.ParseFloat(part[:len(part)-1], 64) // cannot fail, since the pattern matches only numbers
-		if part[len(part)-1] == 'w' {
-			n *= 7
-		}
-		return strconv.FormatFloat(24*n, 'f', -1, 64) + "h"
-	})
-	d, err := time.ParseDuration(hours)
-	if err != nil {
-		return 0, fmt.Errorf("%.40q is not a duration: want such as 100ms, 5s, 1h or 7d", s)
-	}
-	return d, nil
 }
 
 // Cut returns the beginning of a text in UTF-8: at most so many bytes, and no part of a character.

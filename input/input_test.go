@@ -18,7 +18,7 @@ func TestNumbers(t *testing.T) {
 		}
 	}
 	for in, want := range map[string]string{
-		"20.000": "want 20000 or 20", "-1.000": "want -1000 or -1", "20.500": "want 20500", "1.000.000": "want 1000000",
+		"20.000": "expected 20000 or 20", "-1.000": "expected -1000 or -1", "20.500": "expected 20500", "1.000.000": "expected 1000000",
 	} {
 		if got, err := Int(in); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("Int(%q) is %d, %v, %s", in, got, err, want)
@@ -37,13 +37,18 @@ func TestDurations(t *testing.T) {
 	const day = 24 * time.Hour
 	for in, want := range map[string]time.Duration{
 		"90s": 90 * time.Second, "7d": 7 * day, "1.5d": 36 * time.Hour, "2w": 14 * day, "1d12h": 36 * time.Hour,
+		"7 d": 7 * day, "1h 30m": 90 * time.Minute, "1 Hour and 30 min": 90 * time.Minute, "1\u00a0hour, 30\u00a0minutes": 90 * time.Minute,
+		" 5S ": 5 * time.Second, "1.500s": 1500 * time.Millisecond, "1 month": 31 * day, "2mo": 62 * day, "1y": 366 * day, "5µs": 5 * time.Microsecond,
+		"0:30:00": 30 * time.Minute, "2 days, 1:00:00.5": 49*time.Hour + time.Second/2, // Python
+		"1 mon 1 day 02:00:00": 32*day + 2*time.Hour, // PostgreSQL
+		"PT15M":                15 * time.Minute, "P1M": 31 * day, "P1DT1H30M": day + 90*time.Minute,
 	} {
 		if got, err := Duration(in); err != nil || got != want {
 			t.Errorf("Duration(%q) is %v, %v, want %v", in, got, err, want)
 		}
 	}
-	for _, in := range []string{"", "d", "7", "7 d", "1y", "999999w"} {
-		if got, err := Duration(in); err == nil || !strings.Contains(err.Error(), "want such as") {
+	for _, in := range []string{"", "d", "7", "999999w", "1M", "1H30M", "1h 30", "1 2h", "1,5h", "1.000 days", "1h -30m", "15:00", "1:75:00", "P", "PT", "1 moon"} {
+		if got, err := Duration(in); err == nil || !strings.Contains(err.Error(), "expected one such as") {
 			t.Errorf("Duration(%q) is %v, %v, want an error", in, got, err)
 		}
 	}
@@ -53,7 +58,7 @@ func TestDurations(t *testing.T) {
 func TestUnreadableDocuments(t *testing.T) {
 	for in, want := range map[string]string{
 		"a: 1\n```yaml\nb: [\n":        "line 2: has \"```\"",
-		"a: 1\nb:\u00a02\nc: 3\n d: 4": `line 2: has "\u00a0"`,
+		"a: 1\nb:\u00a02\nc: 3\n d: 4": `line 2: has a no-break or other special space, "\u00a0"`,
 		"a: 1\nb: *c\n":                "line 2: *c stands for a part",
 		"a: 1\nb: [::1]:80\n":          "line 2: put [::1]:80 in quotes",
 		"a: 1\n---\nb: 2\n":            "line 2: a second document",

@@ -25,17 +25,23 @@ type slip struct {
 // control matches the control characters that YAML allows nowhere, not even in a comment.
 var control = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x{84}\x{86}-\x{9f}]`)
 
+// Text that was copied from a web page brings along Markdown fences, and spaces that YAML does not take for spaces.
+var (
+	fence      = regexp.MustCompile("(?m)^```")
+	otherSpace = regexp.MustCompile(`(?m)^[^#\n]*?([\x{a0}\x{2000}-\x{200b}\x{202f}\x{3000}])`)
+)
+
 var slips = []slip{
 	{regexp.MustCompile(`^(<{7}|={7}|>{7}|\|{7})( |$)`),
 		"has a mark of a merge: keep one of the two versions, and remove the marks"},
-	{regexp.MustCompile(`^ *\t`), "begins with a tab: want spaces"},
-	{regexp.MustCompile(`^ *[‐‑‒–—―−•·◦▪*] *[\w"']`), "begins with a long dash or a bullet: want -"},
-	{regexp.MustCompile(`^ *-[A-Za-z_"'{]`), "has a dash without a space behind it: want such as - name: api"},
+	{regexp.MustCompile(`^ *\t`), "begins with a tab: expected spaces"},
+	{regexp.MustCompile(`^ *[‐‑‒–—―−•·◦▪*] *[\w"']`), "begins with a long dash or a bullet: expected -"},
+	{regexp.MustCompile(`^ *-[A-Za-z_"'{]`), "has a dash without a space after it: expected one, as in - name: api"},
 	{regexp.MustCompile(`^ *(- +)*[\w-]+: +[^\s"'\[{|>&!#][^#]*:( |$)`),
-		"has a second colon: put the text behind the first one in quotes"},
+		"has a second colon: put the text after the first one in quotes"},
 	// An entry of a list may be an address with a port, or a URL.
 	{regexp.MustCompile(`^ *([A-Za-z_][\w-]*:[^\s:/]|- +[A-Za-z_][\w-]*:[^\s:/]*[^\s:/0-9])`),
-		"has a colon without a space behind it: want such as rate: 5/s"},
+		"has a colon without a space after it: expected one, as in rate: 5/s"},
 }
 
 // Mistake returns the mistake because of which a YAML text cannot be read, or nil if it is none of the usual
@@ -43,6 +49,13 @@ var slips = []slip{
 func Mistake(text []byte) *LineError {
 	if at := control.FindIndex(text); at != nil {
 		return &LineError{lineOf(text, at[0]), "has a control character: remove it"}
+	}
+	if at := fence.FindIndex(text); at != nil {
+		return &LineError{lineOf(text, at[0]), "has \"```\", as text that was copied from a web page: remove it"}
+	}
+	if at := otherSpace.FindSubmatchIndex(text); at != nil {
+		return &LineError{lineOf(text, at[2]), fmt.Sprintf("has a no-break or other special space, %+q, as text that was copied from a web page: "+
+			"expected an ordinary space", text[at[2]:at[3]])}
 	}
 	lines := strings.Split(strings.ReplaceAll(string(text), "\r\n", "\n"), "\n")
 	const longest = 1000 // bytes; a line of megabytes would take seconds
@@ -151,7 +164,7 @@ func misplaced(lines []string) *LineError {
 	if is.isDash {
 		what = "dash"
 	}
-	return &LineError{at, fmt.Sprintf("is indented by %d: want %d, as the %s on line %d",
+	return &LineError{at, fmt.Sprintf("is indented by %d: expected %d, as the %s on line %d",
 		is.column, nearest.column, what, open[nearest])}
 }
 

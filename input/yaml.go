@@ -43,7 +43,7 @@ func Document(file []byte) (*yaml.Node, error) {
 			return nil, syntaxError(text, err)
 		case isEmpty(doc.Content[0]):
 		case only != nil:
-			return nil, &LineError{doc.Line, "a second document: want one alone"}
+			return nil, &LineError{doc.Line, "a second document: expected only one"}
 		default:
 			only = doc.Content[0]
 		}
@@ -56,9 +56,6 @@ var (
 	unknownAnchor = regexp.MustCompile(`unknown anchor '(.*)' referenced`)
 	bracketed     = regexp.MustCompile(`:[ \t]*(\[[0-9A-Fa-f:.%]+\]:[0-9]+)`) // an address and a port
 	anyAlias      = `(?m)^[^#\n]*(\*%s)`
-	// stray finds what text from a web page brings along: Markdown fences, and no-break spaces, which are no
-	// spaces in YAML.
-	stray = regexp.MustCompile("(?m)^```|\u00a0")
 )
 
 // syntaxError turns an error of the YAML library into one with a line number and advice. For some errors the
@@ -66,7 +63,7 @@ var (
 func syntaxError(text []byte, err error) *LineError {
 	e := &LineError{1, strings.TrimPrefix(err.Error(), "yaml: ")}
 	if strings.Contains(e.Message, "cannot start any token") {
-		e.Message += ": want spaces, not tabs, and quotes around such text"
+		e.Message += ": expected spaces, not tabs, and quotes around such text"
 	}
 	if n, _ := fmt.Sscanf(e.Message, "line %d:", &e.Line); n == 1 {
 		_, e.Message, _ = strings.Cut(e.Message, ": ")
@@ -85,10 +82,6 @@ func syntaxError(text []byte, err error) *LineError {
 		}
 		e.Message = fmt.Sprintf("%s stands for a part of the file that is marked with &%s, and there is none: put it in quotes if it is text",
 			alias, found[1])
-	}
-	if at := stray.FindIndex(text); at != nil {
-		e.Line = lineOf(text, at[0])
-		e.Message = fmt.Sprintf("has %q, as text that was copied from a web page: remove it", text[at[0]:at[1]])
 	}
 	if found := bracketed.FindSubmatchIndex(text); found != nil {
 		e.Line, e.Message = lineOf(text, found[2]), fmt.Sprintf("put %s in quotes", text[found[2]:found[3]])

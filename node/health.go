@@ -23,8 +23,8 @@ var (
 	// errBudget is the cause with which this package ends a context when the time budget is spent. If a
 	// context ends with another cause, the caller has given up, which says nothing about the node or store
 	// that was asked. It is also the error of takes that were not sent, since no budget was left.
-	errBudget      = errors.New("no answer within the time budget")
-	errBreakerOpen = errors.New("not asked, since the node or store has not answered lately")
+	errBudget      = errors.New("no response within the timeout")
+	errBreakerOpen = errors.New("not called, since the node or store has not responded lately")
 )
 
 // healthOf returns what the outcomes of a call say about the node or store that was asked: nil if it works,

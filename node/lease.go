@@ -25,7 +25,7 @@ var ErrNoLease = errors.New("there is no such lease: it has expired or was relea
 type CostError struct{ Limit string }
 
 func (e *CostError) Error() string {
-	return fmt.Sprintf("limit %q counts checks at the same time: want cost 1 for a place or 0 to look, also in costs, and no charge", e.Limit)
+	return fmt.Sprintf("limit %q is a concurrency limit: expected cost 1 to acquire a slot or 0 to peek, also in costs, and no charge", e.Limit)
 }
 
 // A lease stands for all places that one check has taken.
@@ -83,7 +83,7 @@ const maxLease = 8 << 10
 // maxLeaseText bounds the work for a made-up lease, in bytes. It is maxLease plus lengths and the encoding.
 const maxLeaseText = 2 * maxLease
 
-var errLongLease = fmt.Errorf("the keys are too long for one lease: want at most %d bytes together with the names of their limits, or "+
+var errLongLease = fmt.Errorf("the keys are too long for one lease: expected at most %d bytes together with the names of their limits, or "+
 	"several checks", maxLease)
 
 // joinLeases returns one lease for the places of several, which have the same id.

@@ -119,7 +119,7 @@ func TestPlacesOfSeveralLimits(t *testing.T) {
 			cost int64
 			key  string
 			want string
-		}{{-1, "a", "want cost 1 for a place"}, {1, strings.Repeat("k", 5000), "the keys are too long for one lease"}} {
+		}{{-1, "a", "expected cost 1 to acquire a slot"}, {1, strings.Repeat("k", 5000), "the keys are too long for one lease"}} {
 			wrong := slices.Clone(joint)
 			for i := range wrong {
 				wrong[i].Cost, wrong[i].Key = c.cost, c.key

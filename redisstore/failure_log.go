@@ -26,7 +26,7 @@ func (c *failureLog) report(err error) {
 	if !c.due() {
 		return
 	}
-	what := "Redis does not decide, so the failure policy answers"
+	what := "Redis is unavailable, so checks that need it are degraded"
 	switch text := err.Error(); {
 	case redis.IsAuthError(err):
 		what += ": authentication failed. Check the user and the password in the Redis URL"

@@ -119,7 +119,7 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	if tokens, per := t.Limit.Rate(); t.Replace && t.Limit.Kind() == "" && tokens == 1 {
 		// The script compares such limits by time, so all of them have nanoseconds as their units.
 		if n, d = nanosecond, int64(per); t.Limit.FillTime() > maxUnits {
-			err = fmt.Errorf("%w in redis: the bucket fills in %v: want at most 26 days, by a smaller burst or a higher rate",
+			err = fmt.Errorf("%w in redis: the bucket fills in %v: expected at most 26 days, by a smaller burst or a higher rate",
 				bucket.ErrLimit, t.Limit.FillTime())
 		}
 	}

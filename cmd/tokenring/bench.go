@@ -123,7 +123,7 @@ func (b *bench) validate() error {
 		value, most int
 	}{{"keys", b.keys, mostKeys}, {"callers", b.callers, mostCallers}, {"batch", b.batch, mostBatch}} {
 		if f.value < 1 || f.value > f.most {
-			return fmt.Errorf("--%s: %d is out of range: want 1 to %d", f.name, f.value, f.most)
+			return fmt.Errorf("--%s: %d is out of range: expected 1 to %d", f.name, f.value, f.most)
 		}
 	}
 	if b.warmup < 0 || b.duration <= 0 {

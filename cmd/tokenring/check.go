@@ -155,11 +155,11 @@ command takes nothing, and neither sleeps nor checks again.`,
 			}
 			return nil
 		},
-		RunE: func(c *cobra.Command, _ []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			allowed, err := check(c, &addr, request, wait, format)
 			switch {
 			case err != nil:
-				return &exitError{codeFailed, err}
+				return &exitError{codeFailed, explainOrder(err, args)}
 			case !allowed && !request.Charge: // a script that repeats a denied check would charge it again
 				return &exitError{code: codeDenied}
 			}
@@ -202,6 +202,10 @@ func check(c *cobra.Command, addr *address, request checkRequest, wait waitFlag,
 	a, answer, err := wait.check(c.Context(), addr, request)
 	if err != nil {
 		return false, err
+	}
+	if addr.hint == "key-names-limit" && request.Window == "" {
+		warn(c, "%[1]s is the name of a limit, but was checked as a key of the limit default: expected %[2]s %[1]s KEY, or --limit default",
+			printable(request.Key), c.CommandPath())
 	}
 	// Scripts read the output of checks without the newer flags, and a further line with "allowed" would mislead them.
 	asked := request.Costs != nil || request.given()
@@ -343,5 +347,5 @@ func when(ms int64, now time.Time) string {
 	if wait < time.Hour {
 		return fmt.Sprint("in ", wait)
 	}
-	return "at " + now.Add(wait).Round(time.Second).Format(time.DateTime+" MST")
+	return "at " + timeText(now.Add(wait).Round(time.Second))
 }

@@ -52,9 +52,9 @@ type address struct {
 
 	kept *http.Client // see keepAlive; nil if each request opens a connection
 
-	patience  time.Duration // for the next requests, beyond askTimeout
-	etag      string        // of the last response
-	condition http.Header   // of the next edits: see adminPort.editing
+	patience   time.Duration // for the next requests, beyond askTimeout
+	etag, hint string        // headers of the last response
+	condition  http.Header   // of the next edits: see adminPort.editing
 }
 
 func httpAddress() address  { return address{flag: "addr", port: "HTTP", addr: "127.0.0.1:8080"} }
@@ -110,6 +110,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
+		req.Header.Set("Prefer", "hints")
 		req.Header.Set("User-Agent", "tokenring") // nodes take Go's default for a released CLI, which drops newer fields
 	}
 	if method != http.MethodGet {
@@ -123,7 +124,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 		return 0, nil, a.noAnswer(err)
 	}
 	defer resp.Body.Close()
-	a.etag = resp.Header.Get("ETag")
+	a.etag, a.hint = resp.Header.Get("ETag"), resp.Header.Get("X-RateLimit-Hint")
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, mostAnswer))
 	if err != nil {
 		return 0, nil, fmt.Errorf("read answer of %s: %w", a.addr, err)
@@ -154,7 +155,7 @@ func (a *address) noAnswer(err error) error {
 		return fmt.Errorf("%s does not speak TLS: start the node with --tls-cert and --tls-key, or do not set %s",
 			a.addr, caVariable)
 	case strings.Contains(text, "malformed HTTP"): // this error has no type; people may have taken the gRPC port
-		return fmt.Errorf("%s does not speak HTTP: want the %s port of a node with --%s", a.addr, a.port, a.flag)
+		return fmt.Errorf("%s does not speak HTTP: expected the %s port of a node with --%s", a.addr, a.port, a.flag)
 	case strings.Contains(text, "unknown authority"):
 		return fmt.Errorf("the certificate of %s is not signed by a CA in the file that %s names", a.addr, caVariable)
 	case wrongName.MatchString(text):
@@ -206,7 +207,7 @@ func (a *address) refusal(status int, answer []byte) error {
 	case e.code == "tls_required":
 		e.message = "this node requires TLS: set " + caVariable + " to its CA file"
 	case strings.HasPrefix(e.message, "there is no"): // so all ports say that they do not know a path
-		e.message = fmt.Sprintf("%s is another port of a node: want its %s port with --%s", a.addr, a.port, a.flag)
+		e.message = fmt.Sprintf("%s is another port of a node: expected its %s port with --%s", a.addr, a.port, a.flag)
 	}
 	return e
 }
@@ -287,7 +288,7 @@ func (a *address) security() (scheme string, settings *tls.Config, err error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(data) {
-		return "", nil, fmt.Errorf("%s: there is no certificate in %s: want PEM", caVariable, ca)
+		return "", nil, fmt.Errorf("%s: there is no certificate in %s: expected PEM", caVariable, ca)
 	}
 	return "https", &tls.Config{RootCAs: roots}, nil
 }

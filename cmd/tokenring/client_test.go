@@ -114,7 +114,7 @@ func TestRefusals(t *testing.T) {
 	}{
 		{404, `{"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`, `limit "apo" is not defined: tokenring limits get lists all limits`},
 		{403, `{"error":{"code":"permission_denied","message":"no"}}`, "no"},
-		{404, `{"error":{"code":"not_found","message":"there is no \"/v1/members\""}}`, "ADDR is another port of a node: want its PORT port with --FLAG"},
+		{404, `{"error":{"code":"not_found","message":"there is no \"/v1/members\""}}`, "ADDR is another port of a node: expected its PORT port with --FLAG"},
 		{500, `boom`, ""},
 		{200, `{}`, ""},
 		{200, `{"members":null,"allowed":null}`, ""},
@@ -142,7 +142,7 @@ func TestRefusals(t *testing.T) {
 
 // If the token or the authority is wrong, the error names the variable that has it.
 func TestVariablesThatAreWrong(t *testing.T) {
-	stranger := &fakeNode{status: 401, body: `{"error":{"code":"unauthenticated","message":"want Authorization"}}`}
+	stranger := &fakeNode{status: 401, body: `{"error":{"code":"unauthenticated","message":"expected Authorization"}}`}
 	secured := httptest.NewUnstartedServer(stranger)
 	secured.Config.ErrorLog = log.New(io.Discard, "", 0)
 	secured.StartTLS()
@@ -317,9 +317,9 @@ func TestVersion(t *testing.T) {
 // The command bench refuses wrong flags before it sends a check.
 func TestBenchRefuses(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
-		{"--callers 0", "--callers: 0 is out of range: want 1 to 10000"},
-		{"--keys 10000001", "--keys: 10000001 is out of range: want 1 to 10000000"},
-		{"--batch 1001", "--batch: 1001 is out of range: want 1 to 1000"},
+		{"--callers 0", "--callers: 0 is out of range: expected 1 to 10000"},
+		{"--keys 10000001", "--keys: 10000001 is out of range: expected 1 to 10000000"},
+		{"--batch 1001", "--batch: 1001 is out of range: expected 1 to 1000"},
 		{"--duration 0s", "--duration must be above zero, and --warmup zero or more"},
 		{"--warmup -1s", "--duration must be above zero, and --warmup zero or more"},
 		{"--rate 0", "expected a whole number of checks per period, such as 5000/s or 30/m, above 0 and at most 100000000/s"},
@@ -327,10 +327,10 @@ func TestBenchRefuses(t *testing.T) {
 		{"--rate 2.5/s", "expected a whole number"},
 		{"--rate 100000001", "at most 100000000/s"},
 		{"--rate 30/m --batch 6", "--rate: 0.5 checks per second do not fill a batch of 6 in 10s"},
-		{"--protocol udp", `"--protocol" flag: want http or grpc or client`},
-		{"--spread even", `"--spread" flag: want uniform or zipf or hot`},
+		{"--protocol udp", `"--protocol" flag: expected http or grpc or client`},
+		{"--spread even", `"--spread" flag: expected uniform or zipf or hot`},
 		{"--addr 127.0.0.1", `"127.0.0.1" is not an address`},
-		{"hot", `unexpected argument "hot": want flags alone`},
+		{"hot", `unexpected argument "hot": expected only flags`},
 	} {
 		code, out, errs := runAt(t, unusedAddr(t), "--addr", append([]string{"bench"}, strings.Fields(c.args)...)...)
 		if code != 1 || out != "" || !strings.Contains(errs, c.want) {

@@ -92,7 +92,7 @@ var logFlags = []string{daemon.LogLevelName, daemon.LogFormatName}
 func clusterFlagError(c *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && daemon.IsSetting(unknown.GetSpecifiedName()) {
 		name := unknown.GetSpecifiedName()
-		return fmt.Errorf("--%s is a flag of the nodes: want it behind --, as in tokenring cluster -- --%[1]s VALUE", name)
+		return fmt.Errorf("--%s is a flag of the nodes: expected it after --, as in tokenring cluster -- --%[1]s VALUE", name)
 	}
 	return flagError(c, err)
 }
@@ -117,7 +117,7 @@ func extraFlags(dash int, args []string) ([]string, error) {
 	}
 	flags := serveFlags()
 	if err := flags.Parse(args); errors.Is(err, pflag.ErrHelp) {
-		return nil, errors.New("--help after --: want settings, which tokenring serve --help lists")
+		return nil, errors.New("--help after --: expected settings, which tokenring serve --help lists")
 	} else if err != nil {
 		return nil, fmt.Errorf("after --: %w", err)
 	}
@@ -139,14 +139,14 @@ func extraFlags(dash int, args []string) ([]string, error) {
 // planCluster chooses the ports and the arguments of all nodes. It returns an error if the ports do not fit.
 func planCluster(nodes, basePort, gossipBase int, extra []string) ([]localcluster.Node, error) {
 	if nodes < 1 || nodes > mostNodes {
-		return nil, fmt.Errorf("--nodes: %d is out of range: want 1 to %d", nodes, mostNodes)
+		return nil, fmt.Errorf("--nodes: %d is out of range: expected 1 to %d", nodes, mostNodes)
 	}
 	above := portStep * (nodes - 1)
 	if most := 65535 - 2 - above; basePort < 1 || basePort > most {
-		return nil, fmt.Errorf("--base-port: %d is out of range: want 1 to %d for %d nodes", basePort, most, nodes)
+		return nil, fmt.Errorf("--base-port: %d is out of range: expected 1 to %d for %d nodes", basePort, most, nodes)
 	}
 	if most := 65535 - 1 - above; gossipBase < 1 || gossipBase > most {
-		return nil, fmt.Errorf("--gossip-base-port: %d is out of range: want 1 to %d for %d nodes", gossipBase, most, nodes)
+		return nil, fmt.Errorf("--gossip-base-port: %d is out of range: expected 1 to %d for %d nodes", gossipBase, most, nodes)
 	}
 	local := make([]localcluster.Node, nodes)
 	users := map[string]string{} // ids of nodes, by address
@@ -157,7 +157,7 @@ func planCluster(nodes, basePort, gossipBase int, extra []string) ([]localcluste
 		n.Gossip, n.Peer = loopback(gossipBase, i), loopback(gossipBase+1, i)
 		for _, addr := range []string{n.HTTP, n.GRPC, n.Admin, n.Gossip, n.Peer} {
 			if other, taken := users[addr]; taken {
-				return nil, fmt.Errorf("--gossip-base-port: %s would be used by %s and %s: want one further from --base-port",
+				return nil, fmt.Errorf("--gossip-base-port: %s would be used by %s and %s: expected one further from --base-port",
 					addr, other, n.ID)
 			}
 			users[addr] = n.ID
@@ -182,7 +182,7 @@ func spreadRESP(local []localcluster.Node, extra []string) error {
 	host, port, _ := net.SplitHostPort(first) // after an error the port is empty
 	base, err := strconv.Atoi(port)
 	if most := 65535 - portStep*(len(local)-1); err != nil || base < 1 || base > most {
-		return fmt.Errorf("--resp: %q is no address for %d nodes: want host:port or :port, port 1 to %d", first, len(local), most)
+		return fmt.Errorf("--resp: %q is no address for %d nodes: expected host:port or :port, port 1 to %d", first, len(local), most)
 	}
 	for i := range local {
 		n := &local[i]

@@ -54,16 +54,16 @@ func TestPlanClusterErrors(t *testing.T) {
 		nodes, base, gossip int
 		want                string
 	}{
-		{0, 8080, 7946, "--nodes: 0 is out of range: want 1 to 100"},
-		{101, 8080, 7946, "--nodes: 101 is out of range: want 1 to 100"},
-		{-1, 8080, 7946, "--nodes: -1 is out of range: want 1 to 100"},
-		{3, 0, 7946, "--base-port: 0 is out of range: want 1 to 65513 for 3 nodes"},
-		{3, 65514, 7946, "--base-port: 65514 is out of range: want 1 to 65513 for 3 nodes"},
-		{3, 8080, -5, "--gossip-base-port: -5 is out of range: want 1 to 65514 for 3 nodes"},
-		{3, 8080, 65515, "--gossip-base-port: 65515 is out of range: want 1 to 65514 for 3 nodes"},
-		{1, 8080, 8079, "--gossip-base-port: 127.0.0.1:8080 would be used by node-1 and node-1: want one further from --base-port"},
-		{3, 8080, 8070, "--gossip-base-port: 127.0.0.1:8080 would be used by node-1 and node-2: want one further from --base-port"},
-		{3, 8080, 8102, "--gossip-base-port: 127.0.0.1:8102 would be used by node-1 and node-3: want one further from --base-port"},
+		{0, 8080, 7946, "--nodes: 0 is out of range: expected 1 to 100"},
+		{101, 8080, 7946, "--nodes: 101 is out of range: expected 1 to 100"},
+		{-1, 8080, 7946, "--nodes: -1 is out of range: expected 1 to 100"},
+		{3, 0, 7946, "--base-port: 0 is out of range: expected 1 to 65513 for 3 nodes"},
+		{3, 65514, 7946, "--base-port: 65514 is out of range: expected 1 to 65513 for 3 nodes"},
+		{3, 8080, -5, "--gossip-base-port: -5 is out of range: expected 1 to 65514 for 3 nodes"},
+		{3, 8080, 65515, "--gossip-base-port: 65515 is out of range: expected 1 to 65514 for 3 nodes"},
+		{1, 8080, 8079, "--gossip-base-port: 127.0.0.1:8080 would be used by node-1 and node-1: expected one further from --base-port"},
+		{3, 8080, 8070, "--gossip-base-port: 127.0.0.1:8080 would be used by node-1 and node-2: expected one further from --base-port"},
+		{3, 8080, 8102, "--gossip-base-port: 127.0.0.1:8102 would be used by node-1 and node-3: expected one further from --base-port"},
 	} {
 		if _, err := planCluster(c.nodes, c.base, c.gossip, nil); message(err) != c.want {
 			t.Errorf("%+v: error %v", c, err)
@@ -85,12 +85,12 @@ func TestExtraFlags(t *testing.T) {
 		{0, nil, "--drain 0s", ""},
 		{0, []string{"--limits=l.yaml", "--trust-client-id"}, "--drain 0s --limits=l.yaml --trust-client-id", ""},
 		{0, []string{"--replicas", "0", "--drain", "2s"}, "--replicas 0 --drain 2s", ""},
-		{-1, []string{"x"}, "", `unexpected argument "x": want flags alone`},
-		{1, []string{"x", "--replicas=0"}, "", `unexpected argument "x": want flags alone`},
-		{0, []string{"x"}, "", `after --: unexpected argument "x": want flags alone`},
+		{-1, []string{"x"}, "", `unexpected argument "x": expected only flags`},
+		{1, []string{"x", "--replicas=0"}, "", `unexpected argument "x": expected only flags`},
+		{0, []string{"x"}, "", `after --: unexpected argument "x": expected only flags`},
 		{0, []string{"--nope"}, "", `after --: unknown flag: --nope`},
 		{0, []string{"--limits"}, "", `after --: flag needs an argument: --limits`},
-		{0, []string{"-h"}, "", `--help after --: want settings, which tokenring serve --help lists`},
+		{0, []string{"-h"}, "", `--help after --: expected settings, which tokenring serve --help lists`},
 		{0, []string{"--id=a"}, "", `--id after --: every node gets its own`},
 		{0, []string{"--http", ":1"}, "", `--http after --: every node gets its own`},
 		{0, []string{"--join", "a:1"}, "", `--join after --: every node gets its own`},

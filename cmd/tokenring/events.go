@@ -63,9 +63,6 @@ type eventReader struct {
 }
 
 func (r *eventReader) query(c *cobra.Command, args []string) (url.Values, error) {
-	if at, err := time.ParseInLocation(timeLayout, r.since, time.Local); err == nil { // copied from the output
-		r.since = at.Format(time.RFC3339)
-	}
 	query := url.Values{"type": {strings.Join(r.types, ",")}, "since": {r.since}, "key": {r.key}}
 	for _, flag := range []string{"type", "since", "key"} {
 		if c.Flags().Changed(flag) && query.Get(flag) == "" {

@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"time"
+
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // An event is one entry of the feed.
@@ -27,9 +29,17 @@ type denial struct {
 	Shadow             bool
 }
 
-const timeLayout = "2006-01-02 15:04:05 MST"
+func localTime(t time.Time) string { return timeText(t.Local()) }
 
-func localTime(t time.Time) string { return t.Local().Format(timeLayout) }
+// timeText returns a time in a form that can be pasted into a flag or a file. An ambiguous zone is given as its offset.
+func timeText(t time.Time) string {
+	name, offset := t.Zone()
+	back, err := limits.ParseExpires("2000-01-01 00:00 " + name)
+	if _, read := back.Zone(); err != nil || read != offset {
+		name = t.Format("-0700")
+	}
+	return t.Format(time.DateTime) + " " + name
+}
 
 // describe says what has happened, without the time, the limit and the key.
 func (e *event) describe() string {

@@ -54,14 +54,14 @@ func TestFormsOfLimitsFiles(t *testing.T) {
 			"warning: limits.yaml:6: limits[0].overrides[0].key: looks like an IP address but is not one"},
 
 		{"burst with a dot between thousands", strings.Replace(plain, "20", "20.000", 1),
-			`! limits.yaml:4: limits[0].burst: "20.000" is not clear, since the dot may stand between thousands: want 20000 or 20`},
+			`! limits.yaml:4: limits[0].burst: "20.000" is ambiguous, since the dot may separate thousands: expected 20000 or 20`},
 		{"Latin-1", plain + "  # f\xfcr\n", "! limits.yaml:5: has a character that is not in UTF-8: save the file as UTF-8"},
 		{"star", plain + "    overrides:\n      - key: *all\n        burst: 5\n", "! limits.yaml:6: *all stands for a part of the file that is marked with &all, and there is none: put it in quotes if it is text"},
-		{"two documents", plain + "---\n" + plain, "! limits.yaml:5: a second document: want one alone"},
-		{"tabs", "limits:\n\t- name: api\n", "! limits.yaml:2: begins with a tab: want spaces"},
-		{"dash without a space", "limits:\n  -name: api\n    rate: 1/s\n", "! limits.yaml:2: has a dash without a space behind it"},
-		{"two colons", plain + "    overrides:\n      - key: user: 1\n", "! limits.yaml:6: has a second colon: put the text behind the first one in quotes"},
-		{"switch that is a word", plain + "    shadow: perhaps\n", `! limits.yaml:5: limits[0].shadow: "perhaps" is not a boolean: want true or false`},
+		{"two documents", plain + "---\n" + plain, "! limits.yaml:5: a second document: expected only one"},
+		{"tabs", "limits:\n\t- name: api\n", "! limits.yaml:2: begins with a tab: expected spaces"},
+		{"dash without a space", "limits:\n  -name: api\n    rate: 1/s\n", "! limits.yaml:2: has a dash without a space after it"},
+		{"two colons", plain + "    overrides:\n      - key: user: 1\n", "! limits.yaml:6: has a second colon: put the text after the first one in quotes"},
+		{"switch that is a word", plain + "    shadow: perhaps\n", `! limits.yaml:5: limits[0].shadow: "perhaps" is not a boolean: expected true or false`},
 		{"nothing", "", "! limits.yaml:1: the file is empty"},
 	} {
 		t.Chdir(t.TempDir())
@@ -104,14 +104,14 @@ func TestFormsOfSettings(t *testing.T) {
 		{config: inUTF16("idle-ttl: 7d\n")},
 		{environ: []string{"TOKENRING_TRUSTED_CALLERS="}},
 		{environ: []string{"TOKENRING_JOIN="}},
-		{environ: []string{"TOKENRING_JOIN=,"}, want: `TOKENRING_JOIN: "," names no seed: want host:port, or leave it out for a cluster of its own`},
+		{environ: []string{"TOKENRING_JOIN=,"}, want: `TOKENRING_JOIN: "," names no seed: expected host:port, or leave it out for a cluster of its own`},
 		{args: []string{"--join= , "}, want: `--join: " , " names no seed`},
 		{config: "# one\nhttp: [::1]:8080\n", want: "config.yaml:2: put [::1]:8080 in quotes"},
 		{config: "Max_Keys: 1\n", want: `config.yaml:1: "Max_Keys" is not a field: did you mean max-keys?`},
-		{config: "id: a\n  drain: 5s\n", want: "config.yaml:2: is indented by 2: want 0, as the field on line 1"},
-		{config: "max-keys: 20.000\n", want: `config.yaml:1: max-keys: "20.000" is not clear`},
-		{args: []string{"--max-keys=20.000"}, want: `--max-keys: "20.000" is not clear`},
-		{environ: []string{"TOKENRING_MAX_KEYS=20.000"}, want: `TOKENRING_MAX_KEYS: "20.000" is not clear`},
+		{config: "id: a\n  drain: 5s\n", want: "config.yaml:2: is indented by 2: expected 0, as the field on line 1"},
+		{config: "max-keys: 20.000\n", want: `config.yaml:1: max-keys: "20.000" is ambiguous`},
+		{args: []string{"--max-keys=20.000"}, want: `--max-keys: "20.000" is ambiguous`},
+		{environ: []string{"TOKENRING_MAX_KEYS=20.000"}, want: `TOKENRING_MAX_KEYS: "20.000" is ambiguous`},
 		{config: "id: a\n# f\xfcr\n", want: "config.yaml:2: has a character that is not in UTF-8: save the file as UTF-8"},
 	} {
 		file(t, "config.yaml", c.config)
@@ -129,11 +129,11 @@ func TestFormsOfFlags(t *testing.T) {
 		t.Errorf("--burst 010 is %s, %v", burst.Flag("burst").Value, err)
 	}
 	for line, want := range map[string]string{
-		"limits set api --shadow false":   `unexpected argument "false": want --shadow=false`,
-		"serve --trust-client-id true":    `unexpected argument "true": want --trust-client-id=true`,
+		"limits set api --shadow false":   `unexpected argument "false": expected --shadow=false`,
+		"serve --trust-client-id true":    `unexpected argument "true": expected --trust-client-id=true`,
 		"limits set api --burst 0x10":     `"0x10" is not a whole number`,
 		"cluster -- --trust-client-id no": `unexpected argument "no"`,
-		"check a --cost 1.000":            `want 1000 or 1`,
+		"check a --cost 1.000":            `expected 1000 or 1`,
 		"check a --cost 1.5":              `"1.5" is not a whole number`,
 	} {
 		var out, errs bytes.Buffer

@@ -159,7 +159,7 @@ func noArguments(c *cobra.Command, args []string) error {
 		}
 	}
 	if len(args) > 0 {
-		return fmt.Errorf("unexpected argument %q: want flags alone", args[0])
+		return fmt.Errorf("unexpected argument %q: expected only flags", args[0])
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func misplacedValue(flags *pflag.FlagSet, args []string) (err error) {
 		}
 		flags.Visit(func(f *pflag.Flag) {
 			if f.NoOptDefVal != "" && err == nil {
-				err = fmt.Errorf("unexpected argument %q: want --%s=%s", arg, f.Name, arg)
+				err = fmt.Errorf("unexpected argument %q: expected --%s=%s", arg, f.Name, arg)
 			}
 		})
 	}
@@ -205,7 +205,7 @@ func exactArguments(c *cobra.Command, args []string) error {
 		if err := misplacedValue(c.Flags(), args); err != nil {
 			return err
 		}
-		return fmt.Errorf("wrong number of arguments, %d: want %s; %s --help has examples",
+		return fmt.Errorf("wrong number of arguments, %d: expected %s; %s --help has examples",
 			len(args), c.UseLine(), c.CommandPath())
 	}
 	return nil
@@ -226,8 +226,8 @@ func (c *choice) String() string { return *c.to }
 func (c *choice) Type() string   { return "word" }
 
 func (c *choice) Set(s string) error {
-	if !slices.Contains(c.words, s) {
-		return errors.New("want " + strings.Join(c.words, " or "))
+	if s = strings.ToLower(s); !slices.Contains(c.words, s) {
+		return errors.New("expected " + strings.Join(c.words, " or "))
 	}
 	*c.to = s
 	return nil

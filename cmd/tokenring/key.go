@@ -64,7 +64,9 @@ func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Comm
 		}
 		return err
 	}
-	newAdminCommand(c, func(c *cobra.Command, p *adminPort, args []string) error { return do(c, p, args[len(args)-more:]) })
+	newAdminCommand(c, func(c *cobra.Command, p *adminPort, args []string) error {
+		return explainOrder(do(c, p, args[len(args)-more:]), args[:len(args)-more])
+	})
 	flag.addTo(c, "`name` of the limit, in place of the argument LIMIT")
 	return c
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,24 @@ func (l *limitFlag) with(c *cobra.Command, args []string) (limit, key string, er
 	if given {
 		return "", "", fmt.Errorf("the limit is given twice: expected %[1]s LIMIT KEY or %[1]s KEY --limit LIMIT", c.CommandPath())
 	}
+	if !namesLimits(args[0]) && namesLimits(args[1]) {
+		return "", "", fmt.Errorf("%.64q is not the name of a limit: expected the limit before the key, as in %s %s KEY",
+			args[0], c.CommandPath(), args[1])
+	}
 	return args[0], args[1], nil
+}
+
+// explainOrder adds to an error about an unknown limit that LIMIT and KEY may be swapped.
+func explainOrder(err error, args []string) error {
+	if len(args) == 2 && namesLimits(args[1]) && refusedWith(err, "unknown_limit") {
+		return fmt.Errorf("%w. The limit comes before the key", err)
+	}
+	return err
+}
+
+// namesLimits reports whether an argument can be the name of a limit, or a list of them.
+func namesLimits(arg string) bool {
+	return !slices.ContainsFunc(splitLimits(arg), func(name string) bool { return name != "" && checkLimitName(name) != nil })
 }
 
 func formError(c *cobra.Command, args []string) error {

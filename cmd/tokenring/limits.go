@@ -51,7 +51,7 @@ is a limits file for serve --limits and limits apply.`,
   tokenring limits get -o yaml > limits.yaml`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return fmt.Errorf("%d arguments: want one NAME, or none for all", len(args))
+				return fmt.Errorf("%d arguments: expected one NAME, or none for all", len(args))
 			}
 			return nil
 		},
@@ -118,11 +118,11 @@ func limitPath(name, key string) (string, error) {
 
 func keyQuery(key string) (string, error) {
 	if len(key) > bucket.MaxKeyBytes { // probably a signed token, so it is not quoted
-		return "", fmt.Errorf("a text of %d bytes is not a key: want 1 to %d bytes of UTF-8, or its digest, %s",
+		return "", fmt.Errorf("a text of %d bytes is not a key: expected 1 to %d bytes of UTF-8, or its digest, %s",
 			len(key), bucket.MaxKeyBytes, bucket.Digest(key))
 	}
 	if !limits.ValidKey(key) {
-		return "", fmt.Errorf("%.64q is not a key: want 1 to %d bytes of UTF-8", key, bucket.MaxKeyBytes)
+		return "", fmt.Errorf("%.64q is not a key: expected 1 to %d bytes of UTF-8", key, bucket.MaxKeyBytes)
 	}
 	return "?key=" + url.QueryEscape(key), nil
 }

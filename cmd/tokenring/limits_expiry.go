@@ -24,8 +24,8 @@ func (e *edit) resolveExpiry(now time.Time) error {
 	case !e.flags.Changed("expires") || *typed == never || beginsWithYear.MatchString(*typed):
 		return nil
 	case err != nil:
-		return fmt.Errorf("--expires: %q is not a time in the future: expected a duration such as 24h or 7d, a date such as 2027-03-01, "+
-			"an RFC 3339 time, or never", *typed)
+		return fmt.Errorf("--expires: %q is neither a positive duration nor a time: expected a duration such as 24h or 7d, "+
+			"a date such as 2027-03-01, a time with its zone, or never", *typed)
 	}
 	// Rounding up to whole seconds keeps a short duration in the future.
 	*typed = now.Add(d).Add(time.Second - 1).UTC().Format(time.RFC3339)

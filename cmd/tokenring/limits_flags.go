@@ -131,7 +131,7 @@ func (ff *fieldFlags) validate() error {
 	case ff.scope == limits.InPlan:
 		return errors.New("nothing to change: expected --quota, --rate or another parameter of the plan, or --key to assign it to a key")
 	default:
-		return errors.New("nothing to change: want --rate, --burst or another flag, see tokenring limits set --help")
+		return errors.New("nothing to change: expected --rate, --burst or another flag, see tokenring limits set --help")
 	}
 	var selector *limits.Field
 	for _, f := range given {
@@ -143,7 +143,7 @@ func (ff *fieldFlags) validate() error {
 		case v.Text != nil && **v.Text == "" && f.Name != "rate": // an empty --rate removes the rate
 			return fmt.Errorf("--%s is empty: %s", f.Flag(), f.Allowed)
 		case f.Name == "concurrent" && **v.Number < 1:
-			return errors.New("--concurrent: want at least 1; to deny everything, use --burst 0")
+			return errors.New("--concurrent: expected at least 1; to deny everything, use --burst 0")
 		case (f.Name == "max_wait" || f.Name == "lockout") && (**v.Text == "0" || **v.Text == "0s"):
 			return fmt.Errorf("--%[1]s %[2]s would have no effect: %[3]s, or remove it with --unset %[1]s", f.Flag(), **v.Text, f.Allowed)
 		case !ff.selectsKind(f):

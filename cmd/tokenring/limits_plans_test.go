@@ -111,9 +111,9 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"set saas --key k --plan=", "! --plan is empty"},
 		{"set saas --key k --anchor-day 32", "! anchor_day: "},
 		{"set saas --key k --expires 1h", "! the override would change nothing: expected --plan"},
-		{"set saas --key k --burst 0 --expires -1h", `! --expires: "-1h" is not a time in the future`},
+		{"set saas --key k --burst 0 --expires -1h", `! --expires: "-1h" is neither a positive duration nor a time`},
 		{"set saas --key k --burst 0 --expires 2020-01-01", "! expires: "},
-		{"set saas --key k --burst 0 --expires tomorrow", `! --expires: "tomorrow" is not a time in the future: expected a duration`},
+		{"set saas --key k --burst 0 --expires tomorrow", `! --expires: "tomorrow" is neither a positive duration nor a time: expected a duration`},
 		{"set saas --key k --burst 0 --expires 2099-13-01", `! expires: "2099-13-01" is not a time`},
 		{"set saas --key billed --unset anchor-day", "! delete it with tokenring limits rm saas --key KEY"},
 		{"set saas --unset expires", `! --unset: "expires" is not a field of a limit: expected rate, `},
@@ -269,7 +269,7 @@ func TestPlansAtAnOldNode(t *testing.T) {
 		body := `{"limits":[],"name":"api","rate":"1/s","burst":1,"origin":"file"}`
 		if r.Method == http.MethodPut {
 			w.WriteHeader(http.StatusBadRequest)
-			body = `{"error":{"code":"invalid_argument","message":"\"plans\" is not a field: want name, rate, burst"}}`
+			body = `{"error":{"code":"invalid_argument","message":"\"plans\" is not a field: expected name, rate, burst"}}`
 		}
 		_, _ = io.WriteString(w, body)
 	}))

@@ -51,7 +51,7 @@ name the plan get the limit's own parameters, and keys keep their usage.`,
 func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 	if c.Flags().Changed("key") && key == "" {
 		// Otherwise an empty variable in a script would delete the whole limit.
-		return fmt.Errorf("--key is empty: want the key of an override, or no --key to delete all of %s", name)
+		return fmt.Errorf("--key is empty: expected the key of an override, or no --key to delete all of %s", name)
 	}
 	path, err := limitPath(name, key)
 	if err != nil {

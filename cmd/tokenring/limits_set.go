@@ -166,7 +166,7 @@ func (e *edit) validate() error {
 	case e.key != "":
 		e.scope = limits.InOverride
 	case e.flags.Changed("key"):
-		return errors.New("--key is empty: want the key that the override is for")
+		return errors.New("--key is empty: expected the key that the override is for")
 	case e.flags.Changed("plan"):
 		e.scope = limits.InPlan
 		if err := checkPlanName(*e.values.Plan); err != nil {

@@ -91,20 +91,20 @@ func TestLimitsSet(t *testing.T) {
 		{"reports --burst 5", `! --burst applies only to a rate, and limit "reports" has concurrent 4: change that with --concurrent`},
 		{"daily --key vip --burst 5", "! burst: goes with a rate, and the limit has a quota"},
 		{"plain --hold 5s", "! --hold requires --concurrent"},
-		{"plain --concurrent 0", "! --concurrent: want at least 1; to deny everything, use --burst 0"},
+		{"plain --concurrent 0", "! --concurrent: expected at least 1; to deny everything, use --burst 0"},
 		{"plain --quota 5", `! quota: "5" is not a quota: the period is missing`},
 		{"new --burst 5", `! limit "new" is new and has no rate: give it one, such as --rate 100/m, or --unlimited`},
 		{"new --shadow", `! limit "new" is new and has no rate: give it one, such as --rate 100/m, or --unlimited`},
 		{"open --burst 5", `! limit "open" has no rate: give it one, such as --rate 100/m, or --unlimited`},
 		{"open --unlimited=false", `! limit "open" has no rate: give it one, such as --rate 100/m, or --unlimited`},
 		{"new --key k --rate 1/s", `! limit "new" is not defined: tokenring limits get lists all limits`},
-		{"open --key k --burst 5", "! rate: is missing: want N/s"},
+		{"open --key k --burst 5", "! rate: is missing: expected N/s"},
 		{"api --rate 100", `! rate: "100" is not a rate: the period is missing`},
-		{"api --identify cookie", `! identify: "cookie" does not identify a client: want ip or header:Name`},
-		{"api --on-failure open", `! invalid argument "open" for "--on-failure" flag: want allow or deny or local or redis or default`},
+		{"api --identify cookie", `! identify: "cookie" does not identify a client: expected ip or header:Name`},
+		{"api --on-failure open", `! invalid argument "open" for "--on-failure" flag: expected allow or deny or local or redis or default`},
 		{"api --unlimited --burst 3", "! --burst and --unlimited are mutually exclusive"},
 		{"api --key= --burst 3", "! --key is empty"},
-		{"api --identify=", "! --identify is empty: want ip or header:Name"},
+		{"api --identify=", "! --identify is empty: expected ip or header:Name"},
 		{"api --key k --shadow", "! --shadow applies to the whole limit: remove --key"},
 		{"api", "! nothing to change"},
 		{"a/b --rate 1/s", `! "a/b" is not a name`},
@@ -244,7 +244,7 @@ func TestLimitsApply(t *testing.T) {
 	}
 	before := r.Set()
 	code, out, errs := runAt(t, addr, "--admin", "limits", "apply", "wrong.yaml")
-	if code != 1 || out != "" || !strings.HasPrefix(errs, `tokenring: wrong.yaml:3: limits[0].rate: "x" is not a rate: want N/s`) || r.Set() != before {
+	if code != 1 || out != "" || !strings.HasPrefix(errs, `tokenring: wrong.yaml:3: limits[0].rate: "x" is not a rate: expected N/s`) || r.Set() != before {
 		t.Errorf("a wrong file: exit code %d, output %q, errors %q", code, out, errs)
 	}
 }

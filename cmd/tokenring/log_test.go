@@ -38,7 +38,14 @@ func jsonLines(t *testing.T, text string) (lines []logLine) {
 // serveOnLoopback runs a node until stop is called, which returns its log.
 func serveOnLoopback(t *testing.T, flags ...string) (admin string, stop func() string) {
 	t.Helper()
-	http, admin := unusedAddr(t), unusedAddr(t)
+	admin = unusedAddr(t)
+	_, stop = serveLogged(t, unusedAddr(t), admin, flags...)
+	return admin, stop
+}
+
+// serveLogged is serveOnLoopback with given addresses. It also returns the log while it grows.
+func serveLogged(t *testing.T, http, admin string, flags ...string) (log *buffer, stop func() string) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	out, ended := &buffer{}, make(chan int, 1)
 	args := strings.Fields("serve --id a --drain 0s --grpc 127.0.0.1:0 --gossip 127.0.0.1:0 --peer 127.0.0.1:0")
@@ -46,7 +53,7 @@ func serveOnLoopback(t *testing.T, flags ...string) (admin string, stop func() s
 		ended <- run(ctx, slices.Concat(args, []string{"--http", http, "--admin", admin}, flags), out, out)
 	}()
 	wait.For(t, 30*time.Second, "the start", func() bool { return len(ended) > 0 || ready(ctx, http) == nil })
-	return admin, func() string {
+	return out, func() string {
 		cancel()
 		if code := <-ended; code != 0 {
 			t.Errorf("exit code %d, log:\n%s", code, out)

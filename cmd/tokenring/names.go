@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
 func setName(to *string, v string) error {
 	if !limits.ValidName(v) {
-		return fmt.Errorf("%q is not a name: %s", v, daemon.NameWanted)
+		return fmt.Errorf("%q is not a name: expected %s", v, limits.NamesAllowed)
 	}
 	*to = v
 	return nil

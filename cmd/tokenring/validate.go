@@ -20,7 +20,7 @@ func newValidate() *cobra.Command {
 	var format string
 	c := &cobra.Command{
 		Use:   "validate PATH",
-		Short: "Validate a limits file, a settings file or Envoy rules",
+		Short: "Validate a limits, settings or tokens file, or Envoy rules",
 		Long: `Validate a file without starting a node. Use - to read standard input. Errors
 and warnings name the line and the field. A warning marks a setting that is
 valid but probably has no effect, and does not change the exit code.
@@ -34,12 +34,14 @@ The format is detected from the content:
                   must be readable, and are validated too. Environment
                   variables are ignored, and ports and the data directory are
                   not opened.
+  tokens file     has a list of tokens, as for --tokens.
   Envoy rules     have a domain, in the format of envoyproxy/ratelimit.
 
 A directory is searched recursively for Envoy rules. Names that start with a dot
 are skipped.`,
 		Example: `  tokenring validate limits.yaml
   tokenring validate /etc/tokenring/config.yaml
+  tokenring validate tokens.yaml
   tokenring validate /data/ratelimit/config
   tokenring limits get -o yaml | tokenring validate -`,
 		Annotations:       exits("0 valid, 1 invalid or an error"),
@@ -60,7 +62,7 @@ type verdict struct {
 	Warnings  []limits.Fault `json:"warnings,omitempty"` // about settings that are valid, but probably a mistake
 }
 
-const eitherWanted = "want limits, or domain and descriptors"
+const eitherWanted = "expected limits, or domain and descriptors"
 
 // formatField finds the fields by which formatOf tells the formats apart, in a text that cannot be parsed.
 var formatField = regexp.MustCompile(`(?m)^(?:\{[ \t]*)?["']?(limits|domain|descriptors)["']?[ \t]*:`)
@@ -97,6 +99,8 @@ func validate(c *cobra.Command, format, path string) error {
 	data, set, err := readLimits(c, path)
 	wrong, _ := errors.AsType[*limits.FileError](err)
 	switch ofLimits, ofEnvoy := formatOf(data); {
+	case ofLimits == 0 && ofEnvoy == 0 && isTokensFile(data):
+		return validateTokens(c, format, nameOf(path), data)
 	case ofLimits > 0 && ofEnvoy > 0:
 		return refuse(c, format, &limits.FileError{File: nameOf(path), Faults: []limits.Fault{{
 			Line: max(ofLimits, ofEnvoy), Message: "has fields of a limits file and of a file for Envoy: " + eitherWanted,
@@ -108,7 +112,7 @@ func validate(c *cobra.Command, format, path string) error {
 	case ofLimits == 0 && wrong != nil:
 		for i := range wrong.Faults {
 			if wrong.Faults[i].Field == "limits" {
-				wrong.Faults[i].Message = "is missing, and so is domain: " + eitherWanted + ", or settings of serve"
+				wrong.Faults[i].Message = "is missing, and so is domain: " + eitherWanted + ", or tokens, or settings of serve"
 			}
 		}
 	}

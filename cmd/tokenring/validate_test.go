@@ -36,7 +36,7 @@ func TestValidateForEnvoy(t *testing.T) {
 		{"bad", 1, "", "bad/a:2: ", `{"valid":false,"domains":0,"limits":0,"faults":[{"file":"bad/a","line":2,`},
 		{"twice", 1, "", "twice/b:1: domain: ", `{"valid":false,"domains":0,"limits":0,"faults":[{"file":"twice/b","line":1,"field":"domain",`},
 		{"broken", 1, "", "broken:", `{"valid":false,"domains":0,"limits":0,"faults":[{"file":"broken",`},
-		{"both", 1, "", "both:2: has fields of a limits file and of a file for Envoy: want limits, or domain and descriptors\n",
+		{"both", 1, "", "both:2: has fields of a limits file and of a file for Envoy: expected limits, or domain and descriptors\n",
 			`{"valid":false,"limits":0,"overrides":0,"faults":[{"line":2,`},
 		{"neither", 1, "", "neither:1: ", `{"valid":false,"limits":0,"overrides":0,"faults":[{"line":1,`},
 		{"empty", 1, "", "tokenring: empty has no files\n", ""},
@@ -53,7 +53,7 @@ func TestValidateForEnvoy(t *testing.T) {
 		}
 	}
 	var errs bytes.Buffer
-	if run(t.Context(), []string{"validate", "neither"}, &errs, &errs); !strings.Contains(errs.String(), "is missing, and so is domain: want limits, or domain") {
+	if run(t.Context(), []string{"validate", "neither"}, &errs, &errs); !strings.Contains(errs.String(), "is missing, and so is domain: expected limits, or domain") {
 		t.Errorf("neither: errors\n%s", &errs)
 	}
 }
@@ -79,7 +79,7 @@ func TestValidateSettings(t *testing.T) {
 		{"envoy-config: rules.yaml\n", "warning: rules.yaml:1: ", `{"valid":true,"warnings":[{"file":"rules.yaml","line":1,`},
 		{"limits: absent.yaml\n", "c.yaml:1: limits: ", `{"valid":false,`},
 		{"limits: redis.yaml\n", "redis.yaml:1: limits[0]: ", `{"valid":false,"faults":[{"line":0,"message":"redis.yaml:1: `},
-		{"cluster: shop\nlimits: []\n", `c.yaml:1: "cluster" is not a field: want limits`, `{"valid":false,"limits":0,`},
+		{"cluster: shop\nlimits: []\n", `c.yaml:1: "cluster" is not a field: expected limits`, `{"valid":false,"limits":0,`},
 	} {
 		write("c.yaml", c.text)
 		for format, want := range map[string]string{"text": c.said, "json": c.json} {

@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 if [[ ! $VERSION =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[a-z]+\.?[0-9]+)?$ ]]; then
 	if [[ ${VERSION_ORIGIN:-} != file ]]; then # "file" means that the Makefile chose it, not the user
-		echo "dist: VERSION is $VERSION: want one such as v1.2.3 or v1.2.3-rc1" >&2
+		echo "dist: VERSION is $VERSION: expected one such as v1.2.3 or v1.2.3-rc1" >&2
 		exit 1
 	fi
 	export VERSION=v0.0.0-dev0 # sorts before every release, so a release upgrades it

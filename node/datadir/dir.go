@@ -41,7 +41,7 @@ const (
 )
 
 var (
-	errUsed   = errors.New("another process uses this directory: want one of its own for each node")
+	errUsed   = errors.New("another process uses this directory: expected one of its own for each node")
 	errClosed = errors.New("the data directory is closed")
 )
 
@@ -88,7 +88,7 @@ func create(path string) error {
 }
 
 func unwritable(err error) error {
-	return fmt.Errorf("the data directory cannot be written to: want one with free space, in which this user "+
+	return fmt.Errorf("the data directory cannot be written to: expected one with free space, in which this user "+
 		"may create files: %w", err)
 }
 

@@ -18,7 +18,7 @@ type ForeignError struct {
 }
 
 func (e *ForeignError) Error() string {
-	return fmt.Sprintf("%s belongs to node %q of cluster %q: want a data directory of its own for each node, "+
+	return fmt.Sprintf("%s belongs to node %q of cluster %q: expected a data directory of its own for each node, "+
 		"or the same names if this node takes over from that one", e.Path, e.ID, e.Cluster)
 }
 
@@ -29,7 +29,7 @@ type NewerError struct {
 }
 
 func (e *NewerError) Error() string {
-	return fmt.Sprintf("%s has format %d, and this release knows formats up to %d: want a later release, or another "+
+	return fmt.Sprintf("%s has format %d, and this release knows formats up to %d: expected a later release, or another "+
 		"data directory. The file stays as it is", e.Path, e.Format, format)
 }
 
@@ -101,7 +101,7 @@ type writer struct {
 
 func (w *writer) add(kind byte, body []byte) error {
 	if uint64(len(body)) > math.MaxUint32 {
-		return fmt.Errorf("a record has %d bytes: want less than 4 GiB", len(body))
+		return fmt.Errorf("a record has %d bytes: expected less than 4 GiB", len(body))
 	}
 	w.record = appendRecord(w.record[:0], kind, body)
 	_, err := w.Write(w.record)

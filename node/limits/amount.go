@@ -13,9 +13,9 @@ import (
 
 // Errors about a quota or a concurrent limit end with these texts.
 const (
-	quotasAllowed = "want such as 10000/day, with second, minute, hour, day, week, month, year or a duration such as 15m"
-	placesAllowed = "want a whole number from 1 to 10000"
-	holdsAllowed  = "want a duration such as 60s, from 1ms to 100 years"
+	quotasAllowed = "expected a quota such as 10000/day, with second, minute, hour, day, week, month, year or a duration such as 15m"
+	placesAllowed = "expected a whole number from 1 to 10000"
+	holdsAllowed  = "expected a duration such as 60s, from 1ms to 36500d"
 )
 
 // defaultHold is how long a check holds its place at most, unless the limit says otherwise.
@@ -62,11 +62,11 @@ func (a Amount) terms() (Terms, error) {
 	case len(given) > 1 && a.Unlimited && (given[1] == "rate" || given[1] == "burst"):
 		return Terms{}, &fieldError{"unlimited", errors.New("goes with neither rate nor burst")}
 	case len(given) > 1:
-		return Terms{}, &fieldError{given[0], fmt.Errorf("does not go with %s: want one of the two", given[1])}
+		return Terms{}, &fieldError{given[0], fmt.Errorf("does not go with %s: expected one of the two", given[1])}
 	case a.Timezone != nil && a.Quota == nil:
-		return Terms{}, &fieldError{"timezone", errors.New("goes with quota alone")}
+		return Terms{}, &fieldError{"timezone", errors.New("only applies to a quota")}
 	case a.Hold != nil && a.Concurrent == nil:
-		return Terms{}, &fieldError{"hold", errors.New("goes with concurrent alone")}
+		return Terms{}, &fieldError{"hold", errors.New("only applies to a concurrency limit")}
 	case a.Unlimited:
 		return Terms{Unlimited: true}, nil
 	case a.Quota != nil:
@@ -99,7 +99,7 @@ func (a *Amount) completeBy(of *Terms) error {
 	case of.Rate != "" && !a.Unlimited:
 		a.Rate = new(of.Rate)
 	case a.Burst != nil && *a.Burst > 0 && kind != "":
-		return fmt.Errorf("goes with a rate, and the limit has a %s: want %s", nouns[kind], kind)
+		return fmt.Errorf("goes with a rate, and the limit has a %s: expected %s", nouns[kind], kind)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func quotaTerms(quota string, timezone *string) (Terms, error) {
 	t := Terms{Quota: quota}
 	if timezone != nil {
 		if t.Timezone = *timezone; t.Timezone == "" {
-			return Terms{}, &fieldError{"timezone", errors.New("is empty: want a name such as Europe/Berlin, or no timezone for UTC")}
+			return Terms{}, &fieldError{"timezone", errors.New("is empty: expected a name such as Europe/Berlin, or no timezone for UTC")}
 		}
 	}
 	count, _, text, err := parseQuota(quota, t.Timezone)
@@ -174,13 +174,8 @@ func (t *Terms) limit(of *Terms) (bucket.Limit, error) {
 // parseHold parses the hold of a concurrency limit, such as 60s or "10 minutes".
 func parseHold(s string) (time.Duration, error) {
 	d, err := input.Duration(s)
-	if text := strings.TrimSpace(s); err != nil && text != "" && digits(text[:1]) {
-		if digits(text) {
-			return 0, fmt.Errorf("%s has no unit: write %.20ss for seconds", quote(s), text)
-		}
-		var p period
-		p, err = parsePeriod(text)
-		d = p.length
+	if text := strings.TrimSpace(s); err != nil && digits(text) {
+		return 0, fmt.Errorf("%s has no unit: write %.20ss for seconds", quote(s), text)
 	}
 	if err == nil {
 		_, err = bucket.NewConcurrent(1, d)
@@ -191,11 +186,6 @@ func parseHold(s string) (time.Duration, error) {
 	return d, nil
 }
 
-func canonicalHold(s string) (string, error) {
-	d, err := parseHold(s)
-	return shortDuration(d), err
-}
-
 // parseQuota reads a quota such as 10000/day. The text is the period in its canonical form.
 func parseQuota(s, timezone string) (count int64, p bucket.Period, text string, err error) {
 	r, err := parseRatio(s, quotasAllowed)
@@ -203,7 +193,7 @@ func parseQuota(s, timezone string) (count int64, p bucket.Period, text string, 
 	case err != nil:
 		return 0, p, "", fmt.Errorf("%s is not a quota: %w", quote(s), err)
 	case r.count == 0:
-		return 0, p, "", fmt.Errorf("%s allows nothing: want at least 1, or a burst of 0 to deny everything", quote(s))
+		return 0, p, "", fmt.Errorf("%s allows nothing: expected at least 1, or a burst of 0 to deny everything", quote(s))
 	case r.followsCalendar():
 		p, err = bucket.Calendar(r.name, timezone)
 	default:

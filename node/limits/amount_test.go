@@ -62,34 +62,34 @@ func TestQuotasAndPlacesInAFile(t *testing.T) {
 func TestQuotasAndPlacesThatCannotBe(t *testing.T) {
 	for text, want := range map[string]string{
 		"quota: 5":                                           `quota: "5" is not a quota: the period is missing`,
-		"quota: [5]":                                         "quota: is not a quota: want such as 10000/day",
-		"quota: 0/day":                                       `quota: "0/day" allows nothing: want at least 1, or a burst of 0 to deny everything`,
+		"quota: [5]":                                         "quota: is not a quota: expected a quota such as 10000/day",
+		"quota: 0/day":                                       `quota: "0/day" allows nothing: expected at least 1, or a burst of 0 to deny everything`,
 		"quota: 5/fortnight":                                 `quota: "5/fortnight" is not a quota`,
 		"quota: -5/day":                                      `quota: "-5/day" is not a quota`,
 		"quota: 5/1us":                                       "a period lasts from 1ms to 100 years",
 		"quota: 99999999999999999999/day":                    "is too large: at most 9223372036854775807",
-		"quota: 5/day, timezone: Mars":                       `timezone: unknown time zone "Mars": want a name such as Europe/Berlin or UTC`,
-		"quota: 5/day, timezone: europe/berlin":              `unknown time zone "europe/berlin": want Europe/Berlin`,
-		"quota: 5/day, timezone: america/new york":           `want America/New_York`,
-		`quota: 5/day, timezone: ""`:                         "timezone: is empty: want a name such as Europe/Berlin, or no timezone for UTC",
-		"quota: 5/day, overrides: [{key: k, burst: 9}]":      "overrides[0].burst: goes with a rate, and the limit has a quota: want quota",
-		"quota: 5/day, timezone: local":                      `unknown time zone "local": want a name such as Europe/Berlin`,
+		"quota: 5/day, timezone: Mars":                       `timezone: unknown time zone "Mars": expected a name such as Europe/Berlin or UTC`,
+		"quota: 5/day, timezone: europe/berlin":              `unknown time zone "europe/berlin": expected Europe/Berlin`,
+		"quota: 5/day, timezone: america/new york":           `expected America/New_York`,
+		`quota: 5/day, timezone: ""`:                         "timezone: is empty: expected a name such as Europe/Berlin, or no timezone for UTC",
+		"quota: 5/day, overrides: [{key: k, burst: 9}]":      "overrides[0].burst: goes with a rate, and the limit has a quota: expected quota",
+		"quota: 5/day, timezone: local":                      `unknown time zone "local": expected a name such as Europe/Berlin`,
 		"quota: 5/day, timezone: Local":                      "timezone: unknown time zone",
 		"quota: 5/day, timezone: ../passwd":                  "timezone: unknown time zone",
-		"quota: 5/day, rate: 1/s":                            "quota: does not go with rate: want one of the two",
-		"quota: 5/day, burst: 5":                             "quota: does not go with burst: want one of the two",
+		"quota: 5/day, rate: 1/s":                            "quota: does not go with rate: expected one of the two",
+		"quota: 5/day, burst: 5":                             "quota: does not go with burst: expected one of the two",
 		"quota: 5/day, unlimited: true":                      "unlimited: does not go with quota",
-		"quota: 5/day, hold: 5s":                             "hold: goes with concurrent alone",
-		"rate: 5/s, timezone: UTC":                           "timezone: goes with quota alone",
-		"concurrent: 0":                                      "concurrent: 0 is out of range: want a whole number from 1 to 10000",
-		"concurrent: 10001":                                  "concurrent: 10001 is out of range: want a whole number from 1 to 10000",
-		"concurrent: many":                                   `concurrent: "many" is not a number of slots: want a whole number from 1 to 10000`,
+		"quota: 5/day, hold: 5s":                             "hold: only applies to a concurrency limit",
+		"rate: 5/s, timezone: UTC":                           "timezone: only applies to a quota",
+		"concurrent: 0":                                      "concurrent: 0 is out of range: expected a whole number from 1 to 10000",
+		"concurrent: 10001":                                  "concurrent: 10001 is out of range: expected a whole number from 1 to 10000",
+		"concurrent: many":                                   `concurrent: "many" is not a number of slots: expected a whole number from 1 to 10000`,
 		"concurrent: 4, hold: 60":                            `hold: "60" has no unit: write 60s for seconds`,
-		"concurrent: 4, hold: 0s":                            `hold: "0s" is not a valid duration: want a duration such as 60s`,
-		"concurrent: 4, quota: 5/day":                        "concurrent: does not go with quota: want one of the two",
-		"quota: 5/day, overrides: [{key: k, rate: 1/s}]":     "the limit has a quota: want an override with one too, or unlimited",
+		"concurrent: 4, hold: 0s":                            `hold: "0s" is not a valid duration: expected a duration such as 60s`,
+		"concurrent: 4, quota: 5/day":                        "concurrent: does not go with quota: expected one of the two",
+		"quota: 5/day, overrides: [{key: k, rate: 1/s}]":     "the limit has a quota: expected an override with one too, or unlimited",
 		"quota: 5/day, overrides: [{key: k, timezone: UTC}]": `"timezone" is not a field`,
-		"rate: 5/s, overrides: [{key: k, concurrent: 3}]":    "the limit has a rate: want an override with one too, or unlimited",
+		"rate: 5/s, overrides: [{key: k, concurrent: 3}]":    "the limit has a rate: expected an override with one too, or unlimited",
 	} {
 		if _, err := Parse([]byte("limits: [{name: a, "+text+"}]"), Allow); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %s", text, err, want)
@@ -143,7 +143,7 @@ func TestChangeOfTheKind(t *testing.T) {
 	if got := r.Set().Resolve("api", "vip").Limit.Burst(); got != 7 {
 		t.Errorf("the override has %d tokens, want 7", got)
 	}
-	if err := put(ID{"api", "other"}, `{"rate":"9/s"}`); err == nil || !strings.Contains(err.Error(), "want an override with one too") {
+	if err := put(ID{"api", "other"}, `{"rate":"9/s"}`); err == nil || !strings.Contains(err.Error(), "expected an override with one too") {
 		t.Errorf("an override of another kind: %v", err)
 	}
 	late := fmt.Sprintf(`{"edits":[{"limit":"api","key":"late","rate":"9/s","burst":9,"version":%d,"node":"b"}]}`, r.version+1)

@@ -58,7 +58,7 @@ func (r *Registry) PutOverride(by string, id ID, body []byte) error {
 // putOverride is PutOverride for a body that may depend on the present limits. Without a root, the parser's entries are the edits.
 func (r *Registry) putOverride(by string, id ID, body func(p *parser, now *Set) (root *yaml.Node, err error)) error {
 	if !ValidKey(id.Key) {
-		return fmt.Errorf("%s is not a key: want 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
+		return fmt.Errorf("%s is not a key: expected 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
 	}
 	p := r.newParser()
 	err := r.command(by, id, func(now *Set) ([]Entry, error) {
@@ -95,7 +95,7 @@ func (r *Registry) newParser() *parser {
 // body returns the root of a request body that has one limit or override, or nil.
 func (p *parser) body(data []byte) *yaml.Node {
 	if len(bytes.TrimSpace(data)) == 0 {
-		p.faults = append(p.faults, Fault{Line: 1, Message: `the body is empty: want such as {"rate":"10/s","burst":20}`})
+		p.faults = append(p.faults, Fault{Line: 1, Message: `the body is empty: expected JSON such as {"rate":"10/s","burst":20}`})
 		return nil
 	}
 	p.byProgram = json.Valid(data)
@@ -107,7 +107,7 @@ func (p *parser) bodyOverride(root *yaml.Node, of *Entry, key string) {
 	last := cutNulls(root, []string{"then"}) != nil
 	f := p.fields(root, "", overrideFields)
 	if other, ok := p.text(f["key"], "key"); ok && of.overrideKey(other) != key {
-		p.fault(f["key"], "key", "%s is another key: want %s, or no key", quote(of.overrideKey(other)), quote(key))
+		p.fault(f["key"], "key", "%s is another key: expected %s, or no key", quote(of.overrideKey(other)), quote(key))
 	}
 	if f != nil {
 		p.overrideOf(root, f, "", of, key)

@@ -49,13 +49,17 @@ func keepWarnings(quota, keepUsage string) []Fault {
 	}
 	keep, wrong := parseKeep(keepUsage)
 	if length := periodLength(quota); length > 0 && keep-length > length/2 {
+		advice := "Export each period in time"
+		if count, _, _ := strings.Cut(quota, "/"); length == time.Minute && keep >= 24*time.Hour {
+			advice = "In a quota, m is a minute: for a month, write " + count + "/month"
+		}
 		return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " promises more than is kept: only the previous period of " + quote(quota) +
-			" can be read, until the next one ends. Export each period in time"}}
+			" can be read, until the next one ends. " + advice}}
 	}
 	if r, err := parseRatio(quota, quotasAllowed); err != nil || wrong != nil || !r.followsCalendar() || keep >= time.Hour {
 		return nil
 	}
-	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: for a month, write 32d"}}
+	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: m is a minute, so for a month write 1 month"}}
 }
 
 // zoneWarnings returns the warnings for a quota and the time zone of its limit.

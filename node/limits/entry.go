@@ -108,17 +108,17 @@ func (e *Entry) validate() error {
 	case !ValidName(e.Limit) || slices.Contains(reserved, e.Limit):
 		return fmt.Errorf("%s is not a name: %s", quote(e.Limit), nameAllowed)
 	case len(e.Key) > bucket.MaxKeyBytes || !utf8.ValidString(e.Key):
-		return fmt.Errorf("an override has no valid key: want at most %d bytes of UTF-8", bucket.MaxKeyBytes)
+		return fmt.Errorf("an override has no valid key: expected at most %d bytes of UTF-8", bucket.MaxKeyBytes)
 	case e.Deleted && e.ID == (ID{Limit: DefaultName}):
 		return fmt.Errorf("limit %q cannot be deleted", e.Limit)
 	case e.Identify != "" && input.HeaderName(e.Identify) != nil:
-		return fmt.Errorf("%s does not identify a client: want the name of a header", quote(e.Identify))
+		return fmt.Errorf("%s does not identify a client: expected the name of a header", quote(e.Identify))
 	case e.Node != "" && !ValidName(e.Node):
 		return fmt.Errorf("%s is not the id of a node: %s", quote(e.Node), nameAllowed)
 	case len(e.By) > mostBy || !utf8.ValidString(e.By):
-		return fmt.Errorf("the name of who made an edit is not valid: want at most %d bytes of UTF-8", mostBy)
+		return fmt.Errorf("the name of who made an edit is not valid: expected at most %d bytes of UTF-8", mostBy)
 	case len(e.Earlier) > mostEarlier*fingerprintBytes, len(e.Displaced) > mostDisplaced:
-		return fmt.Errorf("the list of earlier terms is too long: want at most %d bytes", mostEarlier*fingerprintBytes)
+		return fmt.Errorf("the list of earlier terms is too long: expected at most %d bytes", mostEarlier*fingerprintBytes)
 	case e.Version == 0 || e.Version > maxVersion:
 		return fmt.Errorf("version %d is out of range", e.Version)
 	}

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/textproto"
 	"slices"
-	"strings"
 	"time"
 	"unique"
 
@@ -20,8 +18,7 @@ const AnchorDaysAllowed = "expected a day of the month from 1 to 31"
 
 const (
 	planFromAllowed = "expected header:Name"
-	keepAllowed     = "expected a duration in days, hours, minutes or seconds, such as 7d, of at most 36500d"
-	expiresAllowed  = "expected a time with its zone such as 2027-03-01T00:00:00Z, or a date for 00:00 UTC"
+	keepAllowed     = "expected a duration such as 7d or 1 month, of at most 36500d"
 )
 
 // ExtraTerms are the terms for plans, billing, expiry, reservations and lockouts.
@@ -178,11 +175,9 @@ func (e *Entry) validateExtras() error {
 }
 
 func storePlanFrom(s *Spec, x *ExtraTerms, of *Terms) error {
-	header, found := strings.CutPrefix(*s.PlanFrom, "header:")
-	header = strings.TrimSpace(header)
-	x.PlanFrom = textproto.CanonicalMIMEHeaderKey(header)
-	switch {
-	case !found || input.HeaderName(header) != nil:
+	var ok bool
+	switch x.PlanFrom, ok = parseHeaderSource(*s.PlanFrom); {
+	case !ok:
 		return fmt.Errorf("%s is not a header: %s", quote(*s.PlanFrom), planFromAllowed)
 	case s.Plans == nil:
 		return errors.New("has no plan to choose from: expected plans too")
@@ -214,15 +209,19 @@ func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
 }
 
 func storeKeepUsage(s *Spec, x *ExtraTerms, of *Terms) error {
-	const day = 24 * time.Hour
 	keep, err := parseKeep(*s.KeepUsage)
-	if x.KeepUsage = shortDuration(keep); keep%day == 0 {
-		x.KeepUsage = fmt.Sprintf("%dd", keep/day)
-	}
+	x.KeepUsage = keepText(keep)
 	if of.Quota == "" {
 		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month")
 	}
 	return err
+}
+
+func keepText(keep time.Duration) string {
+	if day := 24 * time.Hour; keep%day == 0 {
+		return fmt.Sprintf("%dd", keep/day)
+	}
+	return shortDuration(keep)
 }
 
 func parseKeep(s string) (time.Duration, error) {
@@ -233,27 +232,7 @@ func parseKeep(s string) (time.Duration, error) {
 	return keep, nil
 }
 
-func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) error {
-	at, err := ParseExpires(*s.Expires)
-	x.Expires = at.UTC().Format(time.RFC3339Nano)
+func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) (err error) {
+	x.Expires, err = canonicalExpires(*s.Expires)
 	return err
-}
-
-// The years of an expiry are those that Unix nanoseconds can hold.
-const firstYear, lastYear = 1971, 2261
-
-// ParseExpires reads the field expires.
-func ParseExpires(s string) (time.Time, error) {
-	text := strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1)
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		at, err = time.Parse(time.DateOnly, text)
-	}
-	switch year := at.UTC().Year(); {
-	case err != nil:
-		return time.Time{}, fmt.Errorf("%s is not a time: %s", quote(s), expiresAllowed)
-	case year < firstYear || year > lastYear:
-		return time.Time{}, fmt.Errorf("%s is out of range: expected a year from %d to %d, or no expires", quote(s), firstYear, lastYear)
-	}
-	return at, nil
 }

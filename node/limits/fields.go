@@ -63,7 +63,7 @@ var fieldTable = [...]Field{
 		Name: "timezone", Kind: "quota", Scope: InLimit | InCheck,
 		Of:    func(s *Spec) Value { return Value{Text: &s.Timezone} },
 		Usage: "time `zone` of a quota per day, week, month or year, such as Europe/Berlin",
-		noun:  "a time zone", Allowed: "want a name such as Europe/Berlin",
+		noun:  "a time zone", Allowed: "expected a name such as Europe/Berlin",
 	},
 	{
 		Name: "concurrent", Kind: "concurrent", Scope: everywhere,
@@ -75,7 +75,7 @@ var fieldTable = [...]Field{
 		Name: "hold", Kind: "concurrent", Scope: InLimit | InCheck,
 		Of:    func(s *Spec) Value { return Value{Text: &s.Hold} },
 		Usage: "`duration` after which an unreleased slot expires, such as 60s",
-		noun:  "a duration", Allowed: holdsAllowed, canonical: canonicalHold,
+		noun:  "a duration", Allowed: holdsAllowed, canonical: canonicalOf(parseHold, shortDuration),
 	},
 	{
 		Name: "window", Kind: "window", Scope: everywhere,
@@ -92,10 +92,10 @@ var fieldTable = [...]Field{
 		Name: "on_failure", Scope: InLimit,
 		Of:      func(s *Spec) Value { return Value{Text: &s.OnFailure} },
 		Usage:   "failure `policy` if the owner of a key is unavailable: allow, deny, local, redis, or default for each node's own setting",
-		Choices: policies, Unset: "default",
+		Choices: policies, Unset: "default", canonical: canonicalOf(ParsePolicy, Policy.String),
 		store: func(s *Spec, t *Terms) error {
-			t.OnFailure = *s.OnFailure
-			_, err := ParsePolicy(t.OnFailure)
+			policy, err := ParsePolicy(*s.OnFailure)
+			t.OnFailure = policy.String()
 			return err
 		},
 	},
@@ -103,7 +103,7 @@ var fieldTable = [...]Field{
 		Name: "identify", Scope: InLimit,
 		Of:      func(s *Spec) Value { return Value{Text: &s.Identify} },
 		Usage:   "`source` of the key in requests from gateways: ip or header:Name",
-		Allowed: identifyAllowed, Completions: []string{"ip", "header:"},
+		Allowed: identifyAllowed, Completions: []string{"ip", "header:"}, canonical: canonicalSource,
 		store: func(s *Spec, t *Terms) (err error) {
 			t.Identify, err = parseIdentify(*s.Identify)
 			return err
@@ -125,13 +125,13 @@ var fieldTable = [...]Field{
 		Name: "max_wait", Scope: InLimit,
 		Of:    func(s *Spec) Value { return Value{Text: &s.MaxWait} },
 		Usage: "longest `duration` for which a check of a rate may wait for its tokens, such as 5s",
-		noun:  "a duration", Allowed: maxWaitAllowed, extra: storeMaxWait,
+		noun:  "a duration", Allowed: maxWaitAllowed, canonical: canonicalOf(parseMaxWait, shortDuration), extra: storeMaxWait,
 	},
 	{
 		Name: "lockout", Scope: InLimit,
 		Of:    func(s *Spec) Value { return Value{Text: &s.Lockout} },
 		Usage: "`duration` for which a key stays denied after its first denial, such as 15m",
-		noun:  "a duration", Allowed: lockoutAllowed, extra: storeLockout,
+		noun:  "a duration", Allowed: lockoutAllowed, canonical: canonicalOf(parseLockout, longDuration), extra: storeLockout,
 	},
 	{
 		Name: "plans", Scope: InLimit,
@@ -143,7 +143,7 @@ var fieldTable = [...]Field{
 		Name: "plan_from", Scope: InLimit,
 		Of:    func(s *Spec) Value { return Value{Text: &s.PlanFrom} },
 		Usage: "`source` of the plan in requests from trusted gateways: header:Name",
-		noun:  "a header", Allowed: planFromAllowed, Completions: []string{"header:"}, extra: storePlanFrom,
+		noun:  "a header", Allowed: planFromAllowed, Completions: []string{"header:"}, canonical: canonicalSource, extra: storePlanFrom,
 	},
 	{
 		Name: "plan", Scope: InOverride,
@@ -161,7 +161,7 @@ var fieldTable = [...]Field{
 		Name: "keep_usage", Scope: InLimit,
 		Of:    func(s *Spec) Value { return Value{Text: &s.KeepUsage} },
 		Usage: "`duration` for which the usage of a quota's previous period stays readable, such as 7d",
-		noun:  "a duration", Allowed: keepAllowed, extra: storeKeepUsage,
+		noun:  "a duration", Allowed: keepAllowed, canonical: canonicalOf(parseKeep, keepText), extra: storeKeepUsage,
 	},
 	{
 		Name: "notify_at", Scope: InLimit,
@@ -173,7 +173,7 @@ var fieldTable = [...]Field{
 		Name: "expires", Scope: InOverride,
 		Of:    func(s *Spec) Value { return Value{Text: &s.Expires} },
 		Usage: "`time` at which the override stops applying, such as 2027-03-01T00:00:00Z",
-		noun:  "a time", Allowed: expiresAllowed, extra: storeExpires,
+		noun:  "a time", Allowed: expiresAllowed, canonical: canonicalExpires, extra: storeExpires,
 	},
 	{
 		Name: "then", Scope: InOverride,
@@ -181,6 +181,14 @@ var fieldTable = [...]Field{
 		Usage:   "the override that follows the expiry, as a JSON `object` such as {\"plan\":\"pro\"}",
 		Allowed: thenAllowed,
 	},
+}
+
+// canonicalOf returns a Field.canonical that parses a value and formats it again.
+func canonicalOf[T any](parse func(string) (T, error), format func(T) string) func(string) (string, error) {
+	return func(s string) (string, error) {
+		value, err := parse(s)
+		return format(value), err
+	}
 }
 
 // Fields returns the fields that are valid in a scope, in the order in which they are shown.

@@ -198,7 +198,7 @@ func (r *Registry) readMessage(data []byte) (m message, err error) {
 // enclosed reads a JSON object or list. It calls item for each element, and item has to read the element.
 func enclosed(d *json.Decoder, first, last json.Delim, item func() error) error {
 	if t, err := d.Token(); err != nil || t != first {
-		return cmp.Or(err, fmt.Errorf("want %v, not %v", first, t))
+		return cmp.Or(err, fmt.Errorf("expected %v, not %v", first, t))
 	}
 	for d.More() {
 		if err := item(); err != nil {
@@ -206,7 +206,7 @@ func enclosed(d *json.Decoder, first, last json.Delim, item func() error) error 
 		}
 	}
 	if t, err := d.Token(); err != nil || t != last {
-		return cmp.Or(err, fmt.Errorf("want %v, not %v", last, t))
+		return cmp.Or(err, fmt.Errorf("expected %v, not %v", last, t))
 	}
 	return nil
 }

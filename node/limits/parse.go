@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"net/textproto"
 	"slices"
 	"strings"
 	"time"
@@ -16,10 +15,10 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-const (
-	nameAllowed     = "want [A-Za-z0-9][A-Za-z0-9._-]{0,63}"
-	identifyAllowed = "want ip or header:Name"
-)
+// NamesAllowed says in words what ValidName accepts.
+const NamesAllowed = "up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit"
+
+const nameAllowed = "expected " + NamesAllowed
 
 var (
 	fileFields     = []string{"limits"}
@@ -84,7 +83,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	if wrong, ok := errors.AsType[*input.LineError](err); ok {
 		p.faults = append(p.faults, Fault{Line: wrong.Line, Message: wrong.Message})
 	} else if root == nil {
-		p.faults = append(p.faults, Fault{Line: 1, Message: "the file is empty: want limits and a list"})
+		p.faults = append(p.faults, Fault{Line: 1, Message: "the file is empty: expected limits and a list"})
 	}
 	return root
 }
@@ -93,7 +92,7 @@ func (p *parser) file(root *yaml.Node) {
 	f := p.fields(root, "", fileFields)
 	list := f["limits"]
 	if f != nil && list == nil {
-		p.fault(root, "limits", "is missing: want a list, [] for none")
+		p.fault(root, "limits", "is missing: expected a list, [] for none")
 	}
 	for i, n := range p.list(list, "limits") {
 		p.limit(n, fmt.Sprintf("limits[%d]", i), "")
@@ -110,7 +109,7 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 	if name == "" {
 		e.Limit = p.name(n, f["name"], path+".name")
 	} else if other, ok := p.text(f["name"], path+".name"); ok && other != name {
-		p.fault(f["name"], path+".name", "%s is another limit: want %q, or no name", quote(other), name)
+		p.fault(f["name"], path+".name", "%s is another limit: expected %q, or no name", quote(other), name)
 	}
 	s, ok := p.spec(f, path)
 	ok = ok && p.terms(n, f, path, &s, &e)
@@ -147,7 +146,7 @@ func (p *parser) name(n, value *yaml.Node, path string) string {
 		p.fault(value, path, "%s is not a name: %s", quote(name), nameAllowed)
 		return ""
 	case slices.Contains(reserved, name):
-		p.fault(value, path, "%q is reserved: want another name", name)
+		p.fault(value, path, "%q is reserved: expected another name", name)
 		return ""
 	case again:
 		p.fault(value, path, "%q is given twice, first on line %d", name, first)
@@ -205,7 +204,7 @@ func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, of *Entry) (
 		return e, false
 	}
 	if a == (Spec{Expires: a.Expires, Then: a.Then}) {
-		p.fault(n, path, "changes nothing: want %s", orList(thenFields))
+		p.fault(n, path, "changes nothing: expected %s", orList(thenFields))
 		return e, false
 	}
 	e = Entry{ID: ID{Limit: of.Limit}, Origin: FromFile}
@@ -226,7 +225,7 @@ func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, of *Entry) (
 // not quote it: they may be logged, and a key may be a secret token.
 func (p *parser) key(n, value *yaml.Node, path string) string {
 	if value == nil {
-		p.fault(n, path, "is missing: want the key that the override is for")
+		p.fault(n, path, "is missing: expected the key that the override is for")
 		return ""
 	}
 	if value.Kind != yaml.ScalarNode || value.ShortTag() != "!!str" {
@@ -234,7 +233,7 @@ func (p *parser) key(n, value *yaml.Node, path string) string {
 		return ""
 	}
 	if !ValidKey(value.Value) {
-		p.fault(value, path, "is not a key: want 1 to %d bytes of UTF-8", bucket.MaxKeyBytes)
+		p.fault(value, path, "is not a key: expected 1 to %d bytes of UTF-8", bucket.MaxKeyBytes)
 		return ""
 	}
 	if doubt := KeyWarning(value.Value); doubt != "" {
@@ -365,24 +364,11 @@ func (p *parser) verify(n *yaml.Node, f fields, path string, e, of *Entry) bool 
 	if e.fits(&of.Terms) {
 		err = p.keep(e.ruleFor(of, p.catalogOf(of), p.onFailure))
 	} else {
-		err = fmt.Errorf("the limit has a %s: want an override with one too, or unlimited", nouns[of.kindOf()])
+		err = fmt.Errorf("the limit has a %s: expected an override with one too, or unlimited", nouns[of.kindOf()])
 	}
 	p.check(err, n, path)
 	for _, w := range e.warnings(of) {
 		p.warn(cmp.Or(f[w.Field], n), path+"."+w.Field, w.Message)
 	}
 	return err == nil
-}
-
-// parseIdentify returns the canonical name of the header that tells clients apart, or "" for their IP
-// address.
-func parseIdentify(s string) (string, error) {
-	if s == "ip" {
-		return "", nil
-	}
-	header, found := strings.CutPrefix(s, "header:")
-	if !found || input.HeaderName(header) != nil {
-		return "", fmt.Errorf("%s does not identify a client: %s", quote(s), identifyAllowed)
-	}
-	return textproto.CanonicalMIMEHeaderKey(header), nil
 }

@@ -123,35 +123,35 @@ func TestParseGivesTheDefaultAway(t *testing.T) {
 }
 
 func TestParseErrors(t *testing.T) {
-	limit := "want name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides"
-	override := "want key, rate, burst, quota, concurrent, window, unlimited, plan, anchor_day, expires, then"
+	limit := "expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides"
+	override := "expected key, rate, burst, quota, concurrent, window, unlimited, plan, anchor_day, expires, then"
 	for _, c := range []struct {
 		name, file string
 		want       []string
 	}{
-		{"empty", "", []string{`1: the file is empty: want limits and a list`}},
-		{"comments only", "# nothing\n", []string{`1: the file is empty: want limits and a list`}},
-		{"nothing behind a separator", "---\n", []string{`1: the file is empty: want limits and a list`}},
-		{"text", "limits", []string{`1: "limits" is not a mapping: want limits`}},
-		{"list", "- name: a", []string{`1: is not a mapping: want limits`}},
-		{"no list", "{}", []string{`1: limits: is missing: want a list, [] for none`}},
-		{"null list", "limits:", []string{`1: limits: null is not a list: want - before each entry, or [] for none`}},
-		{"mapping for a list", "limits:\n  api: {rate: 1/s}", []string{`2: limits: is not a list: want - before each entry, or [] for none`}},
-		{"two documents", "limits: []\n---\nlimits: []", []string{`2: a second document: want one alone`}},
-		{"syntax", "limits:\n  - name: a\n   rate: 1/s", []string{`3: is indented by 3: want 4, as the field on line 2`}},
-		{"tab", "limits:\n\t- name: a", []string{`2: begins with a tab: want spaces`}},
+		{"empty", "", []string{`1: the file is empty: expected limits and a list`}},
+		{"comments only", "# nothing\n", []string{`1: the file is empty: expected limits and a list`}},
+		{"nothing behind a separator", "---\n", []string{`1: the file is empty: expected limits and a list`}},
+		{"text", "limits", []string{`1: "limits" is not a mapping: expected limits`}},
+		{"list", "- name: a", []string{`1: is not a mapping: expected limits`}},
+		{"no list", "{}", []string{`1: limits: is missing: expected a list, [] for none`}},
+		{"null list", "limits:", []string{`1: limits: null is not a list: expected - before each entry, or [] for none`}},
+		{"mapping for a list", "limits:\n  api: {rate: 1/s}", []string{`2: limits: is not a list: expected - before each entry, or [] for none`}},
+		{"two documents", "limits: []\n---\nlimits: []", []string{`2: a second document: expected only one`}},
+		{"syntax", "limits:\n  - name: a\n   rate: 1/s", []string{`3: is indented by 3: expected 4, as the field on line 2`}},
+		{"tab", "limits:\n\t- name: a", []string{`2: begins with a tab: expected spaces`}},
 		{"unknown anchor", "limits: *a", []string{`1: *a stands for a part of the file that is marked with &a, and there is none: put it in quotes if it is text`}},
 		{"bad bytes", "limits: \xff", []string{`1: has a character that is not in UTF-8: save the file as UTF-8`}},
 		{"syntax of a second document", "limits: []\n---\n]", []string{`3: from this line on: did not find expected node content`}},
 
-		{"unknown top field", "limit: []\nlimits: []", []string{`1: "limit" is not a field: want limits`}},
+		{"unknown top field", "limit: []\nlimits: []", []string{`1: "limit" is not a field: expected limits`}},
 		{"unknown field", "limits:\n- name: a\n  rate: 1/s\n  brust: 2", []string{`4: limits[0]: "brust" is not a field: ` + limit}},
 		{"unknown field of an override", "limits:\n- name: a\n  rate: 1/s\n  overrides:\n  - key: k\n    on_failure: deny\n    burst: 1",
 			[]string{`6: limits[0].overrides[0]: "on_failure" is not a field: ` + override}},
 		{"field in another case", "limits: [{Name: a, name: a, burst: 0}]", []string{`1: limits[0]: "Name" is not a field: ` + limit}},
 		{"mapping as a field", "limits: [{name: a, burst: 0, {x: y}: z}]", []string{`1: limits[0]: is not a field: ` + limit}},
 		{"field given twice", "limits:\n- name: a\n  burst: 0\n  burst: 1", []string{`4: limits[0]: "burst" is given twice`}},
-		{"bad merge", "limits: [{name: a, burst: 0, <<: x}]", []string{`1: limits[0]: << is not a mapping: want one, or a list of them`}},
+		{"bad merge", "limits: [{name: a, burst: 0, <<: x}]", []string{`1: limits[0]: << is not a mapping: expected one, or a list of them`}},
 		{"entry is text", "limits:\n- api", []string{`2: limits[0]: "api" is not a mapping: ` + limit}},
 
 		{"no name", "limits:\n- rate: 1/s", []string{`2: limits[0].name: is missing: ` + nameAllowed}},
@@ -161,7 +161,7 @@ func TestParseErrors(t *testing.T) {
 		{"bad name", "limits: [{name: a b, rate: 1/s}]", []string{`1: limits[0].name: "a b" is not a name: ` + nameAllowed}},
 		{"empty name", "limits: [{name: '', rate: 1/s}]", []string{`1: limits[0].name: "" is not a name: ` + nameAllowed}},
 		{"reserved names", "limits:\n- {name: inline, rate: 1/s}\n- {name: unknown, rate: 1/s}",
-			[]string{`2: limits[0].name: "inline" is reserved: want another name`, `3: limits[1].name: "unknown" is reserved: want another name`}},
+			[]string{`2: limits[0].name: "inline" is reserved: expected another name`, `3: limits[1].name: "unknown" is reserved: expected another name`}},
 		{"name given twice", "limits:\n- {name: a, rate: 1/s}\n- {name: a, rate: 1/s}",
 			[]string{`3: limits[1].name: "a" is given twice, first on line 2`}},
 
@@ -187,26 +187,26 @@ func TestParseErrors(t *testing.T) {
 		{"unlimited with a burst", "limits: [{name: a, burst: 0, unlimited: true}]",
 			[]string{`1: limits[0].unlimited: goes with neither rate nor burst`}},
 		{"text as a boolean", "limits: [{name: a, unlimited: maybe}]",
-			[]string{`1: limits[0].unlimited: "maybe" is not a boolean: want true or false`}},
+			[]string{`1: limits[0].unlimited: "maybe" is not a boolean: expected true or false`}},
 		{"null boolean", "limits: [{name: a, unlimited: , rate: 1/s}]",
-			[]string{`1: limits[0].unlimited: null is not a boolean: want true or false`}},
+			[]string{`1: limits[0].unlimited: null is not a boolean: expected true or false`}},
 
 		{"bad policy", "limits: [{name: a, burst: 0, on_failure: open}]",
-			[]string{`1: limits[0].on_failure: "open" is not a failure policy: want allow, deny, local or redis`}},
+			[]string{`1: limits[0].on_failure: "open" is not a failure policy: expected allow, deny, local or redis`}},
 		{"boolean as a policy", "limits: [{name: a, burst: 0, on_failure: true}]",
 			[]string{`1: limits[0].on_failure: "true" is not a string: put it in quotes`}},
 
-		{"overrides are no list", "limits: [{name: a, burst: 0, overrides: {key: k}}]", []string{`1: limits[0].overrides: is not a list: want - before each entry, or [] for none`}},
+		{"overrides are no list", "limits: [{name: a, burst: 0, overrides: {key: k}}]", []string{`1: limits[0].overrides: is not a list: expected - before each entry, or [] for none`}},
 		{"override is text", "limits: [{name: a, burst: 0, overrides: [k]}]",
 			[]string{`1: limits[0].overrides[0]: "k" is not a mapping: ` + override}},
 		{"override without a key", "limits: [{name: a, burst: 0, overrides: [{burst: 0}]}]",
-			[]string{`1: limits[0].overrides[0].key: is missing: want the key that the override is for`}},
+			[]string{`1: limits[0].overrides[0].key: is missing: expected the key that the override is for`}},
 		{"override with a key alone", "limits: [{name: a, rate: 1/s, overrides: [{key: k}]}]",
-			[]string{`1: limits[0].overrides[0]: changes nothing: want rate, burst, quota, concurrent, window, unlimited, plan or anchor_day`}},
+			[]string{`1: limits[0].overrides[0]: changes nothing: expected rate, burst, quota, concurrent, window, unlimited, plan or anchor_day`}},
 		{"number as a key", "limits: [{name: a, burst: 0, overrides: [{key: 123, burst: 0}]}]",
 			[]string{`1: limits[0].overrides[0].key: is not a string: put it in quotes`}},
 		{"empty key", "limits: [{name: a, burst: 0, overrides: [{key: '', burst: 0}]}]",
-			[]string{`1: limits[0].overrides[0].key: is not a key: want 1 to 1024 bytes of UTF-8`}},
+			[]string{`1: limits[0].overrides[0].key: is not a key: expected 1 to 1024 bytes of UTF-8`}},
 		{"key given twice", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: 0}, {key: k, burst: 0}]}]",
 			[]string{`1: limits[0].overrides[1].key: is given twice in this limit`}},
 		{"override needs a rate", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: 1}]}]",
@@ -221,8 +221,8 @@ func TestParseErrors(t *testing.T) {
 		{"several, in the order of their lines", "limits:\n- name: a\n  burst: x\n  on_failure: y\n- name: inline\n  rate: 1\n  overrides: [{}]",
 			[]string{
 				`3: limits[0].burst: "x" is not a burst: ` + burstAllowed,
-				`4: limits[0].on_failure: "y" is not a failure policy: want allow, deny, local or redis`,
-				`5: limits[1].name: "inline" is reserved: want another name`,
+				`4: limits[0].on_failure: "y" is not a failure policy: expected allow, deny, local or redis`,
+				`5: limits[1].name: "inline" is reserved: expected another name`,
 				`6: limits[1].rate: "1" is not a rate: the period is missing: expected a slash and a unit, such as 1/minute`,
 			}},
 	} {
@@ -253,7 +253,7 @@ func TestParseBoundsOfKeys(t *testing.T) {
 }
 
 func TestParseIdentify(t *testing.T) {
-	for _, s := range []string{"", "IP", "header", "header:", "header: X", "header:X Y", "header:X:", "header:Ä", "header:a\x7f", "header:a/b", "cookie:x"} {
+	for _, s := range []string{"", "IPv4", "header", "header:", "header: ", "header:X Y", "header:X:", "header:Ä", "header:a\x7f", "header:a/b", "cookie:x"} {
 		if h, err := parseIdentify(s); h != "" || err == nil || !strings.HasSuffix(err.Error(), identifyAllowed) {
 			t.Errorf("parseIdentify(%q) = %q, %v", s, h, err)
 		}

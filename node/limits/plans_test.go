@@ -103,7 +103,7 @@ func TestInvalidPlans(t *testing.T) {
 		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: pro, burst: 0}]", "plan: excludes"},
 		{"rate: 5/s, overrides: [{key: k, expires: 2200-01-01}]", "changes nothing"},
 		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 24h}]", "expires: \"24h\" is not a time"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01T10:00:00}]", "expected a time with its zone"},
+		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01T10:00:00}]", "has no time zone"},
 		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 9999-12-31}]", "expires: \"9999-12-31\" is out of range"},
 	} {
 		_, err := Parse([]byte("limits: [{name: a, "+c.limit+"}]"), Allow)

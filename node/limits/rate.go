@@ -3,17 +3,17 @@ package limits
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/input"
 )
 
 // Errors about a rate or a burst end with these texts.
 const (
-	ratesAllowed = "want N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never"
-	burstAllowed = "want a whole number of tokens, 0 or more"
+	ratesAllowed = "expected N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never"
+	burstAllowed = "expected a whole number of tokens, 0 or more"
 )
 
 // ParseRate parses a rate such as 100/m: 100 tokens refill per minute. It also accepts unambiguous spellings such
@@ -40,6 +40,9 @@ func parseRate(s string) (ratio, error) {
 	return ratio{}, fmt.Errorf("%s is not a rate: %w", quote(s), err)
 }
 
+// compactDuration matches the durations that v0.2.0 parses.
+var compactDuration = regexp.MustCompile(`^([0-9.]+([nuµμm]?s|[mhdw]))+$`)
+
 // canonicalRate returns a rate in a form that all releases parse. Parts that they parse already stay as written, so
 // that nodes of all releases derive the same terms from one file.
 func canonicalRate(s string) (string, error) {
@@ -52,12 +55,11 @@ func canonicalRate(s string) (string, error) {
 		count = strconv.FormatInt(r.count, 10)
 	}
 	_, plainErr := time.ParseDuration(per)
-	_, daysErr := input.Duration(per)
-	switch {
+	switch compact := compactDuration.MatchString(per); {
 	case plainErr == nil:
-	case daysErr == nil && r.length%time.Hour != 0: // the second release stores 1d5m as 24h5m0s, and 1d as 24h
+	case compact && r.length%time.Hour != 0: // v0.2.0 stores 1d5m as 24h5m0s, and 1d as 24h
 		per = r.length.String()
-	case daysErr != nil && r.symbol != "":
+	case !compact && r.symbol != "":
 		per = r.symbol
 	default:
 		per = shortDuration(r.length)

@@ -82,7 +82,7 @@ func TestInlineErrors(t *testing.T) {
 		{"", nil, `rate: "" is not a rate: ` + ratesAllowed},
 		{"10/x", new(int64(20)), `rate: "10/x" is not a rate: the unit "x" is unknown: ` + unitsAllowed},
 		{"0", nil, `burst: is needed with a rate of 0`},
-		{"1/s", new(int64(-1)), `burst: -1 is not a burst: want a whole number of tokens, 0 or more`},
+		{"1/s", new(int64(-1)), `burst: -1 is not a burst: expected a whole number of tokens, 0 or more`},
 		{"1/s", new(int64(math.MaxInt64)), `burst: limit cannot be represented: burst 9223372036854775807 is too large for this rate, at most 2305843009`},
 		{"9223372036854775807/s", nil, `rate: limit cannot be represented: burst 9223372036854775807 is too large for this rate, at most 2305843009`},
 	} {
@@ -137,7 +137,7 @@ func TestDotsOfPrograms(t *testing.T) {
 	if api, web := n.Set().Resolve("api", "k").Limit.Burst(), n.Set().Resolve("web", "k").Limit.Burst(); api != 20 || web != 30 {
 		t.Errorf("the bursts are %d and %d, want 20 and 30", api, web)
 	}
-	if err := n.PutLimit("", "api", []byte("{rate: 1/s, burst: 20.000}")); err == nil || !strings.Contains(err.Error(), "want 20000 or 20") {
+	if err := n.PutLimit("", "api", []byte("{rate: 1/s, burst: 20.000}")); err == nil || !strings.Contains(err.Error(), "expected 20000 or 20") {
 		t.Errorf("a person's 20.000: %v", err)
 	}
 }

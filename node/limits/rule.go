@@ -3,6 +3,7 @@ package limits
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
 )
@@ -19,11 +20,11 @@ const (
 
 var policies = []string{Allow: "allow", Deny: "deny", Local: "local", Redis: "redis"}
 
-// ParsePolicy reads the name of a policy.
+// ParsePolicy reads the name of a policy, in any letter case.
 func ParsePolicy(s string) (Policy, error) {
-	p := slices.Index(policies, s)
+	p := slices.Index(policies, strings.ToLower(strings.TrimSpace(s)))
 	if p < 0 {
-		return Allow, fmt.Errorf("%s is not a failure policy: want allow, deny, local or redis", quote(s))
+		return Allow, fmt.Errorf("%s is not a failure policy: expected allow, deny, local or redis", quote(s))
 	}
 	return Policy(p), nil
 }

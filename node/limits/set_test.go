@@ -66,8 +66,8 @@ func TestPolicyNames(t *testing.T) {
 			t.Errorf("ParsePolicy(%q) = %v, %v", p, got, err)
 		}
 	}
-	for _, s := range []string{"", "Allow", "allow ", "open"} {
-		if _, err := ParsePolicy(s); err == nil || !strings.HasSuffix(err.Error(), "want allow, deny, local or redis") {
+	for _, s := range []string{"", "al low", "open"} {
+		if _, err := ParsePolicy(s); err == nil || !strings.HasSuffix(err.Error(), "expected allow, deny, local or redis") {
 			t.Errorf("ParsePolicy(%q): error %v", s, err)
 		}
 	}

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -121,42 +122,28 @@ func parseCount(s string) (int64, error) {
 	return n.Num().Int64(), nil
 }
 
-// A timeUnit is a unit of a period.
-type timeUnit struct {
-	name   string        // as a canonical quota has it; "" if no release parses the unit without a number
-	symbol string        // as a canonical rate has it; "" likewise
-	length time.Duration // 0 if it varies
-	short  []string      // abbreviations, in lower case
+// namedPeriods are the units by the length that input.Duration gives them.
+var namedPeriods = map[time.Duration]period{
+	time.Millisecond:     {"", "", time.Millisecond}, // no release parses it without a number
+	time.Second:          {"second", "s", time.Second},
+	time.Minute:          {"minute", "m", time.Minute},
+	time.Hour:            {"hour", "h", time.Hour},
+	24 * time.Hour:       {"day", "d", 24 * time.Hour},
+	7 * 24 * time.Hour:   {"week", "", 7 * 24 * time.Hour},
+	31 * 24 * time.Hour:  {"month", "", 0},
+	366 * 24 * time.Hour: {"year", "", 0},
 }
 
-var timeUnits = []timeUnit{
-	{"", "", time.Millisecond, []string{"ms", "msec", "millisecond", "milliseconds"}},
-	{"second", "s", time.Second, []string{"s", "sec", "secs"}},
-	{"minute", "m", time.Minute, []string{"m", "min", "mins"}},
-	{"hour", "h", time.Hour, []string{"h", "hr", "hrs"}},
-	{"day", "d", 24 * time.Hour, []string{"d"}},
-	{"week", "", 7 * 24 * time.Hour, []string{"w", "wk"}},
-	{"month", "", 0, []string{"mo"}},
-	{"year", "", 0, []string{"y", "yr"}},
+// unitNamed returns the period for a word such as s, Minute or days.
+func unitNamed(word string) (period, bool) {
+	length, _ := input.Duration("1" + word)
+	p, known := namedPeriods[length]
+	return p, known
 }
-
-var unitsByWord = func() map[string]*timeUnit {
-	all := map[string]*timeUnit{}
-	for i := range timeUnits {
-		u := &timeUnits[i]
-		if u.name != "" {
-			all[u.name], all[u.name+"s"] = u, u
-		}
-		for _, word := range u.short {
-			all[word] = u
-		}
-	}
-	return all
-}()
 
 // A period is one named unit, or a duration. A quota tells them apart: "day" follows the calendar, and 24h does not.
 type period struct {
-	name, symbol string        // of the unit; "" for a duration
+	name, symbol string        // of the unit, as a canonical quota and a canonical rate have it; "" for a duration
 	length       time.Duration // 0 for a month or a year
 }
 
@@ -167,44 +154,56 @@ func (p period) followsCalendar() bool {
 
 const unitsAllowed = "expected second, minute, hour, day, week, month or year, or a duration such as 15m"
 
-// multiple matches a number of units. Three decimals could be thousands.
-var multiple = regexp.MustCompile(`^([0-9]{1,32}(?:\.[0-9]{1,2})?)?[\s\p{Zs}]*(\pL*)$`)
+var (
+	oneUnit    = regexp.MustCompile(`^(?:1[\s\p{Zs}]*)?(\pL+)$`)
+	isMultiple = regexp.MustCompile(`^[0-9]+[\s\p{Zs}]*\pL+$`)
+	isoMonth   = regexp.MustCompile(`^P[^T]*[YM]`)
+	unitWords  = regexp.MustCompile(`\pL+`)
+)
+
+// commonPeriods saves inline limits, which are parsed for each check, the regular expressions.
+var commonPeriods = func() map[string]period {
+	all := map[string]period{}
+	for _, p := range namedPeriods {
+		all[p.name], all[p.symbol] = p, p
+	}
+	delete(all, "")
+	return all
+}()
 
 // parsePeriod parses a period such as s, Minute, 15m, 1h30m or "30 days".
 func parsePeriod(s string) (period, error) {
-	if u := unitsByWord[strings.TrimPrefix(s, "1")]; u != nil {
-		return period{u.name, u.symbol, u.length}, nil
+	if p, known := commonPeriods[s]; known {
+		return p, nil
+	}
+	if one := oneUnit.FindStringSubmatch(s); one != nil {
+		if p, known := unitNamed(one[1]); known {
+			return p, nil
+		}
 	}
 	length, err := input.Duration(s)
-	if err == nil && s[0] != '+' {
-		return fixedPeriod(s, length)
+	for _, word := range unitWords.FindAllString(s, -1) {
+		switch p, known := unitNamed(word); {
+		case known && p.length == 0, err == nil && isoMonth.MatchString(s):
+			return period{}, fmt.Errorf("the period %s has no fixed length: expected one %s, or a number of days such as 90d", quote(s), cmp.Or(p.name, "month"))
+		case known || err == nil:
+		case word == "M":
+			return period{}, errors.New(`the unit "M" is ambiguous: write minute or month`)
+		default:
+			return period{}, fmt.Errorf("the unit %s is unknown: %s", quote(word), unitsAllowed)
+		}
 	}
-	parts := multiple.FindStringSubmatch(s)
-	if parts == nil {
-		return period{}, fmt.Errorf("the period %s is invalid: %s", quote(s), unitsAllowed)
-	}
-	number, word := parts[1], parts[2]
-	switch u := unitsByWord[strings.ToLower(word)]; {
+	switch {
 	case s == "":
 		return period{}, errors.New("the period is missing: " + unitsAllowed)
-	case word == "":
-		return period{}, fmt.Errorf("the period %s has no unit: write %.20ss for seconds or %.20[2]sm for minutes", quote(s), number)
-	case word == "M":
-		return period{}, errors.New(`the unit "M" is ambiguous: write minute or month`)
-	case u == nil:
-		return period{}, fmt.Errorf("the unit %s is unknown: %s", quote(word), unitsAllowed)
-	case number == "" || number == "1":
-		return period{u.name, u.symbol, u.length}, nil
-	case u.length == 0:
-		return period{}, fmt.Errorf("the period %s has no fixed length: expected one %s, or a number of days such as 90d", quote(s), u.name)
-	default:
-		n, _ := new(big.Rat).SetString(number)            // cannot fail, since the pattern matches only decimals
-		nanos := n.Mul(n, big.NewRat(int64(u.length), 1)) // whole, since each unit is a multiple of 100 ns
-		if !nanos.Num().IsInt64() {
-			return period{}, fmt.Errorf("the period %s is too long", quote(s))
-		}
-		return fixedPeriod(s, time.Duration(nanos.Num().Int64()))
+	case digits(s):
+		return period{}, fmt.Errorf("the period %s has no unit: write %.20[2]ss for seconds or %.20[2]sm for minutes", quote(s), s)
+	case err != nil && isMultiple.MatchString(s):
+		return period{}, fmt.Errorf("the period %s is too long", quote(s))
+	case err != nil || s[0] == '+':
+		return period{}, fmt.Errorf("the period %s is invalid: %s", quote(s), unitsAllowed)
 	}
+	return fixedPeriod(s, length)
 }
 
 func fixedPeriod(s string, length time.Duration) (period, error) {

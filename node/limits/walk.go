@@ -72,7 +72,7 @@ func (w *walker) spend(n *yaml.Node, amount int) bool {
 		return false
 	}
 	if w.left -= amount; w.left < 0 {
-		w.fault(n, "", "aliases repeat too much of the file: want what they stand for in fewer places")
+		w.fault(n, "", "aliases repeat too much of the file: expected fewer or smaller aliases")
 		return false
 	}
 	return true
@@ -99,7 +99,7 @@ func (w *walker) fields(n *yaml.Node, path string, known []string) fields {
 		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		w.fault(n, path, "%sis not a mapping: want %s", shown(n), strings.Join(known, ", "))
+		w.fault(n, path, "%sis not a mapping: expected %s", shown(n), strings.Join(known, ", "))
 		return nil
 	}
 	f := fields{}
@@ -135,7 +135,7 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 		case key.Kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0 && cutAtComma.MatchString(key.Value):
 			w.fault(n.Content[i], path, "%sis not a field: a comma ends a value inside { }, so put a number such as 10,000 in quotes", shown(key))
 		case key.Kind != yaml.ScalarNode || !slices.Contains(known, key.Value):
-			w.fault(n.Content[i], path, "%sis not a field: want %s", shown(key), strings.Join(known, ", "))
+			w.fault(n.Content[i], path, "%sis not a field: expected %s", shown(key), strings.Join(known, ", "))
 		case own[key.Value]:
 			w.fault(n.Content[i], path, "%q is given twice", key.Value)
 		default:
@@ -147,7 +147,7 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 	}
 	for _, m := range merged {
 		if m = follow(m); m.Kind != yaml.MappingNode {
-			w.fault(m, path, "<< is not a mapping: want one, or a list of them")
+			w.fault(m, path, "<< is not a mapping: expected one, or a list of them")
 			continue
 		}
 		w.collect(m, path, known, f, done)
@@ -172,7 +172,7 @@ func (w *walker) list(n *yaml.Node, field string) []*yaml.Node {
 		return nil
 	}
 	if n.Kind != yaml.SequenceNode {
-		w.fault(n, field, "%sis not a list: want - before each entry, or [] for none", shown(n))
+		w.fault(n, field, "%sis not a list: expected - before each entry, or [] for none", shown(n))
 		return nil
 	}
 	if !w.spend(n, len(n.Content)) {
@@ -205,7 +205,7 @@ func (w *walker) truth(n *yaml.Node, field string) (is bool) {
 		return n.Value == "true" // templates may write it in quotes
 	}
 	if n.ShortTag() == "!!null" || n.Decode(&is) != nil {
-		w.fault(n, field, "%sis not a boolean: want true or false", shown(n))
+		w.fault(n, field, "%sis not a boolean: expected true or false", shown(n))
 	}
 	return is
 }

@@ -38,8 +38,8 @@ func TestSenselessCombinationsAreRefused(t *testing.T) {
 		"window: 5/m, burst: 5":        "window: does not go with burst",
 		"window: 5/m, quota: 5/m":      "window: does not go with quota",
 		"window: 5/m, unlimited: true": "unlimited: does not go with window",
-		"window: 5/d, timezone: UTC":   "timezone: goes with quota alone",
-		"window: 5/m, hold: 1m":        "hold: goes with concurrent alone",
+		"window: 5/d, timezone: UTC":   "timezone: only applies to a quota",
+		"window: 5/m, hold: 1m":        "hold: only applies to a concurrency limit",
 		"window: 5/m, keep_usage: 1d":  "keep_usage: only applies to a quota",
 		"window: 5/30d, anchor_day: 1": "anchor_day: only applies to a monthly quota",
 
@@ -65,7 +65,7 @@ func TestSenselessCombinationsAreRefused(t *testing.T) {
 		"burst: 0, lockout: 1m":           "the limit denies everything",
 		"rate: 5/s, lockout: 0":           "or remove the field",
 		"rate: 5/s, lockout: -1m":         "lockout: \"-1m\" is not a valid duration",
-		"rate: 5/s, lockout: 1 month":     "is not a valid duration",
+		"rate: 5/s, lockout: 1 moon":      "is not a valid duration",
 	} {
 		_, err := Parse([]byte("limits:\n- {name: ok, rate: 1/s}\n- {name: a, "+fields+"}"), Allow)
 		if file, ok := errors.AsType[*FileError](err); !ok || len(file.Faults) != 1 || file.Faults[0].Line != 3 || !strings.Contains(err.Error(), want) {

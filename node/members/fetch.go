@@ -178,7 +178,7 @@ func (s *sharing) receivePage(data []byte) error {
 // receiveRequest queues the answer to a request.
 func (s *sharing) receiveRequest(data []byte) error {
 	if len(data) > mostRequestBytes {
-		return fmt.Errorf("read request for shared data: %d bytes: want at most %d", len(data), mostRequestBytes)
+		return fmt.Errorf("read request for shared data: %d bytes: expected at most %d", len(data), mostRequestBytes)
 	}
 	var ask request
 	if err := json.Unmarshal(data, &ask); err != nil {

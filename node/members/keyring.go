@@ -62,7 +62,7 @@ func ParseKeyring(file []byte) (*Keyring, error) {
 		keys = append(keys, key)
 	}
 	if len(keys) == 0 || len(keys) > mostKeys {
-		return nil, fmt.Errorf("%d keys: want 1 to %d", len(keys), mostKeys)
+		return nil, fmt.Errorf("%d keys: expected 1 to %d", len(keys), mostKeys)
 	}
 	ring, err := memberlist.NewKeyring(keys, keys[0])
 	if err != nil {
@@ -75,7 +75,7 @@ func ParseKeyring(file []byte) (*Keyring, error) {
 func parseKey(text string) ([]byte, error) {
 	key, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || memberlist.ValidateKey(key) != nil {
-		return nil, errors.New("this is no key: want 16, 24 or 32 random bytes in base64, as openssl rand -base64 32 makes them")
+		return nil, errors.New("this is not a key: expected 16, 24 or 32 random bytes in base64, as openssl rand -base64 32 makes them")
 	}
 	return key, nil
 }
@@ -124,7 +124,7 @@ func (k *Keyring) merge(message []byte) (news bool, err error) {
 	}
 	next := m.Keyring
 	if len(next.Keys) == 0 || len(next.Keys) > mostKeys {
-		return false, fmt.Errorf("read keyring: %d keys: want 1 to %d", len(next.Keys), mostKeys)
+		return false, fmt.Errorf("read keyring: %d keys: expected 1 to %d", len(next.Keys), mostKeys)
 	}
 	for _, key := range next.Keys {
 		if err := memberlist.ValidateKey(key); err != nil {

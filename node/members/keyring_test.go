@@ -34,11 +34,11 @@ func namesOf(letters ...string) (names []string) {
 
 func TestBadKeyFiles(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                  "0 keys: want 1 to 10",
-		"# nothing\n":                       "0 keys: want 1 to 10",
-		keyOf("a") + "\nsecret":             "line 2: this is no key",
-		"MTIz":                              "line 1: this is no key",
-		strings.Repeat(keyOf("a")+"\n", 11): "11 keys: want 1 to 10",
+		"":                                  "0 keys: expected 1 to 10",
+		"# nothing\n":                       "0 keys: expected 1 to 10",
+		keyOf("a") + "\nsecret":             "line 2: this is not a key",
+		"MTIz":                              "line 1: this is not a key",
+		strings.Repeat(keyOf("a")+"\n", 11): "11 keys: expected 1 to 10",
 	} {
 		if _, err := ParseKeyring([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v, want %s", text, err, want)
@@ -55,13 +55,13 @@ func TestKeyChanges(t *testing.T) {
 	}{
 		{InstallKey, keyOf("c"), namesOf("a", "b", "c"), ""},
 		{InstallKey, keyOf("a"), nil, "is there already"},
-		{InstallKey, "c", nil, "this is no key"},
+		{InstallKey, "c", nil, "this is not a key"},
 		{UseKey, keyOf("b"), namesOf("b", "a"), ""},
 		{UseKey, namesOf("b")[0], namesOf("b", "a"), ""},
 		{UseKey, keyOf("c"), nil, "there is no such key"},
 		{RemoveKey, namesOf("b")[0], namesOf("a"), ""},
 		{RemoveKey, namesOf("a")[0], nil, "is in use"},
-		{"drop", namesOf("b")[0], nil, "is no change of keys: want install, use or remove"},
+		{"drop", namesOf("b")[0], nil, "is no change of keys: expected install, use or remove"},
 	} {
 		k := ringOf(t, "a", "b")
 		err := k.edit("node-1", func(keys [][]byte) ([][]byte, error) { return changed(keys, c.change, c.key) })

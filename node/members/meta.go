@@ -60,7 +60,7 @@ func (m meta) encode(limit int) ([]byte, error) {
 func decodeMeta(data []byte) (meta, error) {
 	var m meta
 	if len(data) > memberlist.MetaMaxSize {
-		return meta{}, fmt.Errorf("decode node metadata: it has %d bytes, want at most %d", len(data), memberlist.MetaMaxSize)
+		return meta{}, fmt.Errorf("decode node metadata: it has %d bytes, expected at most %d", len(data), memberlist.MetaMaxSize)
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
 		return meta{}, fmt.Errorf("decode node metadata: %w", err)

@@ -69,12 +69,12 @@ func changed(keys [][]byte, change KeyChange, wanted string) ([][]byte, error) {
 	at := slices.IndexFunc(keys, func(key []byte) bool { return keyName(key) == wanted || encodeKey(key) == wanted })
 	switch {
 	case at < 0:
-		return nil, errors.New("there is no such key: want one that is installed, or its name")
+		return nil, errors.New("there is no such key: expected one that is installed, or its name")
 	case change == UseKey:
 		key := keys[at]
 		return slices.Insert(slices.Delete(keys, at, at+1), 0, key), nil
 	case change != RemoveKey:
-		return nil, fmt.Errorf("%q is no change of keys: want %s, %s or %s", change, InstallKey, UseKey, RemoveKey)
+		return nil, fmt.Errorf("%q is no change of keys: expected %s, %s or %s", change, InstallKey, UseKey, RemoveKey)
 	case at == 0:
 		return nil, fmt.Errorf("key %s is in use: use another one first", keyName(keys[0]))
 	}

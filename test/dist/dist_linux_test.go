@@ -79,7 +79,7 @@ func TestVersion(t *testing.T) {
 	for _, version := range []string{"1.2.3", "v1.2", "v1.2.3-dirty", "v1.2.3-4-gf93b6cd", "f93b6cd", "v1.2.3/.."} {
 		dist := exec.Command(testneed.Program(t, "make"), "-C", sourceTree(t), "dist", "VERSION="+version, "DIST="+t.TempDir())
 		out, err := dist.CombinedOutput()
-		if err == nil || !bytes.Contains(out, []byte("want one such as v1.2.3")) {
+		if err == nil || !bytes.Contains(out, []byte("expected one such as v1.2.3")) {
 			t.Errorf("%s: %v\n%s", version, err, out)
 		}
 	}

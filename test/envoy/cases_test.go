@@ -148,7 +148,7 @@ func TestAnswers(t *testing.T) {
 			t.Errorf("a bucket that all values share: %s", got)
 		}
 		got, err := harness.Do(t.Context(), "DELETE", "http://"+n.Admin+"/v1/keys/envoy:shop.user?key=u14", nil, nil)
-		if err != nil || got.Status != 400 || !strings.Contains(string(got.Body), "want the domain and the entries") {
+		if err != nil || got.Status != 400 || !strings.Contains(string(got.Body), "expected the domain and the entries") {
 			t.Errorf("a key that no descriptor has: %d %s, %v", got.Status, got.Body, err)
 		}
 		for range 7 {
@@ -176,7 +176,7 @@ func overHTTP(t *testing.T, nodes []*harness.Node) {
 		{"POST", "/json", user, 200, `"limitRemaining":1`},
 		{"POST", "/json", user, 200, `"unit":"DAY"},"durationUntilReset"`},
 		{"POST", "/json", user, 429, `^{"overallCode":"OVER_LIMIT"`},
-		{"POST", "/json", "{", 400, `Bad Request.*want JSON such as {"domain"`},
+		{"POST", "/json", "{", 400, `Bad Request.*expected JSON such as {"domain"`},
 		{"POST", "/json", `{"domain":"","descriptors":[{}]}`, 400, "Bad Request"},
 		{"POST", "/json", `{"domain":"shop","apo":1}`, 400, "Bad Request"},
 		{"GET", "/healthcheck", "", 200, "^OK$"},

@@ -70,12 +70,12 @@ func TestWrongEnvoyRules(t *testing.T) {
 	for values, want := range map[string]string{
 		"envoyRules: [{domain: a}]":                                                      "needs settings.envoy-callers",
 		"{envoyRules: [{domain: a}], settings: {envoy-callers: []}}":                     "needs settings.envoy-callers",
-		"{envoyRules: [{domain: a}], settings: {envoy-config: /a}}":                      "want one of them",
+		"{envoyRules: [{domain: a}], settings: {envoy-config: /a}}":                      "expected one of them",
 		"{envoyRules: [{domain: a}, {domain: a}], settings: {envoy-callers: 127.0.0.1}}": `the domain "a" twice`,
 		"{envoyRules: [{domain: a}], settings: null}":                                    "needs settings.envoy-callers",
 		"envoyRules: [{descriptors: []}]":                                                "domain",
 		// Helm has made the number 7 of it, which no request would match.
-		"envoyRules: [{domain: a, descriptors: [{key: b, value: 007}]}]": "want string",
+		"envoyRules: [{domain: a, descriptors: [{key: b, value: 007}]}]": "expected string",
 	} {
 		needRefusal(t, values, want)
 	}

@@ -56,7 +56,7 @@ func TestFieldsOfLimits(t *testing.T) {
 	}
 	// It fails, and names the fields that it wants.
 	answer, _ := exec.Command(harness.Binary(t), "validate", path).CombinedOutput()
-	wanted := regexp.MustCompile(`"wrong" is not a field: want (.+)`).FindAllStringSubmatch(string(answer), -1)
+	wanted := regexp.MustCompile(`"wrong" is not a field: expected (.+)`).FindAllStringSubmatch(string(answer), -1)
 	if len(wanted) != 2 {
 		t.Fatalf("tokenring validate says:\n%s", answer)
 	}

@@ -78,7 +78,7 @@ func TestAnswersOfRedisCell(t *testing.T) {
 				t.Errorf("PING with LF alone: %s", got)
 			}
 			if backend == "redis" {
-				run("CL.THROTTLE k5 25 1 86400 -> [0 26 25 -1 86400]", "DEL k5 -> 1", "CL.THROTTLE k5 26 1 86400 -> -ERR …want at most 26 days…")
+				run("CL.THROTTLE k5 25 1 86400 -> [0 26 25 -1 86400]", "DEL k5 -> 1", "CL.THROTTLE k5 26 1 86400 -> -ERR …expected at most 26 days…")
 			}
 			// Keys that are no text, and large figures, reach other nodes too.
 			run("CL.THROTTLE \xff 9999999999 1000000 1 1000000000 -> [0 10000000000 … -1 1000]", "CL.THROTTLE  0 1 9 -> [0 1 0 -1 9]", "DEL  \xff -> 2")
@@ -116,7 +116,7 @@ func TestTLSAndTokens(t *testing.T) {
 	secured := func(shown ...tls.Certificate) *redistest.Wire {
 		return redistest.NewWire(t, tls.Client(dial(t, n), &tls.Config{ServerName: "127.0.0.1", RootCAs: roots, Certificates: shown}))
 	}
-	dial(t, n).Expect("PING -> -ERR this port wants TLS…")
+	dial(t, n).Expect("PING -> -ERR this port requires TLS…")
 	secured().Expect("TTL a -> -NOPERM…--trusted-callers…--tokens…", "AUTH "+token+" -> +OK", "TTL a -> -2")
 	secured(own).Expect("TTL a -> -2")
 }

@@ -251,7 +251,7 @@ func receive(next http.Handler) http.Handler {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 		}
 		if lacksTLS(r) {
-			respond(w, http.StatusBadRequest, errorBody("tls_required", "this port speaks TLS with other machines: want https"))
+			respond(w, http.StatusBadRequest, errorBody("tls_required", "this port speaks TLS with other machines: expected https"))
 			return
 		}
 		next.ServeHTTP(w, r)

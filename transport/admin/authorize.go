@@ -74,7 +74,7 @@ func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
 			// for the server of the page, and lets the page read all answers.
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
 				fmt.Sprintf("a web page could have sent this request, since its host is the name %q: "+
-					"want an IP address or localhost, or an admin or read token", r.Host)))
+					"expected an IP address or localhost, or an admin or read token", r.Host)))
 		case pages.Check(r) != nil:
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
 				"a web page of another site may change nothing here: send the request without a browser"))

@@ -95,7 +95,7 @@ func TestWebPages(t *testing.T) {
 	}
 	const (
 		elsewhere = `{"error":{"code":"permission_denied","message":"a web page of another site may change nothing here`
-		rebound   = `{"error":{"code":"permission_denied","message":"a web page could have sent this request, since its host is the name \"example.com:8082\": want an IP address or localhost`
+		rebound   = `{"error":{"code":"permission_denied","message":"a web page could have sent this request, since its host is the name \"example.com:8082\": expected an IP address or localhost`
 	)
 	for _, c := range []struct {
 		who, method, host string

@@ -108,5 +108,5 @@ func parseSince(s string) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected such as 2h or 2027-03-01T09:00:00Z", request.Quote(s))
+	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected one such as 2h, or a time with its zone such as 2027-03-01T09:00:00Z", request.Quote(s))
 }

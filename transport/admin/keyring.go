@@ -55,7 +55,7 @@ func (h keyringHandler) change(w http.ResponseWriter, r *http.Request) {
 	}
 	data, err := readBody(w, r)
 	if err == nil && (json.Unmarshal(data, &body) != nil || body.Key == "") {
-		err = errors.New(`the body has no key: want {"key":"..."}`)
+		err = errors.New(`the body has no key: expected {"key":"..."}`)
 	}
 	if err == nil {
 		err = h.changeKeys(r, body.Key)

@@ -37,8 +37,8 @@ func TestKeyring(t *testing.T) {
 		{"POST", "/use", `{"key":"b"}`, nil, 200, `"in_use":true`, "use b"},
 		{"POST", "/install", `{"key":"MTIz"}`, errors.New("no key"), 400, "no key", "install MTIz"},
 		{"POST", "/remove", `{"key":"a"}`, members.ErrMissing, 503, "unavailable", "remove a"},
-		{"POST", "/use", `{}`, nil, 400, "want {", ""},
-		{"POST", "/use", `b`, nil, 400, "want {", ""},
+		{"POST", "/use", `{}`, nil, 400, "expected {", ""},
+		{"POST", "/use", `b`, nil, 400, "expected {", ""},
 		{"GET", "/use", "", nil, 405, "method_not_allowed", ""},
 	} {
 		k := &keyring{names: []string{"a", "b"}, err: c.err}

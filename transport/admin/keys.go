@@ -21,9 +21,9 @@ import (
 )
 
 // errUnreachable is the answer to a reset if the bucket may not have been filled.
-var errUnreachable = errors.New("the node that decides for this key could not be asked: try again")
+var errUnreachable = errors.New("the owner of this key is unreachable: try again")
 
-var errKeyParameter = errors.New("key: want one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
+var errKeyParameter = errors.New("key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
 
 // A keyHandler shows and changes single keys. Any node can, since it asks the owner of the bucket.
 type keyHandler struct {

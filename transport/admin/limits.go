@@ -16,7 +16,7 @@ import (
 // mostBody is the largest body of a request in bytes, for example of one with a limits file.
 const mostBody = 16 << 20
 
-var errTooLarge = fmt.Errorf("the body is too large: want at most %d bytes", mostBody)
+var errTooLarge = fmt.Errorf("the body is too large: expected at most %d bytes", mostBody)
 
 // limitHandlers show limits and edit them. The registry tells all other nodes of an edit.
 type limitHandlers struct {
@@ -216,16 +216,16 @@ func fileOf(w http.ResponseWriter, r *http.Request) (body []byte, prune bool, er
 func pruneOf(r *http.Request) (bool, error) {
 	params, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return false, fmt.Errorf("read query: %w: want ?prune=true, ?prune=false or none", err)
+		return false, fmt.Errorf("read query: %w: expected ?prune=true, ?prune=false or none", err)
 	}
 	for name := range params {
 		if name != "prune" {
-			return false, fmt.Errorf("%.64q is not a parameter: want prune=true or prune=false", name)
+			return false, fmt.Errorf("%.64q is not a parameter: expected prune=true or prune=false", name)
 		}
 	}
 	prune := params.Get("prune")
 	if prune != "" && prune != "true" && prune != "false" {
-		return false, fmt.Errorf("prune: %q is not a boolean: want true or false", prune)
+		return false, fmt.Errorf("prune: %q is not a boolean: expected true or false", prune)
 	}
 	return prune == "true", nil
 }
@@ -240,7 +240,7 @@ func idOf(r *http.Request) (limits.ID, error) {
 	case override:
 		id.Key = key
 	case r.URL.RawQuery != "":
-		return id, errors.New("a limit has no parameters: want /v1/limits/NAME, or /v1/limits/NAME/overrides?key=KEY")
+		return id, errors.New("a limit has no parameters: expected /v1/limits/NAME, or /v1/limits/NAME/overrides?key=KEY")
 	}
 	return id, nil
 }

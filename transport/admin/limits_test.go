@@ -63,17 +63,17 @@ func TestLimitsAndKeys(t *testing.T) {
 		{"PUT", "/v1/limits", "limits:\n- name: new\n  rate: 1/s\n", 200, `{"limits":[` + builtIn + `,{"name":"new","rate":"1/s","burst":1,edited}]}`},
 		{"PUT", "/v1/limits?prune=true", `{"limits":[]}`, 200, `{"limits":[` + builtIn + `],"dropped":["new: 1/s, burst 1"]}`},
 
-		{"PUT", "/v1/limits/api", `{"rate":"fast"}`, 400, `{"error":{"code":"invalid_argument","message":"rate: \"fast\" is not a rate: want N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never"}}`},
+		{"PUT", "/v1/limits/api", `{"rate":"fast"}`, 400, `{"error":{"code":"invalid_argument","message":"rate: \"fast\" is not a rate: expected N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never"}}`},
 		{"PUT", "/v1/limits?prun=true", `{"limits":[]}`, 400,
-			`{"error":{"code":"invalid_argument","message":"\"prun\" is not a parameter: want prune=true or prune=false"}}`},
-		{"PUT", "/v1/limits?prune=yes", `{"limits":[]}`, 400, `{"error":{"code":"invalid_argument","message":"prune: \"yes\" is not a boolean: want true or false"}}`},
-		{"PUT", "/v1/limits/default?key=k", `{"rate":"1/s"}`, 400, `{"error":{"code":"invalid_argument","message":"a limit has no parameters: want /v1/limits/NAME, or /v1/limits/NAME/overrides?key=KEY"}}`},
-		{"GET", "/v1/keys/default", "", 400, `{"error":{"code":"invalid_argument","message":"key: want one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8"}}`},
-		{"DELETE", "/v1/keys/default?key=a&key=%zz", "", 400, `{"error":{"code":"invalid_argument","message":"key: want one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8"}}`},
-		{"PUT", "/v1/limits/default", "\n", 400, `{"error":{"code":"invalid_argument","message":"the body is empty: want such as {\"rate\":\"10/s\",\"burst\":20}"}}`},
-		{"PUT", "/v1/limits/default", strings.Repeat(" ", mostBody+1), 413, `{"error":{"code":"body_too_large","message":"the body is too large: want at most 16777216 bytes"}}`},
+			`{"error":{"code":"invalid_argument","message":"\"prun\" is not a parameter: expected prune=true or prune=false"}}`},
+		{"PUT", "/v1/limits?prune=yes", `{"limits":[]}`, 400, `{"error":{"code":"invalid_argument","message":"prune: \"yes\" is not a boolean: expected true or false"}}`},
+		{"PUT", "/v1/limits/default?key=k", `{"rate":"1/s"}`, 400, `{"error":{"code":"invalid_argument","message":"a limit has no parameters: expected /v1/limits/NAME, or /v1/limits/NAME/overrides?key=KEY"}}`},
+		{"GET", "/v1/keys/default", "", 400, `{"error":{"code":"invalid_argument","message":"key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8"}}`},
+		{"DELETE", "/v1/keys/default?key=a&key=%zz", "", 400, `{"error":{"code":"invalid_argument","message":"key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8"}}`},
+		{"PUT", "/v1/limits/default", "\n", 400, `{"error":{"code":"invalid_argument","message":"the body is empty: expected JSON such as {\"rate\":\"10/s\",\"burst\":20}"}}`},
+		{"PUT", "/v1/limits/default", strings.Repeat(" ", mostBody+1), 413, `{"error":{"code":"body_too_large","message":"the body is too large: expected at most 16777216 bytes"}}`},
 		{"PUT", "/v1/limits/default", "{" + strings.Repeat("[],", 23) + "}", 400, `{"error":{"code":"invalid_argument","message":"` +
-			strings.Repeat("is not a field: want name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; ", 20) + `and 4 more"}}`},
+			strings.Repeat("is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; ", 20) + `and 4 more"}}`},
 		{"DELETE", "/v1/limits", "", 405, `{"error":{"code":"method_not_allowed","message":"DELETE is not allowed here, but GET, HEAD, PUT"}}`},
 	} {
 		w := httptest.NewRecorder()

@@ -50,7 +50,7 @@ func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	default:
-		respondError(w, fmt.Errorf("links is %q: want all, or leave it out for the links of this node", input.Cut(links, 40)))
+		respondError(w, fmt.Errorf("links is %q: expected all, or leave it out for the links of this node", input.Cut(links, 40)))
 		return
 	}
 	list.Members = listMembers(o.config)

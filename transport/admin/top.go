@@ -60,7 +60,7 @@ func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 	case limit == "":
-		err = errors.New("limit: want one in the query, ?limit=NAME")
+		err = errors.New("limit: expected one in the query, ?limit=NAME")
 	case params.Has("by") && by != "denied" && by != "checks":
 		err = fmt.Errorf("by: %s is unknown: expected denied or checks", request.Quote(by))
 	case !o.config.Counts(limit):

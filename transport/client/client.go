@@ -197,7 +197,7 @@ func New(c Config) (*Client, error) {
 	for _, addr := range c.Addrs {
 		// Names that gRPC resolves, such as dns:///nodes:8081, have more than one colon.
 		if !strings.Contains(addr, ":") {
-			return nil, fmt.Errorf("address %q has no port: want host:port, such as %s:8081", addr, addr)
+			return nil, fmt.Errorf("address %q has no port: expected host:port, such as %s:8081", addr, addr)
 		}
 	}
 	cl := &Client{

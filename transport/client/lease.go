@@ -104,7 +104,7 @@ func (c *Client) keep(a *Answer) (release func()) {
 		c.releasing.Go(func() {
 			renewing.Wait()
 			if err := c.Release(context.WithoutCancel(done), a.Lease); err != nil {
-				c.complain("a place of a concurrent limit could not be given back, so it stays taken for up to "+hold.String(), err)
+				c.complain("a slot could not be released, so it stays held for up to "+hold.String(), err)
 			}
 		})
 	}

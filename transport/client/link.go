@@ -235,7 +235,7 @@ func tooLong(c *Check) error {
 	}
 	if size > maxCheck {
 		return &Error{invalidArgument,
-			fmt.Sprintf("names of limits and keys have %d bytes together: want at most %d", size, maxCheck)}
+			fmt.Sprintf("names of limits and keys have %d bytes together: expected at most %d", size, maxCheck)}
 	}
 	if size += len(c.Plan) + len(c.Period) + binary.MaxVarintLen64*len(c.Costs); size > maxCheck {
 		return &Error{invalidArgument,

@@ -261,6 +261,7 @@ func (n *Node) buildServers() {
 		MissingHeader: n.reportMissingHeader(),
 		PlanFrom:      n.node.PlanFrom,
 		Reserves:      n.node.Reserves,
+		Defined:       func(limit string) bool { return n.node.Limits().Resolve(limit, "") != nil },
 		MaxSleepers:   min(c.MaxSleepers, max(1, c.MaxConns/2)), // each holds a connection
 		Metrics:       c.Registry,
 		Ready:         n.cluster.NotReady,

@@ -139,7 +139,7 @@ func (c *Config) CheckRule(r *limits.Rule) error {
 	if r.OnFailure == limits.Redis {
 		switch {
 		case inRedis:
-			return errors.New("on_failure: redis cannot stand in for --backend redis: want allow, deny or local")
+			return errors.New("on_failure: redis cannot be the fallback of --backend redis: expected allow, deny or local")
 		case c.RedisURL == "":
 			return errors.New("on_failure: redis needs --redis-url")
 		}

@@ -16,9 +16,13 @@ func (n *Node) connectRedis() error {
 	if c.RedisURL == "" {
 		return nil
 	}
+	log := n.log
+	if c.Backend != BackendRedis {
+		log = log.With("role", "only the fallback for on_failure: redis, while buckets are in memory; --backend redis stores them in Redis")
+	}
 	var err error
 	n.redis, err = redisstore.New(redisstore.Config{
-		URL: c.RedisURL, Timeout: c.ForwardTimeout, IdleTTL: c.IdleTTL, Logger: n.log,
+		URL: c.RedisURL, Timeout: c.ForwardTimeout, IdleTTL: c.IdleTTL, Logger: log,
 	})
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ func (e *ConfigError) Message() string {
 	if e.Want == "" {
 		return e.Problem
 	}
-	return e.Problem + ": want " + e.Want
+	return e.Problem + ": expected " + e.Want
 }
 
 func (e *ConfigError) Error() string { return e.Field + ": " + e.Message() }
@@ -160,7 +160,7 @@ func (p *problems) registry(c *Config) {
 }
 
 func (p *problems) names(c *Config) {
-	const name = "[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
+	const name = limits.NamesAllowed
 	switch {
 	case c.ID == "":
 		p.add(fatal, "ID", `"" is not a name`, name)
@@ -207,7 +207,7 @@ func (p *problems) addresses(c *Config) {
 }
 
 func (p *problems) numbers(c *Config) {
-	const count, positive = "1 to 2147483647", "such as 100ms, 5s or 1h, above 0"
+	const count, positive = "1 to 2147483647", "one such as 100ms, 5s or 1h, above 0"
 	inRange(p, tolerated, "Replicas", c.Replicas, 0, 1, "0 to 1")
 	inRange(p, fatal, "MinNodes", c.MinNodes, 0, ring.MaxMembers, fmt.Sprintf("1 to %d, or 0 for no minimum", ring.MaxMembers))
 	inRange(p, fatal, "MaxKeys", c.MaxKeys, 1, math.MaxInt32, count)

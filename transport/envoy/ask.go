@@ -79,11 +79,11 @@ func (c *call) read(r *rlsv3.RateLimitRequest) error {
 	c.rules, c.domain = c.service.rules.Load(), r.GetDomain()
 	switch {
 	case c.domain == "":
-		return status.Error(codes.Unknown, "the domain is empty: want that of the rate limits")
+		return status.Error(codes.Unknown, "the domain is empty: expected the domain of the rules")
 	case len(r.GetDescriptors()) == 0:
-		return status.Error(codes.Unknown, "there is no descriptor: want at least one")
+		return status.Error(codes.Unknown, "there is no descriptor: expected at least one")
 	case len(r.GetDescriptors()) > request.MaxChecks:
-		return status.Errorf(codes.InvalidArgument, "%d descriptors: want at most %d", len(r.GetDescriptors()), request.MaxChecks)
+		return status.Errorf(codes.InvalidArgument, "%d descriptors: expected at most %d", len(r.GetDescriptors()), request.MaxChecks)
 	case c.rules == nil:
 		return status.Error(codes.Unknown, "there are no valid rate limits yet: see the log of this node")
 	}
@@ -136,12 +136,12 @@ func (d *descriptor) countHits(all uint32) {
 func (d *descriptor) bring(l *ratelimitv3.RateLimitDescriptor_RateLimitOverride) error {
 	unit := rules.Unit(l.GetUnit())
 	if _, known := lengths[unit]; !known {
-		return status.Errorf(codes.InvalidArgument, "a descriptor has a limit with the unit %v: want SECOND, MINUTE, HOUR, DAY, WEEK, MONTH or YEAR", l.GetUnit())
+		return status.Errorf(codes.InvalidArgument, "a descriptor has a limit with the unit %v: expected SECOND, MINUTE, HOUR, DAY, WEEK, MONTH or YEAR", l.GetUnit())
 	}
 	if m := l.GetUnitMultiplier(); m != nil {
 		d.multiple = m.GetValue()
 		if d.multiple == 0 || uint64(d.multiple) > uint64(mostYears*lengths[rules.Year]/lengths[unit]) {
-			return status.Errorf(codes.InvalidArgument, "a descriptor has a limit for %d times a %v: want 1 or more, and at most %d years",
+			return status.Errorf(codes.InvalidArgument, "a descriptor has a limit for %d times a %v: expected 1 or more, and at most %d years",
 				d.multiple, unit, mostYears)
 		}
 	}

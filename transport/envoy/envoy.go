@@ -172,7 +172,7 @@ func (s *Service) CheckOf(limit, key string, cost int64) (node.Check, bool, erro
 		domain, entries := parseKey(key)
 		rule := set.Match(domain, entries)
 		if rule == nil || set.terms[rule].name != limit {
-			return node.Check{}, true, request.Invalid("key: %s is not limited by %s: want the domain and the entries of a descriptor, "+
+			return node.Check{}, true, request.Invalid("key: %s is not limited by %s: expected the domain and the entries of a descriptor, "+
 				"such as 'shop user=ann'", request.Quote(key), limit)
 		}
 		key = string(appendKey(nil, domain, entries, rule.Patterns))

@@ -72,7 +72,7 @@ func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []b
 	}
 	r := &rlsv3.RateLimitRequest{}
 	if err := protojson.Unmarshal(body, r); err != nil {
-		return nil, status.Errorf(codes.InvalidArgument, "%v: want JSON such as %s, and units in capitals", err,
+		return nil, status.Errorf(codes.InvalidArgument, "%v: expected JSON such as %s, and units in capitals", err,
 			`{"domain":"shop","descriptors":[{"entries":[{"key":"user","value":"ann"}]}]}`)
 	}
 	return s.answer(ctx, client, turn.Waited, r)

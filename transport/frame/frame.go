@@ -74,7 +74,7 @@ func (c *Conn) Send(m Outgoing) error {
 func (c *Conn) send(m Outgoing) error {
 	size := m.SizeVT()
 	if size > MaxBytes {
-		return fmt.Errorf("encode message: it has %d bytes, want at most %d", size, MaxBytes)
+		return fmt.Errorf("encode message: it has %d bytes, expected at most %d", size, MaxBytes)
 	}
 	c.sent = slices.Grow(c.sent[:0], 4+size)[:4+size]
 	binary.BigEndian.PutUint32(c.sent, uint32(size))
@@ -115,7 +115,7 @@ func (c *Conn) Receive(m Incoming) error {
 	}
 	announced := int64(binary.BigEndian.Uint32(head[:])) // an int of 32 bits could be negative
 	if announced > int64(c.most) {
-		return fmt.Errorf("%w: it has %d bytes, want at most %d", ErrTooLong, announced, c.most)
+		return fmt.Errorf("%w: it has %d bytes, expected at most %d", ErrTooLong, announced, c.most)
 	}
 	size := int(announced)
 	c.received = c.received[:0]

@@ -55,7 +55,7 @@ func TestMessagesArriveWhole(t *testing.T) {
 	if err := to.Receive(new(text)); err != io.EOF {
 		t.Errorf("after the last message: %v, want EOF", err)
 	}
-	if err := to.Send(make(text, MaxBytes+1)); err == nil || !strings.Contains(err.Error(), "want at most") {
+	if err := to.Send(make(text, MaxBytes+1)); err == nil || !strings.Contains(err.Error(), "expected at most") {
 		t.Errorf("a message that is too long to be received: %v", err)
 	}
 }
@@ -86,9 +86,9 @@ func TestWhatIsNoMessage(t *testing.T) {
 		{"half a length", head(1)[:2], "unexpected EOF"},
 		{"half a message", append(head(5), "abc"...), "unexpected EOF"},
 		{"a length without a message", head(MaxBytes), "EOF"},
-		{"too long", append(head(MaxBytes+1), "abc"...), "want at most"},
-		{"too long for an int of 32 bits", head(1 << 31), "want at most"},
-		{"another protocol", []byte("GET / HTTP/1.1\r\n\r\n"), "want at most"},
+		{"too long", append(head(MaxBytes+1), "abc"...), "expected at most"},
+		{"too long for an int of 32 bits", head(1 << 31), "expected at most"},
+		{"another protocol", []byte("GET / HTTP/1.1\r\n\r\n"), "expected at most"},
 		{"no text", append(head(1), 'x'), "decode message: no text"},
 	} {
 		to, conn := pipe(t)

@@ -85,7 +85,7 @@ func (c messages) unmarshal(data mem.BufferSlice, v any) error {
 			return fmt.Errorf("decode message: %w", err)
 		}
 		if count > request.MaxChecks {
-			return request.Invalid("too many checks: want at most %d", request.MaxChecks)
+			return request.Invalid("too many checks: expected at most %d", request.MaxChecks)
 		}
 		data = mem.BufferSlice{buffer}
 	}

@@ -109,7 +109,7 @@ func denyStatus(text string) (int, error) {
 	}
 	status, err := strconv.Atoi(text)
 	if err != nil || status < 400 || status > 499 {
-		return 0, request.Invalid("deny_status: %s is not a status that denies: want 400 to 499", request.Quote(text))
+		return 0, request.Invalid("deny_status: %s is not a status that denies: expected 400 to 499", request.Quote(text))
 	}
 	return status, nil
 }

@@ -119,11 +119,11 @@ func TestAuthorizeStatus(t *testing.T) {
 	}
 	for _, c := range []struct{ target, code, message string }{
 		{"/v1/authorize/apo", "unknown_limit", `limit "apo" is not defined`},
-		{"/v1/authorize/", "invalid_argument", `limits: has an empty name: want default for the default limit`},
-		{"/v1/authorize/a%2Fb", "invalid_argument", `limit: "a/b" is not a name: want [A-Za-z0-9][A-Za-z0-9._-]{0,63}`},
-		{"/v1/authorize/api?deny_status=200", "invalid_argument", `deny_status: "200" is not a status that denies: want 400 to 499`},
-		{"/v1/authorize/denied?deny_status=503", "invalid_argument", `deny_status: "503" is not a status that denies: want 400 to 499`},
-		{"/v1/authorize/api?deny_status=no", "invalid_argument", `deny_status: "no" is not a status that denies: want 400 to 499`},
+		{"/v1/authorize/", "invalid_argument", `limits: has an empty name: expected default for the default limit`},
+		{"/v1/authorize/a%2Fb", "invalid_argument", `limit: "a/b" is not a name: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`},
+		{"/v1/authorize/api?deny_status=200", "invalid_argument", `deny_status: "200" is not a status that denies: expected 400 to 499`},
+		{"/v1/authorize/denied?deny_status=503", "invalid_argument", `deny_status: "503" is not a status that denies: expected 400 to 499`},
+		{"/v1/authorize/api?deny_status=no", "invalid_argument", `deny_status: "no" is not a status that denies: expected 400 to 499`},
 	} {
 		conn := dial(t, addr)
 		conn.send(get(c.target))

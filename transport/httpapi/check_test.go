@@ -261,15 +261,15 @@ func TestBatch(t *testing.T) {
 	const whole = `\" is not a whole number: expected one such as 1 or 20"}}`
 	want := `{"results":[` + strings.Join([]string{
 		`{"allowed":true,"limit":"api","key":"a","burst":20,"remaining":19,"retry_after_ms":0,"reset_after_ms":600,"degraded":false,"node":"node-2"}`,
-		`{"error":{"code":"invalid_argument","message":"key: is empty: want 1 to 1024 bytes, or no key at all for the client's IP address"}}`,
+		`{"error":{"code":"invalid_argument","message":"key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"}}`,
 		`{"allowed":false,"limit":"denied","key":"b","burst":20,"remaining":0,"retry_after_ms":1001,"reset_after_ms":12000,"degraded":false,"node":"node-2"}`,
 		`{"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`,
 		`{"error":{"code":"invalid_argument","message":"cost: \"1.5` + whole,
-		`{"error":{"code":"invalid_argument","message":"limit: want a string, not a number"}}`,
-		`{"error":{"code":"invalid_argument","message":"want an object, not a number"}}`,
+		`{"error":{"code":"invalid_argument","message":"limit: expected a string, not a number"}}`,
+		`{"error":{"code":"invalid_argument","message":"expected an object, not a number"}}`,
 		`{"error":{"code":"invalid_argument","message":"field key is given twice"}}`,
 		`{"allowed":true,"limit":"lost","key":"127.0.0.1","burst":20,"remaining":0,"retry_after_ms":0,"reset_after_ms":0,"degraded":true,"node":"node-2"}`,
-		`{"error":{"code":"invalid_argument","message":"cost: 2000000000 is out of range: want a whole number from -1000000000 to 1000000000"}}`,
+		`{"error":{"code":"invalid_argument","message":"cost: 2000000000 is out of range: expected a whole number from -1000000000 to 1000000000"}}`,
 	}, ",") + "]}\n"
 	if res.StatusCode != 200 || res.body != want {
 		t.Errorf("%d\n%s\nwant\n%s", res.StatusCode, res.body, want)

@@ -33,9 +33,9 @@ func newDecoder(data []byte) (decoder, error) {
 
 func (d *decoder) malformed(want string) error {
 	if d.pos >= len(d.data) {
-		return request.Invalid("malformed JSON: ends after %d bytes, want %s", len(d.data), want)
+		return request.Invalid("malformed JSON: ends after %d bytes: expected %s", len(d.data), want)
 	}
-	return request.Invalid("malformed JSON at byte %d: want %s", d.pos, want)
+	return request.Invalid("malformed JSON at byte %d: expected %s", d.pos, want)
 }
 
 // peek skips white space and returns the next byte, or 0 at the end of the body.

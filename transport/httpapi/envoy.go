@@ -25,7 +25,7 @@ func (s *Server) trustsEnvoy(x *exchange) bool {
 func (s *Server) askEnvoy(x *exchange) error {
 	if len(x.body) > maxCheckBody {
 		return &request.Error{Code: request.BodyTooLarge, Message: "the body has " + strconv.Itoa(len(x.body)) +
-			" bytes: want at most " + strconv.Itoa(maxCheckBody)}
+			" bytes: expected at most " + strconv.Itoa(maxCheckBody)}
 	}
 	var answer []byte
 	x.status, x.mediaType, answer = s.envoy.JSON(x.ctx, s.evidenceWithToken(x), x.body)

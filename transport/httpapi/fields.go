@@ -17,7 +17,7 @@ import (
 var inlineFields = slices.Collect(limits.Fields(limits.InCheck))
 
 var (
-	commonFields  = "want limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, dry_run, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
+	commonFields  = "expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, dry_run, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
 	paramsAllowed = commonFields + ", limits or costs"
 	fieldsAllowed = commonFields + ", limits, keys or costs"
 )
@@ -148,7 +148,7 @@ func (d *decoder) check(f *fields) (wrong, err error) {
 	f.reset()
 	if d.peek() != '{' {
 		kind, err := d.skip(maxDepth)
-		return request.Invalid("want an object, not %s", kind), err
+		return request.Invalid("expected an object, not %s", kind), err
 	}
 	err = d.object(func(name []byte) error {
 		bit, at := f.field(name)
@@ -202,7 +202,7 @@ func (f *fields) leaveOut(bit int) {
 func (d *decoder) textField(name []byte, to *string) (wrong, err error) {
 	if d.peek() != '"' {
 		kind, err := d.skip(maxDepth)
-		return request.Invalid("%s: want a string, not %s", name, kind), err
+		return request.Invalid("%s: expected a string, not %s", name, kind), err
 	}
 	text, err := d.text()
 	*to = string(text)
@@ -219,7 +219,7 @@ func (f *fields) noteUnnamed(bit int, value string) {
 func listField[T any](d *decoder, name []byte, items string, to *[]T, item func(*T) (wrong, err error)) (wrong, err error) {
 	if d.peek() != '[' {
 		kind, err := d.skip(maxDepth)
-		return request.Invalid("%s: want a list of %s, not %s", name, items, kind), err
+		return request.Invalid("%s: expected a list of %s, not %s", name, items, kind), err
 	}
 	list := []T{}
 	err = d.sequence('[', ']', func() error {
@@ -244,7 +244,7 @@ func (d *decoder) truthField(name []byte, to *bool) (wrong, err error) {
 	case d.word("false"):
 	default:
 		kind, err := d.skip(maxDepth)
-		return request.Invalid("%s: want true or false, not %s", name, kind), err
+		return request.Invalid("%s: expected true or false, not %s", name, kind), err
 	}
 	return nil, nil
 }
@@ -252,7 +252,7 @@ func (d *decoder) truthField(name []byte, to *bool) (wrong, err error) {
 func (d *decoder) numberField(name []byte, to *int64) (wrong, err error) {
 	if c := d.peek(); c != '-' && (c < '0' || c > '9') {
 		kind, err := d.skip(maxDepth)
-		return request.Invalid("%s: want a whole number, not %s", name, kind), err
+		return request.Invalid("%s: expected a whole number, not %s", name, kind), err
 	}
 	number, err := d.number()
 	if err != nil {
@@ -292,7 +292,7 @@ func (d *decoder) checks(f *fields, add func(wrong error)) error {
 	seen, count := false, 0
 	err := d.object(func(name []byte) error {
 		if string(name) != "checks" {
-			return request.Invalid("unknown field %s: want checks", request.Quote(string(name)))
+			return request.Invalid("unknown field %s: expected checks", request.Quote(string(name)))
 		}
 		if seen {
 			return request.Invalid("field checks is given twice")
@@ -300,7 +300,7 @@ func (d *decoder) checks(f *fields, add func(wrong error)) error {
 		seen = true
 		return d.sequence('[', ']', func() error {
 			if count++; count > request.MaxChecks {
-				return request.Invalid("too many checks: want at most %d", request.MaxChecks)
+				return request.Invalid("too many checks: expected at most %d", request.MaxChecks)
 			}
 			wrong, err := d.check(f)
 			if err == nil {
@@ -313,7 +313,7 @@ func (d *decoder) checks(f *fields, add func(wrong error)) error {
 		return err
 	}
 	if !seen {
-		return request.Invalid("field checks is missing: want a list of checks")
+		return request.Invalid("field checks is missing: expected a list of checks")
 	}
 	return d.end()
 }
@@ -345,7 +345,7 @@ func (f *fields) query(raw []byte) error {
 			*at.text = value
 			f.noteUnnamed(bit, value)
 		case at.list == &f.Keys:
-			return request.Invalid("keys: want them in the body of a POST, since a key may have any character")
+			return request.Invalid("keys: expected them in the body of a POST, since a key may have any character")
 		case at.list != nil:
 			*at.list = strings.Split(value, ",")
 		case at.numbers != nil:

@@ -121,7 +121,7 @@ func (s *Server) getOrPostCheck(x *exchange) error {
 
 func (s *Server) getCheck(x *exchange) error {
 	if len(x.body) > 0 {
-		return request.Invalid("a check that is sent with %s stands in the query: want no body", x.method)
+		return request.Invalid("a %s request cannot have a body: expected the fields in the query, or a POST request", x.method)
 	}
 	if err := x.fields.query(x.query); err != nil {
 		return err
@@ -153,15 +153,15 @@ func (s *Server) postCheck(x *exchange) error {
 func (x *exchange) acceptBody(most int) error {
 	if len(x.body) > most {
 		return &request.Error{Code: request.BodyTooLarge, Message: "the body has " + strconv.Itoa(len(x.body)) +
-			" bytes: want at most " + strconv.Itoa(most)}
+			" bytes: expected at most " + strconv.Itoa(most)}
 	}
 	mediaType, _, _ := bytes.Cut(x.contentType, []byte(";"))
 	if len(x.contentType) > 0 && !bytes.EqualFold(bytes.TrimSpace(mediaType), []byte("application/json")) {
 		return &request.Error{Code: request.UnsupportedMediaType, Message: "Content-Type is " +
-			request.Quote(string(x.contentType)) + ": want application/json, or no Content-Type"}
+			request.Quote(string(x.contentType)) + ": expected application/json, or no Content-Type"}
 	}
 	if len(x.query) > 0 {
-		return request.Invalid("a check that is sent with POST stands in the body: want no query")
+		return request.Invalid("a POST request cannot have a query: expected the fields in a JSON body, or a GET request")
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (s *Server) check(x *exchange) error {
 	}
 	if x.fields.unnamed {
 		s.complain("a check names a limit that is empty, so the limit default was used: "+
-			"a variable may be unset in the program that asks", "peer", x.peer)
+			"a variable may be unset in the caller", "peer", x.peer)
 	}
 	if err != nil {
 		return err
@@ -187,6 +187,7 @@ func (s *Server) check(x *exchange) error {
 		return err
 	}
 	x.limitHeaders(&res, x.fields.Charge)
+	s.addHint(x)
 	if x.out = request.AppendResponse(x.out, &res); x.prefers(preferDetails) {
 		x.out = appendDetails(x.out, &res)
 	}

@@ -87,7 +87,7 @@ func TestLeases(t *testing.T) {
 		{"PUT", lease, 404, `"code":"not_found"`},
 		{"DELETE", "", 404, `"code":"not_found"`},
 		{"DELETE", "%2e%2e", 404, `"code":"not_found"`},
-		{"GET", lease, 405, `want DELETE, PUT`},
+		{"GET", lease, 405, `expected DELETE, PUT`},
 	} {
 		if res, body := ask(t, c.method, url+"/v1/leases/"+c.lease, ""); res.StatusCode != c.status || !strings.Contains(body, c.body) {
 			t.Errorf("%s of %q: %s %s, want %d %s", c.method, c.lease, res.Status, body, c.status, c.body)
@@ -109,15 +109,15 @@ func TestChargesAndQuotas(t *testing.T) {
 		{`{"limit":"llm","key":"k","cost":90}`, 200, `"allowed":true,"limit":"llm","key":"k","burst":100,"remaining":10,`},
 		{`{"limit":"llm","key":"k","cost":30,"charge":true}`, 200, `"allowed":false,"limit":"llm","key":"k","burst":100,"remaining":0,`},
 		{`{"limit":"llm","key":"k","charge":false}`, 429, `"allowed":false`},
-		{`{"limit":"llm","key":"k","cost":-1,"charge":true}`, 400, "charge: goes with a cost from 0 on alone"},
-		{`{"limit":"llm","charge":"yes"}`, 400, "charge: want true or false, not a string"},
+		{`{"limit":"llm","key":"k","cost":-1,"charge":true}`, 400, "charge: excludes a negative cost"},
+		{`{"limit":"llm","charge":"yes"}`, 400, "charge: expected true or false, not a string"},
 		{`{"quota":"5/day","timezone":"Asia/Tokyo","key":"k"}`, 200, `"limit":"inline","key":"k","burst":5,"remaining":4,`},
-		{`{"quota":"5/day","timezone":"Mars","key":"k"}`, 400, `timezone: unknown time zone \"Mars\": want a name such as Europe/Berlin or UTC`},
+		{`{"quota":"5/day","timezone":"Mars","key":"k"}`, 400, `timezone: unknown time zone \"Mars\": expected a name such as Europe/Berlin or UTC`},
 		{`{"quota":"5/eon","key":"k"}`, 400, `quota: \"5/eon\" is not a quota: the unit \"eon\" is unknown`},
 		{`{"concurrent":2,"hold":"5s","key":"k"}`, 200, `"burst":2,"remaining":1,"retry_after_ms":0,"reset_after_ms":5000,`},
 		{`{"concurrent":2,"quota":"5/day","key":"k"}`, 400, "concurrent: does not go with quota"},
-		{`{"concurrent":2,"cost":2,"key":"k"}`, 400, `limit \"inline\" counts checks at the same time: want cost 1`},
-		{`{"limit":"llm","hold":"5s"}`, 400, "hold with concurrent"},
+		{`{"concurrent":2,"cost":2,"key":"k"}`, 400, `limit \"inline\" is a concurrency limit: expected cost 1`},
+		{`{"limit":"llm","hold":"5s"}`, 400, "hold an inline concurrent"},
 	} {
 		if res, body := ask(t, "POST", url+"/v1/check", c.body); res.StatusCode != c.status || !strings.Contains(body, c.want) {
 			t.Errorf("%s: %s %s, want %d %s", c.body, res.Status, body, c.status, c.want)

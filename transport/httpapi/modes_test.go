@@ -52,7 +52,7 @@ func TestModesInBatch(t *testing.T) {
 			{`{"window":"1/10s"}`, `"limit":"inline","key":"127.0.0.1","burst":1,"remaining":0,`},
 			{`{"window":"1/10s"}`, `"retry_after_ms":10000,`},
 			{`{"limit":"login","max_wait_ms":1}`, `has no reservations`},
-			{`{"max_wait_ms":"1s"}`, `max_wait_ms: want a whole number`},
+			{`{"max_wait_ms":"1s"}`, `max_wait_ms: expected a whole number`},
 		}
 		var checks []string
 		for _, e := range entries {

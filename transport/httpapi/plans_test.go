@@ -86,10 +86,10 @@ func TestPeriodAndLeaseOfSeveralLimits(t *testing.T) {
 func TestBadPlansAndCosts(t *testing.T) {
 	url := alone(t, saas) + "/v1/check"
 	for _, c := range []struct{ query, body, message string }{
-		{"", `{"plan":7}`, "plan: want a string, not a number"},
-		{"", `{"anchor_day":"17"}`, "anchor_day: want a whole number, not a string"},
-		{"", `{"limits":["tokens"],"costs":1}`, "costs: want a list of whole numbers, not a number"},
-		{"", `{"limits":["tokens"],"costs":[null]}`, "costs: want a whole number, not null"},
+		{"", `{"plan":7}`, "plan: expected a string, not a number"},
+		{"", `{"anchor_day":"17"}`, "anchor_day: expected a whole number, not a string"},
+		{"", `{"limits":["tokens"],"costs":1}`, "costs: expected a list of whole numbers, not a number"},
+		{"", `{"limits":["tokens"],"costs":[null]}`, "costs: expected a whole number, not null"},
 		{"", `{"limits":["tokens"],"costs":[1.5]}`, `costs: \"1.5\" is not a whole number`},
 		{"", `{"limits":["tokens"],"costs":[]}`, "costs: expected one cost for each"},
 		{"", `{"limits":["tokens"],"costs":[` + strings.Repeat("1,", 99) + `1]}`, "costs: expected one cost for each"},

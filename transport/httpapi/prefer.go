@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -11,11 +12,12 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// Client libraries opt in to two things with the header Prefer (RFC 7240), which older nodes ignore. Neither is the
+// Client libraries opt in to these with the header Prefer (RFC 7240), which older nodes ignore. None is the
 // default: released programs may decode responses strictly, or close their sending side and still read the response.
 const (
 	preferDetails = "details"
 	preferRelease = "release-on-close"
+	preferHints   = "hints"
 )
 
 // prefers reports whether the request names a preference.
@@ -52,6 +54,21 @@ func appendDetails(b []byte, res *request.Response) []byte {
 		b = strconv.AppendInt(append(b, `,"fill_time_ms":`...), request.InUnits(res.FillTime, time.Millisecond), 10)
 	}
 	return append(b, '}')
+}
+
+var headerHint = []byte("X-RateLimit-Hint")
+
+// addHint points out a check that names no limit and has the name of one as its key. A caller cannot find that out by
+// a second check, since checks of undefined limits raise an alert.
+func (s *Server) addHint(x *exchange) {
+	f := &x.fields
+	if f.Limit != "" || f.Limits != nil || f.Key == nil || s.defined == nil || !x.prefers(preferHints) {
+		return
+	}
+	if first, _, _ := strings.Cut(*f.Key, ","); s.defined(first) {
+		x.values = append(x.values, "key-names-limit"...)
+		x.header(headerHint)
+	}
 }
 
 // releaseAbandoned releases a lease that its caller has stopped waiting for, as after a stall of this node. Nobody else

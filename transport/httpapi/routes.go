@@ -88,7 +88,7 @@ func (s *Server) dispatch(x *exchange) error {
 	allow := strings.Join(x.route.methods, ", ")
 	x.values = append(x.values, allow...)
 	x.header(headerAllow)
-	return &request.Error{Code: request.MethodNotAllowed, Message: "want " + allow}
+	return &request.Error{Code: request.MethodNotAllowed, Message: "expected " + allow}
 }
 
 func (s *Server) noSuchPath(path []byte) error {
@@ -96,7 +96,7 @@ func (s *Server) noSuchPath(path []byte) error {
 	if s.envoy != nil {
 		known = "/json, /healthcheck, " + known
 	}
-	return &request.Error{Code: request.NotFound, Message: "there is no " + request.Quote(string(path)) + ": want " + known}
+	return &request.Error{Code: request.NotFound, Message: "there is no " + request.Quote(string(path)) + ": expected " + known}
 }
 
 // describe responds with the OpenAPI document. Like the health checks, it needs no token.

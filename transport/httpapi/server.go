@@ -55,6 +55,8 @@ type Config struct {
 	PlanFrom func(limit string) (header string)
 	// Reserves reports whether a limit has max_wait. If nil, every limit is assumed to.
 	Reserves func(limit string) bool
+	// Defined reports whether a limit exists. It may be nil.
+	Defined func(limit string) bool
 	// MaxSleepers bounds the requests of gateways that wait at once. One key or address may take a tenth of them.
 	MaxSleepers int
 	Metrics     prometheus.Registerer // may be nil
@@ -112,6 +114,7 @@ type Server struct {
 	envoy    Envoy
 	bodies   *fairqueue.Queue // where large bodies wait to be read
 	reserves func(limit string) bool
+	defined  func(limit string) bool // may be nil
 	sleepers *sleepers
 	log      *slog.Logger
 
@@ -145,6 +148,7 @@ func New(c Config) *Server {
 		envoy:    c.Envoy,
 		bodies:   fairqueue.New(fairqueue.Config{Room: largeBodies, Longest: time.Second}),
 		reserves: c.Reserves,
+		defined:  c.Defined,
 		sleepers: newSleepers(c.MaxSleepers, c.Metrics),
 		log:      c.Logger,
 		tls:      c.TLS,
@@ -303,9 +307,9 @@ func (s *Server) refuse(ctx *fasthttp.RequestCtx, err error) {
 	switch {
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		r.fail(&request.Error{Code: request.BodyTooLarge, Message: fmt.Sprintf(
-			"the body is too large: want at most %d bytes, %d for /v1/checks", maxCheckBody, maxChecksBody)})
+			"the body is too large: expected at most %d bytes, %d for /v1/checks", maxCheckBody, maxChecksBody)})
 	case tooLong:
-		r.fail(request.Invalid("the headers are too large: want at most %d bytes", maxHeader))
+		r.fail(request.Invalid("the headers are too large: expected at most %d bytes", maxHeader))
 		r.status = fasthttp.StatusRequestHeaderFieldsTooLarge
 	case timed && late.Timeout():
 		r.fail(request.Invalid("the request did not arrive within %v", s.http.ReadTimeout))

@@ -76,7 +76,7 @@ func TestPipelining(t *testing.T) {
 	conn := dial(t, addr)
 	conn.send(get("/v1/check?limit=a") + post("/v1/check", `{"limit":"denied"}`) + post("/v1/check", `{`) +
 		raw("PUT", "/v1/check", "{}") + get("/nothing") + post("/v1/checks", `{"checks":[{"key":"k"}]}`) + get("/v1/check?limit=b", "Connection: close"))
-	for i, want := range []string{`"limit":"a"`, `"limit":"denied"`, "malformed", "want GET, HEAD, POST", "/nothing", `"key":"k"`, `"limit":"b"`} {
+	for i, want := range []string{`"limit":"a"`, `"limit":"denied"`, "malformed", "expected GET, HEAD, POST", "/nothing", `"key":"k"`, `"limit":"b"`} {
 		if res := conn.receive("GET"); !strings.Contains(res.body, want) {
 			t.Errorf("reply %d is %s, want %s in it", i, res.body, want)
 		}
@@ -144,7 +144,7 @@ func TestPanic(t *testing.T) {
 	conn := dial(t, addr)
 	conn.send(get("/v1/check"))
 	res := conn.receive("GET")
-	res.wantError(t, "panic", 500, "internal", "a mistake in the program, see its log")
+	res.wantError(t, "panic", 500, "internal", "internal error: see the log of the node")
 	conn.ended()
 	conn = dial(t, addr)
 	conn.send(get("/healthz"))

@@ -177,7 +177,7 @@ func TestParsePrefixesErrors(t *testing.T) {
 		"::ffff:10.0.0.0/95", "10.0.0.1:80", "10.0.0.0/8 10.1.0.0/16", "*",
 	} {
 		_, err := ParsePrefixes("127.0.0.1", "::1,"+wrong+",10.0.0.0/8")
-		want := `"` + wrong + `" is not a network: want IP addresses or networks such as 10.0.0.0/8 or 2001:db8::/32, separated by commas`
+		want := `"` + wrong + `" is not a network: expected IP addresses or networks such as 10.0.0.0/8 or 2001:db8::/32, separated by commas`
 		if err == nil || err.Error() != want {
 			t.Errorf("%s: error %v, want %s", wrong, err, want)
 		}

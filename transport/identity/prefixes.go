@@ -22,7 +22,7 @@ func ParsePrefixes(list ...string) ([]netip.Prefix, error) {
 			}
 			p, ok := parsePrefix(entry)
 			if !ok {
-				return nil, fmt.Errorf("%q is not a network: want IP addresses or networks "+
+				return nil, fmt.Errorf("%q is not a network: expected IP addresses or networks "+
 					"such as 10.0.0.0/8 or 2001:db8::/32, separated by commas", entry)
 			}
 			prefixes = append(prefixes, p)

@@ -29,10 +29,10 @@ const (
 	MayAdmin   Right = "admin" // use the admin port of a node from other machines
 )
 
-const rightsWanted = "want check, key, read, support or admin"
+const rightsWanted = "expected check, key, read, support or admin"
 
 // ErrToken is wrapped by the error for a request whose token is unknown, or missing although one is needed.
-var ErrToken = errors.New("want Authorization: Bearer TOKEN, with a token that this node knows")
+var ErrToken = errors.New("expected Authorization: Bearer TOKEN, with a token that this node knows")
 
 var errUnknown = fmt.Errorf("this token is unknown: %w", ErrToken)
 
@@ -40,7 +40,7 @@ var errUnknown = fmt.Errorf("this token is unknown: %w", ErrToken)
 type RightError struct{ Wanted Right }
 
 func (e *RightError) Error() string {
-	return fmt.Sprintf("this token may not do this: want one with the right %s", e.Wanted)
+	return fmt.Sprintf("this token lacks a permission: expected one with the permission %s", e.Wanted)
 }
 
 // Tokens are the secret texts by which a node knows its clients, and the rights that each of them gives. A
@@ -110,7 +110,7 @@ func (t *Tokens) Replace(file []byte) error {
 	}
 	if !content.Anonymous.IsZero() {
 		if err := content.Anonymous.Decode(&anonymous); err != nil {
-			return fmt.Errorf("read tokens: %w", at(content.Anonymous.Line, "anonymous: want true or false"))
+			return fmt.Errorf("read tokens: %w", at(content.Anonymous.Line, "anonymous: expected true or false"))
 		}
 	}
 	next := &grants{anonymous: anonymous, unsaid: content.Anonymous.IsZero(), known: map[[sha256.Size]byte]*grant{}}
@@ -140,15 +140,14 @@ func decode(file []byte) (*tokensFile, error) {
 	d := yaml.NewDecoder(bytes.NewReader(file))
 	d.KnownFields(true)
 	if err := d.Decode(&content); err != nil && !errors.Is(err, io.EOF) {
-		_, readable := errors.AsType[*yaml.TypeError](err)
-		if mistake := input.Mistake(file); !readable && mistake != nil {
+		if mistake := input.Mistake(file); mistake != nil {
 			return nil, mistake
 		}
 		return nil, fault(err, wantedFile)
 	}
 	// A file that is empty, or of which only half was written, must not admit all clients.
 	if content.Tokens == nil {
-		return nil, at(1, "there is no list of them: %s", wantedFile)
+		return nil, at(1, "the list of tokens is missing: %s", wantedFile)
 	}
 	var items struct{ Tokens []yaml.Node } // the decoder drops items without content from content.Tokens
 	if err := yaml.Unmarshal(file, &items); err != nil {
@@ -156,14 +155,14 @@ func decode(file []byte) (*tokensFile, error) {
 	}
 	for i, item := range items.Tokens {
 		if item.ShortTag() == "!!null" {
-			return nil, at(item.Line, "this token has no content: want name, token and may")
+			return nil, at(item.Line, "this token has no content: expected name, token and may")
 		}
 		if i < len(content.Tokens) {
 			content.Tokens[i].line = item.Line // no entry was dropped up to here
 		}
 	}
 	if !content.Anonymous.IsZero() && content.Anonymous.ShortTag() == "!!null" {
-		return nil, at(content.Anonymous.Line, "anonymous has no value: want true or false")
+		return nil, at(content.Anonymous.Line, "anonymous has no value: expected true or false")
 	}
 	for {
 		var next yaml.Node
@@ -172,16 +171,16 @@ func decode(file []byte) (*tokensFile, error) {
 			return &content, nil
 		}
 		if err != nil {
-			return nil, fault(err, "the file goes on after the end of its first YAML document: want one document alone")
+			return nil, fault(err, "the file goes on after the end of its first YAML document: expected only one document")
 		}
 		// A separator at the end of the file begins a document without content.
 		if root := next.Content[0]; root.ShortTag() != "!!null" || root.Value != "" {
-			return nil, at(root.Line, "a second document begins here: want one document alone, without --- in front of this line")
+			return nil, at(root.Line, "a second document begins here: expected only one document, without --- in front of this line")
 		}
 	}
 }
 
-const wantedFile = "want a list tokens, of which each has name, token and a list may, and perhaps anonymous: true or false"
+const wantedFile = "expected a list tokens, of which each has name, token and a list may, and perhaps anonymous: true or false"
 
 func at(line int, format string, args ...any) error {
 	return &input.LineError{Line: line, Message: fmt.Sprintf(format, args...)}
@@ -198,7 +197,7 @@ func fault(err error, wanted string) error {
 		_, _ = fmt.Sscan(rest, &line) // stays 1 if there is no number
 	}
 	if found := unknownField.FindStringSubmatch(err.Error()); found != nil && len(found[1]) < shortestToken {
-		return at(line, "%q is no field: %s", found[1], wanted)
+		return at(line, "%q is not a field: %s", found[1], wanted)
 	}
 	return at(line, "%s", wanted)
 }
@@ -207,14 +206,14 @@ func (g *grants) add(e entry) error {
 	const random = "as openssl rand -hex 24 makes them"
 	if n := len(e.Token); n < shortestToken || n > longestToken ||
 		strings.ContainsFunc(e.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("token: want %d to %d printable characters without spaces, %s", shortestToken, longestToken, random)
+		return fmt.Errorf("token: expected %d to %d printable characters without spaces, %s", shortestToken, longestToken, random)
 	}
 	if placeholder.MatchString(e.Token) {
-		return errors.New("token: this is one of an example or a template, which everybody knows: want random characters, " + random)
+		return errors.New("token: this is one of an example or a template, which everybody knows: expected random characters, " + random)
 	}
 	for _, right := range e.May {
 		if right != MayCheck && right != MayKey && right != MayRead && right != MaySupport && right != MayAdmin {
-			return fmt.Errorf("may: %q is no right: %s", right, rightsWanted)
+			return fmt.Errorf("may: %q is not a permission: %s", right, rightsWanted)
 		}
 	}
 	if len(e.May) == 0 {

@@ -30,12 +30,12 @@ func TestTokens(t *testing.T) {
 		trusted             bool
 		refused             string // "" is admitted
 	}{
-		{"203.0.113.9", "", false, "want Authorization"},
-		{"10.0.0.1", "", true, "want Authorization"},
+		{"203.0.113.9", "", false, "expected Authorization"},
+		{"10.0.0.1", "", true, "expected Authorization"},
 		{"203.0.113.9", "Bearer checks-for-itself", false, ""},
 		{"10.0.0.1", "Bearer checks-for-itself", true, ""},
 		{"203.0.113.9", "bearer  checks-for-others ", true, ""},
-		{"203.0.113.9", "Bearer administrates-all", false, "this token may not do this: want one with the right check"},
+		{"203.0.113.9", "Bearer administrates-all", false, "this token lacks a permission: expected one with the permission check"},
 		{"203.0.113.9", "Bearer unknown", false, "this token is unknown"},
 		{"203.0.113.9", "checks-for-others", false, "this token is unknown"},
 		{"203.0.113.9", "Basic checks-for-others", false, "this token is unknown"},
@@ -105,14 +105,14 @@ func TestCertificates(t *testing.T) {
 func TestHiddenAnonymousLine(t *testing.T) {
 	const list = "tokens: [{name: a, token: secretsecretsecret, may: [check]}]\n"
 	for file, want := range map[string]string{
-		"anonymous:\n" + list:                                  "line 1: anonymous has no value: want true or false",
+		"anonymous:\n" + list:                                  "line 1: anonymous has no value: expected true or false",
 		list + "anonymous:":                                    "line 2: anonymous has no value",
 		list + "anonymous: # false":                            "line 2: anonymous has no value",
 		list + "anonymous: null":                               "line 2: anonymous has no value",
 		list + "anonymous: ~":                                  "line 2: anonymous has no value",
-		list + "anonymous: ''":                                 "line 2: anonymous: want true or false",
-		list + "anonymous: [false]":                            "line 2: anonymous: want true or false",
-		list + "anonymous: nein":                               "line 2: anonymous: want true or false",
+		list + "anonymous: ''":                                 "line 2: anonymous: expected true or false",
+		list + "anonymous: [false]":                            "line 2: anonymous: expected true or false",
+		list + "anonymous: nein":                               "line 2: anonymous: expected true or false",
 		"anonymous: false\ntokens:\n  -\n":                     "line 3: this token has no content",
 		"anonymous: false\ntokens: [null]":                     "line 2: this token has no content",
 		list + "---\nanonymous: false":                         "line 3: a second document begins here",
@@ -122,7 +122,7 @@ func TestHiddenAnonymousLine(t *testing.T) {
 		list + "...\nanonymous: false":                         "after the end of its first YAML document",
 		list + "---\nanonymous: [":                             "after the end of its first YAML document",
 		list + "---\n- name: b\n  token: secretsecretsecret\n": "line 3: a second document begins here",
-		"---\nanonymous: false\n---\n" + list:                  "there is no list of them",
+		"---\nanonymous: false\n---\n" + list:                  "the list of tokens is missing",
 	} {
 		if _, err := ParseTokens([]byte(file)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s\nat the start: %v, want %s", file, err, want)
@@ -168,22 +168,22 @@ func TestBadTokenFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{
-		"tokens: [{name: a, token: secret, may: [check]}]":                 "tokens[0] (\"a\"): token: want 16 to 512",
+		"tokens: [{name: a, token: secret, may: [check]}]":                 "tokens[0] (\"a\"): token: expected 16 to 512",
 		"tokens: [{name: a, token: 'secret secret secret', may: [check]}]": "without spaces",
-		"tokens: [{name: a, token: secretsecretsecret, may: [all]}]":       "\"all\" is no right: want check, key, read, support or admin",
+		"tokens: [{name: a, token: secretsecretsecret, may: [all]}]":       "\"all\" is not a permission: expected check, key, read, support or admin",
 		"tokens: [{name: a, token: secretsecretsecret}]":                   "may: is empty",
-		"tokens:\n- name: a\n  rights: [check]":                            "line 3: \"rights\" is no field: want a list tokens",
-		"tokens:\n- name: a\n  token: secret\n- name: b":                   "line 2: tokens[0] (\"a\"): token: want 16 to 512",
-		"tokens:\n-name: a\n  token: secretsecretsecret":                   "line 2: has a dash without a space behind it",
-		"tokens:\n- name: a\n  may: check":                                 "line 3: want a list tokens",
-		"tokens:\n- name: a\n  secretsecretsecret: a":                      "line 3: want a list tokens",
-		"tokens:\n- token: *secretsecretsecret":                            "want a list tokens",
-		"secretsecretsecret":                                               "line 1: want a list tokens",
-		"":                                                                 "there is no list of them",
-		"# tokens: [{name: a, token: secretsecretsecret, may: [check]}]":   "there is no list of them",
-		"tokens:":          "there is no list of them",
-		"anonymous: false": "there is no list of them",
-		"tokens: [{name: a, token: choose-a-long-one, may: [check]}]":                                "everybody knows: want random characters, as openssl rand -hex 24",
+		"tokens:\n- name: a\n  rights: [check]":                            "line 3: \"rights\" is not a field: expected a list tokens",
+		"tokens:\n- name: a\n  token: secret\n- name: b":                   "line 2: tokens[0] (\"a\"): token: expected 16 to 512",
+		"tokens:\n-name: a\n  token: secretsecretsecret":                   "line 2: has a dash without a space after it",
+		"tokens:\n- name: a\n  may: check":                                 "line 3: expected a list tokens",
+		"tokens:\n- name: a\n  secretsecretsecret: a":                      "line 3: expected a list tokens",
+		"tokens:\n- token: *secretsecretsecret":                            "expected a list tokens",
+		"secretsecretsecret":                                               "line 1: expected a list tokens",
+		"":                                                                 "the list of tokens is missing",
+		"# tokens: [{name: a, token: secretsecretsecret, may: [check]}]":   "the list of tokens is missing",
+		"tokens:":          "the list of tokens is missing",
+		"anonymous: false": "the list of tokens is missing",
+		"tokens: [{name: a, token: choose-a-long-one, may: [check]}]":                                "everybody knows: expected random characters, as openssl rand -hex 24",
 		"tokens: [{name: a, token: CHANGE_ME_CHANGE_ME, may: [check]}]":                              "everybody knows",
 		"tokens: [{token: secretsecretsecret, may: [key]}, {token: secretsecretsecret, may: [key]}]": "is given twice",
 	} {

@@ -51,7 +51,7 @@ func helloToMetadata(h *peerv1.Hello) (metadata.MD, error) {
 func helloFromMetadata(md metadata.MD) (*peerv1.Hello, error) {
 	values := md.Get(helloKey)
 	if len(values) != 1 || len(values[0]) > maxHello {
-		return nil, fmt.Errorf("read hello: the metadata has %d hellos: want one, of at most %d bytes", len(values), maxHello)
+		return nil, fmt.Errorf("read hello: the metadata has %d hellos: expected one, of at most %d bytes", len(values), maxHello)
 	}
 	h := new(peerv1.Hello)
 	if err := codec.Decode([]byte(values[0]), h); err != nil {

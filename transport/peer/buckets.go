@@ -127,11 +127,11 @@ type bucketsReader struct {
 // readBuckets returns an error if the columns do not fit together, which no correct node sends.
 func readBuckets(w *peerv1.Buckets) (bucketsReader, error) {
 	if len(w.GetBy()) > maxBuckets {
-		return bucketsReader{}, fmt.Errorf("%d buckets: want at most %d", len(w.GetBy()), maxBuckets)
+		return bucketsReader{}, fmt.Errorf("%d buckets: expected at most %d", len(w.GetBy()), maxBuckets)
 	}
 	n := bucketsReader{by: w.GetBy(), sizes: w.GetSizes(), keys: string(w.GetKeys())}
 	if len(n.by) != len(n.sizes) || len(w.GetRules()) > len(n.by) {
-		return bucketsReader{}, fmt.Errorf("%d buckets with %d keys and %d rules: want a key for each, and no more rules than buckets",
+		return bucketsReader{}, fmt.Errorf("%d buckets with %d keys and %d rules: expected a key for each, and no more rules than buckets",
 			len(n.by), len(n.sizes), len(w.GetRules()))
 	}
 	all := uint64(0)
@@ -154,9 +154,9 @@ func readBuckets(w *peerv1.Buckets) (bucketsReader, error) {
 func ruleFromWire(r *peerv1.Rule) (rule, error) {
 	switch {
 	case len(r.GetKind()) > maxName:
-		return rule{}, fmt.Errorf("the kind of limit %q has %d bytes: want at most %d", r.GetLimit(), len(r.GetKind()), maxName)
+		return rule{}, fmt.Errorf("the kind of limit %q has %d bytes: expected at most %d", r.GetLimit(), len(r.GetKind()), maxName)
 	case len(r.GetLimit()) > maxName || strings.Contains(r.GetLimit(), "\x00"):
-		return rule{}, fmt.Errorf("the name of a limit has %d bytes or contains a zero byte: want at most %d, and none",
+		return rule{}, fmt.Errorf("the name of a limit has %d bytes or contains a zero byte: expected at most %d, and none",
 			len(r.GetLimit()), maxName)
 	case r.GetTokens() > math.MaxInt64 || r.GetPer() > math.MaxInt64 || r.GetBurst() > math.MaxInt64,
 		max(len(r.GetNamedPlan()), len(r.GetTierPlan())) > maxName || max(r.GetAnchorDay(), r.GetNamedAnchorDay()) > bucket.MaxAnchorDay,
@@ -188,7 +188,7 @@ func (n *bucketsReader) next() (r *rule, key string, err error) {
 	key = n.keys[:size]
 	n.by, n.sizes, n.keys = n.by[1:], n.sizes[1:], n.keys[size:]
 	if size > bucket.MaxKeyBytes {
-		return nil, "", fmt.Errorf("a key has %d bytes: want at most %d", size, bucket.MaxKeyBytes)
+		return nil, "", fmt.Errorf("a key has %d bytes: expected at most %d", size, bucket.MaxKeyBytes)
 	}
 	return &n.rules[at], key, n.wrong[at]
 }

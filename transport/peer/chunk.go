@@ -150,7 +150,7 @@ func statesFromWire(w *peerv1.Chunks) ([]bucket.State, error) {
 	}
 	for _, at := range w.GetGone() {
 		if !below(at, len(states)) {
-			return nil, fmt.Errorf("position %d of a dropped bucket: want one below %d", at, len(states))
+			return nil, fmt.Errorf("position %d of a dropped bucket: expected one below %d", at, len(states))
 		}
 		states[at].Gone = true
 	}
@@ -165,7 +165,7 @@ func epochToWire(e ownership.Epoch) *peerv1.Epoch {
 // that the next epoch would count as an older one, and the partition could never move again.
 func epochFromWire(counter, boot uint64) (ownership.Epoch, error) {
 	if counter > maxCounter {
-		return ownership.Epoch{}, fmt.Errorf("counter %d of an epoch is out of range: want at most %d", counter, uint64(maxCounter))
+		return ownership.Epoch{}, fmt.Errorf("counter %d of an epoch is out of range: expected at most %d", counter, uint64(maxCounter))
 	}
 	return ownership.Epoch{Counter: counter, Boot: boot}, nil
 }

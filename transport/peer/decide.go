@@ -62,7 +62,7 @@ type noHandshake struct {
 func (noHandshake) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, ok := conn.(*callConn)
 	if !ok {
-		return nil, nil, fmt.Errorf("serve %T: want a connection of the peer port", conn)
+		return nil, nil, fmt.Errorf("serve %T: expected a connection of the peer port", conn)
 	}
 	return c, c, nil
 }

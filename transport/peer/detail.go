@@ -25,12 +25,12 @@ func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
 func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 	for _, d := range all {
 		if !below(d.GetAt(), len(states)) {
-			return fmt.Errorf("position %d of a detail: want one below %d", d.GetAt(), len(states))
+			return fmt.Errorf("position %d of a detail: expected one below %d", d.GetAt(), len(states))
 		}
 		st := &states[d.At]
 		st.End, st.Leases, st.Forked = d.GetEndUnixNs(), bucket.Leases(d.GetLeases()), bucket.Leases(d.GetForked())
 		if !st.Leases.Valid() || !st.Forked.Valid() {
-			return fmt.Errorf("leases of %d and %d bytes in a bucket: want whole ones, at most %d",
+			return fmt.Errorf("leases of %d and %d bytes in a bucket: expected whole ones, at most %d",
 				len(st.Leases), len(st.Forked), bucket.MaxPlaces)
 		}
 		if st.Written, st.Ledger = d.GetWrittenUnixNs(), bucket.Ledger(d.GetLedger()); !st.Ledger.Valid() {
@@ -54,7 +54,7 @@ const leaseBytes = len(bucket.LeaseID{})
 // readLeaseIDs reads the ids of leases that stand one behind the other.
 func readLeaseIDs(ids []byte, want int) ([]bucket.LeaseID, error) {
 	if len(ids) != want*leaseBytes {
-		return nil, fmt.Errorf("%d bytes for %d leases: want %d for each", len(ids), want, leaseBytes)
+		return nil, fmt.Errorf("%d bytes for %d leases: expected %d for each", len(ids), want, leaseBytes)
 	}
 	if want == 0 {
 		return nil, nil

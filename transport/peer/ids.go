@@ -50,11 +50,11 @@ func setOptional(column *[]int64, n, i int, value int64) {
 func readIDs(w *peerv1.Checks, into []question) error {
 	n, ids, streams := len(into), len(w.GetIds()), len(w.GetStreams())
 	if ids > 0 && (ids != n || streams != 1 && streams != n) {
-		return fmt.Errorf("%d checks with %d ids and %d streams: want one for each, or none", n, ids, streams)
+		return fmt.Errorf("%d checks with %d ids and %d streams: expected one for each, or none", n, ids, streams)
 	}
 	for _, column := range [...][]int64{w.GetPeriods(), w.GetAgesNs(), w.GetDryCosts(), w.GetMaxWaitsNs()} {
 		if len(column) > 0 && len(column) != n {
-			return fmt.Errorf("%d checks with an optional column of %d rows: want one for each, or none", n, len(column))
+			return fmt.Errorf("%d checks with an optional column of %d rows: expected one for each, or none", n, len(column))
 		}
 	}
 	for i, seq := range w.GetIds() {

@@ -184,7 +184,7 @@ func (r *reader) members(list []*peerv1.Member) []ownership.Member {
 			return nil
 		}
 		if len(m.GetId()) > maxName || len(m.GetAddr()) > maxAddr {
-			r.fail("the id of a member has %d bytes and its address %d: want at most %d and %d",
+			r.fail("the id of a member has %d bytes and its address %d: expected at most %d and %d",
 				len(m.GetId()), len(m.GetAddr()), maxName, maxAddr)
 			return nil
 		}
@@ -195,7 +195,7 @@ func (r *reader) members(list []*peerv1.Member) []ownership.Member {
 
 func (r *reader) partitions(list []uint32) []int {
 	if len(list) > maxParts {
-		r.fail("%d partitions are named: want at most %d", len(list), maxParts)
+		r.fail("%d partitions are named: expected at most %d", len(list), maxParts)
 		return nil
 	}
 	var all []int

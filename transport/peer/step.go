@@ -42,7 +42,7 @@ func stepsToWire(s *bucket.Steps) *peerv1.Steps {
 func stepsFromWire(w *peerv1.Steps) (*bucket.Steps, error) {
 	n := len(w.GetPartitions())
 	if n > maxBuckets {
-		return nil, fmt.Errorf("read steps: %d steps: want at most %d", n, maxBuckets)
+		return nil, fmt.Errorf("read steps: %d steps: expected at most %d", n, maxBuckets)
 	}
 	if len(w.GetPositions()) != n || len(w.GetKinds()) != n || len(w.GetDeficits()) != n {
 		return nil, errors.New("read steps: the columns differ in length")

@@ -116,7 +116,7 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	}
 	n := len(buckets.by)
 	if n > maxChecks || len(w.GetSeqs()) != n || len(w.GetCosts()) != n || len(w.GetBudgetsUs()) != n {
-		return nil, nil, fmt.Errorf("%d checks with %d numbers, %d costs and %d budgets: want as many of each, at most %d",
+		return nil, nil, fmt.Errorf("%d checks with %d numbers, %d costs and %d budgets: expected as many of each, at most %d",
 			n, len(w.GetSeqs()), len(w.GetCosts()), len(w.GetBudgetsUs()), maxChecks)
 	}
 	into, wrong = into[:0], wrong[:0]
@@ -141,7 +141,7 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	for _, marked := range [][]uint32{w.GetCharged(), w.GetReplaced(), w.GetLeased()} {
 		for _, at := range marked {
 			if !below(at, n) {
-				return nil, nil, fmt.Errorf("position %d of a marked check: want one below %d", at, n)
+				return nil, nil, fmt.Errorf("position %d of a marked check: expected one below %d", at, n)
 			}
 		}
 	}
@@ -220,7 +220,7 @@ func (e undecidedError) Error() string { return "undecided: " + string(e) }
 func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 	n := len(w.GetSeqs())
 	if n > maxChecks || len(w.GetUndecided()) > maxChecks {
-		return nil, fmt.Errorf("read outcomes: %d are decided and %d undecided: want at most %d of each",
+		return nil, fmt.Errorf("read outcomes: %d are decided and %d undecided: expected at most %d of each",
 			n, len(w.GetUndecided()), maxChecks)
 	}
 	if len(w.GetAllowed()) != n || len(w.GetBursts()) != n || len(w.GetRemaining()) != n ||

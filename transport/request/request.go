@@ -127,19 +127,19 @@ func (r *Request) validateLimits() error {
 	case r.Limits == nil && r.Costs != nil:
 		return Invalid("costs: is only valid with limits: expected cost for a single limit")
 	case r.Limits == nil:
-		return Invalid("keys goes with limits alone: want key")
+		return Invalid("keys needs limits: expected key for a single limit")
 	case r.Limit != "" || r.amount() != limits.Amount{}:
-		return Invalid("limits excludes limit, rate and burst: want the names of all limits in it")
+		return Invalid("limits excludes limit, rate and burst: expected the names of all limits in it")
 	case len(r.Limits) == 0 || len(r.Limits) > MaxLimits:
-		return Invalid("limits: has %d names: want 1 to %d", len(r.Limits), MaxLimits)
+		return Invalid("limits: has %d names: expected 1 to %d", len(r.Limits), MaxLimits)
 	case slices.Contains(r.Limits, ""):
-		return Invalid("limits: has an empty name: want %s for the default limit", limits.DefaultName)
+		return Invalid("limits: has an empty name: expected %s for the default limit", limits.DefaultName)
 	case len(r.Limits) > 1 && r.maxWait() > 0:
 		return Invalid("max_wait_ms: excludes several limits, since waiting for the slowest would bunch up the others: expected one limit")
 	case r.Keys != nil && r.Key != nil:
-		return Invalid("key and keys exclude each other: want one key for all limits or a key for each")
+		return Invalid("key and keys exclude each other: expected one key for all limits or a key for each")
 	case r.Keys != nil && len(r.Keys) != len(r.Limits):
-		return Invalid("keys: has %d for %d limits: want one for each", len(r.Keys), len(r.Limits))
+		return Invalid("keys: has %d for %d limits: expected one for each", len(r.Keys), len(r.Limits))
 	}
 	return nil
 }
@@ -194,10 +194,10 @@ func (r *Request) fill(c *node.Check, client identity.Client) error {
 	if r.Period != "" {
 		var ok bool
 		if c.Period, ok = bucket.ParsePeriodID(r.Period); !ok {
-			return Invalid("period: %s is not the id of a period: want the period of an earlier response, unchanged", Quote(r.Period))
+			return Invalid("period: %s is not the id of a period: expected the period of an earlier response, unchanged", Quote(r.Period))
 		}
 		if c.Cost > 0 {
-			return Invalid("period: only a refund can name a period: want a negative cost, or no period")
+			return Invalid("period: only a refund can name a period: expected a negative cost, or no period")
 		}
 	}
 	if r.DryRun {
@@ -242,29 +242,29 @@ func (r *Request) SetAmount(a *limits.Amount) {
 func (r *Request) validate() error {
 	switch {
 	case r.Limit != "" && r.Rate != nil:
-		return Invalid("limit and rate exclude each other: want the name of a limit or an inline limit")
+		return Invalid("limit and rate exclude each other: expected the name of a limit or an inline limit")
 	case r.Limit != "" && r.Window != nil:
 		return Invalid("limit excludes window: expected the name of a limit or an inline limit")
 	case r.Limit != "" && r.inline():
-		return Invalid("limit excludes quota and concurrent: want the name of a limit or an inline limit")
+		return Invalid("limit excludes quota and concurrent: expected the name of a limit or an inline limit")
 	case r.Burst != nil && !r.inline():
-		return Invalid("burst goes with rate alone: a limit with a name has its burst too")
+		return Invalid("burst needs an inline rate: a named limit has its own burst")
 	case (r.Timezone != nil || r.Hold != nil) && !r.inline():
-		return Invalid("timezone goes with quota alone, and hold with concurrent: a limit with a name has its own")
+		return Invalid("timezone needs an inline quota, and hold an inline concurrent: a named limit has its own")
 	case r.Charge && r.Cost != nil && *r.Cost < 0:
-		return Invalid("charge: goes with a cost from 0 on alone: a negative cost gives tokens back by itself")
+		return Invalid("charge: excludes a negative cost, which is a refund: expected a cost of 0 or more")
 	case strings.Contains(r.Limit, ","):
-		return Invalid("limit: %s is not a name: want several in limits", Quote(r.Limit))
+		return Invalid("limit: %s has a comma: expected one name in limit, or several in limits, as in limits=api,monthly or \"limits\":[\"api\",\"monthly\"]", Quote(r.Limit))
 	case r.Limit != "" && !limits.ValidName(r.Limit):
-		return Invalid("limit: %s is not a name: want [A-Za-z0-9][A-Za-z0-9._-]{0,63}", Quote(r.Limit))
+		return Invalid("limit: %s is not a name: expected %s", Quote(r.Limit), limits.NamesAllowed)
 	case r.Key != nil && *r.Key == "":
-		return Invalid("key: is empty: want 1 to %d bytes, or no key at all for the client's IP address", bucket.MaxKeyBytes)
+		return Invalid("key: is empty: expected 1 to %d bytes, or no key at all for the client's IP address", bucket.MaxKeyBytes)
 	case r.Key != nil && len(*r.Key) > bucket.MaxKeyBytes:
-		return Invalid("key: has %d bytes: want at most %d", len(*r.Key), bucket.MaxKeyBytes)
+		return Invalid("key: has %d bytes: expected at most %d", len(*r.Key), bucket.MaxKeyBytes)
 	case r.Key != nil && !utf8.ValidString(*r.Key):
 		return Invalid("key: is not valid UTF-8")
 	case r.Cost != nil && !validCost(*r.Cost):
-		return Invalid("cost: %d is out of range: want a whole number from -%d to %[2]d", *r.Cost, bucket.MaxCost)
+		return Invalid("cost: %d is out of range: expected a whole number from -%d to %[2]d", *r.Cost, bucket.MaxCost)
 	case r.Plan != "" && r.inline():
 		return Invalid("plan: an inline limit has no plans: expected the name of a limit")
 	case r.Plan != "" && !ValidPlan(r.Plan):

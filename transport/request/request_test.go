@@ -58,8 +58,8 @@ func TestCheck(t *testing.T) {
 
 func TestCheckErrors(t *testing.T) {
 	const (
-		noName   = `: want [A-Za-z0-9][A-Za-z0-9._-]{0,63}`
-		costs    = ` is out of range: want a whole number from -1000000000 to 1000000000`
+		noName   = `: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`
+		costs    = ` is out of range: expected a whole number from -1000000000 to 1000000000`
 		settings = ` is not in --trusted-callers, and --trust-client-id is off`
 	)
 	for _, c := range []struct {
@@ -69,21 +69,21 @@ func TestCheckErrors(t *testing.T) {
 		want   string
 	}{
 		{Request{Limit: "api", Rate: new("1/s")}, trusted, InvalidArgument,
-			"limit and rate exclude each other: want the name of a limit or an inline limit"},
+			"limit and rate exclude each other: expected the name of a limit or an inline limit"},
 		{Request{Limit: "api", Burst: new(int64(1))}, trusted, InvalidArgument,
-			"burst goes with rate alone: a limit with a name has its burst too"},
+			"burst needs an inline rate: a named limit has its own burst"},
 		{Request{Burst: new(int64(1))}, trusted, InvalidArgument,
-			"burst goes with rate alone: a limit with a name has its burst too"},
+			"burst needs an inline rate: a named limit has its own burst"},
 		{Request{Limit: "-api"}, trusted, InvalidArgument, `limit: "-api" is not a name` + noName},
 		{Request{Limit: "a b"}, stranger, InvalidArgument, `limit: "a b" is not a name` + noName},
 		{Request{Limit: "ä"}, trusted, InvalidArgument, `limit: "ä" is not a name` + noName},
 		{Request{Limit: "a\nb\xff"}, trusted, InvalidArgument, `limit: "a\nb\xff" is not a name` + noName},
-		{Request{Limit: "a,b"}, trusted, InvalidArgument, `limit: "a,b" is not a name: want several in limits`},
+		{Request{Limit: "a,b"}, trusted, InvalidArgument, `limit: "a,b" has a comma: expected one name in limit, or several in limits, as in limits=api,monthly or "limits":["api","monthly"]`},
 		{Request{Limit: strings.Repeat("x", 65)}, trusted, InvalidArgument,
 			`limit: "` + strings.Repeat("x", 64) + `..." is not a name` + noName},
 		{Request{Key: new("")}, trusted, InvalidArgument,
-			"key: is empty: want 1 to 1024 bytes, or no key at all for the client's IP address"},
-		{Request{Key: new(strings.Repeat("ä", 512) + "x")}, trusted, InvalidArgument, "key: has 1025 bytes: want at most 1024"},
+			"key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"},
+		{Request{Key: new(strings.Repeat("ä", 512) + "x")}, trusted, InvalidArgument, "key: has 1025 bytes: expected at most 1024"},
 		{Request{Key: new("a\xffb")}, trusted, InvalidArgument, "key: is not valid UTF-8"},
 		{Request{Cost: new(int64(1e9 + 1))}, trusted, InvalidArgument, "cost: 1000000001" + costs},
 		{Request{Cost: new(int64(-1e9 - 1))}, trusted, InvalidArgument, "cost: -1000000001" + costs},
@@ -120,17 +120,17 @@ func TestSeveralLimitsErrors(t *testing.T) {
 		client identity.Client
 		want   string
 	}{
-		{Request{Keys: []string{"k"}}, trusted, "keys goes with limits alone: want key"},
-		{Request{Limits: []string{"a"}, Limit: "b"}, trusted, "limits excludes limit, rate and burst: want the names of all limits in it"},
-		{Request{Limits: []string{"a"}, Rate: new("1/s")}, trusted, "limits excludes limit, rate and burst: want the names of all limits in it"},
-		{Request{Limits: []string{}}, trusted, "limits: has 0 names: want 1 to 16"},
-		{Request{Limits: many}, trusted, "limits: has 17 names: want 1 to 16"},
-		{Request{Limits: []string{"a", ""}}, trusted, "limits: has an empty name: want default for the default limit"},
-		{Request{Limits: []string{"a", "a b"}}, trusted, `limit: "a b" is not a name: want [A-Za-z0-9][A-Za-z0-9._-]{0,63}`},
+		{Request{Keys: []string{"k"}}, trusted, "keys needs limits: expected key for a single limit"},
+		{Request{Limits: []string{"a"}, Limit: "b"}, trusted, "limits excludes limit, rate and burst: expected the names of all limits in it"},
+		{Request{Limits: []string{"a"}, Rate: new("1/s")}, trusted, "limits excludes limit, rate and burst: expected the names of all limits in it"},
+		{Request{Limits: []string{}}, trusted, "limits: has 0 names: expected 1 to 16"},
+		{Request{Limits: many}, trusted, "limits: has 17 names: expected 1 to 16"},
+		{Request{Limits: []string{"a", ""}}, trusted, "limits: has an empty name: expected default for the default limit"},
+		{Request{Limits: []string{"a", "a b"}}, trusted, `limit: "a b" is not a name: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`},
 		{Request{Limits: []string{"a", "b", "a"}}, trusted, `limits: "a" is named twice for one key`},
-		{Request{Limits: []string{"a"}, Key: new("k"), Keys: []string{"k"}}, trusted, "key and keys exclude each other: want one key for all limits or a key for each"},
-		{Request{Limits: []string{"a", "b"}, Keys: []string{"k"}}, trusted, "keys: has 1 for 2 limits: want one for each"},
-		{Request{Limits: []string{"a", "b"}, Keys: []string{"k", ""}}, trusted, "key: is empty: want 1 to 1024 bytes, or no key at all for the client's IP address"},
+		{Request{Limits: []string{"a"}, Key: new("k"), Keys: []string{"k"}}, trusted, "key and keys exclude each other: expected one key for all limits or a key for each"},
+		{Request{Limits: []string{"a", "b"}, Keys: []string{"k"}}, trusted, "keys: has 1 for 2 limits: expected one for each"},
+		{Request{Limits: []string{"a", "b"}, Keys: []string{"k", ""}}, trusted, "key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"},
 		{Request{Limits: []string{"a"}, Keys: []string{"k"}}, stranger, "only trusted callers may send a key: 203.0.113.9 is not in --trusted-callers, and --trust-client-id is off"},
 	} {
 		before := []node.Check{{Key: "before"}}
@@ -153,7 +153,7 @@ func TestAsError(t *testing.T) {
 		{fmt.Errorf("wrapped: %w", &node.UnknownLimitError{Name: "apo"}), Error{UnknownLimit, `wrapped: limit "apo" is not defined`}},
 		{bucket.ErrKey, Error{InvalidArgument, "invalid key"}},
 		{identity.ErrToken, Error{Unauthenticated, identity.ErrToken.Error()}},
-		{&identity.RightError{Wanted: identity.MayCheck}, Error{PermissionDenied, "this token may not do this: want one with the right check"}},
+		{&identity.RightError{Wanted: identity.MayCheck}, Error{PermissionDenied, "this token lacks a permission: expected one with the permission check"}},
 	} {
 		if got := AsError(c.err); *got != c.want {
 			t.Errorf("AsError(%v) = %+v, want %+v", c.err, *got, c.want)

@@ -18,7 +18,7 @@ type caller struct {
 	evidence identity.Evidence
 }
 
-var errNoAuth = errors.New("NOAUTH Authentication required: want a token from the file of --tokens as the password")
+var errNoAuth = errors.New("NOAUTH Authentication required: expected a token from the file of --tokens as the password")
 
 // admit returns an error if the client may not ask.
 func (c *conn) admit() error {
@@ -38,7 +38,7 @@ func (c *conn) admit() error {
 	case c.authorization == "":
 		who.refusal = errNoAuth
 	case errors.Is(who.refusal, identity.ErrToken):
-		who.refusal = errors.New("WRONGPASS invalid username-password pair: want a token from the file of --tokens as the password")
+		who.refusal = errors.New("WRONGPASS invalid username-password pair: expected a token from the file of --tokens as the password")
 	default:
 		who.refusal = coded(who.refusal)
 	}

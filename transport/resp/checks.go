@@ -29,7 +29,7 @@ func throttle(c *conn, cmd command) (err error) {
 	// All quantities beyond the size of the bucket have the same answer.
 	quantity := min(max(numbers[3], -bucket.MaxCost), bucket.MaxCost)
 	if quantity != numbers[3] && limit.Burst() >= bucket.MaxCost {
-		return fmt.Errorf("ERR quantity is %d: want -%d to %[2]d", numbers[3], bucket.MaxCost)
+		return fmt.Errorf("ERR quantity is %d: expected -%d to %[2]d", numbers[3], bucket.MaxCost)
 	}
 	c.ask(asThrottle, c.checkOf(cmd[1], limit, quantity))
 	return nil
@@ -49,15 +49,15 @@ func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
 	const longest = 70 * 365 * 24 * time.Hour // in which a bucket fills
 	switch most := int64(longest / time.Second); {
 	case count == 0 || period == 0:
-		return bucket.Limit{}, errors.New("ERR zero rates are not supported: want a count and a period of 1 or more")
+		return bucket.Limit{}, errors.New("ERR zero rates are not supported: expected a count and a period of 1 or more")
 	case period < 0 || period > most:
-		return bucket.Limit{}, fmt.Errorf("ERR period is %d: want 1 to %d seconds", period, most)
+		return bucket.Limit{}, fmt.Errorf("ERR period is %d: expected 1 to %d seconds", period, most)
 	case count < 0 || count > period*int64(time.Second):
-		return bucket.Limit{}, fmt.Errorf("ERR count is %d: want 1 to %d in this period", count, period*int64(time.Second))
+		return bucket.Limit{}, fmt.Errorf("ERR count is %d: expected 1 to %d in this period", count, period*int64(time.Second))
 	}
 	each := time.Duration(period) * time.Second / time.Duration(count)
 	if most := int64(longest/each) - 1; maxBurst < 0 || maxBurst > most {
-		return bucket.Limit{}, fmt.Errorf("ERR max_burst is %d: want 0 to %d at this rate", maxBurst, most)
+		return bucket.Limit{}, fmt.Errorf("ERR max_burst is %d: expected 0 to %d at this rate", maxBurst, most)
 	}
 	limit, _ := bucket.NewLimit(1, each, maxBurst+1) // cannot fail: a limit holds 73 years
 	return limit, nil
@@ -71,10 +71,10 @@ func checkLimit(c *conn, cmd command) error {
 	}
 	limit, key := string(cmd[1]), string(cmd[2])
 	if !limits.ValidName(limit) {
-		return fmt.Errorf("ERR limit is %s: want the name of one limit, such as default", request.Quote(limit))
+		return fmt.Errorf("ERR limit is %s: expected the name of one limit, such as default", request.Quote(limit))
 	}
 	if key == "" {
-		return fmt.Errorf("ERR key: is empty: want 1 to %d bytes", bucket.MaxKeyBytes)
+		return fmt.Errorf("ERR key: is empty: expected 1 to %d bytes", bucket.MaxKeyBytes)
 	}
 	r := options.request(limit, &key)
 	check, err := r.Check(c.caller.Client)

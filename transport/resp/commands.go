@@ -115,7 +115,7 @@ func unknown(cmd command) error {
 	for _, arg := range cmd[1:min(len(cmd), 4)] {
 		text += "'" + short(arg) + "' "
 	}
-	return errors.New(text + "(Tokenring keeps no data and runs no scripts: want CL.THROTTLE or TOKENRING.CHECK)")
+	return errors.New(text + "(Tokenring keeps no data and runs no scripts: expected CL.THROTTLE or TOKENRING.CHECK)")
 }
 
 func unknownSubcommand(cmd command, usage string) error {

@@ -26,11 +26,11 @@ func TestCommands(t *testing.T) {
 		"large and small figures": {
 			"CL.THROTTLE a 4 1 1 9223372036854775807 -> [1 5 5 -1 0]", "CL.THROTTLE a 4 1 1 -9223372036854775808 -> [0 5 5 -1 0]",
 			"CL.THROTTLE b 9999999999 1000000 1 1000000000 -> [0 10000000000 9000000000 -1 1000]",
-			"CL.THROTTLE b 9999999999 1000000 1 1000000001 -> -ERR quantity is 1000000001: want…",
+			"CL.THROTTLE b 9999999999 1000000 1 1000000001 -> -ERR quantity is 1000000001: expected…",
 			"CL.THROTTLE c 0 1 2207520000 -> [0 1 0 -1 2207520000]", "CL.THROTTLE d 9 2000 1 -> [0 10 9 -1 0]",
 		},
 		"wrong figures": {
-			"CL.THROTTLE a -1 1 1 -> -ERR max_burst is -1: want 0 to…", "CL.THROTTLE a 9223372036854775807 1 1 -> -ERR max_burst is…",
+			"CL.THROTTLE a -1 1 1 -> -ERR max_burst is -1: expected 0 to…", "CL.THROTTLE a 9223372036854775807 1 1 -> -ERR max_burst is…",
 			"CL.THROTTLE a 1 -1 1 -> -ERR count is -1…", "CL.THROTTLE a 1 1000000001 1 -> -ERR count is…", "CL.THROTTLE a 1 1 0 -> -ERR zero rates…",
 			"CL.THROTTLE a 1 1 9223372036854775807 -> -ERR period is…", "CL.THROTTLE a 1 1 1 1.5 -> -ERR quantity is not an integer…",
 			"NO\r\n+OK -> -ERR unknown command 'NO  +OK'…", "EXISTS a -> 0",
@@ -38,7 +38,7 @@ func TestCommands(t *testing.T) {
 		"named limits": {
 			"TOKENRING.CHECK api a -> [0 3 2 -1 1]", "TOKENRING.CHECK api a 3 -> [1 3 2 1 1]", "TOKENRING.CHECK api a -1 -> [0 3 3 -1 0]",
 			"TOKENRING.CHECK nope a -> -ERR limit \"nope\" is not defined", "TOKENRING.CHECK api a x -> -ERR cost is not an integer…",
-			"TOKENRING.CHECK  a -> -ERR limit is \"\": want the name of one limit…", "TOKENRING.CHECK api,daily a -> -ERR limit is…",
+			"TOKENRING.CHECK  a -> -ERR limit is \"\": expected the name of one limit…", "TOKENRING.CHECK api,daily a -> -ERR limit is…",
 			"TOKENRING.CHECK daily a 2 -> [0 2 0 -1 86400]", "TOKENRING.CHECK daily a -> [1 2 0 86400 86400]",
 			"TOKENRING.CHECK reports a -> [0 1 0 -1 60]", "TOKENRING.CHECK reports a 1 withlease -> [1 1 0 60 60 $-1]",
 			"TOKENRING.CHECK free a -> [0 -1 -1 -1 0]", "TOKENRING.CHECK once a -> [0 1 0 -1 -1]", "TOKENRING.RELEASE x -> 0",

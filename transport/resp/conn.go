@@ -84,7 +84,7 @@ func (c *conn) handshake() error {
 	}
 	err := t.Handshake()
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
-		_, _ = io.WriteString(plain.Conn, "-ERR this port wants TLS: connect with rediss:// or --tls\r\n") // it is closed next
+		_, _ = io.WriteString(plain.Conn, "-ERR this port requires TLS: connect with rediss:// or --tls\r\n") // it is closed next
 	}
 	return err
 }

@@ -16,11 +16,11 @@ const (
 
 // The errors of parse begin as those of Redis do.
 var (
-	errTooLarge = fmt.Errorf("ERR Protocol error: the command is too large: want at most %d bytes", maxCommand)
-	errWords    = fmt.Errorf("ERR Protocol error: invalid multibulk length: want a command of at most %d words", maxWords)
-	errLength   = fmt.Errorf("ERR Protocol error: invalid bulk length: want the size of the argument, at most %d bytes", maxCommand)
+	errTooLarge = fmt.Errorf("ERR Protocol error: the command is too large: expected at most %d bytes", maxCommand)
+	errWords    = fmt.Errorf("ERR Protocol error: invalid multibulk length: expected a command of at most %d words", maxWords)
+	errLength   = fmt.Errorf("ERR Protocol error: invalid bulk length: expected the size of the argument, at most %d bytes", maxCommand)
 	errQuotes   = errors.New("ERR Protocol error: unbalanced quotes in request")
-	errBinary   = errors.New("ERR Protocol error: the command begins with a control character: want the Redis protocol; TLS needs --tls-cert")
+	errBinary   = errors.New("ERR Protocol error: the command begins with a control character: expected the Redis protocol; TLS needs --tls-cert")
 	errHTTP     = errors.New("ERR Protocol error: this port speaks the Redis protocol: send HTTP to the port of --http")
 )
 

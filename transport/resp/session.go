@@ -24,7 +24,7 @@ func hello(c *conn, cmd command) (err error) {
 			return errors.New("ERR Protocol version is not an integer or out of range")
 		}
 		if protocol != 2 && protocol != 3 {
-			return errors.New("NOPROTO unsupported protocol version: want 2 or 3")
+			return errors.New("NOPROTO unsupported protocol version: expected 2 or 3")
 		}
 	}
 	for i := 2; i < len(cmd) && err == nil; {
@@ -34,7 +34,7 @@ func hello(c *conn, cmd command) (err error) {
 		case option == "SETNAME" && i+1 < len(cmd):
 			name, i = string(cmd[i+1]), i+2
 		default:
-			err = fmt.Errorf("ERR Syntax error in HELLO option '%s': want AUTH username token, or SETNAME name", short(cmd[i]))
+			err = fmt.Errorf("ERR Syntax error in HELLO option '%s': expected AUTH username token, or SETNAME name", short(cmd[i]))
 		}
 	}
 	if err == nil {
@@ -71,7 +71,7 @@ func ping(c *conn, cmd command) error {
 func selectDatabase(c *conn, cmd command) error {
 	n, err := strconv.Atoi(string(cmd[1]))
 	if err != nil || n < 0 || n >= len(databases) {
-		return fmt.Errorf("ERR DB index is out of range: want 0 to %d", len(databases)-1)
+		return fmt.Errorf("ERR DB index is out of range: expected 0 to %d", len(databases)-1)
 	}
 	c.database = n
 	return c.say(okay)

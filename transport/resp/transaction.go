@@ -32,7 +32,7 @@ func (c *conn) enqueue(raw []byte) error {
 	}
 	if len(c.queue.raw)+len(raw) > most {
 		c.queue.broken = true
-		return fmt.Errorf("ERR the transaction is too large: want at most %d bytes, or a pipeline without MULTI", most)
+		return fmt.Errorf("ERR the transaction is too large: expected at most %d bytes, or a pipeline without MULTI", most)
 	}
 	c.queue.raw = append(c.queue.raw, raw...)
 	c.queue.commands++

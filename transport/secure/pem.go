@@ -124,7 +124,7 @@ func certificatesOf(list []block) ([]*x509.Certificate, error) {
 	for _, b := range list {
 		decoded, _ := pem.Decode(b.text)
 		if decoded == nil {
-			return nil, b.fail("is damaged: want a certificate in PEM")
+			return nil, b.fail("is damaged: expected a certificate in PEM")
 		}
 		cert, err := x509.ParseCertificate(decoded.Bytes)
 		if err != nil {

@@ -128,7 +128,7 @@ func TestEncryptedKey(t *testing.T) {
 		"traditional": strings.Replace(strings.ReplaceAll(key, "PRIVATE KEY", "EC PRIVATE KEY"), "KEY-----\n", "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n", 1),
 	} {
 		_, err := NewNode(files[0], []byte(encrypted), files[2])
-		if fe, ok := errors.AsType[*FileError](err); !ok || fe.File != 1 || !strings.Contains(err.Error(), "is encrypted: want a key without a passphrase") {
+		if fe, ok := errors.AsType[*FileError](err); !ok || fe.File != 1 || !strings.Contains(err.Error(), "is encrypted: expected a key without a passphrase") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // ErrStranger is wrapped by the error about another node that has no certificate from one of the authorities.
 var ErrStranger = errors.New("no certificate from the authorities of this cluster")
 
-var errNone = errors.New("there is no certificate: want PEM")
+var errNone = errors.New("there is no certificate: expected PEM")
 
 // A FileError says what is wrong with one of the files.
 type FileError struct {
@@ -85,7 +85,7 @@ func (c *Certificates) Replace(files ...[]byte) error {
 // an authority.
 func read(files [][]byte) (i *identity, shown []*x509.Certificate, err error) {
 	if len(files) < 2 || len(files) > 3 {
-		return nil, nil, fmt.Errorf("%d files: want certificate, key and perhaps authorities", len(files))
+		return nil, nil, fmt.Errorf("%d files: expected a certificate, a key and optionally a CA", len(files))
 	}
 	shown, text, err := chainOf(files[0])
 	if err != nil {
@@ -94,7 +94,7 @@ func read(files [][]byte) (i *identity, shown []*x509.Certificate, err error) {
 	keys, _ := blocksOf(files[1]) // X509KeyPair reports a key whose end is missing
 	for _, k := range keys {
 		if k.kind == "ENCRYPTED PRIVATE KEY" || bytes.Contains(k.text, []byte("\nProc-Type: 4,ENCRYPTED")) {
-			return nil, nil, &FileError{1, k.fail("is encrypted: want a key without a passphrase, as openssl pkey writes it")}
+			return nil, nil, &FileError{1, k.fail("is encrypted: expected a key without a passphrase, as openssl pkey writes it")}
 		}
 	}
 	own, err := tls.X509KeyPair(text, joined(keys))
@@ -148,7 +148,7 @@ func (i *identity) apartFrom(other *Certificates) error {
 	for _, a := range i.authorities {
 		for _, b := range other.current.Load().authorities {
 			if bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) {
-				return &FileError{2, fmt.Errorf("%v would sign both nodes and clients: want an authority for each", a.Subject)}
+				return &FileError{2, fmt.Errorf("%v would sign both nodes and clients: expected a separate CA for each", a.Subject)}
 			}
 		}
 	}
@@ -244,7 +244,7 @@ const mostShown = 4
 // links of these chains.
 func (i *identity) verify(shown []*x509.Certificate, use x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	if len(shown) > mostShown {
-		return nil, fmt.Errorf("%d certificates were shown: want at most %d", len(shown), mostShown)
+		return nil, fmt.Errorf("%d certificates were presented: expected at most %d", len(shown), mostShown)
 	}
 	authorities := i.pool
 	if authorities == nil {

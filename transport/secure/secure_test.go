@@ -201,7 +201,7 @@ func TestManyCertificates(t *testing.T) {
 			}
 			dialer := &tls.Config{InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &many, nil }}
 			_, err := meet(t, dialer, listener)
-			if (err == nil) != good || !good && !strings.Contains(err.Error(), "were shown") {
+			if (err == nil) != good || !good && !strings.Contains(err.Error(), "were presented") {
 				t.Errorf("%s: with %d certificates more: %v, want them refused: %t", name, extra, err, !good)
 			}
 		}

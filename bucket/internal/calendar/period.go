@@ -69,7 +69,7 @@ func zoneNamed(name string) (*time.Location, error) {
 	// Local means something else on each machine, and other names must not lead to other files.
 	loc, err := time.LoadLocation(name)
 	if err != nil || name == "" || name == "Local" || strings.ContainsAny(name, ". \x00") {
-		return nil, fmt.Errorf("%w %q: want %s", ErrZone, name, suggestZone(name))
+		return nil, fmt.Errorf("%w %q: expected %s", ErrZone, name, suggestZone(name))
 	}
 	zones.Store(name, loc)
 	return loc, nil

@@ -22,14 +22,14 @@ func New(domains []*Domain, merge bool) (*Set, error) {
 	for _, from := range domains {
 		b := &builder{from: from, to: s.domains[from.Name], left: maxPaths}
 		if from.Name == "" {
-			b.fault(from.Line, "domain", "is missing: want the name that Envoy asks for, such as domain: shop")
+			b.fault(from.Line, "domain", "is missing: expected the name that Envoy asks for, such as domain: shop")
 		}
 		if b.to == nil {
 			b.to = &domain{written: place{from.Source, from.Line}}
 			s.domains[from.Name] = b.to
 			s.order = append(s.order, b.to)
 		} else if !merge {
-			b.fault(from.Line, "domain", "%.40q has rules in %v too: want them in one file, or MERGE_DOMAIN_CONFIG=true", from.Name, b.to.written)
+			b.fault(from.Line, "domain", "%.40q has rules in %v too: expected them in one file, or MERGE_DOMAIN_CONFIG=true", from.Name, b.to.written)
 			b.to = &domain{} // the rules are checked all the same
 		}
 		b.level(&b.to.top, from.Descriptors, branch{path: from.Name, field: "descriptors"})
@@ -69,7 +69,7 @@ func (b *builder) level(l *level, all []Descriptor, above branch) {
 		return
 	}
 	if len(above.patterns) == maxLevels {
-		b.fault(all[0].Line, above.field, "are on level %d: want at most %d", maxLevels+1, maxLevels)
+		b.fault(all[0].Line, above.field, "are on level %d: expected at most %d", maxLevels+1, maxLevels)
 		return
 	}
 	if l.byText == nil {
@@ -91,7 +91,7 @@ func (b *builder) add(l *level, d *Descriptor, field string, above branch) {
 	}
 	b.check(d, field, text)
 	if b.left -= len(above.path) + 1 + len(text); b.left < 0 {
-		b.fault(d.Line, field, "the keys and values above the rules are too long: want at most %d bytes for all paths", maxPaths)
+		b.fault(d.Line, field, "the keys and values above the rules are too long: expected at most %d bytes for all paths", maxPaths)
 		return
 	}
 	added := &descriptor{written: place{b.from.Source, d.Line}}
@@ -129,10 +129,10 @@ func (b *builder) rule(d *Descriptor, at branch) *Rule {
 // check adds the faults of one descriptor, whose text is compared with requests.
 func (b *builder) check(d *Descriptor, field, text string) {
 	if d.Key == "" {
-		b.fault(d.Line, field+".key", "is missing: want the key of an entry that Envoy sends, such as key: user")
+		b.fault(d.Line, field+".key", "is missing: expected the key of an entry that Envoy sends, such as key: user")
 	}
 	if d.ShareThreshold && !strings.Contains(text, "*") {
-		b.fault(d.Line, field+".share_threshold", "needs a value that stands for several: want a * in it, such as value: /files/*")
+		b.fault(d.Line, field+".share_threshold", "needs a wildcard value: expected a * in it, such as value: /files/*")
 	}
 	l := d.Limit
 	if l == nil {
@@ -141,7 +141,7 @@ func (b *builder) check(d *Descriptor, field, text string) {
 	field += ".rate_limit"
 	switch {
 	case l.Unlimited && l.Unit != NoUnit:
-		b.fault(d.Line, field+".unit", "does not go with unlimited: want one of the two")
+		b.fault(d.Line, field+".unit", "does not go with unlimited: expected one of the two")
 	case l.Unlimited:
 	case l.Unit == NoUnit:
 		b.fault(d.Line, field+".unit", "is missing: %s, or unlimited: true", unitsAllowed)
@@ -151,9 +151,9 @@ func (b *builder) check(d *Descriptor, field, text string) {
 	for i, name := range l.Replaces {
 		at := fmt.Sprintf("%s.replaces[%d].name", field, i)
 		if name == "" {
-			b.fault(d.Line, at, "is missing: want the name of another limit")
+			b.fault(d.Line, at, "is missing: expected the name of another limit")
 		} else if name == l.Name {
-			b.fault(d.Line, at, "%.40q is the name of this limit itself: want that of another", name)
+			b.fault(d.Line, at, "%.40q is the name of this limit itself: expected that of another", name)
 		}
 	}
 }

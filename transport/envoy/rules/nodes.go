@@ -20,7 +20,7 @@ type fields map[string]*yaml.Node
 func (p *parser) fields(n *yaml.Node, path string, here []string) fields {
 	n = follow(n)
 	if n.Kind != yaml.MappingNode {
-		p.fault(n, path, "%sis not a mapping: want %s", shown(n), strings.Join(here, ", "))
+		p.fault(n, path, "%sis not a mapping: expected %s", shown(n), strings.Join(here, ", "))
 		return nil
 	}
 	f := fields{}
@@ -33,7 +33,7 @@ func (p *parser) fields(n *yaml.Node, path string, here []string) fields {
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
 		case key.Kind != yaml.ScalarNode || !slices.Contains(allFields, key.Value):
-			p.fault(n.Content[i], path, "%sis not a field: want %s", shown(key), strings.Join(here, ", "))
+			p.fault(n.Content[i], path, "%sis not a field: expected %s", shown(key), strings.Join(here, ", "))
 		case f[key.Value] != nil:
 			p.fault(n.Content[i], path, "%q is given twice, first on line %d", key.Value, f[key.Value].Line)
 		default:
@@ -83,7 +83,7 @@ func (p *parser) list(n *yaml.Node, path string) []*yaml.Node {
 		return nil
 	}
 	if n.Kind != yaml.SequenceNode {
-		p.fault(n, path, "%sis not a list: want - before each entry, or [] for none", shown(n))
+		p.fault(n, path, "%sis not a list: expected - before each entry, or [] for none", shown(n))
 		return nil
 	}
 	return n.Content
@@ -95,11 +95,11 @@ func (p *parser) text(n *yaml.Node, path string) string {
 	case isAbsent(n):
 		return ""
 	case n.Kind != yaml.ScalarNode:
-		p.fault(n, path, "is a list or a mapping: want text")
+		p.fault(n, path, "is a list or a mapping: expected text")
 	case n.ShortTag() == "!!float":
 		p.fault(n, path, "%sis a number with a fraction or an exponent: put it in quotes if it is text", shown(n))
 	case n.ShortTag() == "!!binary":
-		p.fault(n, path, "is binary: want text")
+		p.fault(n, path, "is binary: expected text")
 	case p.isPlain(n) && strings.TrimFunc(n.Value, isStray) != n.Value:
 		p.fault(n, path, "%sbegins or ends with a character that is no usual space or quote: remove it, or put the text in quotes", shown(n))
 	}
@@ -125,7 +125,7 @@ func (p *parser) truth(n *yaml.Node, path string) bool {
 	}
 	is, ok := p.boolean(n)
 	if !ok {
-		p.fault(n, path, "%sis not a boolean: want true or false, without quotes", shown(n))
+		p.fault(n, path, "%sis not a boolean: expected true or false, without quotes", shown(n))
 	}
 	return is
 }
@@ -150,7 +150,7 @@ func (p *parser) metadata(n *yaml.Node, path string) *structpb.Struct {
 		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		p.fault(n, path, "%sis bad metadata: want a mapping", shown(n))
+		p.fault(n, path, "%sis bad metadata: expected a mapping", shown(n))
 		return nil
 	}
 	return p.value(n, path, 1).GetStructValue()
@@ -163,7 +163,7 @@ const maxMetadata = 16
 func (p *parser) value(n *yaml.Node, path string, depth int) *structpb.Value {
 	n = follow(n)
 	if depth > maxMetadata && n.Kind != yaml.ScalarNode {
-		p.fault(n, path, "is bad metadata: want at most %d lists and mappings in one another", maxMetadata)
+		p.fault(n, path, "is bad metadata: expected at most %d lists and mappings in one another", maxMetadata)
 		return nil
 	}
 	switch n.Kind {
@@ -191,7 +191,7 @@ func (p *parser) values(n *yaml.Node, path string, depth int) map[string]*struct
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
 		case key.Kind != yaml.ScalarNode:
-			p.fault(n.Content[i], path, "is bad metadata: want text before the colon")
+			p.fault(n.Content[i], path, "is bad metadata: expected text before the colon")
 		case all[key.Value] != nil:
 			p.fault(n.Content[i], path, "is bad metadata: %.40q is given twice", key.Value)
 		default:
@@ -200,7 +200,7 @@ func (p *parser) values(n *yaml.Node, path string, depth int) map[string]*struct
 	}
 	for _, m := range merged {
 		if m = follow(m); m.Kind != yaml.MappingNode {
-			p.fault(m, path, "is bad metadata: want a mapping behind <<")
+			p.fault(m, path, "is bad metadata: expected a mapping after <<")
 			continue
 		}
 		for name, value := range p.values(m, path, depth) {
@@ -222,11 +222,11 @@ func (p *parser) scalar(n *yaml.Node, path string) *structpb.Value {
 	case "!!int", "!!float":
 		var number float64
 		if err := n.Decode(&number); err != nil || number-number != 0 {
-			p.fault(n, path, "%sis bad metadata: want a finite number, or quotes around it", shown(n))
+			p.fault(n, path, "%sis bad metadata: expected a finite number, or quotes around it", shown(n))
 		}
 		return structpb.NewNumberValue(number)
 	case "!!binary":
-		p.fault(n, path, "is bad metadata: want text, not binary")
+		p.fault(n, path, "is bad metadata: expected text, not binary")
 	}
 	return structpb.NewStringValue(n.Value)
 }

@@ -40,7 +40,7 @@ var (
 	allFields      = slices.Concat(fileFields[:1], descriptorFields, limitFields)
 )
 
-const unitsAllowed = "want second, minute, hour, day, week, month or year"
+const unitsAllowed = "expected second, minute, hour, day, week, month or year"
 
 // Parse reads one file. It is YAML 1.1, of which only the first document counts. The error is a *limits.FileError with
 // all faults of the text. New finds out whether the rules make sense.
@@ -98,7 +98,7 @@ func (p *parser) first(text []byte, into *yaml.Node) error {
 	}
 	var next yaml.Node
 	if documents.Decode(&next) == nil && len(next.Content) > 0 && !isAbsent(next.Content[0]) {
-		p.warn(&next, "", "what follows --- is not read: want a file for each domain")
+		p.warn(&next, "", "what follows --- is not read: expected a file for each domain")
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (p *parser) first(text []byte, into *yaml.Node) error {
 func (p *parser) document(data []byte) *yaml.Node {
 	top := &yaml.Node{Line: 1}
 	if len(data) > maxBytes {
-		p.fault(top, "", "the file has %d bytes: want at most %d", len(data), maxBytes)
+		p.fault(top, "", "the file has %d bytes: expected at most %d", len(data), maxBytes)
 		return nil
 	}
 	var doc yaml.Node
@@ -127,7 +127,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 		return root
 	}
 	if len(doc.Content) == 0 || isAbsent(doc.Content[0]) {
-		p.fault(top, "", "the first document of the file is empty, and only that is read: want domain and descriptors")
+		p.fault(top, "", "the first document of the file is empty, and only that is read: expected domain and descriptors")
 		return nil
 	}
 	return doc.Content[0]
@@ -137,14 +137,14 @@ func (p *parser) document(data []byte) *yaml.Node {
 // alias may stand for a part that it is in itself.
 func (p *parser) bounded(n *yaml.Node, depth int, repeated bool) bool {
 	if depth > maxNested {
-		p.fault(n, "", "is the %dth list or mapping in one another: want fewer, and no alias inside of what it stands for", depth)
+		p.fault(n, "", "is the %dth list or mapping in one another: expected fewer, and no alias inside its own anchor", depth)
 		return false
 	}
 	if repeated {
 		p.left -= nodeBytes + len(n.Value)
 	}
 	if p.left < 0 {
-		p.fault(n, "", "aliases repeat too much of the file: want them to add at most %d bytes", maxRepeated)
+		p.fault(n, "", "aliases repeat too much of the file: expected them to add at most %d bytes", maxRepeated)
 		return false
 	}
 	if n.Kind == yaml.AliasNode {
@@ -238,7 +238,7 @@ func (p *parser) count(n *yaml.Node, path string) uint32 {
 	if unclear, ok := errors.AsType[*input.ThousandsError](err); ok {
 		p.fault(n, path, "%v", unclear)
 	} else {
-		p.fault(n, path, "%sis not a number of requests: want 0 to %d, without quotes", shown(n), uint32(math.MaxUint32))
+		p.fault(n, path, "%sis not a number of requests: expected 0 to %d, without quotes", shown(n), uint32(math.MaxUint32))
 	}
 	return 0
 }

@@ -118,7 +118,7 @@ func TestBounds(t *testing.T) {
 	}
 	long := []byte(shop + strings.Repeat("#", maxBytes))
 	alloc.Within(t, 1<<16, "a long file", func() {
-		if _, err := Parse("", long); err == nil || !strings.Contains(err.Error(), "want at most 4194304") {
+		if _, err := Parse("", long); err == nil || !strings.Contains(err.Error(), "expected at most 4194304") {
 			t.Error(err)
 		}
 	})

@@ -20,7 +20,7 @@ func TestWarnings(t *testing.T) {
 		"    requests_per_unit: 007\n":              "[]",
 		"    requests_per_unit: 0x10\n":             "[]",
 		"    requests_per_unit: 1_000\n":            "[]",
-		"---\ndomain: other\n":                      "[a.yaml:7: what follows --- is not read: want a file for each domain]",
+		"---\ndomain: other\n":                      "[a.yaml:7: what follows --- is not read: expected a file for each domain]",
 	} {
 		d, err := Parse("a.yaml", []byte(head+rest))
 		if err != nil {

@@ -109,7 +109,7 @@ func (c *Client) receive(s stream) (answered bool, err error) {
 
 func (c *Client) apply(r *discoveryv3.DiscoveryResponse) error {
 	if r.TypeUrl != typeURL {
-		return fmt.Errorf("response has type %q, want %q", r.TypeUrl, typeURL)
+		return fmt.Errorf("response has type %q, expected %q", r.TypeUrl, typeURL)
 	}
 	domains, err := domainsOf(r.Resources)
 	if err != nil {

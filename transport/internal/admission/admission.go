@@ -118,6 +118,6 @@ func (g *Gate) lease(ctx context.Context, op bucket.Op, lease string) error {
 func (g *Gate) Recover(fail func(*request.Error)) {
 	if v := recover(); v != nil {
 		g.config.Logger.Error("a request panicked", "panic", v, "stack", string(debug.Stack()))
-		fail(&request.Error{Code: request.Internal, Message: "a mistake in the program, see its log"})
+		fail(&request.Error{Code: request.Internal, Message: "internal error: see the log of the node"})
 	}
 }

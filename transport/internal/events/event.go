@@ -16,6 +16,7 @@ package events
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -33,7 +34,7 @@ var types = [...]Type{Denied, Locked, Threshold}
 
 // ParseType reads the name of a type.
 func ParseType(s string) (Type, error) {
-	if !slices.Contains(types[:], Type(s)) {
+	if s = strings.ToLower(s); !slices.Contains(types[:], Type(s)) {
 		return "", fmt.Errorf("%.40q is not a type of event: expected denied, locked or threshold", s)
 	}
 	return Type(s), nil

@@ -58,7 +58,7 @@ func (s *search) add(path string, above []os.FileInfo) error {
 			continue
 		}
 		if s.looked++; s.looked > mostRulesFiles {
-			return fmt.Errorf("more than %d files: want a directory that has only rules", mostRulesFiles)
+			return fmt.Errorf("more than %d files: expected a directory that has only rules", mostRulesFiles)
 		}
 		if err := s.add(filepath.Join(path, e.Name()), append(above, info)); err != nil {
 			return err

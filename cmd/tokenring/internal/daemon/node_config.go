@@ -89,7 +89,7 @@ func (all values) locate(err error) error {
 	}
 	set, message := settings[at], wrong.Message()
 	if misfit := misfits[set.kind]; misfit != "" && wrong.Want != "" {
-		message = fmt.Sprintf("%q is not %s: want %s", all[set.name].value, misfit, wrong.Want)
+		message = fmt.Sprintf("%q is not %s: expected %s", all[set.name].value, misfit, wrong.Want)
 	} else if wrong.Unwrap() == nil && !strings.HasPrefix(message, `"`) { // paths and quoted values stay as they are
 		message = asFlags.Replace(message)
 	}

@@ -104,7 +104,7 @@ func (r *reference) values(own values) (values, error) {
 		return all, nil
 	}
 	if r.cert == "" || r.key == "" {
-		return nil, errors.New("GRPC_SERVER_USE_TLS: want GRPC_SERVER_TLS_CERT and GRPC_SERVER_TLS_KEY too")
+		return nil, errors.New("GRPC_SERVER_USE_TLS: expected GRPC_SERVER_TLS_CERT and GRPC_SERVER_TLS_KEY too")
 	}
 	all["tls-cert"], all["tls-key"] = given{r.cert, "GRPC_SERVER_TLS_CERT"}, given{r.key, "GRPC_SERVER_TLS_KEY"}
 	if r.clientCA != "" {

@@ -77,9 +77,9 @@ func TestReferenceSettings(t *testing.T) {
 		}
 	}
 	for want, environ := range map[string][]string{
-		"GRPC_SERVER_USE_TLS: want GRPC_SERVER_TLS_CERT and GRPC_SERVER_TLS_KEY too": {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_KEY=tls.key"},
-		"GRPC_SERVER_TLS_CERT: open gone: no such file or directory":                 {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_CERT=gone", "GRPC_SERVER_TLS_KEY=tls.key"},
-		"TOKENRING_REPLICAS: \"5\" is not a number that fits: want 0 to 1":           {"TOKENRING_REPLICAS=5"},
+		"GRPC_SERVER_USE_TLS: expected GRPC_SERVER_TLS_CERT and GRPC_SERVER_TLS_KEY too": {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_KEY=tls.key"},
+		"GRPC_SERVER_TLS_CERT: open gone: no such file or directory":                     {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_CERT=gone", "GRPC_SERVER_TLS_KEY=tls.key"},
+		"TOKENRING_REPLICAS: \"5\" is not a number that fits: expected 0 to 1":           {"TOKENRING_REPLICAS=5"},
 	} {
 		if _, _, err := loadReference(t, environ...); message(err) != want {
 			t.Errorf("%q: error %v, want %s", environ, err, want)

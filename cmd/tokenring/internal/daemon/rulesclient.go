@@ -154,7 +154,7 @@ func (c *xdsCertificates) replace(data [][]byte) error {
 		last := c.files[len(data)-1]
 		next.authorities = x509.NewCertPool()
 		if !next.authorities.AppendCertsFromPEM(data[len(data)-1]) {
-			return fmt.Errorf("%s: read %s: there is no certificate: want PEM", last.origin, last.value)
+			return fmt.Errorf("%s: read %s: there is no certificate: expected PEM", last.origin, last.value)
 		}
 	}
 	c.current.Store(next)

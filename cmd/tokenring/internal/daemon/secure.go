@@ -33,7 +33,7 @@ func (s *Settings) loadTokens(all values) error {
 	port := reachable("http", s.HTTP, "grpc", s.GRPC, "resp", s.RESP, "admin", s.Admin)
 	if s.RequireSecure && s.Tokens != nil && (s.clients == nil || s.PlainHTTP) && port != "" {
 		return fmt.Errorf("%s: tokens would be sent to the --%s port in plain text: "+
-			"want --tls-cert and --tls-key, or addresses on 127.0.0.1",
+			"expected --tls-cert and --tls-key, or addresses on 127.0.0.1",
 			all["require-secure"].origin, port)
 	}
 	return nil
@@ -117,15 +117,15 @@ func (s *Settings) loadSecurity(all values) error {
 	}
 	switch {
 	case s.AcceptPlain && s.RequireSecure:
-		return fmt.Errorf("%s: nodes without keys could join, which %s forbids: want only one of the two",
+		return fmt.Errorf("%s: nodes without keys could join, which %s forbids: expected only one of the two",
 			all["accept-plain"].origin, all["require-secure"].origin)
 	case len(given) == 0 && s.RequireSecure && s.openPort() != "":
-		return fmt.Errorf("%s: other machines can reach the --%s port: want %s, or addresses on 127.0.0.1",
+		return fmt.Errorf("%s: other machines can reach the --%s port: expected %s, or addresses on 127.0.0.1",
 			all["require-secure"].origin, s.openPort(), strings.Join(missing, ", "))
 	case len(given) == 0:
 		return nil
 	case len(missing) > 0:
-		return fmt.Errorf("%s: this alone does not keep other nodes out: want %s too", given[0], strings.Join(missing, ", "))
+		return fmt.Errorf("%s: does not keep other nodes out by itself: expected %s too", given[0], strings.Join(missing, ", "))
 	}
 	data, err := readFile(s.GossipKeys)
 	if err != nil {

@@ -174,14 +174,14 @@ func (s *Settings) listen(ports *embedded.Ports) error {
 func listenUnix(path string) (net.Listener, error) {
 	const longest = 107 // bytes, on Linux
 	if len(path) > longest {
-		return nil, fmt.Errorf("%q has %d bytes: want at most %d", path, len(path), longest)
+		return nil, fmt.Errorf("%q has %d bytes: expected at most %d", path, len(path), longest)
 	}
 	l, err := net.Listen("unix", path)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return l, err
 	}
 	if info, missing := os.Lstat(path); missing != nil || info.Mode().Type() != fs.ModeSocket {
-		return nil, fmt.Errorf("there is something at %s that is no socket: want a path where there is nothing", path)
+		return nil, fmt.Errorf("%s exists and is not a socket: expected an unused path", path)
 	}
 	if conn, refused := net.Dial("unix", path); !errors.Is(refused, syscall.ECONNREFUSED) {
 		if refused == nil {

@@ -204,7 +204,7 @@ func TestVariablesOfKubernetes(t *testing.T) {
 		"TOKENRING_HELP=true", "TOKENRING_TRUST_CLIENT=1",
 	} {
 		name, _, _ := strings.Cut(unknown, "=")
-		want := name + ": unknown variable: want TOKENRING_ and the name of a flag of serve in capitals, with _ for -"
+		want := name + ": unknown variable: expected TOKENRING_ and the name of a flag of serve in capitals, with _ for -"
 		if _, err := loadFrom(t, nil, []string{unknown}); message(err) != want {
 			t.Errorf("%s: error %v, want %s", unknown, err, want)
 		}
@@ -221,8 +221,8 @@ func TestHostName(t *testing.T) {
 	}{
 		{"web-1.example.org", nil, ""},
 		{"my_host.", nil, ""},
-		{"", nil, `--id: the host name "" does not fit: give the node a name with --id, ` + NameWanted},
-		{strings.Repeat("h", 65), nil, `--id: the host name "` + strings.Repeat("h", 65) + `" does not fit: give the node a name with --id, ` + NameWanted},
+		{"", nil, `--id: the host name "" does not fit: give the node a name with --id, of ` + limits.NamesAllowed},
+		{strings.Repeat("h", 65), nil, `--id: the host name "` + strings.Repeat("h", 65) + `" does not fit: give the node a name with --id, of ` + limits.NamesAllowed},
 		{"", errors.New("no name"), `--id: read host name: no name: give the node a name with --id`},
 	} {
 		s, err := Load(flags, nil, func() (string, error) { return c.name, c.err })
@@ -230,7 +230,7 @@ func TestHostName(t *testing.T) {
 			t.Errorf("host name %q: id %q, error %v, want %s", c.name, s.ID, err, c.want)
 		}
 	}
-	if _, err := loadFrom(t, []string{"--id", ""}, nil); message(err) != `--id: "" is not a name: `+NameWanted {
+	if _, err := loadFrom(t, []string{"--id", ""}, nil); message(err) != `--id: "" is not a name: expected `+limits.NamesAllowed {
 		t.Errorf("an empty id: error %v", err)
 	}
 }

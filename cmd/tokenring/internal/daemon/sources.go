@@ -139,7 +139,7 @@ func fromEnvironment(environ []string) (values, error) {
 		case value == "" && known && set != nil && set.kind == switchKind:
 			// ${NAME} in a compose file makes an empty variable if NAME is not set. It must not count as
 			// false, since the operator may have meant true.
-			return nil, fmt.Errorf("%s: is empty: want true or false, or remove the variable", name)
+			return nil, fmt.Errorf("%s: is empty: expected true or false, or remove the variable", name)
 		case value == "", name == TokenVariable, name == CAVariable: // not set, or only for commands that ask nodes
 		case unprefixed[name] != "":
 			bare[unprefixed[name]] = given{value, name}
@@ -147,7 +147,7 @@ func fromEnvironment(environ []string) (values, error) {
 		case known:
 			prefixed[flag] = given{value, name}
 		case !setByKubernetes(name, value):
-			return nil, fmt.Errorf("%s: unknown variable: want %s and the name of a flag of serve in capitals, with _ for -",
+			return nil, fmt.Errorf("%s: unknown variable: expected %s and the name of a flag of serve in capitals, with _ for -",
 				name, envPrefix)
 		}
 	}
@@ -218,12 +218,16 @@ func parseFile(path string, data []byte) (values, error) {
 // fromMapping returns the settings in the YAML mapping of a settings file.
 func fromMapping(path string, root *yaml.Node) (values, error) {
 	if root.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("%s:%d: is not a mapping: want flags of serve and their values", path, root.Line)
+		return nil, fmt.Errorf("%s:%d: is not a mapping: expected flags of serve and their values", path, root.Line)
 	}
 	all := values{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key := root.Content[i]
 		origin := fmt.Sprintf("%s:%d: %s", path, key.Line, key.Value)
+		if flag := flagOfFile(key.Value, root.Content[i+1]); flag != "" {
+			return nil, fmt.Errorf("%s: belongs in a file for --%s, not in a settings file: expected such a file in that flag, "+
+				"or its path in the field %[2]s", origin, flag)
+		}
 		set := find(key.Value)
 		if set == nil {
 			return nil, fmt.Errorf("%s:%d: %q is not a field: %s", path, key.Line, key.Value, suggestField(key.Value))
@@ -240,13 +244,26 @@ func fromMapping(path string, root *yaml.Node) (values, error) {
 	return all, nil
 }
 
+// flagOfFile returns the flag that takes files with this top-level field, or "" if a settings file can have it.
+func flagOfFile(field string, value *yaml.Node) string {
+	switch {
+	case field == "anonymous":
+		return "tokens"
+	case field == "domain", field == "descriptors":
+		return "envoy-config"
+	case (field == "limits" || field == "tokens") && value.Kind == yaml.SequenceNode:
+		return field
+	}
+	return ""
+}
+
 // suggestField returns what was probably meant by an unknown field.
 func suggestField(field string) string {
 	flag := strings.Trim(strings.ReplaceAll(strings.ToLower(field), "_", "-"), "-")
 	if find(flag) != nil {
 		return "did you mean " + flag + "?"
 	}
-	return "want a flag of serve without its dashes"
+	return "expected a flag of serve without its dashes"
 }
 
 // longestList is the size of the longest list in bytes. With aliases, a file of some kilobytes could have a
@@ -276,7 +293,7 @@ func fromNode(n *yaml.Node, list bool) (string, error) {
 			return "", fmt.Errorf("an entry %w", err)
 		}
 		if size += len(v) + 1; size > longestList {
-			return "", fmt.Errorf("is too long: want at most %d bytes", longestList)
+			return "", fmt.Errorf("is too long: expected at most %d bytes", longestList)
 		}
 		parts = append(parts, v)
 	}
@@ -290,7 +307,7 @@ func setHostname(to *string, hostname func() (string, error)) error {
 		return fmt.Errorf("--id: read host name: %w: give the node a name with --id", err)
 	}
 	if *to = name; (&embedded.Config{ID: name}).Validate() != nil {
-		return fmt.Errorf("--id: the host name %q does not fit: give the node a name with --id, %s", name, NameWanted)
+		return fmt.Errorf("--id: the host name %q does not fit: give the node a name with --id, of %s", name, limits.NamesAllowed)
 	}
 	return nil
 }

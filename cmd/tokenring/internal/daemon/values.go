@@ -17,12 +17,9 @@ import (
 // noMaximum is the upper bound of durations that need none.
 const noMaximum time.Duration = math.MaxInt64
 
-// NameWanted ends an error about the name of a node or a limit.
-const NameWanted = "want [A-Za-z0-9][A-Za-z0-9._-]{0,63}"
-
 func setOneOf(to *string, v string, allowed ...string) error {
 	if !slices.Contains(allowed, v) {
-		return fmt.Errorf("%q is unknown: want %s", v, strings.Join(allowed, " or "))
+		return fmt.Errorf("%q is unknown: expected %s", v, strings.Join(allowed, " or "))
 	}
 	*to = v
 	return nil
@@ -41,7 +38,7 @@ func setOptional(to *string, v string, set func(*string, string) error) error {
 func SetListen(to *string, v string) error {
 	host, port, err := net.SplitHostPort(v)
 	if err != nil || !input.ValidPort(port, 0) || host != "" && !input.ValidHost(host) {
-		return fmt.Errorf("%q is not an address: want host:port or :port, port 0 to 65535", v)
+		return fmt.Errorf("%q is not an address: expected host:port or :port, port 0 to 65535", v)
 	}
 	*to = v
 	return nil
@@ -56,7 +53,7 @@ func setHeader(to *string, v string) error {
 func setJoin(to *[]string, v string) error {
 	seeds := entries(v)
 	if len(seeds) == 0 && v != "" {
-		return fmt.Errorf("%q names no seed: want host:port, or leave it out for a cluster of its own", v)
+		return fmt.Errorf("%q names no seed: expected host:port, or leave it out for a cluster of its own", v)
 	}
 	*to = seeds
 	return nil
@@ -69,9 +66,9 @@ func setDuration(to *time.Duration, v string, least, most time.Duration) error {
 		*to = d
 		return nil
 	}
-	want := "want such as 100ms, 5s or 1h, above 0"
+	want := "expected one such as 100ms, 5s or 1h, above 0"
 	if least == 0 {
-		want = "want such as 100ms, 5s or 1h, 0s or more"
+		want = "expected one such as 100ms, 5s or 1h, 0s or more"
 	}
 	if most != noMaximum {
 		want += ", at most " + most.String()
@@ -85,7 +82,7 @@ func setNumber(to *int, v string, least, most int) error {
 		return unclear
 	}
 	if err != nil || n < int64(least) || n > int64(most) {
-		return fmt.Errorf("%q is not a number that fits: want %d to %d", v, least, most)
+		return fmt.Errorf("%q is not a number that fits: expected %d to %d", v, least, most)
 	}
 	*to = int(n)
 	return nil
@@ -107,7 +104,7 @@ func setCallers(to *[]netip.Prefix, v string) error {
 		return err
 	}
 	if len(*to) == 0 && v != "" {
-		return fmt.Errorf("%q names no network: want some, or leave the setting out for loopback and private networks", v)
+		return fmt.Errorf("%q names no network: expected at least one, or leave the setting out for loopback and private networks", v)
 	}
 	return nil
 }

@@ -180,7 +180,7 @@ func readReference(environ []string) (*reference, error) {
 
 func setHost(to *string, v string) error {
 	if !input.ValidHost(v) {
-		return fmt.Errorf("%q is not a host: want an IP address or a name, without a port", v)
+		return fmt.Errorf("%q is not a host: expected an IP address or a name, without a port", v)
 	}
 	*to = v
 	return nil
@@ -188,7 +188,7 @@ func setHost(to *string, v string) error {
 
 func setPort(to *string, v string) error {
 	if !input.ValidPort(v, 0) {
-		return fmt.Errorf("%q is not a port: want 0 to 65535", v)
+		return fmt.Errorf("%q is not a port: expected 0 to 65535", v)
 	}
 	*to = v
 	return nil
@@ -196,7 +196,7 @@ func setPort(to *string, v string) error {
 
 func setPath(to *string, v string) error {
 	if !strings.HasPrefix(v, "/") || strings.ContainsAny(v, " {}?#") {
-		return fmt.Errorf("%q is not a path: want such as /metrics", v)
+		return fmt.Errorf("%q is not a path: expected one such as /metrics", v)
 	}
 	*to = v
 	return nil
@@ -205,7 +205,7 @@ func setPath(to *string, v string) error {
 func setRatio(to *float64, v string) error {
 	ratio, err := strconv.ParseFloat(v, 64)
 	if err != nil || !(ratio >= 0 && ratio <= 1) { // NaN is neither
-		return fmt.Errorf("%q is not a ratio: want 0 to 1, such as 0.8", v)
+		return fmt.Errorf("%q is not a ratio: expected 0 to 1, such as 0.8", v)
 	}
 	*to = ratio
 	return nil
@@ -220,7 +220,7 @@ var levels = map[string]slog.Level{
 func setLevel(to *slog.Level, v string) error {
 	level, ok := levels[strings.ToLower(v)]
 	if !ok {
-		return fmt.Errorf("%q is not a level: want error, warn, info or debug", v)
+		return fmt.Errorf("%q is not a level: expected error, warn, info or debug", v)
 	}
 	*to = level
 	return nil
@@ -230,7 +230,7 @@ func setLevel(to *slog.Level, v string) error {
 func setServer(to *string, v string) error {
 	one := entries(v)
 	if len(one) != 1 || !input.ValidServer(one[0]) {
-		return fmt.Errorf("%q is not a server: want host:port", v)
+		return fmt.Errorf("%q is not a server: expected host:port", v)
 	}
 	*to = one[0]
 	return nil
@@ -242,7 +242,7 @@ func setPairs(to *map[string]string, v string) error {
 	for _, e := range entries(v) {
 		at := strings.IndexAny(e, ":=")
 		if at < 1 {
-			return errors.New("has an entry without a name and a value: want name=value, separated by commas")
+			return errors.New("has an entry without a name and a value: expected name=value, separated by commas")
 		}
 		pairs[strings.TrimSpace(e[:at])] = strings.TrimSpace(e[at+1:])
 	}

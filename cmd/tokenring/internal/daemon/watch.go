@@ -274,7 +274,7 @@ func (f *limitsReader) reload(data []byte) {
 	set, err := f.parse(data)
 	if err == nil && isCutShort(data, f.applied) {
 		err = fmt.Errorf("%s is the former file cut off within a line, as if it were half-written: "+
-			"want a line end after the last line", f.path)
+			"expected a line end after the last line", f.path)
 	}
 	if err == nil {
 		err = f.apply(set)

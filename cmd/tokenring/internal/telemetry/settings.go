@@ -43,7 +43,7 @@ func (v variable) oneOf(allowed ...string) error {
 		return nil
 	}
 	last := len(allowed) - 1
-	return fmt.Errorf("%s: %q is not supported: want %s or %s", v.name, v.value, strings.Join(allowed[:last], ", "), allowed[last])
+	return fmt.Errorf("%s: %q is not supported: expected %s or %s", v.name, v.value, strings.Join(allowed[:last], ", "), allowed[last])
 }
 
 // maxSpans bounds the buffers that the SDK allocates at startup.
@@ -52,7 +52,7 @@ const maxSpans = 1 << 24
 // spanCount returns an error if the variable is set to anything but the size of a buffer of spans.
 func (v variable) spanCount() error {
 	if n, err := strconv.Atoi(v.value); v.value != "" && (err != nil || n < 1 || n > maxSpans) {
-		return fmt.Errorf("%s: %q is not supported: want a number from 1 to %d", v.name, v.value, maxSpans)
+		return fmt.Errorf("%s: %q is not supported: expected a number from 1 to %d", v.name, v.value, maxSpans)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (e environment) validateSampler() error {
 	sampler, arg := e.get("OTEL_TRACES_SAMPLER"), e.get("OTEL_TRACES_SAMPLER_ARG")
 	if arg.value != "" && (sampler.is("traceidratio") || sampler.is("parentbased_traceidratio")) {
 		if ratio, err := strconv.ParseFloat(arg.value, 64); err != nil || !(ratio >= 0 && ratio <= 1) { // NaN is neither
-			return fmt.Errorf("%s: %q is not a ratio: want 0 to 1, such as 0.01", arg.name, arg.value)
+			return fmt.Errorf("%s: %q is not a ratio: expected 0 to 1, such as 0.01", arg.name, arg.value)
 		}
 	}
 	return sampler.oneOf("always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio")
@@ -94,7 +94,7 @@ func (e environment) validatePropagators() error {
 	if v.value == "" || slices.ContainsFunc(strings.Split(v.value, ","), isW3C) {
 		return nil
 	}
-	return fmt.Errorf("%s: %q is not supported: want a list that includes tracecontext", v.name, v.value)
+	return fmt.Errorf("%s: %q is not supported: expected a list that includes tracecontext", v.name, v.value)
 }
 
 // validateEndpoint does not quote the value, since a URL can contain credentials.
@@ -112,5 +112,5 @@ func validateEndpoint(v variable, protocol exporter) error {
 	case protocol == otlpGRPC && u.Scheme != "" && u.Host == "":
 		return nil // a gRPC target such as collector:4317, dns:///collector:4317 or unix:///run/otel.sock
 	}
-	return fmt.Errorf("%s is not an HTTP URL: want such as http://collector:4318, or http://collector:4317 for grpc", v.name)
+	return fmt.Errorf("%s is not an HTTP URL: expected one such as http://collector:4318, or http://collector:4317 for grpc", v.name)
 }

@@ -52,7 +52,7 @@ func Start(ctx context.Context, c Config) (*Tracing, error) {
 		resource.WithAttributes(semconv.ServiceName("tokenring"), semconv.ServiceInstanceID(c.ID), semconv.ServiceVersion(c.Version)),
 		resource.WithFromEnv()) // last, so that it overrides the defaults
 	if err != nil {
-		return nil, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w: want name=value pairs, separated by commas", err)
+		return nil, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w: expected name=value pairs, separated by commas", err)
 	}
 	spans, err := newExporter(ctx, kind)
 	if err != nil {

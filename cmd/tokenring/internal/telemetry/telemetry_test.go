@@ -51,13 +51,13 @@ func TestExporterSelection(t *testing.T) {
 
 func TestUnsupportedValues(t *testing.T) {
 	for pairs, want := range map[string]string{
-		"TRACES_EXPORTER=zipkin":                    `OTEL_TRACES_EXPORTER: "zipkin" is not supported: want otlp, console or none`,
-		endpoint + "SDK_DISABLED=1":                 `OTEL_SDK_DISABLED: "1" is not supported: want true or false`,
-		endpoint + "OTLP_TRACES_PROTOCOL=http/json": `OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: "http/json" is not supported: want http/protobuf or grpc`,
-		endpoint + "OTLP_COMPRESSION=zstd":          `OTEL_EXPORTER_OTLP_COMPRESSION: "zstd" is not supported: want gzip or none`,
-		endpoint + "BSP_MAX_QUEUE_SIZE=99999999999": `OTEL_BSP_MAX_QUEUE_SIZE: "99999999999" is not supported: want a number from 1 to `,
+		"TRACES_EXPORTER=zipkin":                    `OTEL_TRACES_EXPORTER: "zipkin" is not supported: expected otlp, console or none`,
+		endpoint + "SDK_DISABLED=1":                 `OTEL_SDK_DISABLED: "1" is not supported: expected true or false`,
+		endpoint + "OTLP_TRACES_PROTOCOL=http/json": `OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: "http/json" is not supported: expected http/protobuf or grpc`,
+		endpoint + "OTLP_COMPRESSION=zstd":          `OTEL_EXPORTER_OTLP_COMPRESSION: "zstd" is not supported: expected gzip or none`,
+		endpoint + "BSP_MAX_QUEUE_SIZE=99999999999": `OTEL_BSP_MAX_QUEUE_SIZE: "99999999999" is not supported: expected a number from 1 to `,
 		endpoint + "PROPAGATORS=b3":                 `OTEL_PROPAGATORS: "b3" is not supported`,
-		endpoint + "TRACES_SAMPLER=jaeger_remote":   `OTEL_TRACES_SAMPLER: "jaeger_remote" is not supported: want always_on, `,
+		endpoint + "TRACES_SAMPLER=jaeger_remote":   `OTEL_TRACES_SAMPLER: "jaeger_remote" is not supported: expected always_on, `,
 
 		endpoint + "TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=10%":             `OTEL_TRACES_SAMPLER_ARG: "10%" is not a ratio`,
 		endpoint + "TRACES_SAMPLER=parentbased_traceidratio TRACES_SAMPLER_ARG=NaN": `OTEL_TRACES_SAMPLER_ARG: "NaN" is not a ratio`,
