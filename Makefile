@@ -1,6 +1,6 @@
 # Tokenring. `make` lists the targets.
 
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION ?= $(shell test -e .git && git describe --tags --exact-match --dirty --match 'v[0-9]*' 2>/dev/null || cat cmd/tokenring/version.txt)
 COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 
 # Everything is compiled in one way, so that no target compiles again what another one has.
@@ -110,6 +110,10 @@ test-simulation-long:
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
 	@test/deps.sh
 	go test -count=1 -v -run '^(TestUpgrade|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/clients ./test/events ./test/resp ./test/released ./cmd/tokenring/...
+
+.PHONY: reference
+reference: ## Generates docs/reference and docs/limits.schema.json from the code
+	GENERATE=1 go test -count=1 -run '^TestGenerated' ./cmd/tokenring/...
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep

@@ -12,7 +12,7 @@ import (
 )
 
 // Join merges other copies of buckets into an owned partition or a replica. Join is idempotent, and the order in which
-// copies arrive does not matter: see docs/splits.md. It returns for how many buckets the common part was not
+// copies arrive does not matter: see docs/internals/merging.md. It returns for how many buckets the common part was not
 // known, so that one of the amounts counts instead of their sum.
 func (s *Store) Join(partition int, states []State) (inexact int) {
 	sh, own := &s.shards[partition], ledger.Writer(s.Writer(partition))

@@ -65,7 +65,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		registry: r,
 		checks: counter("tokenring_checks_total",
-			"Checks received from clients, by limit and result (allowed, denied, error).", "limit", "result"),
+			"Checks received from clients, by limit and result (allowed, denied, error). A check of several limits counts once. Undefined limits are named unknown.", "limit", "result"),
 		shadowed: counter("tokenring_shadow_denied_total",
 			"Checks that were allowed, and that a limit in shadow mode would have denied.", "limit"),
 		headerless: counter("tokenring_identify_missing_total",

@@ -76,7 +76,7 @@ func TestExactWithRefill(t *testing.T) {
 	report(t, c)
 }
 
-// checkRefilling holds what clients saw of refilling buckets against I2 and I7 of docs/architecture.md.
+// checkRefilling holds what clients saw of refilling buckets against I2 and I7 of docs/internals/architecture.md.
 func checkRefilling(t *testing.T, samples []sample, begin time.Time, limit *nemesis.Limit) {
 	t.Helper()
 	keys := map[string][]nemesis.Answer{}

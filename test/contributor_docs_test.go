@@ -13,7 +13,7 @@ import (
 func TestContributorPagesMatchTheCode(t *testing.T) {
 	paths := regexp.MustCompile("`((?:bucket|cmd|node|proto|redisstore|test|transport)/[\\w/.]+)`")
 	names := regexp.MustCompile("`(?:\\w+\\.)?(\\w+)`")
-	for _, page := range []string{"docs/architecture.md", "CONTRIBUTING.md"} {
+	for _, page := range []string{"docs/internals/architecture.md", "CONTRIBUTING.md"} {
 		text, err := os.ReadFile("../" + page)
 		if err != nil {
 			t.Fatal(err)

@@ -193,7 +193,7 @@ func (s *losses) report(t *testing.T) {
 
 // Each handover is delivered twice in a row. It comes once more when its receiver has held the partitions for
 // a while, and again when the receiver has handed some of them on. Each time it gets the same answer, and
-// changes nothing (I4 in docs/architecture.md).
+// changes nothing (I4 in docs/internals/architecture.md).
 func TestHandoverTwice(t *testing.T) {
 	onlyFull(t) // in CI, TestSchedules of package ownership repeats handovers
 	h := startHandovers(t, 1, 1, 10)

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -15,49 +17,52 @@ import (
 // version can be set at link time, with -ldflags "-X main.version=v1.2.3".
 var version string
 
+// developmentVersion is that of a build which is not a release. It sorts after the last release and before the next.
+//
+//go:embed version.txt
+var developmentVersion string
+
 // A build has the versions from which this binary was built.
 type build struct {
 	Version string   `json:"version"`
-	Commit  string   `json:"commit"`
+	Commit  string   `json:"commit"` // or "unknown"
 	Go      string   `json:"go"`
 	Zones   zoneData `json:"tzdata"`
 }
 
-// buildInfo returns the versions from which this binary was built. If one is not known, it is "unknown".
 func buildInfo() build {
-	b := build{Version: version, Commit: "unknown", Go: runtime.Version(), Zones: findZoneData()}
-	info, ok := debug.ReadBuildInfo()
-	if ok && b.Version == "" && info.Main.Version != "" {
-		b.Version = info.Main.Version
-	}
-	if b.Version == "" {
-		b.Version = "unknown"
-	}
-	if !ok {
-		return b
-	}
-	modified := false
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			b.Commit = s.Value
-		case "vcs.modified":
-			modified = s.Value == "true"
-		}
-	}
-	if modified {
-		b.Commit += "-modified"
-	}
-	// A binary that was built by go install has no information about the repository. If its version is not a
-	// release, the version ends with the commit.
-	if found := pseudo.FindStringSubmatch(b.Version); found != nil && b.Commit == "unknown" {
-		b.Commit = found[1]
-	}
+	b := build{Go: runtime.Version(), Zones: findZoneData()}
+	info, _ := debug.ReadBuildInfo()
+	b.Version, b.Commit = versionOf(version, cmp.Or(info, &debug.BuildInfo{}))
 	return b
 }
 
 // pseudo matches the end of a pseudo-version, such as v0.0.0-20260102030405-0123456789ab.
-var pseudo = regexp.MustCompile(`[0-9]{14}-([0-9a-f]{12})$`)
+var pseudo = regexp.MustCompile(`[0-9]{14}-([0-9a-f]{12})(\+dirty)?$`)
+
+// versionOf returns the version and the commit of a build. Go's pseudo-versions are not used, since they sort before all releases in a
+// clone without tags.
+func versionOf(linked string, info *debug.BuildInfo) (version, commit string) {
+	version, development := cmp.Or(linked, info.Main.Version), strings.TrimSpace(developmentVersion)
+	if found := pseudo.FindStringSubmatch(version); found != nil {
+		version, commit = development, found[1] // go install records nothing else of the repository
+	} else if version == "" || version == "(devel)" {
+		version = development
+	}
+	modified := ""
+	for _, s := range info.Settings {
+		switch {
+		case s.Key == "vcs.revision":
+			commit = s.Value
+		case s.Key == "vcs.modified" && s.Value == "true":
+			modified = "-modified"
+		}
+	}
+	if version == development && commit != "" {
+		version += fmt.Sprintf("+%.7s", commit) // so that the admin page and the metrics tell such builds apart
+	}
+	return version, cmp.Or(commit, "unknown") + modified
+}
 
 func (b build) String() string {
 	return fmt.Sprintf("tokenring %s, commit %s, tzdata %s (%s), %s\n", b.Version, b.Commit, b.Zones.Version, b.Zones.Source, b.Go)

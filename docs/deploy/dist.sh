@@ -11,8 +11,8 @@ if [[ ! $VERSION =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[a-z]+\.?[0-9]+)?$ ]]; then
 		echo "dist: VERSION is $VERSION: expected one such as v1.2.3 or v1.2.3-rc1" >&2
 		exit 1
 	fi
-	export VERSION=v0.0.0-dev0 # sorts before every release, so a release upgrades it
-	echo "dist: no VERSION given and no release tag checked out: building $VERSION"
+	VERSION=$(<cmd/tokenring/version.txt)
+	echo "dist: the tree is not that of a release tag: building $VERSION"
 fi
 
 # This tests for .git instead of asking git, because a source archive may be unpacked inside another repository.

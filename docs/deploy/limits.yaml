@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=/usr/share/doc/tokenring/docs/limits.schema.json
 # Rate limits. The node reloads this file when it changes. Keep it identical on all nodes, and check it with
 # `tokenring validate FILE`.
 limits:

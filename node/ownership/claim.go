@@ -186,7 +186,7 @@ func (m *Machine) Exporting(now time.Duration, from uint64) {
 }
 
 // win makes this node the holder of a partition that it has claimed. If the last holder may have gone on
-// deciding, or a missing node may have kept a newer replica, this is where histories fork: see docs/splits.md.
+// deciding, or a missing node may have kept a newer replica, this is where histories fork: see docs/internals/merging.md.
 func (m *Machine) win(i int) {
 	p := &m.parts[i]
 	x := m.members[p.last.Boot]

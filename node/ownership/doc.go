@@ -4,7 +4,7 @@
 //
 //	members, messages, streams, ticks ──> Machine ──> Effects
 //
-// docs/architecture.md explains words such as holder, heir, boot and epoch.
+// docs/internals/architecture.md explains words such as holder, heir, boot and epoch.
 //
 // # Roles
 //

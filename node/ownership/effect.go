@@ -71,7 +71,7 @@ type StopReplica struct {
 	To               uint64
 }
 
-// Stash puts what this node has spent of a partition into a stash, for the holder to merge. docs/splits.md
+// Stash puts what this node has spent of a partition into a stash, for the holder to merge. docs/internals/merging.md
 // explains stashes.
 type Stash struct{ Partition int }
 

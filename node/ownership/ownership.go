@@ -85,7 +85,7 @@ type partition struct {
 	partial   bool // no node has a complete replica for the claim of this node
 	entrusted bool // this node is leaving, and has put the replica into the stash: see entrust
 
-	// What this node has spent beside another holder: see docs/splits.md.
+	// What this node has spent beside another holder: see docs/internals/merging.md.
 	stashed    bool          // the stash has something to send
 	sentTo     uint64        // the boot to which a part of the stash is on its way, or 0
 	sentNumber uint64        // number of that part

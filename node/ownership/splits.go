@@ -7,7 +7,7 @@ import (
 
 // Two nodes can hold the same partition after a split. The one with the newest epoch stays the holder. The
 // other one gives the partition up, and puts what it has spent into a stash, which it sends to the holder to
-// be merged. docs/splits.md explains what is merged.
+// be merged. docs/internals/merging.md explains what is merged.
 //
 // A merge is idempotent, so a node sends every bucket that the owner might lack. A replica from
 // disk, or from a node that is out, goes to the owner before it is dropped or replaced. A stash stays after its delivery

@@ -23,7 +23,7 @@
 // replicas and nothing else.
 //
 // Before a handover, the last changes of its partitions go into the outbox in the order of messages. Their writers
-// go with them: see docs/splits.md.
+// go with them: see docs/internals/merging.md.
 //
 // Most changes travel as steps: the bucket at this position has this level. order.go says which replicas are kept
 // in the order that this needs. The others are sent changes by name.

@@ -87,7 +87,7 @@ type Keeper struct {
 	drained   chan struct{} // closed once a leaving node has handed everything over
 	closed    bool
 
-	// What is added up after splits: see docs/splits.md. Guarded by mu too.
+	// What is added up after splits: see docs/internals/merging.md. Guarded by mu too.
 	stash   *bucket.Store         // for the owners to merge
 	offered map[int]bucket.Writer // by partition, the writers of the node whose message is being dealt with
 	lost    map[uint64]loss       // by the boot whose partitions were taken over without a complete replica

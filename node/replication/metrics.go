@@ -40,7 +40,7 @@ func newMetrics(k *Keeper) *metrics {
 		}),
 		inexact: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "tokenring_inexact_merges_total",
-			Help: "Merges of two copies of a bucket whose common usage was not known, so that only one of them counts.",
+			Help: "Merges that kept only one version of a bucket, since the shared usage was unknown. It rises during an upgrade from v0.2.0.",
 		}),
 		lag: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "tokenring_replication_lag_seconds",
@@ -87,7 +87,7 @@ func newCurrent(k *Keeper) *current {
 			"Partitions of this node, by state (holding, frozen, claiming, paused; copied: this node has a complete replica).",
 			[]string{"state"}, nil),
 		copied: prometheus.NewDesc("tokenring_partitions_replicated",
-			"Partitions of this node that have a complete replica.", nil, nil),
+			"Partitions of this node that have a complete replica. Another crash is tolerated once it equals the number that it holds.", nil, nil),
 		lagMax: prometheus.NewDesc("tokenring_replication_lag_max_seconds",
 			"Largest replication lag of the last ten to twenty seconds, including changes in flight.", nil, nil),
 		unheard: prometheus.NewDesc("tokenring_replication_unacknowledged_seconds",

@@ -7,7 +7,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// This file moves stashes and writers between nodes. docs/splits.md explains both.
+// This file moves stashes and writers between nodes. docs/internals/merging.md explains both.
 
 // LedgersSince is the first version of the peer protocol in which buckets have ledgers and operations have ids.
 const LedgersSince = 5

@@ -20,7 +20,7 @@ import (
 const (
 	randomDomains     = 300
 	requestsPerDomain = 40
-	envoyManual       = "docs/envoy.md"
+	envoyManual       = "docs/internals/envoy.md"
 )
 
 // A difference is one that Tokenring has on purpose. It is named by its row of "What differs" in the manual.

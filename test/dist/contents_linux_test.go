@@ -2,12 +2,14 @@ package dist
 
 import (
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/manual"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -45,4 +47,21 @@ func (r root) limitedSite(t *testing.T) {
 		out, _ := r.command("curl", "--silent", "--head", "127.0.0.1:8000").Output() // fails until nginx listens
 		return strings.Contains(string(out), http.StatusText(http.StatusTooManyRequests))
 	})
+}
+
+// installAsDocumented installs the package in a directory that build has returned, with the commands of the manual.
+func (r root) installAsDocumented(t *testing.T, dir string) {
+	t.Helper()
+	r.file(t, dir, "deb")
+	run(t, "cp", filepath.Join(dir, "SHA256SUMS"), r.path("run"))
+	const page = "../../docs/operations.md"
+	r.run(t, "sh", "-ec", `cd /run; sudo() { "$@"; }`+"\n"+manual.Command(t, page, "sha256sum")+manual.Command(t, page, "sudo apt install"))
+}
+
+// tutorial follows the tutorial that the package has installed.
+func (r root) tutorial(t *testing.T) {
+	t.Helper()
+	shell := r.command("bash", "-c")
+	shell.Dir = docDir
+	manual.Run(t, shell, "", manual.Blocks(t, r.path(docDir+"/docs/tutorial.md")))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/manual"
 	"github.com/tokenring/tokenring/test/testneed"
 )
 
@@ -63,7 +64,7 @@ func TestSameBytes(t *testing.T) {
 
 	var sums [2][]byte
 	// An untagged tree gets the development version when none is given.
-	for i, dist := range []string{build(t, clone, "v0.0.0-dev0"), build(t, filepath.Join(other, "source"), "")} {
+	for i, dist := range []string{build(t, clone, run(t, "cat", filepath.Join(clone, "cmd/tokenring/version.txt"))), build(t, filepath.Join(other, "source"), "")} {
 		var err error
 		if sums[i], err = os.ReadFile(filepath.Join(dist, "SHA256SUMS")); err != nil {
 			t.Fatal(err)
@@ -108,4 +109,16 @@ func TestExamples(t *testing.T) {
 	if out := run(t, program, "validate", file); !strings.Contains(out, "2 limits") {
 		t.Errorf("limits.yaml: %s, want 2 limits with the example", out)
 	}
+}
+
+// TestGoClientIsAdded builds a recipe in a new module, which gets the client as the README says.
+func TestGoClientIsAdded(t *testing.T) {
+	long.Only(t)
+	dir, top := t.TempDir(), sourceTree(t)
+	for _, b := range manual.Blocks(t, filepath.Join(top, "docs/recipes.md")) {
+		if b.Language == "go" {
+			must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(b.Text), 0o644))
+		}
+	}
+	run(t, "sh", "-ec", `cd "$0"; CLONE=$1; go mod init example.com/worker`+"\n"+manual.Command(t, filepath.Join(top, "README.md"), "go mod")+"go build", dir, top)
 }

@@ -38,7 +38,8 @@ func TestPackage(t *testing.T) {
 	before, after := build(t, source, "v1.2.3"), build(t, source, "v1.2.4")
 	r := newRoot(t)
 
-	r.install(t, r.file(t, before, "deb"))
+	r.installAsDocumented(t, before)
+	r.tutorial(t)
 	s := r.start(t)
 	r.check(t, "default", allowed)
 	r.contents(t)

@@ -32,6 +32,7 @@ func newRoot(t *testing.T) root {
 	}
 	must(t, unix.Mount("overlay", string(r), "overlay", 0, "lowerdir=/,upperdir="+dir+"/changes,workdir="+dir+"/work"))
 	must(t, unix.Mount("/dev", r.path("dev"), "", unix.MS_BIND|unix.MS_REC, ""))
+	must(t, unix.Mount("/proc", r.path("proc"), "", unix.MS_BIND|unix.MS_REC, "")) // where tokenring cluster finds its binary
 	// Without systemd in /run, the scripts of the package start and stop nothing.
 	must(t, unix.Mount("tmpfs", r.path("run"), "tmpfs", 0, ""))
 	r.run(t, "ip", "link", "set", "lo", "up")

@@ -63,7 +63,7 @@ func ingressHeaders(t *testing.T, page string) (directives string) {
 		Metadata struct{ Name, Namespace string }
 		Data     map[string]string
 	}
-	text := regexp.MustCompile("apiVersion: v1\nkind: ConfigMap\n[^`]*").FindString(readDoc(t, "kubernetes/README.md"))
+	text := regexp.MustCompile("apiVersion: v1\nkind: ConfigMap\n[^`]*").FindString(page)
 	if err := yaml.Unmarshal([]byte(text), &configMap); err != nil || configMap.Metadata.Namespace+"/"+configMap.Metadata.Name != named[1] {
 		t.Fatalf("the manual has no ConfigMap %s: %v", named[1], err)
 	}

@@ -133,9 +133,7 @@ func TestClientsCannotChooseTheirPlan(t *testing.T) {
 		wantNoChoice(t, g, "GET /v1/authorize/default")
 		wantPlanOf(t, g, "GET /v1/authorize/default", "key-of-compose")
 	})
-	for _, page := range []string{"gateways.md", "kubernetes/README.md"} {
-		t.Run("ingress-nginx in "+page, func(t *testing.T) { wantNoChoice(t, startIngress(t, page, node.HTTP), "GET /") })
-	}
+	t.Run("ingress-nginx", func(t *testing.T) { wantNoChoice(t, startIngress(t, "gateways.md", node.HTTP), "GET /") })
 }
 
 // No test runs Traefik or Envoy. Both forward only the headers that their examples list.
@@ -160,7 +158,7 @@ func TestAllowListsOfTraefikAndEnvoy(t *testing.T) {
 	if got := traefik.HTTP.Middlewares["customer"].ForwardAuth.Replaced; !slices.Equal(got, []string{"X-Plan"}) {
 		t.Errorf("Traefik takes %q from the authentication service, expected X-Plan", got)
 	}
-	got := regexp.MustCompile(`(?m)^ +allowed_headers: (.*)$`).FindAllStringSubmatch(readDoc(t, "gateways.md"), -1)
+	got := regexp.MustCompile(`(?m)^ +allowed_headers: (.*)$`).FindAllStringSubmatch(readDoc(t, "gateways/envoy-ext-authz.yaml"), -1)
 	if len(got) != 1 || got[0][1] != "{patterns: [{exact: x-api-key}]}" {
 		t.Errorf("Envoy forwards %q, expected only the header that identifies clients", got)
 	}

@@ -51,8 +51,8 @@ func TestRecipeQuotaNotices(t *testing.T) {
 	term.run(t, blocks[0])
 	var down atomic.Bool
 	addr, mails := mailServer(t, &down)
-	blocks[1] = replaced(t, blocks[1], `{"acme":`, `{"gone": "gone@example.com", "acme":`)
-	script := term.save(t, "notify.py", replaced(t, replaced(t, blocks[1], "127.0.0.1:25", addr), "127.0.0.1:8082", term.node.Admin))
+	source := replaced(t, readDoc(t, "recipes/notify.py"), `{"acme":`, `{"gone": "gone@example.com", "acme":`)
+	script := term.save(t, "notify.py", replaced(t, replaced(t, source, "127.0.0.1:25", addr), "127.0.0.1:8082", term.node.Admin))
 	use := func(key string, cost int64) {
 		if _, err := term.node.Check(t.Context(), harness.Check{Limit: "monthly", Key: key, Cost: &cost}); err != nil {
 			t.Fatal(err)

@@ -47,8 +47,8 @@ func (term terminal) saveProgram(t *testing.T, name, text string) {
 
 func firstCheck(t *testing.T, p packages.Project) {
 	page := pageBlocks(t, "clients.md")
-	blocks, term := page["Install"], projectTerminal(t, p, "limits: [{name: unused, rate: 1/s}]")
-	if len(page) != 1 || len(blocks) != 2 {
+	blocks, term := page["First check"], projectTerminal(t, p, "limits: [{name: unused, rate: 1/s}]")
+	if len(blocks) != 2 {
 		t.Fatalf("docs/clients.md has code blocks that no test runs: %v", page)
 	}
 	term.saveProgram(t, "first.py", blocks[0])

@@ -7,13 +7,12 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/manual"
 )
 
 // recipes lists each heading of docs/recipes.md that has code blocks, with the number of blocks that its test
@@ -30,31 +29,21 @@ var recipes = map[string]int{
 	"Wait in Go":                        1,
 	"Wait at a gateway":                 2,
 	"SaaS plans":                        6,
-	"Quota notices":                     2,
+	"Quota notices":                     1,
 	"LLM budget":                        3,
 	"Python middleware":                 3,
 	"Limits in a handler":               1,
 	"Node.js middleware":                1,
 }
 
-var headingOrBlock = regexp.MustCompile("(?ms)^#+ ([^\n]*)$|^```[^\n]*\n(.*?)^```$")
-
 // recipeBlocks returns the code blocks of docs/recipes.md by the heading above them.
 func recipeBlocks(t *testing.T) map[string][]string { return pageBlocks(t, "recipes.md") }
 
 func pageBlocks(t *testing.T, name string) map[string][]string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks, heading := map[string][]string{}, ""
-	for _, m := range headingOrBlock.FindAllStringSubmatch(string(page), -1) {
-		if m[1] != "" {
-			heading = m[1]
-		} else {
-			blocks[heading] = append(blocks[heading], m[2])
-		}
+	blocks := map[string][]string{}
+	for _, b := range manual.Blocks(t, "../../docs/"+name) {
+		blocks[b.Heading] = append(blocks[b.Heading], b.Text)
 	}
 	return blocks
 }

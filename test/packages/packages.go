@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/manual"
 	"github.com/tokenring/tokenring/test/testneed"
 )
 
@@ -34,18 +35,22 @@ func Linked(tb testing.TB, dir string, modules ...string) Project {
 // Installed returns a project that has installed what `make clients` builds. With fromGit, pip builds the last commit instead.
 func Installed(tb testing.TB, dir string, fromGit bool, modules ...string) Project {
 	tb.Helper()
-	p, dist := newProject(tb, dir, append(modules, "pip", "wheel")), tb.TempDir()
-	p.run(tb, testneed.Program(tb, "make"), "-C", root(), "clients", "VERSION=v1.2.3-rc1", "DIST="+dist)
-	source := filepath.Join(dist, "tokenring-1.2.3rc1-py3-none-any.whl")
+	p, clone := newProject(tb, dir, append(modules, "pip", "wheel")), tb.TempDir()
+	testneed.Program(tb, "npm")
+	p.run(tb, testneed.Program(tb, "make"), "-C", root(), "clients", "VERSION=v1.2.3-rc1", "DIST="+filepath.Join(clone, "bin/dist"))
+	readme := filepath.Join(root(), "README.md")
+	pip := manual.Command(tb, readme, "pip install")
 	if fromGit {
 		if _, err := os.Stat(filepath.Join(root(), ".git")); err != nil {
 			testneed.Missing(tb, "a git clone of the repository")
 		}
-		source = "git+file://" + root() + "#subdirectory=transport/client/python"
+		pip = "pip install 'git+file://" + root() + "#subdirectory=transport/client/python'\n"
 	}
-	p.run(tb, p.Python, "-m", "pip", "install", "--no-index", "--no-deps", "--no-build-isolation", "--no-cache-dir", "--target", "site", source)
-	p.run(tb, testneed.Program(tb, "npm"), "install", "--offline", "--no-audit", "--prefix", ".", "--cache", dist,
-		filepath.Join(dist, "tokenring-1.2.3-rc1.tgz"))
+	// The README's commands, made to install into the project without a registry.
+	p.run(tb, "sh", "-ec", `CLONE=$0
+pip() { python3 -m pip "$@" --no-index --no-deps --no-build-isolation --no-cache-dir --target site; }
+npm() { command npm "$@" --offline --no-audit --prefix . --cache "$CLONE"; }
+`+pip+manual.Command(tb, readme, "npm install"), clone)
 	return p
 }
 

@@ -53,6 +53,17 @@ func Commits(tb testing.TB) (all []string) {
 	return all
 }
 
+// Versions returns the version of each released commit.
+func Versions(tb testing.TB) map[string]string {
+	tb.Helper()
+	all := map[string]string{}
+	for _, line := range lines(tb, "commits") {
+		commit, version, _ := strings.Cut(line, " ")
+		all[commit] = version
+	}
+	return all
+}
+
 // Keep fails the test if a name of the list is missing among the names of today's program. With NAMES=add it
 // adds new names to the list.
 func Keep(tb testing.TB, list string, names []string) {

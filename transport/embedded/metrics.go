@@ -20,7 +20,7 @@ func registerProcess(r prometheus.Registerer, version string, buckets *bucket.St
 	dropped := func(kind string, read func(bucket.Stats) uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name:        "tokenring_evictions_total",
-			Help:        "Buckets dropped, by kind. A lossy one was not full, so its key gets a full bucket too early.",
+			Help:        "Evicted buckets, by kind: full (harmless), lossy (usage was lost) or stash (redundant unless another node fails).",
 			ConstLabels: prometheus.Labels{"kind": kind},
 		}, func() float64 { return float64(read(buckets.Stats())) })
 	}
@@ -55,7 +55,7 @@ func registerMembership(r prometheus.Registerer, m *members.Members, links linkC
 	}
 	r.MustRegister(
 		gauge("tokenring_alone",
-			"1 while this node has reached none of its seeds since it started: its clients get each limit once more.", alone),
+			"1 while this node has reached none of its seeds, and so does not share limits.", alone),
 		gauge("tokenring_members_unreached",
 			"Members that do not respond at the address that they advertise. The log names them.",
 			func() int { return len(m.Unreached()) + relayedPeers(links()) }),

@@ -7,7 +7,7 @@
 // Counters in each bucket were chosen over a record of sequence numbers in each partition. Such a record only says
 // whether two copies have diverged; to add them up takes their common ancestor too, which would have to be replicated and
 // stored. It also holds only for a whole partition, whereas transfers are cut short and buckets are evicted.
-// docs/splits.md has the rules.
+// docs/internals/merging.md has the rules.
 package ledger
 
 import (

@@ -1,4 +1,4 @@
-// Package envoy checks the configurations for Envoy in docs/gateways.md, without running Envoy. It is in this module
+// Package envoy checks the configurations for Envoy in docs/gateways, without running Envoy. It is in this module
 // because Envoy's configuration types need modules that the main one does without.
 package envoy
 
@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,39 +25,30 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// The headings of the examples in docs/gateways.md.
+// The files in docs/gateways.
 const (
-	rateLimitExample = "The rate limit filter"
-	extAuthzExample  = "The ext_authz filter"
+	rateLimitExample = "envoy-ratelimit.yaml"
+	rulesExample     = "envoy-rules.yaml"
+	extAuthzExample  = "envoy-ext-authz.yaml"
 )
 
-// blocksUnder returns the YAML blocks under a heading of docs/gateways.md. The last one is Envoy's configuration.
-func blocksUnder(t *testing.T, heading string) (blocks []string) {
+func shipped(t *testing.T, name string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/gateways.md")
+	text, err := os.ReadFile("../../../docs/gateways/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "### "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n##")
-	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		blocks = append(blocks, m[1])
-	}
-	if len(blocks) == 0 {
-		t.Fatalf("docs/gateways.md has no example under %q", heading)
-	}
-	return blocks
+	return string(text)
 }
 
 // An example has all messages of a configuration of Envoy, also those that are packed in a typed_config.
 type example []proto.Message
 
-func exampleUnder(t *testing.T, heading string) example {
+func exampleIn(t *testing.T, file string) example {
 	t.Helper()
-	blocks := blocksUnder(t, heading)
-	e, err := readExample(blocks[len(blocks)-1])
+	e, err := readExample(shipped(t, file))
 	if err != nil {
-		t.Fatalf("%s: %v", heading, err)
+		t.Fatalf("%s: %v", file, err)
 	}
 	return e
 }
@@ -153,7 +143,7 @@ func partOf[M proto.Message](t *testing.T, e example) M {
 
 // The examples are valid, and each kind of mistake in them would be noticed.
 func TestExamplesAreValid(t *testing.T) {
-	for _, c := range []struct{ heading, right, wrong, want string }{
+	for _, c := range []struct{ file, right, wrong, want string }{
 		{extAuthzExample, "failure_mode_allow:", "failure_mode_open:", "unknown field"},
 		{extAuthzExample, ", timeout: 0.25s", "", "Timeout"},
 		{extAuthzExample, "cluster: tokenring", "cluster: limiter", "limiter is not defined"},
@@ -162,11 +152,10 @@ func TestExamplesAreValid(t *testing.T) {
 		{rateLimitExample, "{cluster_name: tokenring}", "{cluster_name: limiter}", "limiter is not defined"},
 		{rateLimitExample, "{cluster: application}", "{cluster: shop}", "shop is not defined"},
 	} {
-		exampleUnder(t, c.heading)
-		blocks := blocksUnder(t, c.heading)
-		_, err := readExample(strings.Replace(blocks[len(blocks)-1], c.right, c.wrong, 1))
+		exampleIn(t, c.file)
+		_, err := readExample(strings.Replace(shipped(t, c.file), c.right, c.wrong, 1))
 		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s with %q in place of %q: error is %v, want one with %q", c.heading, c.wrong, c.right, err, c.want)
+			t.Errorf("%s with %q in place of %q: error is %v, want one with %q", c.file, c.wrong, c.right, err, c.want)
 		}
 	}
 }

@@ -70,7 +70,7 @@ type extAuthz struct {
 // extAuthzFor returns the filter of the manual with another limit in it.
 func extAuthzFor(t *testing.T, node, limit string) extAuthz {
 	t.Helper()
-	e := exampleUnder(t, extAuthzExample)
+	e := exampleIn(t, extAuthzExample)
 	filter := partOf[*authzv3.ExtAuthz](t, e)
 	service := filter.GetHttpService()
 	e.needCluster(t, service.GetServerUri().GetCluster(), 8080, false)
@@ -221,11 +221,11 @@ func descriptorsOf(t *testing.T, host *routev3.VirtualHost, v visit) (all []*com
 }
 
 func TestRateLimitExample(t *testing.T) {
-	e := exampleUnder(t, rateLimitExample)
+	e := exampleIn(t, rateLimitExample)
 	filter, manager := partOf[*filterv3.RateLimit](t, e), partOf[*managerv3.HttpConnectionManager](t, e)
 	e.needCluster(t, filter.GetRateLimitService().GetGrpcService().GetEnvoyGrpc().GetClusterName(), 8081, true)
 	// An hour could end during the test, which would refill the buckets.
-	rules, path := strings.ReplaceAll(blocksUnder(t, rateLimitExample)[0], "hour", "year"), filepath.Join(t.TempDir(), "rules.yaml")
+	rules, path := strings.ReplaceAll(shipped(t, rulesExample), "hour", "year"), filepath.Join(t.TempDir(), "rules.yaml")
 	if err := os.WriteFile(path, []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,47 @@
+# A site behind Envoy 1.33 or later, limited by a named limit. The nodes have the DNS name tokenring, and Envoy in --trusted-proxies.
+# Behind other proxies, set xff_num_trusted_hops to their number.
+static_resources:
+  listeners:
+  - address: {socket_address: {address: 0.0.0.0, port_value: 8000}}
+    filter_chains:
+    - filters:
+      - name: envoy.filters.network.http_connection_manager
+        typed_config:
+          "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+          stat_prefix: site
+          use_remote_address: true
+          route_config:
+            virtual_hosts:
+            - name: site
+              domains: ["*"]
+              routes: [{match: {prefix: /}, route: {cluster: application}}]
+          http_filters:
+          - name: envoy.filters.http.ext_authz
+            typed_config:
+              "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+              failure_mode_allow: true
+              # Every header that a limit uses in "identify". Authorization is always sent.
+              # For "plan_from", add x-plan here only if route_config has "internal_only_headers: [x-plan]",
+              # which removes it from clients' requests, and an earlier filter, such as jwt_authn, sets it.
+              allowed_headers: {patterns: [{exact: x-api-key}]}
+              http_service:
+                server_uri: {uri: "http://tokenring:8080", cluster: tokenring, timeout: 0.25s}
+                path_prefix: /v1/authorize/default/     # the limit; Envoy appends the client's path, which the node ignores
+                authorization_request:
+                  # Only the address that Envoy has determined, never one that the client supplied.
+                  headers_to_add: [{key: x-forwarded-for, value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}]
+                authorization_response:
+                  allowed_client_headers: {patterns: [{prefix: x-ratelimit}, {prefix: ratelimit}, {exact: retry-after}]}
+                  allowed_client_headers_on_success: {patterns: [{prefix: x-ratelimit}, {prefix: ratelimit}]}
+          - name: envoy.filters.http.router
+            typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router}
+  clusters:
+  - name: tokenring
+    type: STRICT_DNS
+    load_assignment:
+      cluster_name: tokenring
+      endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: tokenring, port_value: 8080}}}}]}]
+  - name: application
+    load_assignment:
+      cluster_name: application
+      endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 3000}}}}]}]

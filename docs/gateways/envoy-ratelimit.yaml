@@ -1,0 +1,44 @@
+# A site behind Envoy 1.33 or later, limited by the rules in --envoy-config. The nodes have the DNS name tokenring.
+# Behind other proxies, set xff_num_trusted_hops to their number.
+static_resources:
+  listeners:
+  - address: {socket_address: {address: 0.0.0.0, port_value: 8000}}
+    filter_chains:
+    - filters:
+      - name: envoy.filters.network.http_connection_manager
+        typed_config:
+          "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+          stat_prefix: site
+          use_remote_address: true
+          route_config:
+            internal_only_headers: [x-user]     # removed from clients' requests; an earlier filter, such as jwt_authn, sets it
+            virtual_hosts:
+            - name: site
+              domains: ["*"]
+              routes: [{match: {prefix: /}, route: {cluster: application}}]
+              rate_limits:
+              - actions: [{masked_remote_address: {v6_prefix_mask_len: 64}}]      # also limits requests without x-user
+              - actions: [{request_headers: {header_name: x-user, descriptor_key: user}}]
+          http_filters:
+          - name: envoy.filters.http.ratelimit
+            typed_config:
+              "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
+              domain: shop
+              enable_x_ratelimit_headers: DRAFT_VERSION_03
+              rate_limit_service: {transport_api_version: V3, grpc_service: {envoy_grpc: {cluster_name: tokenring}}}
+          - name: envoy.filters.http.router
+            typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router}
+  clusters:
+  - name: tokenring
+    type: STRICT_DNS
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: {http2_protocol_options: {}}
+    load_assignment:
+      cluster_name: tokenring
+      endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: tokenring, port_value: 8081}}}}]}]
+  - name: application
+    load_assignment:
+      cluster_name: application
+      endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 3000}}}}]}]

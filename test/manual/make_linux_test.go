@@ -1,0 +1,30 @@
+package manual
+
+import (
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/testneed"
+)
+
+// TestMakeRun starts the cluster as the README's first command does, in a copy of the tree without tags. CI runs its second command.
+func TestMakeRun(t *testing.T) {
+	long.Only(t)
+	testneed.Namespaces(t)
+	top, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if out, err := exec.Command("sh", "-c", `tar -C "$0" --exclude=./bin --exclude=./.git --exclude=./test -c . | tar -C "$1" -x`, top, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	shell := exec.Command("bash", "-c")
+	shell.Dir, shell.SysProcAttr = dir, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	blocks := Blocks(t, "../../README.md")
+	blocks[0].Text = blocks[0].Text[:len("make run")] + "\n"
+	Run(t, shell, "PATH=$PATH:/usr/sbin ip link set lo up", append(blocks[:2:2], Block{Language: "sh", Text: `bin/tokenring version | grep -F "$(cat cmd/tokenring/version.txt)"`}))
+}
