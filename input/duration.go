@@ -37,19 +37,19 @@ var units = func() map[string]unit {
 var (
 	// durationPart matches a number with its unit, and what separates it from the next one.
 	durationPart = regexp.MustCompile(`([0-9]*\.?[0-9]+)([\s\p{Zs}]*)(\pL+)(?:,?[\s\p{Zs}]+(?:and )?)?`)
-	clockPart    = regexp.MustCompile(`\b([0-9]+):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)$`)
+	clockPart    = regexp.MustCompile(`(^|\s)(?:([0-9]+)\.)?([0-9]+):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)$`)
 	isoDuration  = regexp.MustCompile(`^P((?:[0-9.]+[YMWD])*)(?:T((?:[0-9.]+[HMS])+))?$`)
 )
 
 // Duration reads a duration like time.ParseDuration, with the further units day (d) of 24 hours, week (w), month (mo) of 31
 // days and year (y) of 366 days. It also accepts words and spaces as in "1 hour 30 min", the form "1 day, 2:30:00" of
-// Python and PostgreSQL, and ISO 8601 as in PT15M.
+// Python and PostgreSQL, 1.02:30:00 of .NET, and ISO 8601 as in PT15M.
 func Duration(s string) (time.Duration, error) {
 	text := strings.TrimSpace(s)
 	if iso := isoDuration.FindStringSubmatch(text); iso != nil {
 		text = strings.ReplaceAll(iso[1], "M", "mo") + strings.ToLower(iso[2])
 	}
-	text = clockPart.ReplaceAllString(text, "${1}h${2}m${3}s")
+	text = clockPart.ReplaceAllString(text, "${1}0${2}d${3}h${4}m${5}s")
 	d, err := time.ParseDuration(durationPart.ReplaceAllStringFunc(text, plainPart))
 	if err != nil {
 		return 0, fmt.Errorf("%.40q is not a duration: expected one such as 100ms, 5s, 1h or 7d", s)

@@ -41,13 +41,14 @@ func TestDurations(t *testing.T) {
 		" 5S ": 5 * time.Second, "1.500s": 1500 * time.Millisecond, "1 month": 31 * day, "2mo": 62 * day, "1y": 366 * day, "5µs": 5 * time.Microsecond,
 		"0:30:00": 30 * time.Minute, "2 days, 1:00:00.5": 49*time.Hour + time.Second/2, // Python
 		"1 mon 1 day 02:00:00": 32*day + 2*time.Hour, // PostgreSQL
+		"7.12:00:00":           7*day + 12*time.Hour, // .NET
 		"PT15M":                15 * time.Minute, "P1M": 31 * day, "P1DT1H30M": day + 90*time.Minute,
 	} {
 		if got, err := Duration(in); err != nil || got != want {
 			t.Errorf("Duration(%q) is %v, %v, want %v", in, got, err, want)
 		}
 	}
-	for _, in := range []string{"", "d", "7", "999999w", "1M", "1H30M", "1h 30", "1 2h", "1,5h", "1.000 days", "1h -30m", "15:00", "1:75:00", "P", "PT", "1 moon"} {
+	for _, in := range []string{"", "d", "7", "999999w", "1M", "1H30M", "1h 30", "1 2h", "1,5h", "1.000 days", "1h -30m", "15:00", "1:75:00", "1.5.1:00:00", "P", "PT", "1 moon"} {
 		if got, err := Duration(in); err == nil || !strings.Contains(err.Error(), "expected one such as") {
 			t.Errorf("Duration(%q) is %v, %v, want an error", in, got, err)
 		}

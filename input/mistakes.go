@@ -47,6 +47,9 @@ var slips = []slip{
 // Mistake returns the mistake because of which a YAML text cannot be read, or nil if it is none of the usual
 // ones. Its message contains nothing of the text.
 func Mistake(text []byte) *LineError {
+	if bytes.Count(text, []byte{0}) > len(text)/4 {
+		return &LineError{1, "seems to be in UTF-16: save the file as UTF-8"}
+	}
 	if at := control.FindIndex(text); at != nil {
 		return &LineError{lineOf(text, at[0]), "has a control character: remove it"}
 	}

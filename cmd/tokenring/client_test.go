@@ -327,8 +327,8 @@ func TestBenchRefuses(t *testing.T) {
 		{"--rate 2.5/s", "expected a whole number"},
 		{"--rate 100000001", "at most 100000000/s"},
 		{"--rate 30/m --batch 6", "--rate: 0.5 checks per second do not fill a batch of 6 in 10s"},
-		{"--protocol udp", `"--protocol" flag: expected http or grpc or client`},
-		{"--spread even", `"--spread" flag: expected uniform or zipf or hot`},
+		{"--protocol udp", `"--protocol" flag: expected http, grpc or client`},
+		{"--spread even", `"--spread" flag: expected uniform, zipf or hot`},
 		{"--addr 127.0.0.1", `"127.0.0.1" is not an address`},
 		{"hot", `unexpected argument "hot": expected only flags`},
 	} {

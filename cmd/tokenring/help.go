@@ -227,7 +227,7 @@ func (c *choice) Type() string   { return "word" }
 
 func (c *choice) Set(s string) error {
 	if s = strings.ToLower(s); !slices.Contains(c.words, s) {
-		return errors.New("expected " + strings.Join(c.words, " or "))
+		return fmt.Errorf("expected %s or %s", strings.Join(c.words[:len(c.words)-1], ", "), c.words[len(c.words)-1])
 	}
 	*c.to = s
 	return nil

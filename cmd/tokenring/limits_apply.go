@@ -71,7 +71,7 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 		}
 	}
 	if n := countMissing(set, after.Limits); n > 0 && !prune {
-		text += fmt.Sprintf("%d limits or overrides that are not in the file stay: --prune deletes them\n", n)
+		text += fmt.Sprintf("limits or overrides that are not in the file and stay: %d; --prune deletes them\n", n)
 	}
 	return show(c, p.format, answer, text)
 }

@@ -13,7 +13,7 @@ import (
 // never is the value of --expires that removes the field.
 const never = "never"
 
-var beginsWithYear = regexp.MustCompile(`^\d{4}-`)
+var hasDate = regexp.MustCompile(`\d{4}-|\pL \d{4}\b|\d \d{4} \d`)
 
 // resolveExpiry turns a duration in --expires into a time, since nodes store only times. The node validates dates and
 // times.
@@ -21,11 +21,11 @@ func (e *edit) resolveExpiry(now time.Time) error {
 	typed := e.values.Expires
 	d, err := limits.ParseLifetime(*typed)
 	switch {
-	case !e.flags.Changed("expires") || *typed == never || beginsWithYear.MatchString(*typed):
+	case !e.flags.Changed("expires") || *typed == never || hasDate.MatchString(*typed):
 		return nil
 	case err != nil:
 		return fmt.Errorf("--expires: %q is neither a positive duration nor a time: expected a duration such as 24h or 7d, "+
-			"a date such as 2027-03-01, a time with its zone, or never", *typed)
+			"a date such as 2027-03-01, a time such as 2027-03-01T18:00Z, or never", *typed)
 	}
 	// Rounding up to whole seconds keeps a short duration in the future.
 	*typed = now.Add(d).Add(time.Second - 1).UTC().Format(time.RFC3339)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -142,6 +143,8 @@ func (ff *fieldFlags) validate() error {
 			return fmt.Errorf("--%[1]s and --unset %[1]s are mutually exclusive", f.Flag())
 		case v.Text != nil && **v.Text == "" && f.Name != "rate": // an empty --rate removes the rate
 			return fmt.Errorf("--%s is empty: %s", f.Flag(), f.Allowed)
+		case v.JSON && f.Name != "notify_at" && !json.Valid([]byte(**v.Text)):
+			return fmt.Errorf("--%s is not valid JSON: expected %s", f.Flag(), strings.ReplaceAll(f.Usage, "`", ""))
 		case f.Name == "concurrent" && **v.Number < 1:
 			return errors.New("--concurrent: expected at least 1; to deny everything, use --burst 0")
 		case (f.Name == "max_wait" || f.Name == "lockout") && (**v.Text == "0" || **v.Text == "0s"):

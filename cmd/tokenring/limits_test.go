@@ -101,7 +101,7 @@ func TestLimitsSet(t *testing.T) {
 		{"open --key k --burst 5", "! rate: is missing: expected N/s"},
 		{"api --rate 100", `! rate: "100" is not a rate: the period is missing`},
 		{"api --identify cookie", `! identify: "cookie" does not identify a client: expected ip or header:Name`},
-		{"api --on-failure open", `! invalid argument "open" for "--on-failure" flag: expected allow or deny or local or redis or default`},
+		{"api --on-failure open", `! invalid argument "open" for "--on-failure" flag: expected allow, deny, local, redis or default`},
 		{"api --unlimited --burst 3", "! --burst and --unlimited are mutually exclusive"},
 		{"api --key= --burst 3", "! --key is empty"},
 		{"api --identify=", "! --identify is empty: expected ip or header:Name"},
@@ -232,7 +232,7 @@ func TestLimitsApply(t *testing.T) {
 	addr, r := startRegistry(t, someLimits)
 	for _, c := range []struct{ args, want string }{
 		{"l.yaml", "api: overrides: 2 new, 0 changed, 0 deleted\nnew: 1/s, burst 1 (new)\nnew: overrides: 1 new, 0 changed, 0 deleted\n" +
-			"plain: 20/s, burst 20 (before: 10/s, burst 10)\n3 changed, 5 as before\n5 limits or overrides that are not in the file stay: --prune deletes them\n"},
+			"plain: 20/s, burst 20 (before: 10/s, burst 10)\n3 changed, 5 as before\nlimits or overrides that are not in the file and stay: 5; --prune deletes them\n"},
 		{"l.yaml --prune", "dropped: api: key \"user:1\": 100/m, burst 50\ndropped: banned: burst 0\ndropped: blocked: 100/m, burst 0\n" +
 			"dropped: never: 0, burst 5\ndropped: open: unlimited, identify header:X-User-Id, shadow\n" +
 			"api: overrides: 0 new, 0 changed, 1 deleted\nbanned: deleted\nblocked: deleted\nnever: deleted\nopen: deleted\n5 changed, 3 as before\n"},

@@ -43,16 +43,19 @@ func TestMixedUpFiles(t *testing.T) {
 	const secret = "a76b8f3f6727b9dc1e67eab81c849b65"
 	const list = "tokens:\n  - {name: billing, token: " + secret + ", may: [key]}\n"
 	for name, content := range map[string]string{
-		"tokens.yaml": "anonymous: false\n" + list,
-		"unsaid.yaml": "# for billing\n" + list,
-		"tokens.json": `{"tokens": [{"name": "a", "token": "` + secret + `", "may": ["admin"]}], "anonymous": true}`,
-		"utf16.yaml":  inUTF16("anonymous: true\r\n" + list),
-		"pasted.yaml": "anonymous:\u00a0false\n" + list,
-		"indent.yaml": "anonymous: false\n" + strings.Replace(list, "  - ", "\u00a0 - ", 1),
-		"broken.yaml": strings.Replace(list, "may: [key]}", "may: [key}", 1),
-		"config.yaml": "tokens: tokens.yaml\n",
-		"limits.yaml": "limits: [{name: api, rate: 5/s}]\n",
-		"envoy.yaml":  domainFile("shop", "5"),
+		"tokens.yaml":  "anonymous: false\n" + list,
+		"unsaid.yaml":  "# for billing\n" + list,
+		"tokens.json":  `{"tokens": [{"name": "a", "token": "` + secret + `", "may": ["admin"]}], "anonymous": true}`,
+		"utf16.yaml":   inUTF16("anonymous: true\r\n" + list),
+		"pasted.yaml":  "anonymous:\u00a0false\n" + list,
+		"indent.yaml":  "anonymous: false\n" + strings.Replace(list, "  - ", "\u00a0 - ", 1),
+		"broken.yaml":  strings.Replace(list, "may: [key]}", "may: [key}", 1),
+		"capital.yaml": "T" + list[1:],
+		"swapped.yaml": "tokens: [{name: " + secret + ", token: billing, may: [key]}]",
+		"may.yaml":     strings.Replace(list, "[key]", "["+secret+"]", 1),
+		"config.yaml":  "tokens: tokens.yaml\n",
+		"limits.yaml":  "limits: [{name: api, rate: 5/s}]\n",
+		"envoy.yaml":   domainFile("shop", "5"),
 	} {
 		file(t, name, content)
 	}
@@ -63,7 +66,10 @@ func TestMixedUpFiles(t *testing.T) {
 		{"validate unsaid.yaml", 0, "valid: 1 token, anonymous: true", "warning: unsaid.yaml:1: anonymous is missing"},
 		{"validate pasted.yaml", 1, "", "pasted.yaml:1: has a no-break or other special space"},
 		{"validate indent.yaml", 1, "", "indent.yaml:3: has a no-break or other special space"},
-		{"validate broken.yaml", 1, "", "expected a list tokens"},
+		{"validate broken.yaml", 1, "", "is not valid YAML"},
+		{"validate capital.yaml", 1, "", `"Tokens" is not a field: expected a list under tokens:`},
+		{"validate swapped.yaml", 1, "", `tokens[0] ("..."): token: expected 16`},
+		{"validate may.yaml", 1, "", `may: "..." is not a permission`},
 		{"validate config.yaml", 0, "valid: settings file", ""},
 		{"serve --tokens pasted.yaml", 1, "", "pasted.yaml:1: has a no-break"},
 		{"serve --config limits.yaml", 1, "", "limits.yaml:1: limits: belongs in a file for --limits, not in a settings file"},
@@ -91,6 +97,9 @@ func TestMixedUpLimitAndKey(t *testing.T) {
 		{"check user:1 vendor", 2, "", `"user:1" is not the name of a limit: expected the limit before the key, as in tokenring check vendor KEY`},
 		{"key show user:1 vendor", 1, "", "as in tokenring key show vendor KEY"},
 		{"key grant alice vendor 5", 1, "", "The limit comes before the key"},
+		{"limits set vendor --plans {pro:{rate:5/s}}", 1, "", "--plans is not valid JSON: expected all plans as a JSON object"},
+		{"limits set vendor --key k --burst 1 --expires 18:00:00", 1, "", "is neither a positive duration nor a time"},
+		{"events --since 2026-12-29T14:00:00", 1, "", "has no time zone"},
 		{"check alice vendor", 2, "", "The limit comes before the key"},
 	})
 	stop()

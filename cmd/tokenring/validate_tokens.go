@@ -15,7 +15,8 @@ import (
 
 // tokensField finds a field that only a tokens file has. In a settings file, tokens is a path. It searches the text, since a file with
 // a syntax error must not go to the other parsers, whose errors may quote a token.
-var tokensField = regexp.MustCompile(`(?m)(?:^|\A\s*\{\s*)["']?(?:anonymous["']?\s*:|tokens["']?\s*:(?:[\s\p{Zs}]|#.*)*(?:\[|-[\s\p{Zs}]))`)
+var tokensField = regexp.MustCompile(`(?m)(?:^|\A\s*\{\s*)["']?(?:anonymous["']?\s*:|tokens["']?\s*:(?:[\s\p{Zs}]|#.*)*(?:\[|-[\s\p{Zs}]))` +
+	`|^[^#\n]*\bmay["']?\s*:`)
 
 func isTokensFile(data []byte) bool {
 	text, _ := input.Text(data)

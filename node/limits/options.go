@@ -19,6 +19,9 @@ const (
 // ParseLifetime parses for how long a ban, a grant or a temporary override lasts, such as 7d or "7 days".
 func ParseLifetime(s string) (time.Duration, error) {
 	const longest = 100 * 365 * 24 * time.Hour
+	if timeOfDay.MatchString(s) {
+		return 0, fmt.Errorf("%s may be a duration or a time of day: expected a duration with units, such as 1h30m", quote(s))
+	}
 	if d, err := parseHold(s); err == nil && d <= longest {
 		return d, nil
 	}

@@ -15,7 +15,7 @@ import (
 
 const (
 	maxPlans     = 100
-	plansAllowed = "expected a mapping of names to numbers, such as {pro: {quota: 100000/month}}"
+	plansAllowed = "expected a mapping of names to parameters, such as {pro: {quota: 100000/month}}"
 )
 
 // ParsePlans reads Spec.Plans or ExtraTerms.Plans: a JSON object with the fields of each plan by its name, or "" for none.

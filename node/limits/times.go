@@ -2,6 +2,7 @@ package limits
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -14,7 +15,12 @@ const expiresAllowed = "expected a time with its zone such as 2027-03-01T00:00:0
 const firstYear, lastYear = 1971, 2261
 
 // spelledTime matches a date and a time of day in upper case, then an offset, the abbreviation of a zone, or both.
-var spelledTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?(?:(?:UTC|GMT)?([+-]\d\d):?(\d\d)?)? ?([A-Z]{1,5})?$`)
+var spelledTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?(?:(?:UTC|GMT)?([+-])(\d\d?)(?::?(\d\d))?)? ?([A-Z]{1,5})?$`)
+
+// withMonthName matches the forms of date, of HTTP and of JavaScript: the time of day and its zone, amid or after the date.
+var withMonthName = regexp.MustCompile(`^([A-Z]{3},? .*) (\d\d:\d\d:\d\d \S+)( \d{4})?(?: \(.*\))?$`)
+
+var timeOfDay = regexp.MustCompile(`^\s*\d\d?:\d\d(:\d\d)?\s*$`)
 
 // zoneOffsets has the abbreviations that mean one offset everywhere. CST, IST and PST, for example, do not.
 var zoneOffsets = map[string]string{
@@ -23,8 +29,8 @@ var zoneOffsets = map[string]string{
 	"NZDT": "+13:00", "EST": "-05:00", "EDT": "-04:00", "MST": "-07:00", "MDT": "-06:00", "PDT": "-07:00",
 }
 
-// ParseExpires reads the field expires: a date, or a time with its zone as in RFC 3339 or as PostgreSQL, Python, Go and the
-// commands print it. The result does not depend on the zone of this machine.
+// ParseExpires reads the field expires: a date, or a time with its zone as in RFC 3339 or as PostgreSQL, Python, Go, JavaScript, date
+// and the commands print it. The result does not depend on the zone of this machine.
 func ParseExpires(s string) (time.Time, error) {
 	at, err := time.Parse(time.RFC3339, s) // what nodes store
 	if err != nil {
@@ -38,12 +44,19 @@ func ParseExpires(s string) (time.Time, error) {
 
 func parseSpelledTime(s string) (time.Time, error) {
 	layout, text := time.DateOnly, strings.ToUpper(strings.Join(strings.Fields(s), " "))
+	if found := withMonthName.FindStringSubmatch(text); found != nil {
+		for _, form := range []string{"Mon Jan 2 2006", "Mon, 2 Jan 2006"} {
+			if day, err := time.Parse(form, found[1]+found[3]); err == nil {
+				text = day.Format(time.DateOnly) + " " + found[2]
+			}
+		}
+	}
 	if found := spelledTime.FindStringSubmatch(text); found != nil {
-		hours, minutes, zone := found[4], found[5], found[6]
+		sign, hours, minutes, zone := found[4], found[5], found[6], found[7]
 		offset := zoneOffsets[zone]
 		switch {
 		case hours != "":
-			offset = hours + ":" + cmp.Or(minutes, "00")
+			offset = fmt.Sprintf("%s%02s:%02s", sign, hours, minutes)
 		case zone == "":
 			return time.Time{}, fmt.Errorf("%s has no time zone: expected UTC or an offset such as +01:00 after it", quote(s))
 		case offset == "":
@@ -52,7 +65,9 @@ func parseSpelledTime(s string) (time.Time, error) {
 		layout, text = time.RFC3339, found[1]+"T"+found[2]+cmp.Or(found[3], ":00")+offset
 	}
 	at, err := time.Parse(layout, text)
-	if err != nil {
+	if wrong, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(wrong.Message, "out of range") {
+		return time.Time{}, fmt.Errorf("%s is not a time%s", quote(s), wrong.Message)
+	} else if err != nil {
 		return time.Time{}, fmt.Errorf("%s is not a time: %s", quote(s), expiresAllowed)
 	}
 	return at, nil

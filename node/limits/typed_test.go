@@ -16,6 +16,8 @@ var typed = []struct {
 		"2127-03-01 12:00:00+00:00", "2127-03-01T13:00:00+0100", "2127-03-01 12:00:00.000000+00:00", // Python
 		"2127-03-01 12:00:00 UTC", "2127-03-01 13:00:00 CET", "2127-03-01 06:00:00 -0600", "2127-03-01 15:00:00 +03", // the commands
 		"2127-03-01 06:00:00 -0600 CST", "2127-03-01T12:00:00.000Z", "2127-03-01T12:00Z", "2127-03-01t12:00:00z", " 2127-03-01\u00a013:00 UTC+01:00 ",
+		"Sat Mar  1 12:00:00 UTC 2127", "Sat, 01 Mar 2127 12:00:00 GMT", "Sat Mar 01 2127 13:00:00 GMT+0100 (Central European Standard Time)",
+		"2127-03-01 14:00 GMT+2", "2127-03-01 17:30 UTC+5:30",
 	}},
 	{"quota: 5/month, keep_usage: %q", "31d", []string{"1 month", "1mo", "1 mon", "P1M", "31 Days", "4 weeks 3 days"}},
 	{"rate: 5/s, lockout: %q", "1h30m", []string{"1h 30m", "90 minutes", "1 hour and 30 minutes", "1:30:00", "PT1H30M", "1.5 H"}},
@@ -56,7 +58,7 @@ func TestAmbiguousValuesNameTheCause(t *testing.T) {
 		fmt.Sprintf(override, "2127-03-01 12:00:00"):     "has no time zone",
 		fmt.Sprintf(override, "2127-03-01 12:00:00 IST"): "ambiguous time zone: expected UTC or an offset such as +01:00 in place of IST",
 		fmt.Sprintf(override, "2127-03-01 11:00 PM"):     "in place of PM",
-		fmt.Sprintf(override, "2127-02-30 12:00Z"):       "is not a time",
+		fmt.Sprintf(override, "2127-02-30 12:00Z"):       "day out of range",
 		fmt.Sprintf(override, "01/03/2127"):              "is not a time",
 		"quota: 5/2 months":                              "has no fixed length",
 		"quota: 5/1 month 2 days":                        "has no fixed length",
@@ -76,5 +78,12 @@ func TestMinuteInPlaceOfMonthIsNamed(t *testing.T) {
 		if w := parse(t, "limits: [{name: a, "+fields+"}]").Warnings(); len(w) != 1 || !strings.Contains(w[0].Message, "m is a minute") {
 			t.Errorf("%s: warnings %v", fields, w)
 		}
+	}
+}
+
+// Where a time may be given in place of a duration, 18:00:00 could be either.
+func TestTimeOfDayIsNoLifetime(t *testing.T) {
+	if d, err := ParseLifetime("18:00:00"); err == nil || !strings.Contains(err.Error(), "time of day") {
+		t.Errorf("18:00:00 is %v, %v", d, err)
 	}
 }

@@ -75,7 +75,7 @@ func TestWrongEnvoyRules(t *testing.T) {
 		"{envoyRules: [{domain: a}], settings: null}":                                    "needs settings.envoy-callers",
 		"envoyRules: [{descriptors: []}]":                                                "domain",
 		// Helm has made the number 7 of it, which no request would match.
-		"envoyRules: [{domain: a, descriptors: [{key: b, value: 007}]}]": "expected string",
+		"envoyRules: [{domain: a, descriptors: [{key: b, value: 007}]}]": "want string",
 	} {
 		needRefusal(t, values, want)
 	}

@@ -108,5 +108,8 @@ func parseSince(s string) (time.Time, error) {
 			return at, nil
 		}
 	}
+	if _, err := limits.ParseExpires(s); strings.Contains(s, "-") && strings.Contains(s, ":") { // its error names the cause
+		return time.Time{}, fmt.Errorf("since: %w", err)
+	}
 	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected one such as 2h, or a time with its zone such as 2027-03-01T09:00:00Z", request.Quote(s))
 }

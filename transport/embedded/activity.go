@@ -84,7 +84,7 @@ func (n *Node) saveEvents() error {
 
 func (p *problems) events(c *Config) {
 	if !c.NoEvents {
-		inRange(p, fatal, "Events", c.Events, time.Second, longestEvents, "such as 24h or 7d, from 1s to 30d, or 0 for no events")
+		inRange(p, fatal, "Events", c.Events, time.Second, longestEvents, "one such as 24h or 7d, from 1s to 30d, or 0 for no events")
 	}
 	for _, name := range c.LogEvents {
 		if kind, err := events.ParseType(name); err != nil {

@@ -223,7 +223,7 @@ func (p *problems) numbers(c *Config) {
 	if c.Data != nil {
 		negative = fatal
 	}
-	inRange(p, negative, "Snapshot", c.Snapshot, time.Second, math.MaxInt64, "such as 30s or 5m, at least 1s")
+	inRange(p, negative, "Snapshot", c.Snapshot, time.Second, math.MaxInt64, "one such as 30s or 5m, at least 1s")
 }
 
 // inRange adds a problem if v is not from least to most. negative is its severity if v is below 0.

@@ -116,6 +116,9 @@ func (t *Tokens) Replace(file []byte) error {
 	next := &grants{anonymous: anonymous, unsaid: content.Anonymous.IsZero(), known: map[[sha256.Size]byte]*grant{}}
 	for i, e := range content.Tokens {
 		if err := next.add(e); err != nil {
+			if len(e.Token) < shortestToken { // the name may be the token
+				e.Name = unlessToken(e.Name)
+			}
 			return fmt.Errorf("read tokens: %w", at(e.line, "tokens[%d] (%q): %v", i, e.Name, err))
 		}
 	}
@@ -142,6 +145,9 @@ func decode(file []byte) (*tokensFile, error) {
 	if err := d.Decode(&content); err != nil && !errors.Is(err, io.EOF) {
 		if mistake := input.Mistake(file); mistake != nil {
 			return nil, mistake
+		}
+		if _, readable := errors.AsType[*yaml.TypeError](err); !readable {
+			return nil, fault(err, "is not valid YAML from about here on, so check its quotes and brackets: "+wantedFile)
 		}
 		return nil, fault(err, wantedFile)
 	}
@@ -180,7 +186,7 @@ func decode(file []byte) (*tokensFile, error) {
 	}
 }
 
-const wantedFile = "expected a list tokens, of which each has name, token and a list may, and perhaps anonymous: true or false"
+const wantedFile = "expected a list under tokens:, with entries such as - {name: billing, token: TOKEN, may: [key]}, and optionally anonymous: true or false"
 
 func at(line int, format string, args ...any) error {
 	return &input.LineError{Line: line, Message: fmt.Sprintf(format, args...)}
@@ -202,6 +208,14 @@ func fault(err error, wanted string) error {
 	return at(line, "%s", wanted)
 }
 
+// unlessToken returns a text of the file for an error, or a stand-in if it is long enough to be a misplaced token.
+func unlessToken(text string) string {
+	if len(text) >= shortestToken {
+		return "..."
+	}
+	return text
+}
+
 func (g *grants) add(e entry) error {
 	const random = "as openssl rand -hex 24 makes them"
 	if n := len(e.Token); n < shortestToken || n > longestToken ||
@@ -209,11 +223,11 @@ func (g *grants) add(e entry) error {
 		return fmt.Errorf("token: expected %d to %d printable characters without spaces, %s", shortestToken, longestToken, random)
 	}
 	if placeholder.MatchString(e.Token) {
-		return errors.New("token: this is one of an example or a template, which everybody knows: expected random characters, " + random)
+		return errors.New("token: is a placeholder from an example or a template: expected random characters, " + random)
 	}
 	for _, right := range e.May {
 		if right != MayCheck && right != MayKey && right != MayRead && right != MaySupport && right != MayAdmin {
-			return fmt.Errorf("may: %q is not a permission: %s", right, rightsWanted)
+			return fmt.Errorf("may: %q is not a permission: %s", unlessToken(string(right)), rightsWanted)
 		}
 	}
 	if len(e.May) == 0 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -77,7 +78,7 @@ func setDuration(to *time.Duration, v string, least, most time.Duration) error {
 }
 
 func setNumber(to *int, v string, least, most int) error {
-	n, err := input.Int(v)
+	n, err := limits.ParseNumber(v)
 	if unclear, ok := errors.AsType[*input.ThousandsError](err); ok {
 		return unclear
 	}
