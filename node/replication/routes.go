@@ -7,33 +7,18 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// routes has the route of each partition. Every check reads one, so that takes no lock. The routes lie in blocks,
-// and a change replaces a block: partitions move by the thousand when a node joins, and a copy of all routes for
-// each would leave hundreds of megabytes to the garbage collector.
-type routes [(ring.Partitions + blockRoutes - 1) / blockRoutes]atomic.Pointer[routeBlock]
-
-const blockRoutes = 32
-
-type routeBlock [blockRoutes]ownership.Route
+// routes has the route of each partition. Every check reads one, so that takes no lock. Each has its own pointer, since
+// partitions move by the thousand when a node joins, and a copy of more routes for each would be mostly garbage.
+type routes [ring.Partitions]atomic.Pointer[ownership.Route]
 
 func (r *routes) init() {
-	for b := range r {
-		block := new(routeBlock)
-		for i := range block {
-			block[i].Partition = b*blockRoutes + i
-		}
-		r[b].Store(block)
+	all := make([]ownership.Route, len(r))
+	for i := range all {
+		all[i].Partition = i
+		r[i].Store(&all[i])
 	}
 }
 
-func (r *routes) of(partition int) ownership.Route {
-	return r[partition/blockRoutes].Load()[partition%blockRoutes]
-}
+func (r *routes) of(partition int) ownership.Route { return *r[partition].Load() }
 
-// set replaces one route. Calls must not overlap.
-func (r *routes) set(to ownership.Route) {
-	at := &r[to.Partition/blockRoutes]
-	next := *at.Load()
-	next[to.Partition%blockRoutes] = to
-	at.Store(&next)
-}
+func (r *routes) set(to ownership.Route) { r[to.Partition].Store(&to) }

@@ -14,10 +14,14 @@ import (
 func TestBallastIsNotResident(t *testing.T) {
 	runtime.KeepAlive(bytes.Repeat([]byte{1}, 2*minGarbage))
 	runtime.GC()
-	ballast := wholePages(newBallast(0))
-	pages := make([]byte, len(ballast)/os.Getpagesize())
-	if _, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&ballast[0])), uintptr(len(ballast)), uintptr(unsafe.Pointer(&pages[0]))); errno != 0 {
-		t.Fatal(errno)
+	var pages []byte
+	for _, piece := range newBallast(0) {
+		piece = wholePages(piece)
+		state := make([]byte, len(piece)/os.Getpagesize())
+		if _, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&piece[0])), uintptr(len(piece)), uintptr(unsafe.Pointer(&state[0]))); errno != 0 {
+			t.Fatal(errno)
+		}
+		pages = append(pages, state...)
 	}
 	if resident := bytes.Count(pages, []byte{1}); resident > len(pages)/8 { // a huge page may reach into each end
 		t.Errorf("%d of %d pages are resident", resident, len(pages))

@@ -58,7 +58,7 @@ type memoryBound struct {
 	given   bool  // by --max-memory, so the cgroup does not change it
 	cgroup  int64 // 0 for none
 	ceiling int64 // GOMEMLIMIT, which stays if it is lower
-	ballast []byte
+	ballast ballast
 	log     *slog.Logger
 }
 

@@ -16,11 +16,21 @@ const minGarbage = 64 << 20
 // newBallast makes the garbage collector wait for that: it waits until the heap has doubled. The ballast makes
 // the heap larger, but takes no memory, since nothing writes to it. It counts against Go's memory limit though, so
 // it is smaller under a bound of less than 1 GiB.
-func newBallast(maxMemory int64) []byte {
-	ballast := make([]byte, min(cmp.Or(maxMemory/16, minGarbage), minGarbage))
-	discard(ballast) // the runtime has written zeros to all of it if it overlaps memory that was used before
-	return ballast
+func newBallast(maxMemory int64) ballast {
+	b := make(ballast, min(cmp.Or(maxMemory/16, minGarbage), minGarbage)/ballastPiece)
+	for i := range b {
+		b[i] = make([]byte, ballastPiece)
+		discard(b[i])
+	}
+	return b
 }
+
+// A ballast is in pieces, because the runtime writes zeros to all of an allocation that overlaps memory which was used before.
+type ballast [][]byte
+
+const ballastPiece = 1 << 20 // bytes
+
+func (b ballast) bytes() int { return len(b) * ballastPiece }
 
 const (
 	lookEvery = 10 * time.Second
@@ -33,7 +43,7 @@ const (
 // run follows the cgroup, and returns memory to the system while the node is idle, until ctx ends. An idle node would make
 // minGarbage only after minutes, and keep all that it needed to start.
 func (b *memoryBound) run(ctx context.Context, resize func(bytes int64)) {
-	before := readMemory(len(b.ballast))
+	before := readMemory(b.ballast.bytes())
 	for cgroup, heap := time.Tick(cgroupEvery), time.Tick(lookEvery); ; {
 		select {
 		case <-ctx.Done():
@@ -41,7 +51,7 @@ func (b *memoryBound) run(ctx context.Context, resize func(bytes int64)) {
 		case <-cgroup:
 			b.follow(resize)
 		case <-heap:
-			now := readMemory(len(b.ballast))
+			now := readMemory(b.ballast.bytes())
 			if now.isIdle(before) {
 				debug.FreeOSMemory()
 			}

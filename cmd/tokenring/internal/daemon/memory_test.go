@@ -10,7 +10,7 @@ func TestMemoryOfAnIdleNode(t *testing.T) {
 	ballast := newBallast(0)
 	defer runtime.KeepAlive(ballast)
 	debug.FreeOSMemory()
-	start := readMemory(len(ballast))
+	start := readMemory(ballast.bytes())
 	if start.isIdle(start) {
 		t.Errorf("there is nothing to give back, but %+v", start)
 	}
@@ -18,15 +18,15 @@ func TestMemoryOfAnIdleNode(t *testing.T) {
 		garbage := make([]byte, 1<<20)
 		runtime.KeepAlive(garbage)
 	}
-	busy := readMemory(len(ballast))
+	busy := readMemory(ballast.bytes())
 	if busy.isIdle(start) {
 		t.Errorf("the node is busy: %+v after %+v", busy, start)
 	}
-	if later := readMemory(len(ballast)); !later.isIdle(busy) {
+	if later := readMemory(ballast.bytes()); !later.isIdle(busy) {
 		t.Errorf("40 MB of garbage are not worth anything: %+v, %d unused", later, later.unused())
 	}
 	debug.FreeOSMemory()
-	if left := readMemory(len(ballast)).unused(); left > worthwhile {
+	if left := readMemory(ballast.bytes()).unused(); left > worthwhile {
 		t.Errorf("%d bytes are unused after a collection", left)
 	}
 }
