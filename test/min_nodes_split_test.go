@@ -250,7 +250,8 @@ func (r *cutRecord) assessQuota(t *testing.T) {
 
 // assessUsage wants each key to have used what it was allowed. A check that the policy denied can count as well, if it
 // was in flight at the cut: it may have reached its owner, whose answer was lost. If only one direction is cut, checks
-// go on arriving until the nodes notice.
+// go on arriving until the nodes notice. The last check of a key that times out in the majority may have reached the new owner
+// too, if its claim ends just then.
 func (r *cutRecord) assessUsage(t *testing.T, oneWay bool) {
 	t.Helper()
 	lastArrival := r.done
@@ -259,12 +260,18 @@ func (r *cutRecord) assessUsage(t *testing.T, oneWay bool) {
 	}
 	allowed, inFlight := map[string]int64{}, map[string]int64{}
 	var sum, doubtful, counted int64
+	lastTimeout := map[string]time.Time{}
+	for _, s := range r.samples {
+		if s.answer.Degraded && s.took >= budget && !r.isStopped(s.asked) && s.at.After(lastTimeout[s.key]) {
+			lastTimeout[s.key] = s.at
+		}
+	}
 	for _, s := range r.samples {
 		switch {
 		case s.answer.Allowed:
 			allowed[s.key]++
 			sum++
-		case s.answer.Degraded && (s.overlaps(r.begin, lastArrival) || r.nearStall(s)):
+		case s.answer.Degraded && (s.overlaps(r.begin, lastArrival) || r.nearStall(s) || s.at.Equal(lastTimeout[s.key])):
 			inFlight[s.key]++
 			doubtful++
 		}
@@ -273,7 +280,9 @@ func (r *cutRecord) assessUsage(t *testing.T, oneWay bool) {
 	for _, a := range awaitDecided(t, r.c.Nodes()[0], looks) {
 		extra := a.Used - allowed[a.Key]
 		if counted += extra; extra < 0 || extra > inFlight[a.Key] {
-			t.Errorf("%s has used %d, want the %d that were allowed, and at most %d denied checks in flight", a.Key, a.Used, allowed[a.Key], inFlight[a.Key])
+			degraded := slices.DeleteFunc(slices.Clone(r.samples), func(s sample) bool { return !s.answer.Degraded || s.took < budget/10 })
+			t.Errorf("%s has used %d, want the %d that were allowed, and at most %d denied checks in flight. Those that waited:\n%s",
+				a.Key, a.Used, allowed[a.Key], inFlight[a.Key], checksOf(a.Key, degraded, []fall{{victim: "the zone", at: r.begin, done: r.done}}))
 		}
 	}
 	t.Logf("%d allowed, %d used after healing: %d of %d denied checks in flight were counted", sum, sum+counted, counted, doubtful)
