@@ -73,13 +73,13 @@ test: ## Runs the tests without the long ones, and lists those that lack a progr
 
 .PHONY: test-long
 test-long: ## Runs the long system tests and the long simulation: ten minutes
-	@test/parts.sh $(MAKE) test-simulation-long test-system-long
+	@test/parts.sh $(MAKE) test-simulation-long test-simulation-race test-system-long
 
 .PHONY: test-all
 test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
 	@$(MAKE) --no-print-directory --keep-going test test-long RACE=1
 
-.PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long
+.PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long test-simulation-race
 test-unit:
 	@go test -vet=off -short -p 3 -parallel 4 $(UNIT)
 
@@ -92,7 +92,8 @@ test-norace:
 test-system: test-binary
 	@$(SIDE_BY_SIDE) -short $(ARGS) $(SYSTEM)
 
-# The namespaces of the tests have no network, so the first two commands download what the tests build.
+# The namespaces of the tests have no network, so the first two commands download what the tests build. The second also
+# fills the build cache, so that no compiler takes the CPU from running nodes.
 test-system-long: test-binary
 	@go tool -modfile=test/tools/go.mod -n govulncheck >/dev/null
 	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/harness
@@ -104,6 +105,8 @@ test-simulation:
 # In .ci/run, these get only the CPU time that other tests leave.
 test-simulation-long:
 	$(SIMULATE) -timeout 2h
+
+test-simulation-race:
 	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds 6
 
 .PHONY: upgrade

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 var (
@@ -29,6 +30,7 @@ const recordingFile = "testdata/recording.txt"
 // has a digest of each history. To see a difference, compare the output of -history N at both commits. After an intended
 // change, run the test with -record.
 func TestRecording(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	var digests []string
 	for seed := 1; seed <= 240; seed++ {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/redistest"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/admin"
@@ -294,6 +295,7 @@ func (r *customerRun) compareReport(m *customerModel) {
 
 // I15: after any commands, requests, reloads, restarts and expiries, each key has what the edits that name it have given it.
 func TestEditsChangeOnlyWhatTheyName(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	seeds := 3
 	if testing.Short() {
 		seeds = 1

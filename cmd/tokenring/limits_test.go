@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
@@ -167,6 +168,7 @@ func TestLimitsGet(t *testing.T) {
 
 // If a limit has many overrides, the limit stays in sight, and the last line says how many are not shown.
 func TestManyOverrides(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	var file strings.Builder
 	file.WriteString("limits:\n- name: api\n  rate: 1/s\n  overrides:\n")
 	for i := range 10_000 {

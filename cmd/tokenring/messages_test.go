@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
 func TestMessagesSayExpected(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	other, seen := regexp.MustCompile(`\bwants?\b`), 0
 	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "../../test/") {

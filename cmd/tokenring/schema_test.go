@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/generated"
 )
 
@@ -118,6 +119,7 @@ func schemaChecker(t *testing.T) func(string) error {
 
 // The schema accepts what the parser accepts. It refuses each field where the parser never takes it, and with a value of nonsense.
 func TestSchemaAgreesWithTheParser(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	values := strings.Split(`0|5|17|5.0|"5"|10k|"10,000"|true|"false"|yes|Off|null|[]|{}|5/s|"5 PER 15 min"|1.5k/Month|100/month|60s|1h 30m|PT15M|"0:30:00"|.5h|`+
 		`1 month|UTC|Europe/Berlin|DENY|local|IP|"header: X-A"|pro|2127-03-01|"2127-03-01 12:00:00+00"|"Sat, 01 Mar 2127 12:00:00 GMT"|[80, 100]|["80%"]|"80,100"|{pro: {quota: 5/month}}|{plan: pro}|{burst: 0}`, "|")
 	const billed = "{name: a, quota: 1/month, anchor_day: 1, plans: {pro: {unlimited: true}}"

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/alloc"
 )
 
 // documented is the limits file in the documentation.
@@ -294,6 +295,7 @@ func TestParseMergesOnce(t *testing.T) {
 
 // A file of some kilobytes must not take gigabytes of memory or minutes of time.
 func TestParseBoundsAliases(t *testing.T) {
+	alloc.SkipUnderRace(t)
 	const many = 1500
 	repeat := func(format string) string {
 		var b strings.Builder

@@ -17,4 +17,5 @@ func TestReleasesBuild(t *testing.T) {
 			t.Errorf("run %s: %v: %s", commit, err, out)
 		}
 	}
+	harness.New(t, harness.Config{Unsteady: true}) // builds the binary with a patched clock, which takes minutes the first time
 }
