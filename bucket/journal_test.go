@@ -120,10 +120,10 @@ func TestCopiesOutOfOrder(t *testing.T) {
 	l := mustLimit(t, 0, 0, 5)
 	for name, disturb := range map[string]func(*Store){
 		"a bucket is dropped for expected of places": func(s *Store) { s.Install(1, []State{{Name: "api", Key: "other", Limit: l, Deficit: 1}}) },
-		"a bucket comes by name":                 func(s *Store) { s.Install(0, []State{{Name: "api", Key: "other", Limit: l, Deficit: 1}}) },
-		"a new transfer begins":                  func(s *Store) { s.Begin(0) },
-		"another sender puts it in order":        func(s *Store) { s.Arrange(0, sender+1, nil) },
-		"it was held for a while":                func(s *Store) { s.Hold(0); s.Release(0) },
+		"a bucket comes by name":                     func(s *Store) { s.Install(0, []State{{Name: "api", Key: "other", Limit: l, Deficit: 1}}) },
+		"a new transfer begins":                      func(s *Store) { s.Begin(0) },
+		"another sender puts it in order":            func(s *Store) { s.Arrange(0, sender+1, nil) },
+		"it was held for a while":                    func(s *Store) { s.Hold(0); s.Release(0) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := orderly{holder: New(Config{}), copy: New(Config{Passive: true, MaxKeys: 3, Shards: 2})}

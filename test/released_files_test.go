@@ -113,9 +113,8 @@ func meaningOf(t *testing.T, n *harness.Node) map[string]string {
 				t.Fatal(err)
 			}
 			body := string(reply.Body)
-			if at := strings.Index(body, `"reset_after_ms"`); at >= 0 {
-				body = body[:at] // the rest of the answer differs by milliseconds
-			}
+			body, _, _ = strings.Cut(body, `"reset_after_ms"`) // the rest of the answer differs by milliseconds
+			body, _, _ = strings.Cut(body, `"message"`)        // the code of an error is for programs, and its wording for people
 			answers["check"+query+" with the token "+token] = http.StatusText(reply.Status) + " " + body
 		}
 	}

@@ -161,7 +161,7 @@ var (
 	unitWords  = regexp.MustCompile(`\pL+`)
 )
 
-// commonPeriods saves inline limits, which are parsed for each check, the regular expressions.
+// commonPeriods finds the usual units without a regular expression, since inline limits are parsed for each check.
 var commonPeriods = func() map[string]period {
 	all := map[string]period{}
 	for _, p := range namedPeriods {
@@ -173,8 +173,11 @@ var commonPeriods = func() map[string]period {
 
 // parsePeriod parses a period such as s, Minute, 15m, 1h30m or "30 days".
 func parsePeriod(s string) (period, error) {
-	if p, known := commonPeriods[s]; known {
+	if p, known := commonPeriods[strings.TrimPrefix(s, "1")]; known {
 		return p, nil
+	}
+	if length, err := time.ParseDuration(s); err == nil && s[0] != '+' {
+		return fixedPeriod(s, length)
 	}
 	if one := oneUnit.FindStringSubmatch(s); one != nil {
 		if p, known := unitNamed(one[1]); known {

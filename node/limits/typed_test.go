@@ -35,7 +35,9 @@ var typed = []struct {
 func TestValuesAsPeopleTypeThem(t *testing.T) {
 	terms := func(file string) (all string) {
 		for e := range parse(t, file).EntriesOf("a") {
-			all += fmt.Sprintf("%+v %+v\n", e.Terms, e.Extras.Terms())
+			terms := e.Terms
+			terms.Extras = Extras{} // a pointer
+			all += fmt.Sprintf("%+v %+v\n", terms, e.Extras.Terms())
 		}
 		return all
 	}

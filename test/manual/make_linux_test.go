@@ -26,5 +26,5 @@ func TestMakeRun(t *testing.T) {
 	shell.Dir, shell.SysProcAttr = dir, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	blocks := Blocks(t, "../../README.md")
 	blocks[0].Text = blocks[0].Text[:len("make run")] + "\n"
-	Run(t, shell, "PATH=$PATH:/usr/sbin ip link set lo up", append(blocks[:2:2], Block{Language: "sh", Text: `bin/tokenring version | grep -F "$(cat cmd/tokenring/version.txt)"`}))
+	Run(t, shell, "unset ARGS MAKEFLAGS # of the make that runs this test\nPATH=$PATH:/usr/sbin ip link set lo up", append(blocks[:2:2], Block{Language: "sh", Text: `bin/tokenring version | grep -F "$(cat cmd/tokenring/version.txt)"`}))
 }
