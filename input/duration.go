@@ -69,7 +69,12 @@ func plainPart(part string) string {
 	}
 	if u.times != 1 {
 		n, _ := strconv.ParseFloat(number, 64) // an infinite result is refused later
-		number = strconv.FormatFloat(u.times*n, 'f', -1, 64)
+		switch found[2] + word {
+		case "d", "w": // as releases compute them, down to the nanosecond, since the length identifies a quota's period
+			number = strconv.FormatFloat(24*(u.times/24*n), 'f', -1, 64)
+		default:
+			number = strconv.FormatFloat(u.times*n, 'f', 9, 64) // rounded, or 0.7 days would lack a nanosecond
+		}
 	}
 	return number + u.symbol
 }

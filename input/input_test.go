@@ -42,7 +42,8 @@ func TestDurations(t *testing.T) {
 		"0:30:00": 30 * time.Minute, "2 days, 1:00:00.5": 49*time.Hour + time.Second/2, // Python
 		"1 mon 1 day 02:00:00": 32*day + 2*time.Hour, // PostgreSQL
 		"7.12:00:00":           7*day + 12*time.Hour, // .NET
-		"PT15M":                15 * time.Minute, "P1M": 31 * day, "P1DT1H30M": day + 90*time.Minute,
+		"0.7 days":             1008 * time.Minute, "0.35 Weeks": 3528 * time.Minute,
+		"PT15M": 15 * time.Minute, "P1M": 31 * day, "P1DT1H30M": day + 90*time.Minute,
 	} {
 		if got, err := Duration(in); err != nil || got != want {
 			t.Errorf("Duration(%q) is %v, %v, want %v", in, got, err, want)
