@@ -13,6 +13,7 @@ import (
 // never is the value of --expires that removes the field.
 const never = "never"
 
+// hasDate matches a text that has a year, and so gets the errors of a time instead of those of a duration.
 var hasDate = regexp.MustCompile(`\d{4}-|\pL \d{4}\b|\d \d{4} \d`)
 
 // resolveExpiry turns a duration in --expires into a time, since nodes store only times. The node validates dates and
@@ -21,7 +22,7 @@ func (e *edit) resolveExpiry(now time.Time) error {
 	typed := e.values.Expires
 	d, err := limits.ParseLifetime(*typed)
 	switch {
-	case !e.flags.Changed("expires") || *typed == never || hasDate.MatchString(*typed):
+	case !e.flags.Changed("expires") || *typed == never || err != nil && hasDate.MatchString(*typed):
 		return nil
 	case err != nil:
 		return fmt.Errorf("--expires: %q is neither a positive duration nor a time: expected a duration such as 24h or 7d, "+

@@ -107,6 +107,15 @@ func TestMixedUpLimitAndKey(t *testing.T) {
 	stop()
 }
 
+// A number of four digits in a duration is not a year.
+func TestExpiresWithALongDuration(t *testing.T) {
+	addr, _ := startRegistry(t, "limits: [{name: api, rate: 5/s}]")
+	code, out, errs := runAt(t, addr, "--admin", "limits", "set", "api", "--key", "k", "--burst", "1", "--expires", "1 day 3600 s")
+	if code != 0 || !strings.Contains(out, "expires") {
+		t.Errorf("exit code %d, output %q, errors %q", code, out, errs)
+	}
+}
+
 func TestUnreachableFallbackIsNamed(t *testing.T) {
 	for backend, isFallback := range map[string]bool{"cluster": true, "redis": false} {
 		log, stop := serveLogged(t, unusedAddr(t), unusedAddr(t), "--backend", backend, "--redis-url", "redis://"+unusedAddr(t))

@@ -30,7 +30,7 @@ func parseHeaderSource(s string) (header string, ok bool) {
 	return textproto.CanonicalMIMEHeaderKey(header), true
 }
 
-// canonicalSource leaves an invalid text to the field's own validation.
+// canonicalSource returns identify or plan_from as older nodes parse it. It leaves an invalid text to the field's own validation.
 func canonicalSource(s string) (string, error) {
 	switch header, err := parseIdentify(s); {
 	case err != nil:

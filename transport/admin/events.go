@@ -103,12 +103,14 @@ func parseSince(s string) (time.Time, error) {
 	if d, err := limits.ParseLifetime(s); err == nil {
 		return time.Now().Add(-d), nil
 	}
-	for _, text := range []string{s, strings.ReplaceAll(s, " ", "+")} { // in a URL, the plus sign of a zone reads as a space
-		if at, err := limits.ParseExpires(text); err == nil {
-			return at, nil
-		}
+	at, err := limits.ParseExpires(s)
+	if err == nil {
+		return at, nil
 	}
-	if _, err := limits.ParseExpires(s); strings.Contains(s, "-") && strings.Contains(s, ":") { // its error names the cause
+	if at, err := limits.ParseExpires(strings.ReplaceAll(s, " ", "+")); err == nil { // in a URL, the plus sign of a zone reads as a space
+		return at, nil
+	}
+	if strings.Contains(s, "-") && strings.Contains(s, ":") { // meant as a time, so that error names the cause
 		return time.Time{}, fmt.Errorf("since: %w", err)
 	}
 	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected one such as 2h, or a time with its zone such as 2027-03-01T09:00:00Z", request.Quote(s))

@@ -12,7 +12,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// Client libraries opt in to these with the header Prefer (RFC 7240), which older nodes ignore. None is the
+// Client libraries opt in to further behaviour with the header Prefer (RFC 7240), which older nodes ignore. None is the
 // default: released programs may decode responses strictly, or close their sending side and still read the response.
 const (
 	preferDetails = "details"
