@@ -120,6 +120,8 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 		select {
 		case <-changed:
 		case <-ctx.Done():
+		}
+		if ctx.Err() != nil { // also if both are ready: the caller has stopped waiting
 			return
 		}
 	}

@@ -1,0 +1,136 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/transport/frame"
+)
+
+// answerAll answers the checks that come on a connection, until it or ctx ends.
+func (s *Server) answerAll(ctx context.Context, asker end) error {
+	ctx, cancel := context.WithCancel(ctx)
+	a := answerer{decider: s.config.Decider, asker: asker}
+	defer a.waiting.Wait()
+	defer cancel()
+	for {
+		checks := peerv1.ChecksFromVTPool()
+		if err := asker.receive(checks); err != nil {
+			return err
+		}
+		if err := a.answer(ctx, checks); errors.Is(err, errChecks) {
+			return asker.check(err)
+		} else if err != nil {
+			return err
+		}
+		checks.ReturnToVTPool() // the questions have copies of its keys
+	}
+}
+
+// errExpired is the answer to a check that was sent when its time was over. Its caller has stopped waiting,
+// so no tokens are taken.
+var errExpired = errors.New("the time for the answer is over")
+
+// errChecks is wrapped by the error about a message of checks that does not follow the protocol.
+var errChecks = errors.New("read checks")
+
+// A sender sends messages to the node that has asked. It must not keep them.
+type sender interface{ Send(frame.Outgoing) error }
+
+// An answerer answers the messages of one connection, one after another. Only checks for a frozen partition
+// are answered later, out of order.
+type answerer struct {
+	decider Decider
+	asker   sender
+	delays  delayMeter
+	sending sync.Mutex     // held while sending
+	waiting sync.WaitGroup // goroutines that wait for frozen partitions
+
+	// Buffers, reused for each message.
+	questions []question
+	wrong     []error // why a question cannot be decided, or nil, for each of them
+	takes     []bucket.Take
+	outs      []bucket.Outcome
+	at        []int // for each take, the position of its question
+}
+
+func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
+	var err error
+	if a.questions, a.wrong, err = checksFromWire(checks, a.questions, a.wrong); err != nil {
+		return fmt.Errorf("%w: %w", errChecks, err)
+	}
+	replies := newOutcomes()
+	a.takes, a.at = a.takes[:0], a.at[:0]
+	delay := a.delays.delay(time.Duration(checks.GetSentUs())*time.Microsecond, time.Now())
+	for i := range a.questions {
+		if a.wrong[i] == nil && a.questions[i].tooLateToLock(delay) {
+			a.wrong[i] = errExpired
+		}
+		if a.wrong[i] != nil {
+			replies.add(a.questions[i].seq, &bucket.Outcome{Err: a.wrong[i]})
+			continue
+		}
+		a.takes, a.at = append(a.takes, a.questions[i].take), append(a.at, i)
+	}
+	a.outs = slices.Grow(a.outs[:0], len(a.takes))[:len(a.takes)]
+	clear(a.outs)
+	a.decider.Take(ctx, a.takes, a.outs)
+	var frozen frozenChecks
+	for i, at := range a.at {
+		if errors.Is(a.outs[i].Err, bucket.ErrFrozen) {
+			frozen = frozen.with(&a.questions[at], a.takes[i])
+			continue
+		}
+		replies.add(a.questions[at].seq, &a.outs[i])
+	}
+	for budget, group := range frozen {
+		a.waiting.Go(func() { a.answerLater(ctx, budget, group) })
+	}
+	return a.send(replies)
+}
+
+func (a *answerer) send(replies outcomes) error {
+	a.sending.Lock()
+	defer a.sending.Unlock()
+	defer replies.wire.ReturnToVTPool()
+	return a.asker.Send(replies.wire)
+}
+
+// frozenChecks are the checks of one message that wait for frozen partitions, by their budget. A message mixes the checks of
+// many callers, and each must stop waiting when its own caller does, or a check that the policy has denied would count.
+type frozenChecks map[time.Duration]frozenGroup
+
+// A frozenGroup waits in one goroutine.
+type frozenGroup struct {
+	seqs  []uint64
+	takes []bucket.Take
+}
+
+// with adds a check, like append. Its budget is rounded up to a millisecond, so that a message needs few goroutines.
+func (f frozenChecks) with(q *question, t bucket.Take) frozenChecks {
+	if f == nil {
+		f = frozenChecks{}
+	}
+	budget := (q.left + time.Millisecond - 1).Truncate(time.Millisecond)
+	f[budget] = frozenGroup{append(f[budget].seqs, q.seq), append(f[budget].takes, t)}
+	return f
+}
+
+func (a *answerer) answerLater(ctx context.Context, budget time.Duration, g frozenGroup) {
+	ctx, cancel := context.WithTimeout(ctx, budget)
+	defer cancel()
+	outs := make([]bucket.Outcome, len(g.takes))
+	a.decider.Later(ctx, g.takes, outs)
+	replies := newOutcomes()
+	for i := range outs {
+		replies.add(g.seqs[i], &outs[i])
+	}
+	// An error means that the connection has ended, which answerAll notices as well.
+	_ = a.send(replies)
+}
