@@ -39,15 +39,17 @@ trap 'rm -rf "$work"' EXIT
 # Files below docs that only builds and tests use.
 unshipped='^docs/deploy/([^/]*\.sh|nfpm\.yaml|\.gitattributes)$|_test\.'
 
+# The binaries of the release may not run on this machine. Go caches this one, which has no commit in it.
+completion() { go run -tags=grpcnotrace -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
+
 # What is the same for all platforms: the manual, example configurations, licences, and shell completion.
 common() { # directory
 	mkdir -p "$1/completion"
 	sources README.md LICENSE Dockerfile docker-compose.yml docs | grep -zvE "$unshipped" | xargs -0 cp --parents -t "$1"
 	docs/deploy/notices.sh >"$1/NOTICES"
-	go build -tags=grpcnotrace -o "$work/tokenring" ./cmd/tokenring # runs on this machine, which the others may not do
-	"$work/tokenring" completion bash >"$1/completion/tokenring.bash"
-	"$work/tokenring" completion zsh >"$1/completion/_tokenring"
-	"$work/tokenring" completion fish >"$1/completion/tokenring.fish"
+	completion bash >"$1/completion/tokenring.bash"
+	completion zsh >"$1/completion/_tokenring"
+	completion fish >"$1/completion/tokenring.fish"
 }
 
 # Gives all files in a directory the modes and dates that they have in each build.
@@ -57,7 +59,7 @@ normalize() { # directory
 }
 
 archive() { # directory in $work
-	tar -C "$work" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$1" | gzip -9n
+	tar -C "$work" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$1" | gzip -n
 }
 
 platform() { # os arch

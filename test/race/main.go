@@ -6,6 +6,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -18,7 +19,8 @@ var patches = []overlay.Patch{
 }
 
 func main() {
-	err := os.Setenv("CGO_ENABLED", "1")
+	// By default, each test binary sleeps for a second before it exits.
+	err := errors.Join(os.Setenv("CGO_ENABLED", "1"), os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")))
 	if err == nil {
 		err = overlay.GoTest(patches, append([]string{"-race"}, os.Args[1:]...))
 	}
