@@ -133,7 +133,7 @@ func TestParseErrors(t *testing.T) {
 		{"empty", "", []string{`1: the file is empty: expected limits and a list`}},
 		{"comments only", "# nothing\n", []string{`1: the file is empty: expected limits and a list`}},
 		{"nothing behind a separator", "---\n", []string{`1: the file is empty: expected limits and a list`}},
-		{"text", "limits", []string{`1: "limits" is not a mapping: expected limits`}},
+		{"text, which is not quoted", "a-secret", []string{`1: is not a mapping: expected limits`}},
 		{"list", "- name: a", []string{`1: is not a mapping: expected limits`}},
 		{"no list", "{}", []string{`1: limits: is missing: expected a list, [] for none`}},
 		{"null list", "limits:", []string{`1: limits: null is not a list: expected - before each entry, or [] for none`}},

@@ -99,7 +99,11 @@ func (w *walker) fields(n *yaml.Node, path string, known []string) fields {
 		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		w.fault(n, path, "%sis not a mapping: expected %s", shown(n), strings.Join(known, ", "))
+		value := shown(n)
+		if path == "" {
+			value = "" // a file that holds a single word may be a token or a key
+		}
+		w.fault(n, path, "%sis not a mapping: expected %s", value, strings.Join(known, ", "))
 		return nil
 	}
 	f := fields{}

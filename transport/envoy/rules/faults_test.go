@@ -20,6 +20,7 @@ func TestRefused(t *testing.T) {
 		{"an empty domain", "descriptors: []\ndomain: ''", "a.yaml:2: domain: is missing"},
 		{"an empty file", "# nothing\n", "a.yaml:1: the first document of the file is empty"},
 		{"an empty first document", "---\n---\n" + head, "a.yaml:1: the first document"},
+		{"text, which is not quoted", "a-secret\n", "a.yaml:1: is not a mapping"},
 		{"no mapping", "- a\n", "a.yaml:1: is not a mapping"},
 		{"an unknown field", "domain: d\ndescriptors:\n- key: k\n  ratelimit: {}", `a.yaml:4: descriptors[0]: "ratelimit" is not a field: expected key, value, rate_limit`},
 		{"an unknown field where it has no effect", head + "replaces: [{x: 1}]", `a.yaml:4: descriptors[0].replaces[0]: "x" is not a field`},

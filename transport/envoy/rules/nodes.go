@@ -20,7 +20,11 @@ type fields map[string]*yaml.Node
 func (p *parser) fields(n *yaml.Node, path string, here []string) fields {
 	n = follow(n)
 	if n.Kind != yaml.MappingNode {
-		p.fault(n, path, "%sis not a mapping: expected %s", shown(n), strings.Join(here, ", "))
+		value := shown(n)
+		if path == "" {
+			value = "" // a file that holds a single word may be a token or a key
+		}
+		p.fault(n, path, "%sis not a mapping: expected %s", value, strings.Join(here, ", "))
 		return nil
 	}
 	f := fields{}
