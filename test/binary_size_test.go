@@ -2,24 +2,16 @@ package test
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/harness"
 )
 
 // One reachable call of text/template or html/template makes the linker keep all exported methods of all packages.
 // Cobra's Set*Template methods lead to such a call, and so does gRPC without the build tag grpcnotrace.
 func TestBinarySize(t *testing.T) {
 	const limit = 30_000_000
-	path := os.Getenv("TEST_BINARY") // make builds it with the flags of bin/tokenring
-	if path == "" {
-		path = filepath.Join(t.TempDir(), "tokenring")
-		build := exec.CommandContext(t.Context(), "go", "build", "-tags=grpcnotrace", "-ldflags=-s -w", "-o", path, "../cmd/tokenring")
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("build tokenring: %v\n%s", err, out)
-		}
-	}
-	info, err := os.Stat(path)
+	info, err := os.Stat(harness.Binary(t))
 	if err != nil {
 		t.Fatal(err)
 	}

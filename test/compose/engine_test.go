@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -34,6 +35,8 @@ const (
 	askLimit     = 20 * time.Second // for commands that need no waiting
 	waitLimit    = time.Minute
 )
+
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // command runs a program at the top of the repository and returns what it printed.
 func command(ctx context.Context, limit time.Duration, env []string, args ...string) (string, error) {
@@ -121,11 +124,7 @@ func needImages(t *testing.T) {
 // seconds.
 func buildFromHere(t *testing.T) {
 	t.Helper()
-	binary := filepath.Join(t.TempDir(), "tokenring")
-	if _, err := command(t.Context(), buildLimit, []string{"CGO_ENABLED=0"}, "go", "build", "-tags=grpcnotrace", "-o", binary, "./cmd/tokenring"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := command(t.Context(), buildLimit, nil, "docs/deploy/compose/image.sh", binary); err != nil {
+	if _, err := command(t.Context(), buildLimit, nil, "docs/deploy/compose/image.sh", harness.Binary(t)); err != nil {
 		t.Fatal(err)
 	}
 }
