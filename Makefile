@@ -67,9 +67,10 @@ test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web framew
 	@test/deps.sh
 	@test/deps.sh clients
 
+# With RACE=1, the short simulation is left out: make test-long begins with the same seeds.
 .PHONY: test
 test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
-	@test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit) test-simulation test-system
+	@test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
 
 .PHONY: test-long
 test-long: ## Runs the long system tests and the long simulation: ten minutes
@@ -90,7 +91,7 @@ test-norace:
 	tests=$$(test/select.sh norace) && go test -vet=off -count=1 -p 1 $$tests
 
 test-system: test-binary
-	@$(SIDE_BY_SIDE) -short $(ARGS) $(SYSTEM)
+	@$(SIDE_BY_SIDE) -short -skip "$$(test/select.sh only)" $(ARGS) $(SYSTEM)
 
 # The namespaces of the tests have no network, so the first two commands download what the tests build. The second also
 # fills the build cache, so that no compiler takes the CPU from running nodes.
@@ -102,10 +103,10 @@ test-system-long: test-binary
 test-simulation:
 	$(SIMULATE) -short
 
-# In .ci/run, these get only the CPU time that other tests leave.
 test-simulation-long:
 	$(SIMULATE) -timeout 2h
 
+# In .ci/run, this gets only the CPU time that other tests leave.
 test-simulation-race:
 	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds 6
 

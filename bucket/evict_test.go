@@ -40,6 +40,7 @@ func TestFloodResetsNoOtherLimit(t *testing.T) {
 // The store is large enough to be sampled. The flood is of another limit that is used more than its victims, lies in
 // three partitions, or is of the victims' own limit.
 func TestFloodOfASampledStore(t *testing.T) {
+	long.Only(t)
 	alloc.SkipUnderRace(t)
 	const most, victims = 20_000, 16_000
 	all, others := crowds(t, "plan", 1000), crowds(t, "login", 2)

@@ -28,7 +28,8 @@ type killing struct {
 // Nodes are killed under load one at a time, each after all copies are complete. The heirs decide at once,
 // and only decisions of the last milliseconds before the death are forgotten.
 func TestKillUnderLoad(t *testing.T) {
-	k := killing{replicas: 1, down: 2 * time.Second, rounds: long.Form(1, 3)}
+	long.Only(t)
+	k := killing{replicas: 1, down: 2 * time.Second, rounds: 3}
 	speed.Within(t, "the failover (p99)", k.run(t), time.Second)
 }
 

@@ -17,6 +17,7 @@ import (
 // A node that leaves is not taken for dead. The others decide for its keys, and no answer is degraded in
 // between.
 func TestLeaveUnderLoad(t *testing.T) {
+	long.Only(t)
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: loadLimits})
 	nodes := c.Nodes()
 	l := startLoad(t, loadClients, nodes[:2], func(client, i int) harness.Check {

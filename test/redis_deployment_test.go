@@ -98,6 +98,7 @@ func TestNodesWithDifferentFilesShareRedis(t *testing.T) {
 }
 
 func TestRedisThatRefusesWritesLiftsNoLimit(t *testing.T) {
+	long.Only(t)
 	for cause, c := range map[string]struct{ refuse, accept []any }{
 		"OOM":        {[]any{"config", "set", "maxmemory", 1}, []any{"config", "set", "maxmemory", 0}},
 		"NOREPLICAS": {[]any{"config", "set", "min-replicas-to-write", 1}, []any{"config", "set", "min-replicas-to-write", 0}},

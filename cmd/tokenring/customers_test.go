@@ -19,6 +19,7 @@ import (
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/redistest"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/admin"
@@ -295,12 +296,9 @@ func (r *customerRun) compareReport(m *customerModel) {
 
 // I15: after any commands, requests, reloads, restarts and expiries, each key has what the edits that name it have given it.
 func TestEditsChangeOnlyWhatTheyName(t *testing.T) {
+	long.Only(t)
 	alloc.SkipUnderRace(t)
-	seeds := 3
-	if testing.Short() {
-		seeds = 1
-	}
-	for seed := range testseed.Count(t, testseed.Size(t, "SEEDS", seeds)) {
+	for seed := range testseed.Count(t, testseed.Size(t, "SEEDS", 3)) {
 		for _, backend := range []string{embedded.BackendCluster, embedded.BackendRedis} {
 			t.Run(fmt.Sprint(backend, "/", seed), func(t *testing.T) {
 				r := &customerRun{T: t, rand: rand.New(rand.NewPCG(seed, 0)), dir: t.TempDir(), hasMax: true, config: embedded.Config{

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 )
 
 const customersFile = `limits: [{name: api, quota: 1000/month, anchor_day: 1, plans: {pro: {quota: 5000/month}, max: {quota: 9000/month}},
@@ -176,6 +177,7 @@ func TestLayersBesideOlderNodes(t *testing.T) {
 }
 
 func TestManyLayers(t *testing.T) {
+	long.Only(t)
 	alloc.SkipUnderRace(t)
 	heap := func() int64 {
 		var m runtime.MemStats

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
 // The middleware finds the same key as a node, for random headers of proxies and of clients that lie.
 func TestAddressesAsOnANode(t *testing.T) {
+	long.Only(t)
 	peers := []string{"10.0.0.7", "::ffff:10.0.0.7", "203.0.113.7", "fd00::1", "::1", "fe80::1%eth0", "2001:db8:1:2:a:b:c:d", "2001::1:a:b:c:d"}
 	entries := append([]string{
 		"", " ", "unknown", "_hidden", "10.1.2.3", "10.1.2.3:4711", "10.1.2.3:", "10.1.2.3:x", "192.0.2.60", "'192.0.2.61'", `"192.0.2.62"`,

@@ -58,6 +58,7 @@ func count(t *testing.T, replies []reply) (allowed, degraded int) {
 type scenario func(t *testing.T, c client, n *harness.Node)
 
 func TestConformance(t *testing.T) {
+	long.Only(t)
 	nodes := harness.Start(t, harness.Config{Nodes: 3, Limits: limits}).Nodes()
 	scenarios := map[string]scenario{
 		"20 of 100": twentyOfHundred, "plans and costs": plansAndCosts, "dry run": dryRun, "waiting": waiting, "slots": slots,

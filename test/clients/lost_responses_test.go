@@ -75,6 +75,7 @@ var losses = map[string]http.HandlerFunc{
 }
 
 func TestLostResponses(t *testing.T) {
+	long.Only(t)
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limits}).Nodes()[0]
 	each(t, overHTTP, func(t *testing.T, d *driver) {
 		b := startBalancer(t, n)
@@ -160,6 +161,7 @@ func TestDegradedEstimates(t *testing.T) {
 
 // A wrong URL is logged and gets no traffic. Alone, it is a failure that leaves no doubt.
 func TestWrongURLs(t *testing.T) {
+	long.Only(t)
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limits}).Nodes()[0]
 	unknownCA := httptest.NewUnstartedServer(http.NotFoundHandler())
 	unknownCA.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -199,6 +201,7 @@ func TestEndlessResponse(t *testing.T) {
 }
 
 func TestConnectionsAreReused(t *testing.T) {
+	long.Only(t)
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limits}).Nodes()[0]
 	each(t, overHTTP, func(t *testing.T, d *driver) {
 		b := startBalancer(t, n)

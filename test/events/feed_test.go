@@ -83,6 +83,7 @@ func TestEveryKindOfDenial(t *testing.T) {
 }
 
 func TestEachCrossingIsOneEvent(t *testing.T) {
+	long.Only(t)
 	inBothBackends(t, func(t *testing.T, flags []string) {
 		nodes := harness.Start(t, harness.Config{Nodes: 3, Limits: limitsFile, Flags: flags}).Nodes()
 		var want []string
@@ -123,6 +124,7 @@ func TestEachCrossingIsOneEvent(t *testing.T) {
 
 // The command follows through one node, and a consumer through all in turn.
 func TestFollowingWhileNodesJoin(t *testing.T) {
+	long.Only(t)
 	c := harness.Start(t, harness.Config{Nodes: 2, Limits: limitsFile, Flags: patient})
 	follow := exec.CommandContext(t.Context(), harness.Binary(t), "events", "yearly", "--type", "threshold", "--follow", "-o", "json", "--admin", c.Nodes()[0].Admin)
 	lines, err := follow.StdoutPipe()

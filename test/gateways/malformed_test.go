@@ -144,22 +144,23 @@ var oversized = map[string]func(fill string) string{
 // A request can fit the buffer of one hop, but not that of the next. The sweep finds each size at which the status changes by
 // bisection, so that it also meets a range of a single byte between two others.
 func TestSizesDoNotFailOpen(t *testing.T) {
+	long.Only(t)
 	node := startDenyingNode(t)
-	steps, largest := long.Form(4, 64), long.Form(128<<10, 2<<20)
 	larger := map[string]map[string]string{ // lets a gateway forward more than a node accepts
 		"haproxy": {"\nglobal\n": "\nglobal\n    tune.bufsize 65536\n"},
 		"nginx":   {"access_log off;": "access_log off; large_client_header_buffers 4 64k;"},
 	}
 	for _, s := range servers {
-		t.Run(s.program, func(t *testing.T) { s.startClosed(t, node, nil).sweep(t, steps, largest) })
+		t.Run(s.program, func(t *testing.T) { s.startClosed(t, node, nil).sweep(t) })
 		if changes := larger[s.program]; changes != nil {
-			t.Run(s.program+" with larger buffers", func(t *testing.T) { s.startClosed(t, node, changes).sweep(t, steps, largest) })
+			t.Run(s.program+" with larger buffers", func(t *testing.T) { s.startClosed(t, node, changes).sweep(t) })
 		}
 	}
 }
 
-// sweep tries about so many steps for each doubling of the size.
-func (c closedSite) sweep(t *testing.T, steps, largest int) {
+// sweep tries requests of many sizes.
+func (c closedSite) sweep(t *testing.T) {
+	const steps, largest = 64, 2 << 20 // steps for each doubling, and bytes
 	for name, build := range oversized {
 		statuses := map[int]int{}
 		status := func(size int) int {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testneed"
 )
 
@@ -45,6 +46,7 @@ func mailServer(t *testing.T, down *atomic.Bool) (addr string, mails chan string
 }
 
 func TestRecipeQuotaNotices(t *testing.T) {
+	long.Only(t)
 	python, blocks := testneed.Program(t, "python3"), examples(t, "Quota notices")
 	// With this period, none ends during the test.
 	term := newTerminal(t, "limits: [{name: monthly, quota: 1000/876000h}]")

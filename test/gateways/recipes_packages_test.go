@@ -13,6 +13,7 @@ import (
 var frameworks = []string{"flask", "fastapi", "uvicorn"}
 
 func TestRecipesWithThePackages(t *testing.T) {
+	long.Only(t)
 	recipesWith(t, packages.Installed(t, t.TempDir(), false, frameworks...))
 }
 

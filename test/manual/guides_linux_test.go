@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testneed"
 )
 
@@ -57,6 +58,7 @@ func (b Block) testedBy(page string) string {
 }
 
 func TestGuides(t *testing.T) {
+	long.Only(t)
 	testneed.Namespaces(t)
 	for page, setup := range guides {
 		t.Run(page, func(t *testing.T) {

@@ -63,6 +63,7 @@ func announced(t *testing.T, n *harness.Node) []string {
 }
 
 func TestOwnersAreAnnounced(t *testing.T) {
+	long.Only(t)
 	for name, test := range map[string]struct {
 		advertise func(n *harness.Node) string
 		portless  bool // the last node has no port for Redis clients
@@ -140,6 +141,7 @@ func refused(t *testing.T, n *harness.Node, message string) {
 }
 
 func TestNodeWithAnotherPlacementEnds(t *testing.T) {
+	long.Only(t)
 	for _, way := range [][2]string{{"hash", "slot"}, {"slot", "hash"}} {
 		for _, seeds := range []int{2, 0} { // without seeds, it begins a cluster before the others find it
 			t.Run(way[1]+" with seeds: "+strconv.Itoa(seeds), func(t *testing.T) {

@@ -52,6 +52,7 @@ var namedCases = []struct {
 }
 
 func TestNamedCases(t *testing.T) {
+	long.Only(t)
 	for _, c := range namedCases {
 		t.Run(c.name, func(t *testing.T) {
 			t.Logf("seed %d has found that %s", c.seed, c.found)

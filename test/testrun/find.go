@@ -46,7 +46,9 @@ func find(ctx context.Context, o options, packages []string) ([]test, error) {
 		if err != nil {
 			return nil, err
 		}
-		selected := slices.DeleteFunc(strings.Fields(names), func(name string) bool { return strings.HasPrefix(name, "Benchmark") })
+		selected := slices.DeleteFunc(strings.Fields(names), func(name string) bool {
+			return strings.HasPrefix(name, "Benchmark") || o.skip != nil && o.skip.MatchString(name)
+		})
 		each := 1
 		if o.whole.MatchString(t.pkg) {
 			each = max(1, len(selected))

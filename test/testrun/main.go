@@ -29,6 +29,7 @@ import (
 type options struct {
 	bin      string         // directory of the test binaries
 	run      string         // selects top-level tests, as in go test
+	skip     *regexp.Regexp // top-level tests that get no process; may be nil
 	whole    *regexp.Regexp // import paths whose tests run in one process, in the network of the machine
 	alone    string         // tests whose names contain it run last, one at a time
 	parallel int
@@ -41,6 +42,10 @@ func main() {
 	o := options{whole: regexp.MustCompile("^$")}
 	flag.StringVar(&o.bin, "bin", "bin/test", "directory in which test binaries are kept between runs")
 	flag.StringVar(&o.run, "run", "", "run only the top-level tests that match this `regexp`")
+	flag.Func("skip", "leave out the top-level tests that match this `regexp`", func(text string) (err error) {
+		o.skip, err = regexp.Compile(text)
+		return err
+	})
 	flag.Func("whole", "run packages that match this `regexp` in one process, without a network namespace", func(text string) (err error) {
 		o.whole, err = regexp.Compile(text)
 		return err

@@ -58,6 +58,11 @@ func TestRun(t *testing.T) {
 			t.Errorf("expected TestFails to end after TestHangs, got:\n%s", &out)
 		}
 	})
+	t.Run("starts no process for a skipped test", func(t *testing.T) {
+		o := only("Fails|Passes")
+		o.skip = regexp.MustCompile("^TestFails$")
+		expect(t, o, true, "1 test processes, 0 failed")
+	})
 	t.Run("fails without a test", func(t *testing.T) { expect(t, only("Absent"), false, "no test is selected") })
 	t.Run("isolates all but whole packages", func(t *testing.T) {
 		testneed.Namespaces(t)

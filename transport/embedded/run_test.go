@@ -17,6 +17,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/embedded"
@@ -89,6 +90,7 @@ func (s *service) ask(key string) client.Answer {
 
 // All replicas of a service are replaced under load, one by one. Each bucket gives exactly its burst.
 func TestReplicasAreReplaced(t *testing.T) {
+	long.Only(t)
 	// With the race detector, a busy machine cannot hand over all partitions within the fixed handoverTimeout. The
 	// simulation runs handovers with the detector, on the virtual clock.
 	alloc.SkipUnderRace(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
 )
 
@@ -182,6 +183,7 @@ func TestTheNewestThresholdsStay(t *testing.T) {
 
 // The keys come over a day, so that every part of the memory fills.
 func TestTenMillionDeniedKeys(t *testing.T) {
+	long.Only(t)
 	alloc.SkipUnderRace(t)
 	inCluster(t, 1, MaxBytes, func(c *cluster) {
 		before, most := alloc.LiveHeap(), int64(0)

@@ -17,6 +17,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
@@ -147,6 +148,7 @@ func zipf(r *rand.Rand, exponent, offset float64) func() int {
 
 // The traffic is several times as much as the sample can hold.
 func TestPredictions(t *testing.T) {
+	long.Only(t)
 	alloc.SkipUnderRace(t)
 	for name, traffic := range map[string]func(*cluster, *rand.Rand) (units int){
 		"heavy tail": func(c *cluster, r *rand.Rand) int {
@@ -252,6 +254,7 @@ func TestMissingNodes(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
+	long.Only(t)
 	alloc.SkipUnderRace(t)
 	for name, limit := range map[string]func(int) string{
 		"one limit":   func(int) string { return "api" },
