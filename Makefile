@@ -56,7 +56,10 @@ TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
 SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun -whole '/(compose|dist|released)$$' -alone Million
 SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
-SIMULATE = go run ./test/simulation/repeatable -count=1
+# Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
+# "fresh". The race detector and the system tests always run, since each run has another schedule.
+CACHED = $(if $(SEED),-count=1)
+SIMULATE = go run ./test/simulation/repeatable $(CACHED)
 
 .PHONY: test-binary
 test-binary:
@@ -73,7 +76,7 @@ test: ## Runs the tests without the long ones, and lists those that lack a progr
 	@test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
 
 .PHONY: test-long
-test-long: ## Runs the long system tests and the long simulation: ten minutes
+test-long: ## Runs the long system tests and the long simulation: 15 minutes
 	@test/parts.sh $(MAKE) test-simulation-long test-simulation-race test-system-long
 
 .PHONY: test-all
@@ -82,13 +85,13 @@ test-all: ## Runs make test RACE=1, which has the unit tests in full and with th
 
 .PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long test-simulation-race
 test-unit:
-	@go test -vet=off -short -p 3 -parallel 4 $(UNIT)
+	@go test -vet=off $(CACHED) -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
 	@go run ./test/race -count=1 -p 3 $(UNIT)
 
 test-norace:
-	tests=$$(test/select.sh norace) && go test -vet=off -count=1 -p 1 $$tests
+	tests=$$(test/select.sh norace) && go test -vet=off $(CACHED) -p 1 $$tests
 
 test-system: test-binary
 	@$(SIDE_BY_SIDE) -short -skip "$$(test/select.sh only)" $(ARGS) $(SYSTEM)
