@@ -23,10 +23,16 @@ def attempt(how, user, address, verify):
     except RateLimited as denial:
         return f"{round(denial.result.retry_after / 600) * 10}m"
 
+def locked(user, address):
+    return limiter.check(LIMITS, [user, address], cost=0).results[0].locked
+
 right, wrong = lambda: True, lambda: False
 
 def at_once(how, user, address, count, verdict):
-    """No password is verified until every attempt is either denied or being verified."""
+    """No password is verified until every attempt is either denied or being verified. Also returns whether the user is locked.
+
+    A denial reports the lock only if the attempts before it have passed their other limit. Otherwise the lock begins when they have.
+    """
     decided = threading.Barrier(count, timeout=60)
     def verify():
         decided.wait()
@@ -35,15 +41,17 @@ def at_once(how, user, address, count, verdict):
         outcome = attempt(how, user, address, verify)
         if outcome.endswith("m"):
             decided.wait()
+            return "denied"
         return outcome
     with ThreadPoolExecutor(count) as pool:
-        return sorted(Counter(pool.map(one, range(count))).items())
+        outcomes = sorted(Counter(pool.map(one, range(count))).items())
+    return outcomes, locked(user, address)
 
 for how, user, address in (login, "alice", "192.0.2.1"), (login_asking_first, "bob", "192.0.2.2"):
     print(*[attempt(how, user, address, verify) for verify in [right] * 21 + [wrong] * 4 + [right, wrong, right]][20:])
-    print("elsewhere", attempt(how, user, "192.0.2.9", right), limiter.check(LIMITS, [user, "192.0.2.9"], cost=0).results[0].locked)
-    print("guesses", at_once(how, user + "2", address + "0", 12, False), attempt(how, user + "2", address + "0", right))
-    print("logins", at_once(how, user + "3", address + "1", 6, True))
+    print("elsewhere", attempt(how, user, "192.0.2.9", right), locked(user, "192.0.2.9"))
+    print("guesses", *at_once(how, user + "2", address + "0", 12, False), attempt(how, user + "2", address + "0", right))
+    print("logins", *at_once(how, user + "3", address + "1", 6, True), attempt(how, user + "3", address + "1", right))
 
 print("accounts", *(Counter(attempt(login, f"victim{n}", "192.0.2.3", wrong) for _ in range(6))["wrong"] for n in range(5)),
       attempt(login, "carol", "192.0.2.3", right), attempt(login, "carol", "192.0.2.4", right))
@@ -66,12 +74,12 @@ func login(t *testing.T, p packages.Project) {
 	term.save(t, "attempts.py", attempts)
 	const want = `in wrong wrong wrong wrong in wrong 30m
 elsewhere 30m True
-guesses [('30m', 7), ('wrong', 5)] 30m
-logins [('30m', 1), ('in', 5)]
+guesses [('denied', 7), ('wrong', 5)] True 30m
+logins [('denied', 1), ('in', 5)] True 30m
 in wrong wrong wrong wrong in wrong 30m
 elsewhere 30m True
-guesses [('wrong', 12)] 30m
-logins [('in', 6)]
+guesses [('wrong', 12)] False 30m
+logins [('in', 6)] False in
 accounts 5 5 5 5 0 60m in
 `
 	if got := string(term.run(t, "python3 attempts.py 2>&1")); got != want {
