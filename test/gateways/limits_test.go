@@ -138,8 +138,9 @@ func testAddress(t *testing.T, g *gateway, one, other string) {
 			}
 		}
 	}
-	if got := c.send(http.MethodPost, g.url("/"), strings.Repeat("x", 100_000)); got.Status != http.StatusTooManyRequests {
-		t.Errorf("a large body got %d", got.Status)
+	upload := rawRequest("POST /", "Content-Length: 100000") + strings.Repeat("x", 100_000)
+	if status := exchange(g.dialFrom(t, one), upload); status != http.StatusTooManyRequests {
+		t.Errorf("a large body got %d", status)
 	}
 	spend(t, g, newClient(t, other))
 }

@@ -38,7 +38,12 @@ func (s server) startClosed(t *testing.T, node string, changes map[string]string
 
 func (g *gateway) dial(t *testing.T) *net.TCPConn {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", g.addr, harness.Slow)
+	return g.dialFrom(t, "127.0.0.1")
+}
+
+func (g *gateway) dialFrom(t *testing.T, addr string) *net.TCPConn {
+	t.Helper()
+	conn, err := dialerAt(addr).Dial("tcp", g.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,9 +69,14 @@ func finalStatus(conn net.Conn) int {
 
 func (g *gateway) send(t *testing.T, raw string) (status int) {
 	t.Helper()
-	conn := g.dial(t)
+	return exchange(g.dial(t), raw)
+}
+
+// exchange sends a request and reads the response even if the write fails. A gateway may respond and close the connection before
+// it has read a large request, and net/http then sometimes returns the write error instead of the response.
+func exchange(conn net.Conn, raw string) (status int) {
 	defer conn.Close()
-	_, _ = io.WriteString(conn, raw) // a gateway may close the connection before the end of an oversized request
+	_, _ = io.WriteString(conn, raw)
 	return finalStatus(conn)
 }
 

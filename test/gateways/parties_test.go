@@ -77,9 +77,12 @@ type client struct {
 	http http.Client
 }
 
+func dialerAt(addr string) *net.Dialer {
+	return &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(addr)}, Timeout: harness.Slow}
+}
+
 func newClient(t *testing.T, addr string) *client {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(addr)}}
-	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64}
+	transport := &http.Transport{DialContext: dialerAt(addr).DialContext, MaxIdleConnsPerHost: 64}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &client{t: t, http: http.Client{Transport: transport, Timeout: 2 * harness.Slow}}
 }
