@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
+	_ "embed"
 	"flag"
 	"fmt"
 	"math"
@@ -25,6 +26,11 @@ var (
 )
 
 const recordingFile = "testdata/recording.txt"
+
+// Go caches a test result by the modification time of the files that the test opens, which differs in each clone.
+//
+//go:embed testdata/recording.txt
+var recording string
 
 // The outcomes and exported states of seeded histories stay as they were recorded, so a refactoring changes neither. The file
 // has a digest of each history. To see a difference, compare the output of -history N at both commits. After an intended
@@ -48,12 +54,9 @@ func TestRecording(t *testing.T) {
 		if err := os.WriteFile(recordingFile, []byte(strings.Join(digests, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
+		return
 	}
-	text, err := os.ReadFile(recordingFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	recorded := strings.Split(string(text), "\n")
+	recorded := strings.Split(recording, "\n")
 	for i, digest := range digests {
 		if !slices.Contains(recorded, digest) {
 			t.Errorf("history %d differs from the recording", i+1)
