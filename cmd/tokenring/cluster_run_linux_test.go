@@ -6,7 +6,7 @@ import "testing"
 func TestClusterDoesNotLeaveNodesBehind(t *testing.T) {
 	local := freeCluster(t, 3)
 	cmd, log := startParent(t, local, "well")
-	<-log.await(lastWords)
+	log.expect(t, lastWords)
 	held := hold(t, local)
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/localcluster"
+	"github.com/tokenring/tokenring/test/harness"
 )
 
 // asChild is an environment variable. If it is set, the test binary runs as a fake node, or as the command
@@ -111,6 +112,16 @@ func (b *buffer) await(want string) <-chan struct{} {
 	return arrived
 }
 
+// expect waits until the buffer has the text want, or fails the test with what it has instead.
+func (b *buffer) expect(t *testing.T, want string) {
+	t.Helper()
+	select {
+	case <-b.await(want):
+	case <-time.After(2 * harness.Slow):
+		t.Fatalf("expected %q in the output:\n%s", want, b)
+	}
+}
+
 func (b *buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -144,25 +155,12 @@ func play(t *testing.T, n int, part string) *running {
 // freeCluster plans a cluster on free ports.
 func freeCluster(t *testing.T, n int) []localcluster.Node {
 	t.Helper()
-	for range 100 {
-		_, port, err := net.SplitHostPort(unusedAddr(t))
-		if err != nil {
-			t.Fatal(err)
-		}
-		base, err := strconv.Atoi(port)
-		if err != nil {
-			t.Fatal(err)
-		}
-		local, err := planCluster(n, base, base+5, nil)
-		if err != nil {
-			continue
-		}
-		if (&localcluster.Cluster{Nodes: local}).PortsFree() == nil {
-			return local
-		}
+	base := harness.FreePorts(t, n*portStep)
+	local, err := planCluster(n, base, base+5, nil)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free ports")
-	return nil
+	return local
 }
 
 // wait waits until the buffer has the text want. The test fails if the cluster ends before.
@@ -284,10 +282,10 @@ func TestClusterInterruptedWhileStarting(t *testing.T) {
 func TestClusterKillsAtTheSecondSignal(t *testing.T) {
 	local := freeCluster(t, 2)
 	cmd, log := startParent(t, local, "deaf node-1")
-	<-log.await(lastWords)
+	log.expect(t, lastWords)
 	held := hold(t, local)
 	signalTo(t, cmd, syscall.SIGINT)
-	<-log.await("node-1 | does not stop")
+	log.expect(t, "node-1 | does not stop")
 	signalTo(t, cmd, syscall.SIGTERM)
 	if err := cmd.Wait(); message(err) != "exit status 1" {
 		t.Errorf("error %v", err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
+	"github.com/tokenring/tokenring/test/harness"
 )
 
 var (
@@ -17,7 +18,7 @@ var (
 	domainFile = fixture.DomainFile
 	directory  = fixture.Directory
 	configMap  = fixture.ConfigMap
-	unusedAddr = fixture.UnusedAddr
+	unusedAddr = harness.FreeAddr
 )
 
 // completions returns the words that the shell gets for a command line. The virtual clock stands still while the command

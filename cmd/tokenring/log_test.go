@@ -111,7 +111,7 @@ func TestFinalErrorInJSON(t *testing.T) {
 func TestClusterPassesLogFlagsOn(t *testing.T) {
 	local := freeCluster(t, 1)
 	cmd, out := startParent(t, local, "well", "--log-format", "json", "--log-level", "warn")
-	<-out.await(lastWords)
+	out.expect(t, lastWords)
 	die(t, local[0])
 	if err := cmd.Wait(); message(err) != "exit status 1" {
 		t.Errorf("error %v", err)

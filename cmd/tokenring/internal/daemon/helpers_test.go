@@ -1,6 +1,9 @@
 package daemon
 
-import "github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
+import (
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
+	"github.com/tokenring/tokenring/test/harness"
+)
 
 var (
 	issueInto  = fixture.IssueInto
@@ -10,5 +13,5 @@ var (
 	directory  = fixture.Directory
 	link       = fixture.Link
 	configMap  = fixture.ConfigMap
-	unusedAddr = fixture.UnusedAddr
+	unusedAddr = harness.FreeAddr
 )

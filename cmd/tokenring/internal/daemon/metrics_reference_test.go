@@ -25,7 +25,7 @@ func described(t *testing.T) (all []string) {
 	fixture.File(t, "limits.yaml", "limits: []\n")
 	fixture.File(t, "rules.yaml", fixture.DomainFile("shop", "5"))
 	s, err := loadFrom(t, strings.Fields("--http :0 --grpc :0 --resp :0 --admin 127.0.0.1:0 --peer :0 --gossip :0 --data data --limits limits.yaml "+
-		"--envoy-config rules.yaml --tls-cert tls/tls.crt --tls-key tls/tls.key --redis-url redis://"+fixture.UnusedAddr(t)), nil)
+		"--envoy-config rules.yaml --tls-cert tls/tls.crt --tls-key tls/tls.key --redis-url redis://"+unusedAddr(t)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
