@@ -81,7 +81,7 @@ func callDuringStall(t *testing.T, n *harness.Node, stall, resume func()) {
 // While an owner stalls, a node owes it charges. Refunds and resets reach the next owner first.
 func TestOwedChargesAreOvertaken(t *testing.T) {
 	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: onceLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits})
 	c.WaitSettled(true)
 	owner, debtor, other := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	var charges []harness.Check
@@ -92,9 +92,11 @@ func TestOwedChargesAreOvertaken(t *testing.T) {
 	}
 	refunded, reset := harness.Check{Limit: "quota", Key: charges[0].Key}, harness.Check{Limit: "quota", Key: charges[1].Key}
 	owner.Stop()
+	var calls sync.WaitGroup // so that both are sent before the failover
 	for _, charge := range charges {
-		mustCheck(t, debtor, charge, 500)
+		calls.Go(func() { mustCheck(t, debtor, charge, 500) })
 	}
+	calls.Wait()
 	wait.For(t, harness.Slow, "the failover", func() bool {
 		return !mustCheck(t, other, refunded, 0).Degraded && !mustCheck(t, other, reset, 0).Degraded
 	})

@@ -161,7 +161,7 @@ func TestEditsOnBothSidesOfASplit(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	harness.NeedHosts(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
 	c.WaitSettled(true)
 	nodes := c.Nodes()
 	spend(t, nodes, "key", 2, true)

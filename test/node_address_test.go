@@ -296,7 +296,7 @@ func TestNodesThatStartApart(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	harness.NeedHosts(t)
-	c := harness.New(t, harness.Config{Nodes: 3, Hasty: true, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
+	c := harness.New(t, harness.Config{Nodes: 3, Hosts: true, Limits: "limits: [{name: ten, rate: 0, burst: 10}]"})
 	nodes := c.Nodes()
 	c.Split(nodes[0])
 	c.Split(nodes[1])

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -59,49 +58,52 @@ func tokens(t *testing.T, n *harness.Node, limit, key string) int64 {
 	return last.Remaining
 }
 
-// Many checks need two limits, and the node that holds the bucket of one limit is killed. The bucket of the
-// other limit has then lost exactly as many tokens as checks were allowed: it got back the tokens of denied
-// checks.
+// Many checks need two limits, and the owner of one bucket stalls and is killed. The bucket of the other limit has
+// then lost exactly as many tokens as checks were allowed: it got back the tokens of denied checks.
+//
+// The limit that fails is a quota. Its takes are not repeated at the next owner, so those in flight are denied
+// whether the timeout or the failover comes first.
 func TestSeveralLimitsWhoseHolderDies(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: jointLimits})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: jointLimits + "  - {name: quota, quota: 100000/876000h, on_failure: deny}\n"})
+	c.WaitSettled(true)
 	nodes := c.Nodes()
-	key := keyHeldBy(t, nodes[0], map[string]string{"large": nodes[0].ID, "twenty": nodes[1].ID})
+	key := keyHeldBy(t, nodes[0], map[string]string{"large": nodes[0].ID, "quota": nodes[1].ID})
 	var allowed, denied atomic.Int64
+	var asking sync.WaitGroup
+	defer asking.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	var asking sync.WaitGroup
 	for i := range 16 {
 		asking.Go(func() {
 			for ctx.Err() == nil {
-				a, err := nodes[i%2*2].Check(context.Background(), harness.Check{Limits: []string{"large", "twenty"}, Key: key})
-				if err != nil {
+				switch a, err := nodes[i%2*2].Check(inTime(t), harness.Check{Limits: []string{"large", "quota"}, Key: key}); {
+				case err != nil:
 					t.Errorf("a check failed: %v", err)
-				}
-				if a.Allowed {
+					return
+				case a.Allowed:
 					allowed.Add(1)
-				} else if denied.Add(1); a.Limit != "twenty" {
-					t.Errorf("denied by %+v, want twenty", a)
-				}
-				// The bucket does not refill, so tokens are given back for the load to go on.
-				if _, err := nodes[0].Check(context.Background(), harness.Check{Limit: "twenty", Key: key, Cost: new(int64(-2))}); err != nil {
-					t.Errorf("giving back failed: %v", err)
+				case a.Limit == "quota":
+					denied.Add(1)
+				default:
+					t.Errorf("denied by %+v, want quota", a)
+					return
 				}
 			}
 		})
 	}
-	reach := func(count *atomic.Int64, what string) {
+	allowMore := func(what string) {
 		t.Helper()
-		from := count.Load()
-		wait.For(t, harness.Slow, what, func() bool { return count.Load() >= from+500 })
+		from := allowed.Load()
+		wait.For(t, harness.Slow, what, func() bool { return allowed.Load() >= from+500 })
 	}
-	reach(&allowed, "checks that are allowed")
-	begin := time.Now()
+	allowMore("checks that are allowed")
+	nodes[1].Stop()
+	wait.For(t, harness.Slow, "a check that is denied", func() bool { return denied.Load() > 0 })
 	nodes[1].Kill()
-	reach(&allowed, "checks that are allowed after the death")
+	allowMore("checks that are allowed after the death")
 	stop()
 	asking.Wait()
-	t.Logf("%d allowed, %d denied; 500 more were allowed within %v of the death",
-		allowed.Load(), denied.Load(), time.Since(begin).Round(time.Millisecond))
+	t.Logf("%d allowed, %d denied", allowed.Load(), denied.Load())
 	// Tokens that could not be given back in time are given back soon after.
 	want := 100_000 - allowed.Load()
 	wait.For(t, harness.Slow, fmt.Sprintf("%d tokens to be left", want), func() bool { return tokens(t, nodes[0], "large", key) == want })
