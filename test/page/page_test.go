@@ -311,8 +311,13 @@ func fitsAllWidths(p tab, picture string) {
 // From another machine a browser asks for a password, which is the token. The same URL with both in it works too.
 func TestPageFromAnotherMachine(t *testing.T) {
 	harness.NeedHosts(t)
-	const here, there, token = "10.79.0.1", "10.79.0.2", "0123456789abcdef0123456789abcdef"
-	host := fmt.Sprint("tokenring-page-", os.Getpid())
+	const token = "0123456789abcdef0123456789abcdef"
+	// The browser's end of the link is in this machine's namespace, where a killed test leaves it. So each process has its own
+	// name and subnet for it.
+	pid := os.Getpid()
+	host, link := fmt.Sprint("tokenring-page-", pid), fmt.Sprint("page-", pid)
+	addr := func(n int) string { return fmt.Sprintf("10.79.%d.%d", pid/64%256, pid%64*4+n) }
+	here, there := addr(1), addr(2)
 	run := func(command ...string) {
 		t.Helper()
 		if out, err := exec.Command(testneed.Program(t, command[0]), command[1:]...).CombinedOutput(); err != nil {
@@ -321,9 +326,9 @@ func TestPageFromAnotherMachine(t *testing.T) {
 	}
 	run("ip", "netns", "add", host)
 	t.Cleanup(func() { run("ip", "netns", "del", host) })
-	run("ip", "link", "add", "tokenring-page", "type", "veth", "peer", "name", "eth0", "netns", host)
-	run("ip", "addr", "add", here+"/30", "dev", "tokenring-page")
-	run("ip", "link", "set", "tokenring-page", "up")
+	run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", host)
+	run("ip", "addr", "add", here+"/30", "dev", link)
+	run("ip", "link", "set", link, "up")
 	for _, command := range []string{"link set lo up", "addr add " + there + "/30 dev eth0", "link set eth0 up"} {
 		run(append([]string{"ip", "-n", host}, strings.Fields(command)...)...)
 	}
