@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -151,17 +153,7 @@ func TestAloneIsActiveAtOnce(t *testing.T) {
 	}
 }
 
-// freePort returns a port that was free on loopback a moment ago, for TCP and UDP.
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	return port
-}
+func freePort(t *testing.T) string { return strconv.Itoa(harness.FreePorts(t, 1)) }
 
 func TestJoinDieLeave(t *testing.T) {
 	a := start(t, Config{ID: "a"})
