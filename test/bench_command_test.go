@@ -11,8 +11,7 @@ import (
 	"github.com/tokenring/tokenring/test/long"
 )
 
-// The command bench counts what the nodes decided. It gets all tokens of a bucket but one, which it has taken
-// before to try the address.
+// The command bench counts what the nodes decided. It gets all tokens of a bucket.
 func TestBench(t *testing.T) {
 	long.Only(t)
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: "limits:\n  - name: once\n    rate: 0\n    burst: 500\n"})
@@ -33,12 +32,12 @@ func TestBench(t *testing.T) {
 			t.Fatalf("%s: %v in %s", protocol, err, out)
 		}
 		t.Logf("%s: %.0f checks/s, %.2f cores", protocol, r.Rate, r.CPU)
-		if r.Allowed != 499 || r.Denied == 0 || r.Degraded != 0 || r.Errors != 0 || r.Rate != float64(r.Allowed+r.Denied) {
-			t.Errorf("%s: %s, want 499 allowed, the rest denied, and a rate that counts all of them", protocol, out)
+		if r.Allowed != 500 || r.Denied == 0 || r.Degraded != 0 || r.Errors != 0 || r.Rate != float64(r.Allowed+r.Denied) {
+			t.Errorf("%s: %s, want 500 allowed, the rest denied, and a rate that counts all of them", protocol, out)
 		}
 		out = runBench(t, "--protocol", protocol, "--addr", strings.Join(addrs, ","), "--prefix", protocol+":open:",
 			"--limit", "once", "--spread", "hot", "--warmup", "0s", "--duration", "300ms", "--rate", "2000/s")
-		for _, want := range []string{"offered  2000 checks/s, 0 missed", "499 allowed, 101 denied, including 0 degraded; 0 errors"} {
+		for _, want := range []string{"offered  2000 checks/s, 0 missed", "500 allowed, 100 denied, including 0 degraded; 0 errors"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s, open loop: expected %q in:\n%s", protocol, want, out)
 			}

@@ -165,9 +165,9 @@ func (b *bench) run(ctx context.Context, stdout io.Writer) error {
 }
 
 // tryOnce sends one check before the measurement. If it fails, the error explains the cause, as that of the
-// command check does.
+// command check does. Its key is none of the measured ones, which would lack a token that no result counts.
 func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, error)) error {
-	a, key := b.first(), b.prefix+"0"
+	a, key := b.first(), b.prefix+"probe"
 	if b.protocol == protocolHTTP {
 		_, _, err := a.check(ctx, checkRequest{Limit: b.limit, Key: key, Cost: 1})
 		return err
