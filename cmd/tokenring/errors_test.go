@@ -43,6 +43,8 @@ func TestBadCommandLines(t *testing.T) {
 		{[]string{"cluster", "--nodes", "0"}, 1, "--nodes: 0 is out of range: expected 1 to 100"},
 		{[]string{"nonsense"}, 1, `unknown command "nonsense" for "tokenring": tokenring --help lists all`},
 		{[]string{"membrs", "--admin", "x"}, 1, `unknown command "membrs" for "tokenring": did you mean members?`},
+		{[]string{""}, 1, `unknown command "" for "tokenring": tokenring --help lists all`},
+		{[]string{"completion", "powershel"}, 1, `unknown command "powershel" for "tokenring completion": did you mean powershell?`},
 		{[]string{"help", "serv"}, 1, `unknown command "serv" for "tokenring": did you mean serve?`},
 		{[]string{"help", "limits", "gte"}, 1, `unknown command "gte" for "tokenring limits": did you mean get?`},
 		{[]string{"--nope"}, 1, "unknown flag: --nope: tokenring --help lists all"},

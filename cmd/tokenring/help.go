@@ -59,6 +59,14 @@ func addHelp(root *cobra.Command) {
 	help.Args, help.Example = knownTopic, "  tokenring help limits set"
 }
 
+// addCompletion makes cobra's command completion a group, which refuses an unknown shell. It must follow SetOut, because the
+// command keeps the writer.
+func addCompletion(root *cobra.Command) {
+	root.InitDefaultCompletionCmd()
+	completion, _, _ := root.Find([]string{"completion"}) // it has just been added
+	newGroup(completion)
+}
+
 // knownTopic checks the arguments of the help command, which would otherwise print the help of a group for a typo.
 func knownTopic(help *cobra.Command, args []string) error {
 	topic, rest, err := help.Root().Find(args)
@@ -128,7 +136,7 @@ func knownCommand(c *cobra.Command, args []string) error {
 
 // suggest returns which command or flag was probably meant by a word, or how to list all.
 func suggest(among *cobra.Command, path, dashes, typed string) string {
-	if near := among.SuggestionsFor(typed); len(near) > 0 {
+	if near := among.SuggestionsFor(typed); len(near) > 0 && typed != "" {
 		return "did you mean " + dashes + strings.Join(near, " or "+dashes) + "?"
 	}
 	return path + " --help lists all"
