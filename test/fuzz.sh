@@ -25,8 +25,9 @@ while IFS=: read -r file target; do
 	echo "== $target in $package"
 	if ! out=$(go test -run '^$' -fuzz "^$target\$" -fuzztime "$FUZZTIME" -fuzzminimizetime $minimize "$@" "$package" 2>&1 </dev/null) &&
 		! only_out_of_time "$out"; then
-		found=$((found + 1))
 		echo "$out"
+		grep -q '^--- FAIL' <<<"$out" || { echo "test/fuzz.sh: go test could not run $target" >&2 && exit 2; }
+		found=$((found + 1))
 	else
 		# On a busy machine a short FUZZTIME may end before the first new input.
 		echo "$out" | grep execs | tail -n 1 || echo "fuzz: no new input was tried"

@@ -4,6 +4,7 @@ package overlay
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -67,7 +68,7 @@ func apply(patches []Patch) (map[string]string, error) {
 }
 
 // GoTest runs go test with the patches. If they do not apply, it fails in CI, and elsewhere runs without them.
-func GoTest(patches []Patch, args []string) error {
+func GoTest(patches []Patch, args []string, stdout io.Writer) error {
 	dir, err := os.MkdirTemp("", "overlay")
 	if err != nil {
 		return err
@@ -83,6 +84,6 @@ func GoTest(patches []Patch, args []string) error {
 		fmt.Fprintf(os.Stderr, "the tests run on the unpatched Go runtime, so they may not repeat exactly: %v\n", err)
 	}
 	test := exec.Command("go", append(command, args...)...)
-	test.Stdout, test.Stderr = os.Stdout, os.Stderr
+	test.Stdout, test.Stderr = stdout, os.Stderr
 	return test.Run()
 }

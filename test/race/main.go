@@ -22,7 +22,7 @@ func main() {
 	// By default, each test binary sleeps for a second before it exits.
 	err := errors.Join(os.Setenv("CGO_ENABLED", "1"), os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")))
 	if err == nil {
-		err = overlay.GoTest(patches, append([]string{"-race"}, os.Args[1:]...))
+		err = overlay.GoTest(patches, append([]string{"-race"}, os.Args[1:]...), os.Stdout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "race:", err)

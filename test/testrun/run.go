@@ -49,6 +49,9 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	if strings.Contains(o.run, "/") {
 		return fmt.Errorf("-run %q names a subtest: expected only top-level tests", o.run)
 	}
+	if len(packages) == 0 || slices.ContainsFunc(packages, func(p string) bool { return strings.HasPrefix(p, "-") }) {
+		return fmt.Errorf("the packages are %q: expected testrun [flags] packages", packages)
+	}
 	tests, err := find(ctx, o, packages)
 	if err != nil {
 		return err

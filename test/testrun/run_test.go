@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"regexp"
 	"strings"
@@ -39,6 +40,11 @@ func TestRun(t *testing.T) {
 		o := only("Passes")
 		o.timeout = -time.Second
 		expect(t, o, false, "-timeout is -1s")
+		for _, packages := range [][]string{nil, {"./testdata/sample", "-run", "Passes"}} {
+			if err := run(t.Context(), usual, packages, io.Discard); !strings.Contains(fmt.Sprint(err), "[flags] packages") {
+				t.Errorf("packages %q: %v, want the usage", packages, err)
+			}
+		}
 	})
 	t.Run("reports all failures", func(t *testing.T) {
 		expect(t, only("Fails|Panics|Exits|Passes"), false, "4 test processes, 3 failed", "a wrong count", "a nil map",
