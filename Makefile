@@ -99,6 +99,7 @@ test-system: test-binary
 # The namespaces of the tests have no network, so the first two commands download what the tests build. The second also
 # fills the build cache, so that no compiler takes the CPU from running nodes.
 test-system-long: test-binary
+	@echo "Building govulncheck and the earlier releases for the tests. The first time, this takes some minutes."
 	@go tool -modfile=test/tools/go.mod -n govulncheck >/dev/null
 	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/harness
 	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/select.sh long)" $(ARGS) $(SYSTEM)
@@ -174,7 +175,7 @@ kubernetes: ## Checks the Helm chart, the manifests and the Envoy examples, with
 
 # In a module of its own, since the library that drives the browser is large.
 .PHONY: page
-page: ## Tests the admin page in Chromium: a minute; PICTURES=DIR keeps the screenshots
+page: ## Tests the admin page in Chromium: two minutes; PICTURES=DIR keeps the screenshots
 	@test/deps.sh page
 	cd test/page && GOTOOLCHAIN=auto go test -count=1 ./...
 
