@@ -105,3 +105,19 @@ func TestRefundOvertakesAnOwedCharge(t *testing.T) {
 		}
 	}
 }
+
+// The age of a charge lacks its time on the network, so a refund that followed it closely can seem to have come first.
+func TestRefundOvertakesAChargeOnASlowLink(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	l, _ := bucket.LimitOf("quota 876000h0m0s", 0, 0, 1000)
+	for ahead, want := range map[time.Duration]int64{50 * time.Millisecond: 200, 150 * time.Millisecond: 500} {
+		take := bucket.Take{Name: "api", Key: ahead.String(), Limit: l, Cost: -300, ID: bucket.OpID{Stream: 7, Seq: 1}}
+		clock.set(decisions.Start)
+		mustTake(t, s, take)
+		clock.set(decisions.Start.Add(time.Second + ahead))
+		take.Cost, take.Charge, take.Age, take.ID.Seq = 500, true, time.Second, 2
+		if got := takeOne(t.Context(), s, take); got.Err != nil || got.Used != want {
+			t.Errorf("a refund that seems %v older: %+v, want %d used", ahead, got, want)
+		}
+	}
+}

@@ -81,7 +81,7 @@ local function quota()
   burst, level = burst + extra, level + extra
   if charge then
     level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
-    if asked > 0 and owed > 0 and now - owed < credited then
+    if asked > 0 and owed > 0 and now - owed - ageSlack < credited then
       local offset = math.min(asked, credit, burst - level)
       level, credit = level + offset, credit - offset
     end

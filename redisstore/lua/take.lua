@@ -37,6 +37,7 @@
 local burst, version, cost = tonumber(ARGV[3]), ARGV[4], tonumber(ARGV[5])
 local charge, dryRun = ARGV[6] == '1', ARGV[6] == '2'
 local replace, planned, kind = ARGV[9] == '1', ARGV[9] == '2', ARGV[10] or ''
+local ageSlack = 100e3 -- as in bucket/internal/algo/request.go
 local since, id, age, owed, options = 0, ARGV[14] or '', nil, 0, ARGV[17] or ''
 if ARGV[13] then since, age, owed = tonumber(ARGV[13]), tonumber(ARGV[15]), tonumber(ARGV[16]) end
 -- Dry is a cost that decides the verdict, but is not taken.

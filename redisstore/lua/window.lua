@@ -7,7 +7,6 @@
 local function window()
   local size, length = 8, tonumber(ARGV[11])
   local grace = 10e6 -- by which the key outlives its hits, so that Store.ProlongWindow still finds it after an edit
-  local ageSlack = 100e3 -- as in bucket/internal/algo/window.go
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'length', 'hits', 'ops', 'reset', 'options', 'lock')
   if not recall(held[5]) then return {} end
   local stored = held[2]

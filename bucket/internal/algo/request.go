@@ -105,6 +105,9 @@ func (req *Request) waitsFor() int64 {
 	return req.wanted()
 }
 
+// ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include.
+const ageSlack = 100 * time.Millisecond
+
 // owedSince returns the Unix time of Age in nanoseconds. Time on the network makes it later, never earlier.
 func (req *Request) owedSince(now calendar.Moment) int64 {
 	return now.Clock.UnixNano() - int64(req.Age)

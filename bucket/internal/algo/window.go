@@ -24,9 +24,6 @@ const MaxHits = 1000
 // maxSteps is the number of hits beyond which a replica gets the whole bucket instead of a step for each.
 const maxSteps = 8
 
-// ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include.
-const ageSlack = 100 * time.Millisecond
-
 // NewWindow returns a limit of so many hits in any interval of a length.
 func NewWindow(hits int64, length time.Duration) (Limit, error) {
 	switch {

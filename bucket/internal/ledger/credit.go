@@ -1,5 +1,7 @@
 package ledger
 
+import "slices"
+
 // A credit is what a writer could not refund of a quota, because the bucket had less usage. The tokens may have been
 // taken under another writer whose copy has yet to arrive, or a node may still owe them. So the credit offsets such usage,
 // and nothing else.
@@ -66,14 +68,27 @@ func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	g.raise(w, deficit)
 }
 
-// Redeem refunds up to so many units from the credit of a writer, if that dates from after a time. It returns how many.
+// Redeem refunds up to so many units that w has just written, from the credits that date from after a time. It returns how many.
 func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
-	s := g.of(w)
-	units := min(most, s.credit.units-g.redeemed(s))
-	if units <= 0 || s.credit.refunded <= max(after, g.ResetAt) {
+	if most <= 0 { // as for the repeat of a refund
 		return 0
 	}
-	s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
-	g.Write(w, -units, now)
-	return units
+	own, before := g.of(w).writer, g.Sum()
+	for _, was := range slices.Backward(slices.Clone(g.shares)) {
+		s := g.of(was.writer)
+		units := min(most-(before-g.Sum()), s.credit.units-g.redeemed(s))
+		switch {
+		case units <= 0 || s.credit.refunded <= max(after, g.ResetAt):
+		case s.writer == own:
+			s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
+			g.Write(w, -units, now)
+		case w.began() >= s.credit.refunded:
+			// Only its writer may change a credit, or two sides of a network partition could both use it up. So the units move to
+			// a writer that is old enough to be offset by it.
+			earlier := w.alias(s.writer)
+			g.Write(w, -units, now)
+			g.Write(earlier, units, now)
+		}
+	}
+	return min(before-g.Sum(), most)
 }

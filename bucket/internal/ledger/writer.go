@@ -24,8 +24,13 @@ func (w Writer) Since(t int64) Writer {
 	if w == 0 || w.began() >= t {
 		return w
 	}
+	return w.alias(Writer(t) + TagMask)
+}
+
+// alias returns a writer that only w writes under, and that begins at the same time as another one.
+func (w Writer) alias(with Writer) Writer {
 	const golden = 0x9e3779b97f4a7c15 // a multiplicative hash, since the writers of one node have the same tag
-	return (Writer(t)+TagMask)&^TagMask | w*golden>>42&RandomBits
+	return with&^TagMask | w*golden>>42&RandomBits
 }
 
 // IsNameOf reports whether w is another writer, or the result of its Since.
