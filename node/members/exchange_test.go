@@ -11,11 +11,12 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
 // addressOf returns a free gossip address on loopback, which another node can use again later.
-func addressOf(t *testing.T) string { return net.JoinHostPort("127.0.0.1", freePort(t)) }
+func addressOf(t *testing.T) string { return harness.FreeAddr(t) }
 
 // pair starts two nodes that are each other's seeds, and waits until both are active.
 func pair(t *testing.T, ids, addrs [2]string) (a, b *running) {
