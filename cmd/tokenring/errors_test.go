@@ -45,6 +45,8 @@ func TestBadCommandLines(t *testing.T) {
 		{[]string{"membrs", "--admin", "x"}, 1, `unknown command "membrs" for "tokenring": did you mean members?`},
 		{[]string{""}, 1, `unknown command "" for "tokenring": tokenring --help lists all`},
 		{[]string{"completion", "powershel"}, 1, `unknown command "powershel" for "tokenring completion": did you mean powershell?`},
+		{[]string{"serv", "--help"}, 1, `unknown command "serv" for "tokenring": did you mean serve?`},
+		{[]string{"limits", "gte", "-h"}, 1, `unknown command "gte" for "tokenring limits": did you mean get?`},
 		{[]string{"help", "serv"}, 1, `unknown command "serv" for "tokenring": did you mean serve?`},
 		{[]string{"help", "limits", "gte"}, 1, `unknown command "gte" for "tokenring limits": did you mean get?`},
 		{[]string{"--nope"}, 1, "unknown flag: --nope: tokenring --help lists all"},

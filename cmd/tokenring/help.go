@@ -76,6 +76,24 @@ func knownTopic(help *cobra.Command, args []string) error {
 	return knownCommand(topic, rest)
 }
 
+// execute runs the root command. It refuses an unknown command also before --help, for which cobra checks no argument.
+func execute(ctx context.Context, root *cobra.Command) error {
+	var unknown error
+	help := root.HelpFunc()
+	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		if c.HasSubCommands() {
+			unknown = knownTopic(c, append(strings.Fields(c.CommandPath())[1:], c.Flags().Args()...))
+		}
+		if unknown == nil {
+			help(c, args)
+		}
+	})
+	if err := root.ExecuteContext(ctx); err != nil {
+		return err
+	}
+	return unknown
+}
+
 // printUsage prints the help that follows the description of a command. It is not a cobra template, because with
 // text/template in use the linker keeps all exported methods of all packages, which adds 15 MB to the binary.
 func printUsage(c *cobra.Command) error {
