@@ -66,6 +66,8 @@ type Take struct {
 
 	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
 	Age time.Duration
+	// Timeout is how long the sender of an owed operation waits for the response, and so bounds the delay that Age lacks.
+	Timeout time.Duration
 	// Applied is what an earlier attempt has cost. Cost is 0 then.
 	Applied int64
 }
@@ -137,7 +139,7 @@ func (t *Take) fill(req *algo.Request) {
 	req.Limit, req.Version, req.Since = algo.Limit(t.Limit), t.Version, t.Since
 	req.Cost, req.DryCost, req.MaxWait, req.Age, req.Applied = t.Cost, t.DryCost, t.MaxWait, t.Age, t.Applied
 	req.Held, req.Locks, req.Tier, req.NamedDay = t.Held, t.Locks, algo.Tier(t.Tier), t.AnchorDay
-	req.Lease, req.Period = ledger.LeaseID(t.Lease), calendar.PeriodID(t.Period)
+	req.Lease, req.Period, req.Timeout = ledger.LeaseID(t.Lease), calendar.PeriodID(t.Period), t.Timeout
 }
 
 func (t *Take) request() *algo.Request {

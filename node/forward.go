@@ -193,6 +193,11 @@ func (n *Node) ask(ctx context.Context, budget time.Duration, g *group) {
 // takeHere asks this node's own store. If the store does not hold a partition, it tells Holders, so that this
 // node claims the partition at once if placement names it.
 func (n *Node) takeHere(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+	for i := range takes {
+		if takes[i].Age > 0 {
+			takes[i].Timeout = n.config.Budget // the nodes of a cluster share this setting
+		}
+	}
 	n.config.Store.Take(ctx, takes, outs)
 	for i := range outs {
 		if outs[i].Err == bucket.ErrNotHeld {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/dedup"
 	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/ring"
 )
 
 func TestReceipts(t *testing.T) {
@@ -154,6 +156,39 @@ func TestSettleWaitsForTheOwner(t *testing.T) {
 			defer cancel()
 			if left := n.Settle(ctx); left != want {
 				t.Errorf("%d operations are left after an outage of %v, want %d", left, outage, want)
+			}
+		})
+	}
+}
+
+// A refund reaches the owner just after its charge has become owed. The charge is then on its way for less than the timeout, or
+// for more, so that it is sent again.
+func TestRefundOvertakesAChargeOnASlowLink(t *testing.T) {
+	for _, delay := range []time.Duration{0, 500 * time.Millisecond, 1900 * time.Millisecond, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPeers()
+			debtor := cluster(t, Config{Peers: peersWithIDs{p}, Budget: 2 * time.Second}, "b")
+			owner := cluster(t, Config{Budget: 2 * time.Second})
+			key := keyOf(t, debtor, "daily", "b")
+			time.Sleep(time.Hour) // so that the charge is of this period
+			owner.config.Store.(memory).buckets.Claim(ring.Partition("daily", key))
+			p.set("b", failing(ErrDown))
+			debtor.one(t.Context(), Check{Limit: "daily", Key: key, Cost: 5, Charge: true})
+			time.Sleep(time.Millisecond)
+			owner.one(t.Context(), Check{Limit: "daily", Key: key, Cost: -3})
+			next := delay
+			p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+				if takes[0].Charge {
+					time.Sleep(next)
+					next = 0
+				}
+				if owner.Take(t.Context(), slices.Clone(takes), outs); ctx.Err() != nil {
+					setErr(outs, ErrLate)
+				}
+			})
+			time.Sleep(30 * time.Second)
+			if a := owner.one(t.Context(), Check{Limit: "daily", Key: key}); a.Used != 2 || debtor.owed.Len() > 0 {
+				t.Errorf("after a delay of %v: %d used and %d operations owed, want 2 and 0", delay, a.Used, debtor.owed.Len())
 			}
 		})
 	}

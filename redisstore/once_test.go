@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -110,14 +111,20 @@ func TestRefundOvertakesAnOwedCharge(t *testing.T) {
 func TestRefundOvertakesAChargeOnASlowLink(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	l, _ := bucket.LimitOf("quota 876000h0m0s", 0, 0, 1000)
-	for ahead, want := range map[time.Duration]int64{50 * time.Millisecond: 200, 150 * time.Millisecond: 500} {
-		take := bucket.Take{Name: "api", Key: ahead.String(), Limit: l, Cost: -300, ID: bucket.OpID{Stream: 7, Seq: 1}}
+	for i, c := range []struct {
+		ahead, timeout time.Duration
+		want           int64
+	}{
+		{50 * time.Millisecond, 0, 200}, {150 * time.Millisecond, 0, 500},
+		{1900 * time.Millisecond, 2 * time.Second, 200}, {2100 * time.Millisecond, 2 * time.Second, 500},
+	} {
+		take := bucket.Take{Name: "api", Key: fmt.Sprint(i), Limit: l, Cost: -300, ID: bucket.OpID{Stream: 7, Seq: 1}}
 		clock.set(decisions.Start)
 		mustTake(t, s, take)
-		clock.set(decisions.Start.Add(time.Second + ahead))
-		take.Cost, take.Charge, take.Age, take.ID.Seq = 500, true, time.Second, 2
-		if got := takeOne(t.Context(), s, take); got.Err != nil || got.Used != want {
-			t.Errorf("a refund that seems %v older: %+v, want %d used", ahead, got, want)
+		clock.set(decisions.Start.Add(time.Second + c.ahead))
+		take.Cost, take.Charge, take.Age, take.Timeout, take.ID.Seq = 500, true, time.Second, c.timeout, 2
+		if got := takeOne(t.Context(), s, take); got.Err != nil || got.Used != c.want {
+			t.Errorf("a refund that seems %v older, with a timeout of %v: %+v, want %d used", c.ahead, c.timeout, got, c.want)
 		}
 	}
 }

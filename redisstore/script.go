@@ -201,10 +201,13 @@ func lastArgs(t *bucket.Take) []any {
 			flags = append(flags, "hlruonks"[i])
 		}
 	}
-	if flags == nil && day == 0 && tier == (bucket.Tier{}) {
-		return nil
+	switch {
+	case t.Timeout > 0:
+		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds()}
+	case flags != nil || day != 0 || tier != (bucket.Tier{}):
+		return []any{flags, day, tier.Grant, tier.Plan}
 	}
-	return []any{flags, day, tier.Grant, tier.Plan}
+	return nil
 }
 
 // optionsArg returns options as the script stores them.

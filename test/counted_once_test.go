@@ -81,8 +81,7 @@ func callDuringStall(t *testing.T, n *harness.Node, stall, resume func()) {
 // While an owner stalls, a node owes it charges. Refunds and resets reach the next owner first.
 func TestOwedChargesAreOvertaken(t *testing.T) {
 	long.Only(t)
-	// The timeout ends well before the failover, so the refund follows the charge by far more than a message takes.
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits, Flags: []string{"--forward-timeout", "400ms"}})
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits})
 	c.WaitSettled(true)
 	owner, debtor, other := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	var charges []harness.Check

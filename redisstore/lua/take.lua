@@ -23,7 +23,8 @@
 --         Five for quotas: see billing.lua and quota.lua.
 --         flags    a letter for each of Take.Held (h), Take.Locks (l), Take.Recall (r) and an unlock (u), and for Override (o),
 --                  Unlimited (n), KeepsDay (k) and StandIn (s) of Take.Tier
---         Three for tier.lua. Those from uptime on may be missing.
+--         Three for tier.lua.
+--         timeout  microseconds of Take.Timeout. Those from uptime on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
 -- reset_after, -1 standing for never. For a quota, its usage follows, and the begin and the end
@@ -37,7 +38,7 @@
 local burst, version, cost = tonumber(ARGV[3]), ARGV[4], tonumber(ARGV[5])
 local charge, dryRun = ARGV[6] == '1', ARGV[6] == '2'
 local replace, planned, kind = ARGV[9] == '1', ARGV[9] == '2', ARGV[10] or ''
-local ageSlack = 100e3 -- as in bucket/internal/algo/request.go
+local ageSlack = ARGV[28] and math.max(tonumber(ARGV[28]), 100e3) or 100e3 -- as in bucket/internal/algo/request.go
 local since, id, age, owed, options = 0, ARGV[14] or '', nil, 0, ARGV[17] or ''
 if ARGV[13] then since, age, owed = tonumber(ARGV[13]), tonumber(ARGV[15]), tonumber(ARGV[16]) end
 -- Dry is a cost that decides the verdict, but is not taken.

@@ -243,7 +243,7 @@ func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
 		return false
 	}
 	g := b.ledger(now)
-	units := g.Redeem(r.Writer, min(req.Cost+req.Applied, b.Deficit()), req.owedSince(now)-int64(ageSlack), now.Clock.UnixNano())
+	units := g.Redeem(r.Writer, min(req.Cost+req.Applied, b.Deficit()), req.owedSince(now)-int64(req.ageSlack()), now.Clock.UnixNano())
 	if units == 0 {
 		return false
 	}

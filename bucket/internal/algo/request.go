@@ -32,6 +32,7 @@ type Request struct {
 	Lease   ledger.LeaseID
 	Period  calendar.PeriodID
 	Age     time.Duration
+	Timeout time.Duration
 	Applied int64
 
 	Writer ledger.Writer // under which the change is recorded; 0 keeps no ledger
@@ -105,8 +106,9 @@ func (req *Request) waitsFor() int64 {
 	return req.wanted()
 }
 
-// ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include.
-const ageSlack = 100 * time.Millisecond
+// ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include. A
+// charge that takes longer than the timeout is sent again, and gets its credit then.
+func (req *Request) ageSlack() time.Duration { return max(req.Timeout, 100*time.Millisecond) }
 
 // owedSince returns the Unix time of Age in nanoseconds. Time on the network makes it later, never earlier.
 func (req *Request) owedSince(now calendar.Moment) int64 {

@@ -98,7 +98,7 @@ func (*windowKind) add(b *Cell, count int64, age time.Duration, now calendar.Mom
 
 // refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
 func (*windowKind) refund(b *Cell, req *Request, now calendar.Moment) (ended []ledger.Lease) {
-	latest := now.Mono + int64(b.Rule.Value().hold()-req.Age+ageSlack)
+	latest := now.Mono + int64(b.Rule.Value().hold()-req.Age+req.ageSlack())
 	for _, hit := range slices.Backward(b.held()) {
 		if (req.Age <= 0 || hit.Until <= latest) && int64(len(ended)) < -req.Cost {
 			ended = append(ended, ledger.Lease{ID: hit.ID})
