@@ -15,6 +15,7 @@ import (
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
 	"github.com/tokenring/tokenring/test/generated"
+	"github.com/tokenring/tokenring/test/testneed"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
@@ -70,6 +71,7 @@ func TestGeneratedMetrics(t *testing.T) {
 	if !ok {
 		return
 	}
+	testneed.Source(t, "../../../..")
 	inSource, err := exec.Command("grep", "-rhoE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=test", `"tokenring_[a-z_]+"`, "../../../..").Output()
 	if err != nil {
 		t.Fatal(err)

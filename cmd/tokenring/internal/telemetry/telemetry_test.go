@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/test/testneed"
 )
 
 // environmentOf parses NAME=value pairs. Names lack the prefix OTEL_, and OTLP_ stands for EXPORTER_OTLP_.
@@ -103,6 +105,7 @@ func TestErrorsAreLoggedOncePerInterval(t *testing.T) {
 
 func goList(t *testing.T, args ...string) string {
 	t.Helper()
+	testneed.Source(t, "../../../..")
 	out, err := exec.CommandContext(t.Context(), "go", append([]string{"list"}, args...)...).Output()
 	if err != nil {
 		t.Fatalf("go list %v: %v", args, err)
