@@ -57,7 +57,7 @@ TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun -whole '/(compose|dist|released)$$' -alone Million
 SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
-# "fresh". The race detector and the system tests always run, since each run has another schedule.
+# "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
 CACHED = $(if $(SEED),-count=1)
 SIMULATE = go run ./test/simulation/repeatable $(CACHED)
 
@@ -88,7 +88,7 @@ test-unit:
 	@go test -vet=off $(CACHED) -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
-	@go run ./test/race -count=1 -p 3 $(UNIT)
+	@go run ./test/race $(CACHED) -p 3 $(UNIT)
 
 test-norace:
 	tests=$$(test/select.sh norace) && go test -vet=off $(CACHED) -p 1 $$tests
@@ -139,6 +139,7 @@ endif
 .PHONY: chaos-unit chaos-simulation chaos-fuzz chaos-system
 chaos-unit:
 	go test -count=1 -timeout 30m $(UNIT)
+	CHAOS= go run ./test/race -count=1 -p 3 $(UNIT)
 	go test -count=1 -timeout 20m -run TestSchedules ./node/ownership -v -args -schedules 6000
 	SEEDS=2000 go test -short -count=1 -timeout 30m -run TestPlansAgreeWithMemory ./redisstore
 
