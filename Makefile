@@ -139,7 +139,7 @@ endif
 .PHONY: chaos-unit chaos-simulation chaos-fuzz chaos-system
 chaos-unit:
 	go test -count=1 -timeout 30m $(UNIT)
-	CHAOS= go run ./test/race -count=1 -p 3 $(UNIT)
+	CHAOS= $(MAKE) --no-print-directory test-race
 	go test -count=1 -timeout 20m -run TestSchedules ./node/ownership -v -args -schedules 6000
 	SEEDS=2000 go test -short -count=1 -timeout 30m -run TestPlansAgreeWithMemory ./redisstore
 
