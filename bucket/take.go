@@ -66,7 +66,7 @@ type Take struct {
 
 	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
 	Age time.Duration
-	// Timeout is how long the sender of an owed operation waits for the response, and so bounds the delay that Age lacks.
+	// Timeout is the forward timeout if Age is set. Age lacks the time on the network, so a store allows that long for it.
 	Timeout time.Duration
 	// Applied is what an earlier attempt has cost. Cost is 0 then.
 	Applied int64

@@ -24,7 +24,8 @@
 --         flags    a letter for each of Take.Held (h), Take.Locks (l), Take.Recall (r) and an unlock (u), and for Override (o),
 --                  Unlimited (n), KeepsDay (k) and StandIn (s) of Take.Tier
 --         Three for tier.lua.
---         timeout  microseconds of Take.Timeout. Those from uptime on may be missing.
+--         timeout  microseconds of Take.Timeout
+--         The arguments from uptime on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and
 -- reset_after, -1 standing for never. For a quota, its usage follows, and the begin and the end

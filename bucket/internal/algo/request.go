@@ -107,7 +107,7 @@ func (req *Request) waitsFor() int64 {
 }
 
 // ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include. A
-// charge that takes longer than the timeout is sent again, and gets its credit then.
+// charge that takes longer than Timeout is sent again, and a refund that has overtaken it is set against it then.
 func (req *Request) ageSlack() time.Duration { return max(req.Timeout, 100*time.Millisecond) }
 
 // owedSince returns the Unix time of Age in nanoseconds. Time on the network makes it later, never earlier.
