@@ -16,7 +16,9 @@ import (
 type Head struct {
 	Members []string // ids of the nodes in the cluster
 	Latest  int64    // see bucket.Clock
-	Notes   [][]byte // any further state; ReadBuckets returns those of the snapshot and the log in their order
+	// Now is the corrected time in Unix nanoseconds; 0 stands for the machine's wall clock. ReadBuckets returns that of the last write.
+	Now   int64
+	Notes [][]byte // any further state; ReadBuckets returns those of the snapshot and the log in their order
 
 	Continued bool // for WriteBuckets: AppendBuckets may be running, or follow
 	Damaged   bool // from ReadBuckets: buckets are missing
@@ -152,6 +154,7 @@ func (s *snapshot) record(kind byte, body []byte) {
 		s.age = s.now.since(begun)
 		s.head.Members = head.Members
 		s.head.Latest = head.Latest
+		s.head.Now = head.Now
 	case kindEntry:
 		s.head.Notes = append(s.head.Notes, bytes.Clone(body))
 	case kindPartition:
@@ -162,6 +165,7 @@ func (s *snapshot) record(kind byte, body []byte) {
 		}
 		s.count++
 		p.Changes = s.changes
+		p.Saved = s.head.Now
 		s.each(p)
 	case kindEnd:
 		s.ended = f.number() == s.count && !f.bad
@@ -177,7 +181,8 @@ func appendTime(b []byte, c Clock, h Head) []byte {
 	for _, id := range h.Members {
 		b = appendText(b, id)
 	}
-	return binary.AppendUvarint(b, uint64(h.Latest))
+	b = binary.AppendUvarint(b, uint64(h.Latest))
+	return binary.AppendUvarint(b, uint64(cmp.Or(h.Now, c.Wall.UnixNano())))
 }
 
 func (f *fields) time() (Clock, Head) {
@@ -186,9 +191,12 @@ func (f *fields) time() (Clock, Head) {
 	for i := range members {
 		members[i] = f.text()
 	}
-	h := Head{Members: members}
+	h := Head{Members: members, Now: c.Wall.UnixNano()}
 	if !f.bad && len(f.rest) > 0 { // not in files of earlier releases
 		h.Latest = int64(f.number())
+	}
+	if !f.bad && len(f.rest) > 0 { // not in files up to 72a1f5d
+		h.Now = int64(f.number())
 	}
 	return c, h
 }

@@ -83,6 +83,7 @@ func read(t testing.TB, d *Dir) (parts []*Partition, members []string) {
 		if len(p.Buckets) == 0 {
 			p.Buckets = nil // as those of partitions
 		}
+		p.Saved = 0 // see TestCorrectedTime
 		parts = append(parts, p)
 	})
 	if err != nil {

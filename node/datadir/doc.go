@@ -41,7 +41,7 @@
 //	kind          body
 //	1 owner       cluster: text, id of the node: text
 //	2 time        boot: text, up: number, wall: number, members: number, then the id of each: text,
-//	              latest: number
+//	              latest: number, now: number
 //	3 partition   see below
 //	4 end         partitions: number, and the segment that follows, if any: number
 //	5 entry       what was given to the log: any bytes
@@ -55,7 +55,8 @@
 // how long the machine had run, in nanoseconds and with the time of sleep. Wall is the wall clock, in
 // nanoseconds since 1970, as a signed number of 64 bits. In the same run of the machine the reader uses Up,
 // since nobody can set that clock. The members are the nodes that were in the cluster. Latest is the latest begin
-// of a period that a quota has had, in nanoseconds since 1970: no period before it begins again.
+// of a period that a quota has had, in nanoseconds since 1970: no period before it begins again. Now is the wall clock as the
+// cluster has corrected it. Files up to 72a1f5d lack it, and Wall counts instead.
 //
 // # Partitions
 //

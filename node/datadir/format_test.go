@@ -97,3 +97,32 @@ func TestFirstLedgers(t *testing.T) {
 		t.Errorf("used: %v, want %v", used, want)
 	}
 }
+
+func TestCorrectedTime(t *testing.T) {
+	m := newMachine()
+	c := m.config(t.TempDir())
+	if err := os.CopyFS(c.Path, os.DirFS("testdata/format-1")); err != nil {
+		t.Fatal(err)
+	}
+	d, wall := open(t, c), m.Wall.UnixNano()
+	check := func(what string, want ...int64) {
+		t.Helper()
+		var saved []int64
+		h, err := d.ReadBuckets(func(p *Partition) { saved = append(saved, p.Saved) })
+		if err != nil || !slices.Equal(slices.Compact(saved), want) || h.Now != want[len(want)-1] {
+			t.Errorf("%s: saved at %d, last at %d, want %d: %v", what, saved, h.Now, want, err)
+		}
+	}
+	m.pass(time.Second)
+	check("an earlier release", wall)
+
+	if err := d.WriteBuckets(Head{Now: 100, Continued: true}, withKey("a")); err != nil {
+		t.Fatal(err)
+	}
+	for _, now := range []int64{0, 300} {
+		if _, err := d.AppendBuckets(Head{Now: now}, withKey("b")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check("a snapshot and two batches", 100, m.Wall.UnixNano(), 300)
+}

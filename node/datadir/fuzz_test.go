@@ -41,7 +41,7 @@ func FuzzReadBuckets(f *testing.F) {
 
 func checkPartition(t *testing.T, p *Partition) {
 	t.Helper()
-	p.Age = 0 // it is not stored
+	p.Age, p.Saved = 0, 0 // they are not stored in the partition
 	if p.Number < 0 || p.Number >= ring.Partitions {
 		t.Fatalf("partition %d", p.Number)
 	}

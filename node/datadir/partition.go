@@ -17,6 +17,7 @@ type Partition struct {
 	Version ownership.Version // how much the buckets have; the zero Version if there are none
 	Buckets []bucket.State
 	Age     time.Duration // how long ago it was written; only ReadBuckets sets it
+	Saved   int64         // Head.Now of the write that it is from; only ReadBuckets sets it
 	Changes bool          // it is from the log, and has to be merged with what came before
 }
 
