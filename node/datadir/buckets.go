@@ -21,7 +21,10 @@ type Head struct {
 	Notes [][]byte // any further state; ReadBuckets returns those of the snapshot and the log in their order
 
 	Continued bool // for WriteBuckets: AppendBuckets may be running, or follow
-	Damaged   bool // from ReadBuckets: buckets are missing
+	Damaged   bool // from ReadBuckets: something inside is missing
+	// Outdated, from ReadBuckets, says that the last run may have gone on for more than two seconds after the last note. Unless
+	// Damaged is set too, everything up to that note was read.
+	Outdated bool
 }
 
 // WriteBuckets replaces the file of buckets, and cuts the log of AppendBuckets.
@@ -98,6 +101,7 @@ func (d *Dir) ReadBuckets(each func(*Partition)) (Head, error) {
 	err := d.snapshots.read(func() error {
 		d.measureSnapshot()
 		if err := d.readInto(&s, bucketName); errors.Is(err, fs.ErrNotExist) {
+			s.absent = true
 			s.next = 1
 		} else if err != nil {
 			return err
@@ -120,6 +124,7 @@ func (d *Dir) readInto(s *snapshot, name string) error {
 	if err = f.all(s.record); err == nil && s.changes && f.at < f.size {
 		s.ended, err = f.cutOff()
 	}
+	s.size = f.at
 	if err = errors.Join(err, f.Close()); err == nil && (f.damaged || s.damaged || !s.ended) {
 		s.head.Damaged = true
 		return d.setAside(name)
@@ -138,6 +143,9 @@ type snapshot struct {
 	ended   bool // the end was read, and no partition was missing
 	damaged bool
 	next    uint64 // the segment that follows the file of buckets, or 0
+	absent  bool   // there is no file of buckets
+	size    int64  // where the last whole record of the last file ended
+	batches int    // time records in the log so far
 	changes bool   // the log is being read
 }
 
@@ -155,6 +163,9 @@ func (s *snapshot) record(kind byte, body []byte) {
 		s.head.Members = head.Members
 		s.head.Latest = head.Latest
 		s.head.Now = head.Now
+		if s.changes {
+			s.batches++
+		}
 	case kindEntry:
 		s.head.Notes = append(s.head.Notes, bytes.Clone(body))
 	case kindPartition:

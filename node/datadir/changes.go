@@ -29,6 +29,7 @@ type changeLog struct {
 	healthy bool   // there is no file behindName
 
 	bytes, snapshotBytes atomic.Int64
+	expected             atomic.Uint64 // the segment that the snapshot names as the next, if ReadBuckets has missed it
 }
 
 func segmentName(n uint64) string { return segmentPrefix + strconv.FormatUint(n, 10) }
@@ -57,12 +58,18 @@ func (d *Dir) beginSegment() error {
 	} else if _, err := os.Stat(d.path(bucketName)); err == nil {
 		next = 2
 	}
-	if err := d.replace(segmentName(next), func(*writer) error { return nil }); err != nil {
+	next = max(next, d.changes.expected.Load())
+	if err := d.emptySegment(next); err != nil {
 		return err
 	}
 	d.changes.segment = next
 	d.changes.bytes.Store(0)
 	return nil
+}
+
+// emptySegment creates or replaces a segment, which then has no batch.
+func (d *Dir) emptySegment(n uint64) error {
+	return d.replace(segmentName(n), func(*writer) error { return nil })
 }
 
 // AppendBuckets adds changed buckets to the log, where they are on disk when it returns. It reports whether the log has grown so
@@ -148,26 +155,4 @@ func (d *Dir) cut(first uint64, begun Clock) error {
 		err = errors.Join(err, ignoreMissing(os.Remove(d.path(behindName))))
 	}
 	return err
-}
-
-// readChanges reads the log after the snapshot.
-func (d *Dir) readChanges(s *snapshot) error {
-	all, err := d.segments()
-	if err != nil {
-		return err
-	}
-	_, err = os.Stat(d.path(behindName))
-	missing := s.next != 0 && !slices.Contains(all, s.next) && (s.next > 1 || len(all) > 0) ||
-		len(all) > 0 && all[len(all)-1]-all[0] >= uint64(len(all))
-	if err == nil || missing || !s.head.Damaged && d.endsBeforeMark(s) {
-		s.head.Damaged = true
-		d.config.Logger.Warn("the data directory lacks changes of the last run, since a write has failed or a file is missing, outdated or cut short", "path", d.config.Path)
-	}
-	s.changes = true
-	for _, n := range all {
-		if err := d.readInto(s, segmentName(n)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -47,13 +47,46 @@ func (l *logged) append(key string) error {
 	return err
 }
 
-// contents returns the keys, the notes and whether something is missing.
+// contents returns the keys, the notes and the verdict.
 func (l *logged) contents() (keys string) {
 	h, err := l.ReadBuckets(func(p *Partition) { keys += p.Buckets[0].Key })
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	return fmt.Sprintf("%s %s %t", keys, h.Notes, h.Damaged)
+	return fmt.Sprintf("%s %s %s", keys, h.Notes, verdict(h))
+}
+
+func verdict(h Head) string {
+	switch {
+	case h.Damaged:
+		return "damaged"
+	case h.Outdated:
+		return "outdated"
+	}
+	return "whole"
+}
+
+// restart opens the directory again, as after a crash.
+func (l *logged) restart() {
+	l.t.Helper()
+	if err := l.Close(); err != nil {
+		l.t.Fatal(err)
+	}
+	l.Dir = open(l.t, l.config)
+}
+
+func (l *logged) expect(what, contents string) {
+	l.t.Helper()
+	if got := l.contents(); got != contents {
+		l.t.Errorf("%s: %s, expected %s", what, got, contents)
+	}
+}
+
+func (l *logged) must(errs ...error) {
+	l.t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		l.t.Fatal(err)
+	}
 }
 
 func (l *logged) rewrite(name string, change func([]byte) []byte) error {
@@ -74,12 +107,12 @@ func TestLogOfChanges(t *testing.T) {
 		event    func(*logged) error
 		contents string
 	}{
-		"a crash":     {func(*logged) error { return nil }, "abc [b c] false"},
-		"a stop":      {func(l *logged) error { return l.WriteBuckets(Head{}, withKey("z")) }, "z [] false"},
-		"no log":      {func(l *logged) error { return os.Remove(l.path("changes.2")) }, "a [] true"},
-		"no snapshot": {func(l *logged) error { return os.Remove(l.path("buckets")) }, "bc [b c] true"},
-		"a full disk": {failOnce, "abc [b c] true"},
-		"room again":  {func(l *logged) error { return errors.Join(failOnce(l), l.append("d")) }, "abcd [b c d] false"},
+		"a crash":     {func(*logged) error { return nil }, "abc [b c] whole"},
+		"a stop":      {func(l *logged) error { return l.WriteBuckets(Head{}, withKey("z")) }, "z [] whole"},
+		"no log":      {func(l *logged) error { return os.Remove(l.path("changes.2")) }, "a [] outdated"},
+		"no snapshot": {func(l *logged) error { return os.Remove(l.path("buckets")) }, "bc [b c] damaged"},
+		"a full disk": {failOnce, "abc [b c] outdated"},
+		"room again":  {func(l *logged) error { return errors.Join(failOnce(l), l.append("d")) }, "abcd [b c d] whole"},
 		"files that cannot be opened": {func(l *logged) error {
 			away := l.config.Path + ".away"
 			err := os.Rename(l.config.Path, away)
@@ -87,43 +120,82 @@ func TestLogOfChanges(t *testing.T) {
 				return errors.New("the write has succeeded")
 			}
 			return errors.Join(err, os.Rename(away, l.config.Path))
-		}, "abc [b c] true"},
+		}, "abc [b c] outdated"},
 		"no snapshot after a stop": {func(l *logged) error {
 			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), os.Remove(l.path("buckets")))
-		}, " [] true"},
+		}, " [] damaged"},
 		"an older snapshot after a stop": {func(l *logged) error {
 			err := l.WriteBuckets(Head{}, withKey("y"))
 			older, _ := os.ReadFile(l.path("buckets"))
 			return errors.Join(err, l.WriteBuckets(Head{}, withKey("z")), os.WriteFile(l.path("buckets"), older, 0o600))
-		}, "y [] true"},
+		}, "y [] outdated"},
 		"a newer snapshot of an earlier release": {func(l *logged) error {
 			err := l.WriteBuckets(Head{}, withKey("y"))
 			lock, _ := os.ReadFile(l.path("lock"))
 			return errors.Join(err, l.WriteBuckets(Head{}, withKey("z")), os.WriteFile(l.path("lock"), lock, 0o600))
-		}, "z [] false"},
+		}, "z [] whole"},
 		"no log after a restart": {func(l *logged) error {
 			l.changes.segment = 0
 			return errors.Join(l.WriteBuckets(Head{}, withKey("z")), l.append("d"), os.Remove(l.path("changes.2")))
-		}, "z [] true"},
+		}, "z [] outdated"},
 		"a log that is cut short": {func(l *logged) error {
 			size := l.changes.bytes.Load()
 			return errors.Join(l.append("d"), l.append("e"), os.Truncate(l.path("changes.2"), size))
-		}, "abc [b c] true"},
+		}, "abc [b c] outdated"},
+		"no last segment": {func(l *logged) error {
+			l.restart()
+			return errors.Join(l.append("d"), os.Remove(l.path("changes.3")))
+		}, "abc [b c] outdated"},
+		"a hole between segments": {func(l *logged) error {
+			for _, key := range []string{"d", "e"} {
+				l.restart()
+				l.must(l.append(key))
+			}
+			return os.Remove(l.path("changes.3"))
+		}, "abce [b c e] damaged"},
+		"no first segment": {func(l *logged) error {
+			l.restart()
+			return errors.Join(l.append("d"), os.Remove(l.path("changes.2")))
+		}, "ad [d] damaged"},
+		"neither snapshot nor log": {func(l *logged) error {
+			return errors.Join(os.Remove(l.path("buckets")), os.Remove(l.path("changes.2")))
+		}, " [] damaged"},
+		"batches after a segment that is cut short": {func(l *logged) error {
+			size := l.changes.bytes.Load()
+			l.must(l.append("d"), l.append("e"))
+			m, _ := l.readMark()
+			l.restart()
+			return errors.Join(l.append("f"), l.setMark(m), os.Truncate(l.path("changes.2"), size))
+		}, "abcf [b c f] damaged"},
+		"zeros from before the mark": {func(l *logged) error {
+			size := l.changes.bytes.Load()
+			l.must(l.append("d"), l.append("e"))
+			return l.rewrite("changes.2", func(b []byte) []byte { clear(b[size:]); return b })
+		}, "abc [b c] outdated"},
 		"a torn write": {func(l *logged) error {
 			return l.rewrite("changes.2", func(b []byte) []byte { return b[:len(b)-3] })
-		}, "abc [b] false"},
+		}, "abc [b] whole"},
 		"a changed byte": {func(l *logged) error {
 			return l.rewrite("changes.2", func(b []byte) []byte { return bytes.Replace(b, []byte("api"), []byte("apo"), 1) })
-		}, "ac [b c] true"},
+		}, "ac [b c] damaged"},
 	} {
 		l := newLogged(t)
 		if err := c.event(l); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if got := l.contents(); got != c.contents {
-			t.Errorf("%s: %s, expected %s", name, got, c.contents)
-		}
+		l.expect(name, c.contents)
 	}
+}
+
+// The note of the next run records the loss, so the directory need not report it again.
+func TestRestartAfterMissingLog(t *testing.T) {
+	l := newLogged(t)
+	l.must(l.WriteBuckets(Head{Continued: true}, withKey("z")), os.Remove(l.path("changes.3")))
+	l.restart()
+	l.expect("first restart", "z [] outdated")
+	l.must(l.append("d"))
+	l.restart()
+	l.expect("second restart", "zd [d] whole")
 }
 
 func TestHungDiskBlocksNobody(t *testing.T) {
