@@ -44,7 +44,7 @@ func (k *Keeper) Await(h datadir.Head) {
 	defer k.mu.Unlock()
 	k.buckets.Clock().Heard(h.Latest)
 	k.machine.Await(h.Members)
-	k.account.register.Restore(h.Notes, h.Damaged)
+	k.account.register.Restore(h.Notes, h.Damaged || h.Outdated)
 }
 
 // Kept returns what this node should keep on disk. A partition counts until the next one is asked for.
