@@ -92,7 +92,8 @@ func (d *Dir) addPartitions(w *writer, l *lane, begun Clock, h Head, parts iter.
 // out. If the file is damaged, the log says so, and that is no error. Each may keep the partition, but not
 // write buckets.
 //
-// The log of AppendBuckets follows the snapshot, so a partition may come again, with Changes set.
+// The log of AppendBuckets follows the snapshot, so a partition may come again, with Changes set. A last batch that a power
+// loss has torn is truncated.
 //
 // With a *NewerError nothing was read, and nothing can be written. After another error, each has been called
 // for what was read before it.

@@ -22,6 +22,11 @@ func (d *Dir) readChanges(s *snapshot) error {
 	if _, err := os.Stat(d.path(behindName)); err == nil || m == unreached {
 		d.reportOutdated(s, "its last write has failed or was late")
 	}
+	if len(all) > 0 {
+		if err := d.mendLastSegment(lastOf(all), m); err != nil {
+			return err
+		}
+	}
 	return d.readSegments(s, all, m)
 }
 
