@@ -15,8 +15,6 @@ import (
 
 const (
 	segmentPrefix = "changes."
-	// behindName is an empty file, for which even a full disk has room. It exists while the last write of changes has failed.
-	behindName = "changes.failed"
 	// minCut is the size in bytes below which the log does not call for a snapshot.
 	minCut = 1 << 20
 )
@@ -24,9 +22,9 @@ const (
 // A changeLog has the buckets that have changed since the snapshot began, in numbered segments. Each run and each snapshot begins a
 // segment, so a torn record is always the last of its file, and the log goes on while a snapshot is written.
 type changeLog struct {
-	lane    *lane  // guards segment and healthy
-	segment uint64 // that is appended to, or 0
-	healthy bool   // there is no file behindName
+	lane     *lane  // guards segment
+	segment  uint64 // that is appended to, or 0
+	watchdog *watchdog
 
 	bytes, snapshotBytes atomic.Int64
 	expected             atomic.Uint64 // the segment that the snapshot names as the next, if ReadBuckets has missed it
@@ -74,20 +72,16 @@ func (d *Dir) emptySegment(n uint64) error {
 
 // AppendBuckets adds changed buckets to the log, where they are on disk when it returns. It reports whether the log has grown so
 // large that WriteBuckets should cut it. After an error, parts may still be running.
+//
+// If it fails or takes more than a second, the directory is outdated until a later call has succeeded in time.
 func (d *Dir) AppendBuckets(h Head, parts iter.Seq[*Partition]) (large bool, err error) {
 	c := &d.changes
-	err = c.lane.run(func() error {
-		err := d.appendBatch(h, parts)
-		if err != nil {
-			c.healthy = false
-			// Without inodes or descriptors, only the open lock file can be written. If that fails too, it is for the same reason.
-			if os.WriteFile(d.path(behindName), nil, 0o600) != nil {
-				_ = d.setMark(unreached)
-			}
-		} else if !c.healthy {
-			c.healthy = ignoreMissing(os.Remove(d.path(behindName))) == nil
-		}
-		return err
+	err = c.watchdog.watch(func(a *attempt) error {
+		return c.lane.run(func() error {
+			err := d.appendBatch(a, h, parts)
+			c.watchdog.finish(a, err)
+			return err
+		})
 	})
 	if err != nil {
 		return false, fmt.Errorf("write changed buckets: %w", err)
@@ -95,7 +89,7 @@ func (d *Dir) AppendBuckets(h Head, parts iter.Seq[*Partition]) (large bool, err
 	return c.bytes.Load() > max(minCut, c.snapshotBytes.Load()/3*2), nil
 }
 
-func (d *Dir) appendBatch(h Head, parts iter.Seq[*Partition]) error {
+func (d *Dir) appendBatch(a *attempt, h Head, parts iter.Seq[*Partition]) error {
 	c := &d.changes
 	if c.segment == 0 {
 		if err := d.beginSegment(); err != nil {
@@ -114,6 +108,9 @@ func (d *Dir) appendBatch(h Head, parts iter.Seq[*Partition]) error {
 	before := c.bytes.Swap(size)
 	if err != nil {
 		return err
+	}
+	if c.watchdog.superseded(a) { // the mark of the graceful stop stays
+		return nil
 	}
 	return d.setMark(mark{c.segment, uint64(before)}) // the gap of a crash covers the last batch
 }
@@ -140,7 +137,9 @@ func (d *Dir) rotate(final bool) (uint64, error) {
 
 // cut removes what a snapshot has replaced.
 func (d *Dir) cut(first uint64, begun Clock) error {
+	var marker error
 	if first == 0 {
+		marker = d.changes.watchdog.stop() // first, since the watchdog may set the mark
 		if err := cmp.Or(d.setMark(mark{least: uint64(begun.Wall.UnixNano())}), d.config.Sync(d.lock)); err != nil {
 			return err
 		}
@@ -151,8 +150,5 @@ func (d *Dir) cut(first uint64, begun Clock) error {
 			err = errors.Join(err, os.Remove(d.path(segmentName(n))))
 		}
 	}
-	if first == 0 {
-		err = errors.Join(err, ignoreMissing(os.Remove(d.path(behindName))))
-	}
-	return err
+	return errors.Join(err, marker)
 }

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"os"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -20,13 +21,14 @@ import (
 type logged struct {
 	*Dir
 	t     *testing.T
-	fault func() error
+	fault func() error // of each sync; set it only before the first write that fails
+	full  atomic.Bool
 }
 
 func newLogged(t *testing.T) *logged {
 	l := &logged{t: t, fault: func() error { return nil }}
 	var err error
-	l.Dir, err = Open(Config{Path: t.TempDir(), Cluster: "c", ID: "n", Sync: func(*os.File) error { return l.fault() }})
+	l.Dir, err = Open(Config{Path: t.TempDir(), Cluster: "c", ID: "n", Sync: l.sync})
 	if err == nil {
 		err = errors.Join(l.append("cut"), l.WriteBuckets(Head{Continued: true}, withKey("a")), l.append("b"), l.append("c"))
 	}
@@ -35,6 +37,13 @@ func newLogged(t *testing.T) *logged {
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	return l
+}
+
+func (l *logged) sync(*os.File) error {
+	if l.full.Load() {
+		return syscall.ENOSPC
+	}
+	return l.fault()
 }
 
 func withKey(key string) iter.Seq[*Partition] {
@@ -96,8 +105,8 @@ func (l *logged) rewrite(name string, change func([]byte) []byte) error {
 
 func TestLogOfChanges(t *testing.T) {
 	failOnce := func(l *logged) error {
-		l.fault = func() error { return syscall.ENOSPC }
-		defer func() { l.fault = func() error { return nil } }()
+		l.full.Store(true)
+		defer l.full.Store(false)
 		if l.append("x") == nil {
 			return errors.New("the write has succeeded")
 		}

@@ -57,6 +57,7 @@ func Open(c Config) (*Dir, error) {
 		c.Sync = (*os.File).Sync
 	}
 	d := &Dir{config: c, snapshots: newLane(10), logs: newLane(5), changes: changeLog{lane: newLane(5)}}
+	d.changes.watchdog = &watchdog{dir: d, turn: make(chan struct{}, 1)}
 	if err := create(c.Path); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
@@ -127,6 +128,9 @@ func (d *Dir) Close() (err error) {
 		if l.close() {
 			err = fmt.Errorf("close the data directory: %w", errHung)
 		}
+	}
+	if d.changes.watchdog.close() {
+		err = fmt.Errorf("close the data directory: %w", errHung)
 	}
 	if err == nil {
 		d.unlock.Do(func() { err = d.lock.Close() })
