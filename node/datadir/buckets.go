@@ -53,7 +53,10 @@ func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
 			return err
 		}
 		d.measureSnapshot()
-		return d.cut(first, begun)
+		if err := d.cut(first, begun); err != nil {
+			return err
+		}
+		return d.adopt()
 	})
 	if err != nil {
 		return fmt.Errorf("write the buckets: %w", err)

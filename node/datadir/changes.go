@@ -112,7 +112,10 @@ func (d *Dir) appendBatch(a *attempt, h Head, parts iter.Seq[*Partition]) error 
 	if c.watchdog.superseded(a) { // the mark of the graceful stop stays
 		return nil
 	}
-	return d.setMark(mark{c.segment, uint64(before)}) // the gap of a crash covers the last batch
+	if err := d.setMark(mark{c.segment, uint64(before)}); err != nil { // the gap of a crash covers the last batch
+		return err
+	}
+	return d.adopt()
 }
 
 // rotate returns the number of the first segment that a snapshot which begins now does not replace, or 0 if it replaces all.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // Config says where the directory is and whose. Path, Cluster and ID are required.
@@ -21,14 +22,19 @@ type Config struct {
 	Clock   func() Clock // nil is the real one
 	// Sync makes what was written to a file or directory durable; nil is File.Sync. A simulation injects disk faults with it.
 	Sync func(*os.File) error
+	// Identity tells the lock file from a copy of it; nil uses its birth time or inode number. A simulation that copies the
+	// directory at each crash sets it.
+	Identity func(*os.File) uint64
 }
 
 // A Dir is the directory of one node. Its methods may be called concurrently.
 type Dir struct {
 	config Config
 
-	lock   *os.File
-	unlock sync.Once
+	lock     *os.File
+	unlock   sync.Once
+	identity identity    // of lock
+	adopted  atomic.Bool // this run has recorded identity
 
 	snapshots, logs *lane
 	changes         changeLog
@@ -69,6 +75,7 @@ func Open(c Config) (*Dir, error) {
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close())
 	}
 	d.lock = f
+	d.identity = d.identify()
 	if err := d.prepare(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}

@@ -9,3 +9,6 @@ func lock(*os.File) error { return nil }
 
 // syncDir does nothing on this system, which does not open directories as files.
 func syncDir(string, func(*os.File) error) error { return nil }
+
+// inode is unknown on this system, so a copy of the lock file is not recognised.
+func inode(*os.File) uint64 { return 0 }

@@ -32,3 +32,12 @@ func syncDir(path string, sync func(*os.File) error) error {
 	}
 	return errors.Join(sync(d), d.Close())
 }
+
+// inode returns the inode number of a file, or 0 if that fails.
+func inode(f *os.File) uint64 {
+	var st unix.Stat_t
+	if unix.Fstat(int(f.Fd()), &st) != nil {
+		return 0
+	}
+	return st.Ino
+}

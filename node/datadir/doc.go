@@ -2,10 +2,11 @@
 // buckets, and logs such as that of the edits of limits. Nothing else touches these files.
 //
 //	lock                locked while a node uses the directory; empty, or two numbers of 8 bytes: a segment and its
-//	                    least size, or after a graceful stop 0 and the wall time of its snapshot
+//	                    least size, or after a graceful stop 0 and the wall time of its snapshot (the mark); then two
+//	                    more, its own birth time or 0, and its inode number (the identity)
 //	buckets             all buckets of the node, replaced as a whole
 //	changes.N           segments of the log of long-lived buckets that have changed since
-//	changes.failed      empty; exists while that log cannot be written
+//	changes.failed      empty; exists while the last write to that log has failed or was late
 //	edits, limits       logs, to which records are added
 //	members             a log with the last addresses of the nodes of the cluster, each a JSON object
 //	NAME.unfinished     was being written when the node or the machine stopped; removed at the next start
@@ -13,6 +14,25 @@
 //
 // A file is replaced by one that was written beside it and is completely on disk. So a crash leaves the old
 // file or the new one.
+//
+// # After a restart
+//
+// [Dir.ReadBuckets] says whether the directory shows the end of the last run, which means that it lacks at most the last two
+// seconds. It is damaged if something inside is missing: the snapshot, a segment before the last one, or a record in the middle. It
+// is outdated if it is whole up to its last note, but the run may have gone on:
+//
+//   - The last write of changes has failed, or had not returned after a second. Then changes.failed exists or, if that cannot be
+//     created, the mark lies beyond any log.
+//   - The log ends before the mark, or its last segment is missing.
+//   - The directory is a copy: the lock file is not the one whose identity it records, or there are segments but no mark. Birth times
+//     are compared if both are known, otherwise inode numbers. A plain copy made after a graceful stop counts as a move, and is not
+//     outdated. A run records the new identity only after its first batch or snapshot, whose note keeps the fact.
+//
+// Damage in the last batch of the last segment, at or beyond the mark, is neither: a power loss during a write leaves that. The
+// segment is truncated at the damage, so the notes of that batch are dropped.
+//
+// Some losses leave no trace: the rollback of a whole volume, a plain copy that is written into the existing lock file, and a disk
+// that accepts no write at all, not even the marker, until the machine fails.
 //
 // # Files
 //

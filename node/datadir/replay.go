@@ -19,6 +19,11 @@ func (d *Dir) readChanges(s *snapshot) error {
 		d.changes.expected.Store(s.next)
 		d.reportOutdated(s, "the log is missing")
 	}
+	stopped := marked && m.segment == 0 && len(all) == 0 // gracefully, so a copy is a move to another machine
+	lostMark := !marked && len(all) > 0
+	if lostMark || (d.isCopy() && !stopped) {
+		d.reportOutdated(s, "it is a copy, such as a restored backup")
+	}
 	if _, err := os.Stat(d.path(behindName)); err == nil || m == unreached {
 		d.reportOutdated(s, "its last write has failed or was late")
 	}

@@ -1,0 +1,18 @@
+package datadir
+
+import (
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// birthTime returns when a file was created, in Unix nanoseconds, or 0 if the kernel or the file system does not say.
+func birthTime(f *os.File) uint64 {
+	var st unix.Statx_t
+	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st)
+	if err != nil || st.Mask&unix.STATX_BTIME == 0 {
+		return 0
+	}
+	return uint64(time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).UnixNano())
+}
