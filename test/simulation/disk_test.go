@@ -41,6 +41,7 @@ func (c *cluster) mount(m *machine, files image) {
 	var err error
 	d.Dir, err = datadir.Open(datadir.Config{
 		Path: d.path, Cluster: "simulation", ID: m.id, Sync: d.sync, Clock: func() datadir.Clock { return datadir.Clock{Wall: time.Now()} },
+		Identity: func(*os.File) uint64 { return 1 },
 	})
 	c.must(err)
 	c.t.Cleanup(func() { c.must(d.Close()) })
