@@ -124,12 +124,8 @@ func (d *Dir) readInto(s *snapshot, name string) error {
 	if err != nil {
 		return err
 	}
-	s.damaged, s.ended = false, s.changes
-	if err = f.all(s.record); err == nil && s.changes && f.at < f.size {
-		s.ended, err = f.cutOff()
-	}
-	s.size = f.at
-	if err = errors.Join(err, f.Close()); err == nil && (f.damaged || s.damaged || !s.ended) {
+	whole, err := s.read(f)
+	if err = errors.Join(err, f.Close()); err == nil && !whole {
 		s.head.Damaged = true
 		return d.setAside(name)
 	}
@@ -151,6 +147,16 @@ type snapshot struct {
 	size    int64  // where the last whole record of the last file ended
 	batches int    // time records in the log so far
 	changes bool   // the log is being read
+}
+
+// read reads the snapshot or a segment, and reports whether it is whole. A segment may end within a record.
+func (s *snapshot) read(f *file) (whole bool, err error) {
+	s.damaged, s.ended = false, s.changes
+	if err = f.all(s.record); err == nil && s.changes && f.at < f.size {
+		s.ended, err = f.cutOff()
+	}
+	s.size = f.at
+	return s.ended && !f.damaged && !s.damaged, err
 }
 
 func (s *snapshot) record(kind byte, body []byte) {

@@ -11,6 +11,7 @@
 //	members             a log with the last addresses of the nodes of the cluster, each a JSON object
 //	NAME.unfinished     was being written when the node or the machine stopped; removed at the next start
 //	NAME.damaged-TIME   could not be read completely; kept for the operator, and never read again
+//	NAME.replaced-TIME  a segment that was here when a backup was extracted; likewise
 //
 // A file is replaced by one that was written beside it and is completely on disk. So a crash leaves the old
 // file or the new one.
@@ -33,6 +34,12 @@
 //
 // Some losses leave no trace: the rollback of a whole volume, a plain copy that is written into the existing lock file, and a disk
 // that accepts no write at all, not even the marker, until the machine fails.
+//
+// # Backups
+//
+// [Backup] archives the snapshot, its segments and the logs while a node uses them. The lock file of the archive has a mark beyond
+// any log and an identity that no file has, so a restored directory is always outdated. Two more numbers follow: the first and the
+// last segment of the archive. If it is extracted over existing files, the next start sets the other segments aside.
 //
 // # Files
 //

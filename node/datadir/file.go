@@ -179,7 +179,7 @@ func (d *Dir) fill(f *os.File, write func(*writer) error) error {
 // until the file is replaced, so that what can be read of it survives a crash.
 func (d *Dir) setAside(name string) error {
 	path := d.path(name)
-	aside := path + ".damaged-" + d.config.Clock().Wall.UTC().Format("20060102T150405.000Z")
+	aside := path + ".damaged-" + d.timestamp()
 	if again := d.asideAlready(path); again != "" {
 		aside = again
 	} else if os.Link(path, aside) != nil { // some file systems have no second names
@@ -191,6 +191,9 @@ func (d *Dir) setAside(name string) error {
 		"and has kept the file under another name", "file", path, "kept", aside)
 	return nil
 }
+
+// timestamp returns the time for the name of a file that is set aside.
+func (d *Dir) timestamp() string { return d.config.Clock().Wall.UTC().Format("20060102T150405.000Z") }
 
 func copyFile(from, to string) error {
 	b, err := os.ReadFile(from)

@@ -18,8 +18,13 @@ const markSize = 16
 // unreached is beyond the end of any log, so the next start takes the log for cut short.
 var unreached = mark{segment: math.MaxInt64}
 
+func (m mark) append(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, m.segment)
+	return binary.LittleEndian.AppendUint64(b, m.least)
+}
+
 func (d *Dir) setMark(m mark) error {
-	_, err := d.lock.WriteAt(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, m.segment), m.least), 0)
+	_, err := d.lock.WriteAt(m.append(nil), 0)
 	return err
 }
 

@@ -7,6 +7,9 @@ import (
 
 // readChanges reads the log after the snapshot, and decides whether the directory is damaged or outdated.
 func (d *Dir) readChanges(s *snapshot) error {
+	if err := d.setLeftoversAside(s.next); err != nil {
+		return err
+	}
 	all, err := d.segments()
 	if err != nil {
 		return err
