@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"os"
 	"sync"
 	"time"
@@ -47,7 +48,8 @@ func (w *watchdog) watch(write func(*attempt) error) error {
 	timer := time.AfterFunc(lateAfter, func() { w.alarm(a) })
 	err := write(a)
 	inTime := timer.Stop()
-	if err != nil || !inTime {
+	failed := err != nil && !errors.Is(err, errClosed)
+	if failed || !inTime {
 		w.alarm(a) // the timer's goroutine might run only after the next write
 	}
 	return err
@@ -76,7 +78,8 @@ func (w *watchdog) updateInBackground(updated chan<- struct{}) {
 	w.queued = false
 	w.mu.Unlock()
 	existed := w.created
-	_ = w.update() // a marker that stays is removed by the next write
+	w.created = false // someone may have removed it
+	_ = w.update()    // a marker that stays is removed by the next write
 	isNew := w.created && !existed
 	<-w.turn
 	close(updated)

@@ -138,3 +138,13 @@ func TestLateWriteWithoutMarker(t *testing.T) {
 		l.expect("after a write in time", "abcde [b c d e] whole")
 	})
 }
+
+func TestLateWriteRestoresTheMarker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLogged(t)
+		l.slowly().Store(int64(2 * time.Second))
+		l.must(l.append("d"), os.Remove(l.path(behindName)), l.append("e"))
+		l.expectMarker("after the second late write", true)
+		time.Sleep(time.Minute)
+	})
+}
