@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/node/datadir"
+)
+
+func newBackup() *cobra.Command {
+	return &cobra.Command{
+		Use:   "backup DIR",
+		Short: "Write a tar archive of a node's data directory",
+		Long: `Write a consistent tar archive of a node's --data directory to standard output.
+The node may be running: the command takes no lock and changes nothing in DIR.
+It refuses a directory whose snapshot or log of changes is damaged.
+
+To restore, stop the node and extract the archive into an empty directory:
+
+  mkdir data && tar -xf node-1.tar -C data
+
+The node then knows that it may lack the usage since the backup.
+
+With docker exec or kubectl exec, leave out -t, which allocates a terminal.`,
+		Example: `  tokenring backup /var/lib/tokenring > node-1.tar
+  tokenring backup /var/lib/tokenring | gzip > node-1.tar.gz
+  kubectl exec tokenring-0 -- /tokenring backup /data > node-0.tar`,
+		Annotations:       exits("0 the archive is complete, 1 error: discard the output"),
+		Args:              exactArguments,
+		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
+		RunE: func(c *cobra.Command, args []string) error {
+			out := c.OutOrStdout()
+			if f, ok := out.(*os.File); ok && isTerminal(f) && !isNullDevice(f) {
+				return errors.New("standard output is a terminal: expected a file or a pipe, as in tokenring backup DIR > node-1.tar; " +
+					"with docker exec or kubectl exec, leave out -t")
+			}
+			return datadir.Backup(args[0], interruptibleWriter{c.Context(), out})
+		},
+	}
+}
+
+func isNullDevice(f *os.File) bool {
+	info, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	null, err := os.Stat(os.DevNull)
+	return err == nil && os.SameFile(info, null)
+}
+
+// An interruptibleWriter fails once its context has ended, so that a signal stops a long copy.
+type interruptibleWriter struct {
+	ctx context.Context
+	w   io.Writer
+}
+
+func (w interruptibleWriter) Write(b []byte) (int, error) {
+	if err := context.Cause(w.ctx); err != nil {
+		return 0, err
+	}
+	return w.w.Write(b)
+}
