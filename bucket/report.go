@@ -26,7 +26,7 @@ type KeyUsage struct {
 	Used       int64  // tokens, overage included
 	Begin, End int64  // Unix nanoseconds
 	Plan       string // the last that applied in the period
-	Quota      int64  // tokens that applied last; -1 if they were unlimited, and 0 from an older release
+	Quota      int64  // tokens that applied last, or the usage that a higher quota has covered; -1 if unlimited, 0 from an older release
 }
 
 // Usage appends the keys of a partition that have usage, in no order. It changes no bucket, and reads each as a peek would
@@ -61,7 +61,7 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 			view = b.Under(t.request(), now)
 		}
 		if p, ok := view.Usage(q.Previous, q.Keep, now); ok {
-			tier := b.TierOf(p.Span)
+			tier := b.TierOf(p)
 			into = append(into, KeyUsage{t.Key, p.Used, p.Begin, p.End, tier.Plan, tier.Quota})
 		}
 	}

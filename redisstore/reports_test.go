@@ -3,7 +3,6 @@ package redisstore
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -81,15 +80,8 @@ func TestReportsAfterEdits(t *testing.T) {
 				take.Since = u.edited.UnixNano()
 				visits = append(visits, visit{at: u.at, take: take, keep: keep, listed: true})
 			}
-			got := map[string]results{"redis": visitStore(t, s, clock, visits)[len(visits)-1]}
-			synctest.Test(t, func(*testing.T) {
-				memory := bucket.New(bucket.Config{})
-				memory.Claim(0)
-				for _, v := range visits {
-					got["memory"] = v.inMemory(memory)
-				}
-			})
-			for store, r := range got {
+			for store, all := range inBothStores(t, s, clock, visits) {
+				r := all[len(all)-1]
 				if !slices.Equal(r.current, c.current) || !slices.Equal(r.previous, c.previous) {
 					t.Errorf("%s: got %v and %v, expected %v and %v", store, r.current, r.previous, c.current, c.previous)
 				}

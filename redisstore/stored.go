@@ -70,7 +70,7 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 	if row.End == 0 || now-row.End >= int64(q.Keep) {
 		return bucket.KeyUsage{}
 	}
-	tier := b.tierOf(row.End)
+	tier := b.tierOf(row.End, row.Used)
 	row.Plan, row.Quota = tier.plan, tier.quota
 	return row
 }

@@ -29,14 +29,14 @@ func parseTier(field any) storedTier {
 }
 
 // tierOf is Cell.TierOf of bucket/internal/algo.
-func (b storedQuota) tierOf(end int64) storedTier {
+func (b storedQuota) tierOf(end, used int64) storedTier {
 	distance := func(t storedTier) int64 { return max(t.end-end, end-t.end) }
 	t := b.tier
 	if b.earlier.end != 0 && distance(b.earlier) < distance(t) {
 		t = b.earlier
 	}
 	if t.end == 0 || b.billing == (bucket.Billing{}) && t.plan == "" && t.quota >= 0 {
-		t.quota = b.burst
+		t.quota = max(b.burst, min(t.quota, used))
 	}
 	return t
 }

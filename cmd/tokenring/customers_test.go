@@ -89,9 +89,11 @@ func (r *customerRun) file(withMax bool) *limits.Set {
 	return succeeds(limits.Parse(fmt.Appendf(nil, text, plans, overrides), limits.Allow))
 }
 
-func (r *customerRun) start() {
+func (r *customerRun) start() { r.startWith(r.file(r.hasMax)) }
+
+func (r *customerRun) startWith(file *limits.Set) {
 	listen := func() net.Listener { return succeeds(net.Listen("tcp", "127.0.0.1:0")) }
-	r.config.Ports, r.config.Limits = embedded.Ports{Peer: listen(), Admin: listen()}, r.file(r.hasMax)
+	r.config.Ports, r.config.Limits = embedded.Ports{Peer: listen(), Admin: listen()}, file
 	r.config.Data = succeeds(datadir.Open(datadir.Config{Path: r.dir, ID: r.config.ID}))
 	r.node = succeeds(embedded.Run(r.Context(), r.config))
 }
@@ -280,7 +282,7 @@ func (r *customerRun) compareReport(m *customerModel) {
 	for _, row := range page.Usage {
 		used[row.Key] = row.Used
 		remembers := m.plan == "" && row.Plan != "" // a grant does not end a plan that an override has named before
-		if row.Key == m.key && !remembers && (row.Quota != m.quota() || row.Overage != max(m.used-m.quota(), 0) || m.boosts == nil && row.Plan != m.plan) {
+		if row.Key == m.key && !remembers && (row.Quota != max(m.quota(), m.used) || row.Overage != 0 || m.boosts == nil && row.Plan != m.plan) {
 			r.Fatalf("the report has %+v, expected %+v", row, m)
 		}
 	}

@@ -29,6 +29,7 @@ local function quota()
     burst, version = tonumber(held[1]), held[2] -- a node that has missed an edit must not ignore a lock from an earlier period
   end
   local level, store, kept, extra, isBilled = burst, nil, false, 0, false
+  local wasBilled = held[10] ~= false
   local restored = held[14] and held[14] == held[4]
   local span = ARGV[11] .. ' ' .. ARGV[12] .. ' ' .. ARGV[1]
   if (ARGV[19] or '') ~= '' or held[10] then
@@ -77,7 +78,7 @@ local function quota()
   elseif level - cost > burst then
     credit, credited = credit + level - cost - burst, now
   end
-  local allowed, retry, reset = 1, 0, stop - now
+  local allowed, retry, reset, used = 1, 0, stop - now, burst - level
   burst, level = burst + extra, level + extra
   if charge then
     level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
@@ -125,7 +126,15 @@ local function quota()
     end
     if gone and version ~= (stored or unedited) then redis.call('HSET', KEYS[1], 'adopted', digits(now)) end
     if gone and storeLock then storeLock() end
-    if gone and (asked > 0 or asked == 0 and charge) then remember(held[15], reply, stop, isBilled) end
+    local tier, formerQuota = held[15], tonumber(held[1])
+    if gone and formerQuota and (formerQuota ~= burst or wasBilled ~= isBilled) then -- as Cell.coverFormer
+      local owedBeforeEdit = charge and cost > 0 and owed > 0 and now - owed < since
+      tier = cover(tier, reply, stop, isBilled, coveredNow(tier, formerQuota, wasBilled, owedBeforeEdit and used + cost or used))
+    end
+    if gone and (asked > 0 or asked == 0 and charge) and not flags:find('s') then
+      tier = remember(tier, reply, stop, isBilled, used)
+      if owed > 0 then coverOwed(tier, reply, stop, isBilled, used) end
+    end
     finish(held[1], charge or reply[1] == 1, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then
       redis.call('HSET', KEYS[1], 'credit', digits(credit), 'credited', digits(credited))

@@ -14,13 +14,49 @@ local function otherDay(held)
   return flags:find('k') and own > 0 and day > 0 and day ~= own and day
 end
 
--- Records the tier of a take or a charge that got this reply, in the period that ends at stop.
-local function remember(held, reply, stop, isBilled)
+local function covered(quota, used) return quota < 0 and used or math.min(quota, used) end
+
+-- As Cell.coveredNow, for a bucket with this tier and a limit with this quota.
+local function coveredNow(held, quota, isBilled, used)
+  local _, recorded, _, plan = readTier(held)
+  local alwaysRecorded = isBilled or plan ~= '' or recorded < 0
+  return covered(held and alwaysRecorded and recorded or math.max(quota, recorded), used)
+end
+
+-- As Cell.running.
+local function isRunning(lastStop, stop) return lastStop == stop or lastStop > now end
+
+-- Records the tier of the period that ends at stop, and returns it.
+local function setTier(held, stop, quota, day, plan)
+  local tier = digits(stop) .. ' ' .. digits(quota) .. ' ' .. day .. ' ' .. plan
+  if tier == held then return tier end
+  if held and not isRunning(readTier(held), stop) then redis.call('HSET', KEYS[1], 'earlier', held) end
+  redis.call('HSET', KEYS[1], 'tier', tier)
+  return tier
+end
+
+-- As Cell.cover, after an operation that got this reply. Returns the tier.
+local function cover(held, reply, stop, isBilled, tokens)
+  if coveredNow(held, reply[2], isBilled, tokens) >= tokens then return held end
+  local _, _, day, plan = readTier(held)
+  return setTier(held, stop, tokens, day, plan)
+end
+
+-- As Cell.coverOwed.
+local function coverOwed(held, reply, stop, isBilled, used)
+  local quota = flags:find('n') and -1 or tonumber(ARGV[3])
+  local overage = used - coveredNow(held, reply[2], isBilled, used)
+  cover(held, reply, stop, isBilled, covered(quota, reply[6] - overage))
+end
+
+-- Records the tier of a take or a charge that got this reply, in the period that ends at stop. Used is the usage before it.
+-- Returns the tier.
+local function remember(held, reply, stop, isBilled, used)
   local plan, unlimited = ARGV[27] or '', flags:find('n')
-  if flags:find('s') or not held and not isBilled and plan == '' and not unlimited then return end
+  if not held and not isBilled and plan == '' and not unlimited then return held end
   local lastStop, lastQuota, day, lastPlan = readTier(held)
-  local quota, running = unlimited and -1 or reply[2], lastStop == stop or lastStop > now
-  if running and owed > 0 then return end
+  local quota, running = unlimited and -1 or math.max(reply[2], covered(lastQuota, used)), isRunning(lastStop, stop)
+  if running and owed > 0 then return held end
   if plan == '' and flags:find('o') then
     plan = running and lastPlan or ''
   elseif plan == '' and lastPlan ~= '' and (reply[1] == 0 or cost == 0) then
@@ -30,9 +66,7 @@ local function remember(held, reply, stop, isBilled)
     quota = lastQuota
   end
   if (ARGV[25] or '0') ~= '0' then day = ARGV[25] end
-  local tier = digits(stop) .. ' ' .. digits(quota) .. ' ' .. day .. ' ' .. plan
-  if held and not running then redis.call('HSET', KEYS[1], 'earlier', held) end
-  if tier ~= held then redis.call('HSET', KEYS[1], 'tier', tier) end
+  return setTier(held, stop, quota, day, plan)
 end
 
 -- As Limit.prorated, for a period of a quota with billing days.

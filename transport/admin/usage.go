@@ -80,7 +80,8 @@ type KeyUsage struct {
 	PeriodStart string `json:"period_start"`
 	PeriodEnd   string `json:"period_end"`
 	Plan        string `json:"plan"` // the last that applied in the period
-	// Quota is what applied last, with a grant, or -1 for unlimited. It is 0 if an older release owns the key.
+	// Quota is what applied last, with a grant, or -1 for unlimited. After a fall within the period, it is at least the usage that
+	// the former quota has covered. It is 0 if an older release owns the key.
 	Quota   int64 `json:"quota"`
 	Overage int64 `json:"overage"` // Used beyond Quota
 }

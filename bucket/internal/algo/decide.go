@@ -30,13 +30,15 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 	if req.Op != OpPeek {
 		b.sign(b.nameOf(req.Writer), now)
 	}
+	used := b.Deficit()
 	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || req.Op == OpUnlock {
 		o, c = b.applyLocking(*req, now)
 	} else {
 		o, c = b.kind().apply(b, *req, now)
 	}
 	if req.Op.Consumes() && b.Rule.Value().hasTiers() {
-		b.remember(req, &o, now)
+		b.remember(req, &o, used, now)
+		b.coverOwed(req, used, now)
 	}
 	if turned || b.Rule != before {
 		c.Scope = AllChanged

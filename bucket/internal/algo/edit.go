@@ -31,9 +31,11 @@ func (b *Cell) switchLimit(req *Request, now calendar.Moment) (turned bool) {
 	if b.held() != nil {
 		b.setLists(b.leasesUnder(req, now), b.released())
 	}
-	end := b.periodEnd()
+	end, former := b.periodEnd(), b.Rule.Value()
 	b.adopt(req, now)
-	return req.Limit.kind().refresh(b, now) || b.periodEnd() != end
+	turned = req.Limit.kind().refresh(b, now) || b.periodEnd() != end
+	b.coverFormer(former, req, now)
+	return turned
 }
 
 // adopt is switchLimit without the leases.

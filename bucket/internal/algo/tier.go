@@ -13,6 +13,9 @@ import (
 // The bucket of a quota remembers the plan, the quota and the billing day of its last two periods, for reports and for callers
 // that do not name them. They are not in the bucket's limit, which also follows the checks that must not change them. They are in
 // its rule, because most keys share them.
+//
+// A report shows the usage beyond the remembered quota as overage. So when a quota falls within a period, the remembered one stays
+// as high as the usage that the former one has covered.
 
 // A Tier says where the limit of a request comes from. Its fields are those of bucket.Tier.
 type Tier struct {
@@ -31,7 +34,7 @@ type Tiers string
 // A PeriodTier is what applied last in one period.
 type PeriodTier struct {
 	End   int64 // Unix nanoseconds; 0 if nothing is remembered
-	Quota int64 // tokens, or Unlimited
+	Quota int64 // tokens that are no overage, or Unlimited
 	Day   int64 // the billing day that a caller has named last, or 0
 	Plan  string
 	// changes counts the versions within the period. Copies merge by it, since a time would keep keys from sharing the text.
@@ -42,6 +45,14 @@ type PeriodTier struct {
 const Unlimited = -1
 
 const maxPlanBytes = 128
+
+// covered returns how much of some usage lies within a quota.
+func covered(quota, used int64) int64 {
+	if quota == Unlimited {
+		return used
+	}
+	return min(quota, used)
+}
 
 func (s Tiers) decode() (all [2]PeriodTier, ok bool) {
 	r := ledger.Reader{Rest: ledger.Text(s)}
@@ -86,18 +97,30 @@ func (s Tiers) Last() PeriodTier {
 }
 
 // TierOf returns what applied last in a period. An edit or a merge may have moved the end of that since.
-func (b *Cell) TierOf(s calendar.Span) PeriodTier {
+func (b *Cell) TierOf(p PeriodUsage) PeriodTier {
 	r := b.Rule.Value()
 	all, _ := r.Tiers.decode()
-	distance := func(t PeriodTier) int64 { return max(t.End-s.End, s.End-t.End) }
+	distance := func(t PeriodTier) int64 { return max(t.End-p.End, p.End-t.End) }
 	t := all[0]
 	if all[1].End != 0 && distance(all[1]) < distance(t) {
 		t = all[1]
 	}
-	if t.End == 0 || !r.billed() && t.Plan == "" && t.Quota != Unlimited { // such a tier is not always recorded
-		t.Quota = r.burst + r.prorated(s, 0)
-	}
+	t.Quota = r.reportedQuota(t, p)
 	return t
+}
+
+// reportedQuota returns the quota that a report shows for a period with this tier.
+func (l Limit) reportedQuota(t PeriodTier, p PeriodUsage) int64 {
+	alwaysRecorded := l.billed() || t.Plan != "" || t.Quota == Unlimited
+	if t.End != 0 && alwaysRecorded {
+		return t.Quota
+	}
+	return max(l.burst+l.prorated(p.Span, 0), covered(t.Quota, p.Used))
+}
+
+// coveredNow returns how much of some usage in the current period is no overage by a rule.
+func (b *Cell) coveredNow(r Rule, used int64) int64 {
+	return covered(r.reportedQuota(r.Tiers.Last(), PeriodUsage{b.span(), used}), used)
 }
 
 // recallDay gives a request that names no billing day the one that its key has.
@@ -108,15 +131,16 @@ func (b *Cell) recallDay(req *Request) {
 	}
 }
 
-// remember records the tier of a take or a charge that a quota has just decided.
-func (b *Cell) remember(req *Request, o *Response, now calendar.Moment) {
+// remember records the tier of a take or a charge that a quota has just decided. Used is the usage before it.
+func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Moment) {
 	r, tier := b.Rule.Value(), &req.Tier
-	if tier.StandIn || r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited || len(tier.Plan) > maxPlanBytes {
+	ordinary := r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited
+	if tier.StandIn || ordinary || len(tier.Plan) > maxPlanBytes {
 		return
 	}
-	all, _ := r.Tiers.decode()
-	last, next := all[0], PeriodTier{End: b.Level.at, Quota: o.Burst, Day: cmp.Or(int64(req.NamedDay), all[0].Day), Plan: tier.Plan}
-	running := last.End == next.End || last.End > now.Clock.In(r.period()) // an edit may have moved its end
+	last := r.Tiers.Last()
+	next := PeriodTier{Quota: max(o.Burst, covered(last.Quota, used)), Day: cmp.Or(int64(req.NamedDay), last.Day), Plan: tier.Plan}
+	running := b.running(last, now)
 	if tier.Unlimited {
 		next.Quota = Unlimited
 	}
@@ -131,18 +155,69 @@ func (b *Cell) remember(req *Request, o *Response, now calendar.Moment) {
 	case last.Plan != "" && (!o.Allowed || req.Cost == 0): // a caller that forgets the plan must not hide it
 		next.Plan, next.Quota = last.Plan, last.Quota
 	}
-	// What a boost or a grant has allowed does not become overage by a denial after its end.
+	// A denial counts nothing, so the report keeps the quota of a boost or a grant that has ended.
 	if running && req.Op == OpTake && !o.Allowed && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
 		next.Quota = last.Quota
 	}
+	b.setTier(next, running)
+}
+
+// running reports whether a tier is that of the current period. An edit may have moved the end of that.
+func (b *Cell) running(t PeriodTier, now calendar.Moment) bool {
+	return t.End == b.Level.at || t.End > now.Clock.In(b.Rule.Value().period())
+}
+
+// setTier records the tier of the current period. It replaces the last one if that is running.
+func (b *Cell) setTier(next PeriodTier, running bool) {
+	r := b.Rule.Value()
+	all, _ := r.Tiers.decode()
+	earlier := all[0]
+	next.End, next.changes = b.Level.at, 0
 	if running {
-		next.changes, last = last.changes, all[1]
+		next.changes, earlier = all[0].changes, all[1]
 	}
 	if next != all[0] {
 		next.changes++
-		r.Tiers = encodeTiers(next, last)
+		r.Tiers = encodeTiers(next, earlier)
 		b.Rule = unique.Make(r)
 	}
+}
+
+// cover raises the remembered quota, if a report would show some of so many tokens as overage.
+func (b *Cell) cover(tokens int64, now calendar.Moment) {
+	r := b.Rule.Value()
+	if b.coveredNow(r, tokens) < tokens {
+		t := r.Tiers.Last()
+		t.Quota = tokens
+		b.setTier(t, b.running(t, now))
+	}
+}
+
+// coverFormer keeps usage from becoming overage after the limit of a request has replaced a former rule. Without a tier, nothing
+// else would know of that rule's quota.
+func (b *Cell) coverFormer(former Rule, req *Request, now calendar.Moment) {
+	if !former.hasTiers() || !b.Rule.Value().hasTiers() {
+		return
+	}
+	used := b.Deficit()
+	owedBeforeEdit := req.Op == OpCharge && req.Age > 0 && req.owedSince(now) < req.Since
+	if owedBeforeEdit {
+		used = ledger.Add(used, req.Cost)
+	}
+	b.cover(b.coveredNow(former, used), now)
+}
+
+// coverOwed keeps an owed charge from becoming overage, as far as it fits into the quota that it names. Used is the usage before it.
+func (b *Cell) coverOwed(req *Request, used int64, now calendar.Moment) {
+	if req.Age <= 0 || req.Tier.StandIn || !req.Limit.hasTiers() {
+		return
+	}
+	quota := req.Limit.burst
+	if req.Tier.Unlimited {
+		quota = Unlimited
+	}
+	overage := used - b.coveredNow(b.Rule.Value(), used)
+	b.cover(covered(quota, b.Deficit()-overage), now)
 }
 
 // join merges what two copies remember. It is idempotent and commutative.

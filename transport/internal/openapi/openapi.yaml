@@ -1774,8 +1774,13 @@ components:
         period_start: {type: string, format: date-time}
         period_end: {type: string, format: date-time}
         plan: {type: string, description: "The last plan that applied in the period, or empty."}
-        quota: {type: integer, format: int64, description: "Tokens that applied last, with a grant. -1 for unlimited, and 0 if an older release owns the key."}
-        overage: {type: integer, format: int64, description: "`used` beyond `quota`."}
+        quota:
+          type: integer
+          format: int64
+          description: >-
+            Tokens that applied last, with a grant. If the quota has fallen within the period, at least the usage that the former quota covered.
+            -1 for unlimited, and 0 if an older release owns the key.
+        overage: {type: integer, format: int64, description: "`used` beyond `quota`. A lower quota does not turn earlier usage into overage."}
     UsageGap:
       type: object
       required: [reason, message]
