@@ -46,7 +46,8 @@ func newKeyGrant() *cobra.Command {
 		Short: "Add tokens to the quota of a key",
 		Long: `Add tokens to the quota of whichever plan applies to a key, until its period
 ends. With --for, they are added in each period within that time. The command
-sets the grant, so repeating it adds nothing, and an AMOUNT of 0 removes it.`,
+sets the grant, so repeating it adds nothing, and an AMOUNT of 0 removes it.
+It warns if the key is still exhausted or locked.`,
 		Example: `  tokenring key grant api acme 5000
   tokenring key grant api acme 10k --for 30d
   tokenring key grant api acme 0`,

@@ -60,3 +60,23 @@ func TestLowerQuotaCreatesNoOverage(t *testing.T) {
 		}
 	})
 }
+
+func TestGrantSaysThatItIsNotEnough(t *testing.T) {
+	inEachBackend(t, func(r *customerRun, start func(string)) {
+		start("limits: [{name: api, quota: 10/PERIOD, lockout: 100h}]")
+		defer r.stop()
+		for _, check := range []client.Check{{Key: "over", Cost: 30, Charge: true}, {Key: "locked", Cost: 10}, {Key: "locked"}} {
+			check.Limit = "api"
+			succeeds(r.node.Client().Check(r.Context(), check))
+		}
+		for _, c := range []struct {
+			key, amount       string
+			exhausted, locked bool
+		}{{"over", "20", true, false}, {"over", "21", false, false}, {"locked", "5", false, true}, {"unused", "5", false, false}} {
+			code, _, errs := runAt(r.T, r.config.Ports.Admin.Addr().String(), "--admin", "key", "grant", "api", c.key, c.amount, "--for", "1h")
+			if code != 0 || strings.Contains(errs, "still exhausted") != c.exhausted || strings.Contains(errs, "still locked") != c.locked {
+				r.Errorf("%+v: %d %s", c, code, errs)
+			}
+		}
+	})
+}

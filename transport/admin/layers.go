@@ -128,8 +128,9 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 	if !confirm(w, h.limits, err) {
 		return
 	}
+	warnings := h.limits.Set().LayerWarnings(kind, asked.id)
 	if kind == limits.Grant {
-		h.updateReport(r.Context(), asked.id)
+		warnings = append(warnings, grantWarnings(h.updateReport(r.Context(), asked.id))...)
 	}
 	respond(w, http.StatusOK, struct {
 		Limit string `json:"limit"`
@@ -137,7 +138,21 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 		Kept     bool     `json:"kept,omitempty"` // a longer ban stays
 		Dropped  []string `json:"dropped,omitempty"`
 		Warnings []string `json:"warnings,omitempty"`
-	}{e.Limit, layerOf(&e), !e.Expiry().Equal(asked.until), dropped, h.limits.Set().LayerWarnings(kind, asked.id)})
+	}{e.Limit, layerOf(&e), !e.Expiry().Equal(asked.until), dropped, warnings})
+}
+
+// grantWarnings says why a grant is not enough for a key with this state.
+func grantWarnings(a *node.Answer) (all []string) {
+	if a.Err != nil || a.Degraded || a.Unlimited || a.BannedFor != 0 {
+		return nil
+	}
+	if a.Burst > 0 && a.Used >= a.Burst {
+		all = append(all, fmt.Sprintf("the key is still exhausted: it has used %d, and its quota with the grant is %d", a.Used, a.Burst))
+	}
+	if a.LockedFor > 0 {
+		all = append(all, "the key is still locked: a grant does not end a lockout, so unlock the key too")
+	}
+	return all
 }
 
 func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind string) {
@@ -187,11 +202,13 @@ func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, err
 }
 
 // updateReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
-// report with the key's next check.
-func (h keyHandler) updateReport(ctx context.Context, id limits.ID) {
+// report with the key's next check. It returns the state of the key.
+func (h keyHandler) updateReport(ctx context.Context, id limits.ID) *node.Answer {
 	ctx, checks := context.WithoutCancel(ctx), []node.Check{{Limit: id.Limit, Key: id.Key, Recall: true}}
-	if a := &h.peek(ctx, checks)[0]; a.Used > 0 {
+	a := &h.peek(ctx, checks)[0]
+	if a.Used > 0 {
 		checks[0].Charge = true
 		h.decide(ctx, checks) // the node owes it if the owner does not respond
 	}
+	return a
 }
