@@ -37,9 +37,10 @@ period requires keep_usage on the limit.
 If the report is incomplete, the command prints what it has, gives the reasons
 on standard error and exits with 2.
 
-In CSV, a key that a spreadsheet would read as a formula, number or date has an
-apostrophe in front. Remove one leading apostrophe to get the exact key, or use
-JSON.`,
+In CSV, apostrophes keep a spreadsheet from evaluating or changing a key.
+Integers of up to 15 digits without a leading zero need none. To get the exact
+key, remove one apostrophe at its start and one after each semicolon, tab, CR
+and LF, where there is one. JSON has exact keys.`,
 		Example:           "  tokenring usage api\n  tokenring usage api --period previous -o csv --wide > usage.csv",
 		Annotations:       exits("0 complete, 1 error, 2 incomplete"),
 		Args:              exactArguments,

@@ -93,16 +93,53 @@ func (f usageCSV) end(b []byte, empty bool, _ *admin.UsageStatus) []byte {
 	return b
 }
 
-// appendCSVText appends a field that stays text in a spreadsheet. Unlike encoding/csv, it also quotes the separators of other
-// locales, behind which a formula could begin.
+// cellBreaks are where a cell ends for a spreadsheet that does not split at commas. It then ignores the quotes of a field.
+const cellBreaks = ";\t\r\n"
+
+// appendCSVText appends a field that a spreadsheet neither evaluates nor changes. Unlike encoding/csv, it also quotes the separators
+// of other locales.
 func appendCSVText(b []byte, text string) []byte {
-	if text != "" && (text[0] == '\'' || !staysText(text)) {
-		text = "'" + text
-	}
-	if !strings.ContainsAny(text, "\",;\t\r\n ") {
+	text = guardCells(text)
+	if !strings.ContainsAny(text, `", `+cellBreaks) {
 		return append(b, text...)
 	}
 	return append(append(append(b, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+}
+
+// guardCells puts an apostrophe at the start of a text and after each of its cellBreaks, if the cell that may begin there needs one.
+func guardCells(text string) string {
+	if text == "" {
+		return ""
+	}
+	var guarded strings.Builder
+	for rest := text; ; {
+		end := strings.IndexAny(rest, cellBreaks)
+		if end < 0 {
+			end = len(rest)
+		}
+		firstOfSeveral := len(rest) == len(text) && end < len(text)
+		if needsGuard(rest[:end]) || firstOfSeveral && needsGuard(text) {
+			guarded.WriteByte('\'')
+		}
+		if end == len(rest) {
+			return guarded.String() + rest
+		}
+		guarded.WriteString(rest[:end+1])
+		rest = rest[end+1:]
+	}
+}
+
+// needsGuard reports whether a cell gets an apostrophe. One that has its own does, so that readers can always remove one. An empty one
+// does, since the cell would begin with whatever follows it.
+func needsGuard(cell string) bool {
+	return cell == "" || cell[0] == '\'' || !isExactInteger(cell) && !staysText(cell)
+}
+
+// isExactInteger reports whether a cell is an integer of which spreadsheets keep every digit.
+func isExactInteger(cell string) bool {
+	const mostDigits = 15
+	n, err := strconv.ParseUint(cell, 10, 64)
+	return err == nil && len(cell) <= mostDigits && strconv.FormatUint(n, 10) == cell
 }
 
 // staysText reports whether spreadsheets leave a cell as it is. Quotes do not keep them from evaluating it.

@@ -8,11 +8,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
@@ -64,19 +67,19 @@ func TestUsageFormats(t *testing.T) {
 
 func TestUsageKeysStayText(t *testing.T) {
 	guarded := []string{
-		"=1+1", "+49 30 1234", "-2", "@SUM(A1)", "\t=1", "\r=1", " =1", "＝1", `=HYPERLINK("x","y")`, `"=1"`, "#N/A", "'quoted",
+		"=1+1", "+49 30 1234", "-2", "@SUM(A1)", "\tx", "\rx", " =1", "＝1", `=HYPERLINK("x","y")`, `"=1"`, "#N/A", "'quoted",
 		"007", "1e5", "1E+5", "12345678901234567890", "1,5", "(5)", "$5", "5%", "1/2", "192.168.100.200", "12:30", "1:30 PM",
-		"2027-01-17", "2027-01-17T00:00:00Z", "SEPT2", "Mar-1", "1 mai", "TRUE", "false",
+		"2027-01-17", "2027-01-17T00:00:00Z", "SEPT2", "Mar-1", "1 mai", "TRUE", "false", "00", "1234567890123456", "+7", "1_0", "7 ", "Mar\t1",
 	}
 	plain := []string{
-		"acme", "user:123", "k1", "a=b", "a,b", "a;=1+1", "a\t=1", `say "hi"`, "two\nlines", "Müller", "日本", "marketing2", "/v1/users",
-		"550e8400-e29b-41d4-a716-446655440000", "2001:db8:ab::/64", "o'neil@example.com",
+		"acme", "user:123", "k1", "a=b", "a,b", "a;b", "a;1", `say "hi"`, "two\nlines", "Müller", "日本", "marketing2", "/v1/users",
+		"550e8400-e29b-41d4-a716-446655440000", "2001:db8:ab::/64", "o'neil@example.com", "0", "7", "12345", "999999999999999",
 	}
 	keys := append(guarded, plain...)
 	addr := serveUsage(t, map[string]admin.UsagePage{"": usagePage("1", nil, guarded...), "1": usagePage("", nil, plain...)})
 	_, out, _ := runAt(t, addr, "--admin", "usage", "api", "-o", "csv")
 	rows, err := csv.NewReader(strings.NewReader(out)).ReadAll()
-	if err != nil || len(rows) != 1+len(keys) || !strings.Contains(out, "\n\"a;=1+1\",6,"+january+","+february+"\n") {
+	if err != nil || len(rows) != 1+len(keys) || !strings.Contains(out, "\n\"a;b\",3,"+january+","+february+"\n") {
 		t.Fatalf("%v:\n%s", err, out)
 	}
 	for i, key := range keys {
@@ -88,6 +91,46 @@ func TestUsageKeysStayText(t *testing.T) {
 	var all admin.UsagePage
 	if err := json.Unmarshal([]byte(out), &all); err != nil || !reflect.DeepEqual(all, usagePage("", nil, keys...)) {
 		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+// However a spreadsheet splits an export, no cell begins a formula. The rule in the help restores each key and plan.
+func TestCSVHasNoFormulasAndIsReversible(t *testing.T) {
+	rnd := testseed.Rand(t)
+	pieces := []string{";", ";", "\t", "\r", "\n", ",", `"`, "'", " ", "=", "+", "-", "@", "＝", "0", "1", "a", "=1+1", "\xff"}
+	text := func() (s string) {
+		for range 1 + rnd.IntN(6) {
+			s += pieces[rnd.IntN(len(pieces))]
+		}
+		return s
+	}
+	formula, guard := regexp.MustCompile(`^["\s]*[-=+@＝]`), regexp.MustCompile("(^|[;\t\r\n])'")
+	for n := range 5000 {
+		rows := []admin.KeyUsage{{Key: text(), Plan: text()}, {Key: text()}}
+		if n == 0 {
+			rows[0].Key = "a;=1+1"
+		}
+		var out []byte
+		for i := range rows {
+			out = usageCSV{wide: true}.row(out, &rows[i], false)
+		}
+		var cells []string
+		for _, breaks := range []string{";\n", "\t\n", ";\t\r\n"} {
+			cells = append(cells, strings.FieldsFunc(string(out), func(r rune) bool { return strings.ContainsRune(breaks, r) })...)
+		}
+		for _, delimiter := range ",;\t" {
+			r := csv.NewReader(bytes.NewReader(out))
+			r.Comma, r.LazyQuotes, r.FieldsPerRecord = delimiter, true, -1
+			cells = append(cells, slices.Concat(succeeds(r.ReadAll())...)...)
+		}
+		if i := slices.IndexFunc(cells, formula.MatchString); i >= 0 {
+			t.Fatalf("%q has the cell %q", out, cells[i])
+		}
+		for i, read := range succeeds(csv.NewReader(bytes.NewReader(out)).ReadAll()) {
+			if guard.ReplaceAllString(read[0], "$1") != rows[i].Key || guard.ReplaceAllString(read[4], "$1") != rows[i].Plan {
+				t.Fatalf("%q and %q are written as %q", rows[i].Key, rows[i].Plan, read)
+			}
+		}
 	}
 }
 
