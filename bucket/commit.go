@@ -30,6 +30,7 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 	before := b.footprint()
 	r, c := b.Apply(req, now)
 	o.set(t, &r, b.Rule.Value().Tiers)
+	o.Redeemable = t.ID.Seq != 0 && !r.Redeemed && b.HasCredit()
 	s.commit(i, &c, now.Mono)
 	return s.resize(before, b.footprint())
 }

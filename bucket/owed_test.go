@@ -81,3 +81,15 @@ func TestCreditOutlivesAFailover(t *testing.T) {
 		}
 	})
 }
+
+// Takes that other nodes send have an id, and each of them looks for a credit.
+func TestLookingForACreditAllocatesNothing(t *testing.T) {
+	l, _ := LimitOf("quota 876000h", 0, 0, 1000)
+	o := claim(l)
+	o.take(-300, 0)
+	take := Take{Name: "api", Key: "k", Limit: l, Cost: 1, ID: OpID{Stream: 7, Seq: 1}}
+	var last Outcome
+	if n := testing.AllocsPerRun(100, func() { last = o.Take(&take) }); n != 0 || !last.Redeemable {
+		t.Errorf("a take allocates %v times, and gets %+v", n, last)
+	}
+}

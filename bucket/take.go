@@ -73,7 +73,8 @@ type Take struct {
 	Age time.Duration
 	// Timeout is the forward timeout if Age is set. Age lacks the time on the network, so a store allows that long for it.
 	Timeout time.Duration
-	// Applied is what an earlier attempt has cost. Cost is 0 then.
+	// Applied is what an earlier attempt has cost. Cost is 0 then. An owed charge sets that much against the excess of a refund, so
+	// it has Applied only if all earlier attempts were Outcome.Redeemable.
 	Applied int64
 }
 
@@ -127,6 +128,9 @@ type Outcome struct {
 	Usage
 	Customer  *Customer // nil without Take.Recall
 	LockBegan bool      // this take has locked the key; owners of older releases do not say so
+	// Redeemable says that a take with an ID has found the excess of a refund in a quota, and has used none of it. A repeat that is
+	// owed may still do so. Only a store in memory sets it, since Redis recognizes repeats by itself.
+	Redeemable bool
 	// Exhausted can be set with an error. The owner decides nothing for now, but knows that its bucket would deny the take.
 	Exhausted bool
 	// Unchanged is set if a replica denies an advisory dry run for tokens that a take may have got so long ago. It is 0 if the key

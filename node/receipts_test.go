@@ -11,6 +11,7 @@ import (
 	"github.com/tokenring/tokenring/node/internal/dedup"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/decisions"
 )
 
 func TestReceipts(t *testing.T) {
@@ -35,6 +36,26 @@ func TestReceipts(t *testing.T) {
 			t.Errorf("an id beyond the window: %+v", got)
 		}
 	})
+}
+
+// An owed charge uses the excess of a refund once, however often it arrives.
+func TestRepeatUsesAnExcessRefundOnce(t *testing.T) {
+	l, _ := bucket.LimitOf("quota month UTC", 0, 0, 1000)
+	for name, attempts := range decisions.Repeats() {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(time.Hour) // so that the charges are of this period
+			n := cluster(t, Config{Peers: newPeers()})
+			n.config.Store.(memory).buckets.Claim(ring.Partition("repeats", name))
+			for i, a := range attempts {
+				time.Sleep(time.Second)
+				take, outs := a.Take(name, l), make([]bucket.Outcome, 2)
+				n.Take(t.Context(), []bucket.Take{take, peekOf(take)}, outs)
+				if outs[0].Err != nil || outs[1].Used != a.Used {
+					t.Errorf("%s, attempt %d: %d used, %v, want %d", name, i, outs[1].Used, outs[0].Err, a.Used)
+				}
+			}
+		})
+	}
 }
 
 // The connection to an owner ends after it has applied a take and passed it on to the next owner.

@@ -57,9 +57,6 @@ func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.
 	case dedup.Declined:
 		outs[0] = bucket.Outcome{Err: &MovedError{n.holders.Route(t.Partition).Epoch}}
 	case dedup.Applied:
-		// A charge of nothing says whether the bucket is in debt, as the first response did.
-		t.Cost, t.Applied = 0, t.Cost
-		n.takeOwned(ctx, []bucket.Take{t}, outs[:1])
 		if outs[0].Err != nil {
 			outs[0] = bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: t.Limit.Burst(), Wait: t.MaxWait}}
 		}

@@ -2,6 +2,7 @@ package redisstore
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -104,6 +105,40 @@ func TestRefundOvertakesAnOwedCharge(t *testing.T) {
 		if got := takeOne(t.Context(), s, take); got.Err != nil || got.Used != step.used {
 			t.Fatalf("step %d: %+v, want %d used", i, got, step.used)
 		}
+	}
+}
+
+// An owed charge uses the excess of a refund once, however often it arrives.
+func TestRepeatUsesAnExcessRefundOnce(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	l, _ := bucket.LimitOf("quota month UTC", 0, 0, 1000)
+	for name, attempts := range decisions.Repeats() {
+		for i, a := range attempts {
+			clock.set(decisions.Start.Add(time.Hour + time.Duration(i)*time.Second))
+			if got := takeOne(t.Context(), s, a.Take(name, l)); got.Err != nil || got.Used != a.Used {
+				t.Errorf("%s, attempt %d: %d used, %v, want %d", name, i, got.Used, got.Err, a.Used)
+			}
+		}
+	}
+}
+
+// Each take that finds a credit is listed, so the list must be bounded, and end with the credit.
+func TestRedeemableOperationsAreBounded(t *testing.T) {
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	clock.set(decisions.Start)
+	l, _ := bucket.LimitOf("quota month UTC", 0, 0, 1000)
+	take := decisions.Attempt{Seq: 1, Cost: -300}.Take("k", l)
+	listed := func() int {
+		return strings.Count(clock.client.HGet(t.Context(), storeKey(&take), "redeemable").Val(), " ")
+	}
+	for ; take.ID.Seq < 600; take.ID.Seq, take.Cost = take.ID.Seq+1, 1 {
+		mustTake(t, s, take)
+	}
+	during := listed()
+	clock.set(decisions.Start.Add(time.Hour))
+	mustTake(t, s, take)
+	if after := listed(); during != 512 || after != 0 {
+		t.Errorf("%d operations are listed, and %d after the credit has expired, want 512 and 0", during, after)
 	}
 }
 

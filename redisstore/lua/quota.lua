@@ -3,6 +3,8 @@
 -- that ends at the field of. The field credit has the tokens by which refunds exceeded the usage,
 -- and credited is the time of the last such refund. The credit offsets charges that a node owed
 -- before that time. Older releases write none of these four fields.
+-- While there is a credit, the field redeemable has the operations that found it and used none of it: of each a space and its id.
+-- Only their repeats may use the credit.
 -- Without billing, the field span has the begin and the end of the period, and the number of its kind. An older
 -- release leaves it as it is, so it counts only if its end is that of the bucket.
 -- The field restored has the end of the period if that had a refund or a reset. As in memory, such a period counts as
@@ -16,7 +18,7 @@ local function quota()
   local begin, stop = tonumber(ARGV[11]), tonumber(ARGV[12])
   if now < begin or now >= stop then return {now} end
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
-    'period', 'options', 'lock', 'span', 'restored', 'tier')
+    'period', 'options', 'lock', 'span', 'restored', 'tier', 'redeemable')
   local keysDay = held[15] and otherDay(held[15])
   if keysDay then return {now, keysDay} end
   if not recall(held[5]) then return {} end
@@ -80,11 +82,15 @@ local function quota()
   end
   local allowed, retry, reset, used = 1, 0, stop - now, burst - level
   burst, level = burst + extra, level + extra
+  local redeemable, redeemed = credit > 0 and held[16] or '', 0
+  local repeated = id ~= (ARGV[14] or '') -- recall has cleared the id
+  local listedAt = repeated and redeemable:find(' ' .. ARGV[14], 1, true)
   if charge then
     level = math.min(math.max(level - cost, burst - 2 ^ 52), burst)
-    if asked > 0 and owed > 0 and now - owed - ageSlack < credited then
-      local offset = math.min(asked, credit, burst - level)
-      level, credit = level + offset, credit - offset
+    local overtaken = asked > 0 and owed > 0 and now - owed - ageSlack < credited
+    if overtaken and (listedAt or not repeated) then
+      redeemed = math.min(asked, credit, burst - level)
+      level, credit = level + redeemed, credit - redeemed
     end
     if level < 0 then allowed, retry = 0, reset end
   elseif cost + dry > burst then
@@ -135,9 +141,20 @@ local function quota()
       tier = remember(tier, reply, stop, isBilled, used)
       if owed > 0 then coverOwed(tier, reply, stop, isBilled, used) end
     end
-    finish(held[1], charge or reply[1] == 1, gone)
+    local counted = charge or reply[1] == 1
+    finish(held[1], counted, gone)
     if (credit > 0 or held[8]) and (gone or ops ~= '') then
       redis.call('HSET', KEYS[1], 'credit', digits(credit), 'credited', digits(credited))
+      if listedAt and redeemed > 0 then
+        redeemable = redeemable:sub(1, listedAt - 1) .. redeemable:sub(listedAt + 1 + #ARGV[14])
+      elseif counted and id ~= '' and cost > 0 and credit > 0 and redeemed == 0 then
+        redeemable = (redeemable .. ' ' .. id):sub(-most * (1 + #id))
+      end
+      if redeemable ~= '' and redeemable ~= held[16] then
+        redis.call('HSET', KEYS[1], 'redeemable', redeemable)
+      elseif redeemable == '' and held[16] then
+        redis.call('HDEL', KEYS[1], 'redeemable')
+      end
     end
   end
   if flags:find('r') then reply[#reply + 1] = held[15] or '' end

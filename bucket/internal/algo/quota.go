@@ -153,7 +153,7 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 	}
 	c.Scope = b.tokenScope(&req, used)
 	if op == OpCharge && b.redeem(&req, now) {
-		c.Scope = AllChanged
+		c.Scope, o.Redeemed = AllChanged, true
 	}
 	return o, c
 }
@@ -236,6 +236,9 @@ func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
 		b.setLedger(g)
 	}
 }
+
+// HasCredit reports whether refunds have exceeded the usage of the bucket, and charges have yet to use all of that.
+func (b *Cell) HasCredit() bool { return b.hasLedger() && b.more.ledger.HasCredit() }
 
 // redeem refunds a charge that has just been applied, as far as a refund has overtaken it and has become a credit. It
 // reports whether the bucket has changed.

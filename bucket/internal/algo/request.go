@@ -52,6 +52,7 @@ type Response struct {
 	End    int64             // of that period, in Unix nanoseconds
 
 	LockBegan bool // this request has locked the key
+	Redeemed  bool // a credit has offset this charge
 }
 
 // A Change says what an operation has done to a cell, and so what a replica needs. The zero value is no change.

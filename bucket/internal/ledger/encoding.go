@@ -68,6 +68,18 @@ func (s Text) SharesBefore(w Writer) (n int) {
 	return n
 }
 
+// HasCredit reports whether a share has a credit from after the last reset, without allocating.
+func (s Text) HasCredit() bool {
+	r := Reader{Rest: s}
+	shares, reset, _ := r.Within(0, MaxShares), r.Time(), r.Time()
+	for range shares {
+		if c := r.share().credit; c.units > 0 && c.refunded > reset {
+			return true
+		}
+	}
+	return false
+}
+
 // Decode returns the ledger, and whether the text is valid.
 func (s Text) Decode() (g Ledger, ok bool) {
 	if s == "" {
@@ -77,9 +89,8 @@ func (s Text) Decode() (g Ledger, ok bool) {
 	g.shares = make([]share, r.Within(0, MaxShares))
 	g.ResetAt, g.KeepUntil = r.Time(), r.Time()
 	for i := range g.shares {
-		w := Writer(r.Time())
-		g.shares[i] = share{writer: w, last: r.Time(), spent: r.tally(), cleared: r.tally(), credit: credit{r.tally(), r.units()}}
-		r.Bad = r.Bad || i > 0 && w <= g.shares[i-1].writer
+		g.shares[i] = r.share()
+		r.Bad = r.Bad || i > 0 && g.shares[i].writer <= g.shares[i-1].writer
 	}
 	g.Held, g.Released = r.leases(), r.leases()
 	if r.Bad {
@@ -109,6 +120,10 @@ func (r *Reader) Within(least, most int64) int64 {
 func (r *Reader) Time() int64  { return r.Within(math.MinInt64, math.MaxInt64) }
 func (r *Reader) tally() tally { return tally{r.Time(), r.units()} }
 func (r *Reader) units() int64 { return r.Within(-MaxDeficit, MaxDeficit) }
+
+func (r *Reader) share() share {
+	return share{writer: Writer(r.Time()), last: r.Time(), spent: r.tally(), cleared: r.tally(), credit: credit{r.tally(), r.units()}}
+}
 
 func (r *Reader) leases() Leases {
 	all := make(Leases, r.Within(0, int64(min(MaxLeases, len(r.Rest)/len(LeaseID{})))))

@@ -14,10 +14,10 @@ import (
 type receipt uint8
 
 const (
-	unseen   receipt = iota // or denied, which changes nothing
-	deciding                // earlier in the same message
-	applied
-	declined // the sender may have given the operation to another owner
+	unseen     receipt = iota // or denied, which changes nothing
+	applied                   // or about to be, earlier in the same message
+	redeemable                // applied, and see bucket.Outcome.Redeemable
+	declined                  // the sender may have given the operation to another owner
 )
 
 // Remembered is how many of the latest ids of a stream have a receipt. They take 512 KiB.
@@ -66,7 +66,7 @@ const (
 )
 
 // Once passes the leading takes that have not been applied to decide, and returns how many these are. If that is 0, the verdict
-// is that of the first take.
+// is that of the first take. For Applied, decide has got that take without its cost.
 func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func([]bucket.Take, []bucket.Outcome)) (int, Verdict) {
 	first := slices.IndexFunc(takes, func(t bucket.Take) bool { return t.ID.Seq != 0 })
 	if first < 0 {
@@ -87,8 +87,24 @@ func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func(
 		return 0, Forgotten
 	case p.get(id.Seq) == declined:
 		return 0, Declined
+	default:
+		p.repeat(takes[0], outs[:1], decide)
+		return 0, Applied
 	}
-	return 0, Applied
+}
+
+// repeat decides a take that has been applied, without its cost. A charge of nothing says whether the bucket is in debt, as the first
+// response did.
+func (p *receiptPage) repeat(t bucket.Take, outs []bucket.Outcome, decide func([]bucket.Take, []bucket.Outcome)) {
+	t.Cost, t.Applied = 0, t.Cost
+	wouldRedeem := t.Charge && t.Age > 0 && t.Limit.IsQuota()
+	if wouldRedeem && p.get(t.ID.Seq) != redeemable {
+		t.Applied = 0
+	}
+	decide([]bucket.Take{t}, outs)
+	if outs[0].Err == nil && !outs[0].Redeemable {
+		p.set(t.ID.Seq, applied)
+	}
 }
 
 func (r *Receipts) of(stream uint64) *receiptBook {
@@ -152,7 +168,7 @@ func (b *receiptBook) begin(stream uint64, takes []bucket.Take) int {
 		if p == nil || p.get(id.Seq) != unseen {
 			return i
 		}
-		p.set(id.Seq, deciding)
+		p.set(id.Seq, applied)
 	}
 	return len(takes)
 }
@@ -161,9 +177,12 @@ func (b *receiptBook) begin(stream uint64, takes []bucket.Take) int {
 func (b *receiptBook) finish(takes []bucket.Take, outs []bucket.Outcome, moved func(error) bool) {
 	for i := range takes {
 		t, o := &takes[i], &outs[i]
+		counted := o.Err == nil && (o.Allowed || t.Charge)
 		switch p := b.page(t.ID.Seq); {
 		case t.ID.Seq == 0 || p == nil:
-		case o.Err == nil && (o.Allowed || t.Charge):
+		case counted && o.Redeemable:
+			p.set(t.ID.Seq, redeemable)
+		case counted:
 			p.set(t.ID.Seq, applied)
 		case o.Err != nil && moved(o.Err):
 			p.set(t.ID.Seq, declined)
