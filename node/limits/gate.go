@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // Every edit passes this gate, so that none takes a plan from the customers who have it, or hands out a quota twice. A command or a
@@ -232,6 +234,10 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m is easily typed for 1000/month
 		all = append(all, Fault{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + *before.Quota + " again at once"})
 	}
+	if s.endsPeriodOf(before, time.Now()) {
+		all = append(all, Fault{Field: "timezone", Message: "is already in the next period, so the current one ends with this edit: keys get their " +
+			"quota again early, and its usage replaces that of the previous period in reports. To avoid that, change the zone while both have the same date"})
+	}
 	switch {
 	case before.Secret && !s.Secret:
 		all = append(all, Fault{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"})
@@ -240,6 +246,39 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 			"so far: to export that, turn secret off for a moment"})
 	}
 	return all
+}
+
+// endsPeriodOf reports whether the time zone of s has left the period that some key is in under the fields before. Only a quota
+// with billing keeps its periods apart: any other carries its usage over.
+func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
+	from, to := before.billedQuota(), s.billedQuota()
+	if !from.IsQuota() || !to.IsQuota() || periodLength(*before.Quota) != periodLength(*s.Quota) {
+		return false
+	}
+	ends := func(from, to bucket.Limit) bool {
+		begin, end := from.Period(now)
+		_, end = to.Period(begin.Add(end.Sub(begin) / 2))
+		return !end.After(now)
+	}
+	if before.AnchorDay == nil || s.AnchorDay == nil {
+		return ends(from, to)
+	}
+	for day := 1; day <= bucket.MaxAnchorDay; day++ { // callers may name any
+		if b := (bucket.Billing{AnchorDay: day}); ends(billed(from, b), billed(to, b)) {
+			return true
+		}
+	}
+	return false
+}
+
+// billedQuota returns the quota of a limit with keep_usage or anchor_day, without these. For any other limit it is zero.
+func (s *Spec) billedQuota() bucket.Limit {
+	if s.Quota == nil || s.KeepUsage == nil && s.AnchorDay == nil {
+		return bucket.Limit{}
+	}
+	t := Terms{Quota: *s.Quota, Timezone: *cmp.Or(s.Timezone, new(""))}
+	l, _ := t.limit(&t) // it has been validated
+	return l
 }
 
 // warnOfLosses logs the EditWarnings of new entries.

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -155,5 +156,34 @@ func TestFileDigestIgnoresOnlyTheForm(t *testing.T) {
 		if (digest(file) == same) != equal {
 			t.Errorf("%s: expected equal %t", file, equal)
 		}
+	}
+}
+
+func TestWarningOfAZoneThatEndsThePeriod(t *testing.T) {
+	for _, c := range []struct {
+		fields, zone string
+		at           time.Duration // since January 1, in UTC
+		ends         bool
+	}{
+		{"9/day, keep_usage: 1d", "Asia/Tokyo", 15 * time.Hour, true},
+		{"9/day, keep_usage: 1d", "Asia/Tokyo", 14 * time.Hour, false},
+		{"9/day, keep_usage: 1d", "America/Lima", time.Hour, false},
+		{"9/day, keep_usage: 1d", "Pacific/Auckland", 15 * time.Hour, false}, // its next day overlaps most of this one
+		{"9/day", "Asia/Tokyo", 15 * time.Hour, false},                       // the usage is carried over
+		{"9/month, keep_usage: 32d", "Asia/Tokyo", 15 * time.Hour, false},
+		{"9/month, keep_usage: 32d", "Asia/Tokyo", (30*24 + 15) * time.Hour, true},
+		{"9/month, anchor_day: 1", "Asia/Tokyo", 15 * time.Hour, true}, // a caller may have named the 2nd
+		{"9/month, anchor_day: 1", "Asia/Tokyo", 14 * time.Hour, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(c.at)
+			var log strings.Builder
+			r := newNode(t, "a", "limits: [{name: api, quota: "+c.fields+"}]")
+			r.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			must(t, r.PutLimit("", "api", []byte("{quota: "+c.fields+", timezone: "+c.zone+"}")))
+			if warned := strings.Contains(log.String(), "already in the next period"); warned != c.ends {
+				t.Errorf("%+v: the log is %s", c, &log)
+			}
+		})
 	}
 }
