@@ -95,7 +95,7 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	}
 	addBegins(p.Rows, set, q.Limit)
 	p.Gaps = append(gaps, p.Gaps...)
-	if c.Window.isOver(l.config.Now(), q.Previous, p.Rows) {
+	if c.Window.isOver(l.config.Now(), q.Previous, p.Rows, rule.Since) {
 		p.Gaps = append(p.Gaps, periodEnded())
 	}
 	scope.Await = false

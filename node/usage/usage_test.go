@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 const day = 24 * time.Hour
@@ -85,6 +86,40 @@ func TestOwnerIsInTheNextPeriod(t *testing.T) {
 		c := newTestCluster(t, "limits: [{name: api, quota: 9/day}]", 0)
 		time.Sleep(day - time.Second)
 		c.stores[2].Clock().Correct(-2 * time.Second)
+		used := c.fill("api", 10)
+		r := c.export(Query{Limit: "api"}, nil)
+		r.expect(t, used, "period_ended ")
+	})
+}
+
+// Tokyo is in the next day, so the key stays in that when the edit is undone.
+func TestUndoneEditOfTheTimeZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, "limits: [{name: api, quota: 9/day, keep_usage: 1d}]", 0)
+		time.Sleep(20 * time.Hour)
+		for i, zone := range []string{"", "Asia/Tokyo", ""} {
+			e := *c.set.Find(limits.ID{Limit: "api"})
+			e.Timezone, e.Version, e.Time = zone, uint64(i+1), time.Now().Unix()
+			c.set = c.set.With([]limits.Entry{e})
+			c.take(bucket.Take{Name: "api", Key: "k", Cost: 1 << i, Version: e.Version, Since: time.Now().UnixNano()})
+		}
+		previous, current := c.export(Query{Limit: "api", Previous: true}, nil), c.export(Query{Limit: "api"}, nil)
+		previous.expect(t, map[string]int64{"k": 1})
+		current.expect(t, map[string]int64{"k": 6})
+
+		time.Sleep(4*time.Hour - time.Second)
+		c.stores[1].Clock().Correct(-2 * time.Second)
+		current = c.export(Query{Limit: "api"}, nil)
+		current.expect(t, map[string]int64{"k": 6}, "period_ended ")
+	})
+}
+
+// Nothing corrects the clock of Redis, so it can be ahead by any time.
+func TestStoreIsFarAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, "limits: [{name: api, quota: 9/day}]", 0)
+		time.Sleep(20 * time.Hour)
+		c.stores[2].Clock().Correct(-5 * time.Hour)
 		used := c.fill("api", 10)
 		r := c.export(Query{Limit: "api"}, nil)
 		r.expect(t, used, "period_ended ")

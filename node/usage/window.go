@@ -69,12 +69,19 @@ func windowOf(quotas []bucket.Limit, q bucket.UsageQuery, now time.Time) (w wind
 }
 
 // isOver reports whether a page that was read by now may be of other periods than the first. Its rows show that too, in case
-// the clock of their owner is ahead.
-func (w window) isOver(now time.Time, previous bool, rows []bucket.KeyUsage) bool {
+// the clock of their owner is ahead. Edited is the limit's Rule.Since.
+func (w window) isOver(now time.Time, previous bool, rows []bucket.KeyUsage, edited int64) bool {
+	const (
+		zoneShift = 24 * time.Hour // by which an edit of the time zone moves a period, at most
+		clockSkew = time.Minute    // between nodes, which correct their clocks
+	)
+	rezoned := now.Sub(time.Unix(0, edited)) < zoneShift
 	return now.UnixNano() >= w.Until || slices.ContainsFunc(rows, func(r bucket.KeyUsage) bool {
 		if previous {
 			return r.End > w.Start
 		}
-		return r.Begin > w.Start || r.End <= w.Start
+		// A key keeps its period in a time zone that has yet to reach it, and no later export would find another.
+		movedByEdit := rezoned && time.Unix(0, r.Begin).Sub(now) > clockSkew
+		return r.Begin > w.Start && !movedByEdit || r.End <= w.Start
 	})
 }
