@@ -107,6 +107,19 @@ func (l *countedLimits) withBuckets(name string) *limits.Rule {
 	return l.hidden[name]
 }
 
+// hiddenIn returns the last rule with buckets of a limit that has none in the next set, or nil. This node may have missed that rule,
+// and an edit by an older release does not carry it.
+func (l *countedLimits) hiddenIn(next *limits.Set, name string) *limits.Rule {
+	carried := next.Hidden(name)
+	if l.Set == nil {
+		return carried
+	}
+	if seen := l.withBuckets(name); carried == nil || seen != nil && seen.Version >= carried.Version {
+		return seen
+	}
+	return carried
+}
+
 // withCounts returns a set of limits with their counters. It deletes the counters of limits that only the set
 // before had.
 func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []string) *countedLimits {
@@ -124,8 +137,8 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 	for name := range set.Names() {
 		keep(name)
 		rule := set.Resolve(name, "")
-		if rule.Limit.Burst() == 0 && before.Set != nil {
-			now.hidden[name] = before.withBuckets(name)
+		if rule.Limit.Burst() == 0 {
+			now.hidden[name] = before.hiddenIn(set, name)
 		}
 		if rule.Identify != "" {
 			m.headerless.WithLabelValues(name)

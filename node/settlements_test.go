@@ -50,3 +50,30 @@ func TestSettlementsReachAHiddenBucket(t *testing.T) {
 		})
 	}
 }
+
+// The node has never seen the limit with its quota.
+func TestChargeOnANodeThatJoinsWhileItsLimitIsClosed(t *testing.T) {
+	for _, closed := range []string{"burst: 0", "unlimited: true"} {
+		synctest.Test(t, func(t *testing.T) {
+			n := cluster(t, Config{})
+			defer n.Close(context.Background())
+			other, own := limits.NewRegistry(limits.RegistryConfig{Node: "b"}), limits.NewRegistry(limits.RegistryConfig{Node: "a", OnChange: n.SetLimits})
+			edit := func(bodies ...string) {
+				var err error
+				for _, body := range bodies {
+					err = errors.Join(err, other.PutLimit("", "tokens", []byte(body)))
+				}
+				page, _ := other.Page(own.ShardDigests(), 0)
+				if _, refused := own.Merge(page); err != nil || refused != nil {
+					t.Fatal(err, refused)
+				}
+			}
+			edit("quota: 9000/month", closed)
+			n.one(t.Context(), Check{Limit: "tokens", Key: "acme", Cost: 300, Charge: true})
+			edit("quota: 9000/month")
+			if used := n.one(t.Context(), Check{Limit: "tokens", Key: "acme"}).Used; used != 300 {
+				t.Errorf("%s: %d of 300 tokens", closed, used)
+			}
+		})
+	}
+}

@@ -66,7 +66,7 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 
 func sameTerms(a, b *Entry) bool { return a.ID == b.ID && a.Terms == b.Terms }
 
-// readJournal returns the entries in a journal, and adopts its record of vanished ones. The caller holds the lock.
+// readJournal returns the entries in a journal, and adopts the hidden and vanished ones. The caller holds the lock.
 func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	records, err := j.Read()
 	if err != nil {
@@ -78,6 +78,7 @@ func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 		if err := cmp.Or(err, r.vanished.read(data)); err != nil {
 			return nil, err
 		}
+		r.set = r.set.withHidden(m.Hidden)
 		all = append(all, m.Edits...)
 	}
 	return all, nil
@@ -100,6 +101,7 @@ func (r *Registry) adoptFile(before *Set) {
 			r.replaced = append(r.replaced, *was)
 		}
 	}
+	r.set = r.set.withHidden(r.replaced)
 	edits = r.set.concealed(edits)
 	if len(edits) > 0 {
 		r.stamp(edits, FromFile, "", r.version+1)
@@ -121,7 +123,7 @@ func (r *Registry) keepFile() error {
 			}
 		}
 	}
-	if err := r.journals.File.Replace(append(messages(entries), r.vanished.records()...)); err != nil {
+	if err := r.journals.File.Replace(append(r.file.messages(entries), r.vanished.records()...)); err != nil {
 		return fmt.Errorf("write limits file of this run: %w", err)
 	}
 	return nil
@@ -134,7 +136,7 @@ func (r *Registry) keep(entries []Entry) {
 		return
 	}
 	if !r.unwritten {
-		if err := j.Append(messages(slices.Values(entries))...); err != nil {
+		if err := j.Append(r.set.messages(slices.Values(entries))...); err != nil {
 			r.unwritten, r.unsaved = true, err
 			r.onError(fmt.Errorf("write edits of limits: %w", err))
 			return
@@ -149,7 +151,7 @@ func (r *Registry) keepAll() {
 	if !r.unwritten || r.journals.Edits == nil {
 		return
 	}
-	if err := r.journals.Edits.Replace(messages(r.set.edits())); err != nil {
+	if err := r.journals.Edits.Replace(r.set.messages(r.set.edits())); err != nil {
 		r.unsaved = err
 		r.onError(fmt.Errorf("write all edits of limits: %w", err))
 		return

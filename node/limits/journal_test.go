@@ -129,3 +129,41 @@ func TestEditsWithAFullDisk(t *testing.T) {
 		t.Error("the edit is not written once there is space again")
 	}
 }
+
+func TestHiddenRuleOutlastsRestarts(t *testing.T) {
+	const (
+		none   = "limits: [{name: other, rate: 1/s}]"
+		open   = "limits: [{name: api, quota: 7/day}]"
+		closed = "limits: [{name: api, burst: 0}]"
+	)
+	for name, closeLimit := range map[string]func(Journals) (file string){
+		"commands": func(j Journals) string {
+			r := start(t, "a", none, j)
+			for _, body := range []string{"quota: 3/day", "quota: 7/day", "unlimited: true", "burst: 0"} {
+				must(t, r.PutLimit("", "api", []byte(body)))
+			}
+			must(t, j.Edits.Replace(r.Messages())) // as a compaction does
+			return none
+		},
+		"a reload": func(j Journals) string {
+			must(t, start(t, "a", open, j).TryReload(parse(t, closed)))
+			return closed
+		},
+		"a file that changes during a stop": func(j Journals) string {
+			start(t, "a", open, j)
+			start(t, "a", closed, j)
+			return closed
+		},
+	} {
+		j := disk()
+		r := start(t, "a", closeLimit(j), j)
+		if rule := r.Set().Hidden("api"); rule == nil || rule.Limit.Burst() != 7 {
+			t.Errorf("after %s, the hidden rule is %+v", name, rule)
+		}
+		must(t, r.Delete("", ID{Limit: "api"}))
+		must(t, r.PutLimit("", "api", []byte("burst: 0")))
+		if rule := r.Set().Hidden("api"); rule != nil {
+			t.Errorf("after %s, a new limit of the same name hides %+v", name, rule)
+		}
+	}
+}

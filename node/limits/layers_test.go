@@ -220,7 +220,7 @@ func withManyLayers(t testing.TB, n int) *Registry {
 		edits[i] = r.set.limits["api"].layerEdit(ID{"api", key}, x, false, 0)
 		edits[i].Version = 1
 	}
-	for _, m := range messages(slices.Values(edits)) {
+	for _, m := range new(Set).messages(slices.Values(edits)) {
 		_, err := r.Merge(m)
 		must(t, err)
 	}

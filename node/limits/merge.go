@@ -25,9 +25,12 @@ type message struct {
 	Edits  []Entry `json:"edits"`
 	Layers []Entry `json:"layers,omitempty"` // encode moves them here
 	Offers []Entry `json:"offers,omitempty"` // see Set.offers
+	Hidden []Entry `json:"hidden,omitempty"` // see hidden.go
 }
 
-func (m message) encode() []byte {
+// encode returns a message with edits of this set.
+func (s *Set) encode(m message) []byte {
+	m.Hidden = s.hiddenBy(m.Edits)
 	m.Edits = slices.DeleteFunc(m.Edits, func(e Entry) bool {
 		if e.layer() != "" {
 			m.Layers = append(m.Layers, e)
@@ -47,12 +50,12 @@ func (e *Entry) size() int {
 	return len(e.Key) + len(e.Earlier) + len(e.Displaced) + 2*len(x.Plans) + 2*len(x.Boosts) + 150
 }
 
-func messages(entries iter.Seq[Entry]) [][]byte {
+func (s *Set) messages(entries iter.Seq[Entry]) [][]byte {
 	var all [][]byte
 	var m message
 	size := 0
 	write := func() {
-		all = append(all, m.encode())
+		all = append(all, s.encode(m))
 		m.Edits, size = nil, 0
 	}
 	for e := range entries {
@@ -70,7 +73,8 @@ func messages(entries iter.Seq[Entry]) [][]byte {
 
 // Messages returns all edits that this node knows and all members understand, to be sent to another node.
 func (r *Registry) Messages() [][]byte {
-	return messages(r.sendable(r.Set().edits()))
+	set := r.Set()
+	return set.messages(r.sendable(set.edits()))
 }
 
 // Digest returns a number that is the same on two nodes if they know the same edits, and hardly ever
@@ -105,7 +109,7 @@ func (r *Registry) EditsOf(id ID) []byte {
 			m.Edits = append(m.Edits, *e)
 		}
 	}
-	return m.encode()
+	return set.encode(m)
 }
 
 // Merge adopts those edits from another node that are newer than the ones here, and reports whether there
@@ -115,17 +119,17 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read edits of limits: %w", err)
 	}
-	newer := r.merge(m.Edits)
+	newer := r.merge(m)
 	r.undoOwnRemovals(newer)
 	r.holdBackFor(m.Offers)
 	return len(newer) > 0, nil
 }
 
-// merge adopts and returns the edits that are newer than the ones here.
-func (r *Registry) merge(edits []Entry) []Entry {
+// merge adopts and returns the edits of a message that are newer than the ones here.
+func (r *Registry) merge(m message) []Entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	newer := slices.DeleteFunc(r.set.concealed(edits), func(e Entry) bool {
+	newer := slices.DeleteFunc(r.set.concealed(m.Edits), func(e Entry) bool {
 		if old := r.set.replaced(&e); old != nil {
 			return !e.replaces(old)
 		}
@@ -149,6 +153,7 @@ func (r *Registry) merge(edits []Entry) []Entry {
 		}
 	}
 	r.warnOfFile(newer)
+	r.set = r.set.withHidden(m.Hidden)
 	r.adopt(newer)
 	return newer
 }
@@ -158,10 +163,10 @@ func (r *Registry) merge(edits []Entry) []Entry {
 func (r *Registry) readMessage(data []byte) (m message, err error) {
 	var skipped []Entry
 	ofLaterKind, d := laterKinds(), json.NewDecoder(bytes.NewReader(data))
-	seen := map[*[]Entry]map[slot]bool{&m.Edits: {}, &m.Offers: {}}
+	seen := map[*[]Entry]map[slot]bool{&m.Edits: {}, &m.Offers: {}, &m.Hidden: {}}
 	err = enclosed(d, '{', '}', func() error {
 		name, err := d.Token()
-		list := map[json.Token]*[]Entry{"edits": &m.Edits, "layers": &m.Edits, "offers": &m.Offers}[name]
+		list := map[json.Token]*[]Entry{"edits": &m.Edits, "layers": &m.Edits, "offers": &m.Offers, "hidden": &m.Hidden}[name]
 		if err != nil || list == nil {
 			var other json.RawMessage // a field that only newer releases know
 			return cmp.Or(err, d.Decode(&other))

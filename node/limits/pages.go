@@ -70,5 +70,5 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	if len(edits) == 0 {
 		return nil, next
 	}
-	return message{Edits: edits, Offers: set.offers()}.encode(), next
+	return set.encode(message{Edits: edits, Offers: set.offers()}), next
 }

@@ -111,7 +111,7 @@ func (r *Registry) edit(origin, by string, entries func(now *Set) ([]Entry, erro
 		r.observe(changesBy(made, before, after))
 	}
 	if len(made) > 0 {
-		r.config.Tell(messages(slices.Values(made)))
+		r.config.Tell(after.messages(slices.Values(made)))
 	}
 	return nil
 }

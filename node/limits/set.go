@@ -83,6 +83,7 @@ type limit struct {
 	entry      Entry
 	rule       *Rule    // nil if the limit is deleted or was never defined
 	catalog    *catalog // nil if the limit has no Extras
+	unhidden   *Entry   // see noteUnhidden; may be nil
 	overrides  overrideTable
 	layers     *layers             // nil if there are none
 	expires    int64               // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
@@ -156,6 +157,7 @@ func (l *limit) clone() *limit {
 // put stores an entry and returns true if it is newer than the present one. The caller then calls build.
 func (l *limit) put(e *Entry) bool {
 	if e.Key == "" {
+		l.noteUnhidden(e)
 		if l.entry.Limit != "" && !e.replaces(&l.entry) {
 			return false
 		}

@@ -166,7 +166,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 		for e := range parse(t, "limits: ["+limitWith[name]+"]").Entries() {
 			stored.Edits = append(stored.Edits, *e)
 		}
-		must(t, json.Unmarshal(stored.encode(), &stored))
+		must(t, json.Unmarshal(new(Set).encode(stored), &stored))
 		for _, e := range stored.Edits {
 			old := e.Terms
 			fields := reflect.ValueOf(&old).Elem()
