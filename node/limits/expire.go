@@ -74,3 +74,13 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 	}
 	return edits
 }
+
+// succeedsEarly reports whether an edit is the successor of an override that is still in force, from a node whose clock is ahead.
+// This node makes the same edit when the time has come.
+func (e *Entry) succeedsEarly(old *Entry) bool {
+	if e.Version != old.Version+1 {
+		return false
+	}
+	expiry := old.Extras.Terms().expiry()
+	return e.Time == expiry/int64(time.Second) && expiry > time.Now().UnixNano()
+}

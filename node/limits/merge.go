@@ -131,7 +131,7 @@ func (r *Registry) merge(m message) []Entry {
 	defer r.mu.Unlock()
 	newer := slices.DeleteFunc(r.set.concealed(m.Edits), func(e Entry) bool {
 		if old := r.set.replaced(&e); old != nil {
-			return !e.replaces(old)
+			return !e.replaces(old) || e.succeedsEarly(old)
 		}
 		return e.Extras.Terms().keptUntil() <= time.Now().UnixNano() // this node has forgotten it already
 	})
