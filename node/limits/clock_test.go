@@ -1,10 +1,28 @@
 package limits
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 )
+
+func TestEditsAreDatedByTheCorrectedClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		corrected := time.Now().Add(-400 * day)
+		r := NewRegistry(RegistryConfig{Node: "a", Now: func() time.Time { return corrected }})
+		must(t, r.PutLimit("", "api", []byte("quota: 9/day")))
+		rule := r.Set().Resolve("api", "")
+		if rule.Since != corrected.UnixNano() || time.UnixMicro(int64(rule.Version)).Sub(corrected).Abs() > time.Second {
+			t.Errorf("an edit at %v has the rule %+v", corrected, rule)
+		}
+		// This node cannot see whether the key has a longer ban.
+		if _, err := r.PutLayer("", Ban, ID{"api", "k"}, 0, corrected.Add(day)); err == nil || !strings.Contains(err.Error(), "clock") {
+			t.Errorf("a ban that has ended by the clock of the machine: %v", err)
+		}
+	})
+}
 
 // Beside older nodes, a temporary override is stored as it was written, and each node replaces it after its expiry.
 func TestClockThatIsAheadEndsNoOverrideOfOthers(t *testing.T) {

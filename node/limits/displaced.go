@@ -37,11 +37,11 @@ func (e *Entry) displacedBy(was *Entry) string {
 }
 
 // restoredBy returns the command's entry that e has displaced, if the file returns to these terms. e may be nil.
-func (e *Entry) restoredBy(file *Terms) (command Entry, ok bool) {
+func (e *Entry) restoredBy(file *Terms, now func() time.Time) (command Entry, ok bool) {
 	if e == nil || e.Displaced == "" {
 		return Entry{}, false
 	}
-	command = Entry{ID: e.ID, Origin: FromCommand, Version: e.Version + 1, Node: e.Node, Time: time.Now().Unix()}
+	command = Entry{ID: e.ID, Origin: FromCommand, Version: e.Version + 1, Node: e.Node, Time: now().Unix()}
 	terms, ok := strings.CutPrefix(e.Displaced, file.fingerprint())
 	return command, ok && json.Unmarshal([]byte(terms), &command.Terms) == nil && command.validate() == nil
 }

@@ -61,7 +61,7 @@ type Entry struct {
 	Version uint64 `json:"version,omitempty"`
 	Origin  string `json:"origin,omitempty"`
 	Node    string `json:"node,omitempty"` // id of the node that made the edit
-	Time    int64  `json:"time,omitempty"` // of the edit, in Unix seconds by the clock of that node; see Rule.Since
+	Time    int64  `json:"time,omitempty"` // of the edit, in Unix seconds by RegistryConfig.Now of that node; see Rule.Since
 	By      string `json:"by,omitempty"`   // name of the token of who made it, if there was one; only informs
 	// Earlier has fingerprints of the terms that limits files had for this ID before, the oldest first.
 	Earlier string `json:"earlier,omitempty"`

@@ -20,8 +20,10 @@ func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Tim
 		x.Expires = until.UTC().Format(time.RFC3339Nano)
 		if _, err := ParseExpires(x.Expires); err != nil {
 			return result, fmt.Errorf("expires: %w", err)
-		} else if !until.After(time.Now()) {
+		} else if !until.After(r.Now()) {
 			return result, fmt.Errorf("expires: %s has passed: expected a time in the future", x.Expires)
+		} else if !until.After(time.Now()) { // this node has forgotten any longer ban that the edit would cut short
+			return result, fmt.Errorf("expires: %s has passed by the clock of this node, which is ahead: set it, or send the command to another node", x.Expires)
 		}
 	}
 	if kind == Grant {

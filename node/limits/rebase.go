@@ -1,9 +1,6 @@
 package limits
 
-import (
-	"maps"
-	"time"
-)
+import "maps"
 
 // keepCommands turns a file's edit of a limit into one of only the fields and plans that have changed in the file, so that the others
 // keep what commands have set. Was is the file's entry before, and present the one in force. If the two do not go together, the
@@ -18,7 +15,7 @@ func (r *Registry) keepCommands(e, was, present *Entry) {
 	e.Terms = terms
 	e.Origin = FromCommand
 	e.Node = r.config.Node
-	e.Time = time.Now().Unix()
+	e.Time = r.Now().Unix()
 	e.Version = present.Version + 1 + uint64(uint8(e.sum()))
 }
 

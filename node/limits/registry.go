@@ -31,7 +31,9 @@ type RegistryConfig struct {
 	Require func(version int)
 	// Turn waits until no other command in the cluster edits this override, or anything of this limit if the key is "", or
 	// anything at all if the limit is "" too. That lasts until end is called. It returns messages for Merge with the last such edits.
-	Turn   func(ID) (messages [][]byte, end func(), err error)
+	Turn func(ID) (messages [][]byte, end func(), err error)
+	// Now returns the time by which edits are dated: that of the cluster, if the clock of this machine is wrong.
+	Now    func() time.Time
 	Logger *slog.Logger
 }
 
@@ -87,6 +89,9 @@ func NewRegistry(c RegistryConfig) *Registry {
 	if c.Require == nil {
 		c.Require = func(int) {}
 	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Read = cmp.Or(c.Read, Default(c.OnFailure))
 	return &Registry{registryState: &registryState{
@@ -100,6 +105,9 @@ func (r *Registry) Set() *Set {
 	defer r.mu.Unlock()
 	return r.set
 }
+
+// Now returns the time by which edits are dated.
+func (r *Registry) Now() time.Time { return r.config.Now() }
 
 // edit makes edits of the entries that a function returns, and sends them to all other nodes.
 func (r *Registry) edit(origin, by string, entries func(now *Set) ([]Entry, error)) error {
@@ -156,6 +164,7 @@ func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
 	if len(r.config.Older(namesAuthors)) > 0 {
 		by = ""
 	}
+	now := r.Now().Unix()
 	withEarlier := len(r.config.Older(keepsEarlier)) == 0
 	for i := range made {
 		e := &made[i]
@@ -169,7 +178,7 @@ func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
 		}
 		e.Version = cmp.Or(e.Version, version)
 		e.Node = r.config.Node
-		e.Time = time.Now().Unix()
+		e.Time = now
 		e.By = by
 		if e.Origin == backToFile {
 			e.Origin = FromFile
@@ -186,7 +195,7 @@ const nodeMask = 1<<12 - 1
 // next returns a version that is higher than all that this node knows. It is the Unix time in microseconds, rounded up
 // to 4 ms, so that of two edits on the sides of a network partition the newer one wins.
 func (r *Registry) next() (uint64, error) {
-	now := min(max(time.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
+	now := min(max(r.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
 	version := (max(r.version, uint64(now)) | nodeMask) + 1 + xxhash.Sum64String(r.config.Node)&nodeMask
 	if version > maxVersion {
 		return 0, errors.New("the version numbers of edits are used up: stop all nodes, then start them again")

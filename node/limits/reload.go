@@ -127,7 +127,7 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 		accidental := e.isRemoval() || lists(e.Earlier, &e.Terms) || hadVanished(&e)
 		e.Earlier = withFileTerms(e.Earlier, was)
 		byCommand := old != nil && old.Origin == FromCommand
-		restored, restores := old.restoredBy(&e.Terms)
+		restored, restores := old.restoredBy(&e.Terms, r.Now)
 		switch {
 		case restores && annotated[old.ID]: // the deletion of another alias
 		case restores:

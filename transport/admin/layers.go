@@ -28,7 +28,7 @@ type layerRequest struct {
 }
 
 // readLayer reads the fields of a PUT, each from the query or from a JSON object in the body.
-func readLayer(w http.ResponseWriter, r *http.Request, kind string) (asked layerRequest, err error) {
+func readLayer(w http.ResponseWriter, r *http.Request, kind string, now time.Time) (asked layerRequest, err error) {
 	fields, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil || len(fields["key"]) != 1 || !limits.ValidKey(fields.Get("key")) {
 		return asked, errKeyParameter
@@ -57,7 +57,7 @@ func readLayer(w http.ResponseWriter, r *http.Request, kind string) (asked layer
 			return asked, fmt.Errorf("amount: %s is not a number of tokens: expected one such as 5000", request.Quote(fields.Get("amount")))
 		}
 	}
-	asked.until, err = endOf(fields)
+	asked.until, err = endOf(fields, now)
 	return asked, err
 }
 
@@ -85,7 +85,7 @@ func addMembers(fields url.Values, body []byte) error {
 }
 
 // endOf returns the time that the field for or expires names.
-func endOf(fields url.Values) (time.Time, error) {
+func endOf(fields url.Values, now time.Time) (time.Time, error) {
 	switch {
 	case fields.Has("for") && fields.Has("expires"):
 		return time.Time{}, errors.New("for and expires exclude each other: expected one of the two")
@@ -102,7 +102,7 @@ func endOf(fields url.Values) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, fmt.Errorf("for: %w", err)
 	}
-	return time.Now().Add(d).Add(time.Second - 1).Truncate(time.Second), nil // many keys then share one expiry in memory
+	return now.Add(d).Add(time.Second - 1).Truncate(time.Second), nil // many keys then share one expiry in memory
 }
 
 // editor returns the registry for the edit of a request, which calls changed with each of its changes.
@@ -116,7 +116,7 @@ func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits
 }
 
 func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string) {
-	asked, err := readLayer(w, r, kind)
+	asked, err := readLayer(w, r, kind, h.limits.Now())
 	if err == nil && kind == limits.Grant && asked.until.IsZero() {
 		asked.until, err = h.periodEnd(r.Context(), asked.id)
 	}

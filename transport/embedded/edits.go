@@ -44,6 +44,21 @@ func (n *Node) awaitMembers() {
 	}
 }
 
+// editTime is limits.RegistryConfig.Now. It takes three clocks to tell which is wrong. Of two, the corrected time is the earlier
+// one, so a node with the right clock would set bans that have already ended.
+func (n *Node) editTime() time.Time {
+	living := 0
+	for _, m := range n.members.View() {
+		if m.State != members.Dead {
+			living++
+		}
+	}
+	if living < 3 {
+		return time.Now()
+	}
+	return n.buckets.Clock().Now()
+}
+
 // grantTurn is the turns.Arbiter of this node, for other nodes.
 func (n *Node) grantTurn(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error) {
 	if end, err = n.turns.Wait(ctx, scope); err != nil {
