@@ -243,6 +243,8 @@ func TestRefusedChecksDoNotCount(t *testing.T) {
 				t.Errorf("%+v during the stall", r)
 			}
 		}
+		// Node.js closes the sockets at the end of the turn of its event loop in which the calls have returned.
+		d.connect("deny", brief, n) // takes another turn, and sends nothing
 		n.Continue()
 		for _, c := range clients {
 			c.awaitNode(t)
