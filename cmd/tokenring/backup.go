@@ -34,22 +34,13 @@ With docker exec or kubectl exec, leave out -t, which allocates a terminal.`,
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 		RunE: func(c *cobra.Command, args []string) error {
 			out := c.OutOrStdout()
-			if f, ok := out.(*os.File); ok && isTerminal(f) && !isNullDevice(f) {
+			if f, ok := out.(*os.File); ok && isTerminal(f) {
 				return errors.New("standard output is a terminal: expected a file or a pipe, as in tokenring backup DIR > node-1.tar; " +
 					"with docker exec or kubectl exec, leave out -t")
 			}
 			return datadir.Backup(args[0], interruptibleWriter{c.Context(), out})
 		},
 	}
-}
-
-func isNullDevice(f *os.File) bool {
-	info, err := f.Stat()
-	if err != nil {
-		return false
-	}
-	null, err := os.Stat(os.DevNull)
-	return err == nil && os.SameFile(info, null)
 }
 
 // An interruptibleWriter fails once its context has ended, so that a signal stops a long copy.
