@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,4 +68,27 @@ func TestTombstonesExpireAfterAClockJump(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The period has just ended for the owner, which exports its bucket without usage. The clock of the next owner is a little behind.
+func TestHandoverDoesNotReopenAPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := LimitOf("quota month UTC", 0, time.Hour, 1000)
+		_, end := l.Period(time.Now())
+		time.Sleep(time.Until(end) - time.Second)
+		first := claim(l)
+		first.take(1000, 0)
+		time.Sleep(time.Second)
+		states, _ := first.Export(0, -1, math.MaxInt, nil)
+
+		next := owner{New(Config{Clock: NewClock(func() time.Time { return time.Now().Add(-300 * time.Millisecond) })}), l}
+		next.Clock().Heard(first.Clock().Latest())
+		next.Join(0, states)
+		next.Claim(0)
+		next.take(1, 0)
+		time.Sleep(time.Second)
+		if used := next.used(); used != 1 {
+			t.Errorf("the new period has a usage of %d, want 1: the take went to the period that was over", used)
+		}
+	})
 }

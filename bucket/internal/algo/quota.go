@@ -291,6 +291,7 @@ func (*quotaKind) ended(l Limit, v Level, now calendar.Moment) bool {
 
 func (k *quotaKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) (deficit int64, _ ledger.LeaseText) {
 	if k.ended(l, v, now) {
+		now.Clock.Observe(v.at) // or the period would begin again at a next owner whose clock is behind
 		return 0, ""
 	}
 	return l.capacity() - v.units, ""
