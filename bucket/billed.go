@@ -79,7 +79,7 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	case s.callers.returns(hash, t, 10*(load-1)):
 	default:
 		now := s.clock.UnixNano()
-		s.losses.omit(Omission{t.Name, "full", now - int64(t.Age), now})
+		s.losses.omit(Omission{Name: t.Name, Reason: "full", From: now - int64(t.Age), To: now})
 		return false
 	}
 	s.keys.Add(1)

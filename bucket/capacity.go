@@ -65,7 +65,7 @@ type losses struct {
 
 func (l *losses) add(b *entry, now int64) {
 	for p := range b.UsedPeriods {
-		l.omitUntil(Omission{b.Rule.Value().Name, "evicted", p.Begin, min(now, p.End-1)}, p.End)
+		l.omitUntil(Omission{Name: b.Rule.Value().Name, Reason: "evicted", From: p.Begin, To: min(now, p.End-1)}, p.End)
 	}
 	c := classOf(b.Rule, b.dirty)
 	l.mu.Lock()

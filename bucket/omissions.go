@@ -13,6 +13,8 @@ type Omission struct {
 	Name     string // of the limit, or "" for any
 	Reason   string // as usage reports name it
 	From, To int64  // Unix nanoseconds
+	InDoubt  bool   // the operations were sent without a response, and may have counted
+	Receiver uint64 // of those: the boot of a node, or 0 for a shared store
 }
 
 // An omissionID names the omissions that are kept as one.

@@ -58,8 +58,14 @@ func (c *Clock) Machine() time.Time { return (*calendar.Clock)(c).Machine() }
 // Now returns the corrected time.
 func (c *Clock) Now() time.Time { return (*calendar.Clock)(c).Now() }
 
-// Correct says how far the time of this machine is ahead of the correct one.
+// Correct says how far the time of this machine is ahead of the correct one. The clock then follows that of the machine.
 func (c *Clock) Correct(ahead time.Duration) { (*calendar.Clock)(c).Correct(ahead) }
+
+// Set gives the correct time. The clock then runs by the monotonic clock, and ignores jumps of the machine's.
+func (c *Clock) Set(now time.Time) { (*calendar.Clock)(c).Set(now) }
+
+// Rewind drops Latest if it lies in the future.
+func (c *Clock) Rewind() { (*calendar.Clock)(c).Rewind() }
 
 // Latest returns the latest start of a period that was opened, in Unix nanoseconds. A node that takes over buckets needs it, in
 // case its own clock is behind: a period that was over must not begin again.

@@ -18,7 +18,8 @@ import (
 //	it has not, and is not the owner  it refuses the id for good, and the operation goes to the new owner
 //	it does not respond for a minute  the operation is dropped and counted in a metric
 //
-// So ids are neither replicated nor saved.
+// So ids are neither replicated nor saved. An operation on a billed quota is repeated until its receiver is known to have ended, for
+// up to a day: see package gaps.
 
 // noteDoubts marks the takes that may have been applied, and clears the mark of those whose outcome is known now.
 // Sent is for OpID.Sent, which only Redis needs.

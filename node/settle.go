@@ -131,10 +131,11 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 	defer n.endSettling()
 	var refunds, others []debts.Debt
 	now, nodes := time.Now(), n.peers.Load().sharing()
+	awaited := map[uint64]time.Duration{}
 	for d := range n.owed.Withdraw() {
 		switch {
 		case d.Drain(now, nodes):
-		case d.Repeat && (!n.mayRepeat() || time.Now().After(d.Expires)):
+		case d.Repeat && !n.repeats(&d, awaited):
 			n.owed.Drop(d, "lost")
 		case d.Op() == bucket.OpRefund:
 			refunds = append(refunds, d)
@@ -146,6 +147,27 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 	n.pay(ctx, refunds, n.pay(ctx, others, nil))
 	n.owed.Done()
 	return n.owed.Len()
+}
+
+// A witness is a [Holders] that knows which nodes have ended.
+type witness interface {
+	// DoubtFor returns up to which age billed operations in doubt should be repeated to a boot.
+	DoubtFor(boot uint64) time.Duration
+}
+
+// repeats reports whether an operation in doubt is sent again. Awaited caches the responses of the witness.
+func (n *Node) repeats(d *debts.Debt, awaited map[uint64]time.Duration) bool {
+	if !n.mayRepeat() {
+		return false
+	}
+	w, ok := n.holders.(witness)
+	if !ok || !d.Billed() {
+		return time.Now().Before(d.Expires)
+	}
+	if _, known := awaited[d.ID.To]; !known {
+		awaited[d.ID.To] = w.DoubtFor(d.ID.To)
+	}
+	return time.Since(d.OwedAt) < awaited[d.ID.To]
 }
 
 // pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.

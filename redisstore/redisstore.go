@@ -51,7 +51,7 @@
 // second key could be in another slot.
 //
 // Plans and billing add fields to the same hash, and keep it for longer. Limits without them get neither. [Store.Usage]
-// finds the keys of a quota with SCAN, over a connection of its own.
+// finds the keys of a quota with SCAN, over a connection of its own. The hash "tokenring{}gaps" is no bucket: see [Store.SwapGaps].
 //
 // # Units
 //
@@ -127,6 +127,8 @@ type Store struct {
 	shared *shared
 
 	uptime atomic.Pointer[func() time.Duration] // nil before Informed
+
+	gapsConn spare // of SwapGaps
 }
 
 // shared is what all servers of a store use together.
@@ -177,6 +179,7 @@ func (s *Store) Start() { s.router.start() }
 // until ctx is done. It may be called twice.
 func (s *Store) Close(ctx context.Context) error {
 	s.router.close()
+	s.gapsConn.close(&s.shared.running)
 	done := make(chan struct{})
 	go func() {
 		s.shared.running.Wait()

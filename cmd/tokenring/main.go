@@ -80,7 +80,7 @@ func newRoot() *cobra.Command {
   tokenring cluster --nodes 3
   tokenring check user:123`,
 	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newEvents(),
-		newUsage(), newKeyring(), newBackup(), newValidate(), newBench(), newVersion())
+		newUsage(), newGaps(), newKeyring(), newBackup(), newValidate(), newBench(), newVersion())
 	addVersionFlag(root)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	addHelp(root)

@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,7 +34,7 @@ Keys without usage are left out, and a secret limit shows digests. The previous
 period requires keep_usage on the limit.
 
 If the report is incomplete, the command prints what it has, gives the reasons
-on standard error and exits with 2.
+on standard error and exits with 2. "tokenring gaps" then says what to do.
 
 In CSV, apostrophes keep a spreadsheet from evaluating or changing a key.
 Integers of up to 15 digits without a leading zero need none. To get the exact
@@ -141,14 +140,11 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 // printGaps lists the times in which checks may be missing. A complete report can have some.
 func (e *export) printGaps(w io.Writer) {
 	for _, g := range e.intervals {
-		to, node := "now", ""
-		if g.To != nil {
-			to = g.To.Format(time.RFC3339)
+		accepted := ""
+		if g.Accepted {
+			accepted = ", accepted: " + printable(g.AcceptedFor)
 		}
-		if g.Node != "" {
-			node = ", node " + g.Node
-		}
-		fmt.Fprintln(w, printable(fmt.Sprintf("gap: %s from %s to %s (partitions: %d%s)", g.Reason, g.From.Format(time.RFC3339), to, g.Partitions, node)))
+		fmt.Fprintln(w, "gap: "+describeGap(g)+accepted)
 	}
 	if e.page.Caveat != "" {
 		fmt.Fprintln(w, "note:", printable(e.page.Caveat))
@@ -167,6 +163,9 @@ func (e *export) verdict() error {
 		if g.Partitions > 0 {
 			fmt.Fprintf(&text, " (partitions: %d)", g.Partitions)
 		}
+	}
+	if slices.ContainsFunc(e.intervals, func(g admin.UsageInterval) bool { return g.ID != "" && !g.Accepted }) {
+		text.WriteString("\ntokenring gaps says what would close these gaps")
 	}
 	return &exitError{exitIncomplete, errors.New(text.String())}
 }

@@ -271,6 +271,16 @@ groups:
             Quotas use the cluster's median time, and the node's log timestamps are wrong. Synchronize the clock,
             for example with NTP.
 
+      # A node that restarts with its --data closes its gap, so this waits for a reboot.
+      - alert: TokenringUsageGap
+        expr: max by (namespace, job) (tokenring_usage_gaps) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Usage reports of {{ $labels.job }} are incomplete
+          description: >-
+            The invoice job will exit with 2. Run tokenring gaps, which says what is in doubt and what would repair it.
+
       - alert: TokenringRedisRefusesWrites
         expr: sum by (namespace, job, cause) (rate(tokenring_redis_refused_writes_total[5m])) > 0
         for: 6m

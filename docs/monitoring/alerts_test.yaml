@@ -368,6 +368,16 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="TokenringClockWrong", job="failing"}', value: 1}]
 
+  - name: A gap in usage reports stays open, but not during a reboot
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_usage_gaps{job="failing", instance="1"}', values: 0x5 1x20}
+      - {series: 'tokenring_usage_gaps{job="healthy", instance="1"}', values: 0x5 1x5 0x15}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="TokenringUsageGap", job="failing"}', value: 1}]
+
   - name: Redis is evicting keys, but not before a node started
     interval: 1m
     input_series:

@@ -186,7 +186,7 @@ func (s *snapshot) record(kind byte, body []byte) {
 		}
 		s.count++
 		p.Changes = s.changes
-		p.Saved = s.head.Now
+		p.Saved += s.head.Now
 		s.each(p)
 	case kindEnd:
 		s.ended = f.number() == s.count && !f.bad

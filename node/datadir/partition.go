@@ -17,7 +17,7 @@ type Partition struct {
 	Version ownership.Version // how much the buckets have; the zero Version if there are none
 	Buckets []bucket.State
 	Age     time.Duration // how long ago it was written; only ReadBuckets sets it
-	Saved   int64         // Head.Now of the write that it is from; only ReadBuckets sets it
+	Saved   int64         // when it was written, by the clock of Head.Now; only ReadBuckets sets it
 	Changes bool          // it is from the log, and has to be merged with what came before
 }
 
@@ -125,7 +125,8 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	f := &fields{rest: body}
 	p := &Partition{Number: int(min(f.signed(), ring.Partitions)), Last: f.epoch()}
 	p.Version = ownership.Version{Complete: f.number() != 0, Epoch: f.epoch(), Seq: f.number()}
-	age = max(0, age-time.Duration(f.signed()))
+	p.Saved = f.signed() // the caller adds the time of the file
+	age = max(0, age-time.Duration(p.Saved))
 	rules := make([]rule, f.count(5))
 	for i := range rules {
 		rules[i] = f.rule()

@@ -28,11 +28,17 @@ func (m *Machine) Drained() bool {
 		return !m.joinersExist()
 	}
 	for i := range m.parts {
-		if p := &m.parts[i]; (p.role.holds() || p.keep || p.hasStash()) && !(m.below && m.secured(i)) {
+		if m.strands(i) || m.parts[i].keep && !(m.below && m.secured(i)) {
 			return false
 		}
 	}
 	return true
+}
+
+// strands reports whether the end of this node would take usage of a partition with it that other nodes may lack.
+func (m *Machine) strands(i int) bool {
+	p := &m.parts[i]
+	return (p.role.holds() || p.hasStash() || p.kept) && !(m.below && m.secured(i))
 }
 
 // Goodbye returns the last message of a leaving node.
@@ -50,17 +56,20 @@ func (m *Machine) Goodbye() Goodbye {
 // more: those may still be running on the other side of a network partition.
 func (m *Machine) Stranded() (parts []int, silent []string) {
 	silent, side := m.sides()
-	if m.self.State < Leaving || len(m.placed) == 0 && !m.joinersExist() && len(silent) < side {
+	if m.self.State < Leaving || m.AllStop() && len(silent) < side {
 		return nil, nil
 	}
 	for i := range m.parts {
-		p := &m.parts[i]
-		orphaned := p.keep && p.kept // this node was the owner, and the next one is out
-		if (p.role.holds() || p.hasStash() || orphaned) && !(m.below && m.secured(i)) {
+		if m.strands(i) {
 			parts = append(parts, i)
 		}
 	}
 	return parts, silent
+}
+
+// AllStop reports whether this node is leaving, and no member stays that it could hand over to.
+func (m *Machine) AllStop() bool {
+	return m.self.State >= Leaving && len(m.placed) == 0 && !m.joinersExist()
 }
 
 // joinersExist reports whether a node is about to become active.

@@ -140,6 +140,7 @@ func (m *Machine) retreats() bool { return m.below && m.self.State >= Leaving }
 
 // entrust stashes a replica of a retreating node that may be the last one, since its owner is out.
 // It also gives up a paused partition that has a newer epoch, since other nodes ignore replicas of an older one.
+// Any leaving node stashes a replica that may have more than its owner, unless the whole cluster stops.
 func (m *Machine) entrust(i int) {
 	p := &m.parts[i]
 	if m.retreats() && p.role == Paused && p.last.After(p.epoch) {
@@ -147,6 +148,9 @@ func (m *Machine) entrust(i int) {
 	}
 	if m.retreats() && !p.entrusted && p.role == None && m.isOut(p.last) && p.version != (Version{}) {
 		p.entrusted, p.kept = true, true
+	}
+	handsOver := m.retreats() || m.self.State >= Leaving && len(m.placed) > 0
+	if handsOver && p.kept && p.role == None {
 		m.retire(i)
 	}
 }

@@ -52,7 +52,9 @@ func (m *Machine) distrust(x *member) {
 			p.contested, m.tell = false, true // the other owner has to go on in a newer epoch, or replicas ignore it
 		}
 		current := p.pass == p.last.Boot && !m.isOut(p.last)
-		p.kept = p.kept || p.version != (Version{}) && !current
+		// A leaving node has outdated replicas for its disk, and would have to deliver them all for nothing.
+		harmless := x.drained && m.self.State >= Leaving
+		p.kept = p.kept || p.version != (Version{}) && !current && !harmless
 		p.stashed = p.stashed || p.retained != 0 && (!x.drained || p.last.Boot == x.Boot)
 	}
 }

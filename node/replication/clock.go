@@ -66,7 +66,7 @@ func (k *Keeper) tick() {
 		k.report()
 		k.advise()
 		k.buckets.ExpectSurplus(k.machine.InSmallZone())
-		k.daytime.look(k.now())
+		k.daytime.tick(k.machine.Nodes(), k.account.counts)
 		effects := k.machine.Tick(k.now())
 		if len(effects) > 0 && onlyBeats(effects) || k.now()-k.account.updated >= statusEvery {
 			k.updateStatus()

@@ -15,6 +15,7 @@ func (k *Keeper) Stash(takes []bucket.Take) (refused []int) {
 	const atOnce = 256 // the machine must go on ticking
 	for first := 0; first < len(takes); first += atOnce {
 		k.mu.Lock()
+		k.daytime.settle()
 		touched := map[int]bool{}
 		for i := first; i < min(first+atOnce, len(takes)); i++ {
 			if k.stash.Record(&takes[i]) {

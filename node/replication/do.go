@@ -66,6 +66,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 // setRole gives a partition of the store its role.
 func (k *Keeper) setRole(e ownership.SetRole) {
 	i := e.Partition
+	k.daytime.settle()
 	k.moved, k.inPass[i] = true, false
 	if since := k.frozen[i]; since != 0 {
 		k.metrics.freezes.Observe((k.now() - since).Seconds())

@@ -3,12 +3,15 @@ package replication
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/gaps"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
@@ -20,8 +23,6 @@ const (
 	exposedFor = 2 * statusEvery
 	// maxLag is the replication lag from which a node is exposed.
 	maxLag = time.Second
-	// awaitNews is how long an export waits for usage that is under way.
-	awaitNews = 4 * time.Second
 	// compactAfter is how long the cluster must have been settled before ledgers are compacted.
 	compactAfter = 5 * time.Second
 )
@@ -32,51 +33,99 @@ type accountant struct {
 	updated   time.Duration // when the status was
 	exposed   time.Duration // until when, by exposedFor
 	unsettled time.Duration // when compaction was last unsafe
-	stopped   bool
-	custodian int64 // Unix nanoseconds at which this node last had no replica of a run that is gone
+	custodian time.Duration // when this node last had no replica of a run that is gone
+	stopped   bool          // it takes no more checks
+	final     *gaps.Status  // from when no node takes any, if all its usage had replicas then
+	restored  bool          // buckets were read from disk
+
+	dropped map[bucket.Omission]bucket.Omission // by its cause, the last omission of debts that was recorded
 
 	counts  bool // this node has owned buckets
 	limits  *limits.Set
 	quotas  int       // among the limits
+	billed  bool      // one of them has keep_usage
 	known   int       // quotas in the register when the limits were last read
 	expires time.Time // when the next period of one of them ends or is discarded
 }
 
-func (k *Keeper) wall() int64 { return k.buckets.Clock().Now().UnixNano() }
+// gapsSince is the first version of the peer protocol in which nodes keep a register.
+const gapsSince = 6
+
+func (a *accountant) setView(v members.View) {
+	if slices.ContainsFunc(v[1:], func(m members.Member) bool { return m.State != members.Dead && m.Protocol < gapsSince }) {
+		a.register.Inherit()
+	}
+}
 
 // updateStatus enters the state of this node into the register. The lock is held.
 func (k *Keeper) updateStatus() {
-	a, now := &k.account, k.now()
-	a.updated = now
-	s := gaps.Status{Seen: k.wall()}
+	a := &k.account
+	a.updated = k.now()
 	if k.config.Limits != nil {
 		k.watchLimits(k.config.Limits())
 	}
-	if a.quotas > 0 { // without quotas there are no reports
+	s := gaps.Status{Stopped: a.stopped}
+	switch {
+	case a.final != nil:
+		s = *a.final
+	case a.quotas > 0: // without quotas there are no reports
 		k.addCustody(&s)
-	}
-	omissions := k.buckets.Omissions()
-	if k.config.Unbilled != nil {
-		omissions = append(omissions, k.config.Unbilled()...)
-	}
-	for _, o := range omissions {
-		if o.To != 0 {
-			a.register.Omit(o)
-		} else if o.Reason != string(usage.Full) { // which the owner has recorded
-			pending := o.Reason == string(usage.Pending)
-			s.Owed, s.Pending = min(cmp.Or(s.Owed, o.From), o.From), s.Pending || pending
-			s.Overdue = s.Overdue || pending && s.Seen-o.From > int64(awaitNews)
+		if s.Stopped && !s.Exposed && k.machine.AllStop() && a.register.AllStopped() {
+			a.final = new(s)
 		}
 	}
-	s.Stopped = a.stopped
-	if s.Stopped {
-		s.Backers = a.register.Peers()
+	for _, o := range k.buckets.Omissions() {
+		a.register.Omit(o)
 	}
+	k.addDebts(&s)
 	a.register.Update(s)
 	if !k.config.Keeps { // otherwise once that is saved
 		a.register.TakeOver(a.custodian)
 	}
 	a.register.Compacted(k.buckets.AllowCompaction(k.sparedWriters()))
+}
+
+// addDebts adds the billed operations that this node owes to its status, and records those that it has dropped.
+func (k *Keeper) addDebts(s *gaps.Status) {
+	if k.config.Unbilled == nil {
+		return
+	}
+	r, now := k.account.register, k.daytime.date()
+	correction := now - time.Now().UnixNano() // debts are dated by the machine's clock
+	for _, o := range k.config.Unbilled() {
+		if o.To != 0 {
+			k.recordDropped(o, correction)
+			continue
+		}
+		if o.Reason == string(usage.Full) { // which the owner has recorded
+			continue
+		}
+		from := o.From + correction
+		s.Owed = min(cmp.Or(s.Owed, from), from)
+		if o.InDoubt {
+			s.Doubts = append(s.Doubts, r.DoubtOf(o.Receiver, from))
+		} else {
+			s.Pending = true
+			s.Overdue = s.Overdue || s.Stopped || now-from > int64(gaps.OverdueAfter)
+		}
+	}
+}
+
+// recordDropped enters debts that were given up into the register. They are reported again with each status, when the correction of
+// their dates may be another.
+func (k *Keeper) recordDropped(o bucket.Omission, correction int64) {
+	a, cause := &k.account, o
+	cause.From, cause.To = 0, 0
+	if a.dropped[cause] == o {
+		return
+	}
+	a.dropped[cause] = o
+	o.From, o.To = o.From+correction, o.To+correction
+	if o.InDoubt {
+		a.register.Abandon(o)
+	} else {
+		a.register.Omit(o)
+	}
 }
 
 // sparedWriters returns the argument of AllowCompaction.
@@ -117,7 +166,12 @@ func (k *Keeper) addCustody(s *gaps.Status) {
 	}
 	s.Exposed = s.Exposed || s.Pending || k.now() < a.exposed && !a.stopped || k.unheard() > maxLag
 	if !orphans {
-		a.custodian = s.Seen
+		a.custodian = k.now()
+	}
+	if a.stopped { // by the rule of its exit status
+		stranded, _ := k.stranded()
+		s.Pending = s.Pending && k.machine.AllStop()
+		s.Exposed = stranded > 0 || s.Exposed && k.machine.AllStop()
 	}
 }
 
@@ -147,19 +201,20 @@ func (k *Keeper) watchLimits(set *limits.Set) {
 	if !a.counts && k.buckets.Stats().Keys > 0 {
 		a.counts, a.expires = true, now
 	}
-	if set == a.limits && now.Before(a.expires) && a.known == a.register.Quotas() {
+	isCurrent := now.Before(a.expires) && a.expires.Sub(now) <= gaps.Foresight // unless the clock was set back
+	if set == a.limits && isCurrent && a.known == a.register.Quotas() {
 		return
 	}
 	a.known = a.register.Quotas()
 	before := cmp.Or(a.limits, set)
 	a.limits = set
-	a.quotas = 0
-	a.expires = now.Add(time.Minute)
+	a.quotas, a.billed = 0, false
+	a.expires = now.Add(gaps.Foresight)
 	for name := range set.Names() {
 		rule := set.Resolve(name, "")
 		if rule == nil || !rule.Limit.IsQuota() {
 			if a.counts && a.register.WasQuota(name) { // here its buckets turn into another kind
-				a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.Add(time.Minute).UnixNano()})
+				a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.Add(gaps.Foresight).UnixNano()})
 			}
 			continue
 		}
@@ -169,6 +224,7 @@ func (k *Keeper) watchLimits(set *limits.Set) {
 		keep := rule.Limit.Billing().Keep
 		begin, end := rule.Limit.Period(now.Add(-keep))
 		a.quotas++
+		a.billed = a.billed || keep > 0
 		a.register.AddQuota(name)
 		if a.counts {
 			a.register.Discard(name, begin.UnixNano())
@@ -200,23 +256,69 @@ func uncountedUntil(before *limits.Set, rule *limits.Rule, now time.Time) time.T
 	return time.Time{}
 }
 
+// Reached says that the machine of a boot has closed a connection in order, or else has accepted one. With Gone, that shows a crash.
+func (k *Keeper) Reached(boot uint64, closed bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.account.register.Reached(boot, closed)
+}
+
+// DoubtFor returns up to which age billed operations that a boot has not responded to should be repeated.
+func (k *Keeper) DoubtFor(boot uint64) time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	isMember := slices.ContainsFunc(k.machine.Peers(), func(m ownership.Member) bool { return m.Boot == boot })
+	return k.account.register.DoubtFor(boot, isMember)
+}
+
 // Gaps is a [usage.GapSource].
 func (k *Keeper) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
-	ctx, cancel := context.WithTimeout(ctx, awaitNews)
+	q := gaps.Query{Scope: s, Since: k.now()}
+	if s.Await {
+		k.await(ctx, gaps.Patience, func() bool { return k.account.register.Current(q) })
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.account.register.Gaps(q)
+}
+
+// await waits for a condition on the register, which it tests with the lock, and reports whether that was met in time.
+func (k *Keeper) await(ctx context.Context, patience time.Duration, met func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for since := k.wall(); ; {
+	for {
 		k.mu.Lock()
-		if s.Await {
-			k.updateStatus()
-		}
-		if r := k.account.register; !s.Await || ctx.Err() != nil || r.Current(since) {
-			defer k.mu.Unlock()
-			return r.Gaps(s)
-		}
+		k.updateStatus()
+		ok := met()
 		k.mu.Unlock()
+		if ok || ctx.Err() != nil {
+			return ok
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(statusEvery / 5):
 		}
 	}
+}
+
+// AcceptGap is for [usage.Config]. It returns once the acceptance is on disk, and other nodes have it or have had their time.
+func (k *Keeper) AcceptGap(ctx context.Context, id string, a usage.Acceptance) (usage.Interval, error) {
+	k.mu.Lock()
+	k.updateStatus()
+	gap, err := k.account.register.Accept(id, a.By, a.Reason)
+	if err != nil {
+		k.mu.Unlock()
+		return gap, err
+	}
+	sent := k.broadcast(ownership.Beat{})
+	k.mu.Unlock()
+	if k.config.Disk != nil {
+		if _, err := k.SaveChanges(); err != nil {
+			return gap, fmt.Errorf("%w: %w", usage.ErrNotSaved, err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = sent.wait(ctx) // heartbeats bring it to the others
+	return gap, nil
 }

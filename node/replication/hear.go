@@ -75,7 +75,7 @@ func (k *Keeper) welcome(h *hearing, in Incoming) bool {
 // forgetHearing tells the machine that a stream has ended.
 func (k *Keeper) forgetHearing(h *hearing) {
 	delete(k.hearings, h.boot)
-	delete(k.daytime.others, h.boot)
+	delete(k.daytime.peers, h.boot)
 	k.account.register.Disconnected(h.boot)
 	k.eventLocked(func() []ownership.Effect { return k.machine.Ended(k.now(), h.boot) })
 }
@@ -124,10 +124,13 @@ func (k *Keeper) deal(h *hearing, n Note) bool {
 	if h.cut {
 		return false
 	}
-	if len(n.Gaps) > 0 && k.account.register.Receive(n.Gaps, k.wall()) != nil {
+	k.daytime.receive(h.boot, &n, k.machine.Nodes())
+	if len(n.Gaps) > 0 && k.account.register.Receive(n.Gaps) != nil {
 		return false
 	}
-	k.daytime.hear(h.boot, &n, k.now())
+	if k.account.stopped && k.account.final == nil { // a goodbye in this message would end the replicas at its sender
+		k.updateStatus()
+	}
 	if n.Message != nil {
 		if n.Message != (ownership.Beat{}) {
 			k.wake()

@@ -108,7 +108,7 @@ func New(c Config) *Keeper {
 	}
 	partitions := c.Buckets.Shards()
 	k := &Keeper{
-		config: c, buckets: c.Buckets, start: time.Now(), daytime: newDaytime(c),
+		config: c, buckets: c.Buckets, start: time.Now(),
 		poked: make(chan struct{}, 1), woken: make(chan struct{}, 1),
 		machine: ownership.New(ownership.Config{
 			Self:       ownership.Member{ID: c.ID, Boot: c.Boot, State: ownership.Joining},
@@ -122,7 +122,9 @@ func New(c Config) *Keeper {
 		stash: c.Buckets.NewStash(), lost: map[uint64]loss{}, older: newOlder(),
 		drained: make(chan struct{}), stop: make(chan struct{}),
 	}
-	k.account.register, k.saver.turn = gaps.New(c.ID, c.Boot, k.wall()), make(chan struct{}, 1)
+	k.daytime = newDaytime(c, k.now)
+	k.account.register, k.saver.turn = gaps.New(c.ID, c.Boot, k.daytime.date, k.now), make(chan struct{}, 1)
+	k.account.dropped = map[bucket.Omission]bucket.Omission{}
 	k.routes.init()
 	signal := make(chan struct{})
 	k.changed.Store(&signal)
@@ -248,6 +250,7 @@ func (k *Keeper) SetView(v members.View) {
 	}
 	k.event(func() []ownership.Effect {
 		k.older.setView(v)
+		k.account.setView(v)
 		return k.machine.Gossip(k.now(), g)
 	})
 	k.poke()
@@ -268,7 +271,7 @@ func stateOf(s members.State) ownership.State {
 // Gone says that the peer port of a boot refuses connections, or that another boot answers there.
 func (k *Keeper) Gone(boot uint64) {
 	k.event(func() []ownership.Effect {
-		k.account.register.Gone(boot, k.wall())
+		k.account.register.Refused(boot)
 		return k.machine.Gone(k.now(), boot)
 	})
 }
@@ -309,64 +312,6 @@ func (k *Keeper) Unheard() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.machine.Unheard()
-}
-
-// Leave hands everything over, and returns once other nodes have it or ctx ends.
-func (k *Keeper) Leave(ctx context.Context) error {
-	var drained <-chan struct{}
-	k.event(func() []ownership.Effect {
-		k.leaving, drained = true, k.drained
-		return k.machine.Leave(k.now())
-	})
-	select {
-	case <-drained:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// Stranded returns how many buckets of a leaving node have not reached the rest of the cluster, and the ids of the members
-// that have fallen silent.
-func (k *Keeper) Stranded() (buckets int, silent []string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	parts, silent := k.machine.Stranded()
-	for _, i := range parts {
-		buckets += max(k.buckets.Len(i), k.stash.Len(i))
-	}
-	return buckets, silent
-}
-
-// Goodbye tells all other nodes that this one ends, and waits until they have saved what it has handed over.
-func (k *Keeper) Goodbye(ctx context.Context) error {
-	k.mu.Lock()
-	var heard []<-chan struct{}
-	goodbye := k.machine.Goodbye()
-	k.account.stopped = !goodbye.Unfinished
-	k.updateStatus()
-	var unsaved atomic.Bool
-	for _, box := range k.boxes {
-		done := make(chan struct{})
-		box.push(parcel{note: Note{Message: goodbye}, heard: func() {
-			unsaved.CompareAndSwap(false, box.unsaved)
-			close(done)
-		}})
-		heard = append(heard, done, box.ended)
-	}
-	k.mu.Unlock()
-	for i := 0; i < len(heard); i += 2 {
-		select {
-		case <-heard[i]:
-		case <-heard[i+1]:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	if unsaved.Load() {
-		return ErrNotSaved
-	}
-	return nil
 }
 
 // A Place is what this node knows of a partition.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/internal/gaps"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
@@ -15,6 +16,8 @@ import (
 func (k *Keeper) Restore(p *datadir.Partition) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.daytime.resume(p.Saved)
+	k.account.restored = true
 	kept := k.machine.Keep(p.Number)
 	if !p.Changes || p.Last.After(kept.Last) {
 		kept.Last = p.Last
@@ -42,9 +45,13 @@ func (k *Keeper) Restore(p *datadir.Partition) {
 func (k *Keeper) Await(h datadir.Head) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.daytime.resume(h.Now)
 	k.buckets.Clock().Heard(h.Latest)
 	k.machine.Await(h.Members)
-	k.account.register.Restore(h.Notes, h.Damaged || h.Outdated)
+	k.account.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
+	if k.account.restored && len(h.Notes) == 0 { // an older release has saved the buckets
+		k.account.register.Inherit()
+	}
 }
 
 // Kept returns what this node should keep on disk. A partition counts until the next one is asked for.

@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"time"
+
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
@@ -15,6 +17,9 @@ type Note struct {
 	Clock  int64  // time of day at the sender, in Unix nanoseconds; 0 from an older node
 	Latest int64  // see bucket.Clock
 	Gaps   []byte // changes of the register of gaps, or nil
+
+	Correction time.Duration // how far Clock is ahead of the time by which the sender decides
+	Trust      uint8         // rank of that time among those of other nodes
 }
 
 // Heard acknowledges notes.

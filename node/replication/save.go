@@ -30,9 +30,10 @@ type saver struct {
 func (k *Keeper) head(after gaps.Version) (datadir.Head, gaps.Version) {
 	k.updateStatus()
 	note, version := k.account.register.Save(after)
-	return datadir.Head{
-		Members: k.machine.Companions(), Latest: k.buckets.Clock().Latest(), Notes: [][]byte{note}, Continued: true,
-	}, version
+	clock := k.buckets.Clock()
+	h := datadir.Head{Members: k.machine.Companions(), Latest: clock.Latest(), Notes: [][]byte{note}, Continued: true}
+	h.Now = max(clock.Now().UnixNano(), h.Latest) // the time of the buckets
+	return h, version
 }
 
 // SaveSnapshot writes all buckets to Config.Disk. The final one says that this node has decided its last check.

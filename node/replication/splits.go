@@ -46,7 +46,7 @@ func (k *Keeper) LostSince(t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for boot, l := range k.lost {
-		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) && !k.account.register.Recovered(boot) {
+		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) && k.account.register.Lost(boot) {
 			return true
 		}
 	}

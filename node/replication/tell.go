@@ -164,7 +164,7 @@ func (k *Keeper) next(box *outbox) (parcel, bool) {
 	}
 	box.sent++
 	p.number = box.sent
-	p.note.Clock, p.note.Latest = k.daytime.clock.Machine().UnixNano(), k.daytime.clock.Latest()
+	k.daytime.stamp(&p.note)
 	p.note.Gaps, box.gaps = k.account.register.Encode(box.gaps)
 	p.loaded = p.note.Message == nil
 	if p.loaded {

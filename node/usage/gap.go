@@ -15,6 +15,7 @@ const (
 	PeriodEnded   Reason = "period_ended"    // the pages are not all of the same period
 	NotKept       Reason = "not_kept"        // keep_usage has passed or was set too late, or the limit has become secret
 	Crash         Reason = "crash"           // the last moments of a node that has failed; the export still counts as complete
+	Silent        Reason = "silent"          // a node is out of reach, and may still be deciding
 	Full          Reason = "full"            // new keys were refused for lack of room
 	Pending       Reason = "pending"         // usage is on its way to its owner
 	Isolated      Reason = "isolated"        // the node that serves the export reaches no other

@@ -14,49 +14,94 @@ type Interval struct {
 	From, To   int64  // Unix nanoseconds; To is 0 if it has not ended
 	Node       string // id of the node concerned, or ""
 	Partitions int    // how many are concerned; a GapSource leaves it 0 for all
+
+	ID       string     // by which an operator can accept it; "" for a crash, and for a failure of the export itself
+	Accepted Acceptance // zero unless one has
 }
+
+// An Acceptance says that an operator has accepted the loss in an Interval.
+type Acceptance struct {
+	At     int64  // Unix nanoseconds
+	By     string // name of the token, or ""
+	Reason string
+}
+
+// spoils reports whether the interval makes a report incomplete.
+func (in *Interval) spoils() bool { return in.Reason != Crash && in.Accepted.At == 0 }
 
 // A Scope names an export to a GapSource.
 type Scope struct {
 	Limit string
 	Ended int64 // of an export of the previous period: its end by the limit's own billing day, in Unix nanoseconds
-	Await bool  // the export begins, so the source should wait a moment for news and for usage that is under way
+	// Before is the same by the latest billing day. A node whose clock is not yet there would list an earlier period.
+	Before int64
+	Await  bool // the export begins, so the source should wait a moment for news and for usage that is under way
 }
 
 // A GapSource returns what an export may lack. It may include intervals of other periods.
 type GapSource func(context.Context, Scope) []Interval
 
-var causes = map[Reason]string{
-	Lost:     "was lost in a failure",
-	Evicted:  "was evicted: raise --max-keys or --max-memory",
-	Full:     "was not counted, for lack of room for new keys: raise --max-keys or --max-memory",
-	NotKept:  "was not kept, since keep_usage had passed or was not set on every node, or an edit changed the limit's kind, period or secret",
-	Pending:  "has yet to reach its owner: export again",
-	Isolated: "may be on nodes that it cannot reach",
-}
-
 // addIntervals gives a page the intervals that concern its periods, and makes each Gap and each Interval imply the other.
 func (p *Page) addIntervals(all []Interval, w window, now int64) {
+	// Owners report these two for all limits and periods. The source knows better, unless the node concerned is of an older release.
+	p.Gaps = slices.DeleteFunc(p.Gaps, func(g Gap) bool {
+		isKnown := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.ID != "" })
+		return isKnown && (g.Reason == Lost || g.Reason == Evicted)
+	})
 	for _, in := range all {
-		if in.To != 0 && in.To <= w.Since || w.Before != 0 && in.From >= w.Before {
-			continue
+		if w.overlaps(in) {
+			p.Intervals = append(p.Intervals, w.clip(in))
 		}
-		in.From, in.Partitions = max(in.From, w.Earliest), cmp.Or(in.Partitions, ring.Partitions)
-		p.Intervals = append(p.Intervals, in)
 	}
 	slices.SortFunc(p.Intervals, func(a, b Interval) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Node, b.Node)) })
 	known := p.Intervals
 	for _, g := range p.Gaps {
-		p.Intervals = append(p.Intervals, Interval{g.Reason, w.Earliest, now, g.Node, cmp.Or(g.Partitions, ring.Partitions)})
+		p.Intervals = append(p.Intervals, w.clip(Interval{Reason: g.Reason, To: now, Node: g.Node, Partitions: g.Partitions}))
 	}
 	for _, in := range known {
-		if in.Reason == Crash || in.Node == "" && slices.ContainsFunc(p.Gaps, func(g Gap) bool { return g.Reason == in.Reason }) {
-			continue
+		isExplained := in.Node == "" && slices.ContainsFunc(p.Gaps, func(g Gap) bool { return g.Reason == in.Reason })
+		if in.spoils() && !isExplained {
+			p.Gaps = AddGap(p.Gaps, Gap{Reason: in.Reason, Node: in.Node, Message: in.message()})
 		}
-		g := Gap{Reason: in.Reason, Node: in.Node, Message: "some usage " + cmp.Or(causes[in.Reason], "is missing")}
-		if in.Node != "" {
-			g.Message = "node " + in.Node + ": " + g.Message
-		}
-		p.Gaps = AddGap(p.Gaps, g)
 	}
+}
+
+func (w window) overlaps(in Interval) bool {
+	endedBefore := in.To != 0 && in.To <= w.Since
+	beganAfter := w.Before != 0 && in.From >= w.Before
+	return !endedBefore && !beganAfter
+}
+
+// clip returns an interval as a report lists it.
+func (w window) clip(in Interval) Interval {
+	in.From, in.Partitions = max(in.From, w.Earliest), cmp.Or(in.Partitions, ring.Partitions)
+	return in
+}
+
+// An explanation says what is in doubt in a gap, and what would close it.
+type explanation struct{ doubt, remedy string }
+
+var explanations = map[Reason]explanation{
+	Silent: {"may be missing, since the node went silent and may have kept deciding",
+		"Reconnect the node, or start it again with its --data. If it is gone for good, make sure that it has stopped, and accept the gap."},
+	Lost: {"was lost in a failure, or came after the backup that was restored",
+		"Start the node again with its latest --data. If that is gone, accept the gap."},
+	Evicted: {"was evicted: raise --max-keys or --max-memory",
+		"Raise --max-keys or --max-memory, and accept the gap."},
+	Full: {"was not counted, for lack of room for new keys: raise --max-keys or --max-memory",
+		"Raise --max-keys or --max-memory, and accept the gap."},
+	NotKept: {"was not kept, since keep_usage had passed or was not set on every node, a clock was wrong, or an edit changed the limit's kind, period or secret",
+		"Set keep_usage on every node, and accept the gap."},
+	Pending: {"has yet to reach its owner: export again",
+		"Repair the connections of the node, and wait."},
+	Isolated: {"may be on nodes that it cannot reach",
+		"Let the node reach its seeds. One that runs alone on purpose must not have --join."},
+}
+
+func (in *Interval) message() string {
+	text := "some usage " + cmp.Or(explanations[in.Reason].doubt, "is missing")
+	if in.Node != "" {
+		return "node " + in.Node + ": " + text
+	}
+	return text
 }

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -61,13 +62,18 @@ type Config struct {
 	Now    func() time.Time   // by the clock of the buckets
 	Source Source
 	Gaps   GapSource // may be nil
+	// Accept records the acceptance of a gap, of which it sets the time, and returns the gap. It may be nil.
+	Accept func(ctx context.Context, id string, a Acceptance) (Interval, error)
 }
 
 // A Lister serves the pages of exports. It may be used concurrently.
-type Lister struct{ config Config }
+type Lister struct {
+	config Config
+	quotas atomic.Pointer[quotaIndex] // of the latest limits; nil before the first call of OpenGaps
+}
 
 // NewLister returns a Lister.
-func NewLister(c Config) *Lister { return &Lister{c} }
+func NewLister(c Config) *Lister { return &Lister{config: c} }
 
 // Page returns one page. What cannot be read is reported in Page.Gaps. An error means that the query is invalid, or that
 // ctx has ended.
@@ -86,7 +92,7 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 		return Page{}, err
 	}
 	// Gaps are read first as well, since usage that closes one may arrive after its partition was read.
-	scope := Scope{Limit: q.Limit, Ended: c.Window.Ended, Await: q.Cursor == ""}
+	scope := Scope{Limit: q.Limit, Ended: c.Window.Ended, Before: c.Window.Before, Await: q.Cursor == ""}
 	intervals := l.gaps(ctx, scope)
 	begin := l.config.Now()
 	p, more, err := l.config.Source.read(ctx, f, &c)

@@ -7,6 +7,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/ring"
 )
 
 // A bill is what an operation on a quota in billed has besides its entry.
@@ -16,6 +17,7 @@ type bill struct {
 	edit     int // of the limits at its origin
 	oldest   int // the same, of the node that is furthest behind
 	response node.Answer
+	sentTo   []uint64 // boots of the owners of its partition, as its origin saw them before and after
 }
 
 func (a *account) billed() bool { return slices.Contains(billed, a.limit) }
@@ -32,7 +34,7 @@ func (c *cluster) callBilled() {
 	if c.timed.layers.IntN(20) == 0 {
 		c.editLayers(p)
 	}
-	if c.rand.IntN(100) == 0 {
+	if c.rand.IntN(25) == 0 {
 		c.exportDuringFaults()
 	}
 	accounts := c.anyBilled()
@@ -46,6 +48,7 @@ func (c *cluster) callBilled() {
 	for i, a := range accounts {
 		e := a.open(p)
 		e.op, e.bill = op, bill{plan: plan, day: day, edit: p.limits, oldest: c.oldestEdit()}
+		e.noteRoute()
 		check := a.check(e.cost())
 		check.Charge, check.Plan, check.AnchorDay = op == bucket.OpCharge, plan, day
 		check.Joint, check.Itemized = i < len(accounts)-1, len(accounts) > 1
@@ -61,12 +64,17 @@ func (c *cluster) callBilled() {
 		c.ledger.responses <- func() {
 			for i, e := range entries {
 				e.response, e.answered, e.busy = answers[i], answered, false
+				e.noteRoute()
 				e.conclude(node.Verdict(answers).Allowed)
 				c.auditVerdict(e)
 				c.auditDecision(e)
 			}
 		}
 	})
+}
+
+func (e *entry) noteRoute() {
+	e.sentTo = append(e.sentTo, e.origin.keeper.Route(ring.Partition(e.limit, e.key)).To)
 }
 
 // anyBilled returns the accounts for one check, or none.

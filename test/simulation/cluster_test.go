@@ -34,8 +34,9 @@ type cluster struct {
 	maxKeys    int // 0 for the default
 	maxBytes   int64
 	diskFaults bool      // have occurred
-	together   time.Time // see noteWitnesses
-	witnessed  int
+	together   time.Time // see noteAcquaintances
+	acquainted int
+	skew       time.Duration // the most by which a clock that counts is off
 	layout     layout
 	watch      watch
 	sum        *totals
@@ -76,6 +77,8 @@ func TestUsageCountsOnce(t *testing.T) {
 		sum.copied.Load(), sum.paced.Load(), sum.refunds.Load())
 	t.Logf("missing from reports: %d checks within a gap, %d of nodes that have left no trace; %d losses were held to the bound of the log",
 		sum.listed.Load(), sum.traceless.Load(), sum.bounded.Load())
+	t.Logf("verdicts: %d exports during faults were complete; %d gaps were accepted; a complete report may lack %d of %d allowed checks",
+		sum.complete.Load(), sum.accepted.Load(), sum.excusable.Load(), sum.allowed.Load())
 	// A few seeds other than the recorded ones may lack an occasion by chance.
 	if *seeds != 0 || testing.Short() && os.Getenv("SEED") != "" {
 		return
@@ -122,11 +125,15 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 const partialEvery = 3
 
 func (c *cluster) runSeed() {
+	var more []fault
 	if c.seed%partialEvery == 0 {
-		c.runPartial()
-	} else {
-		c.run()
+		more = partialFaults
 	}
+	if c.seed%skewedEvery == 0 {
+		c.skewClocks()
+		more = slices.Concat(more, clockFaults)
+	}
+	c.runWith(more)
 }
 
 // run and runPartial are scenarios of their own, so that the faults of a named case do not depend on partialEvery.
@@ -154,7 +161,7 @@ func (c *cluster) runWith(more []fault) {
 		}
 		c.call()
 	}
-	c.serve(time.Until(periodEnd) + time.Second)
+	c.serve(time.Until(periodEnd) + c.skew + time.Second)
 	c.heal()
 	c.audit()
 	c.auditEvictions()
@@ -189,7 +196,7 @@ func (c *cluster) step() {
 		}
 	}
 	c.keepRhythms()
-	c.noteWitnesses()
+	c.noteAcquaintances()
 }
 
 // advance moves the virtual clock, and returns when all other goroutines are blocked.

@@ -38,10 +38,11 @@ func (c *cluster) mount(m *machine, files image) {
 	for name, data := range files {
 		c.must(os.WriteFile(filepath.Join(d.path, name), data, 0o600))
 	}
+	volume := 1 + m.restores
 	var err error
 	d.Dir, err = datadir.Open(datadir.Config{
 		Path: d.path, Cluster: "simulation", ID: m.id, Sync: d.sync, Clock: func() datadir.Clock { return datadir.Clock{Wall: time.Now()} },
-		Identity: func(*os.File) uint64 { return 1 },
+		Identity: func(*os.File) uint64 { return volume },
 	})
 	c.must(err)
 	c.t.Cleanup(func() { c.must(d.Close()) })
@@ -163,11 +164,16 @@ func (c *cluster) changeDisk(m *machine, change func(image) image) {
 // replaceDisk gives a node an old backup or an empty disk. The present files are the next backup.
 func (c *cluster) replaceDisk() {
 	if m := pick(c.rand, c.machines[:2]); m.disk != nil {
-		c.logf("%s: kill, and a backup of %d files", m.id, len(m.backup))
-		backup := m.backup
-		c.changeDisk(m, func(present image) image { m.backup = present; return nil })
-		c.mount(m, backup)
+		c.restore(m)
 	}
+}
+
+func (c *cluster) restore(m *machine) {
+	c.logf("%s: kill, and a backup of %d files", m.id, len(m.backup))
+	backup := m.backup
+	c.changeDisk(m, func(present image) image { m.backup = present; return nil })
+	m.restores++
+	c.mount(m, backup)
 }
 
 // damageDisk truncates or removes the snapshot, or changes a byte in the middle of any file.

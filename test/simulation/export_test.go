@@ -14,7 +14,6 @@ import (
 // A statement has the rows of one key in the export. A missing row is zero.
 type statement struct {
 	previous, current bucket.KeyUsage
-	gaps              []usage.Interval
 }
 
 func (s statement) used() int64 { return s.previous.Used + s.current.Used }
@@ -23,7 +22,7 @@ func (s statement) used() int64 { return s.previous.Used + s.current.Used }
 type export struct {
 	rows      map[string]bucket.KeyUsage // by key
 	gaps      []usage.Gap
-	intervals []usage.Interval // of the last page
+	intervals []usage.Interval // of all pages
 }
 
 // export reads each page through the next of some nodes. It may run beside the goroutine of the test.
@@ -38,63 +37,129 @@ func (c *cluster) export(through []*process, q usage.Query) export {
 			}
 			all.rows[row.Key] = row
 		}
-		q.Cursor, all.intervals, all.gaps = page.Next, page.Intervals, append(all.gaps, page.Gaps...)
+		q.Cursor, all.gaps = page.Next, append(all.gaps, page.Gaps...)
+		all.intervals = append(all.intervals, page.Intervals...)
 	}
 	return all
 }
 
-// exportHealed returns the rows of a healed cluster, which has no gap except for what faults have destroyed.
-func (c *cluster) exportHealed(limit string, previous bool) export {
-	all := c.export(c.running(), usage.Query{Limit: limit, Previous: previous})
-	if i := slices.IndexFunc(all.gaps, func(g usage.Gap) bool { return g.Reason != usage.Lost && g.Reason != usage.EarlierPage }); i >= 0 {
-		c.t.Errorf("the export of %s is incomplete in a healed cluster: %+v", limit, all.gaps[i])
-	}
-	return all
+// An invoice has the exports of both periods of a limit.
+type invoice struct {
+	previous, current export
+	summary
 }
 
-// exportDuringFaults starts an export that may lack usage, but must not have too much.
+// invoice reads the current period first, so that usage whose period ends meanwhile is not missed.
+func (c *cluster) invoice(through []*process, limit string) (in invoice) {
+	in.current = c.export(through, usage.Query{Limit: limit})
+	in.previous = c.export(through, usage.Query{Limit: limit, Previous: true})
+	in.complete = len(in.current.gaps)+len(in.previous.gaps) == 0
+	in.gaps = slices.Concat(in.current.intervals, in.previous.intervals)
+	return in
+}
+
+func (in *invoice) statement(key string) statement {
+	return statement{in.previous.rows[key], in.current.rows[key]}
+}
+
+// exportDuringFaults starts the exports of a limit. They must not have too much, and may lack only what their verdict allows.
 func (c *cluster) exportDuringFaults() {
-	p, q := pick(c.rand, c.machines).process, usage.Query{Limit: pick(c.rand, billed), Previous: c.ledger.ended && c.rand.IntN(2) == 0}
+	p, limit, began := pick(c.rand, c.machines).process, pick(c.rand, billed), time.Now()
 	if !p.serves() {
 		return
 	}
+	knows := p.knows
 	c.background.Go(func() {
-		all := c.export([]*process{p}, q)
+		in := c.invoice([]*process{p}, limit)
+		in.knows = knows
 		c.ledger.responses <- func() {
 			c.sum.exports.Add(1)
-			for _, a := range c.ledger.of(q.Limit) {
-				for _, e := range a.entries {
-					if got := e.times(all.rows[a.key].Used); !a.joint && got > count(e.known != refused) {
-						c.failf("an export through %s counts %s %v %d times", p.id, e.known, e, got)
-					}
+			in.complete = in.complete && p.ended.IsZero() // otherwise nobody has got it
+			c.sum.complete.Add(count(in.complete))
+			for _, a := range c.ledger.of(limit) {
+				if !a.joint {
+					c.auditDuringFaults(a, &in, began)
 				}
 			}
 		}
 	})
 }
 
-// auditExport compares the usage of both periods with the ledger. It returns how many owed operations were dropped.
-func (c *cluster) auditExport(reader *process) (dropped int) {
-	for _, limit := range billed {
-		before, after := c.exportHealed(limit, true), c.exportHealed(limit, false)
-		previous, current := before.rows, after.rows
-		for _, a := range c.ledger.of(limit) {
-			s := statement{previous[a.key], current[a.key], slices.Concat(before.intervals, after.intervals)}
-			delete(previous, a.key)
-			delete(current, a.key)
-			peek := a.check(0)
-			peek.Recall = true // as key show does; other peeks of a banned key do not reach its bucket
-			if got := reader.check(peek)[0]; got.Used != s.current.Used {
-				c.t.Errorf("%s has used %d tokens by a peek, and %d by the export", a.key, got.Used, s.current.Used)
-			}
-			c.auditPeriods(a, s)
-			dropped += c.auditStatement(a, s)
+func (c *cluster) auditDuringFaults(a *account, in *invoice, began time.Time) {
+	s := in.statement(a.key)
+	for _, e := range a.entries {
+		got := max(e.times(s.previous.Used), e.times(s.current.Used))
+		if got > count(e.known != refused) {
+			c.failf("an export counts %s %v %d times", e.known, e, got)
 		}
-		if len(previous)+len(current) > 0 {
-			c.t.Errorf("the export of %s has keys of another limit: %v, %v", limit, previous, current)
+		if got == 0 && in.complete && e.allowed() && e.answered.Before(began) {
+			c.auditMissing(e, in.summary)
 		}
 	}
+}
+
+func (e *entry) allowed() bool { return e.known == confirmed || e.known == owed }
+
+// auditExport compares the usage of both periods with the ledger, before and after an operator has accepted the gaps. It returns how many
+// owed operations were dropped.
+func (c *cluster) auditExport(reader *process) (dropped int) {
+	shareKnowledge(c.running())
+	for _, limit := range billed {
+		in := c.invoice(c.running(), limit)
+		c.auditAlarms(in.gaps)
+		dropped += c.auditInvoice(reader, limit, in)
+	}
+	if len(reader.lister.OpenGaps(context.Background(), false)) == 0 {
+		return dropped
+	}
+	c.acceptGaps()
+	for _, limit := range billed {
+		in := c.invoice(c.running(), limit)
+		if !in.complete {
+			c.t.Errorf("all gaps are accepted, and the export of %s is incomplete: %v %v", limit, in.previous.gaps, in.current.gaps)
+		}
+		c.auditInvoice(reader, limit, in)
+	}
 	return dropped
+}
+
+// auditInvoice checks the exports of a healed cluster.
+func (c *cluster) auditInvoice(reader *process, limit string, in invoice) (dropped int) {
+	in.knows = reader.knows
+	for _, g := range slices.Concat(in.previous.gaps, in.current.gaps) {
+		if !slices.Contains([]usage.Reason{usage.Lost, usage.Silent, usage.EarlierPage}, g.Reason) {
+			c.t.Errorf("the export of %s is incomplete in a healed cluster: %+v", limit, g)
+		}
+	}
+	for _, a := range c.ledger.of(limit) {
+		s := in.statement(a.key)
+		delete(in.previous.rows, a.key)
+		delete(in.current.rows, a.key)
+		peek := a.check(0)
+		peek.Recall = true // as key show does; other peeks of a banned key do not reach its bucket
+		if got := reader.check(peek)[0]; got.Used != s.current.Used {
+			c.t.Errorf("%s has used %d tokens by a peek, and %d by the export", a.key, got.Used, s.current.Used)
+		}
+		c.auditPeriods(a, s)
+		dropped += c.auditStatement(a, s, in.summary)
+		c.measureSlack(a, in.summary)
+	}
+	if len(in.previous.rows)+len(in.current.rows) > 0 {
+		c.t.Errorf("the export of %s has keys of another limit: %v, %v", limit, in.previous.rows, in.current.rows)
+	}
+	return dropped
+}
+
+// measureSlack counts the allowed checks whose loss the audit would not notice, if no operator had to accept anything.
+func (c *cluster) measureSlack(a *account, v summary) {
+	if !v.complete || slices.ContainsFunc(v.gaps, func(g usage.Interval) bool { return g.Accepted.At != 0 }) {
+		return
+	}
+	for _, e := range a.entries {
+		isCovered := slices.ContainsFunc(v.gaps, func(g usage.Interval) bool { return c.covers(g, e) })
+		c.sum.allowed.Add(count(e.allowed()))
+		c.sum.excusable.Add(count(e.allowed() && isCovered && c.nearCrash(e)))
+	}
 }
 
 // auditPeriods checks the dates in the rows of a key.
@@ -117,7 +182,7 @@ func (c *cluster) auditPeriods(a *account, s statement) {
 }
 
 // auditStatement checks that each operation on a key counts once, and in its period.
-func (c *cluster) auditStatement(a *account, s statement) (dropped int) {
+func (c *cluster) auditStatement(a *account, s statement, v summary) (dropped int) {
 	var least, most, doubt int64
 	unsettled := false
 	for _, e := range a.entries {
@@ -132,8 +197,8 @@ func (c *cluster) auditStatement(a *account, s statement) (dropped int) {
 	switch {
 	case len(faults) == 0:
 		for _, e := range a.entries {
-			if (e.known == confirmed || e.known == owed) && e.times(s.used()) == 0 && !unsettled {
-				c.auditGap(e, s.gaps)
+			if e.allowed() && e.times(s.used()) == 0 && !unsettled {
+				c.auditMissing(e, v)
 			}
 		}
 		return dropped
@@ -168,8 +233,9 @@ func (c *cluster) compare(a *account, s statement) (faults []string, dropped int
 		c.sum.previous.Add(earlier)
 		// An operation in doubt may reach its owner after the period has ended. Copies that have
 		// diverged on the billing day merge into the period that ends first.
-		misplaced := earlier > 0 && !e.at.Before(periodEnd) || later > 0 && e.known == confirmed && e.answered.Before(periodEnd)
-		misplaced = misplaced || later > 0 && e.known == owed && e.answered.Equal(e.at) && e.answered.Add(time.Second).Before(periodEnd)
+		firstEnd, lastEnd := periodEnd.Add(-c.skew), periodEnd.Add(c.skew)
+		misplaced := earlier > 0 && !e.at.Before(lastEnd) || later > 0 && e.known == confirmed && e.answered.Before(firstEnd)
+		misplaced = misplaced || later > 0 && e.known == owed && e.answered.Equal(e.at) && e.answered.Add(time.Second).Before(firstEnd)
 		if earlier+later < least || earlier+later > most || misplaced && !a.movesDay {
 			faults = append(faults, fmt.Sprintf("%s: %s %v #%d (plan %q, day %d) through %s at %v counts %d times in the "+
 				"previous period and %d times in the current one, expected %d to %d", a.key, e.known, e.op, e.position, e.plan, e.day,

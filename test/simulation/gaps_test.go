@@ -1,15 +1,27 @@
 package simulation
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// unsavedFor bounds the age of the usage that a crash can destroy while all disks work. Stalls do not count.
-const unsavedFor = 2 * time.Second
+const (
+	// unsavedFor bounds the age of the usage that a crash can destroy while all disks work. Stalls do not count.
+	unsavedFor = 2 * time.Second
+)
+
+// An ending says how a process has ended.
+type ending struct {
+	ended    time.Time // zero while it runs
+	crashed  bool
+	indebted bool // it owed billed operations
+}
 
 // noteLoss enters that a fault has destroyed the last copy of an operation, and holds that to the bound of the log.
 func (c *cluster) noteLoss(e *entry, ended []*process) {
@@ -22,53 +34,159 @@ func (c *cluster) noteLoss(e *entry, ended []*process) {
 	}
 }
 
-// noteWitnesses records which processes have been in one settled cluster for long enough to have saved each other's existence.
-func (c *cluster) noteWitnesses() {
+// noteAcquaintances records which processes have been in one settled cluster for long enough to have saved each other's existence.
+// No report can know of the others.
+func (c *cluster) noteAcquaintances() {
 	connected := time.Since(c.watch.lost) >= unsavedFor && c.net.whole()
-	if !c.replicated() || !connected || len(c.processes) != c.witnessed {
-		c.together, c.witnessed = time.Now(), len(c.processes)
-	} else if time.Since(c.together) > unsavedFor {
-		for _, p := range c.running() {
-			p.witnesses = c.running()
+	if !c.replicated() || !connected || len(c.processes) != c.acquainted {
+		c.together, c.acquainted = time.Now(), len(c.processes)
+		return
+	}
+	if time.Since(c.together) > unsavedFor {
+		shareKnowledge(c.running())
+	}
+}
+
+func shareKnowledge(among []*process) {
+	all := map[*process]bool{}
+	for _, p := range among {
+		maps.Copy(all, p.knows)
+	}
+	for _, p := range among {
+		p.knows, p.hasCompared = all, len(among) > 1
+	}
+}
+
+// recall gives a new process the knowledge of the last one on its machine, if the disk has kept that.
+func (c *cluster) recall(p *process) {
+	p.knows = map[*process]bool{p: true}
+	for _, last := range slices.Backward(c.processes) {
+		if last.machine != p.machine {
+			continue
+		}
+		if p.disk != nil && p.wiped.Before(last.started) && !last.diskFailed.Load() {
+			maps.Copy(p.knows, last.knows)
+		}
+		return
+	}
+}
+
+// allowers returns the processes that may have allowed a check: the node that has owed it, or its owner. A response names only the id
+// of an owner, which can have restarted while the rest of the batch was waiting.
+func (c *cluster) allowers(e *entry) (all []*process) {
+	if e.owner == "" {
+		return []*process{e.origin}
+	}
+	for _, p := range c.processes {
+		if p.id == e.owner && !p.started.After(e.answered) && (p.ended.IsZero() || !p.ended.Before(e.at)) {
+			all = append(all, p)
 		}
 	}
+	return all
 }
 
-// onRecord reports whether some trace of a process must have survived. No report can know of one that has left none.
-func (p *process) onRecord() bool {
-	survives := func(p *process) bool {
-		return p.machine.process == p || p.disk != nil && p.wiped.Before(p.started) && !p.diskFailed.Load()
-	}
-	return survives(p) || slices.ContainsFunc(p.witnesses, survives)
-}
-
-// traceless reports whether the process that has allowed a check is not on record. That is the node that has owed it, or its owner.
-// A response names only the id of an owner, which can have restarted while the rest of the batch was waiting.
-func (c *cluster) traceless(e *entry) bool {
-	for _, p := range slices.Backward(c.processes) {
-		if p.id == e.owner && !p.started.After(e.answered) && (!p.onRecord() || !p.started.After(e.at)) {
-			return !p.onRecord()
+// custodians returns the processes that have had an operation, or were sent it for its partition.
+func (c *cluster) custodians(e *entry) []*process {
+	all := slices.Concat(c.allowers(e), e.lostWith)
+	for _, p := range c.processes {
+		if e.known == owed && slices.Contains(e.sentTo, p.boot) {
+			all = append(all, p)
 		}
 	}
-	return e.owner == "" && !e.origin.onRecord()
+	return all
 }
 
-// auditGap checks that an allowed check which the reports lack lies within a gap that they list (I14).
-func (c *cluster) auditGap(e *entry, gaps []usage.Interval) {
-	listed := slices.ContainsFunc(gaps, func(g usage.Interval) bool {
-		return g.From <= e.answered.UnixNano() && (g.To == 0 || e.at.UnixNano() <= g.To)
+// nearCrash reports whether an operation lies within the last moments of a process that had it, and that has crashed.
+func (c *cluster) nearCrash(e *entry) bool {
+	return slices.ContainsFunc(c.custodians(e), func(p *process) bool {
+		age := min(p.ended.Sub(e.answered), p.ended.Sub(p.resumes))
+		inFlight := e.at.Sub(p.ended) <= ackTimeout // after a power loss, a connection takes checks until TCP gives up
+		return p.crashed && age <= unsavedFor && inFlight
 	})
-	switch {
-	case listed:
-		c.sum.listed.Add(1)
-	case c.traceless(e):
-		c.sum.traceless.Add(1)
-	default:
-		var list []string
-		for _, g := range gaps {
-			list = append(list, fmt.Sprintf("%s %s %v to %v", g.Reason, g.Node, time.Unix(0, g.From).Sub(c.begin), time.Unix(0, g.To).Sub(c.begin)))
-		}
-		c.t.Errorf("%s %v through %s from %v to %v, decided by %q, is missing outside the gaps %q",
-			e.known, e, e.origin.id, e.at.Sub(c.begin), e.answered.Sub(c.begin), e.owner, list)
+}
+
+// covers reports whether a gap accounts for an operation. It must be of its time, and of a node that had it. A gap without a node is
+// that of dropped debts, or repeats that of a node.
+func (c *cluster) covers(g usage.Interval, e *entry) bool {
+	from, to := g.From-int64(2*c.skew), g.To+int64(2*c.skew)
+	if from > e.answered.UnixNano() || g.To != 0 && to < e.at.UnixNano() {
+		return false
 	}
+	if g.Node == "" {
+		return g.Reason != usage.Crash
+	}
+	return slices.ContainsFunc(c.custodians(e), func(p *process) bool { return p.id == g.Node })
+}
+
+// A summary is what the reports of both periods say of themselves.
+type summary struct {
+	complete bool
+	gaps     []usage.Interval
+	knows    map[*process]bool // by the node that has served them
+}
+
+// auditMissing checks an allowed operation that the reports lack. It must lie within a gap that they list (I14). If they are complete,
+// that is the gap of a crash right after it, or one that an operator has accepted (I17).
+func (c *cluster) auditMissing(e *entry, v summary) {
+	if slices.ContainsFunc(c.allowers(e), func(p *process) bool { return !v.knows[p] }) {
+		c.sum.traceless.Add(1)
+		return
+	}
+	covering := slices.DeleteFunc(slices.Clone(v.gaps), func(g usage.Interval) bool { return !c.covers(g, e) })
+	isAccepted := slices.ContainsFunc(covering, func(g usage.Interval) bool { return g.Accepted.At != 0 })
+	switch {
+	case len(covering) == 0:
+		c.t.Errorf("%s is missing outside the gaps %q", c.describe(e), c.describeGaps(v.gaps))
+	case v.complete && !isAccepted && !c.nearCrash(e):
+		c.t.Errorf("%s is missing from a complete report at %v, far from a crash; the gaps are %q",
+			c.describe(e), time.Since(c.begin), c.describeGaps(v.gaps))
+	default:
+		c.sum.listed.Add(1)
+	}
+}
+
+// auditAlarms checks that the gaps of a healed cluster which make reports incomplete have a cause.
+func (c *cluster) auditAlarms(gaps []usage.Interval) {
+	for _, g := range gaps {
+		isCause := func(p *process) bool {
+			lostDisk := p.disk == nil || p.diskFailed.Load() || !p.wiped.Before(p.started)
+			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted)
+		}
+		switch {
+		case g.Reason == usage.Crash:
+		case g.Node == "" && slices.ContainsFunc(c.ledger.accounts, (*account).hasDoubts):
+		case !slices.ContainsFunc(c.processes, isCause):
+			c.t.Errorf("no fault explains the gap %q", c.describeGaps([]usage.Interval{g}))
+		}
+	}
+}
+
+// hasDoubts reports whether a billed operation was answered without its owner.
+func (a *account) hasDoubts() bool {
+	return a.billed() && slices.ContainsFunc(a.entries, func(e *entry) bool { return e.response.Degraded })
+}
+
+// acceptGaps does what an operator does about losses that nothing can repair.
+func (c *cluster) acceptGaps() {
+	p := pick(c.rand, c.running())
+	for _, g := range p.lister.OpenGaps(context.Background(), true) {
+		c.logf("%s: accept %q", p.id, c.describeGaps([]usage.Interval{g.Interval}))
+		_, err := p.lister.Accept(context.Background(), g.ID, "", "a fault")
+		if !p.diskFailed.Load() {
+			c.must(err)
+		}
+		c.sum.accepted.Add(1)
+	}
+}
+
+func (c *cluster) describe(e *entry) string {
+	return fmt.Sprintf("%s %v through %s from %v to %v, decided by %q,", e.known, e, e.origin.id, e.at.Sub(c.begin), e.answered.Sub(c.begin), e.owner)
+}
+
+func (c *cluster) describeGaps(gaps []usage.Interval) (list []string) {
+	date := func(t int64) time.Duration { return max(time.Unix(0, t).Sub(c.begin), 0).Round(time.Millisecond) }
+	for _, g := range gaps {
+		list = append(list, fmt.Sprintf("%s %s %v to %v", g.Reason, cmp.Or(g.Node, "-"), date(g.From), date(g.To)))
+	}
+	return slices.Compact(slices.Sorted(slices.Values(list)))
 }

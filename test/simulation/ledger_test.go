@@ -59,8 +59,9 @@ type entry struct {
 	bill
 	cleared   int64 // the usage that a reset saw
 	lease     *lease
-	excused   bool // a fault has destroyed every copy
-	unsettled bool // a fault or the end of the period may have come between the take and the refund of a withdrawal
+	excused   bool       // a fault has destroyed every copy
+	lostWith  []*process // that had a copy when they ended
+	unsettled bool       // a fault or the end of the period may have come between the take and the refund of a withdrawal
 }
 
 // A decision says how a take, a charge or a refund was answered.
@@ -80,7 +81,8 @@ type totals struct {
 	required, excused, dropped                            atomic.Int64 // operations
 	minorities, resumed, ownShare, retreats, zones        atomic.Int64 // occasions for the audits of zones and the minimum
 	previous, withdrawn, blurred, exports                 atomic.Int64 // see auditExport
-	listed, traceless, bounded                            atomic.Int64 // see gaps_test.go
+	listed, traceless, bounded, accepted                  atomic.Int64 // see gaps_test.go
+	complete, allowed, excusable                          atomic.Int64 // see export_test.go
 	rulings, exact, waits, locked, copied, paced, refunds atomic.Int64 // occasions for the audits of timed limits
 }
 
@@ -134,7 +136,9 @@ func (e *entry) in(st bucket.State) bool {
 		return e.times(e.withoutStrayRefunds(st.Deficit)) > 0
 	}
 	if e.lease == nil { // the response is still on its way, so the newest lease stands in
-		return len(st.Leases) > 0 && e.lasts(string(st.Leases[len(st.Leases)-8:]))
+		newest := string(st.Leases[max(len(st.Leases)-len(bucket.LeaseID{})-8, 0):])
+		isAnothers := slices.ContainsFunc(e.entries, func(o *entry) bool { return o.lease != nil && strings.HasPrefix(newest, o.lease.id) })
+		return newest != "" && !isAnothers && e.lasts(newest[len(bucket.LeaseID{}):])
 	}
 	_, left, held := strings.Cut(string(st.Leases), e.lease.id)
 	if e.op == bucket.OpRelease {
@@ -208,7 +212,14 @@ func (c *cluster) copiesAt(machines ...*machine) map[string][]bucket.State {
 // destroy runs a fault that destroys state, and excuses the operations of which it took the last copy. It returns those
 // of them that a node had confirmed.
 func (c *cluster) destroy(fault func()) (lost []*entry) {
-	before, running := c.copies(), c.running()
+	before, running := map[string][]bucket.State{}, c.running()
+	held := map[*machine]map[string][]bucket.State{}
+	for _, m := range c.machines {
+		held[m] = c.copiesAt(m)
+		for key, states := range held[m] {
+			before[key] = append(before[key], states...)
+		}
+	}
 	c.enterTimed()
 	fault()
 	after := c.copies()
@@ -219,6 +230,11 @@ func (c *cluster) destroy(fault func()) (lost []*entry) {
 		a.unsettle(slices.Concat(before[a.key], after[a.key]))
 		a.emptied = a.emptied || a.limit == "refunds" && !slices.ContainsFunc(after[a.key], func(st bucket.State) bool { return !st.Gone })
 		for _, e := range a.entries {
+			for _, p := range ended {
+				if a.billed() && slices.ContainsFunc(held[p.machine][a.key], e.in) {
+					e.lostWith = append(e.lostWith, p)
+				}
+			}
 			pending := e.known != confirmed || e.op == bucket.OpRelease
 			orphaned := pending && slices.Contains(running, e.origin) && e.origin.machine.process == nil
 			if (orphaned || slices.ContainsFunc(before[a.key], e.in)) && !slices.ContainsFunc(after[a.key], e.in) {

@@ -191,6 +191,7 @@ type conn struct {
 	timeout  time.Time // when the connection ends, unless packets pass again
 	expires  time.Time // the same, unless its impairment ends: a write of either end does not get through
 	err      error
+	aborted  bool // it had failed when it was closed, so the other end sees no orderly close
 }
 
 type segment struct {
@@ -245,8 +246,10 @@ func (c *conn) poll(into []byte) (n int, retry time.Time, err error) {
 		return 0, c.timeout, nil
 	case !c.timeout.IsZero(), c.other.port.stalled, len(c.inbox) == 0 && c.other.err == nil:
 		return 0, earlier(c.deadline, c.expires), nil
-	case len(c.inbox) == 0:
+	case len(c.inbox) == 0 && c.other.err == net.ErrClosed && !c.other.aborted:
 		return 0, retry, io.EOF
+	case len(c.inbox) == 0:
+		return 0, retry, syscall.ECONNRESET
 	case time.Until(c.inbox[0].due) > c.port.net.latency:
 		return 0, earlier(c.inbox[0].due, earlier(c.deadline, c.expires)), nil
 	case !past(c.inbox[0].due):
@@ -292,6 +295,7 @@ func (c *conn) Write(data []byte) (int, error) {
 func (c *conn) Close() error {
 	c.port.net.mu.Lock()
 	defer c.port.net.mu.Unlock()
+	c.aborted = c.aborted || c.err != nil && c.err != net.ErrClosed
 	c.err = net.ErrClosed
 	c.wake()
 	c.other.wake()

@@ -31,13 +31,15 @@ const (
 
 // A machine outlives its processes.
 type machine struct {
-	id      string
-	disk    *disk // nil without --data
-	backup  image
-	wiped   time.Time // when a fault last hit the disk
-	process *process  // nil while none runs
-	site    string    // the zone in which the machine fails, even if its process has no --zone
-	flags   flags     // of its next process
+	id       string
+	disk     *disk // nil without --data
+	backup   image
+	restores uint64        // how often its files were replaced by copies
+	wiped    time.Time     // when a fault last hit the disk
+	process  *process      // nil while none runs
+	site     string        // the zone in which the machine fails, even if its process has no --zone
+	flags    flags         // of its next process
+	skew     time.Duration // of its clock
 }
 
 func (m *machine) addr() string { return m.id + ":7947" }
@@ -66,6 +68,7 @@ type process struct {
 	overdue      atomic.Bool                   // its graceful stop has timed out
 	saved        atomic.Bool                   // and has written its snapshot
 	diskFailed   atomic.Bool
+	wrong        atomic.Int64         // nanoseconds by which its clock is off, beyond the skew
 	beat         atomic.Pointer[beat] // the present or next stall of its rhythm, or nil
 	calls        sync.WaitGroup       // of clients
 	cancel       context.CancelFunc   // ends a graceful stop; nil before one
@@ -75,12 +78,14 @@ type process struct {
 	lastStall        time.Time // when it ended
 	rhythm           *rhythm   // nil unless it stalls again and again
 	log, snapshot    write
-	witnesses        []*process // see noteWitnesses
+	knows            map[*process]bool // see noteAcquaintances; never changed, only replaced
+	hasCompared      bool              // its clock with those of a cluster
 	heard            map[*process]sighting
 	view             members.View
 	limits           int       // position in cluster.edits
 	stopping         time.Time // when its graceful stop began
 	observed
+	ending
 }
 
 // A sighting is the last gossip from a member.
@@ -89,17 +94,24 @@ type sighting struct {
 	state members.State
 }
 
-func (c *cluster) start(m *machine) {
+func (c *cluster) start(m *machine) { c.startWithClock(m, 0) }
+
+func (c *cluster) startWithClock(m *machine, wrong time.Duration) {
 	c.rollOut(m)
 	p := &process{
 		machine: m, flags: m.flags, boot: 1 + c.rand.Uint64N(1<<63), port: c.net.open(m.addr()), metrics: prometheus.NewRegistry(),
 		started: time.Now(), snapshot: write{began: time.Now()}, heard: map[*process]sighting{}, observed: observed{contacts: map[*process]contact{}},
 	}
+	p.wrong.Store(int64(wrong))
+	c.recall(p)
 	var dir *datadir.Dir
 	if m.disk != nil {
 		dir = m.disk.Dir
 	}
-	p.buckets = bucket.New(bucket.Config{Shards: partitions, MaxKeys: c.maxKeys, MaxBytes: c.maxBytes, Elastic: true, Passive: true, MaxGap: replication.MaxGap})
+	p.buckets = bucket.New(bucket.Config{
+		Shards: partitions, MaxKeys: c.maxKeys, MaxBytes: c.maxBytes, Elastic: true, Passive: true, MaxGap: replication.MaxGap,
+		Clock: bucket.NewClock(p.wall),
+	})
 	p.buckets.ExpectReplicas(c.replicas > 0)
 	p.keeper = replication.New(replication.Config{
 		ID: m.id, Boot: p.boot, Replicas: c.replicas, Keeps: m.disk != nil, Buckets: p.buckets, OnState: p.onState,
@@ -120,7 +132,9 @@ func (c *cluster) start(m *machine) {
 	})
 	// An export depends on no edit of the limits.
 	first := c.edits[0].set
-	p.lister = usage.NewLister(usage.Config{Limits: func() *limits.Set { return first }, Now: time.Now, Source: source, Gaps: p.keeper.Gaps})
+	p.lister = usage.NewLister(usage.Config{
+		Limits: func() *limits.Set { return first }, Now: p.buckets.Clock().Now, Source: source, Gaps: p.keeper.Gaps, Accept: p.keeper.AcceptGap,
+	})
 	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper, Usage: reader})
 	p.relay = peer.EnableRelay(p.pool, p.server, slog.New(slog.DiscardHandler))
 	if m.disk != nil {
@@ -203,6 +217,8 @@ func (c *cluster) leave(p *process) {
 
 // end cuts a process off at once. Nothing that it does while its parts close has an effect.
 func (c *cluster) end(p *process, powerLoss bool) {
+	owes := slices.ContainsFunc(p.node.Unbilled(), func(o bucket.Omission) bool { return o.To == 0 })
+	p.ending = ending{ended: time.Now(), crashed: !p.left.Load(), indebted: owes}
 	if used := p.disk; used != nil {
 		c.mount(p.machine, c.image(used, powerLoss))
 		defer used.set(false, false)

@@ -32,11 +32,13 @@ var plain = append([]string{"refunds", "resets", "jobs"}, policies...)
 
 // call starts the next operations of clients.
 func (c *cluster) call() {
-	c.callPlain()
+	if c.skew == 0 {
+		c.callPlain()
+	}
 	if c.rand.IntN(2) == 0 {
 		c.callBilled()
 	}
-	if c.timed.rand.IntN(2) == 0 {
+	if c.skew == 0 && c.timed.rand.IntN(2) == 0 {
 		c.callTimed()
 	}
 }

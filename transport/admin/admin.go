@@ -28,6 +28,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/replication"
+	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/openapi"
 	"github.com/tokenring/tokenring/transport/internal/turns"
@@ -108,6 +109,8 @@ func register(mux router, c Config) {
 	overviews.register(mux)
 	mux.HandleFunc("GET /v1/members", overviews.members)
 	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage})
+	gaps, _ := c.Usage.(gapKeeper)
+	gapHandler{gaps, who}.register(mux)
 	mux.Handle("GET /v1/events", eventsHandler{c.Events, c.Limits, c.Counts})
 	mux.Handle("GET /v1/limits/{name}/suggest", suggestHandler{c.Traffic, c.Counts})
 	registerPage(mux)
@@ -188,13 +191,13 @@ func respondError(w http.ResponseWriter, err error) {
 	switch {
 	case isUnknown || isMissing && missing.Key == "":
 		status, code = http.StatusNotFound, "unknown_limit"
-	case isMissing:
+	case isMissing, errors.Is(err, usage.ErrNoGap):
 		status, code = http.StatusNotFound, "not_found"
 	case errors.Is(err, errTooLarge):
 		status, code = http.StatusRequestEntityTooLarge, "body_too_large"
 	case errors.Is(err, errChanged):
 		status, code = http.StatusPreconditionFailed, "precondition_failed"
-	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy):
+	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy), errors.Is(err, usage.ErrNotSaved):
 		status, code = http.StatusServiceUnavailable, "unavailable"
 	}
 	respond(w, status, errorBody(code, err.Error()))

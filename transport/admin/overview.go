@@ -227,7 +227,7 @@ func (o *overviewer) collect(ctx context.Context) Overview {
 	v.Limits, v.MoreLimits = o.limits(byLimit)
 	v.Nodes = o.nodes(all)
 	v.SlowMembers = slowMembers(all)
-	v.Advice = append(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis)...)
+	v.Advice = slices.Concat(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis), o.adviseOfGaps(ctx))
 	sortAdvice(v.Advice)
 	if len(v.ShadowDenied) > 0 || slices.ContainsFunc(v.Limits, func(l LimitFigures) bool { return l.Shadow }) {
 		(*adviser)(&v.Advice).onShadowGaps(withoutShadow(all))

@@ -13,7 +13,10 @@ import (
 
 // readQuery returns the parameters of a request, each of which must be known and given once.
 func readQuery(r *http.Request, known ...string) (url.Values, error) {
-	expected := known[len(known)-1]
+	expected := "none"
+	if len(known) > 0 {
+		expected = known[len(known)-1]
+	}
 	if len(known) > 1 {
 		expected = strings.Join(known[:len(known)-1], ", ") + " or " + expected
 	}

@@ -45,16 +45,32 @@ type UsageInterval struct {
 	To         *time.Time   `json:"to"` // nil if it has not ended
 	Partitions int          `json:"partitions"`
 	Node       string       `json:"node,omitempty"`
+
+	ID          string    `json:"id,omitempty"` // of a gap that lasts, and would make the report incomplete
+	Accepted    bool      `json:"accepted,omitempty"`
+	AcceptedAt  time.Time `json:"accepted_at,omitzero"`
+	AcceptedBy  string    `json:"accepted_by,omitempty"`  // name of the token
+	AcceptedFor string    `json:"accepted_for,omitempty"` // the operator's reason
 }
 
-// intervalsOf rounds outwards to whole seconds.
 func intervalsOf(all []usage.Interval) []UsageInterval {
 	shown := make([]UsageInterval, len(all))
 	for i, in := range all {
-		shown[i] = UsageInterval{Reason: in.Reason, From: time.Unix(0, in.From).Truncate(time.Second).UTC(), Partitions: in.Partitions, Node: in.Node}
-		if in.To != 0 {
-			shown[i].To = new(time.Unix(0, in.To-1).Truncate(time.Second).Add(time.Second).UTC())
-		}
+		shown[i] = intervalOf(in)
+	}
+	return shown
+}
+
+// intervalOf rounds outwards to whole seconds.
+func intervalOf(in usage.Interval) UsageInterval {
+	second := func(t int64) time.Time { return time.Unix(0, t).Truncate(time.Second).UTC() }
+	shown := UsageInterval{Reason: in.Reason, From: second(in.From), Partitions: in.Partitions, Node: in.Node, ID: in.ID}
+	if in.To != 0 {
+		shown.To = new(second(in.To - 1).Add(time.Second))
+	}
+	if a := in.Accepted; a.At != 0 {
+		shown.Accepted, shown.AcceptedAt = true, second(a.At)
+		shown.AcceptedBy, shown.AcceptedFor = a.By, a.Reason
 	}
 	return shown
 }

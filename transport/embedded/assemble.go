@@ -129,6 +129,7 @@ func assemble(c Config) (*Node, error) {
 	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
 	registerMembership(c.Registry, n.members, n.cluster.mesh.BrokenLinks)
 	c.Registry.MustRegister(slowCollector(n.cluster.mesh.SlowMembers))
+	registerGaps(c.Registry, n.usage)
 	n.files = newFileWatch(c.Registry, n.log)
 	n.buildServers()
 	n.capacity = n.newCapacity()

@@ -44,16 +44,9 @@ func (n *Node) awaitMembers() {
 	}
 }
 
-// editTime is limits.RegistryConfig.Now. It takes three clocks to tell which is wrong. Of two, the corrected time is the earlier
-// one, so a node with the right clock would set bans that have already ended.
+// editTime is limits.RegistryConfig.Now. Until the node is ready, the clock of its buckets may still show the time on its disk.
 func (n *Node) editTime() time.Time {
-	living := 0
-	for _, m := range n.members.View() {
-		if m.State != members.Dead {
-			living++
-		}
-	}
-	if living < 3 {
+	if n.Ready() != "" {
 		return time.Now()
 	}
 	return n.buckets.Clock().Now()

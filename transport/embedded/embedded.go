@@ -176,6 +176,8 @@ type Node struct {
 	keeper  *replication.Keeper // nil if the buckets are in Redis
 	data    *dataMetrics        // nil without Config.Data
 
+	redisGaps *redisGaps // nil unless the buckets are in Redis
+
 	addresses   *addressBook  // nil without Config.Data
 	viewChanged chan struct{} // holds one: the address book may be out of date
 
@@ -262,6 +264,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	if n.config.Backend == BackendRedis {
 		n.background.Go(func() { n.followLimits(untilLeave) })
+		n.redisGaps.start()
 	}
 	if n.config.Data != nil {
 		n.background.Go(func() { n.keepAddresses(untilLeave) })
@@ -339,8 +342,11 @@ func (n *Node) closeClientPorts(ctx context.Context) (lost error) {
 	if n.keeper != nil {
 		n.keeper.Redrain(forClients)
 	}
+	if n.redisGaps != nil {
+		n.redisGaps.stop(ctx)
+	}
 	lost = errors.Join(lost, n.notHandedOver())
-	if err := n.cluster.Goodbye(ctx); errors.Is(err, replication.ErrNotSaved) {
+	if err := n.cluster.Goodbye(ctx); errors.Is(err, replication.ErrNotSaved) || errors.Is(err, replication.ErrInDoubt) {
 		lost = errors.Join(lost, err)
 	} else if err != nil {
 		n.log.Warn("not all other nodes could be told that this node ends: they will notice it within seconds", "error", err)

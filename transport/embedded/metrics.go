@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"context"
 	"runtime"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/usage"
 )
 
 // registerProcess registers the metrics of the process and of its buckets.
@@ -62,4 +64,10 @@ func registerMembership(r prometheus.Registerer, m *members.Members, links linkC
 		links,
 		gauge("tokenring_members_over_tcp", "Members that respond only over TCP, as if a firewall blocked UDP.", m.OverTCP),
 	)
+}
+
+func registerGaps(r prometheus.Registerer, reports *usage.Lister) {
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "tokenring_usage_gaps", Help: "Gaps that make a usage report incomplete, and that nobody has accepted.",
+	}, func() float64 { return float64(len(reports.OpenGaps(context.Background(), false))) }))
 }

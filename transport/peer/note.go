@@ -3,6 +3,7 @@ package peer
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/replication"
@@ -14,6 +15,8 @@ func noteToWire(n replication.Note) *peerv1.Note {
 	w := noteKind(n)
 	w.ClockUnixNs = n.Clock
 	w.LatestUnixNs = n.Latest
+	w.CorrectionNs = int64(n.Correction)
+	w.Trust = uint32(n.Trust)
 	w.Gaps = n.Gaps
 	return w
 }
@@ -71,6 +74,7 @@ func noteKind(n replication.Note) *peerv1.Note {
 // noteFromWire reads a note. An error means that the note does not follow the protocol.
 func noteFromWire(n *peerv1.Note) (replication.Note, error) {
 	note := replication.Note{Clock: n.GetClockUnixNs(), Latest: n.GetLatestUnixNs(), Gaps: n.GetGaps()}
+	note.Correction, note.Trust = time.Duration(n.GetCorrectionNs()), uint8(n.GetTrust())
 	var err error
 	switch {
 	case n.GetChunks() != nil:

@@ -170,6 +170,10 @@ func (b *Cell) closed(now calendar.Moment) History {
 	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
 }
 
+// mostAhead is how far the clock of another node can be ahead without being wrong. If usage of a period that it has begun were moved to
+// the one before, a merge would count it in both.
+const mostAhead = 30 * time.Second
+
 // turnBilled is Level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
 func (b *Cell) turnBilled(now calendar.Moment) {
 	p := b.Rule.Value().period()
@@ -177,7 +181,8 @@ func (b *Cell) turnBilled(now calendar.Moment) {
 	if b.Level.at <= t {
 		b.close(b.closed(now))
 	}
-	if b.Deficit() <= 0 || b.Level.at-t > int64(p.Length()) {
+	beganByWrongClock := b.Level.at-t > int64(p.Length()+min(p.Length(), mostAhead))
+	if b.Deficit() <= 0 || beganByWrongClock {
 		s := p.Following(b.past().Span, t)
 		b.Level.at = s.End
 		now.Clock.Observe(min(s.Begin, t))

@@ -10,6 +10,7 @@ import (
 type Clock struct {
 	wall   func() time.Time
 	ahead  atomic.Int64 // how far wall is ahead of the corrected time, in nanoseconds
+	held   atomic.Int64 // after Set, the corrected time at made; otherwise 0
 	latest atomic.Int64 // see Latest
 
 	made   time.Time    // for its monotonic reading
@@ -30,8 +31,21 @@ func (c *Clock) Machine() time.Time { return c.wall() }
 // Now returns the corrected time.
 func (c *Clock) Now() time.Time { return time.Unix(0, c.UnixNano()) }
 
-// Correct says how far the time of this machine is ahead of the correct one.
-func (c *Clock) Correct(ahead time.Duration) { c.ahead.Store(int64(ahead)) }
+// Correct says how far the time of this machine is ahead of the correct one. The clock then follows that of the machine.
+func (c *Clock) Correct(ahead time.Duration) {
+	c.ahead.Store(int64(ahead))
+	c.held.Store(0)
+}
+
+// Set gives the correct time. The clock then runs by the monotonic clock, and ignores jumps of the machine's.
+func (c *Clock) Set(now time.Time) { c.held.Store(now.UnixNano() - int64(time.Since(c.made))) }
+
+// Rewind drops Latest if it lies in the future.
+func (c *Clock) Rewind() {
+	if known := c.latest.Load(); known > c.UnixNano() {
+		c.latest.CompareAndSwap(known, 0)
+	}
+}
 
 // Latest returns the latest start of a period that was opened, in Unix nanoseconds. Another node that takes over
 // the buckets of this one needs it, in case its time is behind: a period that was over must not
@@ -71,7 +85,12 @@ func (c *Clock) Stopped() *Clock {
 }
 
 // UnixNano is Now in Unix nanoseconds.
-func (c *Clock) UnixNano() int64 { return c.wall().UnixNano() - c.ahead.Load() }
+func (c *Clock) UnixNano() int64 {
+	if held := c.held.Load(); held != 0 {
+		return held + int64(time.Since(c.made))
+	}
+	return c.wall().UnixNano() - c.ahead.Load()
+}
 
 // Steady returns the time by which tombstones expire, in Unix nanoseconds. It does not follow a jump forward at once, since
 // the copies that a tombstone guards against age by monotonic clocks.

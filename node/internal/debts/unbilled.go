@@ -13,8 +13,8 @@ type unbilled struct {
 	owed, paying, dropped dates
 }
 
-// dates has an omission for each limit and reason.
-type dates map[[2]string]bucket.Omission
+// dates has an omission for each cause, which is one without its dates.
+type dates map[bucket.Omission]bucket.Omission
 
 // apart is the time after which a drop begins a new omission instead of extending the last one.
 const apart = int64(time.Hour)
@@ -23,28 +23,29 @@ func (all *dates) add(o bucket.Omission) {
 	if *all == nil {
 		*all = dates{}
 	}
-	id := [2]string{o.Name, o.Reason}
+	id := o
+	id.From, id.To = 0, 0
 	if known, ok := (*all)[id]; ok && (o.To == 0 || o.From-known.To < apart) {
 		o.From, o.To = min(o.From, known.From), max(o.To, known.To)
 	}
 	(*all)[id] = o
 }
 
-// reason returns why a debt is missing. One in doubt was in flight when its owner failed, which bounds it as a crash does.
-func (d *Debt) reason(otherwise string) string {
+// omission returns why a debt is missing from reports, without an end.
+func (d *Debt) omission(reason string) bucket.Omission {
+	o := bucket.Omission{Name: d.Name, Reason: reason, From: d.first.UnixNano()}
 	switch {
 	case d.Repeat:
-		return "crash"
+		o.InDoubt, o.Receiver = true, d.ID.To
 	case d.Refused:
-		return "full"
+		o.Reason = "full"
 	}
-	return otherwise
+	return o
 }
 
 func (b *Book) noteOwed(d *Debt) {
 	if d.Billed() && d.Cost > 0 { // a refund may wait for a take in doubt, and hides no check
-
-		b.unbilled.owed.add(bucket.Omission{Name: d.Name, Reason: d.reason("pending"), From: d.first.UnixNano()})
+		b.unbilled.owed.add(d.omission("pending"))
 	}
 }
 
@@ -58,7 +59,9 @@ func (b *Book) Drop(d Debt, reason string) {
 func (b *Book) drop(d *Debt, reason string) {
 	b.dropped.Add(d.operations)
 	if d.Billed() {
-		b.unbilled.dropped.add(bucket.Omission{Name: d.Name, Reason: d.reason(reason), From: d.first.UnixNano(), To: d.OwedAt.UnixNano()})
+		o := d.omission(reason)
+		o.To = d.OwedAt.UnixNano()
+		b.unbilled.dropped.add(o)
 	}
 }
 

@@ -43,6 +43,7 @@ type receiptBook struct {
 
 	mu    sync.Mutex // guards pages; held while operations are applied, so that two copies of one cannot overlap
 	pages [maxPages]*receiptPage
+	first uint64 // number of the first page that trim has left
 }
 
 type receiptPage struct {
@@ -127,16 +128,48 @@ func (r *Receipts) of(stream uint64) *receiptBook {
 	return book
 }
 
-// Age drops the streams that are idle for long. The caller passes its interval, so that a stall does not age them.
+// A stream that is idle for long belongs to a node that has ended or is cut off. It keeps the receipts of its last ids, among which
+// are those that were in flight.
+const (
+	trimAfter   = 10 * DoubtFor
+	forgetAfter = BilledDoubtFor + time.Hour
+	lastPages   = 16
+)
+
+// Age trims and drops the streams that are idle for long. The caller passes its interval, so that a stall does not age them.
 func (r *Receipts) Age(interval time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.books, func(_ uint64, book *receiptBook) bool { return book.idle.Add(int64(interval)) > int64(10*DoubtFor) })
+	maps.DeleteFunc(r.books, func(_ uint64, book *receiptBook) bool {
+		idle := time.Duration(book.idle.Add(int64(interval)))
+		if idle > trimAfter && idle-interval <= trimAfter {
+			book.trim()
+		}
+		return idle > forgetAfter
+	})
 }
 
-// page returns the page of an id, or nil if a newer one has replaced it.
+func (b *receiptBook) trim() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.pages {
+		if p != nil && p.number >= lastPages {
+			b.first = max(b.first, p.number-lastPages+1)
+		}
+	}
+	for i, p := range b.pages {
+		if p != nil && p.number < b.first {
+			b.pages[i] = nil
+		}
+	}
+}
+
+// page returns the page of an id, or nil if it was trimmed or a newer one has replaced it.
 func (b *receiptBook) page(seq uint64) *receiptPage {
 	number := seq / pageIDs
+	if number < b.first {
+		return nil
+	}
 	p := &b.pages[number%maxPages]
 	if *p == nil || (*p).number < number {
 		*p = &receiptPage{number: number}

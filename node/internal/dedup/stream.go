@@ -10,8 +10,12 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// DoubtFor is how long an operation in doubt is sent again. Receivers remember ids for longer.
-const DoubtFor = time.Minute
+// How long an operation in doubt is sent again. Receivers remember ids for longer.
+const (
+	DoubtFor            = time.Minute
+	BilledDoubtFor      = 24 * time.Hour  // if a usage report would miss it, and its receiver is a node that may return
+	OlderBilledDoubtFor = 9 * time.Minute // the same for a node of 72a1f5d, which remembers ids for ten minutes
+)
 
 // A Stream numbers the operations for one receiver.
 type Stream struct {

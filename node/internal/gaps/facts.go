@@ -2,21 +2,29 @@ package gaps
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/clocks"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// facts are the losses that no data can undo.
+// facts are what the register knows apart from runs: the losses that no data can undo, and what operators have accepted.
 type facts struct {
 	// Omitted is sorted by From. Those of one limit and reason are more than joinWithin apart.
 	Omitted []omission `json:"omitted,omitempty"`
 	// Discarded has for each quota the end of the latest period whose usage some node's keep_usage has let go.
 	Discarded map[string]int64 `json:"discarded,omitempty"`
-	Horizon   int64            `json:"horizon,omitempty"` // runs that were last seen by then are pruned
+	// Created has for each quota the date before which it had no usage. 72a1f5d drops it, which makes that date unknown.
+	Created   map[string]int64 `json:"created,omitempty"`
+	Abandoned []abandoned      `json:"abandoned,omitempty"` // each at a run in the register
+	Accepted  []acceptance     `json:"accepted,omitempty"`  // sorted by At
+	Horizon   int64            `json:"horizon,omitempty"`   // runs that were last seen by then are pruned
 }
+
+func newFacts() facts { return facts{Discarded: map[string]int64{}, Created: map[string]int64{}} }
 
 type omission struct {
 	Name   string `json:"n,omitempty"`
@@ -25,19 +33,42 @@ type omission struct {
 	To     int64  `json:"t"`
 }
 
+func (o omission) gap() gap {
+	return gap{Interval: usage.Interval{Reason: usage.Reason(o.Reason), From: o.From, To: o.To}, subject: o.Reason + " " + o.Name}
+}
+
 const (
 	joinWithin   = int64(time.Minute)
 	maxOmissions = 32 // of one limit and reason; beyond that, the oldest two are joined
+
+	// skew is how far ahead the date of another node can be. Each may be off the median by the tolerance.
+	skew = 3 * int64(clocks.Tolerance)
+	// Foresight is how far in the future an omission may end.
+	Foresight = time.Minute
+	// anyDate lies after all facts.
+	anyDate = math.MaxInt64 / 2
+	// always is the earliest date, since 0 is none.
+	always = 1
 )
+
+func (r *Register) isFuture(date int64) bool { return date > r.date()+skew }
+
+func (o omission) liesBeyond(date int64) bool { return o.To > date+skew+int64(Foresight) }
 
 func (r *Register) touchFacts() {
 	r.version++
-	r.factsVersion = r.version
+	r.factsChanged, r.factsDue = r.version, r.version
 }
 
-// Omit records a loss.
+// Omit records a loss, unless it is dated by a clock that has been set back since: see redate.
 func (r *Register) Omit(loss bucket.Omission) {
-	o, all := omission(loss), r.facts.Omitted
+	if o := (omission{loss.Name, loss.Reason, loss.From, loss.To}); !o.liesBeyond(r.date()) {
+		r.omit(o)
+	}
+}
+
+func (r *Register) omit(o omission) {
+	all := r.facts.Omitted
 	alike := func(p omission) bool { return p.Name == o.Name && p.Reason == o.Reason }
 	if slices.ContainsFunc(all, func(p omission) bool { return alike(p) && p.From <= o.From && o.To <= p.To }) {
 		return
@@ -58,14 +89,29 @@ func (r *Register) Omit(loss bucket.Omission) {
 		}
 	}
 	if len(at) > maxOmissions {
-		all[at[1]].From = all[at[0]].From
+		oldest, next := all[at[0]], &all[at[1]]
+		r.joinAcceptances(oldest.gap(), next.gap())
+		next.From = oldest.From
 		all = slices.Delete(all, at[0], at[0]+1)
 	}
 	r.facts.Omitted = all
 	r.touchFacts()
 }
 
-// Discard records that a node no longer keeps the periods of a quota that had ended by a time.
+// omissionsOf returns the omissions of a limit. It leaves out those that only repeat the gap of a run: see Compacted.
+func (r *Register) omissionsOf(limit string, ofRuns []gap) (all []gap) {
+	for _, o := range r.facts.Omitted {
+		repeats := func(g gap) bool {
+			return o.Name == "" && g.Reason == usage.Reason(o.Reason) && g.From <= o.From && (g.To == 0 || o.To <= g.To)
+		}
+		if (o.Name == "" || o.Name == limit) && !slices.ContainsFunc(ofRuns, repeats) {
+			all = append(all, o.gap())
+		}
+	}
+	return all
+}
+
+// Discard records that a node no longer keeps the periods of a quota that had ended by a date.
 func (r *Register) Discard(name string, end int64) {
 	if end > r.facts.Discarded[name] {
 		r.facts.Discarded[name] = end
@@ -73,8 +119,50 @@ func (r *Register) Discard(name string, end int64) {
 	}
 }
 
+func (r *Register) discardOf(name string) gap {
+	return gap{Interval: usage.Interval{Reason: usage.NotKept, To: r.facts.Discarded[name]}, subject: "discarded " + name}
+}
+
 // AddQuota records the name of a quota.
-func (r *Register) AddQuota(name string) { r.Discard(name, 1) }
+func (r *Register) AddQuota(name string) {
+	switch {
+	case r.prehistory:
+		r.create(name, always)
+	case !r.WasQuota(name):
+		r.create(name, r.self.Seen) // it was not there at the last status
+	}
+}
+
+func (r *Register) create(name string, date int64) {
+	r.Discard(name, always)
+	if known := r.facts.Created[name]; known == 0 || date < known {
+		r.facts.Created[name] = date
+		r.touchFacts()
+	}
+}
+
+// Inherit says that this node may get usage from a time of which it has no record, so its quotas may be of any age.
+func (r *Register) Inherit() {
+	r.prehistory = true
+	for name := range r.facts.Discarded {
+		r.create(name, always)
+	}
+}
+
+// sinceCreation leaves out the time before a quota existed.
+func (r *Register) sinceCreation(limit string, all []gap) []gap {
+	created := r.facts.Created[limit]
+	if r.isFuture(created) {
+		return all
+	}
+	all = slices.DeleteFunc(all, func(g gap) bool { return g.To != 0 && g.To <= created && g.Reason != usage.NotKept })
+	for i := range all {
+		if all[i].Reason != usage.NotKept {
+			all[i].created = created
+		}
+	}
+	return all
+}
 
 // WasQuota reports whether any node has had a quota of this name.
 func (r *Register) WasQuota(name string) bool { return r.facts.Discarded[name] != 0 }
@@ -82,15 +170,67 @@ func (r *Register) WasQuota(name string) bool { return r.facts.Discarded[name] !
 // Quotas returns for how many names WasQuota is true.
 func (r *Register) Quotas() int { return len(r.facts.Discarded) }
 
-func (r *Register) mergeFacts(in *facts) {
+// mergeFacts leaves out what lies beyond a date. The node that has such a fact corrects it: see redate.
+func (r *Register) mergeFacts(in *facts, date int64) {
+	for _, a := range in.Accepted {
+		r.accept(a)
+	}
+	for _, a := range in.Abandoned {
+		if r.runs[a.Receiver] != nil { // otherwise it is pruned here, and among the omissions
+			r.abandon(a)
+		}
+	}
 	for _, o := range in.Omitted {
-		r.Omit(bucket.Omission(o))
+		if !o.liesBeyond(date) {
+			r.omit(o)
+		}
 	}
 	for name, end := range in.Discarded {
-		r.Discard(name, end)
+		r.create(name, cmp.Or(in.Created[name], always))
+		if end <= date+skew {
+			r.Discard(name, end)
+		}
 	}
-	if in.Horizon > r.facts.Horizon {
-		r.facts.Horizon = in.Horizon
+	if in.Horizon <= date+skew {
+		r.raiseHorizon(in.Horizon)
+	}
+}
+
+func (r *Register) raiseHorizon(date int64) {
+	if date > r.facts.Horizon {
+		r.facts.Horizon = date
+		r.touchFacts()
+	}
+}
+
+// redate moves facts from the future to the present, where they are once the clock has been set back. Otherwise they would spoil all
+// reports until their date. What a quota has discarded too early is a gap up to now.
+//
+// It may also be the present clock that is wrong. So if that later jumps forward, these gaps follow it.
+func (r *Register) redate(jump int64) {
+	now := r.date()
+	for name, end := range r.facts.Discarded {
+		isEarly := r.isFuture(end)
+		if isEarly {
+			r.facts.Discarded[name], r.rewound[name] = always, true
+		}
+		if isEarly || r.rewound[name] && jump > skew {
+			r.omit(omission{Name: name, Reason: string(usage.NotKept), To: now})
+			r.touchFacts()
+		}
+		if r.isFuture(r.facts.Created[name]) {
+			r.create(name, always)
+		}
+	}
+	for _, o := range slices.Clone(r.facts.Omitted) {
+		if o.liesBeyond(now) {
+			r.facts.Omitted = slices.DeleteFunc(r.facts.Omitted, func(p omission) bool { return p == o })
+			r.omit(omission{o.Name, o.Reason, min(o.From, now-lag), now})
+			r.touchFacts()
+		}
+	}
+	if r.isFuture(r.facts.Horizon) {
+		r.facts.Horizon = now - awaited
 		r.touchFacts()
 	}
 }
@@ -98,7 +238,7 @@ func (r *Register) mergeFacts(in *facts) {
 // Compacted says when this node has last compacted a ledger. Usage that absent runs bring later may not add up any more, so their
 // return no longer closes their gaps.
 func (r *Register) Compacted(at int64) {
-	if at <= r.compacted {
+	if at == r.compacted {
 		return
 	}
 	r.compacted = at
@@ -107,8 +247,8 @@ func (r *Register) Compacted(at int64) {
 			continue
 		}
 		for _, g := range r.gapsOf(x) {
-			if g.Reason == usage.Lost {
-				r.lose(g.From, g.To)
+			if g.Reason == usage.Lost && r.acceptanceOf(g) == nil {
+				r.lose(g.From, cmp.Or(g.To, x.Seen))
 			}
 			x.GivenUp = true
 			r.touch(x)

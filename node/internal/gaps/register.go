@@ -1,12 +1,16 @@
-// Package gaps knows what usage reports may lack (I14). Completeness is not assumed: each run of a node is on record from its
-// start, and has a gap once it is gone, unless something shows that its usage has survived. That is its own disk, read by the next
-// run, or the nodes that had its replicas. Such a proof closes the gap, and makes the prover answer for the data from then on.
+// Package gaps knows what usage reports may lack (I14), and whether that loss has a bound (I17). Completeness is not assumed: each
+// run of a node is on record from its start, and has a gap once it is gone, unless something shows that its usage has survived. That
+// is its own disk, read by the next run, or the nodes that had its replicas. The prover answers for the data from then on.
+//
+// A gap is that of a crash, and leaves reports complete, only if the end of the run is known too: other nodes have seen it crash, or
+// its own disk shows it. A run that merely goes silent may still be deciding.
 //
 // Every node has the whole [Register], a state-based CRDT that travels with heartbeats and is saved with the buckets. A record
 // inside each partition was not chosen: it would be lost together with the usage that it accounts for, and it could not cover what
 // a node allows for partitions that it does not own.
 //
-// The package has no lock, no clock and no I/O. Times are Unix nanoseconds.
+// Wall clocks only date the gaps, in Unix nanoseconds. Order and liveness follow from the monotonic clock of each run. The package has
+// no lock and no I/O.
 package gaps
 
 import (
@@ -15,54 +19,34 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
-
-// A Status is what a running node says of itself with each heartbeat.
-type Status struct {
-	Seen       int64 `json:"t"`
-	Partitions int   `json:"p,omitempty"` // that it owns
-	Exposed    bool  `json:"x,omitempty"` // it has usage, older than the replication lag, that no other node has
-	Pending    bool  `json:"u,omitempty"` // it has usage that has yet to reach the owner
-	Owed       int64 `json:"o,omitempty"` // date of the oldest billed operation that it owes and has not saved, or 0
-	Overdue    bool  `json:"v,omitempty"` // some of those have found no room in its stash
-	Stopped    bool  `json:"s,omitempty"` // it decides nothing any more
-	// Backers are the runs that have copies of its usage. Each removes itself once it has taken over from a run that is gone.
-	Backers []uint64 `json:"k,omitempty"`
-}
-
-// A run is one incarnation of a node.
-type run struct {
-	Boot  uint64 `json:"b"`
-	ID    string `json:"i"`
-	Began int64  `json:"a"`
-	Status
-	Damaged bool  `json:"d,omitempty"` // it began with a damaged disk, and nothing is known to make up for that
-	Gone    int64 `json:"g,omitempty"` // when its port first refused connections after Seen
-	GivenUp bool  `json:"c,omitempty"` // ledgers were compacted after Seen
-	// A later run has read its disk, which had everything up to Saved except for what was owed since SavedOwed.
-	Saved     int64 `json:"r,omitempty"`
-	SavedOwed int64 `json:"w,omitempty"`
-
-	version Version // of the last change that other nodes should get from this one
-	heard   int64   // when its status last arrived on its own stream; 0 once that has ended
-	direct  int64   // Seen of that status
-}
 
 // A Version counts the changes of one Register.
 type Version uint64
 
 // A Register has all runs and omissions that a node knows of.
 type Register struct {
+	date    func() int64
+	uptime  func() time.Duration
 	self    *run
 	runs    map[uint64]*run // by boot
 	facts   facts
 	version Version
-	// factsVersion is that of the last change of facts, which are sent as a whole.
-	factsVersion Version
-	compacted    int64 // see Compacted
+
+	// The facts are sent as a whole, after a change and every repeatFacts.
+	factsChanged, factsDue Version
+	factsSent              int64 // Status.Up of factsDue
+
+	compacted  int64           // see Compacted
+	prehistory bool            // see Inherit
+	rewound    map[string]bool // see redate
 }
+
+// repeatFacts is how soon a node gets the facts again, in case its clock was behind and it has taken them for future ones.
+const repeatFacts = int64(30 * time.Second)
 
 // A message is the encoding of changes. It is saved on disk, so a later release may only add fields.
 type message struct {
@@ -71,13 +55,16 @@ type message struct {
 	Facts *facts `json:"facts,omitempty"`
 }
 
-// New returns the register of a run that begins now.
-func New(id string, boot uint64, now int64) *Register {
-	self := &run{Boot: boot, ID: id, Began: now, Status: Status{Seen: now}}
-	r := &Register{self: self, runs: map[uint64]*run{boot: self}, facts: facts{Discarded: map[string]int64{}}}
-	r.touch(self)
+// New returns the register of a run that begins now. It reads the corrected date, and the monotonic time since that begin.
+func New(id string, boot uint64, date func() int64, uptime func() time.Duration) *Register {
+	self := &run{Boot: boot, ID: id}
+	r := &Register{date: date, uptime: uptime, self: self, runs: map[uint64]*run{boot: self}, facts: newFacts(), rewound: map[string]bool{}}
+	r.Update(Status{})
 	return r
 }
+
+// up returns the monotonic time, which is never 0.
+func (r *Register) up() int64 { return int64(r.uptime()) + 1 }
 
 func (r *Register) touch(x *run) {
 	r.version++
@@ -86,35 +73,71 @@ func (r *Register) touch(x *run) {
 
 // Update replaces the status of this node.
 func (r *Register) Update(s Status) {
-	s.Seen = max(s.Seen, r.self.Seen+1)
-	r.self.Status = s
+	began := r.self.Began
+	s.Seen, s.Up = r.date(), max(r.up(), r.self.Up+1)
+	r.self.Status, r.self.heard = s, s.Up
+	r.self.Began = s.Seen - s.Up // so it is corrected with the clock
+	r.notePending(r.self)
 	r.touch(r.self)
-	if r.self.Damaged {
-		before := r.predecessor(r.self)
-		r.self.Damaged = before == nil || len(r.Peers()) == 0 || !r.replicated(before)
+	r.succeed()
+	if s.Partitions > 0 { // until then the clock may not have been compared
+		r.redate(r.self.Began - began)
+	}
+	if s.Up-r.factsSent >= repeatFacts {
+		r.factsDue, r.factsSent = r.version, s.Up
 	}
 	r.prune()
 }
 
+func (r *Register) notePending(x *run) {
+	if !x.Pending {
+		x.pending = 0
+	} else if x.pending == 0 {
+		x.pending = r.up()
+	}
+}
+
+// succeed records that the other runs of this node have ended. Their replicas may make up for a damaged disk.
+func (r *Register) succeed() {
+	known, replicated := false, true
+	for _, x := range r.runs {
+		if x.ID != r.self.ID || r.live(x) {
+			continue
+		}
+		if x.Next == 0 {
+			x.Next = cmp.Or(r.successor(x), r.self).Boot
+			r.touch(x)
+		}
+		if x.Next == r.self.Boot {
+			known, replicated = true, replicated && r.replicated(x)
+		}
+	}
+	if known && replicated && r.hasPeers() {
+		r.self.Damaged = false
+	}
+}
+
 // Encode returns the changes after a version, or nil, and the current version.
 func (r *Register) Encode(after Version) ([]byte, Version) {
-	return r.encode(after, false)
+	return r.encode(after, r.factsDue > after, func(x *run) bool { return x.version > after })
 }
 
 // Save is Encode for the disk. It includes the runs that other nodes would hear from themselves.
-func (r *Register) Save(after Version) ([]byte, Version) { return r.encode(after, true) }
+func (r *Register) Save(after Version) ([]byte, Version) {
+	return r.encode(after, r.factsChanged > after, func(x *run) bool { return x.version > after || x.connected })
+}
 
-func (r *Register) encode(after Version, live bool) ([]byte, Version) {
+func (r *Register) encode(after Version, withFacts bool, includes func(*run) bool) ([]byte, Version) {
 	if after == r.version {
 		return nil, after
 	}
 	m := message{From: r.self.Boot}
 	for _, x := range r.runs {
-		if x.version > after || live && r.live(x) {
+		if includes(x) {
 			m.Runs = append(m.Runs, x)
 		}
 	}
-	if r.factsVersion > after {
+	if withFacts {
 		m.Facts = &r.facts
 	}
 	data, _ := json.Marshal(m) // cannot fail for this type
@@ -122,34 +145,50 @@ func (r *Register) encode(after Version, live bool) ([]byte, Version) {
 }
 
 // Receive merges what another node has encoded.
-func (r *Register) Receive(data []byte, now int64) error {
-	from, err := r.merge(data)
+func (r *Register) Receive(data []byte) error {
+	from, err := r.merge(data, r.date())
 	if x := r.runs[from.Boot]; err == nil && x != nil {
-		x.heard, x.direct = now, from.Seen
+		r.heardFrom(x, from.last())
 	}
 	return err
 }
 
-// Restore merges what earlier runs have saved, the oldest first. Damaged says that their buckets could not be read in full.
-func (r *Register) Restore(saved [][]byte, damaged bool) {
-	for _, data := range saved {
-		from, err := r.merge(data)
-		damaged = damaged || err != nil
-		if x := r.runs[from.Boot]; !damaged && x != nil && from.Seen > x.Saved {
-			x.Saved, x.SavedOwed = from.Seen, from.Owed
-		}
-	}
-	r.self.Damaged = damaged
+// A Disk is what a run finds in its data directory.
+type Disk struct {
+	Notes    [][]byte // results of Save, the oldest first
+	Damaged  bool     // buckets could not be read in full
+	Outdated bool     // the last run may have gone on after its last note
 }
 
-// merge returns the sender's record of itself, or the zero run if that is unchanged.
-func (r *Register) merge(data []byte) (from run, err error) {
+// Restore merges what earlier runs have saved.
+func (r *Register) Restore(d Disk) {
+	var last run // those before it were judged by their successors
+	for _, data := range d.Notes {
+		from, err := r.merge(data, anyDate)
+		d.Damaged = d.Damaged || err != nil
+		if from.Boot != last.Boot || from.last().since(last.last()) > 0 {
+			last = from
+		}
+	}
+	x := r.runs[last.Boot]
+	switch {
+	case d.Damaged || x == nil:
+		r.self.Damaged = d.Damaged || d.Outdated
+	case d.Outdated:
+		x.mergeDisk(&run{Copied: last.Seen, CopiedUp: last.Up})
+	default:
+		x.mergeDisk(&run{Saved: last.Seen, SavedUp: last.Up, SavedOwed: last.Owed})
+	}
+	if r.self.Damaged {
+		r.Inherit()
+	}
+}
+
+// merge returns the sender's record of itself, or the zero run if that is unchanged. It leaves out facts that lie beyond a date.
+func (r *Register) merge(data []byte, date int64) (from run, err error) {
 	var m message
 	if err := json.Unmarshal(data, &m); err != nil {
 		return from, fmt.Errorf("read the record of gaps: %w", err)
-	}
-	if m.Facts != nil {
-		r.mergeFacts(m.Facts)
 	}
 	for _, x := range m.Runs {
 		if x == nil || x.Boot == 0 || x.Boot == r.self.Boot {
@@ -158,83 +197,46 @@ func (r *Register) merge(data []byte) (from run, err error) {
 		if x.Boot == m.From {
 			from = *x
 		}
-		r.mergeRun(x)
+		if r.runs[x.Boot] == nil {
+			r.addRun(x)
+		} else {
+			r.mergeRun(r.runs[x.Boot], x)
+		}
+	}
+	if m.Facts != nil {
+		r.mergeFacts(m.Facts, date)
 	}
 	return from, nil
 }
 
-func (r *Register) mergeRun(in *run) {
-	x := r.runs[in.Boot]
-	if x == nil {
-		if in.Seen > r.facts.Horizon {
-			r.runs[in.Boot] = in
-			r.touch(in)
-			if in.Pending && in.Began+briefly < r.compacted { // it has decided in isolation
-				r.lose(in.Began, in.Seen)
-			}
-		}
+func (r *Register) addRun(x *run) {
+	if x.Seen <= r.facts.Horizon {
 		return
 	}
-	before := *x
-	switch {
-	case in.Seen > x.Seen:
-		if x.GivenUp && in.Seen-x.Seen > briefly && !x.Stopped {
-			r.lose(x.Seen-lag, in.Seen)
-		}
-		x.GivenUp = in.GivenUp
-		x.Status = in.Status
-		x.Damaged = in.Damaged
-		x.Gone = in.Gone
-	case in.Seen == x.Seen:
-		x.Exposed = x.Exposed || in.Exposed
-		x.GivenUp = x.GivenUp || in.GivenUp
-		x.Gone = earliest(x.Gone, in.Gone)
-		x.Backers = slices.DeleteFunc(x.Backers, func(b uint64) bool { return !slices.Contains(in.Backers, b) })
-	}
-	if in.Saved > x.Saved {
-		x.Saved, x.SavedOwed = in.Saved, in.SavedOwed
-	}
-	same := x.Seen == before.Seen && x.Exposed == before.Exposed && x.Gone == before.Gone && len(x.Backers) == len(before.Backers)
-	if !same && x.heard == 0 || x.Saved != before.Saved || x.GivenUp != before.GivenUp {
-		r.touch(x)
+	r.runs[x.Boot] = x
+	x.changed = r.up()
+	r.notePending(x)
+	r.touch(x)
+	if x.Pending && x.Began+briefly < r.compacted { // it has decided in isolation
+		r.lose(x.Began, x.Seen)
 	}
 }
 
-// earliest returns the earlier of two times, of which 0 is none.
-func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
-
-// Disconnected says that the stream from a run has ended.
-func (r *Register) Disconnected(boot uint64) {
-	if x := r.runs[boot]; x != nil {
-		x.heard = 0
-		r.touch(x)
+func (r *Register) mergeRun(x, in *run) {
+	silence := in.last().since(x.last())
+	if silence > 0 {
+		x.changed = r.up()
 	}
-}
-
-// Gone says that the port of a run refuses connections.
-func (r *Register) Gone(boot uint64, now int64) {
-	if x := r.runs[boot]; x != nil && x.Gone == 0 {
-		x.Gone = max(now, x.Seen)
-		r.touch(x)
+	if x.GivenUp && silence > briefly && !x.Stopped {
+		r.lose(x.Seen-lag, in.Seen)
 	}
-}
-
-// Expose says that a partition of a run was taken over without a complete replica.
-func (r *Register) Expose(boot uint64) {
-	if x := r.runs[boot]; x != nil && !x.Exposed {
-		x.Exposed = true
-		r.touch(x)
+	newStatus := x.mergeStatus(in)
+	if known, other := r.runs[x.Next], r.runs[in.Next]; silence == 0 && known != nil && other != nil && other.Began < known.Began {
+		x.Next, newStatus = in.Next, true // a run that began with a backup did not know of those between
 	}
-}
-
-// TakeOver says that the status and the disk of this node answer for all copies that it had of the runs that were gone by a time.
-func (r *Register) TakeOver(by int64) {
-	for _, x := range r.runs {
-		at := slices.Index(x.Backers, r.self.Boot)
-		if at >= 0 && x.heard == 0 && x.Seen < by && x.Seen-x.direct < lag {
-			x.Backers = slices.Delete(x.Backers, at, at+1)
-			r.touch(x)
-		}
+	r.notePending(x)
+	if x.mergeDisk(in) || newStatus && !x.connected {
+		r.touch(x)
 	}
 }
 
@@ -248,7 +250,9 @@ func (r *Register) Peers() (boots []uint64) {
 	return boots
 }
 
-// maxRuns bounds the register. The gaps of older runs stay as omissions, and can no longer be closed.
+func (r *Register) hasPeers() bool { return len(r.Peers()) > 0 }
+
+// maxRuns bounds the register. The gaps of older runs stay as omissions, and their return no longer closes them.
 const maxRuns = 1024
 
 func (r *Register) prune() {
@@ -257,13 +261,25 @@ func (r *Register) prune() {
 	}
 	old := slices.SortedFunc(maps.Values(r.runs), func(a, b *run) int { return cmp.Compare(a.Seen, b.Seen) })[:len(r.runs)-maxRuns*3/4]
 	old = slices.DeleteFunc(old, r.live)
-	for _, x := range old {
-		for _, g := range r.gapsOf(x) {
-			r.Omit(bucket.Omission{Reason: string(g.Reason), From: g.From, To: cmp.Or(g.To, r.self.Seen)})
+	keep := func(limit string, g gap) {
+		if r.acceptanceOf(g) == nil {
+			r.Omit(bucket.Omission{Name: limit, Reason: string(g.Reason), From: g.From, To: cmp.Or(g.To, r.self.Seen)})
 		}
 	}
 	for _, x := range old {
-		r.mergeFacts(&facts{Horizon: x.Seen})
+		for _, g := range r.gapsOf(x) {
+			keep("", g)
+		}
+	}
+	r.facts.Abandoned = slices.DeleteFunc(r.facts.Abandoned, func(a abandoned) bool {
+		isOld := slices.Contains(old, r.runs[a.Receiver])
+		if isOld {
+			keep(a.Name, r.gapOfAbandoned(a))
+		}
+		return isOld
+	})
+	for _, x := range old {
+		r.raiseHorizon(min(x.Seen, r.self.Seen))
 		delete(r.runs, x.Boot)
 	}
 }

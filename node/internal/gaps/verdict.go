@@ -2,7 +2,9 @@ package gaps
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/node/usage"
@@ -11,155 +13,262 @@ import (
 const (
 	// lag bounds the age of what a node that is not exposed has yet to replicate or save.
 	lag = int64(2 * time.Second)
-	// briefly is how soon after its last status a run must have ended for its gap to be that of a crash.
+	// briefly is how long a run may stall before a crash that still counts as witnessed.
 	briefly = int64(5 * time.Second)
+	// lastWords is how long a run may have gone on after the date of its end, which is reckoned from its last status.
+	lastWords = int64(500 * time.Millisecond)
 	// awaited is how long a run that may still bring usage holds up compaction.
 	awaited = int64(time.Hour)
 )
 
-func (r *Register) live(x *run) bool { return x == r.self || x.heard != 0 && r.self.Seen-x.heard < lag }
+// Patience is how long a report waits for usage that is on its way.
+const Patience = 4 * time.Second
 
-// predecessor returns the run of the same node before x, or nil.
-func (r *Register) predecessor(x *run) (found *run) {
-	for _, y := range r.runs {
-		if y.ID == x.ID && y.Began < x.Began && (found == nil || y.Began > found.Began) {
-			found = y
-		}
-	}
-	return found
+// OverdueAfter is the age from which an owed operation is Status.Overdue. The run may end a heartbeat later.
+const OverdueAfter = 1500 * time.Millisecond
+
+// A gap is an interval with the name of its cause, which is the same on all nodes.
+type gap struct {
+	usage.Interval
+	subject string
+	ofRun   bool  // its end may be learned later, and adds no loss
+	created int64 // of the limit in question, before which it is not shown
 }
 
-// restarted returns when the node of a run has started again, or 0.
-func (r *Register) restarted(x *run) (at int64) {
-	for _, y := range r.runs {
+// live reports whether a run is in touch with this one, and takes checks.
+func (r *Register) live(x *run) bool {
+	return x == r.self || x.connected && !x.Stopped && x.Gone == 0 && r.up()-x.heard < lag
+}
+
+// successor returns the next run of the same node, or nil.
+func (r *Register) successor(x *run) (next *run) {
+	if x.Next != 0 {
+		return r.runs[x.Next]
+	}
+	for _, y := range r.runs { // those of 72a1f5d do not set Next
 		// One that has started while x still ran was refused for its id.
-		if y.ID == x.ID && y.Began > x.Began && y.Seen > x.Seen {
-			at = earliest(at, max(y.Began, x.Seen))
+		follows := y.Up == 0 && y.ID == x.ID && y.Began > x.Began && y.Seen > x.Seen
+		if follows && (next == nil || y.Began < next.Began) {
+			next = y
 		}
 	}
-	return at
+	return next
 }
 
-func (x *run) recovered() bool { return x.Saved != 0 && x.Seen-x.Saved <= lag }
+// end returns the date by which a run that is not live has ended, or 0 if it may still be running.
+func (r *Register) end(x *run) int64 {
+	switch {
+	case x.Stopped && x.Copied == 0: // after a backup, any number of runs may have followed
+		return x.Seen + lastWords
+	case x.witnessed():
+		return x.Gone + lastWords
+	}
+	next := r.successor(x)
+	switch {
+	case next == nil:
+		return 0
+	case r.isFuture(x.Seen):
+		return next.Began
+	}
+	return max(next.Began, x.Seen)
+}
+
+// witnessed reports whether another node has seen the run crash. 72a1f5d also records refusals that come much later.
+func (x *run) witnessed() bool { return x.Gone != 0 && x.Gone-x.Seen <= briefly }
+
+// misdated reports whether the dates of a run are from a wrong clock, so that its gap may have begun at any time.
+func (r *Register) misdated(x *run) bool {
+	next := r.runs[x.Next]
+	return r.isFuture(x.Seen) || next != nil && x.Seen-next.Began > skew
+}
 
 // replicated reports whether other runs answer for the usage of one that is gone.
 func (r *Register) replicated(x *run) bool {
+	if x.handedOver() {
+		return true
+	}
 	return !x.Exposed && !slices.ContainsFunc(x.Backers, func(boot uint64) bool {
-		b := r.runs[boot]
-		switch {
-		case b == nil, r.live(b): // a run of an older release has no record
-			return false
-		case x.Stopped: // it has waited until they had saved what it gave them
-			return b.Seen < x.Seen-lag
-		}
-		return !b.Stopped || b.Seen < x.Seen // one that has crashed before TakeOver may not have saved its replicas
+		b := r.runs[boot] // a run of an older release has no record
+		// One that has crashed before TakeOver may not have saved its replicas.
+		return b != nil && !r.live(b) && !b.handedOver() && !b.savedAll()
 	})
 }
 
 // gapsOf returns what may be missing of one run.
-func (r *Register) gapsOf(x *run) (all []usage.Interval) {
-	add := func(reason usage.Reason, from, to int64) {
-		all = append(all, usage.Interval{Reason: reason, From: from, To: to, Node: x.ID, Partitions: x.Partitions})
+func (r *Register) gapsOf(x *run) (all []gap) {
+	add := func(cause string, reason usage.Reason, from, to int64) {
+		in := usage.Interval{Reason: reason, From: from, To: to, Node: x.ID, Partitions: x.Partitions}
+		all = append(all, gap{Interval: in, subject: fmt.Sprint(cause, " ", x.Boot), ofRun: true})
 	}
 	if x.Damaged {
-		add(usage.Lost, 0, x.Began)
+		add("disk", usage.Lost, 0, x.Began)
 	}
-	live, replicated := r.live(x), r.replicated(x)
-	if live && x.Pending {
-		add(usage.Pending, 0, 0)
-	}
-	if !live && x.Overdue {
-		add(usage.Lost, x.Owed-lag, x.Seen)
-	}
-	if live || x.Stopped && (x.Saved >= x.Seen || replicated) {
-		if x.Owed != 0 { // to an owner that has failed, so this node is not named
-			all = append(all, usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen})
+	if r.live(x) {
+		if x.Up == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
+			all = append(all, gap{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen}})
 		}
 		return all
 	}
-	// A firewall can refuse connections too, so only a restart proves the end of a run.
-	restarted := r.restarted(x)
-	from, to := earliest(x.Seen, x.Owed)-lag, cmp.Or(restarted, x.Gone)
-	switch {
-	case x.recovered():
-		add(usage.Crash, min(from, earliest(x.Saved, x.SavedOwed)-lag), to)
-	case !replicated:
-		add(usage.Lost, 0, cmp.Or(to, x.Seen))
-		if to == 0 && !x.Stopped {
-			add(usage.Crash, from, 0)
-		}
-	case earliest(x.Gone, restarted)-x.Seen > briefly: // it may have gone on deciding
-		add(usage.Lost, from, to)
-	default:
-		add(usage.Crash, from, to)
+	reason, from := r.lossOf(x)
+	if r.leftDebts(x) {
+		reason, from = usage.Lost, min(from, x.Owed-lag)
+	} else if reason == "" && x.Owed != 0 {
+		reason = usage.Crash
 	}
+	if reason == "" {
+		return all
+	}
+	if r.misdated(x) {
+		from = 0
+	}
+	add(fmt.Sprint("end ", x.Seen), reason, from, r.end(x))
 	return all
+}
+
+// lossOf returns what has become of the buckets of a run that is gone, and the date of the oldest usage that may be missing. The reason
+// is "" if nothing is.
+func (r *Register) lossOf(x *run) (_ usage.Reason, from int64) {
+	lately := earliest(x.Seen, x.Owed) - lag
+	switch replicated := r.replicated(x); {
+	case x.savedAll(), x.handedOver():
+		return "", lately
+	case x.reaches(x.saved()):
+		return usage.Crash, min(lately, earliest(x.Saved, x.SavedOwed)-lag)
+	case !replicated && x.reaches(x.copied()):
+		return usage.Lost, min(lately, x.Copied-lag)
+	case !replicated:
+		return usage.Lost, 0
+	case x.witnessed(), x.Stopped:
+		return usage.Crash, lately
+	case r.successor(x) == nil:
+		return usage.Silent, lately
+	}
+	return usage.Lost, lately // it may have gone on deciding, and its disk has not come back
+}
+
+// leftDebts reports whether a run that is gone still owed operations that no crash accounts for.
+func (r *Register) leftDebts(x *run) bool {
+	return x.Overdue || slices.ContainsFunc(x.Doubts, func(d Doubt) bool {
+		diedWithIt := !x.Stopped && d.Age <= int64(OverdueAfter)
+		return !diedWithIt && !r.wasInFlight(d)
+	})
+}
+
+// pendingOf returns the gap for usage that a live run has on its way, and that a query has to wait for.
+func (r *Register) pendingOf(x *run, q Query) (g gap, ok bool) {
+	stashed, doubted := int64(Patience), int64(Patience)
+	if q.Await {
+		stashed, doubted = 0, x.heard-int64(q.Since) // later operations are no concern of the report
+	}
+	g.Interval = usage.Interval{Reason: usage.Pending, From: x.Seen, Node: x.ID, Partitions: x.Partitions}
+	g.subject = fmt.Sprint("pending ", x.Boot)
+	if x.Pending && r.up()-x.pending >= stashed {
+		g.From, ok = 0, true
+	}
+	if x.Seen < q.Before { // its period has yet to end
+		g.From, ok = 0, true
+	}
+	for _, d := range x.Doubts {
+		if d.Age >= doubted && (r.runs[d.Receiver] == nil || !r.wasInFlight(d)) { // otherwise the receiver has the gap
+			g.From, ok = min(g.From, d.From-lag), true
+		}
+	}
+	return g, ok && r.live(x)
+}
+
+// undecided reports whether a run has gone silent so lately that it may yet turn out to have crashed, or to have reconnected.
+func (r *Register) undecided(x *run) bool {
+	return !r.live(x) && r.up()-x.changed < lag && r.end(x) == 0
+}
+
+// A Query asks what a report may lack. Without Await, it leaves out what may clear up within moments.
+type Query struct {
+	usage.Scope
+	Since time.Duration // with Await, the monotonic time at which the report began
 }
 
 // Gaps returns what a report may lack.
-func (r *Register) Gaps(q usage.Scope) (all []usage.Interval) {
-	var silent, lastHeard int64
+func (r *Register) Gaps(q Query) []usage.Interval {
+	var all []gap
 	for _, x := range r.runs {
-		of := r.gapsOf(x)
-		if x != r.self {
-			lastHeard = max(lastHeard, x.Seen)
+		for _, g := range r.gapsOf(x) {
+			if g.Reason != usage.Silent || q.Await || !r.undecided(x) {
+				all = append(all, g)
+			}
 		}
-		if slices.ContainsFunc(of, func(g usage.Interval) bool { return g.Reason == usage.Crash && g.To == 0 }) {
-			silent = max(silent, x.Seen)
-		}
-		all = append(all, of...)
-	}
-	if silent != 0 && lastHeard-silent < briefly && len(r.Peers()) == 0 {
-		all = append(all, usage.Interval{Reason: usage.Isolated, From: silent - lag, Node: r.self.ID})
-	}
-	for _, o := range r.facts.Omitted {
-		if o.Name == "" || o.Name == q.Limit {
-			all = append(all, usage.Interval{Reason: usage.Reason(o.Reason), From: o.From, To: o.To})
+		if g, ok := r.pendingOf(x, q); ok {
+			all = append(all, g)
 		}
 	}
-	if end := r.facts.Discarded[q.Limit]; q.Ended != 0 && end >= q.Ended {
-		all = append(all, usage.Interval{Reason: usage.NotKept, To: end})
+	slices.SortFunc(all, func(a, b gap) int { return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.subject, b.subject)) })
+	all = append(all, r.omissionsOf(q.Limit, all)...)
+	for _, a := range r.facts.Abandoned {
+		if a.Name == q.Limit {
+			all = append(all, r.gapOfAbandoned(a))
+		}
 	}
-	return all
+	all = r.sinceCreation(q.Limit, all)
+	if g := r.discardOf(q.Limit); q.Ended != 0 && g.To >= q.Ended && !r.isFuture(g.To) {
+		all = append(all, g)
+	}
+	shown := r.show(all)
+	isOpen := func(in usage.Interval) bool { return in.Reason == usage.Silent && in.Accepted.At == 0 }
+	if at := slices.IndexFunc(shown, isOpen); at >= 0 && !r.hasPeers() { // it may be this node that is cut off
+		shown = append(shown, usage.Interval{Reason: usage.Isolated, From: shown[at].From, Node: r.self.ID})
+	}
+	return shown
 }
 
-// Recovered reports whether the disk of a run has been read, and was up to date.
-func (r *Register) Recovered(boot uint64) bool {
-	return r.runs[boot] != nil && r.runs[boot].recovered()
+// Lost reports whether the usage of a run is missing, and no operator has accepted that. It is, for a run without a record.
+func (r *Register) Lost(boot uint64) bool {
+	x := r.runs[boot]
+	return x == nil || slices.ContainsFunc(r.gapsOf(x), func(g gap) bool { return g.Reason == usage.Lost && r.acceptanceOf(g) == nil })
 }
 
-// Current reports whether each living run has sent its status since a time, and has nothing pending.
-func (r *Register) Current(since int64) bool {
+// Current reports whether each live run has sent its status since a report began and has nothing pending, and whether the fate of the
+// others is known.
+func (r *Register) Current(q Query) bool {
 	for _, x := range r.runs {
-		if r.live(x) && (x.Pending || x != r.self && x.heard < since) {
+		_, pending := r.pendingOf(x, q)
+		unheard := x != r.self && x.heard <= int64(q.Since)
+		if r.undecided(x) || r.live(x) && (pending || unheard) {
 			return false
 		}
 	}
 	return true
 }
 
-// Settled reports whether no run is expected to bring usage that its owner lacks. Sure is false if a node has only refused
-// connections and been replaced under another id, so that it may still be deciding behind a firewall.
+// Settled reports whether no run is expected to bring usage that its owner lacks. Sure is false if a node has crashed and been
+// replaced under another id, since its disk may still return.
 func (r *Register) Settled() (settled, sure bool) {
+	alone, newest := !r.hasPeers(), r.newestNode()
 	sure = true
-	newest := int64(0)
-	alone := len(r.Peers()) == 0
 	for _, x := range r.runs {
-		if r.predecessor(x) == nil { // a node that restarts replaces no other
-			newest = max(newest, x.Began)
-		}
-	}
-	for _, x := range r.runs {
-		if r.self.Seen-x.Seen > awaited && (!alone || x.ID == r.self.ID) || !x.Pending && r.live(x) {
+		if r.self.Seen-x.Seen > awaited && (!alone || x.ID == r.self.ID) {
 			continue
 		}
+		if r.live(x) && x.Pending {
+			return false, false
+		}
 		for _, g := range r.gapsOf(x) {
-			ended := x.Stopped || r.restarted(x) != 0
-			if g.To == 0 || g.Reason == usage.Lost || !ended && newest < x.Gone {
+			ended := r.live(x) || x.Stopped || r.successor(x) != nil
+			if g.To == 0 || g.Reason == usage.Lost && !r.live(x) || !ended && newest < x.Gone {
 				return false, false
 			}
 			sure = sure && ended
 		}
 	}
 	return true, sure
+}
+
+// newestNode returns when the last node with a new id has begun. One that restarts replaces no other.
+func (r *Register) newestNode() (newest int64) {
+	first := map[string]int64{}
+	for _, x := range r.runs {
+		first[x.ID] = earliest(first[x.ID], x.Began)
+	}
+	for _, began := range first {
+		newest = max(newest, began)
+	}
+	return newest
 }

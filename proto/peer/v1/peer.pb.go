@@ -1386,8 +1386,10 @@ type Note struct {
 	// there. Older nodes send neither.
 	ClockUnixNs   int64  `protobuf:"fixed64,15,opt,name=clock_unix_ns,json=clockUnixNs,proto3" json:"clock_unix_ns,omitempty"`
 	LatestUnixNs  int64  `protobuf:"fixed64,16,opt,name=latest_unix_ns,json=latestUnixNs,proto3" json:"latest_unix_ns,omitempty"`
-	Gaps          []byte `protobuf:"bytes,17,opt,name=gaps,proto3" json:"gaps,omitempty"`         // changes of the register of gaps in usage reports, as JSON
-	Replica       uint64 `protobuf:"fixed64,18,opt,name=replica,proto3" json:"replica,omitempty"` // with drop: see ownership.Drop; older nodes send none
+	Gaps          []byte `protobuf:"bytes,17,opt,name=gaps,proto3" json:"gaps,omitempty"`                                        // changes of the register of gaps in usage reports, as JSON
+	Replica       uint64 `protobuf:"fixed64,18,opt,name=replica,proto3" json:"replica,omitempty"`                                // with drop: see ownership.Drop; older nodes send none
+	CorrectionNs  int64  `protobuf:"zigzag64,19,opt,name=correction_ns,json=correctionNs,proto3" json:"correction_ns,omitempty"` // how far clock_unix_ns is ahead of the time by which the sender decides
+	Trust         uint32 `protobuf:"varint,20,opt,name=trust,proto3" json:"trust,omitempty"`                                     // of that time: see package node/internal/clocks; older nodes send neither
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1570,6 +1572,20 @@ func (x *Note) GetGaps() []byte {
 func (x *Note) GetReplica() uint64 {
 	if x != nil {
 		return x.Replica
+	}
+	return 0
+}
+
+func (x *Note) GetCorrectionNs() int64 {
+	if x != nil {
+		return x.CorrectionNs
+	}
+	return 0
+}
+
+func (x *Note) GetTrust() uint32 {
+	if x != nil {
+		return x.Trust
 	}
 	return 0
 }
@@ -2770,7 +2786,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05moved\x18\x03 \x01(\v2\x18.tokenring.peer.v1.EpochR\x05moved\x12&\n" +
 	"\x0fbelow_min_nodes\x18\x04 \x01(\bR\rbelowMinNodes\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x1c\n" +
-	"\texhausted\x18\x06 \x01(\bR\texhausted\"\xbf\x06\n" +
+	"\texhausted\x18\x06 \x01(\bR\texhausted\"\xfa\x06\n" +
 	"\x04Note\x129\n" +
 	"\bgreeting\x18\x02 \x01(\v2\x1b.tokenring.peer.v1.GreetingH\x00R\bgreeting\x129\n" +
 	"\bannounce\x18\x03 \x01(\v2\x1b.tokenring.peer.v1.AnnounceH\x00R\bannounce\x12-\n" +
@@ -2789,7 +2805,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\rclock_unix_ns\x18\x0f \x01(\x10R\vclockUnixNs\x12$\n" +
 	"\x0elatest_unix_ns\x18\x10 \x01(\x10R\flatestUnixNs\x12\x12\n" +
 	"\x04gaps\x18\x11 \x01(\fR\x04gaps\x12\x18\n" +
-	"\areplica\x18\x12 \x01(\x06R\areplicaB\x06\n" +
+	"\areplica\x18\x12 \x01(\x06R\areplica\x12#\n" +
+	"\rcorrection_ns\x18\x13 \x01(\x12R\fcorrectionNs\x12\x14\n" +
+	"\x05trust\x18\x14 \x01(\rR\x05trustB\x06\n" +
 	"\x04kind\"\x85\x01\n" +
 	"\x05Heard\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x12\n" +

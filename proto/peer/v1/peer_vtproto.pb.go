@@ -1534,6 +1534,20 @@ func (m *Note) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i -= size
 	}
+	if m.Trust != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Trust))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa0
+	}
+	if m.CorrectionNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64((uint64(m.CorrectionNs)<<1)^uint64((m.CorrectionNs>>63))))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.Replica != 0 {
 		i -= 8
 		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Replica))
@@ -3761,6 +3775,12 @@ func (m *Note) SizeVT() (n int) {
 	}
 	if m.Replica != 0 {
 		n += 10
+	}
+	if m.CorrectionNs != 0 {
+		n += 2 + protohelpers.SizeOfZigzag(uint64(m.CorrectionNs))
+	}
+	if m.Trust != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Trust))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9303,6 +9323,46 @@ func (m *Note) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Replica = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 19:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CorrectionNs", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			v = (v >> 1) ^ uint64((int64(v&1)<<63)>>63)
+			m.CorrectionNs = int64(v)
+		case 20:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Trust", wireType)
+			}
+			m.Trust = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Trust |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -154,6 +154,12 @@ func usage(a *node.Answer) string {
 	return fmt.Sprintf("used %d of %d", max(a.Used, a.Burst-a.Remaining), a.Burst)
 }
 
+// GapAccepted records that an operator has accepted a gap in usage reports, which has a cause such as "lost".
+func (l Log) GapAccepted(id, cause, node string, from, to time.Time, reason string) {
+	l.write(slog.LevelInfo, "gap.accept", slog.String("gap", id), slog.String("cause", cause), optional("node", node),
+		slog.Time("from", from), slog.Time("to", to), slog.String("reason", reason))
+}
+
 // KeysChanged records a change of the gossip keyring, by the names of its keys.
 func (l Log) KeysChanged(change members.KeyChange, before, after []string) {
 	l.change(slog.LevelInfo, "keyring."+string(change), "", "", strings.Join(before, ","), strings.Join(after, ","))

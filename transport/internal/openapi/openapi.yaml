@@ -636,6 +636,42 @@ paths:
           description: A page, which may be empty and still be followed by another.
           content: {application/json: {schema: {$ref: "#/components/schemas/UsagePage"}}}
 
+  /v1/gaps:
+    servers: *admin
+    get:
+      <<: *adminOperation
+      operationId: listGaps
+      summary: List the gaps that make a usage report incomplete
+      responses:
+        <<: *lookupErrors
+        "200":
+          description: The gaps that nobody has accepted, the oldest first.
+          content: {application/json: {schema: {$ref: "#/components/schemas/GapList"}}}
+
+  /v1/gaps/{id}/accepted:
+    servers: *admin
+    parameters: [{name: id, in: path, required: true, description: The `id` of an open gap., schema: {type: string}}]
+    put:
+      <<: *adminOperation
+      operationId: acceptGap
+      summary: Let usage reports count as complete in spite of a gap
+      description: Needs the admin permission, and is audited. Accepting a gap again changes nothing.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [reason]
+              properties:
+                reason: {type: string, maxLength: 256, description: One line that says why.}
+      responses:
+        <<: *lookupErrors
+        "200":
+          description: The gap as reports now list it.
+          content: {application/json: {schema: {$ref: "#/components/schemas/UsageInterval"}}}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
   /v1/top:
     servers: *admin
     get:
@@ -1785,19 +1821,37 @@ components:
       type: object
       required: [reason, message]
       properties:
-        reason: {type: string, enum: [unreachable, below_min_nodes, old_version, evicted, lost, period_ended, not_kept, earlier_page, full, pending, isolated]}
+        reason: {type: string, enum: [unreachable, below_min_nodes, old_version, evicted, lost, period_ended, not_kept, earlier_page, full, pending, isolated, silent]}
         node: {type: string, description: ID of the node concerned.}
         partitions: {type: integer, description: How many partitions of this page were not read.}
         message: {type: string}
     UsageInterval:
       type: object
       required: [reason, from, to, partitions]
-      properties:
+      properties: &interval
         reason: {type: string, description: "`crash`, which leaves the report complete, or a reason of `incomplete`."}
         from: {type: string, format: date-time}
         to: {type: string, format: date-time, nullable: true, description: Null if the gap has not ended.}
         partitions: {type: integer, description: "How many partitions the node owned, or all."}
         node: {type: string, description: ID of the node concerned.}
+        id: {type: string, description: "Names a gap that lasts. Absent for a crash, and for a failure of the export itself."}
+        accepted: {type: boolean, description: "An operator has accepted it, so it leaves the report complete."}
+        accepted_at: {type: string, format: date-time}
+        accepted_by: {type: string, description: Name of the operator's token.}
+        accepted_for: {type: string, description: The operator's reason.}
+    GapList:
+      type: object
+      required: [gaps]
+      properties:
+        gaps: {type: array, items: {$ref: "#/components/schemas/OpenGap"}}
+    OpenGap:
+      type: object
+      required: [id, reason, from, to, partitions, limits, message, remedy]
+      properties:
+        <<: *interval
+        limits: {type: array, description: The limits whose reports it makes incomplete., items: {type: string}}
+        message: {type: string, description: What is in doubt.}
+        remedy: {type: string, description: What would close the gap.}
     CheckHistory:
       type: object
       description: Checks per step. A series is null if there were no checks. A check of several limits counts under each, and once in the total.

@@ -142,6 +142,7 @@ func (m *Mesh) open(ctx context.Context, x *member) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.reached(x, false)
 	var g greeted
 	if err := within(ctx, tcp, func() (err error) {
 		g.Conn, g.relays, err = m.config.Greet(tcp, x.Boot)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"time"
@@ -117,6 +118,9 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 
 	context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
 	err := m.read(x, l, conn, c, dialed)
+	if errors.Is(err, io.EOF) {
+		m.reached(x, true)
+	}
 
 	m.mu.Lock()
 	if *field == l {
@@ -126,6 +130,12 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	m.mu.Unlock()
 	l.end()
 	return err
+}
+
+func (m *Mesh) reached(x *member, closed bool) {
+	if m.config.Reached != nil {
+		m.config.Reached(x.Boot, closed)
+	}
 }
 
 // beat sends heartbeats on the links that this node has opened, for as long as it has members. All links beat at the same

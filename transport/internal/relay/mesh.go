@@ -38,7 +38,10 @@ type Config struct {
 	Reconnect func(ctx context.Context, boot uint64, broken bool)
 	// Prober does the handshake on a new connection to the peer port of a boot. It returns a function that sends a probe, which
 	// changes nothing there, and waits for the response. A large probe and its response span several packets.
-	Prober  func(conn net.Conn, boot uint64) (probe func(large bool) error, err error)
+	Prober func(conn net.Conn, boot uint64) (probe func(large bool) error, err error)
+	// Reached is called when the machine of a member has closed a link in order, or else has accepted a connection. A
+	// firewall does neither, and the machine of a process that has crashed or stalls does. It may be nil.
+	Reached func(boot uint64, closed bool)
 	Timeout time.Duration // of a forwarded check
 	Logger  *slog.Logger
 }

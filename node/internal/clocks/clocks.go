@@ -1,0 +1,76 @@
+// Package clocks decides what time it is in a cluster. Periods, locks and the expiry of billed usage follow the wall clock, which
+// one machine may have wrong, so every message between nodes carries the time of its sender.
+//
+// If most machines agree, their median counts. Otherwise, as between two nodes or at the first message of a join, a median would
+// be a guess. The time that has the best claim counts then, so a newcomer cannot move the time of a running cluster.
+package clocks
+
+import (
+	"slices"
+	"time"
+)
+
+// Tolerance is how far apart two clocks may be and still agree.
+const Tolerance = 10 * time.Second
+
+// Agree reports whether two readings are of the same time.
+func Agree(a, b time.Duration) bool { return (a - b).Abs() <= Tolerance }
+
+// Trust ranks the corrected times of nodes. It is sent to other nodes, so its values are fixed.
+type Trust uint8
+
+// The ranks.
+const (
+	Unproven  Trust = iota // only the machine says so; also the rank of releases that send none
+	InUse                  // usage has been counted by this time
+	Confirmed              // most machines of a cluster have agreed on it
+)
+
+// A Reading has the clocks of one node, each as its distance from the monotonic clock of the reader. So readings that were taken at
+// different moments can be compared.
+type Reading struct {
+	Machine   time.Duration
+	Corrected time.Duration // by which the node decides
+	Trust     Trust
+}
+
+// Choose returns the time by which a node should decide, in a cluster of so many nodes. It may not have heard from all.
+func Choose(own Reading, peers []Reading, nodes int) (time.Duration, Trust) {
+	if median, ok := majority(append([]Reading{own}, peers...), nodes); ok {
+		return median, Confirmed
+	}
+	best := own
+	for _, p := range peers {
+		if p.outranks(best) {
+			best = p
+		}
+	}
+	return best.Corrected, best.Trust
+}
+
+// majority returns the median of the machines, if most nodes agree with it.
+func majority(all []Reading, nodes int) (median time.Duration, ok bool) {
+	machines := make([]time.Duration, len(all))
+	for i, r := range all {
+		machines[i] = r.Machine
+	}
+	slices.Sort(machines)
+	median = machines[(len(machines)-1)/2]
+	agreeing := slices.DeleteFunc(machines, func(t time.Duration) bool { return !Agree(t, median) })
+	return median, len(agreeing) > max(len(all), nodes, 2)/2
+}
+
+// outranks prefers the earlier of two equal claims, since a period then ends late instead of twice. Times that agree are not told
+// apart: each message is late by its transit, so nodes that followed each other would drift backwards.
+func (r Reading) outranks(other Reading) bool {
+	if r.Trust != other.Trust {
+		return r.Trust > other.Trust
+	}
+	return r.Corrected < other.Corrected-Tolerance
+}
+
+// Outvoted reports whether a node that goes from one time to another was ahead by itself. If all clocks were set back instead, no
+// peer is there before the first node.
+func Outvoted(from, to time.Duration, peers []Reading) bool {
+	return to < from-Tolerance && slices.ContainsFunc(peers, func(p Reading) bool { return Agree(p.Corrected, to) })
+}

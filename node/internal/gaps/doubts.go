@@ -1,0 +1,115 @@
+package gaps
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/dedup"
+	"github.com/tokenring/tokenring/node/usage"
+)
+
+// This file judges billed operations that were sent without a response. They are repeated for as long as their receiver may
+// return. If it has failed instead, its own gap covers those that were in flight then.
+
+// DoubtOf returns the doubt about operations that this node has sent to a run since a date.
+func (r *Register) DoubtOf(receiver uint64, from int64) Doubt {
+	d := Doubt{Receiver: receiver, From: from, Age: r.date() - from}
+	if x := r.runs[receiver]; x != nil {
+		d.From -= x.skew
+	}
+	return d
+}
+
+// An abandoned has the operations of one limit that were given up while in doubt at one run. They are judged anew with each
+// query, since a run that seemed to have crashed may return.
+type abandoned struct {
+	Doubt
+	Name string `json:"n"`
+	To   int64  `json:"t"`
+}
+
+// Abandon records that operations in doubt were given up.
+func (r *Register) Abandon(o bucket.Omission) {
+	from := r.DoubtOf(o.Receiver, o.From).From
+	r.abandon(abandoned{Doubt{Receiver: o.Receiver, From: from}, o.Name, from + o.To - o.From})
+}
+
+func (r *Register) abandon(a abandoned) {
+	if r.runs[a.Receiver] == nil { // of an older release, whose end is not on record
+		r.Omit(bucket.Omission{Name: a.Name, Reason: string(usage.Crash), From: a.From, To: a.To})
+		return
+	}
+	all := r.facts.Abandoned
+	at := slices.IndexFunc(all, func(b abandoned) bool { return b.Receiver == a.Receiver && b.Name == a.Name })
+	switch {
+	case at < 0:
+		r.facts.Abandoned = append(all, a)
+	case a.From < all[at].From || a.To > all[at].To:
+		all[at].From, all[at].To = min(all[at].From, a.From), max(all[at].To, a.To)
+	default:
+		return
+	}
+	r.touchFacts()
+}
+
+func (r *Register) gapOfAbandoned(a abandoned) gap {
+	x := r.runs[a.Receiver]
+	in := usage.Interval{Reason: usage.Lost, From: a.From, To: a.To, Node: x.ID, Partitions: x.Partitions}
+	if r.wasInFlight(a.Doubt) {
+		in.Reason = usage.Crash
+	}
+	return gap{Interval: in, subject: fmt.Sprint("doubt ", a.Receiver, " ", a.Name)}
+}
+
+// wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
+func (r *Register) wasInFlight(d Doubt) bool {
+	x := r.runs[d.Receiver]
+	return x == nil || !r.live(x) && !x.Stopped && d.From >= x.Seen-lag
+}
+
+// DoubtFor returns up to which age operations should be repeated to a run.
+// isMember says whether this node still tries to reach it.
+func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
+	x := r.runs[boot]
+	switch {
+	case x == nil && !isMember:
+		return 0
+	case x == nil:
+		return dedup.DoubtFor
+	case !x.connected && r.isOver(x):
+		return 0
+	case x.Up == 0:
+		return dedup.OlderBilledDoubtFor
+	}
+	return dedup.BilledDoubtFor
+}
+
+// isOver reports whether a run is known to have ended, or an operator has said so.
+func (r *Register) isOver(x *run) bool {
+	return r.end(x) != 0 || slices.ContainsFunc(r.gapsOf(x), func(g gap) bool { return g.To == 0 && r.acceptanceOf(g) != nil })
+}
+
+// LeavesDoubts reports whether this run, if it ended now, would leave a gap for operations in doubt.
+func (r *Register) LeavesDoubts() bool {
+	return slices.ContainsFunc(r.self.Doubts, func(d Doubt) bool { return !r.wasInFlight(d) })
+}
+
+// AllStopped reports whether no other run that this one hears from takes checks.
+func (r *Register) AllStopped() bool { return !r.hasPeers() }
+
+// MayStop reports whether this run can end without leaving others in doubt, by their statuses since a monotonic time. If the whole
+// cluster stops, they must have stopped too, so that each saves how the others have ended.
+func (r *Register) MayStop(since time.Duration, together bool) bool {
+	for _, x := range r.runs {
+		if !x.connected || x.Up == 0 {
+			continue
+		}
+		awaitsThis := slices.ContainsFunc(x.Doubts, func(d Doubt) bool { return d.Receiver == r.self.Boot })
+		if awaitsThis || !x.Stopped && (together || x.heard < int64(since)) {
+			return false
+		}
+	}
+	return true
+}

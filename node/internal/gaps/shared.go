@@ -1,0 +1,239 @@
+package gaps
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/usage"
+)
+
+// Shared is the register of Redis mode. Buckets outlive the nodes there, so a run can only take with it what it owes. It is a
+// state-based CRDT too: Redis stores it, and nodes send it to each other while that fails. Its dates are by the clock of Redis.
+type Shared struct {
+	register *Register // has the omissions and acceptances
+	runs     map[uint64]debtor
+	self     debtor
+	ahead    int64                    // how far the clock of Redis is ahead of the machine's, in nanoseconds
+	began    time.Time                // by the machine's clock
+	recorded map[bucket.Omission]bool // the drops of the last Update, which keep the dates that they got first
+}
+
+// A debtor is the status of a run in Redis mode.
+type debtor struct {
+	Boot    uint64           `json:"b"`
+	ID      string           `json:"i"`
+	Serial  uint64           `json:"n"` // orders its statuses
+	Began   int64            `json:"a"`
+	Seen    int64            `json:"t"`
+	Owed    map[string]int64 `json:"o,omitempty"` // by limit, the date of the oldest billed operation
+	Blind   bool             `json:"u,omitempty"` // it began during an outage of Redis
+	Stopped bool             `json:"s,omitempty"`
+}
+
+// A sharedMessage is stored in Redis, so a later release may only add fields.
+type sharedMessage struct {
+	Runs  []debtor `json:"runs"`
+	Facts facts    `json:"facts"`
+}
+
+const (
+	// maxDebtors bounds the register. Runs that have ended stay until then, so that no earlier status of theirs comes back.
+	maxDebtors = 256
+	// refreshAfter is the age at which a status without debts is renewed. It dates the gap of Succeed.
+	refreshAfter = int64(time.Minute)
+	// clockSlack is how far the clock of Redis may differ from its estimate. Without it, dates would move with each round trip.
+	clockSlack = int64(250 * time.Millisecond)
+)
+
+// NewShared returns the register of a run that begins now. The run is on record from its first Update.
+func NewShared(id string, boot uint64, now func() time.Time) *Shared {
+	s := &Shared{runs: map[uint64]debtor{}, self: debtor{Boot: boot, ID: id}, began: now()}
+	s.register = New(id, boot, func() int64 { return now().UnixNano() + s.ahead }, func() time.Duration { return 0 })
+	return s
+}
+
+// SetClock takes a time that Redis has read between two times of this machine.
+func (s *Shared) SetClock(remote, sent, received time.Time) {
+	least, most := int64(remote.Sub(received)), int64(remote.Sub(sent))
+	if s.ahead < least-clockSlack || s.ahead > most+clockSlack {
+		s.ahead = (least + most) / 2
+	}
+}
+
+// Update takes the result of Node.Unbilled. It renews the status of this run if that is urgent or due, and reports whether the run
+// owes usage, or did so in its last status.
+func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
+	owed, recorded := map[string]int64{}, map[bucket.Omission]bool{}
+	for _, o := range unbilled {
+		if o.To == 0 {
+			owed[o.Name] = earliest(owed[o.Name], o.From+s.ahead)
+			continue
+		}
+		if !s.recorded[o] {
+			s.register.omit(omission{o.Name, o.Reason, o.From + s.ahead, o.To + s.ahead})
+		}
+		recorded[o] = true
+	}
+	s.recorded = recorded
+	now := s.register.date()
+	owing = len(owed) > 0 || len(s.self.Owed) > 0
+	if urgent || owing || now-s.self.Seen > refreshAfter {
+		s.self.Serial++
+		s.self.Began, s.self.Seen, s.self.Owed = s.began.UnixNano()+s.ahead, now, owed
+		s.add(s.self)
+	}
+	return owing
+}
+
+// Stop makes the next urgent Update the last word of this run: what it owes then is lost.
+func (s *Shared) Stop() { s.self.Stopped = true }
+
+// BeginBlind records that Redis has failed before this run has first written to it.
+func (s *Shared) BeginBlind() { s.self.Blind = true }
+
+// Succeed judges the last run of this node. Call it once, when this run has first written to Redis. If that one has ended without
+// a word, Redis was away at the restart, and no other node has lived through it, then it may have owed usage of any billed limit.
+func (s *Shared) Succeed(billed []string) {
+	if !s.self.Blind {
+		return
+	}
+	for _, z := range s.runs {
+		isWitness := z.ID != s.self.ID && !z.Blind && z.Began < s.self.Began && z.Seen >= s.self.Began
+		if isWitness {
+			return
+		}
+	}
+	for _, x := range s.runs {
+		if x.Stopped || s.successor(x).Boot != s.self.Boot {
+			continue
+		}
+		for _, name := range billed {
+			s.register.omit(omission{name, string(usage.Silent), x.Seen, s.self.Began})
+		}
+	}
+}
+
+// successor returns the next run of the same node, or the zero debtor.
+func (s *Shared) successor(x debtor) (next debtor) {
+	for _, y := range s.runs {
+		follows := y.ID == x.ID && y.Boot != x.Boot && y.Began > x.Seen
+		if follows && (next.Boot == 0 || y.Began < next.Began) {
+			next = y
+		}
+	}
+	return next
+}
+
+func (s *Shared) add(x debtor) {
+	if x.Serial <= s.runs[x.Boot].Serial {
+		return
+	}
+	s.runs[x.Boot] = x
+	s.register.version++
+	if len(s.runs) <= maxDebtors {
+		return
+	}
+	oldest := s.byAge()[0]
+	for name := range oldest.Owed {
+		if g := s.debtOf(oldest, name); s.register.acceptanceOf(g) == nil {
+			s.register.omit(omission{name, string(usage.Lost), g.From, cmp.Or(g.To, oldest.Seen+lag)})
+		}
+	}
+	delete(s.runs, oldest.Boot)
+}
+
+func (s *Shared) byAge() []debtor {
+	return slices.SortedFunc(maps.Values(s.runs), func(a, b debtor) int { return cmp.Or(cmp.Compare(a.Seen, b.Seen), cmp.Compare(a.Boot, b.Boot)) })
+}
+
+// Encode returns the register for other nodes. It leaves out runs without debts that were last seen long ago.
+func (s *Shared) Encode() []byte {
+	horizon := s.register.date() - awaited
+	return s.encode(slices.DeleteFunc(s.byAge(), func(x debtor) bool { return len(x.Owed) == 0 && x.Seen < horizon }))
+}
+
+func (s *Shared) encode(runs []debtor) []byte {
+	data, _ := json.Marshal(sharedMessage{runs, s.register.facts}) // cannot fail for this type
+	return data
+}
+
+// Merge adds what another node has encoded, or Redis has stored. Empty data adds nothing.
+func (s *Shared) Merge(data []byte) error {
+	var m sharedMessage
+	if err := json.Unmarshal(data, &m); err != nil && len(data) > 0 {
+		return fmt.Errorf("read the record of gaps: %w", err)
+	}
+	s.register.mergeFacts(&m.Facts, anyDate)
+	for _, x := range m.Runs {
+		s.add(x)
+	}
+	return nil
+}
+
+// Version changes with the register.
+func (s *Shared) Version() Version { return s.register.version }
+
+// Amend returns what should replace the record in Redis, or nil if that lacks nothing. The record has been merged.
+func (s *Shared) Amend(stored []byte) []byte {
+	all := s.encode(s.byAge())
+	other := NewShared("", 0, time.Now)
+	_ = other.Merge(stored) // it was read before
+	before := other.Version()
+	_ = other.Merge(all) // it was just encoded
+	if other.Version() == before {
+		return nil
+	}
+	return all
+}
+
+// debtOf returns the gap for what a run owes to a limit.
+func (s *Shared) debtOf(x debtor, limit string) gap {
+	g := gap{Interval: usage.Interval{Reason: usage.Lost, From: x.Owed[limit], Node: x.ID}, subject: fmt.Sprint("owed ", x.Boot, " ", x.Serial, " ", limit)}
+	g.ofRun = true
+	switch next := s.successor(x); {
+	case x.Stopped:
+		g.To = x.Seen
+	case next.Boot != 0:
+		g.To = next.Began
+	case x.Boot != s.self.Boot && s.register.date()-x.Seen > briefly:
+		g.Reason = usage.Silent
+	default:
+		g.Reason, g.subject = usage.Pending, fmt.Sprint("pending ", x.Boot, " ", limit)
+	}
+	return g
+}
+
+// debts returns the gaps for what runs owe to a limit, or to any for "".
+func (s *Shared) debts(limit string) (all []gap) {
+	for _, x := range s.runs {
+		for name := range x.Owed {
+			if limit == "" || name == limit {
+				all = append(all, s.debtOf(x, name))
+			}
+		}
+	}
+	return all
+}
+
+// Gaps returns what the reports of a limit may lack, or for "" only the debts of all limits. Usage is pending only if it was owed
+// by a time of this machine.
+func (s *Shared) Gaps(limit string, owedBy time.Time) []usage.Interval {
+	all := slices.DeleteFunc(s.debts(limit), func(g gap) bool { return g.Reason == usage.Pending && g.From > owedBy.UnixNano()+s.ahead+clockSlack })
+	return s.register.show(append(all, s.register.omissionsOf(limit, nil)...))
+}
+
+// Runs reports whether a run is on record, and has not stopped. Those of earlier releases are never on record.
+func (s *Shared) Runs(boot uint64) bool {
+	x, known := s.runs[boot]
+	return known && !x.Stopped
+}
+
+// Accept is [Register.Accept].
+func (s *Shared) Accept(id, by, reason string) (usage.Interval, error) {
+	return s.register.acceptAmong(append(s.debts(""), s.register.everyGap()...), id, by, reason)
+}

@@ -1,0 +1,93 @@
+package gaps
+
+import (
+	"slices"
+	"time"
+)
+
+// This file records what this node sees of the end of other runs.
+//
+// A port that refuses connections does not prove a crash, since a firewall can refuse them while the node goes on deciding. But a
+// firewall neither closes a connection in order nor accepts a new one. So a crash is witnessed if the machine has done one of these
+// up to the refusal.
+
+// overtaking is how much later than an event on one connection a status can arrive on another.
+const overtaking = int64(500 * time.Millisecond)
+
+// heardFrom records that a status has arrived on the stream of its run.
+func (r *Register) heardFrom(x *run, status moment) {
+	now := r.up()
+	if x.heard == 0 || now-status.up < x.transit {
+		x.transit = now - status.up
+	}
+	x.made = now - overtaking
+	if status.up != 0 {
+		x.made = max(x.made, status.up+x.transit)
+	}
+	x.connected, x.heard, x.refused = true, now, 0
+	x.direct, x.skew = status, r.date()-status.date
+}
+
+// Disconnected says that the stream from a run has ended.
+func (r *Register) Disconnected(boot uint64) {
+	if x := r.runs[boot]; x != nil {
+		x.connected, x.lost = false, r.up()
+		r.touch(x)
+	}
+}
+
+// Reached says that the machine of a run has closed a connection in order, or else has accepted one.
+func (r *Register) Reached(boot uint64, closed bool) {
+	x := r.runs[boot]
+	if x == nil {
+		return
+	}
+	wasOutOfSight := r.up()-max(x.heard, x.reached) > lag
+	isStalled := x.refused == 0 && r.up()-x.heard > overtaking // otherwise an accepted connection says nothing of a crash
+	if !wasOutOfSight && (closed || isStalled) {
+		x.reached = r.up()
+		r.witness(x)
+	}
+}
+
+// Refused says that the port of a run refuses connections, or that another run responds there.
+func (r *Register) Refused(boot uint64) {
+	if x := r.runs[boot]; x != nil && x.refused == 0 {
+		x.refused = r.up()
+		r.witness(x)
+	}
+}
+
+// witness records a crash, if this node has seen all of it.
+func (r *Register) witness(x *run) {
+	if x.Gone != 0 || x.heard == 0 || x.refused == 0 || x.reached == 0 {
+		return
+	}
+	silence := max(x.refused-x.heard, 0)
+	inSight := x.reached >= x.made && x.refused-max(x.heard, x.reached) <= lag
+	if inSight && silence <= briefly {
+		x.Gone = max(x.direct.date+silence, x.Seen)
+		r.touch(x)
+	}
+}
+
+// Expose says that a partition of a run was taken over without a complete replica.
+func (r *Register) Expose(boot uint64) {
+	if x := r.runs[boot]; x != nil && !x.Exposed {
+		x.Exposed = true
+		r.touch(x)
+	}
+}
+
+// TakeOver says that the status and the disk of this node answer for all replicas that it had of the runs that were gone by a
+// monotonic time.
+func (r *Register) TakeOver(by time.Duration) {
+	for _, x := range r.runs {
+		at := slices.Index(x.Backers, r.self.Boot)
+		goneBy := !x.connected && x.lost != 0 && x.lost <= int64(by)
+		if at >= 0 && goneBy && x.reaches(x.direct) {
+			x.Backers = slices.Delete(x.Backers, at, at+1)
+			r.touch(x)
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// An OpenGap makes some report incomplete until it is repaired, an operator accepts it, or its periods are no longer kept.
+type OpenGap struct {
+	Interval
+	Limits          []string // whose reports it spoils, sorted
+	Message, Remedy string
+}
+
+// The errors of Accept.
+var (
+	ErrNoGap    = errors.New("there is no such gap: expected an id that the list of gaps has now")
+	ErrNotFinal = errors.New("the gap cannot be accepted, since its usage may still arrive: expected one that is silent, lost, full, evicted or not_kept")
+	ErrNotSaved = errors.New("the gap is accepted, but that may not outlast a restart")
+)
+
+// maxReasonBytes bounds the reason of an acceptance, which every node keeps.
+const maxReasonBytes = 256
+
+// A quotaIndex has the result of quotasOf for each limit with reports. That takes a pass over all overrides.
+type quotaIndex struct {
+	of     *limits.Set
+	quotas map[string][]bucket.Limit
+}
+
+func (l *Lister) index() *quotaIndex {
+	set := l.config.Limits()
+	if known := l.quotas.Load(); known != nil && known.of == set {
+		return known
+	}
+	x := &quotaIndex{set, map[string][]bucket.Limit{}}
+	for name := range set.Names() {
+		if set.Resolve(name, "") == nil {
+			continue
+		}
+		if quotas := quotasOf(set, name); len(quotas) > 0 {
+			x.quotas[name] = quotas
+		}
+	}
+	l.quotas.Store(x)
+	return x
+}
+
+// OpenGaps returns the open gaps of all limits, the oldest first. With await it first waits for news, as a report does.
+func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
+	if l.config.Gaps == nil {
+		return nil
+	}
+	if await {
+		l.config.Gaps(ctx, Scope{Await: true})
+	}
+	x, now, open := l.index(), l.config.Now(), map[string]*OpenGap{}
+	for _, name := range slices.Sorted(maps.Keys(x.quotas)) {
+		for _, w := range x.windows(name, now) {
+			for _, in := range l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended}) {
+				if in.ID != "" && in.spoils() && w.overlaps(in) {
+					open[in.ID] = open[in.ID].with(name, w.clip(in))
+				}
+			}
+		}
+	}
+	var all []OpenGap
+	for _, g := range open {
+		all = append(all, *g)
+	}
+	slices.SortFunc(all, func(a, b OpenGap) int { return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.ID, b.ID)) })
+	return all
+}
+
+// windows returns those of the reports that a limit has now.
+func (x *quotaIndex) windows(name string, now time.Time) []window {
+	q := bucket.UsageQuery{Name: name, Keep: x.of.Resolve(name, "").Limit.Billing().Keep}
+	current, _ := windowOf(x.quotas[name], q, now)
+	q.Previous = true
+	if previous, kept := windowOf(x.quotas[name], q, now); kept {
+		return []window{current, previous}
+	}
+	return []window{current}
+}
+
+// with returns a gap, which may be nil, that also covers a report of a limit.
+func (g *OpenGap) with(limit string, in Interval) *OpenGap {
+	if g == nil {
+		g = &OpenGap{Interval: in, Message: in.message(), Remedy: cmp.Or(explanations[in.Reason].remedy, "Accept the gap.")}
+	}
+	g.From = min(g.From, in.From)
+	g.Limits = slices.Compact(append(g.Limits, limit))
+	return g
+}
+
+// Accept lets reports count as complete in spite of a gap, and returns the gap. By names the operator, and may be "".
+func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, error) {
+	reason = strings.TrimSpace(reason)
+	switch {
+	case reason == "":
+		return Interval{}, errors.New("reason: it is empty: expected why the loss is accepted, for the audit log")
+	case len(reason) > maxReasonBytes:
+		return Interval{}, fmt.Errorf("reason: it has %d bytes: expected at most %d", len(reason), maxReasonBytes)
+	case !utf8.ValidString(reason) || strings.ContainsFunc(reason, unicode.IsControl):
+		return Interval{}, errors.New("reason: expected one line of UTF-8 without control characters")
+	case l.config.Accept == nil:
+		return Interval{}, ErrNoGap
+	}
+	open := l.OpenGaps(ctx, false)
+	at := slices.IndexFunc(open, func(g OpenGap) bool { return g.ID == id })
+	if at >= 0 && (open[at].Reason == Pending || open[at].Reason == Isolated) {
+		return Interval{}, ErrNotFinal
+	}
+	in, err := l.config.Accept(ctx, id, Acceptance{By: by, Reason: reason})
+	if at >= 0 {
+		in.From, in.Partitions = open[at].From, open[at].Partitions
+	}
+	return in, err
+}
