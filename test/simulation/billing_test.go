@@ -17,7 +17,7 @@ type bill struct {
 	edit     int // of the limits at its origin
 	oldest   int // the same, of the node that is furthest behind
 	response node.Answer
-	sentTo   []uint64 // boots of the owners of its partition, as its origin saw them before and after
+	sentTo   []uint64 // boots of the owners of its partition, as its origin saw them while it may have sent the operation
 }
 
 func (a *account) billed() bool { return slices.Contains(billed, a.limit) }
@@ -66,6 +66,9 @@ func (c *cluster) callBilled() {
 				e.response, e.answered, e.busy = answers[i], answered, false
 				e.noteRoute()
 				e.conclude(node.Verdict(answers).Allowed)
+				if e.known == owed {
+					c.ledger.owed = append(c.ledger.owed, e)
+				}
 				c.auditVerdict(e)
 				c.auditDecision(e)
 			}
@@ -74,7 +77,30 @@ func (c *cluster) callBilled() {
 }
 
 func (e *entry) noteRoute() {
-	e.sentTo = append(e.sentTo, e.origin.keeper.Route(ring.Partition(e.limit, e.key)).To)
+	if to := e.origin.keeper.Route(ring.Partition(e.limit, e.key)).To; !slices.Contains(e.sentTo, to) {
+		e.sentTo = append(e.sentTo, to)
+	}
+}
+
+// watchDebts follows the routes of owed operations, and notes which processes others are in doubt about.
+func (c *cluster) watchDebts() {
+	owing := map[*process]bool{}
+	for _, p := range c.running() {
+		for _, o := range p.node.Unbilled() {
+			if o.To != 0 {
+				continue
+			}
+			owing[p] = true
+			at := slices.IndexFunc(c.processes, func(q *process) bool { return q.boot == o.Receiver })
+			if o.InDoubt && at >= 0 && c.processes[at].missesDoubt(time.Unix(0, o.From)) {
+				c.processes[at].doubted = true
+			}
+		}
+	}
+	c.ledger.owed = slices.DeleteFunc(c.ledger.owed, func(e *entry) bool {
+		e.noteRoute()
+		return !owing[e.origin]
+	})
 }
 
 // anyBilled returns the accounts for one check, or none.

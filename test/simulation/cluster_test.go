@@ -209,6 +209,7 @@ func (c *cluster) advance(d time.Duration) {
 		(<-c.ledger.responses)()
 	}
 	c.enterTimed()
+	c.watchDebts()
 	c.watchOwners()
 	c.endPeriod()
 }

@@ -21,6 +21,12 @@ type ending struct {
 	ended    time.Time // zero while it runs
 	crashed  bool
 	indebted bool // it owed billed operations
+	doubted  bool // see missesDoubt
+}
+
+// missesDoubt reports whether a process has ended, and no crash accounts for an operation that has been in doubt at it since a time.
+func (p *process) missesDoubt(since time.Time) bool {
+	return !p.ended.IsZero() && (!p.crashed || p.ended.Sub(since) > unsavedFor)
 }
 
 // noteLoss enters that a fault has destroyed the last copy of an operation, and holds that to the bound of the log.
@@ -150,7 +156,7 @@ func (c *cluster) auditAlarms(gaps []usage.Interval) {
 	for _, g := range gaps {
 		isCause := func(p *process) bool {
 			lostDisk := p.disk == nil || p.diskFailed.Load() || !p.wiped.Before(p.started)
-			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted)
+			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted || p.doubted)
 		}
 		switch {
 		case g.Reason == usage.Crash:

@@ -21,6 +21,7 @@ import (
 type ledger struct {
 	responses chan func() // each enters one response; only the goroutine of the test touches the accounts
 	accounts  []*account
+	owed      []*entry                  // billed ones that their origin may still send
 	prepaid   map[string][]bucket.State // by key, before any refund
 	ended     bool                      // periodEnd has passed
 }
