@@ -185,8 +185,9 @@ func (m *Machine) refused(from uint64, r Refused) {
 			}
 			m.setRole(h.Partition, role, p.epoch, Resumed)
 			p.after = m.now + again
-			if at := p.replicaAt(from); at >= 0 {
-				m.stopReplica(h.Partition, at) // it may have refused because its replica lacks something
+			// It may have refused because its replica lacks something. If it is leaving too, that replica may be the last one.
+			if at := p.replicaAt(from); at >= 0 && m.members[from].State < Leaving {
+				m.stopReplica(h.Partition, at)
 			}
 			m.settle(h.Partition)
 		}

@@ -263,6 +263,13 @@ func (k *Keeper) Reached(boot uint64, closed bool) {
 	k.account.register.Reached(boot, closed)
 }
 
+// Greeted says that a boot has responded on a new connection, which withdraws Reached.
+func (k *Keeper) Greeted(boot uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.account.register.Greeted(boot)
+}
+
 // DoubtFor returns up to which age billed operations that a boot has not responded to should be repeated.
 func (k *Keeper) DoubtFor(boot uint64) time.Duration {
 	k.mu.Lock()

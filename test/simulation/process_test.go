@@ -219,6 +219,7 @@ func (c *cluster) leave(p *process) {
 func (c *cluster) end(p *process, powerLoss bool) {
 	owes := slices.ContainsFunc(p.node.Unbilled(), func(o bucket.Omission) bool { return o.To == 0 })
 	p.ending = ending{ended: time.Now(), crashed: !p.left.Load(), indebted: owes}
+	c.watchDebts()
 	if used := p.disk; used != nil {
 		c.mount(p.machine, c.image(used, powerLoss))
 		defer used.set(false, false)

@@ -10,21 +10,13 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/relay"
 )
 
-// A witness is a [Teller] that tells crashes from firewalls: see relay.Config.Reached.
-type witness interface {
-	Reached(boot uint64, closed bool)
-}
-
 // EnableRelay makes the pool and the server of one node work around broken and slow links, and relay for other nodes. Call it before
 // either is used. The result is for members.Config.Relay, and ends with the pool.
 func EnableRelay(p *Pool, s *Server, log *slog.Logger) *relay.Mesh {
-	var reached func(boot uint64, closed bool)
-	if w, ok := p.config.Teller.(witness); ok {
-		reached = w.Reached
-	}
+	witness, _ := p.config.Teller.(relay.Witness)
 	p.mesh = relay.New(relay.Config{
 		ID: p.config.ID, Boot: p.config.Boot, Dial: p.dialTCP, Greet: p.greetRelay, Reconnect: p.reconnect, Logger: log,
-		Prober: p.prober, Timeout: p.config.Timeout, Reached: reached,
+		Prober: p.prober, Timeout: p.config.Timeout, Witness: witness,
 		ServePeer: func(conn net.Conn) { s.serve(conn, func() { s.serveConn(conn) }) },
 		// A new node that no member has ever reached directly has a wrong address or firewall rule. It must not join, or a
 		// rolling update with that mistake would go on until no node can be reached.

@@ -78,6 +78,8 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 		return 0
 	case x == nil:
 		return dedup.DoubtFor
+	case !x.connected && x.witnessed() && r.successor(x) == nil: // a stall behind a firewall that rejects looks the same
+		return dedup.DoubtFor
 	case !x.connected && r.isOver(x):
 		return 0
 	case x.Up == 0:

@@ -50,6 +50,13 @@ func (r *Register) Reached(boot uint64, closed bool) {
 	}
 }
 
+// Greeted says that a run has responded on a new connection. So it has neither stalled nor crashed when its machine was reached.
+func (r *Register) Greeted(boot uint64) {
+	if x := r.runs[boot]; x != nil {
+		x.reached = 0
+	}
+}
+
 // Refused says that the port of a run refuses connections, or that another run responds there.
 func (r *Register) Refused(boot uint64) {
 	if x := r.runs[boot]; x != nil && x.refused == 0 {

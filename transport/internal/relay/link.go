@@ -119,7 +119,7 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
 	err := m.read(x, l, conn, c, dialed)
 	if errors.Is(err, io.EOF) {
-		m.reached(x, true)
+		m.config.Witness.Reached(x.Boot, true)
 	}
 
 	m.mu.Lock()
@@ -130,12 +130,6 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	m.mu.Unlock()
 	l.end()
 	return err
-}
-
-func (m *Mesh) reached(x *member, closed bool) {
-	if m.config.Reached != nil {
-		m.config.Reached(x.Boot, closed)
-	}
 }
 
 // beat sends heartbeats on the links that this node has opened, for as long as it has members. All links beat at the same

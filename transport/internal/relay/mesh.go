@@ -38,13 +38,25 @@ type Config struct {
 	Reconnect func(ctx context.Context, boot uint64, broken bool)
 	// Prober does the handshake on a new connection to the peer port of a boot. It returns a function that sends a probe, which
 	// changes nothing there, and waits for the response. A large probe and its response span several packets.
-	Prober func(conn net.Conn, boot uint64) (probe func(large bool) error, err error)
-	// Reached is called when the machine of a member has closed a link in order, or else has accepted a connection. A
-	// firewall does neither, and the machine of a process that has crashed or stalls does. It may be nil.
-	Reached func(boot uint64, closed bool)
+	Prober  func(conn net.Conn, boot uint64) (probe func(large bool) error, err error)
+	Witness Witness       // may be nil
 	Timeout time.Duration // of a forwarded check
 	Logger  *slog.Logger
 }
+
+// A Witness tells the crash of a member from a firewall that rejects connections to it.
+type Witness interface {
+	// Reached is called when the machine of a member has closed a link in order, or else has accepted a connection. A firewall does
+	// neither, and the machine of a process that has crashed or stalls does.
+	Reached(boot uint64, closed bool)
+	// Greeted is called when the process has responded on a new connection.
+	Greeted(boot uint64)
+}
+
+type noWitness struct{}
+
+func (noWitness) Reached(uint64, bool) {}
+func (noWitness) Greeted(uint64)       {}
 
 // A Mesh is one node's part of the relay. Its methods may be called concurrently.
 type Mesh struct {
@@ -80,6 +92,9 @@ type member struct {
 
 // New returns a mesh without members.
 func New(c Config) *Mesh {
+	if c.Witness == nil {
+		c.Witness = noWitness{}
+	}
 	m := &Mesh{
 		config: c, members: map[uint64]*member{}, calls: map[uint64]chan net.Conn{},
 		packets: make(chan []byte, queueLength), streams: make(chan net.Conn), rerouted: make(chan string, queueLength),
