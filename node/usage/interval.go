@@ -42,7 +42,7 @@ type Scope struct {
 type GapSource func(context.Context, Scope) []Interval
 
 // addIntervals gives a page the intervals that concern its periods, and makes each Gap and each Interval imply the other.
-func (p *Page) addIntervals(all []Interval, w window, now int64) {
+func (p *Page) addIntervals(all []Interval, w window, now int64, explain explainer) {
 	// Owners report these two for all limits and periods. The source knows better, unless the node concerned is of an older release.
 	p.Gaps = slices.DeleteFunc(p.Gaps, func(g Gap) bool {
 		isKnown := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.ID != "" })
@@ -61,7 +61,7 @@ func (p *Page) addIntervals(all []Interval, w window, now int64) {
 	for _, in := range known {
 		isExplained := in.Node == "" && slices.ContainsFunc(p.Gaps, func(g Gap) bool { return g.Reason == in.Reason })
 		if in.spoils() && !isExplained {
-			p.Gaps = AddGap(p.Gaps, Gap{Reason: in.Reason, Node: in.Node, Message: in.message()})
+			p.Gaps = AddGap(p.Gaps, Gap{Reason: in.Reason, Node: in.Node, Message: explain(in.Reason).message(in.Node)})
 		}
 	}
 }
@@ -81,6 +81,9 @@ func (w window) clip(in Interval) Interval {
 // An explanation says what is in doubt in a gap, and what would close it.
 type explanation struct{ doubt, remedy string }
 
+// An explainer returns the explanation of a reason, which depends on where the buckets are.
+type explainer func(Reason) explanation
+
 var explanations = map[Reason]explanation{
 	Silent: {"may be missing, since the node went silent and may have kept deciding",
 		"Reconnect the node, or start it again with its --data. If it is gone for good, make sure that it has stopped, and accept the gap."},
@@ -98,10 +101,27 @@ var explanations = map[Reason]explanation{
 		"Let the node reach its seeds. One that runs alone on purpose must not have --join."},
 }
 
-func (in *Interval) message() string {
-	text := "some usage " + cmp.Or(explanations[in.Reason].doubt, "is missing")
-	if in.Node != "" {
-		return "node " + in.Node + ": " + text
+// sharedExplanations come first in Redis mode. No disk has the usage that a node owes there.
+var sharedExplanations = map[Reason]explanation{
+	Silent: {"may be missing, since a node went silent while it could not write to Redis",
+		"If the node still runs, reconnect it to Redis, and do not restart it. If it has stopped or restarted, accept the gap."},
+	Lost: {"was lost before Redis had accepted it",
+		"Nothing can restore it: accept the gap."},
+	Unreachable: {"may be missing, since the record of gaps could not be read from Redis",
+		"Repair Redis or the connection to it. Further gaps may show then."},
+}
+
+func (l *Lister) explain(r Reason) explanation {
+	if _, inRedis := l.config.Source.(shared); inRedis {
+		return cmp.Or(sharedExplanations[r], explanations[r])
+	}
+	return explanations[r]
+}
+
+func (e explanation) message(node string) string {
+	text := "some usage " + cmp.Or(e.doubt, "is missing")
+	if node != "" {
+		return "node " + node + ": " + text
 	}
 	return text
 }

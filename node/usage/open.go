@@ -62,15 +62,16 @@ func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	if l.config.Gaps == nil {
 		return nil
 	}
+	var unread []Interval
 	if await {
-		l.config.Gaps(ctx, Scope{Await: true})
+		unread = unreadAmong(l.config.Gaps(ctx, Scope{Await: true}))
 	}
 	x, now, open := l.index(), l.config.Now(), map[string]*OpenGap{}
 	for _, name := range slices.Sorted(maps.Keys(x.quotas)) {
 		for _, w := range x.windows(name, now) {
-			for _, in := range l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended}) {
+			for _, in := range slices.Concat(unread, l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended})) {
 				if in.ID != "" && in.spoils() && w.overlaps(in) {
-					open[in.ID] = open[in.ID].with(name, w.clip(in))
+					open[in.ID] = open[in.ID].with(name, w.clip(in), l.explain(in.Reason))
 				}
 			}
 		}
@@ -81,6 +82,17 @@ func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	}
 	slices.SortFunc(all, func(a, b OpenGap) int { return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.ID, b.ID)) })
 	return all
+}
+
+// unreadAmong returns the gap for a record of gaps that could not be read, if there is one. Without it, the list would look empty.
+func unreadAmong(all []Interval) []Interval {
+	at := slices.IndexFunc(all, func(in Interval) bool { return in.Reason == Unreachable })
+	if at < 0 {
+		return nil
+	}
+	in := all[at]
+	in.ID = string(Unreachable)
+	return []Interval{in}
 }
 
 // windows returns those of the reports that a limit has now.
@@ -95,9 +107,9 @@ func (x *quotaIndex) windows(name string, now time.Time) []window {
 }
 
 // with returns a gap, which may be nil, that also covers a report of a limit.
-func (g *OpenGap) with(limit string, in Interval) *OpenGap {
+func (g *OpenGap) with(limit string, in Interval, e explanation) *OpenGap {
 	if g == nil {
-		g = &OpenGap{Interval: in, Message: in.message(), Remedy: cmp.Or(explanations[in.Reason].remedy, "Accept the gap.")}
+		g = &OpenGap{Interval: in, Message: e.message(in.Node), Remedy: cmp.Or(e.remedy, "Accept the gap.")}
 	}
 	g.From = min(g.From, in.From)
 	g.Limits = slices.Compact(append(g.Limits, limit))
@@ -116,6 +128,8 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 		return Interval{}, errors.New("reason: expected one line of UTF-8 without control characters")
 	case l.config.Accept == nil:
 		return Interval{}, ErrNoGap
+	case id == string(Unreachable):
+		return Interval{}, ErrNotFinal
 	}
 	open := l.OpenGaps(ctx, false)
 	at := slices.IndexFunc(open, func(g OpenGap) bool { return g.ID == id })

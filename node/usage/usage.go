@@ -110,7 +110,7 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 			intervals = append(intervals, in)
 		}
 	}
-	p.addIntervals(intervals, c.Window, l.config.Now().UnixNano())
+	p.addIntervals(intervals, c.Window, l.config.Now().UnixNano(), l.explain)
 	if c.Incomplete && len(p.Gaps) == 0 {
 		p.Gaps = []Gap{{Reason: EarlierPage, Message: "an earlier page was incomplete"}}
 	}
