@@ -30,16 +30,29 @@
 //     operation is in the period in which it was decided, and periods follow each other a month or more apart.
 //   - A check that one limit denies counts for no other. If a fault or the end of the period has separated its take from
 //     its refund, the usage of that key is off by at most its cost.
-//   - An export during faults repeats no key, and counts nothing twice.
+//   - An export during faults repeats no key, and counts nothing twice. If it is complete, it meets I17 too.
 //
 // # Gaps and disks
 //
 // Disks lose unsynced writes, fill up, hang, and are damaged, emptied or restored from a backup. Nodes are replaced under new ids.
 //
 //   - Each allowed check that the exports lack lies within a gap that they list (I14), unless every trace of the
-//     node that allowed it is gone.
+//     node that allowed it is gone. The gap must be of its time, and of a node that had the check or was sent it for its partition.
+//   - If the exports are complete, that gap is accepted, or that node has crashed within 2 s of the check (I17).
+//   - In a healed cluster, each gap that makes an export incomplete has a fault that explains it. Once all are accepted, the
+//     exports are complete.
 //   - While all disks work, no crash destroys a confirmed operation on a quota that is older than 2 s.
 //   - TestFloodsSpareBilledUsage adds --max-keys, --max-memory and invented keys.
+//
+// Seeds rarely have a fault by itself. TestVerdicts has one at a time, such as a witnessed crash, a power loss, a hung disk or a
+// restored backup, and expects exactly its open gaps. It then accepts them, and crashes all nodes to see that this lasts.
+// TestGracefulOperationsLeaveNoGap restarts, adds and removes nodes under traffic, also several at once, and expects no gap at all.
+//
+// # Clocks
+//
+// In these two tests and in each seventh seed of TestUsageCountsOnce, every machine's clock is off by up to 4 s. Those seeds also
+// let clocks jump by a minute to five years, and restart nodes with such clocks. They call only billed quotas, since the other
+// audits compare times to the millisecond.
 //
 // # Windows, reservations and lockouts
 //
