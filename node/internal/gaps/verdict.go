@@ -212,7 +212,9 @@ func (r *Register) Gaps(q Query) []usage.Interval {
 		all = append(all, g)
 	}
 	shown := r.show(all)
-	isOpen := func(in usage.Interval) bool { return in.Reason == usage.Silent && in.Accepted.At == 0 }
+	isOpen := func(in usage.Interval) bool {
+		return in.To == 0 && (in.Reason == usage.Silent || in.Reason == usage.Lost)
+	}
 	if at := slices.IndexFunc(shown, isOpen); at >= 0 && !r.hasPeers() { // it may be this node that is cut off
 		shown = append(shown, usage.Interval{Reason: usage.Isolated, From: shown[at].From, Node: r.self.ID})
 	}
