@@ -2,176 +2,388 @@ package gaps
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/dedup"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-const second = int64(time.Second)
-
-// A trio is three nodes that back each other, and have last exchanged their status at second 100.
-type trio struct {
-	t       *testing.T
-	a, b, c *Register
-	disk    []byte // of b
-}
-
-func newTrio(t *testing.T) *trio {
-	n := &trio{t: t, a: New("a", 1, second), b: New("b", 2, second), c: New("c", 3, second)}
-	n.beat(100, n.a, n.b, n.c)
-	n.disk, _ = n.b.Save(0)
-	return n
-}
-
-// beat lets some nodes exchange all that they know.
-func (n *trio) beat(at int64, nodes ...*Register) {
-	for _, from := range nodes {
-		s := Status{Seen: at * second}
-		for _, to := range nodes {
-			if to != from {
-				s.Backers = append(s.Backers, to.self.Boot)
-			}
-		}
-		from.Update(s)
-		data, _ := from.Encode(0)
-		for _, to := range nodes {
-			if err := to.Receive(data, s.Seen); err != nil {
-				n.t.Fatal(err)
-			}
-		}
-	}
-}
-
-func (n *trio) lose(refused bool, boots ...uint64) {
-	for _, boot := range boots {
-		n.a.Disconnected(boot)
-		n.c.Disconnected(boot)
-		if refused {
-			n.a.Gone(boot, 101*second)
-		}
-	}
-}
-
-// restart starts b again at second 200, beside some others.
-func (n *trio) restart(saved [][]byte, damaged bool, others ...*Register) {
-	n.b = New("b", 4, 200*second)
-	n.b.Restore(saved, damaged)
-	n.beat(201, append(others, n.b)...)
-	n.beat(202, append(others, n.b)...)
-}
-
-func describe(r *Register, s usage.Scope) string {
-	var all []string
-	for _, g := range r.Gaps(s) {
-		all = append(all, fmt.Sprintf("%s %s %d-%d", g.Node, g.Reason, g.From/second, g.To/second))
-	}
-	slices.Sort(all)
-	return strings.Join(all, ", ")
-}
-
 func TestGapsOfRuns(t *testing.T) {
-	for name, c := range map[string]struct {
-		events func(*trio)
-		gaps   string
-	}{
-		"no failure":           {func(*trio) {}, ""},
-		"a crash":              {func(n *trio) { n.lose(true, 2) }, "b crash 98-101"},
-		"silence":              {func(n *trio) { n.lose(false, 2) }, "b crash 98-0"},
-		"a healed partition":   {func(n *trio) { n.lose(false, 2, 3); n.beat(200, n.a, n.b, n.c) }, ""},
-		"a missing replica":    {func(n *trio) { n.lose(true, 2); n.a.Expose(2) }, "b lost 0-101"},
-		"two crashes":          {func(n *trio) { n.lose(true, 2, 3) }, "b lost 0-101, c lost 0-101"},
-		"one disk returns":     {func(n *trio) { n.lose(true, 2, 3); n.restart([][]byte{n.disk}, false, n.a) }, "b crash 98-200, c lost 0-101"},
-		"an empty disk":        {func(n *trio) { n.lose(true, 2, 3); n.restart(nil, false, n.a) }, "b lost 0-200, c lost 0-101"},
-		"silence and no disk":  {func(n *trio) { n.lose(false, 2); n.restart(nil, false, n.a, n.c) }, "b lost 98-200"},
-		"damage with replicas": {func(n *trio) { n.lose(true, 2); n.restart(nil, true, n.a, n.c) }, "b crash 98-200"},
-		"damage alone":         {func(n *trio) { n.restart(nil, true); n.a = n.b }, "b lost 0-200"},
-		"an old backup": {func(n *trio) {
-			n.beat(150, n.a, n.b, n.c)
-			n.lose(true, 2, 3)
-			n.restart([][]byte{n.disk}, false, n.a)
-		}, "b lost 0-200, c lost 0-150"},
+	expectStories(t, map[string]story{
+		"no failure":         {func(*trio) {}, ""},
+		"a crash":            {func(n *trio) { n.crash(bootB) }, "b crash 98-101"},
+		"silence":            {func(n *trio) { n.cut(bootB) }, "b silent 98-0"},
+		"an idle stream":     {func(n *trio) { n.beat(103, n.a, n.c) }, "b silent 98-0"},
+		"a healed partition": {func(n *trio) { n.cut(bootB, bootC); n.beat(200, n.a, n.b, n.c) }, ""},
+		"isolation":          {func(n *trio) { n.cut(bootB, bootC) }, "a isolated 0-0, b lost 0-0, c lost 0-0"},
+		"isolation in a pair": {func(n *trio) {
+			n.a, n.b = n.start("a"), n.start("b")
+			n.beat(110, n.a, n.b)
+			n.cut(n.b.self.Boot)
+		}, "a isolated 108-0, b silent 108-0"},
+		"a missing replica": {func(n *trio) { n.crash(bootB); n.a.Expose(bootB) }, "b lost 0-101"},
+		"two crashes":       {func(n *trio) { n.crash(bootB, bootC) }, "b lost 0-101, c lost 0-101"},
 		"one crash after another": {func(n *trio) {
-			n.lose(true, 2)
-			n.c.TakeOver(110 * second)
+			n.crash(bootB)
+			n.at(110)
+			n.c.TakeOver(n.c.uptime())
 			n.beat(110, n.a, n.c)
-			n.lose(true, 3)
-		}, "b crash 98-101, c crash 108-110"},
+			n.crash(bootC)
+		}, "b crash 98-101, c crash 108-111"},
+		"a second crash before the takeover is saved": {func(n *trio) {
+			n.c.TakeOver(n.c.uptime())
+			n.crash(bootB)
+			n.beat(110, n.a, n.c)
+			n.crash(bootC)
+		}, "b lost 0-101, c crash 108-111"},
 		"a return after compaction": {func(n *trio) {
-			n.lose(false, 2)
-			n.c.Compacted(5000 * second)
+			n.cut(bootB)
+			n.at(5000)
+			n.send(n.a, Status{}, n.c)
+			n.c.Compacted(n.now)
 			n.beat(5000, n.a, n.c)
 			n.beat(6000, n.a, n.b, n.c)
-		}, " lost 98-6000"},
-		"isolation": {func(n *trio) {
-			n.a = New("a", 9, second)
-			n.b = New("b", 2, second)
-			n.beat(100, n.a, n.b)
-			n.lose(false, 2)
-		},
-			"a isolated 98-0, b crash 98-0"},
-	} {
-		n := newTrio(t)
-		c.events(n)
-		if got := describe(n.a, usage.Scope{}); got != c.gaps {
-			t.Errorf("%s: %q, expected %q", name, got, c.gaps)
-		}
+		}, "lost 98-6000"},
+	})
+}
+
+// A firewall can refuse connections to a node that goes on deciding.
+func TestACrashCountsOnlyIfItIsWitnessed(t *testing.T) {
+	const silent = "b silent 98-0"
+	expectStories(t, map[string]story{
+		"a refusal without a close": {func(n *trio) { n.at(100.5); n.cut(bootB); n.a.Refused(bootB) }, silent},
+		"a close without a refusal": {func(n *trio) { n.at(100.5); n.cut(bootB); n.a.Reached(bootB, true) }, silent},
+		"a refusal that overtakes the close": {func(n *trio) {
+			n.at(100.5)
+			n.cut(bootB)
+			n.a.Refused(bootB)
+			n.a.Reached(bootB, true)
+		}, "b crash 98-101"},
+		"a refusal long after the close": {func(n *trio) {
+			n.at(100.5)
+			n.cut(bootB)
+			n.a.Reached(bootB, true)
+			n.beat(104, n.a, n.c)
+			n.a.Refused(bootB)
+		}, silent},
+		"a status between the close and the refusal": {func(n *trio) {
+			n.a.Reached(bootB, true)
+			n.beat(101, n.a, n.b, n.c)
+			n.cut(bootB)
+			n.a.Refused(bootB)
+		}, "b silent 99-0"},
+		"a new connection to a healthy node, then a refusal": {func(n *trio) {
+			n.at(100.2)
+			n.a.Reached(bootB, false)
+			n.cut(bootB)
+			n.a.Refused(bootB)
+		}, silent},
+		"a crash after a partition":   {func(n *trio) { n.cut(bootB); n.beat(150, n.a, n.c); n.crash(bootB) }, silent},
+		"a crash after a short stall": {func(n *trio) { n.stall(103); n.crash(bootB) }, "b crash 98-104"},
+		"a crash after a long stall":  {func(n *trio) { n.stall(110); n.crash(bootB) }, silent},
+		"a node that seemed to crash goes on": {func(n *trio) {
+			n.crash(bootB)
+			n.beat(110, n.b, n.c)
+			n.cut(bootB)
+			n.beat(110, n.c, n.a)
+		}, "b silent 108-0"},
+		"a node that did not see the crash": {func(n *trio) {
+			n.crash(bootB)
+			n.beat(101, n.a, n.c)
+			n.a = n.c
+		}, "b crash 98-101"},
+	})
+}
+
+// stall lets b send nothing until a second, while its machine accepts connections.
+func (n *trio) stall(until float64) {
+	for at := 101.0; at <= until; at++ {
+		n.beat(at, n.a, n.c)
+		n.a.Reached(bootB, false)
 	}
 }
 
-func TestFactsSpreadAndStayBounded(t *testing.T) {
-	n := newTrio(t)
-	for hour := range int64(100) {
-		n.b.Omit(bucket.Omission{Name: "api", Reason: "full", From: hour * 3600 * second, To: (hour*3600 + 1) * second})
-		n.beat(101+hour, n.a, n.b, n.c)
+func TestGapsAfterARestart(t *testing.T) {
+	damaged := Disk{Damaged: true}
+	backup := func(n *trio) Disk { return Disk{Notes: [][]byte{n.disk}, Outdated: true} }
+	expectStories(t, map[string]story{
+		"one disk returns":     {func(n *trio) { n.crash(bootB, bootC); n.restart(notes(n.disk), n.a) }, "b crash 98-101, c lost 0-101"},
+		"an empty disk":        {func(n *trio) { n.crash(bootB, bootC); n.restart(Disk{}, n.a) }, "b lost 0-101, c lost 0-101"},
+		"silence and its disk": {func(n *trio) { n.cut(bootB); n.restart(notes(n.disk), n.a, n.c) }, "b crash 98-200"},
+		"silence and no disk":  {func(n *trio) { n.cut(bootB); n.restart(Disk{}, n.a, n.c) }, "b lost 98-200"},
+		"silence and a backup": {func(n *trio) { n.cut(bootB); n.restart(backup(n), n.a, n.c) }, "b lost 98-200"},
+		"damage with replicas": {func(n *trio) { n.crash(bootB); n.restart(damaged, n.a, n.c) }, "b crash 98-101"},
+		"damage alone":         {func(n *trio) { n.restart(damaged); n.a = n.b }, "b lost 0-200"},
+		"an unreadable note":   {func(n *trio) { n.restart(notes([]byte("{"))); n.a = n.b }, "b lost 0-200"},
+		"an old backup": {func(n *trio) {
+			n.beat(150, n.a, n.b, n.c)
+			n.crash(bootB, bootC)
+			n.restart(backup(n), n.a)
+		}, "b lost 0-151, c lost 0-151"},
+		"a disk that hung, without replicas": {func(n *trio) {
+			n.beat(150, n.a, n.b, n.c)
+			n.crash(bootB, bootC)
+			n.restart(notes(n.disk), n.a)
+		}, "b lost 0-151, c lost 0-151"},
+		"a disk that hung, with replicas": {func(n *trio) {
+			n.beat(150, n.a, n.b, n.c)
+			n.crash(bootB)
+			n.restart(notes(n.disk), n.a, n.c)
+		}, "b crash 148-151"},
+		"a disk that hung, and silence": {func(n *trio) {
+			n.beat(150, n.a, n.b, n.c)
+			n.cut(bootB)
+			n.restart(notes(n.disk), n.a, n.c)
+		}, "b lost 148-200"},
+	})
+}
+
+func TestGapsOfASingleNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		last     Status
+		outdated bool
+		gaps     string
+	}{
+		"a crash":               {Status{}, false, "b crash 148-200"},
+		"a crash with debts":    {Status{Owed: 149 * second}, false, "b crash 147-200"},
+		"a stop":                {Status{Stopped: true}, false, ""},
+		"a backup":              {Status{}, true, "b lost 148-200"},
+		"a backup after a stop": {Status{Stopped: true}, true, "b lost 148-200"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTrio(t)
+			n.b = n.start("b")
+			first := saved(n.b)
+			n.at(150)
+			c.last.Partitions, c.last.Exposed = 1, true
+			n.send(n.b, c.last)
+			n.restart(Disk{Notes: [][]byte{first, saved(n.b)}, Outdated: c.outdated})
+			n.expect(n.b, "api", c.gaps)
+			n.send(n.b, Status{Partitions: 1, Exposed: true, Stopped: true})
+			n.expect(n.restartAlone(n.b), "api", c.gaps)
+		})
 	}
-	n.b.Discard("plan", 50*second)
-	n.beat(300, n.a, n.b, n.c)
-	if got := n.a.Gaps(usage.Scope{Limit: "api"}); len(got) != maxOmissions || got[0].From != 0 || got[0].To != (68*3600+1)*second {
-		t.Errorf("the omissions are %v", got)
-	}
-	for ended, gaps := range map[int64]string{0: "", 50: " not_kept 0-50", 60: ""} {
-		if got := describe(n.a, usage.Scope{Limit: "plan", Ended: ended * second}); got != gaps {
-			t.Errorf("for the period until %d: %q, expected %q", ended, got, gaps)
+}
+
+func TestGapsOfGracefulStops(t *testing.T) {
+	stop := func(n *trio, s Status, nodes ...*Register) {
+		s.Stopped = true
+		for _, r := range nodes {
+			n.send(r, s, n.a, n.b, n.c)
+		}
+		for _, r := range nodes {
+			n.cut(r.self.Boot)
 		}
 	}
+	stranded := Status{Partitions: 1, Exposed: true}
+	expectStories(t, map[string]story{
+		"a handover":               {func(n *trio) { stop(n, Status{}, n.b) }, ""},
+		"two handovers at once":    {func(n *trio) { stop(n, Status{}, n.b, n.c) }, ""},
+		"an unfinished handover":   {func(n *trio) { stop(n, Status{Partitions: 1}, n.b) }, "b crash 98-100.5"},
+		"stranded usage":           {func(n *trio) { stop(n, stranded, n.b) }, "b lost 0-100.5"},
+		"stranded usage returns":   {func(n *trio) { stop(n, stranded, n.b); n.restart(notes(saved(n.b)), n.a, n.c) }, ""},
+		"overdue debts":            {func(n *trio) { stop(n, Status{Owed: 90 * second, Overdue: true}, n.b) }, "b lost 88-100.5"},
+		"a crash, then a handover": {func(n *trio) { n.crash(bootB); stop(n, Status{}, n.c) }, "b crash 98-101"},
+		"a full cluster restart": {func(n *trio) {
+			stop(n, Status{Partitions: 1}, n.a, n.b, n.c)
+			n.a, n.b, n.c = n.restartAlone(n.a), n.restartAlone(n.b), n.restartAlone(n.c)
+			n.beat(110, n.a, n.b, n.c)
+		}, ""},
+		"a move to new machines": {func(n *trio) {
+			old := []*Register{n.a, n.b, n.c}
+			n.a, n.b, n.c = n.start("d"), n.start("e"), n.start("f")
+			n.beat(101, append(old, n.a, n.b, n.c)...)
+			stop(n, Status{}, old...)
+			n.beat(200, n.a, n.b, n.c)
+		}, ""},
+	})
+}
+
+func TestGapsOfOperationsInDoubt(t *testing.T) {
+	// doubt lets c say that it has had no response from b since a second.
+	doubt := func(n *trio, from int64, stopped bool) {
+		s := Status{Owed: from * second, Doubts: []Doubt{n.c.DoubtOf(bootB, from*second)}, Stopped: stopped}
+		n.send(n.c, s, n.a)
+	}
+	abandon := func(n *trio, limit string, from int64) {
+		n.a.Abandon(bucket.Omission{Name: limit, From: from * second, To: 100 * second, InDoubt: true, Receiver: bootB})
+	}
+	expectStories(t, map[string]story{
+		"behind a bad link":       {func(n *trio) { doubt(n, 90, false) }, "c pending 88-0"},
+		"confirmed in the end":    {func(n *trio) { doubt(n, 90, false); n.beat(101, n.a, n.b, n.c) }, ""},
+		"in flight at a crash":    {func(n *trio) { n.crash(bootB); doubt(n, 99, false) }, "b crash 98-101"},
+		"long before a crash":     {func(n *trio) { n.crash(bootB); doubt(n, 90, false) }, "b crash 98-101, c pending 88-0"},
+		"their sender stops":      {func(n *trio) { doubt(n, 99, true) }, "c lost 97-100.5"},
+		"their sender crashes":    {func(n *trio) { doubt(n, 99, false); n.crash(bootC) }, "c crash 97-101"},
+		"it crashes much later":   {func(n *trio) { doubt(n, 90, false); n.crash(bootC) }, "c lost 88-101"},
+		"abandoned":               {func(n *trio) { abandon(n, "api", 99) }, "b lost 99-100"},
+		"abandoned twice":         {func(n *trio) { abandon(n, "api", 99); abandon(n, "api", 90) }, "b lost 90-100"},
+		"of another limit":        {func(n *trio) { abandon(n, "other", 99) }, ""},
+		"abandoned after a crash": {func(n *trio) { n.crash(bootB); abandon(n, "api", 99) }, "b crash 98-101, b crash 99-100"},
+		"abandoned, and the receiver returns": {func(n *trio) {
+			n.crash(bootB)
+			abandon(n, "api", 99)
+			n.beat(110, n.a, n.b, n.c)
+			n.a = n.c
+		}, "b lost 99-100"},
+	})
+}
+
+func TestOperationsAreRepeatedWhileTheirReceiverMayReturn(t *testing.T) {
+	n := newTrio(t)
+	expect := func(what string, boot uint64, isMember bool, want time.Duration) {
+		t.Helper()
+		if got := n.a.DoubtFor(boot, isMember); got != want {
+			t.Errorf("operations for %s are repeated for %v, expected %v", what, got, want)
+		}
+	}
+	expect("a member without a record", 99, true, dedup.DoubtFor)
+	expect("a former member without a record", 99, false, 0)
+	n.cut(bootB)
+	expect("a silent node", bootB, false, dedup.BilledDoubtFor)
+	n.accept(n.a, n.expect(n.a, "api", "b silent 98-0")[0].ID)
+	expect("a node whose silence is accepted", bootB, false, 0)
+	n.crash(bootC)
+	expect("a node that has crashed", bootC, true, 0)
+}
+
+func TestANodeStopsOnceNoOtherIsInDoubt(t *testing.T) {
+	n := newTrio(t)
+	n.at(100.1)
+	since := n.a.uptime()
+	expect := func(when string, alone, together bool) {
+		t.Helper()
+		if n.a.MayStop(since, false) != alone || n.a.MayStop(since, true) != together {
+			t.Errorf("%s: expected MayStop to be %t alone, and %t with all others", when, alone, together)
+		}
+	}
+	expect("without news", false, false)
+	n.beat(100.2, n.a, n.b, n.c)
+	expect("with news", true, false)
+	n.send(n.c, Status{Stopped: true}, n.a)
+	n.send(n.b, Status{Stopped: true, Doubts: []Doubt{n.b.DoubtOf(bootA, n.now)}}, n.a)
+	expect("while b is in doubt", false, false)
+	if !n.b.LeavesDoubts() || n.c.LeavesDoubts() {
+		t.Error("expected that only b leaves doubts")
+	}
+	n.send(n.b, Status{Stopped: true}, n.a)
+	expect("after all have stopped", true, true)
+}
+
+func TestAReportWaitsForWhatMayClearUp(t *testing.T) {
+	n := newTrio(t)
+	n.at(100.1)
+	q := reportOf(n.a, "api")
+	expect := func(when string, current bool, withoutWaiting string) {
+		t.Helper()
+		if got := n.a.Current(q); got != current {
+			t.Errorf("%s: Current is %t", when, got)
+		}
+		if got := describe(n.a.Gaps(Query{})); got != withoutWaiting {
+			t.Errorf("%s: the gaps are %q, expected %q", when, got, withoutWaiting)
+		}
+	}
+	expect("without news", false, "")
+	n.beat(100.2, n.a, n.b, n.c)
+	expect("with news", true, "")
+	n.send(n.b, Status{Pending: true}, n.a)
+	expect("while usage is on its way", false, "")
+	n.beat(105, n.a, n.c)
+	n.send(n.b, Status{Pending: true}, n.a)
+	expect("when that takes long", false, "b pending 0-0")
+	n.beat(106, n.a, n.b, n.c)
+	n.cut(bootB)
+	expect("just after a stream has ended", false, "")
+	n.beat(109, n.a, n.c)
+	expect("after some silence", true, "b silent 104-0")
 }
 
 func TestPrunedRunsKeepTheirGaps(t *testing.T) {
 	n := newTrio(t)
-	n.lose(true, 2, 3)
-	for i := range int64(maxRuns) {
-		r := New(fmt.Sprint(i), uint64(10+i), (200+i)*second)
-		r.Update(Status{Stopped: true})
-		data, _ := r.Encode(0)
-		if err := n.a.Receive(data, r.self.Seen); err != nil {
-			t.Fatal(err)
-		}
-		n.a.Update(Status{Seen: r.self.Seen})
+	n.crash(bootB, bootC)
+	for i := range maxRuns {
+		n.at(float64(200 + i))
+		n.send(n.start(fmt.Sprint(i)), Status{Stopped: true}, n.a)
+		n.a.Update(Status{})
 	}
-	if got := describe(n.a, usage.Scope{}); got != " lost 0-101" || len(n.a.runs) > maxRuns {
-		t.Errorf("%d runs with the gaps %q", len(n.a.runs), got)
+	n.expect(n.a, "api", "lost 0-101")
+	if len(n.a.runs) > maxRuns {
+		t.Errorf("the register has %d runs", len(n.a.runs))
 	}
 }
 
 func TestOnlyANewIDReplacesANodeThatRefusesConnections(t *testing.T) {
 	for id, want := range map[string]bool{"c": false, "d": true} {
 		n := newTrio(t)
-		n.lose(true, 2)
+		n.crash(bootB)
 		n.beat(105, n.a, n.c)
-		n.c.Update(Status{Seen: 106 * second, Stopped: true, Backers: []uint64{1}})
-		last, _ := n.c.Encode(0)
-		if err := n.a.Receive(last, 106*second); err != nil {
-			t.Fatal(err)
-		}
-		newcomer := New(id, 4, 107*second)
+		n.at(106)
+		n.send(n.c, Status{Stopped: true}, n.a)
+		n.at(107)
+		newcomer := n.start(id)
 		n.beat(108, n.a, newcomer)
 		n.beat(109, n.a, newcomer)
 		if settled, _ := n.a.Settled(); settled != want {
 			t.Errorf("after the start of %s: settled is %t, want %t", id, settled, want)
 		}
+	}
+}
+
+func TestARunWithAWrongClock(t *testing.T) {
+	const day = 86400 * second
+	expectStories(t, map[string]story{
+		"it stays live": {func(n *trio) { n.ahead[bootB] = day; n.beat(101, n.a, n.b, n.c) }, ""},
+		"its statuses count after a correction": {func(n *trio) {
+			n.ahead[bootB] = day
+			n.beat(101, n.a, n.b, n.c)
+			n.ahead[bootB] = 0
+			n.beat(102, n.a, n.b, n.c)
+			n.crash(bootB)
+		}, "b crash 100-103"},
+		"its silence may have begun at any time": {func(n *trio) {
+			n.ahead[bootB] = day
+			n.beat(101, n.a, n.b, n.c)
+			n.cut(bootB)
+		}, "b silent 0-0"},
+		"its gap ends with the next run": {func(n *trio) {
+			n.ahead[bootB] = day
+			n.beat(101, n.a, n.b, n.c)
+			n.cut(bootB)
+			n.restart(Disk{}, n.a, n.c)
+		}, "b lost 0-200"},
+		"once its date has come, either clock may have been wrong": {func(n *trio) {
+			n.ahead[bootB] = day
+			n.beat(101, n.a, n.b, n.c)
+			n.cut(bootB)
+			n.restart(Disk{}, n.a, n.c)
+			n.beat(2*86400, n.a, n.b, n.c)
+		}, "b lost 0-86501"},
+		"the next run is behind": {func(n *trio) {
+			n.cut(bootB)
+			n.ahead[n.boots+1] = -190 * second
+			n.restart(Disk{}, n.a, n.c)
+			n.ahead[n.boots] = 0
+			n.beat(203, n.a, n.b, n.c)
+		}, "b lost 98-200"},
+		"it does not make others pending": {func(n *trio) { n.ahead[bootA] = day; n.beat(101, n.a, n.b, n.c) }, ""},
+	})
+}
+
+func TestLostIsTrueUntilAGapIsRepairedOrAccepted(t *testing.T) {
+	n := newTrio(t)
+	n.crash(bootB, bootC)
+	if !n.a.Lost(bootB) || !n.a.Lost(bootC) || !n.a.Lost(99) {
+		t.Fatal("expected that both runs are lost, and so is one without a record")
+	}
+	n.restart(notes(n.disk), n.a)
+	for _, g := range n.a.Gaps(Query{}) {
+		if g.Reason == usage.Lost {
+			n.accept(n.a, g.ID)
+		}
+	}
+	if n.a.Lost(bootB) || n.a.Lost(bootC) {
+		t.Error("a run is still lost")
 	}
 }
