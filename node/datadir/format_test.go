@@ -2,12 +2,14 @@ package datadir
 
 import (
 	"encoding/binary"
+	"iter"
 	"maps"
 	"math"
 	"os"
 	"reflect"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -98,31 +100,43 @@ func TestFirstLedgers(t *testing.T) {
 	}
 }
 
-func TestCorrectedTime(t *testing.T) {
+// A partition is dated by the corrected time of its write, plus the time that the write has taken to reach it.
+func TestCorrectedTime(t *testing.T) { synctest.Test(t, testCorrectedTime) }
+
+func testCorrectedTime(t *testing.T) {
 	m := newMachine()
 	c := m.config(t.TempDir())
 	if err := os.CopyFS(c.Path, os.DirFS("testdata/format-1")); err != nil {
 		t.Fatal(err)
 	}
 	d, wall := open(t, c), m.Wall.UnixNano()
-	check := func(what string, want ...int64) {
+	check := func(what string, last int64, want ...int64) {
 		t.Helper()
 		var saved []int64
 		h, err := d.ReadBuckets(func(p *Partition) { saved = append(saved, p.Saved) })
-		if err != nil || !slices.Equal(slices.Compact(saved), want) || h.Now != want[len(want)-1] {
-			t.Errorf("%s: saved at %d, last at %d, want %d: %v", what, saved, h.Now, want, err)
+		if err != nil || !slices.Equal(slices.Compact(saved), want) || h.Now != last {
+			t.Errorf("%s: saved at %d, last at %d, want %d and %d: %v", what, saved, h.Now, want, last, err)
 		}
 	}
 	m.pass(time.Second)
-	check("an earlier release", wall)
+	check("an earlier release", wall, wall)
 
-	if err := d.WriteBuckets(Head{Now: 100, Continued: true}, withKey("a")); err != nil {
+	const delay = 7
+	slowly := func(key string) iter.Seq[*Partition] {
+		return func(yield func(*Partition) bool) {
+			m.pass(delay)
+			time.Sleep(delay)
+			withKey(key)(yield)
+		}
+	}
+	if err := d.WriteBuckets(Head{Now: 100, Continued: true}, slowly("a")); err != nil {
 		t.Fatal(err)
 	}
+	wall = m.Wall.UnixNano()
 	for _, now := range []int64{0, 300} {
-		if _, err := d.AppendBuckets(Head{Now: now}, withKey("b")); err != nil {
+		if _, err := d.AppendBuckets(Head{Now: now}, slowly("b")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	check("a snapshot and two batches", 100, m.Wall.UnixNano(), 300)
+	check("a snapshot and two batches", 300, 100+delay, wall+delay, 300+delay)
 }
