@@ -114,3 +114,37 @@ func TestUnansweredHandoverIsNoSuccess(t *testing.T) {
 		t.Errorf("the stranded partitions are %v, want the one", parts)
 	}
 }
+
+// A replica from disk may have more than its owner. The node is neither drained nor free of stranded usage until it has delivered that.
+func TestDrainedAndStrandedAgreeOnAKeptReplica(t *testing.T) {
+	for _, keeps := range []bool{false, true} {
+		m := New(Config{
+			Self: Member{ID: "a", Boot: 1, State: Joining}, Partitions: 1, Replicas: 1, Keeps: keeps, Rand: rand.New(rand.NewPCG(1, 1)),
+			Place: func([]string, string) (owners, heirs []string) { return []string{"b"}, []string{""} },
+		})
+		expect := func(when string, stranded int) {
+			t.Helper()
+			if parts, _ := m.Stranded(); len(parts) != stranded || m.Drained() != (stranded == 0) {
+				t.Errorf("with Keeps %t, %s: drained is %t with the stranded partitions %v, want %d", keeps, when, m.Drained(), parts, stranded)
+			}
+		}
+		m.Restore(0, Kept{Last: someReplica.Epoch, Version: someReplica})
+		m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: nodeB}}, Cleared: true})
+		m.Up(0, nodeB.Boot)
+		m.Hear(0, nodeB.Boot, Hello{Members: []Member{nodeB}, Last: make([]Epoch, 1)})
+		m.Leave(0)
+		expect("while the partition has no owner", 1)
+
+		effects := m.Hear(0, nodeB.Boot, Announce{Held: []Holding{{0, Epoch{Counter: 4, Boot: nodeB.Boot}}}})
+		at := slices.IndexFunc(effects, func(e Effect) bool {
+			export, ok := e.(Export)
+			return ok && export.Merge && export.To == nodeB.Boot
+		})
+		if at < 0 {
+			t.Fatalf("with Keeps %t, the replica is not sent to the new owner: %v", keeps, effects)
+		}
+		expect("while the replica is on its way", 1)
+		m.Delivered(0, effects[at].(Export).Number)
+		expect("after its delivery", 0)
+	}
+}

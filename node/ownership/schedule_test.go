@@ -62,6 +62,9 @@ func (s *simulation) step() {
 			s.deliver(links[s.rand.IntN(len(links))])
 		}
 	}
+	if parts, _ := n.machine.Stranded(); len(parts) > 0 && n.machine.Drained() && !n.machine.AllStop() {
+		s.fail("%d is drained, and strands the partitions %v", n.Boot, parts)
+	}
 	if n.machine.Drained() && !n.left && s.rand.IntN(2) == 0 {
 		s.end(n, true)
 	}
