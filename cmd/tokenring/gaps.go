@@ -35,7 +35,7 @@ The last moments before a crash are not listed: they leave reports complete.`,
 func listGaps(c *cobra.Command, p *adminPort, _ []string) error {
 	var list admin.GapList
 	answer, err := p.read(c.Context(), http.MethodGet, gapsPath, nil, &list, func() bool { return list.Gaps != nil })
-	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
+	if lacksRoute(err) {
 		return fmt.Errorf("%s has no list of gaps: expected the admin port of a node of this version or a later one", p.addr)
 	}
 	if err != nil {
@@ -66,7 +66,7 @@ written to the audit log, and cannot be undone. A gap that grows is open again.
 
 The gap of a silent node ends when you accept it, so make sure that the node has
 stopped.`,
-		Example: `  tokenring gaps accept 3f9c01a7be --reason "node-3 was terminated with its disk"`,
+		Example: `  tokenring gaps accept 3f9c01a7be --reason INC-4711`,
 		Args:    exactArguments,
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
 		if strings.TrimSpace(reason) == "" {

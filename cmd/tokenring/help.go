@@ -106,9 +106,11 @@ func printUsage(c *cobra.Command) error {
 	flags := func(set *pflag.FlagSet) string { return strings.TrimRight(set.FlagUsagesWrapped(columns), " \n") }
 
 	local, inherited := flags(c.LocalFlags()), flags(c.InheritedFlags())
-	group, line := c.HasAvailableSubCommands(), c.UseLine()
+	group, line := isGroup(c), c.UseLine()
 	if group {
 		line = c.CommandPath() + " [command]"
+	} else if c.HasAvailableSubCommands() {
+		line += "\n  " + c.CommandPath() + " [command]"
 	}
 	fmt.Fprintf(&text, "Usage:\n  %s\n", line)
 	if len(c.Aliases) > 0 {
@@ -124,7 +126,7 @@ func printUsage(c *cobra.Command) error {
 	section("Available Commands", strings.Join(commands, "\n"))
 	section("Flags", local)
 	section("Global Flags", inherited)
-	if group {
+	if c.HasAvailableSubCommands() {
 		fmt.Fprintf(&text, "\nUse \"%s [command] --help\" for more information about a command.\n", c.CommandPath())
 	}
 	section("Environment", c.Annotations[environment])
@@ -142,6 +144,11 @@ func newGroup(c *cobra.Command, commands ...*cobra.Command) *cobra.Command {
 	c.SuggestionsMinimumDistance = 2
 	c.AddCommand(commands...)
 	return c
+}
+
+// isGroup reports whether a command only leads to others. One that calls a node, as gaps does, also works by itself.
+func isGroup(c *cobra.Command) bool {
+	return c.HasAvailableSubCommands() && c.Flags().Lookup("admin") == nil
 }
 
 // knownCommand checks the arguments of a group. It only gets any if the first one is not a subcommand.

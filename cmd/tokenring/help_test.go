@@ -29,7 +29,7 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%q: a line is too long:\n%s", args, line)
 			}
 		}
-		if !c.HasSubCommands() && !strings.Contains(out.String(), "\nExit codes:\n  0 ") {
+		if !isGroup(c) && !strings.Contains(out.String(), "\nExit codes:\n  0 ") {
 			t.Errorf("%q tells no exit codes", args)
 		}
 		c.Flags().VisitAll(func(f *pflag.Flag) {

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+const (
+	silentGap   = `"reason":"silent","from":"2027-01-17T12:00:00Z","partitions":3,"node":"n","id":"g1"`
+	acceptedGap = `{` + silentGap + `,"to":"2027-01-17T13:00:00Z","accepted":true,"accepted_for":"it is gone"}`
+	acceptedIs  = "silent from 2027-01-17T12:00:00Z to 2027-01-17T13:00:00Z (partitions: 3, node n)"
+)
+
+func TestGaps(t *testing.T) {
+	const list = `{"gaps":[{` + silentGap + `,"limits":["api","plan"],"message":"why","remedy":"do\u001b[2J"}]}`
+	for _, c := range []struct{ body, format, want string }{
+		{`{"gaps":[]}`, "text", "No open gaps.\n"},
+		{list, "json", list + "\n"},
+		{list, "text", `g1  silent from 2027-01-17T12:00:00Z to now (partitions: 3, node n)
+  Limits:    api, plan
+  In doubt:  why
+  To close:  "do\x1b[2J"
+
+To accept a loss: tokenring gaps accept ID --reason TEXT
+`},
+	} {
+		n := &fakeNode{status: 200, body: c.body + "\n"}
+		code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "-o", c.format)
+		if code != 0 || out != c.want || n.got != "GET /v1/gaps " {
+			t.Errorf("after %q: exit code %d, %s\n%s\nwant\n%s", n.got, code, errs, out, c.want)
+		}
+	}
+}
+
+func TestHelpSaysThatGapsWorksByItself(t *testing.T) {
+	_, out, _ := runAt(t, "127.0.0.1:1", "--admin", "gaps", "--help")
+	for _, want := range []string{"Usage:\n  tokenring gaps [flags]\n  tokenring gaps [command]\n", "\nExit codes:\n"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the help lacks %q:\n%s", want, out)
+		}
+	}
+}
+
+func TestGapsAccept(t *testing.T) {
+	n := &fakeNode{status: 200, body: acceptedGap}
+	code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "accept", "g/1", "--reason", `it is "gone"`)
+	if code != 0 || out != "Accepted: "+acceptedIs+"\n" || n.got != `PUT /v1/gaps/g%2F1/accepted {"reason":"it is \"gone\""}` {
+		t.Errorf("after %q: exit code %d, %s%s", n.got, code, errs, out)
+	}
+}
+
+func TestGapsFails(t *testing.T) {
+	const (
+		noRoute = `{"error":{"code":"not_found","message":"there is nothing at \"/v1/gaps\""}}`
+		noGap   = `{"error":{"code":"not_found","message":"accept gap \"g1\": there is no such gap"}}`
+		foreign = "does not answer as the admin port of a node does"
+	)
+	for _, c := range []struct {
+		args    string
+		status  int // 0 if no request may be sent
+		body    string
+		problem string
+	}{
+		{"gaps", 404, noRoute, "has no list of gaps: expected the admin port of a node of this version"},
+		{"gaps", 200, "{}", foreign},
+		{"gaps acept", 0, "", "did you mean accept"},
+		{"gaps accept --reason why", 0, "", "expected tokenring gaps accept ID"},
+		{"gaps accept g1", 0, "", "--reason is missing"},
+		{"gaps accept .. --reason why", 0, "", `ID: ".." is no id`},
+		{"gaps accept g1 --reason why", 404, noGap, "there is no such gap"},
+		{"gaps accept g1 --reason why", 200, "{" + silentGap + "}", foreign},
+	} {
+		n := &fakeNode{status: max(c.status, 200), body: c.body}
+		code, out, errs := runAt(t, n.start(t), "--admin", strings.Fields(c.args)...)
+		if code != 1 || out != "" || !strings.Contains(errs, c.problem) || (n.got == "") != (c.status == 0) {
+			t.Errorf("%s, after the request %q: exit code %d, %q and %q, want %q", c.args, n.got, code, out, errs, c.problem)
+		}
+	}
+}
+
+func TestUsageWithOpenAndAcceptedGaps(t *testing.T) {
+	const empty = `{"usage":[],"next_cursor":"",`
+	for _, c := range []struct {
+		status string
+		code   int
+		said   string
+	}{
+		{`"complete":false,"incomplete":[{"reason":"silent","message":"why"}],"gaps":[{` + silentGap + `}]}`, 2, "tokenring gaps says what would close"},
+		{`"complete":true,"gaps":[` + acceptedGap + `]}`, 0, "gap: " + acceptedIs + ", accepted: it is gone\n"},
+	} {
+		n := &fakeNode{status: 200, body: empty + c.status}
+		if code, out, errs := runAt(t, n.start(t), "--admin", "usage", "api"); code != c.code || !strings.Contains(out+errs, c.said) {
+			t.Errorf("exit code %d, %q and %q, want %d and %q", code, out, errs, c.code, c.said)
+		}
+	}
+}
