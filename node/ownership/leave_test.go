@@ -129,10 +129,13 @@ func TestDrainedAndStrandedAgreeOnAKeptReplica(t *testing.T) {
 			}
 		}
 		m.Restore(0, Kept{Last: someReplica.Epoch, Version: someReplica})
-		m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: nodeB}}, Cleared: true})
+		joiner := Member{ID: nodeB.ID, Boot: nodeB.Boot, State: Joining}
+		m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: joiner}}, Cleared: true})
 		m.Up(0, nodeB.Boot)
-		m.Hear(0, nodeB.Boot, Hello{Members: []Member{nodeB}, Last: make([]Epoch, 1)})
+		m.Hear(0, nodeB.Boot, Hello{Members: []Member{joiner}, Last: make([]Epoch, 1)})
 		m.Leave(0)
+		expect("while the other node joins", 1)
+		m.Hear(0, nodeB.Boot, Announce{Members: []Member{nodeB}})
 		expect("while the partition has no owner", 1)
 
 		effects := m.Hear(0, nodeB.Boot, Announce{Held: []Holding{{0, Epoch{Counter: 4, Boot: nodeB.Boot}}}})

@@ -175,6 +175,7 @@ func TestBucketsFromDiskDoNotExpireBeforeClocksAreCompared(t *testing.T) {
 			peer, n := runningCluster(1)[0], newTimed(9, ahead)
 			saved := time.Now().UnixNano()
 			n.Restore(&datadir.Partition{Buckets: usedToday(t), Saved: saved})
+			n.expect(t, "while it reads its disk", 0)
 			n.Await(datadir.Head{Now: saved})
 			time.Sleep(time.Minute)
 			n.daytime.tick(1, false)
