@@ -207,8 +207,9 @@ func TestUsageAfterASlowRestart(t *testing.T) {
 	}
 	first.Restart()
 	c.WaitSettled(false)
-	expectGap(t, exportUsage(t, first, "api"), used, export.Lost, first.ID)
+	all := exportUsage(t, first, "api")
 	for _, n := range c.Nodes()[1:] {
+		expectGap(t, all, used, export.Lost, n.ID)
 		n.Restart()
 	}
 	c.WaitSettled(false)
@@ -225,10 +226,10 @@ func TestUsageLostWithItsOwner(t *testing.T) {
 	expectUsage(t, exportUsage(t, n, "api"), used)
 	killed.Kill()
 	c.WaitSettled(false)
-	expectGap(t, exportUsage(t, n, "api"), used, export.Lost, n.ID)
+	expectGap(t, exportUsage(t, n, "api"), used, export.Lost, killed.ID)
 	killed.Restart()
 	c.WaitSettled(false)
-	expectGap(t, exportUsage(t, killed, "api"), used, export.Lost, n.ID)
+	expectGap(t, exportUsage(t, killed, "api"), used, export.Lost, killed.ID)
 }
 
 // Each side of a network partition takes over partitions of which it has no replica. That is no loss once it has healed.
@@ -245,7 +246,10 @@ func TestUsageAfterANetworkPartition(t *testing.T) {
 		return n.Metric(`tokenring_partitions{state="holding"}`) == ring.Partitions
 	})
 	all, _ = pagesOf(t, []*harness.Node{n}, func(int) {})
-	expectGap(t, all, used, export.Lost, n.ID)
+	expectGap(t, all, used, export.Isolated, n.ID)
+	for _, other := range c.Nodes()[1:] {
+		expectGap(t, all, used, export.Lost, other.ID)
+	}
 	c.Heal()
 	c.WaitSettled(true)
 	wait.For(t, harness.Slow, "the merged usage", func() bool {
