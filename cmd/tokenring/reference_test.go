@@ -90,7 +90,7 @@ the flag, they use ~TOKENRING_ADMIN~, ~TOKENRING_HTTP~ or ~TOKENRING_GRPC~, or e
 		for _, sub := range c.Commands() {
 			visit(sub)
 		}
-		if c.HasSubCommands() || !c.IsAvailableCommand() {
+		if isGroup(c) || !c.IsAvailableCommand() {
 			return
 		}
 		name := strings.TrimPrefix(c.CommandPath(), "tokenring ")
@@ -139,7 +139,7 @@ func TestCommandsInText(t *testing.T) {
 				if seen++; err == nil && !strings.Contains(path, "reference/commands") {
 					err = c.ParseFlags(args)
 				}
-				if err != nil || c.HasSubCommands() && c.Name() != "completion" {
+				if err != nil || isGroup(c) && c.Name() != "completion" {
 					t.Errorf("%s: %s is not a command: %v", path, found[1], err)
 				}
 			}

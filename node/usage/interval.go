@@ -46,7 +46,8 @@ func (p *Page) addIntervals(all []Interval, w window, now int64, explain explain
 	// Owners report these two for all limits and periods. The source knows better, unless the node concerned is of an older release.
 	p.Gaps = slices.DeleteFunc(p.Gaps, func(g Gap) bool {
 		isKnown := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.ID != "" })
-		return isKnown && (g.Reason == Lost || g.Reason == Evicted)
+		isOpen := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.spoils() && w.overlaps(in) })
+		return isKnown && (g.Reason == Lost || g.Reason == Evicted && !isOpen) // only the owner says which node has evicted
 	})
 	for _, in := range all {
 		if w.overlaps(in) {
