@@ -144,8 +144,7 @@ func (m *Machine) recall(x *member) {
 func (m *Machine) recalled(parts []int) {
 	for _, i := range parts {
 		if p := &m.parts[i]; p.kept && !p.role.holds() {
-			p.kept, p.stashed = false, true
-			m.emit(Stash{i})
+			m.stashKept(i)
 			m.settle(i)
 		}
 	}

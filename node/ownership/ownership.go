@@ -112,19 +112,20 @@ type Machine struct {
 	beaten  time.Duration // when the last heartbeat was sent
 	minimum
 
-	members  map[uint64]*member // by boot
-	order    []uint64           // the boots of members, sorted
-	placed   map[string]uint64  // boots that partitions are placed on, by id
-	zones    Zones              // of placed
-	owners   []uint64           // by partition, the boot that should hold it, or 0
-	heirs    []uint64           // by partition, the boot that should keep the replica if this node holds it, or 0
-	moved    bool               // placement has to be computed anew
-	swept    int                // the partition that settleSome looked at last
-	awaited  []string           // ids of nodes that were in the cluster when this node stopped
-	absent   []string           // those of them that have never come back
-	gathered time.Duration      // until then, claims wait for them
-	rejoined bool               // other nodes held partitions when this one joined
-	recalls  map[string]bool    // by id, the nodes whose kept replicas may be newer: see recall
+	members    map[uint64]*member // by boot
+	order      []uint64           // the boots of members, sorted
+	placed     map[string]uint64  // boots that partitions are placed on, by id
+	zones      Zones              // of placed
+	owners     []uint64           // by partition, the boot that should hold it, or 0
+	heirs      []uint64           // by partition, the boot that should keep the replica if this node holds it, or 0
+	moved      bool               // placement has to be computed anew
+	swept      int                // the partition that settleSome looked at last
+	distrusted time.Duration      // when a member was last found to be out
+	awaited    []string           // ids of nodes that were in the cluster when this node stopped
+	absent     []string           // those of them that have never come back
+	gathered   time.Duration      // until then, claims wait for them
+	rejoined   bool               // other nodes held partitions when this one joined
+	recalls    map[string]bool    // by id, the nodes whose kept replicas may be newer: see recall
 
 	parts    []partition
 	frozen   int  // partitions that are being handed over

@@ -125,6 +125,7 @@ func (m *Machine) settle(i int) {
 		m.keepReplicas(i)
 	}
 	m.entrust(i)
+	m.volunteer(i)
 	m.sendStash(i)
 	m.expireStash(i)
 	m.routeTo(i)

@@ -46,6 +46,7 @@ func (m *Machine) Replacing(from uint64, i int, e Epoch) []Effect {
 
 // distrust notes what may have been lost with a member that is out.
 func (m *Machine) distrust(x *member) {
+	m.distrusted = m.now
 	for i := range m.parts {
 		p := &m.parts[i]
 		if p.contested && p.last.Boot == x.Boot {
@@ -57,6 +58,25 @@ func (m *Machine) distrust(x *member) {
 		p.kept = p.kept || p.version != (Version{}) && !current && !harmless
 		p.stashed = p.stashed || p.retained != 0 && (!x.drained || p.last.Boot == x.Boot)
 	}
+}
+
+// unclaimedFor is how long after a failure a kept replica waits for its holder to replace it or have it dropped.
+const unclaimedFor = 3 * time.Second
+
+// volunteer stashes a kept replica that its holder has not asked for. The holder may have sent its Drop before this node saw a
+// failure, and would then never get that usage.
+func (m *Machine) volunteer(i int) {
+	p := &m.parts[i]
+	isOverdue := m.now-max(m.distrusted, p.since) > unclaimedFor
+	if p.kept && p.role == None && isOverdue && !m.keepsAll() && m.usable(p.last.Boot) {
+		m.stashKept(i)
+	}
+}
+
+// stashKept copies a kept replica to the stash.
+func (m *Machine) stashKept(i int) {
+	m.parts[i].kept, m.parts[i].stashed = false, true
+	m.emit(Stash{i})
 }
 
 // expireStash drops a stash that was delivered, once all members have outlived the retention or are out.

@@ -41,7 +41,8 @@ func (a *attempts) fittedAtFirst(e *entry, quotas []int64) bool {
 		case try.repeat:
 			return fitted
 		default:
-			fitted = try.cost <= try.used && try.used <= try.quota && slices.Contains(quotas, try.quota)
+			withinQuota := try.used <= try.quota && slices.Contains(quotas, try.quota)
+			fitted = try.cost <= try.used && (withinQuota || slices.Contains(quotas, unlimited))
 		}
 	}
 	return false

@@ -84,13 +84,12 @@ func (e *entry) noteRoute() {
 
 // watchDebts follows the routes of owed operations, and notes which processes others are in doubt about.
 func (c *cluster) watchDebts() {
-	owing := map[*process]bool{}
 	for _, p := range c.running() {
 		for _, o := range p.node.Unbilled() {
 			if o.To != 0 {
 				continue
 			}
-			owing[p] = true
+			p.owed = time.Now()
 			at := slices.IndexFunc(c.processes, func(q *process) bool { return q.boot == o.Receiver })
 			if o.InDoubt && at >= 0 && c.processes[at].missesDoubt(time.Unix(0, o.From)) {
 				c.processes[at].doubted = true
@@ -99,7 +98,7 @@ func (c *cluster) watchDebts() {
 	}
 	c.ledger.owed = slices.DeleteFunc(c.ledger.owed, func(e *entry) bool {
 		e.noteRoute()
-		return !owing[e.origin]
+		return !e.origin.owed.Equal(time.Now())
 	})
 }
 

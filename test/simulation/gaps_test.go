@@ -18,10 +18,15 @@ const (
 
 // An ending says how a process has ended.
 type ending struct {
-	ended    time.Time // zero while it runs
-	crashed  bool
-	indebted bool // it owed billed operations
-	doubted  bool // see missesDoubt
+	ended   time.Time // zero while it runs
+	crashed bool
+	owed    time.Time // when it last owed billed operations
+	doubted bool      // see missesDoubt
+}
+
+// indebted reports whether a process has ended so soon after it owed billed operations that its last status may still say so.
+func (p *process) indebted() bool {
+	return p.owed.Equal(p.ended) || p.crashed && p.ended.Sub(p.owed) <= unsavedFor
 }
 
 // missesDoubt reports whether a process has ended, and no crash accounts for an operation that has been in doubt at it since a time.
@@ -156,7 +161,7 @@ func (c *cluster) auditAlarms(gaps []usage.Interval) {
 	for _, g := range gaps {
 		isCause := func(p *process) bool {
 			lostDisk := p.disk == nil || p.diskFailed.Load() || !p.wiped.Before(p.started)
-			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted || p.doubted)
+			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted() || p.doubted)
 		}
 		switch {
 		case g.Reason == usage.Crash:

@@ -217,8 +217,7 @@ func (c *cluster) leave(p *process) {
 
 // end cuts a process off at once. Nothing that it does while its parts close has an effect.
 func (c *cluster) end(p *process, powerLoss bool) {
-	owes := slices.ContainsFunc(p.node.Unbilled(), func(o bucket.Omission) bool { return o.To == 0 })
-	p.ending = ending{ended: time.Now(), crashed: !p.left.Load(), indebted: owes}
+	p.ended, p.crashed = time.Now(), !p.left.Load()
 	c.watchDebts()
 	if used := p.disk; used != nil {
 		c.mount(p.machine, c.image(used, powerLoss))

@@ -56,11 +56,25 @@ func (r *Register) abandon(a abandoned) {
 
 func (r *Register) gapOfAbandoned(a abandoned) gap {
 	x := r.runs[a.Receiver]
-	in := usage.Interval{Reason: usage.Lost, From: a.From, To: a.To, Node: x.ID, Partitions: x.Partitions}
+	in := usage.Interval{Reason: usage.Lost, From: a.From - lag, To: a.To + lastWords, Node: x.ID, Partitions: x.Partitions}
 	if r.wasInFlight(a.Doubt) {
 		in.Reason = usage.Crash
 	}
 	return gap{Interval: in, subject: fmt.Sprint("doubt ", a.Receiver, " ", a.Name)}
+}
+
+// inFlightOf returns the gaps for what a live run still repeats to runs that have failed. Those may have ended before it was sent.
+func (r *Register) inFlightOf(x *run) (all []gap) {
+	if x.Up == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
+		return []gap{{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen}}}
+	}
+	for _, d := range x.Doubts {
+		if to := r.runs[d.Receiver]; to != nil && r.wasInFlight(d) && r.end(to) != 0 {
+			in := usage.Interval{Reason: usage.Crash, From: d.From - lag, To: max(x.Seen, d.From), Node: to.ID, Partitions: to.Partitions}
+			all = append(all, gap{Interval: in})
+		}
+	}
+	return all
 }
 
 // wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
@@ -78,19 +92,20 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 		return 0
 	case x == nil:
 		return dedup.DoubtFor
-	case !x.connected && x.witnessed() && r.successor(x) == nil: // a stall behind a firewall that rejects looks the same
-		return dedup.DoubtFor
 	case !x.connected && r.isOver(x):
 		return 0
+	case !x.connected && r.end(x) != 0: // a run that stops still responds, and a stall behind a firewall can look like a crash
+		return dedup.DoubtFor
 	case x.Up == 0:
 		return dedup.OlderBilledDoubtFor
 	}
 	return dedup.BilledDoubtFor
 }
 
-// isOver reports whether a run is known to have ended, or an operator has said so.
+// isOver reports whether another run has followed this one, or an operator has said that it has ended.
 func (r *Register) isOver(x *run) bool {
-	return r.end(x) != 0 || slices.ContainsFunc(r.gapsOf(x), func(g gap) bool { return g.To == 0 && r.acceptanceOf(g) != nil })
+	isAccepted := func(g gap) bool { return g.To == 0 && r.acceptanceOf(g) != nil }
+	return r.successor(x) != nil || slices.ContainsFunc(r.gapsOf(x), isAccepted)
 }
 
 // LeavesDoubts reports whether this run, if it ended now, would leave a gap for operations in doubt.

@@ -217,7 +217,8 @@ func (r *Register) addRun(x *run) {
 	x.changed = r.up()
 	r.notePending(x)
 	r.touch(x)
-	if x.Pending && x.Began+briefly < r.compacted { // it has decided in isolation
+	hasUsage := x.Pending || x.Partitions > 0
+	if hasUsage && x.Began+briefly < r.compacted { // it has decided in isolation
 		r.lose(x.Began, x.Seen)
 	}
 }

@@ -104,10 +104,7 @@ func (r *Register) gapsOf(x *run) (all []gap) {
 		add("disk", usage.Lost, 0, x.Began)
 	}
 	if r.live(x) {
-		if x.Up == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
-			all = append(all, gap{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen}})
-		}
-		return all
+		return append(all, r.inFlightOf(x)...)
 	}
 	reason, from := r.lossOf(x)
 	if r.leftDebts(x) {
@@ -244,6 +241,9 @@ func (r *Register) Current(q Query) bool {
 // replaced under another id, since its disk may still return.
 func (r *Register) Settled() (settled, sure bool) {
 	alone, newest := !r.hasPeers(), r.newestNode()
+	if r.up() < awaited && !r.knowsOtherNodes() { // it may have begun with an empty disk, and be cut off from its cluster
+		return false, false
+	}
 	sure = true
 	for _, x := range r.runs {
 		if r.self.Seen-x.Seen > awaited && (!alone || x.ID == r.self.ID) {
@@ -261,6 +261,15 @@ func (r *Register) Settled() (settled, sure bool) {
 		}
 	}
 	return true, sure
+}
+
+func (r *Register) knowsOtherNodes() bool {
+	for _, x := range r.runs {
+		if x.ID != r.self.ID {
+			return true
+		}
+	}
+	return false
 }
 
 // newestNode returns when the last node with a new id has begun. One that restarts replaces no other.

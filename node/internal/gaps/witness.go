@@ -20,12 +20,14 @@ func (r *Register) heardFrom(x *run, status moment) {
 	if x.heard == 0 || now-status.up < x.transit {
 		x.transit = now - status.up
 	}
+	var delay int64 // by a stall or a slow link
 	x.made = now - overtaking
 	if status.up != 0 {
-		x.made = max(x.made, status.up+x.transit)
+		delay = now - status.up - x.transit
+		x.made = now - min(delay, overtaking)
 	}
 	x.connected, x.heard, x.refused = true, now, 0
-	x.direct, x.skew = status, r.date()-status.date
+	x.direct, x.skew = status, r.date()-delay-status.date
 }
 
 // Disconnected says that the stream from a run has ended.
