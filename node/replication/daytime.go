@@ -17,6 +17,8 @@ const (
 	compareEvery = time.Second
 	// holdAlone is how long a node that has lost all peers ignores a jump of its own clock. It may be cut off, not the last one.
 	holdAlone = 10 * time.Minute
+	// refutedFor is how long after a start a clock that is behind the time on disk yields to any other. It may have been corrected.
+	refutedFor = 10 * time.Minute
 	// continuesWithin is how far after the time on disk the machine's clock may be, and still count as the same clock.
 	continuesWithin = 24 * time.Hour
 )
@@ -37,6 +39,7 @@ type daytime struct {
 	provisional bool
 	trust       clocks.Trust
 	peers       map[uint64]*peerClock // by boot
+	saved       time.Duration         // the time on disk, as a clocks.Reading; 0 without one
 	compared    time.Duration         // when compare last ran
 	lastPeer    time.Duration         // when it last had a peer, or 0
 	machine     time.Duration         // the machine's clock then, as a clocks.Reading
@@ -87,10 +90,20 @@ func (d *daytime) resume(saved int64) {
 	}
 	d.provisional = true
 	d.clock.Set(time.Unix(0, saved))
-	d.trust = clocks.Unproven
+	d.saved = d.read(time.Unix(0, saved))
+	d.trust = d.trustInMachine()
 	if downtime := d.clock.Machine().Sub(time.Unix(0, saved)); -clocks.Tolerance <= downtime && downtime <= continuesWithin {
 		d.trust = clocks.InUse
 	}
+}
+
+// trustInMachine ranks the machine's clock, as long as nothing has proven it.
+func (d *daytime) trustInMachine() clocks.Trust {
+	isBehindDisk := d.saved != 0 && d.read(d.clock.Machine()) < d.saved-clocks.Tolerance
+	if isBehindDisk && d.now() < refutedFor {
+		return clocks.Refuted
+	}
+	return clocks.Unproven
 }
 
 // settle ends the provisional time, since this node is about to decide. If it has met no peer, only its own clock is left.
@@ -143,8 +156,11 @@ func (d *daytime) receive(boot uint64, n *Note, nodes int) {
 
 // tick compares the clocks, if it is time to. hasUsage says that this node has owned buckets.
 func (d *daytime) tick(nodes int, hasUsage bool) {
-	if hasUsage {
-		d.trust = max(d.trust, clocks.InUse)
+	if d.trust == clocks.Refuted {
+		d.trust = d.trustInMachine()
+	}
+	if hasUsage && d.trust == clocks.Unproven {
+		d.trust = clocks.InUse
 	}
 	if d.now()-d.compared < compareEvery || d.provisional {
 		return
@@ -168,8 +184,11 @@ func (d *daytime) compare(nodes int) {
 	}
 	isFirst := d.lastPeer == 0
 	own := clocks.Reading{Machine: machine, Corrected: before, Trust: d.trust}
-	if isFirst || d.trust == clocks.Unproven {
+	if isFirst {
 		own.Corrected = machine
+	}
+	if !d.trust.IsProven() {
+		own.Corrected, own.Trust = machine, d.trustInMachine()
 	}
 	var peers []clocks.Reading
 	for _, p := range d.peers {

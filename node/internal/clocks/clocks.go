@@ -24,7 +24,18 @@ const (
 	Unproven  Trust = iota // only the machine says so; also the rank of releases that send none
 	InUse                  // usage has been counted by this time
 	Confirmed              // most machines of a cluster have agreed on it
+	Refuted                // it is earlier than the time on the node's disk, and ranks lowest
 )
+
+func (t Trust) rank() int {
+	if t == Refuted {
+		return -1
+	}
+	return int(t)
+}
+
+// IsProven reports whether a time has more in its favour than the clock of one machine.
+func (t Trust) IsProven() bool { return t == InUse || t == Confirmed }
 
 // A Reading has the clocks of one node, each as its distance from the monotonic clock of the reader. So readings that were taken at
 // different moments can be compared.
@@ -64,7 +75,7 @@ func majority(all []Reading, nodes int) (median time.Duration, ok bool) {
 // apart: each message is late by its transit, so nodes that followed each other would drift backwards.
 func (r Reading) outranks(other Reading) bool {
 	if r.Trust != other.Trust {
-		return r.Trust > other.Trust
+		return r.Trust.rank() > other.Trust.rank()
 	}
 	return r.Corrected < other.Corrected-Tolerance
 }
