@@ -67,6 +67,7 @@ func (k *Keeper) tick() {
 		k.advise()
 		k.buckets.ExpectSurplus(k.machine.InSmallZone())
 		k.daytime.tick(k.machine.Nodes(), k.account.counts)
+		k.recordLeap()
 		effects := k.machine.Tick(k.now())
 		if len(effects) > 0 && onlyBeats(effects) || k.now()-k.account.updated >= statusEvery {
 			k.updateStatus()

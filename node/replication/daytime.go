@@ -44,6 +44,8 @@ type daytime struct {
 	lastPeer    time.Duration         // when it last had a peer, or 0
 	machine     time.Duration         // the machine's clock then, as a clocks.Reading
 	wrong       bool                  // that clock does not count
+	hasUsage    bool                  // as of the last tick
+	overruled   bool                  // see wasOverruled
 }
 
 // A peerClock is what the messages of a node say of its clock.
@@ -156,6 +158,7 @@ func (d *daytime) receive(boot uint64, n *Note, nodes int) {
 
 // tick compares the clocks, if it is time to. hasUsage says that this node has owned buckets.
 func (d *daytime) tick(nodes int, hasUsage bool) {
+	d.hasUsage = hasUsage
 	if d.trust == clocks.Refuted {
 		d.trust = d.trustInMachine()
 	}
@@ -198,6 +201,8 @@ func (d *daytime) compare(nodes int) {
 		d.lastPeer, d.machine = max(d.compared, 1), machine
 	}
 	agreed, trust := clocks.Choose(own, peers, nodes)
+	wasGuess := d.hasUsage && d.trust != clocks.Confirmed
+	d.overruled = d.overruled || wasGuess && !clocks.Agree(before, agreed)
 	d.provisional, d.trust = false, trust
 	d.report(machine - agreed)
 	if !d.wrong {
@@ -209,6 +214,13 @@ func (d *daytime) compare(nodes int) {
 	if clocks.Outvoted(before, agreed, peers) {
 		d.clock.Rewind()
 	}
+}
+
+// wasOverruled reports whether, since the last call, other nodes have shown that this one has counted usage by a wrong time.
+func (d *daytime) wasOverruled() bool {
+	overruled := d.overruled
+	d.overruled = false
+	return overruled
 }
 
 // holdsAlone reports whether a node without peers stays with the time that it had with them, given its machine's clock. In the end it

@@ -18,6 +18,9 @@ func (k *Keeper) Restore(p *datadir.Partition) {
 	defer k.mu.Unlock()
 	k.daytime.resume(p.Saved)
 	k.account.restored = true
+	if len(p.Buckets) > 0 {
+		k.account.register.CountedAt(p.Saved)
+	}
 	kept := k.machine.Keep(p.Number)
 	if !p.Changes || p.Last.After(kept.Last) {
 		kept.Last = p.Last

@@ -46,6 +46,17 @@ func quotasOf(set *limits.Set, name string) (quotas []bucket.Limit) {
 	return quotas
 }
 
+// PeriodEnds reports whether a period of any key of a limit can end between two times.
+func PeriodEnds(set *limits.Set, name string, from, to time.Time) bool {
+	if set.Resolve(name, "") == nil {
+		return false
+	}
+	return slices.ContainsFunc(quotasOf(set, name), func(l bucket.Limit) bool {
+		_, end := l.Period(from)
+		return !end.After(to)
+	})
+}
+
 // windowOf returns the window of an export that starts now. It reports false if the first quota, which is the limit's
 // own, no longer has the requested period.
 func windowOf(quotas []bucket.Limit, q bucket.UsageQuery, now time.Time) (w window, kept bool) {

@@ -22,6 +22,8 @@ type facts struct {
 	Abandoned []abandoned      `json:"abandoned,omitempty"` // each at a run in the register
 	Accepted  []acceptance     `json:"accepted,omitempty"`  // sorted by At
 	Horizon   int64            `json:"horizon,omitempty"`   // runs that were last seen by then are pruned
+	// SetBack is the date from which the clock of this node was last set back: see Leap. Other nodes ignore it.
+	SetBack int64 `json:"set_back,omitempty"`
 }
 
 func newFacts() facts { return facts{Discarded: map[string]int64{}, Created: map[string]int64{}} }
@@ -193,6 +195,9 @@ func (r *Register) mergeFacts(in *facts, date int64) {
 	}
 	if in.Horizon <= date+skew {
 		r.raiseHorizon(in.Horizon)
+	}
+	if isOwnDisk := date == anyDate; isOwnDisk && in.SetBack != 0 {
+		r.setBack(in.SetBack)
 	}
 }
 

@@ -43,6 +43,7 @@ type Register struct {
 	compacted  int64           // see Compacted
 	prehistory bool            // see Inherit
 	rewound    map[string]bool // see redate
+	counted    int64           // see CountedAt
 }
 
 // repeatFacts is how soon a node gets the facts again, in case its clock was behind and it has taken them for future ones.
@@ -169,6 +170,9 @@ func (r *Register) Restore(d Disk) {
 		if from.Boot != last.Boot || from.last().since(last.last()) > 0 {
 			last = from
 		}
+	}
+	if last.Seen != 0 { // buckets are saved with the start of their latest period, if that is later
+		r.counted = min(r.counted, last.Seen)
 	}
 	x := r.runs[last.Boot]
 	switch {

@@ -1,0 +1,32 @@
+package gaps
+
+// This file notices when the corrected clock leaps while this node has usage. One of the two times was wrong, so usage may be in
+// the wrong period, and a period may have ended early.
+
+// CountedAt says that the disk has usage that was saved at a date. Call it before Restore.
+func (r *Register) CountedAt(date int64) { r.counted = max(r.counted, date) }
+
+// Leap returns the dates between which the clock has leapt since the last call, or since CountedAt. Call it often while this node
+// has usage.
+//
+// A leap forward is usually time that has passed during a restart or a suspension. It counts only if it undoes a leap back, or if
+// other nodes have overruled the clock.
+func (r *Register) Leap(overruled bool) (earlier, later int64, ok bool) {
+	last, now := r.counted, r.date()
+	r.counted = now
+	if last == 0 {
+		return 0, 0, false
+	}
+	if now < last-skew {
+		r.setBack(last)
+		return now, last, true
+	}
+	left := r.facts.SetBack - skew
+	returned := last < left && left <= now
+	return last, now, now > last+skew && (returned || overruled)
+}
+
+func (r *Register) setBack(from int64) {
+	r.facts.SetBack = from
+	r.touchFacts()
+}
