@@ -157,7 +157,13 @@ func (r *Register) sinceCreation(limit string, all []gap) []gap {
 	if r.isFuture(created) {
 		return all
 	}
-	all = slices.DeleteFunc(all, func(g gap) bool { return g.To != 0 && g.To <= created && g.Reason != usage.NotKept })
+	all = slices.DeleteFunc(all, func(g gap) bool {
+		end := g.To
+		if a := r.acceptanceOf(g); a != nil {
+			end = cmp.Or(end, a.At)
+		}
+		return end != 0 && end <= created && g.Reason != usage.NotKept
+	})
 	for i := range all {
 		if all[i].Reason != usage.NotKept {
 			all[i].created = created
