@@ -96,6 +96,9 @@ type PeriodUsage struct {
 	Used int64
 }
 
+// endedByWrongClock reports whether a closed period has yet to end at a time.
+func (p PeriodUsage) endedByWrongClock(t int64) bool { return p.End-t > int64(mostAhead) }
+
 func readPast(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
 	if h == "" {
 		return PeriodUsage{}, "", false
@@ -174,6 +177,12 @@ func (b *Cell) closed(now calendar.Moment) History {
 // the one before, a merge would count it in both.
 const mostAhead = 30 * time.Second
 
+// beganByWrongClock reports whether the period of a quota's level has yet to begin at a time.
+func (b *Cell) beganByWrongClock(t int64) bool {
+	length := b.Rule.Value().period().Length()
+	return b.Level.at-t > int64(length+min(length, mostAhead))
+}
+
 // turnBilled is Level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
 func (b *Cell) turnBilled(now calendar.Moment) {
 	p := b.Rule.Value().period()
@@ -181,8 +190,7 @@ func (b *Cell) turnBilled(now calendar.Moment) {
 	if b.Level.at <= t {
 		b.close(b.closed(now))
 	}
-	beganByWrongClock := b.Level.at-t > int64(p.Length()+min(p.Length(), mostAhead))
-	if b.Deficit() <= 0 || beganByWrongClock {
+	if b.Deficit() <= 0 || b.beganByWrongClock(t) {
 		s := p.Following(b.past().Span, t)
 		b.Level.at = s.End
 		now.Clock.Observe(min(s.Begin, t))
@@ -229,6 +237,9 @@ func (b *Cell) previous(t int64, keep time.Duration) (_ PeriodUsage, ok bool) {
 }
 
 // Usage returns the period with its usage, if it has any. It is the current period, or the previous one for as long as keep.
+//
+// A period that a wrong clock has begun is neither. Its usage moves to the current one with the next take, not with a report or the
+// sweep, since it may be the present clock that is wrong.
 func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ PeriodUsage, ok bool) {
 	l := b.Rule.Value().Limit
 	if !l.IsQuota() {
@@ -236,12 +247,18 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 	}
 	t := now.Clock.In(l.period())
 	if previous {
-		return b.previous(t, keep)
+		p, ok := b.previous(t, keep)
+		return p, ok && !p.endedByWrongClock(t)
 	}
-	if b.Level.at <= t || b.Deficit() <= 0 {
-		return PeriodUsage{}, false
+	// An edit of the time zone can leave a key in a period that is just as far ahead, but follows its previous one.
+	isMisdated := b.beganByWrongClock(t) && l.period().Following(b.past().Span, t).End < b.Level.at
+	if b.Level.at > t && b.Deficit() > 0 && !isMisdated {
+		return b.own(), true
 	}
-	return b.own(), true
+	if p := b.past(); p.Used > 0 && p.Has(t) && p.endedByWrongClock(t) {
+		return p, true
+	}
+	return PeriodUsage{}, false
 }
 
 // UsedPeriods yields the periods for which a quota has usage.

@@ -9,14 +9,18 @@ import (
 // and remembers how far periods have come. Its methods may be called concurrently.
 type Clock struct {
 	wall   func() time.Time
-	ahead  atomic.Int64 // how far wall is ahead of the corrected time, in nanoseconds
-	held   atomic.Int64 // after Set, the corrected time at made; otherwise 0
-	latest atomic.Int64 // see Latest
+	ahead  atomic.Int64            // how far wall is ahead of the corrected time, in nanoseconds
+	held   atomic.Int64            // after Set, the corrected time at made; otherwise 0
+	latest atomic.Int64            // see Latest
+	fell   atomic.Pointer[setback] // nil until the time has been behind latest
 
 	made   time.Time    // for its monotonic reading
 	origin atomic.Int64 // the steady time at made, in Unix nanoseconds
 	synced atomic.Int64 // when CatchUp last ran, in nanoseconds since made
 }
+
+// A setback is the most by which the time has been behind one value of Latest.
+type setback struct{ latest, by int64 }
 
 // NewClock returns a clock that reads the time from a function: time.Now, or that of a test.
 func NewClock(wall func() time.Time) *Clock {
@@ -69,10 +73,22 @@ func (c *Clock) Observe(latest int64) {
 // time came from a clock that was wrong.
 const MaxLag = 24 * time.Hour
 
-// Forget drops Latest if it came from a wrong clock, and reports whether it has.
+// Forget drops Latest if it came from a wrong clock, and reports whether it has. It also records for In how far the time has gone back.
 func (c *Clock) Forget() bool {
 	known := c.latest.Load()
-	return known-c.UnixNano() > int64(MaxLag) && c.latest.CompareAndSwap(known, 0)
+	back := known - c.UnixNano()
+	if back > c.fallenBehind(known) {
+		c.fell.Store(&setback{known, back})
+	}
+	return back > int64(MaxLag) && c.latest.CompareAndSwap(known, 0)
+}
+
+// fallenBehind returns the most by which Forget has found the time behind a value of Latest.
+func (c *Clock) fallenBehind(latest int64) int64 {
+	if s := c.fell.Load(); s != nil && s.latest == latest {
+		return s.by
+	}
+	return 0
 }
 
 // Stopped returns a clock that keeps showing the current time.
@@ -80,6 +96,7 @@ func (c *Clock) Stopped() *Clock {
 	now := c.Now()
 	still := NewClock(func() time.Time { return now })
 	still.latest.Store(c.latest.Load())
+	still.fell.Store(c.fell.Load())
 	still.origin.Store(c.Steady())
 	return still
 }
@@ -106,11 +123,11 @@ func (c *Clock) CatchUp() {
 
 // In returns the time for quotas with this period, in Unix nanoseconds. It does not go back by less
 // than a period, since users would get that period twice. If it goes back further, it does so at once:
-// otherwise nothing would refill until the time has caught up.
+// otherwise nothing would refill until the time has caught up. It then skips no period when it comes near Latest again.
 func (c *Clock) In(p Period) int64 {
-	now := c.UnixNano()
-	if back := c.latest.Load() - now; back > 0 && back <= int64(min(p.Length(), MaxLag)) {
-		return now + back
+	now, latest := c.UnixNano(), c.latest.Load()
+	if latest > now && max(latest-now, c.fallenBehind(latest)) <= int64(min(p.Length(), MaxLag)) {
+		return latest
 	}
 	return now
 }
