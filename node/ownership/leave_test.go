@@ -151,3 +151,24 @@ func TestDrainedAndStrandedAgreeOnAKeptReplica(t *testing.T) {
 		expect("after its delivery", 0)
 	}
 }
+
+// The holder has sent its Drop before this node had a reason to keep the replica.
+func TestAKeptReplicaIsDeliveredUnasked(t *testing.T) {
+	m := New(Config{
+		Self: Member{ID: "a", Boot: 1, State: Joining}, Partitions: 1, Rand: rand.New(rand.NewPCG(1, 1)),
+		Place: func([]string, string) (owners, heirs []string) { return []string{"b"}, []string{""} },
+	})
+	m.Restore(0, Kept{Last: someReplica.Epoch, Version: someReplica})
+	m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: nodeB}}, Cleared: true})
+	m.Up(0, nodeB.Boot)
+	m.Hear(0, nodeB.Boot, Hello{Members: []Member{nodeB}, Last: []Epoch{{Counter: 4, Boot: nodeB.Boot}}})
+	for now := time.Duration(0); now < 2*unclaimedFor; now += beat {
+		m.Hear(now, nodeB.Boot, Beat{})
+		for _, e := range m.Tick(now) {
+			if export, ok := e.(Export); ok && export.Merge && export.To == nodeB.Boot {
+				return
+			}
+		}
+	}
+	t.Errorf("the replica was not sent: %+v", m.Custody(0))
+}

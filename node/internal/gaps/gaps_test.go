@@ -213,21 +213,21 @@ func TestGapsOfOperationsInDoubt(t *testing.T) {
 	expectStories(t, map[string]story{
 		"behind a bad link":       {func(n *trio) { doubt(n, 90, false) }, "c pending 88-0"},
 		"confirmed in the end":    {func(n *trio) { doubt(n, 90, false); n.beat(101, n.a, n.b, n.c) }, ""},
-		"in flight at a crash":    {func(n *trio) { n.crash(bootB); doubt(n, 99, false) }, "b crash 98-101"},
+		"in flight at a crash":    {func(n *trio) { n.crash(bootB); doubt(n, 99, false) }, "b crash 97-100.5, b crash 98-101"},
 		"long before a crash":     {func(n *trio) { n.crash(bootB); doubt(n, 90, false) }, "b crash 98-101, c pending 88-0"},
 		"their sender stops":      {func(n *trio) { doubt(n, 99, true) }, "c lost 97-100.5"},
 		"their sender crashes":    {func(n *trio) { doubt(n, 99, false); n.crash(bootC) }, "c crash 97-101"},
 		"it crashes much later":   {func(n *trio) { doubt(n, 90, false); n.crash(bootC) }, "c lost 88-101"},
-		"abandoned":               {func(n *trio) { abandon(n, "api", 99) }, "b lost 99-100"},
-		"abandoned twice":         {func(n *trio) { abandon(n, "api", 99); abandon(n, "api", 90) }, "b lost 90-100"},
+		"abandoned":               {func(n *trio) { abandon(n, "api", 99) }, "b lost 97-100.5"},
+		"abandoned twice":         {func(n *trio) { abandon(n, "api", 99); abandon(n, "api", 90) }, "b lost 88-100.5"},
 		"of another limit":        {func(n *trio) { abandon(n, "other", 99) }, ""},
-		"abandoned after a crash": {func(n *trio) { n.crash(bootB); abandon(n, "api", 99) }, "b crash 98-101, b crash 99-100"},
+		"abandoned after a crash": {func(n *trio) { n.crash(bootB); abandon(n, "api", 99) }, "b crash 97-100.5, b crash 98-101"},
 		"abandoned, and the receiver returns": {func(n *trio) {
 			n.crash(bootB)
 			abandon(n, "api", 99)
 			n.beat(110, n.a, n.b, n.c)
 			n.a = n.c
-		}, "b lost 99-100"},
+		}, "b lost 97-100.5"},
 	})
 }
 
@@ -246,7 +246,70 @@ func TestOperationsAreRepeatedWhileTheirReceiverMayReturn(t *testing.T) {
 	n.accept(n.a, n.expect(n.a, "api", "b silent 98-0")[0].ID)
 	expect("a node whose silence is accepted", bootB, false, 0)
 	n.crash(bootC)
-	expect("a node that has crashed", bootC, true, 0)
+	expect("a node that seems to have crashed", bootC, true, dedup.DoubtFor)
+	n.c = n.start("c")
+	n.beat(110, n.a, n.c)
+	n.beat(111, n.a, n.c)
+	expect("a node that has restarted", bootC, true, 0)
+}
+
+func TestADelayedStatusDoesNotMisdateDoubts(t *testing.T) {
+	n := newTrio(t)
+	n.b.Update(Status{Partitions: 1})
+	status, _ := n.b.Encode(0)
+	n.at(104) // a has stalled
+	if err := n.a.Receive(status); err != nil {
+		t.Fatal(err)
+	}
+	if d := n.a.DoubtOf(bootB, n.now); (time.Duration(d.From - n.now)).Abs() > time.Microsecond {
+		t.Errorf("a doubt of second 104 is dated %v, although the clocks agree", time.Duration(d.From))
+	}
+}
+
+func TestARunThatGreetsHasNotStalled(t *testing.T) {
+	acceptThenRefuse := func(n *trio, greets bool) {
+		n.at(101)
+		n.a.Reached(bootB, false)
+		if greets {
+			n.a.Greeted(bootB)
+		}
+		n.at(102)
+		n.cut(bootB)
+		n.a.Refused(bootB)
+		n.beat(103, n.a, n.c)
+	}
+	expectStories(t, map[string]story{
+		"a crash after a stall":             {func(n *trio) { acceptThenRefuse(n, false) }, "b crash 98-102.5"},
+		"a firewall after a one-way outage": {func(n *trio) { acceptThenRefuse(n, true) }, "b silent 98-0"},
+	})
+}
+
+func TestASilentRunStaysMisdatedWhenItsDateHasCome(t *testing.T) {
+	n := newTrio(t)
+	n.ahead[bootB] = 7200 * second
+	n.beat(101, n.a, n.b, n.c)
+	n.cut(bootB)
+	n.beat(110, n.a, n.c)
+	n.beat(111, n.a, n.c)
+	n.expect(n.a, "api", "b silent 0-0")
+	n.beat(8000, n.a, n.c)
+	n.expect(n.a, "api", "b silent 0-0")
+}
+
+// A node with an empty disk cannot tell whether it is a cluster by itself, or is cut off from one.
+func TestANodeThatKnowsNoOtherWaitsBeforeCompaction(t *testing.T) {
+	n := newTrio(t)
+	alone := n.start("d")
+	for at, want := range []bool{false, true} {
+		n.beat(110+3600*float64(at), alone)
+		if settled, _ := alone.Settled(); settled != want {
+			t.Errorf("after %d hours: settled is %t, want %t", at, settled, want)
+		}
+	}
+	alone.Compacted(n.now)
+	n.beat(3800, n.a, n.b, n.c, alone)
+	n.beat(3801, n.a, n.b, n.c, alone)
+	n.expect(n.a, "api", "lost 1-3800")
 }
 
 func TestANodeStopsOnceNoOtherIsInDoubt(t *testing.T) {

@@ -83,6 +83,7 @@ func (r *Register) Update(s Status) {
 	r.succeed()
 	if s.Partitions > 0 { // until then the clock may not have been compared
 		r.redate(r.self.Began - began)
+		r.noteRunsAhead()
 	}
 	if s.Up-r.factsSent >= repeatFacts {
 		r.factsDue, r.factsSent = r.version, s.Up

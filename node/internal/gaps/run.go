@@ -51,6 +51,7 @@ type run struct {
 	Gone    int64  `json:"g,omitempty"` // when another node saw it crash
 	Next    uint64 `json:"e,omitempty"` // the run of the same node that has followed it
 	GivenUp bool   `json:"c,omitempty"` // ledgers were compacted
+	Ahead   bool   `json:"m,omitempty"` // its last status lay in the future, which no longer shows once that date has come
 
 	// A later run has read its disk, which had everything up to Saved except for what was owed since SavedOwed. The run has ended
 	// within the lag after that.
@@ -100,7 +101,8 @@ func (x *run) mergeStatus(in *run) (changed bool) {
 		return false
 	case later > 0:
 		x.Began, x.Status, x.Damaged = in.Began, in.Status, in.Damaged
-		x.Gone, x.Next, x.GivenUp = in.Gone, in.Next, in.GivenUp
+		x.Gone, x.Next = in.Gone, in.Next
+		x.GivenUp, x.Ahead = in.GivenUp, in.Ahead
 		return true
 	}
 	before := *x
@@ -109,10 +111,11 @@ func (x *run) mergeStatus(in *run) (changed bool) {
 	}
 	x.Exposed = x.Exposed || in.Exposed
 	x.GivenUp = x.GivenUp || in.GivenUp
+	x.Ahead = x.Ahead || in.Ahead
 	x.Gone = earliest(x.Gone, in.Gone)
 	x.Next = cmp.Or(x.Next, in.Next)
 	x.Backers = slices.DeleteFunc(x.Backers, func(b uint64) bool { return !slices.Contains(in.Backers, b) })
-	sameFlags := x.Exposed == before.Exposed && x.GivenUp == before.GivenUp && x.Up == before.Up
+	sameFlags := x.Exposed == before.Exposed && x.GivenUp == before.GivenUp && x.Ahead == before.Ahead && x.Up == before.Up
 	return !sameFlags || x.Gone != before.Gone || x.Next != before.Next || len(x.Backers) != len(before.Backers)
 }
 

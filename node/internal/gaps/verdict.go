@@ -79,7 +79,18 @@ func (x *run) witnessed() bool { return x.Gone != 0 && x.Gone-x.Seen <= briefly 
 // misdated reports whether the dates of a run are from a wrong clock, so that its gap may have begun at any time.
 func (r *Register) misdated(x *run) bool {
 	next := r.runs[x.Next]
-	return r.isFuture(x.Seen) || next != nil && x.Seen-next.Began > skew
+	return x.Ahead || r.isFuture(x.Seen) || next != nil && x.Seen-next.Began > skew
+}
+
+// noteRunsAhead marks the runs that are gone, and were last seen at a date that the cluster has yet to reach.
+func (r *Register) noteRunsAhead() {
+	for _, x := range r.runs {
+		isNew := !x.Ahead && !r.live(x) && r.isFuture(x.Seen)
+		if isNew && x.Next == 0 && r.hasPeers() { // otherwise the begin of the next run shows it
+			x.Ahead = true
+			r.touch(x)
+		}
+	}
 }
 
 // replicated reports whether other runs answer for the usage of one that is gone.
