@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}
           description: >-
-            Quotas use the cluster's median time, and the node's log timestamps are wrong. Synchronize the clock,
+            Quotas use the cluster's time, and the node's log timestamps are wrong. Synchronize the clock,
             for example with NTP.
 
       # A node that restarts with its --data closes its gap, so this waits for a reboot.

@@ -67,7 +67,7 @@ func newDaytime(c Config, now func() time.Duration) *daytime {
 	d := &daytime{clock: c.Buckets.Clock(), now: now, log: c.Logger, peers: map[uint64]*peerClock{}}
 	d.behind = prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "tokenring_clock_behind_seconds",
-		Help: "How far the clock of this machine is behind the median of all nodes. Quotas go by the median if it is more than 10 s.",
+		Help: "How far the clock of this machine is behind the cluster's time. Quotas use the cluster's time if the two differ by more than 10 s.",
 	})
 	c.Metrics.MustRegister(d.behind)
 	return d
