@@ -50,3 +50,46 @@ func TestUnreadRecordIsAnOpenGap(t *testing.T) {
 		}
 	})
 }
+
+func TestUnheardMemberIsAnOpenGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestCluster(t, `limits: [{name: api, quota: 9/day, keep_usage: 1d}, {name: plain, quota: 9/day}]`, 0).listerOf(NewShared(scanner{}))
+		l.config.Gaps = func(_ context.Context, s Scope) []Interval {
+			if !s.Await { // only then are the members called
+				return nil
+			}
+			return []Interval{Unheard("b"), {Reason: Pending, Node: "c", ID: "of another limit"}}
+		}
+		l.config.Accept = func(context.Context, string, Acceptance) (Interval, error) { return Interval{}, nil }
+		open := l.OpenGaps(t.Context(), true)
+		if len(open) != 1 || open[0].Reason != Pending || open[0].Node != "b" || strings.Join(open[0].Limits, " ") != "api" {
+			t.Fatalf("the open gaps are %+v", open)
+		}
+		if !strings.Contains(open[0].Message, "Redis") {
+			t.Errorf("the message is %q, although no node owns a key in Redis mode", open[0].Message)
+		}
+		if _, err := l.Accept(t.Context(), open[0].ID, "", "impatience"); !errors.Is(err, ErrNotFinal) {
+			t.Errorf("accepting it gives %v", err)
+		}
+	})
+}
+
+func TestBelowMinNodesIsAnOpenGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, billedLimits, 0)
+		l := c.lister(1)
+		l.config.Gaps = func(context.Context, Scope) []Interval { return nil }
+		l.config.Accept = func(context.Context, string, Acceptance) (Interval, error) { return Interval{}, nil }
+		if open := l.OpenGaps(t.Context(), false); len(open) > 0 {
+			t.Fatalf("with enough nodes, the open gaps are %+v", open)
+		}
+		c.below[1] = true
+		open := l.OpenGaps(t.Context(), false)
+		if len(open) != 1 || open[0].Reason != BelowMinNodes || open[0].Node != "a" || !strings.Contains(open[0].Remedy, "lower --min-nodes") {
+			t.Fatalf("the open gaps are %+v", open)
+		}
+		if _, err := l.Accept(t.Context(), open[0].ID, "", "impatience"); !errors.Is(err, ErrNotFinal) {
+			t.Errorf("accepting it gives %v", err)
+		}
+	})
+}

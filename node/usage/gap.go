@@ -22,6 +22,11 @@ const (
 	EarlierPage   Reason = "earlier_page"    // this page lacks nothing, but an earlier one did
 )
 
+// Acceptable reports whether an operator can accept a gap with this reason. The usage in any other can still arrive.
+func (r Reason) Acceptable() bool {
+	return r == Silent || r == Lost || r == Full || r == Evicted || r == NotKept
+}
+
 // A Gap is something that an export lacks.
 type Gap struct {
 	Reason     Reason `json:"reason"`
@@ -58,5 +63,5 @@ func notKept() Gap {
 }
 
 func hidden() Gap {
-	return Gap{Reason: NotKept, Message: "usage from before the limit became secret is left out, since its keys are credentials"}
+	return Gap{Reason: NotKept, Message: "usage from before the limit became secret is left out, since its keys are credentials: to export it, turn secret off for a moment"}
 }

@@ -88,7 +88,7 @@ type explainer func(Reason) explanation
 var explanations = map[Reason]explanation{
 	Silent: {"may be missing, since the node went silent and may have kept deciding",
 		"Reconnect the node, or start it again with its --data. If it is gone for good, make sure that it has stopped, and accept the gap."},
-	Lost: {"was lost in a failure, or came after the backup that was restored",
+	Lost: {"is on the disk of a node that is down, was lost in a failure, or came after the backup that was restored",
 		"Start the node again with its latest --data. If that is gone, accept the gap."},
 	Evicted: {"was evicted: raise --max-keys or --max-memory",
 		"Raise --max-keys or --max-memory, and accept the gap."},
@@ -98,6 +98,8 @@ var explanations = map[Reason]explanation{
 		"Set keep_usage on every node, and accept the gap."},
 	Pending: {"has yet to reach its owner: export again",
 		"Repair the connections of the node, and wait."},
+	BelowMinNodes: {"cannot be read, since the node reaches fewer members than --min-nodes",
+		"Start or reconnect the other nodes, or lower --min-nodes."},
 	Isolated: {"may be on nodes that it cannot reach",
 		"Let the node reach its seeds. One that runs alone on purpose must not have --join."},
 }
@@ -108,6 +110,8 @@ var sharedExplanations = map[Reason]explanation{
 		"If the node still runs, reconnect it to Redis, and do not restart it. If it has stopped or restarted, accept the gap."},
 	Lost: {"was lost before Redis had accepted it",
 		"Nothing can restore it: accept the gap."},
+	Pending: {"may have yet to reach Redis: export again",
+		"Repair the connections of the node to Redis and to the other nodes, and wait."},
 	Unreachable: {"may be missing, since the record of gaps could not be read from Redis",
 		"Repair Redis or the connection to it. Further gaps may show then."},
 }

@@ -30,8 +30,8 @@ var (
 	ErrNotSaved = errors.New("the gap is accepted, but that may not outlast a restart")
 )
 
-// maxReasonBytes bounds the reason of an acceptance, which every node keeps.
-const maxReasonBytes = 256
+// MaxReasonBytes bounds the reason of an acceptance, which every node keeps.
+const MaxReasonBytes = 256
 
 // A quotaIndex has the result of quotasOf for each limit with reports. That takes a pass over all overrides.
 type quotaIndex struct {
@@ -62,14 +62,22 @@ func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	if l.config.Gaps == nil {
 		return nil
 	}
-	var unread []Interval
+	var ofAll, ofBilled []Interval
 	if await {
-		unread = unreadAmong(l.config.Gaps(ctx, Scope{Await: true}))
+		news := l.config.Gaps(ctx, Scope{Await: true})
+		ofAll, ofBilled = unreadAmong(news), unheardAmong(news)
+	}
+	if c, ok := l.config.Source.(*cluster); ok && c.Reader.config.BelowMinNodes() {
+		ofAll = append(ofAll, Interval{Reason: BelowMinNodes, Node: c.ID, ID: string(BelowMinNodes)})
 	}
 	x, now, open := l.index(), l.config.Now(), map[string]*OpenGap{}
 	for _, name := range slices.Sorted(maps.Keys(x.quotas)) {
+		shared := ofAll
+		if x.of.Resolve(name, "").Limit.Billing().Keep > 0 {
+			shared = slices.Concat(ofAll, ofBilled)
+		}
 		for _, w := range x.windows(name, now) {
-			for _, in := range slices.Concat(unread, l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended})) {
+			for _, in := range slices.Concat(shared, l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended})) {
 				if in.ID != "" && in.spoils() && w.overlaps(in) {
 					open[in.ID] = open[in.ID].with(name, w.clip(in), l.explain(in.Reason))
 				}
@@ -93,6 +101,18 @@ func unreadAmong(all []Interval) []Interval {
 	in := all[at]
 	in.ID = string(Unreachable)
 	return []Interval{in}
+}
+
+// unheardPrefix begins the id of a gap from Unheard. The id of the node follows.
+const unheardPrefix = "pending-"
+
+// Unheard returns the gap for a member that has not said whether it owes usage of billed quotas. A GapSource finds it only with Await.
+func Unheard(node string) Interval {
+	return Interval{Reason: Pending, Node: node, ID: unheardPrefix + node}
+}
+
+func unheardAmong(all []Interval) []Interval {
+	return slices.DeleteFunc(slices.Clone(all), func(in Interval) bool { return in != Unheard(in.Node) })
 }
 
 // windows returns those of the reports that a limit has now.
@@ -122,18 +142,18 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 	switch {
 	case reason == "":
 		return Interval{}, errors.New("reason: it is empty: expected why the loss is accepted, for the audit log")
-	case len(reason) > maxReasonBytes:
-		return Interval{}, fmt.Errorf("reason: it has %d bytes: expected at most %d", len(reason), maxReasonBytes)
+	case len(reason) > MaxReasonBytes:
+		return Interval{}, fmt.Errorf("reason: it has %d bytes: expected at most %d", len(reason), MaxReasonBytes)
 	case !utf8.ValidString(reason) || strings.ContainsFunc(reason, unicode.IsControl):
 		return Interval{}, errors.New("reason: expected one line of UTF-8 without control characters")
 	case l.config.Accept == nil:
 		return Interval{}, ErrNoGap
-	case id == string(Unreachable):
+	case id == string(Unreachable), strings.HasPrefix(id, unheardPrefix): // only a wait for news would find these
 		return Interval{}, ErrNotFinal
 	}
 	open := l.OpenGaps(ctx, false)
 	at := slices.IndexFunc(open, func(g OpenGap) bool { return g.ID == id })
-	if at >= 0 && (open[at].Reason == Pending || open[at].Reason == Isolated) {
+	if at >= 0 && !open[at].Reason.Acceptable() {
 		return Interval{}, ErrNotFinal
 	}
 	in, err := l.config.Accept(ctx, id, Acceptance{By: by, Reason: reason})

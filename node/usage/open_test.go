@@ -105,7 +105,7 @@ func TestAccept(t *testing.T) {
 		r := &register{gaps: map[string][]Interval{
 			"plain": {{Reason: Lost, ID: "lost"}, {Reason: Pending, ID: "pending"}, {Reason: Isolated, ID: "isolated"}},
 		}}
-		l, longest := listerWith(t, r), strings.Repeat("x", maxReasonBytes)
+		l, longest := listerWith(t, r), strings.Repeat("x", MaxReasonBytes)
 		for _, c := range []struct{ id, reason, problem string }{
 			{"lost", " \n", "reason: it is empty"},
 			{"lost", longest + "x", "reason: it has 257 bytes"},

@@ -226,7 +226,7 @@ func (g *redisGaps) inquire(ctx context.Context, limit string, began time.Time) 
 	read, _ := g.save(ctx) // a report needs no write
 	all = g.known(limit, began)
 	for _, m := range unheard {
-		all = append(all, usage.Interval{Reason: usage.Pending, Node: m.ID})
+		all = append(all, usage.Unheard(m.ID))
 	}
 	if isBilled && !read {
 		all = append(all, usage.Interval{Reason: usage.Unreachable, To: time.Now().UnixNano()})
