@@ -68,8 +68,9 @@ func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 		gap, err = h.gaps.Accept(r.Context(), id, h.author(r), reason)
 	}
 	shown := intervalOf(gap)
-	if shown.Accepted { // also if that could not be saved
-		h.audit(r).GapAccepted(id, string(gap.Reason), gap.Node, shown.From, *shown.To, reason)
+	// An earlier acceptance stays as it is, so its record must not be contradicted. One that could not be saved is in force too.
+	if shown.Accepted && shown.AcceptedBy == h.author(r) && shown.AcceptedFor == strings.TrimSpace(reason) {
+		h.audit(r).GapAccepted(id, string(gap.Reason), gap.Node, shown.From, *shown.To, shown.AcceptedFor)
 	}
 	if err != nil {
 		respondError(w, fmt.Errorf("accept gap %.64q: %w", id, err))
@@ -86,13 +87,24 @@ func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
 		return "", err
 	}
 	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxAcceptance))
-	var body struct {
-		Reason string `json:"reason"`
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return "", fmt.Errorf("the body has more than 4 KiB: expected a reason of at most %d bytes", usage.MaxReasonBytes)
 	}
+	errNoReason := errors.New(`the body has no reason: expected {"reason":"..."}`)
+	var body map[string]json.RawMessage
 	if err != nil || json.Unmarshal(data, &body) != nil {
-		return "", errors.New(`the body has no reason: expected {"reason":"..."} of at most 4 KiB`)
+		return "", errNoReason
 	}
-	return body.Reason, nil
+	for field := range body {
+		if field != "reason" { // it may ask for a dry run, and an acceptance cannot be undone
+			return "", fmt.Errorf("unknown field %.64q: expected only reason", field)
+		}
+	}
+	var reason string
+	if json.Unmarshal(body["reason"], &reason) != nil {
+		return "", errNoReason
+	}
+	return reason, nil
 }
 
 // adviseOfGaps warns of gaps when they arise, so that the invoice job is not the first to notice.

@@ -45,8 +45,9 @@ func newGapPort(t *testing.T) *gapPort {
 		if id != g.ID {
 			return usage.Interval{}, usage.ErrNoGap
 		}
-		a.At = now.UnixNano()
-		g.To, g.Accepted = a.At, a
+		if a.At = now.UnixNano(); g.Accepted.At == 0 {
+			g.To, g.Accepted = a.At, a
+		}
 		if p.notSaved {
 			return *g, usage.ErrNotSaved
 		}
@@ -93,6 +94,15 @@ func TestAGapIsListedUntilItIsAccepted(t *testing.T) {
 	}
 }
 
+func TestTheAuditLogHasOnlyTheReasonThatStands(t *testing.T) {
+	p := newGapPort(t)
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g1/accepted {"reason":" first "}`, http.StatusOK, `"accepted_for":"first"`)
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g1/accepted {"reason":"second"}`, http.StatusOK, `"accepted_for":"first"`)
+	if log := p.log.String(); strings.Count(log, "gap.accept") != 1 || !strings.Contains(log, `"reason":"first"`) {
+		t.Errorf("the audit log is %s", log)
+	}
+}
+
 func TestARefusedAcceptanceChangesNothing(t *testing.T) {
 	p := newGapPort(t)
 	p.gaps = append(p.gaps, usage.Interval{ID: "g2", Reason: usage.Pending})
@@ -101,13 +111,15 @@ func TestARefusedAcceptanceChangesNothing(t *testing.T) {
 	p.expect(t, "administrates-all", `PUT /v1/gaps/g9/accepted {"reason":"why"}`, http.StatusNotFound, `accept gap \"g9\": there is no such gap`)
 	withReason := func(bytes int) string { return `g1/accepted {"reason":"` + strings.Repeat("x", bytes) + `"}` }
 	for request, problem := range map[string]string{
-		"g1/accepted":                        "the body has no reason",
-		`g1/accepted {"reason":5}`:           "the body has no reason",
-		"g1/accepted {}":                     "reason: it is empty",
-		withReason(257):                      "expected at most 256",
-		withReason(maxAcceptance):            "at most 4 KiB",
-		`g1/accepted?force=1 {"reason":"a"}`: `unknown parameter \"force\": expected none`,
-		`g2/accepted {"reason":"why"}`:       "its usage may still arrive",
+		"g1/accepted":                               "the body has no reason",
+		`g1/accepted {"reason":5}`:                  "the body has no reason",
+		"g1/accepted {}":                            "the body has no reason",
+		`g1/accepted {"reason":" "}`:                "reason: it is empty",
+		`g1/accepted {"reason":"a","dry_run":true}`: `unknown field \"dry_run\"`,
+		withReason(257):                             "expected at most 256",
+		withReason(maxAcceptance):                   "more than 4 KiB: expected a reason of at most 256 bytes",
+		`g1/accepted?force=1 {"reason":"a"}`:        `unknown parameter \"force\": expected none`,
+		`g2/accepted {"reason":"why"}`:              "its usage may still arrive",
 	} {
 		p.expect(t, "administrates-all", "PUT /v1/gaps/"+request, http.StatusBadRequest, problem)
 	}

@@ -663,8 +663,9 @@ paths:
             schema:
               type: object
               required: [reason]
+              additionalProperties: false
               properties:
-                reason: {type: string, maxLength: 256, description: One line that says why.}
+                reason: {type: string, maxLength: 256, description: One line of at most 256 bytes that says why.}
       responses:
         <<: *lookupErrors
         "200":
