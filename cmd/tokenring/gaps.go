@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,13 +46,18 @@ func listGaps(c *cobra.Command, p *adminPort, _ []string) error {
 		return show(c, p.format, answer, "No open gaps.\n")
 	}
 	var text strings.Builder
-	for _, g := range list.Gaps {
+	for i, g := range list.Gaps {
+		if i > 0 {
+			text.WriteString("\n")
+		}
 		fmt.Fprintf(&text, "%s  %s\n", printable(g.ID), describeGap(g.UsageInterval))
 		fmt.Fprintf(&text, "  Limits:    %s\n", printable(strings.Join(g.Limits, ", ")))
 		fmt.Fprintf(&text, "  In doubt:  %s\n", printable(g.Message))
-		fmt.Fprintf(&text, "  To close:  %s\n\n", printable(g.Remedy))
+		fmt.Fprintf(&text, "  To close:  %s\n", printable(g.Remedy))
 	}
-	text.WriteString("To accept a loss: tokenring gaps accept ID --reason TEXT\n")
+	if slices.ContainsFunc(list.Gaps, func(g admin.OpenGap) bool { return g.Reason.Acceptable() }) {
+		text.WriteString("\nTo accept a loss: tokenring gaps accept ID --reason TEXT\n")
+	}
 	return show(c, p.format, answer, text.String())
 }
 
@@ -82,9 +88,13 @@ stopped.`,
 		if err != nil {
 			return err
 		}
-		return show(c, p.format, answer, "Accepted: "+describeGap(gap)+"\n")
+		text := "Accepted: " + describeGap(gap) + "\n"
+		if gap.AcceptedFor != string([]rune(strings.TrimSpace(reason))) { // JSON replaces invalid UTF-8 in the same way
+			text += "It was already accepted, and keeps its reason: " + printable(gap.AcceptedFor) + "\n"
+		}
+		return show(c, p.format, answer, text)
 	})
-	c.Flags().StringVar(&reason, "reason", "", "`text` that says why, for reports and the audit log (required)")
+	c.Flags().StringVar(&reason, "reason", "", "`text` that says why, for reports and the audit log: at most 256 bytes (required)")
 	return c
 }
 

@@ -13,6 +13,8 @@ const (
 
 func TestGaps(t *testing.T) {
 	const list = `{"gaps":[{` + silentGap + `,"limits":["api","plan"],"message":"why","remedy":"do\u001b[2J"}]}`
+	const pending = `{"reason":"pending","from":"2027-01-17T12:00:00Z","partitions":3,"id":"g2","limits":["api"],"message":"why","remedy":"wait"}`
+	const pendingIs = "g2  pending from 2027-01-17T12:00:00Z to now (partitions: 3)\n  Limits:    api\n  In doubt:  why\n  To close:  wait\n"
 	for _, c := range []struct{ body, format, want string }{
 		{`{"gaps":[]}`, "text", "No open gaps.\n"},
 		{list, "json", list + "\n"},
@@ -23,6 +25,7 @@ func TestGaps(t *testing.T) {
 
 To accept a loss: tokenring gaps accept ID --reason TEXT
 `},
+		{`{"gaps":[` + pending + `,` + pending + `]}`, "text", pendingIs + "\n" + pendingIs}, // neither can be accepted
 	} {
 		n := &fakeNode{status: 200, body: c.body + "\n"}
 		code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "-o", c.format)
@@ -42,10 +45,15 @@ func TestHelpSaysThatGapsWorksByItself(t *testing.T) {
 }
 
 func TestGapsAccept(t *testing.T) {
-	n := &fakeNode{status: 200, body: acceptedGap}
-	code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "accept", "g/1", "--reason", `it is "gone"`)
-	if code != 0 || out != "Accepted: "+acceptedIs+"\n" || n.got != `PUT /v1/gaps/g%2F1/accepted {"reason":"it is \"gone\""}` {
-		t.Errorf("after %q: exit code %d, %s%s", n.got, code, errs, out)
+	for _, c := range []struct{ reason, sent, remark string }{
+		{"it is gone ", `"it is gone "`, ""},
+		{`it is "gone"`, `"it is \"gone\""`, "It was already accepted, and keeps its reason: it is gone\n"},
+	} {
+		n := &fakeNode{status: 200, body: acceptedGap}
+		code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "accept", "g/1", "--reason", c.reason)
+		if code != 0 || out != "Accepted: "+acceptedIs+"\n"+c.remark || n.got != `PUT /v1/gaps/g%2F1/accepted {"reason":`+c.sent+"}" {
+			t.Errorf("after %q: exit code %d, %s%s", n.got, code, errs, out)
+		}
 	}
 }
 
