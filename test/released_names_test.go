@@ -61,6 +61,8 @@ var operatorRequests = []request{
 	{"DELETE", "/v1/limits/new", "", 200},
 	{"GET", "/v1/keys/api?key=k", "", 200},
 	{"DELETE", "/v1/keys/api?key=k", "", 200},
+	{"GET", "/v1/gaps", "", 200},
+	{"PUT", "/v1/gaps/none/accepted", `{"reason":"why"}`, 404},
 	{"GET", "/v1/keyring", "", 200},
 	{"POST", "/v1/keyring/install", `{"key":"YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI="}`, 200},
 	{"POST", "/v1/keyring/use", `{"key":"YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI="}`, 200},
@@ -83,8 +85,30 @@ func TestReleasedHTTP(t *testing.T) {
 			names = append(names, sent(t, port, r)...)
 		}
 	}
-	released.Keep(t, "http", names)
+	released.Keep(t, "http", append(names, namesOfGaps(t)...))
 	released.Keep(t, "metrics", metrics(n.Operate("GET", "/metrics", "")))
+}
+
+// namesOfGaps returns the names that users see only while a usage report has a gap.
+func namesOfGaps(t *testing.T) (names []string) {
+	n := startBilled(t, 1).Nodes()[0]
+	chargeKeys(t, n, 1, 1)
+	n.Command("limits", "set", "api", "--unlimited", "--unset", "keep-usage")
+	n.Command("limits", "set", "api", "--quota", "5/876000h", "--keep-usage", "35d")
+	open := openGapsOf(t, n)
+	if len(open) != 1 {
+		t.Fatalf("the open gaps are %+v, expected one", open)
+	}
+	for _, r := range []request{
+		{"GET", "/v1/gaps", "", 200},
+		{"GET", "/v1/usage/api", "", 200},
+		{"PUT", "/v1/gaps/" + open[0].ID + "/accepted", `{"reason":"why"}`, 200},
+	} {
+		for _, name := range sent(t, n.Admin, r) {
+			names = append(names, strings.Replace(name, open[0].ID, "ID", 1))
+		}
+	}
+	return names
 }
 
 // sent sends a request and returns the names that users see in it and in its answer: the route, headers and
