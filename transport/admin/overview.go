@@ -227,7 +227,8 @@ func (o *overviewer) collect(ctx context.Context) Overview {
 	v.Limits, v.MoreLimits = o.limits(byLimit)
 	v.Nodes = o.nodes(all)
 	v.SlowMembers = slowMembers(all)
-	v.Advice = slices.Concat(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis), o.adviseOfGaps(ctx))
+	advice := slices.Concat(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis), o.adviseOfGaps(ctx))
+	v.Advice = append([]Advice{}, advice...) // never null, since the page iterates over it
 	sortAdvice(v.Advice)
 	if len(v.ShadowDenied) > 0 || slices.ContainsFunc(v.Limits, func(l LimitFigures) bool { return l.Shadow }) {
 		(*adviser)(&v.Advice).onShadowGaps(withoutShadow(all))
