@@ -115,6 +115,7 @@ func TestEveryOperation(t *testing.T) {
 	leases(s.client)
 	edits(s.admin)
 	state(s.admin)
+	gaps(s.admin)
 	diagnostics(s.admin)
 	for _, path := range []string{"/healthz", "/readyz", "/healthcheck", "/openapi.json"} {
 		s.client.valid(200, "GET "+path, "")
@@ -289,6 +290,24 @@ func state(p port) {
 	for _, path := range []string{"/v1/overview", "/v1/members", "/v1/ring", "/v1/keyring", "/rlconfig"} {
 		p.valid(200, "GET "+path, "")
 	}
+}
+
+// gaps causes a gap, by taking keep_usage from a quota for a moment, and accepts it.
+func gaps(p port) {
+	const billed = `{"quota":"5/876000h","keep_usage":"35d"}`
+	for _, limit := range []string{billed, `{"unlimited":true}`, billed} {
+		p.valid(200, "PUT /v1/limits/billed", limit)
+	}
+	var list struct{ Gaps []json.RawMessage }
+	if body := p.valid(200, "GET /v1/gaps", ""); json.Unmarshal(body, &list) != nil || len(list.Gaps) == 0 {
+		p.t.Fatalf("%s has no gap", body)
+	}
+	accept := "PUT /v1/gaps/" + p.field("id", list.Gaps[0]) + "/accepted"
+	p.invalid(400, accept, `{}`)
+	p.invalid(400, accept, `{"reason":"why","dry_run":true}`)
+	p.valid(404, "PUT /v1/gaps/none/accepted", `{"reason":"why"}`)
+	p.valid(200, accept, `{"reason":"why"}`)
+	p.valid(200, "GET /v1/usage/billed", "")
 }
 
 func diagnostics(p port) {
