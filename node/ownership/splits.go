@@ -127,6 +127,9 @@ func (m *Machine) Delivered(i int, number uint64) []Effect {
 func (m *Machine) sendStash(i int) {
 	p := &m.parts[i]
 	to := p.last.Boot
+	if x := m.members[to]; m.below && x != nil && x.State >= Leaving {
+		to = 0 // it may have given the partition up, and would send the stash back
+	}
 	if m.retreats() && !m.usable(to) {
 		to = m.owner(i)
 	}

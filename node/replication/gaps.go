@@ -256,14 +256,14 @@ func uncountedUntil(before *limits.Set, rule *limits.Rule, now time.Time) time.T
 	return time.Time{}
 }
 
-// Reached says that the machine of a boot has closed a connection in order, or else has accepted one. With Gone, that shows a crash.
-func (k *Keeper) Reached(boot uint64, closed bool) {
+// Closed says that the machine of a boot has closed a connection in order. With Gone, that shows a crash.
+func (k *Keeper) Closed(boot uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.account.register.Reached(boot, closed)
+	k.account.register.Closed(boot)
 }
 
-// Greeted says that a boot has responded on a new connection, which withdraws Reached.
+// Greeted says that a boot has responded on a new connection, which withdraws Closed.
 func (k *Keeper) Greeted(boot uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

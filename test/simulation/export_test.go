@@ -195,9 +195,11 @@ func (c *cluster) auditStatement(a *account, s statement, v summary) (dropped in
 	}
 	faults, dropped := c.compare(a, s)
 	switch {
+	case len(faults) == 0 && unsettled: // a refund whose take was destroyed may have cancelled an operation that has arrived
+		return 0
 	case len(faults) == 0:
 		for _, e := range a.entries {
-			if e.allowed() && e.times(s.used()) == 0 && !unsettled {
+			if e.allowed() && e.times(s.used()) == 0 {
 				c.auditMissing(e, v)
 			}
 		}

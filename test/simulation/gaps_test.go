@@ -31,7 +31,7 @@ func (p *process) indebted() bool {
 
 // missesDoubt reports whether a process has ended, and no crash accounts for an operation that has been in doubt at it since a time.
 func (p *process) missesDoubt(since time.Time) bool {
-	return !p.ended.IsZero() && (!p.crashed || p.ended.Sub(since) > unsavedFor)
+	return !p.ended.IsZero() && (!p.crashed || p.ended.Sub(since) > unsavedFor/2)
 }
 
 // noteLoss enters that a fault has destroyed the last copy of an operation, and holds that to the bound of the log.

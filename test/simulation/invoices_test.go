@@ -120,10 +120,17 @@ func TestVerdicts(t *testing.T) {
 		},
 		"a crash after a stall": func(c *cluster) {
 			c.first().stall(time.Hour)
-			c.serve(3 * time.Second)
+			c.serve(1200 * time.Millisecond)
 			c.crash([]*process{c.first()}, false)
 			c.serve(outage)
 			c.expectVerdict(c.last())
+		},
+		"a stall behind a firewall that rejects": func(c *cluster) {
+			c.first().stall(2 * time.Second)
+			c.serve(1200 * time.Millisecond)
+			c.cutOff(true)
+			c.serve(outage)
+			c.expectVerdict(c.last(), usage.Silent)
 		},
 		"a power loss until the disk returns": func(c *cluster) {
 			c.crash([]*process{c.first()}, true)

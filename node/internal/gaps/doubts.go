@@ -37,8 +37,12 @@ func (r *Register) Abandon(o bucket.Omission) {
 }
 
 func (r *Register) abandon(a abandoned) {
-	if r.runs[a.Receiver] == nil { // of an older release, whose end is not on record
-		r.Omit(bucket.Omission{Name: a.Name, Reason: string(usage.Crash), From: a.From, To: a.To})
+	if r.runs[a.Receiver] == nil { // so its end is not on record
+		reason := usage.Lost
+		if r.prehistory { // it was of an older release
+			reason = usage.Crash
+		}
+		r.Omit(bucket.Omission{Name: a.Name, Reason: string(reason), From: a.From - lag, To: a.To + lastWords})
 		return
 	}
 	all := r.facts.Abandoned
@@ -77,10 +81,13 @@ func (r *Register) inFlightOf(x *run) (all []gap) {
 	return all
 }
 
+// inFlight is the part of the lag that lies before the last known status of a run. The rest may lie between that and its end.
+const inFlight = lag / 2
+
 // wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
 func (r *Register) wasInFlight(d Doubt) bool {
 	x := r.runs[d.Receiver]
-	return x == nil || !r.live(x) && !x.Stopped && d.From >= x.Seen-lag
+	return x == nil || !r.live(x) && !x.Stopped && d.From >= x.Seen-inFlight
 }
 
 // DoubtFor returns up to which age operations should be repeated to a run.

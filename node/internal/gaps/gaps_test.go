@@ -54,35 +54,36 @@ func TestACrashCountsOnlyIfItIsWitnessed(t *testing.T) {
 	const silent = "b silent 98-0"
 	expectStories(t, map[string]story{
 		"a refusal without a close": {func(n *trio) { n.at(100.5); n.cut(bootB); n.a.Refused(bootB) }, silent},
-		"a close without a refusal": {func(n *trio) { n.at(100.5); n.cut(bootB); n.a.Reached(bootB, true) }, silent},
+		"a close without a refusal": {func(n *trio) { n.at(100.5); n.cut(bootB); n.a.Closed(bootB) }, silent},
 		"a refusal that overtakes the close": {func(n *trio) {
 			n.at(100.5)
 			n.cut(bootB)
 			n.a.Refused(bootB)
-			n.a.Reached(bootB, true)
+			n.a.Closed(bootB)
 		}, "b crash 98-101"},
 		"a refusal long after the close": {func(n *trio) {
 			n.at(100.5)
 			n.cut(bootB)
-			n.a.Reached(bootB, true)
+			n.a.Closed(bootB)
 			n.beat(104, n.a, n.c)
 			n.a.Refused(bootB)
 		}, silent},
 		"a status between the close and the refusal": {func(n *trio) {
-			n.a.Reached(bootB, true)
+			n.a.Closed(bootB)
 			n.beat(101, n.a, n.b, n.c)
 			n.cut(bootB)
 			n.a.Refused(bootB)
 		}, "b silent 99-0"},
-		"a new connection to a healthy node, then a refusal": {func(n *trio) {
-			n.at(100.2)
-			n.a.Reached(bootB, false)
+		"a crash after a partition":   {func(n *trio) { n.cut(bootB); n.beat(150, n.a, n.c); n.crash(bootB) }, silent},
+		"a crash after a short stall": {func(n *trio) { n.beat(101, n.a, n.c); n.crash(bootB) }, "b crash 98-102"},
+		"a crash after a long stall":  {func(n *trio) { n.beat(102, n.a, n.c); n.crash(bootB) }, silent},
+		"a close, a greeting and a refusal": {func(n *trio) {
+			n.at(100.5)
 			n.cut(bootB)
+			n.a.Closed(bootB)
+			n.a.Greeted(bootB)
 			n.a.Refused(bootB)
 		}, silent},
-		"a crash after a partition":   {func(n *trio) { n.cut(bootB); n.beat(150, n.a, n.c); n.crash(bootB) }, silent},
-		"a crash after a short stall": {func(n *trio) { n.stall(103); n.crash(bootB) }, "b crash 98-104"},
-		"a crash after a long stall":  {func(n *trio) { n.stall(110); n.crash(bootB) }, silent},
 		"a node that seemed to crash goes on": {func(n *trio) {
 			n.crash(bootB)
 			n.beat(110, n.b, n.c)
@@ -95,14 +96,6 @@ func TestACrashCountsOnlyIfItIsWitnessed(t *testing.T) {
 			n.a = n.c
 		}, "b crash 98-101"},
 	})
-}
-
-// stall lets b send nothing until a second, while its machine accepts connections.
-func (n *trio) stall(until float64) {
-	for at := 101.0; at <= until; at++ {
-		n.beat(at, n.a, n.c)
-		n.a.Reached(bootB, false)
-	}
 }
 
 func TestGapsAfterARestart(t *testing.T) {
@@ -266,24 +259,6 @@ func TestADelayedStatusDoesNotMisdateDoubts(t *testing.T) {
 	}
 }
 
-func TestARunThatGreetsHasNotStalled(t *testing.T) {
-	acceptThenRefuse := func(n *trio, greets bool) {
-		n.at(101)
-		n.a.Reached(bootB, false)
-		if greets {
-			n.a.Greeted(bootB)
-		}
-		n.at(102)
-		n.cut(bootB)
-		n.a.Refused(bootB)
-		n.beat(103, n.a, n.c)
-	}
-	expectStories(t, map[string]story{
-		"a crash after a stall":             {func(n *trio) { acceptThenRefuse(n, false) }, "b crash 98-102.5"},
-		"a firewall after a one-way outage": {func(n *trio) { acceptThenRefuse(n, true) }, "b silent 98-0"},
-	})
-}
-
 func TestASilentRunStaysMisdatedWhenItsDateHasCome(t *testing.T) {
 	n := newTrio(t)
 	n.ahead[bootB] = 7200 * second
@@ -297,7 +272,7 @@ func TestASilentRunStaysMisdatedWhenItsDateHasCome(t *testing.T) {
 }
 
 // A node with an empty disk cannot tell whether it is a cluster by itself, or is cut off from one.
-func TestANodeThatKnowsNoOtherWaitsBeforeCompaction(t *testing.T) {
+func TestANodeWithoutPeersWaitsBeforeCompaction(t *testing.T) {
 	n := newTrio(t)
 	alone := n.start("d")
 	for at, want := range []bool{false, true} {

@@ -89,7 +89,7 @@ func (n *trio) crash(boots ...uint64) {
 	n.now += second / 2
 	n.cut(boots...)
 	for _, boot := range boots {
-		n.a.Reached(boot, true)
+		n.a.Closed(boot)
 		n.a.Refused(boot)
 	}
 }

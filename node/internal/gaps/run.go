@@ -77,7 +77,7 @@ type contact struct {
 	lost      int64  // when the stream ended
 	changed   int64  // when a new status last arrived, also through other nodes
 	pending   int64  // since when its statuses have been Pending
-	reached   int64  // when its machine last responded: see Register.Reached
+	closed    int64  // see Register.Closed
 	refused   int64  // when its port first refused a connection after heard
 }
 

@@ -252,7 +252,7 @@ func (r *Register) Current(q Query) bool {
 // replaced under another id, since its disk may still return.
 func (r *Register) Settled() (settled, sure bool) {
 	alone, newest := !r.hasPeers(), r.newestNode()
-	if r.up() < awaited && !r.knowsOtherNodes() { // it may have begun with an empty disk, and be cut off from its cluster
+	if (alone || r.self.Damaged) && r.up() < awaited { // it may be cut off from nodes that its disk does not name
 		return false, false
 	}
 	sure = true
@@ -272,15 +272,6 @@ func (r *Register) Settled() (settled, sure bool) {
 		}
 	}
 	return true, sure
-}
-
-func (r *Register) knowsOtherNodes() bool {
-	for _, x := range r.runs {
-		if x.ID != r.self.ID {
-			return true
-		}
-	}
-	return false
 }
 
 // newestNode returns when the last node with a new id has begun. One that restarts replaces no other.

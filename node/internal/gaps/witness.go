@@ -8,8 +8,8 @@ import (
 // This file records what this node sees of the end of other runs.
 //
 // A port that refuses connections does not prove a crash, since a firewall can refuse them while the node goes on deciding. But a
-// firewall neither closes a connection in order nor accepts a new one. So a crash is witnessed if the machine has done one of these
-// up to the refusal.
+// firewall does not close a connection in order. So a crash is witnessed if the machine has done that after the last status, and
+// then refuses connections.
 
 // overtaking is how much later than an event on one connection a status can arrive on another.
 const overtaking = int64(500 * time.Millisecond)
@@ -38,24 +38,19 @@ func (r *Register) Disconnected(boot uint64) {
 	}
 }
 
-// Reached says that the machine of a run has closed a connection in order, or else has accepted one.
-func (r *Register) Reached(boot uint64, closed bool) {
-	x := r.runs[boot]
-	if x == nil {
-		return
-	}
-	wasOutOfSight := r.up()-max(x.heard, x.reached) > lag
-	isStalled := x.refused == 0 && r.up()-x.heard > overtaking // otherwise an accepted connection says nothing of a crash
-	if !wasOutOfSight && (closed || isStalled) {
-		x.reached = r.up()
+// Closed says that the machine of a run has closed a connection in order. That counts only soon after a status, since the run may
+// have gone on deciding behind a broken link.
+func (r *Register) Closed(boot uint64) {
+	if x := r.runs[boot]; x != nil && r.up()-x.heard <= lag {
+		x.closed = r.up()
 		r.witness(x)
 	}
 }
 
-// Greeted says that a run has responded on a new connection. So it has neither stalled nor crashed when its machine was reached.
+// Greeted says that a run has responded on a new connection. So it was the run that has closed the last one, and no crash.
 func (r *Register) Greeted(boot uint64) {
 	if x := r.runs[boot]; x != nil {
-		x.reached = 0
+		x.closed = 0
 	}
 }
 
@@ -69,11 +64,11 @@ func (r *Register) Refused(boot uint64) {
 
 // witness records a crash, if this node has seen all of it.
 func (r *Register) witness(x *run) {
-	if x.Gone != 0 || x.heard == 0 || x.refused == 0 || x.reached == 0 {
+	if x.Gone != 0 || x.heard == 0 || x.refused == 0 || x.closed == 0 {
 		return
 	}
 	silence := max(x.refused-x.heard, 0)
-	inSight := x.reached >= x.made && x.refused-max(x.heard, x.reached) <= lag
+	inSight := x.closed >= x.made && x.refused-max(x.heard, x.closed) <= lag
 	if inSight && silence <= briefly {
 		x.Gone = max(x.direct.date+silence, x.Seen)
 		r.touch(x)

@@ -142,7 +142,6 @@ func (m *Mesh) open(ctx context.Context, x *member) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.config.Witness.Reached(x.Boot, false)
 	var g greeted
 	if err := within(ctx, tcp, func() (err error) {
 		g.Conn, g.relays, err = m.config.Greet(tcp, x.Boot)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -19,6 +20,8 @@ const (
 	silence = 750 * time.Millisecond
 	// overdue keeps a link out of new routes. When one link ends by silence, all that have broken with it are overdue.
 	overdue = silence - heartbeatEvery - 50*time.Millisecond
+	// stallBeforeCrash is for how long after its last message the end of a member can be witnessed.
+	stallBeforeCrash = 2 * time.Second
 
 	maxMessage  = 16 << 10 // bytes; the neighbors of a node take 8 each
 	queueLength = 256      // messages; further ones are dropped
@@ -116,10 +119,13 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	m.survey.forget()
 	m.mu.Unlock()
 
-	context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
+	keepOpen := context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
 	err := m.read(x, l, conn, c, dialed)
-	if errors.Is(err, io.EOF) {
-		m.config.Witness.Reached(x.Boot, true)
+	switch {
+	case errors.Is(err, io.EOF):
+		m.config.Witness.Closed(x.Boot)
+	case !dialed && errors.Is(err, os.ErrDeadlineExceeded) && keepOpen():
+		m.awaitClose(x, conn)
 	}
 
 	m.mu.Lock()
@@ -130,6 +136,22 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	m.mu.Unlock()
 	l.end()
 	return err
+}
+
+// awaitClose closes a link that has gone silent once it is clear whether its member has crashed in a stall. That member has opened
+// the link, so it has nothing left to read there, and its machine closes the link in order instead of resetting it.
+func (m *Mesh) awaitClose(x *member, conn net.Conn) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ctx, cancel := context.WithTimeout(m.life, stallBeforeCrash-silence)
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	m.background(func() {
+		defer cancel()
+		_ = conn.SetReadDeadline(time.Time{}) // if that fails, so does reading
+		if _, err := io.Copy(io.Discard, conn); err == nil {
+			m.config.Witness.Closed(x.Boot)
+		}
+	})
 }
 
 // beat sends heartbeats on the links that this node has opened, for as long as it has members. All links beat at the same

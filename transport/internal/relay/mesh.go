@@ -46,17 +46,16 @@ type Config struct {
 
 // A Witness tells the crash of a member from a firewall that rejects connections to it.
 type Witness interface {
-	// Reached is called when the machine of a member has closed a link in order, or else has accepted a connection. A firewall does
-	// neither, and the machine of a process that has crashed or stalls does.
-	Reached(boot uint64, closed bool)
+	// Closed is called when the machine of a member has closed a link in order. It does so after a crash, and a firewall does not.
+	Closed(boot uint64)
 	// Greeted is called when the process has responded on a new connection.
 	Greeted(boot uint64)
 }
 
 type noWitness struct{}
 
-func (noWitness) Reached(uint64, bool) {}
-func (noWitness) Greeted(uint64)       {}
+func (noWitness) Closed(uint64)  {}
+func (noWitness) Greeted(uint64) {}
 
 // A Mesh is one node's part of the relay. Its methods may be called concurrently.
 type Mesh struct {
