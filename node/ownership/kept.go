@@ -154,6 +154,16 @@ func (m *Machine) recalled(parts []int) {
 // about to end.
 func (m *Machine) keepsAll() bool { return m.config.Keeps && m.self.State >= Leaving }
 
+// MayBeReplaced reports whether this node is back from a stall or a network partition, and has yet to hear whether others have taken
+// its partitions over. What it has decided before may then be missing there.
+func (m *Machine) MayBeReplaced() bool {
+	isReturning := func(boot uint64) bool {
+		x := m.members[boot]
+		return x.up && x.out && x.State == Active
+	}
+	return m.paused && !m.below || slices.ContainsFunc(m.order, isReturning)
+}
+
 // Custody says for what of a partition this node answers.
 type Custody struct {
 	Owned bool

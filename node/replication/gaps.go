@@ -172,6 +172,8 @@ func (k *Keeper) addCustody(s *gaps.Status) {
 		stranded, _ := k.stranded()
 		s.Pending = s.Pending && k.machine.AllStop()
 		s.Exposed = stranded > 0 || s.Exposed && k.machine.AllStop()
+	} else if s.Partitions > 0 && k.machine.MayBeReplaced() {
+		s.Pending = true
 	}
 }
 

@@ -121,12 +121,10 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 
 	keepOpen := context.AfterFunc(l.life, func() { _ = conn.Close() }) // reading and writing then fail
 	err := m.read(x, l, conn, c, dialed)
-	switch {
-	case errors.Is(err, io.EOF):
+	if errors.Is(err, io.EOF) {
 		m.config.Witness.Closed(x.Boot)
-	case !dialed && errors.Is(err, os.ErrDeadlineExceeded) && keepOpen():
-		m.awaitClose(x, conn)
 	}
+	mayStall := !dialed && errors.Is(err, os.ErrDeadlineExceeded) && keepOpen()
 
 	m.mu.Lock()
 	if *field == l {
@@ -135,23 +133,22 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	}
 	m.mu.Unlock()
 	l.end()
+	if mayStall {
+		m.awaitClose(x, conn)
+	}
 	return err
 }
 
 // awaitClose closes a link that has gone silent once it is clear whether its member has crashed in a stall. That member has opened
 // the link, so it has nothing left to read there, and its machine closes the link in order instead of resetting it.
 func (m *Mesh) awaitClose(x *member, conn net.Conn) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	ctx, cancel := context.WithTimeout(m.life, stallBeforeCrash-silence)
+	defer cancel()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	m.background(func() {
-		defer cancel()
-		_ = conn.SetReadDeadline(time.Time{}) // if that fails, so does reading
-		if _, err := io.Copy(io.Discard, conn); err == nil {
-			m.config.Witness.Closed(x.Boot)
-		}
-	})
+	_ = conn.SetReadDeadline(time.Time{}) // if that fails, so does reading
+	if _, err := io.Copy(io.Discard, conn); err == nil {
+		m.config.Witness.Closed(x.Boot)
+	}
 }
 
 // beat sends heartbeats on the links that this node has opened, for as long as it has members. All links beat at the same
