@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -45,6 +44,7 @@ type backup struct {
 	marked   bool
 	snapshot *file // nil if there is none
 	segments []uint64
+	logs     []string
 	files    map[string]*file // to be archived, by name
 }
 
@@ -63,7 +63,7 @@ func (b *backup) run(w io.Writer) error {
 		return err
 	}
 	for _, name := range logs { // after the buckets, so that the limits are at least as new
-		if _, err := b.open(name); err != nil {
+		if err := b.openLog(name); err != nil {
 			return err
 		}
 	}
@@ -125,6 +125,15 @@ func (b *backup) open(name string) (*file, error) {
 	b.opened = append(b.opened, f)
 	b.files[name] = f
 	return f, nil
+}
+
+// openLog adds a log to the backup.
+func (b *backup) openLog(name string) error {
+	if _, err := b.open(name); err != nil {
+		return err
+	}
+	b.logs = append(b.logs, name)
+	return nil
 }
 
 // openBuckets opens the snapshot and the segments. A segment is removed only after the snapshot that replaces it is in place. So
@@ -234,15 +243,23 @@ func damagedError(problem string) error {
 	return fmt.Errorf("%s: expected an undamaged data directory, as a node leaves it after its next snapshot", problem)
 }
 
-// write writes the archive. The lock comes first, so that even a part of the archive is outdated.
+// write writes the archive. The lock comes first, so that even a part of the archive is outdated. The buckets come last, since a
+// node reports missing usage as a gap, but cannot notice missing edits.
 func (b *backup) write(w io.Writer, segments span) error {
 	archive := tar.NewWriter(w)
 	lock := archivedLock(segments)
 	if err := addFile(archive, lockName, b.opened[0].f, bytes.NewReader(lock), int64(len(lock))); err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(b.files)) {
+	names := append(slices.Clone(b.logs), bucketName)
+	for _, n := range b.segments {
+		names = append(names, segmentName(n))
+	}
+	for _, name := range names {
 		f := b.files[name]
+		if f == nil {
+			continue
+		}
 		if err := addFile(archive, name, f.f, io.NewSectionReader(f.f, 0, f.size), f.size); err != nil {
 			return err
 		}

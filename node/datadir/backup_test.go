@@ -110,7 +110,7 @@ func TestBackupContents(t *testing.T) {
 	l.must(os.Mkdir(l.path("lost+found"), 0o700), os.Chmod(l.path("edits"), 0o644))
 	l.must(l.rewrite("changes.2", func(b []byte) []byte { return append(b, "a torn batch"...) }))
 	archive := l.backup()
-	if got, want := extract(t, archive, t.TempDir()), []string{"lock", "buckets", "changes.2", "edits"}; !slices.Equal(got, want) {
+	if got, want := extract(t, archive, t.TempDir()), []string{"lock", "edits", "buckets", "changes.2"}; !slices.Equal(got, want) {
 		t.Errorf("files %q, want %q", got, want)
 	}
 	restored := l.restore(archive)
@@ -119,6 +119,31 @@ func TestBackupContents(t *testing.T) {
 	restored.must(restored.append("d"))
 	restored.restart()
 	restored.expect("after its first run", "abcd [b c d] whole")
+}
+
+// tar extracts an archive that ends between two files without an error.
+func TestTruncatedBackupHasNoUsageWithoutItsLimits(t *testing.T) {
+	l := newLogged(t)
+	appendTo(t, openLog(t, l.Dir), "an edit")
+	archive := l.backup()
+	rest := bytes.NewReader(archive)
+	for r := tar.NewReader(rest); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		l.must(err)
+		const block = 512
+		end := len(archive) - rest.Len() + (int(h.Size)+block-1)/block*block
+		restored := l.restore(archive[:end])
+		partitions := 0
+		head, err := restored.ReadBuckets(func(*Partition) { partitions++ })
+		edits, editsErr := openLog(t, restored.Dir).Read()
+		l.must(err, editsErr)
+		if !head.Outdated || partitions > 0 && len(edits) == 0 {
+			t.Errorf("up to %s, the archive is %s, and has %d partitions and %d edits", h.Name, verdict(head), partitions, len(edits))
+		}
+	}
 }
 
 func TestBackupIsAlwaysOutdated(t *testing.T) {
