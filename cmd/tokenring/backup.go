@@ -17,7 +17,7 @@ func newBackup() *cobra.Command {
 		Short: "Write a tar archive of a node's data directory",
 		Long: `Write a consistent tar archive of a node's --data directory to standard output.
 The node may be running: the command takes no lock and changes nothing in DIR.
-It refuses a directory whose snapshot or log of changes is damaged.
+It refuses a directory with a damaged snapshot or log.
 
 To restore, stop the node and extract the archive into an empty directory:
 

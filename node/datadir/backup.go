@@ -20,7 +20,7 @@ const backupAttempts = 100
 var errReplaced = errors.New("the snapshot is replaced faster than the files can be opened: try again")
 
 // Backup writes a consistent tar archive of the data directory at a path. A node may be using the directory, since Backup takes no
-// lock and changes nothing. A directory that is extracted from the archive is outdated, see [Head]. If the snapshot or its log is
+// lock and changes nothing. A directory that is extracted from the archive is outdated, see [Head]. If the snapshot or a log is
 // damaged, Backup returns an error before it writes anything.
 func Backup(path string, w io.Writer) error {
 	err := errReplaced
@@ -45,7 +45,7 @@ type backup struct {
 	snapshot *file // nil if there is none
 	segments []uint64
 	logs     []string
-	files    map[string]*file // to be archived, by name
+	files    map[string]*file // by name
 }
 
 func (b *backup) run(w io.Writer) error {
@@ -69,6 +69,9 @@ func (b *backup) run(w io.Writer) error {
 	}
 	if b.dir.config.ID == "" {
 		return errors.New("no file in it was written by a node: expected the --data directory of a node that has run")
+	}
+	if err := b.verifyLogs(); err != nil {
+		return err
 	}
 	span, err := b.verify()
 	if err != nil {
@@ -97,8 +100,14 @@ func (b *backup) listLogs() (names []string, err error) {
 	}
 	for _, f := range files {
 		name := f.Name()
-		isLog := name != lockName && name != bucketName && !strings.Contains(name, ".")
-		if isLog && f.Type().IsRegular() {
+		if name == lockName || name == bucketName || strings.Contains(name, ".") {
+			continue
+		}
+		info, err := os.Stat(b.dir.path(name)) // follows a symbolic link, as a node does
+		if ignoreMissing(err) != nil {
+			return nil, err
+		}
+		if err == nil && info.Mode().IsRegular() {
 			names = append(names, name)
 		}
 	}
@@ -127,12 +136,32 @@ func (b *backup) open(name string) (*file, error) {
 	return f, nil
 }
 
-// openLog adds a log to the backup.
+// nodeLogs are the logs that nodes write. Only its name tells one that has lost its head from another file.
+var nodeLogs = []string{"edits", "events", "limits", "members"}
+
+// openLog adds a log to the backup. It leaves out a file that no node has written, such as an earlier archive.
 func (b *backup) openLog(name string) error {
-	if _, err := b.open(name); err != nil {
+	f, err := b.open(name)
+	if err != nil {
 		return err
 	}
-	b.logs = append(b.logs, name)
+	if !f.damaged || slices.Contains(nodeLogs, name) {
+		b.logs = append(b.logs, name)
+	}
+	return nil
+}
+
+// verifyLogs allows a last record that is still being written.
+func (b *backup) verifyLogs() error {
+	for _, name := range b.logs {
+		f := b.files[name]
+		if _, err := f.entries(); err != nil {
+			return err
+		}
+		if f.damaged {
+			return fmt.Errorf("%s cannot be read completely: expected an undamaged log, as a node leaves it after its next start", f.f.Name())
+		}
+	}
 	return nil
 }
 

@@ -121,6 +121,35 @@ func TestBackupContents(t *testing.T) {
 	restored.expect("after its first run", "abcd [b c d] whole")
 }
 
+func TestBackupFollowsLinkToLog(t *testing.T) {
+	l := newLogged(t)
+	appendTo(t, openLog(t, l.Dir), "an edit")
+	moved := filepath.Join(t.TempDir(), "edits")
+	l.must(os.Rename(l.path("edits"), moved), os.Symlink(moved, l.path("edits")), os.Symlink("nowhere", l.path("dangling")))
+	checkLog(t, openLog(t, l.restore(l.backup()).Dir), "an edit")
+}
+
+func TestBackupOfLogThatIsBeingWritten(t *testing.T) {
+	l := newLogged(t)
+	appendTo(t, openLog(t, l.Dir), "an edit", "a later edit")
+	l.must(l.rewrite("edits", func(b []byte) []byte { return b[:len(b)-1] }))
+	checkLog(t, openLog(t, l.restore(l.backup()).Dir), "an edit")
+}
+
+func TestBackupLeavesOutOtherFiles(t *testing.T) {
+	l := newLogged(t)
+	appendTo(t, openLog(t, l.Dir), "an edit")
+	first := l.backup()
+	l.must(os.WriteFile(l.path("backup-monday"), first, 0o600), os.WriteFile(l.path("backup-tuesday"), nil, 0o600))
+	if got, want := extract(t, l.backup(), t.TempDir()), extract(t, first, t.TempDir()); !slices.Equal(got, want) {
+		t.Errorf("files %q, want %q", got, want)
+	}
+	l.must(l.rewrite("edits", func(b []byte) []byte { return make([]byte, len(b)) }))
+	if err := Backup(l.config.Path, io.Discard); err == nil || !strings.Contains(err.Error(), "edits cannot be read completely") {
+		t.Errorf("a log that has lost its head is taken for another file: %v", err)
+	}
+}
+
 // tar extracts an archive that ends between two files without an error.
 func TestTruncatedBackupHasNoUsageWithoutItsLimits(t *testing.T) {
 	l := newLogged(t)
@@ -193,6 +222,10 @@ func TestBackupRefusesDamage(t *testing.T) {
 		"expected a regular file":             func(l *logged) error { return os.Mkdir(l.path("changes.3"), 0o700) },
 		"changes.2 is cut short": func(l *logged) error {
 			return errors.Join(l.emptySegment(3), os.Truncate(l.path("changes.2"), 50))
+		},
+		"edits cannot be read completely": func(l *logged) error {
+			appendTo(t, openLog(t, l.Dir), "api", "a later edit")
+			return l.rewrite("edits", flip)
 		},
 		`belongs to node "a"`: func(l *logged) error {
 			return copyFile("testdata/format-1/edits", l.path("edits"))

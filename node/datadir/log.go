@@ -92,18 +92,23 @@ func (l *Log) read() ([][]byte, *reader, error) {
 		return nil, nil, err
 	}
 	defer f.Close()
-	var records [][]byte
-	err = f.all(func(kind byte, body []byte) {
+	records, err := f.entries()
+	return records, &f.reader, err
+}
+
+// entries reads the whole records of a log. A last one that is cut off is no damage.
+func (r *reader) entries() (records [][]byte, err error) {
+	err = r.all(func(kind byte, body []byte) {
 		if kind == kindEntry {
 			records = append(records, bytes.Clone(body))
 		}
 	})
-	if err == nil && f.at < f.size {
+	if err == nil && r.at < r.size {
 		var cut bool
-		cut, err = f.cutOff()
-		f.damaged = f.damaged || !cut
+		cut, err = r.cutOff()
+		r.damaged = r.damaged || !cut
 	}
-	return records, &f.reader, err
+	return records, err
 }
 
 // mend makes all records of the file whole, since later ones are written behind them.
