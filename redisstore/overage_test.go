@@ -135,6 +135,37 @@ func TestOverage(t *testing.T) {
 	}
 }
 
+// A key returns from a plan to the limit's own quota, which it has exceeded. A denial leaves the plan, but a charge counts.
+func TestChargeWithoutPlanIsOverage(t *testing.T) {
+	const keep = 40 * day
+	s, clock := newStoreWithClock(t, redistest.Start(t))
+	for name, quota := range map[string]int64{"a larger plan": 6000, "an unlimited plan": unlimited} {
+		for period, c := range map[string]struct {
+			at      time.Time
+			overage int64
+		}{"the same period": {date(1, 3), 1200}, "the next period": {date(2, 3), 200}} {
+			t.Run(name+"/"+period, func(t *testing.T) {
+				visitAt := func(sale sale, plans bool, at time.Time) visit {
+					return visit{at: at, take: sale.take(t, t.Name(), bucket.Billing{Keep: keep}, plans, at), keep: keep, listed: true}
+				}
+				visits := []visit{
+					visitAt(sale{op: "charge", cost: 3000, quota: quota}, true, date(1, 2)),
+					visitAt(sale{op: "take", cost: 1, quota: 1000}, false, date(1, 2)),
+					visitAt(sale{op: "charge", cost: 1200, quota: 1000}, false, c.at),
+				}
+				for store, got := range inBothStores(t, s, clock, visits) {
+					if rows := got[1].current; len(rows) != 1 || rows[0].Plan == "" {
+						t.Errorf("%s: after the denial the report has %+v, expected the plan", store, rows)
+					}
+					if rows := got[2].current; overageOf(rows) != c.overage || rows[0].Plan != "" {
+						t.Errorf("%s: the report has %+v, expected no plan and an overage of %d", store, rows, c.overage)
+					}
+				}
+			})
+		}
+	}
+}
+
 // A tier would cost memory in each hash.
 func TestPlainQuotaRecordsOnlyCoveredUsage(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))

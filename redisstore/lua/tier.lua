@@ -57,12 +57,13 @@ local function remember(held, reply, stop, isBilled, used)
   local lastStop, lastQuota, day, lastPlan = readTier(held)
   local quota, running = unlimited and -1 or math.max(reply[2], covered(lastQuota, used)), isRunning(lastStop, stop)
   if running and owed > 0 then return held end
+  local denied = not charge and reply[1] == 0
   if plan == '' and flags:find('o') then
     plan = running and lastPlan or ''
-  elseif plan == '' and lastPlan ~= '' and (reply[1] == 0 or cost == 0) then
+  elseif plan == '' and lastPlan ~= '' and (denied or cost == 0) then
     plan, quota = lastPlan, lastQuota
   end
-  if running and not charge and reply[1] == 0 and plan == lastPlan and quota >= 0 and (lastQuota < 0 or lastQuota > quota) then
+  if running and denied and plan == lastPlan and quota >= 0 and (lastQuota < 0 or lastQuota > quota) then
     quota = lastQuota
   end
   if (ARGV[25] or '0') ~= '0' then day = ARGV[25] end

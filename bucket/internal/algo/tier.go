@@ -141,6 +141,7 @@ func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Mome
 	last := r.Tiers.Last()
 	next := PeriodTier{Quota: max(o.Burst, covered(last.Quota, used)), Day: cmp.Or(int64(req.NamedDay), last.Day), Plan: tier.Plan}
 	running := b.running(last, now)
+	denied := req.Op == OpTake && !o.Allowed // a charge counts also beyond the quota
 	if tier.Unlimited {
 		next.Quota = Unlimited
 	}
@@ -152,11 +153,11 @@ func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Mome
 		if running {
 			next.Plan = last.Plan
 		}
-	case last.Plan != "" && (!o.Allowed || req.Cost == 0): // a caller that forgets the plan must not hide it
+	case last.Plan != "" && (denied || req.Cost == 0): // a caller that forgets the plan must not hide it
 		next.Plan, next.Quota = last.Plan, last.Quota
 	}
 	// A denial counts nothing, so the report keeps the quota of a boost or a grant that has ended.
-	if running && req.Op == OpTake && !o.Allowed && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
+	if running && denied && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
 		next.Quota = last.Quota
 	}
 	b.setTier(next, running)
