@@ -159,6 +159,20 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 	in, err := l.config.Accept(ctx, id, Acceptance{By: by, Reason: reason})
 	if at >= 0 {
 		in.From, in.Partitions = open[at].From, open[at].Partitions
+	} else if err == nil { // it was accepted before
+		in = l.index().widest(l.config.Now()).clip(in)
 	}
 	return in, err
+}
+
+// widest returns the window that reaches back furthest.
+func (x *quotaIndex) widest(now time.Time) (widest window) {
+	for name := range x.quotas {
+		for _, w := range x.windows(name, now) {
+			if widest.Earliest == 0 || w.Earliest < widest.Earliest {
+				widest = w
+			}
+		}
+	}
+	return widest
 }

@@ -125,6 +125,10 @@ func TestAccept(t *testing.T) {
 		if !slices.Equal(r.accepted, []Acceptance{{By: "ops", Reason: longest}}) {
 			t.Errorf("the acceptances are %+v", r.accepted)
 		}
+		r.gaps = nil
+		if in, err := l.Accept(t.Context(), "lost", "ops", "again"); err != nil || in.From != january(9, 0).UnixNano() {
+			t.Errorf("accepted again, the gap is %+v, %v: expected it to begin with the oldest report", in, err)
+		}
 		l.config.Gaps, l.config.Accept = nil, nil
 		if _, err := l.Accept(t.Context(), "lost", "ops", "why"); !errors.Is(err, ErrNoGap) {
 			t.Errorf("without a register: %v", err)
