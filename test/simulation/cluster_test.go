@@ -189,6 +189,7 @@ func (c *cluster) step() {
 		switch {
 		case p.left.Load():
 			c.logf("%s has stopped", p.id)
+			p.graceful = true
 			c.auditStop(p, c.destroy(func() { c.saveLast(p); c.end(p, false) }))
 		default:
 			c.keepWriting(p)

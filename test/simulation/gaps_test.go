@@ -18,20 +18,20 @@ const (
 
 // An ending says how a process has ended.
 type ending struct {
-	ended   time.Time // zero while it runs
-	crashed bool
-	owed    time.Time // when it last owed billed operations
-	doubted bool      // see missesDoubt
+	ended    time.Time // zero while it runs
+	graceful bool      // it was not killed, not even after its goodbye
+	owed     time.Time // when it last owed billed operations
+	doubted  bool      // see missesDoubt
 }
 
 // indebted reports whether a process has ended so soon after it owed billed operations that its last status may still say so.
 func (p *process) indebted() bool {
-	return p.owed.Equal(p.ended) || p.crashed && p.ended.Sub(p.owed) <= unsavedFor
+	return p.owed.Equal(p.ended) || !p.graceful && p.ended.Sub(p.owed) <= unsavedFor
 }
 
 // missesDoubt reports whether a process has ended, and no crash accounts for an operation that has been in doubt at it since a time.
 func (p *process) missesDoubt(since time.Time) bool {
-	return !p.ended.IsZero() && (!p.crashed || p.ended.Sub(since) > unsavedFor/2)
+	return !p.ended.IsZero() && (p.left.Load() || p.ended.Sub(since) > unsavedFor/2)
 }
 
 // noteLoss enters that a fault has destroyed the last copy of an operation, and holds that to the bound of the log.
@@ -112,7 +112,7 @@ func (c *cluster) nearCrash(e *entry) bool {
 	return slices.ContainsFunc(c.custodians(e), func(p *process) bool {
 		age := min(p.ended.Sub(e.answered), p.ended.Sub(p.resumes))
 		inFlight := e.at.Sub(p.ended) <= ackTimeout // after a power loss, a connection takes checks until TCP gives up
-		return p.crashed && age <= unsavedFor && inFlight
+		return !p.ended.IsZero() && !p.graceful && age <= unsavedFor && inFlight
 	})
 }
 

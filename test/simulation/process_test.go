@@ -217,7 +217,7 @@ func (c *cluster) leave(p *process) {
 
 // end cuts a process off at once. Nothing that it does while its parts close has an effect.
 func (c *cluster) end(p *process, powerLoss bool) {
-	p.ended, p.crashed = time.Now(), !p.left.Load()
+	p.ended = time.Now()
 	c.watchDebts()
 	if used := p.disk; used != nil {
 		c.mount(p.machine, c.image(used, powerLoss))
