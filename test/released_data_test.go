@@ -134,7 +134,13 @@ func (s storedState) verify(t *testing.T, n *harness.Node) {
 	expectUsage(t, exportUsage(t, n, "api"), s.used)
 	gaps := exportUsage(t, n, "edited").Gaps
 	for _, gap := range s.gaps {
-		if !slices.ContainsFunc(gaps, func(g admin.UsageInterval) bool { return reflect.DeepEqual(g, gap) }) {
+		isSame := func(g admin.UsageInterval) bool {
+			if gap.ID == "" { // 72a1f5d has no ids
+				g.ID = ""
+			}
+			return reflect.DeepEqual(g, gap)
+		}
+		if !slices.ContainsFunc(gaps, isSame) {
 			t.Errorf("%s reports the gaps %+v, without %+v", n.ID, gaps, gap)
 		}
 	}
