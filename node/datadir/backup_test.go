@@ -56,7 +56,7 @@ func (l *logged) restore(archive []byte) *logged {
 func TestBackupWhileWriting(t *testing.T) {
 	l := newLogged(t)
 	l.must(l.WriteBuckets(Head{Continued: true}, withKey("0")))
-	var written, snapshots atomic.Int64
+	var begun, written, snapshots atomic.Int64
 	var stop atomic.Bool
 	var writers sync.WaitGroup
 	defer writers.Wait()
@@ -72,14 +72,14 @@ func TestBackupWhileWriting(t *testing.T) {
 	writers.Go(func() {
 		repeat(func() error {
 			defer written.Add(1)
-			return l.append(fmt.Sprint(written.Load() + 1))
+			return l.append(fmt.Sprint(begun.Add(1))) // as in a node, the state changes before it is logged
 		})
 	})
 	writers.Go(func() {
 		repeat(func() error {
 			defer snapshots.Add(1)
 			return l.WriteBuckets(Head{Continued: true}, func(yield func(*Partition) bool) {
-				withKey(fmt.Sprint(written.Load()))(yield)
+				withKey(fmt.Sprint(begun.Load()))(yield)
 			})
 		})
 	})
