@@ -90,7 +90,8 @@ func TestGapsInRedisMode(t *testing.T) {
 		n.Restart(direct...)
 	}
 	c.WaitReady()
-	if page = exportUsage(t, reporter, "api"); !page.Complete || len(page.Gaps) != 1 || page.Gaps[0].AcceptedFor != "outage" {
+	page = exportUsage(t, reporter, "api")
+	if !page.Complete || len(page.Gaps) != 1 || page.Gaps[0].AcceptedFor != "outage" {
 		t.Errorf("after the acceptance and a crash with a healthy Redis, the report has the gaps %+v", page.Gaps)
 	}
 }

@@ -28,7 +28,8 @@ func (m *Machine) Drained() bool {
 		return !m.joinersExist()
 	}
 	for i := range m.parts {
-		if m.strands(i) || m.parts[i].keep && !(m.below && m.secured(i)) {
+		replicaNeeded := m.parts[i].keep && !(m.below && m.secured(i))
+		if m.strands(i) || replicaNeeded {
 			return false
 		}
 	}

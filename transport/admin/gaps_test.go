@@ -45,7 +45,8 @@ func newGapPort(t *testing.T) *gapPort {
 		if id != g.ID {
 			return usage.Interval{}, usage.ErrNoGap
 		}
-		if a.At = now.UnixNano(); g.Accepted.At == 0 {
+		a.At = now.UnixNano()
+		if g.Accepted.At == 0 {
 			g.To, g.Accepted = a.At, a
 		}
 		if p.notSaved {

@@ -164,10 +164,12 @@ func (g *redisGaps) save(ctx context.Context) (read bool, err error) {
 	for next := []byte(nil); !read || next != nil; read = true {
 		sent := time.Now()
 		var remote time.Time
-		if stored, remote, err = g.node.redis.SwapGaps(ctx, stored, next); err != nil {
+		stored, remote, err = g.node.redis.SwapGaps(ctx, stored, next)
+		if err != nil {
 			return read, err
 		}
-		if next, err = g.adopt(stored, remote, sent); err != nil {
+		next, err = g.adopt(stored, remote, sent)
+		if err != nil {
 			return false, err
 		}
 	}
@@ -185,7 +187,8 @@ func (g *redisGaps) adopt(stored []byte, remote, sent time.Time) (next []byte, e
 	if err := g.register.Merge(stored); err != nil {
 		return nil, err
 	}
-	if next = g.register.Amend(stored); next == nil {
+	next = g.register.Amend(stored)
+	if next == nil {
 		g.stored, g.saved = stored, uint64(g.register.Version())
 	}
 	return next, nil

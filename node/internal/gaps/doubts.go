@@ -30,6 +30,9 @@ type abandoned struct {
 	To   int64  `json:"t"`
 }
 
+// span returns the dates between which the operations may have counted. Their own dates are those of their timeouts.
+func (a abandoned) span() (from, to int64) { return a.From - lag, a.To + lastWords }
+
 // Abandon records that operations in doubt were given up.
 func (r *Register) Abandon(o bucket.Omission) {
 	from := r.DoubtOf(o.Receiver, o.From).From
@@ -39,10 +42,11 @@ func (r *Register) Abandon(o bucket.Omission) {
 func (r *Register) abandon(a abandoned) {
 	if r.runs[a.Receiver] == nil { // so its end is not on record
 		reason := usage.Lost
-		if r.prehistory { // it was of an older release
+		if r.prehistory { // the receiver may have run a release without a register
 			reason = usage.Crash
 		}
-		r.Omit(bucket.Omission{Name: a.Name, Reason: string(reason), From: a.From - lag, To: a.To + lastWords})
+		from, to := a.span()
+		r.Omit(bucket.Omission{Name: a.Name, Reason: string(reason), From: from, To: to})
 		return
 	}
 	all := r.facts.Abandoned
@@ -60,14 +64,16 @@ func (r *Register) abandon(a abandoned) {
 
 func (r *Register) gapOfAbandoned(a abandoned) gap {
 	x := r.runs[a.Receiver]
-	in := usage.Interval{Reason: usage.Lost, From: a.From - lag, To: a.To + lastWords, Node: x.ID, Partitions: x.Partitions}
+	from, to := a.span()
+	in := usage.Interval{Reason: usage.Lost, From: from, To: to, Node: x.ID, Partitions: x.Partitions}
 	if r.wasInFlight(a.Doubt) {
 		in.Reason = usage.Crash
 	}
 	return gap{Interval: in, subject: fmt.Sprint("doubt ", a.Receiver, " ", a.Name)}
 }
 
-// inFlightOf returns the gaps for what a live run still repeats to runs that have failed. Those may have ended before it was sent.
+// inFlightOf returns the gaps for the operations that a live run still repeats to runs that have failed. The gap of a receiver is not
+// enough, since an operation may have been sent after the receiver's end.
 func (r *Register) inFlightOf(x *run) (all []gap) {
 	if x.Up == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
 		return []gap{{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen}}}
@@ -81,7 +87,8 @@ func (r *Register) inFlightOf(x *run) (all []gap) {
 	return all
 }
 
-// inFlight is the part of the lag that lies before the last known status of a run. The rest may lie between that and its end.
+// inFlight is how long before the last known status of a failed run an operation may have been sent, and still belong to its crash.
+// The run may have gone on for the rest of the lag after that status.
 const inFlight = lag / 2
 
 // wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
@@ -101,7 +108,7 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 		return dedup.DoubtFor
 	case !x.connected && r.isOver(x):
 		return 0
-	case !x.connected && r.end(x) != 0: // a run that stops still responds, and a stall behind a firewall can look like a crash
+	case !x.connected && r.end(x) != 0: // a run that is stopping still responds, and a witness can be wrong
 		return dedup.DoubtFor
 	case x.Up == 0:
 		return dedup.OlderBilledDoubtFor

@@ -69,7 +69,7 @@ func (r *Register) witness(x *run) {
 	}
 	silence := max(x.refused-x.heard, 0)
 	inSight := x.closed >= x.made && x.refused-max(x.heard, x.closed) <= lag
-	if inSight && silence <= briefly {
+	if inSight {
 		x.Gone = max(x.direct.date+silence, x.Seen)
 		r.touch(x)
 	}
