@@ -29,7 +29,12 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 	b := &s.entries[i]
 	before := b.footprint()
 	r, c := b.Apply(req, now)
+	swapped := t.Swap != nil && b.SwapNotice(r.End, t.Swap.From, t.Swap.To, now)
+	if swapped {
+		c.Scope = algo.AllChanged
+	}
 	o.set(t, &r, b.Rule.Value().Tiers)
+	o.Notice.Swapped = swapped
 	o.Redeemable = t.ID.Seq != 0 && !r.Redeemed && b.HasCredit()
 	s.commit(i, &c, now.Mono)
 	return s.resize(before, b.footprint())

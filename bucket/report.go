@@ -1,6 +1,11 @@
 package bucket
 
-import "time"
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/algo"
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
 
 // A UsageQuery names the period of a quota that a report lists.
 type UsageQuery struct {
@@ -27,6 +32,15 @@ type KeyUsage struct {
 	Begin, End int64  // Unix nanoseconds
 	Plan       string // the last that applied in the period
 	Quota      int64  // tokens that applied last, or the usage that a higher quota has covered; -1 if unlimited, 0 from an older release
+	Named      string // see Customer
+	// QuotaNow is the quota that applies to the key now. Stores leave it 0, since they do not know the limits.
+	QuotaNow int64
+}
+
+// QuotaIn returns the tokens that a quota has in the period of a row. That is more than its burst if a new billing day has made the
+// period longer than a month. The tokens of a grant, which are part of the burst, do not grow.
+func (l Limit) QuotaIn(row *KeyUsage, grant int64) int64 {
+	return algo.Limit(l).QuotaIn(calendar.Span{Begin: row.Begin, End: row.End}, grant)
 }
 
 // Usage appends the keys of a partition that have usage, in no order. It changes no bucket, and reads each as a peek would
@@ -62,7 +76,7 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 		}
 		if p, ok := view.Usage(q.Previous, q.Keep, now); ok {
 			tier := b.TierOf(p)
-			into = append(into, KeyUsage{t.Key, p.Used, p.Begin, p.End, tier.Plan, tier.Quota})
+			into = append(into, KeyUsage{Key: t.Key, Used: p.Used, Begin: p.Begin, End: p.End, Plan: tier.Plan, Quota: tier.Quota, Named: tier.Named})
 		}
 	}
 	return into, nil

@@ -53,6 +53,9 @@ type Take struct {
 	// Advisory lets a dry run read its bucket in any partition, also in a replica. It changes nothing there, and is allowed if
 	// there is no bucket.
 	Advisory bool
+	// Notices asks a quota for Outcome.Notice. With Swap, a peek also changes that.
+	Notices bool
+	Swap    *NoticeSwap
 
 	// The billing day and the plan that the caller has named. The owner needs them to choose from its own limit, which may be
 	// newer. A quota remembers the day.
@@ -92,9 +95,21 @@ type Tier struct {
 // A Customer is what the bucket of a quota remembers of its key.
 type Customer struct {
 	Plan      string // that applied last
+	Named     string // the plan that the last take or charge has named, which applies without an override
 	AnchorDay int    // that a caller has named last, or 0
 	PeriodEnd int64  // Unix nanoseconds
 }
+
+// A Notice is a number that the bucket of a quota keeps for the nodes until its period ends. They record in it which thresholds they
+// have reported.
+type Notice struct {
+	Value   int64 // not negative; 0 at first
+	Known   bool  // false without Take.Notices, and from the owner of an older release
+	Swapped bool  // Take.Swap has set Value
+}
+
+// A NoticeSwap sets Notice.Value to To if it is From.
+type NoticeSwap struct{ From, To int64 }
 
 // An OpID names one operation that is sent over the network. The zero OpID names none.
 type OpID struct {
@@ -127,7 +142,8 @@ type Outcome struct {
 	Err error
 	Usage
 	Customer  *Customer // nil without Take.Recall
-	LockBegan bool      // this take has locked the key; owners of older releases do not say so
+	Notice    Notice
+	LockBegan bool // this take has locked the key; owners of older releases do not say so
 	// Redeemable says that a take with an ID has found the excess of a refund in a quota, and has used none of it. A repeat that is
 	// owed may still do so. Only a store in memory sets it, since Redis recognizes repeats by itself.
 	Redeemable bool
@@ -145,7 +161,10 @@ func (o *Outcome) set(t *Take, r *algo.Response, tiers algo.Tiers) {
 	o.LockBegan = r.LockBegan
 	if t.Recall && r.Period != 0 {
 		last := tiers.Last()
-		o.Customer = &Customer{last.Plan, int(last.Day), r.End}
+		o.Customer = &Customer{Plan: last.Plan, Named: last.Named, AnchorDay: int(last.Day), PeriodEnd: r.End}
+	}
+	if t.Notices && r.Period != 0 {
+		o.Notice = Notice{Value: tiers.Notice(r.End), Known: true}
 	}
 }
 
@@ -168,6 +187,7 @@ func (t *Take) fill(req *algo.Request) {
 	req.Locks = t.Locks
 	req.Tier = algo.Tier(t.Tier)
 	req.NamedDay = t.AnchorDay
+	req.NamedPlan = t.NamedPlan()
 	req.Lease = ledger.LeaseID(t.Lease)
 	req.Period = calendar.PeriodID(t.Period)
 	req.Timeout = t.Timeout
@@ -177,6 +197,14 @@ func (t *Take) request() *algo.Request {
 	var req algo.Request
 	t.fill(&req)
 	return &req
+}
+
+// NamedPlan returns the plan that the caller has named, or "" if the limit is known to lack it.
+func (t *Take) NamedPlan() string {
+	if t.Tier.Plan == "" && !t.Tier.Override {
+		return ""
+	}
+	return t.Plan
 }
 
 // Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.

@@ -193,16 +193,23 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 func lastArgs(t *bucket.Take) []any {
 	var tier bucket.Tier
 	var day uint8
+	var named string
 	if t.Limit.IsQuota() {
-		tier, day = t.Tier, t.AnchorDay
+		tier, day, named = t.Tier, t.AnchorDay, t.NamedPlan()
 	}
 	var flags []byte
-	for i, set := range [...]bool{t.Held, t.Locks, t.Recall, t.Op() == bucket.OpUnlock, tier.Override, tier.Unlimited, tier.KeepsDay, tier.StandIn} {
+	for i, set := range [...]bool{
+		t.Held, t.Locks, t.Recall, t.Notices, t.Op() == bucket.OpUnlock, tier.Override, tier.Unlimited, tier.KeepsDay, tier.StandIn,
+	} {
 		if set {
-			flags = append(flags, "hlruonks"[i])
+			flags = append(flags, "hlreuonks"[i])
 		}
 	}
 	switch {
+	case t.Swap != nil:
+		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds(), named, t.Swap.From, t.Swap.To}
+	case named != tier.Plan:
+		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds(), named}
 	case t.Timeout > 0:
 		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds()}
 	case flags != nil || day != 0 || tier != (bucket.Tier{}):
@@ -242,6 +249,9 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 	values, ok := reply.Val().([]any)
 	if ok && len(values) == 0 && j.take.Repeat {
 		return bucket.Outcome{Err: errForgotten}, now
+	}
+	if j.take.Notices {
+		values, o.Notice = cutNotice(values)
 	}
 	values, o.Customer = cutCustomer(values)
 	values, times := cutTimes(values)

@@ -9,7 +9,7 @@ import (
 )
 
 // quotaFields are the fields of a quota's hash that parseQuota reads. lua/quota.lua explains them.
-var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing", "span", "tier", "earlier"}
+var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing", "span", "tier", "earlier", "named"}
 
 // A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, next is 0.
 // If an older release has written such a bucket, it has only the usage and the end of last.
@@ -21,6 +21,7 @@ type storedQuota struct {
 
 	burst         int64
 	tier, earlier storedTier
+	named         string // see bucket.Customer
 }
 
 // parseQuota reads the values of quotaFields. A missing one counts as 0.
@@ -30,6 +31,10 @@ func parseQuota(values []any) (b storedQuota) {
 	b.burst = numbers(values[0])[0]
 	b.tier = parseTier(values[7])
 	b.earlier = parseTier(values[8])
+	b.named = b.tier.plan
+	if named, differs := values[9].(string); differs {
+		b.named = named
+	}
 	switch period, span := numbers(values[3]), numbers(values[6]); b.last.End {
 	case period[1] * micro:
 		b.last.Begin, b.next = period[0]*micro, period[2]*micro
@@ -71,7 +76,7 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 		return bucket.KeyUsage{}
 	}
 	tier := b.tierOf(row.End, row.Used)
-	row.Plan, row.Quota = tier.plan, tier.quota
+	row.Plan, row.Quota, row.Named = tier.plan, tier.quota, b.named
 	return row
 }
 

@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,15 +42,35 @@ func (b storedQuota) tierOf(end, used int64) storedTier {
 	return t
 }
 
-// cutCustomer removes the response to Take.Recall from the end of a reply.
-func cutCustomer(values []any) ([]any, *bucket.Customer) {
+// cutText removes a text from the end of a reply, if it has one there.
+func cutText(values []any) (rest []any, text string, ok bool) {
 	if n := len(values); n > 0 {
-		if text, ok := values[n-1].(string); ok {
-			t := parseTier(text)
-			return values[:n-1], &bucket.Customer{Plan: t.plan, AnchorDay: t.day}
+		if text, ok = values[n-1].(string); ok {
+			return values[:n-1], text, true
 		}
 	}
-	return values, nil
+	return values, "", false
+}
+
+// cutCustomer removes the response to Take.Recall from the end of a reply.
+func cutCustomer(values []any) ([]any, *bucket.Customer) {
+	values, named, _ := cutText(values)
+	values, text, ok := cutText(values)
+	if !ok {
+		return values, nil
+	}
+	t := parseTier(text)
+	return values, &bucket.Customer{Plan: t.plan, Named: named, AnchorDay: t.day}
+}
+
+// cutNotice removes the response to Take.Notices from the end of a reply.
+func cutNotice(values []any) ([]any, bucket.Notice) {
+	values, text, _ := cutText(values)
+	value, err := strconv.ParseUint(strings.TrimPrefix(text, "+"), 10, 63)
+	if err != nil {
+		return values, bucket.Notice{}
+	}
+	return values, bucket.Notice{Value: int64(value), Known: true, Swapped: text[0] == '+'}
 }
 
 // redate prepares a check for the billing day of its key, if the script has returned only that and its time. It reports whether

@@ -18,7 +18,7 @@ local function quota()
   local begin, stop = tonumber(ARGV[11]), tonumber(ARGV[12])
   if now < begin or now >= stop then return {now} end
   local held = redis.call('HMGET', KEYS[1], 'burst', 'version', 'level', 'end', 'ops', 'at', 'of', 'credit', 'credited',
-    'period', 'options', 'lock', 'span', 'restored', 'tier', 'redeemable')
+    'period', 'options', 'lock', 'span', 'restored', 'tier', 'redeemable', 'named', 'notice')
   local keysDay = held[15] and otherDay(held[15])
   if keysDay then return {now, keysDay} end
   if not recall(held[5]) then return {} end
@@ -138,7 +138,7 @@ local function quota()
       tier = cover(tier, reply, stop, isBilled, coveredNow(tier, formerQuota, wasBilled, owedBeforeEdit and used + cost or used))
     end
     if gone and (asked > 0 or asked == 0 and charge) and not flags:find('s') then
-      tier = remember(tier, reply, stop, isBilled, used)
+      tier = remember(tier, held[17], reply, stop, isBilled, used)
       if owed > 0 then coverOwed(tier, reply, stop, isBilled, used) end
     end
     local counted = charge or reply[1] == 1
@@ -157,7 +157,11 @@ local function quota()
       end
     end
   end
-  if flags:find('r') then reply[#reply + 1] = held[15] or '' end
+  if flags:find('r') then
+    reply[#reply + 1] = held[15] or ''
+    reply[#reply + 1] = held[17] or select(4, readTier(held[15]))
+  end
+  if flags:find('e') then reply[#reply + 1] = notice(held[18], held[4], stop) end
   return reply
 end
 

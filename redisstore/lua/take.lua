@@ -21,10 +21,11 @@
 --         options  of the limit: its lockout and its longest wait in microseconds; empty if it has neither
 --         deadline microseconds after which the check must not be applied, or empty: see hasDeadline in clock.go
 --         Five for quotas: see billing.lua and quota.lua.
---         flags    a letter for each of Take.Held (h), Take.Locks (l), Take.Recall (r) and an unlock (u), and for Override (o),
---                  Unlimited (n), KeepsDay (k) and StandIn (s) of Take.Tier
+--         flags    a letter for each of Take.Held (h), Take.Locks (l), Take.Recall (r), Take.Notices (e) and an unlock (u), and for
+--                  Override (o), Unlimited (n), KeepsDay (k) and StandIn (s) of Take.Tier
 --         Three for tier.lua.
 --         timeout  microseconds of Take.Timeout
+--         Three more for tier.lua.
 --         The arguments from uptime on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and

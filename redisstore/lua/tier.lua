@@ -1,8 +1,11 @@
--- Applies the rules of bucket/internal/algo/tier.go to the hash of a quota, which has two more fields:
+-- Applies the rules of bucket/internal/algo/tier.go to the hash of a quota, which has four more fields:
 --   tier, earlier  of the last two periods with a take or a charge: the end, the quota or -1, the billing day or 0, and the plan
+--   named          PeriodTier.Named, if it is not the plan in tier
+--   notice         the end of a period, and its bucket.Notice
 -- ARGV    day, grant, plan  after flags: Take.AnchorDay, and Grant and Plan of Take.Tier
+--         named, from, to   after timeout: Take.NamedPlan if it is not that plan, and Take.Swap
 -- If the check has to be sent again with the key's billing day, the script returns the time and that day. For Take.Recall, the
--- field tier is the very last value of the reply.
+-- fields tier and named end the reply. For Take.Notices, the notice follows those, behind a + if the take has swapped it.
 local function readTier(text)
   local stop, quota, day, plan = (text or '0 0 0 '):match('^(%S+) (%S+) (%S+) (.*)')
   return tonumber(stop), tonumber(quota), tonumber(day), plan
@@ -51,7 +54,7 @@ end
 
 -- Records the tier of a take or a charge that got this reply, in the period that ends at stop. Used is the usage before it.
 -- Returns the tier.
-local function remember(held, reply, stop, isBilled, used)
+local function remember(held, heldNamed, reply, stop, isBilled, used)
   local plan, unlimited = ARGV[27] or '', flags:find('n')
   if not held and not isBilled and plan == '' and not unlimited then return held end
   local lastStop, lastQuota, day, lastPlan = readTier(held)
@@ -67,7 +70,22 @@ local function remember(held, reply, stop, isBilled, used)
     quota = lastQuota
   end
   if (ARGV[25] or '0') ~= '0' then day = ARGV[25] end
+  local named = cost == 0 and held and (heldNamed or lastPlan) or ARGV[29] or ARGV[27] or ''
+  if named ~= plan and named ~= heldNamed then
+    redis.call('HSET', KEYS[1], 'named', named)
+  elseif named == plan and heldNamed then
+    redis.call('HDEL', KEYS[1], 'named')
+  end
   return setTier(held, stop, quota, day, plan)
+end
+
+-- As Tiers.Notice and Cell.SwapNotice, for the period that ends at stop. HeldStop is the end of the bucket's own period.
+local function notice(held, heldStop, stop)
+  local of, value = (held or '0 0'):match('^(%S+) (%S+)')
+  if tonumber(of) ~= stop then value = '0' end
+  if value ~= ARGV[30] or tonumber(heldStop) ~= stop or dryRun then return value end
+  redis.call('HSET', KEYS[1], 'notice', digits(stop) .. ' ' .. ARGV[31])
+  return '+' .. ARGV[31]
 end
 
 -- As Limit.prorated, for a period of a quota with billing days.

@@ -26,13 +26,15 @@ type rule struct {
 type choice struct {
 	planned, held, locks, recall bool
 	advisory, dropIfLate         bool
+	notices                      bool
+	swap                         *bucket.NoticeSwap
 	anchorDay                    uint8
 	plan                         string
 	tier                         bucket.Tier
 }
 
 func choiceOf(t *bucket.Take) choice {
-	return choice{t.Planned, t.Held, t.Locks, t.Recall, t.Advisory, t.DropIfLate, t.AnchorDay, t.Plan, t.Tier}
+	return choice{t.Planned, t.Held, t.Locks, t.Recall, t.Advisory, t.DropIfLate, t.Notices, t.Swap, t.AnchorDay, t.Plan, t.Tier}
 }
 
 // take returns a take of the rule.
@@ -40,7 +42,7 @@ func (r *rule) take(key string, cost int64) bucket.Take {
 	return bucket.Take{
 		Name: r.name, Key: key, Limit: r.limit, Version: r.version, Cost: cost,
 		Planned: r.planned, Held: r.held, Locks: r.locks, Recall: r.recall, AnchorDay: r.anchorDay, Plan: r.plan, Tier: r.tier,
-		Advisory: r.advisory, DropIfLate: r.dropIfLate,
+		Advisory: r.advisory, DropIfLate: r.dropIfLate, Notices: r.notices, Swap: r.swap,
 	}
 }
 
@@ -105,7 +107,10 @@ func (n *bucketsWriter) appendRule(r rule) uint32 {
 		Planned: r.planned, NamedPlan: []byte(r.plan), NamedAnchorDay: uint32(r.anchorDay),
 		Tiers: []byte(r.tiers), Held: r.held, Locks: r.locks, Recall: r.recall, TierPlan: []byte(r.tier.Plan), TierGrant: r.tier.Grant,
 		TierOverride: r.tier.Override, TierUnlimited: r.tier.Unlimited, TierKeepsDay: r.tier.KeepsDay, TierStandIn: r.tier.StandIn,
-		Advisory: r.advisory, DropIfLate: r.dropIfLate,
+		Advisory: r.advisory, DropIfLate: r.dropIfLate, Notices: r.notices,
+	}
+	if r.swap != nil {
+		n.wire.Rules[at].Swap = &peerv1.NoticeSwap{From: r.swap.From, To: r.swap.To}
 	}
 	return uint32(at)
 }
@@ -163,7 +168,7 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 			len(r.GetLimit()), maxName)
 	case r.GetTokens() > math.MaxInt64 || r.GetPer() > math.MaxInt64 || r.GetBurst() > math.MaxInt64,
 		max(len(r.GetNamedPlan()), len(r.GetTierPlan())) > maxName || max(r.GetAnchorDay(), r.GetNamedAnchorDay()) > bucket.MaxAnchorDay,
-		r.GetTierGrant() < 0 || len(r.GetTiers()) > 4*maxName || !bucket.Tiers(r.GetTiers()).Valid():
+		min(r.GetTierGrant(), r.GetSwap().GetTo()) < 0 || len(r.GetTiers()) > 4*maxName || !bucket.Tiers(r.GetTiers()).Valid():
 		return rule{}, fmt.Errorf("limit %q is out of range", r.GetLimit())
 	}
 	l, err := bucket.LimitOf(r.GetKind(), int64(r.GetTokens()), time.Duration(r.GetPer()), int64(r.GetBurst()))
@@ -182,8 +187,11 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 	}
 	named := choice{
 		planned: r.GetPlanned(), held: r.GetHeld(), locks: r.GetLocks(), recall: r.GetRecall(),
-		advisory: r.GetAdvisory(), dropIfLate: r.GetDropIfLate(),
+		advisory: r.GetAdvisory(), dropIfLate: r.GetDropIfLate(), notices: r.GetNotices(),
 		anchorDay: uint8(r.GetNamedAnchorDay()), plan: string(r.GetNamedPlan()), tier: tier,
+	}
+	if s := r.GetSwap(); s != nil {
+		named.swap = &bucket.NoticeSwap{From: s.GetFrom(), To: s.GetTo()}
 	}
 	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter()), bucket.Tiers(r.GetTiers()), named}, err
 }

@@ -114,6 +114,14 @@ func usageToWire(r *usage.Response) *peerv1.UsageResponse {
 		Used: make([]int64, 0, rows), BeginsUnixNs: make([]int64, 0, rows), EndsUnixNs: make([]int64, 0, rows),
 	}
 	plans := map[string]uint32{}
+	positionOf := func(plan string) uint32 {
+		at, known := plans[plan]
+		if !known {
+			at = uint32(len(plans))
+			plans[plan], w.PlanNames = at, append(w.PlanNames, []byte(plan))
+		}
+		return at
+	}
 	for _, part := range r.Parts {
 		w.Counts = append(w.Counts, uint32(len(part.Rows)))
 		w.Away = append(w.Away, part.Away)
@@ -123,10 +131,8 @@ func usageToWire(r *usage.Response) *peerv1.UsageResponse {
 			w.Sizes = append(w.Sizes, uint32(len(row.Key)))
 			w.Used = append(w.Used, row.Used)
 			w.BeginsUnixNs, w.EndsUnixNs = append(w.BeginsUnixNs, row.Begin), append(w.EndsUnixNs, row.End)
-			if _, known := plans[row.Plan]; !known {
-				plans[row.Plan], w.PlanNames = uint32(len(plans)), append(w.PlanNames, []byte(row.Plan))
-			}
-			w.Quotas, w.Plans = append(w.Quotas, row.Quota), append(w.Plans, plans[row.Plan])
+			w.Quotas = append(w.Quotas, row.Quota)
+			w.Plans, w.NamedPlans = append(w.Plans, positionOf(row.Plan)), append(w.NamedPlans, positionOf(row.Named))
 		}
 	}
 	return w
@@ -160,7 +166,11 @@ func usageFromWire(w *peerv1.UsageResponse, req *usage.Request) (usage.Response,
 
 // readTiers adds the plan and the quota to each row, unless an older owner has sent none.
 func readTiers(w *peerv1.UsageResponse, rows []bucket.KeyUsage) error {
-	if len(w.Plans) != len(w.Quotas) || len(w.Plans) != 0 && len(w.Plans) != len(rows) {
+	named := w.NamedPlans
+	if len(named) == 0 {
+		named = w.Plans
+	}
+	if len(w.Plans) != len(w.Quotas) || len(w.Plans) != len(named) || len(w.Plans) != 0 && len(w.Plans) != len(rows) {
 		return errUsageColumns
 	}
 	names := make([]string, len(w.PlanNames))
@@ -168,10 +178,10 @@ func readTiers(w *peerv1.UsageResponse, rows []bucket.KeyUsage) error {
 		names[i] = string(name)
 	}
 	for i, at := range w.Plans {
-		if !below(at, len(names)) {
+		if !below(max(at, named[i]), len(names)) {
 			return errUsageColumns
 		}
-		rows[i].Plan, rows[i].Quota = names[at], w.Quotas[i]
+		rows[i].Plan, rows[i].Named, rows[i].Quota = names[at], names[named[i]], w.Quotas[i]
 	}
 	return nil
 }

@@ -185,7 +185,14 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	if c := out.Customer; c != nil {
 		w.Customers = append(w.Customers, &peerv1.Customer{
 			At: uint32(len(w.Seqs)), Plan: []byte(c.Plan), AnchorDay: uint32(c.AnchorDay), PeriodEndUnixNs: c.PeriodEnd,
+			OtherNamed: c.Named != c.Plan, Named: []byte(c.Named),
 		})
+	}
+	if out.Notice.Known {
+		w.Notices = appendSparse(w.Notices, len(w.Seqs), out.Notice.Value+1)
+	}
+	if out.Notice.Swapped {
+		w.Swapped = append(w.Swapped, uint32(len(w.Seqs)))
 	}
 	if out.LockBegan {
 		w.LocksBegan = append(w.LocksBegan, uint32(len(w.Seqs)))
@@ -199,11 +206,11 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 }
 
 // appendSparse writes a row of a column that ends with its last value above 0. sparseRow reads it.
-func appendSparse(column []int64, row int, d time.Duration) []int64 {
-	if d <= 0 {
+func appendSparse[T ~int64](column []int64, row int, value T) []int64 {
+	if value <= 0 {
 		return column
 	}
-	return append(append(column, make([]int64, row-len(column))...), int64(d))
+	return append(append(column, make([]int64, row-len(column))...), int64(value))
 }
 
 func sparseRow(column []int64, row int) time.Duration {
@@ -246,8 +253,18 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 		}
 	}
 	for _, c := range w.GetCustomers() {
-		if below(c.GetAt(), n) && len(c.GetPlan()) <= maxName && c.GetAnchorDay() <= bucket.MaxAnchorDay {
-			into[c.GetAt()].outcome.Customer = &bucket.Customer{Plan: string(c.GetPlan()), AnchorDay: int(c.GetAnchorDay()), PeriodEnd: c.GetPeriodEndUnixNs()}
+		if below(c.GetAt(), n) {
+			into[c.GetAt()].outcome.Customer = customerFromWire(c)
+		}
+	}
+	for i, notice := range w.GetNotices() {
+		if i < n && notice > 0 {
+			into[i].outcome.Notice = bucket.Notice{Value: notice - 1, Known: true}
+		}
+	}
+	for _, at := range w.GetSwapped() {
+		if below(at, n) {
+			into[at].outcome.Notice.Swapped = true
 		}
 	}
 	for _, at := range w.GetLocksBegan() {
@@ -259,6 +276,18 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 		into = append(into, reply{u.GetSeq(), bucket.Outcome{Err: undecidedFromWire(u), Exhausted: u.GetExhausted()}})
 	}
 	return into, nil
+}
+
+// customerFromWire returns nil for one that is out of range.
+func customerFromWire(w *peerv1.Customer) *bucket.Customer {
+	if max(len(w.GetPlan()), len(w.GetNamed())) > maxName || w.GetAnchorDay() > bucket.MaxAnchorDay {
+		return nil
+	}
+	c := &bucket.Customer{Plan: string(w.GetPlan()), Named: string(w.GetPlan()), AnchorDay: int(w.GetAnchorDay()), PeriodEnd: w.GetPeriodEndUnixNs()}
+	if w.GetOtherNamed() {
+		c.Named = string(w.GetNamed())
+	}
+	return c
 }
 
 func undecidedFromWire(u *peerv1.Undecided) error {

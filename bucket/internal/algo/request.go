@@ -23,8 +23,9 @@ type Request struct {
 	Version uint64
 	Since   int64
 
-	Tier     Tier
-	NamedDay uint8 // bucket.Take.AnchorDay
+	Tier      Tier
+	NamedDay  uint8  // bucket.Take.AnchorDay
+	NamedPlan string // bucket.Take.NamedPlan
 
 	Cost    int64 // tokens; negative for a refund, a reset or a release
 	DryCost int64

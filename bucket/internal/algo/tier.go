@@ -28,7 +28,8 @@ type Tier struct {
 }
 
 // Tiers is what a bucket remembers: up to two PeriodTiers, the later first. It is stored on disk. Each has the signed varints end,
-// changes, quota, day and the length of the plan, and then the plan.
+// changes, quota, day and the length of the plan, and then the plan. If the later one has a Notice, or a Named that is not its Plan,
+// those follow the second tier, where release 72a1f5d stops reading.
 type Tiers string
 
 // A PeriodTier is what applied last in one period.
@@ -37,6 +38,9 @@ type PeriodTier struct {
 	Quota int64 // tokens that are no overage, or Unlimited
 	Day   int64 // the billing day that a caller has named last, or 0
 	Plan  string
+	// Named is the plan that the last take or charge has named. It differs from Plan under an override, and applies when that ends.
+	Named  string
+	Notice int64 // see SwapNotice
 	// changes counts the versions within the period. Copies merge by it, since a time would keep keys from sharing the text.
 	changes int64
 }
@@ -54,27 +58,54 @@ func covered(quota, used int64) int64 {
 	return min(quota, used)
 }
 
+// filler stands in for a missing second tier if more follows. It has ended too long ago to be that of any period.
+var filler = PeriodTier{End: 1, changes: 1}
+
 func (s Tiers) decode() (all [2]PeriodTier, ok bool) {
 	r := ledger.Reader{Rest: ledger.Text(s)}
 	for i := 0; i < len(all) && r.Rest != ""; i++ {
 		t := &all[i]
 		t.End, t.changes = r.Within(1, math.MaxInt64), r.Within(1, math.MaxInt64-1)
 		t.Quota, t.Day = r.Within(Unlimited, math.MaxInt64), r.Within(0, MaxAnchorDay)
-		size := r.Within(0, maxPlanBytes)
-		if r.Bad || size > int64(len(r.Rest)) {
-			return [2]PeriodTier{}, false
-		}
-		t.Plan, r.Rest = string(r.Rest[:size]), r.Rest[size:]
+		t.Plan = readPlan(&r)
+		t.Named = t.Plan
+	}
+	if r.Rest != "" {
+		all[0].Notice = r.Within(0, math.MaxInt64)
+		all[0].Named = readPlan(&r)
+	}
+	if r.Bad {
+		return [2]PeriodTier{}, false
+	}
+	if all[1] == filler {
+		all[1] = PeriodTier{}
 	}
 	return all, true
 }
 
-func encodeTiers(all ...PeriodTier) Tiers {
+func readPlan(r *ledger.Reader) (plan string) {
+	size := r.Within(0, maxPlanBytes)
+	if r.Bad || size > int64(len(r.Rest)) {
+		r.Bad, r.Rest = true, ""
+		return ""
+	}
+	plan, r.Rest = string(r.Rest[:size]), r.Rest[size:]
+	return plan
+}
+
+func encodeTiers(last, earlier PeriodTier) Tiers {
+	extended := last.Notice != 0 || last.Named != last.Plan
+	if extended && earlier.End == 0 {
+		earlier = filler
+	}
 	var b []byte
-	for _, t := range all {
+	for _, t := range [...]PeriodTier{last, earlier} {
 		if t.End != 0 {
 			b = append(ledger.AppendNumbers(b, t.End, t.changes, t.Quota, t.Day, int64(len(t.Plan))), t.Plan...)
 		}
+	}
+	if extended {
+		b = append(ledger.AppendNumbers(b, last.Notice, int64(len(last.Named))), last.Named...)
 	}
 	return Tiers(b)
 }
@@ -106,6 +137,7 @@ func (b *Cell) TierOf(p PeriodUsage) PeriodTier {
 		t = all[1]
 	}
 	t.Quota = r.reportedQuota(t, p)
+	t.Named = all[0].Named
 	return t
 }
 
@@ -115,7 +147,7 @@ func (l Limit) reportedQuota(t PeriodTier, p PeriodUsage) int64 {
 	if t.End != 0 && alwaysRecorded {
 		return t.Quota
 	}
-	return max(l.burst+l.prorated(p.Span, 0), covered(t.Quota, p.Used))
+	return max(l.QuotaIn(p.Span, 0), covered(t.Quota, p.Used))
 }
 
 // coveredNow returns how much of some usage in the current period is no overage by a rule.
@@ -135,7 +167,7 @@ func (b *Cell) recallDay(req *Request) {
 func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Moment) {
 	r, tier := b.Rule.Value(), &req.Tier
 	ordinary := r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited
-	if tier.StandIn || ordinary || len(tier.Plan) > maxPlanBytes {
+	if tier.StandIn || ordinary || max(len(tier.Plan), len(req.NamedPlan)) > maxPlanBytes {
 		return
 	}
 	last := r.Tiers.Last()
@@ -159,6 +191,10 @@ func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Mome
 	// A denial counts nothing, so the report keeps the quota of a boost or a grant that has ended.
 	if running && denied && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
 		next.Quota = last.Quota
+	}
+	next.Named, next.Notice = req.NamedPlan, last.noticeIn(b.Level.at)
+	if req.Cost == 0 && last.End != 0 { // it comes from an operator, or settles an earlier take
+		next.Named = last.Named
 	}
 	b.setTier(next, running)
 }
@@ -189,7 +225,7 @@ func (b *Cell) cover(tokens int64, now calendar.Moment) {
 	r := b.Rule.Value()
 	if b.coveredNow(r, tokens) < tokens {
 		t := r.Tiers.Last()
-		t.Quota = tokens
+		t.Quota, t.Notice = tokens, t.noticeIn(b.Level.at)
 		b.setTier(t, b.running(t, now))
 	}
 }
@@ -242,12 +278,16 @@ func (s Tiers) join(other Tiers) Tiers {
 		}
 	}
 	all[0].Day = cmp.Or(all[0].Day, all[1].Day)
-	return encodeTiers(all[:]...)
+	return encodeTiers(all[0], all[1])
 }
 
 // later returns the later of two versions of one period. Of concurrent ones, the one that knows more wins.
 func (t PeriodTier) later(o PeriodTier) PeriodTier {
-	if cmp.Or(cmp.Compare(t.changes, o.changes), cmp.Compare(t.Day, o.Day), strings.Compare(t.Plan, o.Plan), cmp.Compare(t.Quota, o.Quota)) < 0 {
+	order := cmp.Or(
+		cmp.Compare(t.changes, o.changes), cmp.Compare(t.Day, o.Day), strings.Compare(t.Plan, o.Plan), cmp.Compare(t.Quota, o.Quota),
+		cmp.Compare(t.Notice, o.Notice), strings.Compare(t.Named, o.Named),
+	)
+	if order < 0 {
 		return o
 	}
 	return t

@@ -556,8 +556,11 @@ type Rule struct {
 	Recall        bool   `protobuf:"varint,24,opt,name=recall,proto3" json:"recall,omitempty"`
 	TierStandIn   bool   `protobuf:"varint,25,opt,name=tier_stand_in,json=tierStandIn,proto3" json:"tier_stand_in,omitempty"`
 	// Of dry runs: see bucket.Take. An older node takes it for a plain dry run, and so responds only as the owner.
-	Advisory      bool `protobuf:"varint,26,opt,name=advisory,proto3" json:"advisory,omitempty"`
-	DropIfLate    bool `protobuf:"varint,27,opt,name=drop_if_late,json=dropIfLate,proto3" json:"drop_if_late,omitempty"` // of checks: see bucket.Take; older nodes may ignore it
+	Advisory   bool `protobuf:"varint,26,opt,name=advisory,proto3" json:"advisory,omitempty"`
+	DropIfLate bool `protobuf:"varint,27,opt,name=drop_if_late,json=dropIfLate,proto3" json:"drop_if_late,omitempty"` // of checks: see bucket.Take; older nodes may ignore it
+	// Of checks: see bucket.Take. An older node ignores these, and sends no notice.
+	Notices       bool        `protobuf:"varint,28,opt,name=notices,proto3" json:"notices,omitempty"`
+	Swap          *NoticeSwap `protobuf:"bytes,29,opt,name=swap,proto3" json:"swap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,6 +784,72 @@ func (x *Rule) GetDropIfLate() bool {
 	return false
 }
 
+func (x *Rule) GetNotices() bool {
+	if x != nil {
+		return x.Notices
+	}
+	return false
+}
+
+func (x *Rule) GetSwap() *NoticeSwap {
+	if x != nil {
+		return x.Swap
+	}
+	return nil
+}
+
+type NoticeSwap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          int64                  `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            int64                  `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoticeSwap) Reset() {
+	*x = NoticeSwap{}
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoticeSwap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoticeSwap) ProtoMessage() {}
+
+func (x *NoticeSwap) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoticeSwap.ProtoReflect.Descriptor instead.
+func (*NoticeSwap) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *NoticeSwap) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *NoticeSwap) GetTo() int64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 // Detail is what only the buckets of quotas and concurrent limits have, and those with a ledger.
 type Detail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -801,7 +870,7 @@ type Detail struct {
 
 func (x *Detail) Reset() {
 	*x = Detail{}
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +882,7 @@ func (x *Detail) String() string {
 func (*Detail) ProtoMessage() {}
 
 func (x *Detail) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +895,7 @@ func (x *Detail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detail.ProtoReflect.Descriptor instead.
 func (*Detail) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Detail) GetAt() uint32 {
@@ -924,7 +993,7 @@ type Checks struct {
 
 func (x *Checks) Reset() {
 	*x = Checks{}
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1005,7 @@ func (x *Checks) String() string {
 func (*Checks) ProtoMessage() {}
 
 func (x *Checks) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1018,7 @@ func (x *Checks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checks.ProtoReflect.Descriptor instead.
 func (*Checks) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Checks) GetBuckets() *Buckets {
@@ -1074,16 +1143,19 @@ type Outcomes struct {
 	WaitsNs     []int64 `protobuf:"varint,10,rep,packed,name=waits_ns,json=waitsNs,proto3" json:"waits_ns,omitempty"`
 	LockedForNs []int64 `protobuf:"varint,11,rep,packed,name=locked_for_ns,json=lockedForNs,proto3" json:"locked_for_ns,omitempty"`
 	// From version 6 on.
-	Customers     []*Customer `protobuf:"bytes,12,rep,name=customers,proto3" json:"customers,omitempty"`
-	LocksBegan    []uint32    `protobuf:"varint,13,rep,packed,name=locks_began,json=locksBegan,proto3" json:"locks_began,omitempty"`    // positions of the outcomes whose checks have locked their keys
-	UnchangedNs   []int64     `protobuf:"varint,14,rep,packed,name=unchanged_ns,json=unchangedNs,proto3" json:"unchanged_ns,omitempty"` // of advisory dry runs: see bucket.Outcome; it ends with its last value above 0
+	Customers   []*Customer `protobuf:"bytes,12,rep,name=customers,proto3" json:"customers,omitempty"`
+	LocksBegan  []uint32    `protobuf:"varint,13,rep,packed,name=locks_began,json=locksBegan,proto3" json:"locks_began,omitempty"`    // positions of the outcomes whose checks have locked their keys
+	UnchangedNs []int64     `protobuf:"varint,14,rep,packed,name=unchanged_ns,json=unchangedNs,proto3" json:"unchanged_ns,omitempty"` // of advisory dry runs: see bucket.Outcome; it ends with its last value above 0
+	// See bucket.Notice. Release 72a1f5d sends neither.
+	Notices       []int64  `protobuf:"varint,15,rep,packed,name=notices,proto3" json:"notices,omitempty"` // one more than the value, or 0 if that is not known; it ends with its last value above 0
+	Swapped       []uint32 `protobuf:"varint,16,rep,packed,name=swapped,proto3" json:"swapped,omitempty"` // positions of the outcomes whose checks have swapped it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1167,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1180,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Outcomes) GetSeqs() []uint64 {
@@ -1209,6 +1281,20 @@ func (x *Outcomes) GetUnchangedNs() []int64 {
 	return nil
 }
 
+func (x *Outcomes) GetNotices() []int64 {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
+func (x *Outcomes) GetSwapped() []uint32 {
+	if x != nil {
+		return x.Swapped
+	}
+	return nil
+}
+
 // Customer is what a check with recall learns: see bucket.Customer.
 type Customer struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -1216,13 +1302,15 @@ type Customer struct {
 	Plan            []byte                 `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
 	AnchorDay       uint32                 `protobuf:"varint,3,opt,name=anchor_day,json=anchorDay,proto3" json:"anchor_day,omitempty"`
 	PeriodEndUnixNs int64                  `protobuf:"fixed64,4,opt,name=period_end_unix_ns,json=periodEndUnixNs,proto3" json:"period_end_unix_ns,omitempty"`
+	OtherNamed      bool                   `protobuf:"varint,5,opt,name=other_named,json=otherNamed,proto3" json:"other_named,omitempty"` // the named plan is not plan, but named
+	Named           []byte                 `protobuf:"bytes,6,opt,name=named,proto3" json:"named,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Customer) Reset() {
 	*x = Customer{}
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1322,7 @@ func (x *Customer) String() string {
 func (*Customer) ProtoMessage() {}
 
 func (x *Customer) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1335,7 @@ func (x *Customer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Customer.ProtoReflect.Descriptor instead.
 func (*Customer) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Customer) GetAt() uint32 {
@@ -1278,6 +1366,20 @@ func (x *Customer) GetPeriodEndUnixNs() int64 {
 	return 0
 }
 
+func (x *Customer) GetOtherNamed() bool {
+	if x != nil {
+		return x.OtherNamed
+	}
+	return false
+}
+
+func (x *Customer) GetNamed() []byte {
+	if x != nil {
+		return x.Named
+	}
+	return nil
+}
+
 // Undecided says why nothing was decided and nothing charged.
 type Undecided struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1294,7 +1396,7 @@ type Undecided struct {
 
 func (x *Undecided) Reset() {
 	*x = Undecided{}
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1408,7 @@ func (x *Undecided) String() string {
 func (*Undecided) ProtoMessage() {}
 
 func (x *Undecided) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1421,7 @@ func (x *Undecided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Undecided.ProtoReflect.Descriptor instead.
 func (*Undecided) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Undecided) GetSeq() uint64 {
@@ -1396,7 +1498,7 @@ type Note struct {
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1510,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1523,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Note) GetKind() isNote_Kind {
@@ -1686,7 +1788,7 @@ type Heard struct {
 
 func (x *Heard) Reset() {
 	*x = Heard{}
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1800,7 @@ func (x *Heard) String() string {
 func (*Heard) ProtoMessage() {}
 
 func (x *Heard) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1813,7 @@ func (x *Heard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heard.ProtoReflect.Descriptor instead.
 func (*Heard) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Heard) GetCount() uint64 {
@@ -1759,7 +1861,7 @@ type Epoch struct {
 
 func (x *Epoch) Reset() {
 	*x = Epoch{}
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1873,7 @@ func (x *Epoch) String() string {
 func (*Epoch) ProtoMessage() {}
 
 func (x *Epoch) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +1886,7 @@ func (x *Epoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Epoch.ProtoReflect.Descriptor instead.
 func (*Epoch) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Epoch) GetCounter() uint64 {
@@ -1813,7 +1915,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +1927,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +1940,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetBoot() uint64 {
@@ -1883,7 +1985,7 @@ type Holdings struct {
 
 func (x *Holdings) Reset() {
 	*x = Holdings{}
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +1997,7 @@ func (x *Holdings) String() string {
 func (*Holdings) ProtoMessage() {}
 
 func (x *Holdings) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2010,7 @@ func (x *Holdings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holdings.ProtoReflect.Descriptor instead.
 func (*Holdings) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Holdings) GetPartitions() []uint32 {
@@ -1950,7 +2052,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2064,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2077,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Greeting) GetMembers() []*Member {
@@ -2009,7 +2111,7 @@ type Announce struct {
 
 func (x *Announce) Reset() {
 	*x = Announce{}
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2123,7 @@ func (x *Announce) String() string {
 func (*Announce) ProtoMessage() {}
 
 func (x *Announce) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2136,7 @@ func (x *Announce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announce.ProtoReflect.Descriptor instead.
 func (*Announce) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Announce) GetMembers() []*Member {
@@ -2059,7 +2161,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2173,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2186,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 type Goodbye struct {
@@ -2096,7 +2198,7 @@ type Goodbye struct {
 
 func (x *Goodbye) Reset() {
 	*x = Goodbye{}
-	mi := &file_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2210,7 @@ func (x *Goodbye) String() string {
 func (*Goodbye) ProtoMessage() {}
 
 func (x *Goodbye) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2223,7 @@ func (x *Goodbye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Goodbye.ProtoReflect.Descriptor instead.
 func (*Goodbye) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Goodbye) GetUnfinished() bool {
@@ -2142,7 +2244,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2256,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2269,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Handover) GetMembers() []*Member {
@@ -2202,7 +2304,7 @@ type Ask struct {
 
 func (x *Ask) Reset() {
 	*x = Ask{}
-	mi := &file_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2316,7 @@ func (x *Ask) String() string {
 func (*Ask) ProtoMessage() {}
 
 func (x *Ask) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2329,7 @@ func (x *Ask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ask.ProtoReflect.Descriptor instead.
 func (*Ask) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Ask) GetClaim() uint64 {
@@ -2266,7 +2368,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2278,7 +2380,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2291,7 +2393,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Answer) GetClaim() uint64 {
@@ -2353,7 +2455,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2467,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2480,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Fetch) GetClaim() uint64 {
@@ -2421,7 +2523,7 @@ type Chunks struct {
 
 func (x *Chunks) Reset() {
 	*x = Chunks{}
-	mi := &file_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2535,7 @@ func (x *Chunks) String() string {
 func (*Chunks) ProtoMessage() {}
 
 func (x *Chunks) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2548,7 @@ func (x *Chunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunks.ProtoReflect.Descriptor instead.
 func (*Chunks) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Chunks) GetParts() *Holdings {
@@ -2566,7 +2668,7 @@ type Steps struct {
 
 func (x *Steps) Reset() {
 	*x = Steps{}
-	mi := &file_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2680,7 @@ func (x *Steps) String() string {
 func (*Steps) ProtoMessage() {}
 
 func (x *Steps) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2693,7 @@ func (x *Steps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Steps.ProtoReflect.Descriptor instead.
 func (*Steps) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Steps) GetPartitions() []uint32 {
@@ -2690,7 +2792,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05rules\x18\x01 \x03(\v2\x17.tokenring.peer.v1.RuleR\x05rules\x12\x0e\n" +
 	"\x02by\x18\x02 \x03(\rR\x02by\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x14\n" +
-	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xfc\x05\n" +
+	"\x05sizes\x18\x04 \x03(\rR\x05sizes\"\xc9\x06\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\x04R\x06tokens\x12\x10\n" +
@@ -2724,7 +2826,13 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\rtier_stand_in\x18\x19 \x01(\bR\vtierStandIn\x12\x1a\n" +
 	"\badvisory\x18\x1a \x01(\bR\badvisory\x12 \n" +
 	"\fdrop_if_late\x18\x1b \x01(\bR\n" +
-	"dropIfLate\"\xb7\x02\n" +
+	"dropIfLate\x12\x18\n" +
+	"\anotices\x18\x1c \x01(\bR\anotices\x121\n" +
+	"\x04swap\x18\x1d \x01(\v2\x1d.tokenring.peer.v1.NoticeSwapR\x04swap\"0\n" +
+	"\n" +
+	"NoticeSwap\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x03R\x02to\"\xb7\x02\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
@@ -2756,7 +2864,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tdry_costs\x18\r \x03(\x03R\bdryCosts\x12 \n" +
 	"\fmax_waits_ns\x18\x0e \x03(\x03R\n" +
 	"maxWaitsNs\x12\x17\n" +
-	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\xe8\x03\n" +
+	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\x9c\x04\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +
@@ -2773,13 +2881,18 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tcustomers\x18\f \x03(\v2\x1b.tokenring.peer.v1.CustomerR\tcustomers\x12\x1f\n" +
 	"\vlocks_began\x18\r \x03(\rR\n" +
 	"locksBegan\x12!\n" +
-	"\funchanged_ns\x18\x0e \x03(\x03R\vunchangedNs\"z\n" +
+	"\funchanged_ns\x18\x0e \x03(\x03R\vunchangedNs\x12\x18\n" +
+	"\anotices\x18\x0f \x03(\x03R\anotices\x12\x18\n" +
+	"\aswapped\x18\x10 \x03(\rR\aswapped\"\xb1\x01\n" +
 	"\bCustomer\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
 	"\n" +
 	"anchor_day\x18\x03 \x01(\rR\tanchorDay\x12+\n" +
-	"\x12period_end_unix_ns\x18\x04 \x01(\x10R\x0fperiodEndUnixNs\"\xbd\x01\n" +
+	"\x12period_end_unix_ns\x18\x04 \x01(\x10R\x0fperiodEndUnixNs\x12\x1f\n" +
+	"\vother_named\x18\x05 \x01(\bR\n" +
+	"otherNamed\x12\x14\n" +
+	"\x05named\x18\x06 \x01(\fR\x05named\"\xbd\x01\n" +
 	"\tUndecided\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12.\n" +
@@ -2918,7 +3031,7 @@ func file_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_peer_v1_peer_proto_goTypes = []any{
 	(Purpose)(0),        // 0: tokenring.peer.v1.Purpose
 	(*Hello)(nil),       // 1: tokenring.peer.v1.Hello
@@ -2929,74 +3042,76 @@ var file_peer_v1_peer_proto_goTypes = []any{
 	(*Origin)(nil),      // 6: tokenring.peer.v1.Origin
 	(*Buckets)(nil),     // 7: tokenring.peer.v1.Buckets
 	(*Rule)(nil),        // 8: tokenring.peer.v1.Rule
-	(*Detail)(nil),      // 9: tokenring.peer.v1.Detail
-	(*Checks)(nil),      // 10: tokenring.peer.v1.Checks
-	(*Outcomes)(nil),    // 11: tokenring.peer.v1.Outcomes
-	(*Customer)(nil),    // 12: tokenring.peer.v1.Customer
-	(*Undecided)(nil),   // 13: tokenring.peer.v1.Undecided
-	(*Note)(nil),        // 14: tokenring.peer.v1.Note
-	(*Heard)(nil),       // 15: tokenring.peer.v1.Heard
-	(*Epoch)(nil),       // 16: tokenring.peer.v1.Epoch
-	(*Member)(nil),      // 17: tokenring.peer.v1.Member
-	(*Holdings)(nil),    // 18: tokenring.peer.v1.Holdings
-	(*Greeting)(nil),    // 19: tokenring.peer.v1.Greeting
-	(*Announce)(nil),    // 20: tokenring.peer.v1.Announce
-	(*Beat)(nil),        // 21: tokenring.peer.v1.Beat
-	(*Goodbye)(nil),     // 22: tokenring.peer.v1.Goodbye
-	(*Handover)(nil),    // 23: tokenring.peer.v1.Handover
-	(*Ask)(nil),         // 24: tokenring.peer.v1.Ask
-	(*Answer)(nil),      // 25: tokenring.peer.v1.Answer
-	(*Fetch)(nil),       // 26: tokenring.peer.v1.Fetch
-	(*Chunks)(nil),      // 27: tokenring.peer.v1.Chunks
-	(*Steps)(nil),       // 28: tokenring.peer.v1.Steps
+	(*NoticeSwap)(nil),  // 9: tokenring.peer.v1.NoticeSwap
+	(*Detail)(nil),      // 10: tokenring.peer.v1.Detail
+	(*Checks)(nil),      // 11: tokenring.peer.v1.Checks
+	(*Outcomes)(nil),    // 12: tokenring.peer.v1.Outcomes
+	(*Customer)(nil),    // 13: tokenring.peer.v1.Customer
+	(*Undecided)(nil),   // 14: tokenring.peer.v1.Undecided
+	(*Note)(nil),        // 15: tokenring.peer.v1.Note
+	(*Heard)(nil),       // 16: tokenring.peer.v1.Heard
+	(*Epoch)(nil),       // 17: tokenring.peer.v1.Epoch
+	(*Member)(nil),      // 18: tokenring.peer.v1.Member
+	(*Holdings)(nil),    // 19: tokenring.peer.v1.Holdings
+	(*Greeting)(nil),    // 20: tokenring.peer.v1.Greeting
+	(*Announce)(nil),    // 21: tokenring.peer.v1.Announce
+	(*Beat)(nil),        // 22: tokenring.peer.v1.Beat
+	(*Goodbye)(nil),     // 23: tokenring.peer.v1.Goodbye
+	(*Handover)(nil),    // 24: tokenring.peer.v1.Handover
+	(*Ask)(nil),         // 25: tokenring.peer.v1.Ask
+	(*Answer)(nil),      // 26: tokenring.peer.v1.Answer
+	(*Fetch)(nil),       // 27: tokenring.peer.v1.Fetch
+	(*Chunks)(nil),      // 28: tokenring.peer.v1.Chunks
+	(*Steps)(nil),       // 29: tokenring.peer.v1.Steps
 }
 var file_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: tokenring.peer.v1.Hello.purpose:type_name -> tokenring.peer.v1.Purpose
 	6,  // 1: tokenring.peer.v1.Hello.origin:type_name -> tokenring.peer.v1.Origin
 	8,  // 2: tokenring.peer.v1.Buckets.rules:type_name -> tokenring.peer.v1.Rule
-	7,  // 3: tokenring.peer.v1.Checks.buckets:type_name -> tokenring.peer.v1.Buckets
-	13, // 4: tokenring.peer.v1.Outcomes.undecided:type_name -> tokenring.peer.v1.Undecided
-	12, // 5: tokenring.peer.v1.Outcomes.customers:type_name -> tokenring.peer.v1.Customer
-	16, // 6: tokenring.peer.v1.Undecided.moved:type_name -> tokenring.peer.v1.Epoch
-	19, // 7: tokenring.peer.v1.Note.greeting:type_name -> tokenring.peer.v1.Greeting
-	20, // 8: tokenring.peer.v1.Note.announce:type_name -> tokenring.peer.v1.Announce
-	21, // 9: tokenring.peer.v1.Note.beat:type_name -> tokenring.peer.v1.Beat
-	22, // 10: tokenring.peer.v1.Note.goodbye:type_name -> tokenring.peer.v1.Goodbye
-	23, // 11: tokenring.peer.v1.Note.handover:type_name -> tokenring.peer.v1.Handover
-	18, // 12: tokenring.peer.v1.Note.accepted:type_name -> tokenring.peer.v1.Holdings
-	18, // 13: tokenring.peer.v1.Note.refused:type_name -> tokenring.peer.v1.Holdings
-	24, // 14: tokenring.peer.v1.Note.ask:type_name -> tokenring.peer.v1.Ask
-	25, // 15: tokenring.peer.v1.Note.answer:type_name -> tokenring.peer.v1.Answer
-	26, // 16: tokenring.peer.v1.Note.fetch:type_name -> tokenring.peer.v1.Fetch
-	18, // 17: tokenring.peer.v1.Note.drop:type_name -> tokenring.peer.v1.Holdings
-	27, // 18: tokenring.peer.v1.Note.chunks:type_name -> tokenring.peer.v1.Chunks
-	28, // 19: tokenring.peer.v1.Note.steps:type_name -> tokenring.peer.v1.Steps
-	17, // 20: tokenring.peer.v1.Greeting.members:type_name -> tokenring.peer.v1.Member
-	18, // 21: tokenring.peer.v1.Greeting.held:type_name -> tokenring.peer.v1.Holdings
-	18, // 22: tokenring.peer.v1.Greeting.last:type_name -> tokenring.peer.v1.Holdings
-	17, // 23: tokenring.peer.v1.Announce.members:type_name -> tokenring.peer.v1.Member
-	18, // 24: tokenring.peer.v1.Announce.held:type_name -> tokenring.peer.v1.Holdings
-	17, // 25: tokenring.peer.v1.Handover.members:type_name -> tokenring.peer.v1.Member
-	18, // 26: tokenring.peer.v1.Handover.parts:type_name -> tokenring.peer.v1.Holdings
-	18, // 27: tokenring.peer.v1.Handover.from:type_name -> tokenring.peer.v1.Holdings
-	17, // 28: tokenring.peer.v1.Ask.members:type_name -> tokenring.peer.v1.Member
-	18, // 29: tokenring.peer.v1.Ask.parts:type_name -> tokenring.peer.v1.Holdings
-	17, // 30: tokenring.peer.v1.Answer.members:type_name -> tokenring.peer.v1.Member
-	18, // 31: tokenring.peer.v1.Answer.last:type_name -> tokenring.peer.v1.Holdings
-	18, // 32: tokenring.peer.v1.Answer.copies:type_name -> tokenring.peer.v1.Holdings
-	18, // 33: tokenring.peer.v1.Chunks.parts:type_name -> tokenring.peer.v1.Holdings
-	18, // 34: tokenring.peer.v1.Chunks.forks:type_name -> tokenring.peer.v1.Holdings
-	7,  // 35: tokenring.peer.v1.Chunks.buckets:type_name -> tokenring.peer.v1.Buckets
-	9,  // 36: tokenring.peer.v1.Chunks.details:type_name -> tokenring.peer.v1.Detail
-	7,  // 37: tokenring.peer.v1.Steps.put:type_name -> tokenring.peer.v1.Buckets
-	9,  // 38: tokenring.peer.v1.Steps.details:type_name -> tokenring.peer.v1.Detail
-	10, // 39: tokenring.peer.v1.Peer.Decide:input_type -> tokenring.peer.v1.Checks
-	11, // 40: tokenring.peer.v1.Peer.Decide:output_type -> tokenring.peer.v1.Outcomes
-	40, // [40:41] is the sub-list for method output_type
-	39, // [39:40] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	9,  // 3: tokenring.peer.v1.Rule.swap:type_name -> tokenring.peer.v1.NoticeSwap
+	7,  // 4: tokenring.peer.v1.Checks.buckets:type_name -> tokenring.peer.v1.Buckets
+	14, // 5: tokenring.peer.v1.Outcomes.undecided:type_name -> tokenring.peer.v1.Undecided
+	13, // 6: tokenring.peer.v1.Outcomes.customers:type_name -> tokenring.peer.v1.Customer
+	17, // 7: tokenring.peer.v1.Undecided.moved:type_name -> tokenring.peer.v1.Epoch
+	20, // 8: tokenring.peer.v1.Note.greeting:type_name -> tokenring.peer.v1.Greeting
+	21, // 9: tokenring.peer.v1.Note.announce:type_name -> tokenring.peer.v1.Announce
+	22, // 10: tokenring.peer.v1.Note.beat:type_name -> tokenring.peer.v1.Beat
+	23, // 11: tokenring.peer.v1.Note.goodbye:type_name -> tokenring.peer.v1.Goodbye
+	24, // 12: tokenring.peer.v1.Note.handover:type_name -> tokenring.peer.v1.Handover
+	19, // 13: tokenring.peer.v1.Note.accepted:type_name -> tokenring.peer.v1.Holdings
+	19, // 14: tokenring.peer.v1.Note.refused:type_name -> tokenring.peer.v1.Holdings
+	25, // 15: tokenring.peer.v1.Note.ask:type_name -> tokenring.peer.v1.Ask
+	26, // 16: tokenring.peer.v1.Note.answer:type_name -> tokenring.peer.v1.Answer
+	27, // 17: tokenring.peer.v1.Note.fetch:type_name -> tokenring.peer.v1.Fetch
+	19, // 18: tokenring.peer.v1.Note.drop:type_name -> tokenring.peer.v1.Holdings
+	28, // 19: tokenring.peer.v1.Note.chunks:type_name -> tokenring.peer.v1.Chunks
+	29, // 20: tokenring.peer.v1.Note.steps:type_name -> tokenring.peer.v1.Steps
+	18, // 21: tokenring.peer.v1.Greeting.members:type_name -> tokenring.peer.v1.Member
+	19, // 22: tokenring.peer.v1.Greeting.held:type_name -> tokenring.peer.v1.Holdings
+	19, // 23: tokenring.peer.v1.Greeting.last:type_name -> tokenring.peer.v1.Holdings
+	18, // 24: tokenring.peer.v1.Announce.members:type_name -> tokenring.peer.v1.Member
+	19, // 25: tokenring.peer.v1.Announce.held:type_name -> tokenring.peer.v1.Holdings
+	18, // 26: tokenring.peer.v1.Handover.members:type_name -> tokenring.peer.v1.Member
+	19, // 27: tokenring.peer.v1.Handover.parts:type_name -> tokenring.peer.v1.Holdings
+	19, // 28: tokenring.peer.v1.Handover.from:type_name -> tokenring.peer.v1.Holdings
+	18, // 29: tokenring.peer.v1.Ask.members:type_name -> tokenring.peer.v1.Member
+	19, // 30: tokenring.peer.v1.Ask.parts:type_name -> tokenring.peer.v1.Holdings
+	18, // 31: tokenring.peer.v1.Answer.members:type_name -> tokenring.peer.v1.Member
+	19, // 32: tokenring.peer.v1.Answer.last:type_name -> tokenring.peer.v1.Holdings
+	19, // 33: tokenring.peer.v1.Answer.copies:type_name -> tokenring.peer.v1.Holdings
+	19, // 34: tokenring.peer.v1.Chunks.parts:type_name -> tokenring.peer.v1.Holdings
+	19, // 35: tokenring.peer.v1.Chunks.forks:type_name -> tokenring.peer.v1.Holdings
+	7,  // 36: tokenring.peer.v1.Chunks.buckets:type_name -> tokenring.peer.v1.Buckets
+	10, // 37: tokenring.peer.v1.Chunks.details:type_name -> tokenring.peer.v1.Detail
+	7,  // 38: tokenring.peer.v1.Steps.put:type_name -> tokenring.peer.v1.Buckets
+	10, // 39: tokenring.peer.v1.Steps.details:type_name -> tokenring.peer.v1.Detail
+	11, // 40: tokenring.peer.v1.Peer.Decide:input_type -> tokenring.peer.v1.Checks
+	12, // 41: tokenring.peer.v1.Peer.Decide:output_type -> tokenring.peer.v1.Outcomes
+	41, // [41:42] is the sub-list for method output_type
+	40, // [40:41] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_peer_proto_init() }
@@ -3004,7 +3119,7 @@ func file_peer_v1_peer_proto_init() {
 	if File_peer_v1_peer_proto != nil {
 		return
 	}
-	file_peer_v1_peer_proto_msgTypes[13].OneofWrappers = []any{
+	file_peer_v1_peer_proto_msgTypes[14].OneofWrappers = []any{
 		(*Note_Greeting)(nil),
 		(*Note_Announce)(nil),
 		(*Note_Beat)(nil),
@@ -3025,7 +3140,7 @@ func file_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_peer_proto_rawDesc), len(file_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

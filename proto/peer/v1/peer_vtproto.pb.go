@@ -452,6 +452,30 @@ func (m *Rule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Swap != nil {
+		size, err := m.Swap.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xea
+	}
+	if m.Notices {
+		i--
+		if m.Notices {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.DropIfLate {
 		i--
 		if m.DropIfLate {
@@ -676,6 +700,49 @@ func (m *Rule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Limit)))
 		i--
 		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *NoticeSwap) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *NoticeSwap) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *NoticeSwap) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.To != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.To))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.From != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.From))
+		i--
+		dAtA[i] = 0x8
 	}
 	return len(dAtA) - i, nil
 }
@@ -1087,15 +1154,14 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.UnchangedNs) > 0 {
+	if len(m.Swapped) > 0 {
 		var pksize2 int
-		for _, num := range m.UnchangedNs {
+		for _, num := range m.Swapped {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num1 := range m.UnchangedNs {
-			num := uint64(num1)
+		for _, num := range m.Swapped {
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1106,16 +1172,19 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
 		i--
-		dAtA[i] = 0x72
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
 	}
-	if len(m.LocksBegan) > 0 {
+	if len(m.Notices) > 0 {
 		var pksize4 int
-		for _, num := range m.LocksBegan {
+		for _, num := range m.Notices {
 			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num := range m.LocksBegan {
+		for _, num1 := range m.Notices {
+			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1125,6 +1194,47 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j3++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
+		i--
+		dAtA[i] = 0x7a
+	}
+	if len(m.UnchangedNs) > 0 {
+		var pksize6 int
+		for _, num := range m.UnchangedNs {
+			pksize6 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize6
+		j5 := i
+		for _, num1 := range m.UnchangedNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j5++
+			}
+			dAtA[j5] = uint8(num)
+			j5++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
+		i--
+		dAtA[i] = 0x72
+	}
+	if len(m.LocksBegan) > 0 {
+		var pksize8 int
+		for _, num := range m.LocksBegan {
+			pksize8 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize8
+		j7 := i
+		for _, num := range m.LocksBegan {
+			for num >= 1<<7 {
+				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j7++
+			}
+			dAtA[j7] = uint8(num)
+			j7++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -1141,55 +1251,13 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.LockedForNs) > 0 {
-		var pksize6 int
-		for _, num := range m.LockedForNs {
-			pksize6 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize6
-		j5 := i
-		for _, num1 := range m.LockedForNs {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j5++
-			}
-			dAtA[j5] = uint8(num)
-			j5++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
-		i--
-		dAtA[i] = 0x5a
-	}
-	if len(m.WaitsNs) > 0 {
-		var pksize8 int
-		for _, num := range m.WaitsNs {
-			pksize8 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize8
-		j7 := i
-		for _, num1 := range m.WaitsNs {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j7++
-			}
-			dAtA[j7] = uint8(num)
-			j7++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
-		i--
-		dAtA[i] = 0x52
-	}
-	if len(m.Periods) > 0 {
 		var pksize10 int
-		for _, num := range m.Periods {
+		for _, num := range m.LockedForNs {
 			pksize10 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize10
 		j9 := i
-		for _, num1 := range m.Periods {
+		for _, num1 := range m.LockedForNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
@@ -1201,16 +1269,16 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
 		i--
-		dAtA[i] = 0x4a
+		dAtA[i] = 0x5a
 	}
-	if len(m.Used) > 0 {
+	if len(m.WaitsNs) > 0 {
 		var pksize12 int
-		for _, num := range m.Used {
+		for _, num := range m.WaitsNs {
 			pksize12 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize12
 		j11 := i
-		for _, num1 := range m.Used {
+		for _, num1 := range m.WaitsNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
@@ -1221,6 +1289,48 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j11++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
+		i--
+		dAtA[i] = 0x52
+	}
+	if len(m.Periods) > 0 {
+		var pksize14 int
+		for _, num := range m.Periods {
+			pksize14 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize14
+		j13 := i
+		for _, num1 := range m.Periods {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j13++
+			}
+			dAtA[j13] = uint8(num)
+			j13++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
+		i--
+		dAtA[i] = 0x4a
+	}
+	if len(m.Used) > 0 {
+		var pksize16 int
+		for _, num := range m.Used {
+			pksize16 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize16
+		j15 := i
+		for _, num1 := range m.Used {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j15++
+			}
+			dAtA[j15] = uint8(num)
+			j15++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
 		i--
 		dAtA[i] = 0x42
 	}
@@ -1237,84 +1347,84 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.ResetsAfterNs) > 0 {
-		var pksize14 int
+		var pksize18 int
 		for _, num := range m.ResetsAfterNs {
-			pksize14 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize18 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize14
-		j13 := i
+		i -= pksize18
+		j17 := i
 		for _, num := range m.ResetsAfterNs {
-			x15 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x15 >= 1<<7 {
-				dAtA[j13] = uint8(uint64(x15)&0x7f | 0x80)
-				j13++
-				x15 >>= 7
+			x19 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x19 >= 1<<7 {
+				dAtA[j17] = uint8(uint64(x19)&0x7f | 0x80)
+				j17++
+				x19 >>= 7
 			}
-			dAtA[j13] = uint8(x15)
-			j13++
+			dAtA[j17] = uint8(x19)
+			j17++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.RetriesAfterNs) > 0 {
-		var pksize17 int
+		var pksize21 int
 		for _, num := range m.RetriesAfterNs {
-			pksize17 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize21 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize17
-		j16 := i
+		i -= pksize21
+		j20 := i
 		for _, num := range m.RetriesAfterNs {
-			x18 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x18 >= 1<<7 {
-				dAtA[j16] = uint8(uint64(x18)&0x7f | 0x80)
-				j16++
-				x18 >>= 7
+			x22 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x22 >= 1<<7 {
+				dAtA[j20] = uint8(uint64(x22)&0x7f | 0x80)
+				j20++
+				x22 >>= 7
 			}
-			dAtA[j16] = uint8(x18)
-			j16++
+			dAtA[j20] = uint8(x22)
+			j20++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize17))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize21))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Remaining) > 0 {
-		var pksize20 int
+		var pksize24 int
 		for _, num := range m.Remaining {
-			pksize20 += protohelpers.SizeOfVarint(uint64(num))
+			pksize24 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize20
-		j19 := i
+		i -= pksize24
+		j23 := i
 		for _, num := range m.Remaining {
 			for num >= 1<<7 {
-				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j23] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j19++
+				j23++
 			}
-			dAtA[j19] = uint8(num)
-			j19++
+			dAtA[j23] = uint8(num)
+			j23++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize24))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Bursts) > 0 {
-		var pksize22 int
+		var pksize26 int
 		for _, num := range m.Bursts {
-			pksize22 += protohelpers.SizeOfVarint(uint64(num))
+			pksize26 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize22
-		j21 := i
+		i -= pksize26
+		j25 := i
 		for _, num := range m.Bursts {
 			for num >= 1<<7 {
-				dAtA[j21] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j25] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j21++
+				j25++
 			}
-			dAtA[j21] = uint8(num)
-			j21++
+			dAtA[j25] = uint8(num)
+			j25++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize22))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize26))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1332,22 +1442,22 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x12
 	}
 	if len(m.Seqs) > 0 {
-		var pksize24 int
+		var pksize28 int
 		for _, num := range m.Seqs {
-			pksize24 += protohelpers.SizeOfVarint(uint64(num))
+			pksize28 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize24
-		j23 := i
+		i -= pksize28
+		j27 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j23] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j27] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j23++
+				j27++
 			}
-			dAtA[j23] = uint8(num)
-			j23++
+			dAtA[j27] = uint8(num)
+			j27++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize24))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize28))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1383,6 +1493,23 @@ func (m *Customer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Named) > 0 {
+		i -= len(m.Named)
+		copy(dAtA[i:], m.Named)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Named)))
+		i--
+		dAtA[i] = 0x32
+	}
+	if m.OtherNamed {
+		i--
+		if m.OtherNamed {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
 	}
 	if m.PeriodEndUnixNs != 0 {
 		i -= 8
@@ -3190,6 +3317,8 @@ func (m *Outcomes) ResetVT() {
 		f11 := m.Customers[:0]
 		f12 := m.LocksBegan[:0]
 		f13 := m.UnchangedNs[:0]
+		f14 := m.Notices[:0]
+		f15 := m.Swapped[:0]
 		m.Reset()
 		m.Seqs = f0
 		m.Allowed = f1
@@ -3205,6 +3334,8 @@ func (m *Outcomes) ResetVT() {
 		m.Customers = f11
 		m.LocksBegan = f12
 		m.UnchangedNs = f13
+		m.Notices = f14
+		m.Swapped = f15
 	}
 }
 func (m *Outcomes) ReturnToVTPool() {
@@ -3454,6 +3585,29 @@ func (m *Rule) SizeVT() (n int) {
 	if m.DropIfLate {
 		n += 3
 	}
+	if m.Notices {
+		n += 3
+	}
+	if m.Swap != nil {
+		l = m.Swap.SizeVT()
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
+func (m *NoticeSwap) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.From != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.From))
+	}
+	if m.To != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.To))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3697,6 +3851,20 @@ func (m *Outcomes) SizeVT() (n int) {
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
+	if len(m.Notices) > 0 {
+		l = 0
+		for _, e := range m.Notices {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Swapped) > 0 {
+		l = 0
+		for _, e := range m.Swapped {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3719,6 +3887,13 @@ func (m *Customer) SizeVT() (n int) {
 	}
 	if m.PeriodEndUnixNs != 0 {
 		n += 9
+	}
+	if m.OtherNamed {
+		n += 2
+	}
+	l = len(m.Named)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6029,6 +6204,151 @@ func (m *Rule) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.DropIfLate = bool(v != 0)
+		case 28:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Notices", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Notices = bool(v != 0)
+		case 29:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Swap", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Swap == nil {
+				m.Swap = &NoticeSwap{}
+			}
+			if err := m.Swap.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *NoticeSwap) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return protohelpers.ErrIntOverflow
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: NoticeSwap: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: NoticeSwap: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field From", wireType)
+			}
+			m.From = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.From |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field To", wireType)
+			}
+			m.To = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.To |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8344,6 +8664,158 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field UnchangedNs", wireType)
 			}
+		case 15:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Notices = append(m.Notices, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Notices) == 0 && cap(m.Notices) < elementCount {
+					m.Notices = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Notices = append(m.Notices, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Notices", wireType)
+			}
+		case 16:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Swapped = append(m.Swapped, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Swapped) == 0 && cap(m.Swapped) < elementCount {
+					m.Swapped = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Swapped = append(m.Swapped, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Swapped", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8477,6 +8949,60 @@ func (m *Customer) UnmarshalVT(dAtA []byte) error {
 			}
 			m.PeriodEndUnixNs = int64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OtherNamed", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.OtherNamed = bool(v != 0)
+		case 6:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Named", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Named = append(m.Named[:0], dAtA[iNdEx:postIndex]...)
+			if m.Named == nil {
+				m.Named = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

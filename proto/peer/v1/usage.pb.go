@@ -150,6 +150,7 @@ type UsageResponse struct {
 	Quotas        []int64  `protobuf:"zigzag64,13,rep,packed,name=quotas,proto3" json:"quotas,omitempty"`
 	Plans         []uint32 `protobuf:"varint,14,rep,packed,name=plans,proto3" json:"plans,omitempty"` // positions in plan_names
 	PlanNames     [][]byte `protobuf:"bytes,15,rep,name=plan_names,json=planNames,proto3" json:"plan_names,omitempty"`
+	NamedPlans    []uint32 `protobuf:"varint,16,rep,packed,name=named_plans,json=namedPlans,proto3" json:"named_plans,omitempty"` // positions in plan_names: see bucket.Customer; release 72a1f5d sends none
 	BelowMinNodes bool     `protobuf:"varint,9,opt,name=below_min_nodes,json=belowMinNodes,proto3" json:"below_min_nodes,omitempty"`
 	Evicted       bool     `protobuf:"varint,10,opt,name=evicted,proto3" json:"evicted,omitempty"` // the node has evicted buckets of the limit with usage
 	Lost          bool     `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`       // the node has taken partitions over without a complete replica
@@ -265,6 +266,13 @@ func (x *UsageResponse) GetPlanNames() [][]byte {
 	return nil
 }
 
+func (x *UsageResponse) GetNamedPlans() []uint32 {
+	if x != nil {
+		return x.NamedPlans
+	}
+	return nil
+}
+
 func (x *UsageResponse) GetBelowMinNodes() bool {
 	if x != nil {
 		return x.BelowMinNodes
@@ -310,7 +318,7 @@ const file_peer_v1_usage_proto_rawDesc = "" +
 	"\x05after\x18\a \x01(\fR\x05after\x12\x1d\n" +
 	"\n" +
 	"most_bytes\x18\b \x01(\rR\tmostBytes\x12\x12\n" +
-	"\x04only\x18\t \x01(\rR\x04only\"\x8e\x03\n" +
+	"\x04only\x18\t \x01(\rR\x04only\"\xaf\x03\n" +
 	"\rUsageResponse\x12\x16\n" +
 	"\x06counts\x18\x01 \x03(\rR\x06counts\x12\x12\n" +
 	"\x04away\x18\x02 \x03(\bR\x04away\x12\x10\n" +
@@ -324,7 +332,9 @@ const file_peer_v1_usage_proto_rawDesc = "" +
 	"\x06quotas\x18\r \x03(\x12R\x06quotas\x12\x14\n" +
 	"\x05plans\x18\x0e \x03(\rR\x05plans\x12\x1d\n" +
 	"\n" +
-	"plan_names\x18\x0f \x03(\fR\tplanNames\x12&\n" +
+	"plan_names\x18\x0f \x03(\fR\tplanNames\x12\x1f\n" +
+	"\vnamed_plans\x18\x10 \x03(\rR\n" +
+	"namedPlans\x12&\n" +
 	"\x0fbelow_min_nodes\x18\t \x01(\bR\rbelowMinNodes\x12\x18\n" +
 	"\aevicted\x18\n" +
 	" \x01(\bR\aevicted\x12\x12\n" +

@@ -157,23 +157,14 @@ func (m *UsageResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.PlanNames) > 0 {
-		for iNdEx := len(m.PlanNames) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.PlanNames[iNdEx])
-			copy(dAtA[i:], m.PlanNames[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlanNames[iNdEx])))
-			i--
-			dAtA[i] = 0x7a
-		}
-	}
-	if len(m.Plans) > 0 {
+	if len(m.NamedPlans) > 0 {
 		var pksize2 int
-		for _, num := range m.Plans {
+		for _, num := range m.NamedPlans {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num := range m.Plans {
+		for _, num := range m.NamedPlans {
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -184,26 +175,57 @@ func (m *UsageResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
 		i--
-		dAtA[i] = 0x72
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
 	}
-	if len(m.Quotas) > 0 {
+	if len(m.PlanNames) > 0 {
+		for iNdEx := len(m.PlanNames) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.PlanNames[iNdEx])
+			copy(dAtA[i:], m.PlanNames[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlanNames[iNdEx])))
+			i--
+			dAtA[i] = 0x7a
+		}
+	}
+	if len(m.Plans) > 0 {
 		var pksize4 int
-		for _, num := range m.Quotas {
-			pksize4 += protohelpers.SizeOfZigzag(uint64(num))
+		for _, num := range m.Plans {
+			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num := range m.Quotas {
-			x5 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x5 >= 1<<7 {
-				dAtA[j3] = uint8(uint64(x5)&0x7f | 0x80)
+		for _, num := range m.Plans {
+			for num >= 1<<7 {
+				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
 				j3++
-				x5 >>= 7
 			}
-			dAtA[j3] = uint8(x5)
+			dAtA[j3] = uint8(num)
 			j3++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
+		i--
+		dAtA[i] = 0x72
+	}
+	if len(m.Quotas) > 0 {
+		var pksize6 int
+		for _, num := range m.Quotas {
+			pksize6 += protohelpers.SizeOfZigzag(uint64(num))
+		}
+		i -= pksize6
+		j5 := i
+		for _, num := range m.Quotas {
+			x7 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x7 >= 1<<7 {
+				dAtA[j5] = uint8(uint64(x7)&0x7f | 0x80)
+				j5++
+				x7 >>= 7
+			}
+			dAtA[j5] = uint8(x7)
+			j5++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -266,34 +288,14 @@ func (m *UsageResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x3a
 	}
 	if len(m.Used) > 0 {
-		var pksize7 int
-		for _, num := range m.Used {
-			pksize7 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize7
-		j6 := i
-		for _, num1 := range m.Used {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j6] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j6++
-			}
-			dAtA[j6] = uint8(num)
-			j6++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize7))
-		i--
-		dAtA[i] = 0x32
-	}
-	if len(m.Sizes) > 0 {
 		var pksize9 int
-		for _, num := range m.Sizes {
+		for _, num := range m.Used {
 			pksize9 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize9
 		j8 := i
-		for _, num := range m.Sizes {
+		for _, num1 := range m.Used {
+			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j8] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -303,6 +305,26 @@ func (m *UsageResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j8++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize9))
+		i--
+		dAtA[i] = 0x32
+	}
+	if len(m.Sizes) > 0 {
+		var pksize11 int
+		for _, num := range m.Sizes {
+			pksize11 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize11
+		j10 := i
+		for _, num := range m.Sizes {
+			for num >= 1<<7 {
+				dAtA[j10] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j10++
+			}
+			dAtA[j10] = uint8(num)
+			j10++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize11))
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -337,22 +359,22 @@ func (m *UsageResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x12
 	}
 	if len(m.Counts) > 0 {
-		var pksize11 int
+		var pksize13 int
 		for _, num := range m.Counts {
-			pksize11 += protohelpers.SizeOfVarint(uint64(num))
+			pksize13 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize11
-		j10 := i
+		i -= pksize13
+		j12 := i
 		for _, num := range m.Counts {
 			for num >= 1<<7 {
-				dAtA[j10] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j12] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j10++
+				j12++
 			}
-			dAtA[j10] = uint8(num)
-			j10++
+			dAtA[j12] = uint8(num)
+			j12++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize11))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize13))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -476,6 +498,13 @@ func (m *UsageResponse) SizeVT() (n int) {
 			l = len(b)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if len(m.NamedPlans) > 0 {
+		l = 0
+		for _, e := range m.NamedPlans {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1532,6 +1561,82 @@ func (m *UsageResponse) UnmarshalVT(dAtA []byte) error {
 			m.PlanNames = append(m.PlanNames, make([]byte, postIndex-iNdEx))
 			copy(m.PlanNames[len(m.PlanNames)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 16:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.NamedPlans = append(m.NamedPlans, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.NamedPlans) == 0 {
+					m.NamedPlans = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.NamedPlans = append(m.NamedPlans, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field NamedPlans", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
