@@ -42,6 +42,7 @@ func TestUsageOfAMillionKeys(t *testing.T) {
 	n := c.Nodes()[0]
 	checksDuring(func() { time.Sleep(7 * time.Second) }) // what follows the fill would raise the first p99 without an export
 	var allBefore, allDuring []time.Duration
+	fastest := time.Hour
 	for format, otherLines := range map[string]int{"text": 1, "csv": 1, "json": 2} {
 		before := checksDuring(func() { time.Sleep(7 * time.Second) })
 		var e measuredExport
@@ -54,10 +55,18 @@ func TestUsageOfAMillionKeys(t *testing.T) {
 		if e.lines != keys+otherLines || e.memory > mostMemory || nodeAfter > nodeBefore+mostMemory {
 			t.Errorf("%s: %d lines, or too much memory", format, e.lines)
 		}
+		fastest = min(fastest, e.took)
 		if e.took > 10*time.Second {
 			speed.Errorf(t, "%s: expected at most 10 s", format)
 		}
 	}
+	var above measuredExport
+	during := checksDuring(func() { above.run(t, n, "csv", "--above", "80") })
+	t.Logf("--above 80: %v, p99 of checks %v", above.took.Round(time.Millisecond), p99(during))
+	if above.took > fastest {
+		speed.Errorf(t, "--above takes longer than a full report")
+	}
+	allDuring = append(allDuring, during...)
 	t.Logf("in all: p99 of checks from %v to %v", p99(allBefore), p99(allDuring))
 	if p99(allDuring) > 2*p99(allBefore) {
 		speed.Errorf(t, "exports more than double the p99 of checks")
@@ -76,8 +85,8 @@ func (e *measuredExport) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (e *measuredExport) run(t *testing.T, n *harness.Node, format string) {
-	cmd := exec.Command(harness.Binary(t), "usage", "api", "-o", format, "--admin", n.Admin)
+func (e *measuredExport) run(t *testing.T, n *harness.Node, format string, flags ...string) {
+	cmd := exec.Command(harness.Binary(t), append([]string{"usage", "api", "-o", format, "--admin", n.Admin}, flags...)...)
 	cmd.Stdout, cmd.Stderr = e, os.Stderr
 	begin := time.Now()
 	if err := cmd.Start(); err != nil {

@@ -25,13 +25,16 @@ const exitIncomplete = 2
 const interrupted usage.Reason = "interrupted"
 
 func newUsage() *cobra.Command {
-	period, wide := admin.CurrentPeriod, false
+	period, wide, above := admin.CurrentPeriod, false, ""
 	c := newAdminCommand(&cobra.Command{
 		Use:   "usage LIMIT",
 		Short: "List what each key has used of a quota",
 		Long: `List what each key has used of a quota, overage included, across all nodes.
 Keys without usage are left out, and a secret limit shows digests. The previous
 period requires keep_usage on the limit.
+
+--above compares usage with the quota that applies to each key now, by its plan,
+override and grant. It leaves out unlimited and blocked keys.
 
 If the report is incomplete, the command prints what it has, gives the reasons
 on standard error and exits with 2. "tokenring gaps" then says what to do.
@@ -40,7 +43,7 @@ In CSV, apostrophes keep a spreadsheet from evaluating or changing a key.
 Integers of up to 15 digits without a leading zero need none. To get the exact
 key, remove one apostrophe at its start and one after each semicolon, tab, CR
 and LF, where there is one. JSON has exact keys.`,
-		Example:           "  tokenring usage api\n  tokenring usage api --period previous -o csv --wide > usage.csv",
+		Example:           "  tokenring usage api\n  tokenring usage api --above 80\n  tokenring usage api --period previous -o csv --wide > usage.csv",
 		Annotations:       exits("0 complete, 1 error, 2 incomplete"),
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
@@ -54,9 +57,13 @@ and LF, where there is one. JSON has exact keys.`,
 		}
 		defer end()
 		e := export{port: p, limit: args[0], period: period, wide: wide, progress: progressOn(c.ErrOrStderr())}
+		if c.Flags().Changed("above") {
+			e.above, e.wide = &above, wide || p.format != formatCSV // a table without the quota would not say how near a key is
+		}
 		return e.run(c.Context(), c.OutOrStdout(), c.ErrOrStderr())
 	}, formatCSV)
 	c.Flags().BoolVar(&wide, "wide", false, "add the columns plan, quota and overage, which JSON always has")
+	c.Flags().StringVar(&above, "above", "", "list only keys that have used at least this `percentage` of their quota")
 	addChoice(c, &period, "period", "", "`period` to list: current, previous", admin.CurrentPeriod, admin.PreviousPeriod)
 	return c
 }
@@ -65,6 +72,7 @@ and LF, where there is one. JSON has exact keys.`,
 type export struct {
 	port          *adminPort
 	limit, period string
+	above         *string // a percentage as it was typed, or nil
 	wide          bool
 	progress      progressLine
 
@@ -113,6 +121,9 @@ func (e *export) run(ctx context.Context, stdout, stderr io.Writer) error {
 // fetch reads the page at a cursor, and collects its gaps.
 func (e *export) fetch(ctx context.Context, cursor string) error {
 	query := url.Values{"period": {e.period}, "cursor": {cursor}}
+	if e.above != nil {
+		query.Set("above", *e.above)
+	}
 	status, answer, err := e.port.ask(ctx, http.MethodGet, "/v1/usage/"+e.limit+"?"+query.Encode(), nil)
 	if err != nil {
 		return err

@@ -26,6 +26,9 @@ func newUsageFormat(e *export) usageFormat {
 	case formatCSV:
 		return usageCSV{e.wide}
 	}
+	if e.above != nil {
+		return newUsageTable(&e.page, e.wide, "No key has used "+strings.TrimSuffix(*e.above, "%")+"% of its quota of "+e.limit+".\n")
+	}
 	if e.period == admin.PreviousPeriod { // with billing days, that of some keys may have expired
 		return newUsageTable(&e.page, e.wide, "No usage of "+e.limit+" is kept from the previous period.\n")
 	}

@@ -25,7 +25,7 @@ type cursor struct {
 	Scan string `json:"r,omitempty"` // of a Shared
 }
 
-// encode returns text that needs no escaping in a URL. Its checksum covers the limit and the period, so that a damaged
+// encode returns text that needs no escaping in a URL. Its checksum covers the query, so that a damaged
 // cursor, or one of another export, is refused.
 func (c *cursor) encode(q Query) string {
 	data, _ := json.Marshal(c) // cannot fail for this type
@@ -42,5 +42,9 @@ func decodeCursor(q Query) (c cursor, err error) {
 }
 
 func checksum(q Query, data []byte) uint32 {
-	return crc32.ChecksumIEEE(fmt.Appendf(nil, "%s %t %s", q.Limit, q.Previous, data))
+	text := fmt.Appendf(nil, "%s %t %s", q.Limit, q.Previous, data)
+	if q.Above != nil {
+		text = fmt.Appendf(text, " %d", *q.Above)
+	}
+	return crc32.ChecksumIEEE(text)
 }

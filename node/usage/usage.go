@@ -26,6 +26,8 @@ type Query struct {
 	Limit    string
 	Previous bool   // the period before the current one
 	Cursor   string // Page.Next, or "" for the first page
+	// Above selects the keys that have used at least this percentage of their quota, and fills in KeyUsage.QuotaNow. Nil selects all.
+	Above *int
 }
 
 // A Page is a part of an export. It may have no rows and still be followed by another.
@@ -78,6 +80,9 @@ func NewLister(c Config) *Lister { return &Lister{config: c} }
 // Page returns one page. What cannot be read is reported in Page.Gaps. An error means that the query is invalid, or that
 // ctx has ended.
 func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
+	if q.Above != nil && (*q.Above < 0 || *q.Above > mostAbove) {
+		return Page{}, errAbove
+	}
 	set := l.config.Limits()
 	rule := set.Resolve(q.Limit, "")
 	if rule == nil {
@@ -88,18 +93,16 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
-	if err := pause(ctx, min(time.Unix(0, c.Due).Sub(l.config.Now()), longestPause)); err != nil {
+	if err := l.awaitTurn(ctx, &c); err != nil {
 		return Page{}, err
 	}
 	// Gaps are read first as well, since usage that closes one may arrive after its partition was read.
 	scope := Scope{Limit: q.Limit, Ended: c.Window.Ended, Before: c.Window.Before, Await: q.Cursor == ""}
 	intervals := l.gaps(ctx, scope)
-	begin := l.config.Now()
-	p, more, err := l.config.Source.read(ctx, f, &c)
+	p, more, err := l.read(ctx, set, f, q, &c)
 	if err != nil {
 		return Page{}, err
 	}
-	addBegins(p.Rows, set, q.Limit)
 	p.Gaps = append(gaps, p.Gaps...)
 	if c.Window.isOver(l.config.Now(), q.Previous, p.Rows, rule.Since) {
 		p.Gaps = append(p.Gaps, periodEnded())
@@ -116,7 +119,6 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	}
 	c.Incomplete = len(p.Gaps) > 0
 	if more {
-		c.Due = begin.Add(time.Duration(len(p.Rows)) * rowTime).UnixNano()
 		p.Next = c.encode(q)
 		return p, nil
 	}
@@ -125,6 +127,28 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 		slices.SortFunc(p.Rows, byKey) // for people, who read short reports
 	}
 	return p, nil
+}
+
+// read returns the rows that a query selects from a cursor on, and moves the cursor.
+func (l *Lister) read(ctx context.Context, set *limits.Set, f Filter, q Query, c *cursor) (Page, bool, error) {
+	if q.Above != nil {
+		return l.readAbove(ctx, set, f, *q.Above, c)
+	}
+	return l.readPaced(ctx, set, f, rowTime, c)
+}
+
+// readPaced reads one page of the source, and sets when the next one is due.
+func (l *Lister) readPaced(ctx context.Context, set *limits.Set, f Filter, perRow time.Duration, c *cursor) (Page, bool, error) {
+	begin := l.config.Now()
+	p, more, err := l.config.Source.read(ctx, f, c)
+	addBegins(p.Rows, set, f.Name)
+	c.Due = begin.Add(time.Duration(len(p.Rows)) * perRow).UnixNano()
+	return p, more, err
+}
+
+// awaitTurn waits until the page at a cursor is due.
+func (l *Lister) awaitTurn(ctx context.Context, c *cursor) error {
+	return pause(ctx, min(time.Unix(0, c.Due).Sub(l.config.Now()), longestPause))
 }
 
 func (l *Lister) gaps(ctx context.Context, s Scope) []Interval {
@@ -188,6 +212,6 @@ func addBegins(rows []bucket.KeyUsage, set *limits.Set, name string) {
 	}
 }
 
-var errCursor = errors.New("cursor: expected the unchanged next_cursor of a page with the same limit and period, or none for the first page")
+var errCursor = errors.New("cursor: expected the unchanged next_cursor of a page with the same limit, period and above, or none for the first page")
 
 func byKey(a, b bucket.KeyUsage) int { return strings.Compare(a.Key, b.Key) }

@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -97,9 +99,10 @@ type KeyUsage struct {
 	PeriodEnd   string `json:"period_end"`
 	Plan        string `json:"plan"` // the last that applied in the period
 	// Quota is what applied last, with a grant, or -1 for unlimited. After a fall within the period, it is at least the usage that
-	// the former quota has covered. It is 0 if an older release owns the key.
+	// the former quota has covered. It is 0 if an older release owns the key. With the parameter above, it is the quota that
+	// applies now.
 	Quota   int64 `json:"quota"`
-	Overage int64 `json:"overage"` // Used beyond Quota
+	Overage int64 `json:"overage"` // Used beyond the quota of its time
 }
 
 type usageHandler struct{ lister UsageLister }
@@ -137,7 +140,7 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 		if i > 0 {
 			b = append(b, ',')
 		}
-		shown := KeyUsage{row.Key, row.Used, format(row.Begin), format(row.End), row.Plan, row.Quota, 0}
+		shown := KeyUsage{row.Key, row.Used, format(row.Begin), format(row.End), row.Plan, cmp.Or(row.QuotaNow, row.Quota), 0}
 		if row.Quota > 0 {
 			shown.Overage = max(row.Used-row.Quota, 0)
 		}
@@ -153,7 +156,7 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 }
 
 func usageQuery(r *http.Request) (q usage.Query, err error) {
-	params, err := readQuery(r, "period", "cursor")
+	params, err := readQuery(r, "period", "above", "cursor")
 	if err != nil {
 		return q, err
 	}
@@ -161,5 +164,13 @@ func usageQuery(r *http.Request) (q usage.Query, err error) {
 	if period != "" && period != CurrentPeriod && period != PreviousPeriod {
 		return q, fmt.Errorf("period: %.64q is not a period: expected %s or %s", period, CurrentPeriod, PreviousPeriod)
 	}
-	return usage.Query{Limit: r.PathValue("name"), Previous: period == PreviousPeriod, Cursor: params.Get("cursor")}, nil
+	q = usage.Query{Limit: r.PathValue("name"), Previous: period == PreviousPeriod, Cursor: params.Get("cursor")}
+	if params.Has("above") {
+		percent, err := strconv.Atoi(strings.TrimSuffix(params.Get("above"), "%"))
+		if err != nil {
+			return q, fmt.Errorf("above: %.64q is not a whole percentage: expected one such as 80", params.Get("above"))
+		}
+		q.Above = &percent
+	}
+	return q, nil
 }

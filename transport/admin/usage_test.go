@@ -58,7 +58,9 @@ func TestUsage(t *testing.T) {
 		{"nobody", 404, `{"error":{"code":"unknown_limit"`},
 		{"api?period=last", 400, invalid + `period: \"last\" is not a period: expected current or previous`},
 		{"api?period=current&period=previous", 400, invalid + "period: given 2 times"},
-		{"api?key=a", 400, invalid + `unknown parameter \"key\": expected period or cursor`},
+		{"api?key=a", 400, invalid + `unknown parameter \"key\": expected period, above or cursor`},
+		{"api?above=0.8", 400, invalid + `above: \"0.8\" is not a whole percentage`},
+		{"api?above=", 400, invalid + `above: \"\" is not a whole percentage`},
 		{"api?cursor=%zz", 400, invalid + "query: "},
 	} {
 		r, w := httptest.NewRequest("GET", here+"/v1/usage/"+c.path, nil), httptest.NewRecorder()

@@ -1,0 +1,102 @@
+// Package thresholds decides which thresholds of a quota are due for an event.
+//
+// A threshold follows the level of a key, not the step of one check. So it needs one fact: what was reported last. That is a Mark,
+// which the bucket keeps as a number. It costs no memory for most keys, since equal marks are shared, and it moves with the bucket
+// to replicas and to disk. A mark in each node's feed instead would repeat every event after a deploy, or for each node in Redis mode.
+package thresholds
+
+import "math/bits"
+
+// A Level is the state of a key after an operation. Amounts are tokens.
+type Level struct {
+	Before, Used int64 // usage before and after the operation
+	Quota        int64
+	Denied       bool // for lack of quota, which counts as 100 %
+}
+
+// A Mark says what was reported last in a period. The zero Mark says that nothing was.
+type Mark struct {
+	percent int   // the highest threshold
+	quota   int64 // to which it referred, up to mostQuota
+	denied  bool  // only a denial has reached it, so smaller checks that are still allowed must not take it back
+}
+
+// A Mark is stored as quota, denied and percent, from the high bits to the low ones.
+const (
+	deniedBit  = 1 << 9
+	quotaShift = 10
+	mostQuota  = 1<<(62-quotaShift) - 1
+)
+
+// MarkOf is the reverse of Mark.Value.
+func MarkOf(value int64) Mark {
+	return Mark{percent: int(value % deniedBit), quota: value >> quotaShift, denied: value&deniedBit != 0}
+}
+
+// Value returns the mark as a number that is not negative.
+func (m Mark) Value() int64 {
+	value := m.quota<<quotaShift | int64(m.percent)
+	if m.denied {
+		value |= deniedBit
+	}
+	return value
+}
+
+// Next returns the thresholds that are due at a level, and the mark that follows. The thresholds are percentages in ascending
+// order. The mark falls with the level, so that a key can reach a threshold again after a refund, a reset, a grant or an upgrade.
+func (m Mark) Next(all []int, l Level) (due []int, next Mark) {
+	quota, reported := min(l.Quota, mostQuota), m.percent
+	raised := quota > m.quota
+	if raised && !Reaches(l.Before, l.Quota, m.percent) { // this may be the first operation since
+		reported = min(reported, highest(all, l.Before, l.Quota))
+	}
+	next = Mark{percent: highest(all, l.Used, l.Quota), quota: quota}
+	stillDenied := m.denied && !raised && l.Used > 0
+	if full := highest(all, 1, 1); (l.Denied || stillDenied) && full > next.percent {
+		next.percent, next.denied = full, true
+	}
+	due = between(all, reported, next.percent)
+	// The mark may be a threshold that only other nodes have, while a new limits file is deployed.
+	holds := stillDenied || Reaches(l.Used, l.Quota, m.percent)
+	switch {
+	case len(due) == 0 && holds:
+		return nil, m
+	case next.percent == 0:
+		return nil, Mark{}
+	}
+	return due, next
+}
+
+// Crossed returns the thresholds that one operation has stepped across. That is all that can be known without a mark.
+func Crossed(all []int, l Level) []int {
+	return between(all, highest(all, l.Before, l.Quota), highest(all, l.Used, l.Quota))
+}
+
+// between returns the thresholds above one percentage, and up to another.
+func between(all []int, above, upTo int) []int {
+	for len(all) > 0 && all[0] <= above {
+		all = all[1:]
+	}
+	for len(all) > 0 && all[len(all)-1] > upTo {
+		all = all[:len(all)-1]
+	}
+	return all
+}
+
+// highest returns the highest threshold that a usage reaches, or 0.
+func highest(all []int, used, quota int64) (percent int) {
+	for _, p := range all {
+		if !Reaches(used, quota, p) {
+			break
+		}
+		percent = p
+	}
+	return percent
+}
+
+// Reaches reports whether a usage is at least a percentage of a quota.
+func Reaches(used, quota int64, percent int) bool {
+	usedHigh, usedLow := bits.Mul64(uint64(max(used, 0)), 100)
+	markHigh, markLow := bits.Mul64(uint64(quota), uint64(percent))
+	return usedHigh > markHigh || usedHigh == markHigh && usedLow >= markLow
+}

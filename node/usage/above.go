@@ -1,0 +1,67 @@
+package usage
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/thresholds"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// This file selects the keys that are near their quota. The node that serves the page does that, not the owners: so Redis and owners
+// of an older release need nothing for it, and a grant or an expired override counts without a further check of its key.
+
+// mostAbove is the highest Query.Above, as for notify_at.
+const mostAbove = 500
+
+var errAbove = fmt.Errorf("above: expected a whole percentage from 0 to %d, such as 80", mostAbove)
+
+// scanTime takes the place of rowTime, since most rows are neither encoded nor sent.
+const scanTime = rowTime / 2
+
+// readAbove joins what it selects from several pages of the source, so that few pages are empty.
+func (l *Lister) readAbove(ctx context.Context, set *limits.Set, f Filter, percent int, c *cursor) (all Page, more bool, err error) {
+	begin, left := time.Now(), MaxPageBytes/2
+	for {
+		var p Page
+		if p, more, err = l.readPaced(ctx, set, f, scanTime, c); err != nil {
+			return Page{}, false, err
+		}
+		for i := range p.Rows {
+			row := &p.Rows[i]
+			if f.Previous {
+				row.QuotaNow = row.Quota
+			} else {
+				applyPresentRule(set, f.Name, row)
+			}
+			if row.QuotaNow > 0 && thresholds.Reaches(row.Used, row.QuotaNow, percent) {
+				all.Rows = append(all.Rows, *row)
+				left -= rowBytes + len(row.Key)
+			}
+		}
+		for _, g := range p.Gaps {
+			all.Gaps = AddGap(all.Gaps, g)
+		}
+		all.Caveat, all.Progress = p.Caveat, p.Progress
+		if !more || left <= 0 || time.Since(begin) >= fillTime {
+			return all, more, nil
+		}
+		if err := l.awaitTurn(ctx, c); err != nil {
+			return Page{}, false, err
+		}
+	}
+}
+
+// applyPresentRule gives a row the plan and the quota that the next check of its key would get. QuotaNow is 0 if the key is
+// unlimited or blocked.
+func applyPresentRule(set *limits.Set, name string, row *bucket.KeyUsage) {
+	rule, choice := set.Resolve(name, row.Key).Choose(row.Named, 0)
+	var t bucket.Take
+	rule.Apply(&t, choice)
+	row.Plan, row.QuotaNow = choice.Plan, 0
+	if !rule.Unlimited && t.Limit.IsQuota() {
+		row.QuotaNow = t.Limit.QuotaIn(row, t.Tier.Grant)
+	}
+}
