@@ -52,7 +52,7 @@ func (n *Node) check(ctx context.Context, budget, whole time.Duration, checks []
 	}
 	n.decideBatch(ctx, set, budget, checks, answers)
 	set.count(answers)
-	n.observe(set, checks, answers[:len(checks)])
+	n.notify(ctx, n.observe(set, checks, answers[:len(checks)]), budget)
 }
 
 // decideBatch decides checks independently of each other, and ignores Check.Joint. The budget is the longest
@@ -142,6 +142,7 @@ func (n *Node) place(b *batch, i int) {
 		}
 		rule.Apply(&take, choice)
 		take.Tier.StandIn = hidden
+		take.Notices = n.thresholds != nil && rule.NotifyAt() != nil && rule.Limit.IsQuota()
 		take.DropIfLate = rule.OnFailure == limits.Deny && !rule.Shadow && !c.Unenforced
 		if c.Cost == bucket.Unlock {
 			take.Cost = unlockCost(rule.Limit)
@@ -330,12 +331,14 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
 		if o := &g.outs[i]; o.LockBegan || o.Period != 0 { // a plain rate is spared the call
 			n.observeOutcome(b.rules[at], a.Plan, &g.takes[i], o)
+			a.notice = noticeOf(b.rules[at], a.Plan, &g.takes[i], o, begin)
 		}
 		if path == pathForwarded {
 			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
 		}
 	}
 	if len(open) > 0 {
+		n.reviewLater(b, g, open)
 		n.awaitReplicas(ctx, g)
 		n.applyPolicies(ctx, b, g, open, begin.Add(b.budget))
 		took = time.Since(begin)

@@ -106,7 +106,8 @@ type Answer struct {
 	unenforced   bool             // see Check.Unenforced
 	metered      bool             // the quota has counted the tokens even if it had too few: see Rule.Metered
 	unknownPlan  bool
-	decisive     bool // see Verdict
+	notice       *notice // that the take calls for, until the answer is final
+	decisive     bool    // see Verdict
 	Err          error
 }
 

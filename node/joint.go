@@ -39,8 +39,8 @@ import (
 // A limit with a lockout is told which tokens a check may still give back, and whether it has: see bucket.Take.Held. That costs an
 // allowed check one more round trip, unless the limit was the last to be asked.
 //
-// A quota with thresholds is asked after all other limits, for one more round trip. Otherwise tokens that are only held could
-// cross a threshold, which the next check would cross again.
+// A quota with thresholds is asked after all other limits, for one more round trip. Otherwise a check could find a threshold
+// reached by tokens that others only hold. Of several such quotas, one that is nearly exhausted comes first.
 //
 // Tokens to give back are sent to the present holder. If it cannot be reached, they are owed, and settle
 // gives them back later.
@@ -83,6 +83,7 @@ type jointCall struct {
 	retry     bool          // the present attempt is not the first
 	parts     []part
 	turns     int
+	notices   []*notice // of the checks that have their final answers
 	// budget is what is left of the time budget. Only waiting for nodes that do not answer uses it up. If
 	// every round trip did, the last checks of a large call would go to the failure policies, and clients
 	// could get past limits.
@@ -128,6 +129,7 @@ func (n *Node) checkJoint(
 			c.conclude(j)
 		}
 	}
+	n.notify(ctx, c.notices, min(c.budget, c.left()))
 }
 
 var jointCalls = sync.Pool{New: func() any { return new(jointCall) }}

@@ -64,12 +64,15 @@ func (c *jointCall) tellApart(j *jointCheck) {
 func (c *jointCall) observe(j *jointCheck) {
 	first, end := j.parts[0], j.parts[0]+len(j.parts)
 	if !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil }) {
-		c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])
+		c.notices = append(c.notices, c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])...)
 	}
 }
 
 // undo gives a part the figures of a peek if another limit has denied the joint check, since nothing stays taken.
 func (c *jointCall) undo(j *jointCheck, part int) {
+	if j.ended && c.parts[part].taken {
+		c.answers[part].notice = nil
+	}
 	switch a, p, cost := &c.answers[part], &c.parts[part], c.checks[part].Cost; {
 	case a.Err != nil || !j.ended || !a.Allowed:
 	case p.taken && a.Kind.row().ReportsUsage && !a.Degraded:

@@ -80,7 +80,7 @@ func (c *jointCall) nameLeases() {
 func (c *jointCall) turnsOfLimits() map[string]int {
 	var racing []*jointCheck
 	for _, j := range c.open {
-		if c.retry || c.races(j) {
+		if c.retry || c.races(j) || c.mayUndoThreshold(j) {
 			racing = append(racing, j)
 		}
 	}
@@ -113,6 +113,22 @@ func (c *jointCall) turnsOfLimits() map[string]int {
 		}
 	}
 	return turns
+}
+
+// safeChecks is more checks than can come between the peek at a bucket and the take.
+const safeChecks = 1000
+
+// mayUndoThreshold reports whether one quota with thresholds could deny a check after another one has counted it. A node cannot see
+// that race coming if the other checks are on other nodes.
+func (c *jointCall) mayUndoThreshold(j *jointCheck) bool {
+	quotas, tight := 0, false
+	for _, i := range j.parts {
+		if p := &c.parts[i]; p.last {
+			quotas++
+			tight = tight || p.tokens/safeChecks < c.checks[i].Cost
+		}
+	}
+	return quotas > 1 && tight
 }
 
 // turnName returns the name of a limit that gets a turn. Inline limits have one for each name of a bucket.

@@ -10,7 +10,8 @@
 //
 // The files follow these steps: batch.go has all four in short, forward.go calls the owner, replica.go the replica, and
 // failure.go carries out what internal/fallback decides. remote.go answers the questions of other nodes. joint.go decides checks of
-// several limits that are allowed together or not at all. lease.go gives back the places of concurrent limits.
+// several limits that are allowed together or not at all. lease.go releases the slots of concurrency limits, and notices.go
+// reports the thresholds of quotas.
 // The parts that need no routes are below internal/, among them the table of how each kind behaves in a failure.
 //
 // The checks of one call are grouped by the node that decides them. So a call costs one message for each
@@ -96,6 +97,8 @@ type Node struct {
 	batches  sync.Pool
 
 	lateOwners *alarms.Clock[wait]
+	thresholds thresholdObserver // nil if Config.Observer is none
+	waiting    waitingNotices
 
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -132,6 +135,7 @@ func New(c Config) *Node {
 		n.holders = sharedStoreHolders{c.Boot}
 	}
 	n.replicas, _ = c.Holders.(replicaFinder)
+	n.thresholds, _ = c.Observer.(thresholdObserver)
 	n.lateOwners = alarms.New(n.beginInquiry)
 	n.SetProtocol(math.MaxInt)
 	n.SetLimits(c.Limits)

@@ -17,8 +17,8 @@ type Observer interface {
 	Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome)
 }
 
-// observe counts the busiest keys, and passes answers on to the Observer.
-func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) {
+// observe counts the busiest keys, and passes answers on to the Observer. It returns their notices, which the caller has to handle.
+func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) (notices []*notice) {
 	var of *checkCounts
 	draw := rand.Uint32()
 	for i := range answers {
@@ -29,10 +29,14 @@ func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) {
 		if a.Err == nil && checks[i].Cost > 0 {
 			of.busiest.sample(a.Key, draw+uint32(i))
 		}
+		if a.notice != nil {
+			notices, a.notice = append(notices, a.notice), nil
+		}
 	}
 	if n.config.Observer != nil {
 		n.config.Observer.Answered(checks, answers)
 	}
+	return notices
 }
 
 // observeOutcome passes a decision on to the Observer if it may have begun a lock or crossed a threshold. The rule may be nil.

@@ -19,11 +19,13 @@ const settleEvery = 250 * time.Millisecond
 func (n *Node) settle() {
 	n.receipts.Age(settleEvery)
 	n.payAll(context.Background())
+	n.retryNotices(context.Background(), false)
 }
 
 // Settle sends the charges, refunds and releases that their owners have not confirmed, until none is left or ctx ends. It
 // returns how many are still owed. Call it after the last check, while other nodes can still be reached.
 func (n *Node) Settle(ctx context.Context) (left int) {
+	defer n.retryNotices(ctx, true)
 	for left = n.payAll(ctx); left > 0; left = n.payAll(ctx) {
 		if to, ok := n.holders.(depositary); ok && n.belowMinNodes() {
 			left = n.deposit(ctx, to)
@@ -178,6 +180,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 	}
 	slices.SortFunc(due, func(a, b debts.Debt) int { return cmp.Compare(b.ID.To, a.ID.To) }) // those in doubt first
 	var b batch
+	var notices []*notice
 	unpaid = map[bucketID]bool{}
 	for i, d := range due {
 		switch {
@@ -217,7 +220,11 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 			switch {
 			case err == nil:
 				n.ownShare.Paid(d, n.division())
-				n.observeOutcome(n.Limits().Resolve(d.Name, d.Key), d.Tier.Plan, &g.takes[j], &g.outs[j])
+				rule := n.Limits().Resolve(d.Name, d.Key)
+				n.observeOutcome(rule, d.Tier.Plan, &g.takes[j], &g.outs[j])
+				if c := noticeOf(rule, d.Tier.Plan, &g.takes[j], &g.outs[j], time.Now()); c != nil {
+					notices = append(notices, c)
+				}
 			case errors.Is(err, bucket.ErrLimit): // the store will never apply it
 				n.owed.Drop(d, "lost")
 			case (stashes && d.Refused || err == bucket.ErrFull) && time.Since(d.OwedAt) > retryFullFor:
@@ -233,6 +240,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 			n.stash(to, billed)
 		}
 	}
+	n.notify(ctx, notices, 0)
 	return unpaid
 }
 

@@ -57,6 +57,10 @@ func (a *activity) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bu
 	a.events.Decided(rule, plan, t, o)
 }
 
+func (a *activity) Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage) {
+	a.events.Reached(limit, key, plan, percent, quota, usage)
+}
+
 func (a *activity) setMaxMemory(bytes int64) {
 	a.events.SetBytes(activityBytes(bytes, events.MaxBytes))
 	a.traffic.SetBytes(activityBytes(bytes, traffic.MaxBytes))
@@ -72,6 +76,13 @@ func (n *Node) restoreEvents(ranBefore bool) (err error) {
 		n.log.Warn("the events in --data cannot be read, so the feed lacks them", "error", err)
 	}
 	return nil
+}
+
+// saveEarlierEvents writes what a crash of this run should leave.
+func (n *Node) saveEarlierEvents() {
+	if err := n.activity.file.Replace(n.activity.events.Running()); err != nil {
+		n.notWritten(err)
+	}
 }
 
 // saveEvents writes the events after the node's last response.

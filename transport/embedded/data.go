@@ -80,9 +80,7 @@ func (n *Node) startWriting() {
 	ctx, stop := context.WithCancel(context.Background())
 	n.stopWriting = stop
 	early := make(chan struct{}, 1)
-	if err := n.activity.file.Replace(n.activity.events.Running()); err != nil {
-		n.notWritten(err)
-	}
+	n.saveEarlierEvents()
 	if n.keeper != nil {
 		if _, err := n.keeper.SaveChanges(); err != nil {
 			n.notWritten(err)
@@ -129,6 +127,9 @@ func (n *Node) keepWriting(ctx context.Context, early <-chan struct{}) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-n.activity.events.Outdated():
+			n.saveEarlierEvents()
+			continue
 		case <-early:
 			tick.Reset(n.config.Snapshot)
 		case <-tick.C:

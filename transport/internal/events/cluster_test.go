@@ -103,8 +103,7 @@ func (c *cluster) lock(l *Log, key string) {
 }
 
 func (c *cluster) cross(l *Log, key string) {
-	o := bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 100}, Usage: bucket.Usage{Used: 80, Period: 1}}
-	l.Decided(c.set.Resolve("monthly", key), "", &bucket.Take{Key: key, Cost: 1}, &o)
+	l.Reached("monthly", key, "", 80, 100, bucket.Usage{Used: 80, Period: 1})
 }
 
 // read returns all pages as one.

@@ -2,14 +2,13 @@
 //
 //	node.Observer ── record.go ──> store.go ── read.go ──> survey ──> feed.go ──> GET /v1/events
 //
-// The node that has answered a check records it, so buckets need no state for events, and Redis mode works alike. The owner's
-// response tells which one check has begun a lock, and between which two usages a check lies. So each lock and each crossing is
-// recorded once, although nodes do not compare their events.
+// The node that has answered a check records it, so Redis mode works alike. The owner's response tells which one check has begun a
+// lock, and package node lets one node report each threshold. So each is recorded once, although nodes do not compare their events.
 //
 // Each node numbers its events, and a cursor has the last number that its consumer has got from each run of each node. Clocks
 // play no part in that, and the events of a node that has just joined are read from its first one.
 //
-// Events are not replicated. A node keeps them across a graceful restart if it has a data directory, and every other loss is a
+// Events are not replicated. A node with a data directory saves them when it stops gracefully, and every other loss is a
 // gap in the response.
 package events
 

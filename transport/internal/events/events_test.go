@@ -1,6 +1,7 @@
 package events
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/testseed"
@@ -270,11 +272,39 @@ func TestKeysOfALimitThatBecomesSecret(t *testing.T) {
 	})
 }
 
-func TestThresholdsOfHugeQuotas(t *testing.T) {
-	const quota = 1 << 60
-	if reaches(quota-1, quota, 100) || !reaches(quota, quota, 100) || reaches(4*quota, quota, 500) || reaches(0, 1, 1) || reaches(2, 3, 67) {
-		t.Error("a usage is compared inexactly")
-	}
+func TestACrashKeepsWhatAStopHasSaved(t *testing.T) {
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		restart := func(file [][]byte) *Log {
+			c.nodes = nil
+			return c.start("node-0", file)
+		}
+		before := c.expect(Query{}, "")
+		deny(c.nodes[0], "api", "saved")
+		second := restart(c.nodes[0].Save())
+		deny(second, "api", "lost")
+		after := c.expect(Query{Cursor: before}, "saved:1 lost:1")
+		third := restart(restart(second.Running()).Running())
+		deny(third, "api", "new")
+		c.expect(Query{Cursor: before}, "saved:1 new:1 !departed")
+		c.expect(Query{Cursor: after}, "new:1 !departed")
+
+		isSaved := func() bool { return bytes.Contains(bytes.Join(third.Running(), nil), []byte(`"saved"`)) }
+		if !isSaved() || len(third.Outdated()) != 0 {
+			t.Fatal("the file lacks the event, or is outdated")
+		}
+		c.setLimits(strings.Replace(limitsFile, "burst: 5", "secret: true", 1))
+		third.FollowLimits()
+		if len(third.Outdated()) != 1 || isSaved() {
+			t.Error("the key of a secret limit stays readable in the file")
+		}
+	})
+}
+
+func TestAChargeIsNoDenial(t *testing.T) {
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		c.nodes[0].Answered([]node.Check{{Cost: 7, Charge: true}}, []node.Answer{{Limit: "monthly", Key: "ann"}})
+		c.expect(Query{}, "")
+	})
 }
 
 func FuzzCursor(f *testing.F) {

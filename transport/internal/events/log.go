@@ -32,6 +32,8 @@ type Config struct {
 type Log struct {
 	config Config
 	topic  *survey.Topic[request, reply]
+	// outdated holds a signal for Outdated.
+	outdated chan struct{}
 
 	mu      sync.Mutex // guards what follows
 	store   *store
@@ -57,7 +59,7 @@ const (
 
 // New returns an empty log, and registers it with the cluster.
 func New(c Config) *Log {
-	l := &Log{config: c, store: newStore(c.Bytes), begins: time.Now()}
+	l := &Log{config: c, store: newStore(c.Bytes), begins: time.Now(), outdated: make(chan struct{}, 1)}
 	l.topic = survey.Register(c.Cluster, "events", surveyTimeout, l.read)
 	for i, kind := range types {
 		c.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -104,6 +106,7 @@ func (l *Log) expire() {
 	l.store.expire(l.horizon(now), now)
 	for len(l.runs) > 0 && l.runs[0].Ended < l.horizon(now)-runSlack.Milliseconds() {
 		l.runs = l.runs[1:]
+		l.outdate()
 	}
 	l.conceal()
 }
@@ -116,6 +119,7 @@ func (l *Log) conceal() {
 			secret[limit] = true
 			if !l.secret[limit] {
 				l.store.rekey(limit, rule.Key)
+				l.outdate()
 			}
 		}
 	}

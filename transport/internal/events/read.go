@@ -102,8 +102,7 @@ func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 					continue
 				}
 				if r.seq == 0 && !q.Newest && (!q.Follows || r.isDue(now)) {
-					r.seq = s.next()
-					g.newest, g.held = r.seq, g.held-1
+					s.number(g, r)
 				}
 				switch {
 				case r.seq <= after && !q.Newest:
@@ -118,6 +117,12 @@ func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 			}
 		}
 	}
+}
+
+// number gives a record that was held back its position for cursors.
+func (s *store) number(g *group, r *record) {
+	r.seq = s.next()
+	g.newest, g.held = r.seq, g.held-1
 }
 
 // isDue reports whether followers may get a record that continues one which they have read. They would otherwise cut the denials

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"hash/maphash"
-	"math/bits"
 	"slices"
 	"strings"
 	"time"
@@ -17,11 +16,11 @@ import (
 // foldFor is how many milliseconds of denials one event counts at most.
 const foldFor = 10 * minuteMS
 
-// Answered records the denials among the answers. Peeks and dry runs deny nobody.
+// Answered records the denials among the answers. Peeks and dry runs deny nobody, and a charge is for a request that was served.
 func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	denied := func(i int) bool {
 		a := &answers[i]
-		return (!a.Allowed || a.ShadowDenied) && a.Err == nil && checks[i].Cost > 0
+		return (!a.Allowed || a.ShadowDenied) && a.Err == nil && checks[i].Cost > 0 && !checks[i].Charge
 	}
 	first := 0
 	for first < len(answers) && !denied(first) {
@@ -64,7 +63,7 @@ func reasonOf(c *node.Check, a *node.Answer) uint8 {
 		return degraded
 	case a.LockedFor > 0:
 		return lockedOut
-	case a.Burst > 0 && c.Cost > a.Burst && !c.Charge:
+	case a.Burst > 0 && c.Cost > a.Burst:
 		return tooLarge
 	}
 	return exhausted
@@ -176,28 +175,16 @@ func inlineParameters(l bucket.Limit) string {
 	return fmt.Sprintf("rate %d/%v, burst %d", tokens, per, l.Burst())
 }
 
-// Decided records the lock that a take has begun, and the thresholds that it has crossed.
+// Decided records the lock that a take has begun.
 func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
 	if o.LockBegan && !rule.Shadow {
 		l.add(rule.Name, Locked, &record{key: t.Key, plan: plan, amount: time.Now().Add(o.LockedFor).UnixMilli()})
 	}
-	if t.Cost <= 0 || !o.Allowed && !t.Charge || t.Tier.Unlimited {
-		return
-	}
-	for _, percent := range rule.NotifyAt() {
-		if !reaches(o.Used-t.Cost, o.Burst, percent) && reaches(o.Used, o.Burst, percent) {
-			l.add(rule.Name, Threshold, &record{
-				key: t.Key, plan: plan, percent: int16(percent), amount: o.Used, burst: o.Burst, text: o.Period.String(),
-			})
-		}
-	}
 }
 
-// reaches reports whether a usage is at least a percentage of a quota.
-func reaches(used, quota int64, percent int) bool {
-	usedHigh, usedLow := bits.Mul64(uint64(max(used, 0)), 100)
-	markHigh, markLow := bits.Mul64(uint64(quota), uint64(percent))
-	return usedHigh > markHigh || usedHigh == markHigh && usedLow >= markLow
+// Reached records a threshold.
+func (l *Log) Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage) {
+	l.add(limit, Threshold, &record{key: key, plan: plan, percent: int16(percent), amount: usage.Used, burst: quota, text: usage.Period.String()})
 }
 
 // add records a lock or a threshold. It is logged even if it is not kept.

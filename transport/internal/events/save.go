@@ -11,8 +11,8 @@ import (
 )
 
 // A node keeps its events in one file of its data directory: a header, and then one record for each event, all in JSON. While it
-// runs, the file has only a header that says so. So the next run knows of a crash, and no key stays readable on disk after its
-// limit has become secret.
+// runs, the header says so, and the file has the events of earlier runs. So the next run knows of a crash, and loses only the events
+// of the run that has crashed.
 
 type header struct {
 	Running  uint64             `json:"running,omitempty"` // boot
@@ -36,10 +36,30 @@ type saved struct {
 	Flooded bool   `json:"flooded,omitempty"`
 }
 
-// Running returns the records of the file while the node runs.
+// Running returns the records of the file while the node runs. They have to be written again after each signal of Outdated.
 func (l *Log) Running() [][]byte {
-	text, _ := json.Marshal(header{Running: l.config.Boot, Departed: l.config.Cluster.Departures()}) // cannot fail for this type
-	return [][]byte{text}
+	h := header{Running: l.config.Boot, Departed: l.config.Cluster.Departures()}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expire()
+	if l.config.Retention > 0 {
+		h.Runs = l.runs
+	}
+	select {
+	case <-l.outdated:
+	default:
+	}
+	return l.encode(h)
+}
+
+// Outdated signals that the file has events that have expired, or keys of a limit that has become secret.
+func (l *Log) Outdated() <-chan struct{} { return l.outdated }
+
+func (l *Log) outdate() {
+	select {
+	case l.outdated <- struct{}{}:
+	default:
+	}
 }
 
 // Save returns the records of the file for a node that has given its last response.
@@ -47,31 +67,56 @@ func (l *Log) Save() [][]byte {
 	if l.config.Retention == 0 {
 		return l.Running() // the events of this run are missing, as after a crash
 	}
+	h := header{Departed: append(l.config.Cluster.Departures(), l.config.Cluster.Others()...)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expire()
-	s, all := l.store, [][]byte{nil}
-	begins := timeOf(max(l.begins.UnixMilli(), l.horizon(time.Now().UnixMilli()))) // the next run may have a longer retention
-	h := header{Begins: begins, Departed: append(l.config.Cluster.Departures(), l.config.Cluster.Others()...), Expired: map[Type]uint64{}}
-	for i, kind := range types {
-		h.Expired[kind] = s.pools[i].expired
+	l.store.numberHeld()
+	h.Runs = append(slices.Clone(l.runs), run{l.config.Boot, l.store.seq, time.Now().UnixMilli()})
+	return l.encode(h)
+}
+
+// numberHeld gives the records that are held back their positions.
+func (s *store) numberHeld() {
+	for i := range s.pools {
 		for _, g := range s.pools[i].groups {
 			for _, r := range g.records {
-				e := saved{entry{r.event(g.stream), r.seq}, r.id, g.flooded}
-				if e.Seq == 0 {
-					e.Seq = s.next()
+				if r.seq == 0 {
+					s.number(g, r)
 				}
-				text, _ := json.Marshal(e) // cannot fail for this type
-				all = append(all, text)
+			}
+		}
+	}
+}
+
+// encode returns a header with the events of its runs. It needs the lock.
+func (l *Log) encode(h header) [][]byte {
+	var head uint64
+	if n := len(h.Runs); n > 0 {
+		head = h.Runs[n-1].Head
+	}
+	s, all := l.store, [][]byte{nil}
+	h.Begins = timeOf(max(l.begins.UnixMilli(), l.horizon(time.Now().UnixMilli()))) // the next run may have a longer retention
+	h.Expired = map[Type]uint64{}
+	for i, kind := range types {
+		h.Expired[kind] = min(s.pools[i].expired, head)
+		for _, g := range s.pools[i].groups {
+			for _, r := range g.records {
+				if r.id <= head {
+					text, _ := json.Marshal(saved{entry{r.event(g.stream), r.seq}, r.id, g.flooded}) // cannot fail for this type
+					all = append(all, text)
+				}
 			}
 		}
 		for limit, streams := range s.streams {
-			if lost := streams[i].lost; lost.Seq > 0 {
+			lost := streams[i].lost
+			lost.Seq = min(lost.Seq, head)
+			if lost.Seq > 0 {
 				h.Losses = append(h.Losses, savedLoss{limit, kind, lost})
 			}
 		}
 	}
-	h.Events, h.Runs = len(all)-1, append(slices.Clone(l.runs), run{l.config.Boot, s.seq, time.Now().UnixMilli()})
+	h.Events = len(all) - 1
 	all[0], _ = json.Marshal(h) // nor for this one
 	return all
 }
@@ -84,12 +129,14 @@ func (l *Log) Restore(records [][]byte) error {
 	}
 	h, events, err := decode(records)
 	l.config.Cluster.Remember(h.Departed...)
-	switch {
-	case err != nil:
+	if err != nil {
 		lost(0)
 		return fmt.Errorf("read events: %w", err)
-	case len(h.Runs) == 0:
+	}
+	if h.Running != 0 || len(h.Runs) == 0 {
 		lost(h.Running)
+	}
+	if len(h.Runs) == 0 {
 		return nil
 	}
 	l.mu.Lock()

@@ -1,0 +1,232 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/thresholds"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// Each response for a quota with thresholds has the mark of its bucket: see package thresholds. If the level of the key calls for
+// another mark, the node swaps it with a peek once the check is final, and the one node that succeeds reports the thresholds.
+//
+//	take ──> usage and mark ──> swap the mark ──> report
+//	  │            ^              └─ no response ──> again in the background
+//	  └─ no response ──> peek in the background
+//
+// The take cannot move the mark itself: its response may be lost, and a multi-limit check may roll it back. A notice that is
+// dropped is found again by the key's next check.
+
+// A thresholdObserver is an [Observer] that wants to know of thresholds.
+type thresholdObserver interface {
+	// Reached gets each threshold of a key once, and again only after its level has fallen.
+	Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage)
+}
+
+// A notice is the work that remains if the mark of a bucket does not fit its level.
+type notice struct {
+	peek       bucket.Take
+	plan       string
+	thresholds []int
+	period     bucket.PeriodID
+	mark       thresholds.Mark    // that the bucket had last
+	levels     []thresholds.Level // that operations have left since, in their order; none if a response was lost
+	begin      time.Time          // of the first of them
+	unmarked   bool               // the owner keeps no marks
+	inDoubt    bool               // a swap has got no response
+}
+
+// A reached is a threshold, and the level at which it became due.
+type reached struct {
+	percent int
+	thresholds.Level
+}
+
+// noticeOf returns the notice that a decided take calls for, which is nearly always nil.
+func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome, begin time.Time) *notice {
+	if rule == nil || !changesLevel(t) || o.Period == 0 {
+		return nil
+	}
+	level, mark := levelAfter(t, o), thresholds.MarkOf(o.Notice.Value)
+	due, next := mark.Next(rule.NotifyAt(), level)
+	if !o.Notice.Known {
+		due, next = thresholds.Crossed(rule.NotifyAt(), level), mark
+	}
+	if len(due) == 0 && next == mark {
+		return nil
+	}
+	c := newNotice(rule, plan, t, begin)
+	c.period, c.mark, c.unmarked = o.Period, mark, !o.Notice.Known
+	c.levels = []thresholds.Level{level}
+	return c
+}
+
+func newNotice(rule *limits.Rule, plan string, t *bucket.Take, begin time.Time) *notice {
+	peek := bucket.Take{
+		Partition: t.Partition, Name: t.Name, Key: t.Key, Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Planned: t.Planned,
+		Plan: t.Plan, AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true,
+	}
+	return &notice{peek: peek, plan: plan, thresholds: rule.NotifyAt(), begin: begin}
+}
+
+// changesLevel reports whether a take can bring its key to a threshold, or below one.
+func changesLevel(t *bucket.Take) bool {
+	return t.Notices && t.Op() != bucket.OpPeek && !t.Tier.Unlimited
+}
+
+// reviewLater has the level read for those undecided takes of a group that their owner may have applied. Most are not sent again.
+func (n *Node) reviewLater(b *batch, g *group, open []int) {
+	var all []*notice
+	for _, i := range open {
+		if t, at := &g.takes[i], g.index[i]; changesLevel(t) && mayHaveArrived(g.outs[i].Err) {
+			all = append(all, newNotice(b.rules[at], b.answers[at].Plan, t, g.begin))
+		}
+	}
+	n.waiting.add(all)
+}
+
+func mayHaveArrived(err error) bool { return isLate(err) || errors.Is(err, ErrLost) }
+
+func levelAfter(t *bucket.Take, o *bucket.Outcome) thresholds.Level {
+	l := thresholds.Level{Before: o.Used, Used: o.Used, Quota: o.Burst}
+	switch {
+	case t.Cost <= 0:
+	case o.Allowed || t.Charge:
+		l.Before -= t.Cost
+	default: // a lock or a cost above the whole quota is no lack of it
+		l.Denied = o.Remaining < t.Cost && t.Cost <= o.Burst
+	}
+	return l
+}
+
+// due returns the thresholds to report, and the mark that says so.
+func (c *notice) due() (all []reached, mark thresholds.Mark) {
+	mark = c.mark
+	for _, level := range c.levels {
+		var percents []int
+		percents, mark = mark.Next(c.thresholds, level)
+		if c.unmarked {
+			percents = thresholds.Crossed(c.thresholds, level)
+		}
+		for _, percent := range percents {
+			all = append(all, reached{percent, level})
+		}
+	}
+	return all, mark
+}
+
+// notify handles the notices of final answers. It waits for owners only while their checks have some of this timeout left.
+func (n *Node) notify(ctx context.Context, all []*notice, timeout time.Duration) {
+	if len(all) == 0 {
+		return
+	}
+	deadline := all[0].begin.Add(timeout)
+	n.waiting.add(n.swapMarks(context.WithoutCancel(ctx), joinNotices(all), func() time.Duration {
+		left := time.Until(deadline)
+		if left < n.config.Budget/2 { // the swap would often end in doubt
+			return 0
+		}
+		return left
+	}))
+}
+
+// joinNotices leaves one notice for operations that have found the same mark in the same bucket.
+func joinNotices(all []*notice) (joined []*notice) {
+	last := map[bucketID]*notice{}
+	for _, c := range all {
+		id := bucketID{c.peek.Name, c.peek.Key}
+		if before := last[id]; before != nil && before.continuesWith(c) {
+			before.peek, before.plan = c.peek, c.plan
+			before.levels = append(before.levels, c.levels...)
+			continue
+		}
+		last[id], joined = c, append(joined, c)
+	}
+	return joined
+}
+
+func (c *notice) continuesWith(next *notice) bool {
+	return c.mark == next.mark && c.period == next.period && c.plan == next.plan && c.unmarked == next.unmarked
+}
+
+// mostSwaps bounds the round trips of a notice that loses race after race.
+const mostSwaps = 4
+
+// swapMarks swaps and reports, and returns the notices whose owners have not responded. Budget says how long the next one may take.
+func (n *Node) swapMarks(ctx context.Context, open []*notice, budget func() time.Duration) (left []*notice) {
+	for range mostSwaps {
+		var b batch
+		for i, c := range open {
+			due, next := c.due()
+			switch {
+			case len(c.levels) == 0: // a plain peek
+			case c.unmarked || next == c.mark:
+				n.report(c, due)
+				continue
+			default:
+				c.peek.Swap = &bucket.NoticeSwap{From: c.mark.Value(), To: next.Value()}
+			}
+			b.add(n.holders.Route(c.peek.Partition), i, &c.peek)
+		}
+		var again []*notice
+		for _, g := range b.groups {
+			within := budget()
+			timed, cancel := context.WithTimeoutCause(ctx, within, errBudget)
+			n.ask(timed, within, &g)
+			cancel()
+			for j, i := range g.index {
+				c, o := open[i], &g.outs[j]
+				if o.Err != nil {
+					unanswered := within > 0 && c.peek.Swap != nil && mayHaveArrived(o.Err)
+					c.inDoubt = c.inDoubt || unanswered
+					left = append(left, c)
+				} else if n.swapped(c, o) {
+					again = append(again, c)
+				}
+			}
+		}
+		open = again
+	}
+	return left
+}
+
+// swapped handles the response to a swap, and reports whether the mark has to change again. Another node may have set a lower one,
+// or a refund may have come between.
+func (n *Node) swapped(c *notice, o *bucket.Outcome) (again bool) {
+	if len(c.levels) == 0 {
+		c.restart(o, false)
+		return o.Notice.Known
+	}
+	if o.Notice.Known && o.Notice.Value == c.mark.Value() && !o.Notice.Swapped && o.Period == c.period {
+		return false // Redis cannot write
+	}
+	ended := !o.Notice.Known || o.Period != c.period // so no check will find this mark again
+	won := o.Notice.Swapped || c.inDoubt || ended    // an event that another node has reported too is better than none
+	if won {
+		due, _ := c.due()
+		n.report(c, due)
+	}
+	if ended || o.Burst != c.levels[len(c.levels)-1].Quota {
+		return false
+	}
+	c.restart(o, !won && slices.ContainsFunc(c.levels, isDenial))
+	return true
+}
+
+// restart replaces what the notice knows with the outcome of its peek.
+func (c *notice) restart(o *bucket.Outcome, denied bool) {
+	c.period, c.mark, c.inDoubt = o.Period, thresholds.MarkOf(o.Notice.Value), false
+	c.levels = []thresholds.Level{{Before: o.Used, Used: o.Used, Quota: o.Burst, Denied: denied}}
+}
+
+func isDenial(l thresholds.Level) bool { return l.Denied }
+
+func (n *Node) report(c *notice, due []reached) {
+	for _, r := range due {
+		n.thresholds.Reached(c.peek.Name, c.peek.Key, c.plan, r.percent, r.Quota, bucket.Usage{Used: r.Used, Period: c.period})
+	}
+}
