@@ -1,43 +1,63 @@
-"""Emails customers who cross a threshold of the limit monthly. Run it every minute.
+"""Emails the customers who have used 80 % of the quota monthly, once per period and quota. Run it every minute.
 
-It remembers its place in the feed. If the mail server fails, the next run tries again. On another host than a node, send a token
-with the read permission.
+It exits with 1 if a message has failed, and with 2 if the report was incomplete. A later run makes up for both. On another host than
+a node, send a token with the read permission.
 """
+import fcntl
+import hashlib
 import json
+import math
 import shelve
 import smtplib
 import sys
+import time
+from contextlib import closing
 from email.message import EmailMessage
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-ADDRESSES = {"acme": "billing@acme.example"}  # look them up in your database
+PERCENT = 80
+ADDRESSES = {"acme": "billing@acme.example"}  # by key; look them up in your database
+BY_DIGEST = {"sha256:" + hashlib.sha256(key.encode()).hexdigest(): address for key, address in ADDRESSES.items()}  # for a secret limit
 
 
-def send(event: dict[str, str]) -> None:
-    mail = EmailMessage()
-    mail["From"], mail["To"] = "quota@example.com", ADDRESSES[event["key"]]
-    mail["Subject"] = f"You have reached {event['percent']}% of your quota"
-    mail.set_content(f"You have used {event['used']} of {event['quota']} requests.")
+def send(server: smtplib.SMTP, address: str, used: int, quota: int) -> float:
+    """Returns the Unix time at which to send the message again."""
     try:
-        with smtplib.SMTP("127.0.0.1:25", timeout=30) as server:
-            server.send_message(mail)
-    except smtplib.SMTPRecipientsRefused as error:  # must not hold up the other customers
-        print("no notice was sent:", error, file=sys.stderr)
+        mail = EmailMessage()
+        mail["From"], mail["To"] = "quota@example.com", address
+        mail["Subject"] = f"You have reached {PERCENT}% of your quota"
+        mail.set_content(f"You have used {used} of {quota} requests.")
+        server.send_message(mail)
+        return math.inf
+    except (OSError, ValueError) as error:  # must not hold up the other customers
+        print(f"no notice was sent to {address!r}: {error}", file=sys.stderr)
+        if isinstance(error, smtplib.SMTPRecipientsRefused):
+            refused = all(code >= 500 for code, _ in error.recipients.values())
+        else:
+            refused = isinstance(error, smtplib.SMTPDataError) and error.smtp_code >= 500
+        return time.time() + 24 * 3600 if refused else 0
 
 
-with shelve.open("notify.state") as state:
-    more, complete = True, True
-    while more:
-        query = {"limit": "monthly", "type": "threshold", "cursor": state.get("cursor", "")}
-        with urlopen("http://127.0.0.1:8082/v1/events?" + urlencode(query), timeout=30) as response:
+lock = open("notify.lock", "w")
+fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # fails while the last run goes on
+failed, cursor = False, ""
+with shelve.open("notify.state") as due:
+    while True:
+        query = urlencode({"above": PERCENT, "cursor": cursor})
+        with urlopen("http://127.0.0.1:8082/v1/usage/monthly?" + query, timeout=30) as response:
             page = json.load(response)
-        for event in page["events"]:
-            notice = f"{event['period']} {event['percent']} {event['quota']} {event['key']}"
-            if event["key"] in ADDRESSES and notice not in state:
-                send(event)
-                state[notice] = True
-        for gap in page["gaps"]:
-            print("notices may be missing:", gap["message"], file=sys.stderr)
-        state["cursor"], more, complete = page["next_cursor"], page["more"], complete and page["complete"]
-sys.exit(0 if complete else 2)
+        for row in page["usage"]:
+            address = ADDRESSES.get(row["key"]) or BY_DIGEST.get(row["key"])
+            notice = f"{row['period_start']} {PERCENT} {row['quota']} {row['key']}"
+            if address and due.get(notice, 0) <= time.time():
+                with closing(smtplib.SMTP("127.0.0.1:25", timeout=30)) as server:
+                    due[notice] = send(server, address, row["used"], row["quota"])
+                due.sync()
+                failed = failed or due[notice] != math.inf
+        cursor = page["next_cursor"]
+        if not cursor:
+            break
+for gap in page.get("incomplete", []):
+    print("customers may be missing:", gap["message"], file=sys.stderr)
+sys.exit(1 if failed else 0 if page["complete"] else 2)
