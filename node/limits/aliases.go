@@ -39,6 +39,7 @@ func (l *limit) indexAliases() {
 			l.aliases[l.identity(key)] = []string{}
 		}
 	}
+	l.forms.aliases = l.aliases != nil
 	for key := range l.overrides.all {
 		if keys := l.aliasesOf(key); keys != nil {
 			l.aliases[l.identity(key)] = append(keys, key)

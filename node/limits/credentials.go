@@ -25,10 +25,8 @@ func storedKey(header string, secret bool, key string) string {
 	if !secret || bucket.IsDigest(key) {
 		return key
 	}
-	if strings.ContainsAny(key, ".:") { // spares the error for a hexadecimal key
-		if _, isAddress := addressesOf(key); isAddress {
-			return key
-		}
+	if _, isAddress := addressesOf(key); isAddress {
+		return key
 	}
 	return bucket.Digest(key)
 }

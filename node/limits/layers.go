@@ -7,8 +7,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/tokenring/tokenring/bucket"
 )
 
 // A key can have a ban, a grant and a boost beside its override. These layers are entries of their own, so each is set, merged and
@@ -59,8 +57,7 @@ type layer struct {
 // A layerTable has the layers of one kind, by layerKey.
 type layerTable struct {
 	table[layer]
-	lengths    [2][]int // of the networks among the keys, for IPv4 and IPv6; the longest first, and never changed in place
-	hasDigests bool
+	forms keyForms
 }
 
 // layers are those of one limit.
@@ -110,26 +107,11 @@ func (all *layers) store(y *layer) {
 		}
 	}
 	t.set(key, y)
-	t.hasDigests = t.hasDigests || bucket.IsDigest(key)
-	if p, ok := networkOf(key); ok {
-		if lengths := &t.lengths[p.Addr().BitLen()/128]; !slices.Contains(*lengths, p.Bits()) {
-			*lengths = slices.SortedFunc(slices.Values(append(slices.Clip(*lengths), p.Bits())), func(a, b int) int { return b - a })
-		}
-	}
+	t.forms.add(key)
 	all.digest, all.due = all.digest^y.hash, min(all.due, y.kept)
 	if y.live {
 		all.live, all.due = all.live+1, min(all.due, y.ends)
 	}
-}
-
-// layerKey returns the one spelling under which the limit stores the layers of a key or a network.
-func (l *limit) layerKey(key string) string {
-	if p, ok := networkOf(key); ok && !(p.Addr().Is4() && p.IsSingleIP()) {
-		return p.String()
-	} else if ok {
-		return p.Addr().String()
-	}
-	return storedKey(l.entry.Identify, l.entry.Secret, key)
 }
 
 // layerOf returns the layer that was set for exactly this key, also if it has ended. l may be nil.
@@ -199,30 +181,14 @@ func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
 	}
 }
 
-// matching yields the layers that cover the key of a check, the most specific first.
+// matching yields the layers that cover the key of a check, the most specific first. One may come twice.
 func (l *limit) matching(t *layerTable, key string, yield func(*layer) bool) {
 	if t.settled == nil && t.recent == nil {
 		return
 	}
-	own := t.get(key)
-	if own != nil && !yield(own) {
-		return
-	}
-	if t.hasDigests && !l.entry.Secret {
-		if y := t.get(l.identity(key)); y != nil && y != own && !yield(y) {
+	for s := range l.subjects(&t.forms, key) {
+		if y := t.lookup(s); y != nil && !yield(y) {
 			return
-		}
-	}
-	if t.lengths[0] == nil && t.lengths[1] == nil {
-		return
-	}
-	p, ok := addressesOf(key)
-	for _, bits := range t.lengths[p.Addr().BitLen()/128] {
-		if larger, err := p.Addr().Prefix(bits); ok && err == nil && bits <= p.Bits() {
-			var text [len("ffff:ffff:ffff:ffff::/64")]byte
-			if y := t.get(string(larger.AppendTo(text[:0]))); y != nil && y != own && !yield(y) {
-				return
-			}
 		}
 	}
 }

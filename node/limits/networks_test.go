@@ -43,6 +43,23 @@ func TestOverridesForNetworks(t *testing.T) {
 	}
 }
 
+// Releases have kept these overrides apart, so each still wins for the keys that it had.
+func TestOverridesForSpellingsOfOneAddress(t *testing.T) {
+	r := newNode(t, "a", `limits: [{name: api, quota: 1/day, overrides: [{key: 10.0.0.1, quota: 2/day}, {key: "::ffff:10.0.0.1", quota: 3/day},
+  {key: "fe80::1%eth0", quota: 4/day}]}]`).Registry
+	wantQuotas(t, r, "at first", map[string]int64{
+		"10.0.0.1": 2, "::ffff:10.0.0.1": 3, "10.0.0.1/32": 3, "fe80::1%eth0": 4, "fe80::1%eth1": 1, "fe80::1": 1,
+	})
+	must(t, r.Delete("", ID{"api", "::ffff:10.0.0.1"}))
+	wantQuotas(t, r, "without its own", map[string]int64{"::ffff:10.0.0.1": 2})
+	must(t, r.PutOverride("", ID{"api", "10.0.0.1"}, []byte("quota: 5/day")))
+	wantQuotas(t, r, "after an edit of the other", map[string]int64{"::ffff:10.0.0.1": 5, "10.0.0.1/32": 5})
+	set := r.Set()
+	if n := testing.AllocsPerRun(100, func() { set.Resolve("api", "::ffff:10.0.0.2") }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
 // Overrides for nested networks are edited and deleted at random. All nodes must find the same rule for a
 // key, whatever the order in which they get the edits. After each edit that concerns a key its rule must have
 // a higher version, since buckets adopt only newer limits.

@@ -85,9 +85,10 @@ type limit struct {
 	catalog    *catalog // nil if the limit has no Extras
 	unhidden   *Entry   // see noteUnhidden; may be nil
 	overrides  overrideTable
-	layers     *layers             // nil if there are none
-	expires    int64               // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
-	networks   *networks           // overrides for networks; nil if there are none
+	layers     *layers  // nil if there are none
+	expires    int64    // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
+	forms      keyForms // of the keys of overrides
+	networks   networks
 	aliases    map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
 	superseded map[string]bool     // keys of aliases that are not in force
 	demands    map[demand]int      // number of overrides with each
@@ -173,6 +174,7 @@ func (l *limit) put(e *Entry) bool {
 	}
 	o := &override{entry: *e, hash: e.hash()}
 	l.overrides.set(e.Key, o)
+	l.forms.add(e.Key)
 	l.account(o, +1)
 	l.noteExpiry(e)
 	return true
@@ -203,7 +205,7 @@ func (l *limit) build(before *Set, changed []string) {
 		}
 		changed = slices.Collect(l.overrides.keys)
 	}
-	ofNetworks := slices.ContainsFunc(changed, func(key string) bool { _, ok := networkOf(key); return ok })
+	ofNetworks := slices.ContainsFunc(changed, l.coversOthers)
 	if ofNetworks {
 		l.networks = networksIn(l.overrides)
 		changed = slices.Collect(l.overrides.keys) // a changed network may contain any of them
@@ -214,11 +216,9 @@ func (l *limit) build(before *Set, changed []string) {
 		l.overrides.set(key, &o)
 	}
 	l.overrides.settle()
-	if l.networks != nil && ofNetworks {
-		l.networks = networksIn(l.overrides) // with the new rules
-		for p := range l.networks.covers {
-			rule := l.ruleOf(p.String(), before)
-			l.networks.rules[p] = &rule
+	if ofNetworks {
+		for p, same := range l.networks {
+			same.rule = l.ruleOf(p.String(), before)
 		}
 	}
 }
@@ -278,22 +278,6 @@ func (l *limit) present(key string) *Rule {
 		r = r.options.then
 	}
 	return r
-}
-
-// find returns the rule for a key before any override has expired.
-func (l *limit) find(key string) *Rule {
-	if o := l.overrides.get(key); o != nil {
-		return &o.rule
-	}
-	if aliases := l.aliasesOf(key); aliases != nil {
-		return &l.overrides.get(aliases[0]).rule
-	}
-	if l.networks != nil {
-		if r := l.networks.find(key); r != nil {
-			return r
-		}
-	}
-	return l.rule
 }
 
 func (s *Set) Names() iter.Seq[string] { return slices.Values(s.names) }

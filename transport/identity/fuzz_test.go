@@ -12,7 +12,7 @@ import (
 // Any header value by which a gateway identifies a client gives a valid key, or none, and never the key of an
 // address.
 func FuzzNamed(f *testing.F) {
-	for _, seed := range []string{"", "user:123", "203.0.113.9", "2001:db8:1:2::/64", "::ffff:10.0.0.1", "\xff", "10.0.0.1 "} {
+	for _, seed := range []string{"", "user:123", "203.0.113.9", "2001:db8:1:2::/64", "::ffff:10.0.0.1", "\xff", "10.0.0.1 ", "2001:db8::1%x"} {
 		f.Add(seed)
 	}
 	r := resolver(f)
@@ -25,7 +25,8 @@ func FuzzNamed(f *testing.F) {
 		if len(got) > bucket.MaxKeyBytes || !utf8.ValidString(got) {
 			t.Errorf("%q became the key %q", value, got)
 		}
-		if _, ok := parsePrefix(got); ok {
+		_, noAddress := netip.ParseAddr(got)
+		if _, noNetwork := netip.ParsePrefix(got); noAddress == nil || noNetwork == nil {
 			t.Errorf("%q became the key of an address, %q", value, got)
 		}
 	})

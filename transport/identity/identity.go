@@ -320,15 +320,20 @@ func (r *Resolver) Named(gateway netip.Addr, value string) string {
 	if value == "" || !r.IsProxy(gateway) {
 		return ""
 	}
-	if _, ok := parsePrefix(value); ok {
+	if isAddress(value) {
 		return ""
 	}
-	if strings.Contains(value, "/") { // overrides and bans also match a network that no list of proxies accepts
-		if _, err := netip.ParsePrefix(value); err == nil {
-			return ""
-		}
-	}
 	return bucket.KeyOf(value) // signed tokens, for example, can be longer than keys may be
+}
+
+// isAddress reports whether overrides and bans take a key for an address or a network. They accept more than a list of proxies does,
+// such as a zone.
+func isAddress(key string) bool {
+	if _, err := netip.ParseAddr(key); err == nil {
+		return true
+	}
+	_, err := netip.ParsePrefix(key)
+	return err == nil
 }
 
 // normalize returns an address in the form in which addresses are compared and printed.
