@@ -140,3 +140,14 @@ func TestEditOfAnAddressAppliesToAllItsSpellings(t *testing.T) {
 		}
 	})
 }
+
+func TestLayerOfATokenAppliesWithAndWithoutBearer(t *testing.T) {
+	property.Check(t, func(t *rapid.T) {
+		n := newCommandedNode(t, fmt.Sprint("quota: 100/day, identify: header:Authorization, secret: ", rapid.Bool().Draw(t, "secret")))
+		token := rapid.StringMatching(`tok[A-Za-z0-9._~+/-]{0,40}=?`).Draw(t, "token")
+		spellings := []string{token, "Bearer " + token, "bearer  " + token, token + "\t"}
+		for _, e := range layerEdits {
+			e.expectApplies(t, n, drawFrom(t, "named", spellings...), drawFrom(t, "sent", spellings...))
+		}
+	})
+}

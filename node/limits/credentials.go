@@ -35,13 +35,19 @@ func storedKey(header string, secret bool, key string) string {
 // Any other scheme is capitalized like a header name.
 var schemes = []string{"Bearer", "Basic", "ApiKey", "OAuth", "DPoP", "JWT", "HMAC", "NTLM", "SSWS", "AWS", "AWS4-HMAC-SHA256"}
 
+// hasSchemes reports whether the values of a header begin with an authentication scheme.
+func hasSchemes(header string) bool {
+	return header == "Authorization" || header == "Proxy-Authorization"
+}
+
+const blanks = " \t"
+
 // CanonicalValue returns one spelling for all equivalent values of a header with this canonical name. In
 // Authorization, the scheme is case-insensitive and any number of spaces may follow it.
 func CanonicalValue(header, value string) string {
-	if header != "Authorization" && header != "Proxy-Authorization" {
+	if !hasSchemes(header) {
 		return value
 	}
-	const blanks = " \t"
 	value = cmp.Or(strings.Trim(value, blanks), value)
 	end := strings.IndexAny(value, blanks)
 	if end <= 0 {

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -32,24 +33,37 @@ func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Tim
 			return result, fmt.Errorf("amount: %d is out of range: expected 1 to %d tokens", tokens, int64(MaxGrant))
 		}
 	}
-	err = r.editLayers(by, kind, id, func(l *limit, own []*layer) ([]Entry, error) {
+	err = r.editLayers(by, kind, id, func(l *limit) (edits []Entry, _ error) {
 		if kind == Grant && l.entry.Quota == "" {
 			return nil, fmt.Errorf("a grant adds to a quota, and limit %q %s: expected a quota, or a temporary override", id.Limit, l.entry.predicate())
 		}
-		result = l.layerEdit(id, x, false, 0)
-		ends := x.expiry()
-		if at := slices.IndexFunc(own, func(y *layer) bool { return y.ends == forever || ends != 0 && y.ends >= ends }); at >= 0 && kind == Ban {
-			result = own[at].entry
-			return nil, nil
+		for i, key := range l.layerKeys(id.Key) {
+			inForce, made := l.setLayer(ID{id.Limit, key}, x)
+			edits = append(edits, made...)
+			if i == 0 {
+				result = inForce
+			}
 		}
-		return append(l.removals(slices.DeleteFunc(own, func(y *layer) bool { return y.entry.ID == result.ID })), result), nil
+		return edits, nil
 	})
 	return result, err
 }
 
+// setLayer returns the edits that give one key a ban or a grant, and the entry that is in force afterwards.
+func (l *limit) setLayer(id ID, x ExtraTerms) (inForce Entry, edits []Entry) {
+	own, ends := l.ownLayers(x.Layer, id.Key), cmp.Or(x.expiry(), forever)
+	if at := slices.IndexFunc(own, func(y *layer) bool { return y.ends >= ends }); at >= 0 && x.Layer == Ban {
+		return own[at].entry, nil
+	}
+	inForce = l.layerEdit(id, x, false, 0)
+	others := slices.DeleteFunc(own, func(y *layer) bool { return y.entry.ID == inForce.ID })
+	return inForce, append(l.removals(others), inForce)
+}
+
 // DeleteLayer removes the Ban or the Grant that was set for a key or a network, and reports whether there was one.
 func (r *Registry) DeleteLayer(by, kind string, id ID) (found bool, err error) {
-	err = r.editLayers(by, kind, id, func(l *limit, own []*layer) ([]Entry, error) {
+	err = r.editLayers(by, kind, id, func(l *limit) ([]Entry, error) {
+		own := l.layersToLift(kind, id.Key)
 		found = len(own) > 0
 		return l.removals(own), nil
 	})
@@ -83,7 +97,7 @@ func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
 	return all
 }
 
-func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit, own []*layer) ([]Entry, error)) error {
+func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]Entry, error)) error {
 	if kind != Ban && kind != Grant {
 		return fmt.Errorf("%s is not a layer: expected %s or %s", quote(kind), Ban, Grant)
 	}
@@ -95,7 +109,7 @@ func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit, own [
 		if l == nil || l.rule == nil {
 			return nil, &NotDefinedError{ID{Limit: id.Limit}}
 		}
-		return edits(l, l.ownLayers(kind, id.Key))
+		return edits(l)
 	})
 }
 

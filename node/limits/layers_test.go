@@ -95,6 +95,21 @@ func TestLayersSurviveSecret(t *testing.T) {
 	wantQuotas(t, r, "removed", map[string]int64{"hunter2": 1000, "swordfish": 1000})
 }
 
+func TestBanOfAToken(t *testing.T) {
+	for _, secret := range []bool{false, true} {
+		r := newNode(t, "a", fmt.Sprintf("limits: [{name: api, quota: 9/day, identify: header:Authorization, secret: %t}]", secret)).Registry
+		long := strings.Repeat("x", bucket.MaxKeyBytes)
+		for _, key := range []string{"leaked", "other", "Bearer 10.0.0.0/8", "Bearer " + bucket.Digest("victim"), long} {
+			ban(t, r, key, 0)
+		}
+		wantQuotas(t, r, "banned", map[string]int64{
+			"Bearer leaked": -1, "Basic leaked": 9, "10.0.0.1": 9, "victim": 9, bucket.KeyOf("Bearer " + long): -1,
+		})
+		unban(t, r, r.Set().Resolve("api", "").Key("leaked")) // as the ban was printed
+		wantQuotas(t, r, "unbanned", map[string]int64{"leaked": 9, "Bearer leaked": 9, "other": -1, "Bearer other": -1})
+	}
+}
+
 func TestShortLayersLeaveLongerOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newNode(t, "a", customersFile).Registry
