@@ -82,7 +82,6 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	}
 	var now struct {
 		admin.Layer
-		Kept     bool
 		Warnings []string
 	}
 	body, _ := json.Marshal(fields) // cannot fail for this type
@@ -90,14 +89,8 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	if err != nil {
 		return p.explainOldRoute(err)
 	}
-	if doubt := limits.KeyWarning(t.key); doubt != "" {
-		warn(c, "the key %s", doubt)
-	}
 	for _, text := range now.Warnings {
 		warn(c, "%s", text)
-	}
-	if now.Kept {
-		warn(c, "the key has a longer ban, which stays: to shorten it, unban the key first")
 	}
 	state := "banned"
 	if kind == limits.Grant {

@@ -17,7 +17,8 @@ import (
 func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 	const file = `limits:
   - {name: api, quota: 1000/` + century + `, keep_usage: 1d, plans: {pro: {quota: 100000/` + century + `}}}
-  - {name: login, window: 1/24h, lockout: 1h}`
+  - {name: login, window: 1/24h, lockout: 1h}
+  - {name: gateway, rate: 1/s, identify: header:Authorization, secret: true}`
 	ports := embedded.Ports{Peer: succeeds(net.Listen("tcp", "127.0.0.1:0")), Admin: succeeds(net.Listen("tcp", "127.0.0.1:0"))}
 	n := succeeds(embedded.Run(t.Context(), embedded.Config{
 		ID: "a", Gossip: "127.0.0.1:0", Ports: ports, Limits: succeeds(limits.Parse([]byte(file), limits.Allow)), Logger: slog.New(slog.DiscardHandler),
@@ -47,6 +48,8 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 		{"key ban api 10.0.0.0/8 --for 7d", 0, []string{"banned"}},
 		{"key grant api 10.1.2.3 5 --for 1week", 0, []string{"the key is banned"}},
 		{"key unban api 10.1.2.3", 1, []string{"10.0.0.0/8"}},
+		{"key ban login anne", 0, []string{"banned", "warning: the key has no usage"}},
+		{"limits set gateway --key abc --burst 2", 0, []string{"write Bearer before it"}},
 		{"key unlock api acme", 1, []string{"has no lockout"}},
 		{"key unlock login ann", 0, []string{"ended its lockout"}},
 		{"key unlock login --all", 0, []string{"unlocked 1 key"}},

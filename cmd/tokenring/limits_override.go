@@ -71,10 +71,11 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 	if err != nil {
 		return err
 	}
-	if doubt := limits.KeyWarning(e.key); doubt != "" {
+	limit := specOf(of)
+	if doubt := limit.KeyWarning(e.key); doubt != "" {
 		warn(c, "--key %s", doubt)
 	}
-	warnOfFields(c, wanted.Warnings(new(specOf(of))))
+	warnOfFields(c, wanted.Warnings(&limit))
 	if doubt := e.expiryWarning(&now); doubt != "" {
 		warn(c, "%s", doubt)
 	}

@@ -71,7 +71,7 @@ func (r *Registry) putOverride(by string, id ID, body func(p *parser, now *Set) 
 		} else if root != nil {
 			p.bodyOverride(root, of, of.overrideKey(id.Key))
 		}
-		if doubt := KeyWarning(id.Key); doubt != "" {
+		if doubt := new(of.fields()).KeyWarning(id.Key); doubt != "" {
 			p.warnings = append(p.warnings, Fault{Field: "key", Message: doubt})
 		}
 		if len(p.entries) > 0 && p.entries[0].Expired(time.Now()) {

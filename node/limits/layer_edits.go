@@ -3,7 +3,6 @@ package limits
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -68,33 +67,6 @@ func (r *Registry) DeleteLayer(by, kind string, id ID) (found bool, err error) {
 		return l.removals(own), nil
 	})
 	return found, err
-}
-
-var bareDigest = regexp.MustCompile(`^[0-9a-f]{64}$`)
-
-// LayerWarnings returns why the Ban or the Grant of a key may not do what its author expects.
-func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
-	l := s.limits[id.Limit]
-	if l == nil || l.rule == nil {
-		return nil
-	}
-	if l.entry.Secret && bareDigest.MatchString(id.Key) {
-		all = append(all, "the key was taken for a credential: if it is a digest, write "+bucket.DigestPrefix+" before it")
-	}
-	if _, ok := addressesOf(id.Key); ok && l.entry.Identify != "" {
-		all = append(all, "at gateways, an address is the key only of requests without the header "+l.entry.Identify+
-			": to cover all requests, use a limit without identify")
-	}
-	switch r, _ := s.Resolve(id.Limit, l.rule.Key(id.Key)).Choose("", 0); {
-	case kind != Grant:
-	case r.Layer(Ban) != nil:
-		all = append(all, "the key is banned, so the grant has no effect until it is unbanned")
-	case r.Unlimited:
-		all = append(all, "the key is unlimited, so the grant has no effect for now")
-	case r.Limit.Burst() == 0:
-		all = append(all, "the key is blocked by burst 0, so the grant has no effect for now")
-	}
-	return all
 }
 
 func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]Entry, error)) error {

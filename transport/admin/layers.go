@@ -2,7 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -117,6 +116,9 @@ func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits
 
 func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string) {
 	asked, err := readLayer(w, r, kind, h.limits.Now())
+	if err == nil {
+		err = h.refuseEnvoyRule(kind, asked.id)
+	}
 	if err == nil && kind == limits.Grant && asked.until.IsZero() {
 		asked.until, err = h.periodEnd(r.Context(), asked.id)
 	}
@@ -128,9 +130,15 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 	if !confirm(w, h.limits, err) {
 		return
 	}
+	kept := !e.Expiry().Equal(asked.until)
 	warnings := h.limits.Set().LayerWarnings(kind, asked.id)
-	if kind == limits.Grant {
+	switch {
+	case kind == limits.Grant:
 		warnings = append(warnings, grantWarnings(h.updateReport(r.Context(), asked.id))...)
+	case kept:
+		warnings = append(warnings, "the key has a longer ban, which stays: to shorten it, unban the key first")
+	case h.isUnknown(r.Context(), asked.id):
+		warnings = append(warnings, "the key has no usage, no lockout and no override: if it should have, check its spelling and its limit")
 	}
 	respond(w, http.StatusOK, struct {
 		Limit string `json:"limit"`
@@ -138,7 +146,23 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 		Kept     bool     `json:"kept,omitempty"` // a longer ban stays
 		Dropped  []string `json:"dropped,omitempty"`
 		Warnings []string `json:"warnings,omitempty"`
-	}{e.Limit, layerOf(&e), !e.Expiry().Equal(asked.until), dropped, warnings})
+	}{e.Limit, layerOf(&e), kept, slices.Compact(dropped), warnings})
+}
+
+// refuseEnvoyRule returns an error if an ID names a rule for Envoy. Its numbers come from its own configuration, which nodes cannot edit.
+func (h keyHandler) refuseEnvoyRule(kind string, id limits.ID) error {
+	if h.envoy == nil {
+		return nil
+	}
+	if _, isRule, _ := h.envoy.CheckOf(id.Limit, id.Key, 0); !isRule {
+		return nil
+	}
+	instead := "requests_per_unit: 0"
+	if kind == limits.Grant {
+		instead = "a higher requests_per_unit"
+	}
+	return fmt.Errorf("%s is a rule for Envoy, whose keys can have no %s: beside that rule in --envoy-config or xDS, add a descriptor "+
+		"with the key's value and %s", request.Quote(id.Limit), kind, instead)
 }
 
 // grantWarnings says why a grant is not enough for a key with this state.
@@ -158,6 +182,9 @@ func grantWarnings(a *node.Answer) (all []string) {
 func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind string) {
 	key, err := keyOf(r)
 	id, found := limits.ID{Limit: r.PathValue("limit"), Key: key}, false
+	if err == nil {
+		err = h.refuseEnvoyRule(kind, id)
+	}
 	if err == nil {
 		found, err = h.editor(r, func(limits.Change) {}).DeleteLayer(h.author(r), kind, id)
 	}
@@ -181,34 +208,4 @@ func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind str
 		}
 	}
 	respond(w, http.StatusOK, result)
-}
-
-// periodEnd returns when the current period of a key ends. It is zero if the limit can have no grant.
-func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, error) {
-	if e := h.limits.Set().Find(limits.ID{Limit: id.Limit}); e == nil || e.Quota == "" {
-		return time.Time{}, nil
-	}
-	if err := h.understood("a grant"); err != nil {
-		return time.Time{}, err
-	}
-	a := &h.decide(ctx, []node.Check{{Limit: id.Limit, Key: bucketKeys(id.Key)[0], Recall: true}})[0]
-	switch {
-	case a.Err != nil:
-		return time.Time{}, a.Err
-	case a.Customer == nil:
-		return time.Time{}, errUnreachable
-	}
-	return time.Unix(0, a.Customer.PeriodEnd), nil
-}
-
-// updateReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
-// report with the key's next check. It returns the state of the key.
-func (h keyHandler) updateReport(ctx context.Context, id limits.ID) *node.Answer {
-	ctx, checks := context.WithoutCancel(ctx), []node.Check{{Limit: id.Limit, Key: id.Key, Recall: true}}
-	a := &h.peek(ctx, checks)[0]
-	if a.Used > 0 {
-		checks[0].Charge = true
-		h.decide(ctx, checks) // the node owes it if the owner does not respond
-	}
-	return a
 }
