@@ -26,5 +26,11 @@ func (b *batch) ban(i int, ban *limits.Entry) (*limits.Rule, error) {
 	return banned, err
 }
 
+// bans reports whether the key of a bucket is banned.
+func (s *countedLimits) bans(id bucketID) bool {
+	rule := s.Resolve(id.name, "")
+	return rule != nil && s.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
+}
+
 // asks reports whether a check wants tokens or a slot, or is a dry run of that.
 func (c *Check) asks() bool { return c.Cost > 0 || c.DryCost > 0 }

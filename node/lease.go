@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -19,8 +20,8 @@ import (
 // of a lease has its random id, and the names of the buckets with its places. So any node can look after it,
 // and no node has to remember it.
 
-// ErrNoLease says that a lease has run out, was given back, or never was one.
-var ErrNoLease = errors.New("there is no such lease: it has expired or was released, or its text is truncated")
+// ErrNoLease says that a lease has run out, was given back, or never was one. The lease of a banned key can only be released.
+var ErrNoLease = errors.New("there is no such lease: it has expired or was released, its key is banned, or its text is truncated")
 
 // A CostError says that a check of a concurrent limit has a cost that makes no sense there.
 type CostError struct{ Limit string }
@@ -162,7 +163,11 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 		}
 		checks = append(checks, c)
 	}
-	answers := n.giveBack(ctx, n.limits.Load(), n.config.Budget, checks, fallback.Settlement)
+	set := n.limits.Load()
+	if cost == 0 && slices.ContainsFunc(l.places, set.bans) {
+		return ErrNoLease
+	}
+	answers := n.giveBack(ctx, set, n.config.Budget, checks, fallback.Settlement)
 	err = ErrNoLease
 	for i := range answers {
 		if a := &answers[i]; a.Kind.row().Leases && (a.Allowed || a.Degraded) {

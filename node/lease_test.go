@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -272,4 +273,31 @@ func TestKindsOfLimitsInAnswers(t *testing.T) {
 			t.Errorf("%s is of kind %d, want %d", limit, got, want)
 		}
 	}
+}
+
+func TestBannedKeyCannotRenew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, secret := range []bool{false, true} {
+			n := newCommandedNode(t, fmt.Sprint("concurrent: 1, hold: 1m, secret: ", secret))
+			check := Check{Limit: "api", Key: "k", Cost: 1}
+			id := limits.ID{Limit: "api", Key: "k"}
+			ban := layerEdit(limits.Ban, 0)
+			lease := n.one(t.Context(), check).Lease
+			time.Sleep(40 * time.Second)
+			if err := ban.set(n, id); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.Renew(t.Context(), lease); !errors.Is(err, ErrNoLease) {
+				t.Errorf("renewed with %v", err)
+			}
+			time.Sleep(30 * time.Second)
+			if err := ban.undo(n, id); err != nil {
+				t.Fatal(err)
+			}
+			next := n.one(t.Context(), check)
+			if err := errors.Join(ban.set(n, id), n.Release(t.Context(), next.Lease)); !next.Allowed || err != nil {
+				t.Errorf("after the first hold, the key gets %+v, and releases that under a ban with %v", next, err)
+			}
+		}
+	})
 }
