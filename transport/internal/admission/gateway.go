@@ -36,6 +36,9 @@ func (g *Gate) AppendForGateway(
 	to []node.Check, e identity.Evidence, sent Headers, asked GatewayRequest,
 ) (checks []node.Check, address string, err error) {
 	names := g.repeatAmbiguous(asked, sent)
+	if len(asked.Limits) == 1 && len(names) > 1 {
+		asked.MaxWaitMS = nil // only a single key can wait
+	}
 	r := request.Request{Limits: names, MaxWaitMS: asked.MaxWaitMS, DryRun: asked.DryRun}
 	var client identity.Client
 	var digests []int // positions of the checks for which the client has sent a digest
@@ -78,12 +81,12 @@ func (g *Gate) AppendForGateway(
 }
 
 // repeatAmbiguous returns the limits of a request, and once more those whose header the client has sent with different values.
-// The service behind the gateway may read the first or the last, so both keys count. Only a single limit can wait.
+// The service behind the gateway may read the first or the last, so both keys count.
 func (g *Gate) repeatAmbiguous(asked GatewayRequest, sent Headers) []string {
 	names := slices.Clip(asked.Limits)
 	for _, name := range asked.Limits {
 		header := g.config.Identify(name)
-		if header == "" || asked.MaxWaitMS != nil || len(names) >= request.MaxLimits || len(sent.PeekAll(header)) < 2 {
+		if header == "" || len(names) >= request.MaxLimits || len(sent.PeekAll(header)) < 2 {
 			continue
 		}
 		if lastValue(header, sent) != limits.CanonicalValue(header, string(sent.Peek(header))) {
