@@ -23,6 +23,13 @@ func (s *sharing) isCatchingUp() bool {
 	return s.members.record.state() == Joining && s.members.record.exchangedAt().IsZero() || !s.isInformed()
 }
 
+// AwaitsShared reports whether this node lacks the Shared of the others, and can expect it soon. It cannot if it has tried its seeds
+// and reached none.
+func (m *Members) AwaitsShared() bool {
+	inVain := m.triedSeeds.Load() && m.record.exchangedAt().IsZero()
+	return !inVain && m.sharing.isCatchingUp()
+}
+
 // needsSupplier reports whether this node lacks data, and none is on its way.
 func (s *sharing) needsSupplier() bool {
 	informed := s.isInformed()

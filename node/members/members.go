@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -127,6 +128,8 @@ type Members struct {
 	running   sync.WaitGroup
 	closeOnce sync.Once
 	closeErr  error
+
+	triedSeeds atomic.Bool // the first round of exchanges has ended
 
 	mu   sync.Mutex // guards what follows
 	view View

@@ -153,6 +153,15 @@ func TestAloneIsActiveAtOnce(t *testing.T) {
 	}
 }
 
+// Clients wait while a node awaits the data, so the first node of a cluster must not wait until it gives up on its seeds.
+func TestNothingIsAwaitedFromSeedsThatAreDown(t *testing.T) {
+	m := start(t, Config{ID: "a", Seeds: []string{"127.0.0.1:" + freePort(t)}})
+	wait.For(t, slow, "the end of the wait", func() bool { return !m.AwaitsShared() })
+	if m.Alone() {
+		t.Error("the node has waited until it went on alone")
+	}
+}
+
 func freePort(t *testing.T) string { return strconv.Itoa(harness.FreePorts(t, 1)) }
 
 func TestJoinDieLeave(t *testing.T) {

@@ -29,6 +29,7 @@ func (m *Members) rejoin(ctx context.Context) {
 	wait := joinRetry
 	for {
 		rivals := m.seekMissing(ctx)
+		m.triedSeeds.Store(true)
 		m.logUnreached()
 		m.logOverTCP()
 		switch {

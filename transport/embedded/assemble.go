@@ -258,7 +258,7 @@ func (n *Node) buildServers() {
 	}
 	conns, streams := c.Ports.limitConns(c.MaxConns, who, isEnvoy, c.Registry, n.log)
 	for _, port := range clientPorts {
-		*port = c.forClients(*port, who, n.log)
+		*port = n.holdUntilInformed(c.forClients(*port, who, n.log))
 	}
 	n.buildEnvoy(who, queue, conns)
 	http := httpapi.Config{
