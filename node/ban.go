@@ -16,7 +16,7 @@ func (b *batch) ban(i int, ban *limits.Entry) (*limits.Rule, error) {
 	c, a := &b.checks[i], &b.answers[i]
 	a.BannedFor, b.shadows = bucket.Never, true
 	if !ban.Expiry().IsZero() {
-		a.BannedFor = max(time.Until(ban.Expiry()), time.Millisecond)
+		a.BannedFor = max(ban.Expiry().Sub(b.limits.Now()), time.Millisecond)
 	}
 	if op := c.Op(); c.Recall || op != bucket.OpTake && op != bucket.OpPeek && op != bucket.OpAcquire {
 		return b.rules[i], nil

@@ -64,7 +64,7 @@ func formatBoosts(all []Terms) string {
 // boostsOf returns the boosts in force that were set for a key, and their layer.
 func (l *limit) boostsOf(key string) ([]Terms, *Entry) {
 	for _, y := range l.ownLayers(boost, key) {
-		all := y.entry.Extras.Terms().boosts(time.Now().UnixNano())
+		all := y.entry.Extras.Terms().boosts(l.clock.now().UnixNano())
 		return slices.DeleteFunc(all, func(t Terms) bool { return !t.fits(&l.entry.Terms) }), &y.entry
 	}
 	return nil, nil
@@ -138,13 +138,13 @@ func (l *limit) changedPeriod(key string, r *Rule) (changed bool) {
 	return changed
 }
 
-// parts returns the temporary and the permanent part of an override at present, or nil.
-func (t *Terms) parts() (temporary, permanent *Terms) {
+// parts returns the temporary and the permanent part of an override at a time, or nil.
+func (t *Terms) parts(now time.Time) (temporary, permanent *Terms) {
 	x := t.Extras.Terms()
 	if x.Expires == "" {
 		return nil, t
 	}
-	if !t.Expired(time.Now()) {
+	if !t.Expired(now) {
 		temporary = new(*t)
 		x.Then, x.Boosts = "", ""
 		temporary.Extras = extrasOf(x)
@@ -173,6 +173,7 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 	find := r.set.finder()
 	inFile := r.file.finder()
 	layered := r.sharesLayers()
+	now := r.set.Now()
 	removed := map[*layer]bool{}
 	remove := func(l *limit, y *layer) {
 		if !removed[y] {
@@ -181,7 +182,7 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 	}
 	for _, e := range made {
 		l := r.set.limits[e.Limit]
-		temporary, _ := e.parts()
+		temporary, _ := e.parts(now)
 		switch {
 		case e.layer() != "":
 		case e.Key == "" && e.isRemoval() && l != nil:
@@ -191,7 +192,7 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 				}
 			}
 		case temporary != nil && layered:
-			edits = append(edits, l.boostEdits(&e, find(e.ID), inFile(e.ID))...)
+			edits = append(edits, l.boostEdits(&e, find(e.ID), inFile(e.ID), now)...)
 			continue
 		case e.Key != "":
 			boosts := l.ownLayers(boost, e.Key)
@@ -209,12 +210,12 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 
 // boostEdits returns the edits that give a key the temporary override e. Below is its stored override, and inFile that of the
 // limits file. These two and l may be nil.
-func (l *limit) boostEdits(e, below, inFile *Entry) (edits []Entry) {
-	first, wanted := e.parts()
+func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entry) {
+	first, wanted := e.parts(now)
 	before, stored := l.boostsOf(e.Key)
 	var temporary, permanent *Terms
 	if below != nil {
-		temporary, permanent = below.parts()
+		temporary, permanent = below.parts(now)
 	}
 	ofFile := below != nil && below.Origin == FromFile
 	// Without then, the key returns to the limits file, unless the edit only gives its override an expiry.

@@ -1,7 +1,7 @@
 package limits
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,10 +17,46 @@ func TestEditsAreDatedByTheCorrectedClock(t *testing.T) {
 		if rule.Since != corrected.UnixNano() || time.UnixMicro(int64(rule.Version)).Sub(corrected).Abs() > time.Second {
 			t.Errorf("an edit at %v has the rule %+v", corrected, rule)
 		}
-		// This node cannot see whether the key has a longer ban.
-		if _, err := r.PutLayer("", Ban, ID{"api", "k"}, 0, corrected.Add(day)); err == nil || !strings.Contains(err.Error(), "clock") {
-			t.Errorf("a ban that has ended by the clock of the machine: %v", err)
-		}
+	})
+}
+
+func TestLayersExpireByTheCorrectedClock(t *testing.T) {
+	for _, ahead := range []time.Duration{400 * 24 * time.Hour, -400 * 24 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			corrected := func() time.Time { return time.Now().Add(-ahead) }
+			newRegistry := func(id string) *Registry {
+				return NewRegistry(RegistryConfig{Node: id, Read: parse(t, customersFile), Now: corrected})
+			}
+			editor, other := newRegistry("a"), newRegistry("b")
+			until := corrected().Add(time.Hour)
+			for kind, key := range map[string]string{Ban: "banned", Grant: "granted"} {
+				_, err := editor.PutLayer("", kind, ID{"api", key}, 5, until)
+				must(t, err)
+			}
+			must(t, editor.PatchOverride("", ID{"api", "filed"}, fmt.Appendf(nil, `{"quota":"7/month","expires":%q}`, until.Format(time.RFC3339))))
+			other.Expire()
+			(&testNode{Registry: other}).hear(t, &testNode{told: editor.Messages()})
+			for _, want := range []map[string]int64{{"banned": -1, "granted": 1005, "filed": 7}, {"banned": 1000, "granted": 1000, "filed": 5000}} {
+				time.Sleep(59 * time.Minute)
+				for _, r := range []*Registry{editor, other} {
+					wantQuotas(t, r, fmt.Sprint(ahead, " ahead"), want)
+					r.Expire()
+					wantQuotas(t, r, fmt.Sprint(ahead, " ahead, after Expire"), want)
+				}
+			}
+		})
+	}
+}
+
+func TestUnbanSurvivesAClockThatIsSetBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ahead time.Duration
+		r := NewRegistry(RegistryConfig{Node: "a", Read: parse(t, customersFile), Now: func() time.Time { return time.Now().Add(-ahead) }})
+		ban(t, r, "k", 0)
+		unban(t, r, "k")
+		ahead = time.Hour
+		r.Expire()
+		wantQuotas(t, r, "an hour earlier", map[string]int64{"k": 1000})
 	})
 }
 

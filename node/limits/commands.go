@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -74,7 +73,7 @@ func (r *Registry) putOverride(by string, id ID, body func(p *parser, now *Set) 
 		if doubt := new(of.fields()).KeyWarning(id.Key); doubt != "" {
 			p.warnings = append(p.warnings, Fault{Field: "key", Message: doubt})
 		}
-		if len(p.entries) > 0 && p.entries[0].Expired(time.Now()) {
+		if len(p.entries) > 0 && p.entries[0].Expired(now.Now()) {
 			return nil, fmt.Errorf("expires: %s has passed: expected a time in the future", p.entries[0].Extras.Terms().Expires)
 		}
 		return p.entries, p.bodyError()
@@ -89,6 +88,7 @@ func (r *Registry) putOverride(by string, id ID, body func(p *parser, now *Set) 
 func (r *Registry) newParser() *parser {
 	p := newParser(r.config.OnFailure, r.config.Keep)
 	p.ofCommand = true
+	p.now = r.Now()
 	return p
 }
 
@@ -191,6 +191,7 @@ func (r *Registry) command(by string, scope ID, entries func(now *Set) ([]Entry,
 		return err
 	}
 	defer end()
+	r.followClock()
 	for _, message := range latest {
 		if _, err := r.Merge(message); err != nil {
 			return err

@@ -47,7 +47,7 @@ func missing(from iter.Seq[*Entry], to, now *Set) []Entry {
 // applying returns the edits that give the set now the entries of the set wanted, and with prune no others.
 func applying(wanted, now *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
-		switch old, is := now.Find(e.ID), e.unexpired(); {
+		switch old, is := now.Find(e.ID), e.unexpired(now.Now()); {
 		case old != nil && old.Terms == e.Terms:
 		case is == nil && old != nil:
 			entries = append(entries, deletions(now, e.ID)...)

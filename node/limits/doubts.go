@@ -32,11 +32,11 @@ func (s *Spec) Warnings(of *Spec) (all []Fault) {
 }
 
 // warnings is Spec.Warnings for an entry. Of is the entry of the limit: e itself, unless e is an override.
-func (e *Entry) warnings(of *Entry) []Fault {
-	if e.Expired(time.Now()) && e.following() == nil {
+func (e *Entry) warnings(of *Entry, now time.Time) []Fault {
+	if e.Expired(now) && e.following() == nil {
 		return []Fault{{Field: "expires", Message: "has passed, so the override no longer applies: remove it"}}
 	}
-	if wrong := e.refills(&of.Terms); wrong != nil {
+	if wrong := e.refills(&of.Terms, now); wrong != nil {
 		return []Fault{{Field: wrong.field, Message: wrong.err.Error()}}
 	}
 	return append(zoneWarnings(e.Quota, of.Timezone, e != of), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)

@@ -22,8 +22,9 @@ func (c *Change) Dropped() (all []string) {
 	case c.Key == "":
 		return droppedFields(&c.Before.Terms, &c.After.Terms)
 	}
-	temporary, permanent := c.Before.parts()
-	first, then := c.After.parts()
+	now := time.Now()
+	temporary, permanent := c.Before.parts(now)
+	first, then := c.After.parts(now)
 	stay := c.After.Resumed()
 	if first != nil {
 		stay = append(stay, *first)

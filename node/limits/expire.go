@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// Expire forgets the layers that have ended, and gives each key whose stored override has expired what follows that. Checks do not
-// depend on it. Call it every few seconds.
+// Expire forgets the layers that have ended, and gives each key whose stored override has expired what follows that. Checks
+// depend on it only if the clock of this machine is wrong. Call it every few seconds.
 func (r *Registry) Expire() {
+	r.followClock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := time.Now().UnixNano()
+	now := r.set.Now().UnixNano()
 	var next *Set
 	var edits []Entry
 	for name, l := range r.set.limits {
@@ -57,7 +58,7 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 		if l.superseded[e.Key] {
 			continue
 		}
-		if e.Origin != FromCommand || !e.Expired(time.Now()) {
+		if e.Origin != FromCommand || !e.Expired(l.clock.now()) {
 			l.noteExpiry(&e)
 			continue
 		}
@@ -77,10 +78,10 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 
 // succeedsEarly reports whether an edit is the successor of an override that is still in force, from a node whose clock is ahead.
 // This node makes the same edit when the time has come.
-func (e *Entry) succeedsEarly(old *Entry) bool {
+func (e *Entry) succeedsEarly(old *Entry, now time.Time) bool {
 	if e.Version != old.Version+1 {
 		return false
 	}
 	expiry := old.Extras.Terms().expiry()
-	return e.Time == expiry/int64(time.Second) && expiry > time.Now().UnixNano()
+	return e.Time == expiry/int64(time.Second) && expiry > now.UnixNano()
 }

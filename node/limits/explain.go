@@ -14,7 +14,7 @@ func (s *Set) OverrideOf(name, key string) *Entry {
 		return nil
 	}
 	if e := s.Find(ID{name, key}); e != nil {
-		return e.unexpired()
+		return e.unexpired(s.Now())
 	}
 	return nil
 }

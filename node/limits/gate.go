@@ -35,7 +35,7 @@ func (s *Set) admit(made []Entry, origin string) error {
 			of = &l.entry.Terms
 		}
 		if old := s.stored(e.ID); e.Quota != "" && of != nil && (old == nil || old.Terms != e.Terms) {
-			if wrong := e.refills(of); wrong != nil {
+			if wrong := e.refills(of, s.Now()); wrong != nil {
 				return fmt.Errorf("an override of limit %q: %w", e.Limit, wrong)
 			}
 		}
@@ -81,7 +81,7 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 	}
 	for _, o := range l.overrides.all {
 		if e := &o.entry; !e.Deleted && !l.superseded[e.Key] && !replaced[e.ID] && !l.isRemoved() {
-			temporary, permanent := e.parts()
+			temporary, permanent := e.parts(l.clock.now())
 			if err := cmp.Or(check(e.Key, temporary), check(e.Key, permanent)); err != nil {
 				return err
 			}
@@ -91,7 +91,7 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 		if origin == FromCommand && replaced[y.entry.ID] {
 			continue
 		}
-		for _, t := range y.entry.Extras.Terms().boosts(time.Now().UnixNano()) {
+		for _, t := range y.entry.Extras.Terms().boosts(l.clock.now().UnixNano()) {
 			if err := check(y.entry.Key, &t); err != nil {
 				return err
 			}
@@ -102,8 +102,8 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 
 // refills returns an error if a temporary override has a shorter period than the quota that follows it. All usage would end with
 // its first period.
-func (t *Terms) refills(of *Terms) *fieldError {
-	temporary, then := t.parts()
+func (t *Terms) refills(of *Terms, now time.Time) *fieldError {
+	temporary, then := t.parts(now)
 	if then == nil || then.Quota == "" {
 		then = of
 	}

@@ -46,6 +46,7 @@ func (s *Set) withHidden(entries []Entry) *Set {
 	next.limits = maps.Clone(s.limits)
 	for i := range entries {
 		l := next.limits[entries[i].Limit].clone()
+		l.clock = s.clock
 		l.noteUnhidden(&entries[i])
 		next.limits[entries[i].Limit] = l
 	}

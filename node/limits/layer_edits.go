@@ -22,8 +22,6 @@ func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Tim
 			return result, fmt.Errorf("expires: %w", err)
 		} else if !until.After(r.Now()) {
 			return result, fmt.Errorf("expires: %s has passed: expected a time in the future", x.Expires)
-		} else if !until.After(time.Now()) { // this node has forgotten any longer ban that the edit would cut short
-			return result, fmt.Errorf("expires: %s has passed by the clock of this node, which is ahead: set it, or send the command to another node", x.Expires)
 		}
 	}
 	if kind == Grant {
@@ -106,8 +104,8 @@ func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, grace time.Duration
 
 // removals returns the edits that delete layers.
 func (l *limit) removals(all []*layer) (edits []Entry) {
-	now := time.Now().UTC().Format(time.RFC3339Nano)
 	for _, y := range all {
+		now := l.clock.now().UTC().Format(time.RFC3339Nano)
 		edits = append(edits, l.layerEdit(y.entry.ID, ExtraTerms{Layer: y.entry.layer(), Expires: now}, true, 0))
 	}
 	return edits

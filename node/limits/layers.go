@@ -135,7 +135,7 @@ func (l *limit) ownLayers(kind, key string) (all []*layer) {
 		return nil
 	}
 	for _, key := range slices.Compact([]string{l.layerKey(key), l.identity(l.layerKey(key))}) {
-		if y := l.layerOf(kind, key); y != nil && y.ends > time.Now().UnixNano() {
+		if y := l.layerOf(kind, key); y != nil && y.ends > l.clock.now().UnixNano() {
 			all = append(all, y)
 		}
 	}
@@ -151,9 +151,9 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 	x := e.Extras.Terms()
 	y := &layer{entry: e, hash: e.hash(), ends: cmp.Or(x.expiry(), forever), kept: x.keptUntil()}
 	if e.Deleted {
-		y.ends = min(y.ends, time.Now().UnixNano()) // whatever the clock of its node said
+		y.ends = 0 // whatever any clock says
 	}
-	y.live, y.boosts = y.ends > time.Now().UnixNano(), l.boostRules(&e, onFailure)
+	y.live, y.boosts = y.ends > l.clock.now().UnixNano(), l.boostRules(&e, onFailure)
 	if l.layers == nil {
 		l.layers = &layers{due: forever}
 	}
@@ -163,12 +163,12 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 // rebuildLayers stores all layers anew, for an edit of the limit or because time has passed. It drops those that forget selects,
 // unless that is nil.
 func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
-	old, now := l.layers, time.Now().UnixNano()
+	old, now := l.layers, l.clock.now().UnixNano()
 	l.layers = nil
 	for y := range old.all {
 		switch {
 		case forget != nil && forget(y):
-		case forget == nil && (y.entry.layer() == boost || l.layerKey(y.entry.Key) != y.entry.Key), y.live && y.ends <= now:
+		case forget == nil && (y.entry.layer() == boost || l.layerKey(y.entry.Key) != y.entry.Key), y.live != (y.ends > now):
 			l.putLayer(y.entry, onFailure)
 		case l.layers == nil:
 			l.layers = &layers{due: forever}
@@ -205,7 +205,7 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	own, now := new(struct {
 		Rule
 		options
-	}), time.Now().UnixNano()
+	}), l.clock.now().UnixNano()
 	own.Rule = l.boosted(r, key, now)
 	if own.Rule.options != nil {
 		own.options = *own.Rule.options
@@ -244,7 +244,7 @@ func (r *Rule) Layer(kind string) *Entry {
 
 // Layers returns the bans or the grants of a limit that are in force, sorted by key.
 func (s *Set) Layers(name, kind string) (all []*Entry) {
-	if l, now := s.limits[name], time.Now().UnixNano(); l != nil && l.layers != nil && slices.Contains(layerKinds[:], kind) {
+	if l, now := s.limits[name], s.Now().UnixNano(); l != nil && l.layers != nil && slices.Contains(layerKinds[:], kind) {
 		for _, y := range l.layers.table(kind).all {
 			if y.ends > now {
 				all = append(all, &y.entry)

@@ -8,7 +8,6 @@ import (
 	"hash/fnv"
 	"iter"
 	"slices"
-	"time"
 )
 
 // maxMessageBytes is about the size of a message. Other nodes accept 20 MB, which is enough even if all keys
@@ -131,9 +130,9 @@ func (r *Registry) merge(m message) []Entry {
 	defer r.mu.Unlock()
 	newer := slices.DeleteFunc(r.set.concealed(m.Edits), func(e Entry) bool {
 		if old := r.set.replaced(&e); old != nil {
-			return !e.replaces(old) || e.succeedsEarly(old)
+			return !e.replaces(old) || e.succeedsEarly(old, r.set.Now())
 		}
-		return e.Extras.Terms().keptUntil() <= time.Now().UnixNano() // this node has forgotten it already
+		return e.Extras.Terms().keptUntil() <= r.set.Now().UnixNano() // this node has forgotten it already
 	})
 	if len(newer) == 0 {
 		return nil

@@ -3,7 +3,6 @@ package limits
 import (
 	"cmp"
 	"slices"
-	"time"
 )
 
 // Observed returns a view of the registry that passes the changes of each edit made through it to observe, sorted by
@@ -36,7 +35,7 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 		e := &edits[i]
 		c, l := Change{ID: e.ID}, before.limits[e.Limit]
 		if kind := e.layer(); kind == Ban || kind == Grant {
-			if old := l.layerOf(kind, e.Key); old != nil && old.ends > time.Now().UnixNano() {
+			if old := l.layerOf(kind, e.Key); old != nil && old.ends > before.Now().UnixNano() {
 				c.Before = &old.entry
 			}
 			if !e.Deleted {

@@ -48,6 +48,7 @@ type parser struct {
 	walker
 	onFailure Policy
 	keep      func(*Rule) error
+	now       time.Time // by which overrides have expired
 	entries   []Entry
 	lines     map[string]int // line of each limit by its name
 	warnings  []Fault
@@ -59,7 +60,7 @@ type parser struct {
 }
 
 func newParser(onFailure Policy, keep func(*Rule) error) *parser {
-	return &parser{onFailure: onFailure, keep: keep, lines: map[string]int{}}
+	return &parser{onFailure: onFailure, keep: keep, now: time.Now(), lines: map[string]int{}}
 }
 
 // set returns the limits in a limits file.
@@ -344,7 +345,7 @@ func (p *parser) extras(f fields, path string, s *Spec, e, of *Entry) bool {
 		return false
 	}
 	e.Extras = extrasOf(x)
-	if e != of && !e.Expired(time.Now()) { // an expired override may outlive its plan
+	if e != of && !e.Expired(p.now) { // an expired override may outlive its plan
 		if wrong := p.catalogOf(of).admit(&e.Terms, &of.Terms); wrong != nil {
 			p.fault(f[wrong.field], path+"."+wrong.field, "%v", wrong.err)
 		}
@@ -370,7 +371,7 @@ func (p *parser) verify(n *yaml.Node, f fields, path string, e, of *Entry) bool 
 		err = fmt.Errorf("the limit has a %s: expected an override with one too, or unlimited", nouns[of.kindOf()])
 	}
 	p.check(err, n, path)
-	for _, w := range e.warnings(of) {
+	for _, w := range e.warnings(of, p.now) {
 		p.warn(cmp.Or(f[w.Field], n), path+"."+w.Field, w.Message)
 	}
 	return err == nil

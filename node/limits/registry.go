@@ -32,7 +32,7 @@ type RegistryConfig struct {
 	// Turn waits until no other command in the cluster edits this override, or anything of this limit if the key is "", or
 	// anything at all if the limit is "" too. That lasts until end is called. It returns messages for Merge with the last such edits.
 	Turn func(ID) (messages [][]byte, end func(), err error)
-	// Now returns the time by which edits are dated: that of the cluster, if the clock of this machine is wrong.
+	// Now returns the time by which edits are dated and expire: that of the cluster, if the clock of this machine is wrong.
 	Now    func() time.Time
 	Logger *slog.Logger
 }

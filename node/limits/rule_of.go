@@ -25,7 +25,7 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 		next := l.ruleAfter(r.expires(), covering, before.onFailure)
 		next.Version, next.Since, next.Planned, r.options.then = version, max(since, r.expires()), true, next
 		next.keepSince(r)
-		if r.expires() <= time.Now().UnixNano() {
+		if r.expires() <= l.clock.now().UnixNano() {
 			next.keepSince(before.withoutLayers(l.entry.Limit, key))
 		}
 	}

@@ -54,7 +54,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"time"
 	"unicode/utf8"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -73,6 +72,7 @@ var reserved = []string{InlineName, UnknownName}
 // A Set has all limits of a node. It never changes, so it can be read without a lock.
 type Set struct {
 	onFailure Policy
+	clock     clock
 	limits    map[string]*limit // with deleted ones, since their versions still count
 	names     []string          // of all limits that are not deleted, sorted
 	warnings  []Fault
@@ -81,6 +81,7 @@ type Set struct {
 // A limit has everything that was written under one name.
 type limit struct {
 	entry      Entry
+	clock      clock    // that of its set
 	rule       *Rule    // nil if the limit is deleted or was never defined
 	catalog    *catalog // nil if the limit has no Extras
 	unhidden   *Entry   // see noteUnhidden; may be nil
@@ -118,12 +119,13 @@ func (s *Set) Warnings() []Fault { return s.warnings }
 // With returns a new set with those of the entries that are newer than the present ones. Both sets share
 // everything that does not change.
 func (s *Set) With(entries []Entry) *Set {
-	next := &Set{onFailure: s.onFailure, limits: maps.Clone(s.limits)}
+	next := &Set{onFailure: s.onFailure, clock: s.clock, limits: maps.Clone(s.limits)}
 	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
 	for i := range entries {
 		e := &entries[i]
 		if _, ours := changed[e.Limit]; !ours {
 			next.limits[e.Limit] = next.limits[e.Limit].clone()
+			next.limits[e.Limit].clock = s.clock
 			changed[e.Limit] = nil
 		}
 		if l := next.limits[e.Limit]; e.layer() != "" {
@@ -235,7 +237,7 @@ func (s *Set) Override(name, key string) string {
 	if l == nil {
 		return ""
 	}
-	if boost, _, _ := l.boostFor(key, time.Now().UnixNano()); boost != nil {
+	if boost, _, _ := l.boostFor(key, l.clock.now().UnixNano()); boost != nil {
 		return boost.entry.Key
 	}
 	return l.storedOverride(key)
@@ -244,7 +246,7 @@ func (s *Set) Override(name, key string) string {
 // storedOverride is Override without boosts.
 func (l *limit) storedOverride(key string) string {
 	for _, o := range l.covering(key) {
-		if l.counts(&o.entry) && o.entry.inForce(time.Now(), &l.entry.Terms) != nil {
+		if l.counts(&o.entry) && o.entry.inForce(l.clock.now(), &l.entry.Terms) != nil {
 			return o.entry.Key
 		}
 	}
@@ -274,7 +276,7 @@ func (s *Set) withoutLayers(name, key string) *Rule {
 
 func (l *limit) present(key string) *Rule {
 	r := l.find(key)
-	for r.expires() != 0 && r.expires() <= time.Now().UnixNano() {
+	for r.expires() != 0 && r.expires() <= l.clock.now().UnixNano() {
 		r = r.options.then
 	}
 	return r

@@ -66,14 +66,14 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 	boosts, top := l.boostsOf(id.Key)
 	var temporary, permanent *Terms
 	if stored != nil {
-		temporary, permanent = stored.parts()
+		temporary, permanent = stored.parts(s.Now())
 	}
 	switch {
 	case len(boosts) > 0:
 	case stored == nil || stored.Origin != FromCommand:
 		return stored // an expired one stays as long as it is in its file
 	default:
-		return stored.unexpired()
+		return stored.unexpired(s.Now())
 	}
 	e := *top
 	if stored != nil {
@@ -97,8 +97,8 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 }
 
 // unexpired returns an entry, or after its expiry what follows it, or nil.
-func (e *Entry) unexpired() *Entry {
-	if !e.Expired(time.Now()) {
+func (e *Entry) unexpired(now time.Time) *Entry {
+	if !e.Expired(now) {
 		return e
 	}
 	then := e.following()
