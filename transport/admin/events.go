@@ -91,7 +91,7 @@ func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
 
 // spellings returns the keys under which the events of a client may have been recorded, also before an edit of secret.
 func spellings(set *limits.Set, limit, key string) []string {
-	all := bucketKeys(key)
+	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
 	if rule := set.Resolve(limit, ""); rule != nil {
 		key = limits.CanonicalValue(rule.Identify, key)
 	} else {

@@ -11,18 +11,23 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// This file reads the buckets of the client that a ban or a grant names.
+// This file reads the buckets of the client that a ban or a grant names, who may be counted in several.
 
-// coveredChecks returns a peek of each bucket in which the client that a ban or a grant names may be counted, the likeliest first.
-func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
-	keys := append(bucketKeys(id.Key), h.limits.Set().LayerKeys(id)...)
-	for _, key := range keys {
-		if addr, err := netip.ParseAddr(key); err == nil && addr.Is4() {
-			keys = append(keys, netip.AddrFrom16(addr.As16()).String()) // as a service on a dual-stack socket sends it
-		}
+// clientKeys returns the keys under which the client that an operator names may be counted, the likeliest first. Some may come twice.
+func clientKeys(set *limits.Set, id limits.ID) []string {
+	keys := append(bucketKeys(id.Key), set.LayerKeys(id)...)
+	if addr, err := netip.ParseAddr(id.Key); err == nil && addr.Unmap().Is4() {
+		mapped := netip.AddrFrom16(addr.As16()) // as a service on a dual-stack socket sends it
+		keys = append(keys, addr.Unmap().String(), mapped.String())
 	}
-	rule := h.limits.Set().Resolve(id.Limit, "")
-	for _, key := range keys {
+	return keys
+}
+
+// coveredChecks returns a peek of each bucket of clientKeys.
+func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
+	set := h.limits.Set()
+	rule := set.Resolve(id.Limit, "")
+	for _, key := range clientKeys(set, id) {
 		if rule != nil {
 			key = rule.Key(key)
 		}

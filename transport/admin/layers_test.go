@@ -1,10 +1,12 @@
 package admin
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,6 +18,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/transport/internal/events"
 )
 
 func TestBanLastsFromTheTimeOfTheCluster(t *testing.T) {
@@ -82,6 +85,25 @@ func TestLayersWarn(t *testing.T) {
 			expectWarning(t, h, http.MethodPut, "/v1/keys/"+c.route+"?key="+url.QueryEscape(c.key), c.body, c.warning)
 		}
 	})
+}
+
+// askedFeed keeps the last query.
+type askedFeed struct{ query events.Query }
+
+func (f *askedFeed) Read(_ context.Context, q events.Query) (events.Page, error) {
+	f.query = q
+	return events.Page{}, nil
+}
+
+func TestEventsOfAnAddressIncludeItsMappedSpelling(t *testing.T) {
+	feed := new(askedFeed)
+	h := Handler(Config{Metrics: prometheus.NewRegistry(), Limits: limits.NewRegistry(limits.RegistryConfig{}), Events: feed})
+	for typed, counted := range map[string]string{"192.0.2.1": "::ffff:192.0.2.1", "::ffff:192.0.2.1": "192.0.2.1"} {
+		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, here+"/v1/events?key="+typed, nil))
+		if !slices.Contains(feed.query.Keys, counted) {
+			t.Errorf("the events of %s are sought under %q", typed, feed.query.Keys)
+		}
+	}
 }
 
 func TestEnvoyRulesRefuseLayers(t *testing.T) {
