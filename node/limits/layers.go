@@ -186,6 +186,12 @@ func (l *limit) matching(t *layerTable, key string, yield func(*layer) bool) {
 	if t.settled == nil && t.recent == nil {
 		return
 	}
+	if t.forms.onlyExact() {
+		if y := t.get(key); y != nil {
+			yield(y)
+		}
+		return
+	}
 	for s := range l.subjects(&t.forms, key) {
 		if y := t.lookup(s); y != nil && !yield(y) {
 			return

@@ -72,6 +72,9 @@ func (f *keyForms) lengthsFor(p netip.Prefix) *[]int { return &f.lengths[p.Addr(
 
 func (f *keyForms) hasNetworks() bool { return f.lengths[0] != nil || f.lengths[1] != nil }
 
+// onlyExact reports whether each key has no subject but itself. Most tables are like that, and their checks skip the search.
+func (f *keyForms) onlyExact() bool { return !f.aliases && !f.plain && !f.hasNetworks() }
+
 // subjects yields what covers the key of a check in a table with these forms, the most specific first.
 func (l *limit) subjects(f *keyForms, key string) iter.Seq[subject] {
 	return func(yield func(subject) bool) {

@@ -46,6 +46,17 @@ func (l *limit) coversOthers(key string) bool {
 
 // find returns the rule for a key before any override has expired. That of each subject includes all less specific ones.
 func (l *limit) find(key string) *Rule {
+	if o := l.overrides.get(key); o != nil {
+		return &o.rule
+	}
+	if l.forms.onlyExact() {
+		return l.rule
+	}
+	return l.findAround(key)
+}
+
+// findAround is find for a key without an override of its own.
+func (l *limit) findAround(key string) *Rule {
 	for s := range l.subjects(&l.forms, key) {
 		switch s.kind {
 		case aliasGroup:
@@ -56,7 +67,7 @@ func (l *limit) find(key string) *Rule {
 			if same := l.networks[s.addresses]; same != nil {
 				return &same.rule
 			}
-		default:
+		case plainAddress:
 			if o := l.overrides.lookup(s); o != nil {
 				return &o.rule
 			}
