@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"context"
 	"strconv"
 	"strings"
 	"time"
@@ -72,13 +73,21 @@ func (s *Server) addHint(x *exchange) {
 	}
 }
 
-// releaseAbandoned releases a lease that its caller has stopped waiting for, as after a stall of this node. Nobody else
-// could. The error keeps a caller that still reads from using the slot.
+// A refunder is a Limiter that can undo a check: see node.Node.Refund.
+type refunder interface {
+	Refund(ctx context.Context, checks []node.Check, answers []node.Answer)
+}
+
+// releaseAbandoned undoes a check with a lease that its caller has stopped waiting for, as after a stall of this node. Nobody else
+// could. The error keeps a caller that still reads from using the slot and the tokens.
 func (s *Server) releaseAbandoned(x *exchange, lease string) error {
 	if lease == "" || !x.isAbandoned(preferRelease) {
 		return nil
 	}
 	_ = s.gate.Lease(x.ctx, bucket.OpRelease, lease) // it fails only if the lease has ended already
+	if s.refunder != nil {
+		s.refunder.Refund(x.ctx, x.checks, x.answers)
+	}
 	return request.Invalid("the connection was closed before the response, so the slot is released: " +
 		"expected an open connection with Prefer: " + preferRelease)
 }

@@ -112,6 +112,7 @@ type Server struct {
 	notReady func() string
 	warning  func() string
 	envoy    Envoy
+	refunder refunder         // may be nil
 	bodies   *fairqueue.Queue // where large bodies wait to be read
 	reserves func(limit string) bool
 	defined  func(limit string) bool // may be nil
@@ -153,6 +154,7 @@ func New(c Config) *Server {
 		log:      c.Logger,
 		tls:      c.TLS,
 	}
+	s.refunder, _ = c.Limiter.(refunder)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.exchanges.New = func() any { return new(exchange) }
 	s.http = fasthttp.Server{
