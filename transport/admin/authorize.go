@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -26,10 +27,27 @@ func permissionFor(mux *http.ServeMux, r *http.Request) identity.Right {
 	switch _, pattern := mux.Handler(r); {
 	case pattern == "" || slices.Contains(readRoutes, pattern):
 		return identity.MayRead
-	case strings.Contains(pattern, " /v1/keys/") && !r.URL.Query().Has("all"):
+	case strings.Contains(pattern, " /v1/keys/") && !namesManyClients(r.URL.Query()):
 		return identity.MaySupport
 	}
 	return identity.MayAdmin
+}
+
+// namesManyClients reports whether the query of a route for keys selects all keys, or a network.
+func namesManyClients(query url.Values) bool {
+	return query.Has("all") || slices.ContainsFunc(query["key"], isNetwork)
+}
+
+// isNetwork reports whether a key is a network that is larger than the one under which a single client is counted.
+func isNetwork(key string) bool {
+	p, err := netip.ParsePrefix(strings.TrimSpace(key))
+	switch {
+	case err != nil:
+		return false
+	case p.Addr().Unmap().Is4():
+		return !p.IsSingleIP()
+	}
+	return p.Bits() < identity.Network(p.Addr()).Bits()
 }
 
 // authorize lets requests through that come from this machine, or have a token that permits them. Two kinds of
@@ -48,7 +66,8 @@ func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
 		switch {
 		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MaySupport):
 			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this token may only read, and ban, grant, unlock or reset a key that it names: all other changes require the admin permission"))
+				"this token may only read, and ban, grant, unlock or reset a key that it names: "+
+					"networks, all=true and all other changes require the admin permission"))
 		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MayRead):
 			// This also holds on this machine, where a dashboard or its reverse proxy may run.
 			respond(w, http.StatusForbidden, errorBody("permission_denied",

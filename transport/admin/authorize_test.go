@@ -4,11 +4,17 @@ import (
 	"encoding/base64"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -215,3 +221,54 @@ tokens:
 		}
 	}
 }
+
+func TestSupportActsOnOneClient(t *testing.T) {
+	tokens, err := identity.ParseTokens([]byte(`
+tokens:
+  - {name: operator, token: administrates-all, may: [admin]}
+  - {name: helpdesk, token: helps-the-customers, may: [support]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	set, err := limits.Parse([]byte("limits: [{name: api, quota: 5/day, lockout: 1h, identify: 'header:Authorization'}]"), limits.Allow)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := node.New(node.Config{ID: "a", Limits: set, Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
+	registry := limits.NewRegistry(limits.RegistryConfig{Node: "a", Read: set, OnChange: n.SetLimits})
+	h := Handler(Config{Metrics: prometheus.NewRegistry(), Tokens: tokens, Limits: registry, Limiter: n, Cluster: noMembers{}})
+	expect := func(token, route, key string, status int) {
+		t.Helper()
+		method, path, _ := strings.Cut(route, " ")
+		r, w := httptest.NewRequest(method, here+"/v1/keys/"+path+"key="+url.QueryEscape(key), nil), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+token)
+		if h.ServeHTTP(w, r); w.Code != status || status == 403 && !strings.Contains(w.Body.String(), "networks") {
+			t.Errorf("%s of %q with %s: %d %s, want %d", route, key, token, w.Code, w.Body, status)
+		}
+	}
+	networks := []string{
+		"0.0.0.0/0", "203.0.113.7/24", "203.0.113.6/31", " 10.0.0.0/8 ", "::/0", "2001:DB8::1/63", "::ffff:0:0/96", "::ffff:203.0.113.0/120",
+		"::ffff:cb00:7106/127",
+	}
+	clients := []string{
+		"alice", "team/7", "203.0.113.7", "203.0.113.7/32", "::ffff:203.0.113.7", "::ffff:203.0.113.7/128", "2001:db8::1", "2001:db8::/64",
+		"2001:db8::1/128",
+	}
+	for _, route := range []string{
+		"PUT api/ban?", "DELETE api/ban?", "PUT api/grant?amount=5&for=1h&", "DELETE api/grant?", "DELETE api?", "DELETE api/lock?",
+	} {
+		for _, key := range networks {
+			expect("helps-the-customers", route, key, 403)
+			expect("helps-the-customers", route+"key=alice&", key, 403)
+			expect("helps-the-customers", "GET api?", key, 200)
+			expect("administrates-all", route, key, 200)
+		}
+		for _, key := range clients {
+			expect("helps-the-customers", route, key, 200)
+		}
+	}
+}
+
+type noMembers struct{}
+
+func (noMembers) View() members.View { return nil }
