@@ -54,7 +54,7 @@ func isNetwork(key string) bool {
 // requests only seem to come from an operator on this machine. Web pages that are open in a browser here may
 // change nothing, and read nothing. What a service mesh passes on from other machines is refused.
 func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
-	pages, next := http.NewCrossOriginProtection(), withJSONErrors(mux)
+	pages, next := http.NewCrossOriginProtection(), boundBodies(mux, withJSONErrors(mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Browsers ask people for a name and a password. The token is the password, and any name will do.
 		_, token, byBrowser := r.BasicAuth()

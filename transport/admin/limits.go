@@ -3,20 +3,13 @@ package admin
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
 )
-
-// mostBody is the largest body of a request in bytes, for example of one with a limits file.
-const mostBody = 16 << 20
-
-var errTooLarge = fmt.Errorf("the body is too large: expected at most %d bytes", mostBody)
 
 // limitHandlers show limits and edit them. The registry tells all other nodes of an edit.
 type limitHandlers struct {
@@ -253,18 +246,6 @@ func keyOf(r *http.Request) (string, error) {
 		return "", errKeyParameter
 	}
 	return keys[0], nil
-}
-
-func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, mostBody))
-	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return nil, errTooLarge
-	} else if err != nil {
-		return nil, fmt.Errorf("read body: %w", err)
-	}
-	// The body is complete, so its timeout ends. This fails only in tests, which have no connection.
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	return body, nil
 }
 
 // readLimits returns a body with a limits file, a limit or an override.

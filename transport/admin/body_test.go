@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// The bodies that are too large never end, so a node that waited for them would not respond.
+func TestBodiesAreBoundedByRoute(t *testing.T) {
+	registry := limits.NewRegistry(limits.RegistryConfig{Node: "a"})
+	server := httptest.NewServer(Handler(Config{Metrics: prometheus.NewRegistry(), Limits: registry}))
+	defer server.Close()
+	send := func(route, rest string) (status int, text string) {
+		t.Helper()
+		conn, err := net.Dial("tcp", server.Listener.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(time.Minute))
+		fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: localhost\r\n%s", route, rest)
+		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil {
+			t.Fatal(route, err)
+		}
+		body, _ := io.ReadAll(res.Body)
+		return res.StatusCode, string(body)
+	}
+	announced := func(size int) string { return fmt.Sprintf("Content-Length: %d\r\n\r\n", size) }
+	chunk := func(body string) string {
+		return fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n", len(body), body)
+	}
+	padded := func(body string, size int) string { return body + strings.Repeat(" ", size-len(body)) }
+
+	const bound = 64 << 10
+	for _, route := range []string{
+		"PUT /v1/keys/default/ban?key=k", "DELETE /v1/keys/default/ban?key=k", "PUT /v1/keys/default/grant?key=k",
+		"DELETE /v1/keys/default/grant?key=k", "DELETE /v1/keys/default?key=k", "DELETE /v1/keys/default/lock?key=k",
+		"PUT /v1/limits/default/overrides?key=k", "PATCH /v1/limits/default/overrides?key=k", "DELETE /v1/limits/default/overrides?key=k",
+		"DELETE /v1/limits/default", "POST /v1/keyring/install", "PUT /v1/gaps/1/accepted",
+	} {
+		for _, rest := range []string{announced(bound + 1), chunk(padded("{}", bound+1))} {
+			const want = `{"code":"body_too_large","message":"the body is too large: expected at most 65536 bytes"}`
+			if status, text := send(route, rest); status != 413 || !strings.Contains(text, want) {
+				t.Errorf("%s with %.25q: %d %s, want 413", route, rest, status, text)
+			}
+		}
+	}
+	for route, body := range map[string]string{
+		"PUT /v1/keys/default/ban?key=k":           padded(`{"for":"1h"}`, bound),
+		"PATCH /v1/limits/default/overrides?key=k": padded(`{"burst":5}`, bound),
+		"PUT /v1/limits/default":                   padded(`{"rate":"5/s"}`, bound+1),
+		"PUT /v1/limits":                           padded(`{"limits":[]}`, bound+1),
+		"POST /v1/limits/diff":                     padded(`{"limits":[]}`, bound+1),
+	} {
+		for _, rest := range []string{announced(len(body)) + body, chunk(body) + "0\r\n\r\n"} {
+			if status, text := send(route, rest); status != 200 {
+				t.Errorf("%s with %.25q: %d %s, want 200", route, rest, status, text)
+			}
+		}
+	}
+}
