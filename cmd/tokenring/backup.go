@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +33,7 @@ With docker exec or kubectl exec, leave out -t, which allocates a terminal.`,
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 		RunE: func(c *cobra.Command, args []string) error {
 			out := c.OutOrStdout()
-			if f, ok := out.(*os.File); ok && isTerminal(f) {
+			if writesToTerminal(out) {
 				return errors.New("standard output is a terminal: expected a file or a pipe, as in tokenring backup DIR > node-1.tar; " +
 					"with docker exec or kubectl exec, leave out -t")
 			}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -213,7 +212,7 @@ func check(c *cobra.Command, addr *address, request checkRequest, wait waitFlag,
 	if a.Lease != "" && !request.Charge {
 		text += "\nlease: " + a.Lease
 	}
-	if out, isFile := c.OutOrStdout().(*os.File); len(a.Results) > 1 && (asked || isFile && isTerminal(out)) {
+	if len(a.Results) > 1 && (asked || writesToTerminal(c.OutOrStdout())) {
 		text += a.itemized(&request)
 	}
 	request.notePlan(c, &a)

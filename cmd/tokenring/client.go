@@ -223,7 +223,8 @@ func unauthenticated() string {
 // An adminPort has the flags of all commands that ask the admin port of a node.
 type adminPort struct {
 	address
-	format string
+	format     string
+	toTerminal bool // the output is shown, and not read by a program
 }
 
 // newAdminCommand completes a command that asks the admin port of a node: it adds the flags, and do as what
@@ -236,6 +237,7 @@ func newAdminCommand(c *cobra.Command, do func(*cobra.Command, *adminPort, []str
 		if err := p.resolve(c); err != nil {
 			return err
 		}
+		p.toTerminal = writesToTerminal(c.OutOrStdout())
 		return do(c, p, args)
 	}
 	return c
@@ -257,7 +259,7 @@ func (a *address) read(ctx context.Context, method, path string, body []byte, in
 // show prints the JSON of an answer if that is the format, and otherwise the text.
 func show(c *cobra.Command, format string, answer []byte, text string) error {
 	if format == formatJSON {
-		text = string(answer) + "\n"
+		text = string(escapeControls(answer)) + "\n"
 	}
 	if _, err := io.WriteString(c.OutOrStdout(), text); err != nil {
 		return fmt.Errorf("print answer: %w", err)

@@ -134,7 +134,7 @@ func (r *eventReader) print(c *cobra.Command, format string, page *eventPage) er
 		case format != formatJSON:
 			fmt.Fprintf(&text, "%s  %s  %s  %s  %s\n", localTime(e.Time), e.Node, e.Limit, printable(e.Key), e.describe())
 		case r.follow:
-			fmt.Fprintf(&text, "%s\n", page.Raw[i])
+			fmt.Fprintf(&text, "%s\n", escapeControls(page.Raw[i]))
 		default:
 			r.all.Raw = append(r.all.Raw, page.Raw[i])
 		}

@@ -129,13 +129,27 @@ func keyQuery(key string) (string, error) {
 
 // limitsFile returns limits as the text of a limits file.
 func limitsFile(all admin.Limits) (string, error) {
+	text, err := encodeYAML(all)
+	// A tree takes far more memory than the text, and there may be a million overrides.
+	if err == nil && !bytes.Equal(text, escapeControls(text)) {
+		var tree yaml.Node
+		if err = yaml.Unmarshal(text, &tree); err == nil {
+			quoteControls(&tree)
+			text, err = encodeYAML(&tree)
+		}
+	}
+	if err != nil {
+		return "", fmt.Errorf("write limits file: %w", err)
+	}
+	return string(escapeControls(text)), nil
+}
+
+func encodeYAML(value any) ([]byte, error) {
 	var b bytes.Buffer
 	e := yaml.NewEncoder(&b)
 	e.SetIndent(2)
-	if err := errors.Join(e.Encode(all), e.Close()); err != nil {
-		return "", fmt.Errorf("write limits file: %w", err)
-	}
-	return b.String(), nil
+	err := errors.Join(e.Encode(value), e.Close())
+	return b.Bytes(), err
 }
 
 // listLimits returns a table with a row for each limit. It omits the nodes where limits were changed if the names

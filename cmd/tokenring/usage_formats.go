@@ -24,7 +24,7 @@ func newUsageFormat(e *export) usageFormat {
 	case formatJSON:
 		return usageJSON{}
 	case formatCSV:
-		return usageCSV{e.wide}
+		return usageCSV{e.wide, e.port.toTerminal}
 	}
 	if e.above != nil {
 		return newUsageTable(&e.page, e.wide, "No key has used "+strings.TrimSuffix(*e.above, "%")+"% of its quota of "+e.limit+".\n")
@@ -43,7 +43,7 @@ func (usageJSON) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	if first {
 		before = admin.UsageOpening + "\n"
 	}
-	return u.AppendJSON(append(b, before...))
+	return escapeControls(u.AppendJSON(append(b, before...)))
 }
 
 func (usageJSON) end(b []byte, empty bool, status *admin.UsageStatus) []byte {
@@ -51,10 +51,18 @@ func (usageJSON) end(b []byte, empty bool, status *admin.UsageStatus) []byte {
 	if empty {
 		before = admin.UsageOpening
 	}
-	return status.AppendClosing(append(b, before...))
+	return escapeControls(status.AppendClosing(append(b, before...)))
 }
 
-type usageCSV struct{ wide bool }
+type usageCSV struct{ wide, toTerminal bool }
+
+// text appends a field. CSV has no escapes, and a program needs the exact key, so only a terminal gets control characters quoted.
+func (f usageCSV) text(b []byte, text string) []byte {
+	if f.toTerminal && strings.ContainsFunc(text, controlsTerminal) {
+		text = printable(text)
+	}
+	return appendCSVText(b, text)
+}
 
 func (f usageCSV) heading(b []byte) []byte {
 	b = append(b, "key,used,period_start,period_end"...)
@@ -79,12 +87,12 @@ func (f usageCSV) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	if first {
 		b = f.heading(b)
 	}
-	b = strconv.AppendInt(append(appendCSVText(b, u.Key), ','), u.Used, 10)
+	b = strconv.AppendInt(append(f.text(b, u.Key), ','), u.Used, 10)
 	b = append(append(b, ','), u.PeriodStart...)
 	b = append(append(b, ','), u.PeriodEnd...)
 	if f.wide {
 		quota, overage := allowance(u)
-		b = append(appendCSVText(append(b, ','), u.Plan), ","+quota+","+overage...)
+		b = append(f.text(append(b, ','), u.Plan), ","+quota+","+overage...)
 	}
 	return append(b, '\n')
 }
