@@ -28,6 +28,10 @@ func (c *Config) warn(found problems) {
 	if c.Zone != "" && c.Backend == BackendCluster && c.Replicas == 0 {
 		log.Warn("--zone protects no bucket with --replicas 0")
 	}
+	if c.Backend == BackendRedis && len(c.Join) == 0 {
+		log.Warn("Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events: " +
+			"set --join, unless this is the only node")
+	}
 	for _, p := range c.TrustedProxies {
 		if p.Bits() == 0 {
 			log.Warn("everybody is a trusted proxy, so each client can claim another address and evade its limit: "+
