@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/internal/traffic"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
 type trafficAnalyser interface {
-	Suggest(ctx context.Context, limit string, own *traffic.Candidate) (traffic.Suggestion, error)
+	Suggest(ctx context.Context, limit string, form traffic.Form, own *traffic.Candidate) (traffic.Suggestion, error)
 }
 
 // suggestHandler serves GET /v1/limits/{name}/suggest.
@@ -33,7 +34,7 @@ func (h suggestHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var suggestion traffic.Suggestion
 	if err == nil {
-		suggestion, err = h.traffic.Suggest(r.Context(), limit, own)
+		suggestion, err = h.traffic.Suggest(r.Context(), limit, traffic.FormOf(bucket.Limit{}), own)
 	}
 	if err != nil {
 		respondError(w, err)

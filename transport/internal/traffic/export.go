@@ -11,12 +11,16 @@ type request struct {
 	Limit string `json:"limit"`
 	Unit  int    `json:"unit"` // index of units
 	Cells int    `json:"cells"`
+	// Operations says that the sender knows charges and refunds. v0.4.0 does not.
+	Operations bool `json:"operations"`
 }
 
 // Times are Unix milliseconds.
 type reply struct {
 	Begins int64      `json:"begins"` // earlier checks were given up; 0 if none were
 	Slots  []wireSlot `json:"slots"`
+	// Operations says that the sender samples refunds, and tells charges from takes.
+	Operations bool `json:"operations"`
 }
 
 type wireSlot struct {
@@ -32,6 +36,7 @@ func (s *Sampler) export(q request) (r reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.flush()
+	r.Operations = true
 	all := s.history.limits[q.Limit]
 	if all == nil || q.Unit < 0 || q.Unit >= len(all) || len(all[q.Unit].slots) == 0 {
 		return r
@@ -47,9 +52,12 @@ func (s *Sampler) export(q request) (r reply) {
 		w := wireSlot{Start: origin + slot.start, Width: slot.width, Checks: slot.checks, Threshold: max(slot.threshold, least)}
 		kept = kept[:0]
 		for _, c := range slot.cells {
-			if c.Level+c.Rank >= w.Threshold {
+			if c.height() >= w.Threshold {
 				kept = append(kept, c)
 			}
+		}
+		if !q.Operations {
+			kept = forOlderNode(kept)
 		}
 		w.Cells, _ = binary.Append(nil, binary.LittleEndian, kept) // cannot fail for this type
 		r.Slots = append(r.Slots, w)
@@ -63,7 +71,7 @@ func (t *tier) thresholdFor(most int) (threshold uint8) {
 	total := 0
 	for _, s := range t.slots {
 		for _, c := range s.cells {
-			counts[c.Level+c.Rank]++
+			counts[c.height()]++
 		}
 		total += len(s.cells)
 	}

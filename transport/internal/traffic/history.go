@@ -32,23 +32,44 @@ const (
 	leastCells = 32
 )
 
-// A cell has the checks of one key and rank in one slot. Its fields are exported for package binary.
+// An operation is what the checks of a cell do with their tokens.
+type operation uint8
+
+const (
+	take operation = iota
+	charge
+	refund
+)
+
+// A tag has an operation above the five bits of a rank. So the tag of a take is its rank, as v0.4.0 sends and expects it.
+type tag uint8
+
+func tagOf(does operation, rank uint8) tag { return tag(does)<<5 | tag(rank) }
+
+func (t tag) operation() operation { return operation(t >> 5) }
+func (t tag) rank() uint8          { return uint8(t & 31) }
+
+// A cell has the checks of one key and tag in one slot. Its fields are exported for package binary.
 type cell struct {
 	ID          uint32 // with Level, it stands for the key
 	Checks      uint32
 	Tokens      float32
 	First, Last uint8 // times, in 255ths of the slot
-	Level, Rank uint8
+	Level       uint8
+	Tag         tag
 }
 
-// order returns a number of orderBits bits that equal keys and ranks have in common.
-func (c *cell) order() uint64 { return uint64(c.ID)<<11 | uint64(c.Level)<<5 | uint64(c.Rank) }
+// height returns the highest threshold that keeps the cell.
+func (c *cell) height() uint8 { return c.Level + c.Tag.rank() }
 
-const orderBits = 43
+// order returns a number of orderBits bits that equal keys and tags have in common. Ranks are even.
+func (c *cell) order() uint64 { return uint64(c.ID)<<12 | uint64(c.Level)<<6 | uint64(c.Tag>>1) }
+
+const orderBits = 44
 
 type slot struct {
 	start, width int64
-	checks       int64 // all, whether sampled or not
+	checks       int64 // all takes and charges, whether sampled or not
 	threshold    uint8
 	cells        []cell
 	compacted    int // how many cells the last compaction has left
@@ -56,10 +77,10 @@ type slot struct {
 
 func (s *slot) bytes() int64 { return slotBytes + cellBytes*int64(cap(s.cells)) }
 
-// compact applies the threshold, merges the cells of each key and rank, and frees spare memory.
+// compact applies the threshold, merges the cells of each key and tag, and frees spare memory.
 func (s *slot) compact() {
 	unsorted := len(s.cells) > s.compacted
-	all := slices.DeleteFunc(s.cells, func(c cell) bool { return c.Level+c.Rank < s.threshold })
+	all := slices.DeleteFunc(s.cells, func(c cell) bool { return c.height() < s.threshold })
 	if unsorted {
 		all = sortCells(all)
 	}
@@ -126,7 +147,7 @@ type batchCell struct {
 	first, last int64
 	checks      uint32
 	tokens      float32
-	rank        uint8
+	tag         tag
 }
 
 // A history is not safe for concurrent use.
@@ -170,8 +191,8 @@ func (t *tier) add(u *unit, b *batch, share int64) {
 	part := func(at int64) uint8 { return uint8(float64(max(at-s.start, 0))*scale + 0.5) }
 	for i := range b.cells {
 		c := &b.cells[i]
-		if level := levelOf(c.hash); level+c.rank >= s.threshold {
-			s.cells = append(s.cells, cell{uint32(c.hash >> 32), c.checks, c.tokens, part(c.first), part(c.last), level, c.rank})
+		if level := levelOf(c.hash); level+c.tag.rank() >= s.threshold {
+			s.cells = append(s.cells, cell{uint32(c.hash >> 32), c.checks, c.tokens, part(c.first), part(c.last), level, c.tag})
 		}
 	}
 	if raised || len(s.cells) > 2*s.compacted+1024 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 )
 
@@ -48,7 +49,7 @@ type lane struct {
 	limits map[string]*inflow
 	last   *inflow
 	cells  []laneCell
-	index  map[uint64]int32 // of cells, by hash and rank
+	index  map[uint64]int32 // of cells, by hash and tag
 	most   int              // cells
 	_      [64]byte         // keeps other lanes out of its cache lines
 }
@@ -59,13 +60,16 @@ type inflow struct {
 	seed        uint64
 	threshold   uint8
 	cells       int
-	checks      int64
+	checks      int64 // takes and charges
+	refunds     int64
 	first, last int64
 	to          *batch   // during drain
-	_           [56]byte // fills two cache lines, which no other lane writes to
+	_           [48]byte // fills two cache lines, which no other lane writes to
 }
 
-// A laneCell has the checks of one key and rank.
+func (in *inflow) empty() bool { return in.checks+in.refunds == 0 }
+
+// A laneCell has the checks of one key and tag.
 type laneCell struct {
 	of *inflow
 	batchCell
@@ -77,22 +81,33 @@ func newLane(r *ranks) *lane {
 
 // addFirst samples the leading checks that have the same limit, and returns how many they are. It needs the lock.
 func (l *lane) addFirst(checks []node.Check, answers []node.Answer, now int64) (n int) {
-	in, counted := l.inflow(answers[0].Limit), int64(0)
+	in := l.inflow(answers[0].Limit)
 	now = max(now, in.last) // another call may have read the clock later, and got the lock earlier
-	for ; n < len(answers) && answers[n].Limit == in.name; n++ {
-		if checks[n].Cost <= 0 || answers[n].Err != nil {
-			continue
-		}
-		counted++
-		hash := xxhash.Sum64String(answers[n].Key) ^ in.seed
-		if rank := l.ranks.count(hash, uint32(l.random.Uint64())); levelOf(hash)+rank >= in.threshold {
-			l.keep(in, hash, rank, checks[n].Cost, now)
-		}
-	}
-	if in.checks == 0 {
+	if in.empty() {
 		in.first = now
 	}
-	in.checks, in.last = in.checks+counted, now
+	in.last = now
+	for ; n < len(answers) && answers[n].Limit == in.name; n++ {
+		c, does := &checks[n], take
+		switch {
+		case answers[n].Err != nil:
+			continue
+		case c.Cost > 0:
+			in.checks++
+			if c.Charge {
+				does = charge
+			}
+		case c.Op() == bucket.OpRefund:
+			in.refunds++
+			does = refund
+		default:
+			continue
+		}
+		hash := xxhash.Sum64String(answers[n].Key) ^ in.seed
+		if rank := l.ranks.count(hash, uint32(l.random.Uint64())); levelOf(hash)+rank >= in.threshold {
+			l.keep(in, hash, tagOf(does, rank), max(c.Cost, -c.Cost), now)
+		}
+	}
 	return n
 }
 
@@ -107,16 +122,16 @@ func (l *lane) inflow(limit string) *inflow {
 	return l.last
 }
 
-func (l *lane) keep(in *inflow, hash uint64, rank uint8, cost, now int64) {
-	if at, known := l.index[hash^uint64(rank)]; known {
+func (l *lane) keep(in *inflow, hash uint64, t tag, cost, now int64) {
+	if at, known := l.index[hash^uint64(t)]; known {
 		c := &l.cells[at]
 		c.checks = c.checks + 1
 		c.tokens = c.tokens + float32(cost)
 		c.last = now
 		return
 	}
-	l.index[hash^uint64(rank)] = int32(len(l.cells))
-	l.cells, in.cells = append(l.cells, laneCell{in, batchCell{hash, now, now, 1, float32(cost), rank}}), in.cells+1
+	l.index[hash^uint64(t)] = int32(len(l.cells))
+	l.cells, in.cells = append(l.cells, laneCell{in, batchCell{hash, now, now, 1, float32(cost), t}}), in.cells+1
 	if len(l.cells) >= l.most {
 		l.thin()
 	}
@@ -135,7 +150,7 @@ func (l *lane) thin() {
 			}
 		}
 		l.cells = slices.DeleteFunc(l.cells, func(c laneCell) bool {
-			gone := levelOf(c.hash)+c.rank < c.of.threshold
+			gone := levelOf(c.hash)+c.tag.rank() < c.of.threshold
 			if gone {
 				c.of.cells--
 			}
@@ -144,7 +159,7 @@ func (l *lane) thin() {
 	}
 	clear(l.index)
 	for at, c := range l.cells {
-		l.index[c.hash^uint64(c.rank)] = int32(at)
+		l.index[c.hash^uint64(c.tag)] = int32(at)
 	}
 }
 
@@ -153,7 +168,7 @@ func (l *lane) drain(to map[string]*batch, lowestThreshold func(limit string) ui
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, in := range l.limits {
-		if in.checks == 0 {
+		if in.empty() {
 			delete(l.limits, name)
 			continue
 		}
@@ -172,6 +187,7 @@ func (l *lane) drain(to map[string]*batch, lowestThreshold func(limit string) ui
 		in.threshold = max(in.threshold, lowestThreshold(name))
 		in.cells = 0
 		in.checks = 0
+		in.refunds = 0
 		in.to = b
 	}
 	for i := range l.cells {

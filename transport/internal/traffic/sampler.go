@@ -1,6 +1,6 @@
 // Package traffic samples the checks of each limit, and predicts what other parameters would have denied.
 //
-//	node.Observer ── lane.go ── each second ──> history.go ──> survey ──> estimate.go ──> suggest.go
+//	node.Observer ── lane.go ── each second ──> history.go ──> survey ──> sample.go ──> arrivals.go ──> replay.go ──> estimate.go ──> suggest.go
 //
 // A load balancer spreads the checks of a key over all nodes, so all nodes have to watch the same keys. The hash of a key gives
 // it a level: one key in 2^n has at least level n. But a sample by hash alone is a poor one if a few keys send most requests,
@@ -85,7 +85,7 @@ func (s *Sampler) SetBytes(bytes int64) {
 
 func (s *Sampler) now() int64 { return time.Since(s.begin).Milliseconds() }
 
-// Answered samples the checks that have asked for tokens, both allowed and denied ones.
+// Answered samples takes and charges, both allowed and denied ones, and refunds.
 func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
 	l, now := s.nearby.Get().(*lane), s.now()
 	defer s.nearby.Put(l)

@@ -1,10 +1,12 @@
 package traffic
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/transport/internal/survey"
@@ -13,13 +15,18 @@ import (
 // A Suggestion is the response to GET /v1/limits/{name}/suggest.
 type Suggestion struct {
 	Limit    string           `json:"limit"`
-	Enough   bool             `json:"enough"`   // at least one unit has candidates
-	Complete bool             `json:"complete"` // all nodes have responded; otherwise peaks and denials are too low
+	Kind     Kind             `json:"kind"`
+	Enough   bool             `json:"enough"`   // at least one of Peaks has proposals
+	Complete bool             `json:"complete"` // nothing is missing; otherwise peaks and denials may be too low
 	Missing  []survey.Missing `json:"missing"`
-	Peaks    []Peaks          `json:"peaks"` // per second, minute and hour
+	Peaks    []Peaks          `json:"peaks"` // per second, minute and hour; their candidates are rates
+	// Period has the peaks and proposals of a quota or a window, if the sample covers its period.
+	Period  *Peaks   `json:"period,omitempty"`
+	Note    string   `json:"note,omitempty"`    // why nothing of the limit's kind is proposed
+	Caveats []string `json:"caveats,omitempty"` // sentences
 }
 
-// Peaks is the distribution of the most tokens that each key has asked for in any interval of one length.
+// Peaks is the distribution of the most tokens that each key has asked for in any interval of one length, less its refunds.
 type Peaks struct {
 	Per    string    `json:"per"`
 	From   time.Time `json:"from,omitzero"` // the sample reaches from then until now
@@ -47,104 +54,153 @@ type Bin struct {
 	Keys int64 `json:"keys"`
 }
 
-// A Candidate is a rate, and the shares from 0 to 1 that it would have denied.
-type Candidate struct {
-	Rate           string  `json:"rate"`
-	Burst          int64   `json:"burst"`
-	KeysDenied     float64 `json:"keys_denied"` // at least once
-	RequestsDenied float64 `json:"requests_denied"`
-	Own            bool    `json:"own,omitempty"` // the caller has named it
-
-	perMS float64 // tokens
-}
-
-// NewCandidate returns the caller's candidate, which gains so many tokens in each period. The rate is its text.
-func NewCandidate(rate string, tokens int64, per time.Duration, burst int64) *Candidate {
-	return &Candidate{Rate: rate, Burst: burst, Own: true, perMS: float64(tokens) / (float64(per) / float64(time.Millisecond))}
-}
-
-// unit returns the index of the unit whose sample suits the candidate best.
-func (c *Candidate) unit() int {
-	at := 0
-	for at+1 < len(units) && float64(c.Burst)/c.perMS >= float64(units[at+1].length)/2 {
-		at++
-	}
-	return at
-}
-
 // With less traffic than this, percentiles say little.
 const (
 	leastChecks = 1000
 	leastKeys   = 20
 )
 
+const refundCaveat = "Refunds are subtracted as in shadow mode, also those of checks that a candidate denies. " +
+	"Once enforced, it denies the same keys, but may deny more of their requests."
+
 // Suggest analyses the traffic of a limit on all nodes. Own is a further candidate, or nil. The error is that of ctx.
-func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Suggestion, error) {
+func (s *Sampler) Suggest(ctx context.Context, limit string, form Form, own *Candidate) (Suggestion, error) {
 	select {
 	case s.analysing <- struct{}{}:
 		defer func() { <-s.analysing }()
 	case <-ctx.Done():
 		return Suggestion{}, ctx.Err()
 	}
-	s.mu.Lock()
-	cells := int(s.history.budget/cellBytes) / len(s.cluster.Members())
-	s.mu.Unlock()
-	all := Suggestion{Limit: limit, Missing: []survey.Missing{}}
+	all := Suggestion{Limit: limit, Kind: form.kind, Missing: []survey.Missing{}}
+	var traffic *sample
+	var seen [len(units)]int64
 	for i := range units {
-		result := s.topic.Ask(ctx, request{limit, i, cells})
-		for _, m := range result.Missing {
-			if !slices.ContainsFunc(all.Missing, func(known survey.Missing) bool { return known.Node == m.Node }) {
-				all.Missing = append(all.Missing, m)
-			}
+		if traffic == nil || !traffic.whole { // otherwise the next tier has the same checks, with coarser times
+			traffic = s.collect(ctx, limit, i)
+			all.addDefects(traffic)
 		}
-		var extra []Candidate
-		if own != nil && own.unit() == i {
-			extra = append(extra, *own)
+		seen[i] = traffic.seen()
+		all.addUnit(traffic, i, own)
+		if form.hasPeriod() && unitFor(form.length) == i {
+			all.addPeriod(traffic, &form)
 		}
-		p := analyse(&units[i], &result, extra)
-		all.Peaks, all.Enough = append(all.Peaks, p), all.Enough || p.Note == ""
+	}
+	if own != nil {
+		all.judgeOwn(own, seen[:])
+	}
+	switch {
+	case form.kind == Concurrent:
+		all.Note = "since the sample does not show how long slots are held"
+	case form.kind == Rate && !all.Enough:
+		all.Note = all.Peaks[len(units)-1].Note
 	}
 	all.Complete = len(all.Missing) == 0
 	return all, ctx.Err()
 }
 
-func analyse(u *unit, result *survey.Result[reply], own []Candidate) Peaks {
-	var replies []reply
-	for _, node := range result.Replies {
-		replies = append(replies, node.Reply)
+// addDefects adds what readers have to know of a sample, unless an earlier one has had it too.
+func (all *Suggestion) addDefects(s *sample) {
+	for _, m := range s.missing {
+		if !slices.ContainsFunc(all.Missing, func(known survey.Missing) bool { return known.Node == m.Node }) {
+			all.Missing = append(all.Missing, m)
+		}
 	}
-	// A node that has left took its part of each key's checks along.
-	from, since := time.Now().UnixMilli()-retention, "in the last 24 hours"
-	if n := len(result.Departed); n > 0 && result.Departed[n-1].At.UnixMilli() > from {
-		from, since = result.Departed[n-1].At.UnixMilli(), "since "+result.Departed[n-1].Node+" left or restarted"
+	if s.refunds {
+		all.addCaveat(refundCaveat)
 	}
-	s := merge(replies, from)
-	d := s.distribution(u.length)
+	for _, node := range s.older {
+		all.addCaveat(olderNodeCaveat(node))
+	}
+}
+
+func (all *Suggestion) addCaveat(text string) {
+	if !slices.Contains(all.Caveats, text) {
+		all.Caveats = append(all.Caveats, text)
+	}
+}
+
+// addUnit adds the peaks for one of the units, with the rates that suit it.
+func (all *Suggestion) addUnit(s *sample, unit int, own *Candidate) {
+	u := &units[unit]
+	p := s.peaks(u.name, &windowMeter{length: u.length})
+	switch {
+	case all.Kind != Rate:
+		p.Note = "a rate does not suit this kind of limit"
+	case p.Note != "":
+	case s.seen() < u.length:
+		p.Note = fmt.Sprintf("too little traffic: less than one %s has been sampled", u.name)
+	default:
+		all.Enough = true
+		for _, n := range p.roundNumbers() {
+			p.Candidates = append(p.Candidates, rateCandidate(fmt.Sprintf("%d/%s", n, u.symbol), n, float64(u.length), n))
+		}
+	}
+	if own != nil && unitFor(own.fill) == unit && s.checks > 0 {
+		p.Candidates = append(p.Candidates, *own)
+	}
+	s.predict(p.Candidates)
+	all.Peaks = append(all.Peaks, p)
+}
+
+// addPeriod adds the proposals for a quota or a window, or the reason why there are none.
+func (all *Suggestion) addPeriod(s *sample, form *Form) {
+	if all.Note = tooShort(s.seen(), form.length); all.Note != "" {
+		return
+	}
+	m := form.meter(s)
+	p := s.peaks(form.period, m)
+	if p.Note == "" {
+		p.Candidates, p.Note = form.candidates(p.roundNumbers(), m)
+	}
+	s.predict(p.Candidates)
+	all.Period, all.Note = &p, p.Note
+}
+
+// judgeOwn marks the caller's candidate if the sample is too short for it. Seen has the milliseconds that each unit covers.
+func (all *Suggestion) judgeOwn(own *Candidate, seen []int64) {
+	unit := unitFor(own.fill)
+	if listed := all.Peaks[unit].Candidates; len(listed) > 0 {
+		listed[len(listed)-1].Unrated = cmp.Or(tooShort(slices.Max(seen), own.period), tooShort(seen[unit], own.fill))
+	}
+}
+
+// tooShort returns why a sample says nothing about a limit that takes so long to refill, or "". Both times are in milliseconds.
+func tooShort(seen, needed int64) string {
+	switch {
+	case needed > retention:
+		return "since it takes more than a day to refill, and the sample covers at most a day"
+	case needed > seen:
+		return fmt.Sprintf("since it takes %s to refill, and the sample covers only %s", durationText(needed), durationText(seen))
+	}
+	return ""
+}
+
+// durationText writes milliseconds as 1m18s or 24h.
+func durationText(ms int64) string {
+	text := (time.Duration(ms) * time.Millisecond).String()
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(text)
+}
+
+// peaks returns the distribution of the keys' highest usage on a meter. It has a note if the traffic is too little for proposals.
+func (s *sample) peaks(per string, m meter) Peaks {
+	d := s.distribution(m)
 	p := Peaks{
-		Per: u.name, Checks: s.checks, Keys: int64(math.Round(d.keys)), SampledKeys: d.sampled, Exact: s.exact,
+		Per: per, Checks: s.checks, Keys: int64(math.Round(d.keys)), SampledKeys: d.sampled, Exact: s.exact,
 		P50: d.percentile(0.5), P90: d.percentile(0.9), P99: d.percentile(0.99), P999: d.percentile(0.999), Candidates: []Candidate{},
 	}
 	if len(d.steps) > 0 && s.checks > 0 {
 		p.From, p.Max = time.UnixMilli(s.from).UTC(), d.steps[len(d.steps)-1].peak
 	}
 	p.Histogram = d.histogram(p.Max)
-	switch {
-	case s.checks < leastChecks || d.sampled < leastKeys:
-		p.Note = fmt.Sprintf("too little traffic %s: expected at least %d checks by %d keys, and found %d by %d", since, leastChecks, leastKeys, s.checks, d.sampled)
-	case u != &units[0] && time.Now().UnixMilli()-s.from < u.length:
-		p.Note = fmt.Sprintf("too little traffic: less than one %s has been sampled", u.name)
-	default:
-		p.Candidates = propose(u, &p)
+	if s.checks < leastChecks || d.sampled < leastKeys {
+		p.Note = fmt.Sprintf("too little traffic in the last 24 hours: expected at least %d checks by %d keys, and found %d by %d",
+			leastChecks, leastKeys, s.checks, d.sampled)
 	}
-	if s.checks > 0 {
-		p.Candidates = append(p.Candidates, own...)
-	}
-	s.predict(p.Candidates)
 	return p
 }
 
-// propose returns rates with round numbers around the upper percentiles.
-func propose(u *unit, p *Peaks) (all []Candidate) {
+// roundNumbers returns ascending ones around the upper percentiles.
+func (p *Peaks) roundNumbers() []int64 {
 	numbers := []int64{p.P90, p.P99, p.P999, p.Max}
 	for i := range numbers {
 		numbers[i] = roundUp(numbers[i], 10, 15, 20, 30, 40, 50, 60, 80)
@@ -153,10 +209,7 @@ func propose(u *unit, p *Peaks) (all []Candidate) {
 	if len(numbers) < 3 && roundUp(p.P50, 10, 20, 50) < numbers[0] {
 		numbers = slices.Insert(numbers, 0, roundUp(p.P50, 10, 20, 50))
 	}
-	for _, n := range numbers {
-		all = append(all, Candidate{Rate: fmt.Sprintf("%d/%s", n, u.symbol), Burst: n, perMS: float64(n) / float64(u.length)})
-	}
-	return all
+	return numbers
 }
 
 // roundUp returns the lowest number from n on that is a tenth of one of the steps times a power of ten. The steps ascend from 10.

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
@@ -82,7 +83,7 @@ func (c *cluster) send(r *rand.Rand, steps int, step time.Duration, each int, ke
 }
 
 func (c *cluster) suggest(limit string, own *Candidate) Suggestion {
-	s, err := c.nodes[0].Suggest(c.t.Context(), limit, own)
+	s, err := c.nodes[0].Suggest(c.t.Context(), limit, FormOf(bucket.Limit{}), own)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -235,20 +236,33 @@ func TestLittleTrafficIsExact(t *testing.T) {
 }
 
 func TestMissingNodes(t *testing.T) {
-	r := testseed.Rand(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, MaxBytes, MaxBytes, MaxBytes)
-		c.send(r, 100, 10*time.Millisecond, 30, zipf(r, 1.1, 1))
+		for i := range 3000 {
+			check(c.nodes[i%3], "api", i%100, 1)
+		}
 		c.stalled[3] = true
 		if s := c.suggest("api", nil); s.Complete || len(s.Missing) != 1 || s.Missing[0].Node != "node-2" {
 			t.Errorf("with a stalled node: %+v", s)
 		}
 		time.Sleep(3 * time.Second)
 		c.setMembers(2)
-		for _, p := range c.suggest("api", nil).Peaks {
-			if p.Checks+p.Keys > 0 || !strings.Contains(p.Note, "since node-2 left") {
-				t.Errorf("two thirds of each key's checks count as its traffic: %+v", p)
+		s := c.suggest("api", nil)
+		if s.Complete || len(s.Missing) != 1 || s.Missing[0].Node != "node-2" || !strings.Contains(s.Missing[0].Why, "left or restarted") {
+			t.Errorf("two thirds of each key's checks count as its traffic: %+v", s)
+		}
+		for _, p := range s.Peaks {
+			if p.Checks != 2000 {
+				t.Errorf("%d checks per %s, expected those of the other nodes", p.Checks, p.Per)
 			}
+		}
+		// Once the time before the departure matters little, the rest is a complete sample.
+		time.Sleep(10 * time.Minute)
+		for i := range 20_000 {
+			check(c.nodes[i%2], "api", i%100, 1)
+		}
+		if s := c.suggest("api", nil); s.Peaks[0].Checks != 20_000 || !s.Complete {
+			t.Errorf("with ten times the traffic after the departure: %+v", s)
 		}
 	})
 }
@@ -279,7 +293,7 @@ func TestMemoryIsBounded(t *testing.T) {
 					check(c.nodes[0], limit(0), i, 1)
 					time.Sleep(time.Second / 10)
 				}
-				if slots := c.nodes[0].export(request{limit(0), 0, 1 << 20}).Slots; slots[len(slots)-1].Threshold > 0 {
+				if slots := c.nodes[0].export(request{Limit: limit(0), Cells: 1 << 20}).Slots; slots[len(slots)-1].Threshold > 0 {
 					t.Errorf("the threshold is %d two minutes after the flood", slots[len(slots)-1].Threshold)
 				}
 			})

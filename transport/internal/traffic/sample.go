@@ -1,0 +1,172 @@
+package traffic
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+// This file joins one tier of all nodes, and finds out what it lacks. Times are Unix milliseconds.
+
+// A span is a cell with absolute times.
+type span struct {
+	first  int64
+	id     uint32
+	length uint32
+	checks uint32
+	tokens float32
+	level  uint8
+	need   uint8
+	does   operation
+}
+
+// A sample has the cells of all nodes for one limit and unit.
+type sample struct {
+	spans   []span // those of a key together
+	slot    int64  // of its unit
+	from    int64  // of the first slot
+	watched int64  // since then, the limit has had checks and the nodes have kept them; at most from
+	until   int64
+	checks  int64 // all takes and charges, whether sampled or not
+	refunds bool  // it has some
+	exact   bool  // no key was left out
+	whole   bool  // nor any time
+	missing []survey.Missing
+	older   []string // nodes that sample no refunds
+}
+
+// collect returns the sample of a limit for one of the units.
+func (s *Sampler) collect(ctx context.Context, limit string, unit int) *sample {
+	s.mu.Lock()
+	cells := int(s.history.budget/cellBytes) / len(s.cluster.Members())
+	s.mu.Unlock()
+	result := s.topic.Ask(ctx, request{Limit: limit, Unit: unit, Cells: cells, Operations: true})
+	all := &sample{slot: units[unit].slot, until: time.Now().UnixMilli(), exact: true, missing: result.Missing}
+	var slots []wireSlot
+	var begins int64 // since then, all nodes have their checks
+	for _, node := range result.Replies {
+		slots = append(slots, node.Reply.Slots...)
+		begins = max(begins, node.Reply.Begins)
+		if !node.Reply.Operations {
+			all.older = append(all.older, node.Node)
+		}
+	}
+	from := afterDepartures(result.Departed, slots, max(begins, all.until-retention))
+	all.merge(slots, from)
+	hadEarlier := begins > 0 || slices.ContainsFunc(slots, func(w wireSlot) bool { return w.Start < from })
+	all.watched = cmp.Or(all.from, all.until)
+	if hadEarlier {
+		all.watched = from
+	}
+	all.whole = all.exact && !hadEarlier
+	all.addDepartures(result.Departed, from)
+	return all
+}
+
+// afterDepartures returns the time at which a sample should begin, from a time on. A node that has left took its part of each key's
+// checks along. If at most a tenth of the checks precede that, as some time after a deployment, the rest makes a complete sample.
+func afterDepartures(departed []survey.Departure, slots []wireSlot, from int64) int64 {
+	checksAfter := func(at int64) (checks int64) {
+		for i := range slots {
+			if slots[i].Start >= at {
+				checks += slots[i].Checks
+			}
+		}
+		return checks
+	}
+	all := checksAfter(from)
+	for _, d := range slices.Backward(departed) {
+		at := d.At.UnixMilli()
+		losesLittle := all > 0 && checksAfter(at) >= all-all/10
+		if at > from && losesLittle {
+			return at
+		}
+	}
+	return from
+}
+
+// addDepartures lists the nodes that have left since a time as missing, the latest first.
+func (s *sample) addDepartures(departed []survey.Departure, from int64) {
+	for _, d := range slices.Backward(departed) {
+		if d.At.UnixMilli() > from {
+			why := "it left or restarted at " + d.At.UTC().Format(time.RFC3339) + ", and the checks that it had until then are lost"
+			s.missing = append(s.missing, survey.Missing{Node: d.Node, Why: why})
+		}
+	}
+}
+
+// seen returns how many milliseconds the sample covers, rounded up to seconds.
+func (s *sample) seen() int64 { return max(s.until-s.watched+999, 1000) / 1000 * 1000 }
+
+// merge takes the checks of all slots from a time on.
+func (s *sample) merge(slots []wireSlot, from int64) {
+	size := 0
+	for i := range slots {
+		size += len(slots[i].Cells) / cellBytes
+	}
+	s.spans = make([]span, 0, size)
+	for i := range slots {
+		if w := &slots[i]; w.Start+w.Width > from {
+			s.add(w, from)
+		}
+	}
+	slices.SortFunc(s.spans, func(a, b span) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.level, b.level)) })
+}
+
+// add takes the checks of a slot from a time on. Within a cell, it takes them to be spread evenly.
+func (s *sample) add(w *wireSlot, from int64) {
+	var sampled, kept float64 // takes and charges
+	for _, c := range w.cells() {
+		first, last := w.Start+int64(c.First)*w.Width/255, w.Start+int64(max(c.Last, c.First))*w.Width/255
+		checks, does := float64(c.Checks), c.Tag.operation()
+		if does != refund {
+			sampled += checks
+		}
+		if last < from {
+			continue
+		}
+		if first < from {
+			checks, first = math.Ceil(checks*float64(last-from+1)/float64(last-first+1)), from
+		}
+		if does == refund {
+			s.refunds = true
+		} else {
+			kept += checks
+		}
+		s.spans = append(s.spans, span{
+			first: first, length: uint32(last - first), id: c.ID, level: c.Level, does: does,
+			checks: uint32(checks), tokens: c.Tokens * float32(checks/float64(c.Checks)), need: w.Threshold - min(c.Tag.rank(), w.Threshold),
+		})
+	}
+	checks, start := w.Checks, max(w.Start, from)
+	if w.Start < from {
+		checks = int64(float64(checks) * kept / max(sampled, 1))
+	}
+	s.exact = s.exact && w.Threshold == 0
+	if checks > 0 {
+		s.from = min(cmp.Or(s.from, start), start)
+		s.checks = s.checks + checks
+		s.exact = s.exact && w.Start >= from
+	}
+}
+
+// keys yields the spans of one key after another.
+func (s *sample) keys() iter.Seq[[]span] {
+	return func(yield func([]span) bool) {
+		for rest := s.spans; len(rest) > 0; {
+			n := 1
+			for n < len(rest) && rest[n].id == rest[0].id && rest[n].level == rest[0].level {
+				n++
+			}
+			if !yield(rest[:n]) {
+				return
+			}
+			rest = rest[n:]
+		}
+	}
+}
