@@ -1,15 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
@@ -20,9 +21,12 @@ func newLimitsSuggest() *cobra.Command {
 		Long: `Propose numbers for a limit from the checks that it has had, allowed or not.
 
 For a second, a minute and an hour, show the distribution of each key's peak:
-the most tokens that it asked for in any such interval. For a few candidate
-rates, show the share of keys and of requests that they would have denied.
---rate and --burst add your own candidate.
+the most tokens that it asked for in any such interval, less refunds. For a few
+candidates of the limit's kind, show the share of keys and of requests that they
+would have denied. --rate and --burst add your own candidate.
+
+Nothing is predicted for a concurrency limit, or for a period that is longer
+than the sample, which covers up to a day. Try those in shadow mode.
 
 To measure before you limit anything, define the limit with --unlimited.`,
 		Example: `  tokenring limits suggest api
@@ -39,10 +43,14 @@ To measure before you limit anything, define the limit with --unlimited.`,
 // A suggestion is the response to GET /v1/limits/{name}/suggest.
 type suggestion struct {
 	Limit    string
+	Kind     string // "" from v0.4.0
 	Enough   bool
 	Complete bool
 	Missing  []admin.Missing
 	Peaks    []peaks
+	Period   *peaks
+	Note     string
+	Caveats  []string
 }
 
 type peaks struct {
@@ -57,11 +65,12 @@ type peaks struct {
 }
 
 type candidate struct {
-	Rate           string
-	Burst          int
-	KeysDenied     float64 `json:"keys_denied"`
-	RequestsDenied float64 `json:"requests_denied"`
-	Own            bool
+	Rate, Quota, Window string
+	Burst               int
+	KeysDenied          float64 `json:"keys_denied"`
+	RequestsDenied      float64 `json:"requests_denied"`
+	Own                 bool
+	Unrated             string
 }
 
 func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
@@ -83,58 +92,125 @@ func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
 	} else if err != nil {
 		return err
 	}
-	if err := show(c, p.format, answer, s.describe(p)); err != nil || s.Complete {
+	if s.Kind == "" {
+		s.fromOlderNode(p)
+	}
+	text := s.describe()
+	example := s.example()
+	if hasTrial := example != nil || s.Kind != "rate"; hasTrial && p.format != formatJSON {
+		advice, err := p.trialAdvice(c, args[0], example)
+		if err != nil {
+			return err
+		}
+		text += advice
+	}
+	if err := show(c, p.format, answer, text); err != nil || s.Complete {
 		return err
 	}
 	for _, m := range s.Missing {
-		warn(c, "the figures are too low, since traffic is missing because of %s: %s", m.Node, printable(m.Why))
+		warn(c, "the figures may be too low, since traffic is missing because of %s: %s", m.Node, printable(m.Why))
 	}
 	return &exitError{code: exitIncomplete}
 }
 
-func (s *suggestion) describe(p *adminPort) string {
-	distribution, candidates := newTable("PEAK PER", "P50", "P90", "P99", "P99.9", "MAX", "KEYS", "CHECKS", "OVER"), newTable("RATE", "BURST", "KEYS DENIED", "REQUESTS DENIED")
-	var notes []string
-	var example *candidate
-	for _, unit := range s.Peaks {
-		if unit.Checks > 0 {
-			distribution.row(unit.Per, unit.P50, unit.P90, unit.P99, unit.P999, unit.Max, unit.Keys, unit.Checks, roughly(time.Since(unit.From)))
-		}
-		for i, c := range unit.Candidates {
-			candidates.row(printable(c.Rate)+map[bool]string{true: " (yours)"}[c.Own], c.Burst, percentage(c.KeysDenied), percentage(c.RequestsDenied))
-			if example == nil || !example.Own && (c.Own || example.KeysDenied > 0.01) {
-				example = &unit.Candidates[i]
-			}
-		}
-		if unit.Note != "" && s.Enough {
-			notes = append(notes, fmt.Sprintf("No candidates per %s, %s.", unit.Per, unit.Note))
-		}
-		if !unit.Exact {
-			notes = append(notes, fmt.Sprintf("Figures per %s are estimated from a sample of %d keys.", unit.Per, unit.SampledKeys))
-		}
+// allPeaks returns those of the units, and those of the limit's own period. The latter replace the unit of the same length.
+func (s *suggestion) allPeaks() []peaks {
+	if s.Period == nil {
+		return s.Peaks
 	}
-	text := ""
-	if len(distribution.rows) > 1 {
-		text = "The most tokens that each key of " + s.Limit + " asked for:\n" + distribution.String() + "\n"
+	all, own := slices.Clone(s.Peaks), *s.Period
+	same := slices.IndexFunc(all, func(p peaks) bool { return p.Per == own.Per })
+	if same < 0 {
+		return append(all, own)
 	}
-	if example != nil {
-		text += "What candidates would have denied, if they applied to every key:\n" + candidates.String() + "\n"
-	}
-	if !s.Enough {
-		notes = append(notes, fmt.Sprintf("No numbers are proposed for %s, %s.", s.Limit, s.Peaks[len(s.Peaks)-1].Note))
-	} else {
-		notes = append(notes, "To try one, name a second limit in shadow mode in your checks, such as:\n  "+
-			p.command(fmt.Sprintf("limits set %s --rate %s --burst %d --shadow", trialName(s.Limit), shellWord(example.Rate), example.Burst)))
-	}
-	return text + strings.Join(notes, "\n") + "\n"
+	own.Candidates = slices.Concat(own.Candidates, all[same].Candidates)
+	all[same] = own
+	return all
 }
 
-// trialName returns the name of a limit for trying a candidate. Shadow mode on the limit itself would lift it.
-func trialName(limit string) string {
-	if name := strings.TrimSuffix(limit, "-trial") + "-trial"; limits.ValidName(name) {
-		return name
+func (s *suggestion) candidates() (all []candidate) {
+	for _, p := range s.allPeaks() {
+		all = append(all, p.Candidates...)
 	}
-	return "trial"
+	return all
+}
+
+// example returns the candidate to try: the user's, or else the first that denies at most 1% of the keys. It may be nil.
+func (s *suggestion) example() *candidate {
+	all := s.candidates()
+	if len(all) == 0 {
+		return nil
+	}
+	if own := slices.IndexFunc(all, func(c candidate) bool { return c.Own }); own >= 0 {
+		return &all[own]
+	}
+	if mild := slices.IndexFunc(all, func(c candidate) bool { return c.KeysDenied <= 0.01 }); mild >= 0 {
+		return &all[mild]
+	}
+	return &all[len(all)-1]
+}
+
+func (s *suggestion) describe() string {
+	text := s.distribution()
+	rates, others := newTable("RATE", "BURST", "KEYS DENIED", "REQUESTS DENIED"), newTable(strings.ToUpper(s.Kind), "KEYS DENIED", "REQUESTS DENIED")
+	for _, c := range s.candidates() {
+		keys, requests := percentage(c.KeysDenied), percentage(c.RequestsDenied)
+		switch {
+		case c.Unrated != "":
+		case c.Rate == "":
+			others.row(printable(cmp.Or(c.Quota, c.Window)), keys, requests)
+		case c.Own:
+			rates.row(printable(c.Rate)+" (yours)", c.Burst, keys, requests)
+		default:
+			rates.row(printable(c.Rate), c.Burst, keys, requests)
+		}
+	}
+	heading := "What candidates would have denied, if they applied to every key:\n"
+	for _, t := range []*table{others, rates} {
+		if len(t.rows) > 1 {
+			text += heading + t.String() + "\n"
+			heading = ""
+		}
+	}
+	for _, note := range s.notes() {
+		text += printable(note) + "\n"
+	}
+	return text
+}
+
+func (s *suggestion) distribution() string {
+	t := newTable("PEAK PER", "P50", "P90", "P99", "P99.9", "MAX", "KEYS", "CHECKS", "OVER")
+	for _, p := range s.allPeaks() {
+		if p.Checks > 0 {
+			t.row(p.Per, p.P50, p.P90, p.P99, p.P999, p.Max, p.Keys, p.Checks, roughly(time.Since(p.From)))
+		}
+	}
+	if len(t.rows) == 1 {
+		return ""
+	}
+	return "The most tokens that each key of " + s.Limit + " asked for:\n" + t.String() + "\n"
+}
+
+// notes returns sentences about what the figures lack.
+func (s *suggestion) notes() (all []string) {
+	for _, p := range s.allPeaks() {
+		if p.Note != "" && s.Enough {
+			all = append(all, fmt.Sprintf("No candidates per %s, %s.", p.Per, p.Note))
+		}
+		if !p.Exact {
+			all = append(all, fmt.Sprintf("Figures per %s are estimated from a sample of %d keys.", p.Per, p.SampledKeys))
+		}
+	}
+	all = append(all, s.Caveats...)
+	if s.Note != "" {
+		all = append(all, fmt.Sprintf("No numbers are proposed for %s, %s.", s.Limit, s.Note))
+	}
+	for _, c := range s.candidates() {
+		if c.Unrated != "" {
+			all = append(all, fmt.Sprintf("Nothing is predicted for %s, %s.", c.Rate, c.Unrated))
+		}
+	}
+	return all
 }
 
 func percentage(share float64) string {

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/admin"
+)
+
+// This file says how to try numbers beside a limit. Shadow mode on the limit itself would lift it.
+
+// trialAdvice returns the text for a candidate, or with nil for numbers that the user has to choose.
+func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *candidate) (string, error) {
+	if strings.HasPrefix(name, "envoy:") {
+		return "To try a number, add an Envoy rule with shadow_mode: true.\n", nil
+	}
+	original, err := p.definition(c, name)
+	if err != nil {
+		return "", err
+	}
+	if original == nil { // such as inline
+		original = &admin.Limit{Name: name}
+	}
+	trial := trialOf(original, example)
+	if trial.Name, err = p.trialName(c, name, trial); err != nil {
+		return "", err
+	}
+	advice := "To try one, name a second limit in shadow mode in your checks, such as:\n  "
+	if example == nil {
+		advice = "To try a number, put it in place of the present one in this command, and name both limits in your checks:\n  "
+	}
+	advice += p.command(setCommand(trial)) + "\n"
+	if example == nil && original.Quota != "" {
+		advice += "To see what each key has used of its quota:\n  " + p.command("usage "+name) + "\n"
+	}
+	return advice, nil
+}
+
+// trialOf returns a limit in shadow mode, without a name, that counts and shows the same keys as the original. It has the
+// parameters of the example, or with nil those of the original.
+func trialOf(original *admin.Limit, example *candidate) *admin.Limit {
+	trial := &admin.Limit{Terms: original.Terms, Identify: original.Identify, Secret: original.Secret, Shadow: true}
+	switch {
+	case example == nil:
+	case example.Quota != "":
+		trial.Quota = example.Quota
+	case example.Window != "":
+		trial.Window = example.Window
+	default:
+		trial.Terms = admin.Terms{Rate: example.Rate, Burst: new(int64(example.Burst))}
+	}
+	return trial
+}
+
+// trialName returns a name that is free, or that an earlier trial has. Any other limit would be changed by the command.
+func (p *adminPort) trialName(c *cobra.Command, original string, trial *admin.Limit) (string, error) {
+	for n := 1; ; n++ {
+		name := numberedTrial(original, n)
+		existing, err := p.definition(c, name)
+		if err != nil || existing == nil || replaces(trial, existing) {
+			return name, err
+		}
+	}
+}
+
+func numberedTrial(original string, n int) string {
+	suffix := "trial"
+	if n > 1 {
+		suffix = fmt.Sprint("trial-", n)
+	}
+	if name := strings.TrimSuffix(original, "-trial") + "-" + suffix; limits.ValidName(name) {
+		return name
+	}
+	return suffix
+}
+
+// replaces reports whether the command for a trial turns an existing limit into exactly that, and changes only its numbers.
+func replaces(trial, existing *admin.Limit) bool {
+	sameKeys := existing.Identify == trial.Identify && existing.Secret == trial.Secret
+	return existing.Shadow && sameKeys && slices.Equal(givenFields(existing), givenFields(trial))
+}
+
+func givenFields(l *admin.Limit) (all []*limits.Field) {
+	spec := specOf(l)
+	for f := range limits.Fields(limits.InLimit) {
+		if f.Of(&spec).Given() {
+			all = append(all, f)
+		}
+	}
+	return all
+}
+
+// setCommand returns the arguments that define a limit, quoted for a shell.
+func setCommand(l *admin.Limit) string {
+	spec, words := specOf(l), []string{"limits", "set", l.Name}
+	for _, f := range givenFields(l) {
+		words = append(words, "--"+f.Flag())
+		if value := f.Of(&spec); value.Switch == nil {
+			words = append(words, shellWord(value.String()))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// definition returns a limit without its overrides, of which it may have a million. It is nil if the limit is not defined.
+func (p *adminPort) definition(c *cobra.Command, name string) (*admin.Limit, error) {
+	var l admin.Limit
+	_, err := p.read(c.Context(), http.MethodGet, limitsPath+"/"+name+"?most=0", nil, &l, func() bool { return l.Name != "" })
+	if refusedWith(err, "unknown_limit") {
+		return nil, nil
+	}
+	return &l, err
+}
