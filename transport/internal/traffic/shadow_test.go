@@ -201,6 +201,9 @@ func TestProposalsHaveTheKindOfTheLimit(t *testing.T) {
 		t.Run(test.fields, func(t *testing.T) {
 			r := testseed.Rand(t)
 			w := randomCalls(r, 100, 2, test.over, 3, refundAfter(time.Second, 1))
+			for at := time.Duration(0); at < test.over; at += 10 * time.Second { // a key far above the others, so that there is a choice
+				w = append(w, call{at: at + time.Second, key: -1, cost: 2})
+			}
 			var s Suggestion
 			synctest.Test(t, func(t *testing.T) { s = newCluster(t, MaxBytes, MaxBytes).suggestFor(r, w, test.fields, nil) })
 			expectNoRates(t, s)
