@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
@@ -25,21 +26,26 @@ type appliedRule struct {
 	PlanFrom   string `json:"plan_from"`
 }
 
+// summary returns the parameters and the options that decide a check.
+func (r *appliedRule) summary() string {
+	text := r.Parameters
+	if r.Lockout != "" {
+		text += ", lockout " + r.Lockout
+	}
+	if r.Shadow {
+		text += ", in shadow mode"
+	}
+	return text
+}
+
 // explain returns the lines about the rule of a key, which may be nil.
 func (r *appliedRule) explain(k *keyState) string {
 	if r == nil {
 		return ""
 	}
-	rule := r.Parameters
-	if r.Lockout != "" {
-		rule += ", lockout " + r.Lockout
-	}
-	if r.Shadow {
-		rule += ", in shadow mode"
-	}
 	text := "\n"
 	line := func(name, value string) { text += fmt.Sprintf("%-9s %s\n", name+":", value) }
-	line("rule", rule)
+	line("rule", r.summary())
 	line("limit", k.Limit+", "+originOf(&r.Limit))
 	if o := r.Override; o != nil {
 		until := ""
@@ -142,13 +148,4 @@ func foldDenials(events []event) (all []event) {
 	return all
 }
 
-// shellWord quotes a text for a command line that people copy.
-func shellWord(s string) string {
-	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789:._/@-") == "" {
-		return s
-	}
-	if printable(s) != s {
-		return "KEY"
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+var shellWord = input.ShellWord
