@@ -30,6 +30,7 @@ func newKey() *cobra.Command {
 type keyTarget struct {
 	limit, key string
 	all        bool // every key; only some commands have the flag
+	allLimits  bool // only key show has the flag
 }
 
 // path returns the path and the query of a request about the target. The suffix follows the name of the limit.
@@ -49,6 +50,10 @@ func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Comm
 	c.Args = func(c *cobra.Command, args []string) (err error) {
 		named := c.Flags().Changed("limit")
 		switch {
+		case t.allLimits && !named && len(args) == 1:
+			t.key = args[0]
+		case t.allLimits:
+			err = fmt.Errorf("--all-limits takes one key and no limit: expected %s --all-limits KEY", c.CommandPath())
 		case t.all && named && len(args) == 0:
 			t.limit = string(flag)
 		case t.all && !named && len(args) == 1:
@@ -81,12 +86,20 @@ func newKeyShow() *cobra.Command {
 		Long: `Show what a key has left, without consuming anything. Also show which rule,
 plan, grant or ban applies and where it came from, and the key's recent denials,
 lockouts and thresholds. A quota remembers the plan and the billing day of each
-key. For other limits, name the plan.`,
+key. For other limits, name the plan.
+
+With --all-limits, say whether the key is allowed and which command changes
+that, and show it under every limit where it has usage, an override, a grant, a
+ban or a lock. The command fails if its usage in a limit is unknown.`,
 		Example: `  tokenring key show api user:123
+  tokenring key show --all-limits user:123
   tokenring key show user:123 --limit api
   tokenring key show api acme --plan pro --anchor-day 17
   tokenring key show default 203.0.113.7 -o json`,
 	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error {
+		if t.allLimits {
+			return p.showInAllLimits(c, t.key, &who)
+		}
 		a, answer, err := p.askKey(c, http.MethodGet, &t, "", &who)
 		if err != nil {
 			return err
@@ -102,6 +115,7 @@ key. For other limits, name the plan.`,
 		}
 		return show(c, p.format, answer, text)
 	})
+	c.Flags().BoolVar(&t.allLimits, "all-limits", false, "show KEY under every limit, in place of LIMIT")
 	who.addFlags(c)
 	return c
 }
@@ -114,7 +128,7 @@ func (p *adminPort) askKey(c *cobra.Command, method string, t *keyTarget, suffix
 	}
 	answer, err = p.read(c.Context(), method, path+who.query(), nil, &a, func() bool { return a.valid() })
 	if refusedWith(err, "unavailable") || err == nil && a.Degraded {
-		return a, nil, p.unreachable(c.Context())
+		return a, nil, p.unreachable(c.Context(), method != http.MethodGet)
 	} else if err != nil {
 		return a, nil, p.explainOldRoute(err)
 	}
@@ -189,12 +203,15 @@ type keyState struct {
 	AnchorDay   int          `json:"anchor_day"`
 	PlanUnknown bool         `json:"plan_unknown"`
 	Rule        *appliedRule `json:"rule"` // nil from an older node, and for a rule for Envoy
+	Verdict     *keyVerdict  `json:"verdict"`
 	restored
 }
 
 // describe says what the key has left, or for how long it is locked out.
 func (k *keyState) describe(withUsed bool, now time.Time) string {
 	switch {
+	case k.Degraded:
+		return "its usage is unknown"
 	case k.LockedFor > 0: // the response has no tokens, even if the bucket has refilled
 		text := "locked out, unlocks " + when(k.LockedFor, now)
 		if k.Used != nil {
@@ -213,8 +230,8 @@ func (k *keyState) describe(withUsed bool, now time.Time) string {
 }
 
 // unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its
-// buckets in Redis.
-func (p *adminPort) unreachable(ctx context.Context) error {
+// buckets in Redis. Changes says that the request was more than a peek.
+func (p *adminPort) unreachable(ctx context.Context, changes bool) error {
 	var ring admin.RingView
 	_, err := p.read(ctx, http.MethodGet, "/v1/ring", nil, &ring, func() bool { return ring.Partitions != nil })
 	if err == nil && len(ring.Partitions) == 0 {
@@ -223,5 +240,9 @@ func (p *adminPort) unreachable(ctx context.Context) error {
 	if err == nil && ring.BelowMinNodes {
 		return fmt.Errorf("%s reaches fewer members than --min-nodes, so no node here decides for this key: see %s", ring.Node, p.command("members"))
 	}
-	return fmt.Errorf("the owner of this key did not respond in time, and may still apply a reset or unlock: try again, or see %s", p.command("members"))
+	late := ""
+	if changes {
+		late = ", and may still apply a reset or unlock"
+	}
+	return fmt.Errorf("the owner of this key did not respond in time%s: try again, or see %s", late, p.command("members"))
 }

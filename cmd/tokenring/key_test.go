@@ -40,6 +40,9 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 		prints  []string
 	}{
 		{"key show api acme", 0, []string{"95800 of 100000", "pro"}},
+		{"key show --all-limits free", 0, []string{"Out of quota in api until ", "key grant --admin ", " api free 300\n", "free in api: 0 of 1000 left"}},
+		{"key show --all-limits api free", 1, []string{"one key and no limit"}},
+		{"key show --all-limits free --limit api", 1, []string{"one key and no limit"}},
 		{"usage api -o csv --wide", 0, []string{"period_end,plan,quota,overage", "Z,pro,100000,0", "Z,,1000,200"}},
 		{"key grant api free 300", 0, []string{"300"}},
 		{"usage api -o csv --wide", 0, []string{"Z,,1300,0"}},

@@ -156,7 +156,7 @@ func TestReadPermission(t *testing.T) {
 		"GET /v1/limits": read, "PUT /v1/limits": admin, "POST /v1/limits/diff": admin,
 		"GET /v1/limits/{name}": read, "PUT /v1/limits/{name}": admin, "DELETE /v1/limits/{name}": admin,
 		"GET /v1/limits/{name}/overrides": read, "PUT /v1/limits/{name}/overrides": admin, "DELETE /v1/limits/{name}/overrides": admin,
-		"GET /v1/keys/{limit}": read, "DELETE /v1/keys/{limit}": admin,
+		"GET /v1/keys": read, "GET /v1/keys/{limit}": read, "DELETE /v1/keys/{limit}": admin,
 		"PATCH /v1/limits/{name}/overrides": admin, "DELETE /v1/keys/{limit}/lock": admin,
 		"PUT /v1/keys/{limit}/ban": admin, "DELETE /v1/keys/{limit}/ban": admin,
 		"PUT /v1/keys/{limit}/grant": admin, "DELETE /v1/keys/{limit}/grant": admin,

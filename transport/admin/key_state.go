@@ -38,6 +38,9 @@ func keyState(set *limits.Set, a *node.Answer, plan string, total *restored) []b
 	who := customerIn(set, a)
 	if total == nil {
 		who.Rule = ruleOf(set, a, plan)
+		who.Verdict = verdictOf(set, a)
+		who.KindName = kindNames[a.Kind]
+		who.ResetsAt = resetTime(a)
 	}
 	more, _ := json.Marshal(struct { // cannot fail for these types
 		customer
@@ -57,8 +60,14 @@ type customer struct {
 	// PlanUnknown says that the limit has plans, and that its buckets do not remember one.
 	PlanUnknown bool `json:"plan_unknown,omitempty"`
 
-	Rule *appliedRule `json:"rule,omitempty"`
+	// Only a peek has these.
+	Rule     *appliedRule `json:"rule,omitempty"`
+	Verdict  *verdict     `json:"verdict,omitempty"`
+	KindName string       `json:"kind,omitempty"`
+	ResetsAt time.Time    `json:"resets_at,omitzero"`
 }
+
+var kindNames = map[node.Kind]string{node.Rate: "rate", node.Quota: "quota", node.Concurrent: "concurrent", node.Window: "window"}
 
 // An appliedRule says which parameters apply to a key, and where they come from.
 type appliedRule struct {

@@ -19,6 +19,9 @@ const guardedLimits = `limits:
 - {name: daily, quota: 9/day, lockout: 1m}
 `
 
+// allowedInAPI ends the state of a key that has tokens left in api, a rate that never refills.
+const allowedInAPI = `,"verdict":{"state":"allowed","summary":"Allowed in api"},"kind":"rate"}`
+
 func TestKeyStateOfWindowsReservationsAndLockouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAudited(t, slog.LevelInfo, guardedLimits)

@@ -49,11 +49,11 @@ func TestLimitsAndKeys(t *testing.T) {
 		{"PUT", "/v1/limits/api", `{"rate":"0","burst":30}`, 200, `{"name":"api","rate":"0","burst":30,edited,"overrides":[` + vip +
 			`],"dropped":["on_failure deny","identify header:X-Key","shadow"]}`},
 		{"GET", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":30,"remaining":15` + strings.TrimSuffix(left, "}") +
-			`,"rule":{"parameters":"rate 0, burst 30","limit":{"rate":"0","burst":30,edited}}}`},
+			`,"rule":{"parameters":"rate 0, burst 30","limit":{"rate":"0","burst":30,edited}}` + allowedInAPI},
 		{"PUT", "/v1/limits/api/overrides?key=k", `{"burst":100}`, 200, `{"key":"k","rate":"0","burst":100,edited}`},
 		{"GET", "/v1/limits/api/overrides?key=k", "", 200, `{"key":"k","rate":"0","burst":100,edited}`},
 		{"GET", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":100,"remaining":85` + strings.TrimSuffix(left, "}") +
-			`,"override":"k","rule":{"parameters":"rate 0, burst 100, by an override","limit":{"rate":"0","burst":30,edited},"override":{"key":"k","rate":"0","burst":100,edited}}}`},
+			`,"override":"k","rule":{"parameters":"rate 0, burst 100, by an override","limit":{"rate":"0","burst":30,edited},"override":{"key":"k","rate":"0","burst":100,edited}}` + allowedInAPI},
 		{"DELETE", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":100,"remaining":100,"retry_after_ms":0,"reset_after_ms":0,"degraded":false,"node":"node-1","override":"k","count":1,"unlocked":0,"erased":15}`},
 		{"DELETE", "/v1/limits/api/overrides?key=k", "", 200, `{"name":"api","key":"k","deleted":true,"dropped":["0, burst 100"]}`},
 		{"DELETE", "/v1/limits/api/overrides?key=k", "", 404, `{"error":{"code":"not_found","message":"limit \"api\" has no override for the key \"k\""}}`},

@@ -526,6 +526,23 @@ paths:
       parameters: *conditions
       responses: *deleteResponses
 
+  /v1/keys:
+    servers: *admin
+    get:
+      <<: *adminOperation
+      operationId: lookUpKey
+      summary: Get the state of a key under all limits
+      description: Lists each limit and Envoy rule where the key has usage, an override, a grant, a ban or a lock. Takes no tokens.
+      parameters:
+        - {$ref: "#/components/parameters/Key"}
+        - {name: plan, in: query, description: "The key's plan, for the limits that define it. By default, the one that its quotas remember.", schema: {type: string, maxLength: 64}}
+        - {name: anchor_day, in: query, description: "The key's billing day, for the quotas that have an `anchor_day`.", schema: {type: integer, minimum: 1, maximum: 31}}
+      responses:
+        <<: *lookupErrors
+        "200":
+          description: The verdict and the states. See `complete`.
+          content: {application/json: {schema: {$ref: "#/components/schemas/KeyLookup"}}}
+
   /v1/keys/{limit}:
     servers: *admin
     parameters:
@@ -629,6 +646,10 @@ paths:
       description: Returns one page. Repeat the request with `next_cursor`, at any node, until that is empty.
       parameters:
         - {name: period, in: query, description: "`previous` requires `keep_usage`.", schema: {type: string, enum: [current, previous], default: current}}
+        - name: above
+          in: query
+          description: Only keys that have used at least this percentage of the quota that applies to them now. Unlimited keys are left out.
+          schema: {type: integer, minimum: 0, maximum: 500}
         - {name: cursor, in: query, allowEmptyValue: true, description: The `next_cursor` of the page before., schema: {type: string}}
       responses:
         <<: *lookupErrors
@@ -1261,7 +1282,34 @@ components:
         grant: {$ref: "#/components/schemas/Layer"}
         anchor_day: {type: integer, description: The billing day that the key's callers have named last.}
         plan_unknown: {type: boolean, description: "The limit has plans and is no quota, so the numbers are its own unless `plan` is given."}
+        verdict: {$ref: "#/components/schemas/Verdict"}
+        kind: {type: string, description: Absent after a reset or an unlock., enum: [rate, quota, window, concurrent]}
+        resets_at: {type: string, format: date-time, description: "When the period of a quota ends, or another bucket is full again."}
 
+    Verdict:
+      type: object
+      description: What the next check of a key would get, and how to change that.
+      required: [state, summary]
+      properties:
+        state:
+          type: string
+          description: The last four deny. `blocked` means parameters that allow nothing, and `near_quota` a usage of 80 % or more.
+          enum: [unused, allowed, shadow_denied, near_quota, unknown, exhausted, locked, blocked, banned]
+        summary: {type: string, description: "For people, such as `Banned from api`. With `until`, the sentence goes on with that word and time."}
+        until: {type: string, format: date-time}
+        commands: {type: array, description: "Command lines that change the verdict, quoted for a shell.", items: {type: string}}
+        effect: {type: string, description: "What the commands do, such as `To lift the ban`."}
+    KeyLookup:
+      type: object
+      required: [verdict, denied_by, limits, searched, unknown, complete]
+      properties:
+        key: {type: string, description: "The key, or its digest if only secret limits know it. Absent if no limit knows it and it may be a credential."}
+        verdict: {$ref: "#/components/schemas/Verdict"}
+        denied_by: {type: array, description: The limits that would deny its next check., items: {type: string}}
+        limits: {type: array, description: The gravest first., items: {$ref: "#/components/schemas/KeyState"}}
+        searched: {type: integer, description: Number of limits and Envoy rules that were searched.}
+        unknown: {type: array, description: The limits for which the key's owner or Redis did not respond in time., items: {type: string}}
+        complete: {type: boolean, description: "`unknown` is empty."}
     KeyTotals:
       type: object
       required: [limit, count, unlocked, erased]

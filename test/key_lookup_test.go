@@ -1,0 +1,105 @@
+package test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/testneed"
+)
+
+const lookupLimits = `limits:
+  - {name: api, rate: 0, burst: 1, overrides: [{key: 10.0.0.0/8, burst: 0}]}
+  - {name: total, quota: 1/876000h, lockout: 1h}
+  - {name: jobs, concurrent: 1, hold: 1h}
+  - {name: tokens, quota: 1/876000h, secret: true}
+`
+
+// Whoever pastes the commands of key show --all-limits into a shell lets the customer go on.
+func TestLookupGivesCommandsThatWork(t *testing.T) {
+	const credential, awkward = "sk-made-up", "-it's $HOME;\n\u202e"
+	bash, redis := testneed.Program(t, "bash"), redistest.Start(t)
+	rules := filepath.Join(t.TempDir(), "envoy.yaml")
+	if err := os.WriteFile(rules, []byte("domain: shop.eu\ndescriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 1}}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	commands := regexp.MustCompile(`(?m)^ +tokenring (.*)$`)
+	for backend, flags := range map[string][]string{"cluster": nil, "redis": {"--backend", "redis", "--redis-url", redis.URL()}} {
+		t.Run(backend, func(t *testing.T) {
+			cluster := harness.Start(t, harness.Config{Nodes: 2, Limits: lookupLimits, Flags: append(flags, "--envoy-config", rules, "--log-level", "debug")})
+			cluster.WaitSettled(false)
+			n := cluster.Nodes()[0]
+			allowed := func(limit, key string) bool {
+				if limit == "envoy" {
+					call := `{"domain": "shop.eu", "descriptors": [{"entries": [{"key": "user", "value": "` + key + `"}]}]}`
+					reply, err := harness.Do(inTime(t), "POST", "http://"+n.HTTP+"/json", []byte(call), nil)
+					return err == nil && reply.Status == 200
+				}
+				a, err := n.Check(inTime(t), harness.Check{Limit: limit, Key: key})
+				return err == nil && a.Allowed
+			}
+			lookUp := func(key string) string {
+				t.Helper()
+				out, err := exec.Command(harness.Binary(t), "key", "show", "--admin", n.Admin, "--all-limits", "--", key).CombinedOutput()
+				if err != nil {
+					t.Fatalf("lookup of %q: %v: %s", key, err, out)
+				}
+				return string(out)
+			}
+			n.Command("key", "ban", "jobs", "203.0.113.0/24", "--for", "2d")
+			for _, c := range []struct {
+				key, verdict string
+				limits       []string
+			}{
+				{awkward, "Locked out of total until ", []string{"api", "total", "jobs"}},
+				{"203.0.113.7", "Banned from jobs with the network 203.0.113.0/24 until ", []string{"jobs"}},
+				{"10.1.2.3", "Blocked in api by an override.\n", []string{"api"}},
+				{credential, "Out of quota in tokens until ", []string{"tokens"}},
+				{"ann lee", "Out of quota in envoy:shop.eu.user until ", []string{"envoy"}},
+			} {
+				for _, limit := range c.limits {
+					if allowed(limit, c.key) && allowed(limit, c.key) {
+						t.Fatalf("%s allows %q twice", limit, c.key)
+					}
+				}
+				shown := lookUp(c.key)
+				if !strings.HasPrefix(shown, c.verdict) || strings.Contains(shown, credential) {
+					t.Errorf("the lookup of %q prints\n%s\nwant %q first", c.key, shown, c.verdict)
+				}
+				for _, command := range commands.FindAllStringSubmatch(shown, -1) {
+					if out, err := exec.Command(bash, "-c", harness.Binary(t)+" "+command[1]).CombinedOutput(); err != nil {
+						t.Errorf("%s: %v: %s", command[0], err, out)
+					}
+				}
+				for _, limit := range c.limits {
+					if !allowed(limit, c.key) {
+						t.Errorf("%s still denies %q after the commands of\n%s", limit, c.key, shown)
+					}
+				}
+			}
+			seen := n.Command("key", "show", "--all-limits", credential, "-o", "json") + n.Operate("GET", "/v1/overview", "") + n.Operate("GET", "/v1/events", "")
+			seen += n.Log() + cluster.Nodes()[1].Log() + strings.Join(redis.Client().Keys(t.Context(), "*").Val(), " ")
+			if !strings.HasPrefix(seen, `{"key":"`+bucket.Digest(credential)) || strings.Contains(seen, credential) {
+				t.Errorf("after lookups of a credential, the nodes show %s", seen)
+			}
+		})
+	}
+}
+
+func TestLookupFailsWithoutAResponse(t *testing.T) {
+	redis := redistest.Start(t)
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: lookupLimits, Flags: []string{"--backend", "redis", "--redis-url", redis.URL()}}).Nodes()[0]
+	redis.Kill()
+	out, err := exec.Command(harness.Binary(t), "key", "show", "--all-limits", "ann", "--admin", n.Admin).CombinedOutput()
+	for _, want := range []string{"The usage in 5 limits is unknown.", "No response for api, default, jobs, tokens, total.", "no response from Redis"} {
+		if err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%v: %s, want a failure and %q", err, out, want)
+		}
+	}
+}

@@ -1,0 +1,217 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// A keyLookup is the response to GET /v1/keys: one key under all limits.
+type keyLookup struct {
+	// Key is the key as it may be shown. It is empty if the key may be a credential that no limit knows.
+	Key      string            `json:"key,omitempty"`
+	Verdict  *verdict          `json:"verdict"`
+	DeniedBy []string          `json:"denied_by"` // the limits that would deny its next check
+	Limits   []json.RawMessage `json:"limits"`    // its states, the gravest first
+	Searched int               `json:"searched"`  // number of limits and Envoy rules
+	Unknown  []string          `json:"unknown"`   // the limits for which the owner or Redis did not respond
+	Complete bool              `json:"complete"`  // Unknown is empty
+}
+
+// A finding is the bucket that says most about a key in one limit.
+type finding struct {
+	*node.Answer
+	verdict *verdict
+}
+
+// lookUp serves GET /v1/keys.
+func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
+	set := h.limits.Set()
+	key, named, err := customerOf(r)
+	if err == nil && named.Plan != "" && !anyHasPlan(set, named.Plan) {
+		err = fmt.Errorf("plan: no limit has the plan %s: expected one that tokenring limits get lists", request.Quote(named.Plan))
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	checks := append(checksInLimits(set, key, named), checksInEnvoyRules(h.envoy, key)...)
+	answers := h.peek(r.Context(), checks)
+	if named.Plan == "" {
+		h.peekWithRememberedPlan(r.Context(), set, checks, answers)
+	}
+	if err := r.Context().Err(); err != nil {
+		respondError(w, err)
+		return
+	}
+	respond(w, http.StatusOK, lookupOf(set, key, named.Plan, answers))
+}
+
+// hasPlan reports whether a limit defines a plan. A check that names another one would raise the warning about unknown plans.
+func hasPlan(set *limits.Set, limit, plan string) bool {
+	rule := set.Resolve(limit, "")
+	if rule == nil || plan == "" {
+		return false
+	}
+	_, choice := rule.Choose(plan, 0)
+	return choice.Plan == plan
+}
+
+func anyHasPlan(set *limits.Set, plan string) bool {
+	return slices.ContainsFunc(slices.Collect(set.Names()), func(limit string) bool { return hasPlan(set, limit, plan) })
+}
+
+// checksInLimits returns a peek for each bucket of a key. It has the named plan and billing day where its limit knows them.
+func checksInLimits(set *limits.Set, key string, named node.Check) (checks []node.Check) {
+	for limit := range set.Names() {
+		rule := set.Resolve(limit, "")
+		if rule == nil {
+			continue
+		}
+		c := node.Check{Limit: limit, Recall: true}
+		if hasPlan(set, limit, named.Plan) {
+			c.Plan = named.Plan
+		}
+		if rule.Anchored() {
+			c.AnchorDay = named.AnchorDay
+		}
+		for _, c.Key = range bucketKeys(key) {
+			checks = append(checks, c)
+		}
+	}
+	return checks
+}
+
+// peekWithRememberedPlan replaces the answers of limits that remember no plan, if they define the one that the key's quotas
+// remember. By a limit's own numbers, a customer with a larger plan would seem to be exhausted.
+func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set, checks []node.Check, answers []node.Answer) {
+	var plans []string
+	for _, a := range answers {
+		if a.Customer != nil && a.Plan != "" && a.Customer.Plan == a.Plan {
+			plans = append(plans, a.Plan)
+		}
+	}
+	if plans = slices.Compact(plans); len(plans) != 1 {
+		return
+	}
+	var again []node.Check
+	var positions []int
+	for i, c := range checks {
+		if customerIn(set, &answers[i]).PlanUnknown && hasPlan(set, c.Limit, plans[0]) {
+			c.Plan = plans[0]
+			again = append(again, c)
+			positions = append(positions, i)
+		}
+	}
+	if len(again) == 0 {
+		return
+	}
+	for i, a := range h.decide(ctx, again) {
+		answers[positions[i]] = a
+	}
+}
+
+// lookupOf sums up the peeks at all buckets of a key. The plan is the one that the request has named.
+func lookupOf(set *limits.Set, key, plan string, answers []node.Answer) keyLookup {
+	l := keyLookup{DeniedBy: []string{}, Limits: []json.RawMessage{}, Unknown: []string{}}
+	var found []finding
+	for len(answers) > 0 {
+		end := 1 // the buckets of one limit follow each other
+		for end < len(answers) && answers[end].Limit == answers[0].Limit {
+			end++
+		}
+		buckets := answers[:end]
+		answers = answers[end:]
+		l.Searched++
+		if slices.ContainsFunc(buckets, func(a node.Answer) bool { return a.Degraded }) {
+			l.Unknown = append(l.Unknown, buckets[0].Limit)
+		}
+		if f, ok := findingOf(set, buckets); ok {
+			found = append(found, f)
+		}
+	}
+	slices.SortStableFunc(found, func(a, b finding) int { return b.verdict.compare(a.verdict) })
+	for _, f := range found {
+		named := ""
+		if hasPlan(set, f.Limit, plan) {
+			named = plan
+		}
+		l.Limits = append(l.Limits, keyState(set, f.Answer, named, nil))
+		if f.verdict.State.denies() {
+			l.DeniedBy = append(l.DeniedBy, f.Limit)
+		}
+	}
+	l.Key = shownKey(set, key, found)
+	l.Verdict = overallVerdict(found, l.Unknown)
+	l.Complete = len(l.Unknown) == 0
+	return l
+}
+
+// findingOf chooses among the buckets of a key in one limit. It reports false if none differs from that of a new key.
+func findingOf(set *limits.Set, buckets []node.Answer) (best finding, ok bool) {
+	for i := range buckets {
+		a := &buckets[i]
+		if a.Err != nil || !isKnown(set, a) { // the error is that of a limit which has just been deleted
+			continue
+		}
+		f := finding{a, verdictOf(set, a)}
+		if !ok || f.outweighs(best) {
+			best, ok = f, true
+		}
+	}
+	return best, ok
+}
+
+func (f finding) outweighs(other finding) bool {
+	if f.verdict.State != other.verdict.State {
+		return f.verdict.State.gravity() > other.verdict.State.gravity()
+	}
+	return isTighter(f.Answer, other.Answer)
+}
+
+// isKnown reports whether a key has usage, a lock, an override, a grant or a ban.
+func isKnown(set *limits.Set, a *node.Answer) bool {
+	hasUsage := !a.Degraded && (a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0)
+	return hasUsage || a.BannedFor != 0 || customerIn(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
+}
+
+// shownKey returns the key if it cannot be a credential, or if a limit shows it anyway. Otherwise it returns its digest if a
+// secret limit knows that, and else "".
+func shownKey(set *limits.Set, key string, found []finding) string {
+	if slices.ContainsFunc(found, func(f finding) bool { return !bucket.IsDigest(f.Key) }) {
+		return key
+	}
+	if len(found) > 0 {
+		return found[0].Key
+	}
+	for limit := range set.Names() {
+		if rule := set.Resolve(limit, ""); rule != nil && !bucket.IsDigest(key) && bucket.IsDigest(rule.Key(key)) {
+			return ""
+		}
+	}
+	return key
+}
+
+// overallVerdict returns the gravest verdict. The findings are sorted, and unknown has the limits without a response.
+func overallVerdict(found []finding, unknown []string) *verdict {
+	switch {
+	case len(found) > 0 && found[0].verdict.State.denies():
+		return found[0].verdict
+	case len(unknown) == 1:
+		return unknownVerdict(unknown[0])
+	case len(unknown) > 1:
+		return unknownVerdict(fmt.Sprint(len(unknown), " limits"))
+	case len(found) == 0:
+		return &verdict{State: keyUnused, Summary: "No limit has usage, an override, a grant, a ban or a lock for this key"}
+	case found[0].verdict.State == keyAllowed:
+		return &verdict{State: keyAllowed, Summary: "Allowed by every limit that knows this key"}
+	}
+	return found[0].verdict
+}
