@@ -19,10 +19,13 @@ func TestPageOfALockout(t *testing.T) {
 		}
 	}
 	p := open(t, "http://"+n.Admin+"/")
+	p.waitFor("#recent-notices", "alice in login\nLocked out until ")
+	p.openTab("#/limits")
 	p.waitFor("#limits", "window 1/1h30m\nlockout 3h")
 	p.waitFor("#limits", "waits up to 5s")
-	p.waitFor("#recent-notices", "alice in login\nLocked out until ")
 	p.lookUp("login", "alice", "")
+	p.waitFor("#verdict", "Locked out of login until ")
+	p.waitFor("#verdict code", "tokenring key unlock login alice")
 	p.waitFor("#state", "Locked out\nfor ")
 	p.waitFor("#state", "Remaining\n0 of 1\nWindow\n1 h 30 min")
 	p.waitFor("#rule", "Lockout\n3h")

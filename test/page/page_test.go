@@ -173,7 +173,7 @@ func TestPageOfACluster(t *testing.T) {
 
 	p.waitFor("#denied", hostile)
 	p.waitFor("#denied", `"a\u202eb\nc"`)
-	p.waitFor("#limits", "burst 10")
+	p.waitFor("#busiest-limits", "burst 10")
 	if title, images := read[string](p, "document.title"), read[int](p, "document.images.length"); title != "shop-eu · Tokenring" || images != 0 {
 		t.Errorf("a key has become HTML: the title is %q, and there are %d images", title, images)
 	}
@@ -189,18 +189,23 @@ func TestPageOfACluster(t *testing.T) {
 	p.waitFor("#limits", "retired\tdeleted")
 	p.waitFor("#limits", "inline\tinline, sent with each check")
 	// With the tabulator key people reach each table that may be wider than the window.
-	reached := map[string]bool{}
-	for range read[int](p, `document.querySelectorAll('a, input, button, [tabindex="0"]').length`) {
-		p.do(chromedp.KeyEvent("\t"))
-		reached[read[string](p, "document.activeElement.getAttribute('aria-labelledby') ?? ''")] = true
-	}
-	for _, region := range []string{"limits-title", "nodes-title", "denied-title"} {
-		if !reached[region] {
-			t.Errorf("the tabulator key reaches %v, and not %s", reached, region)
+	for _, tab := range []string{"#/limits", "#/nodes"} {
+		p.openTab(tab)
+		reached := false
+		for range read[int](p, `document.querySelectorAll('a, input, button, [tabindex="0"]').length`) {
+			p.do(chromedp.KeyEvent("\t"))
+			reached = reached || read[bool](p, "document.activeElement.matches('.wide')")
+		}
+		if !reached {
+			t.Errorf("the tabulator key does not reach the table of %s", tab)
 		}
 	}
 	looksUpKeys(p, peek.Key)
 	p.picture("light")
+	p.openTab("#/nodes")
+	p.waitFor("#events", "Member is active member node-")
+	p.do(chromedp.Click("#log-warnings"))
+	p.waitUntil("document.querySelector('#events').innerText.includes('Member is active')", "false")
 	if nodes := read[string](p, "document.querySelector('#nodes').innerText"); strings.Contains(nodes, "zone") {
 		t.Errorf("a cluster without zones mentions them: %s", nodes)
 	}
@@ -243,7 +248,10 @@ func TestPageOfACluster(t *testing.T) {
 	p.waitFor("#stale", "This node is not responding")
 	p.waitFor("#state-section", "Loading failed")
 	p.expectNowhere(credential)
-	p.follow("nav a")
+	p.visit("#/keys/" + credential)
+	p.waitFor("#customer", "Loading failed")
+	p.expectNowhere(credential)
+	p.openTab("#/")
 	p.waitFor("#advice", "This node is not responding, so the data below is stale")
 }
 
@@ -252,10 +260,11 @@ func showsShadowMode(p tab, n *harness.Node, digest string) {
 	p.t.Helper()
 	const denials = "145" // of 3 × 50 checks, with a quota of 5
 	p.waitFor("#shadow", short(digest)+"\ttrial\t"+denials)
-	p.waitFor("#limits", "shadow mode")
 	if denied := read[string](p, "document.querySelector('#denied').innerText"); strings.Contains(denied, "trial") {
 		p.t.Errorf("shadow denials are listed as real ones: %s", denied)
 	}
+	p.openTab("#/limits")
+	p.waitFor("#limits", "shadow mode")
 	const rates = "[...document.querySelectorAll('#limits td[data-label=\"Shadow denied\"]')].filter((c) => parseFloat(c.innerText) > 0)"
 	if got := read[[]string](p, rates+".map((c) => c.parentNode.cells[0].innerText)"); !slices.Equal(got, []string{"trial"}) {
 		p.t.Errorf("the limits with a rate of shadow denials are %v, want trial", got)
@@ -271,8 +280,8 @@ func looksUpKeys(p tab, digest string) {
 		{"ten", "a&b=c #?/%", "a&b=c #?/%", "10 of 10"},
 		{"open", "x", "x", "unlimited"},
 		{"ten", "a&b=c #?/%", "a&b=c #?/%", "10 of 10"}, // the first lookup took nothing
-		{"ten", hostile, hostile, "Remaining\n0 of 10\nResets\nnever"},
-		{"trial", credential, digest, "Remaining\n0 of 5\nUsed\n150"}, // a shadow quota counts beyond its limit
+		{"ten", hostile, hostile, "Remaining\n0 of 10\nFull again\nnever"},
+		{"trial", credential, digest, "Remaining\n0 of 5"},
 	} {
 		p.lookUp(c.limit, c.key, "")
 		p.waitFor("#view-title", "Key "+c.shown)
@@ -281,21 +290,26 @@ func looksUpKeys(p tab, digest string) {
 			p.t.Errorf("after the lookup of %s there are %d images", c.key, images)
 		}
 	}
+	p.waitFor("#state-meter", "150 of 5 used") // a shadow quota counts beyond its limit
+	p.waitFor("#verdict", "Allowed, but only because trial is in shadow mode.")
 	// Each of the three nodes has counted its own denials.
 	p.waitFor("#key-events", "Shadow denied 145 times")
 	p.expectNowhere(credential)
 	p.lookUp("tne", "x", "")
 	p.waitFor("#found", `limit "tne" is not defined`)
-	p.follow("nav a")
-	p.waitFor("#recent-denials", "Denied 140 times")
+	p.openTab("#/events")
+	p.waitFor("#feed", "Denied 140 times")
 }
 
 // fitsAllWidths expects that nothing is cut off or scrolls sideways, on a phone and on both sides of the width at which
 // rows become cards.
 func fitsAllWidths(p tab, picture string) {
 	p.t.Helper()
-	const tooWide = `[document.documentElement, ...document.querySelectorAll('section, .wide, td, tbody th, dd, li, figure')].
+	const tooWide = `[document.documentElement, ...document.querySelectorAll('header, section, .verdict, .wide, td, tbody th, dd, li, figure')].
 		filter((e) => e.scrollWidth > e.clientWidth + 1).map((e) => e.tagName + ' ' + e.innerText.slice(0, 40))`
+	const clippedLabels = `[...document.querySelectorAll('figure text')].filter((e) => {
+		const [label, chart] = [e, e.closest('figure')].map((e) => e.getBoundingClientRect());
+		return label.width && (label.left < chart.left - 1 || label.right > chart.right + 1) }).map((e) => e.textContent)`
 	for _, width := range []int64{390, 768, 1000, 1200} {
 		p.do(chromedp.EmulateViewport(width, 900))
 		if got := read[int64](p, "innerWidth"); got != width {
@@ -303,6 +317,9 @@ func fitsAllWidths(p tab, picture string) {
 		}
 		if cut := read[[]string](p, tooWide); len(cut) > 0 {
 			p.t.Errorf("at %d px these are cut off: %q", width, cut)
+		}
+		if cut := read[[]string](p, clippedLabels); len(cut) > 0 {
+			p.t.Errorf("at %d px these labels of axes leave their chart: %q", width, cut)
 		}
 		p.picture(fmt.Sprint(picture, "-", width))
 	}

@@ -31,8 +31,9 @@ func TestPageOfPlans(t *testing.T) {
 	}
 	p := open(t, "http://"+n.Admin+"/")
 	p.waitFor("#advice", "Checks name an unknown plan")
+	p.openTab("#/limits")
 	p.waitFor("#limits", strings.Join([]string{
-		"plan pro: quota 100000/month", "plan staff: unlimited", "plan from header:X-Plan", "default billing day 17", "usage kept for 7d",
+		"plan pro: quota 100,000/month", "plan staff: unlimited", "plan from header:X-Plan", "default billing day 17", "usage kept for 7d",
 		"1 override expiring, next at ",
 	}, "\n"))
 	p.waitFor("#limits", "1 override expired")
@@ -45,6 +46,7 @@ func TestPageOfPlans(t *testing.T) {
 	p.follow("#limits a")
 	p.waitFor("#limit-now", "Denied by another limit")
 	p.lookUp("monthly", "acme", "")
-	p.waitFor("#state", "Remaining\n99,990 of 100,000\nUsed\n10")
+	p.waitFor("#state", "Remaining\n99,990 of 100,000")
+	p.waitFor("#state-meter", "10 of 100,000 used")
 	p.waitFor("#rule", "Plan\npro\nassigned by the override")
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -46,6 +47,29 @@ func (p tab) follow(selector string) {
 func (p tab) visit(fragment string) {
 	p.t.Helper()
 	read[string](p, fmt.Sprintf("location.hash = %q", fragment))
+}
+
+// openTab follows a link of the navigation.
+func (p tab) openTab(fragment string) {
+	p.t.Helper()
+	link := fmt.Sprintf("#tabs a[href=%q]", fragment)
+	p.follow(link)
+	p.waitUntil(fmt.Sprintf("document.querySelector(%q).ariaCurrent", link), "page")
+}
+
+// paste pastes the clipboard into the focused input.
+func (p tab) paste() {
+	p.t.Helper()
+	key := input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Commands: []string{"paste"}}
+	if _, err := chromedp.Call(p.Context, input.DispatchKeyEvent, key); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// choose selects an option of a list.
+func (p tab) choose(id, value string) {
+	p.t.Helper()
+	read[bool](p, fmt.Sprintf("{ const list = document.getElementById(%q); list.value = %q; list.dispatchEvent(new Event('change', {bubbles: true})) }", id, value))
 }
 
 // openFresh loads an address into an empty tab.

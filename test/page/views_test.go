@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/tokenring/tokenring/bucket"
+	shell "github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -49,9 +50,11 @@ func TestViews(t *testing.T) {
 		name string
 		run  func(p tab, n *harness.Node, root string)
 	}{
-		{"keyboard", walksByKeyboard}, {"limit", showsLimit}, {"key", showsKey}, {"lookup without a limit", findsEventsOfAllLimits},
+		{"keyboard", walksByKeyboard}, {"limit", showsLimit}, {"key", showsKey}, {"customer", showsCustomer},
+		{"events", filtersEvents},
 		{"awkward keys", keepsKeysText}, {"secret keys", hidesCredentials}, {"bad links", explainsBadLinks},
 		{"Envoy", showsEnvoyRule}, {"histogram", showsHistogramTooltips}, {"timer", refreshesOnlyWhatIsCheap}, {"clock times", showsClockTimes},
+		{"value axis", showsValueAxis}, {"quota", showsNearestKeys}, {"two screens", fitsTwoScreens},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(tab{p.Context, t}, n, root) })
 	}
@@ -85,7 +88,7 @@ func walksByKeyboard(p tab, _ *harness.Node, _ string) {
 	p.waitFor("#recent-notices", "partner in monthly\nReached 80% of its quota, 8 of 10 used")
 	p.waitFor("#denied", "client-0")
 	const order = "[...document.querySelectorAll('section')].filter((s) => s.offsetHeight).map((s) => s.getAttribute('aria-labelledby'))"
-	p.waitUntil(order, "lookup-title,advice-title,checks-title,limits-title,denied-title,recent-notices-title,recent-denials-title,nodes-title,events-title")
+	p.waitUntil(order, "checks-title,busiest-limits-title,denied-title,recent-notices-title")
 	fitsAndPictures(p, "overview")
 
 	const place = "[location.hash, document.activeElement.innerText, document.title].join(' | ')"
@@ -100,7 +103,7 @@ func walksByKeyboard(p tab, _ *harness.Node, _ string) {
 		read[bool](p, "history.back() ?? true")
 		p.waitUntil(fmt.Sprintf("document.activeElement.innerText.startsWith(%q)", want), "true")
 	}
-	p.waitFor("#limits", "monthly")
+	p.waitFor("#busiest-limits", "monthly")
 	p.waitUntil("document.title", cluster)
 }
 
@@ -137,6 +140,7 @@ func showsLimit(p tab, n *harness.Node, root string) {
 	p.visit("#/limits/monthly")
 	p.waitFor("#parameters", "Thresholds\n80%, 100%")
 	p.waitFor("#grants", "500")
+	p.follow("#distribution-title")
 	p.waitFor("#per-second", "Too little traffic")
 	p.visit("#/limits/inline")
 	p.waitFor("#parameters", "inline, sent with each check")
@@ -179,6 +183,7 @@ func showsKey(p tab, n *harness.Node, root string) {
 	p.visit("#/limits/api/keys/newcomer?plan=Pro")
 	p.waitFor("#rule", "plan Pro is not defined")
 	p.visit("#/limits/api/keys/abuser")
+	p.waitFor("#verdict", "Banned from api, without an end.")
 	p.waitFor("#state", "Banned\nwithout an end")
 	p.lookUp("once", "2001:db8::1", "")
 	p.waitFor("#state-bucket", "2001:db8::/64")
@@ -200,17 +205,8 @@ func showsEnvoyRule(p tab, n *harness.Node, root string) {
 	p.waitFor("#state", "0 of 1")
 	p.waitFor("#rule", "Envoy rule")
 	p.waitFor("#key-events", "Denied 2 times")
-}
-
-func findsEventsOfAllLimits(p tab, _ *harness.Node, root string) {
-	p.openFresh(root)
-	p.lookUp("", "partner", "")
-	p.waitFor("#found", "partner in api\nDenied 2 times")
-	p.waitFor("#found", "partner in monthly\nReached 100%")
-	p.waitUntil("location.href", root)
-	fitsAndPictures(p, "lookup")
-	p.follow(`#found a[href*="/monthly/keys/"]`)
-	p.waitFor("#state", "Remaining\n0 of 10")
+	p.lookUp("", "ann lee", "")
+	p.waitFor("#verdict code", "tokenring key reset envoy:shop.user 'shop user=ann%20lee'")
 }
 
 func keepsKeysText(p tab, _ *harness.Node, root string) {
@@ -228,7 +224,15 @@ func keepsKeysText(p tab, _ *harness.Node, root string) {
 		p.waitUntil("document.querySelector('#key-name').textContent", key)
 		p.waitUntil("location.href", links[key])
 		p.waitUntil("document.images.length", "0")
+		p.follow("#key-everywhere a")
+		p.waitFor("#states", "1 of 1 used")
+		p.waitFor("#verdict code", "tokenring key reset once "+shell.ShellWord(key))
+		p.waitUntil("document.querySelector('#key-name').textContent", key)
+		p.waitUntil("document.images.length", "0")
 	}
+	fitsAllWidths(p, "awkward-customer")
+	p.follow("#states a")
+	p.waitFor("#state", "0 of 1")
 	fitsAllWidths(p, "awkward-key")
 }
 
@@ -247,13 +251,16 @@ func hidesCredentials(p tab, _ *harness.Node, root string) {
 
 	p.openFresh(root)
 	p.lookUp("", credential, "")
-	p.waitFor("#found", short(digest)+" in tokens")
+	p.waitFor("#verdict code", "tokenring key reset tokens "+digest)
+	p.waitUntil("location.hash", "#/keys/"+digest)
 	p.expectNowhere(credential)
-	p.follow("#found a")
+	p.follow("#states a")
 	showsDigest()
 
-	p.lookUp("", credential+"-unused", "")
-	p.waitFor("#found", "No denials, lockouts or thresholds of this key since ")
+	p.visit("#/keys/" + credential + "-unused")
+	p.waitFor("#verdict", "No limit has usage")
+	p.waitFor("#key-events", "No denials, lockouts or thresholds since ")
+	p.waitFor("#view-title", "not shown, since it may be a credential")
 	p.expectNowhere(credential)
 	p.visit("#/limits/misspelt/keys/" + credential)
 	p.waitFor("#state-section", "is not defined")
@@ -333,8 +340,9 @@ func showsHistogramTooltips(p tab, n *harness.Node, root string) {
 // The timer reloads the lists, and keeps the focus on its link although the link has moved.
 func refreshesOnlyWhatIsCheap(p tab, n *harness.Node, root string) {
 	p.openFresh(root + "#/limits/monthly")
+	p.waitFor("#nearest", "partner")
+	p.follow("#distribution-title")
 	p.waitFor("#per-second", "12 checks")
-	p.waitFor("#parameters", "quota")
 	p.focus("#limit-denied a")
 	for range 20 {
 		if _, err := n.Check(p.t.Context(), harness.Check{Limit: "monthly", Key: "later"}); err != nil {
@@ -344,7 +352,7 @@ func refreshesOnlyWhatIsCheap(p tab, n *harness.Node, root string) {
 	p.waitFor("#limit-denied tbody tr", "later\t10")
 	p.waitUntil("document.activeElement.matches('#limit-denied a') && document.activeElement.innerText", "partner")
 	requests := strings.Join(read[[]string](p, "performance.getEntriesByType('resource').map((r) => r.name)"), "\n")
-	for _, expensive := range []string{"/suggest", "?most="} {
+	for _, expensive := range []string{"/suggest", "?most=", "?above=50\n"} {
 		if got := strings.Count(requests, expensive); got != 1 {
 			p.t.Errorf("%s was requested %d times, want once", expensive, got)
 		}

@@ -17,7 +17,7 @@ func TestPageOfZones(t *testing.T) {
 	}
 	c.WaitReady()
 	c.WaitSettled(true)
-	p := open(t, "http://"+nodes[0].Admin+"/")
+	p := open(t, "http://"+nodes[0].Admin+"/#/nodes")
 	p.waitFor("#about", "3 nodes in 3 zones")
 	p.waitFor("#nodes", nodes[1].ID+"\neu-west-1b")
 	p.waitFor("#advice", "Healthy.")
@@ -43,4 +43,8 @@ func TestPageOfZones(t *testing.T) {
 	p.waitFor("#rule", "1/s")
 	p.waitFor("#key-events", "Denied: degraded, by the replica or the failure policy")
 	fitsAllWidths(p, "degraded")
+	p.lookUp("", "alice", "")
+	p.waitFor("#verdict", "The usage in 2 limits is unknown.")
+	p.waitFor("#unanswered", "default, login is unknown, since the key's owner did not respond in time")
+	p.waitUntil("document.querySelector('#searched').innerText", "")
 }

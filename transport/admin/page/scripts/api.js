@@ -121,6 +121,27 @@
  * @property {Layer} [ban]
  * @property {Layer} [grant]
  * @property {Rule} [rule] absent for the rules of Envoy
+ * @property {'rate' | 'quota' | 'window' | 'concurrent'} kind
+ * @property {string} [resets_at]
+ * @property {Verdict} verdict
+ */
+
+/**
+ * @typedef {'unused' | 'allowed' | 'shadow_denied' | 'near_quota' | 'unknown' | 'exhausted' | 'locked' | 'blocked' | 'banned'} Standing
+ * @typedef {{state: Standing, summary: string, until?: string, commands?: string[], effect?: string}} Verdict
+ *
+ * @typedef {object} Lookup a key under all limits
+ * @property {string} [key] absent if it may be a credential
+ * @property {Verdict} verdict
+ * @property {string[]} denied_by
+ * @property {KeyState[]} limits the gravest first
+ * @property {number} searched
+ * @property {string[]} unknown the limits without a response
+ */
+
+/**
+ * @typedef {{key: string, used: number, quota: number, plan: string, period_end: string}} KeyUsage
+ * @typedef {{usage: KeyUsage[], next_cursor: string, progress?: number, incomplete?: {message: string}[]}} UsagePage
  */
 
 /**
@@ -139,7 +160,7 @@
  * @typedef {Occurrence & {type: 'threshold', percent: number, used: number, quota: number}} Threshold
  * @typedef {Denial | Lockout | Threshold} KeyEvent
  * @typedef {{events: KeyEvent[], more: boolean, complete: boolean, gaps: {message: string}[], begins: string}} EventPage
- * @typedef {{limit?: string, key?: string, type?: string}} EventFilter
+ * @typedef {{limit?: string, key?: string, type?: string, since?: string}} EventFilter
  */
 
 /**
@@ -223,6 +244,26 @@ export function getOverview() {
  */
 export function getKey(limit, key, plan) {
   return get(`v1/keys/${encodeURIComponent(limit)}`, { key, plan });
+}
+
+/**
+ * @param {string} key
+ * @param {string} plan
+ * @returns {Promise<Lookup>}
+ */
+export function getLookup(key, plan) {
+  return get('v1/keys', { key, plan });
+}
+
+/**
+ * Expensive, since the owners scan their buckets.
+ * @param {string} limit
+ * @param {string} above a percentage
+ * @param {string} cursor
+ * @returns {Promise<UsagePage>}
+ */
+export function getUsage(limit, above, cursor) {
+  return get(`v1/usage/${encodeURIComponent(limit)}`, { above, cursor });
 }
 
 /**

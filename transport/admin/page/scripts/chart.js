@@ -1,5 +1,6 @@
-// Draws column charts with an axis, and with a tooltip that follows the mouse, a finger or the arrow keys.
+// Draws column charts with two axes, and with a tooltip that follows the mouse, a finger or the arrow keys.
 import { element, show } from './dom.js';
+import { compact } from './format.js';
 
 /**
  * @typedef {object} Series
@@ -12,12 +13,13 @@ import { element, show } from './dom.js';
  * @typedef {object} Plot
  * @property {string} label for screen readers
  * @property {Series[]} series later ones are drawn in front
+ * @property {boolean} [counts] whether the values are whole numbers
  * @property {number} [gap] between columns, as a part of their width
  */
 
 /**
  * @typedef {object} Scales
- * @property {string} top the caption of the highest value
+ * @property {string} top the caption of the value axis
  * @property {number[]} positions of the columns, ascending; the tooltip stays at its position when they move
  * @property {{at: number, text: string}[]} ticks at 0 to 1 of the width
  * @property {(column: number) => {text: string, className?: string}[]} describe returns the lines of a tooltip
@@ -35,12 +37,31 @@ function shape(name, attributes, ...content) {
   return e;
 }
 
+/** @param {Plot} plot */
+export function highest(plot) {
+  return Math.max(0, ...plot.series.flatMap((s) => s.values));
+}
+
+/**
+ * Returns the marks of the value axis: round numbers from zero to the first that no column exceeds.
+ * @param {Plot} plot
+ */
+function levelsOf(plot) {
+  const mostSteps = 4;
+  const most = highest(plot) || 1;
+  const least = Math.max(most / mostSteps, plot.counts ? 1 : 0);
+  const power = 10 ** Math.floor(Math.log10(least));
+  const step = power * ([1, 2, 5].find((factor) => factor * power >= least) ?? 10);
+  return Array.from({ length: Math.ceil(most / step) + 1 }, (_, i) => i * step);
+}
+
 /**
  * Returns only the columns, for a table cell.
  * @param {Plot} plot
+ * @param {number} most the value at the upper edge
  */
-export function columns({ label, series, gap = 0 }) {
-  const most = Math.max(1, ...series.flatMap((s) => s.values));
+export function columns(plot, most = highest(plot) || 1) {
+  const { label, series, gap = 0 } = plot;
   const width = Math.max(1, ...series.map((s) => s.values.length));
   const paths = series.map(({ className, values, least = 0 }) => {
     const tops = values.map((n) => 100 - (n && Math.max(least, 100 * n / most)));
@@ -59,9 +80,10 @@ export class Chart {
     this.column = 0;
     this.top = element('div', 'top');
     this.drawing = element('div', '');
+    this.levels = shape('svg', { class: 'levels', 'aria-hidden': 'true' });
     this.axis = shape('svg', { class: 'axis', 'aria-hidden': 'true' });
     this.tooltip = element('div', 'tooltip');
-    this.area = element('div', 'plot', this.drawing, element('div', 'cursor'), this.tooltip);
+    this.area = element('div', 'plot', this.levels, this.drawing, element('div', 'cursor'), this.tooltip);
     // For a slider, screen readers pass the arrow keys on, and read its value aloud.
     this.area.setAttribute('role', 'slider');
     this.area.tabIndex = 0;
@@ -88,7 +110,13 @@ export class Chart {
     const distances = scales.positions.map((p) => Math.abs(p - position));
     this.scales = scales;
     show(this.top, scales.top);
-    this.drawing.replaceChildren(columns(plot));
+    const levels = levelsOf(plot);
+    const most = levels[levels.length - 1];
+    this.levels.replaceChildren(...levels.flatMap((level) => {
+      const y = `${100 - 100 * level / most}%`;
+      return [shape('line', { x2: '100%', y1: y, y2: y }), shape('text', { x: -6, y, dy: '.35em' }, compact(level))];
+    }));
+    this.drawing.replaceChildren(columns(plot, most));
     this.axis.replaceChildren(...scales.ticks.map(({ at, text }) => shape('text', { x: `${100 * at}%`, y: '1.2em' }, text)));
     this.area.setAttribute('aria-label', plot.label);
     this.area.setAttribute('aria-valuemax', String(scales.positions.length - 1));

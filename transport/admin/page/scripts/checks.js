@@ -1,5 +1,5 @@
 // Shows the checks of the last 15 minutes as rates and charts.
-import { columns } from './chart.js';
+import { columns, highest } from './chart.js';
 import { markedTile } from './dom.js';
 import { clock, none, number } from './format.js';
 
@@ -7,7 +7,7 @@ import { clock, none, number } from './format.js';
 /** @typedef {import('./api.js').Result} Result */
 
 const minuteSteps = 12;
-const tickMs = 3 * 60000; // five clock times fit on a phone
+const tickMs = 3 * 60000; // a phone shows every second clock time
 
 /** @type {Record<Result, string>} */
 const labels = {
@@ -68,7 +68,7 @@ export function rateTiles(checks, stepS) {
  * @returns {import('./chart.js').Plot}
  */
 function plotOf(checks, stepS) {
-  const [allowed, denied, byOther, shadowDenied, degraded] = results.map((r) => whole(checks[r]));
+  const [allowed, denied, byOther, shadowDenied, degraded] = results.map((r) => whole(checks[r]).map((n) => n / stepS));
   const decided = allowed.map((n, i) => n + denied[i]);
   const rates = resultsOf(checks).map((r) => `${number(rate(checks[r], minuteSteps, stepS))} ${labels[r].toLowerCase()}`);
   return {
@@ -106,7 +106,7 @@ export function drawChecks(chart, checks, stepS) {
   for (let time = Math.ceil(start / tickMs) * tickMs; time < end; time += tickMs) {
     ticks.push({ at: (time - start) / (end - start), text: clock(time, 'short') });
   }
-  const most = Math.max(0, ...plot.series.flatMap((s) => s.values)) / stepS;
+  const most = highest(plot);
   const positions = Array.from({ length: steps }, (_, i) => start + i * stepMs);
   chart.draw(plot, {
     top: most ? `Peak: ${number(most)} per second` : 'No checks',

@@ -38,6 +38,7 @@ function showPart(id, rows, omitted = 0) {
   const part = find(document, `#${id}-part`, HTMLDetailsElement);
   if (part.hidden) part.open = rows.length <= mostOpen; // later it is the reader's choice
   part.hidden = !rows.length;
+  byId('exceptions').hidden = !byId('exceptions').querySelector('details:not([hidden])');
   show(`${id}-count`, number(rows.length + omitted));
   showRows(byId(id), rows);
   show(`${id}-omitted`, ...omitted ? [`${number(omitted)} more are not shown. Look up a key to see what applies to it.`] : []);
@@ -59,16 +60,25 @@ function showDefinition(l) {
   showPart('grants', (l.grants ?? []).map((grant) => keyRow(grant, number(grant.amount ?? 0))), l.omitted.grants);
 }
 
-/** @param {string} name */
-export function loadDefinition(name) {
+/**
+ * @param {string} name
+ * @param {(isQuota: boolean) => void} onKind is called when the kind of the limit is known
+ */
+export function loadDefinition(name, onKind) {
   const kind = unnamedKind(name);
   if (kind) {
     byId('definition').classList.remove('loading');
     byId('definition-reload').hidden = true;
     show('parameters', tile('Rule', kind));
+    onKind(false);
     return;
   }
-  fill('definition', getLimit(name), showDefinition, (error) => {
+  const render = (/** @type {Limit} */ l) => {
+    showDefinition(l);
+    onKind(!!l.quota);
+  };
+  fill('definition', getLimit(name), render, (error) => {
+    onKind(false); // a deleted limit still has its traffic
     if (!isNotFound(error)) return;
     show('parameters'); // it may have been deleted since the last response
     for (const id of ['plans', 'overrides', 'bans', 'grants']) showPart(id, []);

@@ -7,7 +7,7 @@ import { fill } from './section.js';
 
 /** @typedef {import('./api.js').Peaks} Peaks */
 
-const mostTicks = 8; // that fit on a phone
+const mostTicks = 6; // that fit on a phone
 
 /**
  * @param {HTMLElement} parent
@@ -19,8 +19,8 @@ function drawHistogram(parent, { histogram: bins, per }) {
   const every = Math.ceil(bins.length / mostTicks);
   const ticks = bins.map((bin, i) => ({ at: (i + 0.5) / bins.length, text: '≤' + bin.to.toLocaleString('en', { notation: 'compact' }) }));
   const gap = Math.max(0.15, 1 - bins.length / 6); // so that a few columns do not fill the chart
-  new Chart(parent).draw({ label: `Keys by their peak per ${per}`, series: [{ className: 'allowed', values, least: 2 }], gap }, {
-    top: counted(Math.max(...values), 'key'),
+  new Chart(parent).draw({ label: `Keys by their peak per ${per}`, series: [{ className: 'allowed', values, least: 2 }], gap, counts: true }, {
+    top: 'Keys',
     positions: bins.map((bin) => bin.to),
     ticks: ticks.filter((_, i) => i % every === every - 1),
     describe: (i) => {

@@ -1,5 +1,5 @@
 // Builds elements, and replaces them without disturbing the reader.
-import { none } from './format.js';
+import { clock, dayAndMinute, isToday, moment, none } from './format.js';
 
 /** @typedef {Node | string} Content */
 
@@ -37,6 +37,11 @@ export function byId(id) {
 /** @param {string} id */
 export function input(id) {
   return find(document, '#' + id, HTMLInputElement);
+}
+
+/** @param {string} id */
+export function select(id) {
+  return find(document, '#' + id, HTMLSelectElement);
 }
 
 /**
@@ -107,6 +112,34 @@ export function warning(...text) {
 /** @param {string} text */
 export function detail(text) {
   return element('small', 'detail', text);
+}
+
+/**
+ * Returns the time of an entry in a list. One of today has no date.
+ * @param {string} time in RFC 3339
+ */
+export function timeOf(time) {
+  const at = element('time', 'soft', isToday(time) ? clock(time) : dayAndMinute(time));
+  at.dateTime = time;
+  at.title = moment(time);
+  return at;
+}
+
+/**
+ * Returns a bar that is filled as far as something is used.
+ * @param {number} used may be more than the whole
+ * @param {number} whole
+ * @param {string} tone a class that gives the colour
+ */
+export function meter(used, whole, tone) {
+  const bar = element('div', 'meter ' + tone);
+  bar.setAttribute('role', 'meter');
+  bar.setAttribute('aria-label', 'Usage');
+  bar.setAttribute('aria-valuemax', String(whole));
+  bar.setAttribute('aria-valuenow', String(Math.min(used, whole)));
+  // The Content-Security-Policy forbids styles in markup, and permits them through the object model.
+  bar.style.setProperty('--filled', `${100 * Math.min(used / whole, 1)}%`);
+  return bar;
 }
 
 /**

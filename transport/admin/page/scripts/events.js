@@ -1,7 +1,7 @@
 // Lists denials, lockouts and crossed thresholds, in the words of tokenring events.
 import { getEvents } from './api.js';
-import { byId, element, find, hint, show, warning } from './dom.js';
-import { clock, lasting, moment, number, printable } from './format.js';
+import { byId, element, find, hint, show, timeOf, warning } from './dom.js';
+import { grouped, lasting, moment, number, printable } from './format.js';
 import { keyLink, limitLink } from './routes.js';
 import { poll } from './section.js';
 
@@ -52,7 +52,7 @@ function describe(e) {
   const plan = e.plan && `plan ${printable(e.plan)}`;
   switch (e.type) {
     case 'denied':
-      return `${describeDenials(e)} (${[e.parameters, plan].filter(Boolean).join(', ')})`;
+      return `${describeDenials(e)} (${[grouped(e.parameters ?? ''), plan].filter(Boolean).join(', ')})`;
     case 'locked':
       return `Locked out until ${moment(e.until)}${plan && ', ' + plan}`;
     case 'threshold':
@@ -75,15 +75,13 @@ function describe(e) {
  * @param {Listing} listing
  */
 function item(e, listing) {
-  const ends = e.type === 'denied' && clock(e.last_time) !== clock(e.time) ? `, last at ${clock(e.last_time)}` : '';
-  const at = element('time', 'soft', moment(e.time) + ends);
-  at.dateTime = e.time;
+  const at = timeOf(e.type === 'denied' ? e.last_time : e.time); // by which the list is sorted
   const whose = [
     ...e.key === listing.key ? [] : [keyLink(e.limit, e.key, e.plan)],
-    ...listing.limit ? [] : [' in ', limitLink(e.limit)],
+    ...listing.limit ? [] : [e.key === listing.key ? '' : ' in ', limitLink(e.limit)],
   ];
   const kind = e.type === 'denied' && e.shadow ? 'shadow_denied' : e.type;
-  return element('li', 'event ' + kind, at, element('div', '', ...whose), element('div', '', describe(e)));
+  return element('li', 'event ' + kind, at, element('div', 'whose', ...whose), element('div', 'what', describe(e)));
 }
 
 /**
@@ -99,25 +97,23 @@ export function eventList(page, listing) {
   const rest = page.more || shown.length < all.length
     ? hint('Older events are not shown', page.more ? ', and counts may be too low' : '', ': see ', element('code', '', 'tokenring events'), '.')
     : hint(`Events are available since ${moment(page.begins)}.`);
-  return [...gaps, element('ol', '', ...shown.map((e) => item(e, listing))), rest];
+  return [...gaps, element('ol', 'feed', ...shown.map((e) => item(e, listing))), rest];
 }
 
 /**
- * Reloads the element of the class "list" in a section.
+ * Fills the element of the class "list" in a section.
+ * @param {string} id of the section
+ * @param {import('./dom.js').Content[]} content
+ */
+export function showList(id, ...content) {
+  show(find(byId(id), '.list', HTMLElement), ...content);
+}
+
+/**
  * @param {string} id of the section
  * @param {import('./api.js').EventFilter} filter
  * @param {Listing} listing
  */
 export function pollEvents(id, filter, listing) {
-  poll(id, () => getEvents(filter), (page) => show(find(byId(id), '.list', HTMLElement), ...eventList(page, listing)));
-}
-
-/**
- * Reloads the sections PREFIX-notices and PREFIX-denials. In one list, the denials would crowd out the rarer events.
- * @param {string} prefix
- * @param {string} [limit]
- */
-export function pollRecentEvents(prefix, limit) {
-  pollEvents(`${prefix}-notices`, { limit, type: 'locked,threshold' }, { subject: 'lockouts or thresholds', limit, most: 10 });
-  pollEvents(`${prefix}-denials`, { limit, type: 'denied' }, { subject: 'denials', limit, most: 10 });
+  poll(id, () => getEvents(filter), (page) => showList(id, ...eventList(page, listing)));
 }

@@ -15,9 +15,32 @@ export function counted(n, noun) {
   return `${number(n)} ${noun}${n === 1 ? '' : 's'}`;
 }
 
+/** @param {number} n */
+export function compact(n) {
+  return n.toLocaleString('en', { notation: 'compact', maximumSignificantDigits: 3 });
+}
+
+/**
+ * Writes the amounts in parameters, such as "quota 100000/month", like all other numbers. Names and durations stay as they are.
+ * @param {string} parameters
+ */
+export function grouped(parameters) {
+  const amounts = /(^|(?:quota|rate|window|burst|concurrent|grant of) )(\d{4,})(?![\w.])/g;
+  return parameters.replace(amounts, (_, before, digits) => before + BigInt(digits).toLocaleString('en'));
+}
+
 /** @param {number} share from 0 to 1 */
 export function percentage(share) {
   return share > 0 && share < 0.0001 ? '<0.01%' : share.toLocaleString('en', { style: 'percent', maximumFractionDigits: 2 });
+}
+
+/**
+ * Rounds down, so that 100% means that nothing is left.
+ * @param {number} used
+ * @param {number} of
+ */
+export function percentUsed(used, of) {
+  return `${Math.floor(100 * used / of).toLocaleString('en')}%`;
 }
 
 /** @param {number} n */
@@ -55,9 +78,39 @@ export function lasting(ms) {
   return parts.filter(([n]) => n >= 1).map(([n, unit]) => `${Math.floor(n)} ${unit}`).join(' ');
 }
 
-/** @param {string | number} time */
+/**
+ * Returns a time with its zone. It leaves out this year, and a second of zero.
+ * @param {string | number} time
+ */
 export function moment(time) {
-  return new Date(time).toLocaleString(undefined, { timeZoneName: 'short' });
+  const at = new Date(time);
+  return at.toLocaleString(undefined, {
+    year: at.getFullYear() === new Date().getFullYear() ? undefined : 'numeric', month: 'short', day: 'numeric',
+    hour: 'numeric', minute: '2-digit', second: at.getSeconds() ? '2-digit' : undefined, timeZoneName: 'short',
+  });
+}
+
+/** @param {string} time */
+export function dayAndMinute(time) {
+  return new Date(time).toLocaleString(undefined, { month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' });
+}
+
+/** @param {string | number} time */
+export function isToday(time) {
+  return new Date(time).toDateString() === new Date().toDateString();
+}
+
+/**
+ * Returns a future time as people say it: a time of today, a day of the coming week, or a date.
+ * @param {string} time
+ */
+export function upcoming(time) {
+  const at = new Date(time);
+  const days = (at.getTime() - Date.now()) / 86400000;
+  if (isToday(time)) return clock(time, 'long');
+  if (days < 0 || days >= 6) return moment(time);
+  const hour = at.toLocaleTimeString(undefined, { hour: 'numeric', minute: '2-digit', timeZoneName: 'short' });
+  return `${at.toLocaleDateString('en', { weekday: 'long' })}, ${hour}`;
 }
 
 /**

@@ -1,12 +1,13 @@
-// The view of one key.
+// The view of one key in one limit.
 import { getKey, isNotFound } from './api.js';
-import { ruleTiles, stateTiles } from './bucket.js';
+import { limitTile, ownerTiles, ruleTiles, stateTiles, usageMeter } from './bucket.js';
 import { byId, find, hint, instantiate, show } from './dom.js';
 import { pollEvents } from './events.js';
 import { clock, isDigest, printable, shortKey } from './format.js';
-import { keyAddress, limitAddress, limitLink, publicKey } from './routes.js';
+import { customerAddress, keyAddress, limitAddress, limitLink, link, publicKey } from './routes.js';
 import { unnamedKind } from './rules.js';
 import { fill } from './section.js';
+import { showVerdict } from './verdict.js';
 
 /**
  * A link may have the credential of a secret limit in it, and only the node knows whether it has. So the key leaves the address
@@ -24,6 +25,7 @@ export function openKey({ limit, key, plan }, setTitle) {
     history.replaceState({ revealed: true }, '', keyAddress(limit, key, plan));
     setTitle(`${shortKey(key)} · ${printable(limit)}`);
     show('key-name', printable(key));
+    show('key-everywhere', '· ', link(customerAddress(key), 'Show under all limits'));
   }
 
   function refresh() {
@@ -37,8 +39,10 @@ export function openKey({ limit, key, plan }, setTitle) {
     eventsKey = isNetwork ? key : state.key;
     show('state-time', `as of ${clock(Date.now())}`);
     show('state-bucket', ...state.key === key ? [] : [`The bucket is that of ${printable(state.key)}.`]);
-    show('state', ...stateTiles(state));
-    show('rule', ...ruleTiles(state, plan));
+    showVerdict(state.verdict);
+    show('state-meter', ...usageMeter(state));
+    show('state', ...stateTiles(state), ...ownerTiles(state));
+    show('rule', ...ruleTiles(state, plan), limitTile(state));
     byId('degraded').hidden = !state.degraded;
     byId('rule-section').hidden = false;
     refresh();

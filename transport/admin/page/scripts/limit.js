@@ -4,15 +4,17 @@ import { Chart } from './chart.js';
 import { drawChecks, rateTiles } from './checks.js';
 import { loadDefinition } from './definition.js';
 import { loadDistribution } from './distribution.js';
-import { byId, instantiate, row, show, showRows, warning } from './dom.js';
-import { pollRecentEvents } from './events.js';
+import { byId, find, instantiate, row, show, showRows, warning } from './dom.js';
+import { pollEvents } from './events.js';
 import { number, printable } from './format.js';
-import { keyLink } from './routes.js';
+import { openNearest } from './nearest.js';
+import { feedAddress, keyLink } from './routes.js';
 import { poll } from './section.js';
 
 /** @typedef {import('./api.js').Top} Top */
 
 const mostKeys = 10;
+const mostEvents = 10;
 
 /**
  * @param {string} id of a table
@@ -54,20 +56,33 @@ export function openLimit(name, setTitle) {
   instantiate('limit-view');
   setTitle(printable(name));
   show('limit-name', printable(name));
-  byId('definition-reload').addEventListener('click', () => loadDefinition(name));
+  byId('limit-events').setAttribute('href', feedAddress({ limit: name }));
+  const distribution = find(document, '#distribution-part', HTMLDetailsElement);
+  // The event comes later than the change, perhaps after the view has been closed.
+  distribution.addEventListener('toggle', () => distribution.isConnected && loadDistribution(name), { once: true });
   byId('analyse').addEventListener('submit', (event) => {
     event.preventDefault();
     loadDistribution(name);
   });
-  loadDefinition(name);
-  loadDistribution(name);
+  let kindIsKnown = false;
+  // Peaks help to choose a rate. Of a quota, people first want to know who is near it.
+  const onKind = (/** @type {boolean} */ isQuota) => {
+    if (kindIsKnown) return;
+    kindIsKnown = true;
+    if (isQuota) openNearest(name);
+    else distribution.open = true;
+  };
+  byId('definition-reload').addEventListener('click', () => loadDefinition(name, onKind));
+  loadDefinition(name, onKind);
   const chart = new Chart(byId('limit-chart'));
   return {
     show: (overview) => showChecks(chart, name, overview),
     refresh: () => {
       poll('busiest-section', () => getTop(name, 'checks'), (top) => showKeys('busiest', top.keys, top.missing));
       poll('limit-denied-section', () => getTop(name, 'denied'), showDenied);
-      pollRecentEvents('limit', name);
+      // In one list, the denials would crowd out the rarer events.
+      pollEvents('limit-notices', { limit: name, type: 'locked,threshold' }, { subject: 'lockouts or thresholds', limit: name, most: mostEvents });
+      pollEvents('limit-denials', { limit: name, type: 'denied' }, { subject: 'denials', limit: name, most: mostEvents });
     },
   };
 }

@@ -3,16 +3,17 @@ import { getEvents, getKey, isNotFound, reasonOf } from './api.js';
 import { byId, hint, input, show, warning } from './dom.js';
 import { eventList } from './events.js';
 import { isDigest } from './format.js';
-import { keyAddress, publicKey } from './routes.js';
+import { customerAddress, keyAddress, parseAddress, publicKey } from './routes.js';
 
 /** @typedef {{address: string} | {page: import('./api.js').EventPage}} Found */
+/** @typedef {(route: import('./routes.js').Route | undefined) => void} OpenView */
 
 const [limitInput, keyInput, planInput] = ['lookup-limit', 'lookup-key', 'lookup-plan'].map(input);
 
 let lookups = 0;
 
 /**
- * Finds the view of a key. Without a limit, or with one that has no buckets to show, it finds the key's events.
+ * Finds the view of a key in a limit. If that has no buckets to show, it finds the key's events.
  * @param {string} limit
  * @param {string} key
  * @param {string} plan
@@ -20,7 +21,7 @@ let lookups = 0;
  */
 async function search(limit, key, plan) {
   try {
-    if (limit) return { address: keyAddress(limit, publicKey(key, await getKey(limit, key, plan)), plan) };
+    return { address: keyAddress(limit, publicKey(key, await getKey(limit, key, plan)), plan) };
   } catch (error) {
     if (!isNotFound(error)) throw error;
   }
@@ -36,14 +37,20 @@ function showEvents(page, typed) {
   // Without an event, nothing says that the key is no credential. A digest finds the same events.
   if (keyInput.value === typed && !isDigest(typed)) keyInput.value = keys.find(isDigest) ?? (keys.length ? typed : '');
   byId('found').replaceChildren(
-    hint(keys.length ? 'Events of this key. Follow its link for its state and its rule.' : 'Name a limit to see the state of a key.'),
+    hint('The node has no parameters under this name, so it can only show the events of the key.'),
     ...eventList(page, { subject: 'denials, lockouts or thresholds of this key' }));
 }
 
-/** @param {() => void} openView opens the view of the current address */
+/** @param {OpenView} openView */
 async function lookUp(openView) {
   const [turn, typed] = [++lookups, keyInput.value];
-  const [outcome] = await Promise.allSettled([search(limitInput.value.trim(), typed, planInput.value.trim())]);
+  const [limit, plan] = [limitInput.value.trim(), planInput.value.trim()];
+  if (!limit) {
+    history.pushState(null, '', customerAddress('')); // the view adds the key when the node has returned it
+    openView({ view: 'customer', key: typed, plan });
+    return;
+  }
+  const [outcome] = await Promise.allSettled([search(limit, typed, plan)]);
   if (turn !== lookups) return; // a later lookup or another view has overtaken this one
   if (outcome.status === 'rejected') {
     byId('found').replaceChildren(warning(`Lookup failed: ${reasonOf(outcome.reason)}.`));
@@ -51,11 +58,11 @@ async function lookUp(openView) {
     showEvents(outcome.value.page, typed);
   } else {
     if (outcome.value.address !== location.hash) history.pushState(null, '', outcome.value.address);
-    openView();
+    openView(parseAddress(location.hash));
   }
 }
 
-/** @param {() => void} openView opens the view of the current address */
+/** @param {OpenView} openView */
 export function startLookup(openView) {
   byId('lookup').addEventListener('submit', (event) => {
     event.preventDefault();
@@ -70,7 +77,7 @@ export function startLookup(openView) {
 export function resetLookup(route) {
   lookups++;
   keyInput.value = '';
-  limitInput.value = route && route.view !== 'overview' ? route.limit : '';
+  limitInput.value = route && 'limit' in route ? route.limit : '';
   planInput.value = '';
   byId('found').replaceChildren();
 }

@@ -1,5 +1,5 @@
 // Describes the parameters of limits, plans and overrides, and where they come from.
-import { moment, printable, span } from './format.js';
+import { grouped, moment, printable, span } from './format.js';
 
 /** @typedef {import('./api.js').Amount} Amount */
 
@@ -14,13 +14,13 @@ export function unnamedKind(name) {
 
 /** @param {Amount} t */
 export function amount(t) {
-  return t.plan ? `plan ${t.plan}`
-    : t.unlimited ? 'unlimited'
+  if (t.plan) return `plan ${t.plan}`;
+  return grouped(t.unlimited ? 'unlimited'
     : t.quota ? `quota ${t.quota}` + (t.timezone ? ` in ${t.timezone}` : '')
     : t.window ? `window ${t.window}`
     : t.concurrent ? `${t.concurrent} concurrent`
     : t.burst === undefined ? t.rate ?? "the limit's parameters"
-    : t.rate && t.rate !== '0' ? `${t.rate}, burst ${t.burst}` : `burst ${t.burst}, never refills`;
+    : t.rate && t.rate !== '0' ? `${t.rate}, burst ${t.burst}` : `burst ${t.burst}, never refills`);
 }
 
 /**

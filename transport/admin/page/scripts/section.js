@@ -39,7 +39,8 @@ export async function fill(id, request, render, onFailure) {
  * @param {string} id of the section
  * @param {() => Promise<T>} request
  * @param {(response: T) => void} render
+ * @param {(error: unknown) => void} [onFailure]
  */
-export function poll(id, request, render) {
-  if (!latest.has(byId(id))) fill(id, request(), render);
+export function poll(id, request, render, onFailure) {
+  if (!latest.has(byId(id))) fill(id, request(), render, onFailure);
 }
