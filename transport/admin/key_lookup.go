@@ -89,13 +89,13 @@ func checksInLimits(set *limits.Set, key string, named node.Check) (checks []nod
 	return checks
 }
 
-// peekWithRememberedPlan replaces the answers of limits that remember no plan, if they define the one that the key's quotas
-// remember. By a limit's own numbers, a customer with a larger plan would seem to be exhausted.
+// peekWithRememberedPlan replaces the answers of limits that remember no plan, if they define the one that the key's checks
+// have named to its quotas. By a limit's own numbers, a customer with a larger plan would seem to be exhausted.
 func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set, checks []node.Check, answers []node.Answer) {
 	var plans []string
 	for _, a := range answers {
-		if a.Customer != nil && a.Plan != "" && a.Customer.Plan == a.Plan {
-			plans = append(plans, a.Plan)
+		if a.Customer != nil && a.Customer.Named != "" {
+			plans = append(plans, a.Customer.Named)
 		}
 	}
 	if plans = slices.Compact(plans); len(plans) != 1 {
