@@ -51,6 +51,7 @@ func (n *Node) check(ctx context.Context, budget, whole time.Duration, checks []
 		}
 	}
 	n.decideBatch(ctx, set, budget, checks, answers)
+	standBy(checks, answers)
 	set.count(answers)
 	n.notify(ctx, n.observe(set, checks, answers[:len(checks)]), budget)
 }
@@ -96,7 +97,7 @@ func (n *Node) place(b *batch, i int) {
 	*a = Answer{
 		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
-		HasLockout: rule.Limit.Options().Lockout > 0, Shadow: rule.Shadow,
+		HasLockout: rule.Limit.Options().Lockout > 0, Shadow: rule.Shadow, settles: c.Settles(),
 	}
 	if c.AnchorDay != 0 && (!rule.Anchored() || c.AnchorDay < 0 || c.AnchorDay > bucket.MaxAnchorDay) {
 		a.Err = &AnchorError{rule.Name}

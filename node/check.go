@@ -57,6 +57,8 @@ type Check struct {
 	MaxWait time.Duration
 	// Recall is for operators. The check reaches the bucket of a banned key, and a quota fills in Answer.Customer.
 	Recall bool
+	// Standby gets a denial before it is counted, unless the call has joint checks. It may be nil.
+	Standby Standby
 
 	held   bool           // see bucket.Take.Held
 	lease  bucket.LeaseID // of a concurrent limit
@@ -69,6 +71,10 @@ type Check struct {
 
 // Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
 func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
+
+// Settles reports whether the check charges for a request that was served, so that its answer denies nobody. A charge of a Bucket
+// does not: Envoy may enforce the answer.
+func (c *Check) Settles() bool { return c.Charge && c.Bucket == "" }
 
 // keyUnder returns the key of the check's bucket.
 func (c *Check) keyUnder(r *limits.Rule) string {
@@ -104,12 +110,19 @@ type Answer struct {
 	deniedFrom   int64            // of a degraded peek: the smallest cost that was denied lately, or 0
 	undo         fallback.Purpose // of the refund that rolls a degraded take back
 	unenforced   bool             // see Check.Unenforced
+	settles      bool             // see Check.Settles
 	metered      bool             // the quota has counted the tokens even if it had too few: see Rule.Metered
 	unknownPlan  bool
 	notice       *notice // that the take calls for, until the answer is final
 	decisive     bool    // see Verdict
 	Err          error
 }
+
+// isDenial reports whether an answer without an error is counted as a denial, whether or not its caller enforces it.
+func (a *Answer) isDenial() bool { return !a.Allowed && !a.settles }
+
+// isShadowDenial reports whether only shadow mode has kept an answer from being a denial.
+func (a *Answer) isShadowDenial() bool { return a.ShadowDenied && !a.settles }
 
 // A Kind says how the tokens of a limit come back.
 type Kind uint8

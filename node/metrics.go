@@ -221,13 +221,13 @@ func (l *countedLimits) countFirst(answers []Answer) (n int) {
 		case a.Err != nil:
 			of.failed.Inc()
 			l.countUndefined(a.Err)
-		case a.Allowed && !a.ShadowDenied:
-			allowed++
-		case a.Allowed || a.unenforced:
+		case a.isShadowDenial(), a.isDenial() && a.unenforced:
 			allowed++
 			of.countShadowDenial(a.Key)
-		default:
+		case a.isDenial():
 			denied++
+		default:
+			allowed++
 		}
 	}
 	if allowed > 0 {

@@ -18,14 +18,14 @@ func (l *countedLimits) countBeside(a *Answer, allowed, undone bool) {
 	switch {
 	case a.Err != nil:
 		of.beside.failed.Add(1)
-	case !a.Allowed:
+	case a.isDenial():
 		of.beside.denied.Add(1)
 		of.top.add(a.Key)
 	case undone:
 		of.beside.deniedByOther.Add(1)
 	default:
 		of.beside.allowed.Add(1)
-		if a.ShadowDenied && allowed {
+		if a.isShadowDenial() && allowed {
 			of.countShadowDenial(a.Key)
 		}
 	}

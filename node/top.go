@@ -94,7 +94,7 @@ func (t *topDenied) addDenied(answers []Answer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range answers {
-		if a := &answers[i]; a.Err == nil && !a.Allowed && !a.unenforced {
+		if a := &answers[i]; a.Err == nil && a.isDenial() && !a.unenforced {
 			t.now.add(a.Key, 1, topKeys)
 		}
 	}

@@ -173,6 +173,7 @@ func TestHTTPSpans(t *testing.T) {
 	}{
 		{"GET /v1/check?limit=api&key=private", "", "GET " + check, 200, decided("api", "allowed")},
 		{"POST /v1/check", `{"limit":"daily","key":"private","cost":6}`, "POST " + check, 429, decided("daily", "denied")},
+		{"POST /v1/check", `{"limit":"daily","key":"private","cost":6,"charge":true}`, "POST " + check, 200, decided("daily", "allowed")},
 		{"POST /v1/check", `{"rate":"1/s","key":"private"}`, "POST " + check, 200, decided("inline", "allowed")},
 		{"GET /v1/check?limit=trial", "", "GET " + check, 200, decided("trial", "allowed") + "shadow_denied=true"},
 		{"GET /v1/check?limits=api,banned", "", "GET " + check, 429, decided("banned", "denied") + "limits=[api banned] results=[allowed denied]"},

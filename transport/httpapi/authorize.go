@@ -54,37 +54,56 @@ func (s *Server) decideForGateway(x *exchange, address string) request.Response 
 		s.complain("a gateway sent max_wait_ms, but its request did not wait: expected a rate with max_wait", "limit", c.Limit)
 		c.MaxWait = 0
 	}
+	var w *waiter
 	if c.MaxWait > 0 && c.DryCost == 0 {
 		// The slot comes first, since a reservation cannot be cancelled.
 		if slot, ok := s.sleepers.acquire(c.Key, address); ok {
 			defer s.sleepers.release(slot)
+			w = &waiter{list: &s.sleepers.waiting}
+			c.Standby = w
 		} else {
 			c.MaxWait = 0
 		}
 	}
 	res := s.decide(x, identity.Client{})
 	if _, edited := errors.AsType[*node.WaitError](res.Err); edited {
-		c.MaxWait, x.answers = 0, x.answers[:0]
-		res = s.decide(x, identity.Client{})
+		c.MaxWait, c.Standby, x.answers = 0, nil, x.answers[:0]
+		return s.decide(x, identity.Client{})
 	}
-	if res.Err == nil && c.MaxWait > 0 && c.DryCost == 0 {
-		if ticket := s.ticketFor(c, res.Answer); ticket != nil {
+	if res.Err == nil && w != nil {
+		if ticket := w.ticketFor(c, res.Answer); ticket != nil {
 			s.sleep(x, ticket, res.Answer)
 		}
 	}
 	return res
 }
 
-// ticketFor returns nil if a request does not wait. One that has found the queue full can take the place of one that has left.
-func (s *Server) ticketFor(c *node.Check, a *node.Answer) *waitlist.Ticket {
-	line := waitlist.Line{Limit: a.Limit, Key: a.Key, Cost: c.Cost, Burst: a.Burst, FillTime: a.FillTime}
-	switch {
-	case a.Wait > 0:
-		return s.sleepers.waiting.Join(line, a.Wait)
-	case a.Allowed || a.Degraded || a.LockedFor > 0:
-		return nil
+// A waiter is the node.Standby of one request. If that finds the queue full, it can take the place of one that has left.
+type waiter struct {
+	list    *waitlist.List
+	claimed *waitlist.Ticket // nil unless it has taken such a place
+}
+
+func lineOf(c *node.Check, a *node.Answer) waitlist.Line {
+	return waitlist.Line{Limit: a.Limit, Key: a.Key, Cost: c.Cost, Burst: a.Burst, FillTime: a.FillTime}
+}
+
+func (w *waiter) Claim(c *node.Check, denial *node.Answer) (wait time.Duration, ok bool) {
+	if denial.Degraded || denial.LockedFor > 0 {
+		return 0, false
 	}
-	return s.sleepers.waiting.Standby(line, c.MaxWait)
+	if w.claimed = w.list.Standby(lineOf(c, denial), c.MaxWait); w.claimed == nil {
+		return 0, false
+	}
+	return max(time.Until(w.claimed.Start()), 0), true
+}
+
+// ticketFor returns nil if the request does not wait.
+func (w *waiter) ticketFor(c *node.Check, a *node.Answer) *waitlist.Ticket {
+	if w.claimed != nil || a.Wait == 0 {
+		return w.claimed
+	}
+	return w.list.Join(lineOf(c, a), a.Wait)
 }
 
 // sleep waits for a reservation, and updates its figures to the time of the response. A sleep that cannot be completed
@@ -98,7 +117,6 @@ func (s *Server) sleep(x *exchange, ticket *waitlist.Ticket, a *node.Answer) {
 	if a.ResetAfter > 0 {
 		a.ResetAfter = max(a.ResetAfter-slept, 0)
 	}
-	a.Allowed, a.RetryAfter = true, 0
 	if !completed {
 		a.Allowed, a.RetryAfter = false, max(request.MoreAfter(a, request.NewFigures(a)), time.Until(ticket.Start()))
 	}

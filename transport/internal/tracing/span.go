@@ -84,6 +84,7 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 			rest = checks[:1] // each has its own answer, and counts as a check
 		}
 		res, parts := request.FirstResponse(rest, answers)
+		decisive := max(slices.IndexFunc(answers[:parts], func(a node.Answer) bool { return !a.Allowed }), 0)
 		for i := range parts {
 			s.dryRun, s.locked = s.dryRun || checks[i].DryCost > 0, s.locked || answers[i].LockedFor > 0
 			if res.Err != nil {
@@ -92,24 +93,24 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 				s.addLimit(&checks[i], &answers[i])
 			}
 		}
-		s.addCheck(&res)
+		s.addCheck(&checks[decisive], &res)
 		checks, answers = checks[parts:], answers[parts:]
 	}
 }
 
-func resultOf(a *node.Answer) result {
+func resultOf(c *node.Check, a *node.Answer) result {
 	switch {
 	case a.Err != nil:
 		return failed
-	case a.Allowed:
+	case a.Allowed, c.Settles():
 		return allowed
 	}
 	return denied
 }
 
 // addCheck records the response to one check, which may have several limits.
-func (s *Span) addCheck(res *request.Response) {
-	r := resultOf(res.Answer)
+func (s *Span) addCheck(c *node.Check, res *request.Response) {
+	r := resultOf(c, res.Answer)
 	if r == failed {
 		s.Fail(res.Err)
 	}
@@ -136,9 +137,9 @@ func (s *Span) addLimit(c *node.Check, a *node.Answer) {
 		name = cmp.Or(c.Limit, node.DefaultLimit)
 	}
 	if i := slices.Index(s.limits, name); i >= 0 {
-		s.results[i] = max(s.results[i], resultOf(a))
+		s.results[i] = max(s.results[i], resultOf(c, a))
 	} else if name != "" && len(s.limits) < len(s.results) {
-		s.results[len(s.limits)] = resultOf(a)
+		s.results[len(s.limits)] = resultOf(c, a)
 		s.limits = append(s.limits, name)
 	}
 }
