@@ -54,6 +54,7 @@ type address struct {
 
 	patience   time.Duration // for the next requests, beyond askTimeout
 	etag, hint string        // headers of the last response
+	warning    string        // the last one that a response had in its headers
 	condition  http.Header   // of the next edits: see adminPort.editing
 }
 
@@ -125,6 +126,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	}
 	defer resp.Body.Close()
 	a.etag, a.hint = resp.Header.Get("ETag"), resp.Header.Get("X-RateLimit-Hint")
+	a.warning = cmp.Or(resp.Header.Get("X-RateLimit-Warning"), a.warning)
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, mostAnswer))
 	if err != nil {
 		return 0, nil, fmt.Errorf("read answer of %s: %w", a.addr, err)
@@ -238,7 +240,11 @@ func newAdminCommand(c *cobra.Command, do func(*cobra.Command, *adminPort, []str
 			return err
 		}
 		p.toTerminal = writesToTerminal(c.OutOrStdout())
-		return do(c, p, args)
+		err := do(c, p, args)
+		if p.warning != "" {
+			warn(c, "%s", printable(p.warning))
+		}
+		return err
 	}
 	return c
 }

@@ -120,6 +120,7 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 	}
 	newer := r.merge(m)
 	r.undoOwnRemovals(newer)
+	r.undoProvisional(newer)
 	r.holdBackFor(m.Offers)
 	return len(newer) > 0, nil
 }
@@ -152,6 +153,7 @@ func (r *Registry) merge(m message) []Entry {
 		}
 	}
 	r.warnOfFile(newer)
+	r.warnOfOverruled(newer)
 	r.set = r.set.withHidden(m.Hidden)
 	r.adopt(newer)
 	return newer

@@ -32,6 +32,9 @@ type RegistryConfig struct {
 	// Turn waits until no other command in the cluster edits this override, or anything of this limit if the key is "", or
 	// anything at all if the limit is "" too. That lasts until end is called. It returns messages for Merge with the last such edits.
 	Turn func(ID) (messages [][]byte, end func(), err error)
+	// Isolated reports whether this node has yet to reach its cluster. Its edits then yield to those that it has not seen. It must not
+	// call the registry.
+	Isolated func() bool
 	// Now returns the time by which edits are dated and expire: that of the cluster, if the clock of this machine is wrong.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -55,6 +58,8 @@ type registryState struct {
 	heard   map[ID][]Terms // edits that other nodes have made from their files, and this node not yet from its own
 	version uint64         // highest version of all entries
 	needs   int            // version of the protocol that all members must speak to understand the edits
+
+	provisional provisional
 
 	journals  Journals    // none without Restore
 	compacted int64       // size of the journal of edits when it was last written anew
@@ -128,12 +133,16 @@ func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, er
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before = r.set
+	isolated := r.Isolated()
 	made, err = entries(r.set)
 	if err == nil {
 		made, err = r.prepare(origin, by, made)
 	}
 	if len(made) == 0 || err != nil {
 		return nil, nil, nil, err
+	}
+	if isolated {
+		r.noteProvisional(made)
 	}
 	r.adopt(made)
 	return made, before, r.set, nil
@@ -197,6 +206,9 @@ const nodeMask = 1<<12 - 1
 func (r *Registry) next() (uint64, error) {
 	now := min(max(r.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
 	version := (max(r.version, uint64(now)) | nodeMask) + 1 + xxhash.Sum64String(r.config.Node)&nodeMask
+	if r.Isolated() {
+		version = r.provisionalVersion(now)
+	}
 	if version > maxVersion {
 		return 0, errors.New("the version numbers of edits are used up: stop all nodes, then start them again")
 	}

@@ -185,8 +185,14 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+const isolatedWarning = "this node has not reached its cluster, so it may lack edits, and its own are dropped where they conflict " +
+	"with those: check the result once it has joined, or use another node"
+
 // confirm reports whether an edit has ended without an error and is on disk. Otherwise it responds with an error.
 func confirm(w http.ResponseWriter, registry *limits.Registry, err error) bool {
+	if registry.Isolated() {
+		w.Header().Set("X-RateLimit-Warning", isolatedWarning)
+	}
 	if err != nil {
 		respondError(w, err)
 	} else if err = registry.Save(); err != nil {

@@ -192,6 +192,7 @@ func (n *Node) newLimits() *limits.Registry {
 		Older:     func(version int) []string { return n.members.Older(version) },
 		Require:   func(version int) { n.versions.setEdits(version) },
 		Turn:      n.takeTurn,
+		Isolated:  n.isIsolated,
 		Now:       n.editTime,
 		Logger:    n.log,
 	})

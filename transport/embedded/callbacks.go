@@ -32,6 +32,7 @@ func (n *Node) onLimits(set *limits.Set) {
 
 // onView passes a new list of the members on to the parts that need it.
 func (n *Node) onView(v members.View) {
+	n.followIsolation(v)
 	n.node.SetProtocol(n.members.Protocol())
 	n.pool.SetMembers(v)
 	n.cluster.SetView(v)

@@ -35,12 +35,28 @@ func (n *Node) takeTurn(scope limits.ID) (messages [][]byte, end func(), err err
 	return turns.Take(ctx, scope, arbiters)
 }
 
-// awaitMembers delays a command while the node joins. Until then, it would change entries that the others have long replaced. A
-// node that cannot join edits as the side of a network partition does.
+// awaitMembers delays a command while the node joins. Until then, it would change entries that the others have long replaced. The
+// edits of a node that cannot join are provisional: see isIsolated.
 func (n *Node) awaitMembers() {
 	const longest = 10 * time.Second
 	for begin := time.Now(); n.started.Load() && n.members.State() == members.Joining && time.Since(begin) < longest; {
 		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// isIsolated is limits.RegistryConfig.Isolated. Edits before Start are not provisional: a program that defines its limits with them
+// has to replace those of its last version.
+func (n *Node) isIsolated() bool {
+	return n.started.Load() && (n.members.State() == members.Joining || n.isolated.Load())
+}
+
+// followIsolation ends the isolation only when the view has another member. A seed responds earlier, but until then no turn brings
+// the edits of the cluster.
+func (n *Node) followIsolation(v members.View) {
+	if slices.ContainsFunc(v, func(m members.Member) bool { return !m.Self && m.State != members.Dead }) {
+		n.isolated.Store(false)
+	} else if v.Self().Alone {
+		n.isolated.Store(true)
 	}
 }
 

@@ -195,6 +195,7 @@ type Node struct {
 	stopWriting context.CancelFunc // ends those that write to Config.Data, when it closes
 	background  sync.WaitGroup
 	started     atomic.Bool // gossip runs
+	isolated    atomic.Bool // it has gone on without its seeds, and has had no other member since
 	closed      sync.Once
 	err         error // result of the first Close
 }
