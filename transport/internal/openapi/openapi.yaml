@@ -992,7 +992,8 @@ components:
         client's own address, and `key` makes the client a trusted caller.
 
         On the admin port, requests from other machines need a token. The `admin` permission allows everything, and
-        `read` allows reading, except for profiles and the keyring. `support` adds the routes below `/v1/keys`, except `all=true`.
+        `read` allows reading, except for profiles and the keyring. `support` adds the routes below `/v1/keys` for one client:
+        `all=true` and changes to a network, other than the /64 of an IPv6 client, need `admin`.
     basic:
       type: http
       scheme: basic
@@ -1009,7 +1010,7 @@ components:
       in: header
       description: |
         A list for client libraries. `details` adds `repeatable`, `hold_ms` and `fill_time_ms` to the response. With
-        `release-on-close`, a slot is released if the connection was closed before the response. With `drop-on-close`, nothing
+        `release-on-close`, a check with a slot is undone if the connection was closed before the response. With `drop-on-close`, nothing
         is taken if it was closed before the check. With `hints`, the response has the
         header `X-RateLimit-Hint: key-names-limit` if the check names no limit and its key is the name of one.
       schema: {type: string}
@@ -1123,7 +1124,7 @@ components:
       description: Another edit has come first, and nothing was changed (`precondition_failed`).
       content: *error
     BodyTooLarge:
-      description: The request body is too large (`body_too_large`).
+      description: The request body is too large (`body_too_large`). On the admin port, only a limit or a limits file may exceed 64 KiB.
       content: *error
     UnsupportedMediaType:
       description: "`Content-Type` is set, and is not `application/json` (`unsupported_media_type`)."
