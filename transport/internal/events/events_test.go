@@ -307,6 +307,15 @@ func TestAChargeIsNoDenial(t *testing.T) {
 	})
 }
 
+// Envoy's hits above one are charges, and it may enforce the response.
+func TestAChargeOfEnvoyIsADenial(t *testing.T) {
+	inCluster(t, 1, MaxBytes, func(c *cluster) {
+		ofEnvoy := node.Check{Inline: true, Bucket: "rule", Cost: 7, Charge: true}
+		c.nodes[0].Answered([]node.Check{ofEnvoy}, []node.Answer{{Limit: "monthly", Key: "ann"}})
+		c.expect(Query{}, "ann:1")
+	})
+}
+
 func FuzzCursor(f *testing.F) {
 	f.Add((&cursor{since: 5, runs: map[uint64]position{1: {2, 3, true}, 1 << 63: {}}}).String())
 	f.Fuzz(func(t *testing.T, text string) {

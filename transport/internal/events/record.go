@@ -20,7 +20,7 @@ const foldFor = 10 * minuteMS
 func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	denied := func(i int) bool {
 		a := &answers[i]
-		return (!a.Allowed || a.ShadowDenied) && a.Err == nil && checks[i].Cost > 0 && !checks[i].Charge
+		return (!a.Allowed || a.ShadowDenied) && a.Err == nil && checks[i].Cost > 0 && !checks[i].Settles()
 	}
 	first := 0
 	for first < len(answers) && !denied(first) {
@@ -63,7 +63,7 @@ func reasonOf(c *node.Check, a *node.Answer) uint8 {
 		return degraded
 	case a.LockedFor > 0:
 		return lockedOut
-	case a.Burst > 0 && c.Cost > a.Burst:
+	case a.Burst > 0 && c.Cost > a.Burst && !c.Charge:
 		return tooLarge
 	}
 	return exhausted
