@@ -80,23 +80,18 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	if f := c.Flag("for"); f.Changed {
 		fields["for"] = f.Value.String()
 	}
-	var now struct {
-		admin.Layer
-		Warnings []string
-	}
+	var now admin.Layer
 	body, _ := json.Marshal(fields) // cannot fail for this type
 	answer, err := p.read(c.Context(), http.MethodPut, path, body, &now, func() bool { return now.Key != "" })
 	if err != nil {
 		return p.explainOldRoute(err)
 	}
-	for _, text := range now.Warnings {
-		warn(c, "%s", text)
-	}
+	passOnWarnings(c, answer, nil)
 	state := "banned"
 	if kind == limits.Grant {
 		state = fmt.Sprint("granted ", now.Amount)
 	}
-	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now.Layer))+droppedLines(answer))
+	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now))+droppedLines(answer))
 }
 
 func (p *adminPort) deleteLayer(c *cobra.Command, t *keyTarget, kind string) error {

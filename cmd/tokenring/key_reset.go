@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -78,29 +77,15 @@ func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *
 	if a.Erased > 0 {
 		text += fmt.Sprintf("erased its usage of %d\n", a.Erased)
 	}
-	switch {
-	case a.Billed:
+	if a.Billed {
 		undo := fmt.Sprintf("use tokenring check %s KEY --charge --cost %d", t.limit, a.Erased)
 		if a.Plan != "" {
 			undo += " --plan " + a.Plan
 		}
 		warnOfBilled(c, a.Erased, undo)
-	case a.Keys != nil && *a.Keys == 0 && suffix != "" && a.Used != nil && *a.Used > 0:
-		warn(c, "the key was not locked, so nothing has changed")
-	case a.Keys != nil && *a.Keys == 0:
-		warn(c, "the key had no usage and no lockout, so nothing has changed: %s", unknownKeyAdvice(t.key))
 	}
-	if suffix != "" && a.Used != nil && a.Burst > 0 && a.Remaining == 0 {
-		warn(c, "its quota is used up, so its next check locks it again: %s adds to it", p.command("key grant "+t.limit+" KEY AMOUNT"))
-	}
+	passOnWarnings(c, answer, nil)
 	return show(c, p.format, answer, text)
-}
-
-func unknownKeyAdvice(key string) string {
-	if _, err := netip.ParsePrefix(key); err == nil || strings.ContainsAny(key, "*?%") {
-		return "a pattern or a network stands only for itself here, and --all for every key"
-	}
-	return "check its spelling and its limit"
 }
 
 func warnOfBilled(c *cobra.Command, erased int64, undo string) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -71,16 +70,17 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 	if err != nil {
 		return err
 	}
+	// The node may be too old for these warnings, and gets only the digest of a secret key.
 	limit := specOf(of)
+	said := wanted.Warnings(&limit)
+	warnOfFields(c, said)
 	if doubt := limit.KeyWarning(e.key); doubt != "" {
 		warn(c, "--key %s", doubt)
+		said = append(said, limits.Fault{Field: "key", Message: doubt})
 	}
-	warnOfFields(c, wanted.Warnings(&limit))
+	passOnWarnings(c, answer, said)
 	if doubt := e.expiryWarning(&now); doubt != "" {
 		warn(c, "%s", doubt)
-	}
-	if slices.ContainsFunc(of.Bans, func(ban admin.Layer) bool { return ban.Key == now.Key }) {
-		warn(c, "the key stays banned: %s lifts that", p.command("key unban "+of.Name+" KEY"))
 	}
 	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now))+"\n"+droppedLines(answer))
 }

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 
@@ -49,4 +50,28 @@ func (s *Spec) KeyWarning(key string) string {
 		return "has no scheme, so at gateways it holds only for requests with nothing else in " + header + ": for a token, write Bearer before it"
 	}
 	return ""
+}
+
+// WarningsOf returns why a change that has led to this set may not do what its author expects. Typed is the key of an override as
+// the author has written it, or "" if only the stored one is known.
+func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
+	l := s.limits[c.Limit]
+	if c.After == nil || l == nil || l.rule == nil {
+		return nil
+	}
+	limit := l.entry.fields()
+	if c.Key == "" {
+		all = limit.Warnings(nil)
+		if c.Before != nil {
+			all = append(all, limit.EditWarnings(new(c.Before.fields()))...)
+		}
+		return all
+	}
+	if doubt := limit.KeyWarning(cmp.Or(typed, c.After.Key)); doubt != "" {
+		all = append(all, Fault{Field: "key", Message: doubt})
+	}
+	if s.Resolve(c.Limit, l.rule.Key(c.After.Key)).Layer(Ban) != nil {
+		all = append(all, Fault{Field: "key", Message: "stays banned, so the override has no effect until it is unbanned"})
+	}
+	return append(all, new(c.After.fields()).Warnings(&limit)...)
 }

@@ -35,8 +35,9 @@ func compare(t *testing.T, path string, schema *openapi3.Schema, of reflect.Type
 		compare(t, path+"[]", schema.Items.Value, of.Elem())
 	case of.Kind() == reflect.Struct && schema.Format != "date-time":
 		unmatched := maps.Clone(schema.Properties)
-		delete(unmatched, "dropped") // responses to edits add it to the type
-		delete(unmatched, "omitted") // and excerpts of a limit this one
+		delete(unmatched, "dropped")  // responses to edits add it to the type
+		delete(unmatched, "warnings") // likewise
+		delete(unmatched, "omitted")  // and excerpts of a limit this one
 		for _, f := range reflect.VisibleFields(of) {
 			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if f.Anonymous || !f.IsExported() || name == "-" {

@@ -168,6 +168,7 @@ func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) 
 	if a := tightest(h.apply(r, checks, &total)); a.Degraded {
 		respondError(w, fmt.Errorf("%w, unless the key shows that the change has arrived late", errUnreachable))
 	} else {
+		total.Warnings = restoreWarnings(r.URL.Query().Get("key"), cost, &total, a)
 		h.respond(w, r, a, &total)
 	}
 }
@@ -200,6 +201,8 @@ type restored struct {
 	Unlocked int   `json:"unlocked"`         // how many of them had a lock
 	Erased   int64 `json:"erased"`           // tokens, hits or slots; those of a locked rate or window are not known
 	Billed   bool  `json:"billed,omitempty"` // the erased usage is gone from the report of a quota with keep_usage
+
+	Warnings []string `json:"warnings,omitempty"`
 
 	audited, failed int
 }

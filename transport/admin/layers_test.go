@@ -17,6 +17,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/internal/events"
 )
@@ -32,6 +33,11 @@ func TestBanLastsFromTheTimeOfTheCluster(t *testing.T) {
 	}
 }
 
+// alone is a cluster without other members.
+type alone struct{}
+
+func (alone) View() members.View { return nil }
+
 // handlerWithUsage returns the admin API of a node with these limits, after some checks.
 func handlerWithUsage(t *testing.T, file string, checks ...node.Check) http.Handler {
 	set, err := limits.Parse([]byte(file), limits.Allow)
@@ -41,7 +47,7 @@ func handlerWithUsage(t *testing.T, file string, checks ...node.Check) http.Hand
 	n := node.New(node.Config{ID: "a", Limits: set, Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
 	n.Check(t.Context(), 0, checks, make([]node.Answer, len(checks)))
 	registry := limits.NewRegistry(limits.RegistryConfig{Node: "a", Read: set, OnChange: n.SetLimits})
-	return Handler(Config{Metrics: prometheus.NewRegistry(), Limits: registry, Limiter: n, Envoy: oneEnvoyRule{}})
+	return Handler(Config{Metrics: prometheus.NewRegistry(), Limits: registry, Limiter: n, Envoy: oneEnvoyRule{}, Cluster: alone{}})
 }
 
 // expectWarning sends a request that must succeed. One of its warnings must contain a text, or it must have none if that is "".

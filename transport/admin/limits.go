@@ -22,8 +22,9 @@ const mostDropped = 100
 
 // An editResult has what the edit of a request has done.
 type editResult struct {
-	changes int
-	Dropped []string `json:"dropped,omitempty"` // settings that are gone
+	changes  int
+	Dropped  []string `json:"dropped,omitempty"` // settings that are gone
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // editor returns the registry for the edit of an ID by a request: with its preconditions, and audited.
@@ -31,20 +32,14 @@ func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult)
 	return h.registry.If(precondition(r, id)).Observed(func(changes []limits.Change) {
 		h.audit(r).Edited(changes)
 		result.changes = len(changes)
+		result.Warnings = editWarnings(h.registry.Set(), id, changes)
 		for i, c := range changes {
 			if len(result.Dropped) >= mostDropped {
 				result.Dropped = append(result.Dropped, fmt.Sprintf("and what %d more changes drop", len(changes)-i))
 				break
 			}
-			prefix := ""
-			if id.Limit == "" {
-				prefix = c.Limit + ": "
-			}
-			if c.Key != "" && id.Key == "" {
-				prefix += fmt.Sprintf("key %q: ", c.Key)
-			}
 			for _, text := range c.Dropped() {
-				result.Dropped = append(result.Dropped, prefix+text)
+				result.Dropped = append(result.Dropped, changePrefix(id, c)+text)
 			}
 		}
 	})

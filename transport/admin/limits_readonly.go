@@ -7,7 +7,7 @@ import (
 )
 
 // readOnly are the members that responses have in addition to the fields of a limits file.
-var readOnly = []string{"version", "origin", "node", "changed", "by", "expired", "dormant", "resumes", "bans", "grants", "dropped"}
+var readOnly = []string{"version", "origin", "node", "changed", "by", "expired", "dormant", "resumes", "bans", "grants", "dropped", "warnings"}
 
 // withoutReadOnly removes the read-only members from a response that is sent back as a request. Every limit and override
 // in a response has an origin. Any other body is returned as it is, so that the parser reports its unknown fields.

@@ -1260,6 +1260,7 @@ components:
             unlocked: {type: integer, description: How many of them had a lock.}
             erased: {type: integer, format: int64, description: The usage that is gone. That of a locked rate or window is not known.}
             billed: {type: boolean, description: The usage is gone from the report of a quota with `keep_usage`.}
+            warnings: {type: array, description: Why it may not have the intended effect., items: {type: string}}
         override: {type: string, description: "Key or network of the override that applies, if any."}
         rule:
           type: object
@@ -1531,12 +1532,14 @@ components:
         grants: {type: array, items: {$ref: "#/components/schemas/Layer"}}
         omitted: {type: object, description: "With `most`: how many `overrides`, `bans` and `grants` are left out.", additionalProperties: {type: integer}}
         dropped: &dropped {type: array, description: "Only in the response to an edit: about the first 100 settings that it has removed.", items: {type: string}}
+        warnings: &editWarnings {type: array, description: "Only in the response to an edit: why it may not have the intended effect.", items: {type: string}}
     Override:
       type: object
       required: [key, version, origin]
       properties:
         <<: *terms
         dropped: *dropped
+        warnings: *editWarnings
         key: {type: string, description: "The key or network, or the key's digest if the limit is secret."}
     LimitList:
       type: object
@@ -1544,6 +1547,7 @@ components:
       properties:
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}}
         dropped: *dropped
+        warnings: *editWarnings
         dormant:
           type: object
           description: By limit, the number of overrides that do not apply because the limit is gone or has another kind.
@@ -1556,6 +1560,7 @@ components:
         key: {type: string, description: "Key of the override, if one was deleted."}
         deleted: {type: boolean}
         dropped: *dropped
+        warnings: *editWarnings
     Diff:
       type: object
       required: [created, changed, deleted, changes, omitted]
