@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 // This file reads the events of one node.
@@ -98,7 +96,7 @@ func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 				continue
 			}
 			for _, r := range g.records {
-				if q.Keys != nil && !slices.Contains(q.Keys, xxhash.Sum64String(r.key)) {
+				if !q.selectsKey(g.stream.limit, r.key) {
 					continue
 				}
 				if r.seq == 0 && !q.Newest && (!q.Follows || r.isDue(now)) {
