@@ -124,7 +124,7 @@ func (r recentEvents) summary(p *adminPort, limit, key string) string {
 		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), pastLocks.Replace(e.describe()))
 	}
 	if len(all) > most || r.More {
-		text += "All of them: " + p.command("events "+shellWord(limit)+" "+shellWord(key)) + "\n"
+		text += "All of them: " + p.command("events "+input.ShellWord(limit)+" "+input.ShellWord(key)) + "\n"
 	}
 	for _, gap := range r.Gaps {
 		text += "Incomplete: " + printable(gap.Message) + ".\n"
@@ -147,5 +147,3 @@ func foldDenials(events []event) (all []event) {
 	}
 	return all
 }
-
-var shellWord = input.ShellWord

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
@@ -101,7 +102,7 @@ func setCommand(l *admin.Limit) string {
 	for _, f := range givenFields(l) {
 		words = append(words, "--"+f.Flag())
 		if value := f.Of(&spec); value.Switch == nil {
-			words = append(words, shellWord(value.String()))
+			words = append(words, input.ShellWord(value.String()))
 		}
 	}
 	return strings.Join(words, " ")

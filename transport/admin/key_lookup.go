@@ -42,7 +42,7 @@ func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	checks := append(checksInLimits(set, key, named), checksInEnvoyRules(h.envoy, key)...)
+	checks := append(h.checksInLimits(set, key, named), checksInEnvoyRules(h.envoy, key)...)
 	answers := h.peek(r.Context(), checks)
 	if named.Plan == "" {
 		h.peekWithRememberedPlan(r.Context(), set, checks, answers)
@@ -69,20 +69,19 @@ func anyHasPlan(set *limits.Set, plan string) bool {
 }
 
 // checksInLimits returns a peek for each bucket of a key. It has the named plan and billing day where its limit knows them.
-func checksInLimits(set *limits.Set, key string, named node.Check) (checks []node.Check) {
+func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check) (checks []node.Check) {
 	for limit := range set.Names() {
 		rule := set.Resolve(limit, "")
 		if rule == nil {
 			continue
 		}
-		c := node.Check{Limit: limit, Recall: true}
-		if hasPlan(set, limit, named.Plan) {
-			c.Plan = named.Plan
-		}
-		if rule.Anchored() {
-			c.AnchorDay = named.AnchorDay
-		}
-		for _, c.Key = range bucketKeys(key) {
+		for _, c := range h.coveredChecks(limits.ID{Limit: limit, Key: key}) {
+			if hasPlan(set, limit, named.Plan) {
+				c.Plan = named.Plan
+			}
+			if rule.Anchored() {
+				c.AnchorDay = named.AnchorDay
+			}
 			checks = append(checks, c)
 		}
 	}
@@ -176,10 +175,14 @@ func (f finding) outweighs(other finding) bool {
 	return isTighter(f.Answer, other.Answer)
 }
 
+// hasUsage reports whether the owner has usage or a lock for a key.
+func hasUsage(a *node.Answer) bool {
+	return !a.Degraded && (a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0)
+}
+
 // isKnown reports whether a key has usage, a lock, an override, a grant or a ban.
 func isKnown(set *limits.Set, a *node.Answer) bool {
-	hasUsage := !a.Degraded && (a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0)
-	return hasUsage || a.BannedFor != 0 || customerIn(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
+	return hasUsage(a) || a.BannedFor != 0 || customerIn(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
 }
 
 // shownKey returns the key if it cannot be a credential, or if a limit shows it anyway. Otherwise it returns its digest if a

@@ -163,6 +163,18 @@ func TestLookupShowsNoCredential(t *testing.T) {
 	expect("without a response", credential, "", 0)
 }
 
+func TestLookupFindsOtherSpellings(t *testing.T) {
+	a := newAudited(t, slog.LevelInfo, `limits:
+- {name: once, rate: 0, burst: 1}
+- {name: tokens, rate: 0, burst: 1, identify: "header:Authorization", secret: true}`)
+	a.check(node.Check{Limit: "once", Key: "::ffff:192.0.2.1", Cost: 1}, node.Check{Limit: "tokens", Key: "Bearer made-up", Cost: 1})
+	for typed, counted := range map[string]string{"192.0.2.1": "::ffff:192.0.2.1", "made-up": bucket.Digest("Bearer made-up")} {
+		if got := a.lookUp(typed, ""); len(got.Limits) != 1 || got.Limits[0].Key != counted || strings.Contains(got.body, "made-up") {
+			t.Errorf("%s: %s, want the bucket of %s", typed, got.body, counted)
+		}
+	}
+}
+
 func TestLookupWithoutAResponse(t *testing.T) {
 	a := newAudited(t, slog.LevelInfo, customerLimits)
 	a.request("PUT", "/v1/keys/once/ban?key=banned", "", http.Header{})

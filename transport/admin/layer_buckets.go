@@ -47,7 +47,7 @@ func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
 	set := h.limits.Set()
 	return !slices.ContainsFunc(h.peek(ctx, h.coveredChecks(id)), func(a node.Answer) bool {
 		uncounted := a.Err != nil || a.Degraded || a.Unlimited || a.Burst == 0
-		return uncounted || a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0 || set.Override(a.Limit, a.Key) != ""
+		return uncounted || hasUsage(&a) || set.Override(a.Limit, a.Key) != ""
 	})
 }
 
