@@ -52,7 +52,9 @@ func (n *Node) check(ctx context.Context, budget, whole time.Duration, checks []
 	}
 	n.decideBatch(ctx, set, budget, checks, answers)
 	standBy(checks, answers)
-	set.count(answers)
+	if !isLookup(checks) {
+		set.count(answers)
+	}
 	n.notify(ctx, n.observe(set, checks, answers[:len(checks)]), budget)
 }
 

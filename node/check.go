@@ -87,6 +87,16 @@ func (c *Check) keyUnder(r *limits.Rule) string {
 	return r.Key(c.Key)
 }
 
+// isLookup reports whether a call has only peeks of an operator. The metrics leave it out, since it may peek at every limit.
+func isLookup(checks []Check) bool {
+	for i := range checks {
+		if !checks[i].Recall || checks[i].Op() != bucket.OpPeek {
+			return false
+		}
+	}
+	return true
+}
+
 // An Answer is the reply to one check. Every check gets one, even if nodes have failed. Err is set only if
 // the client has asked for something impossible or has given up.
 type Answer struct {

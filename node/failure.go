@@ -74,7 +74,8 @@ func (n *Node) degrade(b *batch, g *group, i int) undecided {
 	a := &b.answers[g.index[i]]
 	a.Degraded = true
 	a.Decision = bucket.Decision{Burst: rule.Limit.Burst()}
-	if b.purpose == fallback.Check && !b.looks {
+	isFromClient := b.purpose == fallback.Check && !b.looks && !isLookup(b.checks[g.index[i]:][:1])
+	if isFromClient {
 		n.metrics.countDegraded(rule)
 	}
 	u := undecided{take: t, answer: a, err: o.Err, Case: fallback.Case{

@@ -102,4 +102,7 @@ func TestLookupFailsWithoutAResponse(t *testing.T) {
 			t.Errorf("%v: %s, want a failure and %q", err, out, want)
 		}
 	}
+	if got := n.Metric(`tokenring_checks_total{limit="api",result="allowed"}`); got != 0 {
+		t.Errorf("the lookup has counted as %v checks", got)
+	}
 }
