@@ -1758,15 +1758,19 @@ components:
       required: [limit, enough, complete, missing, peaks]
       properties:
         limit: {type: string}
-        enough: {type: boolean, description: There was enough traffic to propose a candidate.}
-        complete: {type: boolean, description: All nodes have responded. Otherwise peaks and denials are too low.}
+        kind: {type: string, enum: [rate, quota, window, concurrent], description: "Of the limit, and so of the proposals. An unlimited one has `rate`."}
+        enough: {type: boolean, description: There was enough traffic to propose a candidate in `peaks`.}
+        complete: {type: boolean, description: "All nodes have responded, and none has left with its checks. Otherwise peaks and denials may be too low."}
         missing: *missing
         peaks: {type: array, items: {$ref: "#/components/schemas/Peaks"}}
+        period: {$ref: "#/components/schemas/PeriodPeaks"}
+        note: {type: string, description: Why nothing of the limit's kind is proposed.}
+        caveats: {type: array, items: {type: string}, description: Sentences about the accuracy of the figures.}
     Peaks:
       type: object
-      description: The distribution of the most tokens that each key has asked for in any interval of one length.
-      required: [per, checks, keys, sampled_keys, exact, p50, p90, p99, p99_9, max, histogram, candidates]
-      properties:
+      description: The distribution of the most tokens that each key has asked for in any interval of one length, less refunds.
+      required: &peaksRequired [per, checks, keys, sampled_keys, exact, p50, p90, p99, p99_9, max, histogram, candidates]
+      properties: &peaks
         per: {type: string, enum: [second, minute, hour]}
         from: {type: string, format: date-time, description: The sample reaches from then until now.}
         checks: &count {type: integer, format: int64}
@@ -1783,6 +1787,19 @@ components:
           items: {type: object, required: [from, to, keys], properties: {from: *count, to: *count, keys: *count}}
         candidates: {type: array, items: {$ref: "#/components/schemas/Candidate"}}
         note: {type: string, description: Why no candidate is proposed.}
+    PeriodPeaks:
+      type: object
+      description: The peaks and proposals of a quota or a window, if the sample covers its period.
+      required: *peaksRequired
+      properties:
+        <<: *peaks
+        per: {type: string, description: "The period or length, such as `day` or `15m`."}
+        candidates:
+          type: array
+          items:
+            type: object
+            required: [keys_denied, requests_denied]
+            properties: {quota: {type: string}, window: {type: string}, keys_denied: {type: number}, requests_denied: {type: number}}
     Candidate:
       type: object
       required: [rate, burst, keys_denied, requests_denied]
@@ -1792,6 +1809,7 @@ components:
         keys_denied: {type: number, description: "The share of keys, from 0 to 1, that would have been denied at least once."}
         requests_denied: {type: number, description: The share of checks.}
         own: {type: boolean, description: The request has named it.}
+        unrated: {type: string, description: Why the sample is too short for it. The shares are then only what it has denied so far.}
     MissingNode:
       type: object
       required: [node, why]

@@ -164,7 +164,8 @@
  */
 
 /**
- * @typedef {{rate: string, burst: number, keys_denied: number, requests_denied: number, own?: boolean}} Candidate
+ * @typedef {{rate?: string, burst?: number, quota?: string, window?: string, keys_denied: number, requests_denied: number, own?: boolean,
+ *   unrated?: string}} Candidate
  * @typedef {object} Peaks
  * @property {string} per
  * @property {string} [from]
@@ -181,7 +182,7 @@
  * @property {Candidate[]} candidates
  * @property {string} [note]
  *
- * @typedef {{missing: Missing[], peaks: Peaks[]}} Suggestion
+ * @typedef {{kind: string, missing: Missing[], peaks: Peaks[], period?: Peaks, note?: string, caveats?: string[]}} Suggestion
  */
 
 /** A Refusal is an error response of the node. */

@@ -48,7 +48,10 @@ function unit(p) {
   }
   child('table').hidden = !p.candidates.length;
   showRows(child('table'), p.candidates.map((c) =>
-    row(element('th', '', c.rate, ...c.own ? [detail('yours')] : []), number(c.burst), percentage(c.keys_denied), percentage(c.requests_denied))));
+    row(element('th', '', c.rate ?? c.quota ?? c.window ?? '', ...c.own ? [detail('yours')] : []), c.burst ? number(c.burst) : '',
+      ...[c.keys_denied, c.requests_denied].map((share) => c.unrated ? 'unknown' : percentage(share)))));
+  if (p.candidates.some((c) => !c.rate)) child('th').textContent = p.candidates[0].quota ? 'Quota' : 'Window';
+  part.append(...p.candidates.filter((c) => c.unrated).map((c) => hint(`Nothing is predicted for ${c.rate}, ${c.unrated}.`)));
   if (p.from) {
     const estimated = p.exact ? '' : ` Estimated from a sample of ${counted(p.sampled_keys, 'key')}.`;
     part.append(hint(`${counted(p.checks, 'check')} by ${counted(p.keys, 'key')} since ${moment(p.from)}.${estimated}`));
@@ -61,8 +64,16 @@ function unit(p) {
 function showDistribution(s) {
   const sampled = s.peaks.some((p) => p.checks > 0);
   show('distribution-time', `as of ${clock(Date.now())}`);
-  show('distribution-missing', ...s.missing.map((m) => warning(`The figures are too low, since traffic is missing because of ${m.node}: ${m.why}.`)));
+  show('distribution-missing', ...s.missing.map((m) => warning(`The figures may be too low, since traffic is missing because of ${m.node}: ${m.why}.`)));
   byId('units').replaceChildren(...sampled ? s.peaks.map(unit) : [hint('No checks have been sampled yet.')]);
+  if (s.period) {
+    const own = unit(s.period);
+    own.id = 'per-period';
+    byId('units').prepend(own);
+  } else if (sampled && s.note && s.kind !== 'rate') {
+    byId('distribution-missing').append(hint(`No numbers are proposed, ${s.note}. Try some in shadow mode.`));
+  }
+  byId('distribution-missing').append(...(s.caveats ?? []).map((text) => hint(text)));
 }
 
 /** @param {string} limit */
