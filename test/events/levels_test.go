@@ -152,6 +152,11 @@ func TestUsageAboveTheQuotaThatAppliesNow(t *testing.T) {
 		if got := decode[struct{ Usage []row }](t, n.Command("usage", "big", "--above", "80", "-o", "json")).Usage; !slices.Equal(got, want) {
 			t.Errorf("the rows are\n%v\nexpected\n%v", got, want)
 		}
+		for _, key := range []string{"denied-trial", "cancelled"} {
+			if state := decode[struct{ Burst int }](t, n.Operate("GET", "/v1/keys/big?key="+key, "")); state.Burst != 1000 {
+				t.Errorf("%s is shown with a quota of %d", key, state.Burst)
+			}
+		}
 		expectOutput(t, n, "usage big --above 500", 0, "QUOTA", "cancelled")
 		expectOutput(t, n, "usage big --above 501", 1, "expected a whole percentage from 0 to 500")
 		send(t, nodes, 1, harness.Check{Limit: "hidden", Key: "sk-1", Cost: new(int64(80))})

@@ -114,13 +114,13 @@ func (h keyHandler) decide(ctx context.Context, checks []node.Check) []node.Answ
 	return answers
 }
 
-// peek returns the answers to checks as peeks. One without a plan gets the plan that its key remembers, and keeps it.
+// peek returns the answers to checks as peeks. One without a plan gets the plan that the last check of its key has named, and keeps it.
 func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer {
 	answers := h.decide(ctx, peeksOf(checks))
 	again := false
 	for i, a := range answers {
-		if a.Customer != nil && checks[i].Plan == "" && a.Customer.Plan != a.Plan {
-			checks[i].Plan, again = a.Customer.Plan, true
+		if a.Customer != nil && checks[i].Plan == "" && a.Customer.Named != "" && a.Customer.Named != a.Plan {
+			checks[i].Plan, again = a.Customer.Named, true
 		}
 	}
 	if again {
