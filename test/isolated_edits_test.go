@@ -28,7 +28,7 @@ func TestEditsThroughIsolatedNodes(t *testing.T) {
 			edit := func(n *harness.Node, command string, warns bool) {
 				t.Helper()
 				out, err := exec.Command(harness.Binary(t), append(strings.Fields(command), "--admin", n.Admin)...).CombinedOutput()
-				warned := strings.Contains(string(out), "warning: this node has not reached its cluster")
+				warned := strings.Count(string(out), "warning: this node has not reached its cluster") == 1
 				if err != nil || warned != warns {
 					t.Fatalf("%s at %s: %v: %s, expected a warning: %t", command, n.ID, err, out, warns)
 				}

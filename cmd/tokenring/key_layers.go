@@ -86,7 +86,7 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	if err != nil {
 		return p.explainOldRoute(err)
 	}
-	passOnWarnings(c, answer, nil)
+	p.passOnWarnings(c, answer, nil)
 	state := "banned"
 	if kind == limits.Grant {
 		state = fmt.Sprint("granted ", now.Amount)

@@ -84,7 +84,7 @@ func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *
 		}
 		warnOfBilled(c, a.Erased, undo)
 	}
-	passOnWarnings(c, answer, nil)
+	p.passOnWarnings(c, answer, nil)
 	return show(c, p.format, answer, text)
 }
 

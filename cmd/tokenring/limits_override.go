@@ -78,7 +78,7 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 		warn(c, "--key %s", doubt)
 		said = append(said, limits.Fault{Field: "key", Message: doubt})
 	}
-	passOnWarnings(c, answer, said)
+	p.passOnWarnings(c, answer, said)
 	if doubt := e.expiryWarning(&now); doubt != "" {
 		warn(c, "%s", doubt)
 	}

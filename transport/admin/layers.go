@@ -131,7 +131,7 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 		return
 	}
 	kept := !e.Expiry().Equal(asked.until)
-	warnings := h.limits.Set().LayerWarnings(kind, asked.id)
+	warnings := append(h.limits.Set().LayerWarnings(kind, asked.id), isolationWarnings(h.limits)...)
 	switch {
 	case kind == limits.Grant:
 		warnings = append(warnings, grantWarnings(h.updateReport(r.Context(), asked.id))...)
@@ -195,11 +195,12 @@ func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind str
 		h.updateReport(r.Context(), id)
 	}
 	result := struct {
-		Limit     string `json:"limit"`
-		Key       string `json:"key"`
-		Deleted   bool   `json:"deleted"`
-		CoveredBy *Layer `json:"covered_by,omitempty"` // that of a network, which still applies
-	}{Limit: id.Limit, Deleted: found}
+		Limit     string   `json:"limit"`
+		Key       string   `json:"key"`
+		Deleted   bool     `json:"deleted"`
+		CoveredBy *Layer   `json:"covered_by,omitempty"` // that of a network, which still applies
+		Warnings  []string `json:"warnings,omitempty"`
+	}{Limit: id.Limit, Deleted: found, Warnings: isolationWarnings(h.limits)}
 	set := h.limits.Set()
 	if rule := set.Resolve(id.Limit, ""); rule != nil {
 		result.Key = rule.Key(key)

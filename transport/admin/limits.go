@@ -32,7 +32,7 @@ func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult)
 	return h.registry.If(precondition(r, id)).Observed(func(changes []limits.Change) {
 		h.audit(r).Edited(changes)
 		result.changes = len(changes)
-		result.Warnings = editWarnings(h.registry.Set(), id, changes)
+		result.Warnings = append(editWarnings(h.registry.Set(), id, changes), isolationWarnings(h.registry)...)
 		for i, c := range changes {
 			if len(result.Dropped) >= mostDropped {
 				result.Dropped = append(result.Dropped, fmt.Sprintf("and what %d more changes drop", len(changes)-i))
@@ -180,13 +180,19 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-const isolatedWarning = "this node has not reached its cluster, so it may lack edits, and its own are dropped where they conflict " +
-	"with those: check the result once it has joined, or use another node"
+// isolationWarnings returns the warning for each edit through a node that has not reached its cluster, or nil.
+func isolationWarnings(registry *limits.Registry) []string {
+	if !registry.Isolated() {
+		return nil
+	}
+	return []string{"this node has not reached its cluster, so it may lack edits, and its own are dropped where they conflict " +
+		"with those: check the result once it has joined, or use another node"}
+}
 
 // confirm reports whether an edit has ended without an error and is on disk. Otherwise it responds with an error.
 func confirm(w http.ResponseWriter, registry *limits.Registry, err error) bool {
-	if registry.Isolated() {
-		w.Header().Set("X-RateLimit-Warning", isolatedWarning)
+	for _, text := range isolationWarnings(registry) { // it also explains an error, such as an unknown limit
+		w.Header().Set("X-RateLimit-Warning", text)
 	}
 	if err != nil {
 		respondError(w, err)

@@ -1361,6 +1361,7 @@ components:
         key: {type: string}
         deleted: {type: boolean, description: False if the key had none of its own.}
         covered_by: {$ref: "#/components/schemas/Layer"}
+        warnings: {type: array, description: Why it may not have the intended effect., items: {type: string}}
 
     EnvoyRequest:
       type: object
