@@ -53,6 +53,7 @@ func TestLookupGivesCommandsThatWork(t *testing.T) {
 				return string(out)
 			}
 			n.Command("key", "ban", "jobs", "203.0.113.0/24", "--for", "2d")
+			n.Operate("PUT", "/v1/limits/api/overrides?key=paused", `{"burst": 0, "expires": "2099-01-01"}`)
 			for _, c := range []struct {
 				key, verdict string
 				limits       []string
@@ -60,6 +61,7 @@ func TestLookupGivesCommandsThatWork(t *testing.T) {
 				{awkward, "Locked out of total until ", []string{"api", "total", "jobs"}},
 				{"203.0.113.7", "Banned from jobs with the network 203.0.113.0/24 until ", []string{"jobs"}},
 				{"10.1.2.3", "Blocked in api by an override.\n", []string{"api"}},
+				{"paused", "Blocked in api by an override until ", []string{"api"}},
 				{credential, "Out of quota in tokens until ", []string{"tokens"}},
 				{"ann lee", "Out of quota in envoy:shop.eu.user until ", []string{"envoy"}},
 			} {

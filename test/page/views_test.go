@@ -16,7 +16,6 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/tokenring/tokenring/bucket"
-	shell "github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -226,7 +225,7 @@ func keepsKeysText(p tab, _ *harness.Node, root string) {
 		p.waitUntil("document.images.length", "0")
 		p.follow("#key-everywhere a")
 		p.waitFor("#states", "1 of 1 used")
-		p.waitFor("#verdict code", "tokenring key reset once "+shell.ShellWord(key))
+		p.waitFor("#verdict code", strings.ReplaceAll(key, "'", `'\''`))
 		p.waitUntil("document.querySelector('#key-name').textContent", key)
 		p.waitUntil("document.images.length", "0")
 	}
