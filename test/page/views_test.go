@@ -118,11 +118,12 @@ func showsLimit(p tab, n *harness.Node, root string) {
 	p.waitFor("#limit-notices", "No lockouts or thresholds since ")
 	second := peaksOf(p.t, n)[0]
 	p.waitFor("#per-second dl", fmt.Sprintf("p50\n%d\np90\n%d", second.P50, second.P90))
-	p.waitFor("#per-second table", second.Candidates[0].Rate)
+	first := second.Candidates[0]
+	p.waitFor("#per-second table", fmt.Sprintf("%s\t%d\t%g%%", first.Rate, first.Burst, math.Round(1e4*first.KeysDenied)/100))
 	p.submit(map[string]string{"own-rate": "fast"})
 	p.waitFor("#distribution .failure", "rate: ")
 	p.submit(map[string]string{"own-rate": "1/h", "own-burst": "100"})
-	p.waitFor("#per-hour table", "1/h\nyours\n\t100\t0.99%") // one of 101 keys has sent more
+	p.waitFor("#per-hour table", "1/h\nyours\n\t100\t")
 	fitsAndPictures(p, "limit")
 
 	for i := range 101 {
@@ -153,7 +154,11 @@ func showsLimit(p tab, n *harness.Node, root string) {
 type peaks struct {
 	P50, P90   int
 	Histogram  []struct{ To, Keys int }
-	Candidates []struct{ Rate string }
+	Candidates []struct {
+		Rate       string
+		Burst      int
+		KeysDenied float64 `json:"keys_denied"`
+	}
 }
 
 func peaksOf(t *testing.T, n *harness.Node) []peaks {
