@@ -85,7 +85,8 @@ func (s *Sampler) SetBytes(bytes int64) {
 
 func (s *Sampler) now() int64 { return time.Since(s.begin).Milliseconds() }
 
-// Answered samples takes and charges, both allowed and denied ones, and refunds.
+// Answered samples takes and charges, both allowed and denied ones, and refunds. Banned keys are left out, since no
+// limit needs room for them.
 func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
 	l, now := s.nearby.Get().(*lane), s.now()
 	defer s.nearby.Put(l)

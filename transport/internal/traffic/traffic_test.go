@@ -235,6 +235,19 @@ func TestLittleTrafficIsExact(t *testing.T) {
 	})
 }
 
+func TestBannedKeysAreNotSampled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, MaxBytes)
+		for i := range 2000 {
+			check(c.nodes[0], "api", i%100, 1)
+			c.nodes[0].Answered([]node.Check{{Cost: 1}}, []node.Answer{{Limit: "api", Key: "mallory", BannedFor: time.Hour}})
+		}
+		if checks := c.suggest("api", nil).Peaks[0].Checks; checks != 2000 {
+			t.Errorf("the sample has %d checks, expected only those of other keys", checks)
+		}
+	})
+}
+
 func TestMissingNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, MaxBytes, MaxBytes, MaxBytes)
