@@ -17,6 +17,7 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 PERCENT = 80
+FORGET_BELOW = 60  # percent; after a large refund or a reset, the customer can get another email
 ADDRESSES = {"acme": "billing@acme.example"}  # by key; look them up in your database
 BY_DIGEST = {"sha256:" + hashlib.sha256(key.encode()).hexdigest(): address for key, address in ADDRESSES.items()}  # for a secret limit
 
@@ -41,16 +42,17 @@ def send(server: smtplib.SMTP, address: str, used: int, quota: int) -> float:
 
 lock = open("notify.lock", "w")
 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # fails while the last run goes on
-failed, cursor = False, ""
+failed, cursor, listed = False, "", set()
 with shelve.open("notify.state") as due:
     while True:
-        query = urlencode({"above": PERCENT, "cursor": cursor})
+        query = urlencode({"above": FORGET_BELOW, "cursor": cursor})
         with urlopen("http://127.0.0.1:8082/v1/usage/monthly?" + query, timeout=30) as response:
             page = json.load(response)
         for row in page["usage"]:
             address = ADDRESSES.get(row["key"]) or BY_DIGEST.get(row["key"])
             notice = f"{row['period_start']} {PERCENT} {row['quota']} {row['key']}"
-            if address and due.get(notice, 0) <= time.time():
+            listed.add(notice)
+            if address and row["used"] * 100 >= row["quota"] * PERCENT and due.get(notice, 0) <= time.time():
                 with closing(smtplib.SMTP("127.0.0.1:25", timeout=30)) as server:
                     due[notice] = send(server, address, row["used"], row["quota"])
                 due.sync()
@@ -58,6 +60,9 @@ with shelve.open("notify.state") as due:
         cursor = page["next_cursor"]
         if not cursor:
             break
+    if page["complete"]:
+        for notice in set(due) - listed:
+            del due[notice]
 for gap in page.get("incomplete", []):
     print("customers may be missing:", gap["message"], file=sys.stderr)
 sys.exit(1 if failed else 0 if page["complete"] else 2)

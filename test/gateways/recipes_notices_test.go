@@ -120,6 +120,10 @@ func TestRecipeQuotaNotices(t *testing.T) {
 	term.run(t, "tokenring key grant monthly acme 1000")
 	useMonthly(t, term.node, "acme", 800)
 	n.expect(t, "at the threshold of a larger quota", 0, 3)
+	term.run(t, "tokenring key reset monthly acme")
+	n.expect(t, "after a reset", 0, 3)
+	useMonthly(t, term.node, "acme", 1600)
+	n.expect(t, "at the threshold after a reset", 0, 4)
 	if mail := <-n.mails; !strings.Contains(mail, "To: billing@acme.example") || !strings.Contains(mail, "80% of your quota") || !strings.Contains(mail, "800 of 1000") {
 		t.Errorf("the mail is\n%s", mail)
 	}
