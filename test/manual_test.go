@@ -37,7 +37,7 @@ func manual(t *testing.T) map[string]string {
 
 // The tests that the manual names for what it promises are there.
 func TestManualNamesTests(t *testing.T) {
-	out, err := exec.CommandContext(t.Context(), "grep", "-rhoE", "--include=*_test.go", "^func Test[A-Za-z]+", ".").Output()
+	out, err := exec.CommandContext(t.Context(), "grep", "-rhoE", "--include=*_test.go", "^func Test[A-Za-z]+", "..").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
