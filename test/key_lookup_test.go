@@ -94,6 +94,56 @@ func TestLookupGivesCommandsThatWork(t *testing.T) {
 	}
 }
 
+func TestLookupMissesNothingThatDenies(t *testing.T) {
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: `limits:
+  - {name: plans, quota: 1000/87600h, plans: {suspended: {burst: 0}}, overrides: [{key: twice, burst: 0}]}
+  - {name: total, quota: 1000/876000h}
+  - {name: login, window: 1/1h, lockout: 1h}
+  - {name: tokens, quota: 1/876000h, identify: "header:Authorization", secret: true}
+`}).Nodes()[0]
+	allowed := func(c harness.Check) bool {
+		a, err := n.Check(inTime(t), c)
+		return err == nil && a.Allowed
+	}
+	expect := func(parts []string, args ...string) {
+		t.Helper()
+		out := n.Command(args...)
+		for _, part := range parts {
+			if !strings.Contains(out, part) {
+				t.Errorf("%v prints\n%s\nwant %q", args, out, part)
+			}
+		}
+	}
+	lookUp := func(key string, parts ...string) { t.Helper(); expect(parts, "key", "show", "--all-limits", key) }
+	for range 3 {
+		allowed(harness.Check{Limit: "total", Key: "uneven", Cost: new(int64(350))})
+		allowed(harness.Check{Limit: "plans", Key: "late", Plan: "suspended"})
+		allowed(harness.Check{Limit: "tokens", Key: "Bearer abc"})
+		for _, key := range []string{"203.0.113.7", "::ffff:203.0.113.7", "2001:db8::5"} {
+			allowed(harness.Check{Limit: "login", Key: key})
+		}
+	}
+	lookUp("uneven", "Denied in total when a check costs 350, since 300 are left.", "total uneven 350")
+	n.Command("key", "grant", "total", "uneven", "350")
+	lookUp("uneven", "Allowed by every limit")
+	lookUp("late", "Denied in plans when its checks name the plan suspended.")
+	lookUp("2001:DB8:0:0:0:0:0:5", "Locked out of login")
+
+	n.Command("key", "ban", "plans", "twice", "--for", "1h")
+	lookUp("twice", "Banned from plans, and blocked by an override.\n", "key unban", "limits rm")
+
+	n.Command("key", "grant", "plans", "long", "5000", "--for", "3650d")
+	allowed(harness.Check{Limit: "plans", Key: "long", Cost: new(int64(6000))})
+	lookUp("long", "--for 3650d plans long 5100")
+
+	expect([]string{`"remaining":0`}, "key", "show", "tokens", "abc", "-o", "json")
+	expect([]string{bucket.Digest("Bearer abc")}, "events", "--key", "abc", "-o", "json")
+	n.Command("key", "unlock", "login", "203.0.113.7")
+	if !allowed(harness.Check{Limit: "login", Key: "203.0.113.7"}) || !allowed(harness.Check{Limit: "login", Key: "::ffff:203.0.113.7"}) {
+		t.Error("a spelling of the address stays locked")
+	}
+}
+
 func TestLookupFailsWithoutAResponse(t *testing.T) {
 	redis := redistest.Start(t)
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: lookupLimits, Flags: []string{"--backend", "redis", "--redis-url", redis.URL()}}).Nodes()[0]

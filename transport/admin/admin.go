@@ -103,7 +103,7 @@ func register(mux router, c Config) {
 	who := auditor{c.Tokens, c.Audit}
 	limitHandlers{c.Limits, who}.register(mux)
 	keys, _ := c.Usage.(keyLister)
-	oneKey := keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, who}
+	oneKey := keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, c.Events, who}
 	oneKey.register(mux)
 	mux.HandleFunc("GET /v1/keys", oneKey.lookUp)
 	keyringHandler{c.Keyring, who}.register(mux)

@@ -94,11 +94,18 @@ func spellings(set *limits.Set, limit, key string) []string {
 	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
 	if rule := set.Resolve(limit, ""); rule != nil {
 		key = limits.CanonicalValue(rule.Identify, key)
-	} else {
-		all = append(all, bucket.Digest(key))
-		key = limits.CanonicalValue("Authorization", key)
+		return append(all, key, bucket.Digest(key))
 	}
-	return append(all, key, bucket.Digest(key))
+	all = append(all, limits.CanonicalValue("Authorization", key))
+	for name := range set.Names() {
+		all = append(all, set.LayerKeys(limits.ID{Limit: name, Key: key})...)
+	}
+	slices.Sort(all)
+	all = slices.Compact(all)
+	for _, key := range all {
+		all = append(all, bucket.Digest(key))
+	}
+	return all
 }
 
 // parseSince reads a duration before now, or a time.

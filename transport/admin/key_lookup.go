@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -51,7 +52,11 @@ func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	respond(w, http.StatusOK, lookupOf(set, key, named.Plan, answers))
+	l := lookupOf(set, key, named.Plan, answers)
+	if l.Verdict.State.gravity() < keyPartlyDenied.gravity() {
+		l.Verdict = cmp.Or(h.partialDenial(r.Context(), set, key), l.Verdict)
+	}
+	respond(w, http.StatusOK, l)
 }
 
 // hasPlan reports whether a limit defines a plan. A check that names another one would raise the warning about unknown plans.

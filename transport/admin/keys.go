@@ -33,6 +33,7 @@ type keyHandler struct {
 	cluster Cluster
 	peers   Connections
 	lister  keyLister // may be nil
+	feed    eventFeed // may be nil
 	auditor
 }
 
@@ -102,7 +103,7 @@ func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, 
 		// The limiter would count an operator's typo as a failed check, and raise a warning.
 		return nil, &node.UnknownLimitError{Name: limit}
 	}
-	for _, key := range bucketKeys(key) {
+	for _, key := range append(bucketKeys(key), h.otherSpellingsInUse(r.Context(), limits.ID{Limit: limit, Key: key})...) {
 		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: customer.Plan, AnchorDay: customer.AnchorDay, Recall: true})
 	}
 	return checks, nil
@@ -253,8 +254,10 @@ func (t *restored) add(before, after *node.Answer) {
 // tightest returns the most interesting answer for the buckets of one client.
 func tightest(answers []node.Answer) *node.Answer {
 	a := &answers[0]
-	if other := &answers[len(answers)-1]; a.Err == nil && (isTighter(other, a) || other.Degraded) {
-		return other
+	for i := range answers {
+		if other := &answers[i]; a.Err == nil && !a.Degraded && (isTighter(other, a) || other.Degraded) {
+			a = other
+		}
 	}
 	return a
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// This file reads the buckets of the client that a ban or a grant names, who may be counted in several.
+// This file reads the buckets of the client that an operator names, who may be counted in several.
 
 // clientKeys returns the keys under which the client that an operator names may be counted, the likeliest first. Some may come twice.
 func clientKeys(set *limits.Set, id limits.ID) []string {
 	keys := append(bucketKeys(id.Key), set.LayerKeys(id)...)
-	if addr, err := netip.ParseAddr(id.Key); err == nil && addr.Unmap().Is4() {
-		mapped := netip.AddrFrom16(addr.As16()) // as a service on a dual-stack socket sends it
+	if addr, err := netip.ParseAddr(id.Key); err == nil {
+		mapped := netip.AddrFrom16(addr.As16()) // as a service on a dual-stack socket sends an IPv4 address
 		keys = append(keys, addr.Unmap().String(), mapped.String())
 	}
 	return keys
@@ -36,6 +36,23 @@ func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
 		}
 	}
 	return checks
+}
+
+// otherSpellingsInUse returns those clientKeys beyond bucketKeys that have usage or a lock.
+func (h keyHandler) otherSpellingsInUse(ctx context.Context, id limits.ID) (keys []string) {
+	rule := h.limits.Set().Resolve(id.Limit, "")
+	others := slices.DeleteFunc(h.coveredChecks(id), func(c node.Check) bool {
+		return rule == nil || slices.ContainsFunc(bucketKeys(id.Key), func(key string) bool { return rule.Key(key) == c.Key })
+	})
+	if len(others) == 0 {
+		return nil
+	}
+	for _, a := range h.peek(ctx, others) {
+		if a.Err == nil && hasUsage(&a) {
+			keys = append(keys, a.Key)
+		}
+	}
+	return keys
 }
 
 // isUnknown reports whether nothing shows that a key is that of a client. It is false if that cannot be told, as for a network.

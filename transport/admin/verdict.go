@@ -32,6 +32,7 @@ const (
 	keyAllowed      standing = "allowed"
 	keyShadowDenied standing = "shadow_denied"
 	keyNearQuota    standing = "near_quota"
+	keyPartlyDenied standing = "partly_denied" // only of all limits together
 	keyUnknown      standing = "unknown"
 	keyExhausted    standing = "exhausted"
 	keyLocked       standing = "locked"
@@ -39,7 +40,9 @@ const (
 	keyBanned       standing = "banned"
 )
 
-var byGravity = []standing{keyUnused, keyAllowed, keyShadowDenied, keyNearQuota, keyUnknown, keyExhausted, keyLocked, keyBlocked, keyBanned}
+var byGravity = []standing{
+	keyUnused, keyAllowed, keyShadowDenied, keyNearQuota, keyPartlyDenied, keyUnknown, keyExhausted, keyLocked, keyBlocked, keyBanned,
+}
 
 func (s standing) gravity() int { return slices.Index(byGravity, s) }
 
@@ -72,7 +75,12 @@ func verdictOf(set *limits.Set, a *node.Answer) *verdict {
 	if a.Shadow && v.State.denies() && v.State != keyBanned {
 		return &verdict{State: keyShadowDenied, Summary: fmt.Sprintf("Allowed, but only because %s is in shadow mode", a.Limit)}
 	}
-	if strings.ContainsRune(a.Key, 0) { // no command line can name this key
+	return j.runnable(v)
+}
+
+// runnable drops the commands of a verdict if no command line can name the key.
+func (j judge) runnable(v *verdict) *verdict {
+	if strings.ContainsRune(j.Key, 0) {
 		v.Commands, v.Effect = nil, ""
 	}
 	return v
@@ -95,7 +103,7 @@ func (j judge) enforced() *verdict {
 		return j.exhausted()
 	case j.isNearQuota():
 		v := &verdict{State: keyNearQuota, Summary: fmt.Sprintf("Allowed, but %.0f%% of the quota of %s is used", math.Floor(j.usedPercent()), j.Limit)}
-		j.offerGrant(v)
+		j.offerGrant(v, 1)
 		return v
 	}
 	return &verdict{State: keyAllowed, Summary: "Allowed in " + j.Limit}
@@ -128,11 +136,24 @@ func (j judge) banned() *verdict {
 		v.Summary += " with the network " + key
 		v.Effect += " of the whole network"
 	}
-	if v.Until.IsZero() {
+	v.Commands = []string{keyCommand("unban", j.Limit, key)}
+	if j.isBlockedByOverride() { // so neither the end of the ban nor the command would let the key go on
+		v.Summary, v.Until = v.Summary+", and blocked by an override", time.Time{}
+		v.Commands = append(v.Commands, j.blocked().Commands...)
+		v.Effect += ", and delete the override"
+	} else if v.Until.IsZero() {
 		v.Summary += ", without an end"
 	}
-	v.Commands = []string{keyCommand("unban", j.Limit, key)}
 	return v
+}
+
+func (j judge) isBlockedByOverride() bool {
+	rule := j.set.Resolve(j.Limit, j.Key)
+	if rule == nil || j.set.OverrideOf(j.Limit, j.Key) == nil {
+		return false
+	}
+	chosen, _ := rule.Choose("", 0)
+	return !chosen.Unlimited && !chosen.Shadow && chosen.Limit.Burst() == 0
 }
 
 func (j judge) blocked() *verdict {
@@ -156,7 +177,7 @@ func (j judge) blocked() *verdict {
 func (j judge) locked() *verdict {
 	v := &verdict{State: keyLocked, Summary: "Locked out of " + j.Limit, Until: secondAfter(j.LockedFor), Effect: "To end the lockout"}
 	if j.takesGrants() && j.Used >= j.Burst { // the next check would lock the key again
-		j.offerGrant(v)
+		j.offerGrant(v, 1)
 		v.Effect += ", and end the lockout"
 	}
 	v.Commands = append(v.Commands, keyCommand("unlock", j.Limit, j.Key))
@@ -183,21 +204,28 @@ func (j judge) exhausted() *verdict {
 		v.Summary = "Unless its checks name a plan: " + strings.ToLower(v.Summary[:1]) + v.Summary[1:]
 	}
 	if j.takesGrants() { // a reset would erase billed usage
-		j.offerGrant(v)
+		j.offerGrant(v, 1)
 	}
 	return v
 }
 
-// offerGrant proposes a grant that covers the key's overage and a further tenth of its quota. The command sets the grant, so its
-// amount includes the present one.
-func (j judge) offerGrant(v *verdict) {
+// offerGrant proposes a grant that covers the key's overage, and a further tenth of its quota or at least a cost. The command replaces
+// the present grant, so it includes that amount, and lasts as long.
+func (j judge) offerGrant(v *verdict, cost int64) {
 	var granted int64
+	var ends time.Time
 	if j.Grant != nil {
 		granted = j.Grant.Amount
+		ends, _ = time.Parse(time.RFC3339, j.Grant.Expires) // every grant has an end
 	}
-	more := max((j.Burst-granted)/10, 1) + max(j.Used-j.Burst, 0)
-	v.Commands = []string{fmt.Sprint(keyCommand("grant", j.Limit, j.Key), " ", granted+more)}
+	more := max((j.Burst-granted)/10, cost) + max(j.Used-j.Burst, 0)
+	verb := "grant"
 	v.Effect = "To raise its quota for this period"
+	if ends.After(resetTime(j.Answer)) {
+		verb += fmt.Sprintf(" --for %.0fd", math.Ceil(time.Until(ends).Hours()/24))
+		v.Effect = "To raise its grant"
+	}
+	v.Commands = []string{fmt.Sprint(keyCommand(verb, j.Limit, j.Key), " ", granted+more)}
 }
 
 // keyCommand returns the command line that applies a verb of tokenring key.

@@ -1295,8 +1295,8 @@ components:
       properties:
         state:
           type: string
-          description: The last four deny. `blocked` means parameters that allow nothing, and `near_quota` a usage of 80 % or more.
-          enum: [unused, allowed, shadow_denied, near_quota, unknown, exhausted, locked, blocked, banned]
+          description: The last four deny. `blocked` means parameters that allow nothing, `near_quota` a usage of 80 % or more, and `partly_denied` that a recent denial would be repeated for its cost or its plan.
+          enum: [unused, allowed, shadow_denied, near_quota, partly_denied, unknown, exhausted, locked, blocked, banned]
         summary: {type: string, description: "For people, such as `Banned from api`. With `until`, the sentence goes on with that word and time."}
         until: {type: string, format: date-time}
         commands: {type: array, description: "Command lines that change the verdict, quoted for a shell.", items: {type: string}}

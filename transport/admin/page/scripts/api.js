@@ -127,7 +127,8 @@
  */
 
 /**
- * @typedef {'unused' | 'allowed' | 'shadow_denied' | 'near_quota' | 'unknown' | 'exhausted' | 'locked' | 'blocked' | 'banned'} Standing
+ * @typedef {'unused' | 'allowed' | 'shadow_denied' | 'near_quota' | 'partly_denied' | 'unknown'
+ *   | 'exhausted' | 'locked' | 'blocked' | 'banned'} Standing
  * @typedef {{state: Standing, summary: string, until?: string, commands?: string[], effect?: string}} Verdict
  *
  * @typedef {object} Lookup a key under all limits

@@ -10,6 +10,7 @@ const standings = {
   allowed: { label: 'Allowed', tone: 'good' },
   shadow_denied: { label: 'Shadow denied', tone: 'shadow' },
   near_quota: { label: 'Near its quota', tone: 'near' },
+  partly_denied: { label: 'Partly denied', tone: 'near' },
   unknown: { label: 'Unknown', tone: 'near' },
   exhausted: { label: 'Exhausted', tone: 'bad' },
   locked: { label: 'Locked out', tone: 'bad' },
