@@ -29,7 +29,7 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 	b := &s.entries[i]
 	before := b.footprint()
 	r, c := b.Apply(req, now)
-	swapped := t.Swap != nil && b.SwapNotice(r.End, t.Swap.From, t.Swap.To, now)
+	swapped := t.Swap != nil && t.Swap.Period == PeriodID(r.Period) && b.SwapNotice(r.End, t.Swap.From, t.Swap.To, now)
 	if swapped {
 		c.Scope = algo.AllChanged
 	}

@@ -108,8 +108,11 @@ type Notice struct {
 	Swapped bool  // Take.Swap has set Value
 }
 
-// A NoticeSwap sets Notice.Value to To if it is From.
-type NoticeSwap struct{ From, To int64 }
+// A NoticeSwap sets Notice.Value to To if it is From, and if the period has not ended.
+type NoticeSwap struct {
+	From, To int64
+	Period   PeriodID
+}
 
 // An OpID names one operation that is sent over the network. The zero OpID names none.
 type OpID struct {

@@ -36,7 +36,7 @@ type notice struct {
 	mark       thresholds.Mark    // that the bucket had last
 	levels     []thresholds.Level // that operations have left since, in their order; none if a response was lost
 	begin      time.Time          // of the first of them
-	unmarked   bool               // the owner keeps no marks
+	unmarked   bool               // the owner keeps no mark for the period
 	inDoubt    bool               // a swap has got no response
 }
 
@@ -57,6 +57,9 @@ func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome,
 		due, next = thresholds.Crossed(rule.NotifyAt(), level), mark
 	}
 	if len(due) == 0 && next == mark {
+		return nil
+	}
+	if len(due) > 0 && t.Cost <= 0 { // a refund need not name the plan, so its quota may be too low
 		return nil
 	}
 	c := newNotice(rule, plan, t, begin)
@@ -82,7 +85,7 @@ func changesLevel(t *bucket.Take) bool {
 func (n *Node) reviewLater(b *batch, g *group, open []int) {
 	var all []*notice
 	for _, i := range open {
-		if t, at := &g.takes[i], g.index[i]; changesLevel(t) && mayHaveArrived(g.outs[i].Err) {
+		if t, at := &g.takes[i], g.index[i]; changesLevel(t) && t.Cost > 0 && mayHaveArrived(g.outs[i].Err) {
 			all = append(all, newNotice(b.rules[at], b.answers[at].Plan, t, g.begin))
 		}
 	}
@@ -168,7 +171,7 @@ func (n *Node) swapMarks(ctx context.Context, open []*notice, budget func() time
 				n.report(c, due)
 				continue
 			default:
-				c.peek.Swap = &bucket.NoticeSwap{From: c.mark.Value(), To: next.Value()}
+				c.peek.Swap = &bucket.NoticeSwap{From: c.mark.Value(), To: next.Value(), Period: c.period}
 			}
 			b.add(n.holders.Route(c.peek.Partition), i, &c.peek)
 		}
@@ -204,8 +207,9 @@ func (n *Node) swapped(c *notice, o *bucket.Outcome) (again bool) {
 	if o.Notice.Known && o.Notice.Value == c.mark.Value() && !o.Notice.Swapped && o.Period == c.period {
 		return false // Redis cannot write
 	}
-	ended := !o.Notice.Known || o.Period != c.period // so no check will find this mark again
-	won := o.Notice.Swapped || c.inDoubt || ended    // an event that another node has reported too is better than none
+	ended := !o.Notice.Known || o.Period != c.period // so nobody can win the swap, and only the check that has crossed reports
+	c.unmarked = ended && !c.inDoubt
+	won := o.Notice.Swapped || ended || c.inDoubt // in doubt, an event that another node has reported too is better than none
 	if won {
 		due, _ := c.due()
 		n.report(c, due)

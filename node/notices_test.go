@@ -116,6 +116,24 @@ func TestALateResponseNeedsNoFurtherCheck(t *testing.T) {
 	})
 }
 
+func TestASwapStaysInItsPeriod(t *testing.T) {
+	withReports(t, func(c *trio, expect func(...string)) {
+		c.check(notified(60_000))
+		time.Sleep(c.check(notified(0)).ResetAfter - time.Millisecond)
+		c.peers.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			if takes[0].Swap != nil {
+				time.Sleep(2 * time.Millisecond)
+				c.nodes["b"].one(ctx, notified(1))
+			}
+			c.nodes["b"].Take(ctx, takes, outs)
+		})
+		c.check(notified(50_000))
+		expect()
+		c.atOwner(notified(80_000))
+		expect("80% at 80001")
+	})
+}
+
 func TestOneBatchReportsTheUsageOfTheCrossing(t *testing.T) {
 	withReports(t, func(c *trio, expect func(...string)) {
 		c.check(notified(79_999), notified(1), notified(5), notified(30_000))

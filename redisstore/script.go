@@ -207,7 +207,7 @@ func lastArgs(t *bucket.Take) []any {
 	}
 	switch {
 	case t.Swap != nil:
-		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds(), named, t.Swap.From, t.Swap.To}
+		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds(), named, t.Swap.From, t.Swap.To, micros(time.Unix(0, int64(t.Swap.Period)))}
 	case named != tier.Plan:
 		return []any{flags, day, tier.Grant, tier.Plan, t.Timeout.Microseconds(), named}
 	case t.Timeout > 0:

@@ -48,6 +48,9 @@ and LF, where there is one. JSON has exact keys.`,
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
+		if strings.HasPrefix(args[0], "envoy:") {
+			return fmt.Errorf("%q is a rule for Envoy, which has no usage report: expected a limit with a quota", args[0])
+		}
 		if err := setName(new(string), args[0]); err != nil {
 			return err
 		}

@@ -161,7 +161,7 @@ local function quota()
     reply[#reply + 1] = held[15] or ''
     reply[#reply + 1] = held[17] or select(4, readTier(held[15]))
   end
-  if flags:find('e') then reply[#reply + 1] = notice(held[18], held[4], stop) end
+  if flags:find('e') then reply[#reply + 1] = notice(held[18], held[4], begin, stop) end
   return reply
 end
 

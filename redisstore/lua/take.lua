@@ -25,7 +25,7 @@
 --                  Override (o), Unlimited (n), KeepsDay (k) and StandIn (s) of Take.Tier
 --         Three for tier.lua.
 --         timeout  microseconds of Take.Timeout
---         Three more for tier.lua.
+--         Four more for tier.lua.
 --         The arguments from uptime on may be missing.
 --
 -- Returns allowed (1 or 0), burst, remaining, and in microseconds retry_after and

@@ -3,7 +3,8 @@
 --   named          PeriodTier.Named, if it is not the plan in tier
 --   notice         the end of a period, and its bucket.Notice
 -- ARGV    day, grant, plan  after flags: Take.AnchorDay, and Grant and Plan of Take.Tier
---         named, from, to   after timeout: Take.NamedPlan if it is not that plan, and Take.Swap
+--         named             after timeout: Take.NamedPlan if it is not that plan
+--         from, to, period  Take.Swap, with a time in its period
 -- If the check has to be sent again with the key's billing day, the script returns the time and that day. For Take.Recall, the
 -- fields tier and named end the reply. For Take.Notices, the notice follows those, behind a + if the take has swapped it.
 local function readTier(text)
@@ -79,11 +80,13 @@ local function remember(held, heldNamed, reply, stop, isBilled, used)
   return setTier(held, stop, quota, day, plan)
 end
 
--- As Tiers.Notice and Cell.SwapNotice, for the period that ends at stop. HeldStop is the end of the bucket's own period.
-local function notice(held, heldStop, stop)
+-- As Tiers.Notice and Cell.SwapNotice, for the period from begin to stop. HeldStop is the end of the bucket's own period.
+local function notice(held, heldStop, begin, stop)
   local of, value = (held or '0 0'):match('^(%S+) (%S+)')
   if tonumber(of) ~= stop then value = '0' end
   if value ~= ARGV[30] or tonumber(heldStop) ~= stop or dryRun then return value end
+  local period = tonumber(ARGV[32])
+  if period < begin or period >= stop then return value end
   redis.call('HSET', KEYS[1], 'notice', digits(stop) .. ' ' .. ARGV[31])
   return '+' .. ARGV[31]
 end

@@ -53,6 +53,8 @@ func TestThresholdsFollowTheLevel(t *testing.T) {
 			send(t, nodes, 9, harness.Check{Limit: "big", Key: "uneven", Cost: new(int64(350))})
 			send(t, nodes, 9, harness.Check{Limit: "big", Key: "uneven"})
 		}
+		use(t, nodes[0], "planless-refund", "pro", 5000)
+		use(t, nodes[0], "planless-refund", "", -1)
 		use(t, nodes[0], "too-large", "", 1001)
 
 		for i, cost := range []int64{850, -100, 100} {
@@ -158,6 +160,7 @@ func TestUsageAboveTheQuotaThatAppliesNow(t *testing.T) {
 			}
 		}
 		expectOutput(t, n, "usage big --above 500", 0, "QUOTA", "cancelled")
+		expectOutput(t, n, "usage envoy:shop.user --above 80", 1, "is a rule for Envoy")
 		expectOutput(t, n, "usage big --above 501", 1, "expected a whole percentage from 0 to 500")
 		send(t, nodes, 1, harness.Check{Limit: "hidden", Key: "sk-1", Cost: new(int64(80))})
 		expectOutput(t, n, "usage hidden --above 80 -o csv", 0, bucket.Digest("sk-1")+",80,")

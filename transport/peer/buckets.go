@@ -110,7 +110,7 @@ func (n *bucketsWriter) appendRule(r rule) uint32 {
 		Advisory: r.advisory, DropIfLate: r.dropIfLate, Notices: r.notices,
 	}
 	if r.swap != nil {
-		n.wire.Rules[at].Swap = &peerv1.NoticeSwap{From: r.swap.From, To: r.swap.To}
+		n.wire.Rules[at].Swap = &peerv1.NoticeSwap{From: r.swap.From, To: r.swap.To, Period: int64(r.swap.Period)}
 	}
 	return uint32(at)
 }
@@ -191,7 +191,7 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 		anchorDay: uint8(r.GetNamedAnchorDay()), plan: string(r.GetNamedPlan()), tier: tier,
 	}
 	if s := r.GetSwap(); s != nil {
-		named.swap = &bucket.NoticeSwap{From: s.GetFrom(), To: s.GetTo()}
+		named.swap = &bucket.NoticeSwap{From: s.GetFrom(), To: s.GetTo(), Period: bucket.PeriodID(s.GetPeriod())}
 	}
 	return rule{r.GetLimit(), l, r.GetVersion(), bucket.Writer(r.GetWriter()), bucket.Tiers(r.GetTiers()), named}, err
 }

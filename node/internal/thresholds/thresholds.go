@@ -47,11 +47,12 @@ func (m Mark) Value() int64 {
 func (m Mark) Next(all []int, l Level) (due []int, next Mark) {
 	quota, reported := min(l.Quota, mostQuota), m.percent
 	raised := quota > m.quota
-	if raised && !Reaches(l.Before, l.Quota, m.percent) { // this may be the first operation since
+	wasReset := m.denied && l.Before == 0                             // perhaps by an operation whose node has not moved the mark
+	if wasReset || raised && !Reaches(l.Before, l.Quota, m.percent) { // this may be the first operation since
 		reported = min(reported, highest(all, l.Before, l.Quota))
 	}
 	next = Mark{percent: highest(all, l.Used, l.Quota), quota: quota}
-	stillDenied := m.denied && !raised && l.Used > 0
+	stillDenied := m.denied && !raised && !wasReset
 	if full := highest(all, 1, 1); (l.Denied || stillDenied) && full > next.percent {
 		next.percent, next.denied = full, true
 	}

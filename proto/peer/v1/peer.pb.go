@@ -802,6 +802,7 @@ type NoticeSwap struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          int64                  `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
 	To            int64                  `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	Period        int64                  `protobuf:"fixed64,3,opt,name=period,proto3" json:"period,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -846,6 +847,13 @@ func (x *NoticeSwap) GetFrom() int64 {
 func (x *NoticeSwap) GetTo() int64 {
 	if x != nil {
 		return x.To
+	}
+	return 0
+}
+
+func (x *NoticeSwap) GetPeriod() int64 {
+	if x != nil {
+		return x.Period
 	}
 	return 0
 }
@@ -2828,11 +2836,12 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\fdrop_if_late\x18\x1b \x01(\bR\n" +
 	"dropIfLate\x12\x18\n" +
 	"\anotices\x18\x1c \x01(\bR\anotices\x121\n" +
-	"\x04swap\x18\x1d \x01(\v2\x1d.tokenring.peer.v1.NoticeSwapR\x04swap\"0\n" +
+	"\x04swap\x18\x1d \x01(\v2\x1d.tokenring.peer.v1.NoticeSwapR\x04swap\"H\n" +
 	"\n" +
 	"NoticeSwap\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x03R\x02to\"\xb7\x02\n" +
+	"\x02to\x18\x02 \x01(\x03R\x02to\x12\x16\n" +
+	"\x06period\x18\x03 \x01(\x10R\x06period\"\xb7\x02\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
