@@ -38,12 +38,21 @@ func namesManyClients(query url.Values) bool {
 	return query.Has("all") || slices.ContainsFunc(query["key"], isNetwork)
 }
 
-// isNetwork reports whether a key is a network that is larger than the one under which a single client is counted.
+// nat64 has all IPv4 clients behind a translator (RFC 6052). An address in it stands for this whole network, like any IPv6 address.
+var nat64 = netip.MustParsePrefix("64:ff9b::/64")
+
+// isNetwork reports whether a key stands for more than a single client.
 func isNetwork(key string) bool {
-	p, err := netip.ParsePrefix(strings.TrimSpace(key))
+	key = strings.TrimSpace(key)
+	if addr, err := netip.ParseAddr(key); err == nil {
+		return nat64.Contains(addr)
+	}
+	p, err := netip.ParsePrefix(key)
 	switch {
 	case err != nil:
 		return false
+	case nat64.Contains(p.Addr()):
+		return true
 	case p.Addr().Unmap().Is4():
 		return !p.IsSingleIP()
 	}
