@@ -42,6 +42,11 @@ func TestEditsThroughIsolatedNodes(t *testing.T) {
 			edit(late, "limits set api --key acme --quota 5/876000h", true)
 			edit(late, "key ban api mallory --for 1h", true)
 			edit(late, "key grant api globex 7", true)
+			edit(late, "key reset api initech", true)
+			out, err := exec.Command(harness.Binary(t), "key", "show", "--all-limits", "initech", "--admin", late.Admin).CombinedOutput()
+			if err == nil || !strings.HasPrefix(string(out), "This node has not reached its cluster") {
+				t.Errorf("the lookup on an isolated node gives %v: %s", err, out)
+			}
 			edit(late, "limits rm api", true)
 
 			seed.Start()

@@ -17,6 +17,7 @@ type keyLookup struct {
 	DeniedBy []string `json:"denied_by"`
 	Limits   []keyState
 	Unknown  []string
+	Complete bool
 }
 
 // A keyVerdict is the node's sentence about a key, with the commands that change it.
@@ -40,8 +41,11 @@ func (p *adminPort) showInAllLimits(c *cobra.Command, key string, who *customer)
 	} else if err != nil {
 		return err
 	}
-	if err := show(c, p.format, answer, found.text(p, who)); err != nil || len(found.Unknown) == 0 {
+	if err := show(c, p.format, answer, found.text(p, who)); err != nil || found.Complete {
 		return err
+	}
+	if len(found.Unknown) == 0 {
+		return fmt.Errorf("%s has not reached its cluster: use the admin port of another node", p.addr)
 	}
 	return fmt.Errorf("the usage in %s is unknown: %w", count(len(found.Unknown), "limit"), p.unreachable(c.Context(), false))
 }

@@ -36,6 +36,9 @@ func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *candidat
 		advice = "To try a number, put it in place of the present one in this command, and name both limits in your checks:\n  "
 	}
 	advice += p.command(setCommand(trial)) + "\n"
+	if original.Plans != nil {
+		advice += "The trial has no plans, so it gives every key these numbers.\n"
+	}
 	if example == nil && original.Quota != "" {
 		advice += "To see what each key has used of its quota:\n  " + p.command("usage "+name) + "\n"
 	}

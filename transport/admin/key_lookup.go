@@ -23,7 +23,7 @@ type keyLookup struct {
 	Limits   []json.RawMessage `json:"limits"`    // its states, the gravest first
 	Searched int               `json:"searched"`  // number of limits and Envoy rules
 	Unknown  []string          `json:"unknown"`   // the limits for which the owner or Redis did not respond
-	Complete bool              `json:"complete"`  // Unknown is empty
+	Complete bool              `json:"complete"`  // Unknown is empty, and the node is not isolated
 }
 
 // A finding is the bucket that says most about a key in one limit.
@@ -55,6 +55,10 @@ func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 	l := lookupOf(set, key, named.Plan, answers)
 	if l.Verdict.State.gravity() < keyPartlyDenied.gravity() {
 		l.Verdict = cmp.Or(h.partialDenial(r.Context(), set, key), l.Verdict)
+	}
+	if h.limits.Isolated() { // the cluster may have any usage, ban or unban
+		l.Complete = false
+		l.Verdict = &verdict{State: keyUnknown, Summary: "This node has not reached its cluster, so it shows only what it knows by itself"}
 	}
 	respond(w, http.StatusOK, l)
 }

@@ -170,6 +170,9 @@ func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) 
 		respondError(w, fmt.Errorf("%w, unless the key shows that the change has arrived late", errUnreachable))
 	} else {
 		total.Warnings = restoreWarnings(r.URL.Query().Get("key"), cost, &total, a)
+		if h.limits.Isolated() {
+			total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: the change applies to that when it joins"}
+		}
 		h.respond(w, r, a, &total)
 	}
 }

@@ -73,7 +73,7 @@ function openView(route, loading) {
   if (isNew) history.replaceState({}, '');
   byId('advice').hidden = route?.view !== 'overview' && route?.view !== 'nodes';
   markTab(route);
-  resetLookup(route);
+  resetLookup();
   view = viewOf(route);
   if (overview) view.show?.(overview);
   if (isNew) scrollTo(0, 0);

@@ -70,14 +70,11 @@ export function startLookup(openView) {
   });
 }
 
-/**
- * Prepares the form for a view, so that another key of the same limit needs only its name.
- * @param {import('./routes.js').Route | undefined} route
- */
-export function resetLookup(route) {
+/** Empties the form. A limit that stayed in it would hide that another one denies the key. */
+export function resetLookup() {
   lookups++;
   keyInput.value = '';
-  limitInput.value = route && 'limit' in route ? route.limit : '';
+  limitInput.value = '';
   planInput.value = '';
   byId('found').replaceChildren();
 }
