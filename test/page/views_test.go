@@ -141,7 +141,7 @@ func showsLimit(p tab, n *harness.Node, root string) {
 	p.waitFor("#parameters", "Thresholds\n80%, 100%")
 	p.waitFor("#grants", "500")
 	p.follow("#distribution-title")
-	p.waitFor("#per-second", "Too little traffic")
+	p.waitFor("#per-second", "12 checks by 1 key")
 	p.visit("#/limits/inline")
 	p.waitFor("#parameters", "inline, sent with each check")
 	p.waitFor("#per-second", "3 checks by 1 key")

@@ -111,7 +111,7 @@ export function drawChecks(chart, checks, stepS) {
   chart.draw(plot, {
     top: most ? `Peak: ${number(most)} per second` : 'No checks',
     positions,
-    ticks: ticks.filter(({ at }) => at > 0.08 && at < 0.92), // the others would be cut off
+    ticks: ticks.filter(({ at }) => at > 0.02 && at < 0.88), // on a phone, the others would leave the chart
     describe: (i) => [
       { text: clock(positions[i], 'long') },
       ...results.filter((r) => r === 'allowed' || r === 'denied' || checks[r]?.[i])
