@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -13,13 +14,16 @@ import (
 //
 //   - Their versions are just above those that the node knows, so each unseen edit of the same entry wins.
 //   - An edit of a limit is undone if unseen overrides, bans or grants depend on what it has removed.
+//   - A command cannot change the period of a quota that the cluster may have too. The usage that this ends would not return.
 
 // provisional is what a registry remembers of its provisional edits.
 type provisional struct {
 	newest uint64 // version of the last one; 0 if there is none
 	// undo has the entries that reverse the edits of a limit, by its name. The first is that of the limit itself.
 	undo map[string][]Entry
-	met  time.Time // when the first edits of other nodes arrived afterwards
+	// created has the names of the limits that the node did not know before.
+	created map[string]bool
+	met     time.Time // when the first edits of other nodes arrived afterwards
 }
 
 // Isolated reports whether edits are provisional now: see RegistryConfig.Isolated.
@@ -34,11 +38,32 @@ func (r *Registry) provisionalVersion(now int64) uint64 {
 	return max(r.version, floor) + 2 + uint64(uint8(xxhash.Sum64String(r.config.Node)))
 }
 
+// refuseProvisionalPeriods returns an error if the node is isolated, and entries give another period to a quota that it has not
+// created itself. The caller holds the lock.
+func (r *Registry) refuseProvisionalPeriods(made []Entry) error {
+	if !r.Isolated() {
+		return nil
+	}
+	after := r.set.With(made)
+	for i := range made {
+		e := &made[i]
+		was, is := r.set.Resolve(e.Limit, e.Key), after.Resolve(e.Limit, e.Key)
+		if was == nil || is == nil || r.provisional.created[e.Limit] {
+			continue
+		}
+		if was.Limit.IsQuota() && is.Limit.IsQuota() && was.Limit.Kind() != is.Limit.Kind() {
+			return fmt.Errorf("quota: this node has not reached its cluster, whose usage of %q another period could erase: "+
+				"expected the same period until it has joined, or use another node", e.Limit)
+		}
+	}
+	return nil
+}
+
 // noteProvisional prepares to undo provisional edits, before they are adopted. The caller holds the lock.
 func (r *Registry) noteProvisional(made []Entry) {
 	p := &r.provisional
 	if p.undo == nil {
-		p.undo = map[string][]Entry{}
+		p.undo, p.created = map[string][]Entry{}, map[string]bool{}
 	}
 	reverse := func(e, old *Entry) Entry {
 		undo := *old
@@ -52,6 +77,7 @@ func (r *Registry) noteProvisional(made []Entry) {
 		if e.Key != "" {
 			continue
 		}
+		p.created[e.Limit] = p.created[e.Limit] || r.set.stored(e.ID) == nil
 		if undo := p.undo[e.Limit]; undo != nil {
 			undo[0] = reverse(e, &undo[0])
 		} else if old := r.set.stored(e.ID); old != nil {

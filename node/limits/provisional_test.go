@@ -138,6 +138,18 @@ func TestProvisionalEdits(t *testing.T) {
 	}
 }
 
+func TestAnIsolatedNodeChangesOnlyThePeriodsOfItsOwnQuotas(t *testing.T) {
+	n := newIsolatedNode(t, "a")
+	must(t, n.PutLimit("", "own", []byte(`{"quota":"5/month"}`)))
+	must(t, n.PutLimit("", "own", []byte(`{"quota":"5/day"}`)))
+	shorten := apply("limits: [{name: api, quota: 10/5s}]")
+	if err := shorten(n.Registry); err == nil || !strings.Contains(err.Error(), "has not reached its cluster") {
+		t.Errorf("a shorter period gives %v", err)
+	}
+	n.joined = true
+	must(t, shorten(n.Registry))
+}
+
 func TestProvisionalEditOfALimitStaysBesideOverridesThatFit(t *testing.T) {
 	cluster, n := newNode(t, "a", customers), newIsolatedNode(t, "b")
 	must(t, patch(`{"plan":"pro"}`)(cluster.Registry))

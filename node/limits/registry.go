@@ -164,7 +164,10 @@ func (r *Registry) prepare(origin, by string, made []Entry) ([]Entry, error) {
 	}
 	made = r.set.concealed(made)
 	r.stamp(made, origin, by, version)
-	return made, nil
+	if origin == FromCommand {
+		err = r.refuseProvisionalPeriods(made)
+	}
+	return made, err
 }
 
 // stamp writes into new edits who made them and when. Those without a version get this one. The caller holds the lock.
