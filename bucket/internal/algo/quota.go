@@ -128,11 +128,11 @@ func (*quotaKind) gauge(l Limit, now calendar.Moment) Gauge {
 func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	if req.Age > 0 && b.settleEnded(&req, now) {
 		l, v, span := b.inPeriod(&req)
-		k.respond(l, v, span, 1, !req.Charge || v.units >= 0, now, &o)
+		k.respond(l, v, span, 1, !req.Charge || v.units >= 0, now.Clock.In(l.period()), &o)
 		return o, Change{Scope: AllChanged}
 	}
-	op, used := req.Op, b.Deficit()
-	k.record(b, op, now, func() {
+	op, used, wall := req.Op, b.Deficit(), now.Clock.UnixNano()
+	k.record(b, op, now, wall, func() {
 		l, v, span := b.inPeriod(&req)
 		allowed, before := true, v.units
 		switch {
@@ -143,7 +143,7 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 			allowed = v.serve(l, &req)
 		}
 		b.Level.units += v.units - before
-		k.respond(l, v, span, req.waitsFor(), allowed, now, &o)
+		k.respond(l, v, span, req.waitsFor(), allowed, now.Clock.InAt(l.period(), wall), &o)
 	})
 	if op == OpRefund {
 		b.credit(&req, used, now)
@@ -161,22 +161,22 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 func (k *quotaKind) decideFull(req Request, now calendar.Moment) (o Response) {
 	v := k.newLevel(req.Limit, 0, now)
 	allowed := v.serve(req.Limit, &req)
-	k.respond(req.Limit, v, req.Limit.period().At(v.at-1), req.waitsFor(), allowed, now, &o)
+	k.respond(req.Limit, v, req.Limit.period().At(v.at-1), req.waitsFor(), allowed, now.Clock.In(req.Limit.period()), &o)
 	return o
 }
 
 func (k *quotaKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
 	edited := b.afterEdit(&req, now)
 	l, v, span := edited.inPeriod(&req)
-	k.respond(l, v, span, req.DryCost, v.serve(l, &req), now, &o)
+	k.respond(l, v, span, req.DryCost, v.serve(l, &req), now.Clock.In(l.period()), &o)
 	return o, true
 }
 
-// record is Cell.record, and also keeps the time of the last take.
-func (*quotaKind) record(b *Cell, op Op, now calendar.Moment, apply func()) {
+// record is Cell.record, and also keeps the time of the last take. Wall is that of this operation, in Unix nanoseconds.
+func (*quotaKind) record(b *Cell, op Op, now calendar.Moment, wall int64, apply func()) {
 	b.record(op, now, apply)
 	if b.Rule.Value().Writer != 0 && op.Consumes() {
-		b.annex().written = max(b.written(), now.Clock.UnixNano())
+		b.annex().written = max(b.written(), wall)
 	}
 }
 
@@ -191,9 +191,9 @@ func (*quotaKind) charge(l Limit, v *Level, tokens int64) bool {
 	return v.units >= 0
 }
 
-// respond fills in the outcome of a check that was allowed or denied.
-func (*quotaKind) respond(l Limit, v Level, period calendar.Span, cost int64, allowed bool, now calendar.Moment, o *Response) {
-	left := time.Duration(v.at - now.Clock.In(l.period()))
+// respond fills in the outcome of a check that was allowed or denied at a time by Clock.In.
+func (*quotaKind) respond(l Limit, v Level, period calendar.Span, cost int64, allowed bool, at int64, o *Response) {
+	left := time.Duration(v.at - at)
 	o.Used = l.burst - v.units
 	o.Period = period.ID()
 	o.End = v.at
@@ -298,7 +298,7 @@ func (k *quotaKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Momen
 }
 
 func (k *quotaKind) followLevel(b *Cell, deficit int64, now calendar.Moment) {
-	k.record(b, OpTake, now, func() { b.Level.units = b.Rule.Value().unitsAt(deficit) })
+	k.record(b, OpTake, now, now.Clock.UnixNano(), func() { b.Level.units = b.Rule.Value().unitsAt(deficit) })
 }
 
 func (k *quotaKind) merge(b *Cell, g ledger.Ledger, written int64, now calendar.Moment) {

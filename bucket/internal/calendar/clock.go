@@ -124,8 +124,11 @@ func (c *Clock) CatchUp() {
 // In returns the time for quotas with this period, in Unix nanoseconds. It does not go back by less
 // than a period, since users would get that period twice. If it goes back further, it does so at once:
 // otherwise nothing would refill until the time has caught up. It then skips no period when it comes near Latest again.
-func (c *Clock) In(p Period) int64 {
-	now, latest := c.UnixNano(), c.latest.Load()
+func (c *Clock) In(p Period) int64 { return c.InAt(p, c.UnixNano()) }
+
+// InAt is In for a caller that has just read UnixNano, which is the dearest part of a check.
+func (c *Clock) InAt(p Period, now int64) int64 {
+	latest := c.latest.Load()
 	if latest > now && max(latest-now, c.fallenBehind(latest)) <= int64(min(p.Length(), MaxLag)) {
 		return latest
 	}
