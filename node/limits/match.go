@@ -48,10 +48,10 @@ func (t table[T]) lookup(s subject) *T {
 
 // keyForms says which forms the keys of a table have, so that a check looks for no others.
 type keyForms struct {
-	lengths   [2][]int // of networks, for IPv4 and IPv6; the longest first, and never changed in place
-	plain     bool     // there is an IPv4 address in its plain spelling
-	respelled bool     // there is one in another spelling
-	aliases   bool     // there is a digest, or another alias
+	lengths   *[2][]int // of networks, for IPv4 and IPv6; the longest first; nil without any, and never changed in place
+	plain     bool      // there is an IPv4 address in its plain spelling
+	respelled bool      // there is one in another spelling
+	aliases   bool      // there is a digest, or another alias
 }
 
 // add notes the form of a key. Only the limit can tell which other spellings of a header are aliases.
@@ -62,15 +62,31 @@ func (f *keyForms) add(key string) {
 		f.respelled = true
 	}
 	p, ok := networkOf(key)
-	if lengths := f.lengthsFor(p); ok && !slices.Contains(*lengths, p.Bits()) {
-		longestFirst := func(a, b int) int { return b - a }
-		*lengths = slices.SortedFunc(slices.Values(append(slices.Clip(*lengths), p.Bits())), longestFirst)
+	if !ok || slices.Contains(f.lengthsFor(p), p.Bits()) {
+		return
 	}
+	next := new([2][]int)
+	if f.lengths != nil {
+		*next = *f.lengths
+	}
+	lengths := append(slices.Clone(f.lengthsFor(p)), p.Bits())
+	slices.Sort(lengths)
+	slices.Reverse(lengths)
+	next[familyOf(p)] = lengths
+	f.lengths = next
 }
 
-func (f *keyForms) lengthsFor(p netip.Prefix) *[]int { return &f.lengths[p.Addr().BitLen()/128] }
+// familyOf returns 0 for IPv4, and 1 for IPv6.
+func familyOf(p netip.Prefix) int { return p.Addr().BitLen() / 128 }
 
-func (f *keyForms) hasNetworks() bool { return f.lengths[0] != nil || f.lengths[1] != nil }
+func (f *keyForms) lengthsFor(p netip.Prefix) []int {
+	if f.lengths == nil {
+		return nil
+	}
+	return f.lengths[familyOf(p)]
+}
+
+func (f *keyForms) hasNetworks() bool { return f.lengths != nil }
 
 // onlyExact reports whether each key has no subject but itself. Most tables are like that, and their checks skip the search.
 func (f *keyForms) onlyExact() bool { return !f.aliases && !f.plain && !f.hasNetworks() }
@@ -99,7 +115,7 @@ func (f *keyForms) around(key string, yield func(subject) bool) {
 	if !ok {
 		return
 	}
-	lengths := *f.lengthsFor(p)
+	lengths := f.lengthsFor(p)
 	yieldFrom := func(fewestBits int) bool {
 		for ; len(lengths) > 0 && lengths[0] >= fewestBits; lengths = lengths[1:] {
 			larger := netip.PrefixFrom(p.Addr(), lengths[0]).Masked()

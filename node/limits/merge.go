@@ -129,16 +129,18 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 func (r *Registry) merge(m message) []Entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	newer := slices.DeleteFunc(r.set.concealed(m.Edits), func(e Entry) bool {
-		if old := r.set.replaced(&e); old != nil {
-			return !e.replaces(old) || e.succeedsEarly(old, r.set.Now())
+	all := r.set.concealed(m.Edits)
+	newer := all[:0]
+	for i := range all {
+		if r.set.lacks(&all[i]) {
+			newer = append(newer, all[i])
 		}
-		return e.Extras.Terms().keptUntil() <= r.set.Now().UnixNano() // this node has forgotten it already
-	})
+	}
 	if len(newer) == 0 {
 		return nil
 	}
-	for _, e := range newer {
+	for i := range newer {
+		e := &newer[i]
 		if e.layer() != "" {
 			continue
 		}
@@ -147,7 +149,7 @@ func (r *Registry) merge(m message) []Entry {
 			heard := append(r.heard[e.ID], e.Terms)
 			r.heard[e.ID] = heard[max(0, len(heard)-maxHeard):]
 		}
-		if err := r.config.Keep(e.ruleFor(&e, e.catalog(), r.config.OnFailure)); err != nil && !e.Deleted {
+		if err := r.config.Keep(e.ruleFor(e, e.catalog(), r.config.OnFailure)); err != nil && !e.Deleted {
 			r.config.Logger.Warn("this node cannot apply a limit as other nodes do, so its callers may get different answers: "+
 				"give it the same settings as the others", "limit", e.Limit, "error", err)
 		}
@@ -157,6 +159,14 @@ func (r *Registry) merge(m message) []Entry {
 	r.set = r.set.withHidden(m.Hidden)
 	r.adopt(newer)
 	return newer
+}
+
+// lacks reports whether an edit of another node is news.
+func (s *Set) lacks(e *Entry) bool {
+	if old := s.replaced(e); old != nil {
+		return e.replaces(old) && !e.succeedsEarly(old, s.Now())
+	}
+	return e.Extras.Terms().keptUntil() > s.Now().UnixNano() // otherwise this node has forgotten it already
 }
 
 // readMessage reads a message up to the first invalid edit, and leaves the layers among the edits. Anyone who reaches the gossip
