@@ -46,15 +46,15 @@ func (s *stream) Recv() ([]*answer, error) {
 	select {
 	case as := <-s.answers:
 		return as, nil
-	default:
-	}
-	select {
-	case as := <-s.answers:
-		return as, nil
 	case <-s.ended:
 	case <-s.ctx.Done():
 	}
-	return nil, io.EOF
+	select { // answers that were sent before the end come first, as on a connection
+	case as := <-s.answers:
+		return as, nil
+	default:
+		return nil, io.EOF
+	}
 }
 
 // dialer opens streams and passes them to the test. It fails while refuse is set.
