@@ -132,7 +132,7 @@ func TestLookupMissesNothingThatDenies(t *testing.T) {
 	n.Command("key", "ban", "plans", "twice", "--for", "1h")
 	lookUp("twice", "Banned from plans, and blocked by an override.\n", "key unban", "limits rm")
 
-	n.Command("key", "grant", "plans", "long", "5000", "--for", "3650d")
+	n.Command("key", "grant", "plans", "long", "5000", "--for", "87599h")
 	allowed(harness.Check{Limit: "plans", Key: "long", Cost: new(int64(6000))})
 	lookUp("long", "--for 3650d plans long 5100")
 
