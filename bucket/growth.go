@@ -1,9 +1,9 @@
 package bucket
 
 import (
-	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"unique"
 
 	"github.com/tokenring/tokenring/bucket/internal/algo"
@@ -42,7 +42,9 @@ func (a *arrivals) top() []grower {
 			counts[family] = grower{class: family, arrivals: len(members)}
 		}
 	}
-	return slices.SortedFunc(maps.Values(counts), func(a, b grower) int { return cmp.Compare(b.arrivals, a.arrivals) })
+	growers := slices.Collect(maps.Values(counts))
+	sort.Slice(growers, func(i, j int) bool { return growers[i].arrivals > growers[j].arrivals })
+	return growers
 }
 
 type grower struct {

@@ -1,10 +1,10 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -178,7 +178,7 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) && n.config.Holders == nil {
 		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
 	}
-	slices.SortFunc(due, func(a, b debts.Debt) int { return cmp.Compare(b.ID.To, a.ID.To) }) // those in doubt first
+	sort.Slice(due, func(i, j int) bool { return due[i].ID.To > due[j].ID.To }) // those in doubt first
 	var b batch
 	var notices []*notice
 	unpaid = map[bucketID]bool{}

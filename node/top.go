@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
-	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -206,8 +206,9 @@ func (n *Node) turnTop() {
 
 // MostDenied sorts keys, the most denied one first, and returns at most so many of them.
 func MostDenied(all []DeniedKey, most int) []DeniedKey {
-	slices.SortFunc(all, func(a, b DeniedKey) int {
-		return cmp.Or(cmp.Compare(b.Denied, a.Denied), cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key))
+	sort.Slice(all, func(i, j int) bool {
+		a, b := &all[i], &all[j]
+		return cmp.Or(cmp.Compare(b.Denied, a.Denied), cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) < 0
 	})
 	return all[:min(len(all), most)]
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sort"
 	"strings"
 )
 
@@ -72,7 +73,7 @@ func newSlotMap(reply []any, origin string) (*slotMap, error) {
 	if len(m.ranges) == 0 {
 		return nil, errors.New("no node has slots")
 	}
-	slices.SortFunc(m.ranges, func(a, b slotRange) int { return cmp.Compare(a.last, b.last) })
+	sort.Slice(m.ranges, func(i, j int) bool { return m.ranges[i].last < m.ranges[j].last })
 	slices.Sort(m.primaries)
 	slices.Sort(m.nodes)
 	m.primaries, m.nodes = slices.Compact(m.primaries), slices.Compact(m.nodes)

@@ -3,6 +3,7 @@ package main
 import (
 	"net/http"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,15 +29,7 @@ func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
 		return err
 	}
 	// Members that are not active come last: of a long list, the terminal shows the end.
-	slices.SortStableFunc(body.Members, func(a, b admin.Member) int {
-		switch active := "active"; {
-		case (a.State == active) == (b.State == active):
-			return 0
-		case a.State == active:
-			return -1
-		}
-		return 1
-	})
+	sort.SliceStable(body.Members, func(i, j int) bool { return body.Members[i].State == "active" && body.Members[j].State != "active" })
 	t := newTable("ID", "STATE", "ADDR", "PARTITIONS", "SELF")
 	var zones []any
 	for _, m := range body.Members {

@@ -2,7 +2,7 @@ package limits
 
 import (
 	"cmp"
-	"slices"
+	"sort"
 )
 
 // Observed returns a view of the registry that passes the changes of each edit made through it to observe, sorted by
@@ -62,6 +62,9 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 		}
 		changes = append(changes, c)
 	}
-	slices.SortFunc(changes, func(a, b Change) int { return byID(&Entry{ID: a.ID}, &Entry{ID: b.ID}) })
+	sort.Slice(changes, func(i, j int) bool {
+		a, b := &changes[i], &changes[j]
+		return byID(&Entry{ID: a.ID}, &Entry{ID: b.ID}) < 0
+	})
 	return changes
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -69,7 +70,7 @@ func (p *parser) set(data []byte) (*Set, error) {
 		p.file(root)
 	}
 	if len(p.faults) > 0 {
-		slices.SortStableFunc(p.faults, func(a, b Fault) int { return cmp.Compare(a.Line, b.Line) })
+		sort.SliceStable(p.faults, func(i, j int) bool { return p.faults[i].Line < p.faults[j].Line })
 		return nil, &FileError{Faults: p.faults}
 	}
 	set := newSet(p.entries, p.onFailure)

@@ -2,7 +2,7 @@ package limits
 
 import (
 	"cmp"
-	"slices"
+	"sort"
 )
 
 // A Change is the difference that a command makes to one limit or override.
@@ -35,7 +35,10 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 			changes = append(changes, changesOf(name, now, next, findNext)...)
 		}
 	}
-	slices.SortFunc(changes, func(a, b Change) int { return byID(cmp.Or(a.After, a.Before), cmp.Or(b.After, b.Before)) })
+	sort.Slice(changes, func(i, j int) bool {
+		a, b := &changes[i], &changes[j]
+		return byID(cmp.Or(a.After, a.Before), cmp.Or(b.After, b.Before)) < 0
+	})
 	return changes, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sort"
 	"strconv"
 	"time"
 )
@@ -111,7 +112,7 @@ func interfaces() (all []netip.Addr) {
 			all = append(all, prefix.Addr().Unmap())
 		}
 	}
-	slices.SortStableFunc(all, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	sort.SliceStable(all, func(i, j int) bool { return all[i].BitLen() < all[j].BitLen() })
 	return all
 }
 

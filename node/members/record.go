@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -236,8 +237,10 @@ func (r *record) view() View {
 			v = append(v, e.Member)
 		}
 	}
-	slices.SortFunc(v[1:], func(a, b Member) int {
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot))
+	others := v[1:]
+	sort.Slice(others, func(i, j int) bool {
+		a, b := &others[i], &others[j]
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) < 0
 	})
 	return v
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sort"
 
 	"github.com/tokenring/tokenring/ring"
 )
@@ -54,7 +55,10 @@ func (p *Page) addIntervals(all []Interval, w window, now int64, explain explain
 			p.Intervals = append(p.Intervals, w.clip(in))
 		}
 	}
-	slices.SortFunc(p.Intervals, func(a, b Interval) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Node, b.Node)) })
+	sort.Slice(p.Intervals, func(i, j int) bool {
+		a, b := &p.Intervals[i], &p.Intervals[j]
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Node, b.Node)) < 0
+	})
 	known := p.Intervals
 	for _, g := range p.Gaps {
 		p.Intervals = append(p.Intervals, w.clip(Interval{Reason: g.Reason, To: now, Node: g.Node, Partitions: g.Partitions}))

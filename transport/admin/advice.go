@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -28,7 +29,10 @@ const (
 // sortAdvice puts the most urgent first.
 func sortAdvice(all []Advice) {
 	order := []string{failure, warning, atEase}
-	slices.SortStableFunc(all, func(a, b Advice) int { return slices.Index(order, a.Level) - slices.Index(order, b.Level) })
+	sort.SliceStable(all, func(i, j int) bool {
+		a, b := &all[i], &all[j]
+		return slices.Index(order, a.Level) < slices.Index(order, b.Level)
+	})
 }
 
 const (

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sort"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
@@ -145,7 +146,7 @@ func lookupOf(set *limits.Set, key, plan string, answers []node.Answer) keyLooku
 			found = append(found, f)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b finding) int { return b.verdict.compare(a.verdict) })
+	sort.SliceStable(found, func(i, j int) bool { return found[i].verdict.compare(found[j].verdict) > 0 })
 	for _, f := range found {
 		named := ""
 		if hasPlan(set, f.Limit, plan) {

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"net/url"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -35,7 +36,7 @@ func checksInEnvoyRules(envoy Envoy, key string) (checks []node.Check) {
 		}
 	}
 	order := func(a, b node.Check) int { return cmp.Or(cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) }
-	slices.SortFunc(checks, order)
+	sort.Slice(checks, func(i, j int) bool { return order(checks[i], checks[j]) < 0 })
 	return slices.CompactFunc(checks, func(a, b node.Check) bool { return order(a, b) == 0 })
 }
 

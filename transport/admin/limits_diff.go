@@ -2,7 +2,7 @@ package admin
 
 import (
 	"net/http"
-	"slices"
+	"sort"
 
 	"github.com/tokenring/tokenring/node/limits"
 )
@@ -47,7 +47,7 @@ func (h limitHandlers) diff(w http.ResponseWriter, r *http.Request) {
 
 func showDiff(changes []limits.Change, now *limits.Set) Diff {
 	d := Diff{Changes: []Change{}, Omitted: max(0, len(changes)-mostChanges)}
-	slices.SortStableFunc(changes, func(a, b limits.Change) int { return min(len(a.Key), 1) - min(len(b.Key), 1) })
+	sort.SliceStable(changes, func(i, j int) bool { return changes[i].Key == "" && changes[j].Key != "" })
 	for _, c := range changes {
 		switch {
 		case c.Before == nil:

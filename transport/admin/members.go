@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sort"
 
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/members"
@@ -82,8 +83,9 @@ func slowMembers(all []told) (slow []report.SlowMember) {
 		slices.Sort(nodes)
 		slow = append(slow, report.SlowMember{ID: id, SlowFor: nodes})
 	}
-	slices.SortFunc(slow, func(a, b report.SlowMember) int {
-		return cmp.Or(cmp.Compare(len(b.SlowFor), len(a.SlowFor)), cmp.Compare(a.ID, b.ID))
+	sort.Slice(slow, func(i, j int) bool {
+		a, b := &slow[i], &slow[j]
+		return cmp.Or(cmp.Compare(len(b.SlowFor), len(a.SlowFor)), cmp.Compare(a.ID, b.ID)) < 0
 	})
 	return slow
 }

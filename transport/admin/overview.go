@@ -222,7 +222,7 @@ func (o *overviewer) collect(ctx context.Context) Overview {
 		v.Median, v.Slowest = append(v.Median, percentile(step, 0.5)), append(v.Slowest, percentile(step, 0.99))
 	}
 	v.Denied, v.ShadowDenied = topKeys(all)
-	slices.SortStableFunc(v.Events, func(a, b ClusterEvent) int { return b.Time.Compare(a.Time) })
+	sort.SliceStable(v.Events, func(i, j int) bool { return v.Events[i].Time.After(v.Events[j].Time) })
 	v.Events = v.Events[:min(len(v.Events), mostShown)]
 	v.Limits, v.MoreLimits = o.limits(byLimit)
 	v.Nodes = o.nodes(all)
@@ -307,7 +307,7 @@ func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
 			l.expiries = append(l.expiries, at)
 		}
 	}
-	slices.SortFunc(l.expiries, time.Time.Compare)
+	sort.Slice(l.expiries, func(i, j int) bool { return l.expiries[i].Before(l.expiries[j]) })
 	o.terms[name] = l
 	return l
 }
@@ -350,6 +350,6 @@ func (o *overviewer) nodes(all []told) []NodeFigures {
 		}
 		nodes = append(nodes, n)
 	}
-	slices.SortFunc(nodes, func(a, b NodeFigures) int { return strings.Compare(a.ID, b.ID) })
+	sort.Slice(nodes, func(i, j int) bool { return nodes[i].ID < nodes[j].ID })
 	return nodes
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -93,7 +94,7 @@ func (c *Client) setAddresses(h *host, ips []netip.Addr) {
 	for i := range ips {
 		ips[i] = ips[i].Unmap()
 	}
-	slices.SortFunc(ips, netip.Addr.Compare)
+	sort.Slice(ips, func(i, j int) bool { return ips[i].Less(ips[j]) })
 	ips = slices.Compact(ips)
 	before := *h.links.Load()
 	if !before[0].ip.IsValid() && isOneMachine(ips) {

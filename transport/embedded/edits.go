@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
@@ -18,8 +19,12 @@ const turnTimeout = time.Minute
 func (n *Node) takeTurn(scope limits.ID) (messages [][]byte, end func(), err error) {
 	n.awaitMembers()
 	var arbiters []turns.Arbiter
-	byID := func(a, b members.Member) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) }
-	for _, m := range slices.SortedFunc(slices.Values(n.members.View()), byID) {
+	all := slices.Clone(n.members.View())
+	sort.Slice(all, func(i, j int) bool {
+		a, b := &all[i], &all[j]
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) < 0
+	})
+	for _, m := range all {
 		switch {
 		case m.Self:
 			arbiters = append(arbiters, func(ctx context.Context, scope limits.ID) ([]byte, func(), error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -83,7 +84,7 @@ func (r *Register) omit(o omission) {
 		return near
 	})
 	all = append(all, o)
-	slices.SortFunc(all, func(a, b omission) int { return cmp.Compare(a.From, b.From) })
+	sort.Slice(all, func(i, j int) bool { return all[i].From < all[j].From })
 	var at []int
 	for i := range all {
 		if alike(all[i]) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -148,7 +149,12 @@ func (s *Shared) add(x debtor) {
 }
 
 func (s *Shared) byAge() []debtor {
-	return slices.SortedFunc(maps.Values(s.runs), func(a, b debtor) int { return cmp.Or(cmp.Compare(a.Seen, b.Seen), cmp.Compare(a.Boot, b.Boot)) })
+	all := slices.Collect(maps.Values(s.runs))
+	sort.Slice(all, func(i, j int) bool {
+		a, b := &all[i], &all[j]
+		return cmp.Or(cmp.Compare(a.Seen, b.Seen), cmp.Compare(a.Boot, b.Boot)) < 0
+	})
+	return all
 }
 
 // Encode returns the register for other nodes. It leaves out runs without debts that were last seen long ago.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -208,7 +209,10 @@ func (r *Register) Gaps(q Query) []usage.Interval {
 			all = append(all, g)
 		}
 	}
-	slices.SortFunc(all, func(a, b gap) int { return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.subject, b.subject)) })
+	sort.Slice(all, func(i, j int) bool {
+		a, b := &all[i], &all[j]
+		return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.subject, b.subject)) < 0
+	})
 	all = append(all, r.omissionsOf(q.Limit, all)...)
 	for _, a := range r.facts.Abandoned {
 		if a.Name == q.Limit {

@@ -2,12 +2,12 @@ package rules
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -58,7 +58,7 @@ func Parse(file string, data []byte) (*Domain, error) {
 }
 
 func fileError(file string, faults []limits.Fault) error {
-	slices.SortStableFunc(faults, func(a, b limits.Fault) int { return cmp.Compare(a.Line, b.Line) })
+	sort.SliceStable(faults, func(i, j int) bool { return faults[i].Line < faults[j].Line })
 	return &limits.FileError{File: file, Faults: faults}
 }
 

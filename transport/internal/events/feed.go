@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -172,7 +173,7 @@ func (p *Page) addNewest(all []survey.Replied[reply], most int) {
 		p.More = p.More || node.Reply.More
 	}
 	end := func(e *Event) int64 { return max(e.Time.UnixMilli(), e.LastTime.UnixMilli()) }
-	slices.SortStableFunc(p.Events, func(a, b Event) int { return cmp.Compare(end(&b), end(&a)) })
+	sort.SliceStable(p.Events, func(i, j int) bool { return end(&p.Events[i]) > end(&p.Events[j]) })
 	p.Events, p.More = p.Events[:min(len(p.Events), most)], p.More || len(p.Events) > most
 }
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -193,7 +193,10 @@ func (m *Mesh) BrokenLinks() (all []report.BrokenLink) {
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b report.BrokenLink) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(b.Port, a.Port)) })
+	sort.Slice(all, func(i, j int) bool {
+		a, b := &all[i], &all[j]
+		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(b.Port, a.Port)) < 0
+	})
 	return all
 }
 
