@@ -53,15 +53,17 @@ type Take struct {
 	// Advisory lets a dry run read its bucket in any partition, also in a replica. It changes nothing there, and is allowed if
 	// there is no bucket.
 	Advisory bool
-	// Notices asks a quota for Outcome.Notice. With Swap, a peek also changes that.
+	// Notices asks a quota for Outcome.Notice.
 	Notices bool
-	Swap    *NoticeSwap
 
 	// The billing day and the plan that the caller has named. The owner needs them to choose from its own limit, which may be
 	// newer. A quota remembers the day.
 	AnchorDay uint8
 	Plan      string
 	Tier      Tier
+
+	// Swap makes a peek with Notices change the notice. It may be nil.
+	Swap *NoticeSwap
 
 	// DryCost makes a peek a dry run: it gets the verdict, RetryAfter and Wait of a take with this cost.
 	DryCost int64

@@ -19,12 +19,12 @@ type Check struct {
 	Key   string       // who is limited
 	Cost  int64        // tokens to take; 0 only looks, below 0 gives back
 	Rule  bucket.Limit // the limit itself if Inline is set
-	// Inline says that the check brings its limit along instead of naming one.
-	Inline bool
 	// Bucket names the bucket of an inline limit, in place of its figures. The figures then replace those
 	// that the bucket has, and what was used stays. It must not be the name of a limit. Limit can then be a name
 	// that SetOthers has announced: the check is counted and answered under it.
 	Bucket string
+	// Inline says that the check brings its limit along instead of naming one.
+	Inline bool
 	Shadow bool // with Bucket: the limit is in shadow mode, so it denies nothing
 	// Unenforced says that the caller ignores a denial. The answer is unchanged, but a denial is counted as a shadow denial.
 	Unenforced bool
@@ -55,10 +55,10 @@ type Check struct {
 	// MaxWait lets a check of one rate reserve its tokens, as far as the limit's max_wait allows. The caller has to sleep for
 	// Answer.Wait.
 	MaxWait time.Duration
-	// Recall is for operators. The check reaches the bucket of a banned key, and a quota fills in Answer.Customer.
-	Recall bool
 	// Standby gets a denial before it is counted, unless the call has joint checks. It may be nil.
 	Standby Standby
+	// Recall is for operators. The check reaches the bucket of a banned key, and a quota fills in Answer.Customer.
+	Recall bool
 
 	held   bool           // see bucket.Take.Held
 	lease  bucket.LeaseID // of a concurrent limit
@@ -101,31 +101,33 @@ func isLookup(checks []Check) bool {
 // the client has asked for something impossible or has given up.
 type Answer struct {
 	bucket.Decision
-	bucket.Usage               // of a quota, unless the answer is degraded
-	Limit        string        // name of the limit, or InlineLimit or UnknownLimit
-	Key          string        // of the bucket: a digest if the limit is secret
-	Plan         string        // that applied, or ""
-	Node         string        // id of the node that decided
-	Unlimited    bool          // the limit allows everything, so Decision has no figures
-	FillTime     time.Duration // in which an empty bucket of the limit fills, or bucket.Never
-	Kind         Kind          // of the limit
-	Lease        string        // by which the places of a concurrent limit are given back: see Node.Release
-	Degraded     bool          // the owner was late, so the replica has denied or the failure policy has decided
-	// ShadowDenied says that the limit would have denied the check, but is in shadow mode.
-	ShadowDenied bool
-	Shadow       bool             // the limit is in shadow mode, so its numbers do not bind the client
+	bucket.Usage                  // of a quota, unless the answer is degraded
+	Limit        string           // name of the limit, or InlineLimit or UnknownLimit
+	Key          string           // of the bucket: a digest if the limit is secret
+	Plan         string           // that applied, or ""
+	Node         string           // id of the node that decided
+	FillTime     time.Duration    // in which an empty bucket of the limit fills, or bucket.Never
+	Lease        string           // by which the slots of a concurrency limit are released: see Node.Release
 	BannedFor    time.Duration    // until the ban of the key ends, or bucket.Never; 0 if it has none
 	Customer     *bucket.Customer // see Check.Recall; nil from an older owner
-	HasLockout   bool             // the limit locks keys that it denies
 	deniedFrom   int64            // of a degraded peek: the smallest cost that was denied lately, or 0
+	notice       *notice          // that the take calls for, until the answer is final
+
+	// The fields of one byte are together, since batches in flight hold many answers.
+	Kind         Kind             // of the limit
+	Unlimited    bool             // the limit allows everything, so Decision has no figures
+	Degraded     bool             // the owner was late, so the replica has denied or the failure policy has decided
+	ShadowDenied bool             // the limit would have denied the check, but is in shadow mode
+	Shadow       bool             // the limit is in shadow mode, so its numbers do not bind the client
+	HasLockout   bool             // the limit locks keys that it denies
 	undo         fallback.Purpose // of the refund that rolls a degraded take back
 	unenforced   bool             // see Check.Unenforced
 	settles      bool             // see Check.Settles
 	metered      bool             // the quota has counted the tokens even if it had too few: see Rule.Metered
 	unknownPlan  bool
-	notice       *notice // that the take calls for, until the answer is final
-	decisive     bool    // see Verdict
-	Err          error
+	decisive     bool // see Verdict
+
+	Err error
 }
 
 // isDenial reports whether an answer without an error is counted as a denial, whether or not its caller enforces it.
