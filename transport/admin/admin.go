@@ -114,7 +114,7 @@ func register(mux router, c Config) {
 	gaps, _ := c.Usage.(gapKeeper)
 	gapHandler{gaps, who}.register(mux)
 	mux.Handle("GET /v1/events", eventsHandler{c.Events, c.Limits, c.Counts})
-	mux.Handle("GET /v1/limits/{name}/suggest", suggestHandler{c.Traffic, c.Counts, c.Limits, c.Envoy})
+	mux.Handle("GET /v1/limits/{name}/suggest", suggestHandler{c.Traffic, c.Counts})
 	registerPage(mux)
 	mux.HandleFunc("GET "+openapi.Path, func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, json.RawMessage(openapi.JSON()))

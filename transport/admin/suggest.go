@@ -4,30 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net/http"
 
-	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/internal/traffic"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
 type trafficAnalyser interface {
-	Suggest(ctx context.Context, limit string, form traffic.Form, own *traffic.Candidate) (traffic.Suggestion, error)
+	Suggest(ctx context.Context, limit string, own *traffic.Candidate) (traffic.Suggestion, error)
 }
 
 // suggestHandler serves GET /v1/limits/{name}/suggest.
 type suggestHandler struct {
 	traffic trafficAnalyser
 	counts  func(limit string) bool
-	limits  *limits.Registry
-	envoy   Envoy // may be nil
-}
-
-// A ruleLister yields the limit of each Envoy rule with its name.
-type ruleLister interface {
-	Limits() iter.Seq2[string, bucket.Limit]
 }
 
 func (h suggestHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -42,28 +33,13 @@ func (h suggestHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var suggestion traffic.Suggestion
 	if err == nil {
-		suggestion, err = h.traffic.Suggest(r.Context(), limit, traffic.FormOf(h.parameters(limit)), own)
+		suggestion, err = h.traffic.Suggest(r.Context(), limit, own)
 	}
 	if err != nil {
 		respondError(w, err)
 		return
 	}
 	respond(w, http.StatusOK, suggestion)
-}
-
-// parameters returns those of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.
-func (h suggestHandler) parameters(limit string) bucket.Limit {
-	if rule := h.limits.Set().Resolve(limit, ""); rule != nil {
-		return rule.Limit
-	}
-	if rules, ok := h.envoy.(ruleLister); ok {
-		for name, parameters := range rules.Limits() {
-			if name == limit {
-				return parameters
-			}
-		}
-	}
-	return bucket.Limit{}
 }
 
 // candidateOf returns the rate and the burst that a request wants to try, or nil.

@@ -45,7 +45,23 @@ func (n *Node) newActivity(boot uint64) *activity {
 	for _, name := range c.LogEvents {
 		config.Logged = append(config.Logged, events.Type(name))
 	}
-	return &activity{survey: cluster, events: events.New(config), traffic: traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster)}
+	sampler := traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster, n.parameters)
+	return &activity{survey: cluster, events: events.New(config), traffic: sampler}
+}
+
+// parameters returns those of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.
+func (n *Node) parameters(limit string) bucket.Limit {
+	if rule := n.limits.Set().Resolve(limit, ""); rule != nil {
+		return rule.Limit
+	}
+	if n.envoy != nil {
+		for name, parameters := range n.envoy.Limits() {
+			if name == limit {
+				return parameters
+			}
+		}
+	}
+	return bucket.Limit{}
 }
 
 func (a *activity) Answered(checks []node.Check, answers []node.Answer) {

@@ -30,8 +30,8 @@ type Form struct {
 	begin  int64 // of the present period of a quota, since 1970
 }
 
-// FormOf returns the form of a limit. The zero limit, which an unlimited one has, gets rates.
-func FormOf(l bucket.Limit) Form {
+// formOf returns the form of a limit. The zero limit, which an unlimited one has, gets rates.
+func formOf(l bucket.Limit) Form {
 	switch {
 	case l.Concurrent():
 		return Form{kind: Concurrent}

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
@@ -47,6 +48,8 @@ type Sampler struct {
 	topic     *survey.Topic[request, reply]
 	analysing chan struct{} // holds one while the samples of all nodes are in memory
 
+	parameters func(limit string) bucket.Limit
+
 	ranks *ranks
 	lanes []*lane
 	// nearby hands out the lanes, mostly the same one to the same core. Checks that wrote to shared memory would take several times
@@ -57,9 +60,10 @@ type Sampler struct {
 	history history
 }
 
-// New returns a sampler that may take so many bytes, and registers it with the cluster.
-func New(bytes int64, cluster *survey.Cluster) *Sampler {
-	s := &Sampler{begin: time.Now(), cluster: cluster, analysing: make(chan struct{}, 1), ranks: new(ranks)}
+// New returns a sampler that may take so many bytes, and registers it with the cluster. Parameters returns those of a limit, whose
+// kind its proposals get, or zero if it has none.
+func New(bytes int64, cluster *survey.Cluster, parameters func(limit string) bucket.Limit) *Sampler {
+	s := &Sampler{begin: time.Now(), cluster: cluster, parameters: parameters, analysing: make(chan struct{}, 1), ranks: new(ranks)}
 	for range min(runtime.GOMAXPROCS(0), mostLanes) {
 		s.lanes = append(s.lanes, newLane(s.ranks))
 	}

@@ -46,7 +46,8 @@ func (c *cluster) suggestFor(r *rand.Rand, w workload, fields string, own *Candi
 	w.play(func(check node.Check) {
 		c.nodes[r.IntN(len(c.nodes))].Answered([]node.Check{check}, []node.Answer{{Limit: check.Limit, Key: check.Key}})
 	})
-	s, err := c.nodes[0].Suggest(c.t.Context(), "api", FormOf(limitWith(c.t, fields).Resolve("api", "").Limit), own)
+	c.limit = limitWith(c.t, fields).Resolve("api", "").Limit
+	s, err := c.nodes[0].Suggest(c.t.Context(), "api", own)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -64,13 +64,14 @@ const refundCaveat = "Refunds are subtracted as in shadow mode, also those of ch
 	"Once enforced, it denies the same keys, but may deny more of their requests."
 
 // Suggest analyses the traffic of a limit on all nodes. Own is a further candidate, or nil. The error is that of ctx.
-func (s *Sampler) Suggest(ctx context.Context, limit string, form Form, own *Candidate) (Suggestion, error) {
+func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Suggestion, error) {
 	select {
 	case s.analysing <- struct{}{}:
 		defer func() { <-s.analysing }()
 	case <-ctx.Done():
 		return Suggestion{}, ctx.Err()
 	}
+	form := formOf(s.parameters(limit))
 	all := Suggestion{Limit: limit, Kind: form.kind, Missing: []survey.Missing{}}
 	var traffic *sample
 	var seen [len(units)]int64

@@ -30,6 +30,7 @@ type cluster struct {
 	surveys  []*survey.Cluster
 	stalled  map[uint64]bool // by boot
 	requests []sent
+	limit    bucket.Limit
 }
 
 type sent struct {
@@ -41,7 +42,7 @@ func newCluster(t *testing.T, bytes ...int64) *cluster {
 	c := &cluster{t: t, stalled: map[uint64]bool{}}
 	for i, bytes := range bytes {
 		c.surveys = append(c.surveys, survey.New(fmt.Sprint("node-", i), uint64(i+1), c))
-		c.nodes = append(c.nodes, New(bytes, c.surveys[i]))
+		c.nodes = append(c.nodes, New(bytes, c.surveys[i], func(string) bucket.Limit { return c.limit }))
 		go c.nodes[i].Run(t.Context())
 	}
 	c.setMembers(len(bytes))
@@ -83,7 +84,7 @@ func (c *cluster) send(r *rand.Rand, steps int, step time.Duration, each int, ke
 }
 
 func (c *cluster) suggest(limit string, own *Candidate) Suggestion {
-	s, err := c.nodes[0].Suggest(c.t.Context(), limit, FormOf(bucket.Limit{}), own)
+	s, err := c.nodes[0].Suggest(c.t.Context(), limit, own)
 	if err != nil {
 		c.t.Fatal(err)
 	}
