@@ -27,9 +27,9 @@ func (b *batch) ban(i int, ban *limits.Entry) (*limits.Rule, error) {
 }
 
 // bans reports whether the key of a bucket is banned.
-func (s *countedLimits) bans(id bucketID) bool {
-	rule := s.Resolve(id.name, "")
-	return rule != nil && s.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
+func (l *countedLimits) bans(id bucketID) bool {
+	rule := l.Resolve(id.name, "")
+	return rule != nil && l.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
 }
 
 // asks reports whether a check wants tokens or a slot, or is a dry run of that.

@@ -66,7 +66,8 @@ func TestLookupGivesCommandsThatWork(t *testing.T) {
 				{"ann lee", "Out of quota in envoy:shop.eu.user until ", []string{"envoy"}},
 			} {
 				for _, limit := range c.limits {
-					if allowed(limit, c.key) && allowed(limit, c.key) {
+					first := allowed(limit, c.key)
+					if first && allowed(limit, c.key) {
 						t.Fatalf("%s allows %q twice", limit, c.key)
 					}
 				}
