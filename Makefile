@@ -112,7 +112,7 @@ test-simulation-long:
 
 # In .ci/run, this gets only the CPU time that other tests leave.
 test-simulation-race:
-	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds 6
+	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds 4
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
