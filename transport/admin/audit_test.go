@@ -30,8 +30,9 @@ type audited struct {
 	node    *node.Node
 	limits  *limits.Registry
 	log     bytes.Buffer
-	down    bool // the store fails
-	leaves  bool // the caller disconnects after the store has applied its request
+	down    bool   // the store fails
+	silent  string // the store fails for this key
+	leaves  bool   // the caller disconnects after the store has applied its request
 	cancel  context.CancelFunc
 }
 
@@ -60,7 +61,7 @@ func (a *audited) Take(ctx context.Context, takes []bucket.Take, outs []bucket.O
 		a.cancel()
 	}
 	for i := range outs {
-		if a.down {
+		if a.down || a.silent != "" && takes[i].Key == a.silent {
 			outs[i] = bucket.Outcome{Err: node.ErrLate}
 		} else if ctx.Err() != nil {
 			outs[i] = bucket.Outcome{Err: ctx.Err()}

@@ -175,6 +175,28 @@ func TestLookupFindsOtherSpellings(t *testing.T) {
 	}
 }
 
+func TestChangesOfOtherSpellings(t *testing.T) {
+	const plain, mapped = "203.0.113.7", "::ffff:203.0.113.7"
+	a := newAudited(t, slog.LevelInfo, `limits:
+- {name: billed, quota: 10/876000h, keep_usage: 1d}
+- {name: free, quota: 10/876000h}`)
+	for limit, want := range map[string]int64{"billed": 3, "free": 0} {
+		a.check(node.Check{Limit: limit, Key: plain, Cost: 3}, node.Check{Limit: limit, Key: mapped, Cost: 3})
+		a.request("DELETE", "/v1/keys/"+limit+"?key="+plain, "", http.Header{})
+		after := make([]node.Answer, 2)
+		a.node.Check(t.Context(), 0, []node.Check{{Limit: limit, Key: plain}, {Limit: limit, Key: mapped}}, after)
+		if after[0].Used != 0 || after[1].Used != want {
+			t.Errorf("%s: the spellings have used %d and %d after a reset of the first, want 0 and %d", limit, after[0].Used, after[1].Used, want)
+		}
+	}
+	a.silent = mapped
+	for method, want := range map[string]int{"GET": http.StatusOK, "DELETE": http.StatusServiceUnavailable} {
+		if status, body := a.request(method, "/v1/keys/free?key="+plain, "", http.Header{}); status != want {
+			t.Errorf("%s without a response for the other spelling: %d %s, want %d", method, status, body, want)
+		}
+	}
+}
+
 func TestLookupWithoutAResponse(t *testing.T) {
 	a := newAudited(t, slog.LevelInfo, customerLimits)
 	a.request("PUT", "/v1/keys/once/ban?key=banned", "", http.Header{})

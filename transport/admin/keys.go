@@ -103,7 +103,8 @@ func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, 
 		// The limiter would count an operator's typo as a failed check, and raise a warning.
 		return nil, &node.UnknownLimitError{Name: limit}
 	}
-	for _, key := range append(bucketKeys(key), h.otherSpellingsInUse(r.Context(), limits.ID{Limit: limit, Key: key})...) {
+	others := h.otherSpellings(r.Context(), limits.ID{Limit: limit, Key: key}, cost)
+	for _, key := range append(bucketKeys(key), others...) {
 		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: customer.Plan, AnchorDay: customer.AnchorDay, Recall: true})
 	}
 	return checks, nil

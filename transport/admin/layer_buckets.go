@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 )
@@ -38,17 +39,25 @@ func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
 	return checks
 }
 
-// otherSpellingsInUse returns those clientKeys beyond bucketKeys that have usage or a lock.
-func (h keyHandler) otherSpellingsInUse(ctx context.Context, id limits.ID) (keys []string) {
+// otherSpellings returns those clientKeys beyond bucketKeys that a peek, a reset or an unlock has to reach as well: the ones that have
+// usage or a lock. The cost selects the operation.
+func (h keyHandler) otherSpellings(ctx context.Context, id limits.ID, cost int64) (keys []string) {
 	rule := h.limits.Set().Resolve(id.Limit, "")
+	if rule == nil {
+		return nil
+	}
+	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 { // each spelling is a row of an invoice, and the operator has named one
+		return nil
+	}
 	others := slices.DeleteFunc(h.coveredChecks(id), func(c node.Check) bool {
-		return rule == nil || slices.ContainsFunc(bucketKeys(id.Key), func(key string) bool { return rule.Key(key) == c.Key })
+		return slices.ContainsFunc(bucketKeys(id.Key), func(key string) bool { return rule.Key(key) == c.Key })
 	})
 	if len(others) == 0 {
 		return nil
 	}
 	for _, a := range h.peek(ctx, others) {
-		if a.Err == nil && hasUsage(&a) {
+		mayStayLocked := a.Degraded && cost != 0 // the change must then fail, and not report success
+		if a.Err == nil && (hasUsage(&a) || mayStayLocked) {
 			keys = append(keys, a.Key)
 		}
 	}
