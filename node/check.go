@@ -72,8 +72,8 @@ type Check struct {
 // Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
 func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
 
-// Settles reports whether the check charges for a request that was served, so that its answer denies nobody. A charge of a Bucket
-// does not: Envoy may enforce the answer.
+// Settles reports whether the check charges for a request that was served, so that its answer denies nobody. A charge with
+// Check.Bucket comes from Envoy, which may enforce the answer, so it does not count as one.
 func (c *Check) Settles() bool { return c.Charge && c.Bucket == "" }
 
 // keyUnder returns the key of the check's bucket.

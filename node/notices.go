@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -11,7 +12,8 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// Each response for a quota with thresholds has the mark of its bucket: see package thresholds. If the level of the key calls for
+// The level of a key is its usage as a part of its quota, and the mark of its bucket says which threshold was reported last: see package
+// thresholds. Each response for a quota with thresholds has that mark, as bucket.Notice.Value. If the level calls for
 // another mark, the node swaps it with a peek once the check is final, and the one node that succeeds reports the thresholds.
 //
 //	take ──> usage and mark ──> swap the mark ──> report
@@ -70,9 +72,11 @@ func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome,
 
 func newNotice(rule *limits.Rule, plan string, t *bucket.Take, begin time.Time) *notice {
 	peek := bucket.Take{
-		Partition: t.Partition, Name: t.Name, Key: t.Key, Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Planned: t.Planned,
-		Plan: t.Plan, AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true,
+		Partition: t.Partition, Name: t.Name, Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Planned: t.Planned,
+		AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true,
 	}
+	// A notice may wait for a minute, and the caller's texts may be part of a whole request.
+	peek.Key, peek.Plan = strings.Clone(t.Key), strings.Clone(t.Plan)
 	return &notice{peek: peek, plan: plan, thresholds: rule.NotifyAt(), begin: begin}
 }
 
@@ -81,7 +85,8 @@ func changesLevel(t *bucket.Take) bool {
 	return t.Notices && t.Op() != bucket.OpPeek && !t.Tier.Unlimited
 }
 
-// reviewLater has the level read for those undecided takes of a group that their owner may have applied. Most are not sent again.
+// reviewLater queues a peek for each undecided take of a group that its owner may have applied. Only billed takes are sent again, so
+// no other response would show the level.
 func (n *Node) reviewLater(b *batch, g *group, open []int) {
 	var all []*notice
 	for _, i := range open {

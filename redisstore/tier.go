@@ -45,7 +45,8 @@ func (b storedQuota) tierOf(end, used int64) storedTier {
 // cutText removes a text from the end of a reply, if it has one there.
 func cutText(values []any) (rest []any, text string, ok bool) {
 	if n := len(values); n > 0 {
-		if text, ok = values[n-1].(string); ok {
+		text, ok = values[n-1].(string)
+		if ok {
 			return values[:n-1], text, true
 		}
 	}

@@ -21,7 +21,7 @@ const lookupLimits = `limits:
   - {name: tokens, quota: 1/876000h, secret: true}
 `
 
-// Whoever pastes the commands of key show --all-limits into a shell lets the customer go on.
+// After the commands that key show --all-limits prints have run in a shell, the limits allow the key again.
 func TestLookupGivesCommandsThatWork(t *testing.T) {
 	const credential, awkward = "sk-made-up", "-it's $HOME;\n\u202e"
 	bash, redis := testneed.Program(t, "bash"), redistest.Start(t)

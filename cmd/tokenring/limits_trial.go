@@ -28,7 +28,8 @@ func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *candidat
 		original = &admin.Limit{Name: name}
 	}
 	trial := trialOf(original, example)
-	if trial.Name, err = p.trialName(c, name, trial); err != nil {
+	trial.Name, err = p.trialName(c, name, trial)
+	if err != nil {
 		return "", err
 	}
 	advice := "To try one, name a second limit in shadow mode in your checks, such as:\n  "

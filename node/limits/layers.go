@@ -151,7 +151,7 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 	x := e.Extras.Terms()
 	y := &layer{entry: e, hash: e.hash(), ends: cmp.Or(x.expiry(), forever), kept: x.keptUntil()}
 	if e.Deleted {
-		y.ends = 0 // whatever any clock says
+		y.ends = 0 // a deleted layer has ended, even if this node's clock is behind the time of the deletion
 	}
 	y.live, y.boosts = y.ends > l.clock.now().UnixNano(), l.boostRules(&e, onFailure)
 	if l.layers == nil {

@@ -26,7 +26,8 @@ func (l *Lister) readAbove(ctx context.Context, set *limits.Set, f Filter, perce
 	begin, left := time.Now(), MaxPageBytes/2
 	for {
 		var p Page
-		if p, more, err = l.readPaced(ctx, set, f, scanTime, c); err != nil {
+		p, more, err = l.readPaced(ctx, set, f, scanTime, c)
+		if err != nil {
 			return Page{}, false, err
 		}
 		for i := range p.Rows {

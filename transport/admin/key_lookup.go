@@ -107,7 +107,8 @@ func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set,
 			plans = append(plans, a.Customer.Named)
 		}
 	}
-	if plans = slices.Compact(plans); len(plans) != 1 {
+	plans = slices.Compact(plans)
+	if len(plans) != 1 {
 		return
 	}
 	var again []node.Check

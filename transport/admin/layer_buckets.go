@@ -67,7 +67,8 @@ func (h keyHandler) otherSpellings(ctx context.Context, id limits.ID, cost int64
 // isUnknown reports whether nothing shows that a key is that of a client. It is false if that cannot be told, as for a network.
 func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
 	network, err := netip.ParsePrefix(id.Key)
-	if isNetwork := err == nil && !network.IsSingleIP(); isNetwork || h.limiter == nil {
+	hasManyAddresses := err == nil && !network.IsSingleIP()
+	if hasManyAddresses || h.limiter == nil {
 		return false
 	}
 	set := h.limits.Set()

@@ -13,7 +13,7 @@ import (
 // mostWarnings is about how many a response has. A limits file may have a million overrides.
 const mostWarnings = 100
 
-// editWarnings returns those of the changes that a request about an ID has made.
+// editWarnings returns the warnings about the changes that a request about an ID has made.
 func editWarnings(set *limits.Set, id limits.ID, changes []limits.Change) (all []string) {
 	for _, c := range changes {
 		if len(all) >= mostWarnings {

@@ -49,7 +49,7 @@ func (n *Node) newActivity(boot uint64) *activity {
 	return &activity{survey: cluster, events: events.New(config), traffic: sampler}
 }
 
-// parameters returns those of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.
+// parameters returns the parameters of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.
 func (n *Node) parameters(limit string) bucket.Limit {
 	if rule := n.limits.Set().Resolve(limit, ""); rule != nil {
 		return rule.Limit

@@ -92,7 +92,8 @@ func (w *waiter) Claim(c *node.Check, denial *node.Answer) (wait time.Duration, 
 	if denial.Degraded || denial.LockedFor > 0 {
 		return 0, false
 	}
-	if w.claimed = w.list.Standby(lineOf(c, denial), c.MaxWait); w.claimed == nil {
+	w.claimed = w.list.Standby(lineOf(c, denial), c.MaxWait)
+	if w.claimed == nil {
 		return 0, false
 	}
 	return max(time.Until(w.claimed.Start()), 0), true

@@ -139,7 +139,7 @@ func (l Limit) prorated(s calendar.Span, grant int64) int64 {
 	return min(monthly/year*share+(monthly%year*share+year-1)/year, maxCapacity-l.burst)
 }
 
-// QuotaIn returns the tokens that a quota has in a period. So many of them were granted.
+// QuotaIn returns the tokens that a quota has in a period. Grant is the part of its burst that a grant has added.
 func (l Limit) QuotaIn(s calendar.Span, grant int64) int64 { return l.burst + l.prorated(s, grant) }
 
 // inPeriod returns the limit and the level by which a quota decides in the period of its level, and that period.

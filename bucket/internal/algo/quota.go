@@ -172,7 +172,7 @@ func (k *quotaKind) preview(b *Cell, req Request, now calendar.Moment) (o Respon
 	return o, true
 }
 
-// record is Cell.record, and also keeps the time of the last take. Wall is that of this operation, in Unix nanoseconds.
+// record is Cell.record, and also keeps the time of the last take. Wall is the time of this operation, in Unix nanoseconds.
 func (*quotaKind) record(b *Cell, op Op, now calendar.Moment, wall int64, apply func()) {
 	b.record(op, now, apply)
 	if b.Rule.Value().Writer != 0 && op.Consumes() {

@@ -126,7 +126,7 @@ func (c *Clock) CatchUp() {
 // otherwise nothing would refill until the time has caught up. It then skips no period when it comes near Latest again.
 func (c *Clock) In(p Period) int64 { return c.InAt(p, c.UnixNano()) }
 
-// InAt is In for a caller that has just read UnixNano, which is the dearest part of a check.
+// InAt is In for a caller that has just read UnixNano, so that a check reads the wall clock once less.
 func (c *Clock) InAt(p Period, now int64) int64 {
 	latest := c.latest.Load()
 	if latest > now && max(latest-now, c.fallenBehind(latest)) <= int64(min(p.Length(), MaxLag)) {

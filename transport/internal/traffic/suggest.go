@@ -145,7 +145,8 @@ func (all *Suggestion) addUnit(s *sample, unit int, own *Candidate) {
 
 // addPeriod adds the proposals for a quota or a window, or the reason why there are none.
 func (all *Suggestion) addPeriod(s *sample, form *Form) {
-	if all.Note = tooShort(s.seen(), form.length); all.Note != "" {
+	all.Note = tooShort(s.seen(), form.length)
+	if all.Note != "" {
 		return
 	}
 	m := form.meter(s)
