@@ -11,15 +11,15 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 # The largest dependencies take most of a build, so they are compiled in a layer too. The flags must be those below.
-RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
+RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace,nethttpomithttp2 github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
     github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3 github.com/prometheus/client_golang/prometheus/promhttp \
     go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc
 
 # Reported by `tokenring version`.
 ARG VERSION
 COPY . .
-# The tag drops the debug pages of gRPC, whose templates would add 15 MB to the binary.
-RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+# The tags leave out unused code, as the Makefile explains.
+RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace,nethttpomithttp2 -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
     -o /out/tokenring ./cmd/tokenring && \
     mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES
 

@@ -5,8 +5,9 @@ COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose
 
 # Everything is compiled in one way, so that no target compiles again what another one has.
 export CGO_ENABLED = 0
-# The tag leaves out the trace pages of gRPC, whose templates would keep 15 MB of unused methods in the binary.
-GOFLAGS += -trimpath -tags=grpcnotrace
+# The first tag leaves out the trace pages of gRPC, whose templates would keep 15 MB of unused methods in the binary.
+# The second leaves out the HTTP/2 of net/http: only gRPC needs that protocol, and has its own implementation.
+GOFLAGS += -trimpath -tags=grpcnotrace,nethttpomithttp2
 export GOFLAGS
 
 # The system tests, which start real processes, are below test/.

@@ -16,7 +16,7 @@ func TestBinarySize(t *testing.T) {
 		t.Fatal(err)
 	}
 	if info.Size() > limit {
-		t.Errorf("the binary has %d bytes, want at most %d: check that it is built with -tags=grpcnotrace and uses no template",
+		t.Errorf("the binary has %d bytes, want at most %d: check that it has the build tags of the Makefile and uses no template",
 			info.Size(), limit)
 	}
 }

@@ -40,7 +40,7 @@ trap 'rm -rf "$work"' EXIT
 unshipped='^docs/deploy/([^/]*\.sh|nfpm\.yaml|\.gitattributes)$|_test\.'
 
 # The binaries of the release may not run on this machine. Go caches this one, which has no commit in it.
-completion() { go run -tags=grpcnotrace -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
+completion() { go run -tags=grpcnotrace,nethttpomithttp2 -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
 
 # What is the same for all platforms: the manual, example configurations, licences, and shell completion.
 common() { # directory
@@ -66,7 +66,7 @@ platform() { # os arch
 	local name=tokenring_${VERSION}_$1_$2 format
 	echo "dist: builds for $1/$2" # which takes minutes the first time
 	cp -r "$work/common" "$work/$name"
-	GOOS=$1 GOARCH=$2 go build -tags=grpcnotrace -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+	GOOS=$1 GOARCH=$2 go build -tags=grpcnotrace,nethttpomithttp2 -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
 		-o "$work/$name/tokenring" ./cmd/tokenring
 	$SBOM -version "$VERSION" -output "$out/$name.sbom.json" "$work/$name/tokenring"
 	normalize "$work/$name"

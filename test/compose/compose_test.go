@@ -5,9 +5,7 @@ package compose
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	pb "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/harness"
@@ -199,34 +200,23 @@ func testStream(t *testing.T, c callers) {
 
 // testSlowBody sends the body of a gRPC call some time after its headers, as a busy or distant client does.
 func testSlowBody(t *testing.T, addr string) {
-	var h2c http.Protocols
-	h2c.SetUnencryptedHTTP2(true)
-	client := &http.Client{Timeout: askLimit, Transport: &http.Transport{Protocols: &h2c}}
-	defer client.CloseIdleConnections()
-	body, late := io.Pipe()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+addr+pb.RateLimitService_Check_FullMethodName, body)
+	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Content-Type", "application/grpc")
-	req.Header.Set("TE", "trailers")
-	var sending sync.WaitGroup
-	defer sending.Wait()
-	sending.Go(func() {
-		<-time.After(500 * time.Millisecond)
-		_, err := late.Write(make([]byte, 5)) // an empty message: the default limit, for this client
-		late.CloseWithError(err)
-	})
-	resp, err := client.Do(req)
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), askLimit)
+	defer cancel()
+	call, err := conn.NewStream(ctx, &grpc.StreamDesc{}, pb.RateLimitService_Check_FullMethodName) // sends the headers
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer resp.Body.Close()
-	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+	<-time.After(500 * time.Millisecond)
+	if err := call.SendMsg(&pb.CheckRequest{}); err != nil { // the default limit, for this client
 		t.Fatal(err)
 	}
-	if code := resp.Trailer.Get("Grpc-Status"); resp.StatusCode != http.StatusOK || code != "0" {
-		t.Errorf("got status %d, gRPC code %q", resp.StatusCode, code)
+	if err := call.RecvMsg(&pb.CheckResponse{}); err != nil {
+		t.Error(err)
 	}
 }
 
