@@ -89,6 +89,7 @@ var wildcard = regexp.MustCompile(`(^|[^\pL\pN])\*|\*($|[^\pL\pN])`)
 // key, it has a mistake.
 var nearlyAddress = regexp.MustCompile(`^(` +
 	`(\d+\.\d+\.\d+\.(\d+|\*)?|[0-9a-fA-F:]*::[0-9a-fA-F:]*)([/\\ ,;%-].*)?` + // with a network, a zone or more addresses
+	`|(\d+(\.\d*)+|[0-9a-fA-F]{1,4}(:[0-9a-fA-F]{0,4})+)/\d{1,3}` + // a network with too few or too many parts
 	`|\d+\.\d+\.\d+\.\d+:\d{1,5}` + // with a port
 	`|\[[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*(%\w+)?\](:\d{1,5})?` + // in brackets
 	`|\d{1,3},\d{1,3},\d{1,3},\d{1,3}(/\d+)?` + // with commas for dots
