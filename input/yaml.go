@@ -20,6 +20,9 @@ var directive = regexp.MustCompile(`(?m)^%YAML 1\.[0-9][ \t]*\r?$`)
 // YAML returns the text of a file like Text, in a form that the YAML library reads.
 func YAML(file []byte) ([]byte, error) {
 	text, err := Text(file)
+	if line := commentInJSON(text); line > 0 {
+		return nil, &LineError{line, "has a comment, which JSON does not allow: remove it, or write the file in YAML, where comments begin with #"}
+	}
 	return directive.ReplaceAll(text, []byte("%YAML 1.1")), err
 }
 

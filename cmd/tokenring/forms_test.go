@@ -40,6 +40,9 @@ func TestFormsOfLimitsFiles(t *testing.T) {
 		{"burst in quotes", strings.Replace(plain, "20", `"20"`, 1), "valid: 1 limit"},
 		{"burst with a point", strings.Replace(plain, "20", "20.0", 1), "valid: 1 limit"},
 		{"switch in quotes", plain + "    shadow: \"true\"\n", "valid: 1 limit"},
+		{"number as a key", plain + "    overrides:\n      - key: 12345\n        burst: 5\n", "valid: 1 limit, 1 override"},
+		{"last entries commented out", plain + "    plans:\n      # pro: {rate: 5/s}\n    overrides:\n      # - {key: a, burst: 5}\n", "valid: 1 limit, 0 overrides"},
+		{"JSON that names its schema", `{"$schema": "limits.schema.json", "limits": [{"name": "api", "rate": "1/s"}]}`, "valid: 1 limit"},
 		{"days", strings.Replace(plain, "100/m", "100/7d", 1), "valid: 1 limit"},
 		{"zeros in front", strings.Replace(plain, "20", "020", 1), "valid: 1 limit"},
 		{"key of several lines", plain + "    overrides:\n      - key: |\n          user:1\n        burst: 5\n",
@@ -62,6 +65,8 @@ func TestFormsOfLimitsFiles(t *testing.T) {
 		{"dash without a space", "limits:\n  -name: api\n    rate: 1/s\n", "! limits.yaml:2: has a dash without a space after it"},
 		{"two colons", plain + "    overrides:\n      - key: user: 1\n", "! limits.yaml:6: has a second colon: put the text after the first one in quotes"},
 		{"switch that is a word", plain + "    shadow: perhaps\n", `! limits.yaml:5: limits[0].shadow: "perhaps" is not a boolean: expected true or false`},
+		{"comment in JSON", "{\n  // none yet\n  \"limits\": []\n}", "! limits.yaml:2: has a comment, which JSON does not allow"},
+		{"last limit commented out", "limits:\n  # - {name: api, rate: 1/s}\n", "! limits.yaml:1: limits: null is not a list: expected - before each entry, or [] for none"},
 		{"nothing", "", "! limits.yaml:1: the file is empty"},
 	} {
 		t.Chdir(t.TempDir())

@@ -210,6 +210,9 @@ func FieldNames(in Scope) (names []string) {
 	return slices.Clip(names)
 }
 
+// isCollection reports whether the field has any number of entries, so that none is the same as no field.
+func (f *Field) isCollection() bool { return f.Name == "plans" || f.Name == "notify_at" }
+
 // Flag returns the name of the field's flag, without the leading dashes.
 func (f *Field) Flag() string { return strings.ReplaceAll(f.Name, "_", "-") }
 

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/tokenring/tokenring/input"
 )
 
 // This file reads notify_at, the thresholds of a quota. They apply to all its overrides and plans.
@@ -31,10 +32,11 @@ func parseNotifyAt(s string) (all []int, err error) {
 	}
 	for item := range strings.SplitSeq(list, ",") {
 		item = strings.TrimSpace(item)
-		percent, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(item, "%")))
-		if err != nil || percent < 1 || percent > mostPercent {
+		whole, err := input.Int(strings.TrimSpace(strings.TrimSuffix(item, "%")))
+		if err != nil || whole < 1 || whole > mostPercent {
 			return nil, fmt.Errorf("%s is not a valid percentage: %s", quote(item), notifyAllowed)
 		}
+		percent := int(whole)
 		if at, found := slices.BinarySearch(all, percent); !found {
 			all = slices.Insert(all, at, percent)
 		}
@@ -59,8 +61,11 @@ func storeNotifyAt(s *Spec, x *ExtraTerms, of *Terms) (err error) {
 	return err
 }
 
-// percentages returns the YAML list at n as the text of Spec.NotifyAt.
+// percentages returns the YAML list at n as the text of Spec.NotifyAt, or nil if it is empty.
 func (p *parser) percentages(n *yaml.Node, path string) *string {
+	if len(n.Content) == 0 {
+		return nil
+	}
 	var items []string
 	for _, item := range p.list(n, path) {
 		item = follow(item)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"sort"
 	"strings"
@@ -96,6 +97,7 @@ func (p *parser) file(root *yaml.Node) {
 	if f != nil && list == nil {
 		p.fault(root, "limits", "is missing: expected a list, [] for none")
 	}
+	// Null is refused here: a file that is cut off after its first line would delete all limits.
 	for i, n := range p.list(list, "limits") {
 		p.limit(n, fmt.Sprintf("limits[%d]", i), "")
 	}
@@ -126,7 +128,7 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 	if e.Secret {
 		defer p.redact(len(p.faults))
 	}
-	for i, o := range p.list(f["overrides"], path+".overrides") {
+	for i, o := range p.optionalList(f["overrides"], path+".overrides") {
 		// If the limit has a fault, its overrides cannot be checked.
 		if ok {
 			p.override(o, fmt.Sprintf("%s.overrides[%d]", path, i), &e, keys)
@@ -231,7 +233,7 @@ func (p *parser) key(n, value *yaml.Node, path string) string {
 		p.fault(n, path, "is missing: expected the key that the override is for")
 		return ""
 	}
-	if value.Kind != yaml.ScalarNode || value.ShortTag() != "!!str" {
+	if !isText(value) {
 		p.fault(value, path, "is not a string: put it in quotes")
 		return ""
 	}
@@ -241,9 +243,15 @@ func (p *parser) key(n, value *yaml.Node, path string) string {
 	}
 	if doubt := KeyWarning(value.Value); doubt != "" {
 		p.warn(value, path, doubt)
+	} else if value.ShortTag() == "!!float" && printedAsFloat.MatchString(value.Value) {
+		p.warn(value, path, "looks like an ID that a program has written as a floating-point number, and matches only this exact text: "+
+			"write the ID as clients send it, in quotes")
 	}
 	return value.Value
 }
+
+// printedAsFloat matches whole numbers such as 12345.0 and 1.2345678e+07.
+var printedAsFloat = regexp.MustCompile(`\.0$|[eE]\+[0-9]+$`)
 
 func (p *parser) warn(n *yaml.Node, path, doubt string) {
 	p.warnings = append(p.warnings, Fault{n.Line, strings.TrimPrefix(path, "."), doubt})
@@ -263,6 +271,7 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 			*v.Switch = p.truth(n, path)
 		case v.Number != nil:
 			*v.Number = p.count(n, path, field)
+		case field.isCollection() && isNull(n): // its last entry may be commented out
 		case field.Name == "plans":
 			*v.Text = p.plans(n, path)
 		case field.Name == "notify_at" && n.Kind == yaml.SequenceNode:
@@ -287,7 +296,8 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 func (p *parser) count(n *yaml.Node, path string, field *Field) *int64 {
 	count, err := ParseNumber(n.Value)
 	unclear, thousands := errors.AsType[*input.ThousandsError](err)
-	if whole, ok := input.Whole(n.Value); thousands && ok && p.byProgram {
+	hasExponent := n.ShortTag() == "!!float" && strings.ContainsAny(n.Value, "eE") // as in 1e+06
+	if whole, ok := input.Whole(n.Value); ok && whole >= 0 && (hasExponent || thousands && p.byProgram) {
 		return &whole
 	}
 	switch {

@@ -157,7 +157,7 @@ func TestParseErrors(t *testing.T) {
 
 		{"no name", "limits:\n- rate: 1/s", []string{`2: limits[0].name: is missing: ` + nameAllowed}},
 		{"null name", "limits: [{name: , rate: 1/s}]", []string{`1: limits[0].name: null is not a string`}},
-		{"number as a name", "limits: [{name: 404, rate: 1/s}]", []string{`1: limits[0].name: "404" is not a string: put it in quotes`}},
+		{"tag on a name", "limits: [{name: !env NAME, rate: 1/s}]", []string{`1: limits[0].name: "NAME" is not a string: put it in quotes`}},
 		{"list as a name", "limits: [{name: [a], rate: 1/s}]", []string{`1: limits[0].name: is not a string`}},
 		{"bad name", "limits: [{name: a b, rate: 1/s}]", []string{`1: limits[0].name: "a b" is not a name: ` + nameAllowed}},
 		{"empty name", "limits: [{name: '', rate: 1/s}]", []string{`1: limits[0].name: "" is not a name: ` + nameAllowed}},
@@ -195,7 +195,7 @@ func TestParseErrors(t *testing.T) {
 		{"bad policy", "limits: [{name: a, burst: 0, on_failure: open}]",
 			[]string{`1: limits[0].on_failure: "open" is not a failure policy: expected allow, deny, local or redis`}},
 		{"boolean as a policy", "limits: [{name: a, burst: 0, on_failure: true}]",
-			[]string{`1: limits[0].on_failure: "true" is not a string: put it in quotes`}},
+			[]string{`1: limits[0].on_failure: "true" is not a failure policy: expected allow, deny, local or redis`}},
 
 		{"overrides are no list", "limits: [{name: a, burst: 0, overrides: {key: k}}]", []string{`1: limits[0].overrides: is not a list: expected - before each entry, or [] for none`}},
 		{"override is text", "limits: [{name: a, burst: 0, overrides: [k]}]",
@@ -204,7 +204,7 @@ func TestParseErrors(t *testing.T) {
 			[]string{`1: limits[0].overrides[0].key: is missing: expected the key that the override is for`}},
 		{"override with a key alone", "limits: [{name: a, rate: 1/s, overrides: [{key: k}]}]",
 			[]string{`1: limits[0].overrides[0]: changes nothing: expected rate, burst, quota, concurrent, window, unlimited, plan or anchor_day`}},
-		{"number as a key", "limits: [{name: a, burst: 0, overrides: [{key: 123, burst: 0}]}]",
+		{"null as a key", "limits: [{name: a, burst: 0, overrides: [{key: null, burst: 0}]}]",
 			[]string{`1: limits[0].overrides[0].key: is not a string: put it in quotes`}},
 		{"empty key", "limits: [{name: a, burst: 0, overrides: [{key: '', burst: 0}]}]",
 			[]string{`1: limits[0].overrides[0].key: is not a key: expected 1 to 1024 bytes of UTF-8`}},

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -17,10 +19,13 @@ func Portable(file []byte) []byte {
 	if root == nil {
 		return file
 	}
-	for _, limit := range w.list(w.fields(root, "", fileFields)["limits"], "") {
+	top := w.fields(root, "", fileFields)
+	w.respelled = top[schemaField] != nil
+	for _, limit := range w.list(top["limits"], "") {
 		f := w.open(limit, "name", limitFields)
+		w.respelled = w.respelled || isNull(f["overrides"])
 		w.out = append(w.out, `,"overrides":[`...)
-		for _, override := range w.list(f["overrides"], "") {
+		for _, override := range w.optionalList(f["overrides"], "") {
 			w.open(override, "key", overrideFields)
 			w.out = append(w.out, '}')
 		}
@@ -44,12 +49,15 @@ type rewriter struct {
 // identifies it.
 func (w *rewriter) open(n *yaml.Node, id string, known []string) fields {
 	f := w.fields(n, "", known)
-	name, _ := w.text(f[id], id)
+	name, named := w.text(f[id], id)
+	if named && f[id].ShortTag() != "!!str" {
+		w.respelled = true
+	}
 	written, _ := w.spec(f, "")
 	s, err := written.Canonical()
 	w.check(err, n, "")
 	for field := range Fields(InLimit | InOverride) {
-		if v := field.Of(&s); v.Switch == nil && !v.JSON && v.Given() && v.String() != f[field.Name].Value {
+		if node := f[field.Name]; node != nil && olderNodesMayRefuse(field, node, &written, &s) {
 			w.respelled = true
 		}
 	}
@@ -62,4 +70,26 @@ func (w *rewriter) open(n *yaml.Node, id string, known []string) fields {
 	quoted, _ := json.Marshal(name) // cannot fail for a string
 	w.out = s.appendMembers(fmt.Appendf(w.out, "{%q:%s", id, quoted))
 	return f
+}
+
+// olderNodesMayRefuse reports whether the field at n is written in a form that not all releases with that field parse.
+func olderNodesMayRefuse(field *Field, n *yaml.Node, written, canonical *Spec) bool {
+	switch v := field.Of(canonical); {
+	case v.Switch != nil:
+		return false
+	case !v.Given(): // an empty collection
+		return true
+	case field.Name == "notify_at":
+		return strings.Contains(*written.NotifyAt, ".")
+	case v.JSON:
+		return hasFloat(n)
+	default:
+		return v.String() != n.Value
+	}
+}
+
+// hasFloat reports whether there is a floating-point number at n or below. It takes an alias for one, since following
+// aliases could take for ever.
+func hasFloat(n *yaml.Node) bool {
+	return n.Kind == yaml.AliasNode || n.ShortTag() == "!!float" || slices.ContainsFunc(n.Content, hasFloat)
 }

@@ -24,7 +24,7 @@ func ParseRate(s string) (tokens int64, per time.Duration, err error) {
 }
 
 func parseRate(s string) (ratio, error) {
-	if s == "0" {
+	if s == "0" || s == "0.0" { // some programs write all numbers with a decimal point
 		return ratio{}, nil
 	}
 	r, err := parseRatio(s, ratesAllowed)
@@ -47,8 +47,11 @@ var compactDuration = regexp.MustCompile(`^([0-9.]+([nuµμm]?s|[mhdw]))+$`)
 // that nodes of all releases derive the same terms from one file.
 func canonicalRate(s string) (string, error) {
 	r, err := parseRate(s)
-	if err != nil || r.count == 0 {
+	if err != nil {
 		return s, err
+	}
+	if r.count == 0 {
+		return "0", nil
 	}
 	count, per := r.countText, r.periodText
 	if !digits(count) {

@@ -175,13 +175,7 @@ limits:
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	terms := func(file string) map[ID]Terms {
-		all := map[ID]Terms{}
-		for e := range parse(t, file).Entries() {
-			all[e.ID] = e.Terms
-		}
-		return all
-	}
+	terms := func(file string) map[ID]Terms { return termsByID(parse(t, file)) }
 	if !maps.Equal(terms(got), terms(typed)) {
 		t.Errorf("the file means %v, and its portable form %v", terms(typed), terms(got))
 	}

@@ -115,6 +115,9 @@ func (w *walker) fields(n *yaml.Node, path string, known []string) fields {
 	return f
 }
 
+// schemaField tells editors where the JSON Schema of a file is. It has no effect here.
+const schemaField = "$schema"
+
 // cutAtComma matches what YAML takes for the next field in {quota: 10,000/day}.
 var cutAtComma = regexp.MustCompile(`^[0-9]{3}( ?/|$)`)
 
@@ -138,6 +141,8 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
 		case key.Kind == yaml.ScalarNode && strings.HasPrefix(key.Value, "x-"): // for parts that are merged elsewhere, as in Compose
+		case path == "" && key.Value == schemaField:
+			f[schemaField] = value
 		case key.Kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0 && cutAtComma.MatchString(key.Value):
 			w.fault(n.Content[i], path, "%sis not a field: a comma ends a value inside { }, so put a number such as 10,000 in quotes", shown(key))
 		case key.Kind != yaml.ScalarNode || !slices.Contains(known, key.Value):
@@ -188,12 +193,32 @@ func (w *walker) list(n *yaml.Node, field string) []*yaml.Node {
 	return n.Content
 }
 
-// text returns the string at n and reports whether there is one. It is no fault if n is nil.
+// optionalList is list for a field that may be null, as when its last entry is commented out.
+func (w *walker) optionalList(n *yaml.Node, field string) []*yaml.Node {
+	if isNull(n) {
+		return nil
+	}
+	return w.list(n, field)
+}
+
+func isNull(n *yaml.Node) bool { return n != nil && n.ShortTag() == "!!null" }
+
+// isText reports whether n is a scalar that stands for its text. That of 007 is "007", although to YAML it is the number 7.
+// A tag such as !env asks for another value.
+func isText(n *yaml.Node) bool {
+	switch n.ShortTag() {
+	case "!!str", "!!int", "!!float", "!!bool", "!!timestamp":
+		return n.Kind == yaml.ScalarNode
+	}
+	return false
+}
+
+// text returns the text at n as it was written, and reports whether there is one. It is no fault if n is nil.
 func (w *walker) text(n *yaml.Node, field string) (string, bool) {
 	switch {
 	case n == nil:
 		return "", false
-	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str":
+	case isText(n):
 		return n.Value, true
 	case n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null":
 		w.fault(n, field, "%sis not a string: put it in quotes", shown(n))

@@ -130,6 +130,7 @@ func (t *Tokens) Replace(file []byte) error {
 type tokensFile struct {
 	Anonymous yaml.Node // not a bool, to tell a field without a value from one that is left out
 	Tokens    []entry
+	Schema    string `yaml:"$schema"` // only for editors
 }
 
 // decode reads the only document of a file. It refuses everything that it does not understand: the part that
@@ -153,7 +154,7 @@ func decode(file []byte) (*tokensFile, error) {
 	}
 	// A file that is empty, or of which only half was written, must not admit all clients.
 	if content.Tokens == nil {
-		return nil, at(1, "the list of tokens is missing: %s", wantedFile)
+		return nil, at(1, "the list of tokens is missing: %s. For no tokens, write tokens: []", wantedFile)
 	}
 	var items struct{ Tokens []yaml.Node } // the decoder drops items without content from content.Tokens
 	if err := yaml.Unmarshal(file, &items); err != nil {

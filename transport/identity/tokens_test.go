@@ -208,3 +208,25 @@ func TestReadTokenCannotCheck(t *testing.T) {
 		}
 	}
 }
+
+func TestOrdinaryTokensFiles(t *testing.T) {
+	const token = "00123456789012345678901"
+	for _, file := range []string{
+		"tokens:\n  - name: 007\n    token: " + token + "\n    may: [key]\n",
+		`{"$schema": "./tokens.schema.json", "tokens": [{"name": "007", "token": "` + token + `", "may": ["key"]}]}`,
+	} {
+		tokens, err := ParseTokens([]byte(file))
+		if err != nil || tokens.NameOf("Bearer "+token) != "007" {
+			t.Errorf("%s: %v", file, err)
+		}
+	}
+	for file, want := range map[string]string{
+		"anonymous: false\ntokens:\n":         "write tokens: []", // it may be cut off
+		`{"$schema": "./tokens.schema.json"}`: "the list of tokens is missing",
+		"{\n// none yet\n\"tokens\": []\n}":   "line 2: has a comment",
+	} {
+		if _, err := ParseTokens([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, expected %s", file, err, want)
+		}
+	}
+}
