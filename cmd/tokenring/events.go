@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/tokenring/tokenring/node/limits"
 )
 
 // followEvery is how often events --follow polls.
@@ -36,25 +34,19 @@ is one line of JSON for each event.`,
   tokenring events --key alice -o json`,
 		Annotations:       exits("0 complete, or --follow was interrupted; 1 error; 2 incomplete"),
 		ValidArgsFunction: offerLimit,
-		Args: func(c *cobra.Command, args []string) error {
-			if err := misplacedValue(c.Flags(), args); err != nil || len(args) <= 2 {
-				return err
-			}
-			return fmt.Errorf("wrong number of arguments, %d: expected tokenring events [LIMIT [KEY]]", len(args))
-		},
 	}, r.run)
 	c.Flags().StringSliceVar(&r.types, "type", nil, "only these `types`: denied, locked or threshold")
 	complete(c, "type", "denied", "locked", "threshold")
-	c.Flags().StringVar(&r.key, "key", "", "only this `key`, in all limits unless one is named")
-	c.Flags().StringVar(&r.since, "since", "", "only events after this `time`, such as 2h or 2027-03-01T09:00:00Z")
+	r.addTo(c, "only this `key`, in all limits unless one is named")
+	c.Flags().StringVar(&r.since, "since", "", "only events after this `time`, such as 2h, yesterday or 2027-03-01T09:00:00Z")
 	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "keep printing new events until interrupted")
 	return c
 }
 
 // An eventReader is one run of tokenring events.
 type eventReader struct {
+	filter
 	types  []string
-	key    string
 	since  string
 	follow bool
 
@@ -62,33 +54,14 @@ type eventReader struct {
 	seen map[string]bool // the messages of the gaps that were printed, and are still being reported
 }
 
-func (r *eventReader) query(c *cobra.Command, args []string) (url.Values, error) {
-	query := url.Values{"type": {strings.Join(r.types, ",")}, "since": {r.since}, "key": {r.key}}
-	for _, flag := range []string{"type", "since", "key"} {
-		if c.Flags().Changed(flag) && query.Get(flag) == "" {
-			return nil, fmt.Errorf("--%s is empty: expected a value, or no such flag", flag)
-		}
-	}
-	if len(args) > 1 {
-		if r.key != "" {
-			return nil, errors.New("the key is given twice: expected KEY or --key")
-		}
-		if _, err := keyQuery(args[1]); err != nil {
-			return nil, err
-		}
-		query.Set("key", args[1])
-	}
-	if len(args) == 0 {
-		return query, nil
-	}
-	query.Set("limit", args[0])
-	return query, checkLimitName(args[0])
-}
-
-func (r *eventReader) run(c *cobra.Command, p *adminPort, args []string) error {
-	query, err := r.query(c, args)
-	if err != nil {
+func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
+	if err := refuseEmpty(c, "type", "since"); err != nil {
 		return err
+	}
+	r.since = plainSince(r.since, time.Now())
+	query := url.Values{"type": {strings.Join(r.types, ",")}, "since": {r.since}, "key": {r.key}}
+	if r.limit != "" {
+		query.Set("limit", r.limit)
 	}
 	end, err := p.keepAlive()
 	if err != nil {
@@ -172,7 +145,7 @@ func (r *eventReader) finish(c *cobra.Command, format string, found int) error {
 	if found == 0 {
 		text = "No events were found. "
 	}
-	if d, err := limits.ParseLifetime(r.since); found == 0 || err == nil && d > time.Since(r.all.Begins) {
+	if found == 0 || isBefore(r.since, r.all.Begins) {
 		text += "The feed reaches back to " + localTime(r.all.Begins) + ".\n"
 	}
 	answer, _ := json.Marshal(r.all) // cannot fail, since it has been parsed

@@ -26,12 +26,13 @@ const interrupted usage.Reason = "interrupted"
 
 func newUsage() *cobra.Command {
 	period, wide, above := admin.CurrentPeriod, false, ""
+	var only filter
 	c := newAdminCommand(&cobra.Command{
-		Use:   "usage LIMIT",
+		Use:   "usage LIMIT [KEY]",
 		Short: "List what each key has used of a quota",
 		Long: `List what each key has used of a quota, overage included, across all nodes.
 Keys without usage are left out, and a secret limit shows digests. The previous
-period requires keep_usage on the limit.
+period requires keep_usage on the limit. KEY, or its digest, selects one key.
 
 --above compares usage with the quota that applies to each key now, by its plan,
 override and grant. It leaves out unlimited and blocked keys.
@@ -45,26 +46,26 @@ key, remove one apostrophe at its start and one after each semicolon, tab, CR
 and LF, where there is one. JSON has exact keys.`,
 		Example:           "  tokenring usage api\n  tokenring usage api --above 80\n  tokenring usage api --period previous -o csv --wide > usage.csv",
 		Annotations:       exits("0 complete, 1 error, 2 incomplete"),
-		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
-	}, func(c *cobra.Command, p *adminPort, args []string) error {
-		if strings.HasPrefix(args[0], "envoy:") {
-			return fmt.Errorf("%q is a rule for Envoy, which has no usage report: expected a limit with a quota", args[0])
+	}, func(c *cobra.Command, p *adminPort, _ []string) error {
+		if only.limit == "" {
+			return fmt.Errorf("wrong number of arguments, 0: expected %s; %s --help has examples", c.UseLine(), c.CommandPath())
 		}
-		if err := setName(new(string), args[0]); err != nil {
-			return err
+		if strings.HasPrefix(only.limit, "envoy:") {
+			return fmt.Errorf("%q is a rule for Envoy, which has no usage report: expected a limit with a quota", only.limit)
 		}
 		end, err := p.keepAlive()
 		if err != nil {
 			return err
 		}
 		defer end()
-		e := export{port: p, limit: args[0], period: period, wide: wide, progress: progressOn(c.ErrOrStderr())}
+		e := export{port: p, limit: only.limit, key: only.key, period: period, wide: wide, progress: progressOn(c.ErrOrStderr())}
 		if c.Flags().Changed("above") {
 			e.above, e.wide = &above, wide || p.format != formatCSV // a table without the quota would not say how near a key is
 		}
 		return e.run(c.Context(), c.OutOrStdout(), c.ErrOrStderr())
 	}, formatCSV)
+	only.addTo(c, "only this `key`")
 	c.Flags().BoolVar(&wide, "wide", false, "add the columns plan, quota and overage, which JSON always has")
 	c.Flags().StringVar(&above, "above", "", "list only keys that have used at least this `percentage` of their quota")
 	addChoice(c, &period, "period", "", "`period` to list: current, previous", admin.CurrentPeriod, admin.PreviousPeriod)
@@ -75,6 +76,7 @@ and LF, where there is one. JSON has exact keys.`,
 type export struct {
 	port          *adminPort
 	limit, period string
+	key           string  // "" for all
 	above         *string // a percentage as it was typed, or nil
 	wide          bool
 	progress      progressLine
@@ -127,14 +129,20 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	if e.above != nil {
 		query.Set("above", *e.above)
 	}
+	if e.key != "" {
+		query.Set("key", e.key)
+	}
 	status, answer, err := e.port.ask(ctx, http.MethodGet, "/v1/usage/"+e.limit+"?"+query.Encode(), nil)
 	if err != nil {
 		return err
 	}
 	if status != http.StatusOK || e.page.Parse(answer) != nil || e.page.Usage == nil || !e.page.Complete && e.page.Incomplete == nil {
 		err := e.port.refusal(status, answer)
-		if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
+		switch {
+		case refusedWith(err, "not_found"):
 			return fmt.Errorf("%s has no usage reports: expected the admin port of a node of this version or a later one", e.port.addr)
+		case strings.Contains(err.Error(), `unknown parameter "key"`):
+			return e.port.tooOld()
 		}
 		return err
 	}

@@ -26,13 +26,22 @@ func newUsageFormat(e *export) usageFormat {
 	case formatCSV:
 		return usageCSV{e.wide, e.port.toTerminal}
 	}
-	if e.above != nil {
-		return newUsageTable(&e.page, e.wide, "No key has used "+strings.TrimSuffix(*e.above, "%")+"% of its quota of "+e.limit+".\n")
+	return newUsageTable(&e.page, e.wide, e.noRows())
+}
+
+// noRows returns what stands in for an empty table. It does not repeat the key, which may be a credential.
+func (e *export) noRows() string {
+	nobody, whose := "No key has used ", ""
+	if e.key != "" {
+		nobody, whose = "This key has not used ", " by this key"
 	}
-	if e.period == admin.PreviousPeriod { // with billing days, that of some keys may have expired
-		return newUsageTable(&e.page, e.wide, "No usage of "+e.limit+" is kept from the previous period.\n")
+	switch {
+	case e.above != nil:
+		return nobody + strings.TrimSuffix(*e.above, "%") + "% of its quota of " + e.limit + ".\n"
+	case e.period == admin.PreviousPeriod: // with billing days, that of some keys may have expired
+		return "No usage of " + e.limit + whose + " is kept from the previous period.\n"
 	}
-	return newUsageTable(&e.page, e.wide, "No key has used "+e.limit+" in the current period.\n")
+	return nobody + e.limit + " in the current period.\n"
 }
 
 // usageJSON is one page with all rows, each on its own line.

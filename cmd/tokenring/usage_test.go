@@ -194,3 +194,16 @@ func TestUsageProgress(t *testing.T) {
 		t.Errorf("%v: the terminal shows %q beside\n%s", err, &terminal, &out)
 	}
 }
+
+// The key may be in the part that is missing. An older node must not list all keys in its place.
+func TestUsageOfOneKeyCanFail(t *testing.T) {
+	down := []usage.Gap{{Reason: usage.Unreachable, Message: "node b is unreachable"}}
+	addr := serveUsage(t, map[string]admin.UsagePage{"": usagePage("1", nil), "1": usagePage("", down)})
+	if code, out, errs := runAt(t, addr, "--admin", "usage", "api", "acme"); code != exitIncomplete || !strings.Contains(errs, "node b is unreachable") {
+		t.Errorf("exit code %d, %q, %q", code, out, errs)
+	}
+	older := fakeNode{status: 400, body: `{"error":{"code":"invalid_argument","message":"unknown parameter \"key\": expected period or cursor"}}`}
+	if code, out, errs := runAt(t, older.start(t), "--admin", "usage", "api", "acme"); code != 1 || out != "" || !strings.Contains(errs, "is too old") {
+		t.Errorf("an older node: exit code %d, %q, %q", code, out, errs)
+	}
+}

@@ -110,7 +110,7 @@ func register(mux router, c Config) {
 	overviews := &overviewer{config: c}
 	overviews.register(mux)
 	mux.HandleFunc("GET /v1/members", overviews.members)
-	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage})
+	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage, c.Limits})
 	gaps, _ := c.Usage.(gapKeeper)
 	gapHandler{gaps, who}.register(mux)
 	mux.Handle("GET /v1/events", eventsHandler{c.Events, c.Limits, c.Counts})

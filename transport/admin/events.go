@@ -89,7 +89,7 @@ func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
 	return q, err
 }
 
-// spellings returns the keys under which the events of a client may have been recorded, also before an edit of secret.
+// spellings returns the keys under which the events or the usage of a client may have been recorded, also before an edit of secret.
 func spellings(set *limits.Set, limit, key string) []string {
 	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
 	if rule := set.Resolve(limit, ""); rule != nil {

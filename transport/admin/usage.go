@@ -3,13 +3,16 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
@@ -105,10 +108,13 @@ type KeyUsage struct {
 	Overage int64 `json:"overage"` // Used beyond the quota of its time
 }
 
-type usageHandler struct{ lister UsageLister }
+type usageHandler struct {
+	lister UsageLister
+	limits *limits.Registry
+}
 
 func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	q, err := usageQuery(r)
+	q, key, err := usageQuery(r)
 	if err != nil {
 		respondError(w, err)
 		return
@@ -117,6 +123,10 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		respondError(w, err)
 		return
+	}
+	if key != "" { // the gaps stay those of all keys, so a report is never complete by mistake
+		keys := spellings(h.limits.Set(), q.Limit, key)
+		page.Rows = slices.DeleteFunc(page.Rows, func(row bucket.KeyUsage) bool { return !slices.Contains(keys, row.Key) })
 	}
 	status := UsageStatus{NextCursor: page.Next, Complete: len(page.Gaps) == 0, Incomplete: page.Gaps, Progress: page.Progress}
 	status.Gaps, status.Caveat = intervalsOf(page.Intervals), page.Caveat
@@ -155,22 +165,27 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 	_, _ = w.Write(status.AppendClosing(b))
 }
 
-func usageQuery(r *http.Request) (q usage.Query, err error) {
-	params, err := readQuery(r, "period", "above", "cursor")
+// usageQuery also returns the key whose rows are wanted, or "" for all.
+func usageQuery(r *http.Request) (q usage.Query, key string, err error) {
+	params, err := readQuery(r, "period", "above", "key", "cursor")
 	if err != nil {
-		return q, err
+		return q, "", err
+	}
+	key = params.Get("key")
+	if params.Has("key") && !limits.ValidKey(key) {
+		return q, "", errors.New("key: it is empty, too long or not text: expected 1 to 1024 bytes of UTF-8, or the digest of a longer key")
 	}
 	period := params.Get("period")
 	if period != "" && period != CurrentPeriod && period != PreviousPeriod {
-		return q, fmt.Errorf("period: %.64q is not a period: expected %s or %s", period, CurrentPeriod, PreviousPeriod)
+		return q, "", fmt.Errorf("period: %.64q is not a period: expected %s or %s", period, CurrentPeriod, PreviousPeriod)
 	}
 	q = usage.Query{Limit: r.PathValue("name"), Previous: period == PreviousPeriod, Cursor: params.Get("cursor")}
 	if params.Has("above") {
 		percent, err := strconv.Atoi(strings.TrimSuffix(params.Get("above"), "%"))
 		if err != nil {
-			return q, fmt.Errorf("above: %.64q is not a whole percentage: expected one such as 80", params.Get("above"))
+			return q, "", fmt.Errorf("above: %.64q is not a whole percentage: expected one such as 80", params.Get("above"))
 		}
 		q.Above = &percent
 	}
-	return q, nil
+	return q, key, nil
 }
