@@ -3,8 +3,11 @@
 package clients
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -311,11 +314,19 @@ func TestCAFromTheEnvironment(t *testing.T) {
 			}
 		})
 	}
-	t.Setenv("TOKENRING_CA", key)
-	each(t, all, func(t *testing.T, d *driver) {
-		url := strings.Replace(d.urls(n)[0], "http:", "https:", 1)
-		if r := d.do(command{Op: "new", ID: lastID.Add(1), URLs: []string{url}, Policy: "allow", TimeoutMS: 1000}); !strings.Contains(r.Failure, "TOKENRING_CA") {
-			t.Errorf("a file without a certificate: %+v", r)
-		}
-	})
+	pem, err := os.ReadFile(ca)
+	dir := t.TempDir()
+	empty, cut := filepath.Join(dir, "empty.crt"), filepath.Join(dir, "cut.crt")
+	if err := errors.Join(err, os.WriteFile(empty, nil, 0o600), os.WriteFile(cut, pem[:len(pem)/2], 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []string{key, empty, cut, filepath.Join(dir, "missing.crt")} {
+		t.Setenv("TOKENRING_CA", file)
+		each(t, all, func(t *testing.T, d *driver) {
+			url := strings.Replace(d.urls(n)[0], "http:", "https:", 1)
+			if r := d.do(command{Op: "new", ID: lastID.Add(1), URLs: []string{url}, Policy: "allow", TimeoutMS: 1000}); !strings.Contains(r.Failure, "TOKENRING_CA") {
+				t.Errorf("%s has no certificate: %+v", file, r)
+			}
+		})
+	}
 }

@@ -218,7 +218,7 @@ func New(c Config) (*Client, error) {
 		}
 	}
 	secured, err := defaultCredentials()
-	if err != nil {
+	if err != nil && !hasCredentials(c.Dial) {
 		return nil, err
 	}
 	cl := newClient(c)

@@ -163,3 +163,9 @@ func defaultCredentials() (credentials.TransportCredentials, error) {
 	}
 	return credentials.NewClientTLSFromCert(roots, ""), nil
 }
+
+// hasCredentials reports whether options have transport credentials. They are opaque, but gRPC refuses a client without any.
+func hasCredentials(options []grpc.DialOption) bool {
+	unused, err := grpc.NewClient("passthrough:///unused", options...) // does not connect
+	return err == nil && unused.Close() == nil
+}

@@ -5,6 +5,9 @@ declare module "node:crypto" {
     digest(encoding: "hex"): string;
   }
   export function createHash(algorithm: "sha256"): Hash;
+  export class X509Certificate {
+    constructor(pem: string);
+  }
 }
 declare module "node:net" {
   export function isIP(text: string): 0 | 4 | 6;

@@ -2,6 +2,7 @@
 /* global globalThis */
 // The options of a client, and its log.
 
+const { X509Certificate } = require("node:crypto");
 const { readFileSync } = require("node:fs");
 const { Refused, duration, expectFields } = require("./errors");
 
@@ -97,7 +98,8 @@ function readCA() {
   let problem = "there is no certificate in it";
   try {
     const pem = readFileSync(path, "utf8");
-    if (pem.includes("-----BEGIN CERTIFICATE-----")) return pem;
+    // Node.js itself would ignore a damaged certificate, and then fail each handshake.
+    if (pem.includes("-----BEGIN CERTIFICATE-----") && new X509Certificate(pem)) return pem;
   } catch (error) {
     problem = /** @type {Error} */ (error).message;
   }
