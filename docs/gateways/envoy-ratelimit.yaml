@@ -42,6 +42,16 @@ static_resources:
     load_assignment:
       cluster_name: tokenring
       endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: tokenring, port_value: 8081}}}}]}]
+    # TLS: uncomment this. Every node's certificate must have the name, as those of tokenring init do.
+    #transport_socket:
+    #  name: envoy.transport_sockets.tls
+    #  typed_config:
+    #    "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext
+    #    common_tls_context:
+    #      alpn_protocols: [h2]     # gRPC refuses a connection without it
+    #      validation_context:
+    #        trusted_ca: {filename: /etc/tokenring/ca.crt}
+    #        match_typed_subject_alt_names: [{san_type: DNS, matcher: {exact: tokenring}}]
   - name: application
     load_assignment:
       cluster_name: application

@@ -11,6 +11,12 @@ http:
       rule: PathPrefix(`/`)
       middlewares: [limited]
       service: application
+    # CORS preflight requests (OPTIONS) are not counted. Keep the rule the same as that of "site", plus
+    # the method: the longer rule wins. List all middlewares of "site" here too, except "limited".
+    preflight:
+      entryPoints: [site]
+      rule: PathPrefix(`/`) && Method(`OPTIONS`)
+      service: application
     # ForwardAuth supports one address and has a fixed 30 s timeout. It therefore calls this
     # internal router, which adds load balancing and shorter timeouts.
     tokenring:
@@ -23,7 +29,8 @@ http:
     limited:
       forwardAuth:
         address: http://127.0.0.1:8079/v1/authorize/default # the limit name
-        trustForwardHeader: false # ignores X-Forwarded-* headers from clients
+        # The entry point has removed the X-Forwarded-* headers of all but its trustedIPs: see traefik.yml.
+        trustForwardHeader: true
         # For limits with "identify: header:NAME". Traefik forwards every header if this list is
         # empty, and clients could then choose their own plan.
         authRequestHeaders: [X-Api-Key, Authorization]
@@ -34,9 +41,9 @@ http:
     #  forwardAuth:
     #    address: http://127.0.0.1:3001/ # your authentication service
     #    authResponseHeaders: [X-Plan]
-    # CORS: uncomment this and set "middlewares: [pages, limited]" above. Traefik then answers
-    # preflight requests without counting them, and scripts can read the 429. Your application
-    # must not handle CORS as well.
+    # CORS: uncomment this, and put "pages" first in the middlewares of "site" and of "preflight".
+    # Traefik then answers preflight requests, and scripts can read the 429. Your application must
+    # not handle CORS as well.
     #pages:
     #  headers:
     #    accessControlAllowOriginList: [https://shop.example]
@@ -84,6 +91,10 @@ http:
   serversTransports:
     tokenring:
       maxIdleConnsPerHost: 6000 # the amount of "bounded", or Traefik can run out of local ports
+      # TLS: change http:// to https:// in the nodes' URLs above, and uncomment this. Every node's
+      # certificate must have the name, as those of tokenring init do.
+      #rootCAs: [/etc/tokenring/ca.crt]
+      #serverName: tokenring
       forwardingTimeouts:
         dialTimeout: 100ms
         responseHeaderTimeout: 250ms

@@ -8,6 +8,10 @@
 entryPoints:
   site:
     address: :8000
+    # Behind a load balancer or a CDN, uncomment this. Set its networks here and in the nodes'
+    # --trusted-proxies. Never set "insecure": any client could then choose its address.
+    #forwardedHeaders:
+    #  trustedIPs: [10.0.0.0/8]
   # The internal entry point that ForwardAuth calls: see traefik-site.yml.
   tokenring:
     address: 127.0.0.1:8079

@@ -21,6 +21,7 @@ import (
 type Authority struct {
 	Lasts time.Duration // how long its certificates are valid; 0 is 24 h
 	Addrs []net.IP      // addresses that its certificates are valid for, beside loopback
+	Names []string      // DNS names that its certificates are valid for, beside localhost
 
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -67,7 +68,7 @@ func (a *Authority) issue(tb testing.TB, name string, ca bool) (*x509.Certificat
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name}, IsCA: ca, BasicConstraintsValid: true,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.Lasts, 24*time.Hour)),
-		DNSNames: []string{"localhost"}, IPAddresses: append([]net.IP{net.IPv4(127, 0, 0, 1)}, a.Addrs...),
+		DNSNames: append([]string{"localhost"}, a.Names...), IPAddresses: append([]net.IP{net.IPv4(127, 0, 0, 1)}, a.Addrs...),
 	}
 	parent, signer := a.cert, a.key
 	if parent == nil {

@@ -3,10 +3,14 @@
 package gateways
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net/http"
 	"os"
+	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -77,5 +81,128 @@ func TestTraefikBoundsAndKeepsItsConnections(t *testing.T) {
 func TestNodeWarnsOfLoopbackClients(t *testing.T) {
 	if allowed, warned := behindTraefik(t, traefik); !warned {
 		t.Errorf("%d of 100 clients were allowed, without a warning", allowed)
+	}
+}
+
+// Only OPTIONS reaches the application uncounted, and only where other requests would reach it too.
+func TestTraefikSkipsOnlyPreflights(t *testing.T) {
+	type router struct {
+		Rule, Service string
+		Priority      int
+		EntryPoints   []string `yaml:"entryPoints"`
+		Middlewares   []string
+	}
+	var file struct {
+		HTTP struct{ Routers map[string]router }
+	}
+	if err := yaml.Unmarshal([]byte(readDoc(t, "gateways/traefik-site.yml")), &file); err != nil {
+		t.Fatal(err)
+	}
+	site := file.HTTP.Routers["site"]
+	if !slices.Equal(site.Middlewares, []string{"limited"}) || site.Priority != 0 || len(file.HTTP.Routers) != 3 {
+		t.Fatalf("the routers are %+v", file.HTTP.Routers)
+	}
+	// Without priorities, the longer rule wins.
+	want := router{Rule: site.Rule + " && Method(`OPTIONS`)", Service: site.Service, EntryPoints: site.EntryPoints}
+	if got := file.HTTP.Routers["preflight"]; !reflect.DeepEqual(got, want) {
+		t.Errorf("the router for preflights is %+v, expected %+v", got, want)
+	}
+}
+
+// traefikForwards returns the X-Forwarded-For that a node gets for a request to the site. It follows Traefik's documented
+// rules: an entry point keeps the header only from its trustedIPs, ForwardAuth only with trustForwardHeader, and each hop
+// appends its peer.
+func traefikForwards(t *testing.T, static, peer, claimed string) string {
+	var file struct {
+		EntryPoints map[string]struct {
+			Forwarded struct {
+				Insecure bool
+				Trusted  []string `yaml:"trustedIPs"`
+			} `yaml:"forwardedHeaders"`
+		} `yaml:"entryPoints"`
+		HTTP struct {
+			Middlewares map[string]struct {
+				Auth struct {
+					Trusts bool `yaml:"trustForwardHeader"`
+				} `yaml:"forwardAuth"`
+			}
+		}
+	}
+	if err := yaml.Unmarshal([]byte(static+readDoc(t, "gateways/traefik-site.yml")), &file); err != nil {
+		t.Fatal(err)
+	}
+	trusts := func(entryPoint, addr string) bool {
+		f := file.EntryPoints[entryPoint].Forwarded
+		return f.Insecure || slices.Contains(f.Trusted, addr)
+	}
+	chain := peer
+	if trusts("site", peer) && file.HTTP.Middlewares["limited"].Auth.Trusts {
+		chain = claimed + ", " + chain
+	}
+	if !trusts("tokenring", "127.0.0.1") {
+		return "127.0.0.1"
+	}
+	return chain + ", 127.0.0.1"
+}
+
+func TestTraefikBehindALoadBalancer(t *testing.T) {
+	const balancer, file = "10.0.0.9", "limits: [{name: default, rate: 0, burst: 1}]"
+	flags := []string{"--trusted-proxies", traefik + ",127.0.0.1," + balancer}
+	node := harness.Start(t, harness.Config{Nodes: 1, Limits: file, Flags: flags}).Nodes()[0]
+	shipped := readDoc(t, "gateways/traefik.yml")
+	behind := strings.NewReplacer("#forwardedHeaders", "forwardedHeaders", "#  trustedIPs", "  trustedIPs", "10.0.0.0/8", balancer).Replace(shipped)
+	for _, c := range []struct {
+		name, static, peer, claimed string
+		allowed                     int // of 100
+	}{
+		{"clients of the balancer", behind, balancer, "198.51.100.%d", 100},
+		{"one of them that forges addresses", behind, balancer, "203.0.113.%d, 192.0.2.1", 1},
+		{"a forger beside the balancer", behind, "192.0.2.2", "203.0.113.%d", 1},
+		{"a forger without the lines", shipped, balancer, "203.0.113.%d", 1},
+	} {
+		allowed := 0
+		for i := range 100 {
+			header := "X-Forwarded-For: " + traefikForwards(t, c.static, c.peer, fmt.Sprintf(c.claimed, i))
+			if sendRaw(t, traefik, node.HTTP, "GET /v1/authorize/default", header).Status == http.StatusOK {
+				allowed++
+			}
+		}
+		if allowed != c.allowed {
+			t.Errorf("%s: %d of 100 requests were allowed, expected %d", c.name, allowed, c.allowed)
+		}
+	}
+}
+
+// Traefik verifies with Go's library, so this does what its lines for TLS would.
+func TestTLSLinesOfTraefik(t *testing.T) {
+	node := startTLSNode(t, commonNameCA(t))
+	text := readDoc(t, "gateways/traefik-site.yml")
+	for from, to := range tlsLines(t, "traefik-site.yml", node.ca) {
+		text = strings.ReplaceAll(text, from, to)
+	}
+	var file struct {
+		HTTP struct {
+			Transports map[string]struct {
+				Name  string   `yaml:"serverName"`
+				CAs   []string `yaml:"rootCAs"`
+				Skips bool     `yaml:"insecureSkipVerify"`
+			} `yaml:"serversTransports"`
+		}
+	}
+	if err := yaml.Unmarshal([]byte(text), &file); err != nil {
+		t.Fatal(err)
+	}
+	lines, roots := file.HTTP.Transports["tokenring"], x509.NewCertPool()
+	for _, path := range lines.CAs {
+		if pem, err := os.ReadFile(path); err != nil || !roots.AppendCertsFromPEM(pem) {
+			t.Fatalf("%s has no certificate: %v", path, err)
+		}
+	}
+	c, addr := newClient(t, "127.0.0.1"), startTap(t, node.HTTP).addr
+	c.http.Transport.(*http.Transport).TLSClientConfig = &tls.Config{ServerName: lines.Name, RootCAs: roots}
+	for _, path := range []string{"/readyz", "/v1/authorize/default"} {
+		if got := c.get("https://"+addr+path, "X-Forwarded-For", "192.0.2.1, 127.0.0.1"); got.Status != http.StatusOK || lines.Skips {
+			t.Errorf("%s got %d with %+v", path, got.Status, lines)
+		}
 	}
 }
