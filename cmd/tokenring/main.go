@@ -79,7 +79,7 @@ func newRoot() *cobra.Command {
 		Example: `  tokenring serve
   tokenring cluster --nodes 3
   tokenring check user:123`,
-	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newEvents(),
+	}, newServe(), newReference(), newCluster(), newCheck(), newHealth(), newDoctor(), newMembers(), newRing(), newLimits(), newKey(), newTop(), newEvents(),
 		newUsage(), newGaps(), newKeyring(), newBackup(), newValidate(), newBench(), newVersion())
 	addVersionFlag(root)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)

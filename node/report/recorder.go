@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -32,8 +33,10 @@ type Recorder struct {
 	cores   [Steps]float64
 	// troubles has the counts of each kind, by step.
 	troubles map[string]*[Steps]float64
-	refused  map[string]bool // FileRefused or EnvoyRefused: what is faulty since it was changed last
+	refused  map[string]bool // by kind of trouble: what is faulty since it was changed last
 	latest   Report          // the figures that have no history
+
+	refusedNow atomic.Pointer[[]string] // see RefusedFiles
 
 	stop    chan struct{}
 	running sync.WaitGroup
@@ -183,6 +186,23 @@ func (r *Recorder) record() {
 		}
 	}
 	r.advance(int(r.now().Sub(r.begin) / Step))
+	var kinds []string
+	for kind, faulty := range r.refused {
+		if faulty {
+			kinds = append(kinds, kind)
+		}
+	}
+	slices.Sort(kinds)
+	r.refusedNow.Store(&kinds)
+}
+
+// RefusedFiles returns the kinds of trouble for the files that are refused. It never waits for the metrics to be read, so the
+// result may be a step old.
+func (r *Recorder) RefusedFiles() []string {
+	if kinds := r.refusedNow.Load(); kinds != nil {
+		return slices.Clone(*kinds)
+	}
+	return nil
 }
 
 // advance begins a new step, and forgets the old ones whose places are needed. Limits without checks in all
@@ -340,6 +360,9 @@ var readers = map[string]func(r *Recorder, m *dto.Metric){
 	"tokenring_data_errors_total":    func(r *Recorder, m *dto.Metric) { r.trouble(NotKept, "", m) },
 	"tokenring_limits_reloads_total": func(r *Recorder, m *dto.Metric) { r.reload(FileRefused, m) },
 	"tokenring_envoy_reloads_total":  func(r *Recorder, m *dto.Metric) { r.reload(EnvoyRefused, m) },
+	"tokenring_secret_refused": func(r *Recorder, m *dto.Metric) {
+		r.refused[SecretRefused+label(m, "flag")] = m.GetGauge().GetValue() > 0
+	},
 	"process_cpu_seconds_total": func(r *Recorder, m *dto.Metric) {
 		cpu := series{metric: "cpu"}
 		n := r.added(cpu, m.GetCounter().GetValue())

@@ -42,6 +42,10 @@ const Lost = "lost "
 // UnknownPlan is followed by the name of a limit, and is the kind of trouble for its checks with a plan that it lacks.
 const UnknownPlan = "unknown plan "
 
+// SecretRefused is followed by the name of a flag: tokens, gossip-keys, peer-cert or tls-cert. It is the kind of trouble for its
+// file, and those that belong to it, from a refused change until they are mended.
+const SecretRefused = "secret "
+
 // LacksHeadroom reports whether operators should act on a node's Load and FailoverLoad.
 func LacksHeadroom(load, failoverLoad float64) bool { return load >= 0.9 || failoverLoad >= 1 }
 
@@ -103,6 +107,8 @@ type Report struct {
 	Undefined map[string]int `json:"undefined,omitempty"`
 	// EnvoyRules is set if the node serves Envoy without any rule.
 	EnvoyRules RulesState `json:"envoy_rules,omitempty"`
+	// TLS is nil only from a release that does not report it.
+	TLS *TLS `json:"tls,omitempty"`
 }
 
 // A RulesState says why a node has no Envoy rules.

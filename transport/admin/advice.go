@@ -17,6 +17,7 @@ type Advice struct {
 	Level string `json:"level"`
 	Text  string `json:"text"`
 	Do    string `json:"do"`
+	Check string `json:"check"` // the check of tokenring doctor to which it belongs
 }
 
 // Levels of advice.
@@ -47,12 +48,13 @@ const (
 const (
 	noAction      = "None."
 	finishUpgrade = "Finish the upgrade."
+	mendSecret    = "Correct the error in the log before the node restarts: it may not start with this file."
 )
 
 type adviser []Advice
 
-func (a *adviser) add(level, do, format string, args ...any) {
-	*a = append(*a, Advice{level, fmt.Sprintf(format, args...), do})
+func (a *adviser) add(check, level, do, format string, args ...any) {
+	*a = append(*a, Advice{level, fmt.Sprintf(format, args...), do, check})
 }
 
 // advise looks at the reports and the members of a cluster. With redis, no node owns buckets.
@@ -89,6 +91,8 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 	a.onTroubles(all)
 	a.onUnknownPlans(all)
 	a.onFiles(all)
+	a.onCertificates(all)
+	a.onHandshakes(all)
 	sortAdvice(a)
 	return a
 }
@@ -98,20 +102,20 @@ func (a *adviser) onDead(dead, living []string, least minimum, redis bool) {
 	switch names := strings.Join(dead, ", "); {
 	case len(dead) == 0:
 	case redis:
-		a.add(warning, restart+"repair the network between the nodes.",
+		a.add(checkDead, warning, restart+"repair the network between the nodes.",
 			"Dead nodes: %s. No usage was lost, because the buckets are in Redis.", names)
 	case least.stopped:
-		a.add(warning, restart+"this is a network partition, and their side may still be deciding: see the page of one of them.",
+		a.add(checkDead, warning, restart+"this is a network partition, and their side may still be deciding: see the page of one of them.",
 			"Dead nodes: %s. No node here takes over their keys below --min-nodes.", names)
 	default:
 		harm := "each side grants the full limits"
 		if len(dead) < least.lowest {
 			harm = "they are below --min-nodes, and failure policies answer their checks"
 		}
-		a.add(warning, restart+"this is a network partition: repair it, because "+harm+" until then.",
+		a.add(checkDead, warning, restart+"this is a network partition: repair it, because "+harm+" until then.",
 			"Dead nodes: %s. Their keys have failed over to the remaining nodes.", names)
 		if len(living) == 1 {
-			a.add(warning, "Start another node.", "Only %s is left, so its buckets have no replicas and it is a single point of failure.", living[0])
+			a.add(checkDead, warning, "Start another node.", "Only %s is left, so its buckets have no replicas and it is a single point of failure.", living[0])
 		}
 	}
 }
@@ -119,23 +123,27 @@ func (a *adviser) onDead(dead, living []string, least minimum, redis bool) {
 // onNode says what is unusual about one node. A node that starts or stops is no reason to worry, and neither is
 // one that has just died.
 func (a *adviser) onNode(n *NodeFigures, t *told, least minimum) {
+	if errors.Is(t.err, report.ErrTooOld) { // see onVersions
+		t = &told{node: t.node}
+	}
 	switch {
 	case n.State == members.Leaving.String() && t.BelowMinNodes:
-		a.add(atEase, noAction, "%s is shutting down.", n.ID)
+		a.add(checkMembers, atEase, noAction, "%s is shutting down.", n.ID)
 	case n.State == members.Leaving.String():
-		a.add(atEase, noAction, "%s is shutting down and handing its keys over to the other nodes.", n.ID)
-	case errors.Is(t.err, report.ErrTooOld): // see onVersions
+		a.add(checkMembers, atEase, noAction, "%s is shutting down and handing its keys over to the other nodes.", n.ID)
 	case t.err != nil && n.SilentS < patience && least.stopped:
-		a.add(atEase, "Wait a few seconds.", "%s is not responding.", n.ID)
+		a.add(checkMembers, atEase, "Wait a few seconds.", "%s is not responding.", n.ID)
 	case t.err != nil && n.SilentS < patience:
-		a.add(atEase, "Wait a few seconds.", "%s is not responding. If it has stopped, its keys will fail over to the other nodes.", n.ID)
+		a.add(checkMembers, atEase, "Wait a few seconds.", "%s is not responding. If it has stopped, its keys will fail over to the other nodes.", n.ID)
 	case t.err != nil:
-		a.add(warning, "Check its log and load, and that all nodes can reach its peer port, "+n.Addr+".",
+		a.add(checkMembers, warning, "Check its log and load, and that all nodes can reach its peer port, "+n.Addr+".",
 			"%s is a cluster member but does not respond to this node, so its statistics are missing here: %v.", n.ID, t.err)
 	case t.NotReady != "" && (t.Up >= startsFor || t.EnvoyRules != ""): // waiting does not bring rules
-		a.add(warning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
-	case t.NotReady != "" || n.State == members.Joining.String():
-		a.add(atEase, noAction, "%s is starting and taking over its share of the keys.", n.ID)
+		a.add(checkMembers, warning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
+	case t.NotReady != "" || n.State == members.Joining.String() || t.node == "": // the last has joined after the others were asked
+		a.add(checkMembers, atEase, noAction, "%s is starting and taking over its share of the keys.", n.ID)
+	case n.State == suspect:
+		a.add(checkMembers, atEase, "Wait a few seconds.", "%s responds, but this node is not connected to it yet.", n.ID)
 	}
 }
 
@@ -164,17 +172,17 @@ func (a *adviser) onConnections(all []told) {
 		if namesSlowLink[w] {
 			do = "Check the latency, packet loss and MTU between the two nodes, and keep the relay running until that is repaired."
 		}
-		a.add(warning, do, "%s: %s.", strings.Join(from[w], ", "), w)
+		a.add(checkLinks, warning, do, "%s: %s.", strings.Join(from[w], ", "), w)
 	}
 	if len(overTCP) > 0 {
-		a.add(atEase, "Allow both UDP and TCP on the gossip port.",
+		a.add(checkLinks, atEase, "Allow both UDP and TCP on the gossip port.",
 			"Gossip from %s gets responses only over TCP, which slows down failure detection.", strings.Join(overTCP, ", "))
 	}
 }
 
 func (a *adviser) onSlowMembers(all []told) {
 	for _, m := range slowMembers(all) {
-		a.add(warning, "Check its CPU limit, its load and its network. If the fault is on its host, stop it: its keys then move to the other nodes.",
+		a.add(checkLinks, warning, "Check its CPU limit, its load and its network. If the fault is on its host, stop it: its keys then move to the other nodes.",
 			"%s is slow: it keeps responding late to %s, and no relay does better. Its replicas deny exhausted keys, "+
 				"and the failure policy decides for its other keys.", m.ID, strings.Join(m.SlowFor, ", "))
 	}
@@ -191,7 +199,7 @@ func (a *adviser) onVersions(all []told) {
 		}
 	}
 	if len(old) > 0 {
-		a.add(atEase, finishUpgrade,
+		a.add(checkVersions, atEase, finishUpgrade,
 			"The version on %s is too old to report statistics, so this page omits the checks received there.", strings.Join(old, ", "))
 	}
 	if len(versions) > 1 {
@@ -199,13 +207,13 @@ func (a *adviser) onVersions(all []told) {
 			list = append(list, version+" on "+strings.Join(nodes, ", "))
 		}
 		slices.Sort(list)
-		a.add(atEase, finishUpgrade, "The nodes run different versions: %s.", strings.Join(list, "; "))
+		a.add(checkVersions, atEase, finishUpgrade, "The nodes run different versions: %s.", strings.Join(list, "; "))
 	}
 }
 
 func (a *adviser) onShadowGaps(nodes []string) {
 	if len(nodes) > 0 {
-		a.add(atEase, finishUpgrade, "The version on %s is too old to report shadow denials, so this page omits those of the checks received there.",
+		a.add(checkVersions, atEase, finishUpgrade, "The version on %s is too old to report shadow denials, so this page omits those of the checks received there.",
 			strings.Join(nodes, ", "))
 	}
 }
@@ -230,9 +238,9 @@ func (a *adviser) onChecks(all []told, least minimum, redis bool) {
 	}
 	switch {
 	case steps > briefly:
-		a.add(warning, do, "Checks keep being degraded: %d in the last minute. Replicas or the failure policy decided them because %s.", checks, cause)
+		a.add(checkDegraded, warning, do, "Checks keep being degraded: %d in the last minute. Replicas or the failure policy decided them because %s.", checks, cause)
 	case steps > 0:
-		a.add(atEase, "None, unless it continues.",
+		a.add(checkDegraded, atEase, "None, unless it continues.",
 			"Checks were briefly degraded: %d in the last minute. Replicas or the failure policy decided them because %s.", checks, cause)
 	}
 }
@@ -242,6 +250,7 @@ func (a *adviser) onCopies(all []told) {
 	held := 0
 	copied := 0
 	lag := 0.0
+	replicating := 0        // nodes that are known to keep replicas: old releases do not report --replicas 0
 	for _, t := range all { // onCapacity explains the incomplete ones
 		if t.BelowMinNodes { // its paused partitions count as copied, but not as held
 			continue
@@ -249,13 +258,16 @@ func (a *adviser) onCopies(all []told) {
 		held = held + t.Partitions
 		copied = copied + t.Copied + t.Incomplete
 		lag = max(lag, t.Lag)
+		if t.TLS != nil && !t.NoReplicas {
+			replicating++
+		}
 	}
-	if copied < held && copied > 0 { // there are none at all with one node, or with --replicas 0
-		a.add(atEase, "Wait for it to finish before you stop another node.",
+	if copied < held && (copied > 0 || replicating > 1) { // there are none at all with one node, or with --replicas 0
+		a.add(checkReplication, atEase, "Wait for it to finish before you stop another node.",
 			"Replication is %d%% complete. If a node failed now, buckets without a replica would lose their usage.", 100*copied/held)
 	}
 	if lag > lateAfter {
-		a.add(atEase, "Do not stop a node until it recovers. If it persists, add nodes.",
+		a.add(checkReplication, atEase, "Do not stop a node until it recovers. If it persists, add nodes.",
 			"Replication lag is up to %.0f seconds. If a node failed now, the usage of that time would be lost.", lag)
 	}
 }
@@ -267,48 +279,62 @@ func (a *adviser) onEnvoyRules(all []told) {
 		nodes[t.EnvoyRules] = append(nodes[t.EnvoyRules], t.node)
 	}
 	if missing := nodes[report.RulesMissing]; missing != nil {
-		a.add(warning, "Check the log for the cause: a missing or invalid rules file, or an unreachable xDS server.",
+		a.add(checkFiles, warning, "Check the log for the cause: a missing or invalid rules file, or an unreachable xDS server.",
 			"No valid Envoy rules are loaded on %s, so Envoy's calls fail. By default Envoy then fails open.", strings.Join(missing, ", "))
 	}
 	if empty := nodes[report.RulesEmpty]; empty != nil {
-		a.add(warning, "Add rules, or check that the node reads the right directory or xDS server. Its log names the source.",
+		a.add(checkFiles, warning, "Add rules, or check that the node reads the right directory or xDS server. Its log names the source.",
 			"The Envoy configuration on %s has no rules, so it limits no request.", strings.Join(empty, ", "))
 	}
 }
 
 // troubles says what each kind means and what to do, in the order in which they are shown.
-var troubles = []struct{ kind, text, do string }{
+var troubles = []struct{ check, kind, text, do string }{
 	{
-		report.Dropped, "Buckets were evicted for lack of capacity, so their keys lost usage",
+		checkCapacity, report.Dropped, "Buckets were evicted for lack of capacity, so their keys lost usage",
 		"Raise --max-keys or --max-memory on these nodes, or add nodes.",
 	},
 	{
-		report.Refused, "Client connections were refused at the connection limit",
+		checkCapacity, report.Refused, "Client connections were refused at the connection limit",
 		"The log has their addresses. List load balancers in --trusted-proxies and Envoys in --envoy-callers, or raise --max-conns.",
 	},
 	{
-		report.EnvoyCalls, "Calls from Envoy were refused because the caller is not permitted. By default Envoy fails open, so its requests are not limited",
+		checkCallers, report.EnvoyCalls, "Calls from Envoy were refused because the caller is not permitted. By default Envoy fails open, so its requests are not limited",
 		"The log names the callers. List the networks of all your Envoys in --envoy-callers (TOKENRING_ENVOY_CALLERS), " +
 			"or correct their token or client certificate.",
 	},
 	{
-		report.Unidentified, "A proxy does not forward client addresses, so its clients share one bucket and are denied too early",
+		checkCallers, report.Unidentified, "A proxy does not forward client addresses, so its clients share one bucket and are denied too early",
 		"The log names the proxy. Configure it to send the client's address.",
 	},
 	{
-		report.UnknownLimit, "Checks failed because they name an undefined limit",
+		checkCallers, report.UnknownLimit, "Checks failed because they name an undefined limit",
 		"Define the limit, or correct its name in the caller. Callers that fail open are not limited until then.",
 	},
 	{
-		report.FileRefused, "The changed limits file is invalid, so the previous limits stay in force",
-		"Correct the errors listed in the log. A node cannot start with this file.",
+		checkFiles, report.FileRefused, "The changed limits file is invalid, so the previous limits stay in force",
+		"Correct the errors listed in the log. A node that has no earlier limits cannot start with this file.",
 	},
 	{
-		report.EnvoyRefused, "The changed Envoy rules are invalid, so the previous rules stay in force",
+		checkFiles, report.EnvoyRefused, "The changed Envoy rules are invalid, so the previous rules stay in force",
 		"Correct the errors listed in the log. A node that restarts cannot load these rules.",
 	},
 	{
-		report.NotKept, "Writes to --data failed, so a full cluster restart would lose state",
+		checkFiles, report.SecretRefused + "tokens", "The changed tokens file is refused, so the previous tokens stay in force", mendSecret,
+	},
+	{
+		checkFiles, report.SecretRefused + "gossip-keys", "The changed gossip keys are refused, so the previous keys stay in use", mendSecret,
+	},
+	{
+		checkFiles, report.SecretRefused + "peer-cert",
+		"The changed files of --peer-cert, --peer-key or --peer-ca are refused, so the previous certificates stay in use", mendSecret,
+	},
+	{
+		checkFiles, report.SecretRefused + "tls-cert",
+		"The changed files of --tls-cert, --tls-key or --tls-client-ca are refused, so the previous certificates stay in use", mendSecret,
+	},
+	{
+		checkData, report.NotKept, "Writes to --data failed, so a full cluster restart would lose state",
 		"Check the log for the cause, which is usually a full disk.",
 	},
 }
@@ -328,7 +354,7 @@ func (a *adviser) onTroubles(all []told) {
 			continue
 		}
 		where := "on " + strings.Join(nodes, ", ")
-		if trouble.kind != report.FileRefused && trouble.kind != report.EnvoyRefused { // these are so until they are mended
+		if trouble.check != checkFiles { // these are so until they are mended
 			where = fmt.Sprintf("%d in the last five minutes, %s", count, where)
 		}
 		text := trouble.text
@@ -338,7 +364,7 @@ func (a *adviser) onTroubles(all []told) {
 		if names := undefinedLimits(all); trouble.kind == report.UnknownLimit && names != "" {
 			text += ": " + names
 		}
-		a.add(warning, trouble.do, "%s (%s).", text, where)
+		a.add(trouble.check, warning, trouble.do, "%s (%s).", text, where)
 	}
 }
 

@@ -28,13 +28,13 @@ func (a *adviser) onCapacity(all []told) {
 	const raise = "Raise --max-keys or --max-memory, as the log suggests, or add nodes."
 	switch nodes := strings.Join(full, ", "); {
 	case failoverLoad > 0:
-		a.add(warning, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
+		a.add(checkCapacity, warning, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
 			"Up to %.0f%% of the capacity is used on %s, and a failover would need %.0f%%.", 100*load, nodes, 100*failoverLoad)
 	case len(full) > 0:
-		a.add(warning, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
+		a.add(checkCapacity, warning, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
 	}
 	if incomplete > 0 {
-		a.add(warning, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.",
+		a.add(checkCapacity, warning, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.",
 			incomplete, strings.Join(evicting, ", "))
 	}
 }

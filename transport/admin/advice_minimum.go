@@ -36,15 +36,15 @@ func minimumOf(all []told) minimum {
 func (a *adviser) onMinimum(m minimum, living, dead int) {
 	switch {
 	case len(m.below) > 0:
-		a.add(failure, "Restart the missing nodes, or repair the network between the nodes. Add nodes or lower --min-nodes only if the "+
+		a.add(checkMinNodes, failure, "Restart the missing nodes, or repair the network between the nodes. Add nodes or lower --min-nodes only if the "+
 			"missing ones are really stopped: otherwise both sides decide.",
 			"Below --min-nodes %d: %s. These nodes reach too few members, so their partitions are paused and failure policies answer their "+
 				"checks. on_failure: deny rejects them all, and allow acts as local.", m.highest, strings.Join(m.below, ", "))
 	case m.lowest != m.highest:
-		a.add(warning, "Finish the rolling restart, so that all nodes have the same --min-nodes.",
+		a.add(checkMinNodes, warning, "Finish the rolling restart, so that all nodes have the same --min-nodes.",
 			"--min-nodes ranges from %d to %d, so limits may not hold during a network partition.", m.lowest, m.highest)
 	case dead > 0 && living > 1 && living == m.highest:
-		a.add(warning, "Do not stop a node until the dead ones are replaced.",
+		a.add(checkMinNodes, warning, "Do not stop a node until the dead ones are replaced.",
 			"Only the %d nodes that --min-nodes requires are left. If another one fails, the others stop deciding.", living)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // onUnknownPlans warns of checks that name a plan which their limit lacks. No caller sees an error for them.
 func (a *adviser) onUnknownPlans(all []told) {
 	if checks := troublesByLimit(all, report.UnknownPlan); len(checks) > 0 {
-		a.add(warning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
+		a.add(checkCallers, warning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
 			"Checks name an unknown plan, so they get the limit's own parameters (%d in the last five minutes; limits: %s).",
 			sum(slices.Collect(maps.Values(checks))), listHighest(checks))
 	}
@@ -27,7 +27,7 @@ func (a *adviser) onFiles(all []told) {
 		}
 	}
 	if odd.OtherFiles != nil {
-		a.add(warning, "Give all nodes the same limits file, and look in their logs for one that was refused.",
+		a.add(checkFiles, warning, "Give all nodes the same limits file, and look in their logs for one that was refused.",
 			"The limits file of %s has differed from that of %s for more than a minute, so a check may get other limits on each.",
 			odd.node, input.Cut(strings.Join(odd.OtherFiles, ", "), 200))
 	}

@@ -19,7 +19,7 @@ func (a *adviser) onLostZones(nodes []NodeFigures) {
 		}
 	}
 	for _, zone := range slices.Sorted(maps.Keys(dead)) {
-		a.add(warning, "Check the zone and the network to it. Start replacements in other zones only if its nodes are really stopped.",
+		a.add(checkZones, warning, "Check the zone and the network to it. Start replacements in other zones only if its nodes are really stopped.",
 			"Zone %s is down or cut off: all its nodes are dead (%s).", zone, strings.Join(dead[zone], ", "))
 	}
 }
@@ -42,19 +42,19 @@ func (a *adviser) onZones(all []told, nodes []NodeFigures) {
 	case len(with) == 0 || len(with)+len(without) == 1:
 		return
 	case slices.ContainsFunc(all, func(t told) bool { return t.NoReplicas && slices.Contains(with, t.node) }):
-		a.add(warning, "Remove --replicas 0, or --zone.", "--zone protects no bucket with --replicas 0.")
+		a.add(checkZones, warning, "Remove --replicas 0, or --zone.", "--zone protects no bucket with --replicas 0.")
 		return
 	case len(without) > 0:
 		remedy = "Set --zone on every node."
-		a.add(warning, remedy+" Nodes of an older release need an upgrade first.",
+		a.add(checkZones, warning, remedy+" Nodes of an older release need an upgrade first.",
 			"Nodes without a zone: %s. The loss of a zone can reset their buckets, and they do not count as another zone for the other nodes.",
 			strings.Join(without, ", "))
 	case len(zones) == 1:
-		a.add(warning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
+		a.add(checkZones, warning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
 			slices.Collect(maps.Keys(zones))[0])
 		return // so no partition can have a replica in another zone
 	case zones.Uneven():
-		a.add(warning, "Run the same number of nodes in each zone.",
+		a.add(checkZones, warning, "Run the same number of nodes in each zone.",
 			"Zones are uneven (%s), so the nodes of small zones keep more replicas and need more memory.", listZones(zones))
 	}
 	a.onZoneCopies(all, remedy, slices.ContainsFunc(nodes, func(n NodeFigures) bool {
@@ -82,7 +82,7 @@ func (a *adviser) onZoneCopies(all []told, remedy string, changing bool) {
 		level, do = warning, remedy
 	}
 	slices.Sort(owners)
-	a.add(level, do, "Partitions without a replica in another zone: %d, on %s. The loss of the owner's zone would reset their buckets.",
+	a.add(checkReplication, level, do, "Partitions without a replica in another zone: %d, on %s. The loss of the owner's zone would reset their buckets.",
 		count, strings.Join(owners, ", "))
 }
 

@@ -19,7 +19,7 @@ var readRoutes = []string{
 	"GET /{$}", "GET /page.css", "GET /page.js", "GET /scripts/{file}", "GET /favicon.ico", "GET /openapi.json", "GET /metrics",
 	"GET /v1/overview", "GET /v1/top", "GET /v1/members", "GET /v1/ring", "GET /v1/keys", "GET /v1/keys/{limit}", "GET /rlconfig",
 	"GET /v1/limits", "GET /v1/limits/{name}", "GET /v1/limits/{name}/overrides", "GET /v1/usage/{name}",
-	"GET /v1/gaps", "GET /v1/events", "GET /v1/limits/{name}/suggest",
+	"GET /v1/gaps", "GET /v1/doctor", "GET /v1/events", "GET /v1/limits/{name}/suggest",
 }
 
 // permissionFor returns the permission that a request needs. One without a route only gets a 404 or 405.

@@ -108,19 +108,19 @@ func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
 }
 
 // adviseOfGaps warns of gaps when they arise, so that the invoice job is not the first to notice.
-func (o *overviewer) adviseOfGaps(ctx context.Context) (a adviser) {
+func (o *overviewer) adviseOfGaps(ctx context.Context, await bool) (a adviser) {
 	gaps, ok := o.config.Usage.(gapKeeper)
 	if !ok || o.config.Ring.NotReady() != "" { // a node that starts has yet to hear from the others
 		return nil
 	}
-	open := gaps.OpenGaps(ctx, false)
+	open := gaps.OpenGaps(ctx, await)
 	const most, see = 5, "See tokenring gaps."
 	for _, g := range open[:min(len(open), most)] {
-		a.add(warning, g.Remedy+" "+see, "Usage reports of %s are incomplete from %s (gap %s): %s.",
+		a.add(checkGaps, warning, g.Remedy+" "+see, "Usage reports of %s are incomplete from %s (gap %s): %s.",
 			input.Cut(strings.Join(g.Limits, ", "), 200), time.Unix(0, g.From).UTC().Format(time.RFC3339), g.ID, g.Message)
 	}
 	if len(open) > most {
-		a.add(warning, see, "Usage reports have %d more open gaps.", len(open)-most)
+		a.add(checkGaps, warning, see, "Usage reports have %d more open gaps.", len(open)-most)
 	}
 	return a
 }

@@ -122,7 +122,8 @@ type Missing struct {
 // mostShown is how many limits, keys and events an overview has at most of each.
 const mostShown = 50
 
-// An overviewer collects reports. However many people look, it asks the other nodes once in freshFor.
+// An overviewer collects reports. However many people look, it asks the other nodes once in freshFor, unless the
+// doctor needs newer ones.
 type overviewer struct {
 	config Config
 	group  singleflight.Group
@@ -136,7 +137,8 @@ type overviewer struct {
 
 type timedOverview struct {
 	Overview
-	at time.Time
+	at    time.Time
+	facts facts // for the doctor
 }
 
 const freshFor = 2 * time.Second
@@ -144,19 +146,26 @@ const freshFor = 2 * time.Second
 func (o *overviewer) register(mux router) {
 	mux.HandleFunc("GET /v1/overview", func(w http.ResponseWriter, _ *http.Request) { respond(w, http.StatusOK, o.overview()) })
 	mux.HandleFunc("GET /v1/top", o.top)
+	mux.HandleFunc("GET /v1/doctor", o.doctor)
 }
 
 func (o *overviewer) overview() Overview {
 	if latest := o.latest.Load(); latest != nil && time.Since(latest.at) < freshFor {
 		return latest.Overview
 	}
+	return o.refresh().Overview
+}
+
+// refresh asks the other nodes, however new the latest overview is.
+func (o *overviewer) refresh() *timedOverview {
 	made, _, _ := o.group.Do("", func() (any, error) {
 		// The context is not that of a request, since others may wait for the same overview.
-		next := &timedOverview{o.collect(context.Background()), time.Now()}
+		all := o.ask(context.Background(), "")
+		next := &timedOverview{o.collect(context.Background(), all), time.Now(), factsOf(all)}
 		o.latest.Store(next)
-		return next.Overview, nil
+		return next, nil
 	})
-	return made.(Overview)
+	return made.(*timedOverview)
 }
 
 // A told is the report of a node, or why there is none.
@@ -193,8 +202,7 @@ func missing(all []told) []Missing {
 	return list
 }
 
-func (o *overviewer) collect(ctx context.Context) Overview {
-	all := o.ask(ctx, "")
+func (o *overviewer) collect(ctx context.Context, all []told) Overview {
 	v := Overview{
 		Node: all[0].node, StepS: int(report.Step.Seconds()), Missing: missing(all), Cluster: o.config.ClusterName, Redis: o.config.Redis,
 		Total: report.Limit{}, Limits: []LimitFigures{}, Events: []ClusterEvent{},
@@ -227,7 +235,7 @@ func (o *overviewer) collect(ctx context.Context) Overview {
 	v.Limits, v.MoreLimits = o.limits(byLimit)
 	v.Nodes = o.nodes(all)
 	v.SlowMembers = slowMembers(all)
-	advice := slices.Concat(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis), o.adviseOfGaps(ctx))
+	advice := slices.Concat(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis), o.adviseOfGaps(ctx, false))
 	v.Advice = append([]Advice{}, advice...) // never null, since the page iterates over it
 	sortAdvice(v.Advice)
 	if len(v.ShadowDenied) > 0 || slices.ContainsFunc(v.Limits, func(l LimitFigures) bool { return l.Shadow }) {
@@ -243,7 +251,7 @@ func (o *overviewer) adviseOfDormant() []Advice {
 		names = append(names, name)
 	}
 	if len(names) > 0 {
-		a.add(warning, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
+		a.add(checkFiles, warning, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
 			"Overrides are dormant because their limit was deleted or changed its kind: %s.", input.Cut(strings.Join(names, ", "), 200))
 	}
 	return a

@@ -89,7 +89,7 @@ func (a *adviser) onVolatile(all []told) {
 		}
 	}
 	if len(nodes) > 0 {
-		a.add(warning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
+		a.add(checkData, warning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
 			strings.Join(names, ", "), strings.Join(nodes, ", "))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/internal/events"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 	"github.com/tokenring/tokenring/transport/internal/traffic"
@@ -22,6 +23,7 @@ type activity struct {
 	survey  *survey.Cluster
 	events  *events.Log
 	traffic *traffic.Sampler
+	setups  *survey.Topic[struct{}, checkup.Setup]
 	file    *datadir.Log // of the events; nil without Config.Data
 }
 
@@ -46,7 +48,8 @@ func (n *Node) newActivity(boot uint64) *activity {
 		config.Logged = append(config.Logged, events.Type(name))
 	}
 	sampler := traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster, n.parameters)
-	return &activity{survey: cluster, events: events.New(config), traffic: sampler}
+	setups := survey.Register(cluster, "setup", setupTimeout, func(struct{}) checkup.Setup { return n.setup() })
+	return &activity{survey: cluster, events: events.New(config), traffic: sampler, setups: setups}
 }
 
 // parameters returns the parameters of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.

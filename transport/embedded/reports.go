@@ -26,6 +26,7 @@ func (r reports) Report(limit string) report.Report {
 	all.SlowMembers = r.SlowMembers()
 	all.OtherFiles = r.files.others()
 	all.MinNodes, all.NoReplicas = r.config.MinNodes, r.config.Replicas == 0
+	all.TLS = &report.TLS{Certificates: r.config.certificates()}
 	all.BelowMinNodes = r.BelowMinNodes()
 	if all.BelowMinNodes {
 		all.Unreached = r.unreached()

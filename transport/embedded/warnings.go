@@ -17,7 +17,7 @@ func (c *Config) warn(found problems) {
 			log.Warn("the admin port refuses other machines, since no token has the admin or read permission")
 		}
 	}
-	if c.Keyring == nil && (input.Exposed(c.Gossip) || input.Exposed(tcpAddr(c.Ports.Peer))) {
+	if c.isOpenToStrangers() {
 		log.Warn("any machine that reaches the gossip and peer ports can join this cluster: " +
 			"keep them in a network of their own, or use --gossip-keys and --peer-cert")
 	}
@@ -33,7 +33,7 @@ func (c *Config) warn(found problems) {
 			"set --join, unless this is the only node")
 	}
 	for _, p := range c.TrustedProxies {
-		if p.Bits() == 0 {
+		if hasEverybody(p) {
 			log.Warn("everybody is a trusted proxy, so each client can claim another address and evade its limit: "+
 				"name only the addresses of your proxies", "trusted-proxies", p)
 		}

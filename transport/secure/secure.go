@@ -11,7 +11,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -42,6 +41,8 @@ type Certificates struct {
 type identity struct {
 	own         tls.Certificate
 	expires     time.Time // when the certificate expires, or for a node, its authority if that is earlier
+	shown       []*x509.Certificate
+	issuers     []*x509.Certificate // for a node, the rest of the chain that lasts longest
 	authorities []*x509.Certificate
 	pool        *x509.CertPool // the authorities; nil if others need no certificate
 }
@@ -105,7 +106,7 @@ func read(files [][]byte) (i *identity, shown []*x509.Certificate, err error) {
 	if now.After(own.Leaf.NotAfter) || now.Before(own.Leaf.NotBefore) {
 		return nil, nil, &FileError{0, fmt.Errorf("it is valid from %v to %v", own.Leaf.NotBefore, own.Leaf.NotAfter)}
 	}
-	i = &identity{own: own, expires: own.Leaf.NotAfter}
+	i = &identity{own: own, expires: own.Leaf.NotAfter, shown: shown}
 	if len(files) == 3 {
 		if i.authorities, err = authoritiesOf(files[2]); err != nil {
 			return nil, nil, &FileError{2, err}
@@ -131,9 +132,8 @@ func (i *identity) proveNode(shown []*x509.Certificate) error {
 	}
 	i.expires = time.Time{}
 	for _, chain := range chains {
-		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(i.expires) {
-			i.expires = first.NotAfter
+		if first := firstToExpire(chain); first.NotAfter.After(i.expires) {
+			i.expires, i.issuers = first.NotAfter, chain[1:]
 		}
 	}
 	return nil
@@ -153,17 +153,6 @@ func (i *identity) apartFrom(other *Certificates) error {
 		}
 	}
 	return nil
-}
-
-// Expires returns when the certificate expires, or for a node, its authority if that is earlier.
-func (c *Certificates) Expires() time.Time { return c.current.Load().expires }
-
-// Ending reports whether the certificate should have been renewed by now: less than 20 days are left, or less
-// than a quarter of its life if that is shorter. Programs that renew certificates do so earlier, when 30 days
-// or a third of the life are left.
-func (c *Certificates) Ending() bool {
-	i := c.current.Load()
-	return time.Until(i.expires) < min(20*24*time.Hour, i.expires.Sub(i.own.Leaf.NotBefore)/4)
 }
 
 // Between returns the TLS settings for both ends of a connection between nodes. Each node must have a

@@ -763,6 +763,24 @@ paths:
           description: The overview.
           content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}
 
+  /v1/doctor:
+    servers: *admin
+    get:
+      <<: *adminOperation
+      operationId: diagnose
+      summary: Check whether the cluster needs action
+      description: The node asks all members, which can take a few seconds if one does not respond.
+      parameters:
+        - name: ignore
+          in: query
+          description: Names of checks that may fail, separated by commas.
+          schema: {type: string}
+      responses:
+        <<: *adminErrors
+        "200":
+          description: The result of each check, also if some have failed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Diagnosis"}}}
+
   /v1/members:
     servers: *admin
     get:
@@ -1846,6 +1864,28 @@ components:
         level: {type: string, enum: [ok, warning, error], description: "`error` means that nodes are below `--min-nodes`."}
         text: {type: string, description: What is wrong or unusual.}
         do: {type: string, description: The recommended action.}
+        check: {type: string, description: Name of the check of `/v1/doctor` to which it belongs.}
+    Diagnosis:
+      type: object
+      required: [ok, node, cluster, checks]
+      properties:
+        ok: {type: boolean, description: No check has the status `failed`.}
+        node: {type: string, description: ID of the node that responded.}
+        cluster: {type: string}
+        checks: {type: array, items: {$ref: "#/components/schemas/DoctorCheck"}}
+    DoctorCheck:
+      type: object
+      required: [name, status, findings]
+      properties:
+        name: {type: string, description: Names never change. Later releases may add checks.}
+        status:
+          type: string
+          enum: [ok, note, failed, ignored, unknown]
+          description: >-
+            `note` has findings that need no action. `ignored` has failed, and is named in `ignore`. `unknown` lacks the report of a
+            member, for which the check `members` or `versions` fails.
+        summary: {type: string, description: Absent if there are findings.}
+        findings: {type: array, items: {$ref: "#/components/schemas/Advice"}}
     NodeStats:
       type: object
       required: [id, state, told]

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/transport/admin"
+)
+
+// A diagnosis is the response to GET /v1/doctor. The node has all the rules, so the command only prints it.
+type diagnosis struct {
+	OK     bool
+	Checks []struct {
+		Name, Status, Summary string
+		Findings              []admin.Advice
+	}
+}
+
+func newDoctor() *cobra.Command {
+	var ignored []string
+	c := newAdminCommand(&cobra.Command{
+		Use:   "doctor",
+		Short: "Check whether the cluster needs action, and say which",
+		Long: `Check all nodes against the admin page's advice and the checklist for
+production. Each finding comes with its remedy.`,
+		Example:     "  tokenring doctor\n  tokenring doctor --ignore versions,client-tls",
+		Annotations: exits("0 no action is needed, 2 action is needed, 1 error"),
+		Args:        noArguments,
+	}, func(c *cobra.Command, p *adminPort, _ []string) error { return diagnose(c, p, ignored) })
+	c.Flags().StringSliceVar(&ignored, "ignore", nil, "`checks` that may fail, by name")
+	return c
+}
+
+func diagnose(c *cobra.Command, p *adminPort, ignored []string) error {
+	path := "/v1/doctor"
+	if len(ignored) > 0 {
+		path += "?ignore=" + url.QueryEscape(strings.Join(ignored, ","))
+	}
+	var d diagnosis
+	answer, err := p.read(c.Context(), http.MethodGet, path, nil, &d, func() bool { return len(d.Checks) > 0 })
+	if lacksRoute(err) {
+		return fmt.Errorf("%w. Until then, see %s and the admin page", p.tooOld(), p.command("members"))
+	}
+	if err != nil {
+		return err
+	}
+	if err := show(c, p.format, answer, d.String()); err != nil || d.OK {
+		return err
+	}
+	return &exitError{code: 2}
+}
+
+// String lists the checks without findings first, since a terminal shows the end.
+func (d diagnosis) String() string {
+	var plain, found strings.Builder
+	var failed []string
+	for _, check := range d.Checks {
+		name, status := printable(check.Name), printable(check.Status)
+		if check.Status == "failed" {
+			failed, status = append(failed, name), "FAILED"
+		}
+		if len(check.Findings) == 0 {
+			plain.WriteString(paragraph(fmt.Sprintf("%-8s %-14s ", status, name), check.Summary))
+			continue
+		}
+		fmt.Fprintf(&found, "\n%-8s %s\n", status, name)
+		for _, f := range check.Findings {
+			found.WriteString(paragraph("  ", f.Text) + paragraph("  Action: ", f.Do))
+		}
+	}
+	verdict := "No action is needed.\n"
+	if !d.OK {
+		verdict = paragraph("Action is needed: ", strings.Join(failed, ", ")+".") + "To excuse a check that fails on purpose, name it in --ignore.\n"
+	}
+	return plain.String() + found.String() + "\n" + verdict
+}
+
+// paragraph wraps a text to the width of a terminal, with its lines aligned after a label.
+func paragraph(label, text string) string {
+	var lines strings.Builder
+	line := label
+	for i, word := range strings.Fields(text) {
+		if strings.ContainsFunc(word, controlsTerminal) {
+			word = printable(word)
+		}
+		switch {
+		case i == 0:
+			line += word
+		case len(line)+1+len(word) > columns:
+			lines.WriteString(line + "\n")
+			line = strings.Repeat(" ", len(label)) + word
+		default:
+			line += " " + word
+		}
+	}
+	return lines.String() + line + "\n"
+}
