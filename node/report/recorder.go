@@ -81,7 +81,7 @@ func newAt(metrics prometheus.Gatherer, now func() time.Time) *Recorder {
 
 // Start begins to record, until Close.
 func (r *Recorder) Start() {
-	r.tick()
+	r.Record()
 	r.running.Go(func() {
 		tick := time.NewTicker(Step)
 		defer tick.Stop()
@@ -90,13 +90,14 @@ func (r *Recorder) Start() {
 			case <-r.stop:
 				return
 			case <-tick.C:
-				r.tick()
+				r.Record()
 			}
 		}
 	})
 }
 
-func (r *Recorder) tick() {
+// Record reads the metrics now, however long that takes.
+func (r *Recorder) Record() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.record()
@@ -267,12 +268,11 @@ func (r *Recorder) trouble(kind, of string, m *dto.Metric) {
 	r.troubles[kind][r.slot(0)] += n
 }
 
-// reload notes whether the last change of some limits was refused.
-func (r *Recorder) reload(kind string, m *dto.Metric) {
-	result := label(m, "result")
-	if r.added(series{metric: "reloads", of: kind, kind: result}, m.GetCounter().GetValue()) > 0 {
-		r.refused[kind] = result == "error"
-	}
+// refusal notes whether the file of a flag is refused.
+func (r *Recorder) refusal(m *dto.Metric) {
+	flag := label(m, "flag")
+	kind := cmp.Or(map[string]string{"limits": FileRefused, "envoy-config": EnvoyRefused}[flag], SecretRefused+flag)
+	r.refused[kind] = m.GetGauge().GetValue() > 0
 }
 
 // recentTroubles counts what went wrong lately. The time is short, so that people soon see that they have
@@ -356,13 +356,9 @@ var readers = map[string]func(r *Recorder, m *dto.Metric){
 			r.trouble(EnvoyCalls, "", m)
 		}
 	},
-	"tokenring_unidentified_total":   func(r *Recorder, m *dto.Metric) { r.trouble(Unidentified, "", m) },
-	"tokenring_data_errors_total":    func(r *Recorder, m *dto.Metric) { r.trouble(NotKept, "", m) },
-	"tokenring_limits_reloads_total": func(r *Recorder, m *dto.Metric) { r.reload(FileRefused, m) },
-	"tokenring_envoy_reloads_total":  func(r *Recorder, m *dto.Metric) { r.reload(EnvoyRefused, m) },
-	"tokenring_secret_refused": func(r *Recorder, m *dto.Metric) {
-		r.refused[SecretRefused+label(m, "flag")] = m.GetGauge().GetValue() > 0
-	},
+	"tokenring_unidentified_total": func(r *Recorder, m *dto.Metric) { r.trouble(Unidentified, "", m) },
+	"tokenring_data_errors_total":  func(r *Recorder, m *dto.Metric) { r.trouble(NotKept, "", m) },
+	"tokenring_file_refused":       (*Recorder).refusal,
 	"process_cpu_seconds_total": func(r *Recorder, m *dto.Metric) {
 		cpu := series{metric: "cpu"}
 		n := r.added(cpu, m.GetCounter().GetValue())

@@ -139,11 +139,11 @@ func TestHistoriesEnd(t *testing.T) {
 // limits file is told until it is mended.
 func TestTroubles(t *testing.T) {
 	c := newClocked(t, "limits: []")
-	reloads := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tokenring_limits_reloads_total"}, []string{"result"})
+	files := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tokenring_file_refused"}, []string{"flag"})
 	refused := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tokenring_connections_refused_total"}, []string{"of"})
-	c.metrics.(*prometheus.Registry).MustRegister(reloads, refused)
+	c.metrics.(*prometheus.Registry).MustRegister(files, refused)
 	c.check(t, "apo", 3)
-	reloads.WithLabelValues("error").Inc()
+	files.WithLabelValues("limits").Set(1)
 	refused.WithLabelValues("http").Add(2)
 	refused.WithLabelValues("grpc").Inc()
 	refused.WithLabelValues("operators").Inc() // these are no clients
@@ -154,7 +154,7 @@ func TestTroubles(t *testing.T) {
 	if got, want := c.Report().Troubles, (map[string]int{FileRefused: 1}); !maps.Equal(got, want) {
 		t.Errorf("after five minutes the troubles are %v, want %v", got, want)
 	}
-	reloads.WithLabelValues("success").Inc()
+	files.WithLabelValues("limits").Set(0)
 	if got := c.Report().Troubles; len(got) != 0 {
 		t.Errorf("with a correct limits file the troubles are %v", got)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 )
 
 // renewals has the remedy for each file with a certificate that is ending.
@@ -18,7 +19,7 @@ var renewals = map[string]string{
 	"tls-client-ca": "Add a new CA to the file, and issue new client certificates from it. Remove the old CA once no caller uses it.",
 }
 
-const renewCertificate = "Issue a new one with tokenring init or your own CA, and replace the file. Nodes reload it without a restart."
+const renewCertificate = "Issue a new one with tokenring init --renew or your own CA, and replace the file. Nodes reload it without a restart."
 
 // onCertificates names the certificates that should have been renewed.
 func (a *adviser) onCertificates(all []told) {
@@ -58,4 +59,38 @@ func (t *told) tls() report.TLS {
 	return *t.TLS
 }
 
-func (a *adviser) onHandshakes(all []told) {}
+// strayRepeats is how often a handshake may fail beyond once on each node, and still be taken for a scanner or a slip.
+const strayRepeats = 2
+
+// failedHandshakes are those of one port and cause, on all nodes.
+type failedHandshakes struct {
+	port, cause string
+	count       int
+	nodes, from []string
+}
+
+func (a *adviser) onHandshakes(all []told) {
+	var kinds []*failedHandshakes
+	for _, t := range all {
+		for _, h := range t.tls().Failures {
+			at := slices.IndexFunc(kinds, func(f *failedHandshakes) bool { return f.port == h.Port && f.cause == h.Cause })
+			if at < 0 {
+				at, kinds = len(kinds), append(kinds, &failedHandshakes{port: h.Port, cause: h.Cause})
+			}
+			f := kinds[at]
+			f.count += h.Count
+			f.nodes, f.from = append(f.nodes, t.node), append(f.from, h.From)
+		}
+	}
+	for _, f := range kinds {
+		what, do := handshake.Cause(f.cause).Explain()
+		level := warning
+		if f.count <= len(f.nodes)+strayRepeats {
+			level, do = atEase, "None, unless the caller is yours. If it is: "+do
+		}
+		slices.Sort(f.from)
+		a.add(checkHandshakes, level, do+" This clears a minute after the last failure.",
+			"TLS handshakes fail on the %s port: %s (%d in the last five minutes, on %s, last from %s). Most callers then fail open.",
+			f.port, what, f.count, strings.Join(f.nodes, ", "), strings.Join(slices.Compact(f.from), ", "))
+	}
+}

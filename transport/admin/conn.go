@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 
@@ -33,6 +34,9 @@ type buffered struct {
 
 func (b *buffered) Read(into []byte) (int, error) { return b.in.Read(into) }
 
+// NetConn returns the wrapped connection.
+func (b *buffered) NetConn() net.Conn { return b.Conn }
+
 // A conn speaks TLS or plain HTTP, as the client does.
 type conn struct {
 	*buffered
@@ -44,18 +48,20 @@ type conn struct {
 // Read finds out at its first call whether the client speaks TLS. The handshake is part of that call, so it
 // is bound by the timeout for the headers of a request.
 func (c *conn) Read(into []byte) (int, error) {
-	const handshake = 22 // first byte of a TLS handshake; no HTTP method begins with it
-	if !c.begun {
-		first, err := c.in.Peek(1)
-		if err != nil {
-			return 0, err
-		}
-		c.begun = true
-		if first[0] == handshake {
-			c.spoken = c.tls
-		}
+	if c.begun {
+		return c.spoken.Read(into)
 	}
-	return c.spoken.Read(into)
+	first, err := c.in.Peek(1)
+	if err != nil {
+		return 0, err
+	}
+	c.begun = true
+	if handshake.Begins(first) {
+		c.spoken = c.tls
+	}
+	n, err := c.spoken.Read(into)
+	handshake.FirstRead(c.spoken, err)
+	return n, err
 }
 
 func (c *conn) Write(from []byte) (int, error) { return c.spoken.Write(from) }

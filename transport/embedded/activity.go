@@ -11,6 +11,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/internal/events"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 	"github.com/tokenring/tokenring/transport/internal/traffic"
 )
@@ -25,6 +26,8 @@ type activity struct {
 	traffic *traffic.Sampler
 	setups  *survey.Topic[struct{}, checkup.Setup]
 	file    *datadir.Log // of the events; nil without Config.Data
+
+	handshakes *handshake.Monitor
 }
 
 // activityBytes returns the part of MaxMemory for the events, or for the sample of traffic.
@@ -49,7 +52,7 @@ func (n *Node) newActivity(boot uint64) *activity {
 	}
 	sampler := traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster, n.parameters)
 	setups := survey.Register(cluster, "setup", setupTimeout, func(struct{}) checkup.Setup { return n.setup() })
-	return &activity{survey: cluster, events: events.New(config), traffic: sampler, setups: setups}
+	return &activity{survey: cluster, events: events.New(config), traffic: sampler, setups: setups, handshakes: handshake.New(c.Registry, n.log)}
 }
 
 // parameters returns the parameters of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.

@@ -25,6 +25,7 @@ import (
 	"github.com/tokenring/tokenring/transport/grpcapi"
 	"github.com/tokenring/tokenring/transport/httpapi"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
 	"github.com/tokenring/tokenring/transport/peer"
 	"github.com/tokenring/tokenring/transport/resp"
@@ -240,7 +241,7 @@ func tlsForClients(c *Config) *tls.Config {
 	if c.ClientCerts == nil {
 		return nil
 	}
-	return c.ClientCerts.ForClients()
+	return handshake.NotingNames(c.ClientCerts.ForClients())
 }
 
 // buildServers builds the servers for clients and operators.
@@ -258,9 +259,10 @@ func (n *Node) buildServers() {
 		*port = nonblock.Listen(*port)
 	}
 	conns, streams := c.Ports.limitConns(c.MaxConns, who, isEnvoy, c.Registry, n.log)
-	for _, port := range clientPorts {
-		*port = n.holdUntilInformed(c.forClients(*port, who, n.log))
+	for i, port := range []handshake.Port{{Name: "http", TLS: secured}, {Name: "grpc", TLS: overGRPC}, {Name: "resp", TLS: secured}} {
+		*clientPorts[i] = n.forClients(n.holdUntilInformed(*clientPorts[i]), port, who)
 	}
+	c.Ports.Admin = n.activity.handshakes.Listen(c.Ports.Admin, handshake.Port{Name: "admin", TLS: secured, PlainOnLoopback: true})
 	n.buildEnvoy(who, queue, conns)
 	http := httpapi.Config{
 		Limiter:       n.node,
@@ -275,7 +277,7 @@ func (n *Node) buildServers() {
 		MaxSleepers:   min(c.MaxSleepers, max(1, c.MaxConns/2)), // each holds a connection
 		Metrics:       c.Registry,
 		Ready:         n.cluster.NotReady,
-		Warning:       n.cluster.warning,
+		Warning:       reports{n}.Warning,
 		TLS:           secured,
 		IdleTimeout:   c.KeepAlive,
 		Logger:        n.log,

@@ -26,12 +26,35 @@ func (r reports) Report(limit string) report.Report {
 	all.SlowMembers = r.SlowMembers()
 	all.OtherFiles = r.files.others()
 	all.MinNodes, all.NoReplicas = r.config.MinNodes, r.config.Replicas == 0
-	all.TLS = &report.TLS{Certificates: r.config.certificates()}
+	all.TLS = &report.TLS{Certificates: r.config.certificates(), Failures: r.activity.handshakes.Recent()}
 	all.BelowMinNodes = r.BelowMinNodes()
 	if all.BelowMinNodes {
 		all.Unreached = r.unreached()
 	}
 	return all
+}
+
+// Warning returns what is wrong with this node although it may be ready, or "".
+func (r reports) Warning() string {
+	var all []string
+	if connections := r.cluster.warning(); connections != "" {
+		all = append(all, connections)
+	}
+	for _, kind := range r.recorder.RefusedFiles() {
+		all = append(all, nameOfFile(kind)+" is refused: correct the errors in the log before this node restarts")
+	}
+	return strings.Join(all, "; ")
+}
+
+// nameOfFile names the file that a kind of trouble is about.
+func nameOfFile(kind string) string {
+	switch kind {
+	case report.FileRefused:
+		return "the limits file"
+	case report.EnvoyRefused:
+		return "a file of Envoy rules"
+	}
+	return "a file for --" + strings.TrimPrefix(kind, report.SecretRefused)
 }
 
 // BelowMinNodes reports whether this node has stopped deciding because of Config.MinNodes.

@@ -27,6 +27,7 @@ func (r reports) Setups(ctx context.Context) survey.Result[checkup.Setup] {
 
 // setup returns how this node is set up. It calls Redis, since a node without checks would not notice that it is down.
 func (n *Node) setup() checkup.Setup {
+	n.recorder.Record() // the doctor asks for the report next, which could otherwise be seconds old
 	c := &n.config
 	s := checkup.Setup{
 		OpenToStrangers: c.isOpenToStrangers(),

@@ -53,6 +53,7 @@ func (s *Server) client(ctx context.Context) (identity.Client, error) {
 	}
 	client, err := s.gate.Admit(s.gate.EvidenceOf(ctx))
 	if err != nil {
+		s.refused(ctx, err)
 		return client, admission.Status(err)
 	}
 	return client, nil
@@ -96,6 +97,7 @@ func (s *Server) decide(
 		}
 		if err != nil {
 			results[i].Error = errorOf(err)
+			s.refused(ctx, err)
 			s.tracer.Span(ctx).Rejected(err)
 			continue
 		}

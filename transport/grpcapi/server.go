@@ -21,6 +21,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -43,6 +44,7 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -107,6 +109,7 @@ type Server struct {
 	keepalive   keepalive.ServerParameters
 	guest       *Guest
 	credentials credentials.TransportCredentials
+	listener    atomic.Pointer[handshake.Listener] // nil unless Start has got one
 
 	grpc    *grpc.Server // nil until Start
 	health  *health.Server
@@ -144,7 +147,7 @@ func New(c Config) *Server {
 	}
 	s.credentials = insecure.NewCredentials()
 	if c.TLS != nil {
-		s.credentials = credentials.NewTLS(c.TLS)
+		s.credentials = watchedTLS{credentials.NewTLS(c.TLS)}
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.SetReady(false)
@@ -233,6 +236,8 @@ func (s *Server) SetReady(ready bool) {
 // Start accepts connections from ln in the background and answers their calls until Close, which also closes
 // ln.
 func (s *Server) Start(ln net.Listener) {
+	watched, _ := ln.(*handshake.Listener)
+	s.listener.Store(watched)
 	s.grpc = s.newServer()
 	s.running.Go(func() {
 		if err := s.grpc.Serve(ln); err != nil && !errors.Is(err, grpc.ErrServerStopped) {

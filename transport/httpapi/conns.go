@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/secure"
 	"github.com/tokenring/tokenring/transport/sockets"
 )
@@ -213,9 +214,10 @@ func (c *conn) Read(into []byte) (int, error) {
 				return 0, net.ErrClosed
 			}
 			c.begun, c.readBy = true, time.Now().Add(c.owner.readTimeout)
+			handshake.FirstRead(c.Conn, nil)
 		}
-		if err == io.EOF {
-			c.freePeerPort()
+		if err != nil {
+			c.readFailed(err)
 		}
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || !c.readBy.IsZero() && !time.Now().Before(c.readBy) {
 			return n, err
@@ -224,6 +226,15 @@ func (c *conn) Read(into []byte) (int, error) {
 		if err := c.Conn.SetReadDeadline(c.readBy); err != nil {
 			return 0, err
 		}
+	}
+}
+
+func (c *conn) readFailed(err error) {
+	if !c.begun {
+		handshake.FirstRead(c.Conn, err)
+	}
+	if err == io.EOF {
+		c.freePeerPort()
 	}
 }
 

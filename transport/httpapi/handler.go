@@ -11,6 +11,7 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -177,6 +178,7 @@ func (s *Server) check(x *exchange) error {
 			"a variable may be unset in the caller", "peer", x.peer)
 	}
 	if err != nil {
+		s.refused(x, err)
 		return err
 	}
 	if err := x.dropAbandoned(); err != nil {
@@ -224,6 +226,13 @@ func (s *Server) admit(x *exchange) (identity.Client, error) {
 	return client, err
 }
 
+// refused reports the error of a check, which a client certificate may have prevented.
+func (s *Server) refused(x *exchange, err error) {
+	if x.conn != nil {
+		handshake.ListenerOf(x.conn.Conn).Refused(s.evidenceWithToken(x), err)
+	}
+}
+
 // challenge adds the header that requests a token.
 func (r *reply) challenge() {
 	r.values = append(r.values, "Bearer"...)
@@ -244,6 +253,7 @@ func (s *Server) postChecks(x *exchange) error {
 	}
 	client, err := s.admit(x)
 	if err != nil {
+		s.refused(x, err)
 		return err
 	}
 	turn, err := s.gate.Wait(x.ctx, x.peer, len(x.body))
@@ -261,6 +271,7 @@ func (s *Server) postChecks(x *exchange) error {
 		}
 		if wrong != nil {
 			x.span.Rejected(wrong)
+			s.refused(x, wrong)
 		}
 		x.wrong = append(x.wrong, wrong)
 	})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/secure"
 )
@@ -57,6 +58,15 @@ func (c *conn) admitKeys() error {
 	}
 	if err = coded(err); c.server.config.Identity.WantsTokens() {
 		return fmt.Errorf("%w; a token with may: [key] in the file of --tokens makes a trusted caller", err)
+	}
+	return err
+}
+
+// admitCheck is admitKeys for a command that names keys. It reports a refusal, which a client certificate may have prevented.
+func (c *conn) admitCheck() error {
+	err := c.admitKeys()
+	if err != nil {
+		handshake.ListenerOf(c.net).Refused(c.caller.evidence, &request.Error{Code: request.PermissionDenied})
 	}
 	return err
 }

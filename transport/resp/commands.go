@@ -95,7 +95,7 @@ func (c *conn) find(cmd command) (*handler, error) {
 	case h.open:
 		return h, nil
 	case h.firstKey > 0:
-		return h, c.admitKeys()
+		return h, c.admitCheck()
 	}
 	return h, c.admit()
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/secure"
 	"github.com/tokenring/tokenring/transport/sockets"
@@ -83,6 +84,9 @@ func (c *conn) handshake() error {
 		return nil
 	}
 	err := t.Handshake()
+	if err != nil {
+		handshake.FirstRead(t, err)
+	}
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 		_, _ = io.WriteString(plain.Conn, "-ERR this port requires TLS: connect with rediss:// or --tls\r\n") // it is closed next
 	}
@@ -131,6 +135,9 @@ func (c *conn) receive() error {
 	}
 	for {
 		n, err := c.net.Read(c.in[len(c.in):cap(c.in)])
+		if !c.spoke {
+			handshake.FirstRead(c.net, err)
+		}
 		if n > 0 {
 			if len(c.in) == 0 {
 				c.since = time.Time{}

@@ -1,0 +1,44 @@
+package grpcapi
+
+import (
+	"context"
+	"net"
+
+	"google.golang.org/grpc/credentials"
+
+	"github.com/tokenring/tokenring/transport/internal/handshake"
+)
+
+// watchedTLS reports failed handshakes, which the gRPC library only logs.
+type watchedTLS struct {
+	credentials.TransportCredentials
+}
+
+func (w watchedTLS) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	secured, info, err := w.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		handshake.FirstRead(raw, err)
+		return nil, nil, err
+	}
+	return &watchedConn{Conn: secured}, info, nil
+}
+
+// A watchedConn reports whether the caller sends anything after the handshake.
+type watchedConn struct {
+	net.Conn
+	begun bool // only one goroutine reads at a time
+}
+
+func (c *watchedConn) Read(into []byte) (int, error) {
+	n, err := c.Conn.Read(into)
+	if !c.begun {
+		c.begun = true
+		handshake.FirstRead(c.Conn, err)
+	}
+	return n, err
+}
+
+// refused reports the error of a check, which a client certificate may have prevented.
+func (s *Server) refused(ctx context.Context, err error) {
+	s.listener.Load().Refused(s.gate.EvidenceOf(ctx), err)
+}

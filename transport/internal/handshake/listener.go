@@ -1,0 +1,210 @@
+package handshake
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// probe begins the request with which tokenring health finds out whether its own node speaks TLS.
+var probe = []byte("GET /readyz?probe ")
+
+// A Port describes a client port.
+type Port struct {
+	Name string      // the label of the metric
+	TLS  *tls.Config // nil if it speaks plain text
+	// PlainOnLoopback says that its own host may use plain text in spite of TLS.
+	PlainOnLoopback bool
+	// OnFirst also gets the first bytes of each connection. It may be nil.
+	OnFirst func(peer net.Addr, first []byte)
+}
+
+// A Listener reports the failed handshakes of one port. Its server has to call FirstRead.
+type Listener struct {
+	net.Listener
+	port    Port
+	monitor *Monitor // nil if it only calls Port.OnFirst
+	callers callers
+}
+
+// Listen wraps the listener of a port, below TLS. It returns nil for nil.
+func (m *Monitor) Listen(l net.Listener, p Port) net.Listener {
+	if l == nil {
+		return nil
+	}
+	causes := causesWithTLS
+	if p.TLS == nil {
+		causes = []Cause{UnexpectedTLS}
+	}
+	for _, cause := range causes {
+		m.total.WithLabelValues(p.Name, string(cause)) // increase() misses what a series appears with
+	}
+	return &Listener{Listener: l, port: p, monitor: m}
+}
+
+// Sniff returns a listener that only passes on the first bytes of each connection.
+func Sniff(l net.Listener, onFirst func(peer net.Addr, first []byte)) net.Listener {
+	return &Listener{Listener: l, port: Port{OnFirst: onFirst}}
+}
+
+// Accept returns the next connection.
+func (l *Listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &conn{Conn: c, owner: l}, nil
+}
+
+// A conn needs no lock, since only one goroutine reads at a time, and the handshake is a part of reading.
+type conn struct {
+	net.Conn
+	owner   *Listener
+	begun   bool      // the first bytes have arrived
+	pending bool      // they began a handshake, of which FirstRead has yet to tell
+	since   time.Time // when they arrived
+	name    string    // by which the caller has called the node (SNI); "" for an address
+}
+
+func (c *conn) Read(into []byte) (int, error) {
+	n, err := c.Conn.Read(into)
+	if !c.begun && n > 0 {
+		c.begin(into[:n])
+	}
+	return n, err
+}
+
+// Begins reports whether the first bytes of a connection begin a TLS handshake.
+func Begins(first []byte) bool {
+	const handshakeRecord = 22 // no HTTP method, HTTP/2 preface or Redis command begins with it
+	return len(first) > 0 && first[0] == handshakeRecord
+}
+
+func (c *conn) begin(first []byte) {
+	c.begun = true
+	p, isTLS := &c.owner.port, Begins(first)
+	if p.OnFirst != nil {
+		p.OnFirst(c.RemoteAddr(), first)
+	}
+	switch {
+	case c.owner.monitor == nil || p.TLS == nil && !isTLS:
+	case p.TLS == nil:
+		c.owner.fail(UnexpectedTLS, c.peer(), nil)
+	case isTLS:
+		c.pending, c.since = true, time.Now()
+	case c.peer().IsLoopback() && (p.PlainOnLoopback || bytes.HasPrefix(first, probe)):
+	default:
+		c.owner.fail(Plaintext, c.peer(), nil)
+	}
+}
+
+func (c *conn) peer() netip.Addr { return identity.Peer(c.RemoteAddr()).Unmap() }
+
+// NetConn returns the wrapped connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
+// CloseWrite closes only the sending side of the connection.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+// connBelow returns the connection of a Listener that c wraps, or nil.
+func connBelow(c net.Conn) *conn {
+	switch c := c.(type) {
+	case *conn:
+		return c
+	case interface{ NetConn() net.Conn }:
+		return connBelow(c.NetConn())
+	}
+	return nil
+}
+
+func (l *Listener) fail(cause Cause, from netip.Addr, err error) {
+	l.monitor.fail(kind{l.port.Name, cause}, from, err)
+}
+
+// NotingNames returns settings that let a Listener know by which name each caller has called the node. It returns nil for nil.
+func NotingNames(settings *tls.Config) *tls.Config {
+	if settings == nil {
+		return nil
+	}
+	noting := settings.Clone()
+	noting.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if c := connBelow(hello.Conn); c != nil {
+			c.name = hello.ServerName
+		}
+		return settings.GetConfigForClient(hello)
+	}
+	return noting
+}
+
+// hasName reports whether the certificate has the name or the address that was called.
+func (c *conn) hasName() bool {
+	own, err := c.owner.port.TLS.GetCertificate(&tls.ClientHelloInfo{})
+	return err != nil || own.Leaf.VerifyHostname(cmp.Or(c.name, identity.Peer(c.LocalAddr()).Unmap().String())) == nil
+}
+
+// FirstRead takes the result of the first read through TLS, which is nil if data has arrived, or the error of a handshake. It ignores
+// later calls, plain text, and connections that are not from a Listener.
+func FirstRead(of net.Conn, err error) {
+	c := connBelow(of)
+	if c == nil || !c.pending {
+		return
+	}
+	c.pending = false
+	secured, _ := of.(*tls.Conn)
+	completed := secured != nil && secured.ConnectionState().HandshakeComplete
+	switch {
+	case err == nil:
+		c.owner.callers.serve(c.peer())
+	case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed): // the node has ended it
+	case !isHangUp(err):
+		c.owner.fail(causeOf(err, c.hasName()), c.peer(), err)
+	case time.Since(c.since) < promptly:
+		c.hangUp(completed)
+	}
+}
+
+func (c *conn) hangUp(completed bool) {
+	cause := Closed
+	if c.name != "" && !c.hasName() { // without SNI, the caller may expect any name
+		cause = WrongName
+	}
+	if c.owner.callers.hangUp(c.peer(), completed && cause == Closed) {
+		c.owner.fail(cause, c.peer(), nil)
+	}
+}
+
+// Refused takes the error of a check. A client certificate is optional, so its lack shows only when the caller is refused.
+// l may be nil.
+func (l *Listener) Refused(e identity.Evidence, err error) {
+	isDirect := e.Peer.IsValid() && len(e.ForwardedFor) == 0 // a proxy's certificate would not help its clients
+	if l == nil || l.port.TLS == nil || !isDirect || e.Certified || e.Authorization != "" {
+		return
+	}
+	if code := request.AsError(err).Code; code != request.PermissionDenied && code != request.Unauthenticated {
+		return
+	}
+	if withClientCA, _ := l.port.TLS.GetConfigForClient(&tls.ClientHelloInfo{}); withClientCA != nil {
+		l.fail(NoClientCert, e.Peer.Unmap(), nil)
+	}
+}
+
+// ListenerOf returns the Listener that has accepted a connection, or nil.
+func ListenerOf(of net.Conn) *Listener {
+	if c := connBelow(of); c != nil {
+		return c.owner
+	}
+	return nil
+}
