@@ -50,6 +50,7 @@ type address struct {
 	port string // what the port is called in texts: HTTP or admin
 	addr string // host:port
 
+	own  ownScheme    // replaces what the variables say about TLS and the token; "" for none
 	kept *http.Client // see keepAlive; nil if each request opens a connection
 
 	patience   time.Duration // for the next requests, beyond askTimeout
@@ -117,7 +118,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	if method != http.MethodGet {
 		maps.Copy(req.Header, a.condition)
 	}
-	if token := token(); token != "" {
+	if token := token(); token != "" && a.own == "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := cmp.Or(a.kept, httpClient(settings)).Do(req)
@@ -134,6 +135,8 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	return resp.StatusCode, bytes.TrimSpace(answer), nil
 }
 
+var errNothingListens = errors.New("nothing listens")
+
 // noAnswer returns an error that says why a node has not answered, and what may help.
 func (a *address) noAnswer(err error) error {
 	timeout := false
@@ -148,7 +151,7 @@ func (a *address) noAnswer(err error) error {
 		return fmt.Errorf("nothing listens at %s: a node opens its admin port only to its own machine, "+
 			"unless it is started with --admin :8082 and --tokens", a.addr)
 	case refused:
-		return fmt.Errorf("nothing listens at %s: start a node with tokenring serve, or %s", a.addr, other)
+		return fmt.Errorf("%w at %s: start a node with tokenring serve, or %s", errNothingListens, a.addr, other)
 	case strings.Contains(text, "signal received"): // the cause with which signal.NotifyContext cancels
 		return fmt.Errorf("interrupted while waiting for %s, which may still carry out the request", a.addr)
 	case timeout:
@@ -285,7 +288,9 @@ const caVariable = daemon.CAVariable
 func (a *address) security() (scheme string, settings *tls.Config, err error) {
 	ca, own := os.Getenv(caVariable), os.Getenv(daemon.Variable("tls-cert")) != "" && a.local()
 	switch {
-	case a.flag == adminAddress().flag && a.local() || ca == "" && !own:
+	case a.own == ownTLS:
+		return "https", &tls.Config{InsecureSkipVerify: true}, nil
+	case a.own == ownPlain || a.flag == adminAddress().flag && a.local() || ca == "" && !own:
 		return "http", nil, nil
 	case ca == "":
 		return "https", &tls.Config{InsecureSkipVerify: true}, nil

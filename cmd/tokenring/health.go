@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 
 	"github.com/spf13/cobra"
 )
@@ -19,17 +18,20 @@ func newHealth() *cobra.Command {
 		Short: "Check whether a node is ready",
 		Long: `Check whether a node is ready, and report the result in the exit code.
 
-Without --addr, the command finds the node in its own container from
-TOKENRING_HTTP, or from HOST and PORT if the node runs as ratelimit.`,
+Without --addr, the command finds the node on its own host, with or without TLS,
+from TOKENRING_HTTP, or from HOST and PORT if the node runs as ratelimit.`,
 		Example: `  tokenring health
   tokenring health --addr 10.0.0.1:8080`,
 		Annotations: exits("0 ready, 1 not ready or error"),
 		Args:        noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if !c.Flags().Changed(addr.flag) {
-				addr.addr = ownNode(c.Context(), os.Environ())
+			var warning string
+			var err error
+			if c.Flags().Changed(addr.flag) {
+				warning, err = health(c.Context(), addr.addr)
+			} else {
+				warning, err = ownHealth(c.Context())
 			}
-			warning, err := health(c.Context(), addr.addr)
 			answer := struct {
 				Ready   bool   `json:"ready"`
 				Reason  string `json:"reason,omitempty"`
@@ -65,7 +67,11 @@ func ready(ctx context.Context, addr string) error {
 
 // health is ready with a warning: what is wrong with a node although it is ready, or "".
 func health(ctx context.Context, addr string) (warning string, err error) {
-	status, answer, err := readyz(ctx, addr)
+	return readHealth(readyz(ctx, addr))
+}
+
+// readHealth interprets the result of a request for /readyz.
+func readHealth(status int, answer []byte, err error) (warning string, _ error) {
 	var body struct{ Reason, Warning string }
 	_ = json.Unmarshal(answer, &body) // other answers, such as that of a proxy, are printed below as they are
 	switch {

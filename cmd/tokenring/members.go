@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"sort"
@@ -15,7 +16,7 @@ import (
 func newMembers() *cobra.Command {
 	return newAdminCommand(&cobra.Command{
 		Use:   "members",
-		Short: "List the members, broken or slow links, and slow members",
+		Short: "List the members, their versions, and broken or slow links",
 		Example: `  tokenring members
   tokenring members --admin 127.0.0.1:8092 -o json`,
 		Args: noArguments,
@@ -28,10 +29,13 @@ func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
 	if err != nil {
 		return err
 	}
+	if p.format == formatText && !hasVersions(body.Members) {
+		p.addVersionsOfOlderNode(c.Context(), body.Members)
+	}
 	// Members that are not active come last: of a long list, the terminal shows the end.
 	sort.SliceStable(body.Members, func(i, j int) bool { return body.Members[i].State == "active" && body.Members[j].State != "active" })
 	t := newTable("ID", "STATE", "ADDR", "PARTITIONS", "SELF")
-	var zones []any
+	var zones, versions []any
 	for _, m := range body.Members {
 		self := ""
 		if m.Self {
@@ -39,11 +43,19 @@ func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
 		}
 		t.row(m.ID, m.State, m.Addr, m.Partitions, self)
 		zones = append(zones, m.Zone)
+		versions = append(versions, printable(cmp.Or(m.Version, "unknown")))
 	}
 	if slices.ContainsFunc(body.Members, func(m admin.Member) bool { return m.Zone != "" }) {
 		t.addColumn("ZONE", zones)
 	}
+	if hasVersions(body.Members) {
+		t.addColumn("VERSION", versions)
+	}
 	return show(c, p.format, answer, t.String()+linkTable(body.BrokenLinks)+slowTable(body.SlowMembers))
+}
+
+func hasVersions(all []admin.Member) bool {
+	return slices.ContainsFunc(all, func(m admin.Member) bool { return m.Version != "" })
 }
 
 // linkTable returns a table of broken links under a heading, or "" if there are none.

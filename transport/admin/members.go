@@ -32,10 +32,15 @@ type Member struct {
 	Secured    bool   `json:"secured"`    // it has gossip keys and a certificate
 
 	Zone string `json:"zone,omitempty"` // its availability zone
+	// Version is that of its binary, if it has responded. Only ?links=all sets it, since that asks the members.
+	Version string `json:"version,omitempty"`
 }
 
 // suspect is the state of a member that is active by gossip, but that this node is not connected to.
 const suspect = "suspect"
+
+// firstRelease is the only one that cannot report its version.
+const firstRelease = "v0.1.0"
 
 // These are optional methods of Config.Reports, since a released interface cannot gain one.
 type (
@@ -45,6 +50,7 @@ type (
 
 func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
 	var list MemberList
+	versions := map[string]string{}
 	if node, ok := o.config.Reports.(linkReporter); ok {
 		list.BrokenLinks = node.BrokenLinks()
 	}
@@ -57,6 +63,12 @@ func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
 	case "all":
 		all := o.overview()
 		list.SlowMembers = all.SlowMembers
+		for _, n := range all.Nodes {
+			versions[n.ID] = n.Version
+			if slices.Contains(all.Missing, Missing{n.ID, report.ErrTooOld.Error()}) {
+				versions[n.ID] = firstRelease
+			}
+		}
 		for _, l := range all.BrokenLinks {
 			if l.From != all.Node {
 				list.BrokenLinks = append(list.BrokenLinks, l)
@@ -67,6 +79,9 @@ func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	list.Members = listMembers(o.config)
+	for i, m := range list.Members {
+		list.Members[i].Version = versions[m.ID]
+	}
 	respond(w, http.StatusOK, list)
 }
 

@@ -14,10 +14,14 @@ type RingView struct {
 
 	Zones         map[string]string `json:"zones,omitempty"`           // by id, of the nodes that have one and are not dead
 	BelowMinNodes bool              `json:"below_min_nodes,omitempty"` // it decides nothing, although it may be ready
+	Warning       string            `json:"warning,omitempty"`         // what is wrong with it, as GET /readyz says
 }
 
-// belowMinimum is an optional method of Config.Reports, since a released interface cannot gain one.
-type belowMinimum interface{ BelowMinNodes() bool }
+// These are optional methods of Config.Reports, since a released interface cannot gain one.
+type (
+	belowMinimum interface{ BelowMinNodes() bool }
+	warner       interface{ Warning() string }
+)
 
 // A Partition is one slice of all keys, as the node that was asked knows it.
 type Partition struct {
@@ -47,6 +51,9 @@ func showRing(c Config) RingView {
 	}
 	if node, ok := c.Reports.(belowMinimum); ok {
 		r.BelowMinNodes = node.BelowMinNodes()
+	}
+	if node, ok := c.Reports.(warner); ok {
+		r.Warning = node.Warning()
 	}
 	for i, p := range c.Ring.Places() {
 		r.Partitions = append(r.Partitions, Partition{

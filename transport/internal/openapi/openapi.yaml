@@ -790,7 +790,7 @@ paths:
       parameters:
         - name: links
           in: query
-          description: With `all`, the node collects the broken links and slow members of all nodes, which can take a second. Otherwise it lists its own.
+          description: With `all`, the node collects the versions, broken links and slow members of all nodes, which can take a second. Otherwise it lists its own.
           schema: {type: string, enum: [all]}
       responses:
         <<: *adminErrors
@@ -1644,6 +1644,7 @@ components:
         protocol: {type: integer, description: Highest peer protocol version that it shares with this node.}
         secured: {type: boolean, description: It has gossip keys and a certificate.}
         zone: {type: string, description: Its availability zone. Absent without `--zone`.}
+        version: {type: string, description: "Version of its binary. Absent if it has not responded, or without `links=all`."}
     Ring:
       type: object
       required: [node, ready, partitions]
@@ -1651,6 +1652,7 @@ components:
         node: {type: string, description: ID of the node that responded.}
         ready: {type: boolean}
         not_ready: {type: string, description: Why the node is not ready.}
+        warning: {type: string, description: "What is wrong with the node, as `/readyz` reports it."}
         partitions: {type: array, items: {$ref: "#/components/schemas/Partition"}}
         zones:
           type: object
