@@ -67,6 +67,7 @@ func TestAnOperatorClosesAGap(t *testing.T) {
 	}
 	id := open[0].ID
 	wait.For(t, harness.Slow, "the overview, which is cached, to show the gap", func() bool { return overviewShowsGap(t, stays, id) })
+	awaitDoctor(t, stays, "(gap "+id+")", "--ignore", "dead-members")
 
 	const reason = "terminated with its disk"
 	expectAccepted := func(when string, n *harness.Node) {
@@ -79,6 +80,7 @@ func TestAnOperatorClosesAGap(t *testing.T) {
 	}
 	stays.Command("gaps", "accept", id, "--reason", reason)
 	expectAccepted("after the acceptance", stays)
+	awaitDoctor(t, stays, "", "--ignore", "dead-members")
 	wait.For(t, harness.Slow, "the audit record", func() bool {
 		return slices.ContainsFunc(strings.Split(stays.Log(), "\n"), func(line string) bool {
 			return strings.Contains(line, "gap.accept") && strings.Contains(line, id) && strings.Contains(line, reason)

@@ -186,6 +186,17 @@ groups:
             By default a rejected Envoy fails open, so its requests are not limited. The log names the callers. Add
             the networks of all your Envoys to --envoy-callers (TOKENRING_ENVOY_CALLERS), or correct their token or
             client certificate.
+      # A scan ends within minutes, and a stray connection comes alone. A misconfigured caller keeps trying.
+      - alert: TokenringHandshakesFail
+        expr: |
+          max by (namespace, job, port, cause) (increase(tokenring_tls_handshake_failures_total[5m])) > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: TLS handshakes keep failing on the {{ $labels.port }} port of {{ $labels.job }} ({{ $labels.cause }})
+          description: >-
+            Most gateways and clients then fail open, so their requests are not limited. `tokenring doctor` and the log
+            name the caller and the remedy. If the caller is not yours, block it.
       - alert: TokenringClientsUnidentified
         expr: sum by (namespace, job) (rate(tokenring_unidentified_total[5m])) > 0
         for: 15m
@@ -214,17 +225,18 @@ groups:
             They get the limit's own parameters without an error, so paying customers may be denied too early. Add the
             plan with tokenring limits set, or correct its name in the caller or gateway.
 
-      # Only reloads are counted, so this alert resolves after 30 minutes or after a successful reload.
+      # Nodes up to v0.4.0 only count reloads. For them, this alert resolves after 30 minutes or after a successful reload.
       - alert: TokenringLimitsFileRefused
         expr: |
           sum by (namespace, job) (increase(tokenring_limits_reloads_total{result="error"}[30m])) > 0
             unless sum by (namespace, job) (increase(tokenring_limits_reloads_total{result="success"}[30m])) > 0
+            or max by (namespace, job) (tokenring_file_refused{flag="limits"}) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} failed to reload the limits file"
           description: >-
-            The previous limits remain in effect. The file is invalid, so that no node can start with it, or it would
-            demote customers. Correct what the log names.
+            The previous limits remain in effect. The file is invalid, or it would demote customers. A node that has no
+            earlier limits cannot start with an invalid file. Correct what the log names.
       - alert: TokenringLimitsFilesDiffer
         expr: max by (namespace, job) (tokenring_limits_file_differs) > 0
         labels: {severity: warning}
@@ -236,12 +248,23 @@ groups:
         expr: |
           sum by (namespace, job) (increase(tokenring_envoy_reloads_total{result="error"}[30m])) > 0
             unless sum by (namespace, job) (increase(tokenring_envoy_reloads_total{result="success"}[30m])) > 0
+            or max by (namespace, job) (tokenring_file_refused{flag="envoy-config"}) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} failed to reload the Envoy rules"
           description: >-
             The previous rules remain in effect, but a restarted node cannot load them. Correct the lines named in the
             log.
+      # A certificate and its key are refused while only one of them has been replaced.
+      - alert: TokenringSecretRefused
+        expr: max by (namespace, job, flag) (tokenring_file_refused{flag!~"limits|envoy-config"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} failed to reload a file for --{{ $labels.flag }}"
+          description: >-
+            The previous tokens, keys or certificates remain in use, and a node may not start with this file. Correct
+            what the log names.
       - alert: TokenringStateNotKept
         expr: rate(tokenring_data_errors_total[5m]) > 0
         for: 5m

@@ -326,6 +326,34 @@ tests:
       - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
         eval_time: 25m
         exp_samples: [{labels: '{alertname="TokenringEnvoyCallsRefused", job="failing"}', value: 1}]
+  - name: Handshakes keep failing, but not in one scan or now and then
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_tls_handshake_failures_total{job="failing", port="http", cause="untrusted"}', values: 0+1x25}
+      - {series: 'tokenring_tls_handshake_failures_total{job="healthy", port="http", cause="other"}', values: 0x5 100 300 400x18}
+      - {series: 'tokenring_tls_handshake_failures_total{job="healthy", port="http", cause="plaintext"}', values: 0x3 1x3 2x3 3x3 4x3 5x3 6x3}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="TokenringHandshakesFail", job="failing"}', value: 1}]
+  - name: A limits file is refused from the start
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_file_refused{job="failing", flag="limits"}', values: 1x25}
+      - {series: 'tokenring_file_refused{job="healthy", flag="limits"}', values: 0x25}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="TokenringLimitsFileRefused", job="failing"}', value: 1}]
+  - name: Tokens stay refused, but not a certificate until its key follows
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_file_refused{job="failing", flag="tokens"}', values: 0x5 1x20}
+      - {series: 'tokenring_file_refused{job="healthy", flag="tls-cert"}', values: 0x5 1 0x19}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="TokenringSecretRefused", job="failing"}', value: 1}]
   - name: The alert resolves when a rejected limits file is corrected
     interval: 1m
     input_series:

@@ -118,12 +118,11 @@ func (o *overviewer) doctor(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	var latest *timedOverview
 	var gaps adviser
 	var asked sync.WaitGroup
-	asked.Go(func() { latest = o.refresh() }) // one from two seconds ago could pass a node that has stopped since
 	asked.Go(func() { gaps = o.adviseOfGaps(r.Context(), true) })
-	setups := o.askSetups(r.Context())
+	setups := o.askSetups(r.Context()) // first, since it makes each node bring its report up to date
+	latest := o.refresh()              // a cached overview could pass a node that has stopped since
 	asked.Wait()
 
 	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkGaps }))

@@ -1,0 +1,167 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+// A patient is a healthy cluster of the nodes a and b, of which a test changes b.
+type patient struct {
+	cluster
+	state        members.State
+	disconnected bool
+	report       report.Report
+	err          error          // of the inquiry
+	setup        *checkup.Setup // nil if it does not respond
+}
+
+func healthyReport() report.Report {
+	return report.Report{Version: "v1", Up: 3600, Partitions: 10, Copied: 10, TLS: &report.TLS{}}
+}
+
+func (p *patient) View() members.View {
+	return members.View{{ID: "a", State: members.Active, Self: true}, {ID: "b", State: p.state}}
+}
+func (p *patient) Connected(uint64) bool       { return !p.disconnected }
+func (p *patient) Report(string) report.Report { return healthyReport() }
+
+func (p *patient) Inquire(context.Context, members.Member, string) (report.Report, error) {
+	if p.err != nil {
+		return report.Report{}, p.err
+	}
+	return p.report, nil
+}
+
+func (p *patient) Setups(context.Context) (all survey.Result[checkup.Setup]) {
+	all.Replies = []survey.Replied[checkup.Setup]{{Node: "a", Reply: checkup.Setup{Data: true}}}
+	if p.setup != nil {
+		all.Replies = append(all.Replies, survey.Replied[checkup.Setup]{Node: "b", Reply: *p.setup})
+	}
+	return all
+}
+
+func newPatient(t *testing.T) (*patient, http.Handler) {
+	set, err := limits.Parse([]byte("limits: []"), limits.Allow)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &patient{state: members.Active, report: healthyReport(), setup: &checkup.Setup{Data: true}}
+	return p, Handler(Config{
+		Metrics: prometheus.NewRegistry(), Cluster: p, Ring: p, Connections: p, Reports: p,
+		Limits: limits.NewRegistry(limits.RegistryConfig{Read: set}),
+	})
+}
+
+// checksWith returns the names of the checks that have a status.
+func (d diagnosis) checksWith(status checkStatus) (names []string) {
+	for _, c := range d.Checks {
+		if c.Status == status {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+func TestDoctor(t *testing.T) {
+	certificate := func(flag string, expired bool) func(*patient) {
+		return func(p *patient) {
+			p.report.TLS.Certificates = []report.Certificate{{Flag: flag, Expires: time.Unix(0, 0), Ending: true, Expired: expired}}
+		}
+	}
+	handshakes := func(count int) func(*patient) {
+		return func(p *patient) {
+			p.report.TLS.Failures = []report.Handshakes{{Port: "grpc", Cause: "untrusted", Count: count, From: "192.0.2.7"}}
+		}
+	}
+	for _, c := range []struct {
+		what    string
+		fault   func(*patient)
+		failed  string
+		text    string
+		unknown bool // other checks cannot be decided
+	}{
+		{"silent for a moment", func(p *patient) { p.err, p.setup = errors.New("no answer"), nil }, "members", "b is not responding", true},
+		{"no settings", func(p *patient) { p.setup = nil }, "members", "b has not reported its settings", true},
+		{"joining", func(p *patient) { p.state = members.Joining }, "members", "Wait until that has finished", false},
+		{"leaving", func(p *patient) { p.state = members.Leaving }, "members", "b is shutting down", false},
+		{"suspect", func(p *patient) { p.disconnected = true }, "members", "not connected", false},
+		{"dead", func(p *patient) { p.state, p.setup = members.Dead, nil }, "dead-members", "Dead nodes: b", false},
+		{"another version", func(p *patient) { p.report.Version = "v2" }, "versions", "v1 on a; v2 on b", false},
+		{"old", func(p *patient) { p.report.TLS, p.setup = nil, nil }, "versions", "b is too old to report its settings", true},
+		{"very old", func(p *patient) { p.err, p.setup = report.ErrTooOld, nil }, "versions", "b is too old to report statistics", true},
+		{"very old and joining", func(p *patient) { p.err, p.setup, p.state = report.ErrTooOld, nil, members.Joining },
+			"members,versions", "b is starting", true},
+		{"replicas are filling", func(p *patient) { p.report.Copied = 0 }, "replication", "50% complete", false},
+		{"slow link", func(p *patient) {
+			link := report.BrokenLink{From: "b", To: "a", Port: report.PeerPort, Slow: true}
+			p.report.BrokenLinks, p.report.Warning = []report.BrokenLink{link}, link.String()
+		}, "links", "Check the latency", false},
+		{"slow member", func(p *patient) { p.report.SlowMembers = []string{"a"} }, "links", "a is slow", false},
+		{"briefly degraded", func(p *patient) { p.report.Total.Degraded = history(3) }, "", "briefly degraded", false},
+		{"open ports", func(p *patient) { p.setup.OpenToStrangers = true }, "peer-security", "tokenring init", false},
+		{"plain ports", func(p *patient) { p.setup.PlainPorts = []string{"--http"} }, "client-tls", "reach b in plain text (--http)", false},
+		{"any proxy", func(p *patient) { p.setup.AnyProxy = true }, "callers", "trusted proxy on b", false},
+		{"no data", func(p *patient) { p.setup.Data = false }, "data", "no --data on b", false},
+		{"ending CA", certificate("peer-ca", false), "certificates", "--peer-ca expires soon on b, at 1970-01-01", false},
+		{"expired", certificate("tls-cert", true), "certificates", "--tls-cert has expired on b", false},
+		{"stray connections", handshakes(3), "", "None, unless the caller is yours", false},
+		{"failing caller", handshakes(4), "handshakes", "last from 192.0.2.7", false},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			p, h := newPatient(t)
+			var healthy, sick, excused diagnosis
+			if read(t, h, "/v1/doctor", &healthy); !healthy.OK {
+				t.Fatalf("without the fault: %+v", healthy)
+			}
+			c.fault(p) // the overview is cached now, and must not be used
+			read(t, h, "/v1/doctor", &sick)
+			failed := sick.checksWith(statusFailed)
+			if strings.Join(failed, ",") != c.failed || sick.OK != (c.failed == "") || !strings.Contains(fmt.Sprint(sick), c.text) {
+				t.Errorf("%q have failed, want %q with %q: %+v", failed, c.failed, c.text, sick)
+			}
+			if unknown := sick.checksWith(statusUnknown); slices.Contains(unknown, checkCertificates) != c.unknown {
+				t.Errorf("%q are unknown", unknown)
+			}
+			read(t, h, "/v1/doctor?ignore="+c.failed, &excused)
+			if !excused.OK || !slices.Equal(excused.checksWith(statusIgnored), failed) {
+				t.Errorf("with ignore: %+v", excused)
+			}
+		})
+	}
+}
+
+// Scripts name the checks, so none may go.
+func TestDoctorNamesItsChecks(t *testing.T) {
+	_, h := newPatient(t)
+	const names = "members, dead-members, cluster-size, min-nodes, versions, replication, zones, links, degraded, redis, capacity, " +
+		"data, gaps, files, peer-security, client-tls, certificates, handshakes, callers"
+	w := ask(h, http.MethodGet, "/v1/doctor?ignore=data,tls")
+	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `\"tls\" is not a check: expected some of `+names) {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
+// Beside other nodes, none of the replicas of a new owner may be complete yet.
+func TestAdviceWithoutAnyReplica(t *testing.T) {
+	for noReplicas, want := range map[bool]int{false: 1, true: 0} {
+		r, a := healthyReport(), adviser{}
+		r.Copied, r.NoReplicas = 0, noReplicas
+		if a.onCopies([]told{{"a", r, nil}, {"b", r, nil}}); len(a) != want {
+			t.Errorf("with --replicas 0 %t: %+v", noReplicas, a)
+		}
+	}
+}
