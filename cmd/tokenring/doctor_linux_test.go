@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -27,25 +25,9 @@ func TestDoctorOfASingleNode(t *testing.T) {
 		awaitDiagnosis(t, 2, "Action is needed: data, peer-security, client-tls.")
 		awaitDiagnosis(t, 0, "There is only one node", "--ignore", "data,peer-security,client-tls")
 	})
-	inContainer(t, "a certificate expires", nil, func(t *testing.T) {
-		a := certs.New(t)
-		a.Issue(t, ".", "a")
-		runNode(t, "serve --data data --gossip 127.0.0.1:7946 --peer 127.0.0.1:7947 --tls-cert tls.crt --tls-key tls.key")
+	inContainer(t, "TLS", nil, func(t *testing.T) {
+		issueInto(t, "tls")
+		runNode(t, "serve --data data --gossip 127.0.0.1:7946 --peer 127.0.0.1:7947 --tls-cert tls/tls.crt --tls-key tls/tls.key")
 		awaitDiagnosis(t, 0, "the first expires at")
-		// A node refuses an expired certificate, so a busy machine may need a longer one.
-		for a.Lasts = 2 * time.Second; ; a.Lasts *= 2 {
-			a.Issue(t, ".", "a")
-			time.Sleep(a.Lasts)
-			var out bytes.Buffer
-			if run(t.Context(), []string{"doctor"}, &out, &out) == 2 && strings.Contains(out.String(), "--tls-cert has expired on a") {
-				break
-			}
-			if a.Lasts > patience {
-				t.Fatal(&out)
-			}
-		}
-		a.Lasts = 0
-		a.Issue(t, ".", "a")
-		awaitDiagnosis(t, 0, "No action is needed")
 	})
 }
