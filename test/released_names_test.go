@@ -45,6 +45,7 @@ var operatorRequests = []request{
 	{"GET", "/debug/pprof/", "", 200},
 	{"GET", "/debug/pprof/cmdline", "", 200},
 	{"GET", "/v1/members", "", 200},
+	{"GET", "/v1/doctor?ignore=data", "", 200},
 	{"GET", "/v1/ring", "", 200},
 	{"PUT", "/v1/limits/new", `{"rate":"10/h","burst":15,"on_failure":"deny","identify":"ip","shadow":true}`, 200},
 	{"PUT", "/v1/limits/secret", `{"rate":"10/h","identify":"header:X-Api-Key","secret":true}`, 200},
@@ -75,15 +76,16 @@ var operatorRequests = []request{
 func TestReleasedHTTP(t *testing.T) {
 	flags := append(secured(t, t.TempDir(), certs.New(t), "a"), "--on-failure", "local", "--zone", "a")
 	n := harness.Start(t, harness.Config{Nodes: 1, Flags: flags, Limits: `limits:
-  - {name: api, rate: 100/m, burst: 20}
+  - {name: api, rate: 100/h, burst: 20}
   - {name: shadow, rate: 1/m, burst: 1, shadow: true}
   - {name: none, burst: 0}
 `}).Nodes()[0]
 	var names []string
-	for port, requests := range map[string][]request{n.HTTP: checkRequests, n.Admin: operatorRequests} {
-		for _, r := range requests {
-			names = append(names, sent(t, port, r)...)
-		}
+	for _, r := range checkRequests { // first, since the admin port shows some fields only for a key with usage
+		names = append(names, sent(t, n.HTTP, r)...)
+	}
+	for _, r := range operatorRequests {
+		names = append(names, sent(t, n.Admin, r)...)
 	}
 	released.Keep(t, "http", append(names, namesOfGaps(t)...))
 	released.Keep(t, "metrics", metrics(n.Operate("GET", "/metrics", "")))
