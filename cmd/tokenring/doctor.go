@@ -26,7 +26,8 @@ func newDoctor() *cobra.Command {
 		Use:   "doctor",
 		Short: "Check whether the cluster needs action, and say which",
 		Long: `Check all nodes against the admin page's advice and the checklist for
-production. Each finding comes with its remedy.`,
+production. Each finding comes with its remedy. If only replication is behind,
+as after a start, the command waits up to 10 s for it.`,
 		Example:     "  tokenring doctor\n  tokenring doctor --ignore versions,client-tls",
 		Annotations: exits("0 no action is needed, 2 action is needed, 1 error"),
 		Args:        noArguments,
@@ -40,8 +41,11 @@ func diagnose(c *cobra.Command, p *adminPort, ignored []string) error {
 	if len(ignored) > 0 {
 		path += "?ignore=" + url.QueryEscape(strings.Join(ignored, ","))
 	}
-	var d diagnosis
-	answer, err := p.read(c.Context(), http.MethodGet, path, nil, &d, func() bool { return len(d.Checks) > 0 })
+	var answer []byte
+	d, err := awaitReplication(c.Context(), func() (d diagnosis, err error) {
+		answer, err = p.read(c.Context(), http.MethodGet, path, nil, &d, func() bool { return len(d.Checks) > 0 })
+		return d, err
+	})
 	if lacksRoute(err) {
 		return fmt.Errorf("%w. Until then, see %s and the admin page", p.tooOld(), p.command("members"))
 	}

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"context"
+	"time"
+)
+
+// A node is ready a moment before its buckets have replicas, so doctor waits for that instead of failing right after a start.
+const (
+	replicationWait = 10 * time.Second
+	replicationPoll = 250 * time.Millisecond
+)
+
+// awaitReplication calls ask until its diagnosis has another result than that only replication fails, or replicationWait has passed.
+func awaitReplication(ctx context.Context, ask func() (diagnosis, error)) (diagnosis, error) {
+	deadline := time.Now().Add(replicationWait)
+	for {
+		d, err := ask()
+		if err != nil || !d.failsOnly("replication") || time.Now().After(deadline) {
+			return d, err
+		}
+		select {
+		case <-ctx.Done():
+			return d, nil
+		case <-time.After(replicationPoll):
+		}
+	}
+}
+
+func (d diagnosis) failsOnly(name string) bool {
+	for _, check := range d.Checks {
+		if check.Status == "failed" && check.Name != name {
+			return false
+		}
+	}
+	return !d.OK
+}
