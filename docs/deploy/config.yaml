@@ -7,6 +7,10 @@
 # Limits file, reloaded when it changes.
 limits: /etc/tokenring/limits.yaml
 
+# Data directory. Another one has to belong to the tokenring user, and be listed in ReadWritePaths=
+# (`sudo systemctl edit tokenring`). To change it, stop the node and move all files.
+#data: /var/lib/tokenring
+
 # Stable node ID. Defaults to the host name.
 #id: node-1
 

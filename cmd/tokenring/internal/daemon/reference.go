@@ -77,7 +77,7 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 	if s.PlainHTTP && r.clientCA != "" {
 		service.Certified = certified(r.clientName)
 	}
-	return s.with(all, hostname)
+	return s.atStart(all, hostname)
 }
 
 // values returns the settings of serve that the variables stand for. own are those that were given as such.

@@ -21,7 +21,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/telemetry"
-	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
@@ -45,7 +44,7 @@ func Serve(ctx context.Context, flags *pflag.FlagSet, p Process) error {
 
 // loadAndServe runs a node with the settings of serve. marker is the result of referenceMarker.
 func loadAndServe(ctx context.Context, flags *pflag.FlagSet, marker string, p Process) error {
-	s, err := Load(flags, p.Environ, p.Hostname)
+	s, err := loadAtStart(flags, p)
 	if err != nil && marker != "" {
 		return fmt.Errorf("%w. %s is set as for envoyproxy/ratelimit: to run in its place, give no flags, only TOKENRING_ variables", err, marker)
 	}
@@ -128,14 +127,18 @@ func (s *Settings) config(log *slog.Logger) (embedded.Config, error) {
 	// A quarter of the files that this process may open is left for connections with other nodes. Without
 	// them, the others would take this node for dead.
 	c.MaxConns = min(c.MaxConns, openFiles()/4*3)
+	if c.MaxConns < s.MaxConns && s.MaxConns != nodeDefaults.MaxConns {
+		log.Warn("--max-conns is reduced to three quarters of the limit of open files: raise that with ulimit -n, "+
+			"or with LimitNOFILE= under systemd", "max-conns", s.MaxConns, "in_use", c.MaxConns)
+	}
 	if err := s.listen(&c.Ports); err != nil {
 		return c, errors.Join(err, c.Ports.Close())
 	}
 	if s.DataDir != "" {
 		var err error
-		c.Data, err = datadir.Open(datadir.Config{Path: s.DataDir, Cluster: s.Cluster, ID: s.ID, Logger: log})
+		c.Data, err = s.openData(log)
 		if err != nil {
-			return c, errors.Join(fmt.Errorf("--data: %w", err), c.Ports.Close())
+			return c, errors.Join(err, c.Ports.Close())
 		}
 	}
 	return c, nil

@@ -33,6 +33,7 @@ type Settings struct {
 
 	// Paths of files, or "".
 	DataDir     string
+	DefaultData string
 	LimitsFile  string
 	EnvoyConfig string // or that of a directory
 	TokensFile  string
@@ -55,6 +56,8 @@ type Settings struct {
 
 	memoryGiven  bool     // MaxMemory was set, so the limit of the cgroup does not count
 	withoutValue []string // flags and variables that were given, but empty
+	overrides    []override
+	unusedData   given // the setting data, if the node stays in DefaultData
 
 	clients *certificates // for clients and operators; with nil they are served in plain text
 	peers   *certificates // for other nodes; with nil nodes talk in plain text
@@ -179,6 +182,9 @@ var settings = []setting{
 	{name: "data", field: "Data", kind: "dir",
 		usage: "data directory that persists buckets and limit changes across a full cluster restart (default none)",
 		set:   func(s *Settings, v string) error { s.DataDir = v; return nil }},
+	{name: "default-data", kind: "dir",
+		usage: "data directory if --data is not set, for service units (default none)",
+		set:   func(s *Settings, v string) error { s.DefaultData = v; return nil }},
 	{name: "snapshot", field: "Snapshot", kind: "duration", value: durationText(nodeDefaults.Snapshot),
 		usage: "interval between snapshots of the buckets in --data; if all nodes crash, usage since the last snapshot is lost",
 		set:   func(s *Settings, v string) error { return parseDuration(&s.Snapshot, v) }},

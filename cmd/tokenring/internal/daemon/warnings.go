@@ -17,6 +17,11 @@ func (s *Settings) warn(log *slog.Logger) {
 		log.Warn("settings were given without a value: set the variables that they come from, or leave the settings out",
 			"settings", strings.Join(s.withoutValue, ","))
 	}
+	for _, o := range s.overrides {
+		log.Warn("a field of the settings file is ignored, since a flag or a variable has another value: remove one of the two",
+			"field", o.field, "overridden_by", o.by)
+	}
+	s.warnOfUnusedData(log)
 	s.warnOfReaders(log)
 	s.warnOfAnonymous(log)
 	s.warnOfNetworks(log)

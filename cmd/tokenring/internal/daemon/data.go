@@ -1,0 +1,62 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"syscall"
+
+	"github.com/tokenring/tokenring/node/datadir"
+)
+
+// chooseData applies --default-data.
+//
+// The units of releases up to 72a1f5d overrode the field data, so the state may be in the default directory although the settings
+// file names another. The node then stays there: it would otherwise lose its usage in a package upgrade.
+func (s *Settings) chooseData(all values) {
+	data, given := all["data"]
+	if !given {
+		s.DataDir = s.DefaultData
+		return
+	}
+	if s.DefaultData == "" || s.DataDir == "" {
+		return
+	}
+	if _, err := datadir.OwnerOf(s.DataDir); !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if owner, err := datadir.OwnerOf(s.DefaultData); err == nil && owner == s.owner() {
+		s.DataDir, s.unusedData = s.DefaultData, data
+	}
+}
+
+func (s *Settings) owner() datadir.Owner { return datadir.Owner{Cluster: s.Cluster, ID: s.ID} }
+
+func (s *Settings) warnOfUnusedData(log *slog.Logger) {
+	if s.unusedData.value != "" {
+		log.Error("the configured data directory is not in use yet, since the state of this node is in the default one: "+
+			"stop the node, move all files to the configured directory, and start it again",
+			"setting", s.unusedData.origin, "configured", s.unusedData.value, "in_use", s.DataDir)
+	}
+}
+
+// openData opens the data directory.
+func (s *Settings) openData(log *slog.Logger) (*datadir.Dir, error) {
+	dir, err := datadir.Open(datadir.Config{Path: s.DataDir, Cluster: s.Cluster, ID: s.ID, Logger: log})
+	if err != nil {
+		return nil, s.explainData(err)
+	}
+	return dir, nil
+}
+
+// explainData adds the remedy to an error about the data directory.
+func (s *Settings) explainData(err error) error {
+	isDenied := errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission)
+	if isDenied && os.Getenv(managerVariable) != "" {
+		return fmt.Errorf("--data: %w. Create %s outside /home and /tmp, make the user of the service its owner, and add it to "+
+			"ReadWritePaths= in the section [Service] of `sudo systemctl edit tokenring`", err, s.DataDir)
+	}
+	return fmt.Errorf("--data: %w", err)
+}
