@@ -69,6 +69,7 @@ var everySetting = map[string]string{
 	"data": "state", "snapshot": "1s", "envoy-config": "", "envoy-callers": "10.1.0.0/16,10.2.0.3",
 	"log-level": "warn", "log-format": "json", "max-sleepers": "7", "events": "0", "log-events": "locked, threshold",
 	"accept-plain": "false", // true does not go with require-secure: see TestSettingsThatDoNotFitTogether
+	"default-data": "fallback",
 	"tokens":       "tokens.yaml", "tls-cert": "tls.crt", "tls-key": "tls.key", "tls-client-ca": "clients/ca.crt",
 }
 
@@ -84,7 +85,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 			NoEvents: true, LogEvents: []string{"locked", "threshold"},
 		},
 		memoryGiven: true, LogLevel: slog.LevelWarn, LogJSON: true,
-		HTTP: "127.0.0.1:0", GRPC: "[::1]:9000", Admin: "localhost:9001", RESP: ":6379", Metrics: ":9002", Peer: ":0", DataDir: "state",
+		HTTP: "127.0.0.1:0", GRPC: "[::1]:9000", Admin: "localhost:9001", RESP: ":6379", Metrics: ":9002", Peer: ":0", DataDir: "state", DefaultData: "fallback",
 		EnvoyCallers: prefixes("10.1.0.0/16", "10.2.0.3/32"),
 		GossipKeys:   "gossip.keys", PeerCert: "tls.crt", PeerKey: "tls.key", PeerCA: "ca.crt", RequireSecure: true,
 		TokensFile: "tokens.yaml", TLSCert: "tls.crt", TLSKey: "tls.key", TLSClientCA: "clients/ca.crt",
