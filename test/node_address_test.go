@@ -315,3 +315,30 @@ func TestNodesThatStartApart(t *testing.T) {
 	spend(t, nodes, "some", 4, true) // 10 less the 1, 2 and 3 that the nodes have taken apart
 	spend(t, nodes, "some", 1, false)
 }
+
+// The service starts before DHCP has configured the interface that leads to the seeds.
+func TestAddressThatComesLate(t *testing.T) {
+	long.Only(t)
+	harness.NeedHosts(t)
+	t.Parallel()
+	c := onHosts(t, harness.Config{Nodes: 3})
+	withBridge, named := c.Nodes()[1], c.Nodes()[2]
+	withBridge.AddInterface("docker0", "172.17.0.1/16", false)
+	for _, n := range c.Nodes() {
+		n.SetAddress(false)
+		if n == named {
+			n.Start(append(everywhere, "--advertise", "localhost")...) // like a host name that /etc/hosts maps to loopback
+		} else {
+			n.Start(everywhere...)
+		}
+	}
+	for _, n := range c.Nodes() {
+		wait.For(t, harness.Slow, "the reason at /readyz", func() bool { return strings.Contains(string(readyz(t, n).Body), "no address yet") })
+	}
+	named.Leave()
+	named.Start(append(everywhere, "--advertise", "localhost")...)
+	for _, n := range c.Nodes() {
+		n.SetAddress(true)
+	}
+	c.WaitReady()
+}

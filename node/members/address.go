@@ -1,37 +1,80 @@
 package members
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"sort"
 	"strconv"
+	"strings"
 	"time"
 )
 
-// advertised returns the address at which others reach this node. That is the given host, or else the bound
-// address, or else the address from which this machine sends to the seeds, to remembered members or to other
-// networks, or else any address that it has.
-func advertised(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
-	if host == "" {
-		host = bound
+var errNoAddress = errors.New("this host has no address yet at which its seeds could reach it")
+
+// awaitAddress returns the address to advertise. The service may start before DHCP has configured the host, so it waits for one.
+func (m *Members) awaitAddress(ctx context.Context, bound string) (string, error) {
+	c := &m.config
+	defer m.addressless.Store(false)
+	for {
+		host, err := advertised(ctx, c.Advertise, bound, c.Seeds, c.Remembered...)
+		if !errors.Is(err, errNoAddress) {
+			return host, err
+		}
+		if !m.addressless.Swap(true) {
+			c.Logger.Warn(err.Error()+", so the node waits for one: check the network, or set --advertise", "join", strings.Join(c.Seeds, ","))
+		}
+		select {
+		case <-ctx.Done():
+			return "", fmt.Errorf("%w: %w", err, context.Cause(ctx))
+		case <-time.After(pollEvery):
+		}
 	}
+}
+
+// advertised returns the address at which others reach this node. That is the given host, or else the bound
+// address, or else one that detect finds.
+func advertised(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
+	host = cmp.Or(host, bound)
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() {
 		return ip.Unmap().String(), nil
-	} else if err != nil && host != "" {
-		ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-		if err != nil {
-			return "", fmt.Errorf("resolve advertised host: %w", err)
-		}
-		if v4 := slices.IndexFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() }); v4 >= 0 {
-			return ips[v4].Unmap().String(), nil
-		}
-		return ips[0].String(), nil
+	} else if err == nil || host == "" {
+		return detect(ctx, seeds, remembered)
 	}
+	ip, err := lookUpHost(ctx, host)
+	if err != nil {
+		return "", fmt.Errorf("resolve advertised host: %w", err)
+	}
+	// Many hosts resolve their own name to loopback, as Debian does to 127.0.1.1.
+	if ip.IsLoopback() && host != bound && lookUpSeeds(ctx, seeds).mayBeRemote() {
+		return advertised(ctx, "", bound, seeds, remembered...)
+	}
+	return ip.String(), nil
+}
+
+// lookUpHost resolves a name. It prefers addresses other than loopback, and among those IPv4.
+func lookUpHost(ctx context.Context, host string) (netip.Addr, error) {
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	if others := slices.DeleteFunc(slices.Clone(ips), netip.Addr.IsLoopback); len(others) > 0 {
+		ips = others
+	}
+	v4 := slices.IndexFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() })
+	return ips[max(v4, 0)].Unmap(), nil
+}
+
+// detect returns the address from which this machine sends to the seeds, to remembered members or to other networks, or else any
+// address that it has. It returns errNoAddress if that would only be a guess which the seeds cannot reach.
+func detect(ctx context.Context, seeds []string, remembered []Member) (string, error) {
 	own := interfaces()
-	if ip := sourceToSeeds(ctx, seeds, len(own) > 1); ip.IsValid() {
+	ip, found := sourceToSeeds(ctx, seeds, len(own) > 1)
+	if ip.IsValid() {
 		return ip.String(), nil
 	}
 	var others []string
@@ -40,20 +83,56 @@ func advertised(ctx context.Context, host, bound string, seeds []string, remembe
 			others = append(others, m.Gossip)
 		}
 	}
-	// The last two addresses are reserved for documentation.
-	for _, far := range append(others, "203.0.113.1:9", "[2001:db8::1]:9") {
+	// These two addresses are reserved for documentation. A dual-stack host may get its two addresses at different times.
+	if found.remote4 || !found.remote6 {
+		others = append(others, "203.0.113.1:9")
+	}
+	if found.remote6 || !found.remote4 {
+		others = append(others, "[2001:db8::1]:9")
+	}
+	for _, far := range others {
 		if ip := source(ctx, far); ip.IsValid() {
 			return ip.String(), nil
 		}
 	}
-	if len(own) > 0 {
+	switch {
+	case found.remote4 || found.remote6: // without a route, an address is that of another interface, such as Docker's bridge
+		return "", errNoAddress
+	case len(own) > 0:
 		return own[0].String(), nil
+	case found.unresolved:
+		return "", errNoAddress
 	}
 	return "127.0.0.1", nil
 }
 
+// seedAddrs are the addresses of the seeds at one moment.
+type seedAddrs struct {
+	all              []string // host:port
+	remote4, remote6 bool     // one of that IP version is not loopback
+	unresolved       bool     // a name has none
+}
+
+func lookUpSeeds(ctx context.Context, seeds []string) (s seedAddrs) {
+	for _, seed := range seeds {
+		found, err := resolve(ctx, seed)
+		s.all = append(s.all, found...)
+		s.unresolved = s.unresolved || err != nil
+	}
+	for _, addr := range s.all {
+		at, err := netip.ParseAddrPort(addr)
+		if ip := at.Addr().Unmap(); err == nil && !ip.IsLoopback() && !ip.IsUnspecified() {
+			s.remote4 = s.remote4 || ip.Is4()
+			s.remote6 = s.remote6 || ip.Is6()
+		}
+	}
+	return s
+}
+
+func (s seedAddrs) mayBeRemote() bool { return s.remote4 || s.remote6 || s.unresolved }
+
 // source returns the address from which this machine sends to another one. It is not valid if that is a
-// loopback address, which others cannot reach.
+// loopback address, or a link-local one such as IPv6 has before its address is configured: others cannot reach those.
 func source(ctx context.Context, to string) netip.Addr {
 	// Connecting a UDP socket sends nothing: it only asks the system for a route.
 	var d net.Dialer
@@ -66,36 +145,36 @@ func source(ctx context.Context, to string) netip.Addr {
 	if !ok || from.IP.IsLoopback() {
 		return netip.Addr{}
 	}
+	if far, ok := conn.RemoteAddr().(*net.UDPAddr); ok && from.IP.IsLinkLocalUnicast() && !far.IP.IsLinkLocalUnicast() {
+		return netip.Addr{}
+	}
 	return from.AddrPort().Addr().Unmap().WithZone("")
 }
 
 // sourceToSeeds returns the address from which this machine sends to most seeds. On a machine with several
 // addresses the choice matters, so with wait it gives DNS some seconds to resolve a seed.
-func sourceToSeeds(ctx context.Context, seeds []string, wait bool) netip.Addr {
+func sourceToSeeds(ctx context.Context, seeds []string, wait bool) (netip.Addr, seedAddrs) {
 	ctx, cancel := context.WithTimeout(ctx, aloneAfter)
 	defer cancel()
 	for {
+		found := lookUpSeeds(ctx, seeds)
 		votes := map[netip.Addr]int{}
 		most := netip.Addr{}
-		resolved := false
-		for _, seed := range seeds {
-			found, err := resolve(ctx, seed)
-			resolved = resolved || err == nil
-			for _, addr := range found {
-				if ip := source(ctx, addr); ip.IsValid() {
-					votes[ip]++
-					if votes[ip] > votes[most] {
-						most = ip
-					}
+		for _, addr := range found.all {
+			// Finding a route takes no time, so it goes on after slow look-ups have used up the timeout.
+			if ip := source(context.WithoutCancel(ctx), addr); ip.IsValid() {
+				votes[ip]++
+				if votes[ip] > votes[most] {
+					most = ip
 				}
 			}
 		}
-		if resolved || !wait || len(seeds) == 0 {
-			return most
+		if len(found.all) > 0 || !wait || len(seeds) == 0 {
+			return most, found
 		}
 		select {
 		case <-ctx.Done():
-			return most
+			return most, found
 		case <-time.After(pollEvery):
 		}
 	}
@@ -137,7 +216,7 @@ func (m *Members) isSelf(addr string) bool {
 	}
 	// The port is bound on all addresses of this machine, so each of them counts as its own.
 	local, _ := net.InterfaceAddrs()
-	return slices.ContainsFunc(local, func(a net.Addr) bool {
+	return ip.IsLoopback() || slices.ContainsFunc(local, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
 		return err == nil && prefix.Addr().Unmap() == ip
 	})

@@ -129,7 +129,8 @@ type Members struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	triedSeeds atomic.Bool // the first round of exchanges has ended
+	triedSeeds  atomic.Bool // the first round of exchanges has ended
+	addressless atomic.Bool // Start waits for an address
 
 	mu   sync.Mutex // guards what follows
 	view View
@@ -159,7 +160,7 @@ func (m *Members) Start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("parse gossip address: %w", err)
 	}
-	if m.host, err = advertised(ctx, m.config.Advertise, bind, m.config.Seeds, m.config.Remembered...); err != nil {
+	if m.host, err = m.awaitAddress(ctx, bind); err != nil {
 		return err
 	}
 	m.record.setPeer(net.JoinHostPort(m.host, strconv.Itoa(m.config.PeerPort)))

@@ -145,7 +145,12 @@ func (e entry) unreachable(self meta) string {
 }
 
 // Unreached says what is wrong with each member that does not answer where it should, and how to mend it.
-func (m *Members) Unreached() []string { return m.record.unreached() }
+func (m *Members) Unreached() []string {
+	if m.addressless.Load() {
+		return []string{errNoAddress.Error()}
+	}
+	return m.record.unreached()
+}
 
 func (m *Members) logUnreached() {
 	const about = "members that are not reached"

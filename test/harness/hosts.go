@@ -88,6 +88,16 @@ func (n *Node) AddInterface(name, prefix string, defaultRoute bool) {
 	}
 }
 
+// SetAddress gives the host of a node its address, or takes that away.
+func (n *Node) SetAddress(present bool) {
+	n.tb.Helper()
+	verb := "del"
+	if present {
+		verb = "add"
+	}
+	tool(n.tb, "ip", "-n", n.host.name, "addr", verb, n.host.addr+"/24", "dev", "eth0")
+}
+
 // BlockUDP drops all UDP packets between hosts, until Heal.
 func (c *Cluster) BlockUDP() {
 	c.tb.Helper()
