@@ -5,6 +5,7 @@ package datadir
 import (
 	"errors"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,4 +41,13 @@ func inode(f *os.File) uint64 {
 		return 0
 	}
 	return st.Ino
+}
+
+// chownLike gives a file the user and the group of another one. Only root has to, and only root can.
+func chownLike(f *os.File, like os.FileInfo) error {
+	st, ok := like.Sys().(*syscall.Stat_t)
+	if !ok || os.Geteuid() != 0 {
+		return nil
+	}
+	return f.Chown(int(st.Uid), int(st.Gid))
 }

@@ -148,7 +148,11 @@ func (d *Dir) replace(name string, write func(*writer) error) error {
 	if err != nil {
 		return err
 	}
-	err = d.fill(f, write)
+	return d.putInPlace(f, path, d.fill(f, write))
+}
+
+// putInPlace closes a new file and renames it to path. If writing it has failed with err, it removes the file instead.
+func (d *Dir) putInPlace(f *os.File, path string, err error) error {
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
@@ -158,12 +162,14 @@ func (d *Dir) replace(name string, write func(*writer) error) error {
 	return syncDir(d.config.Path, d.config.Sync)
 }
 
+func (d *Dir) ownerRecord() []byte { return appendText(appendText(nil, d.config.Cluster), d.config.ID) }
+
 func (d *Dir) fill(f *os.File, write func(*writer) error) error {
 	w := &writer{Writer: bufio.NewWriterSize(f, 256<<10)}
 	if _, err := w.Write(appendFileHead(nil)); err != nil {
 		return err
 	}
-	if err := w.add(kindOwner, appendText(appendText(nil, d.config.Cluster), d.config.ID)); err != nil {
+	if err := w.add(kindOwner, d.ownerRecord()); err != nil {
 		return err
 	}
 	if err := write(w); err != nil {

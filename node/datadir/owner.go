@@ -14,16 +14,13 @@ type Owner struct{ Cluster, ID string }
 // OwnerOf returns the owner of the directory at a path. It takes no lock and changes nothing. If no node has written to the
 // directory, the error matches [fs.ErrNotExist].
 func OwnerOf(path string) (Owner, error) {
-	files, err := os.ReadDir(path)
+	nobody := &Dir{config: Config{Path: path}}
+	names, err := nobody.unnumbered()
 	if err != nil {
 		return Owner{}, err
 	}
-	nobody := &Dir{config: Config{Path: path}}
-	for _, f := range files {
-		if !f.Type().IsRegular() || strings.Contains(f.Name(), ".") {
-			continue
-		}
-		err := nobody.check(f.Name())
+	for _, name := range names {
+		err := nobody.check(name)
 		if foreign, ok := errors.AsType[*ForeignError](err); ok {
 			return Owner{foreign.Cluster, foreign.ID}, nil
 		} else if errors.Is(err, fs.ErrPermission) {
@@ -31,4 +28,15 @@ func OwnerOf(path string) (Owner, error) {
 		}
 	}
 	return Owner{}, fmt.Errorf("find a file that a node has written in %s: %w", path, fs.ErrNotExist)
+}
+
+// unnumbered returns the files that may be the snapshot or a log. It follows symbolic links, as a node does.
+func (d *Dir) unnumbered() (names []string, err error) {
+	files, err := os.ReadDir(d.config.Path)
+	for _, f := range files {
+		if info, err := os.Stat(d.path(f.Name())); err == nil && info.Mode().IsRegular() && !strings.Contains(f.Name(), ".") {
+			names = append(names, f.Name())
+		}
+	}
+	return names, err
 }

@@ -50,7 +50,7 @@ func (k *Keeper) Await(h datadir.Head) {
 	defer k.mu.Unlock()
 	k.daytime.resume(h.Now)
 	k.buckets.Clock().Heard(h.Latest)
-	k.machine.Await(h.Members)
+	k.machine.Await(h.Members[min(1, len(h.Members)):]) // the first is this node, perhaps under a former name
 	k.account.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
 	if k.account.restored && len(h.Notes) == 0 { // an older release has saved the buckets
 		k.account.register.Inherit()

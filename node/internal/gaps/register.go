@@ -44,6 +44,7 @@ type Register struct {
 	prehistory bool            // see Inherit
 	rewound    map[string]bool // see redate
 	counted    int64           // see CountedAt
+	lastOnDisk uint64          // boot of the run that has written the data directory last, or 0
 }
 
 // repeatFacts is how soon a node gets the facts again, in case its clock was behind and it has taken them for future ones.
@@ -103,7 +104,7 @@ func (r *Register) notePending(x *run) {
 func (r *Register) succeed() {
 	known, replicated := false, true
 	for _, x := range r.runs {
-		if x.ID != r.self.ID || r.live(x) {
+		if !r.isOwn(x) || r.live(x) {
 			continue
 		}
 		if x.Next == 0 {
@@ -117,6 +118,11 @@ func (r *Register) succeed() {
 	if known && replicated && r.hasPeers() {
 		r.self.Damaged = false
 	}
+}
+
+// isOwn reports whether a run is of this node. After a rename, only the disk shows that. If the run is heard from, the disk was a copy.
+func (r *Register) isOwn(x *run) bool {
+	return x.ID == r.self.ID || x.Boot == r.lastOnDisk && x.heard == 0
 }
 
 // Encode returns the changes after a version, or nil, and the current version.
@@ -176,6 +182,7 @@ func (r *Register) Restore(d Disk) {
 		r.counted = min(r.counted, last.Seen)
 	}
 	x := r.runs[last.Boot]
+	r.lastOnDisk = last.Boot
 	switch {
 	case d.Damaged || x == nil:
 		r.self.Damaged = d.Damaged || d.Outdated
