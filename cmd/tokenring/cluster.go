@@ -63,6 +63,10 @@ gracefully, and a second one kills them.`,
 				return fmt.Errorf("find own executable: %w", err)
 			}
 			cl := localcluster.Cluster{Exe: exe, Nodes: local, Ready: ready, Stdout: c.OutOrStdout(), Stderr: c.ErrOrStderr()}
+			cl.Reloads = hangups()
+			if writesToTerminal(cl.Stdout) {
+				cl.HungUp = func() bool { return !writesToTerminal(cl.Stdout) }
+			}
 			flags := serveFlags()
 			_ = flags.Parse(extra) // planCluster has done so without an error
 			cl.Log = daemon.JSONLogger(flags, os.Environ(), cl.Stderr)

@@ -47,6 +47,7 @@ func playNode(part string, args []string) int {
 	id := valueOf("--id")
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM)
+	reload := hangups()
 	fmt.Fprintln(os.Stderr, strings.Join(args, " "))
 	if part == "fail "+id {
 		fmt.Print("listen: address already in use")
@@ -67,6 +68,8 @@ func playNode(part string, args []string) int {
 		select {
 		case <-served:
 			return 3
+		case <-reload:
+			fmt.Println("reloads")
 		case <-stop:
 			if part == "deaf "+id {
 				fmt.Println("does not stop")

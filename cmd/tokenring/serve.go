@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +12,7 @@ import (
 )
 
 func newServe() *cobra.Command {
+	var check bool
 	c := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
@@ -32,10 +35,14 @@ set, serve runs as "tokenring ratelimit", unless TOKENRING_ENVOY_CONFIG is set.`
 		Annotations: exits("0 stopped by a signal, 1 error"),
 		Args:        noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if check {
+				return daemon.Check(c.Flags(), process(c))
+			}
 			return daemon.Serve(c.Context(), c.Flags(), process(c))
 		},
 	}
 	daemon.AddFlags(c.Flags())
+	c.Flags().BoolVar(&check, "check", false, "validate the settings and their files, and exit")
 	for _, name := range []string{daemon.ConfigName, "limits"} {
 		_ = c.MarkFlagFilename(name, "yaml", "yml", "json") // fails only if the flag does not exist
 	}
@@ -86,5 +93,14 @@ corresponding envoyproxy/ratelimit variable. The default log level is warn.`,
 }
 
 func process(c *cobra.Command) daemon.Process {
-	return daemon.Process{Version: buildInfo().Version, Environ: os.Environ(), Hostname: os.Hostname, Stderr: c.ErrOrStderr()}
+	return daemon.Process{
+		Version: buildInfo().Version, Environ: os.Environ(), Hostname: os.Hostname, Stderr: c.ErrOrStderr(), Reloads: hangups(),
+	}
+}
+
+// hangups returns a channel that gets SIGHUP. The signal stays caught until the process ends, or it could cut a shutdown short.
+func hangups() <-chan os.Signal {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+	return signals
 }

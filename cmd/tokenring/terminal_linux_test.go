@@ -15,6 +15,11 @@ import (
 
 // openTerminal returns a pseudo-terminal, and what it shows.
 func openTerminal(t *testing.T) (terminal *os.File, screen *bufio.Reader) {
+	master, terminal := openPseudoTerminal(t)
+	return terminal, bufio.NewReader(master)
+}
+
+func openPseudoTerminal(t *testing.T) (master, terminal *os.File) {
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Skip("no pseudo-terminal:", err)
@@ -28,7 +33,7 @@ func openTerminal(t *testing.T) (terminal *os.File, screen *bufio.Reader) {
 	}
 	terminal = succeeds(os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_WRONLY|syscall.O_NOCTTY, 0))
 	t.Cleanup(func() { terminal.Close() })
-	return terminal, bufio.NewReader(master)
+	return master, terminal
 }
 
 func TestCSVDoesNotControlTheTerminal(t *testing.T) {

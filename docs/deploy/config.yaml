@@ -1,4 +1,5 @@
 # Node configuration. To apply changes, run: sudo systemctl restart tokenring
+# Limits, tokens, keys and certificates are reloaded when their files change, and by `systemctl reload`.
 # Fields have the names of the flags in `tokenring serve --help`. Commented fields show an example or the
 # default. The tokenring user must be able to read every file referenced here.
 # This file is world-readable. If your Redis URL contains a password, set TOKENRING_REDIS_URL in an
@@ -14,7 +15,8 @@ limits: /etc/tokenring/limits.yaml
 # Stable node ID. Defaults to the host name.
 #id: node-1
 
-# Cluster name. Use a different one for each cluster.
+# Cluster name. Use a different one for each cluster. Once the node has run, a new ID or cluster name also
+# needs `tokenring rename`.
 #cluster: tokenring
 
 # Gossip addresses of all nodes, including this one. If unset, the node forms a single-node cluster.
@@ -43,7 +45,7 @@ limits: /etc/tokenring/limits.yaml
 # your load balancer to notice that the node is not ready.
 #drain: 5s
 
-# Encryption and mTLS between nodes, TLS for clients, and API tokens.
+# Encryption and mTLS between nodes, TLS for clients, and API tokens. `tokenring init` writes all of these.
 #require-secure: true
 #gossip-keys: /etc/tokenring/gossip.keys
 #peer-cert: /etc/tokenring/tls.crt

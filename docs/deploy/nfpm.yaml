@@ -51,6 +51,6 @@ overrides:
   deb:
     depends: [passwd]
   rpm:
-    depends: [/usr/sbin/useradd]
+    depends: [/usr/sbin/useradd, /usr/sbin/runuser, /usr/bin/xargs]
 rpm:
   buildhost: localhost

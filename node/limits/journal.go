@@ -52,10 +52,7 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 		}
 	}()
 	if len(before) > 0 {
-		for i := range before {
-			before[i].Version = 0
-		}
-		old := newSet(before, r.config.OnFailure)
+		old := fileOf(before, r.config.OnFailure)
 		if slices.EqualFunc(slices.Collect(old.allStored()), slices.Collect(r.file.allStored()), sameTerms) {
 			return nil
 		}
@@ -114,16 +111,7 @@ func (r *Registry) keepFile() error {
 	if r.journals.File == nil {
 		return nil
 	}
-	entries := func(yield func(Entry) bool) {
-		for e := range r.file.allStored() {
-			kept := *e
-			kept.Version = 1 // an edit has to have one; it does not count
-			if !yield(kept) {
-				return
-			}
-		}
-	}
-	if err := r.journals.File.Replace(append(r.file.messages(entries), r.vanished.records()...)); err != nil {
+	if err := r.journals.File.Replace(append(r.file.records(), r.vanished.records()...)); err != nil {
 		return fmt.Errorf("write limits file of this run: %w", err)
 	}
 	return nil

@@ -50,5 +50,6 @@
 //	keyring, rotate        the keys of gossip
 //	shared, fetch          limits and keys, which all nodes have to know alike, and how a node gets what it lacks
 //	informed               how long a joining node waits for them
+//	peek                   listing the members without joining them
 //	log, udp               what the log of memberlist tells, such as blocked UDP
 package members

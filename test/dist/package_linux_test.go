@@ -62,6 +62,7 @@ func TestPackage(t *testing.T) {
 	}
 	s = r.start(t)
 	r.check(t, "trial", denied) // the bucket is still empty
+	r.guardedUpgrade(t, s)
 	s.stop(t)
 
 	r.run(t, "dpkg", "--remove", "tokenring")

@@ -336,6 +336,9 @@ func (n *Node) Stop() {
 // Continue lets a stopped process go on.
 func (n *Node) Continue() { n.signal(syscall.SIGCONT) }
 
+// Reload sends SIGHUP.
+func (n *Node) Reload() { n.signal(syscall.SIGHUP) }
+
 // BeginLeaving asks the process to leave, with SIGTERM.
 func (n *Node) BeginLeaving() { n.signal(syscall.SIGTERM) }
 

@@ -91,6 +91,7 @@ func (n *Node) tendLimits(ctx context.Context) {
 			return
 		case now := <-tick.C:
 			n.limits.Expire()
+			n.supplier.dropUnused()
 			n.members.SetLimitsFile(max(n.limits.FileDigest(), 1))
 			n.files.compare(n.members.View(), now)
 		}

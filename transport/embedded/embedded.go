@@ -183,6 +183,7 @@ type Node struct {
 
 	turns    turns.Queue
 	files    *fileWatch
+	supplier *fileSupplier
 	versions *versionGate
 	capacity *capacity
 	volatile *volatile
@@ -227,6 +228,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	n.node.Start()
 	n.cluster.Start()
+	n.supplyFile()
 	n.peers.Start(ports.Peer)
 	if ports.Metrics != nil {
 		n.metrics.Start(ports.Metrics)

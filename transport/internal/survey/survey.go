@@ -174,9 +174,7 @@ type Missing struct {
 
 // Ask sends a request to all members, this one included.
 func (t *Topic[Request, Reply]) Ask(ctx context.Context, r Request) (result Result[Reply]) {
-	view := t.cluster.Members()
-	body, _ := json.Marshal(r)                        // cannot fail for the types of requests
-	message, _ := json.Marshal(request{t.name, body}) // nor for this one
+	view, message := t.cluster.Members(), t.encode(r)
 	responses, errs := make([]response[Reply], len(view)), make([]error, len(view))
 	var asked sync.WaitGroup
 	for i, m := range view {
@@ -208,6 +206,18 @@ func (t *Topic[Request, Reply]) Ask(ctx context.Context, r Request) (result Resu
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Boot, b.Boot)) < 0
 	})
 	return result
+}
+
+// AskMember sends a request to one member, which need not be in the view.
+func (t *Topic[Request, Reply]) AskMember(ctx context.Context, m members.Member, r Request) (Reply, error) {
+	got, err := t.askOne(ctx, m, r, t.encode(r))
+	return got.Body, err
+}
+
+func (t *Topic[Request, Reply]) encode(r Request) []byte {
+	body, _ := json.Marshal(r)                        // cannot fail for the types of requests
+	message, _ := json.Marshal(request{t.name, body}) // nor for this one
+	return message
 }
 
 func (t *Topic[Request, Reply]) askOne(ctx context.Context, m members.Member, r Request, message []byte) (got response[Reply], err error) {

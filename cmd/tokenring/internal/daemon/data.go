@@ -6,8 +6,10 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"syscall"
 
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/datadir"
 )
 
@@ -51,8 +53,27 @@ func (s *Settings) openData(log *slog.Logger) (*datadir.Dir, error) {
 	return dir, nil
 }
 
+// checkOwner returns an error if the data directory belongs to a node with other names.
+func (s *Settings) checkOwner() error {
+	owner, err := datadir.OwnerOf(s.DataDir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return s.explainData(err)
+	case owner != s.owner():
+		return s.explainData(&datadir.ForeignError{Path: s.DataDir, Cluster: owner.Cluster, ID: owner.ID})
+	}
+	return nil
+}
+
 // explainData adds the remedy to an error about the data directory.
 func (s *Settings) explainData(err error) error {
+	if _, ok := errors.AsType[*datadir.ForeignError](err); ok {
+		dir, _ := filepath.Abs(s.DataDir) // the operator's shell is in another directory
+		return fmt.Errorf("--data: %w. To keep its state under the new names, run this while the node is stopped: "+
+			"tokenring rename --cluster=%s --id=%s %s", err, input.ShellWord(s.Cluster), input.ShellWord(s.ID), input.ShellWord(dir))
+	}
 	isDenied := errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission)
 	if isDenied && os.Getenv(managerVariable) != "" {
 		return fmt.Errorf("--data: %w. Create %s outside /home and /tmp, make the user of the service its owner, and add it to "+

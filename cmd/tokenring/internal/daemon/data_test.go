@@ -70,7 +70,7 @@ func TestRemediesUnderSystemd(t *testing.T) {
 	if err := s.explainData(syscall.ENOSPC); strings.Contains(err.Error(), "ReadWritePaths=") {
 		t.Errorf("a full disk: %v", err)
 	}
-	if err := whyNotRead(fmt.Errorf("open: %w", fs.ErrPermission)); !strings.Contains(err.Error(), "chown") {
+	if err := whyNotRead(fmt.Errorf("open: %w", fs.ErrPermission)); !strings.Contains(err.Error(), "chgrp tokenring") {
 		t.Errorf("an unreadable file: %v", err)
 	}
 }

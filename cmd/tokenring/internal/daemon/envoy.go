@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/transport/envoy"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
@@ -118,9 +119,7 @@ func (s *Settings) loadEnvoy(all values) error {
 		s.rules, err = ParseRules(paths, data, s.MergeDomains)
 	}
 	if err == nil {
-		s.rulesSum = sumOf(data...)
-	} else if s.AwaitRules {
-		return nil // the watcher does not know these files yet, so it reads them again and logs the error
+		s.rulesSum, s.ruleFiles = sumOf(data...), ruleFiles{paths, data}
 	}
 	return err
 }
@@ -142,18 +141,19 @@ type rulesReader struct {
 	merge   bool
 	waits   bool // there are no rules yet
 	apply   func(*rules.Set)
+	data    *datadir.Dir           // keeps the last valid files; may be nil
 	reloads *prometheus.CounterVec // by result: success or error
 	log     *slog.Logger
 }
 
 // useRules gives the service its first rules. It returns the watcher of their files, which is not started yet. With
 // an xDS server there are no files, and the client passes the rules on.
-func (s *Settings) useRules(service *envoy.Service, metrics prometheus.Registerer, log *slog.Logger) []*watcher {
+func (s *Settings) useRules(service *envoy.Service, data *datadir.Dir, metrics prometheus.Registerer, log *slog.Logger) []*watcher {
 	if s.Envoy == nil {
 		return nil
 	}
 	r := &rulesReader{
-		from: s.EnvoyConfig, merge: s.MergeDomains, waits: s.rules == nil, apply: service.SetRules, log: log,
+		from: s.EnvoyConfig, merge: s.MergeDomains, waits: s.rules == nil, apply: service.SetRules, data: data, log: log,
 		reloads: countReloads(metrics, "tokenring_envoy_reloads_total",
 			"Changes of the limits for Envoy, by result (success, error)."),
 	}
@@ -162,10 +162,16 @@ func (s *Settings) useRules(service *envoy.Service, metrics prometheus.Registere
 		s.client.passTo(r)
 		return nil
 	}
-	if s.rules != nil {
-		r.use(s.rules)
+	w := r.watch(s.rulesSum)
+	if s.rulesRefusal == nil {
+		r.useFiles(s.rules, s.ruleFiles)
+		return []*watcher{w}
 	}
-	return []*watcher{r.watch(s.rulesSum)}
+	if s.rules != nil { // the last good ones
+		r.apply(s.rules)
+	}
+	w.Reload() // refuses the files as it would a change, unless they have just been mended
+	return []*watcher{w}
 }
 
 // watch returns the watcher of the files. known is the checksum of the contents that the node has started with.
@@ -177,9 +183,16 @@ func (r *rulesReader) watch(known [sha256.Size]byte) *watcher {
 			r.refuse(err)
 			return
 		}
-		r.use(set)
+		r.useFiles(set, ruleFiles{w.paths, data})
 	}
 	return w
+}
+
+func (r *rulesReader) useFiles(set *rules.Set, files ruleFiles) {
+	if err := files.save(r.data); err != nil {
+		r.log.Error("the limits for Envoy were not written to --data, so a later start cannot fall back to them", "error", err)
+	}
+	r.use(set)
 }
 
 func (r *rulesReader) refuse(err error) {

@@ -42,7 +42,7 @@ func described(t *testing.T) (all []string) {
 	}
 	defer n.Close(context.Background())
 	s.watchers(n.Limits(), c.Registry, log)
-	s.useRules(n.Envoy(), c.Registry, log)
+	s.useRules(n.Envoy(), nil, c.Registry, log)
 	descriptions := make(chan *prometheus.Desc, 1000)
 	c.Registry.Describe(descriptions)
 	for len(descriptions) > 0 {

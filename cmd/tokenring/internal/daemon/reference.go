@@ -51,17 +51,16 @@ func loadAndServeReference(ctx context.Context, p Process) error {
 
 // load returns the settings of the node. Variables of serve win over those of envoyproxy/ratelimit.
 func (r *reference) load(environ []string, hostname func() (string, error)) (Settings, error) {
-	own, err := ownVariables(environ)
+	own, all, err := r.collect(environ)
 	if err != nil {
 		return Settings{}, err
 	}
-	all, err := r.values(own)
-	if err != nil {
-		return Settings{}, err
-	}
-	maps.Copy(all, own)
 	s := Settings{
 		withoutValue: withoutValue(noFlags(), withPrefix(environ)), GRPCSocket: r.socket, MergeDomains: r.merge, AwaitRules: true,
+	}
+	s.collect = func() (values, error) {
+		_, all, err := r.collect(environ)
+		return all, err
 	}
 	if own["grpc"].value != "" {
 		s.GRPCSocket = ""
@@ -78,6 +77,18 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 		service.Certified = certified(r.clientName)
 	}
 	return s.atStart(all, hostname)
+}
+
+// collect returns the settings that were given as those of serve, and all settings.
+func (r *reference) collect(environ []string) (own, all values, err error) {
+	if own, err = ownVariables(environ); err != nil {
+		return nil, nil, err
+	}
+	if all, err = r.values(own); err != nil {
+		return nil, nil, err
+	}
+	maps.Copy(all, own)
+	return own, all, nil
 }
 
 // values returns the settings of serve that the variables stand for. own are those that were given as such.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -17,10 +18,11 @@ import (
 
 // A runningNode is a call of Serve in this process.
 type runningNode struct {
-	t      *testing.T
-	cancel context.CancelFunc
-	ended  chan struct{}
-	err    error // of Serve, once ended is closed
+	t       *testing.T
+	cancel  context.CancelFunc
+	ended   chan struct{}
+	reloads chan os.Signal
+	err     error // of Serve, once ended is closed
 
 	mu  sync.Mutex // guards log
 	log strings.Builder
@@ -47,8 +49,9 @@ func testProcess(stderr io.Writer) Process {
 func launch(t *testing.T, args ...string) *runningNode {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &runningNode{t: t, cancel: cancel, ended: make(chan struct{})}
+	n := &runningNode{t: t, cancel: cancel, ended: make(chan struct{}), reloads: make(chan os.Signal, 1)}
 	flags, p := serveFlags(t, args...), testProcess(n)
+	p.Reloads = n.reloads
 	go func() {
 		defer close(n.ended)
 		n.err = Serve(ctx, flags, p)

@@ -30,6 +30,7 @@ type Process struct {
 	Environ  []string
 	Hostname func() (string, error)
 	Stderr   io.Writer
+	Reloads  <-chan os.Signal // SIGHUP; may be nil
 }
 
 // Serve runs one node until ctx ends. flags are those of AddFlags, already parsed. With the JSON log format,
@@ -75,6 +76,9 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 			log.Warn("some spans were lost", "error", err)
 		}
 	}()
+	if err := s.fallBack(ctx, log); err != nil {
+		return err
+	}
 	c, err := s.config(log)
 	if err != nil {
 		return err
@@ -87,9 +91,12 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	if err != nil {
 		return errors.Join(values{}.locate(err), c.Ports.Close())
 	}
-	watchers := append(s.watchers(n.Limits(), c.Registry, log), s.useRules(n.Envoy(), c.Registry, log)...)
+	watchers := append(s.watchers(n.Limits(), c.Registry, log), s.useRules(n.Envoy(), c.Data, c.Registry, log)...)
 	manager := serviceManager(os.Getenv(managerVariable))
-	if err = n.Start(ctx); err != nil {
+	err = n.Start(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = nil // stopped while it waited for an address
+	} else if err != nil {
 		err = fmt.Errorf("--gossip: %w", err)
 	} else {
 		for _, w := range watchers {
@@ -99,6 +106,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 		log.Info("started", "version", c.Version, "http", listenAddrs(c.Ports.HTTP), "grpc", listenAddrs(c.Ports.GRPC),
 			"resp", listenAddrs(c.Ports.RESP), "admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
 			"backend", s.Backend, "resp-placement", s.RESPPlacement, "max-memory", sizeText(s.MaxMemory), "secure", s.securedPorts())
+		stopReloads := s.reloadOn(p.Reloads, watchers, log)
 		go manager.tellReady(ctx, n.Ready)
 		go bound.run(ctx, n.SetMaxMemory)
 		select {
@@ -110,6 +118,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 		case err = <-n.Failed():
 			err = fmt.Errorf("this node cannot go on: %w", err)
 		}
+		stopReloads()
 	}
 	for _, w := range watchers {
 		w.Close()

@@ -56,8 +56,13 @@ type Settings struct {
 
 	memoryGiven  bool     // MaxMemory was set, so the limit of the cgroup does not count
 	withoutValue []string // flags and variables that were given, but empty
-	overrides    []override
-	unusedData   given // the setting data, if the node stays in DefaultData
+	unusedData   given    // the setting data, if the node stays in DefaultData
+
+	// Only a node that starts has the next ones.
+	given                       values
+	collect                     func() (values, error) // reads given again
+	limitsRefusal, rulesRefusal error                  // why the limits file or the files for Envoy cannot be used
+	ruleFiles                   ruleFiles
 
 	clients *certificates // for clients and operators; with nil they are served in plain text
 	peers   *certificates // for other nodes; with nil nodes talk in plain text

@@ -11,26 +11,48 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// loadAtStart is Load for a node that is about to run.
-func loadAtStart(flags *pflag.FlagSet, p Process) (Settings, error) {
+// Check returns the first reason for which serve would refuse its settings, a file that they name, or the owner of its data
+// directory. It changes nothing, so the node may be running.
+func Check(flags *pflag.FlagSet, p Process) error {
+	s, err := Load(flags, p.Environ, p.Hostname)
+	if err != nil {
+		return whyNotRead(err)
+	}
 	all, err := collect(flags, p.Environ)
 	if err != nil {
-		return Settings{}, err
+		return err
 	}
-	s := Settings{withoutValue: withoutValue(flags, p.Environ)}
+	s.chooseData(all)
+	return s.checkOwner()
+}
+
+// loadAtStart is Load for a node that is about to run.
+func loadAtStart(flags *pflag.FlagSet, p Process) (s Settings, err error) {
+	s.withoutValue = withoutValue(flags, p.Environ)
+	s.collect = func() (values, error) { return collect(flags, p.Environ) }
+	all, err := s.collect()
+	if err != nil {
+		return Settings{}, whyNotRead(err)
+	}
 	if s.MergeDomains, err = MergeDomains(p.Environ); err != nil {
 		return Settings{}, err
 	}
 	return s.atStart(all, p.Hostname)
 }
 
-// atStart is with for a node that is about to run.
+// atStart is with for a node that is about to run. It leaves the errors of the limits file and of the files for Envoy to fallBack.
 func (s Settings) atStart(all values, hostname func() (string, error)) (Settings, error) {
-	s, err := s.with(all, hostname)
+	others := maps.Clone(all)
+	delete(others, "limits")
+	delete(others, "envoy-config")
+	s, err := s.with(others, hostname)
 	if err != nil {
 		return Settings{}, whyNotRead(err)
 	}
-	s.overrides = overridesIn(all)
+	s.given = all
+	s.LimitsFile, s.EnvoyConfig = all["limits"].value, all["envoy-config"].value
+	s.limitsRefusal = whyNotRead(s.loadLimits(all))
+	s.rulesRefusal = whyNotRead(s.loadEnvoy(all))
 	s.chooseData(all)
 	return s, nil
 }
@@ -39,23 +61,23 @@ func (s Settings) atStart(all values, hostname func() (string, error)) (Settings
 func whyNotRead(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w. The node runs with user ID %d: let that user read the file and enter its directory, "+
-			"for the package with `sudo chown -R tokenring: /etc/tokenring`", err, os.Getuid())
+			"for the package with `sudo chgrp tokenring FILE` and `sudo chmod g+r FILE`", err, os.Getuid())
 	}
 	return err
 }
 
-// An override is a flag or a variable that replaces a different value in the settings file. Both fields are origins, since
+// An override is a flag or a variable that replaces a different value in the settings file. It has the origins of both, since
 // values may be secret.
-type override struct{ field, by string }
+type override struct{ name, field, by string }
 
 func overridesIn(all values) (found []override) {
 	if all[ConfigName].value == "" {
 		return nil
 	}
-	inFile, _ := fromFile(all[ConfigName]) // collect has just read it without an error
+	inFile, _ := fromFile(all[ConfigName]) // collect reports errors
 	for _, name := range slices.Sorted(maps.Keys(inFile)) {
 		if inFile[name].value != all[name].value {
-			found = append(found, override{inFile[name].origin, all[name].origin})
+			found = append(found, override{name, inFile[name].origin, all[name].origin})
 		}
 	}
 	return found

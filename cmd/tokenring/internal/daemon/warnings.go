@@ -17,15 +17,23 @@ func (s *Settings) warn(log *slog.Logger) {
 		log.Warn("settings were given without a value: set the variables that they come from, or leave the settings out",
 			"settings", strings.Join(s.withoutValue, ","))
 	}
-	for _, o := range s.overrides {
-		log.Warn("a field of the settings file is ignored, since a flag or a variable has another value: remove one of the two",
-			"field", o.field, "overridden_by", o.by)
-	}
+	warnOfOverrides(overridesIn(s.given), log)
 	s.warnOfUnusedData(log)
 	s.warnOfReaders(log)
 	s.warnOfAnonymous(log)
 	s.warnOfNetworks(log)
 	warnOfLimits(s.Limits, s.LimitsFile, log)
+}
+
+func warnOfOverrides(all []override, log *slog.Logger) {
+	for _, o := range all {
+		if o.name == "default-data" { // a file may name it for hosts without the unit
+			log.Info("a default of the settings file is replaced", "field", o.field, "overridden_by", o.by)
+			continue
+		}
+		log.Warn("a field of the settings file is ignored, since a flag or a variable has another value: remove one of the two",
+			"field", o.field, "overridden_by", o.by)
+	}
 }
 
 // warnOfAnonymous warns that clients need no token, if the tokens file does not say whether they do.

@@ -31,6 +31,7 @@ type watcher struct {
 	onError  func(error)              // gets the reason if the files cannot be read, once until it changes
 	onLook   func()                   // is called after each look at the files; may be nil
 
+	mu     sync.Mutex        // held during a look; guards paths and what follows
 	read   []os.FileInfo     // state of the files when they were read last
 	sum    [sha256.Size]byte // of the contents that were read last
 	seen   []os.FileInfo     // state of the files at the last look
@@ -63,7 +64,9 @@ func (w *watcher) Start() {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
+				w.mu.Lock()
 				w.look()
+				w.mu.Unlock()
 				if w.onLook != nil {
 					w.onLook()
 				}
@@ -78,6 +81,15 @@ func (w *watcher) Close() {
 		w.cancel()
 		w.running.Wait()
 	}
+}
+
+// Reload reads the files at once, even if they have not changed, and reports their error again.
+func (w *watcher) Reload() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.read, w.sum, w.failed = nil, [sha256.Size]byte{}, ""
+	w.look()
+	w.look() // the first may only have noted the state of the files
 }
 
 // look reads the files if one has changed since they were read, and none has changed since the last look.
@@ -174,6 +186,7 @@ func (w *watcher) unreadable(err error) {
 	}
 	if err.Error() != w.failed {
 		w.failed = err.Error()
+		w.sum = [sha256.Size]byte{} // so that the refusal ends even if the files return unchanged
 		w.onError(err)
 	}
 }
@@ -184,7 +197,12 @@ func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, l
 	reloads := newReloads(metrics)
 	if s.LimitsFile != "" {
 		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, reloads: reloads, log: log}
-		all = append(all, f.watch(s.limitsSum))
+		w := f.watch(s.limitsSum)
+		if s.limitsRefusal != nil {
+			f.applied = nil
+			f.refuse(s.limitsRefusal)
+		}
+		all = append(all, w)
 	}
 	for shownTo, c := range map[string]*certificates{"nodes": s.peers, "clients": s.clients} {
 		if c != nil {

@@ -34,6 +34,10 @@ type Cluster struct {
 	Stdout, Stderr io.Writer
 	// Log is nil unless the nodes log JSON. Their lines then get no prefix, and those of the cluster go here.
 	Log *slog.Logger
+	// Reloads gets SIGHUP, which is passed on once the nodes are ready: one that has only just started would die of it.
+	Reloads <-chan os.Signal
+	// HungUp reports whether that signal came from closing the terminal, which stops the nodes. It is nil without a terminal.
+	HungUp func() bool
 
 	children []*child
 	exits    chan *child // gets each child when its process has ended
@@ -181,6 +185,11 @@ func (l *Cluster) watch(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return l.stop()
+		case hangup := <-l.Reloads:
+			if l.HungUp != nil && l.HungUp() {
+				return l.stop()
+			}
+			l.signal(hangup)
 		case dead := <-l.exits:
 			dead.gone = true
 			l.reportEnd(dead)

@@ -1,0 +1,158 @@
+package daemon
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/wait"
+)
+
+const (
+	goodLimits = `limits:
+- {name: api, quota: 3/month, overrides: [{key: vip, quota: 5/month}]}
+- {name: keys, quota: 1/month, secret: true, overrides: [{key: sk-1, quota: 2/month}]}
+`
+	withTypo     = "limits: [{name: api, rate: 100}]\n"
+	typoError    = "period is missing"
+	startsOnLast = "starting with the last good limits"
+	refusedFile  = "The changed limits file is invalid"
+)
+
+// awaitAdvice waits until the admin page gives some advice, or no longer gives it.
+func (n *runningNode) awaitAdvice(text string, want bool) {
+	n.t.Helper()
+	wait.For(n.t, harness.Slow, "a change of the advice "+text, func() bool {
+		_, overview := n.get("admin", "/v1/overview")
+		return strings.Contains(overview, text) == want
+	})
+}
+
+// expectLastGood checks a node that has started in spite of its limits file, and then mends that.
+func (n *runningNode) expectLastGood(path, source string) {
+	n.t.Helper()
+	if log := n.logged(); !strings.Contains(log, startsOnLast) || !strings.Contains(log, `from="`+source+`"`) {
+		n.t.Errorf("the node does not say that it has the limits of %s", source)
+	}
+	n.expectAllowed("api", "new", 3)
+	n.expectAllowed("api", "vip", 5)
+	n.expectAllowed("keys", "sk-1", 2)
+	n.awaitAdvice(refusedFile, true)
+	if _, metrics := n.get("admin", "/metrics"); strings.Contains(metrics, `tokenring_limits_reloads_total{result="error"} 0`) {
+		n.t.Error("the refusal is not counted")
+	}
+	file(n.t, path, goodLimits+"- {name: added, quota: 4/month}\n")
+	n.awaitLog("limits file read again")
+	n.expectAllowed("added", "a", 4)
+	n.expectAllowed("api", "vip", 0)
+	n.awaitAdvice(refusedFile, false)
+}
+
+func TestLastGoodLimitsFromDisk(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "limits.yaml")
+	args := []string{"--limits", path, "--data", filepath.Join(dir, "data")}
+	file(t, path, goodLimits)
+	n := runNode(t, args...)
+	n.expectAllowed("api", "used", 3)
+	n.stop()
+
+	file(t, path, withTypo)
+	n = runNode(t, args...)
+	n.awaitLog(typoError)
+	n.stop()
+	succeed(t, os.Remove(path)) // a second start finds the same limits
+	n = runNode(t, args...)
+	n.expectAllowed("api", "used", 0)
+	n.expectLastGood(path, "the data directory")
+}
+
+func TestLastGoodLimitsFromTheCluster(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	good, bad := filepath.Join(dir, "good.yaml"), filepath.Join(dir, "bad.yaml")
+	file(t, good, goodLimits)
+	file(t, bad, withTypo)
+	secure := secureFlags(t, dir)
+	seed := runNode(t, append(secure, "--id=seed", "--limits", good)...)
+	n := runNode(t, append(secure, "--limits", bad, "--join", seed.addr("gossip"))...)
+	n.expectLastGood(bad, "node seed")
+}
+
+// Nodes without good limits fail with the error of the file, and the cluster notices nothing of them.
+func TestNoLastGoodLimits(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	good, bad := filepath.Join(dir, "good.yaml"), filepath.Join(dir, "bad.yaml")
+	file(t, good, goodLimits)
+	file(t, bad, withTypo)
+	neverHadAFile, needsRedis := filepath.Join(dir, "plain"), filepath.Join(dir, "redis")
+	runNode(t, "--data", neverHadAFile).stop()
+	fallsBack := filepath.Join(dir, "redis.yaml")
+	file(t, fallsBack, "limits: [{name: api, rate: 1/s, on_failure: redis}]\n")
+	runNode(t, "--data", needsRedis, "--limits", fallsBack, "--redis-url", "redis://"+unusedAddr(t)).stop()
+	withDefaults := runNode(t, "--id=seed")
+	stranger := runNode(t, "--id=seed", "--cluster=other", "--limits", good)
+
+	all := map[*runningNode]string{}
+	for _, c := range []struct{ flag, value, reason string }{
+		{"--data", filepath.Join(dir, "new"), ""},
+		{"--data", neverHadAFile, "no limits of a file"},
+		{"--data", needsRedis, "needs --redis-url"},
+		{"--join", unusedAddr(t), "no seed has listed a member"},
+		{"--join", withDefaults.addr("gossip"), "node seed: no limits of a file"},
+		{"--join", stranger.addr("gossip"), "its --cluster is"},
+	} {
+		all[launch(t, "--limits", bad, c.flag, c.value)] = c.reason
+	}
+	for n, reason := range all {
+		n.expectFailure(typoError)
+		if log := n.logged(); strings.Contains(log, "msg=started") || !strings.Contains(log, reason) {
+			t.Errorf("want no start, and the reason %q:\n%s", reason, log)
+		}
+	}
+	for _, seed := range []*runningNode{withDefaults, stranger} {
+		if log := seed.logged(); strings.Contains(log, "host") || strings.Contains(log, "refused") {
+			t.Errorf("a seed has noticed the node:\n%s", seed.logged())
+		}
+	}
+}
+
+func TestLastGoodRulesButNoLastGoodTokens(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	rules, tokens := filepath.Join(dir, "rules.yaml"), filepath.Join(dir, "tokens.yaml")
+	args := []string{"--envoy-config", rules, "--data", filepath.Join(dir, "data")}
+	const refused = "The changed Envoy rules are invalid"
+	file(t, rules, domainFile("shop", "many"))
+	launch(t, args...).expectFailure("rules.yaml")
+	file(t, rules, domainFile("shop", "7"))
+	runNode(t, args...).stop()
+
+	file(t, rules, domainFile("shop", "many"))
+	n := runNode(t, args...)
+	if _, loaded := n.get("admin", "/rlconfig"); !strings.Contains(loaded, "requests_per_unit=7") {
+		t.Errorf("the rules are %q", loaded)
+	}
+	n.awaitAdvice(refused, true)
+	file(t, rules, domainFile("shop", "8"))
+	n.awaitAdvice(refused, false)
+	n.stop()
+
+	file(t, tokens, "anonymous: false\ntokens: [{name: app, token: "+strings.Repeat("a", 32)+", may: [check]}]\n")
+	runNode(t, append(args, "--tokens", tokens)...).stop()
+	file(t, tokens, "anonymous: false\ntokens: [")
+	launch(t, append(args, "--tokens", tokens)...).expectFailure("tokens.yaml")
+}
+
+// secureFlags returns the flags for gossip keys and mTLS between nodes.
+func secureFlags(t *testing.T, dir string) []string {
+	keys := filepath.Join(dir, "gossip.keys")
+	file(t, keys, strings.Repeat("A", 43)+"=\n")
+	cert, key, ca := certs.New(t).Issue(t, dir, "node")
+	return []string{"--gossip-keys", keys, "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca}
+}

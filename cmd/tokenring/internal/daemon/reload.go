@@ -1,0 +1,64 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+)
+
+// reloadOn reloads at each signal. A signal that has arrived during startup counts too. The returned function ends that.
+func (s *Settings) reloadOn(signals <-chan os.Signal, watchers []*watcher, log *slog.Logger) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-signals:
+				s.reload(watchers, log)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// reload reads all files that can change while the node runs, and logs the settings that cannot.
+func (s *Settings) reload(watchers []*watcher, log *slog.Logger) {
+	s.Audit.Info("reloading on SIGHUP") // an operator's action, so at every log level
+	for _, w := range watchers {
+		w.Reload()
+	}
+	now, err := s.collect()
+	if err != nil {
+		log.Error("the settings file is refused, so the node would not start again", "error", err)
+		return
+	}
+	if changed := s.given.changedIn(now); len(changed) > 0 {
+		log.Warn("changed settings need a restart", "settings", strings.Join(changed, ","))
+	}
+	warnOfOverrides(overridesIn(now), log)
+	log.Info("reloaded")
+}
+
+// changedIn returns the names of the settings that have another value in next.
+func (all values) changedIn(next values) (names []string) {
+	for _, set := range settings {
+		if all.orDefault(set) != next.orDefault(set) {
+			names = append(names, set.name)
+		}
+	}
+	return names
+}
+
+func (all values) orDefault(set setting) string {
+	if g, ok := all[set.name]; ok {
+		return g.value
+	}
+	return set.value
+}

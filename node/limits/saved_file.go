@@ -1,0 +1,68 @@
+package limits
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// FileRecords returns the limits file that was taken over last, as records for [FromRecords].
+func (r *Registry) FileRecords() [][]byte {
+	r.mu.Lock()
+	file := r.file
+	r.mu.Unlock()
+	return file.records()
+}
+
+// records returns the entries of a limits file as messages.
+func (s *Set) records() [][]byte {
+	return s.messages(func(yield func(Entry) bool) {
+		for e := range s.allStored() {
+			kept := *e
+			kept.Version = 1 // an edit has to have one; it does not count
+			if !yield(kept) {
+				return
+			}
+		}
+	})
+}
+
+// FromRecords returns the limits file in the records of Journals.File or [Registry.FileRecords]. keep is as for [ParseFor]. It
+// returns an error if the file defines no limit, since a node without a file leaves the same records.
+func FromRecords(records [][]byte, onFailure Policy, keep func(*Rule) error) (*Set, error) {
+	var entries []Entry
+	reader := NewRegistry(RegistryConfig{OnFailure: onFailure})
+	for _, data := range records {
+		m, err := reader.readMessage(data)
+		if err != nil {
+			return nil, fmt.Errorf("read a saved limits file: %w", err)
+		}
+		entries = append(entries, m.Edits...)
+	}
+	if !slices.ContainsFunc(entries, func(e Entry) bool { return e.Origin == FromFile }) {
+		return nil, errors.New("no limits of a file")
+	}
+	set := fileOf(entries, onFailure)
+	for name := range set.Names() {
+		for e := range set.storedOf(name) {
+			if err := keep(set.ruleOfStored(e)); err != nil {
+				return nil, fmt.Errorf("limit %s: %w", name, err)
+			}
+		}
+	}
+	return set, nil
+}
+
+// ruleOfStored returns the rule of a limit or an override.
+func (s *Set) ruleOfStored(e *Entry) *Rule {
+	l := s.limits[e.Limit]
+	return e.ruleFor(&l.entry, l.catalog, s.onFailure)
+}
+
+// fileOf returns the limits file with the entries of some records.
+func fileOf(entries []Entry, onFailure Policy) *Set {
+	for i := range entries {
+		entries[i].Version = 0
+	}
+	return newSet(entries, onFailure)
+}
