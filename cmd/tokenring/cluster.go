@@ -65,7 +65,10 @@ gracefully, and a second one kills them.`,
 			cl := localcluster.Cluster{Exe: exe, Nodes: local, Ready: ready, Stdout: c.OutOrStdout(), Stderr: c.ErrOrStderr()}
 			cl.Reloads = hangups()
 			if writesToTerminal(cl.Stdout) {
-				cl.HungUp = func() bool { return !writesToTerminal(cl.Stdout) }
+				cl.HungUp = func() bool {
+					_, err := cl.Stdout.Write(nil) // fails once the terminal is closed
+					return err != nil
+				}
 			}
 			flags := serveFlags()
 			_ = flags.Parse(extra) // planCluster has done so without an error
