@@ -65,8 +65,9 @@ func (c *Config) savedLimits() (*limits.Set, error) {
 
 // seekLimits asks the members again and again, for seekLimitsFor.
 func (c *Config) seekLimits(ctx context.Context) (set *limits.Set, source string, err error) {
+	failed := map[uint64]error{}
 	for end := time.Now().Add(seekLimitsFor); ; {
-		set, source, err = c.askMembers(ctx)
+		set, source, err = c.askMembers(ctx, failed)
 		if err == nil || time.Now().After(end) {
 			return set, source, err
 		}
@@ -78,8 +79,9 @@ func (c *Config) seekLimits(ctx context.Context) (set *limits.Set, source string
 	}
 }
 
-// askMembers returns the limits file of the first member that has one.
-func (c *Config) askMembers(ctx context.Context) (*limits.Set, string, error) {
+// askMembers returns the limits file of the first member that has one. failed has the errors of members by boot. Those are not asked
+// again, since older nodes count each request as malformed.
+func (c *Config) askMembers(ctx context.Context, failed map[uint64]error) (*limits.Set, string, error) {
 	boot := 1 + rand.Uint64N(1<<63)
 	all, err := members.Peek(ctx, members.Config{
 		ID: c.ID, Boot: boot, Cluster: c.Cluster, Fingerprint: ring.Fingerprint(), BySlot: c.RESPPlacement == PlacementSlot,
@@ -96,11 +98,14 @@ func (c *Config) askMembers(ctx context.Context) (*limits.Set, string, error) {
 		if m.ID == c.ID { // the last run of this node
 			continue
 		}
-		set, err := c.fetchLimits(ctx, topic, m)
-		if err == nil {
-			return set, "node " + m.ID, nil
+		if failed[m.Boot] == nil {
+			set, err := c.fetchLimits(ctx, topic, m)
+			if err == nil {
+				return set, "node " + m.ID, nil
+			}
+			failed[m.Boot] = fmt.Errorf("node %s: %w", m.ID, err)
 		}
-		failures = append(failures, fmt.Errorf("node %s: %w", m.ID, err))
+		failures = append(failures, failed[m.Boot])
 	}
 	return nil, "", errors.Join(errors.New("no member has sent a limits file, which nodes of earlier releases cannot"), errors.Join(failures...))
 }

@@ -3,16 +3,22 @@ package daemon
 import (
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/wait"
 )
 
 const threePerMonth = "limits: [{name: api, quota: 3/month}]\n"
 
 func TestDefaultData(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	config, limits := filepath.Join(dir, "config.yaml"), filepath.Join(dir, "limits.yaml")
 	state, volume := filepath.Join(dir, "state"), filepath.Join(dir, "volume")
@@ -73,4 +79,21 @@ func TestRemediesUnderSystemd(t *testing.T) {
 	if err := whyNotRead(fmt.Errorf("open: %w", fs.ErrPermission)); !strings.Contains(err.Error(), "chgrp tokenring") {
 		t.Errorf("an unreadable file: %v", err)
 	}
+}
+
+func TestRenamedNodeDoesNotWaitForItself(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	runNode(t, "--data", data).stop()
+	_, err := datadir.Rename(data, datadir.Owner{ID: "new"})
+	succeed(t, err)
+	n := launch(t, "--data", data, "--id=new")
+	n.awaitLog("msg=started")
+	wait.For(t, harness.Slow, "readiness", func() bool {
+		status, reason := n.get("http", "/readyz")
+		if strings.Contains(reason, "before it stopped") {
+			t.Fatal(reason)
+		}
+		return status == http.StatusOK
+	})
 }

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -72,19 +74,31 @@ func TestLastGoodLimitsFromDisk(t *testing.T) {
 }
 
 func TestLastGoodLimitsFromTheCluster(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	dir := t.TempDir()
 	good, bad := filepath.Join(dir, "good.yaml"), filepath.Join(dir, "bad.yaml")
-	file(t, good, goodLimits)
+	const overrides = 10_000
+	key := func(i int) string { return fmt.Sprintf("k%0200d", i) }
+	var large strings.Builder // for several records
+	for i := range overrides {
+		fmt.Fprintf(&large, "  - {key: %s, quota: 2/month}\n", key(i))
+	}
+	many := "- name: many\n  quota: 1/month\n  overrides:\n" + large.String()
+	file(t, good, goodLimits+many)
 	file(t, bad, withTypo)
 	secure := secureFlags(t, dir)
 	seed := runNode(t, append(secure, "--id=seed", "--limits", good)...)
 	n := runNode(t, append(secure, "--limits", bad, "--join", seed.addr("gossip"))...)
+	for i := 0; i < overrides; i += overrides / 8 {
+		n.expectAllowed("many", key(i), 2)
+	}
 	n.expectLastGood(bad, "node seed")
 }
 
 // Nodes without good limits fail with the error of the file, and the cluster notices nothing of them.
 func TestNoLastGoodLimits(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	dir := t.TempDir()
 	good, bad := filepath.Join(dir, "good.yaml"), filepath.Join(dir, "bad.yaml")
