@@ -20,7 +20,7 @@ esac
 `, s.cmd.Process.Pid, restarted, broken)
 	must(t, os.WriteFile(r.path(systemctl), []byte(standIn), 0o755))
 	must(t, os.MkdirAll(r.path("/run/systemd/system"), 0o755))
-	defer r.run(t, "rm", "-r", systemctl, "/run/systemd")
+	defer r.run(t, "rm", "-rf", systemctl, broken, "/run/systemd")
 	configure := func(failure string, restarts bool) {
 		t.Helper()
 		out, err := r.command("/var/lib/dpkg/info/tokenring.postinst", "configure", "1.2.3").CombinedOutput()
