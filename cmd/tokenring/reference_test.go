@@ -37,6 +37,7 @@ func TestGeneratedSettings(t *testing.T) {
 Each setting of ~tokenring serve~ can be a flag (~--max-keys~), an environment variable (~TOKENRING_MAX_KEYS~) or a field in the ~--config~ file
 (~max-keys~), in that order of precedence. Empty variables are ignored, but an empty boolean is an error. For an empty list, use a comma:
 ~TOKENRING_TRUSTED_CALLERS=,~. ~tokenring validate~ checks a settings file and the files that it names.
+Relative paths begin at the working directory, or at the settings file if that has ~paths-relative-to: file~.
 
 ` + generated.Head("Flag", "Default", "Description")
 	page = strings.ReplaceAll(page, "~", "`")

@@ -53,7 +53,7 @@ func Load(flags *pflag.FlagSet, environ []string, hostname func() (string, error
 
 // CheckSettings returns the error with which serve would refuse a settings file, or one of the files that it names.
 // Otherwise it returns the warnings about those files. Flags and environment variables are not considered, and neither
-// ports nor the data directory are opened. path is for error messages.
+// ports nor the data directory are opened. path is for error messages, and for paths relative to the file.
 func CheckSettings(path string, data []byte) (warnings []*limits.FileError, err error) {
 	all, err := parseFile(path, data)
 	if err != nil {
@@ -228,7 +228,7 @@ func fromMapping(path string, root *yaml.Node) (values, error) {
 			return nil, fmt.Errorf("%s: belongs in a file for --%s, not in a settings file: expected such a file in that flag, "+
 				"or its path in the field %[2]s", origin, flag)
 		}
-		set := find(key.Value)
+		set := findField(key.Value)
 		if set == nil {
 			return nil, fmt.Errorf("%s:%d: %q is not a field: %s", path, key.Line, key.Value, suggestField(key.Value))
 		}
@@ -240,6 +240,9 @@ func fromMapping(path string, root *yaml.Node) (values, error) {
 			return nil, fmt.Errorf("%s: %w", origin, err)
 		}
 		all[set.name] = given{value, origin}
+	}
+	if err := all.resolvePaths(path); err != nil {
+		return nil, err
 	}
 	return all, nil
 }
@@ -260,7 +263,7 @@ func flagOfFile(field string, value *yaml.Node) string {
 // suggestField returns what was probably meant by an unknown field.
 func suggestField(field string) string {
 	flag := strings.Trim(strings.ReplaceAll(strings.ToLower(field), "_", "-"), "-")
-	if find(flag) != nil {
+	if findField(flag) != nil {
 		return "did you mean " + flag + "?"
 	}
 	return "expected a flag of serve without its dashes"
