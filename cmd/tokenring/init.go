@@ -1,0 +1,49 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/provision"
+)
+
+func newInit() *cobra.Command {
+	var r provision.Request
+	c := &cobra.Command{
+		Use:   "init HOST...",
+		Short: "Write the settings, keys and certificates of a cluster",
+		Long: `Write everything that a secured cluster needs, and print the next commands. Each
+HOST is the DNS name or IP address at which nodes and callers reach one node.
+Hosts such as 127.0.0.1 and 127.0.0.2 run on one machine. --out gets:
+
+  HOST/       settings, limits, keys and certificates of each node
+  callers/    CA certificate and token for services that send checks
+  operator/   CA certificate and read-only token, for doctor and invoices
+  ca/         keys of the CAs: keep them off the hosts, and back them up
+
+No file is ever overwritten. To add a host, run the command again with the same
+--cluster and --out. To retire one, delete HOST/ and ca/hosts/HOST.
+
+Certificates are valid for a year. --renew writes new ones below renewed/, for
+the given hosts or for all. Nodes load them without a restart.`,
+		Example: `  tokenring init --cluster shop-eu --out shop-eu 10.0.0.1 10.0.0.2 10.0.0.3
+  tokenring init --cluster shop-eu --out shop-eu 10.0.0.4
+  tokenring init --cluster shop-eu --out shop-eu --renew
+  tokenring init --cluster shop-eu --out shop-eu --renew --san lb.example.com`,
+		Annotations: exits("0 written, 1 error, and nothing was written"),
+		Args:        func(c *cobra.Command, args []string) error { return misplacedValue(c.Flags(), args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			r.Hosts = args
+			steps, err := provision.Run(c.Context(), r)
+			if err != nil {
+				return err
+			}
+			return show(c, formatText, nil, steps)
+		},
+	}
+	c.Flags().StringVar(&r.Cluster, "cluster", "", "unique cluster `name`")
+	c.Flags().StringVar(&r.Out, "out", "", "output `directory`")
+	c.Flags().BoolVar(&r.Renew, "renew", false, "issue new certificates for existing hosts")
+	c.Flags().StringSliceVar(&r.SANs, "san", nil, "further `name` or address in this and all later certificates, such as a load balancer's")
+	_ = c.MarkFlagDirname("out") // fails only if the flag does not exist
+	return c
+}

@@ -1,0 +1,142 @@
+// Package provision writes the files of a secured cluster, for tokenring init: settings, keys and certificates for each
+// host, and credentials for callers and operators. It only ever adds files.
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// A Request has the arguments of tokenring init, as they were typed.
+type Request struct {
+	Cluster string
+	Out     string
+	Hosts   []string
+	SANs    []string // further names in the certificates for clients
+	Renew   bool     // issue new certificates for existing hosts, instead of adding hosts
+}
+
+// A plan is what a run writes and prints.
+type plan struct {
+	files []file
+	steps string
+}
+
+// Run writes the files, and returns the text that says what to do next. After an error, nothing was written.
+func Run(ctx context.Context, r Request) (string, error) {
+	p, err := r.plan(time.Now())
+	if err != nil {
+		return "", err
+	}
+	if err := writeAll(ctx, r.Out, p.files); err != nil {
+		return "", fmt.Errorf("--out: %w", err)
+	}
+	return p.steps, nil
+}
+
+func (r Request) plan(now time.Time) (plan, error) {
+	if err := checkClusterName(r.Cluster); err != nil {
+		return plan{}, err
+	}
+	if r.Out == "" {
+		return plan{}, errors.New("--out is missing: expected the directory to write to")
+	}
+	if len(r.Hosts) == 0 && !r.Renew {
+		return plan{}, errors.New("no host is given: expected the DNS name or IP address of each, such as 10.0.0.1 10.0.0.2 10.0.0.3")
+	}
+	hosts, err := parseHosts(r.Hosts)
+	if err != nil {
+		return plan{}, err
+	}
+	sans, err := parseSANs(r.SANs)
+	if err != nil {
+		return plan{}, err
+	}
+	dir := filepath.Clean(r.Out)
+	unused, err := isUnused(dir)
+	switch {
+	case err != nil:
+		return plan{}, fmt.Errorf("--out: %w: expected a directory that you can write to", err)
+	case unused && r.Renew:
+		return plan{}, fmt.Errorf("--renew: %q has no cluster: expected the directory that init has written in --out", dir)
+	case unused:
+		return planCluster(r.Cluster, dir, hosts, sans, now)
+	}
+	c, err := openCluster(r.Cluster, dir, now)
+	if err != nil {
+		return plan{}, fmt.Errorf("--out: %w", err)
+	}
+	if r.Renew {
+		return c.planRenewal(hosts, sans)
+	}
+	return c.planHosts(hosts, sans)
+}
+
+func planCluster(name, dir string, hosts, sans []host, now time.Time) (plan, error) {
+	c, files, err := newCluster(name, dir, now)
+	if err != nil {
+		return plan{}, err
+	}
+	files = append(files, c.addSANs(sans)...)
+	ofHosts, err := c.hostFiles(hosts)
+	return plan{append(files, ofHosts...), c.firstSteps(hosts)}, err
+}
+
+// planHosts adds those of the hosts that the cluster lacks.
+func (c *cluster) planHosts(hosts, sans []host) (plan, error) {
+	added := slices.DeleteFunc(hosts, func(h host) bool { return slices.Contains(c.hosts, h) })
+	if len(added) == 0 {
+		return plan{}, fmt.Errorf("%q already has these hosts, and no file is ever overwritten: expected a new host, "+
+			"or --renew for new certificates", c.dir)
+	}
+	if err := checkTogether(slices.Concat(c.hosts, added)); err != nil {
+		return plan{}, fmt.Errorf("with the hosts that %q already has: %w", c.dir, err)
+	}
+	for _, h := range added {
+		if path := filepath.Join(c.dir, string(h)); exists(path) {
+			return plan{}, fmt.Errorf("%q exists, but is not a host that init has completed: move it away, and try again", path)
+		}
+	}
+	if err := c.loadShared(); err != nil {
+		return plan{}, fmt.Errorf("--out: %w", err)
+	}
+	files := c.addSANs(sans)
+	ofHosts, err := c.hostFiles(added)
+	return plan{append(files, ofHosts...), c.additionSteps(added, len(files) > 0)}, err
+}
+
+// planRenewal issues new certificates for the hosts, or for all if none is given.
+func (c *cluster) planRenewal(hosts, sans []host) (plan, error) {
+	if len(hosts) == 0 {
+		hosts = c.hosts
+	}
+	if len(hosts) == 0 {
+		return plan{}, fmt.Errorf("--renew: %q lists no host: add one without --renew", filepath.Join(c.dir, hostsDir))
+	}
+	dir := c.unusedRenewalDir()
+	files := c.addSANs(sans)
+	for _, h := range hosts {
+		if !slices.Contains(c.hosts, h) {
+			return plan{}, fmt.Errorf("--renew: %q is not a host of this cluster: expected one of %s, or none for all", h, words(c.hosts))
+		}
+		certificates, err := c.certificates(filepath.Join(dir, string(h)), h)
+		if err != nil {
+			return plan{}, err
+		}
+		files = append(files, certificates...)
+	}
+	return plan{files, c.renewalSteps(dir, hosts)}, nil
+}
+
+func (c *cluster) unusedRenewalDir() string {
+	first := filepath.Join(renewedDir, c.now.UTC().Format(time.DateOnly))
+	dir := first
+	for n := 2; exists(filepath.Join(c.dir, dir)); n++ {
+		dir = fmt.Sprintf("%s.%d", first, n)
+	}
+	return dir
+}
