@@ -29,7 +29,7 @@ var guides = map[string]string{
 	"docs/envoy.md":              "",
 	"docs/limits.md":             "",
 	"docs/monitoring/tracing.md": "",
-	"docs/operations.md":         "",
+	"docs/operations.md":         oneNode + " --data data",
 	"docs/performance.md":        oneNode,
 	"docs/plans.md":              "",
 	"docs/redis-clients.md":      "",
@@ -42,6 +42,7 @@ var guides = map[string]string{
 // elsewhere names the tests for commands that need more than a shell, by their page or their first words.
 var elsewhere = map[string]string{
 	"docs/recipes.md":   "TestEveryRecipeIsTested",
+	productionPage:      "TestProductionPage",
 	"make run":          "TestMakeRun",
 	"pip install":       "TestRecipesWithThePackages TestGoClientIsAdded",
 	"sha256sum --check": "TestPackage",
@@ -58,6 +59,7 @@ func (b Block) testedBy(page string) string {
 }
 
 func TestGuides(t *testing.T) {
+	t.Parallel()
 	long.Only(t)
 	testneed.Namespaces(t)
 	for page, setup := range guides {
@@ -69,19 +71,21 @@ func TestGuides(t *testing.T) {
 					testneed.Program(t, program)
 				}
 			}
-			dir := t.TempDir()
-			if err := os.CopyFS(filepath.Join(dir, "docs/gateways"), os.DirFS("../../docs/gateways")); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.Symlink(harness.Binary(t), filepath.Join(dir, "tokenring")); err != nil {
-				t.Fatal(err)
-			}
-			shell := exec.Command("bash", "-c")
-			shell.Dir, shell.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH")+":/usr/sbin")
-			shell.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-			Run(t, shell, "ip link set lo up; for i in 1 2 3; do ip address add 10.0.0.$i dev lo; done\n"+setup, blocks)
+			Run(t, newShell(t), "ip link set lo up; for i in 1 2 3; do ip address add 10.0.0.$i dev lo; done\n"+setup, blocks)
 		})
 	}
+}
+
+// newShell returns a shell for Run, with its own directory, network and mounts.
+func newShell(t *testing.T) *exec.Cmd {
+	t.Helper()
+	dir := t.TempDir()
+	must(t, os.CopyFS(filepath.Join(dir, "docs/gateways"), os.DirFS("../../docs/gateways")))
+	must(t, os.Symlink(harness.Binary(t), filepath.Join(dir, "tokenring")))
+	shell := exec.Command("bash", "-c")
+	shell.Dir, shell.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH")+":/usr/sbin")
+	shell.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
+	return shell
 }
 
 // userPages returns the text of the README and of each page outside docs/internals, by its path from the top of the repository.
