@@ -142,7 +142,7 @@ type rulesReader struct {
 	waits   bool // there are no rules yet
 	apply   func(*rules.Set)
 	data    *datadir.Dir           // keeps the last valid files; may be nil
-	reloads *prometheus.CounterVec // by result: success or error
+	reloads *reloadCounter
 	log     *slog.Logger
 }
 
@@ -157,6 +157,7 @@ func (s *Settings) useRules(service *envoy.Service, data *datadir.Dir, metrics p
 		reloads: countReloads(metrics, "tokenring_envoy_reloads_total",
 			"Changes of the limits for Envoy, by result (success, error)."),
 	}
+	reportRefusal(metrics, "envoy-config", r.reloads.refused.Load)
 	if s.client != nil {
 		r.from = s.client.server
 		s.client.passTo(r)
@@ -196,7 +197,7 @@ func (r *rulesReader) useFiles(set *rules.Set, files ruleFiles) {
 }
 
 func (r *rulesReader) refuse(err error) {
-	r.reloads.WithLabelValues("error").Inc()
+	r.reloads.fail()
 	message := "limits for Envoy refused: those in use stay"
 	if r.waits {
 		message = "limits for Envoy refused: there are none yet, so its calls fail"
@@ -205,7 +206,7 @@ func (r *rulesReader) refuse(err error) {
 }
 
 func (r *rulesReader) use(set *rules.Set) {
-	r.reloads.WithLabelValues("success").Inc()
+	r.reloads.succeed()
 	r.log.Info("limits for Envoy read", "from", r.from)
 	warnOfRules(set, r.from, r.log)
 	r.waits = false

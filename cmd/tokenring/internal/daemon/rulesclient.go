@@ -80,7 +80,7 @@ func (c *rulesClient) apply(domains []*rules.Domain) error {
 	defer c.mu.Unlock()
 	if err != nil {
 		if c.reader != nil {
-			c.reader.reloads.WithLabelValues("error").Inc()
+			c.reader.reloads.fail()
 		}
 		return err
 	}

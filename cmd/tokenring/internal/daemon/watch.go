@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -37,6 +38,8 @@ type watcher struct {
 	seen   []os.FileInfo     // state of the files at the last look
 	failed string            // the last error, or "" if the files could be read since
 	doubt  string            // an error that only the last look has met, or ""
+
+	refused atomic.Bool // the last change of some secrets was not applied
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -195,6 +198,7 @@ func (w *watcher) unreadable(err error) {
 // yet.
 func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, log *slog.Logger) (all []*watcher) {
 	reloads := newReloads(metrics)
+	reportRefusal(metrics, "limits", reloads.refused.Load)
 	if s.LimitsFile != "" {
 		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, reloads: reloads, log: log}
 		w := f.watch(s.limitsSum)
@@ -207,14 +211,14 @@ func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, l
 	for shownTo, c := range map[string]*certificates{"nodes": s.peers, "clients": s.clients} {
 		if c != nil {
 			c.register(shownTo, metrics)
-			all = append(all, c.watch(shownTo, log))
+			all = append(all, c.watch(shownTo, log).reportAs(certificateFlags[shownTo], metrics))
 		}
 	}
 	if s.Keyring != nil {
-		all = append(all, s.watchGossipKeys(log))
+		all = append(all, s.watchGossipKeys(log).reportAs("gossip-keys", metrics))
 	}
 	if s.Tokens != nil {
-		all = append(all, s.watchTokens(log))
+		all = append(all, s.watchTokens(log).reportAs("tokens", metrics))
 	}
 	return all
 }
@@ -224,16 +228,20 @@ func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, l
 func watchSecrets(what string, paths []string, sum [sha256.Size]byte, log *slog.Logger,
 	replace func([][]byte) error, state func() []any,
 ) *watcher {
-	refuse := func(err error) {
+	w := &watcher{paths: paths, sum: sum}
+	w.onError = func(err error) {
+		w.refused.Store(true)
 		log.Error(what+" refused: the node goes on with those that it has", append(state(), "error", err)...)
 	}
-	return &watcher{paths: paths, sum: sum, onError: refuse, onChange: func(data [][]byte) {
+	w.onChange = func(data [][]byte) {
 		if err := replace(data); err != nil {
-			refuse(err)
+			w.onError(err)
 			return
 		}
+		w.refused.Store(false)
 		log.Info(what+" read again", state()...)
-	}}
+	}
+	return w
 }
 
 // A limitsReader applies the limits file when it has changed.
@@ -241,22 +249,22 @@ type limitsReader struct {
 	path    string
 	parse   func([]byte) (*limits.Set, error)
 	apply   func(*limits.Set) error
-	reloads *prometheus.CounterVec // by result: success or error
+	reloads *reloadCounter
 	log     *slog.Logger
 	applied []byte // the contents that were read last without a fault
 }
 
 // newReloads registers the metric that counts changes of the limits file.
-func newReloads(r prometheus.Registerer) *prometheus.CounterVec {
+func newReloads(r prometheus.Registerer) *reloadCounter {
 	return countReloads(r, "tokenring_limits_reloads_total", "Changes of the limits file, by result (success, error).")
 }
 
-func countReloads(r prometheus.Registerer, name, help string) *prometheus.CounterVec {
+func countReloads(r prometheus.Registerer, name, help string) *reloadCounter {
 	c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"result"})
 	r.MustRegister(c)
 	c.WithLabelValues("success")
 	c.WithLabelValues("error")
-	return c
+	return &reloadCounter{CounterVec: c}
 }
 
 // watch returns the watcher of the file. known is the checksum of the contents that the node has started
@@ -269,7 +277,7 @@ func (f *limitsReader) watch(known [sha256.Size]byte) *watcher {
 }
 
 func (f *limitsReader) refuse(err error) {
-	f.reloads.WithLabelValues("error").Inc()
+	f.reloads.fail()
 	logFaults(f.log, "limits file refused: the limits stay as they are", err)
 }
 
@@ -302,7 +310,7 @@ func (f *limitsReader) reload(data []byte) {
 		return
 	}
 	f.applied = data
-	f.reloads.WithLabelValues("success").Inc()
+	f.reloads.succeed()
 	f.log.Info("limits file read again", "file", f.path)
 	warnOfLimits(set, f.path, f.log)
 }

@@ -1,0 +1,47 @@
+package daemon
+
+import (
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// certificateFlags has the flag of the certificate that a node presents to "nodes" or to "clients".
+var certificateFlags = map[string]string{"nodes": "peer-cert", "clients": "tls-cert"}
+
+// reportRefusal registers the gauge from which the admin page, health and doctor know that the files of a flag are refused.
+// Counters cannot tell that, since they lose the order of a good and a bad change.
+func reportRefusal(r prometheus.Registerer, flag string, isRefused func() bool) {
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name:        "tokenring_file_refused",
+		Help:        "1 while the file of this flag is refused.",
+		ConstLabels: prometheus.Labels{"flag": flag},
+	}, func() float64 {
+		if isRefused() {
+			return 1
+		}
+		return 0
+	}))
+}
+
+// reportAs calls reportRefusal for a watcher of secrets, and returns that.
+func (w *watcher) reportAs(flag string, r prometheus.Registerer) *watcher {
+	reportRefusal(r, flag, w.refused.Load)
+	return w
+}
+
+// A reloadCounter counts the changes of limits by result, and remembers the last.
+type reloadCounter struct {
+	*prometheus.CounterVec
+	refused atomic.Bool
+}
+
+func (c *reloadCounter) succeed() {
+	c.refused.Store(false)
+	c.WithLabelValues("success").Inc()
+}
+
+func (c *reloadCounter) fail() {
+	c.refused.Store(true)
+	c.WithLabelValues("error").Inc()
+}
