@@ -650,6 +650,7 @@ paths:
           in: query
           description: Only keys that have used at least this percentage of the quota that applies to them now. Unlimited keys are left out.
           schema: {type: integer, minimum: 0, maximum: 500}
+        - {name: key, in: query, description: "Only this key, or its digest. Pages and gaps are those of the whole report.", schema: {type: string, minLength: 1}}
         - {name: cursor, in: query, allowEmptyValue: true, description: The `next_cursor` of the page before., schema: {type: string}}
       responses:
         <<: *lookupErrors
