@@ -70,7 +70,7 @@ func CheckSettings(path string, data []byte) (warnings []*limits.FileError, err 
 	if s.rules != nil {
 		warnings = append(warnings, s.rules.Warnings()...)
 	}
-	return warnings, nil
+	return append(warnings, s.unreadableByService(path)...), nil
 }
 
 // with returns the settings with the given values, and reads the files that they name.
@@ -223,6 +223,9 @@ func fromMapping(path string, root *yaml.Node) (values, error) {
 	all := values{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key := root.Content[i]
+		if key.Value == "$schema" { // only for editors
+			continue
+		}
 		origin := fmt.Sprintf("%s:%d: %s", path, key.Line, key.Value)
 		if flag := flagOfFile(key.Value, root.Content[i+1]); flag != "" {
 			return nil, fmt.Errorf("%s: belongs in a file for --%s, not in a settings file: expected such a file in that flag, "+
@@ -279,6 +282,8 @@ func fromNode(n *yaml.Node, list bool) (string, error) {
 		n = n.Alias
 	}
 	switch {
+	case list && n.ShortTag() == "!!null": // its last entry may be commented out
+		return "", nil
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null":
 		return "", errors.New("has no value: leave the field out for the default")
 	case n.Kind == yaml.ScalarNode:
