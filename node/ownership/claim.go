@@ -246,6 +246,7 @@ func (m *Machine) asked(from *member, a Ask) {
 			m.shelter(h.Partition)
 		}
 		answer.Parts = append(answer.Parts, Verdict{Partition: h.Partition, Yes: yes, Last: p.last, Copy: m.copyOf(p)})
+		m.noteClaim(h.Partition, from)
 	}
 	m.send(from.Boot, answer)
 }
@@ -264,6 +265,7 @@ func (m *Machine) answered(from *member, a Answer) {
 		verdicts[v.Partition] = v
 	}
 	m.claims[at].answers[from.Boot] = verdicts
+	from.answered = m.now
 	m.tendClaims()
 }
 

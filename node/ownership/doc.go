@@ -19,6 +19,7 @@
 //	holding ── a newer holder is heard of ──> none, and the newer holder merges what was spent here
 //	holding ── this process stood still ──> paused ── no newer holder is heard of ──> holding
 //	holding ── too few members are reached ──> paused, and on as above: see minimum.go
+//	                                        paused ── its next holder claims it ──> frozen
 //
 // # Handovers and claims
 //

@@ -20,6 +20,7 @@ func (m *Machine) Hear(now time.Duration, from uint64, message Message) []Effect
 		m.announced(x, msg.Held)
 	case Handover:
 		m.learnAll(msg.Members)
+		x.progressed = m.now
 		m.handed(x, msg)
 	case Accepted:
 		for _, h := range msg.Parts {

@@ -27,6 +27,10 @@ type member struct {
 	hearsUntil time.Duration // its last acknowledgement counts for the minimum until then
 	confirmed  uint64        // the last roll call in which it had no objection
 
+	// For isWithheld:
+	progressed time.Duration // when it last completed a replica here, or offered a handover
+	answered   time.Duration // when it last answered a claim of this node
+
 	// By partition, the epoch of the newest handover from it that this node accepted, and that it refused.
 	taken, refused map[int]Epoch
 }

@@ -8,8 +8,9 @@ import (
 // With Config.MinNodes above half of the cluster, only one side of a network partition goes on deciding. This is no
 // consensus: a node needs up to a second to notice that it is in the minority, and nothing is agreed on disk.
 //
-// A node below the minimum pauses its partitions, claims none and offers none. So a minority makes no new epochs, and its
-// stale buckets cannot outbid those of the majority. Its replicas are still kept up to date.
+// A node below the minimum pauses its partitions, claims none, and offers only those that a deciding node claims. So a
+// minority makes no new epochs, and its stale buckets cannot outbid those of the majority. Its replicas are still kept up to
+// date.
 //
 // Reaching enough members is not sufficient to resume, since a network can heal link by link. The node first holds a roll
 // call: it sends each member an Ask without partitions, which every release answers. A member's Answer arrives after its
@@ -127,6 +128,22 @@ func (m *Machine) answeredRoll(from *member, a Answer) {
 func (m *Machine) overlooksOwner(i int, a Ask) bool {
 	return m.hasMinimum() && m.owners != nil && m.owner(i) != 0 && m.isOut(m.parts[i].last) &&
 		!slices.ContainsFunc(a.Members, func(x Member) bool { return x.Boot == m.owner(i) })
+}
+
+// noteClaim offers a paused partition to the node that should own it, which has claimed it. Only a node above its own minimum
+// claims. While the minimum is lowered node by node, that node would otherwise never become ready.
+func (m *Machine) noteClaim(i int, from *member) {
+	if p := &m.parts[i]; m.below && p.role == Paused && m.owners != nil && m.owner(i) == from.Boot {
+		p.claimant, p.claimEnds = from.Boot, m.now+silence
+		m.settle(i)
+	}
+}
+
+// isClaimed reports whether a paused partition may be offered, since its next owner has just claimed it.
+func (m *Machine) isClaimed(i int) bool {
+	p := &m.parts[i]
+	current := p.last == p.epoch && m.now >= p.deadline // no newer owner, and no stash is awaited
+	return p.role == Paused && current && m.self.State == Active && p.claimant == m.owner(i) && m.now < p.claimEnds
 }
 
 // awaitsRoll reports whether a joining node knows enough members to get above the minimum soon. If it became active

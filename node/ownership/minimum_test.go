@@ -152,3 +152,47 @@ func TestClaimFindsTheStashOfADeadOwner(t *testing.T) {
 		t.Errorf("the verdict is %+v, want consent with an incomplete replica of %v", got, held)
 	}
 }
+
+// offered returns to whom the node has sent a handover since run was last called.
+func (l *lone) offered() (to []uint64) {
+	for _, s := range l.sent {
+		if _, ok := s.Message.(Handover); ok {
+			to = append(to, s.To)
+		}
+	}
+	return to
+}
+
+// The node needs all three members and has lost c. Its partition is now placed on b, which has a complete replica.
+func TestPausedPartitionIsOfferedOnlyToItsClaimant(t *testing.T) {
+	held := Epoch{2, 1}
+	for name, c := range map[string]struct {
+		parts  []Holding
+		late   time.Duration // between the claim and the end of the copy
+		offers int
+	}{
+		"a claim":                  {[]Holding{{0, held}}, 0, 1},
+		"a roll call":              {nil, 0, 0},
+		"an expired claim":         {[]Holding{{0, held}}, 2 * silence, 0},
+		"a claim of a newer epoch": {[]Holding{{0, Epoch{4, nodeC.Boot}}}, 0, 0},
+	} {
+		l := newLone(3, nodeB, nodeC)
+		l.run(time.Second, Version{}, nodeB, nodeC)
+		l.config.Place = func([]string, string) (owners, heirs []string) { return []string{"b"}, []string{"b"} }
+		l.Ended(l.clock, nodeC.Boot)
+		l.Gone(l.clock, nodeC.Boot)
+		l.run(5*time.Second, Version{}, nodeB)
+		l.expect(t, name, Paused, true)
+
+		l.do(l.Hear(l.clock, nodeB.Boot, Ask{Claim: 1, Members: []Member{nodeB}, Parts: c.parts}))
+		l.run(c.late, Version{}, nodeB)
+		l.do(l.Copied(0, nodeB.Boot))
+		if got := l.offered(); len(got) != c.offers {
+			t.Errorf("%s: the partition is offered to %v, want %d offers", name, got, c.offers)
+		}
+		if c.offers > 0 {
+			l.Hear(l.clock, nodeB.Boot, Refused{[]Holding{{0, held.handed(nodeB.Boot)}}})
+			l.expect(t, "after a refusal", Paused, true)
+		}
+	}
+}

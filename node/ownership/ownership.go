@@ -74,6 +74,10 @@ type partition struct {
 	dropped  bool   // the other nodes were told to drop their replicas,
 	spared   uint64 // except for this boot
 
+	// While the role is Paused below the minimum: see noteClaim.
+	claimant  uint64        // the boot that has claimed it last
+	claimEnds time.Duration // that claim counts until then
+
 	// While another node holds it:
 	backup  uint64  // the boot that keeps the replica, or 0 if that is not known: see locate.go
 	version Version // of the replica that this node keeps

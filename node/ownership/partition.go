@@ -123,6 +123,9 @@ func (m *Machine) settle(i int) {
 		m.handOver(i)
 	case p.role == Paused && !m.paused:
 		m.keepReplicas(i)
+		if m.isClaimed(i) {
+			m.offer(i)
+		}
 	}
 	m.entrust(i)
 	m.volunteer(i)
@@ -274,7 +277,7 @@ func (m *Machine) offerQueued() {
 	}
 	m.queued = false
 	for i := range m.parts {
-		if m.parts[i].role == Holds && m.owner(i) != m.self.Boot {
+		if m.parts[i].role == Holds && m.owner(i) != m.self.Boot || m.isClaimed(i) {
 			m.offer(i)
 			if m.queued {
 				return
@@ -356,6 +359,7 @@ func (m *Machine) TakesCopy(from uint64, i int, e Epoch, seq uint64, start, end 
 		return false
 	case end:
 		p.version = Version{Complete: true, Epoch: e, Seq: seq}
+		x.progressed = m.now
 		p.backup = m.self.Boot
 	case !p.version.Complete:
 		p.version = Version{Epoch: e, Seq: seq}
@@ -417,7 +421,7 @@ func (m *Machine) waitsFor() string {
 			continue
 		}
 		placed++
-		if !m.parts[i].role.holds() {
+		if !m.parts[i].role.holds() && !m.isWithheld(i) {
 			missing++
 		}
 	}
