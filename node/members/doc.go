@@ -21,7 +21,8 @@
 //
 //   - It has met the cluster: it has exchanged states with another node, or it has no seeds. If it reaches
 //     no seed for five seconds, it goes on alone and logs a warning. But if a seed has other gossip keys, it
-//     keeps asking: alone it would be a second cluster with its own buckets.
+//     keeps asking: alone it would be a second cluster with its own buckets. A node whose seeds come to
+//     resolve to only itself is no longer alone.
 //   - With Config.Reach, it reaches the peer port of at least one member, unless all others are joining too
 //     and gossip has found none of them dead.
 //   - No other boot with its id may still be running. A boot is gone once its peer port refuses connections,

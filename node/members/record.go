@@ -139,12 +139,17 @@ func (r *record) refusalIn(err error) error {
 	return nil
 }
 
-// meet notes that this node has met the cluster.
+// meet notes that this node has met the cluster, since no seed is missing. If it has gone on alone and knows no other node, it
+// is the whole cluster.
 func (r *record) meet() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.met {
 		r.met = true
+		r.poke()
+	}
+	if r.alone && len(r.others) == 0 {
+		r.alone, r.self.Guest = false, false
 		r.poke()
 	}
 }

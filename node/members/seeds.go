@@ -67,6 +67,8 @@ func (m *Members) seekMissing(ctx context.Context) (rivals bool) {
 		if len(asked) == 0 && resolved {
 			m.record.meet() // every seed is this node itself
 		}
+	} else if len(asked) == 0 && resolved {
+		m.record.meet() // DNS may list a node only after it has gone on alone
 	} else {
 		asked = sample(asked, len(m.record.living())+1)
 	}
