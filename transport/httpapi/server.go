@@ -129,6 +129,7 @@ type Server struct {
 	cancel    context.CancelFunc
 	exchanges sync.Pool
 	conns     conns
+	drain     drain
 	running   sync.WaitGroup // the goroutines that accept connections, and each open connection
 }
 
@@ -238,7 +239,8 @@ func (s *Server) serve(ctx *fasthttp.RequestCtx) {
 	} else {
 		s.handle(x)
 		x.write(ctx)
-		if s.sleepers.isClosing() { // Close wakes sleepers before fasthttp knows that it has to end their connections
+		// Close wakes sleepers before fasthttp knows that it has to end their connections.
+		if s.sleepers.isClosing() || s.drain.ends(ctx.ConnTime()) {
 			ctx.SetConnectionClose()
 		}
 	}
