@@ -21,14 +21,15 @@ COPY . .
 # The tags leave out unused code, as the Makefile explains.
 RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace,nethttpomithttp2 -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
     -o /out/tokenring ./cmd/tokenring && \
-    mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES
+    mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && ln -s /tokenring /out/bin/tokenring && \
+    cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES
 
 FROM scratch
 
 # For rediss:// URLs.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/tokenring /tokenring
-# Provides /bin/ratelimit, so that the image can replace envoyproxy/ratelimit, for example in Envoy Gateway.
+# Puts tokenring on the PATH, and provides /bin/ratelimit, so that the image can replace envoyproxy/ratelimit, for example in Envoy Gateway.
 COPY --from=build /out/bin /bin
 COPY --from=build /out/licenses /licenses
 # For --data /data: a volume mounted there is owned by the user below.
