@@ -88,6 +88,9 @@ spec:
         command: ["/bin/ratelimit"]
         env:
         - {name: TOKENRING_JOIN, value: "ratelimit-nodes:7946"}
+        # With cached DNS, pods would otherwise be ready before they have found each other. Remove it for a single pod with an
+        # image older than v0.5.0.
+        - {name: TOKENRING_UNREADY_ALONE, value: "true"}
         # Keeps a counter and its replica in different zones, on Kubernetes 1.35 and later. Remove it if all pods are
         # in one zone.
         - name: TOKENRING_ZONE

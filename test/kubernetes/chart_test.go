@@ -40,7 +40,7 @@ func variants(t *testing.T) map[string]map[string]any {
 	return map[string]map[string]any{"defaults": {}, "all options": all}
 }
 
-// render returns what `helm template tokenring` prints, without the notes.
+// render returns what `helm template --no-hooks tokenring` prints, without the notes.
 func render(t *testing.T, namespace string, values map[string]any) (string, error) {
 	t.Helper()
 	return renderChart(load(t), "tokenring", namespace, values)
@@ -56,26 +56,33 @@ func load(t *testing.T) *helm.Chart {
 }
 
 func renderChart(chart *helm.Chart, name, namespace string, values map[string]any) (string, error) {
+	release, _, err := renderAll(chart, name, namespace, values)
+	return release, err
+}
+
+// renderAll returns the objects of a release, and those of its hooks.
+func renderAll(chart *helm.Chart, name, namespace string, values map[string]any) (objects, hooks string, err error) {
 	if err := chartutil.ProcessDependencies(chart, values); err != nil {
-		return "", err
+		return "", "", err
 	}
 	release := common.ReleaseOptions{Name: name, Namespace: namespace, IsInstall: true, Revision: 1}
 	full, err := util.ToRenderValues(chart, values, release, nil)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	files, err := engine.Render(chart, full)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	var all []string
+	isHook := map[bool][]string{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		text := strings.TrimSpace(files[name])
 		if filepath.Ext(name) == ".yaml" && text != "" {
-			all = append(all, text+"\n")
+			hook := strings.Contains(text, "helm.sh/hook:")
+			isHook[hook] = append(isHook[hook], text+"\n")
 		}
 	}
-	return strings.Join(all, "---\n"), nil
+	return strings.Join(isHook[false], "---\n"), strings.Join(isHook[true], "---\n"), nil
 }
 
 func rendered(t *testing.T, values map[string]any) string {
@@ -101,15 +108,30 @@ func TestLint(t *testing.T) {
 func TestManifest(t *testing.T) {
 	const head = "# What the chart beside this file renders with its defaults, written by:\n" +
 		"#\n#   make kubernetes MANIFEST=write\n\n"
-	want := head + rendered(t, nil)
+	needGenerated(t, manifest, head+rendered(t, nil))
+}
+
+// A chart can read only its own files, and links would break when it is copied.
+func TestCopiesOfMonitoringFiles(t *testing.T) {
+	for _, name := range []string{"alerts.yaml", "dashboard.json"} {
+		text, err := os.ReadFile("../../docs/monitoring/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		needGenerated(t, filepath.Join(chartDir, "files", name), string(text))
+	}
+}
+
+func needGenerated(t *testing.T, path, want string) {
+	t.Helper()
 	if os.Getenv("MANIFEST") == "write" {
-		if err := os.WriteFile(manifest, []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile(manifest)
+	got, err := os.ReadFile(path)
 	if err != nil || string(got) != want {
-		t.Errorf("docs/kubernetes/tokenring.yaml differs from the chart (%v): run make kubernetes MANIFEST=write", err)
+		t.Errorf("%s is out of date (%v): run make kubernetes MANIFEST=write", path, err)
 	}
 }
 
@@ -130,9 +152,6 @@ func TestWrongValues(t *testing.T) {
 		"nodes:":                                      "nodes",
 		"settings: {max-key: 5}":                      "max-key",
 		"settings: {drain: 60s}":                      "drain",
-		"limits: [{name: api, rat: 5/s}]":             "rat",
-		"limits: [{name: api, rate: 5}]":              "/limits/0/rate",
-		"limits: [{name: api, rate: 5 a s}]":          "/limits/0/rate",
 		"persistence: {size: 10GB}":                   "/persistence/size",
 		"podAnnotations: {a: true}":                   "/podAnnotations/a",
 		"podLabels: {app.kubernetes.io/name: shop}":   "podLabels cannot have app.kubernetes.io/name",

@@ -2,12 +2,10 @@ package kubernetes
 
 import (
 	"encoding/json"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -32,9 +30,8 @@ func validateRules(t *testing.T, program, text string) (string, error) {
 	return string(out), err
 }
 
-// Helm refuses what would keep pods from starting, and accepts every field that they read.
-func TestSchemaOfEnvoyRules(t *testing.T) {
-	program := harness.Binary(t)
+// The hook refuses what would keep pods from starting, and accepts every field that they read.
+func TestValidationOfEnvoyRules(t *testing.T) {
 	for descriptor, want := range map[string]string{
 		"{key: a, value: b*, share_threshold: true, shadow_mode: true, quota_mode: true, metadata: {a: [1]}}": "",
 		"{key: a, detailed_metric: true, value_to_metric: true, descriptors: [{key: b}]}":                     "",
@@ -44,7 +41,7 @@ func TestSchemaOfEnvoyRules(t *testing.T) {
 
 		"{value: a}": "key",
 		"{key: a, descriptors: [{key: b, limit: 5}]}":                      "limit",
-		"{key: a, rate_limit: {unit: minutes}}":                            "'minute'",
+		"{key: a, rate_limit: {unit: minutes}}":                            "minute",
 		"{key: a, rate_limit: {requests_per_unit: 5}}":                     "unit",
 		"{key: a, rate_limit: {unlimited: false}}":                         "unit",
 		"{key: a, rate_limit: {unit: day, unlimited: true}}":               "unlimited",
@@ -53,15 +50,9 @@ func TestSchemaOfEnvoyRules(t *testing.T) {
 		"{key: a, rate_limit: {unit: day, replaces: [b]}}":                 "replaces",
 	} {
 		file := "{domain: shop, descriptors: [" + descriptor + "]}"
-		text, err := render(t, "default", withRules(parse(t, file)))
-		if (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: error is %v, want %q", descriptor, err, want)
-		}
-		if err == nil {
-			file = slices.Collect(maps.Values(decode(t, text).rules.Data))[0]
-		}
-		if out, refusal := validateRules(t, program, file); (refusal != nil) != (err != nil) {
-			t.Errorf("%s: Helm's error is %v, and tokenring validate says:\n%s", descriptor, err, out)
+		out, ok := runHook(t, hookOf(t, withRules(parse(t, file))))
+		if ok != (want == "") || !strings.Contains(out, want) {
+			t.Errorf("%s: the hook passes: %t, want %q in:\n%s", descriptor, ok, want, out)
 		}
 	}
 }

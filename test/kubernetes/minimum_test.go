@@ -3,14 +3,6 @@ package kubernetes
 import (
 	"strings"
 	"testing"
-
-	"helm.sh/helm/v4/pkg/chart/common"
-	"helm.sh/helm/v4/pkg/chart/common/util"
-	"helm.sh/helm/v4/pkg/engine"
-	apps "k8s.io/api/apps/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
-	"k8s.io/client-go/dynamic/fake"
 )
 
 // Evictions never take the cluster below its minimum.
@@ -44,45 +36,5 @@ func TestWrongMinimum(t *testing.T) {
 		"{minNodes: 2, env: [{name: TOKENRING_BACKEND, value: redis}]}": "backend redis",
 	} {
 		needRefusal(t, values, want)
-	}
-}
-
-// installed answers Helm's lookups of StatefulSets.
-type installed struct{ dynamic.Interface }
-
-func (i installed) GetClientFor(string, string) (dynamic.NamespaceableResourceInterface, bool, error) {
-	return i.Resource(apps.SchemeGroupVersion.WithResource("statefulsets")), true, nil
-}
-
-// An upgrade is refused if the pods that remain would fall below their old minimum while they are replaced.
-func TestScaleDownWithMinimum(t *testing.T) {
-	const six = "{replicas: 6, minNodes: 4}"
-	for _, c := range []struct {
-		from, to string
-		refused  bool
-	}{
-		{six, "{replicas: 3, minNodes: 2}", true},
-		{six, "{replicas: 3}", true},
-		{six, "{replicas: 4, minNodes: 3}", true},
-		{six, "{replicas: 5, minNodes: 3}", false},
-		{six, "{replicas: 4, minNodes: 4}", false},
-		{six, "{replicas: 6}", false},
-		{six, "{replicas: 0}", false},
-		{"{replicas: 6}", "{replicas: 3, minNodes: 2}", false},
-		{"{replicas: 3, minNodes: 3}", "{replicas: 3, minNodes: 2}", false},
-	} {
-		chart, set := load(t), decode(t, rendered(t, parse(t, c.from))).set
-		set.Namespace = "default"
-		full, err := util.ToRenderValues(chart, parse(t, c.to), common.ReleaseOptions{Name: "tokenring", Namespace: "default", IsUpgrade: true}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := engine.Render(chart, full); err != nil {
-			t.Errorf("%s without a cluster: %v", c.to, err)
-		}
-		_, err = engine.RenderWithClientProvider(chart, full, installed{fake.NewSimpleDynamicClient(runtime.NewScheme(), set)})
-		if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), "first upgrade with minNodes 0") {
-			t.Errorf("from %s to %s: error is %v", c.from, c.to, err)
-		}
 	}
 }

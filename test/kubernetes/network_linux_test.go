@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -26,10 +27,13 @@ func ip(t *testing.T, args ...string) {
 	}
 }
 
+// networks counts the networks of this process, whose tests run in parallel.
+var networks atomic.Int64
+
 // newNetwork makes a network namespace with a bridge, to which pods are connected.
 func newNetwork(t *testing.T) (name string) {
 	t.Helper()
-	name = fmt.Sprintf("kubernetes-%d", os.Getpid())
+	name = fmt.Sprintf("kubernetes-%d.%d", os.Getpid(), networks.Add(1))
 	ip(t, "netns", "add", name)
 	t.Cleanup(func() { ip(t, "netns", "del", name) })
 	ip(t, "-n", name, "link", "add", "bridge", "type", "bridge")

@@ -11,6 +11,7 @@ import (
 
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
@@ -40,6 +41,11 @@ type objects struct {
 	firewall *networking.NetworkPolicy
 	monitor  *monitoring.ServiceMonitor // nil by default
 
+	// Nil by default.
+	admin     *core.Service
+	alerts    *monitoring.PrometheusRule
+	dashboard *core.ConfigMap
+
 	// With zone.from: node.
 	account *core.ServiceAccount
 	role    *rbac.ClusterRole
@@ -50,9 +56,18 @@ type objects struct {
 // an error, and so is one that is given twice.
 func decode(t *testing.T, text string) (o objects) {
 	t.Helper()
+	for _, object := range documents(t, text) {
+		o.add(t, object)
+	}
+	return o
+}
+
+func documents(t *testing.T, text string) (all []runtime.Object) {
+	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{
 		apps.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme, rbac.AddToScheme, monitoring.AddToScheme,
+		batch.AddToScheme,
 	} {
 		if err := add(scheme); err != nil {
 			t.Fatal(err)
@@ -64,9 +79,9 @@ func decode(t *testing.T, text string) (o objects) {
 		if err != nil {
 			t.Fatalf("%v in:\n%s", err, document)
 		}
-		o.add(t, object)
+		all = append(all, object)
 	}
-	return o
+	return all
 }
 
 func (o *objects) add(t *testing.T, object runtime.Object) {
@@ -79,12 +94,16 @@ func (o *objects) add(t *testing.T, object runtime.Object) {
 	case *core.Service:
 		if object.Spec.ClusterIP == core.ClusterIPNone {
 			o.nodes = object
+		} else if strings.HasSuffix(object.Name, "-admin") {
+			o.admin = object
 		} else {
 			o.clients = object
 		}
 	case *core.ConfigMap:
 		if strings.HasSuffix(object.Name, "-limits") {
 			o.limits = object
+		} else if strings.HasSuffix(object.Name, "-dashboard") {
+			o.dashboard = object
 		} else {
 			o.rules = object
 		}
@@ -94,6 +113,8 @@ func (o *objects) add(t *testing.T, object runtime.Object) {
 		o.firewall = object
 	case *monitoring.ServiceMonitor:
 		o.monitor = object
+	case *monitoring.PrometheusRule:
+		o.alerts = object
 	case *core.ServiceAccount:
 		o.account = object
 	case *rbac.ClusterRole:

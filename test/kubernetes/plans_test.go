@@ -6,7 +6,7 @@ import (
 	"github.com/tokenring/tokenring/test/harness"
 )
 
-// Plans, billing days and expiry reach the pods in a form that they accept, and Helm refuses mistakes in them.
+// Plans, billing days and expiry reach the pods in a form that they accept, and the hook refuses mistakes in them.
 func TestPlansInValues(t *testing.T) {
 	file := decode(t, rendered(t, parse(t, `limits:
 - name: api
@@ -25,18 +25,18 @@ func TestPlansInValues(t *testing.T) {
 	}
 	for fields, want := range map[string]string{
 		"plans: {pro: {shadow: true}}":                  "shadow",
-		"plans: {pro: {}}":                              "/limits/0/plans/pro",
+		"plans: {pro: {}}":                              "pro",
 		"plans: {a b: {unlimited: true}}":               "a b",
-		"plan_from: X-Plan":                             "/limits/0/plan_from",
-		"anchor_day: 32":                                "/limits/0/anchor_day",
-		"keep_usage: 7":                                 "/limits/0/keep_usage",
-		"overrides: [{key: a, burst: 0, expires: 24h}]": "/limits/0/overrides/0/expires",
+		"plan_from: X-Plan":                             "plan_from",
+		"anchor_day: 32":                                "anchor_day",
+		"keep_usage: 7":                                 "keep_usage",
+		"overrides: [{key: a, burst: 0, expires: 24h}]": "expires",
 	} {
-		needRefusal(t, "limits: [{name: api, quota: 5/month, "+fields+"}]", want)
+		needInvalid(t, "limits: [{name: api, quota: 5/month, "+fields+"}]", want)
 	}
 }
 
-// Windows, max_wait and lockout reach the pods in a form that they accept, and Helm refuses mistakes in them.
+// Windows, max_wait and lockout reach the pods in a form that they accept, and the hook refuses mistakes in them.
 func TestWindowsAndOptionsInValues(t *testing.T) {
 	file := decode(t, rendered(t, parse(t, `limits:
 - {name: login, window: 5/15m, lockout: 30m, plans: {pro: {window: 9/15m}}, overrides: [{key: a, window: 5 per hour}]}
@@ -45,6 +45,6 @@ func TestWindowsAndOptionsInValues(t *testing.T) {
 	if out, err := validateRules(t, harness.Binary(t), file); err != nil || out != "valid: 2 limits, 1 override\n" {
 		t.Errorf("tokenring validate: %v, %s for\n%s", err, out, file)
 	}
-	needRefusal(t, "limits: [{name: api, window: 15m}]", "/limits/0/window")
-	needRefusal(t, "limits: [{name: api, rate: 1/s, max_wait: 5}]", "/limits/0/max_wait")
+	needInvalid(t, "limits: [{name: api, window: 15m}]", "window")
+	needInvalid(t, "limits: [{name: api, rate: 1/s, max_wait: 5}]", "max_wait")
 }

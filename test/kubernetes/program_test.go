@@ -1,11 +1,7 @@
 package kubernetes
 
 import (
-	"encoding/json"
-	"maps"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -32,41 +28,6 @@ func TestSettings(t *testing.T) {
 		_, err := render(t, "default", map[string]any{"settings": map[string]any{flag[1]: "1"}})
 		if refused := err != nil; refused != slices.Contains(own, flag[1]) {
 			t.Errorf("settings with %s: error is %v", flag[1], err)
-		}
-	}
-}
-
-// The schema of the values has the fields that the program reads in a limits file.
-func TestFieldsOfLimits(t *testing.T) {
-	type object struct {
-		Properties map[string]struct{ Items object }
-	}
-	var schema object
-	text, err := os.ReadFile(filepath.Join(chartDir, "values.schema.json"))
-	if err == nil {
-		err = json.Unmarshal(text, &schema)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(t.TempDir(), "limits.yaml")
-	const wrong = "limits: [{name: a, rate: 1/s, wrong: 1, overrides: [{key: b, rate: 1/s, wrong: 1}]}]"
-	if err := os.WriteFile(path, []byte(wrong), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	// It fails, and names the fields that it wants.
-	answer, _ := exec.Command(harness.Binary(t), "validate", path).CombinedOutput()
-	wanted := regexp.MustCompile(`"wrong" is not a field: expected (.+)`).FindAllStringSubmatch(string(answer), -1)
-	if len(wanted) != 2 {
-		t.Fatalf("tokenring validate says:\n%s", answer)
-	}
-	limit := schema.Properties["limits"].Items
-	for _, fields := range []object{limit, limit.Properties["overrides"].Items} {
-		got := slices.Sorted(maps.Keys(fields.Properties))
-		if !slices.ContainsFunc(wanted, func(w []string) bool {
-			return slices.Equal(got, slices.Sorted(slices.Values(strings.Split(w[1], ", "))))
-		}) {
-			t.Errorf("the schema has the fields %v, and tokenring validate says:\n%s", got, answer)
 		}
 	}
 }

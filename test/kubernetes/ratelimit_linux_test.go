@@ -24,8 +24,9 @@ func (c *cloud) call(p *pod, domain, key, value string) int {
 	return reply.StatusCode
 }
 
-// The replicas of ratelimit.yaml find each other, pass their probes and apply the rules.
+// The replicas of ratelimit.yaml find each other, also if DNS lists them late, pass their probes and apply the rules.
 func TestRateLimitService(t *testing.T) {
+	t.Parallel()
 	o := rateLimitService(t)
 	// What the image and the container runtime would provide: the user, the name of the command, and a host name.
 	user, container := int64(65532), &o.pod.Spec.Containers[0]
@@ -37,7 +38,12 @@ func TestRateLimitService(t *testing.T) {
 	})
 	c := cloudOf(t, o)
 	c.zones = []string{"a", "b"}
+	c.hide(true)
 	pods := []*pod{c.start(0), c.start(1)}
+	for _, p := range pods {
+		c.waitAlone(p)
+	}
+	c.hide(false)
 	for _, p := range pods {
 		c.waitReady(p)
 		if !c.passes(p, container.StartupProbe) || !c.passes(p, container.LivenessProbe) {

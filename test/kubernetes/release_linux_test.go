@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -45,6 +46,9 @@ func TestRelease(t *testing.T) {
 				if text := c.run(p, "members"); strings.Count(text, "active") != 2 {
 					t.Errorf("tokenring members in %s prints:\n%s", p.name, text)
 				}
+				if c.objects.admin != nil {
+					c.needAdminAPI(p)
+				}
 				for _, port := range container.Ports {
 					conn, err := dialer(c.network)(t.Context(), "tcp", fmt.Sprintf("%s:%d", p.addr, port.ContainerPort))
 					if err != nil {
@@ -60,6 +64,18 @@ func TestRelease(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// needAdminAPI calls the port of the admin Service from another address, which needs a token.
+func (c *cloud) needAdminAPI(p *pod) {
+	c.t.Helper()
+	port := portOf(c.t, c.objects.pod.Spec.Containers[0], c.objects.admin.Spec.Ports[0].TargetPort)
+	token := regexp.MustCompile(`token: ([^,]+)`).FindStringSubmatch(c.secrets["tokenring-tokens"]["tokens.yaml"])[1]
+	for user, want := range map[string]int{"": http.StatusUnauthorized, "any:" + token + "@": http.StatusOK} {
+		if status, body, err := c.get(fmt.Sprintf("https://%s%s:%d/v1/limits", user, p.addr, port)); status != want {
+			c.t.Errorf("the admin port of %s answers %d, %s, %v, want %d", p.name, status, body, err, want)
+		}
 	}
 }
 

@@ -5,20 +5,22 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/wait"
 )
 
 // burst is what each key has in the tests below, in a limit that never refills.
 const burst = 200
 
-// release starts three pods, and returns them when they are ready.
-func release(t *testing.T, more map[string]any) (*balancer, []*pod) {
-	t.Helper()
+// exactValues returns values with which a balancer can count tokens, and these others.
+func exactValues(more map[string]any) map[string]any {
 	values := map[string]any{
 		"limits": []any{map[string]any{"name": "default", "rate": 0, "burst": burst}},
 		// With the default of 100 ms, some answers are degraded if the machine is busy.
@@ -26,7 +28,13 @@ func release(t *testing.T, more map[string]any) (*balancer, []*pod) {
 		"drainSeconds": 4,
 	}
 	maps.Copy(values, more)
-	c := newCloud(t, values)
+	return values
+}
+
+// release starts three pods, and returns them when they are ready.
+func release(t *testing.T, more map[string]any) (*balancer, []*pod) {
+	t.Helper()
+	c := newCloud(t, exactValues(more))
 	b := &balancer{cloud: c, rand: testseed.Rand(t), allowed: map[string]int{}}
 	pods := []*pod{c.start(0), c.start(1), c.start(2)}
 	for _, p := range pods {
@@ -123,6 +131,7 @@ func (b *balancer) spend(t *testing.T) {
 // SIGTERM, since machines hear later that it has left the Service. No client notices anything, and each limit
 // stays exact.
 func TestRollout(t *testing.T) {
+	t.Parallel()
 	b, pods := release(t, nil)
 	stop, c := b.load(), b.cloud
 	for i, p := range slices.Backward(pods) {
@@ -141,6 +150,7 @@ func TestRollout(t *testing.T) {
 // Kubernetes ends all pods at once that are too many, and starts all at once that are missing. No client
 // notices anything, and each limit stays exact.
 func TestScale(t *testing.T) {
+	t.Parallel()
 	b, pods := release(t, nil)
 	stop, c := b.load(), b.cloud
 	for _, p := range pods[1:] {
@@ -164,8 +174,10 @@ func TestScale(t *testing.T) {
 }
 
 // All pods are stopped together, and come back together at other addresses, with the volumes that they had.
-// At first DNS lists none of them. They wait for each other, and no bucket is full again.
+// DNS lists none of them until each has started a cluster of its own, as when it has cached that answer. They are ready
+// only once they have met, and no bucket is full again.
 func TestFullStop(t *testing.T) {
+	t.Parallel()
 	b, pods := release(t, map[string]any{"persistence": map[string]any{"enabled": true}})
 	stop, c := b.load(), b.cloud
 	time.Sleep(3 * time.Second)
@@ -181,11 +193,47 @@ func TestFullStop(t *testing.T) {
 	for i := range pods {
 		pods[i] = c.start(i)
 	}
-	time.Sleep(2 * time.Second)
+	for _, p := range pods {
+		c.waitAlone(p)
+	}
 	c.hide(false)
 	for _, p := range pods {
 		c.waitReady(p)
 		b.add(p)
 	}
+	b.spend(t)
+}
+
+// waitAlone waits until a pod has started a cluster of its own, and fails if it is ready.
+func (c *cloud) waitAlone(p *pod) {
+	c.t.Helper()
+	probe := c.objects.pod.Spec.Containers[0].ReadinessProbe.HTTPGet.Path
+	wait.For(c.t, time.Minute, p.name+" to go on alone", func() bool {
+		status, reason, _ := c.get("http://" + p.addr + ":8080" + probe) // fails until the pod listens
+		if status == http.StatusOK {
+			c.t.Fatalf("%s is ready, although DNS lists no pod", p.name)
+		}
+		return strings.Contains(string(reason), "no seed was reached")
+	})
+}
+
+// A single pod becomes ready once DNS lists it, however late. Pods that are added then share its limits.
+func TestSingleReplica(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t, exactValues(map[string]any{"replicas": 1}))
+	b := &balancer{cloud: c, rand: testseed.Rand(t), allowed: map[string]int{}}
+	c.hide(true)
+	first := c.start(0)
+	c.waitAlone(first)
+	c.hide(false)
+	c.waitReady(first)
+	c.waitGauge(first, "tokenring_alone", false)
+	b.add(first)
+	stop := b.load()
+	for _, p := range []*pod{c.start(1), c.start(2)} {
+		c.waitReady(p)
+		b.add(p)
+	}
+	stop()
 	b.spend(t)
 }

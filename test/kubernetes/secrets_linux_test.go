@@ -26,7 +26,7 @@ func secrets(t *testing.T) map[string]map[string]string {
 		"tokenring-authority": {"ca.crt": clients["ca.crt"]},
 		"redis":               {"url": "redis://127.0.0.1:1"}, // which no limit uses
 		"tokenring-tokens": {"tokens.yaml": "anonymous: true\n" +
-			"tokens: [{name: api, token: " + base64.RawURLEncoding.EncodeToString(key) + ", may: [check]}]\n"},
+			"tokens: [{name: api, token: " + base64.RawURLEncoding.EncodeToString(key) + ", may: [check, read]}]\n"},
 	}
 }
 

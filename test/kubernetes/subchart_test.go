@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	helm "helm.sh/helm/v4/pkg/chart/v2"
@@ -22,9 +23,12 @@ func parentOf(t *testing.T, dependencies, values string) *helm.Chart {
 // inParent renders such a chart as the release shop.
 func inParent(t *testing.T, dependencies, values string) string {
 	t.Helper()
-	text, err := renderChart(parentOf(t, dependencies, values), "shop", "default", nil)
+	text, hooks, err := renderAll(parentOf(t, dependencies, values), "shop", "default", nil)
 	if err != nil {
 		t.Fatalf("%s: %v", values, err)
+	}
+	if (text == "") != (hooks == "") || strings.Contains(hooks, "pre-install") { // the parent's Secrets do not exist before
+		t.Errorf("%s: the hooks are:\n%s", values, hooks)
 	}
 	return text
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 
 	helm "helm.sh/helm/v4/pkg/chart/v2"
@@ -13,7 +14,8 @@ import (
 )
 
 // A release of a released chart can be upgraded, also with --reuse-values, which keeps the old chart's defaults in place
-// of today's. Kubernetes refuses an upgrade that changes a name, a selector or the volumes of a StatefulSet.
+// of today's. Kubernetes refuses an upgrade that changes a name, a selector or the volumes of a StatefulSet. The objects of
+// v0.4.0 stay as they are, except for --unready-alone.
 func TestUpgradeOfChart(t *testing.T) {
 	today, reusing, charts := load(t), load(t), 0
 	t.Chdir("../..") // released.Source reads the module of the working directory
@@ -33,9 +35,10 @@ func TestUpgradeOfChart(t *testing.T) {
 		}
 		reusing.Values = old.Values
 		for _, values := range []string{"{}", string(all), "settings: {envoy-config: /data/rules}"} {
-			before := fixedParts(t, old, values)
+			before := withoutUnreadyAlone(releaseOf(t, old, values))
 			for _, chart := range []*helm.Chart{today, reusing} {
-				if after := fixedParts(t, chart, values); !reflect.DeepEqual(after, before) {
+				after := withoutUnreadyAlone(releaseOf(t, chart, values))
+				if !reflect.DeepEqual(fixedParts(after), fixedParts(before)) || commit == "72a1f5d" && !reflect.DeepEqual(after, before) {
 					t.Errorf("from %s with %s: %+v becomes %+v", commit, values, before, after)
 				}
 			}
@@ -46,14 +49,23 @@ func TestUpgradeOfChart(t *testing.T) {
 	}
 }
 
-// fixedParts returns what an upgrade must leave as it is.
-func fixedParts(t *testing.T, chart *helm.Chart, values string) []any {
+func releaseOf(t *testing.T, chart *helm.Chart, values string) objects {
 	t.Helper()
 	text, err := renderChart(chart, "tokenring", "default", parse(t, values))
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := decode(t, text)
+	return decode(t, text)
+}
+
+func withoutUnreadyAlone(o objects) objects {
+	container := &o.pod.Spec.Containers[0] // shared with o.set
+	container.Args = slices.DeleteFunc(container.Args, func(arg string) bool { return arg == "--unready-alone" })
+	return o
+}
+
+// fixedParts returns what an upgrade must leave as it is.
+func fixedParts(o objects) []any {
 	spec, container := o.set.Spec, o.pod.Spec.Containers[0]
 	return []any{
 		o.name, o.clients.Name, o.selector, spec.ServiceName, spec.PodManagementPolicy, spec.VolumeClaimTemplates,

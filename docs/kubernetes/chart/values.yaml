@@ -6,9 +6,24 @@
 #   imageRegistry: REGISTRY       # used if the image has no registry
 #   imagePullSecrets: [SECRET]    # added to those in podSpec
 
-# Container image, including registry and tag. Build it from the repository's Dockerfile.
-image: tokenring
+# Container image, as one string or in parts. Build it from the repository's Dockerfile. Defaults to tokenring.
+# image: REGISTRY/tokenring:v1
+# image:
+#   registry: REGISTRY
+#   repository: tokenring
+#   tag: v1                       # defaults to the chart's appVersion, unless there is a digest
+#   digest: ""
+#   pullPolicy: Always            # replaces imagePullPolicy
+#   pullSecrets: [SECRET]         # added to imagePullSecrets
 imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Name of the objects, at most 50 characters. Defaults to RELEASE-tokenring, or RELEASE if that contains "tokenring".
+# Changing it replaces all pods at once and leaves their volumes behind.
+fullnameOverride: ""
+
+# Labels for all objects and pods. Selectors do not use them.
+commonLabels: {}
 
 # Number of nodes. Three tolerate the loss of any one.
 replicas: 3
@@ -41,6 +56,12 @@ envoyRules: []
   #   descriptors:
   #     - {key: user, rate_limit: {unit: minute, requests_per_unit: 5}}
 
+# A hook runs `tokenring validate` on limits and envoyRules, so that a mistake fails the install or upgrade. To see why:
+#   kubectl logs --all-containers --tail=-1 -l app.kubernetes.io/name=tokenring-validate
+validation:
+  enabled: true
+  resources: {}             # defaults to those of the nodes
+
 # Additional `tokenring serve` settings, by flag name. Helm rejects settings that have a dedicated value
 # below, such as drain, or that the chart manages, such as join.
 settings: {}
@@ -54,6 +75,14 @@ settings: {}
 env: []
   # - name: TOKENRING_REDIS_URL
   #   valueFrom: {secretKeyRef: {name: redis, key: url}}
+envFrom: []
+  # - secretRef: {name: tokenring-settings}
+
+# Additional volumes, for example for the CA of a Redis server. Name its file in SSL_CERT_FILE under env.
+extraVolumes: []
+  # - {name: redis-ca, secret: {secretName: redis-ca}}
+extraVolumeMounts: []
+  # - {name: redis-ca, mountPath: /etc/redis-ca, readOnly: true}
 
 # Unique cluster name. Defaults to NAMESPACE.RELEASE. Do not change it in a running cluster: nodes with
 # different cluster names do not share limits.
@@ -71,7 +100,8 @@ persistence:
   storageClassName: ""      # empty selects the default StorageClass
 
 # Secrets for gossip encryption and mTLS between nodes. Set both or neither. All pods can share one
-# certificate. See docs/security.md.
+# certificate. In a running release, add them together with settings.accept-plain: true, and remove that setting in a
+# second upgrade. See docs/security.md.
 nodes:
   gossipKeysSecret: ""      # contains gossip.keys
   certificateSecret: ""     # contains tls.crt, tls.key and ca.crt, as issued by cert-manager
@@ -85,9 +115,18 @@ clients:
 # Serve the Redis protocol on port 6379. Clients must be trusted callers. See docs/redis-clients.md.
 resp: false
 
+# Serve the admin API to other pods, at port 8082 of the Service NAME-admin. Requires clients.tokensSecret. Add that
+# name to the certificate in clients.certificateSecret, without which tokens are sent in plain text. A settings.admin
+# that is not on loopback has the same effect, with its own port.
+admin:
+  enabled: false
+
 # The Service for clients. Use NodePort or LoadBalancer for clients outside the Kubernetes cluster.
 service:
   type: ClusterIP
+  port: 8080                # for HTTP
+  nodePort: ""              # for HTTP; empty lets Kubernetes choose
+  loadBalancerSourceRanges: []
   annotations: {}
 
 # Without a NetworkPolicy or the Secrets under `nodes`, any pod can join the cluster. Each list is the `from`
@@ -96,12 +135,35 @@ networkPolicy:
   enabled: true
   clients: []               # sources allowed on the HTTP, gRPC and Redis protocol ports
   metrics: []               # sources allowed on the metrics port
+  admin: []                 # sources allowed on the admin port; if empty, those of clients
 
 # Create a ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 30s
   labels: {}                # must match your Prometheus's serviceMonitorSelector
+  relabelings: []
+  metricRelabelings: []
+
+# Create a PrometheusRule with the alerts of docs/monitoring. They cover all releases, so enable it in only one.
+prometheusRule:
+  enabled: false
+  labels: {}                # must match your Prometheus's ruleSelector
+
+# Create a ConfigMap with the dashboard of docs/monitoring, for Grafana's sidecar.
+dashboard:
+  enabled: false
+  labels: {}                # defaults to grafana_dashboard: "1"
+
+# Lets kubectl drain evict only one pod at a time. Losing two at once can reset buckets.
+podDisruptionBudget:
+  enabled: true
+
+# Nodes do not call the Kubernetes API. With zone.from: node and no name, the chart always creates an account.
+serviceAccount:
+  create: false
+  name: ""                  # defaults to the name of the objects with create, and otherwise to the default account
+  annotations: {}           # of an account that the chart creates
 
 # Nodes evict buckets to stay within limits.memory. See docs/operations.md for the sizing rule.
 resources:
@@ -110,8 +172,11 @@ resources:
 
 podAnnotations: {}
 podLabels: {}
-# Additional pod spec fields, such as nodeSelector, tolerations, affinity and imagePullSecrets, but not containers
-# or volumes. They are merged with the defaults below. Set a field to null to remove it.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+# Additional pod spec fields, such as priorityClassName, but not containers or volumes. They are merged with the
+# defaults below. Set a field to null to remove it.
 # Pods prefer different zones and hosts. Setting topologySpreadConstraints replaces both preferences. Setting
 # affinity.podAntiAffinity replaces the host preference that works without zone labels.
 podSpec:

@@ -1,4 +1,4 @@
-# Every option of the chart, other than by default.
+# Every option of the chart that changes how nodes run, other than by default. conventional.yaml has the others.
 image: mirror/tokenring:v1.2.3
 replicas: 5
 minNodes: 3
@@ -17,6 +17,7 @@ settings:
   forward-timeout: 50ms
 env: [{name: TOKENRING_REDIS_URL, valueFrom: {secretKeyRef: {name: redis, key: url}}}]
 resp: true
+admin: {enabled: true}
 drainSeconds: 15
 persistence: {enabled: true, size: 10Gi, storageClassName: fast}
 nodes: {gossipKeysSecret: tokenring-gossip, certificateSecret: tokenring-nodes}
@@ -29,6 +30,9 @@ networkPolicy:
   clients: [{namespaceSelector: {}}]
   metrics: [{podSelector: {matchLabels: {app: prometheus}}}]
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
+prometheusRule: {enabled: true, labels: {release: prometheus}}
+dashboard: {enabled: true}
+commonLabels: {owner: platform}
 podAnnotations: {example.com/note: "1"}
 podLabels: {team: shop}
 podSpec:

@@ -1,6 +1,29 @@
-{{/* The value podSpec, with what the chart adds to it. */}}
-{{- define "tokenring.podSpec" -}}
+{{/* The value podSpec, with the values that stand for one of its fields. */}}
+{{- define "tokenring.ownPodSpec" -}}
 {{- $spec := deepCopy .Values.podSpec -}}
+{{- range $name, $value := pick .Values "nodeSelector" "tolerations" "affinity" -}}
+  {{- if and $value (get $spec $name) -}}
+    {{- fail (printf "%s and podSpec.%s are both set: expected one of them" $name $name) -}}
+  {{- else if $value -}}
+    {{- $_ := set $spec $name $value -}}
+  {{- end -}}
+{{- end -}}
+{{- $image := include "tokenring.imageParts" . | fromYaml -}}
+{{- range list .Values.imagePullSecrets $image.pullSecrets (.Values.global | default dict).imagePullSecrets -}}
+  {{- if kindIs "slice" . -}}
+    {{- range . -}}
+      {{- $secret := ternary (dict "name" .) . (kindIs "string" .) -}}
+      {{- $_ := set $spec "imagePullSecrets" (append ($spec.imagePullSecrets | default list) $secret | uniq) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- with include "tokenring.serviceAccount" . }}{{ $_ := set $spec "serviceAccountName" . }}{{ end -}}
+{{- toYaml $spec -}}
+{{- end -}}
+
+{{/* That, with what the chart adds for the nodes. */}}
+{{- define "tokenring.podSpec" -}}
+{{- $spec := include "tokenring.ownPodSpec" . | fromYaml -}}
 {{- if not (hasKey $spec "topologySpreadConstraints") -}}
   {{- $spread := include "tokenring.spread" . | fromYaml -}}
   {{- $_ := set $spec "topologySpreadConstraints" $spread.topologySpreadConstraints -}}
@@ -11,15 +34,7 @@
 {{- else if (.Values.zone | default dict).requireSpread -}}
   {{- fail "zone.requireSpread has no effect with podSpec.topologySpreadConstraints: set only one of them" -}}
 {{- end -}}
-{{- $shared := (.Values.global | default dict).imagePullSecrets -}}
-{{- if kindIs "slice" $shared -}}
-  {{- range $shared -}}
-    {{- $secret := ternary (dict "name" .) . (kindIs "string" .) -}}
-    {{- $_ := set $spec "imagePullSecrets" (append ($spec.imagePullSecrets | default list) $secret | uniq) -}}
-  {{- end -}}
-{{- end -}}
 {{- if include "tokenring.readsNode" . -}}
-  {{- $_ := set $spec "serviceAccountName" (include "tokenring.serviceAccount" .) -}}
   {{- $container := include "tokenring.zoneContainer" . | fromYaml -}}
   {{- $_ := set $spec "initContainers" (append ($spec.initContainers | default list) $container) -}}
 {{- end -}}
@@ -32,14 +47,26 @@ readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
 {{- end -}}
 
-{{/* An image that names a registry keeps it: a parent's global registry, set for other charts, may not have this image. */}}
-{{- define "tokenring.image" -}}
-{{- $registry := ((index . 0).Values.global | default dict).imageRegistry -}}
-{{- $image := index . 1 -}}
-{{- if and $registry (kindIs "string" $registry) (not (regexMatch "^([^/]*[.:][^/]*|localhost)/" $image)) -}}
-{{ trimSuffix "/" $registry }}/
+{{/* The name of a ServiceAccount that the values give. */}}
+{{- define "tokenring.namedAccount" -}}
+{{- $name := (.Values.serviceAccount | default dict).name -}}
+{{- $inSpec := .Values.podSpec.serviceAccountName | default .Values.podSpec.serviceAccount -}}
+{{- if and $name $inSpec (ne $name $inSpec) -}}
+{{- fail "serviceAccount.name and podSpec.serviceAccountName differ: expected one of them" -}}
 {{- end -}}
-{{ $image }}
+{{- $name | default $inSpec | default "" -}}
+{{- end -}}
+
+{{/* Not empty if the chart creates the ServiceAccount. The right to get Nodes must not go to the default one. */}}
+{{- define "tokenring.createsAccount" -}}
+{{- $needed := and (include "tokenring.readsNode" .) (not (include "tokenring.namedAccount" .)) -}}
+{{- if or $needed (.Values.serviceAccount | default dict).create }}true{{ end -}}
+{{- end -}}
+
+{{/* The ServiceAccount of the pods. Empty for the default one. */}}
+{{- define "tokenring.serviceAccount" -}}
+{{- $own := ternary (include "tokenring.name" .) "" (not (empty (include "tokenring.createsAccount" .))) -}}
+{{- include "tokenring.namedAccount" . | default $own -}}
 {{- end -}}
 
 {{/*

@@ -15,10 +15,6 @@ own
 {{- if eq (include "tokenring.zoneFrom" .) "node" }}true{{ end -}}
 {{- end -}}
 
-{{- define "tokenring.serviceAccount" -}}
-{{ .Values.podSpec.serviceAccountName | default .Values.podSpec.serviceAccount | default (include "tokenring.name" .) }}
-{{- end -}}
-
 {{/*
 The init container hands the zone over in a settings file. A label on the pod would need the right to patch pods, and
 the kubelet could start the next container before it sees the change.
@@ -32,7 +28,7 @@ the kubelet could start the next container before it sees the change.
 {{- end -}}
 name: zone
 image: {{ include "tokenring.image" (list . .Values.zone.image) | quote }}
-imagePullPolicy: {{ .Values.imagePullPolicy }}
+imagePullPolicy: {{ include "tokenring.pullPolicy" . }}
 command:
   - sh
   - -c

@@ -1,10 +1,10 @@
-{{- if include "tokenring.enabled" . -}}
+{{- if and (include "tokenring.enabled" .) (include "tokenring.unlessDisabled" .Values.podDisruptionBudget) -}}
 # Losing two pods at once can lose both a bucket and its replica.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "tokenring.name" . }}
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
+  {{- include "tokenring.metadata" (list .) | nindent 2 }}
 spec:
   {{- if include "tokenring.needsAllPods" . }}
   # Any eviction would take the cluster below minNodes.

@@ -7,20 +7,10 @@
 {{- if not (get $settings "envoy-callers") }}
 {{- fail "envoyRules needs settings.envoy-callers: expected the networks of your Envoys, such as [10.244.0.0/16]" }}
 {{- end }}
-{{- $files := dict }}
-{{- range .Values.envoyRules }}
-  {{- /* A domain is any text and a key of a ConfigMap is not, so a digest keeps similar domains apart. */}}
-  {{- $name := printf "%.40s-%.8s.json" (regexReplaceAll "[^A-Za-z0-9_-]" .domain "_") (sha256sum .domain) }}
-  {{- if hasKey $files $name }}
-  {{- fail (printf "envoyRules has the domain %q twice: expected all its descriptors in one entry" .domain) }}
-  {{- end }}
-  {{- /* JSON quotes every text. Nodes refuse some text without quotes as a likely mistake. */}}
-  {{- $_ := set $files $name (toPrettyJson .) }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "tokenring.name" . }}-envoy
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
-data: {{- toYaml $files | nindent 2 }}
+  {{- include "tokenring.metadata" (list .) | nindent 2 }}
+data: {{- include "tokenring.envoyFiles" . | nindent 2 }}
 {{- end }}

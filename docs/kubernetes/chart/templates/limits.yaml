@@ -3,8 +3,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "tokenring.name" . }}-limits
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
+  {{- include "tokenring.metadata" (list .) | nindent 2 }}
 data:
   limits.yaml: |
-    {{- toYaml (dict "limits" .Values.limits) | nindent 4 }}
+    {{- include "tokenring.limitsFile" . | nindent 4 }}
 {{- end }}

@@ -3,7 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "tokenring.name" . }}
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
+  {{- include "tokenring.metadata" (list .) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "tokenring.labels" . | nindent 6 }}
@@ -31,4 +31,11 @@ spec:
       {{- with .Values.networkPolicy.metrics }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with include "tokenring.adminPort" . }}
+    - ports:
+        - {protocol: TCP, port: {{ . }}}
+      {{- with $.Values.networkPolicy.admin | default $.Values.networkPolicy.clients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
 {{- end }}

@@ -5,11 +5,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "tokenring.name" . }}
-  labels:
-    {{- include "tokenring.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  {{- include "tokenring.metadata" (list . .Values.serviceMonitor.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
@@ -22,5 +18,10 @@ spec:
       scheme: https
       # Prometheus scrapes pod IPs, which the certificate does not list.
       tlsConfig: {insecureSkipVerify: true}
+      {{- end }}
+      {{- range $name, $rules := pick .Values.serviceMonitor "relabelings" "metricRelabelings" }}
+      {{- if $rules }}
+      {{ $name }}: {{- toYaml $rules | nindent 8 }}
+      {{- end }}
       {{- end }}
 {{- end }}

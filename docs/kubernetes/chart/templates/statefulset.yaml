@@ -1,29 +1,26 @@
 {{- if include "tokenring.enabled" . -}}
 {{- include "tokenring.refuse"
   (list "podLabels" .Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance") }}
+{{- if hasKey .Values.podSpec "volumes" }}{{ fail "podSpec cannot have volumes, which the chart sets itself: use extraVolumes" }}{{ end }}
 {{- include "tokenring.refuse"
-  (list "podSpec" .Values.podSpec "containers" "volumes" "terminationGracePeriodSeconds") -}}
+  (list "podSpec" .Values.podSpec "containers" "terminationGracePeriodSeconds") -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "tokenring.name" . }}
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
+  {{- include "tokenring.metadata" (list .) | nindent 2 }}
 spec:
   serviceName: {{ include "tokenring.name" . }}-nodes
   replicas: {{ .Values.replicas }}
   # After a full cluster restart, each pod waits for the previous members, so they must start in parallel.
   podManagementPolicy: Parallel
-  # Gives a new pod time to replicate its buckets before the rollout continues.
+  # A margin for a new pod to replicate its buckets. Older Kubernetes versions ignore it, and the handover does not need it.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "tokenring.labels" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "tokenring.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      labels: {{- include "tokenring.allLabels" (list . .Values.podLabels) | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -33,8 +30,8 @@ spec:
       {{- include "tokenring.podSpec" . | nindent 6 }}
       containers:
         - name: tokenring
-          image: {{ include "tokenring.image" (list . .Values.image) | quote }}
-          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          image: {{ include "tokenring.nodeImage" . | quote }}
+          imagePullPolicy: {{ include "tokenring.pullPolicy" . }}
           args: {{- include "tokenring.args" . | nindent 12 }}
           env:
             # Pod names are stable, so a replacement pod owns the same keys.
@@ -53,12 +50,18 @@ spec:
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           # Gossip also uses UDP. It is omitted because kubectl merges entries with the same port number.
           ports:
             - {name: http, containerPort: 8080}
             - {name: grpc, containerPort: 8081}
             {{- if .Values.resp }}
             - {name: resp, containerPort: 6379}
+            {{- end }}
+            {{- with include "tokenring.adminPort" . }}
+            - {name: admin, containerPort: {{ . }}}
             {{- end }}
             - {name: metrics, containerPort: 9090}
             - {name: gossip, containerPort: 7946}
@@ -98,6 +101,9 @@ spec:
             - {name: {{ $dir }}, mountPath: /etc/tokenring/{{ $dir }}, readOnly: true}
             {{- end }}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: limits
           configMap: {name: {{ include "tokenring.name" . }}-limits}
@@ -118,6 +124,9 @@ spec:
         {{- if not .Values.persistence.enabled }}
         - name: data
           emptyDir: {}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:

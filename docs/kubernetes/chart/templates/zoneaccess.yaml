@@ -1,21 +1,12 @@
 {{- if and (include "tokenring.enabled" .) (include "tokenring.readsNode" .) -}}
 {{- $account := include "tokenring.serviceAccount" . -}}
 {{- $role := printf "tokenring-zone:%s:%s" .Release.Namespace (include "tokenring.name" .) -}}
-{{- if not (or .Values.podSpec.serviceAccountName .Values.podSpec.serviceAccount) -}}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ $account }}
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
-automountServiceAccountToken: false
----
-{{ end -}}
 # Nodes belong to no namespace, so a Role cannot grant this.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $role }}
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
+  labels: {{- include "tokenring.allLabels" (list .) | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -23,7 +14,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $role }}
-  labels: {{- include "tokenring.labels" . | nindent 4 }}
+  labels: {{- include "tokenring.allLabels" (list .) | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role | quote }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $account | quote }}, namespace: {{ .Release.Namespace | quote }}}
