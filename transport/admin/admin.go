@@ -18,6 +18,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -221,18 +222,20 @@ type Server struct {
 	http    *http.Server
 	silent  *sync.Map // has each net.Conn on which no request has arrived
 	running sync.WaitGroup
+
+	draining atomic.Bool
 }
 
 // NewServer returns a server that does not run yet. If it has settings for TLS, it accepts plain text from
 // this machine alone.
 func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
 	s := &Server{tls: settings, silent: new(sync.Map), http: &http.Server{
-		Handler:           receive(h),
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          slog.NewLogLogger(l.Handler(), slog.LevelWarn),
 	}}
+	s.http.Handler = s.endingConnections(receive(h))
 	s.http.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateNew {
 			s.silent.Store(c, nil)

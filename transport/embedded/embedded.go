@@ -276,9 +276,11 @@ func (n *Node) Start(ctx context.Context) error {
 }
 
 // Leave hands the partitions of this node over to other nodes. The node goes on answering until Close, since
-// load balancers need time to notice that it is not ready.
+// load balancers need time to notice that it is not ready. Its HTTP responses end their connections, so that callers move.
 func (n *Node) Leave(ctx context.Context) {
 	n.stop()
+	n.http.Drain()
+	n.admin.Drain()
 	n.members.Leaving()
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()

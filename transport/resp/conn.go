@@ -51,7 +51,7 @@ func (s *Server) serve(socket net.Conn, id int64) {
 	}
 	// These calls fail only if the connection is closed.
 	defer context.AfterFunc(s.ctx, func() { _ = socket.Close() })()
-	defer context.AfterFunc(s.serving, func() { _ = socket.SetReadDeadline(time.Now()) })()
+	defer context.AfterFunc(s.serving, func() { _ = socket.SetReadDeadline(time.Now().Add(lastCommand)) })()
 	defer c.net.Close()
 	defer s.gate.Recover(func(e *request.Error) { // later responses would not match their commands, so none follows
 		c.out.fail(coded(e))
@@ -71,8 +71,11 @@ func (s *Server) serve(socket net.Conn, id int64) {
 		default:
 			return
 		}
+		if s.serving.Err() != nil && c.queue == nil {
+			c.ended = true
+			c.sendLast(socket)
+		}
 		c.send()
-		c.ended = c.ended || s.serving.Err() != nil
 	}
 	sockets.Linger(c.net)
 }

@@ -101,7 +101,7 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-// Close ends idle connections at once, lets others read their answers, and waits no longer than it may.
+// Close ends idle connections after lastCommand, lets others read their answers, and waits no longer than it may.
 func TestClose(t *testing.T) {
 	simulate(t, nil, func(t *testing.T, r *rig) {
 		idle, busy, stuck := r.dial(trusted), r.dial(trusted), r.dial(trusted)
@@ -112,7 +112,7 @@ func TestClose(t *testing.T) {
 		defer cancel()
 		begin, closed := time.Now(), make(chan error)
 		go func() { closed <- r.Close(ctx) }()
-		if got := idle.Next() + busy.Next() + busy.Next(); got != "EOF+PONGEOF" || time.Since(begin) != 0 {
+		if got := idle.Next() + busy.Next() + busy.Next(); got != "EOF+PONGEOF" || time.Since(begin) != lastCommand {
 			t.Errorf("got %s after %v", got, time.Since(begin))
 		}
 		if err := <-closed; err == nil || time.Since(begin) != time.Second {

@@ -1,0 +1,58 @@
+package resp
+
+import (
+	"context"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/transport/internal/nonblock"
+)
+
+func TestCloseAnswersTheNextTransaction(t *testing.T) {
+	simulate(t, nil, func(t *testing.T, r *rig) {
+		w := r.dial(trusted)
+		synctest.Wait()
+		go r.Close(context.Background())
+		time.Sleep(lastCommand / 2)
+		begin, got := time.Now(), ""
+		for _, command := range []string{"MULTI", "DISCARD"} {
+			w.Send(command + "\n")
+			got += w.Next()
+		}
+		if got += w.Next(); got != "+OK+OKEOF" || time.Since(begin) != 0 {
+			t.Errorf("got %s after %v", got, time.Since(begin))
+		}
+	})
+}
+
+// A client that has read the last reply finds its connection closed, however soon it looks.
+func TestEndArrivesWithTheLastReply(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for range 200 {
+		client, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		socket, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, sent := &conn{net: socket}, make(chan struct{})
+		c.out.bytes = []byte("+PONG\r\n")
+		go func() { c.sendLast(socket); close(sent) }()
+		got, closed := redistest.NewWire(t, client).Next(), nonblock.PeerClosed(client)
+		<-sent
+		client.Close()
+		socket.Close()
+		if got != "+PONG" || !closed {
+			t.Fatalf("got %s, and the connection is closed: %t", got, closed)
+		}
+	}
+}
