@@ -119,6 +119,7 @@ func testConfined(t *testing.T, container string) {
 	if err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("a shell in a node ended with %v", err)
 	}
+	docker(t, "exec", container, "tokenring", "version") // on the PATH
 	if help := docker(t, "exec", container, "/bin/ratelimit", "--help"); !strings.Contains(help, "envoyproxy/ratelimit") {
 		t.Errorf("/bin/ratelimit --help says %s", help)
 	}
