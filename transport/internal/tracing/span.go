@@ -21,7 +21,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// The attributes of a span. docs/monitoring/tracing.md describes them.
+// The attributes of a span. docs/internals/telemetry.md describes them.
 const (
 	limitKey        = attribute.Key("tokenring.limit")
 	limitsKey       = attribute.Key("tokenring.limits")
