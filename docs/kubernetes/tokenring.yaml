@@ -113,7 +113,7 @@ spec:
   replicas: 3
   # After a full cluster restart, each pod waits for the previous members, so they must start in parallel.
   podManagementPolicy: Parallel
-  # Gives a new pod time to replicate its buckets before the rollout continues.
+  # A margin for a new pod to replicate its buckets. Older Kubernetes versions ignore it, and the handover does not need it.
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -170,6 +170,7 @@ spec:
             - serve
             - --cluster=$(POD_NAMESPACE).tokenring
             - --join=tokenring-nodes:7946
+            - --unready-alone
             - --metrics=:9090
             - --limits=/etc/tokenring/limits/limits.yaml
             - --data=/data

@@ -12,14 +12,14 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// The value settings takes every flag of serve, except those that the chart sets itself.
+// The value settings takes every flag of serve, except those that the chart sets itself, and --check, which starts no node.
 func TestSettings(t *testing.T) {
 	help, err := exec.Command(harness.Binary(t), "serve", "--help").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	own := strings.Fields("config id cluster http grpc resp metrics gossip peer advertise join limits data drain gossip-keys " +
-		"peer-cert peer-key peer-ca tls-cert tls-key tls-client-ca tokens min-nodes")
+		"peer-cert peer-key peer-ca tls-cert tls-key tls-client-ca tokens min-nodes default-data check")
 	flags := regexp.MustCompile(`(?m)^ +--([a-z-]+)`).FindAllStringSubmatch(string(help), -1)
 	if len(flags) <= len(own) {
 		t.Fatalf("serve --help names %d flags", len(flags))
