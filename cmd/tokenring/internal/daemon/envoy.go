@@ -141,7 +141,7 @@ type rulesReader struct {
 	merge   bool
 	waits   bool // there are no rules yet
 	apply   func(*rules.Set)
-	data    *datadir.Dir           // keeps the last valid files; may be nil
+	data    *datadir.Dir // keeps the last valid files; may be nil
 	reloads *reloadCounter
 	log     *slog.Logger
 }
