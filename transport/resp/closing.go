@@ -9,8 +9,32 @@ import (
 // The Redis protocol cannot announce the end of a connection, and closing an idle one can cut off a command that is just being
 // sent. So a closing server ends a connection with its next reply. Pools test a connection before they use it, and open another.
 
-// lastCommand is how long a closing server waits for that command, or for the rest of a transaction.
-const lastCommand = 500 * time.Millisecond
+const (
+	// lastCommand is how long a closing server waits for that command, or for the rest of a command or a transaction.
+	lastCommand = 500 * time.Millisecond
+	// pipelineGap is the pause after a whole command from which a pipeline counts as complete.
+	pipelineGap = 20 * time.Millisecond
+	// lastPipeline bounds the time for a client that never pauses.
+	lastPipeline = 2 * time.Second
+)
+
+// finish carries out the rest of a pipeline or a transaction, and then no further command. A client that got only some of its
+// replies would repeat all commands, and pay twice.
+func (c *conn) finish() {
+	for end := time.Now().Add(lastPipeline); !c.ended && time.Now().Before(end); {
+		patience := pipelineGap
+		if c.queue != nil || len(c.in) > 0 {
+			patience = lastCommand
+			c.send() // the client may wait for these replies
+		}
+		_ = c.net.SetReadDeadline(time.Now().Add(patience)) // fails only if the connection is closed, and then so does receive
+		if c.receive() != nil {
+			break
+		}
+		c.answer()
+	}
+	c.ended = true
+}
 
 // sendLast writes the last replies and the end of the connection in one segment, so that no client sees only the first.
 func (c *conn) sendLast(socket net.Conn) {

@@ -22,8 +22,29 @@ func TestCloseAnswersTheNextTransaction(t *testing.T) {
 			w.Send(command + "\n")
 			got += w.Next()
 		}
-		if got += w.Next(); got != "+OK+OKEOF" || time.Since(begin) != 0 {
+		if got += w.Next(); got != "+OK+OKEOF" || time.Since(begin) != pipelineGap {
 			t.Errorf("got %s after %v", got, time.Since(begin))
+		}
+	})
+}
+
+// A pipeline arrives in pieces, which may end between two commands or within one.
+func TestCloseAnswersTheWholePipeline(t *testing.T) {
+	simulate(t, nil, func(t *testing.T, r *rig) {
+		w := r.dial(trusted)
+		synctest.Wait()
+		go r.Close(context.Background())
+		time.Sleep(lastCommand / 2)
+		go func() {
+			for _, piece := range []string{"PING\n", "PING\nPI", "NG\n", "PING\n"} {
+				w.Send(piece)
+				time.Sleep(pipelineGap / 2)
+			}
+		}()
+		for i, want := range []string{"+PONG", "+PONG", "+PONG", "+PONG", "EOF"} {
+			if got := w.Next(); got != want {
+				t.Fatalf("reply %d is %s, want %s", i+1, got, want)
+			}
 		}
 	})
 }

@@ -71,8 +71,8 @@ func (s *Server) serve(socket net.Conn, id int64) {
 		default:
 			return
 		}
-		if s.serving.Err() != nil && c.queue == nil {
-			c.ended = true
+		if s.serving.Err() != nil {
+			c.finish()
 			c.sendLast(socket)
 		}
 		c.send()

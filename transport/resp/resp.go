@@ -95,7 +95,7 @@ func (s *Server) Start(l net.Listener) {
 	})
 }
 
-// Close accepts no more connections, and ends each open one with its next reply, or after half a second. If ctx ends first,
+// Close accepts no more connections, and ends each open one with its next replies, or after half a second. If ctx ends first,
 // it closes them at once and returns an error. It may be called twice.
 func (s *Server) Close(ctx context.Context) error {
 	defer s.cancel()
