@@ -6,12 +6,13 @@ import (
 	"slices"
 )
 
-// FileRecords returns the limits file that was taken over last, as records for [FromRecords].
-func (r *Registry) FileRecords() [][]byte {
+// FileRecords returns the limits file that was taken over last, as records for [FromRecords]. saved reports whether that file
+// has itself come from records.
+func (r *Registry) FileRecords() (records [][]byte, saved bool) {
 	r.mu.Lock()
 	file := r.file
 	r.mu.Unlock()
-	return file.records()
+	return file.records(), file.saved
 }
 
 // records returns the entries of a limits file as messages.
@@ -43,6 +44,7 @@ func FromRecords(records [][]byte, onFailure Policy, keep func(*Rule) error) (*S
 		return nil, errors.New("no limits of a file")
 	}
 	set := fileOf(entries, onFailure)
+	set.saved = true
 	for name := range set.Names() {
 		for e := range set.storedOf(name) {
 			if err := keep(set.ruleOfStored(e)); err != nil {

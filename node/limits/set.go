@@ -76,6 +76,7 @@ type Set struct {
 	limits    map[string]*limit // with deleted ones, since their versions still count
 	names     []string          // of all limits that are not deleted, sorted
 	warnings  []Fault
+	saved     bool // FromRecords has made it, so a newer file may exist
 }
 
 // A limit has everything that was written under one name.

@@ -26,29 +26,49 @@ const (
 	fileTopic   = "limits-file"
 )
 
-// LastLimits returns a value for Config.Limits if the limits file cannot be used: the last file that this node has saved in
-// Config.Data, or else that of a running member. source says which. It never returns the default limits.
+// LastLimits returns a value for Config.Limits if the limits file cannot be used: the file of a running member, or the last one
+// that this node has saved in Config.Data. source says which. It never returns the default limits.
+//
+// A member's file comes first, since it may have changed while this node was down. That does not hold if the member has started
+// with LastLimits too.
 //
 // Call it before New. It needs no ports, and the node does not become a member.
 func LastLimits(ctx context.Context, c Config) (set *limits.Set, source string, err error) {
 	c = c.completed()
 	var failures []error
+	var own *limits.Set
 	if c.Data != nil {
-		if set, err = c.savedLimits(); err == nil {
-			return set, "the data directory", nil
+		own, err = c.savedLimits()
+		if err != nil {
+			failures = append(failures, fmt.Errorf("the data directory: %w", err))
 		}
-		failures = append(failures, fmt.Errorf("the data directory: %w", err))
 	}
 	if len(c.Join) > 0 {
-		if set, source, err = c.seekLimits(ctx); err == nil {
-			return set, source, nil
+		patience := seekLimitsFor
+		if own != nil {
+			patience = 0
 		}
-		failures = append(failures, err)
+		theirs, err := c.seekLimits(ctx, patience)
+		if err != nil {
+			failures = append(failures, err)
+		} else if own == nil || !theirs.saved {
+			return theirs.set, "node " + theirs.node, nil
+		}
 	}
-	if len(failures) == 0 {
+	switch {
+	case own != nil:
+		return own, "the data directory", nil
+	case len(failures) == 0:
 		return nil, "", errors.New("the node has neither saved state nor seeds")
 	}
 	return nil, "", errors.Join(failures...)
+}
+
+// A memberFile is the limits file of another node.
+type memberFile struct {
+	set   *limits.Set
+	node  string
+	saved bool // the node has not read it from its file
 }
 
 func (c *Config) savedLimits() (*limits.Set, error) {
@@ -63,54 +83,62 @@ func (c *Config) savedLimits() (*limits.Set, error) {
 	return limits.FromRecords(records, c.OnFailure, c.CheckRule)
 }
 
-// seekLimits asks the members again and again, for seekLimitsFor.
-func (c *Config) seekLimits(ctx context.Context) (set *limits.Set, source string, err error) {
+// seekLimits asks the members at least once, and again until its patience ends.
+func (c *Config) seekLimits(ctx context.Context, patience time.Duration) (*memberFile, error) {
 	failed := map[uint64]error{}
-	for end := time.Now().Add(seekLimitsFor); ; {
-		set, source, err = c.askMembers(ctx, failed)
-		if err == nil || time.Now().After(end) {
-			return set, source, err
+	for end := time.Now().Add(patience); ; {
+		file, err := c.askMembers(ctx, failed)
+		if err == nil || !time.Now().Before(end) {
+			return file, err
 		}
 		select {
 		case <-ctx.Done():
-			return nil, "", err
+			return nil, err
 		case <-time.After(250 * time.Millisecond):
 		}
 	}
 }
 
-// askMembers returns the limits file of the first member that has one. failed has the errors of members by boot. Those are not asked
-// again, since older nodes count each request as malformed.
-func (c *Config) askMembers(ctx context.Context, failed map[uint64]error) (*limits.Set, string, error) {
+// askMembers returns the limits file of the first member that has read one, or else a saved one. failed has the errors of members
+// by boot. Those are not asked again, since older nodes count each request as malformed.
+func (c *Config) askMembers(ctx context.Context, failed map[uint64]error) (*memberFile, error) {
 	boot := 1 + rand.Uint64N(1<<63)
 	all, err := members.Peek(ctx, members.Config{
 		ID: c.ID, Boot: boot, Cluster: c.Cluster, Fingerprint: ring.Fingerprint(), BySlot: c.RESPPlacement == PlacementSlot,
 		Seeds: c.Join, Keyring: c.Keyring, AcceptPlain: c.AcceptPlain, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	pool := peer.NewPool(peer.PoolConfig{ID: c.ID, Boot: boot, TLS: tlsBetweenNodes(c), AcceptPlain: c.AcceptPlain})
 	defer pool.Close(ctx)
 	topic := survey.Register[fileRequest, fileReply](survey.New(c.ID, boot, pool), fileTopic, fileTimeout, nil)
 	var failures []error
+	var saved *memberFile
 	for _, m := range all {
 		if m.ID == c.ID { // the last run of this node
 			continue
 		}
 		if failed[m.Boot] == nil {
-			set, err := c.fetchLimits(ctx, topic, m)
-			if err == nil {
-				return set, "node " + m.ID, nil
+			file, err := c.fetchLimits(ctx, topic, m)
+			switch {
+			case err != nil:
+				failed[m.Boot] = fmt.Errorf("node %s: %w", m.ID, err)
+			case file.saved:
+				saved = file
+			default:
+				return file, nil
 			}
-			failed[m.Boot] = fmt.Errorf("node %s: %w", m.ID, err)
 		}
 		failures = append(failures, failed[m.Boot])
 	}
-	return nil, "", errors.Join(errors.New("no member has sent a limits file, which nodes of earlier releases cannot"), errors.Join(failures...))
+	if saved != nil {
+		return saved, nil
+	}
+	return nil, errors.Join(errors.New("no member has sent a limits file, which nodes of earlier releases cannot"), errors.Join(failures...))
 }
 
-func (c *Config) fetchLimits(ctx context.Context, topic *survey.Topic[fileRequest, fileReply], from members.Member) (*limits.Set, error) {
+func (c *Config) fetchLimits(ctx context.Context, topic *survey.Topic[fileRequest, fileReply], from members.Member) (*memberFile, error) {
 	var records [][]byte
 	for edition := uint64(0); ; {
 		reply, err := topic.AskMember(ctx, from, fileRequest{Edition: edition, Record: len(records)})
@@ -122,7 +150,8 @@ func (c *Config) fetchLimits(ctx context.Context, topic *survey.Topic[fileReques
 		}
 		edition, records = reply.Edition, append(records, reply.Record)
 		if len(records) >= reply.Records {
-			return limits.FromRecords(records, c.OnFailure, c.CheckRule)
+			set, err := limits.FromRecords(records, c.OnFailure, c.CheckRule)
+			return &memberFile{set, from.ID, reply.Saved}, err
 		}
 	}
 }
@@ -136,6 +165,7 @@ type fileRequest struct {
 type fileReply struct {
 	Edition uint64          `json:"edition"`
 	Records int             `json:"records"`
+	Saved   bool            `json:"saved,omitempty"`  // see memberFile
 	Record  json.RawMessage `json:"record,omitempty"` // missing if the edition is no longer there
 }
 
@@ -148,6 +178,7 @@ type fileSupplier struct {
 	digest  uint32     // of the file in records
 	edition uint64
 	records [][]byte // nil if there is no edition
+	saved   bool
 	used    time.Time
 }
 
@@ -155,10 +186,11 @@ func (s *fileSupplier) serve(r fileRequest) fileReply {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if digest := s.limits.FileDigest(); r.Edition == 0 && (s.records == nil || digest != s.digest) {
-		s.digest, s.edition, s.records = digest, 1+rand.Uint64N(1<<63), s.limits.FileRecords()
+		s.digest, s.edition = digest, 1+rand.Uint64N(1<<63)
+		s.records, s.saved = s.limits.FileRecords()
 	}
 	s.used = time.Now()
-	reply := fileReply{Edition: s.edition, Records: len(s.records)}
+	reply := fileReply{Edition: s.edition, Records: len(s.records), Saved: s.saved}
 	isCurrent := r.Edition == 0 || r.Edition == s.edition
 	if isCurrent && r.Record >= 0 && r.Record < len(s.records) {
 		reply.Record = s.records[r.Record]

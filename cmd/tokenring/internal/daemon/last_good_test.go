@@ -96,6 +96,35 @@ func TestLastGoodLimitsFromTheCluster(t *testing.T) {
 	n.expectLastGood(bad, "node seed")
 }
 
+// The file has changed while a node was down. Its saved one must neither be used beside the new one, nor spread.
+func TestLastGoodLimitsAreNotStale(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	dir := t.TempDir()
+	old, good, bad := filepath.Join(dir, "old.yaml"), filepath.Join(dir, "good.yaml"), filepath.Join(dir, "bad.yaml")
+	file(t, old, "limits: [{name: api, quota: 1/month}]\n")
+	file(t, good, goodLimits)
+	file(t, bad, withTypo)
+	saving := func(id, limits string) []string {
+		args := []string{"--id", id, "--data", filepath.Join(dir, id)}
+		runNode(t, append(args, "--limits", limits)...).stop()
+		return append(args, "--limits", bad)
+	}
+	stale, alsoStale, recent := saving("stale", old), saving("also-stale", old), saving("recent", good)
+	expectSource := func(source string, args ...string) {
+		t.Helper()
+		n := launch(t, args...)
+		n.awaitLog(startsOnLast)
+		if !strings.Contains(n.logged(), `from="`+source+`"`) {
+			t.Errorf("want the limits of %s:\n%s", source, n.logged())
+		}
+	}
+	onFile, onSaved := runNode(t, "--id=seed", "--limits", good), runNode(t, stale...)
+	expectSource("the data directory", append(recent, "--join", onSaved.addr("gossip"))...)
+	expectSource("node seed", append(alsoStale, "--join", onFile.addr("gossip"))...)
+	expectSource("node seed", "--limits", bad, "--join", onSaved.addr("gossip")+","+onFile.addr("gossip"))
+}
+
 // Nodes without good limits fail with the error of the file, and the cluster notices nothing of them.
 func TestNoLastGoodLimits(t *testing.T) {
 	long.Only(t)
