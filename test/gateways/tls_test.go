@@ -178,6 +178,19 @@ func TestTLSLines(t *testing.T) {
 	}
 }
 
+// A gateway that fails open may try each node only every few seconds, so one request has to be enough.
+func TestNodeNoticesAWrongCA(t *testing.T) {
+	_, _, otherCA := certs.New(t).Issue(t, t.TempDir(), "other")
+	for _, s := range servers {
+		t.Run(s.program, func(t *testing.T) {
+			node := startTLSNode(t, commonNameCA(t))
+			g := s.start(t, slices.Repeat([]string{node.HTTP}, 3), s.patientTLS(t, otherCA), s.limit("large"), s.probeOnce())
+			newClient(t, "127.0.25.8").get(g.url("/"))
+			wait.For(t, harness.Slow, "the node's warning", func() bool { return strings.Contains(node.Log(), "a TLS handshake failed") })
+		})
+	}
+}
+
 // A stalled node accepts connections, but does not finish their handshakes. Afterwards, these take longer than the connect
 // timeouts without TLS, as in a burst. The gateways have the shipped timeouts.
 func TestStalledNodeWithTLS(t *testing.T) {

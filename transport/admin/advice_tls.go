@@ -59,7 +59,8 @@ func (t *told) tls() report.TLS {
 	return *t.TLS
 }
 
-// strayRepeats is how often a handshake may fail beyond once on each node, and still be taken for a scanner or a slip.
+// strayRepeats is how many connections may be closed without a request, beyond one on each node, and still be taken for a scanner
+// or a timeout. The other causes are certain, and a gateway that fails open may retry only rarely, so each of those counts.
 const strayRepeats = 2
 
 // failedHandshakes are those of one port and cause, on all nodes.
@@ -85,7 +86,7 @@ func (a *adviser) onHandshakes(all []told) {
 	for _, f := range kinds {
 		what, do := handshake.Cause(f.cause).Explain()
 		level := warning
-		if f.count <= len(f.nodes)+strayRepeats {
+		if handshake.Cause(f.cause) == handshake.Closed && f.count <= len(f.nodes)+strayRepeats {
 			level, do = atEase, "None, unless the caller is yours. If it is: "+do
 		}
 		slices.Sort(f.from)

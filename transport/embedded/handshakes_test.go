@@ -72,6 +72,17 @@ func (n farNode) call(port, prefix string, settings *tls.Config, request string)
 	_, _ = io.Copy(io.Discard, raw)
 }
 
+// probe completes a handshake and resets the connection, as a health check of HAProxy does.
+func (n farNode) probe(port string, settings *tls.Config) {
+	c, err := tls.Dial("tcp", n.addrs[port], settings)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	raw := c.NetConn().(*net.TCPConn)
+	_ = raw.SetLinger(0)
+	_ = raw.Close()
+}
+
 func (n farNode) failures() (all []string) {
 	for _, h := range (reports{n.Node}).Report("").TLS.Failures {
 		all = append(all, fmt.Sprint(h.Port, " ", h.Cause, " ", h.From))
@@ -130,6 +141,7 @@ func TestFailedHandshakes(t *testing.T) {
 	t.Run("each cause on each port", func(t *testing.T) {
 		n := startFarNode(t, withTLS(own[:]...))
 		for port := range n.addrs { // none of these is a failure
+			n.probe(port, trusting(own[2], "localhost"))
 			for range 10 {
 				n.call(port, "", nil, "")
 			}
@@ -179,12 +191,7 @@ func TestFailedHandshakes(t *testing.T) {
 		var want []string
 		for port := range n.addrs {
 			want = append(want, port+" closed 192.0.2.7")
-			wait.For(t, harness.Slow, "a burst of closed connections", func() bool {
-				for range 10 {
-					n.call(port, "", trusting(own[2], "127.0.0.1"), "")
-				}
-				return slices.Contains(n.failures(), want[len(want)-1])
-			})
+			n.call(port, "", trusting(own[2], "127.0.0.1"), "")
 		}
 		n.expect(want)
 	})

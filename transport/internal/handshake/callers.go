@@ -7,7 +7,8 @@ import (
 )
 
 // Some callers verify the certificate only after the handshake, and then close the connection without an alert. But so do
-// health checks, and connection pools that have opened too many. These constants tell them apart.
+// health checks, and connection pools that have opened too many. Those end TLS properly or reset the connection, whereas nginx
+// and Node.js just drop it. For other callers, these constants tell the cases apart.
 const (
 	// promptly is within how long of its first byte such a caller closes the connection.
 	promptly = 2 * time.Second

@@ -42,7 +42,8 @@ func (c Cause) Explain() (what, remedy string) {
 			"Call the node by a name in its certificate, or issue one with that name. Check too that the caller has the CA file."
 	case Closed:
 		return "the caller closes its connections before a request, as nginx, curl and Node.js do when they reject a certificate",
-			trust + " Check that the certificate has the name that the caller expects, and that its timeout allows for a handshake."
+			trust + " Check that the certificate has the name that the caller expects, and that its timeout allows for a handshake. " +
+				"If it is a health check, make it request /readyz."
 	case NoClientCert:
 		return "the caller is refused, and has presented neither a client certificate nor a token",
 			"Give the caller a certificate from --tls-client-ca, or a token with the key permission."
@@ -50,7 +51,8 @@ func (c Cause) Explain() (what, remedy string) {
 		return "the caller's client certificate is not valid for --tls-client-ca",
 			"Give the caller a current certificate from that CA, for client authentication."
 	}
-	return "the caller and the node cannot agree on TLS", "Read the error in the node's log. Callers need TLS 1.2 or later, with ECDHE and AEAD."
+	return "the caller and the node cannot agree on TLS", "Read the error in the node's log. Callers need TLS 1.2 or later, with ECDHE and AEAD. " +
+		"On the gRPC port, they and health checks also need the ALPN protocol h2."
 }
 
 // causeOf returns the cause for the error of a handshake. hasName says that the certificate has the name that was called: most

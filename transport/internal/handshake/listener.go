@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/transport/identity"
@@ -71,13 +73,28 @@ type conn struct {
 	begun   bool      // the first bytes have arrived
 	pending bool      // they began a handshake, of which FirstRead has yet to tell
 	since   time.Time // when they arrived
+	dropped bool      // the caller has closed the socket without first ending TLS, and without a reset
 	name    string    // by which the caller has called the node (SNI); "" for an address
+
+	reset atomic.Bool // a write has failed
 }
 
 func (c *conn) Read(into []byte) (int, error) {
 	n, err := c.Conn.Read(into)
 	if !c.begun && n > 0 {
 		c.begin(into[:n])
+	}
+	if err == io.EOF { // TLS does not read on after a close_notify
+		c.dropped = !c.reset.Load()
+	}
+	return n, err
+}
+
+// Write notes a reset, which a later read would take for the end of the stream. A gRPC server writes before it reads.
+func (c *conn) Write(data []byte) (int, error) {
+	n, err := c.Conn.Write(data)
+	if err != nil {
+		c.reset.Store(true)
 	}
 	return n, err
 }
@@ -181,7 +198,8 @@ func (c *conn) hangUp(completed bool) {
 	if c.name != "" && !c.hasName() { // without SNI, the caller may expect any name
 		cause = WrongName
 	}
-	if c.owner.callers.hangUp(c.peer(), completed && cause == Closed) {
+	mayBeProbe := completed && cause == Closed && !c.dropped
+	if c.owner.callers.hangUp(c.peer(), mayBeProbe) {
 		c.owner.fail(cause, c.peer(), nil)
 	}
 }
