@@ -11,6 +11,10 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
+const afterNewCluster = `Stop and rename all other nodes before you start this one. If tokenring init has
+set up the cluster, also write the new name into ca/cluster in its directory.
+`
+
 func newRename() *cobra.Command {
 	var to datadir.Owner
 	c := &cobra.Command{
@@ -37,6 +41,9 @@ nodes first. Repeat the command if it is interrupted.`,
 			}
 			fmt.Fprintf(c.OutOrStdout(), "%s belonged to node %q of cluster %q, and now belongs to node %q of cluster %q.\n",
 				printable(args[0]), from.ID, from.Cluster, now.ID, now.Cluster)
+			if now.Cluster != from.Cluster {
+				fmt.Fprint(c.OutOrStdout(), afterNewCluster)
+			}
 			return nil
 		},
 	}

@@ -39,7 +39,8 @@ func (s *Settings) owner() datadir.Owner { return datadir.Owner{Cluster: s.Clust
 func (s *Settings) warnOfUnusedData(log *slog.Logger) {
 	if s.unusedData.value != "" {
 		log.Error("the configured data directory is not in use yet, since the state of this node is in the default one: "+
-			"stop the node, move all files to the configured directory, and start it again",
+			"stop the node, move all files to the configured directory, and start it again. The service's user must own that "+
+			"directory, and under systemd it must be in ReadWritePaths=",
 			"setting", s.unusedData.origin, "configured", s.unusedData.value, "in_use", s.DataDir)
 	}
 }
@@ -69,10 +70,14 @@ func (s *Settings) checkOwner() error {
 
 // explainData adds the remedy to an error about the data directory.
 func (s *Settings) explainData(err error) error {
-	if _, ok := errors.AsType[*datadir.ForeignError](err); ok {
+	if foreign, ok := errors.AsType[*datadir.ForeignError](err); ok {
+		when := "stop the node, and run this as root or as the directory's owner"
+		if foreign.Cluster != s.Cluster {
+			when = "stop ALL nodes of the cluster, and run this for each with its own ID, as root or as the directory's owner"
+		}
 		dir, _ := filepath.Abs(s.DataDir) // the operator's shell is in another directory
-		return fmt.Errorf("--data: %w. To keep its state under the new names, run this while the node is stopped: "+
-			"tokenring rename --cluster=%s --id=%s %s", err, input.ShellWord(s.Cluster), input.ShellWord(s.ID), input.ShellWord(dir))
+		return fmt.Errorf("--data: %w. To keep its state under the new names, %s: "+
+			"tokenring rename --cluster=%s --id=%s %s", err, when, input.ShellWord(s.Cluster), input.ShellWord(s.ID), input.ShellWord(dir))
 	}
 	isDenied := errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission)
 	if isDenied && os.Getenv(managerVariable) != "" {

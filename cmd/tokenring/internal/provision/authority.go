@@ -38,7 +38,7 @@ type authority struct {
 	parsed tls.Certificate
 }
 
-// newAuthority creates a CA. Its subject records the name of the cluster.
+// newAuthority creates a CA.
 func newAuthority(cluster, purpose string, now time.Time) (*authority, error) {
 	pair, err := sign(&x509.Certificate{
 		Subject:               pkix.Name{Organization: []string{cluster}, CommonName: "Tokenring CA for " + purpose},
@@ -60,8 +60,8 @@ func parseAuthority(pair keyPair, now time.Time) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !parsed.Leaf.IsCA || len(parsed.Leaf.Subject.Organization) != 1 {
-		return nil, errors.New("this is not a CA that init has created")
+	if !parsed.Leaf.IsCA {
+		return nil, errors.New("this is not a CA")
 	}
 	if end := parsed.Leaf.NotAfter; end.Sub(now) < leastLife {
 		return nil, fmt.Errorf("the CA is valid only until %s: create new CAs in another --out, and replace the old ones",
@@ -69,8 +69,6 @@ func parseAuthority(pair keyPair, now time.Time) (*authority, error) {
 	}
 	return &authority{pair, parsed}, nil
 }
-
-func (a *authority) cluster() string { return a.parsed.Leaf.Subject.Organization[0] }
 
 // expiry returns when a certificate that is issued now expires.
 func (a *authority) expiry(now time.Time) time.Time {

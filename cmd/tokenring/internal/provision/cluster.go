@@ -37,6 +37,9 @@ const (
 	sansDir  = caDir + "/sans"
 )
 
+// nameFile has the name of the cluster. The operator changes it after tokenring rename.
+const nameFile = caDir + "/cluster"
+
 // The names of the CAs' files in caDir, without .crt and .key.
 const (
 	peerCA = "peer-ca"
@@ -64,8 +67,9 @@ var sharedFiles = []sharedFile{
 
 // A cluster is the content of an output directory.
 type cluster struct {
-	dir string
-	now time.Time
+	name string
+	dir  string
+	now  time.Time
 	// Any certificate from the CA of the peers lets its holder join, so the certificates for clients have another CA.
 	peers, clients *authority
 	hosts, sans    []host
@@ -85,14 +89,14 @@ func newCluster(name, dir string, now time.Time) (*cluster, []file, error) {
 	}
 	callerToken := hex.EncodeToString(random(24))
 	operatorToken := hex.EncodeToString(random(24))
-	c := &cluster{dir: dir, now: now, peers: peers, clients: clients, shared: map[string][]byte{
+	c := &cluster{name: name, dir: dir, now: now, peers: peers, clients: clients, shared: map[string][]byte{
 		gossipKeysName: []byte(base64.StdEncoding.EncodeToString(random(32)) + "\n"),
 		tokensName:     fmt.Appendf(nil, tokensTemplate, callerToken, operatorToken),
 		limitsName:     []byte(starterLimits),
 	}}
 	files := slices.Concat(peers.files(caDir, peerCA), clients.files(caDir, tlsCA), c.sharedFilesIn(caDir),
 		c.credentials(callersDir, callerToken), c.credentials(operatorDir, operatorToken))
-	return c, files, nil
+	return c, append(files, file{nameFile, []byte(name + "\n"), publicMode}), nil
 }
 
 func random(size int) []byte {
@@ -116,15 +120,14 @@ func openCluster(name, dir string, now time.Time) (*cluster, error) {
 		return nil, fmt.Errorf("%q is not empty, and has no directory %s: expected a new or empty directory, "+
 			"or all that init has written", dir, caDir)
 	}
-	c := &cluster{dir: dir, now: now}
+	c := &cluster{name: name, dir: dir, now: now}
 	var err error
 	c.peers, err = c.readAuthority(peerCA)
 	if err != nil {
 		return nil, err
 	}
-	if c.peers.cluster() != name {
-		return nil, fmt.Errorf("%q belongs to the cluster %q, not to %q: expected that name in --cluster, or another directory",
-			dir, c.peers.cluster(), name)
+	if err := c.checkName(); err != nil {
+		return nil, err
 	}
 	c.clients, err = c.readAuthority(tlsCA)
 	if err != nil {
@@ -136,6 +139,24 @@ func openCluster(name, dir string, now time.Time) (*cluster, error) {
 	}
 	c.hosts, err = c.readNames(hostsDir)
 	return c, c.explainMissing(err)
+}
+
+// checkName returns an error if the directory is that of another cluster.
+func (c *cluster) checkName() error {
+	path := filepath.Join(c.dir, nameFile)
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return c.explainMissing(err)
+	}
+	text, err := input.Text(data)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	if name := string(bytes.TrimSpace(text)); name != c.name {
+		return fmt.Errorf("%q belongs to the cluster %.80q, not to %q: expected that name in --cluster, or another directory. "+
+			"If you have renamed the cluster, write its new name into %s", c.dir, name, c.name, path)
+	}
+	return nil
 }
 
 // explainMissing adds the remedy to an error about a missing file.
@@ -276,7 +297,7 @@ func (c *cluster) hostFiles(added []host) ([]file, error) {
 		files = append(files, certificates...)
 		files = append(files, c.sharedFilesIn(dir)...)
 		files = append(files, file{filepath.Join(dir, peerCA+".crt"), c.peers.cert, publicMode},
-			file{filepath.Join(dir, "config.yaml"), configOf(c.peers.cluster(), h, all), publicMode})
+			file{filepath.Join(dir, "config.yaml"), configOf(c.name, h, all), publicMode})
 		entries = append(entries, file{filepath.Join(hostsDir, dir), nil, publicMode})
 	}
 	return append(files, entries...), nil

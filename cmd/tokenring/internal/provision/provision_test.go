@@ -290,6 +290,31 @@ func TestAddHosts(t *testing.T) {
 	}
 }
 
+func TestAddHostAfterARename(t *testing.T) {
+	t.Chdir(t.TempDir())
+	run(t, request("a"))
+	r := request("b")
+	r.Cluster = "renamed"
+	if _, err := Run(t.Context(), r); !strings.Contains(fixture.Message(err), "write its new name into out/ca/cluster") {
+		t.Fatal(err)
+	}
+	fixture.File(t, "out/ca/cluster", "\ufeffrenamed\r\n")
+	adds(t, r)
+	if got := load(t, "out/b").Cluster; got != r.Cluster {
+		t.Errorf("the new host is in the cluster %s", got)
+	}
+}
+
+func TestPrintedLoopEndsWithItsFirstFailure(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const programs = `scp() { mkdir tokenring-init; }; sudo() { return 3; }; ssh() { echo "$2"; (eval "$3"); }` + "\n"
+	cmd := exec.Command("sh", "-c", programs+installLoop("out", []host{"a", "b"}, ""))
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != 3 || string(out) != "a\n" || exists("tokenring-init") {
+		t.Errorf("%v, keys are left: %t\n%s", err, exists("tokenring-init"), out)
+	}
+}
+
 func TestRenew(t *testing.T) {
 	t.Chdir(t.TempDir())
 	p, err := request("a", "b").plan(time.Now().Add(-certLife - day))

@@ -23,19 +23,20 @@ ca/         keys of the CAs: keep them off the hosts, and back them up
 Send a billed request, export the usage, and check the cluster:
 
   curl -f --cacert %s -H "Authorization: Bearer $(cat %s)" %s
-  export TOKENRING_CA=%s TOKENRING_TOKEN="$(cat %s)" TOKENRING_ADMIN=%s
-  tokenring usage api
-  tokenring doctor
+  export TOKENRING_CA=%s TOKENRING_TOKEN="$(cat %s)"
+  tokenring usage api --admin %s
+  tokenring doctor --admin %s
 
 The certificates expire on %s. Renew them with --renew.
 `
 
 func (c *cluster) firstSteps(hosts []host) string {
 	first := hosts[0]
+	admin := input.ShellWord(first.at(adminPort)) // in TOKENRING_ADMIN, it would also be the listen address of a later serve
 	url := "https://" + first.at(httpPort) + "/v1/check?limit=api&key=test"
-	return fmt.Sprintf(firstStepsText, c.peers.cluster(), c.path(), sizeNote(len(hosts)), c.startSteps(hosts),
+	return fmt.Sprintf(firstStepsText, c.name, c.path(), sizeNote(len(hosts)), c.startSteps(hosts),
 		c.path(callersDir, "ca.crt"), c.path(callersDir, "token"), input.ShellWord(url),
-		c.path(operatorDir, "ca.crt"), c.path(operatorDir, "token"), input.ShellWord(first.at(adminPort)), c.expiry())
+		c.path(operatorDir, "ca.crt"), c.path(operatorDir, "token"), admin, admin, c.expiry())
 }
 
 func sizeNote(size int) string {
@@ -60,7 +61,7 @@ and restart them one at a time:
 %s`
 
 func (c *cluster) additionSteps(added []host, hasNewSANs bool) string {
-	text := fmt.Sprintf(additionStepsText, c.peers.cluster(), c.path(), words(added), lines(c.sources), c.startSteps(added),
+	text := fmt.Sprintf(additionStepsText, c.name, c.path(), words(added), lines(c.sources), c.startSteps(added),
 		words(c.hosts), membership(sorted(c.hosts, added)))
 	if hasNewSANs {
 		text += "\nTheir certificates lack the new --san names until you use --renew.\n"
@@ -97,10 +98,11 @@ func (c *cluster) startSteps(hosts []host) string {
 }
 
 // installLoopText makes the files readable by the group of the packaged service, and by no other user.
-const installLoopText = `  for host in %s; do
+// The loop ends with the first failure, and its status, and leaves no keys in the home directory.
+const installLoopText = `  (for host in %s; do
     scp -r %s/"$host" "%s:tokenring-init" &&
-    ssh -t "$host" 'sudo install -g tokenring -m 640 -t /etc/tokenring tokenring-init/*%s; rm -r tokenring-init'
-  done
+    ssh -t "$host" 'trap "rm -r tokenring-init" EXIT; sudo install -g tokenring -m 640 -t /etc/tokenring tokenring-init/*%s' || exit
+  done)
 `
 
 // installLoop returns the commands that install each host's directory below dir, which is quoted.

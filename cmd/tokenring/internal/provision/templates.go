@@ -88,7 +88,7 @@ tokens:
   - {name: operator, token: %q, may: [read]}
 `
 
-const starterLimits = `# Reloaded when it changes. Keep it identical on all nodes, and check it with "tokenring validate".
+const starterLimits = `# Reloaded when it changes. Keep it identical on all nodes, and check it with "sudo tokenring validate FILE".
 limits:
   - name: default # applies to checks that name no limit
     rate: 1/s
