@@ -104,6 +104,12 @@ func TestDoctorFindsFaultsOfOtherNodes(t *testing.T) {
 		awaitDoctor(t, asked, "")
 	}
 
+	tokens := filepath.Join(dir, "tokens.yaml")
+	write(t, tokens, "tokens: [{name: dashboard, token: reads-everything-here, may: [admin]}]\n")
+	awaitDoctor(t, asked, "files: The tokens of")
+	write(t, tokens, "# the same\ntokens: [{name: other, token: reads-everything-here, may: [read]}]\n")
+	awaitDoctor(t, asked, "")
+
 	// Certificates are valid since an hour ago, so ten minutes are less than a quarter of their lifetime.
 	forNodes.Lasts, forClients.Lasts = 10*time.Minute, 10*time.Minute
 	forNodes.Issue(t, dir, sick.ID)

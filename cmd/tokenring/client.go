@@ -148,7 +148,7 @@ func (a *address) noAnswer(err error) error {
 	refused := errors.Is(err, syscall.ECONNREFUSED) || strings.Contains(text, "connection refused")
 	switch {
 	case refused && a.flag == "admin" && !a.local():
-		return fmt.Errorf("nothing listens at %s: a node opens its admin port only to its own machine, "+
+		return fmt.Errorf("nothing listens at %s: check that the node runs. It opens its admin port only to its own machine, "+
 			"unless it is started with --admin :8082 and --tokens", a.addr)
 	case refused:
 		return fmt.Errorf("%w at %s: start a node with tokenring serve, or %s", errNothingListens, a.addr, other)

@@ -256,15 +256,15 @@ groups:
             The previous rules remain in effect, but a restarted node cannot load them. Correct the lines named in the
             log.
       # A certificate and its key are refused while only one of them has been replaced.
-      - alert: TokenringSecretRefused
+      - alert: TokenringStartupFileRefused
         expr: max by (namespace, job, flag) (tokenring_file_refused{flag!~"limits|envoy-config"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} failed to reload a file for --{{ $labels.flag }}"
           description: >-
-            The previous tokens, keys or certificates remain in use, and a node may not start with this file. Correct
-            what the log names.
+            The previous settings, tokens, keys or certificates remain in use, and a node may not start with this file.
+            Correct what the log names.
       - alert: TokenringStateNotKept
         expr: rate(tokenring_data_errors_total[5m]) > 0
         for: 5m

@@ -353,7 +353,7 @@ tests:
     promql_expr_test:
       - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
         eval_time: 25m
-        exp_samples: [{labels: '{alertname="TokenringSecretRefused", job="failing"}', value: 1}]
+        exp_samples: [{labels: '{alertname="TokenringStartupFileRefused", job="failing"}', value: 1}]
   - name: The alert resolves when a rejected limits file is corrected
     interval: 1m
     input_series:

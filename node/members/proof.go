@@ -63,7 +63,7 @@ func (m *Members) probeUnproven(ctx context.Context) {
 		m.running.Go(func() {
 			r, verdict := m.config.Prober.Probe(ctx, other)
 			if m.record.proved(other.Boot, r, verdict) {
-				m.config.Logger.Warn("a node is ignored, since its certificate is from another authority: callers of this node do not share limits with it. Give both nodes certificates of one authority",
+				m.config.Logger.Warn("a node is ignored, since its certificate is from another authority or has expired: callers of this node do not share limits with it. Give both nodes valid certificates of one authority",
 					"member", other.ID, "addr", other.Peer)
 			}
 		})

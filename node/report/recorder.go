@@ -271,7 +271,7 @@ func (r *Recorder) trouble(kind, of string, m *dto.Metric) {
 // refusal notes whether the file of a flag is refused.
 func (r *Recorder) refusal(m *dto.Metric) {
 	flag := label(m, "flag")
-	kind := cmp.Or(map[string]string{"limits": FileRefused, "envoy-config": EnvoyRefused}[flag], SecretRefused+flag)
+	kind := cmp.Or(map[string]string{"limits": FileRefused, "envoy-config": EnvoyRefused}[flag], FlagRefused+flag)
 	r.refused[kind] = m.GetGauge().GetValue() > 0
 }
 

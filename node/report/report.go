@@ -42,9 +42,9 @@ const Lost = "lost "
 // UnknownPlan is followed by the name of a limit, and is the kind of trouble for its checks with a plan that it lacks.
 const UnknownPlan = "unknown plan "
 
-// SecretRefused is followed by the name of a flag: tokens, gossip-keys, peer-cert or tls-cert. It is the kind of trouble for its
+// FlagRefused is followed by the name of a flag: config, tokens, gossip-keys, peer-cert or tls-cert. It is the kind of trouble for its
 // file, and those that belong to it, from a refused change until they are mended.
-const SecretRefused = "secret "
+const FlagRefused = "file of "
 
 // LacksHeadroom reports whether operators should act on a node's Load and FailoverLoad.
 func LacksHeadroom(load, failoverLoad float64) bool { return load >= 0.9 || failoverLoad >= 1 }

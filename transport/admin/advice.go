@@ -64,7 +64,9 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 	for i := range nodes {
 		n := &nodes[i]
 		if n.State == members.Dead.String() {
-			dead = append(dead, n.ID)
+			if !isReplaced(n, nodes) {
+				dead = append(dead, n.ID)
+			}
 			continue
 		}
 		living = append(living, n.ID)
@@ -97,8 +99,15 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 	return a
 }
 
+// isReplaced reports whether a living member has the address of a dead one, as after a rename.
+func isReplaced(dead *NodeFigures, nodes []NodeFigures) bool {
+	return dead.Addr != "" && slices.ContainsFunc(nodes, func(n NodeFigures) bool {
+		return n.Addr == dead.Addr && n.State != members.Dead.String()
+	})
+}
+
 func (a *adviser) onDead(dead, living []string, least minimum, redis bool) {
-	const restart = "Restart or replace the dead nodes. If they are still running, "
+	const restart = "Restart or replace the dead nodes, which stay listed for an hour. If they are still running, "
 	switch names := strings.Join(dead, ", "); {
 	case len(dead) == 0:
 	case redis:
@@ -136,7 +145,7 @@ func (a *adviser) onNode(n *NodeFigures, t *told, least minimum) {
 	case t.err != nil && n.SilentS < patience:
 		a.add(checkMembers, atEase, "Wait a few seconds.", "%s is not responding. If it has stopped, its keys will fail over to the other nodes.", n.ID)
 	case t.err != nil:
-		a.add(checkMembers, warning, "Check its log and load, and that all nodes can reach its peer port, "+n.Addr+".",
+		a.add(checkMembers, warning, "Check its log, its load and the expiry of its certificate, and that all nodes can reach its peer port, "+n.Addr+".",
 			"%s is a cluster member but does not respond to this node, so its statistics are missing here: %v.", n.ID, t.err)
 	case t.NotReady != "" && (t.Up >= startsFor || t.EnvoyRules != ""): // waiting does not bring rules
 		a.add(checkMembers, warning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
@@ -320,22 +329,26 @@ var troubles = []struct{ check, kind, text, do string }{
 		"Correct the errors listed in the log. A node that restarts cannot load these rules.",
 	},
 	{
-		checkFiles, report.SecretRefused + "tokens", "The changed tokens file is refused, so the previous tokens stay in force", mendSecret,
+		checkFiles, report.FlagRefused + "config", "The changed settings file is refused, so the node would not start again",
+		"Correct the error in the log before the node restarts.",
 	},
 	{
-		checkFiles, report.SecretRefused + "gossip-keys", "The changed gossip keys are refused, so the previous keys stay in use", mendSecret,
+		checkFiles, report.FlagRefused + "tokens", "The changed tokens file is refused, so the previous tokens stay in force", mendSecret,
 	},
 	{
-		checkFiles, report.SecretRefused + "peer-cert",
+		checkFiles, report.FlagRefused + "gossip-keys", "The changed gossip keys are refused, so the previous keys stay in use", mendSecret,
+	},
+	{
+		checkFiles, report.FlagRefused + "peer-cert",
 		"The changed files of --peer-cert, --peer-key or --peer-ca are refused, so the previous certificates stay in use", mendSecret,
 	},
 	{
-		checkFiles, report.SecretRefused + "tls-cert",
+		checkFiles, report.FlagRefused + "tls-cert",
 		"The changed files of --tls-cert, --tls-key or --tls-client-ca are refused, so the previous certificates stay in use", mendSecret,
 	},
 	{
 		checkData, report.NotKept, "Writes to --data failed, so a full cluster restart would lose state",
-		"Check the log for the cause, which is usually a full disk.",
+		"Check the log for the cause, which is usually a full disk. This clears five minutes after the last failure.",
 	},
 }
 

@@ -67,6 +67,7 @@ func (a *adviser) onChecklist(latest *timedOverview, all setups) (unheard []stri
 	}
 	a.onSize(all, living, len(latest.Nodes))
 	a.onSecurity(all)
+	a.onCredentials(all)
 	a.onData(all, latest.Redis)
 	a.onRedis(all)
 	return unheard
@@ -116,6 +117,28 @@ func (a *adviser) onSecurity(all setups) {
 	if nodes := all.where(func(s checkup.Setup) bool { return s.AnyProxy }); nodes != "" {
 		a.add(checkCallers, warning, "List only the addresses of your proxies in --trusted-proxies.",
 			"Every address is a trusted proxy on %s, so a client can claim another address and evade its limit.", nodes)
+	}
+}
+
+// onCredentials looks for tokens and certificates that a node has accepted, but with which callers fail.
+func (a *adviser) onCredentials(all setups) {
+	const reissue = "Issue a new one with tokenring init --renew or your own CA."
+	if nodes := all.where(func(s checkup.Setup) bool { return s.NamelessCert }); nodes != "" {
+		a.add(checkCertificates, warning, reissue+" It needs a subjectAltName for each name or address that callers use.",
+			"The certificate in --tls-cert on %s names no host, so most callers reject it.", nodes)
+	}
+	if nodes := all.where(func(s checkup.Setup) bool { return s.NonServerCert }); nodes != "" {
+		a.add(checkCertificates, warning, reissue+" Its extended key usage must include serverAuth.",
+			"The certificate in --tls-cert on %s is not for servers, so callers reject it.", nodes)
+	}
+	if len(all) == 0 {
+		return
+	}
+	first := all[0].Reply.Tokens
+	if others := all.where(func(s checkup.Setup) bool { return s.Tokens != first }); others != "" {
+		a.add(checkFiles, warning, "Give all nodes the same --tokens file.",
+			"The tokens of %s differ from those of %s, so only some nodes refuse a caller or a revoked token.",
+			others, all.where(func(s checkup.Setup) bool { return s.Tokens == first }))
 	}
 }
 

@@ -58,10 +58,10 @@ var checks = []check{
 	{name: checkCapacity, claim: "enough memory and connections"},
 	{name: checkData, claim: "every node writes to --data"},
 	{name: checkGaps, claim: "usage reports have no open gap", byGossip: true},
-	{name: checkFiles, claim: "no file is refused, and the limits files agree"},
+	{name: checkFiles, claim: "no file is refused, and limits and tokens agree"},
 	{name: checkPeerSecurity, claim: "no other host can join without keys"},
 	{name: checkClientTLS, claim: "other hosts reach client ports only over TLS"},
-	{name: checkCertificates, claim: "none is near its expiry"},
+	{name: checkCertificates, claim: "none is unusable or near its expiry"},
 	{name: checkHandshakes, claim: "none has failed in the last minute"},
 	{name: checkCallers, claim: "proxies, limits and plans are known"},
 }

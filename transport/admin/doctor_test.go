@@ -82,9 +82,9 @@ func TestDoctor(t *testing.T) {
 			p.report.TLS.Certificates = []report.Certificate{{Flag: flag, Expires: time.Unix(0, 0), Ending: true, Expired: expired}}
 		}
 	}
-	handshakes := func(count int) func(*patient) {
+	handshakes := func(cause string, count int) func(*patient) {
 		return func(p *patient) {
-			p.report.TLS.Failures = []report.Handshakes{{Port: "grpc", Cause: "untrusted", Count: count, From: "192.0.2.7"}}
+			p.report.TLS.Failures = []report.Handshakes{{Port: "grpc", Cause: cause, Count: count, From: "192.0.2.7"}}
 		}
 	}
 	for _, c := range []struct {
@@ -118,8 +118,12 @@ func TestDoctor(t *testing.T) {
 		{"no data", func(p *patient) { p.setup.Data = false }, "data", "no --data on b", false},
 		{"ending CA", certificate("peer-ca", false), "certificates", "--peer-ca expires soon on b, at 1970-01-01", false},
 		{"expired", certificate("tls-cert", true), "certificates", "--tls-cert has expired on b", false},
-		{"stray connections", handshakes(3), "", "None, unless the caller is yours", false},
-		{"failing caller", handshakes(4), "handshakes", "last from 192.0.2.7", false},
+		{"stray connections", handshakes("closed", 3), "", "None, unless the caller is yours", false},
+		{"closing caller", handshakes("closed", 4), "handshakes", "last from 192.0.2.7", false},
+		{"failing caller", handshakes("untrusted", 1), "handshakes", "does not trust", false},
+		{"other tokens", func(p *patient) { p.setup.Tokens = 7 }, "files", "The tokens of b differ from those of a", false},
+		{"nameless certificate", func(p *patient) { p.setup.NamelessCert = true }, "certificates", "on b names no host", false},
+		{"certificate of a client", func(p *patient) { p.setup.NonServerCert = true }, "certificates", "on b is not for servers", false},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			p, h := newPatient(t)
@@ -141,6 +145,18 @@ func TestDoctor(t *testing.T) {
 				t.Errorf("with ignore: %+v", excused)
 			}
 		})
+	}
+}
+
+func TestDeadNodeWhoseAddressIsTaken(t *testing.T) {
+	for addr, want := range map[string]bool{"10.0.0.1:7947": false, "10.0.0.2:7947": true} {
+		var dead, living NodeFigures
+		dead.ID, dead.Addr, dead.State = "old", addr, members.Dead.String()
+		living.ID, living.Addr, living.State = "new", "10.0.0.1:7947", members.Active.String()
+		advice := advise([]told{{"new", healthyReport(), nil}}, []NodeFigures{dead, living}, false)
+		if strings.Contains(fmt.Sprint(advice), "Dead nodes: old") != want {
+			t.Errorf("with a dead node at %s: %+v", addr, advice)
+		}
 	}
 }
 

@@ -223,7 +223,7 @@ func TestAdvice(t *testing.T) {
 	}
 	silent := errors.New("no answer")
 	node := func(id, state string) NodeFigures {
-		return NodeFigures{Member: Member{ID: id, State: state, Addr: "10.0.0.1:7947"}}
+		return NodeFigures{Member: Member{ID: id, State: state, Addr: id + ":7947"}}
 	}
 	a, b, c := node("a", "active"), node("b", "active"), node("c", "active")
 	longSilent := node("b", "suspect")

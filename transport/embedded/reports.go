@@ -41,7 +41,7 @@ func (r reports) Warning() string {
 		all = append(all, connections)
 	}
 	for _, kind := range r.recorder.RefusedFiles() {
-		all = append(all, nameOfFile(kind)+" is refused: correct the errors in the log before this node restarts")
+		all = append(all, nameOfFile(kind)+" is refused: correct the errors in the log")
 	}
 	return strings.Join(all, "; ")
 }
@@ -54,7 +54,7 @@ func nameOfFile(kind string) string {
 	case report.EnvoyRefused:
 		return "a file of Envoy rules"
 	}
-	return "a file for --" + strings.TrimPrefix(kind, report.SecretRefused)
+	return "a file for --" + strings.TrimPrefix(kind, report.FlagRefused)
 }
 
 // BelowMinNodes reports whether this node has stopped deciding because of Config.MinNodes.

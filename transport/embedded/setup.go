@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"crypto/x509"
 	"net"
 	"net/netip"
 	"slices"
@@ -38,6 +39,14 @@ func (n *Node) setup() checkup.Setup {
 		Data:            c.Data != nil,
 		Seeds:           len(slices.Compact(slices.Sorted(slices.Values(c.Join)))),
 	}
+	if c.Tokens != nil {
+		s.Tokens = c.Tokens.Digest()
+	}
+	if c.ClientCerts != nil {
+		own, _ := c.ClientCerts.ForClients().GetCertificate(nil) // cannot fail
+		s.NamelessCert = len(own.Leaf.DNSNames)+len(own.Leaf.IPAddresses) == 0
+		s.NonServerCert = !isForServers(own.Leaf)
+	}
 	if n.redis == nil {
 		return s
 	}
@@ -49,6 +58,11 @@ func (n *Node) setup() checkup.Setup {
 	}
 	s.RedisEvicts = slices.ContainsFunc(servers, redisstore.Memory.Drops)
 	return s
+}
+
+func isForServers(cert *x509.Certificate) bool {
+	uses := cert.ExtKeyUsage
+	return len(uses) == 0 || slices.Contains(uses, x509.ExtKeyUsageServerAuth) || slices.Contains(uses, x509.ExtKeyUsageAny)
 }
 
 // isOpenToStrangers reports whether any host that reaches this node can join its cluster.

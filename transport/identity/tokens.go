@@ -3,6 +3,7 @@ package identity
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -244,6 +245,21 @@ func (g *grants) add(e entry) error {
 
 // Count returns the number of tokens.
 func (t *Tokens) Count() int { return len(t.current.Load().known) }
+
+// Digest returns a number by which nodes compare their tokens, their permissions and [Tokens.Anonymous]. It is never 0, and too
+// short to reveal a token.
+func (t *Tokens) Digest() uint32 {
+	g := t.current.Load()
+	lines := []string{fmt.Sprint(g.anonymous)}
+	for token, k := range g.known {
+		for _, right := range k.rights {
+			lines = append(lines, fmt.Sprintf("%x %s", token, right))
+		}
+	}
+	slices.Sort(lines)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(lines), "\n")))
+	return binary.BigEndian.Uint32(sum[:]) | 1
+}
 
 // Anonymous reports whether clients without a token may send checks.
 func (t *Tokens) Anonymous() bool { return t.current.Load().anonymous }

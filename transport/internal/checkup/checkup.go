@@ -9,6 +9,11 @@ type Setup struct {
 	ClientTLS  bool     `json:"client_tls,omitempty"`  // it has a certificate for clients
 	PlainPorts []string `json:"plain_ports,omitempty"` // flags of the client ports that other hosts reach without TLS
 
+	NamelessCert  bool `json:"nameless_cert,omitempty"`   // its certificate for clients has no DNS name and no IP address
+	NonServerCert bool `json:"non_server_cert,omitempty"` // the extended key usage of that excludes servers
+
+	Tokens uint32 `json:"tokens,omitempty"` // the digest of its tokens; 0 without any
+
 	AnyProxy bool `json:"any_proxy,omitempty"` // every address is a trusted proxy
 
 	Data  bool `json:"data,omitempty"`  // it has --data

@@ -211,7 +211,7 @@ func TestSettingsThatDoNotFitTogether(t *testing.T) {
 		{append(secured("gossip.keys", "tls.crt"), "--require-secure", "--admin=:8082", "--tokens=admin.yaml", "--tls-cert=tls.crt", "--tls-key=tls.key"), nil, ""},
 		{[]string{"--tokens=bad.keys"}, nil, "--tokens: bad.keys:1: expected a list under tokens:, with entries such as - {name: billing, token: TOKEN, may: [key]}, and optionally anonymous: true or false"},
 		{[]string{"--tokens=empty.yaml"}, nil,
-			"--tokens: empty.yaml:1: the list of tokens is missing: expected a list under tokens:, with entries such as - {name: billing, token: TOKEN, may: [key]}, and optionally anonymous: true or false"},
+			"--tokens: empty.yaml:1: the list of tokens is missing: expected a list under tokens:, with entries such as - {name: billing, token: TOKEN, may: [key]}, and optionally anonymous: true or false. For no tokens, write tokens: []"},
 		{append(secured("gossip.keys", "tls.crt"), "--require-secure", "--tokens=check.yaml"), nil,
 			"--require-secure: tokens would be sent to the --http port in plain text: expected --tls-cert and --tls-key, or addresses on 127.0.0.1"},
 		{append(secured("gossip.keys", "tls.crt"), "--require-secure", "--tokens=check.yaml", "--http=127.0.0.1:0", "--grpc=[::1]:0"), nil, ""},

@@ -24,7 +24,7 @@ func reportRefusal(r prometheus.Registerer, flag string, isRefused func() bool) 
 	}))
 }
 
-// reportAs calls reportRefusal for a watcher of secrets, and returns that.
+// reportAs calls reportRefusal for a watcher of secrets or settings, and returns that.
 func (w *watcher) reportAs(flag string, r prometheus.Registerer) *watcher {
 	reportRefusal(r, flag, w.refused.Load)
 	return w

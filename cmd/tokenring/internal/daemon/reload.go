@@ -34,16 +34,53 @@ func (s *Settings) reload(watchers []*watcher, log *slog.Logger) {
 	for _, w := range watchers {
 		w.Reload()
 	}
+	log.Info("reload finished")
+}
+
+// watchSettings returns the watcher of the settings file, or nil if there is none that can be read again. Settings change only
+// by a restart, so it finds out early whether that would fail.
+func (s *Settings) watchSettings(log *slog.Logger) *watcher {
+	path := s.given[ConfigName].value
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	w := &watcher{paths: []string{path}}
+	w.onError = func(err error) {
+		w.refused.Store(true)
+		log.Error("the settings file is refused, so the node would not start again", "error", err)
+	}
+	w.onChange = func([][]byte) {
+		if err := s.reviewSettings(log); err != nil {
+			w.onError(err)
+			return
+		}
+		w.refused.Store(false)
+	}
+	w.onLook = func() { // the fault may be in a file that the settings name
+		if w.refused.Load() && s.reviewSettings(log) == nil {
+			w.refused.Store(false)
+		}
+	}
+	if data, err := readFile(path); err == nil {
+		w.sum = sumOf(data)
+	}
+	return w
+}
+
+// reviewSettings reads the settings again, and logs how they differ from those in use.
+func (s *Settings) reviewSettings(log *slog.Logger) error {
 	now, err := s.collect()
 	if err != nil {
-		log.Error("the settings file is refused, so the node would not start again", "error", err)
-		return
+		return err
+	}
+	if err := checkRestart(now, s.hostname); err != nil {
+		return err
 	}
 	if changed := s.given.changedIn(now); len(changed) > 0 {
 		log.Warn("changed settings need a restart", "settings", strings.Join(changed, ","))
 	}
 	warnOfOverrides(overridesIn(now), log)
-	log.Info("reloaded")
+	return nil
 }
 
 // changedIn returns the names of the settings that have another value in next.

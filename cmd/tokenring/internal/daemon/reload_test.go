@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/long"
 )
 
 func TestReloadOnSignal(t *testing.T) {
@@ -23,7 +25,7 @@ func TestReloadOnSignal(t *testing.T) {
 	succeed(t, os.Chtimes(limits, before.ModTime(), before.ModTime()))
 	file(t, config, "zone: b\nreplicas: 1\ndrain: 9s\n")
 	n.reloads <- syscall.SIGHUP
-	n.awaitLog("msg=reloaded")
+	n.awaitLog("reload finished")
 	n.expectAllowed("api", "a", 6)
 	n.awaitLog(`msg="changed settings need a restart" id=host settings=zone,max-keys` + "\n")
 	n.awaitLog("overridden_by=--drain")
@@ -32,6 +34,28 @@ func TestReloadOnSignal(t *testing.T) {
 	n.reloads <- syscall.SIGHUP
 	n.awaitLog("the settings file is refused")
 	n.expectAllowed("api", "b", 6)
+}
+
+// Without a signal too, and also if only the values or the files that they name are wrong.
+func TestSettingsThatWouldStopARestart(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	dir := t.TempDir()
+	config, tokens := filepath.Join(dir, "config.yaml"), filepath.Join(dir, "tokens.yaml")
+	const good, refused = "zone: a\n", "The changed settings file is refused"
+	file(t, config, good)
+	n := runNode(t, "--config", config, "--data", filepath.Join(dir, "data"))
+	for _, bad := range []string{"zoen: a\n", "max-keys: many\n", "cluster: another\n"} {
+		file(t, config, bad)
+		n.awaitAdvice(refused, true)
+		file(t, config, good)
+		n.awaitAdvice(refused, false)
+	}
+	file(t, config, "tokens: "+tokens+"\n")
+	n.awaitAdvice(refused, true)
+	file(t, tokens, "tokens: []\n")
+	n.awaitAdvice(refused, false)
+	n.awaitLog("settings=zone,tokens")
 }
 
 func TestRefusalEndsWhenTheFileReturns(t *testing.T) {

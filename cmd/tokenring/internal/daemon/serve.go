@@ -175,7 +175,7 @@ func (s *Settings) listen(ports *embedded.Ports) error {
 		}
 		var err error
 		if *l.to, err = net.Listen("tcp", l.addr); err != nil {
-			return fmt.Errorf("%s %s: %w", cmp.Or(s.portNames[l.flag], l.flag), l.addr, whyNotListen(err))
+			return fmt.Errorf("%s %s: %w", cmp.Or(s.portNames[l.flag], s.given[strings.TrimPrefix(l.flag, "--")].origin, l.flag), l.addr, whyNotListen(err))
 		}
 	}
 	return nil

@@ -61,7 +61,8 @@ type Settings struct {
 	// Only a node that starts has the next ones.
 	given                       values
 	collect                     func() (values, error) // reads given again
-	limitsRefusal, rulesRefusal error                  // why the limits file or the files for Envoy cannot be used
+	hostname                    func() (string, error)
+	limitsRefusal, rulesRefusal error // why the limits file or the files for Envoy cannot be used
 	ruleFiles                   ruleFiles
 
 	clients *certificates // for clients and operators; with nil they are served in plain text

@@ -40,16 +40,31 @@ func loadAtStart(flags *pflag.FlagSet, p Process) (s Settings, err error) {
 	return s.atStart(all, p.Hostname)
 }
 
-// atStart is with for a node that is about to run. It leaves the errors of the limits file and of the files for Envoy to fallBack.
-func (s Settings) atStart(all values, hostname func() (string, error)) (Settings, error) {
+// withoutFallbacks returns the settings other than those whose files have a last good version.
+func (all values) withoutFallbacks() values {
 	others := maps.Clone(all)
 	delete(others, "limits")
 	delete(others, "envoy-config")
-	s, err := s.with(others, hostname)
+	return others
+}
+
+// checkRestart returns the reason for which a node would not start with these settings, whatever its limits.
+func checkRestart(all values, hostname func() (string, error)) error {
+	s, err := Settings{}.with(all.withoutFallbacks(), hostname)
+	if err != nil {
+		return whyNotRead(err)
+	}
+	s.chooseData(all)
+	return s.checkOwner()
+}
+
+// atStart is with for a node that is about to run. It leaves the errors of the limits file and of the files for Envoy to fallBack.
+func (s Settings) atStart(all values, hostname func() (string, error)) (Settings, error) {
+	s, err := s.with(all.withoutFallbacks(), hostname)
 	if err != nil {
 		return Settings{}, whyNotRead(err)
 	}
-	s.given = all
+	s.given, s.hostname = all, hostname
 	s.LimitsFile, s.EnvoyConfig = all["limits"].value, all["envoy-config"].value
 	s.limitsRefusal = whyNotRead(s.loadLimits(all))
 	s.rulesRefusal = whyNotRead(s.loadEnvoy(all))

@@ -28,7 +28,7 @@ func (s *Settings) warn(log *slog.Logger) {
 func warnOfOverrides(all []override, log *slog.Logger) {
 	for _, o := range all {
 		if o.name == "default-data" { // a file may name it for hosts without the unit
-			log.Info("a default of the settings file is replaced", "field", o.field, "overridden_by", o.by)
+			log.Debug("a default of the settings file is replaced", "field", o.field, "overridden_by", o.by)
 			continue
 		}
 		log.Warn("a field of the settings file is ignored, since a flag or a variable has another value: remove one of the two",

@@ -39,7 +39,7 @@ type watcher struct {
 	failed string            // the last error, or "" if the files could be read since
 	doubt  string            // an error that only the last look has met, or ""
 
-	refused atomic.Bool // the last change of some secrets was not applied
+	refused atomic.Bool // the last change of some secrets or of the settings is refused
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -213,6 +213,9 @@ func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, l
 			c.register(shownTo, metrics)
 			all = append(all, c.watch(shownTo, log).reportAs(certificateFlags[shownTo], metrics))
 		}
+	}
+	if w := s.watchSettings(log); w != nil {
+		all = append(all, w.reportAs(ConfigName, metrics))
 	}
 	if s.Keyring != nil {
 		all = append(all, s.watchGossipKeys(log).reportAs("gossip-keys", metrics))
