@@ -107,7 +107,7 @@ func TestNodesInContainers(t *testing.T) {
 }
 
 // testConfined makes sure that an attacker who takes over a node finds little there: no root, no file to
-// write to, no shell. /bin has only the program, under the name that Envoy Gateway calls.
+// write to, no shell. /bin has only the program, under its own name and the one that Envoy Gateway calls.
 func testConfined(t *testing.T, container string) {
 	t.Helper()
 	const format = "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}"

@@ -22,6 +22,7 @@ umask 022
 mkdir -p "$work"/out/{bin,data,licenses} "$work/etc/ssl/certs"
 install -m 755 "$binary" "$work/out/tokenring"
 ln -s /tokenring "$work/out/bin/ratelimit"
+ln -s /tokenring "$work/out/bin/tokenring"
 for file in "$top"/{LICENSE,copyright,NOTICES}; do
 	[[ ! -f $file ]] || cp "$file" "$work/out/licenses"
 done
