@@ -111,9 +111,10 @@ test-simulation:
 test-simulation-long:
 	$(SIMULATE) -timeout 2h
 
-# In .ci/run, this gets only the CPU time that other tests leave.
+# The race detector makes each seed slow, so make chaos runs most of them.
+RACE_SEEDS = 2
 test-simulation-race:
-	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds 4
+	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
@@ -148,6 +149,7 @@ chaos-simulation:
 	$(SIMULATE) -timeout 90m -run 'Once|Broken' -seeds 2000
 	$(SIMULATE) -timeout 30m -run Promises -seeds 100
 	$(SIMULATE) -timeout 30m -run PartialFaults -seeds 100
+	CHAOS= $(MAKE) --no-print-directory test-simulation-race RACE_SEEDS=10
 
 chaos-fuzz:
 	FUZZTIME=3s test/fuzz.sh
