@@ -20,5 +20,5 @@ func TestSIGHUPReloadsAlsoDuringTheDrain(t *testing.T) {
 	n.BeginLeaving()
 	awaitLines("msg=leaving", 1)
 	n.Reload()
-	awaitLines("msg=reloaded", 2)
+	awaitLines("reload finished", 2)
 }

@@ -17,7 +17,13 @@ func renameAndRestart(t *testing.T, n *harness.Node, id string, flags ...string)
 	if n.Wait() == nil {
 		t.Fatal("the node has taken the directory without a rename")
 	}
-	_, command, _ := strings.Cut(n.Log(), "is stopped: tokenring ")
+	_, command, found := strings.Cut(n.Log(), "owner: tokenring ")
+	if !found {
+		t.Fatal("the refusal names no command")
+	}
+	if isNewCluster := len(flags) > 0; strings.Contains(n.Log(), "stop ALL nodes") != isNewCluster {
+		t.Error("the refusal does not say which nodes to stop")
+	}
 	if out, err := exec.Command("sh", "-c", `"$0" `+command, harness.Binary(t)).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", command, err, out)
 	}
