@@ -26,8 +26,8 @@ beside() { # stage, name, command...
 }
 
 # Runs a program on the CPU time that all others leave. Linux shares that time between sessions first, so nice alone would not do.
-idly() { # program, arguments...
-	setsid --wait sh -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"' sh "$@"
+idly() { # niceness, program, arguments...
+	setsid --wait sh -c '{ echo "$0" >/proc/self/autogroup; } 2>/dev/null; exec nice -n "$0" "$@"' "$@"
 }
 
 # Waits for all stages, lists them, and fails if one has failed or has left no result.

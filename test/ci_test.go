@@ -15,7 +15,7 @@ func TestStagesOfCI(t *testing.T) {
 		{"stage a true; beside stage b true", "a: passed|b: passed", true},
 		{"stage a false; stage b false; stage c true", "a: FAILED|b: FAILED|c: passed", false},
 		{"beside stage a false; stage b true", "a: FAILED|b: passed", false},
-		{"beside stage a idly false; stage b idly true", "a: FAILED|b: passed", false},
+		{"beside stage a idly 19 false; stage b idly 19 true", "a: FAILED|b: passed", false},
 		{"beside stage a exit 1; stage b true", "b: passed|1 of 2 stages", false},
 		{`stage a false; rm "$results"`, "1 of 1 stages", false},
 		{"stage a sh -c 'exit 77'", "a: skipped", true},
