@@ -8,7 +8,7 @@
 //	changes.N           segments of the log of long-lived buckets that have changed since
 //	changes.failed      empty; exists while the last write to that log has failed or was late
 //	edits, limits       logs, to which records are added
-//	envoy               a log with the last valid files of rules for Envoy: for each its path, a zero byte and its contents
+//	envoy               a log with the last valid files of rules for Envoy: for each its path, a zero byte and its contents; then a checksum
 //	members             a log with the last addresses of the nodes of the cluster, each a JSON object
 //	NAME.unfinished     was being written when the node or the machine stopped; removed at the next start
 //	NAME.damaged-TIME   could not be read completely; kept for the operator, and never read again

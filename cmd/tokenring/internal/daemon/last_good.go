@@ -17,6 +17,7 @@ import (
 // certificates and tokens have no such fallback, since the refused change may have been meant to revoke one.
 
 // rulesLog is the log in the data directory with the last valid files for Envoy. Each record has a path, a zero byte and the contents.
+// The last record is the checksum of all contents instead, since a log drops a damaged record.
 const rulesLog = "envoy"
 
 // fallBack replaces the files that were refused with the last good ones. Without those, it returns the error of the file.
@@ -69,10 +70,14 @@ func (s *Settings) restoreRules(dir *datadir.Dir) bool {
 	if err != nil || len(records) == 0 {
 		return false
 	}
+	last := len(records) - 1
 	var files ruleFiles
-	for _, record := range records {
+	for _, record := range records[:last] {
 		path, data, _ := bytes.Cut(record, []byte{0})
 		files.paths, files.data = append(files.paths, string(path)), append(files.data, data)
+	}
+	if sum := sumOf(files.data...); !bytes.Equal(sum[:], records[last]) {
+		return false
 	}
 	s.rules, err = ParseRules(files.paths, files.data, s.MergeDomains)
 	return err == nil
@@ -97,5 +102,6 @@ func (f ruleFiles) save(dir *datadir.Dir) error {
 	for i, path := range f.paths {
 		records[i] = fmt.Appendf(nil, "%s\x00%s", path, f.data[i])
 	}
-	return saved.Replace(records)
+	sum := sumOf(f.data...)
+	return saved.Replace(append(records, sum[:]))
 }

@@ -2,11 +2,14 @@ package daemon
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -190,6 +193,27 @@ func TestLastGoodRulesButNoLastGoodTokens(t *testing.T) {
 	runNode(t, append(args, "--tokens", tokens)...).stop()
 	file(t, tokens, "anonymous: false\ntokens: [")
 	launch(t, append(args, "--tokens", tokens)...).expectFailure("tokens.yaml")
+}
+
+func TestSavedRulesWithAMissingRecordAreRefused(t *testing.T) {
+	dir, err := datadir.Open(datadir.Config{Path: t.TempDir(), Cluster: "shop", ID: "a", Logger: slog.New(slog.DiscardHandler)})
+	succeed(t, err)
+	defer dir.Close()
+	files := ruleFiles{[]string{"a.yaml", "b.yaml"}, [][]byte{[]byte(domainFile("a", "1")), []byte(domainFile("b", "2"))}}
+	succeed(t, files.save(dir))
+	if !new(Settings).restoreRules(dir) {
+		t.Fatal("the whole rules are refused")
+	}
+	saved, err := dir.Log(rulesLog)
+	succeed(t, err)
+	records, err := saved.Read()
+	succeed(t, err)
+	for i := range records {
+		succeed(t, saved.Replace(slices.Delete(slices.Clone(records), i, i+1)))
+		if new(Settings).restoreRules(dir) {
+			t.Errorf("the rules are used without record %d", i)
+		}
+	}
 }
 
 // secureFlags returns the flags for gossip keys and mTLS between nodes.
