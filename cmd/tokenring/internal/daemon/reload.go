@@ -28,7 +28,7 @@ func (s *Settings) reloadOn(signals <-chan os.Signal, watchers []*watcher, log *
 	}
 }
 
-// reload reads all files that can change while the node runs, and logs the settings that cannot.
+// reload makes each watcher read its files at once.
 func (s *Settings) reload(watchers []*watcher, log *slog.Logger) {
 	s.Audit.Info("reloading on SIGHUP") // an operator's action, so at every log level
 	for _, w := range watchers {
@@ -38,12 +38,12 @@ func (s *Settings) reload(watchers []*watcher, log *slog.Logger) {
 }
 
 // watchSettings returns the watcher of the settings file, or nil if there is none that can be read again. Settings change only
-// by a restart, so it finds out early whether that would fail.
+// by a restart, so the watcher finds out early whether that would fail.
 func (s *Settings) watchSettings(log *slog.Logger) *watcher {
-	path := s.given[ConfigName].value
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	if !s.given.canRereadFile() {
 		return nil
 	}
+	path := s.given[ConfigName].value
 	w := &watcher{paths: []string{path}}
 	w.onError = func(err error) {
 		w.refused.Store(true)
@@ -73,7 +73,7 @@ func (s *Settings) reviewSettings(log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if err := checkRestart(now, s.hostname); err != nil {
+	if err := new(Settings).checkStart(now.withoutFallbacks(), s.hostname); err != nil {
 		return err
 	}
 	if changed := s.given.changedIn(now); len(changed) > 0 {

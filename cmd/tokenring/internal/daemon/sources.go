@@ -40,15 +40,21 @@ type values map[string]given
 // Load reads all settings, and the files that they name. The value of a setting comes from its flag, or else
 // from its variable, the settings file or the default, in this order.
 func Load(flags *pflag.FlagSet, environ []string, hostname func() (string, error)) (Settings, error) {
-	all, err := collect(flags, environ)
+	s, all, err := readSources(flags, environ)
 	if err != nil {
 		return Settings{}, err
 	}
-	s := Settings{withoutValue: withoutValue(flags, environ)}
-	if s.MergeDomains, err = MergeDomains(environ); err != nil {
-		return Settings{}, err
-	}
 	return s.with(all, hostname)
+}
+
+// readSources returns the values that flags, variables and the settings file give, and the Settings to apply them to.
+func readSources(flags *pflag.FlagSet, environ []string) (Settings, values, error) {
+	all, err := collect(flags, environ)
+	if err != nil {
+		return Settings{}, nil, whyNotRead(err)
+	}
+	merge, err := MergeDomains(environ)
+	return Settings{withoutValue: withoutValue(flags, environ), MergeDomains: merge}, all, err
 }
 
 // CheckSettings returns the error with which serve would refuse a settings file, or one of the files that it names.

@@ -14,29 +14,30 @@ import (
 // Check returns the first reason for which serve would refuse its settings, a file that they name, or the owner of its data
 // directory. It changes nothing, so the node may be running.
 func Check(flags *pflag.FlagSet, p Process) error {
-	s, err := Load(flags, p.Environ, p.Hostname)
-	if err != nil {
-		return whyNotRead(err)
-	}
-	all, err := collect(flags, p.Environ)
+	s, all, err := readSources(flags, p.Environ)
 	if err != nil {
 		return err
+	}
+	return s.checkStart(all, p.Hostname)
+}
+
+// checkStart returns the first reason for which a node would not start with the given values.
+func (s Settings) checkStart(all values, hostname func() (string, error)) error {
+	s, err := s.with(all, hostname)
+	if err != nil {
+		return whyNotRead(err)
 	}
 	s.chooseData(all)
 	return s.checkOwner()
 }
 
 // loadAtStart is Load for a node that is about to run.
-func loadAtStart(flags *pflag.FlagSet, p Process) (s Settings, err error) {
-	s.withoutValue = withoutValue(flags, p.Environ)
-	s.collect = func() (values, error) { return collect(flags, p.Environ) }
-	all, err := s.collect()
+func loadAtStart(flags *pflag.FlagSet, p Process) (Settings, error) {
+	s, all, err := readSources(flags, p.Environ)
 	if err != nil {
-		return Settings{}, whyNotRead(err)
-	}
-	if s.MergeDomains, err = MergeDomains(p.Environ); err != nil {
 		return Settings{}, err
 	}
+	s.collect = func() (values, error) { return collect(flags, p.Environ) }
 	return s.atStart(all, p.Hostname)
 }
 
@@ -48,17 +49,7 @@ func (all values) withoutFallbacks() values {
 	return others
 }
 
-// checkRestart returns the reason for which a node would not start with these settings, whatever its limits.
-func checkRestart(all values, hostname func() (string, error)) error {
-	s, err := Settings{}.with(all.withoutFallbacks(), hostname)
-	if err != nil {
-		return whyNotRead(err)
-	}
-	s.chooseData(all)
-	return s.checkOwner()
-}
-
-// atStart is with for a node that is about to run. It leaves the errors of the limits file and of the files for Envoy to fallBack.
+// atStart applies the given values for a node that is about to run. It leaves the errors of the limits file and of the files for Envoy to fallBack.
 func (s Settings) atStart(all values, hostname func() (string, error)) (Settings, error) {
 	s, err := s.with(all.withoutFallbacks(), hostname)
 	if err != nil {
@@ -85,8 +76,14 @@ func whyNotRead(err error) error {
 // values may be secret.
 type override struct{ name, field, by string }
 
+// canRereadFile reports whether there is a settings file that can be read again. Opening a pipe again would block.
+func (all values) canRereadFile() bool {
+	info, err := os.Stat(all[ConfigName].value)
+	return err == nil && info.Mode().IsRegular()
+}
+
 func overridesIn(all values) (found []override) {
-	if all[ConfigName].value == "" {
+	if !all.canRereadFile() {
 		return nil
 	}
 	inFile, _ := fromFile(all[ConfigName]) // collect reports errors
