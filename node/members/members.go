@@ -160,7 +160,8 @@ func (m *Members) Start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("parse gossip address: %w", err)
 	}
-	if m.host, err = m.awaitAddress(ctx, bind); err != nil {
+	m.host, err = m.awaitAddress(ctx, bind)
+	if err != nil {
 		return err
 	}
 	m.record.setPeer(net.JoinHostPort(m.host, strconv.Itoa(m.config.PeerPort)))

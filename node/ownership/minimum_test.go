@@ -153,7 +153,7 @@ func TestClaimFindsTheStashOfADeadOwner(t *testing.T) {
 	}
 }
 
-// offered returns to whom the node has sent a handover since run was last called.
+// offered returns the boots of the members to which the node has sent a handover since the last call of lone.run.
 func (l *lone) offered() (to []uint64) {
 	for _, s := range l.sent {
 		if _, ok := s.Message.(Handover); ok {

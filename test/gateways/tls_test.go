@@ -115,7 +115,7 @@ func startSlowTap(t *testing.T, node string, delay time.Duration) *tap {
 
 func (p *tap) relay(from net.Conn, node string) {
 	defer from.Close()
-	time.Sleep(p.delay)
+	time.Sleep(p.delay) // the latency that the tap adds
 	to, err := net.Dial("tcp", node)
 	if err != nil {
 		return

@@ -104,7 +104,8 @@ func issue(t *testing.T, a *certs.Authority) (files [3][]byte) {
 	cert, key, ca := a.Issue(t, t.TempDir(), "test")
 	for i, path := range []string{cert, key, ca} {
 		var err error
-		if files[i], err = os.ReadFile(path); err != nil {
+		files[i], err = os.ReadFile(path)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -116,7 +117,8 @@ func TestFailedHandshakes(t *testing.T) {
 	withTLS := func(files ...[]byte) func(*Config) {
 		return func(c *Config) {
 			var err error
-			if c.ClientCerts, err = secure.New(files...); err != nil {
+			c.ClientCerts, err = secure.New(files...)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -22,7 +22,8 @@ func TestCloseAnswersTheNextTransaction(t *testing.T) {
 			w.Send(command + "\n")
 			got += w.Next()
 		}
-		if got += w.Next(); got != "+OK+OKEOF" || time.Since(begin) != pipelineGap {
+		got += w.Next()
+		if got != "+OK+OKEOF" || time.Since(begin) != pipelineGap {
 			t.Errorf("got %s after %v", got, time.Since(begin))
 		}
 	})

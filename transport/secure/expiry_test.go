@@ -18,7 +18,8 @@ func TestExpiriesOfCAs(t *testing.T) {
 			cert, key, ca := a.Issue(t, t.TempDir(), "node")
 			for i, path := range []string{cert, key, ca} {
 				var err error
-				if files[i], err = os.ReadFile(path); err != nil {
+				files[i], err = os.ReadFile(path)
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -28,7 +28,8 @@ func (s *Settings) fallBack(ctx context.Context, log *slog.Logger) (err error) {
 	}
 	c := s.withCertificates()
 	if _, err := datadir.OwnerOf(s.DataDir); !errors.Is(err, fs.ErrNotExist) {
-		if c.Data, err = s.openData(log); err != nil {
+		c.Data, err = s.openData(log)
+		if err != nil {
 			return errors.Join(s.limitsRefusal, s.rulesRefusal, err)
 		}
 		defer c.Data.Close()

@@ -81,10 +81,12 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 
 // collect returns the settings that were given as those of serve, and all settings.
 func (r *reference) collect(environ []string) (own, all values, err error) {
-	if own, err = ownVariables(environ); err != nil {
+	own, err = ownVariables(environ)
+	if err != nil {
 		return nil, nil, err
 	}
-	if all, err = r.values(own); err != nil {
+	all, err = r.values(own)
+	if err != nil {
 		return nil, nil, err
 	}
 	maps.Copy(all, own)
