@@ -68,15 +68,22 @@ func jsonLogger(format string, stderr io.Writer) *slog.Logger {
 	return newLogger(stderr, slog.LevelInfo, true)
 }
 
-// logFormat returns the value of the setting, or "". Only flags and variables count if a source cannot be read.
+// logFormat returns the value of the setting, or "". Only flags and variables count if a source cannot be read, or can be read
+// only once.
 func logFormat(flags *pflag.FlagSet, environ []string) string {
-	if all, err := collect(flags, environ); err == nil {
-		return all[LogFormatName].value
+	if canReread(flagOrVariable(flags, environ, ConfigName)) {
+		if all, err := collect(flags, environ); err == nil {
+			return all[LogFormatName].value
+		}
 	}
-	if flags.Changed(LogFormatName) {
-		return flags.Lookup(LogFormatName).Value.String()
+	return flagOrVariable(flags, environ, LogFormatName)
+}
+
+func flagOrVariable(flags *pflag.FlagSet, environ []string, name string) string {
+	if flags.Changed(name) {
+		return flags.Lookup(name).Value.String()
 	}
-	return getenv(environ, Variable(LogFormatName))
+	return getenv(environ, Variable(name))
 }
 
 func getenv(environ []string, name string) string {

@@ -40,10 +40,10 @@ func (s *Settings) reload(watchers []*watcher, log *slog.Logger) {
 // watchSettings returns the watcher of the settings file, or nil if there is none that can be read again. Settings change only
 // by a restart, so the watcher finds out early whether that would fail.
 func (s *Settings) watchSettings(log *slog.Logger) *watcher {
-	if !s.given.canRereadFile() {
+	path := s.given[ConfigName].value
+	if !canReread(path) {
 		return nil
 	}
-	path := s.given[ConfigName].value
 	w := &watcher{paths: []string{path}}
 	w.onError = func(err error) {
 		w.refused.Store(true)

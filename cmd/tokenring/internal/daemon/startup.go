@@ -76,14 +76,14 @@ func whyNotRead(err error) error {
 // values may be secret.
 type override struct{ name, field, by string }
 
-// canRereadFile reports whether there is a settings file that can be read again. Opening a pipe again would block.
-func (all values) canRereadFile() bool {
-	info, err := os.Stat(all[ConfigName].value)
+// canReread reports whether path names a file that can be read twice. The second time, a pipe would block or be empty.
+func canReread(path string) bool {
+	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular()
 }
 
 func overridesIn(all values) (found []override) {
-	if !all.canRereadFile() {
+	if !canReread(all[ConfigName].value) {
 		return nil
 	}
 	inFile, _ := fromFile(all[ConfigName]) // collect reports errors
