@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
@@ -160,7 +161,7 @@ func (n *Node) place(b *batch, i int) {
 		if c.Period != 0 {
 			n.voidLateRefund(&take)
 		}
-		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < limits.LayersSince {
+		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < protocol.Unlocks {
 			b.add(ownership.Route{To: tooOld}, i, &take)
 			return
 		}

@@ -5,26 +5,23 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // This file serves only clusters with nodes of an older release.
-
-// periodsSince is the first version of the peer protocol in which a refund can name its period.
-const periodsSince = 5
 
 // SetMixed is SetProtocol for callers that only know whether some members are too old for quotas.
 func (n *Node) SetMixed(mixed bool) {
 	version := math.MaxInt
 	if mixed {
-		version = limits.KindsSince - 1
+		version = protocol.Quotas - 1
 	}
 	n.SetProtocol(version)
 }
 
 // voidLateRefund turns the refund for a period that has ended into a peek, if an older owner could apply it to the current one.
 func (n *Node) voidLateRefund(t *bucket.Take) {
-	if n.protocol.Load() < periodsSince && t.Misses(t.Limit, time.Now()) {
+	if n.protocol.Load() < protocol.RefundPeriods && t.Misses(t.Limit, time.Now()) {
 		t.Cost = 0
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 func kind(t *testing.T, text string, burst int64) bucket.Limit {
@@ -168,7 +169,7 @@ func TestKindsNeedNewMembers(t *testing.T) {
 	older := []string{"old"}
 	r := NewRegistry(RegistryConfig{
 		Node: "a", Older: func(version int) []string {
-			if version < KindsSince {
+			if version < protocol.Quotas {
 				return nil
 			}
 			return older
@@ -181,10 +182,10 @@ func TestKindsNeedNewMembers(t *testing.T) {
 		}
 	}
 	older = nil
-	if err := r.PutLimit("", "new", []byte(`{"quota":"5/day"}`)); err != nil || required != KindsSince || r.Set().Needs() != KindsSince {
-		t.Errorf("%v, version %d is required and %d needed, want %d", err, required, r.Set().Needs(), KindsSince)
+	if err := r.PutLimit("", "new", []byte(`{"quota":"5/day"}`)); err != nil || required != protocol.Quotas || r.Set().Needs() != protocol.Quotas {
+		t.Errorf("%v, version %d is required and %d needed, want %d", err, required, r.Set().Needs(), protocol.Quotas)
 	}
-	if got := Default(Allow).Needs(); got != firstVersion {
+	if got := Default(Allow).Needs(); got != protocol.Rates {
 		t.Errorf("limits with a rate need version %d", got)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 func TestEditsAreDatedByTheCorrectedClock(t *testing.T) {
@@ -69,7 +71,7 @@ func TestClockThatIsAheadEndsNoOverrideOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		upgraded := false
 		ahead := NewRegistry(RegistryConfig{Node: "a", Read: parse(t, customersFile), Older: func(version int) []string {
-			if upgraded || version < LayersSince {
+			if upgraded || version < protocol.Layers {
 				return nil
 			}
 			return []string{"old"}

@@ -13,7 +13,6 @@ import (
 // know it without having seen those files.
 
 const (
-	keepsEarlier     = 5 // the first version of the protocol between nodes that knows Entry.Earlier
 	mostEarlier      = 8 // fingerprints in it
 	fingerprintBytes = 8
 )

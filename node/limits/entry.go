@@ -71,10 +71,7 @@ type Entry struct {
 
 func byID(a, b *Entry) int { return cmp.Or(cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) }
 
-const (
-	namesAuthors = 4  // the first version of the protocol between nodes that knows Entry.By
-	mostBy       = 64 // bytes of it
-)
+const mostBy = 64 // bytes of Entry.By
 
 // replaces reports whether e counts instead of old. Two nodes may have drawn the same version for edits at
 // the same moment. All nodes must then choose the same edit.

@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // A key can have a ban, a grant and a boost beside its override. These layers are entries of their own, so each is set, merged and
@@ -25,7 +27,7 @@ const (
 var layerKinds = [...]string{Ban, Grant, boost}
 
 // LayersSince is the first version of the peer protocol that knows layers.
-const LayersSince = 6
+const LayersSince = protocol.Layers
 
 const forever = math.MaxInt64
 

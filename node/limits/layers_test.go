@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/long"
 )
@@ -159,7 +160,7 @@ func TestLayersBesideOlderNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		older, required := []string{"old"}, 0
 		r := NewRegistry(RegistryConfig{Node: "a", Read: parse(t, customersFile), Require: func(v int) { required = v }, Older: func(v int) []string {
-			if v < LayersSince {
+			if v < protocol.Layers {
 				return nil
 			}
 			return older
@@ -171,7 +172,7 @@ func TestLayersBesideOlderNodes(t *testing.T) {
 		boostBy(t, r, "filed", 7, time.Hour)
 		boostBy(t, r, "new", 7, time.Hour)
 		var released struct{ Edits []Entry }
-		if must(t, json.Unmarshal(r.Messages()[0], &released)); len(released.Edits) != 2 || required >= LayersSince {
+		if must(t, json.Unmarshal(r.Messages()[0], &released)); len(released.Edits) != 2 || required >= protocol.Layers {
 			t.Errorf("older nodes get %s, and need version %d", r.Messages(), required)
 		}
 		older = nil
@@ -181,11 +182,11 @@ func TestLayersBesideOlderNodes(t *testing.T) {
 		wantQuotas(t, r, "after the upgrade, the file", map[string]int64{"filed": 1000, "new": 9000})
 
 		digest := r.Digest()
-		if ban(t, r, "k", 0); required != LayersSince {
+		if ban(t, r, "k", 0); required != protocol.Layers {
 			t.Errorf("a ban needs version %d", required)
 		}
 		unban(t, r, "k")
-		if older = []string{"old"}; required >= LayersSince || r.Digest() != digest {
+		if older = []string{"old"}; required >= protocol.Layers || r.Digest() != digest {
 			t.Errorf("after the unban, nodes need version %d, or differ from this one", required)
 		}
 	})

@@ -8,6 +8,8 @@ import (
 	"hash/fnv"
 	"iter"
 	"slices"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // maxMessageBytes is about the size of a message. Other nodes accept 20 MB, which is enough even if all keys
@@ -90,7 +92,7 @@ func (r *Registry) Digest() uint64 {
 }
 
 // sharesLayers reports whether all members know layers. Otherwise deleted ones must not count as a difference.
-func (r *Registry) sharesLayers() bool { return len(r.config.Older(LayersSince)) == 0 }
+func (r *Registry) sharesLayers() bool { return len(r.config.Older(protocol.Layers)) == 0 }
 
 // EditsOf returns a message with the edits of a limit, and those of one of its keys if the ID has one.
 func (r *Registry) EditsOf(id ID) []byte {

@@ -15,7 +15,6 @@ import (
 // This file reads notify_at, the thresholds of a quota. They apply to all its overrides and plans.
 
 const (
-	notifySince    = 6   // the first version of the peer protocol that keeps the field in an edit
 	mostThresholds = 10  // of one limit
 	mostPercent    = 500 // charges and shadow mode count beyond the quota
 	notifyAllowed  = "expected up to 10 whole percentages from 1 to 500, such as [80, 100]"

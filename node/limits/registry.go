@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // RegistryConfig says how a Registry is built. Functions may be nil.
@@ -100,7 +101,7 @@ func NewRegistry(c RegistryConfig) *Registry {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Read = cmp.Or(c.Read, Default(c.OnFailure))
 	return &Registry{registryState: &registryState{
-		config: c, set: c.Read, file: c.Read, heard: map[ID][]Terms{}, needs: firstVersion, started: time.Now().Unix(),
+		config: c, set: c.Read, file: c.Read, heard: map[ID][]Terms{}, needs: protocol.Rates, started: time.Now().Unix(),
 	}}
 }
 
@@ -173,11 +174,11 @@ func (r *Registry) prepare(origin, by string, made []Entry) ([]Entry, error) {
 // stamp writes into new edits who made them and when. Those without a version get this one. The caller holds the lock.
 func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
 	by = input.Cut(strings.ToValidUTF8(by, ""), mostBy)
-	if len(r.config.Older(namesAuthors)) > 0 {
+	if len(r.config.Older(protocol.EditAuthors)) > 0 {
 		by = ""
 	}
 	now := r.Now().Unix()
-	withEarlier := len(r.config.Older(keepsEarlier)) == 0
+	withEarlier := len(r.config.Older(protocol.EditHistory)) == 0
 	for i := range made {
 		e := &made[i]
 		if !withEarlier || e.layer() != "" {

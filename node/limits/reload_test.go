@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // exchange gives each registry the edits of all others.
@@ -228,7 +230,7 @@ func TestSparedCommandsAreReported(t *testing.T) {
 // An older node would drop the field, and the digests would differ after each edit.
 func TestEarlierTermsWaitForOlderNodes(t *testing.T) {
 	r := NewRegistry(RegistryConfig{Read: parse(t, oneLimit), Older: func(version int) []string {
-		return []string{"old"}[:min(1, version/keepsEarlier)]
+		return []string{"old"}[:min(1, version/protocol.EditHistory)]
 	}})
 	mustPut(t, r, "rate: 9/s")
 	r.Reload(parse(t, "limits: []"))

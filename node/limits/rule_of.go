@@ -1,6 +1,10 @@
 package limits
 
-import "time"
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/internal/protocol"
+)
 
 // This file builds the rule of a key from its limit and the overrides that match it.
 
@@ -56,7 +60,7 @@ func (t *Terms) ruleFor(of *Entry, c *catalog, onFailure Policy) *Rule {
 		Name: of.Limit, Limit: of.withOptions(amount), Version: of.Version, Unlimited: numbers.Unlimited,
 		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret, Since: of.Time * int64(time.Second),
 	}
-	if version := max(t.ownerNeeds(), of.ownerNeeds()); version > firstVersion {
+	if version := max(t.ownerNeeds(), of.ownerNeeds()); version > protocol.Rates {
 		r.Needs = uint8(version)
 	}
 	if of.OnFailure != "" {

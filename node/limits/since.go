@@ -10,31 +10,28 @@ import (
 	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 )
-
-// firstVersion is the lowest version of the protocol between nodes that knows all fields of Terms without a
-// tag.
-const firstVersion = 3
 
 // newFields are the fields of Terms that older nodes do not know: the index of each field, and the version of
 // the protocol that introduces it.
 var newFields = fieldsSince(reflect.TypeFor[Terms]())
 
 // KindsSince is the first version that knows quotas and concurrent limits.
-const KindsSince = 4
+const KindsSince = protocol.Quotas
 
 // SecretSince is the first version that knows secret limits.
-const SecretSince = 5
+const SecretSince = protocol.SecretLimits
 
 // KindNeeds returns the protocol version that introduces the kind of an inline limit.
 func KindNeeds(l bucket.Limit) uint8 {
 	switch {
 	case l.IsWindow():
-		return WindowsSince
+		return protocol.Windows
 	case l.IsQuota() || l.Concurrent():
-		return KindsSince
+		return protocol.Quotas
 	}
-	return firstVersion
+	return protocol.Rates
 }
 
 // Needs returns the version of the protocol that all members must speak to decide these limits.
@@ -43,10 +40,10 @@ func (s *Set) Needs() int { return s.needs(false) }
 // needs returns the highest version that an entry in force needs. editsOnly leaves out the entries that are only
 // in this node's file, since they are never sent.
 func (s *Set) needs(editsOnly bool) int {
-	version := firstVersion
+	version := protocol.Rates
 	for _, l := range s.limits {
 		if l.layers != nil && l.layers.live > 0 {
-			version = LayersSince
+			version = protocol.Layers
 		}
 		if l.rule == nil {
 			continue
@@ -62,7 +59,7 @@ func (s *Set) needs(editsOnly bool) int {
 	return version
 }
 
-// A demand describes overrides that need a newer protocol than firstVersion. A limit counts its overrides by
+// A demand describes overrides that need a newer protocol than protocol.Rates. A limit counts its overrides by
 // demand, so that an edit does not have to visit a million of them.
 type demand struct {
 	version int
@@ -72,7 +69,7 @@ type demand struct {
 
 // countDemand adds n to the count for an override.
 func (l *limit) countDemand(e *Entry, n int) {
-	if d := (demand{e.needs(), e.kindOf(), e.Version > 0}); d.version > firstVersion {
+	if d := (demand{e.needs(), e.kindOf(), e.Version > 0}); d.version > protocol.Rates {
 		if l.demands == nil {
 			l.demands = map[demand]int{}
 		}
@@ -85,7 +82,7 @@ func (l *limit) countDemand(e *Entry, n int) {
 
 // overridesNeed returns the highest version among the overrides that are in force if the limit has these terms.
 func (l *limit) overridesNeed(of *Terms, editsOnly bool) int {
-	version := firstVersion
+	version := protocol.Rates
 	for d := range l.demands {
 		if (d.edit || !editsOnly) && kindsFit(d.kind, of.kindOf()) {
 			version = max(version, d.version)
@@ -98,9 +95,9 @@ func (l *limit) overridesNeed(of *Terms, editsOnly bool) int {
 func (t *Terms) needs() int {
 	switch {
 	case t.layer() != "":
-		return LayersSince
+		return protocol.Layers
 	case t.Extras.Terms().NotifyAt != "":
-		return notifySince
+		return protocol.Thresholds
 	}
 	return t.ownerNeeds()
 }
@@ -126,7 +123,7 @@ func fieldsSince(t reflect.Type) map[int]int {
 // needs returns the version of the protocol that a node must speak to understand the terms. Terms is a
 // pointer.
 func needs(terms any, newer map[int]int) int {
-	version := firstVersion
+	version := protocol.Rates
 	for field, since := range newer {
 		if !reflect.ValueOf(terms).Elem().Field(field).IsZero() {
 			version = max(version, since)
@@ -183,7 +180,7 @@ func (r *Registry) understood(entries []Entry) error {
 // older nodes out, and they would read it as a burst of 0.
 func (r *Registry) sendable(edits iter.Seq[Entry]) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
-		understood := map[int]bool{firstVersion: true}
+		understood := map[int]bool{protocol.Rates: true}
 		for e := range edits {
 			version := e.needs()
 			if _, known := understood[version]; !known {

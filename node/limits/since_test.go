@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 func TestNeeds(t *testing.T) {
@@ -21,7 +23,7 @@ func TestNeeds(t *testing.T) {
 	for _, c := range []struct {
 		terms terms
 		want  int
-	}{{terms{Old: "x"}, firstVersion}, {terms{Newer: "x"}, 5}, {terms{Newer: "x", Newest: 1}, 7}} {
+	}{{terms{Old: "x"}, protocol.Rates}, {terms{Newer: "x"}, 5}, {terms{Newer: "x", Newest: 1}, 7}} {
 		if got := needs(&c.terms, newer); got != c.want {
 			t.Errorf("%+v needs version %d, want %d", c.terms, got, c.want)
 		}
@@ -32,7 +34,7 @@ func TestNeeds(t *testing.T) {
 func TestOlderNodesAreNamed(t *testing.T) {
 	older := []string{"node-1", "node-3"}
 	r := NewRegistry(RegistryConfig{Node: "a", Older: func(version int) []string {
-		if version >= firstVersion {
+		if version >= protocol.Rates {
 			return older
 		}
 		return nil
@@ -75,7 +77,7 @@ func TestEditsNameTheirAuthor(t *testing.T) {
 	n := &testNode{}
 	n.Registry = NewRegistry(RegistryConfig{
 		Node: "a", Tell: func(m [][]byte) { n.told = append(n.told, m...) }, Older: func(version int) []string {
-			if version < namesAuthors {
+			if version < protocol.EditAuthors {
 				return nil
 			}
 			return older
@@ -114,7 +116,7 @@ func TestEditsNameTheirAuthor(t *testing.T) {
 }
 
 func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
-	required, oldest := firstVersion, math.MaxInt
+	required, oldest := protocol.Rates, math.MaxInt
 	r := NewRegistry(RegistryConfig{Node: "a", Require: func(v int) { required = v }, Older: func(v int) []string {
 		if v > oldest {
 			return []string{"old"}
@@ -128,17 +130,17 @@ func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
 		}
 	}
 	must(t, r.PutLimit("", "api", []byte(`{"quota":"5/day"}`)))
-	want("a quota", KindsSince)
+	want("a quota", protocol.Quotas)
 	must(t, r.Delete("", ID{Limit: "api"}))
-	want("deleted", firstVersion)
+	want("deleted", protocol.Rates)
 	must(t, r.PutLimit("", "api", []byte(`{"unlimited":true,"overrides":[{"key":"k","quota":"5/day"}]}`)))
-	want("an override with a quota", KindsSince)
-	if own, other := r.Set().Resolve("api", "k").Needs, r.Set().Resolve("api", "j").Needs; own != KindsSince || other != 0 {
+	want("an override with a quota", protocol.Quotas)
+	if own, other := r.Set().Resolve("api", "k").Needs, r.Set().Resolve("api", "j").Needs; own != protocol.Quotas || other != 0 {
 		t.Errorf("the override needs %d and the limit %d", own, other)
 	}
 	r.Reload(parse(t, "limits: [{name: api, rate: 1/s}]"))
-	want("the override is not in force", firstVersion)
-	oldest = firstVersion
+	want("the override is not in force", protocol.Rates)
+	oldest = protocol.Rates
 	if sent := string(bytes.Join(r.Messages(), nil)); strings.Contains(sent, "quota") || !strings.Contains(sent, "1/s") {
 		t.Errorf("an older node is sent %s", sent)
 	}
@@ -158,7 +160,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 	}
 	for field, since := range newFields {
 		name := reflect.TypeFor[Terms]().Field(field).Name
-		if since <= KindsSince {
+		if since <= protocol.Quotas {
 			continue
 		}
 		used := false
@@ -172,7 +174,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 			fields := reflect.ValueOf(&old).Elem()
 			used = used || !fields.Field(field).IsZero()
 			for unknown, since := range newFields {
-				if since > KindsSince {
+				if since > protocol.Quotas {
 					fields.Field(unknown).SetZero()
 				}
 			}

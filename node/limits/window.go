@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // WindowsSince is the first version of the peer protocol that knows sliding windows.
-const WindowsSince = 5
+const WindowsSince = protocol.Windows
 
 const windowsAllowed = "expected hits per duration such as 5/15m, with 1 to 1000 hits"
 

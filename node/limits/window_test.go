@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 func TestSpellingsOfWindows(t *testing.T) {
@@ -111,7 +113,7 @@ func TestOptionsReachOverridesAndPlans(t *testing.T) {
 			for i, r := range all {
 				rule, _ := r.Set().Resolve(limit, key).Choose(plan, 0)
 				l := rule.Limit
-				if got := fmt.Sprintf("%d %q %v", l.Burst(), l.Kind(), l.Options()); got != want || rule.Needs != WindowsSince {
+				if got := fmt.Sprintf("%d %q %v", l.Burst(), l.Kind(), l.Options()); got != want || rule.Needs != protocol.Windows {
 					t.Errorf("registry %d: %s for %s, plan %q is %s and needs %d, expected %s", i, limit, key, plan, got, rule.Needs, want)
 				}
 			}
@@ -146,7 +148,7 @@ func TestWindowsAndOptionsWaitForOlderNodes(t *testing.T) {
 		"window: 5/m", "rate: 5/m, max_wait: 1s", "quota: 5/m, lockout: 1m", "unlimited: true, overrides: [{key: k, window: 5/m}]",
 	} {
 		r := NewRegistry(RegistryConfig{Node: "a", Older: func(version int) []string {
-			if version > KindsSince {
+			if version > protocol.Quotas {
 				return []string{"old-1", "old-2"}
 			}
 			return nil
@@ -158,11 +160,11 @@ func TestWindowsAndOptionsWaitForOlderNodes(t *testing.T) {
 				t.Errorf("%s: %v", fields, err)
 			}
 		}
-		if r.Reload(parse(t, file)); r.Set().Find(ID{Limit: "a"}) != nil || parse(t, file).Needs() != WindowsSince {
+		if r.Reload(parse(t, file)); r.Set().Find(ID{Limit: "a"}) != nil || parse(t, file).Needs() != protocol.Windows {
 			t.Errorf("%s is reloaded, or its file needs version %d", fields, parse(t, file).Needs())
 		}
 	}
-	if l, _ := (Amount{Window: new("5/m")}).Limit(); KindNeeds(l) != WindowsSince {
+	if l, _ := (Amount{Window: new("5/m")}).Limit(); KindNeeds(l) != protocol.Windows {
 		t.Errorf("an inline window needs version %d", KindNeeds(l))
 	}
 }

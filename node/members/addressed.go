@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // addressed is a transport that marks each message with the boot it is for. The address of a member that has
@@ -31,9 +33,8 @@ type addressed struct {
 }
 
 const (
-	addressing = 4    // the version of the protocol that has the head
-	mark       = 0xd7 // no message of memberlist begins with it
-	headBytes  = 1 + 8
+	mark      = 0xd7 // no message of memberlist begins with it
+	headBytes = 1 + 8
 )
 
 var errMisdirected = errors.New("this is meant for a node that had the address before")
@@ -97,12 +98,12 @@ func (r *record) headFor(name string) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e, ok := r.others[name]
-	known := ok && e.Protocol >= addressing
+	known := ok && e.Protocol >= protocol.AddressedGossip
 	if !ok {
 		e.Boot = bootIn(name)
 		known = e.Boot != 0 && len(r.others) > 0
 		for _, other := range r.others {
-			known = known && (other.State == Dead || other.Protocol >= addressing)
+			known = known && (other.State == Dead || other.Protocol >= protocol.AddressedGossip)
 		}
 	}
 	if !known {

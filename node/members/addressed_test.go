@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
 // A message for one boot is read by no other one, also if its sender does not know that boot.
@@ -17,7 +19,7 @@ func TestAddressed(t *testing.T) {
 	if got := head(nameOf("b", 2)); got != "" {
 		t.Errorf("a node that has heard of nobody begins a packet with %q", got)
 	}
-	r.others[nameOf("c", 4)] = entry{Member: Member{Boot: 4, Protocol: addressing}}
+	r.others[nameOf("c", 4)] = entry{Member: Member{Boot: 4, Protocol: protocol.AddressedGossip}}
 	if got := head("told"); got != "" {
 		t.Errorf("a packet for no boot begins with %q", got)
 	}
@@ -43,7 +45,7 @@ func TestAddressed(t *testing.T) {
 			}
 		}
 	}
-	r.others[nameOf("d", 5)] = entry{Member: Member{Boot: 5, Protocol: addressing - 1}}
+	r.others[nameOf("d", 5)] = entry{Member: Member{Boot: 5, Protocol: protocol.AddressedGossip - 1}}
 	for _, name := range []string{nameOf("b", 2), nameOf("d", 5)} {
 		if got := head(name); got != "" {
 			t.Errorf("beside an old member, a packet for %s begins with %q", name, got)

@@ -5,17 +5,14 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// The versions of the protocol between nodes that this program speaks.
+// The range of peer protocol versions that this binary supports.
 const (
-	MinProtocol = 3
-	// Since 4, nodes ask over gRPC and report what they did, and gossip names the boot that it is for. Since 5,
-	// limits can be secret, buckets have ledgers, and operations have ids. Since 6, keys have bans, grants and boosts, edits take
-	// turns, and keys can be placed by hash slot.
-	MaxProtocol = 6
-
-	slotsSince = 6
+	MinProtocol = protocol.Min
+	MaxProtocol = protocol.Max
 )
 
 // meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.

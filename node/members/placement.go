@@ -1,6 +1,10 @@
 package members
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/tokenring/tokenring/internal/protocol"
+)
 
 // Nodes that differ in Config.BySlot would keep two buckets for a key, so they refuse each other, and a joining one ends. But a
 // node without seeds, or one that has reached none, has begun a cluster by the time its real one finds it. The two would go on
@@ -8,7 +12,7 @@ import "fmt"
 
 // otherPlacement explains why a node is refused that differs in BySlot.
 func (m meta) otherPlacement(other meta) string {
-	if other.MaxProtocol < slotsSince {
+	if other.MaxProtocol < protocol.SlotPlacement {
 		return "its release is too old for --resp-placement slot: upgrade all nodes first"
 	}
 	name := map[bool]string{false: "hash", true: "slot"}
@@ -20,7 +24,7 @@ func (m meta) otherPlacement(other meta) string {
 // this node for its version.
 func (m meta) leastProtocol() int {
 	if m.BySlot {
-		return slotsSince
+		return protocol.SlotPlacement
 	}
 	return MinProtocol
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/internal/gaps"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
@@ -48,11 +49,8 @@ type accountant struct {
 	expires time.Time // when the next period of one of them ends or is discarded
 }
 
-// gapsSince is the first version of the peer protocol in which nodes keep a register.
-const gapsSince = 6
-
 func (a *accountant) setView(v members.View) {
-	if slices.ContainsFunc(v[1:], func(m members.Member) bool { return m.State != members.Dead && m.Protocol < gapsSince }) {
+	if slices.ContainsFunc(v[1:], func(m members.Member) bool { return m.State != members.Dead && m.Protocol < protocol.GapRegister }) {
 		a.register.Inherit()
 	}
 }

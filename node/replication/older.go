@@ -4,11 +4,12 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// older has what only nodes before LedgersSince need. They send what is on their disks only on request, and their
+// older has what only nodes before protocol.Ledgers need. They send what is on their disks only on request, and their
 // merge would revive released leases and count usage twice. The keeper's lock guards it.
 type older struct {
 	boots    map[uint64]bool // of such nodes
@@ -21,7 +22,7 @@ func newOlder() older { return older{map[uint64]bool{}, map[int]bool{}, map[int]
 func (o *older) setView(v members.View) {
 	clear(o.boots)
 	for _, m := range v[1:] {
-		if m.Protocol < LedgersSince {
+		if m.Protocol < protocol.Ledgers {
 			o.boots[m.Boot] = true
 		}
 	}

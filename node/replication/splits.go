@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
 // This file moves stashes and writers between nodes. docs/internals/merging.md explains both.
 
 // LedgersSince is the first version of the peer protocol in which buckets have ledgers and operations have ids.
-const LedgersSince = 5
+const LedgersSince = protocol.Ledgers
 
 // takeMerge merges the stash of another node if this node holds the partition. Otherwise it adds it to its
 // own stash.

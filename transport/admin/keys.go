@@ -12,6 +12,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
@@ -190,7 +191,7 @@ func (h keyHandler) mayUnlock(limit string) error {
 func (h keyHandler) understood(feature string) error {
 	var older []string
 	for _, m := range h.cluster.View() {
-		if m.State != members.Dead && !m.Self && m.Protocol < limits.LayersSince {
+		if m.State != members.Dead && !m.Self && m.Protocol < protocol.Layers {
 			older = append(older, m.ID)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/internal/turns"
@@ -31,7 +32,7 @@ func (n *Node) takeTurn(scope limits.ID) (messages [][]byte, end func(), err err
 				end, err := n.turns.Wait(ctx, scope)
 				return nil, end, err
 			})
-		case m.State != members.Dead && m.Protocol >= limits.LayersSince:
+		case m.State != members.Dead && m.Protocol >= protocol.EditTurns:
 			arbiters = append(arbiters, func(ctx context.Context, scope limits.ID) ([]byte, func(), error) { return n.pool.Turn(ctx, m, scope) })
 		}
 	}

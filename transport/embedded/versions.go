@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/members"
 )
 
@@ -18,9 +18,9 @@ const requireAfter = 10 * time.Second
 
 // features names what each version of the peer protocol adds to limits, for the log.
 var features = map[int]string{
-	limits.KindsSince:  "quotas and concurrent limits",
-	limits.SecretSince: "windows, reservations, lockouts, plans, expiry and secret limits",
-	limits.LayersSince: "bans, grants, temporary overrides by command or notify_at",
+	protocol.Quotas:       "quotas and concurrent limits",
+	protocol.LimitOptions: "windows, reservations, lockouts, plans, expiry and secret limits",
+	protocol.Layers:       "bans, grants, temporary overrides by command or notify_at",
 }
 
 // A versionGate refuses nodes that are too old for the limits in force, and admits them again when those limits

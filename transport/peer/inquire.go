@@ -8,13 +8,11 @@ import (
 	"net"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/report"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
-
-// reportsSince is the first version of the protocol in which nodes report what they have done.
-const reportsSince = 4
 
 const (
 	maxReport      = 4 << 20 // bytes; a report has a tenth of that at most
@@ -26,7 +24,7 @@ var errNoAnswer = fmt.Errorf("no answer within %v", inquiryTimeout)
 // Inquire asks another node what it has done. With a limit it only asks for the keys that this limit has denied
 // most.
 func (p *Pool) Inquire(ctx context.Context, of members.Member, limit string) (r report.Report, err error) {
-	if of.Protocol < reportsSince {
+	if of.Protocol < protocol.ActivityReports {
 		return r, report.ErrTooOld
 	}
 	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)

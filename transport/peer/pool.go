@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/refusals"
-	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/transport/internal/relay"
 	"github.com/tokenring/tokenring/transport/mux"
@@ -81,9 +81,6 @@ func NewPool(c PoolConfig) *Pool {
 	return &Pool{config: c, links: map[uint64]*link{}}
 }
 
-// callsSince is the first version of the protocol in which checks travel over gRPC.
-const callsSince = 4
-
 // A Speech says how to speak with a node. The zero value means that gossip has not said it yet.
 type Speech struct {
 	Version int  // of the protocol between nodes, the highest that both nodes know
@@ -92,7 +89,7 @@ type Speech struct {
 
 func speechOf(m members.Member) Speech { return Speech{Version: m.Protocol, Plain: m.Plain} }
 
-func (s Speech) calls() bool { return s.Version >= callsSince }
+func (s Speech) calls() bool { return s.Version >= protocol.ChecksOverGRPC }
 
 // SetMembers says how to speak with each boot. A boot that gossip has not named yet is asked in frames, which
 // every version understands. When gossip says more about it, its link may have to be replaced: new questions
@@ -180,7 +177,7 @@ var takeBufferPool = sync.Pool{New: func() any { return new(takeBuffers) }}
 
 // Take asks a node to decide takes, and waits for the given time at most. outs[i] is the answer to takes[i].
 func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
-	if anyRepeat(takes) && p.speech(to.Boot).Version < replication.LedgersSince {
+	if anyRepeat(takes) && p.speech(to.Boot).Version < protocol.Ledgers {
 		p.takeAtOlder(ctx, within, to, takes, outs)
 		return
 	}

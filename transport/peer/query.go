@@ -7,12 +7,10 @@ import (
 	"net"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/members"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
-
-// queriesSince is the first version of the protocol in which nodes record events and sample traffic.
-const queriesSince = 6
 
 const (
 	maxQuery     = 1 << 20  // bytes; the longest cursor takes a fifth of that
@@ -24,7 +22,7 @@ var errNoQueries = errors.New("its version is too old")
 
 // Query sends a request of package survey to another node, and returns its response. It ends with ctx.
 func (p *Pool) Query(ctx context.Context, of members.Member, request []byte) ([]byte, error) {
-	if of.Protocol < queriesSince {
+	if of.Protocol < protocol.Queries {
 		return nil, errNoQueries
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -11,9 +11,6 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// stepsSince is the first version of the protocol in which replicas are kept in order.
-const stepsSince = 4
-
 func stepsToWire(s *bucket.Steps) *peerv1.Steps {
 	n := len(s.All)
 	w := &peerv1.Steps{

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/replication"
@@ -121,7 +122,9 @@ type outgoing struct {
 
 func (o outgoing) End() { _ = o.Close() } // Send and Heard then return errors
 
-func (o outgoing) TakesSteps() bool { return o.pool.speech(o.to).Version >= stepsSince }
+func (o outgoing) TakesSteps() bool {
+	return o.pool.speech(o.to).Version >= protocol.OrderedReplication
+}
 
 func (o outgoing) Send(n replication.Note) error {
 	o.acks.send()

@@ -8,16 +8,11 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/usage"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
-
-// usageSince is the first version of the protocol in which owners list usage.
-const usageSince = 5
-
-// selectionsSince is the first version in which they list other keys.
-const selectionsSince = 6
 
 const (
 	maxUsageRequest = 32 << 10 // bytes; all partitions and the longest key take a third of that
@@ -47,7 +42,7 @@ func (p *Pool) Usage(ctx context.Context, boot uint64, req usage.Request) (resp 
 	switch {
 	case to.Addr == "" || speech.Version == 0:
 		return resp, node.ErrDown
-	case speech.Version < usageSince, speech.Version < selectionsSince && req.Only != bucket.KeysWithUsage:
+	case speech.Version < protocol.UsageReports, speech.Version < protocol.UsageSelections && req.Only != bucket.KeysWithUsage:
 		return resp, usage.ErrTooOld
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/usage"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
@@ -50,14 +51,14 @@ func TestUsage(t *testing.T) {
 	s.Start(l)
 	t.Cleanup(func() { _ = s.Close(context.Background()) })
 	to := node.Peer{ID: "b", Boot: 7, Addr: l.Addr().String()}
-	p := pool(t, usageSince, to)
+	p := pool(t, protocol.UsageReports, to)
 	if got, err := p.Usage(t.Context(), 7, req); err != nil || !reflect.DeepEqual(got, resp) || !reflect.DeepEqual(<-received, req) {
 		t.Errorf("the request or the response has changed: %v", err)
 	}
 	if _, err := p.Usage(t.Context(), 8, req); !errors.Is(err, node.ErrDown) || p.ID(8) != "" || p.ID(7) != "b" {
 		t.Errorf("for an unknown boot the error is %v", err)
 	}
-	if _, err := pool(t, usageSince-1, to).Usage(t.Context(), 7, req); !errors.Is(err, usage.ErrTooOld) || len(received) > 0 {
+	if _, err := pool(t, protocol.UsageReports-1, to).Usage(t.Context(), 7, req); !errors.Is(err, usage.ErrTooOld) || len(received) > 0 {
 		t.Errorf("for an old node the error is %v, and it got %d requests", err, len(received))
 	}
 }

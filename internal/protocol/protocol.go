@@ -1,0 +1,86 @@
+// Package protocol is the table of the peer protocol's versions: which version introduced which feature.
+//
+// Each node gossips the range of versions that it supports, and a pair of nodes uses the highest one that both have. Code that
+// must not surprise an older node compares that node's version with the constant of the feature it is about to use:
+//
+//	if member.Protocol < protocol.UsageReports {
+//		return usage.ErrTooOld
+//	}
+//
+// To add a feature that an older node would misread, add a block for the next version and raise [Max], unless the highest
+// version has not been released yet. A released constant never changes its value.
+package protocol
+
+// The range of versions that this binary supports. Min is that of the first release, since clusters are upgraded node by node
+// from any release.
+const (
+	Min = v3
+	Max = v6
+)
+
+const (
+	v3 = 3 // release v0.1.0
+	v4 = 4 // release v0.2.0
+	v5 = 5 // release v0.3.0
+	v6 = 6 // release v0.4.0
+)
+
+// Version 3.
+const (
+	// Rates is the baseline: rate limits, overrides, runtime edits, and checks in the protocol's own frames.
+	Rates = v3
+)
+
+// Version 4.
+const (
+	// Quotas adds quotas and concurrency limits.
+	Quotas = v4
+	// ChecksOverGRPC forwards checks on a gRPC stream instead of in frames.
+	ChecksOverGRPC = v4
+	// OrderedReplication numbers the changes of a partition, so that a replica applies them in order.
+	OrderedReplication = v4
+	// ActivityReports lets a node request another one's recent activity for the admin page.
+	ActivityReports = v4
+	// AddressedGossip prefixes gossip packets with the incarnation that they are for.
+	AddressedGossip = v4
+	// EditAuthors records who has made an edit.
+	EditAuthors = v4
+)
+
+// Version 5.
+const (
+	// Windows adds sliding windows.
+	Windows = v5
+	// SecretLimits adds limits whose keys are stored as digests.
+	SecretLimits = v5
+	// LimitOptions adds reservations, lockouts, plans, billing and overrides that expire.
+	LimitOptions = v5
+	// Ledgers adds a ledger to each bucket and an id to each operation, so that usage merges exactly and a repeat counts once.
+	Ledgers = v5
+	// RefundPeriods lets a refund name the period in which its tokens were taken.
+	RefundPeriods = v5
+	// UsageReports lets a node list the usage that an owner has.
+	UsageReports = v5
+	// EditHistory adds the fingerprints of an entry's earlier contents to an edit, which reveal a file that was rolled back.
+	EditHistory = v5
+)
+
+// Version 6.
+const (
+	// Layers adds bans, grants and temporary overrides.
+	Layers = v6
+	// Unlocks adds the operation that ends a lockout.
+	Unlocks = v6
+	// EditTurns serializes the edits of an entry across the cluster.
+	EditTurns = v6
+	// Thresholds keeps notify_at in an edit.
+	Thresholds = v6
+	// Queries lets a node request another one's events and traffic samples.
+	Queries = v6
+	// UsageSelections lets a usage report list other keys than those with usage.
+	UsageSelections = v6
+	// GapRegister adds the replicated register of gaps in usage reports.
+	GapRegister = v6
+	// SlotPlacement lets a cluster place Redis keys by their hash slot.
+	SlotPlacement = v6
+)
