@@ -45,7 +45,7 @@ func Exposed(addr string) bool {
 // HeaderName returns an error if s cannot be the name of an HTTP header.
 func HeaderName(s string) error {
 	if s == "" || strings.ContainsFunc(s, func(r rune) bool {
-		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		letter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9')
 		return !letter && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
 	}) {
 		return fmt.Errorf("%q is not the name of a header: expected one such as X-Forwarded-For, without a colon", s)

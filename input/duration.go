@@ -64,7 +64,8 @@ func plainPart(part string) string {
 	number, word := found[1], found[3]
 	u, known := units[strings.ToLower(word)]
 	spelledOut := found[2] != "" || len(word) > 2
-	if !known || word == "M" || spelledOut && thousands.MatchString(number) {
+	ambiguous := word == "M" || (spelledOut && thousands.MatchString(number))
+	if !known || ambiguous {
 		return part
 	}
 	if u.times != 1 {

@@ -156,7 +156,8 @@ func misplaced(lines []string) *LineError {
 	nearest, found := place{}, false
 	for p := range open {
 		closer := abs(p.column-is.column) - abs(nearest.column-is.column)
-		if p.isDash == is.isDash && (!found || closer < 0 || closer == 0 && p.column > nearest.column) {
+		winsTie := closer == 0 && p.column > nearest.column
+		if p.isDash == is.isDash && (!found || closer < 0 || winsTie) {
 			nearest, found = p, true
 		}
 	}

@@ -108,7 +108,9 @@ func (s *server) anticipateRefusal(j *job) {
 // makeDry returns false for an operation that has no use without its write.
 func (j *job) makeDry(refusal error) bool {
 	t := &j.take
-	if op := t.Op(); t.Repeat || op != bucket.OpTake && op != bucket.OpAcquire && op != bucket.OpPeek {
+	op := t.Op()
+	hasVerdict := op == bucket.OpTake || op == bucket.OpAcquire || op == bucket.OpPeek
+	if t.Repeat || !hasVerdict {
 		return false
 	}
 	j.refusal = refusal

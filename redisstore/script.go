@@ -145,7 +145,8 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	options, last := optionsArg(t.Limit.Options()), lastArgs(t)
 	args := []any{n, d, t.Limit.Burst(), version, cost, charge, s.idle, s.uptimeArg(t)}
 	extended := periods || options != "" || hasDeadline(t) || last != nil
-	more := t.Since != 0 || t.ID.Seq != 0 || extended || t.Age > 0 && t.Limit.IsWindow()
+	owedHit := t.Age > 0 && t.Limit.IsWindow()
+	more := t.Since != 0 || t.ID.Seq != 0 || extended || owedHit
 	if !t.Replace && !t.Planned && t.Limit.Kind() == "" && !more {
 		return args, nil
 	}
@@ -306,8 +307,10 @@ func decision(reply *redis.Cmd) (bucket.Decision, error) {
 	if len(v) != 5 {
 		return bucket.Decision{}, fmt.Errorf("read redis script's answer: %d values instead of 5", len(v))
 	}
-	if allowed, burst, remaining := v[0], v[1], v[2]; allowed < 0 || allowed > 1 || remaining < 0 || remaining > burst ||
-		max(v[3], v[4]) > math.MaxInt64/int64(time.Microsecond) {
+	isVerdict := v[0] == 0 || v[0] == 1
+	withinBurst := 0 <= v[2] && v[2] <= v[1]
+	timesFit := max(v[3], v[4]) <= math.MaxInt64/int64(time.Microsecond)
+	if !isVerdict || !withinBurst || !timesFit {
 		return bucket.Decision{}, fmt.Errorf("read redis script's answer: %d is not a decision", v)
 	}
 	return bucket.Decision{

@@ -97,7 +97,8 @@ func reachable(addr, origin string) string {
 	}
 	host, port := strings.Trim(addr[:colon], "[]"), addr[colon+1:]
 	originHost, originPort, _ := net.SplitHostPort(origin) // it was dialled
-	if host == "" || host == "?" || net.ParseIP(host).IsLoopback() && !isLocal(originHost) {
+	remoteLoopback := net.ParseIP(host).IsLoopback() && !isLocal(originHost)
+	if host == "" || host == "?" || remoteLoopback {
 		host = originHost
 	}
 	if port == "0" {

@@ -36,7 +36,8 @@ func (b storedQuota) tierOf(end, used int64) storedTier {
 	if b.earlier.end != 0 && distance(b.earlier) < distance(t) {
 		t = b.earlier
 	}
-	if t.end == 0 || b.billing == (bucket.Billing{}) && t.plan == "" && t.quota >= 0 {
+	plainQuota := b.billing == (bucket.Billing{}) && t.plan == "" && t.quota >= 0
+	if t.end == 0 || plainQuota {
 		t.quota = max(b.burst, min(t.quota, used))
 	}
 	return t

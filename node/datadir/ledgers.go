@@ -98,7 +98,8 @@ func (f *fields) ledgers(states []bucket.State) {
 		if flags&hasLock != 0 {
 			st.Lock = bucket.Lock{At: f.signed(), Until: f.signed(), Lifted: flags&isLifted != 0}
 		}
-		if !st.Ledger.Valid() || !st.Lock.Valid() || !st.Gone && (err != nil || !st.History.Valid(st.Limit)) {
+		fitsLimit := st.Gone || (err == nil && st.History.Valid(st.Limit))
+		if !fitsLimit || !st.Ledger.Valid() || !st.Lock.Valid() {
 			f.fail()
 		}
 	}

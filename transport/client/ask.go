@@ -113,7 +113,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 		if sent && (refunds || ctx.Err() != nil) {
 			g.lost = slices.Clone(g.open)
 		}
-		if err == nil || ctx.Err() != nil || sent && refunds {
+		if err == nil || ctx.Err() != nil || (sent && refunds) {
 			break
 		}
 		if sent {

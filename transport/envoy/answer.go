@@ -126,7 +126,10 @@ func (c *call) denied(statuses []*descriptorStatus) bool {
 }
 
 func (c *call) inQuotaMode(d *descriptor) bool {
-	return c.service.config.Quota && (d.rule == nil || !d.rule.Unlimited) || d.rule != nil && d.rule.Quota
+	if d.rule == nil {
+		return c.service.config.Quota
+	}
+	return d.rule.Quota || (c.service.config.Quota && !d.rule.Unlimited)
 }
 
 // A quotaGroup has the descriptors for one backend, such as a model that can answer a request. It is over if one of

@@ -114,7 +114,10 @@ func (c *call) findRule(d *descriptor) error {
 			return err
 		}
 		d.terms = c.service.termsOf(d.rule, d.multiple)
-	} else if d.rule = c.rules.Match(c.domain, d.entries); d.rule != nil {
+		return nil
+	}
+	d.rule = c.rules.Match(c.domain, d.entries)
+	if d.rule != nil {
 		d.terms = c.rules.terms[d.rule]
 	}
 	return nil

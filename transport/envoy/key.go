@@ -36,7 +36,9 @@ func escape(to []byte, part string) []byte {
 		if part[i] >= utf8.RuneSelf {
 			_, size = utf8.DecodeRuneInString(part[i:])
 		}
-		if b := part[i]; b == '%' || b == ' ' || b == '=' || b >= utf8.RuneSelf && size == 1 {
+		b := part[i]
+		invalidUTF8 := b >= utf8.RuneSelf && size == 1
+		if b == '%' || b == ' ' || b == '=' || invalidUTF8 {
 			to, plain = fmt.Appendf(append(to, part[plain:i]...), "%%%02X", b), i+1
 		}
 		i += size

@@ -219,7 +219,10 @@ func (c *conn) Read(into []byte) (int, error) {
 		if err != nil {
 			c.readFailed(err)
 		}
-		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || !c.readBy.IsZero() && !time.Now().Before(c.readBy) {
+		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n, err
+		}
+		if overdue := !c.readBy.IsZero() && !time.Now().Before(c.readBy); overdue {
 			return n, err
 		}
 		c.armed = c.readBy

@@ -323,7 +323,14 @@ func (g *grants) of(authorization string) *grant {
 // be limited by its own address. MayAdmin includes MaySupport, and that MayRead.
 func (k *grant) may(wanted Right) bool {
 	return k != nil && slices.ContainsFunc(k.rights, func(r Right) bool {
-		return r == wanted || r == MayKey && wanted == MayCheck ||
-			r == MayAdmin && wanted == MaySupport || (r == MayAdmin || r == MaySupport) && wanted == MayRead
+		switch wanted {
+		case MayCheck:
+			return r == MayCheck || r == MayKey
+		case MaySupport:
+			return r == MaySupport || r == MayAdmin
+		case MayRead:
+			return r == MayRead || r == MaySupport || r == MayAdmin
+		}
+		return r == wanted
 	})
 }

@@ -37,7 +37,7 @@ func (m *delayMeter) delay(sent time.Duration, now time.Time) time.Duration {
 	delay := elapsed - elapsed/clockDrift - (sent - m.sent)
 	lasted := !m.since.IsZero() && now.Sub(m.since) >= steadyDelay
 	switch {
-	case m.sent == 0 || delay <= 0 || lasted && m.isSteady(delay, now):
+	case m.sent == 0 || delay <= 0 || (lasted && m.isSteady(delay, now)):
 		*m = delayMeter{sent: sent, received: now}
 		return 0
 	case delay < time.Millisecond: // jitter

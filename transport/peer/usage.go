@@ -137,8 +137,10 @@ var errUsageColumns = errors.New("read usage: the columns do not match each othe
 
 func usageFromWire(w *peerv1.UsageResponse, req *usage.Request) (usage.Response, error) {
 	parts, n := len(w.Counts), len(w.Sizes)
-	if parts == 0 || parts > len(req.Partitions) || parts < len(req.Partitions) && !w.Cut || len(w.Away) != parts ||
-		len(w.Used) != n || len(w.BeginsUnixNs) != n || len(w.EndsUnixNs) != n || total(w.Counts) != uint64(n) || total(w.Sizes) != uint64(len(w.Keys)) {
+	coversRequest := parts == len(req.Partitions) || (parts < len(req.Partitions) && w.Cut)
+	columnsMatch := len(w.Away) == parts && len(w.Used) == n && len(w.BeginsUnixNs) == n && len(w.EndsUnixNs) == n
+	totalsMatch := total(w.Counts) == uint64(n) && total(w.Sizes) == uint64(len(w.Keys))
+	if parts == 0 || !coversRequest || !columnsMatch || !totalsMatch {
 		return usage.Response{}, errUsageColumns
 	}
 	if w.Cut && n == 0 {
@@ -165,7 +167,8 @@ func readTiers(w *peerv1.UsageResponse, rows []bucket.KeyUsage) error {
 	if len(named) == 0 {
 		named = w.Plans
 	}
-	if len(w.Plans) != len(w.Quotas) || len(w.Plans) != len(named) || len(w.Plans) != 0 && len(w.Plans) != len(rows) {
+	allOrNoRows := len(w.Plans) == 0 || len(w.Plans) == len(rows)
+	if !allOrNoRows || len(w.Plans) != len(w.Quotas) || len(w.Plans) != len(named) {
 		return errUsageColumns
 	}
 	names := make([]string, len(w.PlanNames))

@@ -108,7 +108,9 @@ func parseInline(data []byte, c command) (command, int, error) {
 		}
 	}
 	// A web page can make a browser on a trusted machine send a request here. Its body must not be read as commands.
-	if len(c) == 3 && bytes.HasPrefix(c[2], []byte("HTTP/")) || len(c) > 0 && bytes.EqualFold(c[0], []byte("Host:")) {
+	isRequestLine := len(c) == 3 && bytes.HasPrefix(c[2], []byte("HTTP/"))
+	isHostHeader := len(c) > 0 && bytes.EqualFold(c[0], []byte("Host:"))
+	if isRequestLine || isHostHeader {
 		return nil, 0, errHTTP
 	}
 	return c, len(line) + 1, nil
@@ -137,7 +139,7 @@ func nextWord(line []byte) (word []byte, n int) {
 // unescape returns the first byte of a text in quotes, and with how many it is written. As in Redis, "..." may have
 // escapes such as \n and \x41, and '...' only \'.
 func unescape(text []byte, quote byte) (b byte, size int) {
-	if text[0] != '\\' || len(text) == 1 || quote == '\'' && text[1] != '\'' {
+	if text[0] != '\\' || len(text) == 1 || (quote == '\'' && text[1] != '\'') {
 		return text[0], 1
 	}
 	if text[1] == 'x' && len(text) >= 4 {

@@ -179,7 +179,9 @@ func (s *store) evict(g *group) {
 	g.records = slices.Clone(kept)
 	if len(kept) == 0 {
 		p := g.stream.pool
-		g.bytes, p.bytes, p.groups = 0, p.bytes-groupBytes, slices.DeleteFunc(p.groups, func(other *group) bool { return other == g })
+		g.bytes = 0
+		p.bytes -= groupBytes
+		p.groups = slices.DeleteFunc(p.groups, func(other *group) bool { return other == g })
 	}
 }
 

@@ -95,7 +95,10 @@ func (m *Mesh) lookUp(boot uint64, again bool) (r route, left time.Duration) {
 	}
 	// Each node looks for a dead member for minutes, and a survey costs a message to every node.
 	pause := heartbeatEvery * time.Duration(1+len(m.members)/8)
-	if age := time.Since(s.begun); s.begun.IsZero() || again && s.routes[boot] == nil && age > pause && (len(s.pending) == 0 || age > surveyTime) {
+	age := time.Since(s.begun)
+	finished := len(s.pending) == 0 || age > surveyTime
+	repeat := again && s.routes[boot] == nil && age > pause && finished
+	if s.begun.IsZero() || repeat {
 		s.forget()
 		s.begun = time.Now()
 		s.routes = map[uint64]route{m.config.Boot: {m.config.Boot}}

@@ -31,7 +31,10 @@ type turn struct {
 
 // overlap reports whether two scopes share an entry: see limits.RegistryConfig.Turn.
 func overlap(a, b limits.ID) bool {
-	return a.Limit == "" || b.Limit == "" || a.Limit == b.Limit && (a.Key == "" || b.Key == "" || a.Key == b.Key)
+	if a.Limit == "" || b.Limit == "" {
+		return true
+	}
+	return a.Limit == b.Limit && (a.Key == "" || b.Key == "" || a.Key == b.Key)
 }
 
 // Wait returns when all earlier turns that overlap the scope have ended. Call end once, unless there is an error.

@@ -38,7 +38,8 @@ func setOptional(to *string, v string, set func(*string, string) error) error {
 // SetListen accepts host:port or :port.
 func SetListen(to *string, v string) error {
 	host, port, err := net.SplitHostPort(v)
-	if err != nil || !input.ValidPort(port, 0) || host != "" && !input.ValidHost(host) {
+	badHost := host != "" && !input.ValidHost(host)
+	if err != nil || badHost || !input.ValidPort(port, 0) {
 		return fmt.Errorf("%q is not an address: expected host:port or :port, port 0 to 65535", v)
 	}
 	*to = v

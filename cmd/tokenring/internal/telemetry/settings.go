@@ -63,7 +63,8 @@ func (e environment) exporter() (exporter, error) {
 	disabled := e.get("OTEL_SDK_DISABLED")
 	kind := e.get("OTEL_TRACES_EXPORTER")
 	endpoint := e.otlp("ENDPOINT")
-	if disabled.is("true") || kind.is(string(off)) || kind.value == "" && endpoint.value == "" {
+	unconfigured := kind.value == "" && endpoint.value == ""
+	if unconfigured || disabled.is("true") || kind.is(string(off)) {
 		return off, nil
 	}
 	err := cmp.Or(disabled.oneOf("true", "false"), kind.oneOf("otlp", string(console), string(off)), e.validateSampler(), e.validatePropagators(),
