@@ -1,6 +1,9 @@
 // Package input reads files and values that users have written, for the program and its packages. It accepts
 // files as editors, Windows and templates save them. Numbers, switches and durations mean the same in a flag,
 // an environment variable, a file and a request.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package input
 
 import (

@@ -66,6 +66,9 @@
 // millisecond. If it never refills, the key expires after a time without checks. Redis's clock is a wall
 // clock. If it is set back, buckets do not refill until it has caught up; if it is set forward, they refill
 // too early. Redis 5 is the oldest version that works.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package redisstore
 
 import (

@@ -31,6 +31,9 @@
 //   - If a million such buckets lie in one partition, it slows down one in 4093 of the checks of other
 //     clients. They may wait for 0.1 s when the shard grows, and for 5 ms every 20 s when it is swept.
 //   - Clients cannot choose where buckets lie within a partition: see package bucket.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package ring
 
 import (

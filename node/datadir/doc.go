@@ -116,4 +116,7 @@
 // Other buckets are those of quotas and concurrent limits. Their kind is that of [bucket.Limit], and a token
 // is one unit. The end is that of the period of a quota, in nanoseconds since 1970. Each lease has 24 bytes:
 // its id in 16, and in 8, the highest first, how many nanoseconds it still runs.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package datadir

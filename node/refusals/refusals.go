@@ -1,6 +1,9 @@
 // Package refusals counts, for operators, what this node has refused at the ports between nodes: messages,
 // connections and members. It logs only the first refusal of each kind from each address, since a program
 // that sends nonsense sends much of it.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package refusals
 
 import (

@@ -6,6 +6,9 @@
 //
 // The figures come from the metrics of the node, so that both always agree. Steps of different nodes are matched
 // by their age and not by a clock, so clocks that differ do no harm.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package report
 
 import (

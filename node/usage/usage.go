@@ -5,6 +5,9 @@
 //
 // Nodes keep nothing between two pages: the cursor has all state, so any node can continue an export. An export is no
 // snapshot. Each key has the count of the moment at which its page was read.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package usage
 
 import (

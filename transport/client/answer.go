@@ -6,7 +6,7 @@ import (
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 )
 
-// An Answer is the decision about a check. If the check has several limits, the answer is about the one that
+// An Answer is the response to a check. If the check has several limits, it describes the one that
 // denied it, or otherwise about the one that is closest to that. [Answer.Results] has all.
 type Answer struct {
 	Allowed      bool
@@ -20,12 +20,12 @@ type Answer struct {
 	Degraded     bool          // a replica or a failure policy has decided: of the numbers above, only RetryAfter counts
 	ShadowDenied bool          // the limit is in shadow mode, and would have denied the check otherwise
 	Node         string        // id of the node that decided
-	Lease        string        // of a concurrent limit: see Client.Release
+	Lease        string        // names the slots of a concurrency limit: see Client.Release
 	Err          error         // an *Error if this check was invalid: see Client.CheckAll
 	Used         int64         // tokens of a quota that are used in this period; may be above Burst
 	Period       string        // opaque id of that period: see Check.Period
-	Plan         string        // that applied; "" if the parameters are those of the limit or of an override
-	Wait         time.Duration // to sleep before going on, since the tokens are reserved: see Check.MaxWait
+	Plan         string        // the plan that applied; "" if the parameters are those of the limit or of an override
+	Wait         time.Duration // how long to sleep before proceeding, since the tokens are reserved: see Check.MaxWait
 	Locked       bool          // the key is locked out, and is denied even if it has tokens
 	Banned       bool          // the key is banned
 

@@ -8,12 +8,12 @@ import (
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 )
 
-// A Check asks whether a key may take tokens of a limit.
+// A Check is a request to take tokens of a limit for a key.
 type Check struct {
 	Limit string // name of the limit; "" is the limit called default
 	Key   string // who is limited; "" is the address of this service itself
-	Cost  int64  // tokens to take, 1 if zero; a negative cost puts tokens back
-	Look  bool   // ignore Cost, take no tokens, and only return what is left
+	Cost  int64  // tokens to take, 1 if zero; a negative cost refunds tokens
+	Look  bool   // peek: ignore Cost, take no tokens, and only return what is left
 	// Charge takes the tokens even if there are too few, since they were already spent. The check is denied
 	// if the key then owes tokens. With Look, nothing is charged.
 	Charge bool

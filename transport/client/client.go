@@ -1,29 +1,35 @@
-// Package client lets a Go service limit its requests with Tokenring, a rate limiter that runs as a cluster
-// of nodes.
+// Package client rate-limits a Go service with a Tokenring cluster. With it you can:
+//
+//   - check a key yourself, with [Client.Allow] and [Client.Check];
+//   - limit a net/http server with [Client.Middleware], or a gRPC server with [Client.UnaryInterceptor] and
+//     [Client.StreamInterceptor];
+//   - pace your own outgoing requests, with [Client.Wait] and [Client.RoundTripper].
+//
+// A first check looks like this, and the package's example is a complete program:
 //
 //	c, err := client.New(client.Config{Addrs: []string{"10.0.0.1:8081", "10.0.0.2:8081"}})
 //	...
 //	c.Start()
 //	defer c.Close(ctx)
 //	a, err := c.Allow(ctx, "api", "user:123")
-//	if err == nil && !a.Allowed { /* answer 429: the user may try again after a.RetryAfter */ }
+//	if err == nil && !a.Allowed { /* respond with 429: the user may retry after a.RetryAfter */ }
 //
-// Here api is a limit: a rule that is defined on the nodes, such as 100 requests a minute with a burst of 20.
-// user:123 is a key, which says who is limited. Each key has its own bucket of tokens for each limit, with
-// room for the burst. A check takes a token from the bucket, and is denied if there is none. Tokens come back
-// at the rate of the limit.
+// Here api is a limit: a rule that is defined on the nodes, such as 100 requests per minute with a burst of 20.
+// user:123 is a key, which says who is limited. Each key has its own token bucket for each limit, which holds
+// the burst. A check takes a token from the bucket, and is denied if there is none. The bucket refills at the
+// limit's rate.
 //
-// [Client.Middleware] checks the requests of a net/http server, and [Client.UnaryInterceptor] and
-// [Client.StreamInterceptor] check the calls of a gRPC server.
+// To run the limiter inside your process instead of calling a cluster, see
+// [github.com/tokenring/tokenring/transport/embedded].
 //
 // # Permission to choose keys
 //
-// A node lets only trusted callers choose the key. These are processes on its own machine, and others that
-// its settings name, for example by their address (--trusted-callers) or by a token (Config.Token). If
-// another service sends a check with a key, the check fails with the code permission_denied.
+// Only trusted callers may choose the key. A node trusts processes on its own machine, and callers that its
+// settings name by address (--trusted-callers) or by token (Config.Token). A check with a key from any other
+// caller fails with the code permission_denied.
 //
 // The middleware and the interceptors need this permission, since they send the client's address as the key.
-// By default, they let requests pass that could not be checked, and the log says why: see [Client.Unchecked].
+// By default they fail open if a request cannot be checked, and log the reason: see [Client.Unchecked].
 //
 // # Plans, billing days and several limits
 //
@@ -40,50 +46,52 @@
 //
 // # Waiting for a token
 //
-// [Client.Wait] blocks until a key may go on, like Wait in golang.org/x/time/rate but across all processes, and
+// [Client.Wait] blocks until a key may proceed, like Wait in golang.org/x/time/rate but across all processes, and
 // [Client.RoundTripper] does that for each request of an http.Client. Give the limit a max_wait that covers the queue of
-// all callers. Each then needs one check, and they are served in the order of their arrival.
+// all callers. Each then needs one check, and they are served first come, first served.
 //
 // # Dry runs and lockouts
 //
-// Check.DryRun returns the verdict that a check would get, and takes nothing. With it, a login can ask first and count
+// Check.DryRun returns the verdict that a check would get, and takes nothing. With it, a login can check first and count
 // only failures. Answer.Locked says that a limit with a lockout has locked the key out. A node that is too old for dry
 // runs is treated like one that is too old for costs.
 //
-// # Nodes that do not answer
+// # Concurrency limits
 //
-// Any node answers for any key. The client learns which node decides for a key, and asks that one. For other
-// keys it asks the nodes in turn. Another node is asked for the missing answers if a node cannot be reached, if
-// its stream ends, or if it does not answer within a quarter of Config.Timeout. Calls avoid such a node until it
-// is heard from again.
+// A check of a concurrency limit takes a slot, and its response has a lease. Release the slot with
+// [Client.Release] when the work is done. The middleware and the interceptors do that for you, also when a
+// handler panics, and renew the lease while the handler runs.
 //
-// A check whose answer was lost may have been applied. What the client does then depends on the check:
+// # When nodes do not respond
 //
-//   - A charge, or a take of a quota, a window or a limit with a lockout, is not sent again. The
-//     client reads the bucket at another node, and answers from that with Degraded set. If the owner of the key is
+// Any node accepts a check for any key. The client learns which node owns a key, and calls that one. It sends other
+// keys to the nodes round-robin. It fails over to another node if one cannot be reached, if its stream ends, or if it
+// does not respond within a quarter of Config.Timeout. Calls avoid such a node until it responds again.
+//
+// A check whose response was lost may have been applied. What the client does then depends on the check:
+//
+//   - A charge, or a take of a quota, a window or a limit with a lockout, is not retried. The client
+//     peeks at the bucket through another node, and responds from that with Degraded set. If the owner of the key is
 //     unreachable too, it allows the check unless Config.OnFailure is Deny. With Deny, it denies such a take in
 //     any case, since it may not have been counted.
-//   - A refund is not sent again either. Config.OnFailure answers.
-//   - Other checks are sent again. That can take tokens of a rate twice until they refill, or a second slot, but never
+//   - A refund is not retried either. Config.OnFailure decides the response.
+//   - Other checks are retried. That can take tokens of a rate twice until they refill, or a second slot, but never
 //     allows more than the limit. The slot is released if the first response still arrives, and otherwise expires.
 //
-// If no node answers in time, a key that was denied stays denied until its retry time. For other keys Config.OnFailure
-// decides, and by default the check is allowed. With Deny and Fail, a check that was refused in this way does not count later.
+// If no node responds in time, a key that was denied stays denied until its retry time. For other keys Config.OnFailure
+// decides, and by default the client fails open. With Deny and Fail, a check that was refused in this way does not count later.
 //
-// Once no node has responded for a whole timeout, calls no longer wait, until a probe in the background succeeds. Unless the
-// policy is Fail, their charges and refunds are sent then. Each one that is lost, or may be, is logged.
-//
-// # Concurrent limits
-//
-// A check of a limit for checks at the same time takes a place, and its answer has a lease. Give the place
-// back with [Client.Release] when the work is done. The middleware and the interceptors do that by
-// themselves, also when a handler panics, and renew the lease while the handler runs.
+// Once no node has responded for a whole timeout, a circuit breaker opens: calls no longer wait, until a background probe
+// succeeds. Unless the policy is Fail, their charges and refunds are queued and sent then. Each one that is lost, or may be,
+// is logged.
 //
 // # Performance
 //
-// All calls share one stream to each node, and checks that are made at the same time travel in one message.
-// So many callers cost little more than one. Name all nodes in Config.Addrs if you can: behind one load balancer
-// the client cannot choose the node that decides.
+// All calls share one stream to each node, and concurrent checks are batched into one message. So many callers
+// cost little more than one. List all nodes in Config.Addrs if you can: behind one load balancer the client
+// cannot call a key's owner directly.
+//
+// Stability: this package is part of Tokenring's supported Go API. Released names keep working in every later release.
 package client
 
 import (
@@ -104,11 +112,11 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/waitlist"
 )
 
-// Never stands for the time until something that will not happen, such as a full bucket if the limit gives no
+// Never is the duration until something that will not happen, such as a full bucket if the limit gives no
 // tokens back.
 const Never time.Duration = -1
 
-// Config says which nodes to ask, and how. Only Addrs is required.
+// Config says which nodes to call, and how. Only Addrs is required.
 type Config struct {
 	// Addrs are the gRPC ports of the nodes, as host:port. At least one is needed. If there are several,
 	// checks go on when a node fails. Each address of a DNS name is a node.
@@ -116,20 +124,20 @@ type Config struct {
 	// Timeout bounds each call of Allow, Check and CheckAll, and each check of Wait, but not its sleep. The default
 	// is 1 s.
 	Timeout time.Duration
-	// OnFailure decides if no node answers in time. The default is the policy Allow.
+	// OnFailure decides if no node responds in time. The default is the policy Allow.
 	OnFailure Policy
-	// Token is shown to the nodes, which may require one. Without TLS, anybody on the way can read it.
+	// Token is sent as a bearer token, which the nodes may require. Without TLS, it travels in plain text.
 	Token string
 	// Dial has options for the connections, such as transport credentials for TLS. The default is TLS if the
 	// environment variable TOKENRING_CA names the file of a CA certificate, and otherwise plain text.
 	Dial []grpc.DialOption
-	// Logger is told why checks fail, for example because a certificate is not trusted: callers only see the
+	// Logger receives the reasons why checks fail, for example because a certificate is not trusted: callers only see the
 	// answers of OnFailure. It gets one such line in 10 s at most, and one for each lost charge or refund.
 	// The default is slog.Default.
 	Logger *slog.Logger
 }
 
-// A Policy decides about checks that no node has answered in time.
+// A Policy decides about checks that no node has responded to in time.
 type Policy uint8
 
 // The policies. Answers of Allow and Deny have Degraded set and no Node.
@@ -168,7 +176,7 @@ const (
 	unimplemented   = "unimplemented"
 )
 
-// A Client asks the nodes of a cluster. It is safe for concurrent use.
+// A Client calls the nodes of a cluster. It is safe for concurrent use.
 type Client struct {
 	timeout   time.Duration
 	onFailure Policy
@@ -252,7 +260,7 @@ type Decider interface {
 	Decide(ctx context.Context, checks []*tokenringv1.CheckRequest) []*tokenringv1.CheckResponse
 }
 
-// NewLocal returns a client that asks a node in the same process. Package embedded makes both. Of the
+// NewLocal returns a client that calls a node in the same process. Package embedded makes both. Of the
 // configuration, only OnFailure and Logger count.
 func NewLocal(node Decider, c Config) *Client {
 	cl := newClient(c)
@@ -294,12 +302,12 @@ func (c *Client) Close(ctx context.Context) error {
 	return c.closeErr
 }
 
-// Allow asks for one token of a limit. Its errors are those of [Client.Check].
+// Allow takes one token of a limit, if the key has one. Its errors are those of [Client.Check].
 func (c *Client) Allow(ctx context.Context, limit, key string) (Answer, error) {
 	return c.Check(ctx, Check{Limit: limit, Key: key})
 }
 
-// Check makes one check. A denial is an answer and no error. If the check is invalid, the error is an
+// Check makes one check. A denial is a normal response, not an error. If the check is invalid, the error is an
 // [*Error]. Other errors are those of [Client.CheckAll].
 func (c *Client) Check(ctx context.Context, check Check) (Answer, error) {
 	var answers [1]Answer
@@ -311,7 +319,7 @@ func (c *Client) Check(ctx context.Context, check Check) (Answer, error) {
 
 // CheckAll makes several checks at once. The first answer belongs to the first check, and so on. Checks of
 // the same bucket are decided in their order. It returns an error if Start was not called, if ctx ends first,
-// and if no node answers and Config.OnFailure is Fail. If a single check is invalid, only its Answer has an
+// and if no node responds and Config.OnFailure is Fail. If a single check is invalid, only its Answer has an
 // error.
 func (c *Client) CheckAll(ctx context.Context, checks []Check) ([]Answer, error) {
 	answers := make([]Answer, len(checks))

@@ -40,7 +40,7 @@ type GRPCConfig struct {
 // the check has an invalid key, limit name, cost, plan or billing day, the call fails with INVALID_ARGUMENT. If Choose
 // sets MaxWait, a call that has reserved its tokens is delayed until they are there, but not beyond its deadline.
 //
-// If no node answers, Config.OnFailure decides: the call passes with Allow, fails with RESOURCE_EXHAUSTED
+// If no node responds, Config.OnFailure decides: the call passes with Allow, fails with RESOURCE_EXHAUSTED
 // with Deny, and fails with UNAVAILABLE with Fail. If the nodes refuse to check it, because its limit is not
 // defined, they are too old for costs or this service is no trusted caller, it passes with Allow
 // and fails with UNAVAILABLE otherwise.

@@ -37,7 +37,7 @@ type HTTPConfig struct {
 // the request can never be allowed. If the check has an invalid key, limit name, cost, plan or billing day, the
 // response is 400. If Choose sets MaxWait, a request that has reserved its tokens is delayed until they are there.
 //
-// If no node answers, Config.OnFailure decides: the request passes with Allow, and is answered with 429 with
+// If no node responds, Config.OnFailure decides: the request passes with Allow, and gets 429 with
 // Deny, and with 503 with Fail. If the nodes refuse to check it, because its limit is not defined, they are
 // too old for costs or this service is no trusted caller, it passes with Allow and is answered with 503
 // otherwise.

@@ -34,8 +34,8 @@ func (r remote) Renew(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenr
 	return r.calls.Renew(ctx, m)
 }
 
-// Release gives back the places that a check of a concurrent limit has taken: [Answer].Lease names them. If the
-// lease has run out, or was given back before, the error is an [*Error] with the code not_found. A release that fails in an
+// Release frees the slots that a check of a concurrency limit has taken: [Answer].Lease names them. If the
+// lease has expired or was already released, the error is an [*Error] with the code not_found. A release that fails in an
 // outage is also sent again when that has ended.
 func (c *Client) Release(ctx context.Context, lease string) error {
 	err := c.endLease(ctx, lease, leaser.Release)
@@ -50,7 +50,7 @@ func (c *Client) isOutage(err error) bool {
 	return err != nil && !refused && c.breaker.open.Load()
 }
 
-// Renew holds the places of a lease from now on for as long as a new one. Its errors are those of
+// Renew extends a lease, so that it holds its slots for as long as a new lease would. Its errors are those of
 // [Client.Release].
 func (c *Client) Renew(ctx context.Context, lease string) error {
 	return c.endLease(ctx, lease, leaser.Renew)

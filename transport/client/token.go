@@ -2,7 +2,7 @@ package client
 
 import "context"
 
-// A Bearer is a token that is shown with each call of a gRPC connection. It is for programs that call the
+// A Bearer is a token that is sent with each call of a gRPC connection. It is for programs that call the
 // nodes without a [Client], for example for their health: pass it to grpc.WithPerRPCCredentials. A Client
 // uses Config.Token.
 type Bearer string
@@ -12,6 +12,6 @@ func (b Bearer) GetRequestMetadata(context.Context, ...string) (map[string]strin
 	return map[string]string{"authorization": "Bearer " + string(b)}, nil
 }
 
-// RequireTransportSecurity returns false, so that the token can also be shown without TLS. Then anybody on
+// RequireTransportSecurity returns false, so that the token can also be sent without TLS. Then anybody on
 // the way can read it.
 func (Bearer) RequireTransportSecurity() bool { return false }

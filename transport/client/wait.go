@@ -46,7 +46,7 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 // for the retry time and checks again. That takes more checks, different clients are not served in the order of their
 // arrival, and a call may reach its deadline while others go first. If the limit has a lockout, the denial locks the key.
 //
-// If no node answers, Config.OnFailure decides. Fail returns its error, and Deny tries again every second. Allow paces the
+// If no node responds, Config.OnFailure decides. Fail returns its error, and Deny tries again every second. Allow paces the
 // calls of this client at the last rate that it has seen for the key, or else at one per second, so several processes can
 // exceed the limit together. The same pace applies while a node fails open without a wait.
 func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {

@@ -1,6 +1,9 @@
 // Package codec encodes and decodes the messages of gRPC, for clients and between nodes. It uses the methods
 // that protoc-gen-go-vtproto has generated for them, which take a third of the time that reflection takes. It
 // also bounds the memory that a decoded message takes, for frames between nodes as well.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package codec
 
 import (

@@ -10,6 +10,9 @@
 //
 // A server may know further callers that need many connections. Those that it knows by their address count as
 // trusted (Exempt). Those that first have to present a credential count for their address until then (Vouch).
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package connlimit
 
 import (

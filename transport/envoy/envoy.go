@@ -13,6 +13,9 @@
 //
 // Envoy waits 20 ms for an answer unless told otherwise. So a check gets half of the time that the caller
 // has left, and the failure policy answers after that.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package envoy
 
 import (

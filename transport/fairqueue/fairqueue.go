@@ -12,6 +12,9 @@
 // Measured with 200 callers that send batches of a thousand checks, on two cores that they share with two
 // nodes: a single check of another client takes 40 ms (p99) instead of 300 ms or more, 3 % of all answers
 // come from the failure policies instead of half of them, and a node needs 170 MB instead of 590 MB.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package fairqueue
 
 import (

@@ -1,5 +1,8 @@
 // Package frame sends messages over a connection between nodes. Each message follows its length, which takes
 // four bytes in big-endian order.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package frame
 
 import (

@@ -9,6 +9,9 @@
 //
 // The gRPC library and the system take about 80 % of the time of a single call, however little it asks. A
 // batch of a hundred checks pays that once, and a stream pays it once for all checks that arrive together.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package grpcapi
 
 import (

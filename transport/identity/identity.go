@@ -29,6 +29,10 @@
 //
 // Nodes trust processes on their own machine by default. A loopback address alone does not prove that a
 // process is there: see [SameMachine].
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
+// Such a program needs only [Resolver] from this package, to find the address of a client behind proxies.
 package identity
 
 import (

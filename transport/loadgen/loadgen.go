@@ -13,6 +13,9 @@
 //
 // To disturb the measurement little, a caller reads the clock once for each call, and writes no memory that others read.
 // Result.CPU says how much CPU time the load generator has used itself.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package loadgen
 
 import (

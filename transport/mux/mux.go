@@ -24,6 +24,9 @@
 // ones until an attempt in the background succeeds. If a stream ends, questions that were sent and not
 // answered fail with ErrLost, and the other side may have acted on them. Questions that are still queued are
 // sent on the next stream. If Recv returns ErrUnread, the unanswered questions fail with that instead of ErrLost.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package mux
 
 import (

@@ -41,6 +41,9 @@
 //     Members.Older returns no ids: see package limits.
 //
 // make upgrade runs every release beside the current program.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package peer
 
 import (

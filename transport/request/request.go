@@ -4,6 +4,9 @@
 //	what was sent ─ Request.Check ─> node.Check ─ Limiter ─> node.Answer ─ NewFigures ─> the wire
 //	                     │                                       │
 //	                     └──────────── Error: its code ──────────┘
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package request
 
 import (

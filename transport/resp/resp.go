@@ -10,6 +10,9 @@
 //
 // The package has its own parser. The usual library for Redis servers, tidwall/redcon, writes only version 2 of the
 // protocol, and bounds neither the size of a command nor the time of a write.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package resp
 
 import (

@@ -3,6 +3,9 @@
 //
 // Certificates can be replaced while they are in use: each handshake uses the current ones, and connections
 // that are already open go on.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package secure
 
 import (

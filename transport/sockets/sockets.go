@@ -1,4 +1,7 @@
 // Package sockets accepts and ends the connections of clients, in the same way for HTTP and for the Redis protocol.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package sockets
 
 import (

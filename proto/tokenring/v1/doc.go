@@ -1,5 +1,8 @@
 // Package tokenringv1 has the messages of the rate limit service and its gRPC client, both generated from
-// ratelimit.proto. Package transport/client is easier to use: it asks several nodes over one stream each.
+// ratelimit.proto.
+//
+// Stability: this package is a building block for programs that make their own gRPC calls, and its messages stay compatible. Most
+// programs should start with [github.com/tokenring/tokenring/transport/client], which adds batching, failover and middleware.
 package tokenringv1
 
 // NodeHeader is the header of CheckStream in which a node names itself, with its first answers. Clients can so find

@@ -7,6 +7,9 @@
 //
 // A caller asks about a descriptor: a list of entries, each with a key and a value. The rules of a domain are a
 // tree, and each entry leads one level down. Only the rule at the last entry counts.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package rules
 
 import (

@@ -2,6 +2,9 @@
 //
 // The client opens one stream. Each response has the complete set of rules. The client accepts it, or refuses it with a
 // reason and keeps the rules that it has.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package xds
 
 import (
