@@ -9,9 +9,12 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sort"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -211,4 +214,245 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 		hosts[i] = net.JoinHostPort(hosts[i], port)
 	}
 	return hosts, nil
+}
+
+// A search holds the seeds and what came of asking them.
+type search struct {
+	since      time.Time
+	remembered []Member // see remembered.go
+
+	mu        sync.Mutex // guards what follows
+	seeds     []*seed    // without this node itself
+	fallbacks []Member   // those of remembered that are tried now
+}
+
+type seed struct {
+	name  string   // as in Config.Seeds
+	addrs []string // its addresses when it was last resolved
+	err   error    // why the last attempt to exchange states with it failed, or nil
+}
+
+func newSearch(names []string, remembered []Member) *search {
+	s := &search{since: time.Now(), remembered: remembered}
+	for _, name := range names {
+		s.seeds = append(s.seeds, &seed{name: name})
+	}
+	return s
+}
+
+// leaveOut drops the seeds that a function selects, and reports whether none is left.
+func (s *search) leaveOut(which func(name string) bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.seeds = slices.DeleteFunc(s.seeds, func(s *seed) bool { return which(s.name) })
+	return len(s.seeds) == 0
+}
+
+// founder reports whether this node has no seeds, or only itself.
+func (s *search) founder() bool { return s.leaveOut(func(string) bool { return false }) }
+
+func (s *search) names() (all []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, seed := range s.seeds {
+		all = append(all, seed.name)
+	}
+	return all
+}
+
+// resolved notes the addresses of a seed. If DNS has failed, the old ones stay.
+func (s *search) resolved(name string, addrs []string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, seed := range s.seeds {
+		switch {
+		case seed.name != name:
+		case err != nil:
+			seed.err = err
+		default:
+			seed.addrs = addrs
+		}
+	}
+}
+
+// has reports whether an address is that of a seed.
+func (s *search) has(addr string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasLocked(addr)
+}
+
+func (s *search) hasLocked(addr string) bool {
+	return slices.ContainsFunc(s.seeds, func(seed *seed) bool { return slices.Contains(seed.addrs, addr) })
+}
+
+// tried notes the result of an exchange of states with the node at an address.
+func (s *search) tried(addr string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, seed := range s.seeds {
+		if slices.Contains(seed.addrs, addr) {
+			seed.err = err
+		}
+	}
+}
+
+// found returns hashes of the addresses of all seeds, and for how long this node has been looking for them.
+func (s *search) found() (seeds []uint64, looking time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, seed := range s.seeds {
+		for _, addr := range seed.addrs {
+			seeds = append(seeds, hash(addr))
+		}
+	}
+	return seeds, time.Since(s.since)
+}
+
+// failures says for each seed that was not reached why.
+func (s *search) failures() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var all []string
+	for _, seed := range s.seeds {
+		if seed.err != nil {
+			all = append(all, fmt.Sprintf("%s: %v", seed.name, seed.err))
+		}
+	}
+	return strings.Join(all, "; ")
+}
+
+// A node that cannot resolve its seeds would start a second cluster, and so would one whose seeds are down or behind a broken
+// link. So the node also tries fallbacks: the members of Config.Remembered.
+//
+// Their addresses may belong to another cluster by now, which can have the same name and the same ids. Only a boot, the random
+// number of one run of a node, is unique. So the node at such an address has to be the remembered boot, or remember one of the
+// same boots itself.
+
+// chooseFallbacks returns the addresses to try besides the seeds, given whether a name has failed to resolve and whether this node
+// has yet to meet another one. Seeds that were no members may be those of a cluster to which the operator has moved the node.
+func (s *search) chooseFallbacks(unresolved, unmet bool) (addrs []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fallbacks = nil
+	isSeed := func(m Member) bool { return s.hasLocked(m.Gossip) }
+	if time.Since(s.since) < deadMemory && (unresolved || unmet && slices.ContainsFunc(s.remembered, isSeed)) {
+		s.fallbacks = slices.DeleteFunc(slices.Clone(s.remembered), isSeed)
+	}
+	for _, m := range s.fallbacks {
+		addrs = append(addrs, m.Gossip)
+	}
+	return addrs
+}
+
+// fallbackAt returns the member that is remembered at an address, if it is tried as a fallback now.
+func (s *search) fallbackAt(addr string) (Member, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := slices.IndexFunc(s.fallbacks, func(m Member) bool { return m.Gossip == addr })
+	if at < 0 {
+		return Member{}, false
+	}
+	return s.fallbacks[at], true
+}
+
+// boots returns the remembered boots, for an Origin.
+func (s *search) boots() (all []uint64) {
+	for _, m := range s.remembered[:min(len(s.remembered), mostSeeds)] {
+		all = append(all, m.Boot)
+	}
+	return all
+}
+
+// sharesPast reports whether another node remembers a boot that this one remembers.
+func (s *search) sharesPast(r Resident) bool {
+	return r.Origin != nil && slices.ContainsFunc(s.boots(), func(boot uint64) bool { return slices.Contains(r.Origin.Remembered, boot) })
+}
+
+// Peek returns the living members that the seeds list, active ones first, without joining them. It does not open the gossip port
+// of c. The error says why no seed has listed a member of this cluster.
+//
+// It sends an exchange of states with no member in it, so the seeds respond, and have nothing to merge.
+func Peek(ctx context.Context, c Config) ([]Member, error) {
+	m := New(c)
+	m.host = "127.0.0.1"
+	greeting, err := m.record.encode(memberlist.MetaMaxSize)
+	if err != nil {
+		return nil, err
+	}
+	seen := &peeker{self: m.record.self, greeting: greeting}
+	settings := m.settings()
+	network, port, err := m.openNetwork(m.host, 0, settings)
+	if err != nil {
+		return nil, fmt.Errorf("open a port for gossip: %w", err)
+	}
+	settings.Transport, settings.AdvertisePort = network, port
+	settings.Alive, settings.Merge, settings.Delegate = seen, seen, seen
+	list, err := memberlist.Create(settings)
+	if err != nil {
+		return nil, fmt.Errorf("start gossip: %w", errors.Join(err, network.Shutdown()))
+	}
+	defer list.Shutdown()
+
+	errs := make([]error, len(c.Seeds))
+	inParallel(len(c.Seeds), func(i int) {
+		addrs, err := resolve(ctx, c.Seeds[i])
+		failures := make([]error, len(addrs))
+		inParallel(len(addrs), func(j int) {
+			if _, err := list.Join(addrs[j : j+1]); err != nil {
+				failures[j] = explained(err, addrs[j])
+			}
+		})
+		errs[i] = errors.Join(append(failures, err)...)
+	})
+	return seen.result(errors.Join(errs...))
+}
+
+// A peeker collects the members in exchanges of states, and keeps memberlist from listing any node, even this one.
+type peeker struct {
+	self     meta
+	greeting []byte // its metadata, without which a node does not respond: see asker
+
+	mu      sync.Mutex // guards what follows
+	members []Member
+	refusal error // why a listed node is not of this cluster
+}
+
+func (p *peeker) LocalState(bool) []byte           { return p.greeting }
+func (*peeker) MergeRemoteState([]byte, bool)      {}
+func (*peeker) NodeMeta(int) []byte                { return nil }
+func (*peeker) NotifyMsg([]byte)                   {}
+func (*peeker) GetBroadcasts(int, int) [][]byte    { return nil }
+func (*peeker) NotifyAlive(*memberlist.Node) error { return errors.New("this node does not join") }
+
+func (p *peeker) NotifyMerge(nodes []*memberlist.Node) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range nodes {
+		other, err := decodeMeta(n.Meta)
+		if err != nil || !isLiving(n) || slices.ContainsFunc(p.members, func(m Member) bool { return m.Boot == other.Boot }) {
+			continue
+		}
+		if refusal := p.self.refuse(other); refusal != nil {
+			p.refusal = refusal
+			continue
+		}
+		p.members = append(p.members, Member{
+			ID: other.ID, Boot: other.Boot, State: other.State, Peer: other.Peer, Gossip: gossipOf(n),
+			Protocol: min(other.MaxProtocol, p.self.MaxProtocol), Plain: !other.Secured,
+		})
+	}
+	return nil
+}
+
+// result returns the members, or else why there are none.
+func (p *peeker) result(failures error) ([]Member, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.members) == 0 {
+		return nil, errors.Join(errors.New("no seed has listed a member"), p.refusal, failures)
+	}
+	all := slices.Clone(p.members)
+	sort.SliceStable(all, func(i, j int) bool { return all[i].State == Active && all[j].State != Active })
+	return all, nil
 }

@@ -2,6 +2,9 @@ package members
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -152,4 +155,99 @@ func (r *record) proved(boot uint64, instead Resident, v Verdict) (stranger bool
 		}
 	}
 	return stranger
+}
+
+// A node advertises an address at which others should reach it, and may be wrong: a container only knows its
+// address on its own machine, and a machine may have several. Others then hear of the node through its seeds,
+// but never reach it. This file finds and reports such nodes.
+
+// Gossip finds a member dead that no node reaches. As it goes on exchanging states with others, it is listed
+// again within this time.
+const relisted = 2 * exchangeEvery
+
+// isListed reports whether a member that does not answer is still listed, or will be again.
+func (e entry) isListed() bool { return e.State != Dead || time.Since(e.diedAt) < relisted }
+
+// isUnreached reports whether a member has been silent for too long to have just stopped. If this node itself
+// answers at the address of the member, it need not wait: the address is wrong.
+func (e entry) isUnreached(self uint64) bool {
+	return e.proof != proven && !e.stranger && !e.firstAsked.IsZero() &&
+		(e.resident.Boot == self || time.Since(e.firstAsked) > unreachedAfter)
+}
+
+func (r *record) isUnreached(boot uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.others {
+		if e.Boot == boot {
+			return e.isUnreached(r.self.Boot)
+		}
+	}
+	return false
+}
+
+// resetProof has a member probed again that no longer answers on its peer port. Gossip may not notice: a
+// firewall may block that port alone.
+func (r *record) resetProof(boot uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, e := range r.others {
+		if e.Boot == boot && e.State != Dead && e.proof == proven {
+			e.probeState = probeState{firstAsked: time.Now(), answered: true, returned: e.returned}
+			r.others[name] = e
+			r.poke()
+		}
+	}
+}
+
+// unreached says for each member that has been silent for long what is wrong, ordered by id.
+func (r *record) unreached() (all []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.others {
+		if e.ID == r.self.ID {
+			continue // an earlier run of this node: see clearOrFail
+		}
+		// A dead member that has answered before has just stopped.
+		if (e.State != Dead || !e.answered && e.isListed()) && e.isUnreached(r.self.Boot) {
+			all = append(all, e.unreachable(r.self))
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func (e entry) unreachable(self meta) string {
+	advice := "start " + e.ID + " with --advertise and an address at which other nodes reach it"
+	switch {
+	case e.Peer == self.Peer:
+		return fmt.Sprintf("%s says that it is at %s, as this node does: start both with --advertise and an address at which other nodes reach them", e.ID, e.Peer)
+	case e.resident.Boot == self.Boot:
+		return fmt.Sprintf("%s says that it is at %s, which is this node: %s", e.ID, e.Peer, advice)
+	case e.resident.Boot != 0:
+		return fmt.Sprintf("%s says that it is at %s, where %s answers: %s", e.ID, e.Peer, e.resident.ID, advice)
+	case e.verdict == Gone:
+		return fmt.Sprintf("%s says that it is at %s, where connections are refused: let nodes reach this port, or %s", e.ID, e.Peer, advice)
+	}
+	return fmt.Sprintf("%s says that it is at %s, where nothing answers: let nodes reach this port, or %s", e.ID, e.Peer, advice)
+}
+
+// Unreached says what is wrong with each member that does not answer where it should, and how to mend it.
+func (m *Members) Unreached() []string {
+	if m.addressless.Load() {
+		return []string{errNoAddress.Error()}
+	}
+	return m.record.unreached()
+}
+
+func (m *Members) logUnreached() {
+	const about = "members that are not reached"
+	if unreached := strings.Join(m.Unreached(), "; "); unreached == "" {
+		if m.remarks.forget(about) {
+			m.config.Logger.Info("all members are reached where they say they are")
+		}
+	} else if m.remarks.isNew(about, unreached) {
+		m.config.Logger.Warn("members cannot be reached where they say they are, so their callers and those of this node do not share limits",
+			"members", unreached)
+	}
 }

@@ -2,9 +2,11 @@ package members
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
-	"slices"
+	"net"
 	"sort"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -116,89 +118,6 @@ func (r *record) encode(limit int) ([]byte, error) {
 		told.MinProtocol = MinProtocol
 	}
 	return told.encode(limit)
-}
-
-// takeRefusal returns the id of the node that was refused last, and why. It returns each refusal once.
-func (r *record) takeRefusal() (of string, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.refusedID == "" {
-		return "", nil
-	}
-	of, r.refusedID = r.refusedID, ""
-	return of, r.refusal
-}
-
-// refusalIn returns the last refusal if an error of memberlist, which does not wrap it, has its text.
-func (r *record) refusalIn(err error) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.refusal != nil && strings.Contains(err.Error(), r.refusal.Error()) {
-		return r.refusal
-	}
-	return nil
-}
-
-// meet notes that this node has met the cluster, since no seed is missing. If it has gone on alone and knows no other node, it
-// is the whole cluster.
-func (r *record) meet() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.met {
-		r.met = true
-		r.poke()
-	}
-	if r.alone && len(r.others) == 0 {
-		r.alone, r.self.Guest = false, false
-		r.poke()
-	}
-}
-
-// goAlone lets this node go on without the others, as a guest.
-func (r *record) goAlone() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.met = true
-	r.alone = true
-	r.self.Guest = true
-	r.poke()
-}
-
-func (r *record) isAlone() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.alone
-}
-
-func (r *record) shutOut(by string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.shutOutSeed = by
-}
-
-func (r *record) shutOutBy() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.shutOutSeed
-}
-
-func (r *record) clear() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.cleared = true
-}
-
-func (r *record) hasMet() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.met
-}
-
-// exchangedAt returns when this node first exchanged states with another one, or the zero time.
-func (r *record) exchangedAt() time.Time {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.firstExchange
 }
 
 // me returns this node as a Member.
@@ -325,65 +244,98 @@ func (r *record) remove(n *memberlist.Node) {
 	r.poke()
 }
 
-// admit returns why a node cannot be in this cluster, or nil.
-func (r *record) admit(n *memberlist.Node) error {
-	if r.knows(n) {
+// Gone notes that the peer port of a boot refuses connections, or that another boot answers there. Callers
+// repeat it for as long as that is so.
+func (m *Members) Gone(boot uint64) { m.record.markGone(boot) }
+
+// How long that counts. Memberlist goes on gossiping to dead members for a while, so it is longer for them.
+const (
+	stillGone = 2 * time.Second
+	longGone  = 2 * gossipToTheDead
+)
+
+func (r *record) markGone(boot uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, e := range r.others {
+		if e.Boot == boot && !e.returned {
+			e.goneAt = time.Now()
+			r.others[name] = e
+		}
+	}
+}
+
+// isGone reports whether a member, given by its name in memberlist, is known to have stopped. Messages to it
+// would reach the node or program that has its address now.
+func (r *record) isGone(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.others[name].isGone()
+}
+
+func (e entry) isGone() bool {
+	since := time.Since(e.goneAt)
+	return since < stillGone || e.State == Dead && since < longGone
+}
+
+// The delegates are the record, with the methods that memberlist calls.
+type (
+	metaDelegate  record
+	eventDelegate record
+	admission     record
+)
+
+func (d *metaDelegate) NodeMeta(limit int) []byte {
+	// Start has made sure that the metadata fits. Later changes add a few bytes at most.
+	data, err := (*record)(d).encode(limit)
+	if err != nil {
 		return nil
 	}
-	other, err := decodeMeta(n.Meta)
-	if err != nil {
-		return err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if refusal := r.self.refuse(other); refusal != nil {
-		r.refusal, r.refusedID = refusal, other.ID
-		if refusal.placement && r.outranks(other) {
-			r.outranked = refusal
-		}
-		r.poke()
-		return refusal
-	}
-	return nil
+	return data
 }
 
-// knows reports whether a member has said the same before, as gossip repeats everything a dozen times.
-func (r *record) knows(n *memberlist.Node) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	e, ok := r.others[n.Name]
-	return ok && e.meta == string(n.Meta)
-}
+func (d *metaDelegate) GetBroadcasts(int, int) [][]byte   { return nil }
+func (d *eventDelegate) NotifyJoin(n *memberlist.Node)    { (*record)(d).put(n) }
+func (d *eventDelegate) NotifyUpdate(n *memberlist.Node)  { (*record)(d).put(n) }
+func (d *eventDelegate) NotifyLeave(n *memberlist.Node)   { (*record)(d).remove(n) }
+func (d *admission) NotifyAlive(n *memberlist.Node) error { return (*record)(d).admit(n) }
 
-// exchanged notes the members that another node has listed in an exchange of states. Only then has this node
-// met the cluster: gossip alone does not name members that are suspected to be dead.
-func (r *record) exchanged(nodes []*memberlist.Node) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	self := nameOf(r.self.ID, r.self.Boot)
-	if !slices.ContainsFunc(nodes, func(n *memberlist.Node) bool { return n.Name != self && isLiving(n) }) {
-		return errItself
-	}
-	if err := r.twoClusters(nodes); err != nil {
-		r.refusal = err
-		return err
-	}
-	for _, n := range nodes {
-		if e, ok := r.others[n.Name]; ok && e.ID != r.self.ID {
-			continue // a known member with another id: its metadata need not be read
-		}
-		m, err := decodeMeta(n.Meta)
-		if err != nil || !isLiving(n) || m.ID != r.self.ID || m.Boot == r.self.Boot {
+func (d *admission) NotifyMerge(nodes []*memberlist.Node) error {
+	r, refusal := (*record)(d), error(nil)
+	id, _, _ := strings.Cut(r.name(), "@")
+	for _, n := range nodes { // all of them, since any may outrank this node
+		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter. Nor do those of an
+		// earlier run of this node, once another member was refused.
+		if !isLiving(n) || refusal != nil && strings.HasPrefix(n.Name, id+"@") {
 			continue
 		}
-		other := Member{ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Gossip: gossipOf(n),
-			Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured}
-		r.namesakes[m.Boot], r.heard[m.Boot] = other, other
+		if err := r.admit(n); err != nil {
+			refusal = err
+		}
 	}
-	r.met, r.alone = true, false
-	if r.firstExchange.IsZero() {
-		r.firstExchange = time.Now()
+	if refusal != nil {
+		return refusal
 	}
-	r.poke()
-	return nil
+	return r.exchanged(nodes)
+}
+
+// isLiving reports whether a node that was listed in an exchange of states is not dead there.
+func isLiving(n *memberlist.Node) bool {
+	return n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect
+}
+
+func gossipOf(n *memberlist.Node) string {
+	return net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
+}
+
+// nameOf returns the name of a boot in memberlist.
+func nameOf(id string, boot uint64) string { return fmt.Sprintf("%s@%016x", id, boot) }
+
+// bootIn returns the boot in such a name, or 0 if it has none.
+func bootIn(name string) uint64 {
+	boot, err := strconv.ParseUint(name[strings.LastIndexByte(name, '@')+1:], 16, 64)
+	if err != nil {
+		return 0 // such as newsName
+	}
+	return boot
 }

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"math/bits"
 	"math/rand/v2"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -217,6 +215,39 @@ func (r Resident) belongs(addr string, ours map[uint64]bool) error {
 	return &StrangerError{ID: r.ID, Addr: addr}
 }
 
+// exchanged notes the members that another node has listed in an exchange of states. Only then has this node
+// met the cluster: gossip alone does not name members that are suspected to be dead.
+func (r *record) exchanged(nodes []*memberlist.Node) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	self := nameOf(r.self.ID, r.self.Boot)
+	if !slices.ContainsFunc(nodes, func(n *memberlist.Node) bool { return n.Name != self && isLiving(n) }) {
+		return errItself
+	}
+	if err := r.twoClusters(nodes); err != nil {
+		r.refusal = err
+		return err
+	}
+	for _, n := range nodes {
+		if e, ok := r.others[n.Name]; ok && e.ID != r.self.ID {
+			continue // a known member with another id: its metadata need not be read
+		}
+		m, err := decodeMeta(n.Meta)
+		if err != nil || !isLiving(n) || m.ID != r.self.ID || m.Boot == r.self.Boot {
+			continue
+		}
+		other := Member{ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Gossip: gossipOf(n),
+			Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured}
+		r.namesakes[m.Boot], r.heard[m.Boot] = other, other
+	}
+	r.met, r.alone = true, false
+	if r.firstExchange.IsZero() {
+		r.firstExchange = time.Now()
+	}
+	r.poke()
+	return nil
+}
+
 // A NamesakesError says that a node of another cluster has the id of one that runs here.
 type NamesakesError struct{ ID, Peer string }
 
@@ -252,23 +283,68 @@ func (r *record) twoClusters(list []*memberlist.Node) error {
 	return nil
 }
 
-// isLiving reports whether a node that was listed in an exchange of states is not dead there.
-func isLiving(n *memberlist.Node) bool {
-	return n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect
+// mostPlaces is how many gossip addresses are remembered.
+const mostPlaces = 4096
+
+// A place says which member was last met at a gossip address.
+type place struct {
+	Member
+	met     time.Time // when, the last time
+	refused refusedBoot
 }
 
-func gossipOf(n *memberlist.Node) string {
-	return net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
+// A refusedBoot was found to belong to another cluster.
+type refusedBoot struct {
+	boot uint64
+	err  error
+	at   time.Time
 }
 
-// nameOf returns the name of a boot in memberlist.
-func nameOf(id string, boot uint64) string { return fmt.Sprintf("%s@%016x", id, boot) }
+// refusedFor is how long no states are exchanged with such a boot.
+const refusedFor = time.Minute
 
-// bootIn returns the boot in such a name, or 0 if it has none.
-func bootIn(name string) uint64 {
-	boot, err := strconv.ParseUint(name[strings.LastIndexByte(name, '@')+1:], 16, 64)
-	if err != nil {
-		return 0 // such as newsName
+// refuseAt notes that a boot at an address belongs to another cluster.
+func (r *record) refuseAt(addr string, boot uint64, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if p, ok := r.places[addr]; ok {
+		p.refused = refusedBoot{boot, err, time.Now()}
+		r.places[addr] = p
 	}
-	return boot
+}
+
+// refusedAt returns why a boot at an address does not belong to this cluster, or nil.
+func (r *record) refusedAt(addr string, boot uint64) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if was := r.places[addr].refused; was.boot == boot && time.Since(was.at) < refusedFor {
+		return was.err
+	}
+	return nil
+}
+
+// remember notes which member is at an address. If there are too many places, it forgets the oldest one. The
+// caller holds the lock.
+func (r *record) remember(m Member) {
+	if _, ok := r.places[m.Gossip]; !ok && len(r.places) >= mostPlaces {
+		oldest := ""
+		for addr, p := range r.places {
+			if oldest == "" || p.met.Before(r.places[oldest].met) {
+				oldest = addr
+			}
+		}
+		delete(r.places, oldest)
+	}
+	r.places[m.Gossip] = place{Member: m, met: time.Now()}
+}
+
+// lastAt returns the member that was last met at a gossip address, and whether it is listed and not dead.
+func (r *record) lastAt(addr string) (last Member, living, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p, ok := r.places[addr]
+	for _, e := range r.others {
+		living = living || e.Boot == p.Boot && e.State != Dead
+	}
+	return p.Member, living, ok
 }

@@ -1,0 +1,253 @@
+package members
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/tokenring/tokenring/internal/protocol"
+)
+
+// The range of peer protocol versions that this binary supports.
+const (
+	MinProtocol = protocol.Min
+	MaxProtocol = protocol.Max
+)
+
+// meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.
+type meta struct {
+	ID          string `json:"i"`
+	Boot        uint64 `json:"b"`
+	State       State  `json:"s"`
+	Peer        string `json:"p"`
+	Cluster     string `json:"c"`
+	Fingerprint uint64 `json:"f"`
+	MinProtocol int    `json:"v"`
+	MaxProtocol int    `json:"w"`
+	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; programs that speak only version 3 never set it
+	Guest       bool   `json:"g,omitempty"` // went on alone, and no other node has connected to it since
+	RESP        string `json:"r,omitempty"` // listen address for Redis clients
+	Zone        string `json:"z,omitempty"`
+	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
+
+	BySlot        bool   `json:"h,omitempty"` // see Config.BySlot
+	RESPAdvertise string `json:"a,omitempty"`
+	Started       int64  `json:"t,omitempty"` // Unix milliseconds, for outranks; 0 from an older release
+}
+
+// metaPrefix is how encoded metadata begins, in every version.
+var metaPrefix = []byte(`{"i":"`)
+
+func (m meta) encode(limit int) ([]byte, error) {
+	data, err := json.Marshal(m)
+	if err != nil {
+		return nil, fmt.Errorf("encode node metadata: %w", err)
+	}
+	if len(data) > limit && (m.LimitsFile != 0 || m.Started != 0) { // they must not keep a node out that an older release lets in
+		m.LimitsFile, m.Started = 0, 0
+		return m.encode(limit)
+	}
+	if len(data) > limit {
+		return nil, fmt.Errorf("encode node metadata: id, cluster name, zone and addresses take %d bytes together, at most %d fit", len(data), limit)
+	}
+	return data, nil
+}
+
+func decodeMeta(data []byte) (meta, error) {
+	var m meta
+	if len(data) > memberlist.MetaMaxSize {
+		return meta{}, fmt.Errorf("decode node metadata: it has %d bytes, expected at most %d", len(data), memberlist.MetaMaxSize)
+	}
+	if err := json.Unmarshal(data, &m); err != nil {
+		return meta{}, fmt.Errorf("decode node metadata: %w", err)
+	}
+	if m.ID == "" || m.Boot == 0 || m.State < Joining || m.State > Leaving {
+		return meta{}, fmt.Errorf("decode node metadata: id, boot or state is missing")
+	}
+	return m, nil
+}
+
+// A RefusedError says why two nodes cannot be in one cluster.
+type RefusedError struct {
+	ID, Peer string // the other node
+	Reason   string
+
+	placement bool // the other node has the same cluster name, but differs in BySlot
+}
+
+const refusedText = "cannot be in one cluster with node"
+
+func (e *RefusedError) Error() string {
+	return fmt.Sprintf(refusedText+" %q at %s: %s", e.ID, e.Peer, e.Reason)
+}
+
+// refuse returns why two nodes cannot be in one cluster, or nil.
+func (m meta) refuse(other meta) *RefusedError {
+	reason := ""
+	switch {
+	case other.Cluster != m.Cluster:
+		reason = fmt.Sprintf("its --cluster is %q, this node's is %q", other.Cluster, m.Cluster)
+	case other.BySlot != m.BySlot:
+		return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: m.otherPlacement(other), placement: true}
+	case other.MaxProtocol < m.MinProtocol || other.MinProtocol > m.MaxProtocol:
+		reason = fmt.Sprintf("it speaks versions %d to %d of the protocol between nodes, this node %d to %d",
+			other.MinProtocol, other.MaxProtocol, m.MinProtocol, m.MaxProtocol)
+	case other.Fingerprint != m.Fingerprint:
+		reason = fmt.Sprintf("it places keys in another way (fingerprint %x, this node's is %x): run the same version on both", other.Fingerprint, m.Fingerprint)
+	default:
+		return nil
+	}
+	return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: reason}
+}
+
+// admit returns why a node cannot be in this cluster, or nil.
+func (r *record) admit(n *memberlist.Node) error {
+	if r.knows(n) {
+		return nil
+	}
+	other, err := decodeMeta(n.Meta)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if refusal := r.self.refuse(other); refusal != nil {
+		r.refusal, r.refusedID = refusal, other.ID
+		if refusal.placement && r.outranks(other) {
+			r.outranked = refusal
+		}
+		r.poke()
+		return refusal
+	}
+	return nil
+}
+
+// knows reports whether a member has said the same before, as gossip repeats everything a dozen times.
+func (r *record) knows(n *memberlist.Node) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e, ok := r.others[n.Name]
+	return ok && e.meta == string(n.Meta)
+}
+
+// takeRefusal returns the id of the node that was refused last, and why. It returns each refusal once.
+func (r *record) takeRefusal() (of string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.refusedID == "" {
+		return "", nil
+	}
+	of, r.refusedID = r.refusedID, ""
+	return of, r.refusal
+}
+
+// refusalIn returns the last refusal if an error of memberlist, which does not wrap it, has its text.
+func (r *record) refusalIn(err error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.refusal != nil && strings.Contains(err.Error(), r.refusal.Error()) {
+		return r.refusal
+	}
+	return nil
+}
+
+// Nodes that differ in Config.BySlot would keep two buckets for a key, so they refuse each other, and a joining one ends. But a
+// node without seeds, or one that has reached none, has begun a cluster by the time its real one finds it. The two would go on
+// apart, and both be ready. So the nodes of the younger cluster end too.
+
+// otherPlacement explains why a node is refused that differs in BySlot.
+func (m meta) otherPlacement(other meta) string {
+	if other.MaxProtocol < protocol.SlotPlacement {
+		return "its release is too old for --resp-placement slot: upgrade all nodes first"
+	}
+	name := map[bool]string{false: "hash", true: "slot"}
+	return fmt.Sprintf("its --resp-placement is %s, this node's is %s, so a key would have two buckets: expected the same on all nodes. "+
+		"To change it, stop all nodes before you start the first with the new value", name[other.BySlot], name[m.BySlot])
+}
+
+// leastProtocol returns the version that other nodes need even without any limits. Older nodes do not know BySlot, and refuse
+// this node for its version.
+func (m meta) leastProtocol() int {
+	if m.BySlot {
+		return protocol.SlotPlacement
+	}
+	return MinProtocol
+}
+
+// outranks reports whether this node has to end for one with another placement. Both sides compare the same start times, so
+// their clocks need not agree. The caller holds the lock.
+func (r *record) outranks(other meta) bool {
+	if other.State != Active && !other.Guest {
+		return false
+	}
+	if other.Started == 0 { // its age is unknown, and it must not end a whole cluster
+		return len(r.others) == 0 && r.firstExchange.IsZero()
+	}
+	oldest := r.self.Started
+	for _, e := range r.others {
+		if e.State != Dead && !e.isGone() {
+			oldest = min(oldest, e.started)
+		}
+	}
+	return other.Started < oldest || other.Started == oldest && r.self.BySlot
+}
+
+// outrankedBy returns why this node has to end although it may be active, or nil.
+func (r *record) outrankedBy() *RefusedError {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.outranked
+}
+
+// Older returns the ids of the members that do not speak this version of the protocol between nodes yet.
+func (m *Members) Older(version int) (ids []string) {
+	for _, other := range m.record.present() {
+		if other.Protocol < version {
+			ids = append(ids, other.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Protocol returns the highest version of the peer protocol that all members speak.
+func (m *Members) Protocol() int {
+	version := MaxProtocol
+	for _, other := range m.record.present() {
+		version = min(version, other.Protocol)
+	}
+	return version
+}
+
+// Require makes this node refuse nodes that do not speak this version of the protocol between nodes. It also
+// tells the others, so that an older node refuses this one in turn, and does not take over partitions from
+// it. A lower version than before lets older nodes join again.
+func (m *Members) Require(version int) {
+	if m.record.require(version) && m.list != nil { // before Start nobody has to be told
+		m.running.Go(m.tellState)
+	}
+}
+
+// require reports whether the version differs from the one that was required before.
+func (r *record) require(version int) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := r.self.MinProtocol
+	r.self.MinProtocol = max(r.self.leastProtocol(), version)
+	return r.self.MinProtocol != before
+}
+
+// SetLimitsFile tells the other members the digest of this node's limits file. Call it after Start.
+func (m *Members) SetLimitsFile(digest uint32) {
+	m.record.mu.Lock()
+	changed := m.record.self.LimitsFile != digest
+	m.record.self.LimitsFile = digest
+	m.record.mu.Unlock()
+	if changed {
+		m.record.poke()
+		m.running.Go(m.tellState)
+	}
+}
