@@ -25,7 +25,8 @@ func (m *Members) awaitAddress(ctx context.Context, bound string) (string, error
 		if !errors.Is(err, errNoAddress) {
 			return host, err
 		}
-		if !m.addressless.Swap(true) {
+		alreadyWaiting := m.addressless.Swap(true)
+		if !alreadyWaiting {
 			c.Logger.Warn(err.Error()+", so the node waits for one: check the network, or set --advertise", "join", strings.Join(c.Seeds, ","))
 		}
 		select {
@@ -40,12 +41,15 @@ func (m *Members) awaitAddress(ctx context.Context, bound string) (string, error
 // address, or else one that detect finds.
 func advertised(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
 	host = cmp.Or(host, bound)
-	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() {
+	ip, err := netip.ParseAddr(host)
+	isIP := err == nil
+	if isIP && !ip.IsUnspecified() {
 		return ip.Unmap().String(), nil
-	} else if err == nil || host == "" {
+	}
+	if isIP || host == "" {
 		return detect(ctx, seeds, remembered)
 	}
-	ip, err := lookUpHost(ctx, host)
+	ip, err = lookUpHost(ctx, host)
 	if err != nil {
 		return "", fmt.Errorf("resolve advertised host: %w", err)
 	}
@@ -121,7 +125,8 @@ func lookUpSeeds(ctx context.Context, seeds []string) (s seedAddrs) {
 	}
 	for _, addr := range s.all {
 		at, err := netip.ParseAddrPort(addr)
-		if ip := at.Addr().Unmap(); err == nil && !ip.IsLoopback() && !ip.IsUnspecified() {
+		ip := at.Addr().Unmap()
+		if err == nil && !ip.IsLoopback() && !ip.IsUnspecified() {
 			s.remote4 = s.remote4 || ip.Is4()
 			s.remote6 = s.remote6 || ip.Is6()
 		}
@@ -145,7 +150,8 @@ func source(ctx context.Context, to string) netip.Addr {
 	if !ok || from.IP.IsLoopback() {
 		return netip.Addr{}
 	}
-	if far, ok := conn.RemoteAddr().(*net.UDPAddr); ok && from.IP.IsLinkLocalUnicast() && !far.IP.IsLinkLocalUnicast() {
+	far, ok := conn.RemoteAddr().(*net.UDPAddr)
+	if ok && from.IP.IsLinkLocalUnicast() && !far.IP.IsLinkLocalUnicast() {
 		return netip.Addr{}
 	}
 	return from.AddrPort().Addr().Unmap().WithZone("")

@@ -120,7 +120,11 @@ func (s *sharing) LocalState(bool) []byte {
 		return nil
 	}
 	data, err := json.Marshal(sharedState{
-		Gossip: s.members.Gossip(), Boot: s.members.config.Boot, Fetches: s.paged != nil, CatchingUp: s.isCatchingUp(), Digest: shared.Digest(),
+		Gossip:     s.members.Gossip(),
+		Boot:       s.members.config.Boot,
+		Fetches:    s.paged != nil,
+		CatchingUp: s.isCatchingUp(),
+		Digest:     shared.Digest(),
 	})
 	if err != nil {
 		s.members.config.Logger.Error("state not exchanged", "error", err)
@@ -129,8 +133,11 @@ func (s *sharing) LocalState(bool) []byte {
 }
 
 func (s *sharing) MergeRemoteState(data []byte, join bool) {
+	if s.members.shared == nil {
+		return
+	}
 	var x sharedState
-	if s.members.shared == nil || json.Unmarshal(data, &x) != nil || x.Boot == 0 {
+	if err := json.Unmarshal(data, &x); err != nil || x.Boot == 0 {
 		return // from a program that shares nothing, or damaged
 	}
 	same := x.Digest == s.members.shared.Digest()
@@ -159,7 +166,11 @@ func (s *sharing) push(to Member, join bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.sending[to.Boot] && s.enqueue(l) {
+	if s.sending[to.Boot] {
+		return
+	}
+	queued := s.enqueue(l)
+	if queued {
 		s.sending[to.Boot] = true
 	}
 }
@@ -187,7 +198,8 @@ func (s *sharing) NotifyMsg(data []byte) {
 	case purpose == forOne: // a stream of edits must not keep a joining node waiting
 		s.merge(purpose, message)
 	default:
-		outcome, end := idle, s.beginTransfer()
+		outcome := idle
+		end := s.beginTransfer()
 		if s.merge(purpose, message) {
 			outcome = advanced
 		}
@@ -200,7 +212,8 @@ func (s *sharing) merge(p purpose, message []byte) bool {
 	news, err := s.members.shared.Merge(message)
 	s.refuse(err)
 	// A joining node tells nothing on: what is new to it is not new to the others.
-	if news && p == forAll && len(message) <= mostSpread && s.members.record.state() == Active {
+	worthForwarding := news && p == forAll && len(message) <= mostSpread
+	if worthForwarding && s.members.record.state() == Active {
 		s.enqueue(letter{messages: [][]byte{bytes.Clone(message)}})
 	}
 	return news
@@ -359,26 +372,40 @@ func (s *sharing) nextSupplier() (supplier, bool) {
 
 // fetchAll fetches from one offered member after another, until ctx ends.
 func (s *sharing) fetchAll(ctx context.Context) {
-	m := s.members
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.offered:
+			s.drainSources(ctx)
 		}
-		var merged []uint64 // digest of the last supplier that was fetched completely; others with the same have no news
-		for from, ok := s.nextSupplier(); ok && ctx.Err() == nil; from, ok = s.nextSupplier() {
-			if !s.isInformed() || from.Digest != m.shared.Digest() && !slices.Contains(merged, from.Digest) {
-				if err := s.fetch(ctx, from); err != nil {
-					m.config.Logger.Debug("shared data not fetched, so the rest follows an exchange of states", "from", from.Gossip, "error", err)
-					continue
-				}
-				merged = []uint64{from.Digest}
+	}
+}
+
+// drainSources fetches from one queued member after another, until the queue is empty.
+func (s *sharing) drainSources(ctx context.Context) {
+	m := s.members
+	// merged holds the digest of the last member that was fetched completely. Members with the same digest have nothing new.
+	var merged []uint64
+	hasUpdates := func(from supplier) bool {
+		return from.Digest != m.shared.Digest() && !slices.Contains(merged, from.Digest)
+	}
+	for {
+		from, ok := s.nextSupplier()
+		if !ok || ctx.Err() != nil {
+			return
+		}
+		if !s.isInformed() || hasUpdates(from) {
+			if err := s.fetch(ctx, from); err != nil {
+				m.config.Logger.Debug("shared data not fetched, so the rest follows an exchange of states", "from", from.Gossip, "error", err)
+				continue
 			}
-			if from.owed && s.isInformed() && from.Digest != m.shared.Digest() {
-				// This node has news for the member. If the exchange fails, a later one brings them.
-				m.running.Go(func() { _ = m.exchange(ctx, from.Gossip) })
-			}
+			merged = []uint64{from.Digest}
+		}
+		if from.owed && s.isInformed() && from.Digest != m.shared.Digest() {
+			// This node has data that the member lacks, and a push/pull makes the member fetch it. If this push/pull
+			// fails, a periodic one does the same later.
+			m.running.Go(func() { _ = m.exchange(ctx, from.Gossip) })
 		}
 	}
 }
@@ -415,7 +442,8 @@ func (s *sharing) awaitPage(ctx context.Context, from Member, ask request) (page
 	ask.ID = rand.Uint64()
 	answer := make(chan page, 1)
 	s.mu.Lock()
-	s.asked, s.answer = ask.ID, answer
+	s.asked = ask.ID
+	s.answer = answer
 	s.mu.Unlock()
 	data, _ := json.Marshal(ask) // cannot fail for this type
 	if !s.members.tell(from, forRequest, [][]byte{data}) {
@@ -486,13 +514,18 @@ func (s *sharing) isInformed() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.informed || s.transfers == 0 && time.Since(met) > informTimeout && time.Since(s.progress) > informTimeout
+	if s.informed {
+		return true
+	}
+	timedOut := time.Since(met) > informTimeout && time.Since(s.progress) > informTimeout
+	return s.transfers == 0 && timedOut
 }
 
 // isCatchingUp reports whether this node may lack data that the others have. Unlike isInformed, it does not take a
 // joining node that has met nobody yet for the first of a cluster.
 func (s *sharing) isCatchingUp() bool {
-	return s.members.record.state() == Joining && s.members.record.exchangedAt().IsZero() || !s.isInformed()
+	awaitsFirstContact := s.members.record.state() == Joining && s.members.record.exchangedAt().IsZero()
+	return awaitsFirstContact || !s.isInformed()
 }
 
 // AwaitsShared reports whether this node lacks the Shared of the others, and can expect it soon. It cannot if it has tried its seeds
@@ -540,9 +573,12 @@ func (s *sharing) beginTransfer() (end func(outcome)) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.transfers--
-		if o == advanced || o == failed && !s.retried {
+		firstFailure := o == failed && !s.retried
+		if o == advanced || firstFailure {
 			s.progress = time.Now()
 		}
-		s.retried = s.retried || o == failed
+		if firstFailure {
+			s.retried = true
+		}
 	}
 }

@@ -25,7 +25,10 @@ func (m *Members) clearOrFail(ctx context.Context) {
 			return
 		}
 	}
-	if self.State == Joining && !waiting && met && m.sharing.isInformed() && m.record.belongs() {
+	if self.State != Joining || waiting || !met {
+		return
+	}
+	if m.sharing.isInformed() && m.record.belongs() {
 		m.record.clear()
 	}
 }
@@ -56,7 +59,8 @@ func (r *record) meet() {
 		r.poke()
 	}
 	if r.alone && len(r.others) == 0 {
-		r.alone, r.self.Guest = false, false
+		r.alone = false
+		r.self.Guest = false
 		r.poke()
 	}
 }
@@ -119,11 +123,13 @@ func (r *record) isolated() bool {
 	}
 	isolated := false
 	for _, e := range r.others {
+		mayBeDeciding := e.State != Joining || e.guest || !e.diedAt.IsZero()
+		hasOurAddress := e.Peer == r.self.Peer
 		switch {
 		case e.stranger:
 		case e.proof == proven && e.State != Dead:
 			return false
-		case e.proof != proven && e.isListed() && (e.State != Joining || e.guest || !e.diedAt.IsZero() || e.Peer == r.self.Peer):
+		case e.proof != proven && e.isListed() && (mayBeDeciding || hasOurAddress):
 			isolated = true
 		}
 	}
@@ -147,7 +153,8 @@ func (r *record) doubtItself() {
 
 // Reached notes that another node has connected to this node's peer port.
 func (m *Members) Reached() {
-	if m.record.markReached() {
+	wasUnconfirmed := m.record.markReached()
+	if wasUnconfirmed {
 		m.record.poke()
 	}
 }
@@ -173,7 +180,10 @@ func (r *record) isGuest() bool {
 // yields reports whether, of two boots with one id, the other one has to end. The boot whose state is behind
 // ends or, in the same state, the greater one.
 func yields(other, self Member) bool {
-	return other.State < self.State || other.State == self.State && other.Boot > self.Boot
+	if other.State != self.State {
+		return other.State < self.State
+	}
+	return other.Boot > self.Boot
 }
 
 // beginRound and endRound enclose a round of exchanges of states. After it, of the boots that others listed

@@ -185,8 +185,11 @@ func (k *Keyring) switchKey() {
 		_ = k.ring.AddKey(key) // fails only for an invalid key
 	}
 	keys := k.ring.GetKeys()
+	if len(keys) <= 1 {
+		return
+	}
 	// The ring has the key in use first, so the last one is the one that was tried longest ago.
-	if len(keys) > 1 && k.ring.UseKey(keys[len(keys)-1]) == nil {
+	if err := k.ring.UseKey(keys[len(keys)-1]); err == nil {
 		k.state = keyringState{Keys: slices.Clone(k.ring.GetKeys())}
 	}
 }

@@ -73,7 +73,8 @@ func (m *Members) report(before, now View) {
 		if n.Self || states[n.Boot] == n.State || m.record.isUnreached(n.Boot) {
 			continue
 		}
-		if n.ID == now.Self().ID && n.State == Joining && now.Self().State == Active {
+		hasOurID := n.ID == now.Self().ID
+		if hasOurID && n.State == Joining && now.Self().State == Active {
 			m.config.Logger.Warn("another node was started under the id of this one, and has to end: every node needs an --id of its own",
 				"addr", n.Peer)
 			continue

@@ -143,7 +143,8 @@ func New(c Config) *Members {
 		m.shared = sharedKeyring{c.Shared, c.Keyring}
 	}
 	m.sharing = newSharing(m)
-	m.record.needsProof, m.record.needsReach = c.Proven, c.Reach
+	m.record.needsProof = c.Proven
+	m.record.needsReach = c.Reach
 	m.record.init(meta{
 		ID: c.ID, Boot: c.Boot, State: Joining, Cluster: c.Cluster, Fingerprint: c.Fingerprint,
 		MinProtocol: MinProtocol, MaxProtocol: MaxProtocol, Secured: c.Keyring != nil, RESP: c.RESP, Zone: c.Zone,
@@ -175,7 +176,8 @@ func (m *Members) Start(ctx context.Context) error {
 	network := network{m.config.Transport, &m.record}
 	m.port = port
 	if network.NodeAwareTransport == nil {
-		if network, m.port, err = m.openNetwork(bind, port, c); err != nil {
+		network, m.port, err = m.openNetwork(bind, port, c)
+		if err != nil {
 			return fmt.Errorf("open gossip port %s: %w", m.config.Bind, err)
 		}
 	}
@@ -185,15 +187,23 @@ func (m *Members) Start(ctx context.Context) error {
 	c.BindPort = m.port
 	c.AdvertisePort = m.port
 	c.Delegate = m.sharing
-	if m.list, err = memberlist.Create(c); err != nil {
+	m.list, err = memberlist.Create(c)
+	if err != nil {
 		return fmt.Errorf("start gossip: %w", errors.Join(err, network.Shutdown()))
 	}
-	if m.search.leaveOut(m.isSelf) {
+	m.search.leaveOut(m.isSelf)
+	if m.search.founder() {
 		if len(m.config.Seeds) > 0 {
 			m.config.Logger.Info("--join names no other node, so this one begins a cluster", "join", strings.Join(m.config.Seeds, ","))
 		}
 		m.record.meet()
 	}
+	m.startWorkers(ctx)
+	return nil
+}
+
+// startWorkers starts the background goroutines. They run until Close, even if ctx is canceled earlier.
+func (m *Members) startWorkers(ctx context.Context) {
 	ctx, m.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	m.running.Go(func() { m.run(ctx) })
 	m.running.Go(func() { m.rejoin(ctx) })
@@ -205,7 +215,6 @@ func (m *Members) Start(ctx context.Context) error {
 	for range letterSenders {
 		m.running.Go(func() { m.sharing.deliver(ctx) })
 	}
-	return nil
 }
 
 // settings returns the configuration of memberlist. With it, all members find out within about 1.5 s that a
@@ -229,7 +238,8 @@ func (m *Members) settings() *memberlist.Config {
 	if m.config.Keyring != nil {
 		c.Keyring = m.config.Keyring.ring
 		// If plain members are accepted, mixed encrypts instead, for those that have keys.
-		c.GossipVerifyIncoming, c.GossipVerifyOutgoing = !m.config.AcceptPlain, !m.config.AcceptPlain
+		c.GossipVerifyIncoming = !m.config.AcceptPlain
+		c.GossipVerifyOutgoing = !m.config.AcceptPlain
 	}
 	c.Logger = m.bridge()
 	c.Ping = (*pingDelegate)(&m.record)
@@ -280,7 +290,8 @@ func (m *Members) Leaving() { m.announce(Leaving) }
 
 // announce moves this node's state forward and tells the other members.
 func (m *Members) announce(s State) {
-	if m.record.advance(s) {
+	changed := m.record.advance(s)
+	if changed {
 		m.running.Go(m.tellState)
 	}
 }

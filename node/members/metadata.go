@@ -46,7 +46,9 @@ func (m meta) encode(limit int) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode node metadata: %w", err)
 	}
-	if len(data) > limit && (m.LimitsFile != 0 || m.Started != 0) { // they must not keep a node out that an older release lets in
+	hasOptionalFields := m.LimitsFile != 0 || m.Started != 0
+	if len(data) > limit && hasOptionalFields {
+		// Drop the optional fields, so that a node whose metadata fits under an older release can still start.
 		m.LimitsFile, m.Started = 0, 0
 		return m.encode(limit)
 	}
@@ -115,7 +117,8 @@ func (r *record) admit(n *memberlist.Node) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if refusal := r.self.refuse(other); refusal != nil {
-		r.refusal, r.refusedID = refusal, other.ID
+		r.refusal = refusal
+		r.refusedID = other.ID
 		if refusal.placement && r.outranks(other) {
 			r.outranked = refusal
 		}
@@ -140,7 +143,8 @@ func (r *record) takeRefusal() (of string, err error) {
 	if r.refusedID == "" {
 		return "", nil
 	}
-	of, r.refusedID = r.refusedID, ""
+	of = r.refusedID
+	r.refusedID = ""
 	return of, r.refusal
 }
 
@@ -192,7 +196,10 @@ func (r *record) outranks(other meta) bool {
 			oldest = min(oldest, e.started)
 		}
 	}
-	return other.Started < oldest || other.Started == oldest && r.self.BySlot
+	if other.Started == oldest {
+		return r.self.BySlot // on a tie, the side with slot placement stops
+	}
+	return other.Started < oldest
 }
 
 // outrankedBy returns why this node has to end although it may be active, or nil.
@@ -226,7 +233,8 @@ func (m *Members) Protocol() int {
 // tells the others, so that an older node refuses this one in turn, and does not take over partitions from
 // it. A lower version than before lets older nodes join again.
 func (m *Members) Require(version int) {
-	if m.record.require(version) && m.list != nil { // before Start nobody has to be told
+	changed := m.record.require(version)
+	if changed && m.list != nil { // before Start, there is nobody to notify
 		m.running.Go(m.tellState)
 	}
 }

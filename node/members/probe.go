@@ -59,13 +59,19 @@ type probeState struct {
 	returned bool
 }
 
+// probedLongerThan reports whether probing of the member began more than d ago.
+func (p probeState) probedLongerThan(d time.Duration) bool {
+	return !p.firstAsked.IsZero() && time.Since(p.firstAsked) > d
+}
+
 // probeUnproven probes the members that have not answered yet. With Config.Proven, this node does not become
 // active before they have: the View leaves them out, so it would take itself for the only node.
 func (m *Members) probeUnproven(ctx context.Context) {
 	for _, other := range m.record.unproven() {
 		m.running.Go(func() {
 			r, verdict := m.config.Prober.Probe(ctx, other)
-			if m.record.proved(other.Boot, r, verdict) {
+			newStranger := m.record.proved(other.Boot, r, verdict)
+			if newStranger {
 				m.config.Logger.Warn("a node is ignored, since its certificate is from another authority or has expired: callers of this node do not share limits with it. Give both nodes valid certificates of one authority",
 					"member", other.ID, "addr", other.Peer)
 			}
@@ -99,7 +105,7 @@ func (r *record) belongs() bool {
 			ours++
 		case e.stranger:
 			others++
-		case e.State == Joining && !e.firstAsked.IsZero() && time.Since(e.firstAsked) > joinerPatience:
+		case e.State == Joining && e.probedLongerThan(joinerPatience):
 			others++ // it holds nothing, and may never answer if its port is blocked
 		default:
 			return false
@@ -117,7 +123,7 @@ func (r *record) unproven() (all []Member) {
 		switch {
 		case e.stranger:
 			pause = strangerRetry
-		case !e.firstAsked.IsZero() && time.Since(e.firstAsked) > unreachedAfter:
+		case e.probedLongerThan(unreachedAfter):
 			pause = time.Second
 		}
 		if e.proof != unproven || e.State == Dead || time.Since(e.lastAsked) < pause {
@@ -126,7 +132,8 @@ func (r *record) unproven() (all []Member) {
 		if e.firstAsked.IsZero() {
 			e.firstAsked = time.Now()
 		}
-		e.proof, e.lastAsked = proving, time.Now()
+		e.proof = proving
+		e.lastAsked = time.Now()
 		r.others[name] = e
 		all = append(all, e.Member)
 	}
@@ -147,7 +154,8 @@ func (r *record) proved(boot uint64, instead Resident, v Verdict) (stranger bool
 		e.verdict = v
 		e.resident = instead
 		if v == Alive {
-			e.proof, e.answered = proven, true
+			e.proof = proven
+			e.answered = true
 		}
 		r.others[name] = e
 		if v == Alive || stranger {
@@ -171,8 +179,10 @@ func (e entry) isListed() bool { return e.State != Dead || time.Since(e.diedAt) 
 // isUnreached reports whether a member has been silent for too long to have just stopped. If this node itself
 // answers at the address of the member, it need not wait: the address is wrong.
 func (e entry) isUnreached(self uint64) bool {
-	return e.proof != proven && !e.stranger && !e.firstAsked.IsZero() &&
-		(e.resident.Boot == self || time.Since(e.firstAsked) > unreachedAfter)
+	if e.proof == proven || e.stranger || e.firstAsked.IsZero() {
+		return false
+	}
+	return e.resident.Boot == self || e.probedLongerThan(unreachedAfter)
 }
 
 func (r *record) isUnreached(boot uint64) bool {
@@ -209,7 +219,8 @@ func (r *record) unreached() (all []string) {
 			continue // an earlier run of this node: see clearOrFail
 		}
 		// A dead member that has answered before has just stopped.
-		if (e.State != Dead || !e.answered && e.isListed()) && e.isUnreached(r.self.Boot) {
+		hasStopped := e.State == Dead && (e.answered || !e.isListed())
+		if !hasStopped && e.isUnreached(r.self.Boot) {
 			all = append(all, e.unreachable(r.self))
 		}
 	}
@@ -242,7 +253,8 @@ func (m *Members) Unreached() []string {
 
 func (m *Members) logUnreached() {
 	const about = "members that are not reached"
-	if unreached := strings.Join(m.Unreached(), "; "); unreached == "" {
+	unreached := strings.Join(m.Unreached(), "; ")
+	if unreached == "" {
 		if m.remarks.forget(about) {
 			m.config.Logger.Info("all members are reached where they say they are")
 		}

@@ -114,7 +114,8 @@ func (m *Members) successor(ctx context.Context, addr string) (uint64, error) {
 	last, living, met := m.record.lastAt(addr)
 	if !met {
 		var ok bool
-		if last, ok = m.search.fallbackAt(addr); !ok {
+		last, ok = m.search.fallbackAt(addr)
+		if !ok {
 			return 0, nil
 		}
 	}
@@ -181,7 +182,12 @@ func (m *Members) Origin() Origin {
 		looking = 0
 	}
 	slices.Sort(seeds)
-	return Origin{Seeds: seeds[:min(mostSeeds, len(seeds))], Founder: m.search.founder(), Looking: looking, Remembered: m.search.boots()}
+	return Origin{
+		Seeds:      seeds[:min(mostSeeds, len(seeds))],
+		Founder:    m.search.founder(),
+		Looking:    looking,
+		Remembered: m.search.boots(),
+	}
 }
 
 // ours returns hashes of the gossip addresses of this cluster: those of its seeds and living members.
@@ -233,14 +239,20 @@ func (r *record) exchanged(nodes []*memberlist.Node) error {
 			continue // a known member with another id: its metadata need not be read
 		}
 		m, err := decodeMeta(n.Meta)
-		if err != nil || !isLiving(n) || m.ID != r.self.ID || m.Boot == r.self.Boot {
+		if err != nil || !isLiving(n) {
+			continue
+		}
+		isDuplicate := m.ID == r.self.ID && m.Boot != r.self.Boot
+		if !isDuplicate {
 			continue
 		}
 		other := Member{ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Gossip: gossipOf(n),
 			Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured}
-		r.namesakes[m.Boot], r.heard[m.Boot] = other, other
+		r.namesakes[m.Boot] = other
+		r.heard[m.Boot] = other
 	}
-	r.met, r.alone = true, false
+	r.met = true
+	r.alone = false
 	if r.firstExchange.IsZero() {
 		r.firstExchange = time.Now()
 	}
@@ -269,14 +281,20 @@ func (r *record) twoClusters(list []*memberlist.Node) error {
 	}
 	running := map[string]bool{} // by id
 	for _, e := range r.others {
-		running[e.ID] = running[e.ID] || e.State == Active && !e.isGone()
+		if e.State == Active && !e.isGone() {
+			running[e.ID] = true
+		}
 	}
 	running[r.self.ID] = r.self.State == Active
 	for _, n := range list {
 		if gossipOf(n) == r.gossip {
 			continue // listed at the address of this node, so it may be its own last run
 		}
-		if m, err := decodeMeta(n.Meta); err == nil && m.State == Active && running[m.ID] && isLiving(n) {
+		m, err := decodeMeta(n.Meta)
+		if err != nil || !isLiving(n) {
+			continue
+		}
+		if m.State == Active && running[m.ID] {
 			return &NamesakesError{ID: m.ID, Peer: m.Peer}
 		}
 	}
@@ -344,7 +362,9 @@ func (r *record) lastAt(addr string) (last Member, living, ok bool) {
 	defer r.mu.Unlock()
 	p, ok := r.places[addr]
 	for _, e := range r.others {
-		living = living || e.Boot == p.Boot && e.State != Dead
+		if e.Boot == p.Boot && e.State != Dead {
+			living = true
+		}
 	}
 	return p.Member, living, ok
 }

@@ -43,14 +43,16 @@ func (m *Members) rejoin(ctx context.Context) {
 		default:
 			wait = min(2*wait, rejoinEvery/2)
 		}
-		pause, begin := jittered(wait), time.Now()
+		pause := jittered(wait)
+		begin := time.Now()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
+		stalled := time.Since(begin) > pause+suspendedAfter
 		// A joining node that lacks data may have met only nodes that were joining too, and knew as little.
-		if time.Since(begin) > pause+suspendedAfter || m.sharing.needsSupplier() {
+		if stalled || m.sharing.needsSupplier() {
 			m.catchUp(ctx)
 		}
 	}
@@ -60,64 +62,89 @@ func (m *Members) rejoin(ctx context.Context) {
 // met the cluster, or has a rival that may still run, also asks members that it knows from gossip: they will
 // say when the rival is gone. It reports whether there is a rival.
 func (m *Members) seekMissing(ctx context.Context) (rivals bool) {
-	asked, resolved := m.missing(ctx)
-	if m.record.state() == Joining {
-		if !m.record.hasMet() || len(m.record.rivals()) > 0 {
-			known := slices.Collect(maps.Keys(m.record.living()))
-			rand.Shuffle(len(known), func(i, j int) { known[i], known[j] = known[j], known[i] })
-			asked = append(asked, known[:min(fanout, len(known))]...)
-		}
-		if len(asked) == 0 && resolved {
-			m.record.meet() // every seed is this node itself
-		}
-	} else if len(asked) == 0 && resolved {
-		m.record.meet() // DNS may list a node only after it has gone on alone
-	} else {
-		asked = sample(asked, len(m.record.living())+1)
-	}
+	targets, resolved := m.chooseTargets(ctx)
 	m.record.beginRound()
-	joined := 0
-	itself := 0
-	shutOutBy := ""
-	errs := make([]error, len(asked))
-	inParallel(len(asked), func(i int) { errs[i] = m.exchange(ctx, asked[i]) })
+	errs := make([]error, len(targets))
+	inParallel(len(targets), func(i int) { errs[i] = m.exchange(ctx, targets[i]) })
 	if ctx.Err() != nil {
 		return false
 	}
-	for i, addr := range asked {
-		err := errs[i]
-		m.search.tried(addr, err)
-		if err == nil {
-			joined++
-			m.remarks.forget(addr)
-			continue
-		}
-		if addr == m.Gossip() && strings.Contains(err.Error(), errItself.Error()) {
-			itself++
-		}
-		// Memberlist turns errors into text. Those about keys, and only those, contain this word.
-		if strings.Contains(err.Error(), "crypt") {
-			shutOutBy = addr
-		}
-		m.exchangeFailed(addr, err)
+	round := m.recordResults(targets, errs)
+
+	onlyReachedSelf := round.reachedSelf > 0 && round.reachedSelf == len(targets)
+	if resolved && onlyReachedSelf {
+		m.record.meet() // every seed is this node's own advertised address
 	}
-	if resolved && itself > 0 && itself == len(asked) {
-		m.record.meet() // all seeds are its own advertised address
-	}
-	m.record.shutOut(shutOutBy)
-	if shutOutBy != "" && joined == 0 && m.isCutOff() {
+	m.record.shutOut(round.keyMismatchAddr)
+	if round.keyMismatchAddr != "" && round.succeeded == 0 && m.isCutOff() {
 		m.config.Keyring.switchKey()
 	}
-	if joined > 0 {
+	if round.succeeded > 0 {
 		m.record.endRound()
 	}
 	return len(m.record.rivals()) > 0
 }
 
+// chooseTargets returns the gossip addresses to contact in this round, and whether all seeds were resolved. If they
+// were and there is nobody to contact, it marks discovery as complete.
+func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved bool) {
+	targets, resolved = m.missing(ctx)
+	joining := m.record.state() == Joining
+	if joining && (!m.record.hasMet() || len(m.record.rivals()) > 0) {
+		// Also contact members that are known from gossip. Their member lists complete discovery, and show when another
+		// incarnation with this node's id is gone.
+		known := slices.Collect(maps.Keys(m.record.living()))
+		rand.Shuffle(len(known), func(i, j int) { known[i], known[j] = known[j], known[i] })
+		targets = append(targets, known[:min(fanout, len(known))]...)
+	}
+	switch {
+	case len(targets) == 0 && resolved:
+		// Every seed is a live member or this node itself. An active node needs this step too, because DNS may list the
+		// node only after it has started isolated.
+		m.record.meet()
+	case !joining:
+		targets = sample(targets, len(m.record.living())+1)
+	}
+	return targets, resolved
+}
+
+// A roundResult summarizes one round of push/pulls with seeds and lost members.
+type roundResult struct {
+	succeeded       int    // number of successful push/pulls
+	reachedSelf     int    // number of push/pulls that arrived at this node's own gossip port
+	keyMismatchAddr string // address of a node with different gossip keys, or ""
+}
+
+// recordResults stores and logs the result of each push/pull of a round. errs[i] is the result for targets[i].
+func (m *Members) recordResults(targets []string, errs []error) roundResult {
+	var round roundResult
+	for i, addr := range targets {
+		err := errs[i]
+		m.search.tried(addr, err)
+		if err == nil {
+			round.succeeded++
+			m.remarks.forget(addr)
+			continue
+		}
+		if addr == m.Gossip() && strings.Contains(err.Error(), errItself.Error()) {
+			round.reachedSelf++
+		}
+		// Memberlist flattens errors into text. Only its errors about encryption keys contain "crypt".
+		if strings.Contains(err.Error(), "crypt") {
+			round.keyMismatchAddr = addr
+		}
+		m.exchangeFailed(addr, err)
+	}
+	return round
+}
+
 // isCutOff reports whether this node has to change its key when a seed or lost member cannot read it. It has
 // to while it joins, or when it has lost at least half of the cluster. Otherwise the other one has to.
 func (m *Members) isCutOff() bool {
-	return m.config.Keyring != nil && (m.record.state() == Joining || len(m.record.lost()) >= len(m.record.living())+1)
+	if m.config.Keyring == nil {
+		return false
+	}
+	return m.record.state() == Joining || len(m.record.lost()) >= len(m.record.living())+1
 }
 
 // exchangeFailed logs why no states were exchanged with a seed or lost member. A node of another cluster is
@@ -139,13 +166,14 @@ func (m *Members) exchangeFailed(addr string, err error) {
 	if !m.remarks.isNew(addr, refusal.Error()) {
 		return
 	}
-	if refused != nil && refused.placement {
+	switch {
+	case refused != nil && refused.placement:
 		m.config.Logger.Error("a node of this cluster has another --resp-placement, and shares no limits with this one: stop it, "+
 			"unless it has exited by itself", "addr", addr, "error", refusal)
-	} else if m.search.has(addr) {
+	case m.search.has(addr):
 		m.config.Logger.Warn("a seed belongs to another cluster, and nothing is shared with it: take it out of --join before the next start, or the two become one",
 			"addr", addr, "error", refusal)
-	} else {
+	default:
 		m.config.Logger.Info("the address of a lost member belongs to another cluster, and nothing is shared with it",
 			"addr", addr, "error", refusal)
 	}
@@ -154,7 +182,8 @@ func (m *Members) exchangeFailed(addr string, err error) {
 // missing returns the gossip addresses of the seeds and lost members that are not listed as living, and
 // whether all seeds could be resolved.
 func (m *Members) missing(ctx context.Context) (addrs []string, resolved bool) {
-	wanted, living := m.record.lost(), m.record.living()
+	wanted := m.record.lost()
+	living := m.record.living()
 	names := m.search.names()
 	found := make([][]string, len(names))
 	inParallel(len(names), func(i int) {
@@ -172,9 +201,8 @@ func (m *Members) missing(ctx context.Context) (addrs []string, resolved bool) {
 	}
 	wanted = slices.Concat(wanted, slices.Concat(found...), fallbacks)
 	slices.Sort(wanted)
-	return slices.DeleteFunc(slices.Compact(wanted), func(addr string) bool {
-		return living[addr] || m.isSelf(addr)
-	}), resolved
+	addrs = slices.DeleteFunc(slices.Compact(wanted), func(addr string) bool { return living[addr] || m.isSelf(addr) })
+	return addrs, resolved
 }
 
 // inParallel calls f for 0 to n-1, and waits for all calls. One after another, a few seeds that time out would use up the time
@@ -183,7 +211,10 @@ func inParallel(n int, f func(i int)) {
 	var calls errgroup.Group
 	calls.SetLimit(fanout)
 	for i := range n {
-		calls.Go(func() error { f(i); return nil })
+		calls.Go(func() error {
+			f(i)
+			return nil
+		})
 	}
 	_ = calls.Wait() // no call fails
 }
@@ -241,15 +272,18 @@ func newSearch(names []string, remembered []Member) *search {
 }
 
 // leaveOut drops the seeds that a function selects, and reports whether none is left.
-func (s *search) leaveOut(which func(name string) bool) bool {
+func (s *search) leaveOut(which func(name string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seeds = slices.DeleteFunc(s.seeds, func(s *seed) bool { return which(s.name) })
-	return len(s.seeds) == 0
 }
 
 // founder reports whether this node has no seeds, or only itself.
-func (s *search) founder() bool { return s.leaveOut(func(string) bool { return false }) }
+func (s *search) founder() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.seeds) == 0
+}
 
 func (s *search) names() (all []string) {
 	s.mu.Lock()
@@ -336,7 +370,9 @@ func (s *search) chooseFallbacks(unresolved, unmet bool) (addrs []string) {
 	defer s.mu.Unlock()
 	s.fallbacks = nil
 	isSeed := func(m Member) bool { return s.hasLocked(m.Gossip) }
-	if time.Since(s.since) < deadMemory && (unresolved || unmet && slices.ContainsFunc(s.remembered, isSeed)) {
+	recentlyStarted := time.Since(s.since) < deadMemory
+	knownSeedsDown := unmet && slices.ContainsFunc(s.remembered, isSeed)
+	if recentlyStarted && (unresolved || knownSeedsDown) {
 		s.fallbacks = slices.DeleteFunc(slices.Clone(s.remembered), isSeed)
 	}
 	for _, m := range s.fallbacks {
@@ -366,7 +402,12 @@ func (s *search) boots() (all []uint64) {
 
 // sharesPast reports whether another node remembers a boot that this one remembers.
 func (s *search) sharesPast(r Resident) bool {
-	return r.Origin != nil && slices.ContainsFunc(s.boots(), func(boot uint64) bool { return slices.Contains(r.Origin.Remembered, boot) })
+	if r.Origin == nil {
+		return false
+	}
+	return slices.ContainsFunc(s.boots(), func(boot uint64) bool {
+		return slices.Contains(r.Origin.Remembered, boot)
+	})
 }
 
 // Peek returns the living members that the seeds list, active ones first, without joining them. It does not open the gossip port
@@ -386,8 +427,11 @@ func Peek(ctx context.Context, c Config) ([]Member, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a port for gossip: %w", err)
 	}
-	settings.Transport, settings.AdvertisePort = network, port
-	settings.Alive, settings.Merge, settings.Delegate = seen, seen, seen
+	settings.Transport = network
+	settings.AdvertisePort = port
+	settings.Alive = seen
+	settings.Merge = seen
+	settings.Delegate = seen
 	list, err := memberlist.Create(settings)
 	if err != nil {
 		return nil, fmt.Errorf("start gossip: %w", errors.Join(err, network.Shutdown()))
@@ -430,7 +474,11 @@ func (p *peeker) NotifyMerge(nodes []*memberlist.Node) error {
 	defer p.mu.Unlock()
 	for _, n := range nodes {
 		other, err := decodeMeta(n.Meta)
-		if err != nil || !isLiving(n) || slices.ContainsFunc(p.members, func(m Member) bool { return m.Boot == other.Boot }) {
+		if err != nil || !isLiving(n) {
+			continue
+		}
+		alreadyListed := slices.ContainsFunc(p.members, func(m Member) bool { return m.Boot == other.Boot })
+		if alreadyListed {
 			continue
 		}
 		if refusal := p.self.refuse(other); refusal != nil {

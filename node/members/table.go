@@ -58,8 +58,10 @@ type record struct {
 func (r *record) init(self meta) {
 	r.changed = make(chan struct{}, 1)
 	r.self = self
-	r.others, r.places = map[string]entry{}, map[string]place{}
-	r.namesakes, r.heard = map[uint64]Member{}, map[uint64]Member{}
+	r.others = map[string]entry{}
+	r.places = map[string]place{}
+	r.namesakes = map[uint64]Member{}
+	r.heard = map[uint64]Member{}
 }
 
 func (r *record) setPeer(addr string) {
@@ -128,9 +130,21 @@ func (r *record) me() Member {
 }
 
 func (r *record) meLocked() Member {
-	return Member{ID: r.self.ID, Boot: r.self.Boot, State: r.self.State, Peer: r.self.Peer, RESP: r.self.RESP, Zone: r.self.Zone, Self: true,
-		LimitsFile: r.self.LimitsFile, RESPAdvertise: r.self.RESPAdvertise,
-		Protocol: r.self.MaxProtocol, Plain: !r.self.Secured, Cleared: r.cleared && !r.isolated(), Alone: r.alone}
+	return Member{
+		ID:            r.self.ID,
+		Boot:          r.self.Boot,
+		State:         r.self.State,
+		Peer:          r.self.Peer,
+		Self:          true,
+		Protocol:      r.self.MaxProtocol,
+		Plain:         !r.self.Secured,
+		RESP:          r.self.RESP,
+		Zone:          r.self.Zone,
+		RESPAdvertise: r.self.RESPAdvertise,
+		LimitsFile:    r.self.LimitsFile,
+		Cleared:       r.cleared && !r.isolated(),
+		Alone:         r.alone,
+	}
 }
 
 // view returns the present View. Of an id whose boots are all dead it lists the one that died last, and other
@@ -149,6 +163,7 @@ func (r *record) view() View {
 		case e.State == Dead && time.Since(e.diedAt) > deadMemory:
 			delete(r.others, name)
 		case !e.answered && (e.guest || r.needsProof):
+			// The member is hidden until its peer port has responded to a probe.
 		case e.State != Dead:
 			living[e.ID] = true
 			v = append(v, e.Member)
@@ -214,13 +229,26 @@ func (r *record) put(n *memberlist.Node) {
 	if err != nil || m.Boot == r.self.Boot {
 		return // admit has reported the error; or the member is this node itself
 	}
-	next := entry{meta: string(n.Meta), guest: m.Guest, started: m.Started, Member: Member{
-		ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured,
-		Gossip: gossipOf(n), RESP: m.RESP, Zone: m.Zone, LimitsFile: m.LimitsFile, RESPAdvertise: m.RESPAdvertise,
-	}}
+	next := entry{meta: string(n.Meta), guest: m.Guest, started: m.Started}
+	next.Member = Member{
+		ID:            m.ID,
+		Boot:          m.Boot,
+		State:         m.State,
+		Peer:          m.Peer,
+		Gossip:        gossipOf(n),
+		Protocol:      min(m.MaxProtocol, r.self.MaxProtocol),
+		Plain:         !m.Secured,
+		RESP:          m.RESP,
+		Zone:          m.Zone,
+		RESPAdvertise: m.RESPAdvertise,
+		LimitsFile:    m.LimitsFile,
+	}
 	if before := r.others[n.Name]; before.Boot == next.Boot && before.Peer == next.Peer {
-		next.probeState, next.diedAt = before.probeState, before.diedAt
-		next.returned = next.returned || before.State == Dead && before.isGone()
+		next.probeState = before.probeState
+		next.diedAt = before.diedAt
+		if before.State == Dead && before.isGone() {
+			next.returned = true
+		}
 	}
 	r.others[n.Name] = next
 	r.remember(next.Member)
@@ -236,9 +264,13 @@ func (r *record) remove(n *memberlist.Node) {
 		return
 	case e.State == Leaving:
 		// An earlier run of the node may have been killed. It was replaced by this one, so nobody misses it.
-		maps.DeleteFunc(r.others, func(name string, o entry) bool { return name == n.Name || o.ID == e.ID && o.State == Dead })
+		maps.DeleteFunc(r.others, func(name string, o entry) bool {
+			deadPredecessor := o.ID == e.ID && o.State == Dead
+			return name == n.Name || deadPredecessor
+		})
 	default:
-		e.State, e.diedAt = Dead, time.Now()
+		e.State = Dead
+		e.diedAt = time.Now()
 		r.others[n.Name] = e
 	}
 	r.poke()
@@ -275,7 +307,10 @@ func (r *record) isGone(name string) bool {
 
 func (e entry) isGone() bool {
 	since := time.Since(e.goneAt)
-	return since < stillGone || e.State == Dead && since < longGone
+	if e.State == Dead {
+		return since < longGone
+	}
+	return since < stillGone
 }
 
 // The delegates are the record, with the methods that memberlist calls.
@@ -301,12 +336,16 @@ func (d *eventDelegate) NotifyLeave(n *memberlist.Node)   { (*record)(d).remove(
 func (d *admission) NotifyAlive(n *memberlist.Node) error { return (*record)(d).admit(n) }
 
 func (d *admission) NotifyMerge(nodes []*memberlist.Node) error {
-	r, refusal := (*record)(d), error(nil)
+	r := (*record)(d)
+	var refusal error
 	id, _, _ := strings.Cut(r.name(), "@")
 	for _, n := range nodes { // all of them, since any may outrank this node
-		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter. Nor do those of an
-		// earlier run of this node, once another member was refused.
-		if !isLiving(n) || refusal != nil && strings.HasPrefix(n.Name, id+"@") {
+		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter.
+		if !isLiving(n) {
+			continue
+		}
+		// Once a node has been refused, an earlier incarnation of this node must not replace that error with its own.
+		if refusal != nil && strings.HasPrefix(n.Name, id+"@") {
 			continue
 		}
 		if err := r.admit(n); err != nil {

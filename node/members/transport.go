@@ -45,20 +45,28 @@ func (m *Members) openNetwork(host string, port int, settings *memberlist.Config
 		t, err := memberlist.NewNetTransport(c)
 		// With port 0 the system chooses one that is free for TCP. If it is taken for UDP, try another.
 		if err == nil {
-			port = t.GetAutoBindPort()
-			a := newAddressed(withRelay(t, m.config.Relay, &m.record), &m.record)
-			if m.config.Keyring == nil || !m.config.AcceptPlain {
-				return network{boundStreams(a, settings.EncryptionEnabled(), a.openStream), &m.record}, port, nil
-			}
-			both := mixed{keys: m.config.Keyring.ring, record: &m.record}
-			answered := both.answered // a copy with the keys alone: streams may come while the next line writes to both
-			both.NodeAwareTransport = boundStreams(a, false, func(conn net.Conn) net.Conn { return answered(a.openStream(conn)) })
-			return network{both, &m.record}, port, nil
+			return m.wrapTransport(t, settings.EncryptionEnabled()), t.GetAutoBindPort(), nil
 		}
 		if port != 0 || i == attempts {
 			return network{}, 0, err
 		}
 	}
+}
+
+// wrapTransport stacks this package's transport layers on top of memberlist's own transport.
+func (m *Members) wrapTransport(base memberlist.NodeAwareTransport, encrypted bool) network {
+	a := newAddressed(withRelay(base, m.config.Relay, &m.record), &m.record)
+	if m.config.Keyring == nil || !m.config.AcceptPlain {
+		return network{boundStreams(a, encrypted, a.openStream), &m.record}
+	}
+	optional := mixed{keys: m.config.Keyring.ring, record: &m.record}
+	// The method value copies the struct. That avoids a data race: streams may arrive while the next statement is still
+	// assigning the struct's inner transport.
+	wrapInbound := optional.answered
+	optional.NodeAwareTransport = boundStreams(a, false, func(conn net.Conn) net.Conn {
+		return wrapInbound(a.openStream(conn))
+	})
+	return network{optional, &m.record}
 }
 
 func (n network) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
@@ -121,7 +129,8 @@ func (m mixed) WriteTo(message []byte, addr string) (time.Time, error) {
 func (m mixed) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
 	if m.record.hasKeys(to.Addr) {
 		var err error
-		if message, err = encrypt(m.keys, nil, message); err != nil {
+		message, err = encrypt(m.keys, nil, message)
+		if err != nil {
 			return time.Time{}, err
 		}
 	}
@@ -157,7 +166,8 @@ const encryptMsg = 10
 func (s *sealing) Read(into []byte) (int, error) {
 	n, err := s.Conn.Read(into)
 	if n > 0 && !s.begun {
-		s.begun, s.sealed = true, into[0] == encryptMsg
+		s.begun = true
+		s.sealed = into[0] == encryptMsg
 	}
 	return n, err
 }
@@ -197,9 +207,16 @@ func encrypt(keys *memberlist.Keyring, head, message []byte) ([]byte, error) {
 func (r *record) hasKeys(addr string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var last entry // a living member counts more than a dead one, which may be back
+	// Several incarnations may have had the address. Prefer a live one, and among live ones one without keys. A dead one
+	// is still better than a guess, since it may be back.
+	var last entry
 	for _, e := range r.others {
-		if e.Gossip == addr && (last.ID == "" || last.State == Dead || e.State != Dead && e.Plain) {
+		if e.Gossip != addr {
+			continue
+		}
+		noLiveMatch := last.ID == "" || last.State == Dead
+		liveWithoutKeys := e.State != Dead && e.Plain
+		if noLiveMatch || liveWithoutKeys {
 			last = e
 		}
 	}
@@ -292,19 +309,26 @@ func (a *addressed) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 func (r *record) headFor(name string) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, ok := r.others[name]
-	known := ok && e.Protocol >= protocol.AddressedGossip
-	if !ok {
-		e.Boot = bootIn(name)
-		known = e.Boot != 0 && len(r.others) > 0
-		for _, other := range r.others {
-			known = known && (other.State == Dead || other.Protocol >= protocol.AddressedGossip)
+	if e, ok := r.others[name]; ok {
+		if e.Protocol < protocol.AddressedGossip {
+			return nil
 		}
+		return encodeHeader(e.Boot)
 	}
-	if !known {
+	boot := bootIn(name)
+	if boot == 0 || len(r.others) == 0 {
 		return nil
 	}
-	return binary.LittleEndian.AppendUint64([]byte{mark}, e.Boot)
+	for _, other := range r.others {
+		if other.State != Dead && other.Protocol < protocol.AddressedGossip {
+			return nil
+		}
+	}
+	return encodeHeader(boot)
+}
+
+func encodeHeader(boot uint64) []byte {
+	return binary.LittleEndian.AppendUint64([]byte{mark}, boot)
 }
 
 // opened returns a packet without its head, or nil if it is for another boot.
@@ -434,7 +458,8 @@ func (r *relayed) Shutdown() error {
 
 func (r *relayed) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
 	sent, err := r.NodeAwareTransport.WriteToAddress(message, to)
-	if r.relay.RelayPacket(bootIn(to.Name), message) {
+	wasRelayed := r.relay.RelayPacket(bootIn(to.Name), message)
+	if wasRelayed {
 		return sent, nil // a local firewall makes the direct way fail
 	}
 	return sent, err
