@@ -19,27 +19,27 @@ var errNoAddress = errors.New("this host has no address yet at which its seeds c
 // awaitAddress returns the address to advertise. The service may start before DHCP has configured the host, so it waits for one.
 func (m *Members) awaitAddress(ctx context.Context, bound string) (string, error) {
 	c := &m.config
-	defer m.addressless.Store(false)
+	defer m.awaitingAddress.Store(false)
 	for {
-		host, err := advertised(ctx, c.Advertise, bound, c.Seeds, c.Remembered...)
+		host, err := advertiseAddr(ctx, c.Advertise, bound, c.Seeds, c.Remembered...)
 		if !errors.Is(err, errNoAddress) {
 			return host, err
 		}
-		alreadyWaiting := m.addressless.Swap(true)
+		alreadyWaiting := m.awaitingAddress.Swap(true)
 		if !alreadyWaiting {
 			c.Logger.Warn(err.Error()+", so the node waits for one: check the network, or set --advertise", "join", strings.Join(c.Seeds, ","))
 		}
 		select {
 		case <-ctx.Done():
 			return "", fmt.Errorf("%w: %w", err, context.Cause(ctx))
-		case <-time.After(pollEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // advertised returns the address at which others reach this node. That is the given host, or else the bound
 // address, or else one that detect finds.
-func advertised(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
+func advertiseAddr(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
 	host = cmp.Or(host, bound)
 	ip, err := netip.ParseAddr(host)
 	isIP := err == nil
@@ -47,7 +47,7 @@ func advertised(ctx context.Context, host, bound string, seeds []string, remembe
 		return ip.Unmap().String(), nil
 	}
 	if isIP || host == "" {
-		return detect(ctx, seeds, remembered)
+		return detectAddr(ctx, seeds, remembered)
 	}
 	ip, err = lookUpHost(ctx, host)
 	if err != nil {
@@ -55,7 +55,7 @@ func advertised(ctx context.Context, host, bound string, seeds []string, remembe
 	}
 	// Many hosts resolve their own name to loopback, as Debian does to 127.0.1.1.
 	if ip.IsLoopback() && host != bound && lookUpSeeds(ctx, seeds).mayBeRemote() {
-		return advertised(ctx, "", bound, seeds, remembered...)
+		return advertiseAddr(ctx, "", bound, seeds, remembered...)
 	}
 	return ip.String(), nil
 }
@@ -75,9 +75,9 @@ func lookUpHost(ctx context.Context, host string) (netip.Addr, error) {
 
 // detect returns the address from which this machine sends to the seeds, to remembered members or to other networks, or else any
 // address that it has. It returns errNoAddress if that would only be a guess which the seeds cannot reach.
-func detect(ctx context.Context, seeds []string, remembered []Member) (string, error) {
-	own := interfaces()
-	ip, found := sourceToSeeds(ctx, seeds, len(own) > 1)
+func detectAddr(ctx context.Context, seeds []string, remembered []Member) (string, error) {
+	own := interfaceAddrs()
+	ip, found := sourceAddrForSeeds(ctx, seeds, len(own) > 1)
 	if ip.IsValid() {
 		return ip.String(), nil
 	}
@@ -94,8 +94,8 @@ func detect(ctx context.Context, seeds []string, remembered []Member) (string, e
 	if found.remote6 || !found.remote4 {
 		others = append(others, "[2001:db8::1]:9")
 	}
-	for _, far := range others {
-		if ip := source(ctx, far); ip.IsValid() {
+	for _, target := range others {
+		if ip := sourceAddr(ctx, target); ip.IsValid() {
 			return ip.String(), nil
 		}
 	}
@@ -138,7 +138,7 @@ func (s seedAddrs) mayBeRemote() bool { return s.remote4 || s.remote6 || s.unres
 
 // source returns the address from which this machine sends to another one. It is not valid if that is a
 // loopback address, or a link-local one such as IPv6 has before its address is configured: others cannot reach those.
-func source(ctx context.Context, to string) netip.Addr {
+func sourceAddr(ctx context.Context, to string) netip.Addr {
 	// Connecting a UDP socket sends nothing: it only asks the system for a route.
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "udp", to)
@@ -150,8 +150,8 @@ func source(ctx context.Context, to string) netip.Addr {
 	if !ok || from.IP.IsLoopback() {
 		return netip.Addr{}
 	}
-	far, ok := conn.RemoteAddr().(*net.UDPAddr)
-	if ok && from.IP.IsLinkLocalUnicast() && !far.IP.IsLinkLocalUnicast() {
+	remote, ok := conn.RemoteAddr().(*net.UDPAddr)
+	if ok && from.IP.IsLinkLocalUnicast() && !remote.IP.IsLinkLocalUnicast() {
 		return netip.Addr{}
 	}
 	return from.AddrPort().Addr().Unmap().WithZone("")
@@ -159,35 +159,35 @@ func source(ctx context.Context, to string) netip.Addr {
 
 // sourceToSeeds returns the address from which this machine sends to most seeds. On a machine with several
 // addresses the choice matters, so with wait it gives DNS some seconds to resolve a seed.
-func sourceToSeeds(ctx context.Context, seeds []string, wait bool) (netip.Addr, seedAddrs) {
-	ctx, cancel := context.WithTimeout(ctx, aloneAfter)
+func sourceAddrForSeeds(ctx context.Context, seeds []string, wait bool) (netip.Addr, seedAddrs) {
+	ctx, cancel := context.WithTimeout(ctx, seedTimeout)
 	defer cancel()
 	for {
 		found := lookUpSeeds(ctx, seeds)
 		votes := map[netip.Addr]int{}
-		most := netip.Addr{}
+		best := netip.Addr{}
 		for _, addr := range found.all {
 			// Finding a route takes no time, so it goes on after slow look-ups have used up the timeout.
-			if ip := source(context.WithoutCancel(ctx), addr); ip.IsValid() {
+			if ip := sourceAddr(context.WithoutCancel(ctx), addr); ip.IsValid() {
 				votes[ip]++
-				if votes[ip] > votes[most] {
-					most = ip
+				if votes[ip] > votes[best] {
+					best = ip
 				}
 			}
 		}
 		if len(found.all) > 0 || !wait || len(seeds) == 0 {
-			return most, found
+			return best, found
 		}
 		select {
 		case <-ctx.Done():
-			return most, found
-		case <-time.After(pollEvery):
+			return best, found
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // interfaces returns the addresses of this machine that others may reach, IPv4 first.
-func interfaces() (all []netip.Addr) {
+func interfaceAddrs() (all []netip.Addr) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil // like a machine without any
@@ -229,7 +229,7 @@ func (m *Members) isSelf(addr string) bool {
 }
 
 // wildcard returns the bind address for all addresses of this machine, IPv4 or IPv6 like the advertised one.
-func wildcard(advertised string) string {
+func wildcardAddr(advertised string) string {
 	if ip, err := netip.ParseAddr(advertised); err == nil && ip.Is6() {
 		return "::"
 	}

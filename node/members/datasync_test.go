@@ -101,7 +101,7 @@ func TestWhatIsShared(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	all[1].catchUp(t.Context())
+	all[1].pushPullWithAny(t.Context())
 	allKnow(`"missed"`) // also to a node that has missed it
 }
 
@@ -122,10 +122,10 @@ func TestNobodyIsActiveUninformed(t *testing.T) {
 }
 
 // letterOf returns the letter that a node is about to send, and its receiver.
-func letterOf(s *sharing) string {
+func letterOf(s *syncer) string {
 	select {
-	case l := <-s.letters:
-		return fmt.Sprintf("%s %d %d %s", l.to.Gossip, l.to.Boot, l.purpose, bytes.Join(l.messages, []byte(" ")))
+	case l := <-s.outbox:
+		return fmt.Sprintf("%s %d %d %s", l.to.Gossip, l.to.Boot, l.kind, bytes.Join(l.messages, []byte(" ")))
 	default:
 		return ""
 	}
@@ -147,7 +147,7 @@ func TestExchangeOfStates(t *testing.T) {
 		{"something else", `no JSON`, false, ""},
 		{"nobody's digest", `{"digest":1}`, false, ""},
 	} {
-		s := newSharing(m.Members)
+		s := newSyncer(m.Members)
 		s.MergeRemoteState([]byte(c.data), c.join)
 		if got := letterOf(s); got != c.letter {
 			t.Errorf("%s: told %q, want %q", c.name, got, c.letter)
@@ -166,15 +166,15 @@ func TestLetters(t *testing.T) {
 		news   bool
 		told   string
 	}{
-		{"one for the run before a restart", seal(forAll, boot-1, []byte(`"old"`)), false, ""},
+		{"one for the run before a restart", encodeEnvelope(kindUpdateAndForward, boot-1, []byte(`"old"`)), false, ""},
 		{"none", []byte(`"bare"`), false, ""},
-		{"half of one", seal(forAll, boot, nil)[:letterHead-1], false, ""},
-		{"news", seal(forOne, boot, []byte(`"news"`)), true, ""},
-		{"news from another half", seal(forAll, boot, []byte(`"half"`)), true, ` 0 0 "half"`},
-		{"no news", seal(forAll, boot, []byte(`"half"`)), false, ""},
-		{"the end", seal(forAll, boot, nil), false, ""},
+		{"half of one", encodeEnvelope(kindUpdateAndForward, boot, nil)[:envelopeHeaderBytes-1], false, ""},
+		{"news", encodeEnvelope(kindUpdate, boot, []byte(`"news"`)), true, ""},
+		{"news from another half", encodeEnvelope(kindUpdateAndForward, boot, []byte(`"half"`)), true, ` 0 0 "half"`},
+		{"no news", encodeEnvelope(kindUpdateAndForward, boot, []byte(`"half"`)), false, ""},
+		{"the end", encodeEnvelope(kindUpdateAndForward, boot, nil), false, ""},
 	} {
-		s, before := newSharing(m.Members), m.shared.Digest()
+		s, before := newSyncer(m.Members), m.shared.Digest()
 		s.NotifyMsg(c.letter)
 		if news := m.shared.Digest() != before; news != c.news {
 			t.Errorf("%s: news %t, want %t", c.name, news, c.news)
@@ -187,31 +187,31 @@ func TestLetters(t *testing.T) {
 
 // A joining node has enough data once a member has sent all of its own, or if all members have the same.
 func TestWhoIsInformed(t *testing.T) {
-	same, other := func(s *sharing) {
+	same, other := func(s *syncer) {
 		s.MergeRemoteState(fmt.Appendf(nil, `{"gossip":"other:1","boot":7,"digest":%d}`, s.members.shared.Digest()), true)
-	}, func(s *sharing) {
+	}, func(s *syncer) {
 		s.MergeRemoteState([]byte(`{"gossip":"other:1","boot":7,"digest":1}`), true)
 	}
-	news, end := func(s *sharing) { s.NotifyMsg(seal(forOne, 3, []byte(`"a"`))) }, func(s *sharing) { s.NotifyMsg(seal(forOne, 3, nil)) }
+	news, end := func(s *syncer) { s.NotifyMsg(encodeEnvelope(kindUpdate, 3, []byte(`"a"`))) }, func(s *syncer) { s.NotifyMsg(encodeEnvelope(kindUpdate, 3, nil)) }
 	for i, c := range []struct {
-		heard []func(*sharing)
+		heard []func(*syncer)
 		want  bool
 	}{
-		{[]func(*sharing){same}, true},
-		{[]func(*sharing){other}, false},
-		{[]func(*sharing){other, same}, false}, // the second member may be joining too
-		{[]func(*sharing){other, news}, false},
-		{[]func(*sharing){other, news, end}, true},
-		{[]func(*sharing){same, other}, true},
+		{[]func(*syncer){same}, true},
+		{[]func(*syncer){other}, false},
+		{[]func(*syncer){other, same}, false}, // the second member may be joining too
+		{[]func(*syncer){other, news}, false},
+		{[]func(*syncer){other, news, end}, true},
+		{[]func(*syncer){same, other}, true},
 	} {
 		m := New(Config{ID: "a", Boot: 3, Shared: &words{}})
-		if err := m.record.exchanged([]*memberlist.Node{{Name: "other"}}); err != nil {
+		if err := m.table.recordPushPull([]*memberlist.Node{{Name: "other"}}); err != nil {
 			t.Fatal(err)
 		}
 		for _, hear := range c.heard {
-			hear(m.sharing)
+			hear(m.syncer)
 		}
-		if got := m.sharing.isInformed(); got != c.want {
+		if got := m.syncer.isSynced(); got != c.want {
 			t.Errorf("case %d: informed %t, want %t", i, got, c.want)
 		}
 	}
@@ -230,7 +230,7 @@ func TestNobodyWaitsForANodeThatStandsStill(t *testing.T) {
 	// Linux buffers about 4 MB. Copies of a much larger message stall the parallel tests under the race detector.
 	message := make([]byte, 6<<20)
 	begin := time.Now()
-	if m.tell(Member{Gossip: l.Addr().String(), Boot: 1}, forOne, [][]byte{message}) {
+	if m.sendTo(Member{Gossip: l.Addr().String(), Boot: 1}, kindUpdate, [][]byte{message}) {
 		t.Error("a message that was never read counts as told")
 	}
 	t.Logf("gave up after %v", time.Since(begin).Round(time.Millisecond))
@@ -310,14 +310,14 @@ func TestAJoinSendsTheDataOnce(t *testing.T) {
 			t.Error("the node is active without all data")
 		}
 		for _, n := range nodes {
-			n.catchUp(t.Context())
+			n.pushPullWithAny(t.Context())
 		}
 		if ratio := float64(sent.Swap(0)) / float64(len(data)); ratio < 1 || ratio > 1.3 {
 			t.Errorf("the join has sent the data %.2f times, want 1 to 1.3", ratio)
 		}
 
 		joiner.mustMerge(t, overrides("missed", 1))
-		nodes[3].catchUp(t.Context())
+		nodes[3].pushPullWithAny(t.Context())
 		wait.For(t, slow, "all to have the missed edit", agree)
 		if ratio := float64(sent.Load()) / float64(len(data)); ratio > 0.1 {
 			t.Errorf("one edit has sent the data %.2f times, want at most 0.1", ratio)
@@ -349,32 +349,32 @@ func TestDataTravelsBothWays(t *testing.T) {
 
 func TestAJoiningNodeWaitsWhileDataArrives(t *testing.T) {
 	for name, c := range map[string]struct {
-		transfers []outcome // each takes longer than informTimeout
-		waits     bool      // after them
+		transfers []transferResult // each takes longer than informTimeout
+		waits     bool             // after them
 	}{
-		"news":             {[]outcome{advanced, advanced, advanced}, true},
-		"no news":          {[]outcome{advanced, idle}, false},
-		"a failure":        {[]outcome{failed}, true},
-		"a second failure": {[]outcome{failed, failed}, false},
+		"news":             {[]transferResult{transferUpdated, transferUpdated, transferUpdated}, true},
+		"no news":          {[]transferResult{transferUpdated, transferUnchanged}, false},
+		"a failure":        {[]transferResult{transferFailed}, true},
+		"a second failure": {[]transferResult{transferFailed, transferFailed}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := New(Config{ID: "a", Boot: 3, Shared: &words{}})
-			if err := m.record.exchanged([]*memberlist.Node{{Name: "other"}}); err != nil {
+			if err := m.table.recordPushPull([]*memberlist.Node{{Name: "other"}}); err != nil {
 				t.Fatal(err)
 			}
-			s := m.sharing
+			s := m.syncer
 			for _, o := range c.transfers {
 				end := s.beginTransfer()
-				if time.Sleep(2 * informTimeout); s.isInformed() || s.needsSupplier() {
+				if time.Sleep(2 * syncTimeout); s.isSynced() || s.needsSource() {
 					t.Errorf("%s: the node does not wait for a running transfer", name)
 				}
 				end(o)
 			}
-			if s.isInformed() == c.waits {
+			if s.isSynced() == c.waits {
 				t.Errorf("%s: informed %t afterwards", name, c.waits)
 			}
-			time.Sleep(2 * informTimeout)
-			if s.beginTransfer(); !s.isInformed() {
+			time.Sleep(2 * syncTimeout)
+			if s.beginTransfer(); !s.isSynced() {
 				t.Errorf("%s: the node waits for ever", name)
 			}
 		})
@@ -383,15 +383,15 @@ func TestAJoiningNodeWaitsWhileDataArrives(t *testing.T) {
 
 func TestOnlyTheRequestedPageIsRead(t *testing.T) {
 	const boot, id = 3, 7
-	s := New(Config{ID: "a", Boot: boot, Shared: meter(nil)}).sharing
+	s := New(Config{ID: "a", Boot: boot, Shared: meter(nil)}).syncer
 	answer := make(chan page, 1)
-	s.asked, s.answer = id, answer
+	s.requestID, s.response = id, answer
 	for i, c := range []struct {
 		boot, id uint64
 		read     bool
 	}{{boot - 1, id, false}, {boot, id - 1, false}, {boot, id, true}, {boot, id, false}} {
 		head, _ := json.Marshal(page{ID: c.id})
-		s.NotifyMsg(seal(forPage, c.boot, head))
+		s.NotifyMsg(encodeEnvelope(kindPage, c.boot, head))
 		if read := len(answer) > 0; read != c.read {
 			t.Errorf("page %d: read %t, want %t", i, read, c.read)
 		} else if read {
@@ -401,15 +401,15 @@ func TestOnlyTheRequestedPageIsRead(t *testing.T) {
 }
 
 func TestOnePushAtATime(t *testing.T) {
-	s := New(Config{ID: "a", Boot: 3, Shared: &words{}}).sharing
+	s := New(Config{ID: "a", Boot: 3, Shared: &words{}}).syncer
 	for range 3 {
 		s.MergeRemoteState([]byte(`{"gossip":"other:1","boot":7,"digest":1}`), true)
 	}
-	if len(s.letters) != 1 {
-		t.Fatalf("%d letters with all data for one member", len(s.letters))
+	if len(s.outbox) != 1 {
+		t.Fatalf("%d letters with all data for one member", len(s.outbox))
 	}
-	s.send(<-s.letters)
-	if s.MergeRemoteState([]byte(`{"gossip":"other:1","boot":7,"digest":1}`), true); len(s.letters) != 1 {
+	s.send(<-s.outbox)
+	if s.MergeRemoteState([]byte(`{"gossip":"other:1","boot":7,"digest":1}`), true); len(s.outbox) != 1 {
 		t.Error("no further letter after the first was sent")
 	}
 }

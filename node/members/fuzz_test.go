@@ -10,8 +10,8 @@ import (
 // Metadata that is accepted names its node, and does not change when it is encoded again.
 func FuzzMeta(f *testing.F) {
 	for _, m := range []meta{
-		{ID: "node-1", Boot: 1<<64 - 1, State: Active, Peer: "127.0.0.1:7946", Cluster: "tokenring", Fingerprint: 1 << 63, MinProtocol: MinProtocol, MaxProtocol: MaxProtocol},
-		{ID: "b", Boot: 1, State: Leaving},
+		{ID: "node-1", Incarnation: 1<<64 - 1, State: Active, Peer: "127.0.0.1:7946", Cluster: "tokenring", Fingerprint: 1 << 63, MinProtocol: MinProtocol, MaxProtocol: MaxProtocol},
+		{ID: "b", Incarnation: 1, State: Leaving},
 	} {
 		data, err := m.encode(memberlist.MetaMaxSize)
 		if err != nil {
@@ -28,7 +28,7 @@ func FuzzMeta(f *testing.F) {
 			}
 			return
 		}
-		if m.ID == "" || m.Boot == 0 || m.State < Joining || m.State > Leaving || len(data) > memberlist.MetaMaxSize {
+		if m.ID == "" || m.Incarnation == 0 || m.State < Joining || m.State > Leaving || len(data) > memberlist.MetaMaxSize {
 			t.Errorf("%q is accepted as %+v", data, m)
 		}
 		again, err := m.encode(10 * memberlist.MetaMaxSize) // bytes that are no text get longer
@@ -46,14 +46,14 @@ func FuzzMeta(f *testing.F) {
 
 // A letter is read by the boot that it is for, and by no other one.
 func FuzzLetter(f *testing.F) {
-	f.Add(seal(forAll, 7, []byte(`"a"`)), uint64(7))
+	f.Add(encodeEnvelope(kindUpdateAndForward, 7, []byte(`"a"`)), uint64(7))
 	f.Add([]byte(`{"keyring":{"version":9}}`), uint64(1))
 	f.Fuzz(func(t *testing.T, data []byte, boot uint64) {
-		p, message := unseal(data, boot)
-		if message != nil && !bytes.Equal(seal(p, boot, message), data) {
+		p, message := decodeEnvelope(data, boot)
+		if message != nil && !bytes.Equal(encodeEnvelope(p, boot, message), data) {
 			t.Errorf("%q is read as %q for %x", data, message, boot)
 		}
-		if _, other := unseal(data, boot+1); message != nil && other != nil {
+		if _, other := decodeEnvelope(data, boot+1); message != nil && other != nil {
 			t.Errorf("%q is read by two boots", data)
 		}
 	})

@@ -9,13 +9,13 @@ import (
 )
 
 // clearOrFail clears a joining node to become active once it is not isolated, or ends this node if another running one has its id.
-func (m *Members) clearOrFail(ctx context.Context) {
+func (m *Members) checkActivation(ctx context.Context) {
 	// Read met first: an exchange of states notes the rivals at the same time, so none is missing then.
-	met := m.record.hasMet()
-	self := m.record.me()
+	discovered := m.table.hasDiscovered()
+	self := m.table.selfMember()
 	waiting := false
-	for _, other := range m.record.rivals() {
-		if yields(other, self) {
+	for _, other := range m.table.duplicateIncarnations() {
+		if otherMustStop(other, self) {
 			continue
 		}
 		_, verdict := m.config.Prober.Probe(ctx, other)
@@ -25,91 +25,91 @@ func (m *Members) clearOrFail(ctx context.Context) {
 			return
 		}
 	}
-	if self.State != Joining || waiting || !met {
+	if self.State != Joining || waiting || !discovered {
 		return
 	}
-	if m.sharing.isInformed() && m.record.belongs() {
-		m.record.clear()
+	if m.syncer.isSynced() && m.table.isAuthenticated() {
+		m.table.allowActivation()
 	}
 }
 
 // goAlone lets a node that has reached no seed begin a cluster of its own. If a seed answers but has other
 // gossip keys, it does not, and returns false.
-func (m *Members) goAlone() bool {
-	if seed := m.record.shutOutBy(); seed != "" {
-		if m.remarks.isNew(seed, "other keys") {
+func (m *Members) startIsolated() bool {
+	if seed := m.table.keyMismatch(); seed != "" {
+		if m.logged.isNew(seed, "other keys") {
 			m.config.Logger.Error("a seed has other --gossip-keys than this node, or one of them has none, so this node cannot join and is not ready: give both the same. It keeps trying",
 				"seed", seed)
 		}
 		return false
 	}
 	m.config.Logger.Warn("no seed was reached, so this node goes on alone and keeps trying: until it has met the others, callers get each limit here once more. Check --join, and that its port is open between the nodes",
-		"after", aloneAfter, "seeds", m.search.failures())
-	m.record.goAlone()
+		"after", seedTimeout, "seeds", m.seeds.failures())
+	m.table.markIsolated()
 	return true
 }
 
 // meet notes that this node has met the cluster, since no seed is missing. If it has gone on alone and knows no other node, it
 // is the whole cluster.
-func (r *record) meet() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.met {
-		r.met = true
-		r.poke()
+func (t *memberTable) markDiscovered() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.discovered {
+		t.discovered = true
+		t.notifyChanged()
 	}
-	if r.alone && len(r.others) == 0 {
-		r.alone = false
-		r.self.Guest = false
-		r.poke()
+	if t.isolated && len(t.others) == 0 {
+		t.isolated = false
+		t.self.Unconfirmed = false
+		t.notifyChanged()
 	}
 }
 
-func (r *record) hasMet() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.met
+func (t *memberTable) hasDiscovered() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.discovered
 }
 
 // goAlone lets this node go on without the others, as a guest.
-func (r *record) goAlone() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.met = true
-	r.alone = true
-	r.self.Guest = true
-	r.poke()
+func (t *memberTable) markIsolated() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.discovered = true
+	t.isolated = true
+	t.self.Unconfirmed = true
+	t.notifyChanged()
 }
 
-func (r *record) isAlone() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.alone
+func (t *memberTable) isIsolated() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.isolated
 }
 
-func (r *record) shutOut(by string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.shutOutSeed = by
+func (t *memberTable) setKeyMismatch(addr string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.keyMismatchAddr = addr
 }
 
-func (r *record) shutOutBy() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.shutOutSeed
+func (t *memberTable) keyMismatch() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.keyMismatchAddr
 }
 
-func (r *record) clear() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.cleared = true
+func (t *memberTable) allowActivation() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mayActivate = true
 }
 
 // exchangedAt returns when this node first exchanged states with another one, or the zero time.
-func (r *record) exchangedAt() time.Time {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.firstExchange
+func (t *memberTable) firstPushPullAt() time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.firstPushPull
 }
 
 // isolated reports whether a joining node knows other members and reaches none of them. It then waits, since
@@ -117,23 +117,23 @@ func (r *record) exchangedAt() time.Time {
 // decide nothing yet, unless one advertises this node's own address: it will never hear of this node. One
 // that gossip has found dead counts: it may be running where this node does not reach it. The caller holds
 // the lock.
-func (r *record) isolated() bool {
-	if !r.needsReach {
+func (t *memberTable) reachesNoMember() bool {
+	if !t.requireReachable {
 		return false
 	}
-	isolated := false
-	for _, e := range r.others {
-		mayBeDeciding := e.State != Joining || e.guest || !e.diedAt.IsZero()
-		hasOurAddress := e.Peer == r.self.Peer
+	unreachable := false
+	for _, e := range t.others {
+		mayBeDeciding := e.State != Joining || e.unconfirmed || !e.diedAt.IsZero()
+		hasOurAddress := e.Peer == t.self.Peer
 		switch {
-		case e.stranger:
-		case e.proof == proven && e.State != Dead:
+		case e.authFailed:
+		case e.status == verified && e.State != Dead:
 			return false
-		case e.proof != proven && e.isListed() && (mayBeDeciding || hasOurAddress):
-			isolated = true
+		case e.status != verified && e.isListed() && (mayBeDeciding || hasOurAddress):
+			unreachable = true
 		}
 	}
-	return isolated
+	return unreachable
 }
 
 // A node that went on alone is active and holds every partition. If it then meets others that cannot reach
@@ -143,43 +143,43 @@ func (r *record) isolated() bool {
 
 // doubtItself makes a node a guest that becomes active without ever having been reached, although it knows
 // other members. They may have stood still, so that it took them for dead, and may never reach it.
-func (r *record) doubtItself() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.self.State == Joining && !r.reached && len(r.others) > 0 {
-		r.self.Guest = true
+func (t *memberTable) markUnconfirmedIfNeverReached() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.self.State == Joining && !t.hadInboundConn && len(t.others) > 0 {
+		t.self.Unconfirmed = true
 	}
 }
 
 // Reached notes that another node has connected to this node's peer port.
 func (m *Members) Reached() {
-	wasUnconfirmed := m.record.markReached()
+	wasUnconfirmed := m.table.markInboundConn()
 	if wasUnconfirmed {
-		m.record.poke()
+		m.table.notifyChanged()
 	}
 }
 
-func (r *record) markReached() (first bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	first = r.self.Guest
-	r.self.Guest = false
-	r.reached = true
-	return first
+func (t *memberTable) markInboundConn() (wasUnconfirmed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	wasUnconfirmed = t.self.Unconfirmed
+	t.self.Unconfirmed = false
+	t.hadInboundConn = true
+	return wasUnconfirmed
 }
 
 // Guest reports whether this node went on alone, and no other node has connected to it yet.
-func (m *Members) Guest() bool { return m.record.isGuest() }
+func (m *Members) Guest() bool { return m.table.isUnconfirmed() }
 
-func (r *record) isGuest() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.self.Guest
+func (t *memberTable) isUnconfirmed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.self.Unconfirmed
 }
 
 // yields reports whether, of two boots with one id, the other one has to end. The boot whose state is behind
 // ends or, in the same state, the greater one.
-func yields(other, self Member) bool {
+func otherMustStop(other, self Member) bool {
 	if other.State != self.State {
 		return other.State < self.State
 	}
@@ -188,28 +188,28 @@ func yields(other, self Member) bool {
 
 // beginRound and endRound enclose a round of exchanges of states. After it, of the boots that others listed
 // under this node's id, only those of this round still count.
-func (r *record) beginRound() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.heard = map[uint64]Member{}
+func (t *memberTable) beginRound() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.roundDuplicates = map[uint64]Member{}
 }
 
-func (r *record) endRound() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.namesakes) > len(r.heard) {
-		r.poke()
+func (t *memberTable) endRound() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.duplicates) > len(t.roundDuplicates) {
+		t.notifyChanged()
 	}
-	r.namesakes = maps.Clone(r.heard)
+	t.duplicates = maps.Clone(t.roundDuplicates)
 }
 
 // rivals returns the other boots with this node's id that may still be running.
-func (r *record) rivals() []Member {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	all := maps.Clone(r.namesakes)
-	for _, e := range r.others {
-		if e.ID != r.self.ID {
+func (t *memberTable) duplicateIncarnations() []Member {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := maps.Clone(t.duplicates)
+	for _, e := range t.others {
+		if e.ID != t.self.ID {
 			continue
 		}
 		delete(all, e.Boot)

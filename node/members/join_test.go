@@ -53,7 +53,7 @@ func TestSecondBootOfAnID(t *testing.T) {
 // the node waits until that boot is not listed there.
 func TestSuspectedBootOfAnID(t *testing.T) {
 	list := func(s memberlist.NodeStateType) []*memberlist.Node {
-		data, err := meta{ID: "a", Boot: 9, State: Active, Cluster: "test", Peer: "127.0.0.1:1", MinProtocol: MinProtocol, MaxProtocol: MaxProtocol}.encode(512)
+		data, err := meta{ID: "a", Incarnation: 9, State: Active, Cluster: "test", Peer: "127.0.0.1:1", MinProtocol: MinProtocol, MaxProtocol: MaxProtocol}.encode(512)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,25 +71,25 @@ func TestSuspectedBootOfAnID(t *testing.T) {
 		{memberlist.StateLeft, false, false},
 	} {
 		m := New(Config{ID: "a", Boot: 3, Cluster: "test", Prober: probe{9: c.answers}, Logger: slog.New(slog.DiscardHandler)})
-		if err := (*admission)(&m.record).NotifyMerge(list(c.state)); err != nil {
+		if err := (*admissionDelegate)(&m.table).NotifyMerge(list(c.state)); err != nil {
 			t.Fatal(err)
 		}
-		if got := len(m.record.rivals()) > 0; got != c.waits {
+		if got := len(m.table.duplicateIncarnations()) > 0; got != c.waits {
 			t.Fatalf("listed as %v: waits = %v, want %v", c.state, got, c.waits)
 		}
 		if !c.waits {
 			continue
 		}
-		m.clearOrFail(t.Context())
-		if m.record.state() != Joining {
-			t.Errorf("listed as %v: the second boot became %v", c.state, m.record.state())
+		m.checkActivation(t.Context())
+		if m.table.state() != Joining {
+			t.Errorf("listed as %v: the second boot became %v", c.state, m.table.state())
 		}
 		if ended := len(m.failed) > 0; ended != c.answers {
 			t.Errorf("the other boot answers = %v: ended = %v", c.answers, ended)
 		}
-		m.record.beginRound()
-		m.record.endRound() // no other node lists it
-		if got := m.record.rivals(); len(got) > 0 {
+		m.table.beginRound()
+		m.table.endRound() // no other node lists it
+		if got := m.table.duplicateIncarnations(); len(got) > 0 {
 			t.Errorf("gone from all lists, and still waited for: %+v", got)
 		}
 	}
@@ -108,7 +108,7 @@ func TestWhoYields(t *testing.T) {
 		{at(Active, 2), at(Active, 1), true},
 		{at(Active, 1), at(Active, 2), false},
 	} {
-		if got := yields(c.other, c.self); got != c.want {
+		if got := otherMustStop(c.other, c.self); got != c.want {
 			t.Errorf("%v %d yields to %v %d = %v, want %v", c.other.State, c.other.Boot, c.self.State, c.self.Boot, got, c.want)
 		}
 	}

@@ -25,25 +25,25 @@ import (
 type Keyring struct {
 	ring *memberlist.Keyring
 
-	mu    sync.Mutex // guards what follows, and the content of the ring
-	state keyringState
-	file  [][]byte // keys of the file, if that has changed since the start
+	mu           sync.Mutex // guards what follows, and the content of the ring
+	state        keyringState
+	reloadedKeys [][]byte // keys of the file, if that has changed since the start
 }
 
 // keyringState is the keyring as nodes send it to each other.
 type keyringState struct {
 	Version uint64   `json:"version"` // 0 is the file's, before any edit
-	By      string   `json:"by"`      // the node where the edit was made
+	Author  string   `json:"by"`      // the node where the edit was made
 	Keys    [][]byte `json:"keys"`    // messages are encrypted with the first one
 }
 
 // compare orders edits by age. All nodes get the same order.
 func (s *keyringState) compare(t *keyringState) int {
-	return cmp.Or(cmp.Compare(s.Version, t.Version), cmp.Compare(s.By, t.By), slices.CompareFunc(s.Keys, t.Keys, bytes.Compare))
+	return cmp.Or(cmp.Compare(s.Version, t.Version), cmp.Compare(s.Author, t.Author), slices.CompareFunc(s.Keys, t.Keys, bytes.Compare))
 }
 
 // mostKeys is more than a rotation needs.
-const mostKeys = 10
+const maxKeys = 10
 
 // ParseKeyring reads a file with one key a line, each 16, 24 or 32 random bytes in base64. Messages are
 // encrypted with the first one. Empty lines and lines that begin with # are ignored.
@@ -62,8 +62,8 @@ func ParseKeyring(file []byte) (*Keyring, error) {
 		}
 		keys = append(keys, key)
 	}
-	if len(keys) == 0 || len(keys) > mostKeys {
-		return nil, fmt.Errorf("%d keys: expected 1 to %d", len(keys), mostKeys)
+	if len(keys) == 0 || len(keys) > maxKeys {
+		return nil, fmt.Errorf("%d keys: expected 1 to %d", len(keys), maxKeys)
 	}
 	ring, err := memberlist.NewKeyring(keys, keys[0])
 	if err != nil {
@@ -118,14 +118,14 @@ type keyringMessage struct {
 func isKeyring(message []byte) bool { return bytes.HasPrefix(message, []byte(`{"keyring":`)) }
 
 // merge takes over the keyring of another node if its edit is newer.
-func (k *Keyring) merge(message []byte) (news bool, err error) {
+func (k *Keyring) merge(message []byte) (updated bool, err error) {
 	m := keyringMessage{new(keyringState)}
 	if err := json.Unmarshal(message, &m); err != nil || m.Keyring == nil {
 		return false, errors.New("read keyring: it is not one")
 	}
 	next := m.Keyring
-	if len(next.Keys) == 0 || len(next.Keys) > mostKeys {
-		return false, fmt.Errorf("read keyring: %d keys: expected 1 to %d", len(next.Keys), mostKeys)
+	if len(next.Keys) == 0 || len(next.Keys) > maxKeys {
+		return false, fmt.Errorf("read keyring: %d keys: expected 1 to %d", len(next.Keys), maxKeys)
 	}
 	for _, key := range next.Keys {
 		if err := memberlist.ValidateKey(key); err != nil {
@@ -151,7 +151,7 @@ func (k *Keyring) set(next keyringState) error {
 		return fmt.Errorf("use key: %w", err)
 	}
 	for _, key := range k.state.Keys {
-		if !contains(next.Keys, key) {
+		if !containsKey(next.Keys, key) {
 			if err := k.ring.RemoveKey(key); err != nil {
 				return fmt.Errorf("remove key: %w", err)
 			}
@@ -171,17 +171,17 @@ func (k *Keyring) Reload(file []byte) error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.file = next.state.Keys
+	k.reloadedKeys = next.state.Keys
 	return nil
 }
 
 // switchKey encrypts with another key of this node, since no other node could read the one before: they have
 // removed it while this node was away or suspended. The edits that this node knew are forgotten, so that
 // those of the others count and no key that they have removed comes back.
-func (k *Keyring) switchKey() {
+func (k *Keyring) tryNextKey() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, key := range k.file {
+	for _, key := range k.reloadedKeys {
 		_ = k.ring.AddKey(key) // fails only for an invalid key
 	}
 	keys := k.ring.GetKeys()
@@ -194,28 +194,28 @@ func (k *Keyring) switchKey() {
 	}
 }
 
-func contains(keys [][]byte, key []byte) bool {
+func containsKey(keys [][]byte, key []byte) bool {
 	return slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 }
 
 // publishFile makes the keys of this node's file the first edit, since the files of others may differ. After
 // an edit it does nothing.
-func (k *Keyring) publishFile(by string) error {
+func (k *Keyring) publishFileKeys(author string) error {
 	if k.message() != nil {
 		return nil
 	}
-	return k.edit(by, func(keys [][]byte) ([][]byte, error) { return keys, nil })
+	return k.edit(author, func(keys [][]byte) ([][]byte, error) { return keys, nil })
 }
 
 // edit changes the keys and makes that the newest edit.
-func (k *Keyring) edit(by string, change func(keys [][]byte) ([][]byte, error)) error {
+func (k *Keyring) edit(author string, change func(keys [][]byte) ([][]byte, error)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	keys, err := change(slices.Clone(k.state.Keys))
 	if err != nil {
 		return err
 	}
-	return k.set(keyringState{Version: k.state.Version + 1, By: by, Keys: keys})
+	return k.set(keyringState{Version: k.state.Version + 1, Author: author, Keys: keys})
 }
 
 // sharedKeyring adds a keyring to the data that nodes share.
@@ -284,13 +284,13 @@ func (m *Members) ChangeKeys(change KeyChange, key string) error {
 	if k == nil {
 		return ErrNoKeys
 	}
-	if err := k.publishFile(m.config.ID); err != nil {
+	if err := k.publishFileKeys(m.config.ID); err != nil {
 		return err
 	}
 	if missing := m.Tell([][]byte{k.message()}); len(missing) > 0 {
 		return fmt.Errorf("%w: %s", ErrMissing, strings.Join(missing, ", "))
 	}
-	if err := k.edit(m.config.ID, func(keys [][]byte) ([][]byte, error) { return changed(keys, change, key) }); err != nil {
+	if err := k.edit(m.config.ID, func(keys [][]byte) ([][]byte, error) { return applyKeyChange(keys, change, key) }); err != nil {
 		return err
 	}
 	m.config.Logger.Info("keys of gossip changed", "keys", k.names())
@@ -299,16 +299,16 @@ func (m *Members) ChangeKeys(change KeyChange, key string) error {
 }
 
 // changed returns the keys after a change, or why the change cannot be made.
-func changed(keys [][]byte, change KeyChange, wanted string) ([][]byte, error) {
+func applyKeyChange(keys [][]byte, change KeyChange, wanted string) ([][]byte, error) {
 	if change == InstallKey {
 		key, err := parseKey(wanted)
 		switch {
 		case err != nil:
 			return nil, err
-		case contains(keys, key):
+		case containsKey(keys, key):
 			return nil, fmt.Errorf("key %s is there already", keyName(key))
-		case len(keys) == mostKeys:
-			return nil, fmt.Errorf("there are %d keys, and no more may be: remove one first", mostKeys)
+		case len(keys) == maxKeys:
+			return nil, fmt.Errorf("there are %d keys, and no more may be: remove one first", maxKeys)
 		}
 		return append(keys, key), nil
 	}

@@ -64,7 +64,7 @@ func TestKeyChanges(t *testing.T) {
 		{"drop", namesOf("b")[0], nil, "is no change of keys: expected install, use or remove"},
 	} {
 		k := ringOf(t, "a", "b")
-		err := k.edit("node-1", func(keys [][]byte) ([][]byte, error) { return changed(keys, c.change, c.key) })
+		err := k.edit("node-1", func(keys [][]byte) ([][]byte, error) { return applyKeyChange(keys, c.change, c.key) })
 		if c.err != "" {
 			if c.want = namesOf("a", "b"); err == nil || !strings.Contains(err.Error(), c.err) {
 				t.Errorf("%s %s: %v, want %s", c.change, c.key, err, c.err)
@@ -87,7 +87,7 @@ func TestReloadBringsNoKeyBack(t *testing.T) {
 	if keys := k.ring.GetKeys(); len(keys) != 1 {
 		t.Errorf("%d keys are read with, want that in use alone", len(keys))
 	}
-	k.switchKey()
+	k.tryNextKey()
 	if names := k.names(); !slices.Equal(names, namesOf("a", "b")) {
 		t.Errorf("once cut off, the keys are %v, want %v", names, namesOf("a", "b"))
 	}
@@ -111,7 +111,7 @@ func TestKeyringsMerge(t *testing.T) {
 	}
 	edit := func(k *Keyring, change KeyChange, letter string) []byte {
 		t.Helper()
-		if err := k.edit("node-1", func(keys [][]byte) ([][]byte, error) { return changed(keys, change, keyOf(letter)) }); err != nil {
+		if err := k.edit("node-1", func(keys [][]byte) ([][]byte, error) { return applyKeyChange(keys, change, keyOf(letter)) }); err != nil {
 			t.Fatal(err)
 		}
 		return k.message()
@@ -137,7 +137,7 @@ func TestKeyringsMerge(t *testing.T) {
 			t.Errorf("%s is taken", bad)
 		}
 	}
-	many, _ := json.Marshal(keyringMessage{&keyringState{Version: 9, Keys: make([][]byte, mostKeys+1)}})
+	many, _ := json.Marshal(keyringMessage{&keyringState{Version: 9, Keys: make([][]byte, maxKeys+1)}})
 	if _, err := b.merge(many); err == nil || !slices.Equal(b.names(), before) {
 		t.Errorf("too many keys are taken: %v, %v", err, b.names())
 	}

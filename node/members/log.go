@@ -18,37 +18,37 @@ import (
 // bridge returns a logger for memberlist that writes to slog at level Debug: its warnings, such as one about
 // a lost packet, are details to an operator. It also picks out the lines that say what was refused, and which
 // members answer over TCP alone, since memberlist tells that nowhere else.
-func (m *Members) bridge() *log.Logger {
-	return log.New(logWriter{m.config.Logger, m.config.Refused, &m.record}, "", 0)
+func (m *Members) memberlistLogger() *log.Logger {
+	return log.New(logWriter{m.config.Logger, m.config.Refused, &m.table}, "", 0)
 }
 
 type logWriter struct {
 	logger  *slog.Logger
 	refused *refusals.Log
-	record  *record
+	table   *memberTable
 }
 
 func (w logWriter) Write(line []byte) (int, error) {
 	text := string(bytes.TrimSpace(line))
 	w.logger.Debug(text)
-	if from, what, ok := refusal(text); ok {
+	if from, what, ok := parseRefusal(text); ok {
 		w.refused.Add(from, refusals.Gossip, errors.New(what))
 	}
-	if name, ok := answeredOverTCP(text); ok {
-		w.record.missedPacket(name)
+	if name, ok := parseTCPOnlyProbe(text); ok {
+		w.table.countMissedUDPPing(name)
 	}
 	return len(line), nil
 }
 
 // refusal returns the sender and the reason if a line of memberlist's log says that a message was refused.
-func refusal(line string) (from, what string, ok bool) {
+func parseRefusal(line string) (from, what string, ok bool) {
 	what, ok = strings.CutPrefix(line, "[ERR] memberlist: ")
 	at := strings.LastIndex(what, " from=")
 	if !ok || at < 0 {
 		return "", "", false
 	}
 	what, from = what[:at], what[at+len(" from="):]
-	if strings.Contains(what, errItself.Error()) || strings.Contains(what, errMisdirected.Error()) {
+	if strings.Contains(what, errSelfAddress.Error()) || strings.Contains(what, errMisdirected.Error()) {
 		return "", "", false
 	}
 	if strings.Contains(what, refusedText) {
@@ -63,14 +63,14 @@ func refusal(line string) (from, what string, ok bool) {
 }
 
 // report logs which of the other members have changed their state.
-func (m *Members) report(before, now View) {
+func (m *Members) logStateChanges(before, now View) {
 	states := map[uint64]State{}
 	for _, b := range before {
 		states[b.Boot] = b.State
 	}
 	for _, n := range now {
 		// A member that cannot be reached is found dead and listed again by turns. logUnreached reports it.
-		if n.Self || states[n.Boot] == n.State || m.record.isUnreached(n.Boot) {
+		if n.Self || states[n.Boot] == n.State || m.table.isUnreachable(n.Boot) {
 			continue
 		}
 		hasOurID := n.ID == now.Self().ID
@@ -89,30 +89,30 @@ func (m *Members) report(before, now View) {
 }
 
 // remarks holds what was logged last about each subject, so that it is not logged again and again.
-type remarks struct {
+type logDedup struct {
 	mu   sync.Mutex
 	last map[string]string // by subject
 }
 
-func (r *remarks) isNew(about, what string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.last[about] == what {
+func (d *logDedup) isNew(subject, what string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.last[subject] == what {
 		return false
 	}
-	if r.last == nil {
-		r.last = map[string]string{}
+	if d.last == nil {
+		d.last = map[string]string{}
 	}
-	r.last[about] = what
+	d.last[subject] = what
 	return true
 }
 
 // forget notes that a subject is in order again, and reports whether anything was logged about it.
-func (r *remarks) forget(about string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	_, ok := r.last[about]
-	delete(r.last, about)
+func (d *logDedup) forget(subject string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_, ok := d.last[subject]
+	delete(d.last, subject)
 	return ok
 }
 
@@ -120,10 +120,10 @@ func (r *remarks) forget(about string) bool {
 // unnoticed: nodes find each other, but gossip spreads only with exchanges of states. This file reports it.
 
 // UDP counts as blocked after so many probes in a row that only TCP answered: some packets are always lost.
-const blockedAfter = 5
+const udpBlockedAfter = 5
 
 // answeredOverTCP returns the member that has answered over TCP alone, if a line of memberlist's log says so.
-func answeredOverTCP(line string) (name string, ok bool) {
+func parseTCPOnlyProbe(line string) (name string, ok bool) {
 	name, ok = strings.CutPrefix(line, "[WARN] memberlist: Was able to connect to ")
 	if !ok {
 		return "", false
@@ -131,16 +131,16 @@ func answeredOverTCP(line string) (name string, ok bool) {
 	return strings.CutSuffix(name, " over TCP but UDP probes failed, network may be misconfigured")
 }
 
-func (r *record) missedPacket(name string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if e, ok := r.others[name]; ok {
-		e.missedPings++
-		r.others[name] = e
+func (t *memberTable) countMissedUDPPing(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e, ok := t.others[name]; ok {
+		e.missedUDPPings++
+		t.others[name] = e
 	}
 }
 
-type pingDelegate record
+type pingDelegate memberTable
 
 func (*pingDelegate) AckPayload() []byte { return nil }
 
@@ -148,20 +148,20 @@ func (*pingDelegate) AckPayload() []byte { return nil }
 func (d *pingDelegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e, ok := d.others[n.Name]; ok && e.missedPings > 0 {
-		e.missedPings = 0
+	if e, ok := d.others[n.Name]; ok && e.missedUDPPings > 0 {
+		e.missedUDPPings = 0
 		d.others[n.Name] = e
 	}
 }
 
 // OverTCP returns how many members answer over TCP alone.
-func (m *Members) OverTCP() int { return len(m.overTCP()) }
+func (m *Members) OverTCP() int { return len(m.tcpOnlyMembers()) }
 
-func (m *Members) overTCP() (ids []string) {
-	m.record.mu.Lock()
-	defer m.record.mu.Unlock()
-	for _, e := range m.record.others {
-		if e.State != Dead && e.missedPings >= blockedAfter {
+func (m *Members) tcpOnlyMembers() (ids []string) {
+	m.table.mu.Lock()
+	defer m.table.mu.Unlock()
+	for _, e := range m.table.others {
+		if e.State != Dead && e.missedUDPPings >= udpBlockedAfter {
 			ids = append(ids, e.ID)
 		}
 	}
@@ -169,14 +169,14 @@ func (m *Members) overTCP() (ids []string) {
 	return ids
 }
 
-func (m *Members) logOverTCP() {
+func (m *Members) logBlockedUDP() {
 	const about = "UDP"
 	if m.OverTCP() == 0 {
-		if m.remarks.forget(about) {
+		if m.logged.forget(about) {
 			m.config.Logger.Info("UDP reaches all members again")
 		}
-	} else if m.remarks.isNew(about, "blocked") {
+	} else if m.logged.isNew(about, "blocked") {
 		m.config.Logger.Warn("members answer over TCP alone, as if a firewall blocked UDP: callers notice nothing, but news of nodes that come and go needs longer. Let UDP through to the gossip port of each node. If only this node says so, others may not reach it where it says it is: see --advertise",
-			"members", strings.Join(m.overTCP(), ","), "port", m.port, "advertised", m.host)
+			"members", strings.Join(m.tcpOnlyMembers(), ","), "port", m.port, "advertised", m.host)
 	}
 }

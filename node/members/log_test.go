@@ -19,7 +19,7 @@ func TestWhatMemberlistRefuses(t *testing.T) {
 		{"[ERR] memberlist: Push/Pull with a failed: timeout", "", ""},
 		{"[DEBUG] memberlist: Stream connection from=192.0.2.1:7946", "", ""},
 	} {
-		from, what, ok := refusal(c.line)
+		from, what, ok := parseRefusal(c.line)
 		if from != c.from || what != c.what || ok != (c.what != "") {
 			t.Errorf("%s: from %q, %q, %v", c.line, from, what, ok)
 		}

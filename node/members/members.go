@@ -103,34 +103,34 @@ type Config struct {
 }
 
 const (
-	aloneAfter = 5 * time.Second        // without an answer from any seed, a joining node goes on alone
-	deadMemory = time.Hour              // how long a dead member is listed, and asked whether it is back
-	pollEvery  = 200 * time.Millisecond // for changes that no event announces
+	seedTimeout   = 5 * time.Second        // without an answer from any seed, a joining node goes on alone
+	deadRetention = time.Hour              // how long a dead member is listed, and asked whether it is back
+	pollInterval  = 200 * time.Millisecond // for changes that no event announces
 
 	// Memberlist goes on gossiping to a dead member for so long. If it is alive, it hears and refutes that.
-	gossipToTheDead = 5 * time.Second
+	gossipToDeadTime = 5 * time.Second
 )
 
 // Members is the membership of this node in the cluster.
 type Members struct {
-	config  Config
-	host    string // advertised address
-	port    int    // gossip port
-	record  record
-	failed  chan error
-	remarks remarks
+	config Config
+	host   string // advertised address
+	port   int    // gossip port
+	table  memberTable
+	failed chan error
+	logged logDedup
 
 	shared    Shared // Config.Shared and the keyring; may be nil
-	sharing   *sharing
-	search    *search
+	syncer    *syncer
+	seeds     *seedList
 	list      *memberlist.Memberlist
 	cancel    context.CancelFunc
-	running   sync.WaitGroup
+	workers   sync.WaitGroup
 	closeOnce sync.Once
 	closeErr  error
 
-	triedSeeds  atomic.Bool // the first round of exchanges has ended
-	addressless atomic.Bool // Start waits for an address
+	triedSeeds      atomic.Bool // the first round of exchanges has ended
+	awaitingAddress atomic.Bool // Start waits for an address
 
 	mu   sync.Mutex // guards what follows
 	view View
@@ -138,19 +138,19 @@ type Members struct {
 
 // New returns the membership of a node that has not joined yet.
 func New(c Config) *Members {
-	m := &Members{config: c, failed: make(chan error, 1), shared: c.Shared, search: newSearch(c.Seeds, c.Remembered)}
+	m := &Members{config: c, failed: make(chan error, 1), shared: c.Shared, seeds: newSeedList(c.Seeds, c.Remembered)}
 	if c.Keyring != nil {
 		m.shared = sharedKeyring{c.Shared, c.Keyring}
 	}
-	m.sharing = newSharing(m)
-	m.record.needsProof = c.Proven
-	m.record.needsReach = c.Reach
-	m.record.init(meta{
-		ID: c.ID, Boot: c.Boot, State: Joining, Cluster: c.Cluster, Fingerprint: c.Fingerprint,
+	m.syncer = newSyncer(m)
+	m.table.requireAuth = c.Proven
+	m.table.requireReachable = c.Reach
+	m.table.init(meta{
+		ID: c.ID, Incarnation: c.Boot, State: Joining, Cluster: c.Cluster, Fingerprint: c.Fingerprint,
 		MinProtocol: MinProtocol, MaxProtocol: MaxProtocol, Secured: c.Keyring != nil, RESP: c.RESP, Zone: c.Zone,
 		BySlot: c.BySlot, RESPAdvertise: c.RESPAdvertise, Started: time.Now().UnixMilli(),
 	})
-	m.record.require(MinProtocol)
+	m.table.setMinProtocol(MinProtocol)
 	return m
 }
 
@@ -165,38 +165,38 @@ func (m *Members) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.record.setPeer(net.JoinHostPort(m.host, strconv.Itoa(m.config.PeerPort)))
-	if _, err := m.record.encode(memberlist.MetaMaxSize); err != nil {
+	m.table.setPeer(net.JoinHostPort(m.host, strconv.Itoa(m.config.PeerPort)))
+	if _, err := m.table.encodeMeta(memberlist.MetaMaxSize); err != nil {
 		return err
 	}
-	c := m.settings()
+	c := m.memberlistConfig()
 	if bind == "" {
-		bind = wildcard(m.host)
+		bind = wildcardAddr(m.host)
 	}
-	network := network{m.config.Transport, &m.record}
+	transport := gossipTransport{m.config.Transport, &m.table}
 	m.port = port
-	if network.NodeAwareTransport == nil {
-		network, m.port, err = m.openNetwork(bind, port, c)
+	if transport.NodeAwareTransport == nil {
+		transport, m.port, err = m.openTransport(bind, port, c)
 		if err != nil {
 			return fmt.Errorf("open gossip port %s: %w", m.config.Bind, err)
 		}
 	}
-	m.record.setGossip(m.Gossip())
-	c.Transport = network
+	m.table.setGossip(m.Gossip())
+	c.Transport = transport
 	c.BindAddr = bind
 	c.BindPort = m.port
 	c.AdvertisePort = m.port
-	c.Delegate = m.sharing
+	c.Delegate = m.syncer
 	m.list, err = memberlist.Create(c)
 	if err != nil {
-		return fmt.Errorf("start gossip: %w", errors.Join(err, network.Shutdown()))
+		return fmt.Errorf("start gossip: %w", errors.Join(err, transport.Shutdown()))
 	}
-	m.search.leaveOut(m.isSelf)
-	if m.search.founder() {
+	m.seeds.removeIf(m.isSelf)
+	if m.seeds.hasNoSeeds() {
 		if len(m.config.Seeds) > 0 {
 			m.config.Logger.Info("--join names no other node, so this one begins a cluster", "join", strings.Join(m.config.Seeds, ","))
 		}
-		m.record.meet()
+		m.table.markDiscovered()
 	}
 	m.startWorkers(ctx)
 	return nil
@@ -205,23 +205,23 @@ func (m *Members) Start(ctx context.Context) error {
 // startWorkers starts the background goroutines. They run until Close, even if ctx is canceled earlier.
 func (m *Members) startWorkers(ctx context.Context) {
 	ctx, m.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	m.running.Go(func() { m.run(ctx) })
-	m.running.Go(func() { m.rejoin(ctx) })
-	m.running.Go(func() { m.keepInStep(ctx) })
-	m.running.Go(func() { m.sharing.fetchAll(ctx) })
+	m.workers.Go(func() { m.run(ctx) })
+	m.workers.Go(func() { m.rejoinLoop(ctx) })
+	m.workers.Go(func() { m.antiEntropyLoop(ctx) })
+	m.workers.Go(func() { m.syncer.fetchLoop(ctx) })
 	if m.config.Relay != nil {
-		m.running.Go(func() { m.greetRerouted(ctx) })
+		m.workers.Go(func() { m.pushPullWithRerouted(ctx) })
 	}
-	for range letterSenders {
-		m.running.Go(func() { m.sharing.deliver(ctx) })
+	for range sendWorkers {
+		m.workers.Go(func() { m.syncer.sendLoop(ctx) })
 	}
 }
 
 // settings returns the configuration of memberlist. With it, all members find out within about 1.5 s that a
 // node does not answer. A node that is too busy itself to answer in time probes others at most half as often.
-func (m *Members) settings() *memberlist.Config {
+func (m *Members) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
-	c.Name = m.record.name()
+	c.Name = m.table.name()
 	c.AdvertiseAddr = m.host
 	c.ProbeInterval = 300 * time.Millisecond
 	c.ProbeTimeout = 120 * time.Millisecond
@@ -229,10 +229,10 @@ func (m *Members) settings() *memberlist.Config {
 	c.SuspicionMult = 3
 	c.SuspicionMaxTimeoutMult = 2
 	c.AwarenessMaxMultiplier = 2
-	c.GossipToTheDeadTime = gossipToTheDead
+	c.GossipToTheDeadTime = gossipToDeadTime
 	c.PushPullInterval = 0 // keepInStep exchanges states instead
-	c.UDPBufferSize -= headBytes
-	c.TCPTimeout = streamTime
+	c.UDPBufferSize -= headerBytes
+	c.TCPTimeout = streamTimeout
 	// Compression takes half of the processor time of a large cluster, and saves 10 kB/s of a thousand nodes.
 	c.EnableCompression = false
 	if m.config.Keyring != nil {
@@ -241,11 +241,11 @@ func (m *Members) settings() *memberlist.Config {
 		c.GossipVerifyIncoming = !m.config.AcceptPlain
 		c.GossipVerifyOutgoing = !m.config.AcceptPlain
 	}
-	c.Logger = m.bridge()
-	c.Ping = (*pingDelegate)(&m.record)
-	c.Events = (*eventDelegate)(&m.record)
-	c.Alive = (*admission)(&m.record)
-	c.Merge = (*admission)(&m.record)
+	c.Logger = m.memberlistLogger()
+	c.Ping = (*pingDelegate)(&m.table)
+	c.Events = (*eventDelegate)(&m.table)
+	c.Alive = (*admissionDelegate)(&m.table)
+	c.Merge = (*admissionDelegate)(&m.table)
 	return c
 }
 
@@ -261,16 +261,16 @@ func (m *Members) View() View {
 }
 
 // State returns the state of this node.
-func (m *Members) State() State { return m.record.state() }
+func (m *Members) State() State { return m.table.state() }
 
 // Alone reports whether this node has seeds, has reached none of them, and goes on without.
-func (m *Members) Alone() bool { return m.record.isAlone() }
+func (m *Members) Alone() bool { return m.table.isIsolated() }
 
 // SeedFailures says for each seed that was not reached why.
-func (m *Members) SeedFailures() string { return m.search.failures() }
+func (m *Members) SeedFailures() string { return m.seeds.failures() }
 
 // Peer returns the advertised address of this node's peer port.
-func (m *Members) Peer() string { return m.record.me().Peer }
+func (m *Members) Peer() string { return m.table.selfMember().Peer }
 
 // Gossip returns the advertised address of this node's gossip port.
 func (m *Members) Gossip() string {
@@ -280,7 +280,7 @@ func (m *Members) Gossip() string {
 // Activate tells the other members that this node is active. The View says when it is Cleared to.
 func (m *Members) Activate() {
 	if m.config.Reach {
-		m.record.doubtItself()
+		m.table.markUnconfirmedIfNeverReached()
 	}
 	m.announce(Active)
 }
@@ -290,13 +290,13 @@ func (m *Members) Leaving() { m.announce(Leaving) }
 
 // announce moves this node's state forward and tells the other members.
 func (m *Members) announce(s State) {
-	changed := m.record.advance(s)
+	changed := m.table.advanceState(s)
 	if changed {
-		m.running.Go(m.tellState)
+		m.workers.Go(m.broadcastMetadata)
 	}
 }
 
-func (m *Members) tellState() {
+func (m *Members) broadcastMetadata() {
 	// Memberlist drops the new state if it is just refuting that this node is dead.
 	for range 3 {
 		err := m.list.UpdateNode(time.Second)
@@ -307,12 +307,12 @@ func (m *Members) tellState() {
 	}
 	// Gossip can be lost, and is not repeated for a while. So two members get the new state in an exchange of
 	// states, and gossip it on.
-	told := 0
-	for addr := range m.record.living() {
-		if m.exchange(context.Background(), addr) == nil {
-			told++
+	notified := 0
+	for addr := range m.table.liveAddrs() {
+		if m.pushPull(context.Background(), addr) == nil {
+			notified++
 		}
-		if told == 2 {
+		if notified == 2 {
 			return
 		}
 	}
@@ -326,7 +326,7 @@ func (m *Members) Close(context.Context) error {
 	m.closeOnce.Do(func() {
 		m.cancel()
 		// The state Leaving must be out first: by it the others tell a planned exit from a death.
-		m.running.Wait()
+		m.workers.Wait()
 		if err := m.list.Leave(time.Second); err != nil {
 			// The others are leaving too, or cannot be reached. They will notice that this node is gone.
 			m.config.Logger.Debug("no member has heard that this node leaves", "error", err)
@@ -345,50 +345,50 @@ func (m *Members) fail(err error) {
 
 // run publishes every new View, clears this node to become active, and has unproven members probed.
 func (m *Members) run(ctx context.Context) {
-	alone := time.NewTimer(aloneAfter)
-	defer alone.Stop()
-	retry := time.NewTicker(pollEvery) // for what no event announces, such as the answer to a probe
-	defer retry.Stop()
+	seedTimer := time.NewTimer(seedTimeout)
+	defer seedTimer.Stop()
+	ticker := time.NewTicker(pollInterval) // for what no event announces, such as the answer to a probe
+	defer ticker.Stop()
 	m.publish()
-	guest := false
+	unconfirmed := false
 	for {
-		joining := retry.C
-		if m.record.state() != Joining && !m.record.hasUnproven() {
-			joining = nil
+		poll := ticker.C
+		if m.table.state() != Joining && !m.table.hasUnverified() {
+			poll = nil
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.record.changed:
-		case <-joining:
-		case <-alone.C:
-			if m.record.state() == Joining && !m.record.hasMet() {
-				guest = m.goAlone()
-				if !guest {
-					alone.Reset(aloneAfter)
+		case <-m.table.changed:
+		case <-poll:
+		case <-seedTimer.C:
+			if m.table.state() == Joining && !m.table.hasDiscovered() {
+				unconfirmed = m.startIsolated()
+				if !unconfirmed {
+					seedTimer.Reset(seedTimeout)
 				}
 			}
 		}
-		m.clearOrFail(ctx)
-		m.probeUnproven(ctx)
-		if m.record.isGuest() {
-			guest = true
-		} else if guest {
-			guest = false
-			m.running.Go(m.tellState)
+		m.checkActivation(ctx)
+		m.probeUnverified(ctx)
+		if m.table.isUnconfirmed() {
+			unconfirmed = true
+		} else if unconfirmed {
+			unconfirmed = false
+			m.workers.Go(m.broadcastMetadata)
 		}
 		m.publish()
-		if from, err := m.record.takeRefusal(); err != nil {
+		if from, err := m.table.takeRefusal(); err != nil {
 			m.config.Refused.Add(from, refusals.Member, err)
 		}
-		if refusal := m.record.outrankedBy(); refusal != nil {
+		if refusal := m.table.fatalPlacementConflict(); refusal != nil {
 			m.fail(refusal)
 		}
 	}
 }
 
 func (m *Members) publish() {
-	view := m.record.view()
+	view := m.table.view()
 	m.mu.Lock()
 	before := m.view
 	m.view = view
@@ -396,7 +396,7 @@ func (m *Members) publish() {
 	if slices.Equal(before, view) {
 		return
 	}
-	m.report(before, view)
+	m.logStateChanges(before, view)
 	m.config.OnView(view)
 }
 

@@ -125,7 +125,7 @@ func (r *running) die(t *testing.T) {
 	peerPorts.open.CompareAndDelete(r.Gossip(), r)
 	r.closeOnce.Do(func() {
 		r.cancel()
-		r.running.Wait()
+		r.workers.Wait()
 		if err := r.list.Shutdown(); err != nil {
 			t.Errorf("shut down: %v", err)
 		}
@@ -148,7 +148,7 @@ func TestAloneIsActiveAtOnce(t *testing.T) {
 			}
 			m := start(t, Config{ID: "a", Bind: "127.0.0.1:" + port, Seeds: seeds})
 			// Well below the time after which a node gives up on its seeds.
-			wait.For(t, aloneAfter/2, "an active node", m.active)
+			wait.For(t, seedTimeout/2, "an active node", m.active)
 		})
 	}
 }
@@ -251,7 +251,7 @@ func TestProtocolVersions(t *testing.T) {
 		min, max int
 		ok       bool
 	}{{1, 1, false}, {1, 2, true}, {3, 3, true}, {4, 9, true}, {5, 9, false}} {
-		if got := self.refuse(meta{Cluster: "c", MinProtocol: c.min, MaxProtocol: c.max}) == nil; got != c.ok {
+		if got := self.checkCompatible(meta{Cluster: "c", MinProtocol: c.min, MaxProtocol: c.max}) == nil; got != c.ok {
 			t.Errorf("versions 2 to 4 with %d to %d: accepted = %v, want %v", c.min, c.max, got, c.ok)
 		}
 	}
@@ -290,20 +290,20 @@ func TestAdvertisedAddress(t *testing.T) {
 		{"::ffff:192.0.2.7", "", "192.0.2.7"},
 		{"2001:db8::7", "0.0.0.0", "2001:db8::7"},
 	} {
-		if got, err := advertised(t.Context(), c.host, c.bound, nil); err != nil || got != c.want {
+		if got, err := advertiseAddr(t.Context(), c.host, c.bound, nil); err != nil || got != c.want {
 			t.Errorf("advertise %q, bound to %q: %q, %v, want %q", c.host, c.bound, got, err, c.want)
 		}
 	}
 	for _, bound := range []string{"", "0.0.0.0", "::"} {
-		got, err := advertised(t.Context(), "", bound, nil)
+		got, err := advertiseAddr(t.Context(), "", bound, nil)
 		if ip := net.ParseIP(got); err != nil || ip == nil || ip.IsUnspecified() {
 			t.Errorf("bound to %q: found %q, %v, want an address of this machine", bound, got, err)
 		}
 	}
-	if _, err := advertised(t.Context(), "no-such-host.invalid", "", nil); err == nil {
+	if _, err := advertiseAddr(t.Context(), "no-such-host.invalid", "", nil); err == nil {
 		t.Error("a host that does not exist is advertised")
 	}
-	if a, b := wildcard("192.0.2.7"), wildcard("2001:db8::7"); a != "0.0.0.0" || b != "::" {
+	if a, b := wildcardAddr("192.0.2.7"), wildcardAddr("2001:db8::7"); a != "0.0.0.0" || b != "::" {
 		t.Errorf("bound to %q and %q, want all of IPv4 and all of IPv6", a, b)
 	}
 }

@@ -20,7 +20,7 @@ const (
 // meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.
 type meta struct {
 	ID          string `json:"i"`
-	Boot        uint64 `json:"b"`
+	Incarnation uint64 `json:"b"`
 	State       State  `json:"s"`
 	Peer        string `json:"p"`
 	Cluster     string `json:"c"`
@@ -28,7 +28,7 @@ type meta struct {
 	MinProtocol int    `json:"v"`
 	MaxProtocol int    `json:"w"`
 	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; programs that speak only version 3 never set it
-	Guest       bool   `json:"g,omitempty"` // went on alone, and no other node has connected to it since
+	Unconfirmed bool   `json:"g,omitempty"` // went on alone, and no other node has connected to it since
 	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 	Zone        string `json:"z,omitempty"`
 	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
@@ -66,7 +66,7 @@ func decodeMeta(data []byte) (meta, error) {
 	if err := json.Unmarshal(data, &m); err != nil {
 		return meta{}, fmt.Errorf("decode node metadata: %w", err)
 	}
-	if m.ID == "" || m.Boot == 0 || m.State < Joining || m.State > Leaving {
+	if m.ID == "" || m.Incarnation == 0 || m.State < Joining || m.State > Leaving {
 		return meta{}, fmt.Errorf("decode node metadata: id, boot or state is missing")
 	}
 	return m, nil
@@ -87,13 +87,13 @@ func (e *RefusedError) Error() string {
 }
 
 // refuse returns why two nodes cannot be in one cluster, or nil.
-func (m meta) refuse(other meta) *RefusedError {
+func (m meta) checkCompatible(other meta) *RefusedError {
 	reason := ""
 	switch {
 	case other.Cluster != m.Cluster:
 		reason = fmt.Sprintf("its --cluster is %q, this node's is %q", other.Cluster, m.Cluster)
 	case other.BySlot != m.BySlot:
-		return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: m.otherPlacement(other), placement: true}
+		return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: m.placementMismatch(other), placement: true}
 	case other.MaxProtocol < m.MinProtocol || other.MinProtocol > m.MaxProtocol:
 		reason = fmt.Sprintf("it speaks versions %d to %d of the protocol between nodes, this node %d to %d",
 			other.MinProtocol, other.MaxProtocol, m.MinProtocol, m.MaxProtocol)
@@ -106,54 +106,54 @@ func (m meta) refuse(other meta) *RefusedError {
 }
 
 // admit returns why a node cannot be in this cluster, or nil.
-func (r *record) admit(n *memberlist.Node) error {
-	if r.knows(n) {
+func (t *memberTable) admit(n *memberlist.Node) error {
+	if t.hasSameMeta(n) {
 		return nil
 	}
 	other, err := decodeMeta(n.Meta)
 	if err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if refusal := r.self.refuse(other); refusal != nil {
-		r.refusal = refusal
-		r.refusedID = other.ID
-		if refusal.placement && r.outranks(other) {
-			r.outranked = refusal
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if refusal := t.self.checkCompatible(other); refusal != nil {
+		t.refusal = refusal
+		t.refusedID = other.ID
+		if refusal.placement && t.mustYieldTo(other) {
+			t.placementConflict = refusal
 		}
-		r.poke()
+		t.notifyChanged()
 		return refusal
 	}
 	return nil
 }
 
 // knows reports whether a member has said the same before, as gossip repeats everything a dozen times.
-func (r *record) knows(n *memberlist.Node) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	e, ok := r.others[n.Name]
-	return ok && e.meta == string(n.Meta)
+func (t *memberTable) hasSameMeta(n *memberlist.Node) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e, ok := t.others[n.Name]
+	return ok && e.rawMeta == string(n.Meta)
 }
 
 // takeRefusal returns the id of the node that was refused last, and why. It returns each refusal once.
-func (r *record) takeRefusal() (of string, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.refusedID == "" {
+func (t *memberTable) takeRefusal() (id string, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.refusedID == "" {
 		return "", nil
 	}
-	of = r.refusedID
-	r.refusedID = ""
-	return of, r.refusal
+	id = t.refusedID
+	t.refusedID = ""
+	return id, t.refusal
 }
 
 // refusalIn returns the last refusal if an error of memberlist, which does not wrap it, has its text.
-func (r *record) refusalIn(err error) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.refusal != nil && strings.Contains(err.Error(), r.refusal.Error()) {
-		return r.refusal
+func (t *memberTable) refusalIn(err error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.refusal != nil && strings.Contains(err.Error(), t.refusal.Error()) {
+		return t.refusal
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (r *record) refusalIn(err error) error {
 // apart, and both be ready. So the nodes of the younger cluster end too.
 
 // otherPlacement explains why a node is refused that differs in BySlot.
-func (m meta) otherPlacement(other meta) string {
+func (m meta) placementMismatch(other meta) string {
 	if other.MaxProtocol < protocol.SlotPlacement {
 		return "its release is too old for --resp-placement slot: upgrade all nodes first"
 	}
@@ -174,7 +174,7 @@ func (m meta) otherPlacement(other meta) string {
 
 // leastProtocol returns the version that other nodes need even without any limits. Older nodes do not know BySlot, and refuse
 // this node for its version.
-func (m meta) leastProtocol() int {
+func (m meta) baseProtocol() int {
 	if m.BySlot {
 		return protocol.SlotPlacement
 	}
@@ -183,35 +183,35 @@ func (m meta) leastProtocol() int {
 
 // outranks reports whether this node has to end for one with another placement. Both sides compare the same start times, so
 // their clocks need not agree. The caller holds the lock.
-func (r *record) outranks(other meta) bool {
-	if other.State != Active && !other.Guest {
+func (t *memberTable) mustYieldTo(other meta) bool {
+	if other.State != Active && !other.Unconfirmed {
 		return false
 	}
 	if other.Started == 0 { // its age is unknown, and it must not end a whole cluster
-		return len(r.others) == 0 && r.firstExchange.IsZero()
+		return len(t.others) == 0 && t.firstPushPull.IsZero()
 	}
-	oldest := r.self.Started
-	for _, e := range r.others {
+	oldest := t.self.Started
+	for _, e := range t.others {
 		if e.State != Dead && !e.isGone() {
 			oldest = min(oldest, e.started)
 		}
 	}
 	if other.Started == oldest {
-		return r.self.BySlot // on a tie, the side with slot placement stops
+		return t.self.BySlot // on a tie, the side with slot placement stops
 	}
 	return other.Started < oldest
 }
 
 // outrankedBy returns why this node has to end although it may be active, or nil.
-func (r *record) outrankedBy() *RefusedError {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.outranked
+func (t *memberTable) fatalPlacementConflict() *RefusedError {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.placementConflict
 }
 
 // Older returns the ids of the members that do not speak this version of the protocol between nodes yet.
 func (m *Members) Older(version int) (ids []string) {
-	for _, other := range m.record.present() {
+	for _, other := range m.table.liveMembers() {
 		if other.Protocol < version {
 			ids = append(ids, other.ID)
 		}
@@ -223,7 +223,7 @@ func (m *Members) Older(version int) (ids []string) {
 // Protocol returns the highest version of the peer protocol that all members speak.
 func (m *Members) Protocol() int {
 	version := MaxProtocol
-	for _, other := range m.record.present() {
+	for _, other := range m.table.liveMembers() {
 		version = min(version, other.Protocol)
 	}
 	return version
@@ -233,29 +233,29 @@ func (m *Members) Protocol() int {
 // tells the others, so that an older node refuses this one in turn, and does not take over partitions from
 // it. A lower version than before lets older nodes join again.
 func (m *Members) Require(version int) {
-	changed := m.record.require(version)
+	changed := m.table.setMinProtocol(version)
 	if changed && m.list != nil { // before Start, there is nobody to notify
-		m.running.Go(m.tellState)
+		m.workers.Go(m.broadcastMetadata)
 	}
 }
 
 // require reports whether the version differs from the one that was required before.
-func (r *record) require(version int) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	before := r.self.MinProtocol
-	r.self.MinProtocol = max(r.self.leastProtocol(), version)
-	return r.self.MinProtocol != before
+func (t *memberTable) setMinProtocol(version int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	before := t.self.MinProtocol
+	t.self.MinProtocol = max(t.self.baseProtocol(), version)
+	return t.self.MinProtocol != before
 }
 
 // SetLimitsFile tells the other members the digest of this node's limits file. Call it after Start.
 func (m *Members) SetLimitsFile(digest uint32) {
-	m.record.mu.Lock()
-	changed := m.record.self.LimitsFile != digest
-	m.record.self.LimitsFile = digest
-	m.record.mu.Unlock()
+	m.table.mu.Lock()
+	changed := m.table.self.LimitsFile != digest
+	m.table.self.LimitsFile = digest
+	m.table.mu.Unlock()
 	if changed {
-		m.record.poke()
-		m.running.Go(m.tellState)
+		m.table.notifyChanged()
+		m.workers.Go(m.broadcastMetadata)
 	}
 }

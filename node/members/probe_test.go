@@ -12,10 +12,10 @@ import (
 // one dead and lists it again by turns.
 func TestJoiningMemberThatIsNotReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := record{needsReach: true}
-		r.init(meta{ID: "a", Boot: 1})
-		r.clear()
-		other := meta{ID: "b", Boot: 2, State: Joining, Peer: "10.0.0.2:7947", MaxProtocol: 4}
+		r := memberTable{requireReachable: true}
+		r.init(meta{ID: "a", Incarnation: 1})
+		r.allowActivation()
+		other := meta{ID: "b", Incarnation: 2, State: Joining, Peer: "10.0.0.2:7947", MaxProtocol: 4}
 		data, err := other.encode(512)
 		if err != nil {
 			t.Fatal(err)
@@ -27,18 +27,18 @@ func TestJoiningMemberThatIsNotReached(t *testing.T) {
 				t.Errorf("%s: cleared to become active: %t, want %t", when, got, want)
 			}
 		}
-		r.put(b)
+		r.upsert(b)
 		expect("while both join", true)
-		r.remove(b)
+		r.handleLeave(b)
 		expect("when gossip finds the other one dead", false)
-		r.put(b)
+		r.upsert(b)
 		expect("when it is listed again", false)
-		r.remove(b)
-		time.Sleep(relisted + time.Second)
+		r.handleLeave(b)
+		time.Sleep(relistWindow + time.Second)
 		expect("when it has been dead for long", true)
-		r.put(b)
-		r.unproven()
-		r.proved(2, Resident{}, Alive)
+		r.upsert(b)
+		r.startDueProbes()
+		r.recordProbe(2, Resident{}, Alive)
 		expect("when it answers", true)
 	})
 }

@@ -29,55 +29,55 @@ import (
 // Memberlist's own exchanges of states are switched off, since it would not ask first.
 
 // exchangeEvery is how often a node exchanges states with a member, in a cluster of up to 32 nodes.
-const exchangeEvery = 5 * time.Second
+const pushPullInterval = 5 * time.Second
 
 // keepInStep exchanges states with one member after another, since gossip can be lost.
-func (m *Members) keepInStep(ctx context.Context) {
+func (m *Members) antiEntropyLoop(ctx context.Context) {
 	for {
-		living := m.record.living()
+		living := m.table.liveAddrs()
 		// States grow with the cluster, so large clusters exchange them less often.
-		every := exchangeEvery * time.Duration(1+bits.Len(uint(len(living)/32)))
+		interval := pushPullInterval * time.Duration(1+bits.Len(uint(len(living)/32)))
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(jittered(every / 4 * 3)):
+		case <-time.After(jittered(interval / 4 * 3)):
 		}
-		m.probeMembers(ctx)
-		m.catchUp(ctx)
+		m.recheckPeerPorts(ctx)
+		m.pushPullWithAny(ctx)
 	}
 }
 
 // probeMembers checks whether members still answer on their peer ports, in a large cluster some at a time.
 // Gossip does not notice if only the peer port of a member is blocked.
-func (m *Members) probeMembers(ctx context.Context) {
-	all := m.record.present()
+func (m *Members) recheckPeerPorts(ctx context.Context) {
+	all := m.table.liveMembers()
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	for _, other := range all[:min(fanout, len(all))] {
 		if _, verdict := m.config.Prober.Probe(ctx, other); verdict != Alive && ctx.Err() == nil {
-			m.record.resetProof(other.Boot)
+			m.table.markUnverified(other.Boot)
 		}
 	}
 }
 
 // catchUp exchanges states with one member, the first that answers.
-func (m *Members) catchUp(ctx context.Context) {
-	for addr := range m.record.living() {
-		if m.exchange(ctx, addr) == nil || ctx.Err() != nil {
+func (m *Members) pushPullWithAny(ctx context.Context) {
+	for addr := range m.table.liveAddrs() {
+		if m.pushPull(ctx, addr) == nil || ctx.Err() != nil {
 			return
 		}
 	}
 }
 
 // exchange exchanges states with the node at a gossip address, unless that node belongs to another cluster.
-func (m *Members) exchange(ctx context.Context, addr string) error {
-	other, err := m.successor(ctx, addr)
+func (m *Members) pushPull(ctx context.Context, addr string) error {
+	successor, err := m.checkAddress(ctx, addr)
 	if err != nil {
 		return err
 	}
-	if _, err := m.list.Join([]string{m.record.joinAddress(addr, other)}); err != nil {
-		err = explained(err, addr)
-		if refusal, ok := m.record.refusalIn(err).(*NamesakesError); ok && other != 0 {
-			m.record.refuseAt(addr, other, refusal)
+	if _, err := m.list.Join([]string{m.table.joinAddress(addr, successor)}); err != nil {
+		err = explainJoinError(err, addr)
+		if refusal, ok := m.table.refusalIn(err).(*NamesakesError); ok && successor != 0 {
+			m.table.cacheRefusal(addr, successor, refusal)
 		}
 		return err
 	}
@@ -86,7 +86,7 @@ func (m *Members) exchange(ctx context.Context, addr string) error {
 
 // explained turns an error of memberlist into one line that says what to do. Memberlist returns a list of
 // errors, which fills several lines.
-func explained(err error, addr string) error {
+func explainJoinError(err error, addr string) error {
 	_, why, _ := strings.Cut(err.Error(), "failed to join "+addr+": ")
 	why = cmp.Or(strings.TrimSpace(why), err.Error())
 	for _, other := range []string{"invalid msgType", "connection reset", "EOF", "broken pipe"} {
@@ -99,50 +99,50 @@ func explained(err error, addr string) error {
 
 // joinAddress returns an address as memberlist takes it: after the name of the member there, unless another
 // boot has taken its place.
-func (r *record) joinAddress(addr string, other uint64) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if p, ok := r.places[addr]; ok && other == 0 {
-		return nameOf(p.ID, p.Boot) + "/" + addr
+func (t *memberTable) joinAddress(addr string, successor uint64) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p, ok := t.addrHistory[addr]; ok && successor == 0 {
+		return memberlistName(p.ID, p.Boot) + "/" + addr
 	}
 	return addr
 }
 
 // successor returns the boot that has taken over the address of a member. It returns 0 if no member was met
 // there or that member still is there, and an error if states must not be exchanged with the node there.
-func (m *Members) successor(ctx context.Context, addr string) (uint64, error) {
-	last, living, met := m.record.lastAt(addr)
-	if !met {
+func (m *Members) checkAddress(ctx context.Context, addr string) (uint64, error) {
+	last, living, known := m.table.lastMemberAt(addr)
+	if !known {
 		var ok bool
-		last, ok = m.search.fallbackAt(addr)
+		last, ok = m.seeds.fallbackAt(addr)
 		if !ok {
 			return 0, nil
 		}
 	}
-	now, verdict := m.config.Prober.Probe(ctx, last)
+	current, verdict := m.config.Prober.Probe(ctx, last)
 	if verdict == Gone {
-		m.record.markGone(last.Boot)
+		m.table.markGone(last.Boot)
 	}
 	switch {
 	case verdict == Alive, verdict == Unknown && living: // its peer port may be overloaded
 		return 0, nil
-	case verdict != Gone || now.Boot == 0:
-		return 0, errNobody
-	case !met && !m.search.sharesPast(now):
-		return 0, &StrangerError{ID: now.ID, Addr: addr}
-	case !met:
-		return now.Boot, nil
+	case verdict != Gone || current.Boot == 0:
+		return 0, errNoResponse
+	case !known && !m.seeds.sharesHistory(current):
+		return 0, &StrangerError{ID: current.ID, Addr: addr}
+	case !known:
+		return current.Boot, nil
 	}
-	if err := now.belongs(addr, m.ours()); err != nil {
+	if err := current.checkSameCluster(addr, m.clusterAddrHashes()); err != nil {
 		return 0, err
 	}
-	return now.Boot, m.record.refusedAt(addr, now.Boot)
+	return current.Boot, m.table.cachedRefusal(addr, current.Boot)
 }
 
 var (
-	errItself  = errors.New("this address leads back to the node itself")
-	errNobody  = errors.New("no node answers on the peer port")
-	errLooking = errors.New("another node has this address by now, and still looks for its cluster")
+	errSelfAddress      = errors.New("this address leads back to the node itself")
+	errNoResponse       = errors.New("no node answers on the peer port")
+	errStillDiscovering = errors.New("another node has this address by now, and still looks for its cluster")
 )
 
 // A StrangerError says that a node of another cluster has the address of a member.
@@ -169,36 +169,36 @@ type Origin struct {
 }
 
 const (
-	mostSeeds = 32              // in an Origin
-	searching = 2 * time.Second // a node that finds its cluster has found it by then
+	maxOriginEntries = 32              // in an Origin
+	discoveryTime    = 2 * time.Second // a node that finds its cluster has found it by then
 )
 
-func hash(addr string) uint64 { return xxhash.Sum64String(addr) }
+func hashAddr(addr string) uint64 { return xxhash.Sum64String(addr) }
 
 // Origin returns the Origin of this node.
 func (m *Members) Origin() Origin {
-	seeds, looking := m.search.found()
-	if m.record.hasMet() {
+	seeds, looking := m.seeds.addrHashes()
+	if m.table.hasDiscovered() {
 		looking = 0
 	}
 	slices.Sort(seeds)
 	return Origin{
-		Seeds:      seeds[:min(mostSeeds, len(seeds))],
-		Founder:    m.search.founder(),
+		Seeds:      seeds[:min(maxOriginEntries, len(seeds))],
+		Founder:    m.seeds.hasNoSeeds(),
 		Looking:    looking,
-		Remembered: m.search.boots(),
+		Remembered: m.seeds.rememberedIncarnations(),
 	}
 }
 
 // ours returns hashes of the gossip addresses of this cluster: those of its seeds and living members.
-func (m *Members) ours() map[uint64]bool {
-	ours := map[uint64]bool{hash(m.Gossip()): true}
-	seeds, _ := m.search.found()
+func (m *Members) clusterAddrHashes() map[uint64]bool {
+	ours := map[uint64]bool{hashAddr(m.Gossip()): true}
+	seeds, _ := m.seeds.addrHashes()
 	for _, seed := range seeds {
 		ours[seed] = true
 	}
-	for addr := range m.record.living() {
-		ours[hash(addr)] = true
+	for addr := range m.table.liveAddrs() {
+		ours[hashAddr(addr)] = true
 	}
 	return ours
 }
@@ -206,16 +206,16 @@ func (m *Members) ours() map[uint64]bool {
 // belongs returns nil if a node that has taken over the address of a member belongs to the same cluster, or
 // else why it does not. It belongs if it was started without seeds, or if one of its seeds is an address of
 // this cluster. Its id proves nothing, since similar clusters use the same ids.
-func (r Resident) belongs(addr string, ours map[uint64]bool) error {
+func (r Resident) checkSameCluster(addr string, ours map[uint64]bool) error {
 	o := r.Origin
 	switch {
 	case o == nil:
 		return nil // an older program cannot tell, and accepts any node itself
 	case o.Founder:
 		return nil
-	case o.Looking > 0 && o.Looking < searching, len(o.Seeds) == 0: // none if DNS does not know them yet
-		return errLooking
-	case slices.ContainsFunc(o.Seeds, func(seed uint64) bool { return seed != hash(addr) && ours[seed] }):
+	case o.Looking > 0 && o.Looking < discoveryTime, len(o.Seeds) == 0: // none if DNS does not know them yet
+		return errStillDiscovering
+	case slices.ContainsFunc(o.Seeds, func(seed uint64) bool { return seed != hashAddr(addr) && ours[seed] }):
 		return nil
 	}
 	return &StrangerError{ID: r.ID, Addr: addr}
@@ -223,40 +223,40 @@ func (r Resident) belongs(addr string, ours map[uint64]bool) error {
 
 // exchanged notes the members that another node has listed in an exchange of states. Only then has this node
 // met the cluster: gossip alone does not name members that are suspected to be dead.
-func (r *record) exchanged(nodes []*memberlist.Node) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	self := nameOf(r.self.ID, r.self.Boot)
-	if !slices.ContainsFunc(nodes, func(n *memberlist.Node) bool { return n.Name != self && isLiving(n) }) {
-		return errItself
+func (t *memberTable) recordPushPull(nodes []*memberlist.Node) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	self := memberlistName(t.self.ID, t.self.Incarnation)
+	if !slices.ContainsFunc(nodes, func(n *memberlist.Node) bool { return n.Name != self && isLive(n) }) {
+		return errSelfAddress
 	}
-	if err := r.twoClusters(nodes); err != nil {
-		r.refusal = err
+	if err := t.detectOtherCluster(nodes); err != nil {
+		t.refusal = err
 		return err
 	}
 	for _, n := range nodes {
-		if e, ok := r.others[n.Name]; ok && e.ID != r.self.ID {
+		if e, ok := t.others[n.Name]; ok && e.ID != t.self.ID {
 			continue // a known member with another id: its metadata need not be read
 		}
 		m, err := decodeMeta(n.Meta)
-		if err != nil || !isLiving(n) {
+		if err != nil || !isLive(n) {
 			continue
 		}
-		isDuplicate := m.ID == r.self.ID && m.Boot != r.self.Boot
+		isDuplicate := m.ID == t.self.ID && m.Incarnation != t.self.Incarnation
 		if !isDuplicate {
 			continue
 		}
-		other := Member{ID: m.ID, Boot: m.Boot, State: m.State, Peer: m.Peer, Gossip: gossipOf(n),
-			Protocol: min(m.MaxProtocol, r.self.MaxProtocol), Plain: !m.Secured}
-		r.namesakes[m.Boot] = other
-		r.heard[m.Boot] = other
+		other := Member{ID: m.ID, Boot: m.Incarnation, State: m.State, Peer: m.Peer, Gossip: gossipAddrOf(n),
+			Protocol: min(m.MaxProtocol, t.self.MaxProtocol), Plain: !m.Secured}
+		t.duplicates[m.Incarnation] = other
+		t.roundDuplicates[m.Incarnation] = other
 	}
-	r.met = true
-	r.alone = false
-	if r.firstExchange.IsZero() {
-		r.firstExchange = time.Now()
+	t.discovered = true
+	t.isolated = false
+	if t.firstPushPull.IsZero() {
+		t.firstPushPull = time.Now()
 	}
-	r.poke()
+	t.notifyChanged()
 	return nil
 }
 
@@ -270,28 +270,28 @@ func (e *NamesakesError) Error() string {
 // twoClusters returns an error if a list of members, sent by another node, is that of another cluster. It is
 // if one id runs here and there, and the two have never had a member in common, as the halves of a split
 // cluster have. In one cluster, nodes with the same id would end each other. The caller holds the lock.
-func (r *record) twoClusters(list []*memberlist.Node) error {
+func (t *memberTable) detectOtherCluster(list []*memberlist.Node) error {
 	for _, n := range list {
-		if _, ok := r.others[n.Name]; ok || n.Name == nameOf(r.self.ID, r.self.Boot) {
+		if _, ok := t.others[n.Name]; ok || n.Name == memberlistName(t.self.ID, t.self.Incarnation) {
 			return nil
 		}
-		if p, ok := r.places[gossipOf(n)]; ok && n.Name == nameOf(p.ID, p.Boot) {
+		if p, ok := t.addrHistory[gossipAddrOf(n)]; ok && n.Name == memberlistName(p.ID, p.Boot) {
 			return nil
 		}
 	}
 	running := map[string]bool{} // by id
-	for _, e := range r.others {
+	for _, e := range t.others {
 		if e.State == Active && !e.isGone() {
 			running[e.ID] = true
 		}
 	}
-	running[r.self.ID] = r.self.State == Active
+	running[t.self.ID] = t.self.State == Active
 	for _, n := range list {
-		if gossipOf(n) == r.gossip {
+		if gossipAddrOf(n) == t.gossipAddr {
 			continue // listed at the address of this node, so it may be its own last run
 		}
 		m, err := decodeMeta(n.Meta)
-		if err != nil || !isLiving(n) {
+		if err != nil || !isLive(n) {
 			continue
 		}
 		if m.State == Active && running[m.ID] {
@@ -302,66 +302,66 @@ func (r *record) twoClusters(list []*memberlist.Node) error {
 }
 
 // mostPlaces is how many gossip addresses are remembered.
-const mostPlaces = 4096
+const maxAddrHistory = 4096
 
 // A place says which member was last met at a gossip address.
-type place struct {
+type addrRecord struct {
 	Member
-	met     time.Time // when, the last time
-	refused refusedBoot
+	lastSeen time.Time // when, the last time
+	refused  refusedNode
 }
 
 // A refusedBoot was found to belong to another cluster.
-type refusedBoot struct {
-	boot uint64
-	err  error
-	at   time.Time
+type refusedNode struct {
+	incarnation uint64
+	err         error
+	at          time.Time
 }
 
 // refusedFor is how long no states are exchanged with such a boot.
-const refusedFor = time.Minute
+const refusalTTL = time.Minute
 
 // refuseAt notes that a boot at an address belongs to another cluster.
-func (r *record) refuseAt(addr string, boot uint64, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if p, ok := r.places[addr]; ok {
-		p.refused = refusedBoot{boot, err, time.Now()}
-		r.places[addr] = p
+func (t *memberTable) cacheRefusal(addr string, incarnation uint64, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p, ok := t.addrHistory[addr]; ok {
+		p.refused = refusedNode{incarnation, err, time.Now()}
+		t.addrHistory[addr] = p
 	}
 }
 
 // refusedAt returns why a boot at an address does not belong to this cluster, or nil.
-func (r *record) refusedAt(addr string, boot uint64) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if was := r.places[addr].refused; was.boot == boot && time.Since(was.at) < refusedFor {
-		return was.err
+func (t *memberTable) cachedRefusal(addr string, incarnation uint64) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if cached := t.addrHistory[addr].refused; cached.incarnation == incarnation && time.Since(cached.at) < refusalTTL {
+		return cached.err
 	}
 	return nil
 }
 
 // remember notes which member is at an address. If there are too many places, it forgets the oldest one. The
 // caller holds the lock.
-func (r *record) remember(m Member) {
-	if _, ok := r.places[m.Gossip]; !ok && len(r.places) >= mostPlaces {
+func (t *memberTable) recordAddr(m Member) {
+	if _, ok := t.addrHistory[m.Gossip]; !ok && len(t.addrHistory) >= maxAddrHistory {
 		oldest := ""
-		for addr, p := range r.places {
-			if oldest == "" || p.met.Before(r.places[oldest].met) {
+		for addr, p := range t.addrHistory {
+			if oldest == "" || p.lastSeen.Before(t.addrHistory[oldest].lastSeen) {
 				oldest = addr
 			}
 		}
-		delete(r.places, oldest)
+		delete(t.addrHistory, oldest)
 	}
-	r.places[m.Gossip] = place{Member: m, met: time.Now()}
+	t.addrHistory[m.Gossip] = addrRecord{Member: m, lastSeen: time.Now()}
 }
 
 // lastAt returns the member that was last met at a gossip address, and whether it is listed and not dead.
-func (r *record) lastAt(addr string) (last Member, living, ok bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	p, ok := r.places[addr]
-	for _, e := range r.others {
+func (t *memberTable) lastMemberAt(addr string) (last Member, living, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p, ok := t.addrHistory[addr]
+	for _, e := range t.others {
 		if e.Boot == p.Boot && e.State != Dead {
 			living = true
 		}

@@ -29,9 +29,9 @@ func pair(t *testing.T, ids, addrs [2]string) (a, b *running) {
 
 // remarked reports whether the log has said that a gossip address belongs to another cluster.
 func (r *running) remarked(addr string) bool {
-	r.remarks.mu.Lock()
-	defer r.remarks.mu.Unlock()
-	return r.remarks.last[addr] != ""
+	r.logged.mu.Lock()
+	defer r.logged.mu.Unlock()
+	return r.logged.last[addr] != ""
 }
 
 // Two clusters have the same name. The address of a dead node of one goes to a new node of the other.
@@ -126,9 +126,9 @@ func TestAddressUsedByAnotherProgram(t *testing.T) {
 	loki := foreign(t, addr)
 	wait.For(t, slow, "b to be dead", func() bool { return a.sees("b", Dead) })
 	asked := func() time.Time {
-		a.record.mu.Lock()
-		defer a.record.mu.Unlock()
-		for _, e := range a.record.others {
+		a.table.mu.Lock()
+		defer a.table.mu.Unlock()
+		for _, e := range a.table.others {
 			return e.goneAt
 		}
 		return time.Time{}
@@ -154,9 +154,9 @@ func TestAskedByAnotherProgram(t *testing.T) {
 	}
 	// A node of this program is answered, however its bytes arrive.
 	for _, parts := range [][]string{{"\x06\x83xx{\"i\":\"a\"}"}, {"\x06", "\x83xx{\"", "i", "\":\"a\"}"}} {
-		var from asker
+		var from senderSniffer
 		for _, part := range parts {
-			from.hear([]byte(part))
+			from.scan([]byte(part))
 		}
 		if from.isForeign() {
 			t.Errorf("%q was taken for another program", parts)
@@ -166,7 +166,7 @@ func TestAskedByAnotherProgram(t *testing.T) {
 
 func TestWhoBelongs(t *testing.T) {
 	const addr = "10.0.0.1:7946"
-	ours := map[uint64]bool{hash(addr): true, hash("10.0.0.2:7946"): true}
+	ours := map[uint64]bool{hashAddr(addr): true, hashAddr("10.0.0.2:7946"): true}
 	for _, c := range []struct {
 		name string
 		who  Resident
@@ -176,12 +176,12 @@ func TestWhoBelongs(t *testing.T) {
 		{"started without seeds", Resident{ID: "x", Origin: &Origin{Founder: true}}, ""},
 		{"looking", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}, Looking: time.Second}}, "looks for its cluster"},
 		{"has found nobody", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}, Looking: 3 * time.Second}}, `node "x" of another cluster`},
-		{"a seed of ours", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7, hash("10.0.0.2:7946")}}}, ""},
-		{"its own address as a seed", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7, hash(addr)}}}, `node "x" of another cluster`},
+		{"a seed of ours", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7, hashAddr("10.0.0.2:7946")}}}, ""},
+		{"its own address as a seed", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7, hashAddr(addr)}}}, `node "x" of another cluster`},
 		{"other seeds", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}}}, `node "x" of another cluster`},
 		{"seeds that DNS does not know", Resident{ID: "x", Origin: &Origin{}}, "looks for its cluster"},
 	} {
-		err := c.who.belongs(addr, ours)
+		err := c.who.checkSameCluster(addr, ours)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
@@ -208,18 +208,18 @@ func TestNothingIsSentToTheGone(t *testing.T) {
 	defer l.Close()
 	a := New(Config{ID: "a", Boot: 1}) // not started: its probes would find both members gone
 	put := func(id string, boot uint64) memberlist.Address {
-		data, err := meta{ID: id, Boot: boot, State: Active, Peer: "127.0.0.1:1"}.encode(512)
+		data, err := meta{ID: id, Incarnation: boot, State: Active, Peer: "127.0.0.1:1"}.encode(512)
 		if err != nil {
 			t.Fatal(err)
 		}
 		addr := l.LocalAddr().(*net.UDPAddr)
-		n := &memberlist.Node{Name: nameOf(id, boot), Addr: addr.IP, Port: uint16(addr.Port), Meta: data}
-		a.record.put(n)
+		n := &memberlist.Node{Name: memberlistName(id, boot), Addr: addr.IP, Port: uint16(addr.Port), Meta: data}
+		a.table.upsert(n)
 		return n.FullAddress()
 	}
 	gone, here := put("gone", 7), put("here", 8)
 	a.Gone(7)
-	sender := network{packets{socket: l}, &a.record}
+	sender := gossipTransport{packets{socket: l}, &a.table}
 	for _, to := range []memberlist.Address{gone, here} {
 		if _, err := sender.WriteToAddress([]byte(to.Name), to); err != nil {
 			t.Fatal(err)

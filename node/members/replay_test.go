@@ -96,7 +96,7 @@ func TestRecordedGossip(t *testing.T) {
 	if missing := nodes[0].Tell([][]byte{[]byte(`"old"`)}); missing != nil || !nodes[1].config.Shared.(*words).knows(`"old"`) {
 		t.Fatalf("%v were not told", missing)
 	}
-	nodes[1].catchUp(t.Context())
+	nodes[1].pushPullWithAny(t.Context())
 	for _, n := range nodes {
 		if err := n.Close(t.Context()); err != nil {
 			t.Fatal(err)

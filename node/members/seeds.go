@@ -19,29 +19,29 @@ import (
 )
 
 const (
-	joinRetry   = 50 * time.Millisecond // between the first attempts of a joining node
-	rejoinEvery = time.Second           // between attempts for members that are missing
+	joinRetryInterval = 50 * time.Millisecond // between the first attempts of a joining node
+	rejoinInterval    = time.Second           // between attempts for members that are missing
 	// In a round, so many nodes ask a missing member. A node asks or probes at most so many members at once.
 	fanout = 10
 	// A pause that took so much longer means that this process was suspended, and has missed news.
-	suspendedAfter = time.Second
+	stallThreshold = time.Second
 )
 
 // rejoin keeps asking the seeds and lost members, since memberlist never goes back to a node it has given up.
-func (m *Members) rejoin(ctx context.Context) {
-	wait := joinRetry
+func (m *Members) rejoinLoop(ctx context.Context) {
+	wait := joinRetryInterval
 	for {
-		rivals := m.seekMissing(ctx)
+		hasDuplicates := m.contactMissing(ctx)
 		m.triedSeeds.Store(true)
-		m.logUnreached()
-		m.logOverTCP()
+		m.logUnreachable()
+		m.logBlockedUDP()
 		switch {
-		case m.record.state() != Joining:
-			wait = rejoinEvery
-		case rivals:
-			wait = 2 * joinRetry
+		case m.table.state() != Joining:
+			wait = rejoinInterval
+		case hasDuplicates:
+			wait = 2 * joinRetryInterval
 		default:
-			wait = min(2*wait, rejoinEvery/2)
+			wait = min(2*wait, rejoinInterval/2)
 		}
 		pause := jittered(wait)
 		begin := time.Now()
@@ -50,10 +50,10 @@ func (m *Members) rejoin(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		stalled := time.Since(begin) > pause+suspendedAfter
+		stalled := time.Since(begin) > pause+stallThreshold
 		// A joining node that lacks data may have met only nodes that were joining too, and knew as little.
-		if stalled || m.sharing.needsSupplier() {
-			m.catchUp(ctx)
+		if stalled || m.syncer.needsSource() {
+			m.pushPullWithAny(ctx)
 		}
 	}
 }
@@ -61,11 +61,11 @@ func (m *Members) rejoin(ctx context.Context) {
 // seekMissing exchanges states with the seeds and lost members that are missing. A joining node that has not
 // met the cluster, or has a rival that may still run, also asks members that it knows from gossip: they will
 // say when the rival is gone. It reports whether there is a rival.
-func (m *Members) seekMissing(ctx context.Context) (rivals bool) {
+func (m *Members) contactMissing(ctx context.Context) (hasDuplicates bool) {
 	targets, resolved := m.chooseTargets(ctx)
-	m.record.beginRound()
+	m.table.beginRound()
 	errs := make([]error, len(targets))
-	inParallel(len(targets), func(i int) { errs[i] = m.exchange(ctx, targets[i]) })
+	inParallel(len(targets), func(i int) { errs[i] = m.pushPull(ctx, targets[i]) })
 	if ctx.Err() != nil {
 		return false
 	}
@@ -73,27 +73,27 @@ func (m *Members) seekMissing(ctx context.Context) (rivals bool) {
 
 	onlyReachedSelf := round.reachedSelf > 0 && round.reachedSelf == len(targets)
 	if resolved && onlyReachedSelf {
-		m.record.meet() // every seed is this node's own advertised address
+		m.table.markDiscovered() // every seed is this node's own advertised address
 	}
-	m.record.shutOut(round.keyMismatchAddr)
-	if round.keyMismatchAddr != "" && round.succeeded == 0 && m.isCutOff() {
-		m.config.Keyring.switchKey()
+	m.table.setKeyMismatch(round.keyMismatchAddr)
+	if round.keyMismatchAddr != "" && round.succeeded == 0 && m.shouldTryOtherKey() {
+		m.config.Keyring.tryNextKey()
 	}
 	if round.succeeded > 0 {
-		m.record.endRound()
+		m.table.endRound()
 	}
-	return len(m.record.rivals()) > 0
+	return len(m.table.duplicateIncarnations()) > 0
 }
 
 // chooseTargets returns the gossip addresses to contact in this round, and whether all seeds were resolved. If they
 // were and there is nobody to contact, it marks discovery as complete.
 func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved bool) {
-	targets, resolved = m.missing(ctx)
-	joining := m.record.state() == Joining
-	if joining && (!m.record.hasMet() || len(m.record.rivals()) > 0) {
+	targets, resolved = m.missingAddrs(ctx)
+	joining := m.table.state() == Joining
+	if joining && (!m.table.hasDiscovered() || len(m.table.duplicateIncarnations()) > 0) {
 		// Also contact members that are known from gossip. Their member lists complete discovery, and show when another
 		// incarnation with this node's id is gone.
-		known := slices.Collect(maps.Keys(m.record.living()))
+		known := slices.Collect(maps.Keys(m.table.liveAddrs()))
 		rand.Shuffle(len(known), func(i, j int) { known[i], known[j] = known[j], known[i] })
 		targets = append(targets, known[:min(fanout, len(known))]...)
 	}
@@ -101,9 +101,9 @@ func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved
 	case len(targets) == 0 && resolved:
 		// Every seed is a live member or this node itself. An active node needs this step too, because DNS may list the
 		// node only after it has started isolated.
-		m.record.meet()
+		m.table.markDiscovered()
 	case !joining:
-		targets = sample(targets, len(m.record.living())+1)
+		targets = sampleTargets(targets, len(m.table.liveAddrs())+1)
 	}
 	return targets, resolved
 }
@@ -120,39 +120,39 @@ func (m *Members) recordResults(targets []string, errs []error) roundResult {
 	var round roundResult
 	for i, addr := range targets {
 		err := errs[i]
-		m.search.tried(addr, err)
+		m.seeds.recordAttempt(addr, err)
 		if err == nil {
 			round.succeeded++
-			m.remarks.forget(addr)
+			m.logged.forget(addr)
 			continue
 		}
-		if addr == m.Gossip() && strings.Contains(err.Error(), errItself.Error()) {
+		if addr == m.Gossip() && strings.Contains(err.Error(), errSelfAddress.Error()) {
 			round.reachedSelf++
 		}
 		// Memberlist flattens errors into text. Only its errors about encryption keys contain "crypt".
 		if strings.Contains(err.Error(), "crypt") {
 			round.keyMismatchAddr = addr
 		}
-		m.exchangeFailed(addr, err)
+		m.handlePushPullError(addr, err)
 	}
 	return round
 }
 
 // isCutOff reports whether this node has to change its key when a seed or lost member cannot read it. It has
 // to while it joins, or when it has lost at least half of the cluster. Otherwise the other one has to.
-func (m *Members) isCutOff() bool {
+func (m *Members) shouldTryOtherKey() bool {
 	if m.config.Keyring == nil {
 		return false
 	}
-	return m.record.state() == Joining || len(m.record.lost()) >= len(m.record.living())+1
+	return m.table.state() == Joining || len(m.table.lostAddrs()) >= len(m.table.liveAddrs())+1
 }
 
 // exchangeFailed logs why no states were exchanged with a seed or lost member. A node of another cluster is
 // logged once, and ends this node if it is joining and the two can never be in one cluster.
-func (m *Members) exchangeFailed(addr string, err error) {
-	refusal := m.record.refusalIn(err)
+func (m *Members) handlePushPullError(addr string, err error) {
+	refusal := m.table.refusalIn(err)
 	refused, _ := refusal.(*RefusedError)
-	if refused != nil && m.record.state() == Joining {
+	if refused != nil && m.table.state() == Joining {
 		m.fail(refused)
 		return
 	}
@@ -163,14 +163,14 @@ func (m *Members) exchangeFailed(addr string, err error) {
 		m.config.Logger.Debug("no states exchanged", "addr", addr, "error", err)
 		return
 	}
-	if !m.remarks.isNew(addr, refusal.Error()) {
+	if !m.logged.isNew(addr, refusal.Error()) {
 		return
 	}
 	switch {
 	case refused != nil && refused.placement:
 		m.config.Logger.Error("a node of this cluster has another --resp-placement, and shares no limits with this one: stop it, "+
 			"unless it has exited by itself", "addr", addr, "error", refusal)
-	case m.search.has(addr):
+	case m.seeds.hasAddr(addr):
 		m.config.Logger.Warn("a seed belongs to another cluster, and nothing is shared with it: take it out of --join before the next start, or the two become one",
 			"addr", addr, "error", refusal)
 	default:
@@ -181,23 +181,23 @@ func (m *Members) exchangeFailed(addr string, err error) {
 
 // missing returns the gossip addresses of the seeds and lost members that are not listed as living, and
 // whether all seeds could be resolved.
-func (m *Members) missing(ctx context.Context) (addrs []string, resolved bool) {
-	wanted := m.record.lost()
-	living := m.record.living()
-	names := m.search.names()
+func (m *Members) missingAddrs(ctx context.Context) (addrs []string, resolved bool) {
+	wanted := m.table.lostAddrs()
+	living := m.table.liveAddrs()
+	names := m.seeds.names()
 	found := make([][]string, len(names))
 	inParallel(len(names), func(i int) {
 		var err error
 		found[i], err = resolve(ctx, names[i])
-		m.search.resolved(names[i], found[i], err)
+		m.seeds.recordLookup(names[i], found[i], err)
 	})
 	resolved = !slices.ContainsFunc(found, func(addrs []string) bool { return len(addrs) == 0 })
-	fallbacks := m.search.chooseFallbacks(!resolved, m.record.exchangedAt().IsZero())
+	fallbacks := m.seeds.chooseFallbacks(!resolved, m.table.firstPushPullAt().IsZero())
 	if resolved || len(fallbacks) == 0 {
-		m.remarks.forget("DNS")
-	} else if m.remarks.isNew("DNS", "fails") {
+		m.logged.forget("DNS")
+	} else if m.logged.isNew("DNS", "fails") {
 		m.config.Logger.Warn("a seed does not resolve, so the last addresses of the members are tried. A node without them cannot join: check DNS and --join",
-			"seeds", m.search.failures())
+			"seeds", m.seeds.failures())
 	}
 	wanted = slices.Concat(wanted, slices.Concat(found...), fallbacks)
 	slices.Sort(wanted)
@@ -222,7 +222,7 @@ func inParallel(n int, f func(i int)) {
 // sample selects at random the missing members that this node asks in a round, so that about ten of all nodes
 // ask each. If all did, a node that comes back would exchange states with the whole cluster, and after a
 // split each node with each one of the other side.
-func sample(missing []string, nodes int) []string {
+func sampleTargets(missing []string, nodes int) []string {
 	return slices.DeleteFunc(missing, func(string) bool { return rand.IntN(nodes) >= fanout })
 }
 
@@ -248,8 +248,8 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 }
 
 // A search holds the seeds and what came of asking them.
-type search struct {
-	since      time.Time
+type seedList struct {
+	startedAt  time.Time
 	remembered []Member // see remembered.go
 
 	mu        sync.Mutex // guards what follows
@@ -263,8 +263,8 @@ type seed struct {
 	err   error    // why the last attempt to exchange states with it failed, or nil
 }
 
-func newSearch(names []string, remembered []Member) *search {
-	s := &search{since: time.Now(), remembered: remembered}
+func newSeedList(names []string, remembered []Member) *seedList {
+	s := &seedList{startedAt: time.Now(), remembered: remembered}
 	for _, name := range names {
 		s.seeds = append(s.seeds, &seed{name: name})
 	}
@@ -272,20 +272,20 @@ func newSearch(names []string, remembered []Member) *search {
 }
 
 // leaveOut drops the seeds that a function selects, and reports whether none is left.
-func (s *search) leaveOut(which func(name string) bool) {
+func (s *seedList) removeIf(matches func(name string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.seeds = slices.DeleteFunc(s.seeds, func(s *seed) bool { return which(s.name) })
+	s.seeds = slices.DeleteFunc(s.seeds, func(s *seed) bool { return matches(s.name) })
 }
 
 // founder reports whether this node has no seeds, or only itself.
-func (s *search) founder() bool {
+func (s *seedList) hasNoSeeds() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.seeds) == 0
 }
 
-func (s *search) names() (all []string) {
+func (s *seedList) names() (all []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, seed := range s.seeds {
@@ -295,7 +295,7 @@ func (s *search) names() (all []string) {
 }
 
 // resolved notes the addresses of a seed. If DNS has failed, the old ones stay.
-func (s *search) resolved(name string, addrs []string, err error) {
+func (s *seedList) recordLookup(name string, addrs []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, seed := range s.seeds {
@@ -310,18 +310,18 @@ func (s *search) resolved(name string, addrs []string, err error) {
 }
 
 // has reports whether an address is that of a seed.
-func (s *search) has(addr string) bool {
+func (s *seedList) hasAddr(addr string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.hasLocked(addr)
+	return s.hasAddrLocked(addr)
 }
 
-func (s *search) hasLocked(addr string) bool {
+func (s *seedList) hasAddrLocked(addr string) bool {
 	return slices.ContainsFunc(s.seeds, func(seed *seed) bool { return slices.Contains(seed.addrs, addr) })
 }
 
 // tried notes the result of an exchange of states with the node at an address.
-func (s *search) tried(addr string, err error) {
+func (s *seedList) recordAttempt(addr string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, seed := range s.seeds {
@@ -332,19 +332,19 @@ func (s *search) tried(addr string, err error) {
 }
 
 // found returns hashes of the addresses of all seeds, and for how long this node has been looking for them.
-func (s *search) found() (seeds []uint64, looking time.Duration) {
+func (s *seedList) addrHashes() (seeds []uint64, elapsed time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, seed := range s.seeds {
 		for _, addr := range seed.addrs {
-			seeds = append(seeds, hash(addr))
+			seeds = append(seeds, hashAddr(addr))
 		}
 	}
-	return seeds, time.Since(s.since)
+	return seeds, time.Since(s.startedAt)
 }
 
 // failures says for each seed that was not reached why.
-func (s *search) failures() string {
+func (s *seedList) failures() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []string
@@ -365,13 +365,13 @@ func (s *search) failures() string {
 
 // chooseFallbacks returns the addresses to try besides the seeds, given whether a name has failed to resolve and whether this node
 // has yet to meet another one. Seeds that were no members may be those of a cluster to which the operator has moved the node.
-func (s *search) chooseFallbacks(unresolved, unmet bool) (addrs []string) {
+func (s *seedList) chooseFallbacks(unresolved, noContactYet bool) (addrs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fallbacks = nil
-	isSeed := func(m Member) bool { return s.hasLocked(m.Gossip) }
-	recentlyStarted := time.Since(s.since) < deadMemory
-	knownSeedsDown := unmet && slices.ContainsFunc(s.remembered, isSeed)
+	isSeed := func(m Member) bool { return s.hasAddrLocked(m.Gossip) }
+	recentlyStarted := time.Since(s.startedAt) < deadRetention
+	knownSeedsDown := noContactYet && slices.ContainsFunc(s.remembered, isSeed)
 	if recentlyStarted && (unresolved || knownSeedsDown) {
 		s.fallbacks = slices.DeleteFunc(slices.Clone(s.remembered), isSeed)
 	}
@@ -382,7 +382,7 @@ func (s *search) chooseFallbacks(unresolved, unmet bool) (addrs []string) {
 }
 
 // fallbackAt returns the member that is remembered at an address, if it is tried as a fallback now.
-func (s *search) fallbackAt(addr string) (Member, bool) {
+func (s *seedList) fallbackAt(addr string) (Member, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := slices.IndexFunc(s.fallbacks, func(m Member) bool { return m.Gossip == addr })
@@ -393,20 +393,20 @@ func (s *search) fallbackAt(addr string) (Member, bool) {
 }
 
 // boots returns the remembered boots, for an Origin.
-func (s *search) boots() (all []uint64) {
-	for _, m := range s.remembered[:min(len(s.remembered), mostSeeds)] {
+func (s *seedList) rememberedIncarnations() (all []uint64) {
+	for _, m := range s.remembered[:min(len(s.remembered), maxOriginEntries)] {
 		all = append(all, m.Boot)
 	}
 	return all
 }
 
 // sharesPast reports whether another node remembers a boot that this one remembers.
-func (s *search) sharesPast(r Resident) bool {
+func (s *seedList) sharesHistory(r Resident) bool {
 	if r.Origin == nil {
 		return false
 	}
-	return slices.ContainsFunc(s.boots(), func(boot uint64) bool {
-		return slices.Contains(r.Origin.Remembered, boot)
+	return slices.ContainsFunc(s.rememberedIncarnations(), func(incarnation uint64) bool {
+		return slices.Contains(r.Origin.Remembered, incarnation)
 	})
 }
 
@@ -417,24 +417,24 @@ func (s *search) sharesPast(r Resident) bool {
 func Peek(ctx context.Context, c Config) ([]Member, error) {
 	m := New(c)
 	m.host = "127.0.0.1"
-	greeting, err := m.record.encode(memberlist.MetaMaxSize)
+	encodedMeta, err := m.table.encodeMeta(memberlist.MetaMaxSize)
 	if err != nil {
 		return nil, err
 	}
-	seen := &peeker{self: m.record.self, greeting: greeting}
-	settings := m.settings()
-	network, port, err := m.openNetwork(m.host, 0, settings)
+	collector := &peekDelegate{self: m.table.self, encodedMeta: encodedMeta}
+	settings := m.memberlistConfig()
+	transport, port, err := m.openTransport(m.host, 0, settings)
 	if err != nil {
 		return nil, fmt.Errorf("open a port for gossip: %w", err)
 	}
-	settings.Transport = network
+	settings.Transport = transport
 	settings.AdvertisePort = port
-	settings.Alive = seen
-	settings.Merge = seen
-	settings.Delegate = seen
+	settings.Alive = collector
+	settings.Merge = collector
+	settings.Delegate = collector
 	list, err := memberlist.Create(settings)
 	if err != nil {
-		return nil, fmt.Errorf("start gossip: %w", errors.Join(err, network.Shutdown()))
+		return nil, fmt.Errorf("start gossip: %w", errors.Join(err, transport.Shutdown()))
 	}
 	defer list.Shutdown()
 
@@ -444,49 +444,51 @@ func Peek(ctx context.Context, c Config) ([]Member, error) {
 		failures := make([]error, len(addrs))
 		inParallel(len(addrs), func(j int) {
 			if _, err := list.Join(addrs[j : j+1]); err != nil {
-				failures[j] = explained(err, addrs[j])
+				failures[j] = explainJoinError(err, addrs[j])
 			}
 		})
 		errs[i] = errors.Join(append(failures, err)...)
 	})
-	return seen.result(errors.Join(errs...))
+	return collector.result(errors.Join(errs...))
 }
 
 // A peeker collects the members in exchanges of states, and keeps memberlist from listing any node, even this one.
-type peeker struct {
-	self     meta
-	greeting []byte // its metadata, without which a node does not respond: see asker
+type peekDelegate struct {
+	self        meta
+	encodedMeta []byte // its metadata, without which a node does not respond: see asker
 
 	mu      sync.Mutex // guards what follows
 	members []Member
 	refusal error // why a listed node is not of this cluster
 }
 
-func (p *peeker) LocalState(bool) []byte           { return p.greeting }
-func (*peeker) MergeRemoteState([]byte, bool)      {}
-func (*peeker) NodeMeta(int) []byte                { return nil }
-func (*peeker) NotifyMsg([]byte)                   {}
-func (*peeker) GetBroadcasts(int, int) [][]byte    { return nil }
-func (*peeker) NotifyAlive(*memberlist.Node) error { return errors.New("this node does not join") }
+func (p *peekDelegate) LocalState(bool) []byte        { return p.encodedMeta }
+func (*peekDelegate) MergeRemoteState([]byte, bool)   {}
+func (*peekDelegate) NodeMeta(int) []byte             { return nil }
+func (*peekDelegate) NotifyMsg([]byte)                {}
+func (*peekDelegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (*peekDelegate) NotifyAlive(*memberlist.Node) error {
+	return errors.New("this node does not join")
+}
 
-func (p *peeker) NotifyMerge(nodes []*memberlist.Node) error {
+func (p *peekDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range nodes {
 		other, err := decodeMeta(n.Meta)
-		if err != nil || !isLiving(n) {
+		if err != nil || !isLive(n) {
 			continue
 		}
-		alreadyListed := slices.ContainsFunc(p.members, func(m Member) bool { return m.Boot == other.Boot })
+		alreadyListed := slices.ContainsFunc(p.members, func(m Member) bool { return m.Boot == other.Incarnation })
 		if alreadyListed {
 			continue
 		}
-		if refusal := p.self.refuse(other); refusal != nil {
+		if refusal := p.self.checkCompatible(other); refusal != nil {
 			p.refusal = refusal
 			continue
 		}
 		p.members = append(p.members, Member{
-			ID: other.ID, Boot: other.Boot, State: other.State, Peer: other.Peer, Gossip: gossipOf(n),
+			ID: other.ID, Boot: other.Incarnation, State: other.State, Peer: other.Peer, Gossip: gossipAddrOf(n),
 			Protocol: min(other.MaxProtocol, p.self.MaxProtocol), Plain: !other.Secured,
 		})
 	}
@@ -494,7 +496,7 @@ func (p *peeker) NotifyMerge(nodes []*memberlist.Node) error {
 }
 
 // result returns the members, or else why there are none.
-func (p *peeker) result(failures error) ([]Member, error) {
+func (p *peekDelegate) result(failures error) ([]Member, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.members) == 0 {

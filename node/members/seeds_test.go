@@ -19,7 +19,7 @@ func TestFewAskTheMissing(t *testing.T) {
 			for i := range 20 {
 				missing = append(missing, fmt.Sprint(i))
 			}
-			asked += len(sample(missing, nodes))
+			asked += len(sampleTargets(missing, nodes))
 		}
 		want := min(nodes, fanout)
 		if each := float64(asked) / 20; nodes <= fanout && each != float64(want) || each < float64(want)/2 || each > 2*float64(want) {
@@ -60,7 +60,7 @@ func TestSeedThatLeadsBack(t *testing.T) {
 	wait.For(t, slow, "an active node", a.active)
 	// Only the latest attempt is reported, and on a busy machine one may time out.
 	wait.For(t, slow, "the node to report that its seed leads back to it", func() bool {
-		return strings.Contains(a.SeedFailures(), errItself.Error())
+		return strings.Contains(a.SeedFailures(), errSelfAddress.Error())
 	})
 	if !a.Alone() {
 		t.Error("the node counts an exchange with itself as having met its cluster")

@@ -19,75 +19,75 @@ import (
 //
 // The bounds for one address are enough for a test that has all its nodes on one machine.
 const (
-	mostStreams     = 1024
-	mostStreamsEach = 256
-	mostLong        = 4 // each takes up to 60 MB, with the old buffers that are left behind while one grows
-	mostLongEach    = 2
+	maxStreams             = 1024
+	maxStreamsPerAddr      = 256
+	maxLargeStreams        = 4 // each takes up to 60 MB, with the old buffers that are left behind while one grows
+	maxLargeStreamsPerAddr = 2
 
 	// With encryption, a stream needs no slot for its first bytes. They hold the states of two hundred nodes.
-	shortStream = 64 << 10
+	smallStreamBytes = 64 << 10
 )
 
 // streamTime is how long a stream may take to arrive, and how long it may wait for a slot.
-const streamTime = 2 * time.Second
+const streamTimeout = 2 * time.Second
 
-var errCrowded = errors.New("too many long streams at once")
+var errTooManyLargeStreams = errors.New("too many long streams at once")
 
 // streams bounds the streams that other programs open to the gossip port.
-type streams struct {
+type streamLimiter struct {
 	memberlist.NodeAwareTransport
-	short   int // bytes that need no slot
-	wrap    func(net.Conn) net.Conn
-	out     chan net.Conn
-	long    chan struct{} // holds one for each long stream
-	stop    chan struct{}
-	ending  sync.Once
-	running sync.WaitGroup
+	smallBytes int // bytes that need no slot
+	wrap       func(net.Conn) net.Conn
+	out        chan net.Conn
+	largeSlots chan struct{} // holds one for each long stream
+	stop       chan struct{}
+	stopOnce   sync.Once
+	running    sync.WaitGroup
 
-	mu   sync.Mutex // guards what follows
-	open int
-	from map[netip.Addr]*caller
+	mu     sync.Mutex // guards what follows
+	open   int
+	byAddr map[netip.Addr]*addrStreams
 }
 
 // A caller is an address that has opened streams.
-type caller struct {
-	open int           // guarded by the lock of streams
-	long chan struct{} // holds one for each long stream
+type addrStreams struct {
+	open       int           // guarded by the lock of streams
+	largeSlots chan struct{} // holds one for each long stream
 }
 
 // boundStreams returns a transport with bounded streams. Each one is passed through wrap, if that is not nil.
-func boundStreams(t memberlist.NodeAwareTransport, encrypted bool, wrap func(net.Conn) net.Conn) *streams {
+func limitStreams(t memberlist.NodeAwareTransport, encrypted bool, wrap func(net.Conn) net.Conn) *streamLimiter {
 	if wrap == nil {
 		wrap = func(conn net.Conn) net.Conn { return conn }
 	}
-	s := &streams{
-		NodeAwareTransport: t, wrap: wrap, out: make(chan net.Conn), long: make(chan struct{}, mostLong),
-		stop: make(chan struct{}), from: map[netip.Addr]*caller{},
+	s := &streamLimiter{
+		NodeAwareTransport: t, wrap: wrap, out: make(chan net.Conn), largeSlots: make(chan struct{}, maxLargeStreams),
+		stop: make(chan struct{}), byAddr: map[netip.Addr]*addrStreams{},
 	}
 	if encrypted {
-		s.short = shortStream
+		s.smallBytes = smallStreamBytes
 	}
 	s.running.Go(s.run)
 	return s
 }
 
-func (s *streams) StreamCh() <-chan net.Conn { return s.out }
+func (s *streamLimiter) StreamCh() <-chan net.Conn { return s.out }
 
 // Shutdown goes on handing out streams until the transport below has stopped: that waits until all are taken.
-func (s *streams) Shutdown() error {
+func (s *streamLimiter) Shutdown() error {
 	err := s.NodeAwareTransport.Shutdown()
-	s.ending.Do(func() { close(s.stop) })
+	s.stopOnce.Do(func() { close(s.stop) })
 	s.running.Wait()
 	return err
 }
 
-func (s *streams) run() {
+func (s *streamLimiter) run() {
 	for {
 		select {
 		case <-s.stop:
 			return
 		case conn := <-s.NodeAwareTransport.StreamCh():
-			next := s.enter(conn)
+			next := s.admit(conn)
 			if next == nil {
 				_ = conn.Close() // it was not used
 				continue
@@ -102,7 +102,7 @@ func (s *streams) run() {
 }
 
 // enter returns a connection that counts until it is closed, or nil if there are too many.
-func (s *streams) enter(conn net.Conn) net.Conn {
+func (s *streamLimiter) admit(conn net.Conn) net.Conn {
 	var addr netip.Addr
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		addr = tcp.AddrPort().Addr().Unmap()
@@ -112,53 +112,53 @@ func (s *streams) enter(conn net.Conn) net.Conn {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.from[addr]
+	c := s.byAddr[addr]
 	if c == nil {
-		c = &caller{long: make(chan struct{}, mostLongEach)}
+		c = &addrStreams{largeSlots: make(chan struct{}, maxLargeStreamsPerAddr)}
 	}
-	if s.open == mostStreams || c.open == mostStreamsEach {
+	if s.open == maxStreams || c.open == maxStreamsPerAddr {
 		return nil
 	}
 	s.open++
 	c.open++
-	s.from[addr] = c
-	next := &stream{Conn: s.wrap(conn), all: s, caller: c}
-	next.leave = sync.OnceFunc(func() { s.leave(addr, next) })
+	s.byAddr[addr] = c
+	next := &limitedConn{Conn: s.wrap(conn), limiter: s, source: c}
+	next.release = sync.OnceFunc(func() { s.release(addr, next) })
 	return next
 }
 
-func (s *streams) leave(addr netip.Addr, gone *stream) {
-	if gone.long {
-		<-s.long
-		<-gone.caller.long
+func (s *streamLimiter) release(addr netip.Addr, closed *limitedConn) {
+	if closed.hasSlot {
+		<-s.largeSlots
+		<-closed.source.largeSlots
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open--
-	gone.caller.open--
-	if gone.caller.open == 0 {
-		delete(s.from, addr)
+	closed.source.open--
+	if closed.source.open == 0 {
+		delete(s.byAddr, addr)
 	}
 }
 
 // A stream is a counted connection. Only one goroutine uses it.
-type stream struct {
+type limitedConn struct {
 	net.Conn
-	all    *streams
-	caller *caller
-	leave  func()
-	read   int  // bytes
-	long   bool // it has a slot
-	asker
+	limiter   *streamLimiter
+	source    *addrStreams
+	release   func()
+	bytesRead int  // bytes
+	hasSlot   bool // it has a slot
+	senderSniffer
 }
 
 // An asker is the program that has opened a stream. Memberlist answers an exchange of states with all members
 // that it knows, and another program that uses memberlist would add them to its own. So this looks at the
 // states that came first, and tells whether they are of this program.
-type asker struct {
-	first byte   // of the stream: the kind of message
-	tail  []byte // the last bytes that were read, since metaPrefix may come in two parts
-	ours  bool   // it has sent the metadata of a node of this program
+type senderSniffer struct {
+	msgType     byte   // of the stream: the kind of message
+	tail        []byte // the last bytes that were read, since metaPrefix may come in two parts
+	isTokenring bool   // it has sent the metadata of a node of this program
 }
 
 // Kinds of messages in memberlist, by the first byte of a stream.
@@ -170,61 +170,61 @@ const (
 var errForeign = errors.New("this is another program that uses memberlist")
 
 // hear looks for the metadata of a node in the next bytes of the stream.
-func (a *asker) hear(part []byte) {
-	if a.ours || len(part) == 0 {
+func (s *senderSniffer) scan(part []byte) {
+	if s.isTokenring || len(part) == 0 {
 		return
 	}
-	if a.first == 0 {
-		a.first = part[0]
+	if s.msgType == 0 {
+		s.msgType = part[0]
 	}
-	a.tail = append(a.tail, part...)
-	a.ours = bytes.Contains(a.tail, metaPrefix)
-	a.tail = bytes.Clone(a.tail[max(0, len(a.tail)-len(metaPrefix)+1):])
+	s.tail = append(s.tail, part...)
+	s.isTokenring = bytes.Contains(s.tail, metaPrefix)
+	s.tail = bytes.Clone(s.tail[max(0, len(s.tail)-len(metaPrefix)+1):])
 }
 
-func (a *asker) isForeign() bool {
-	return !a.ours && (a.first == pushPullMsg || a.first == compressMsg)
+func (s *senderSniffer) isForeign() bool {
+	return !s.isTokenring && (s.msgType == pushPullMsg || s.msgType == compressMsg)
 }
 
-func (s *stream) Write(p []byte) (int, error) {
+func (s *limitedConn) Write(p []byte) (int, error) {
 	if s.isForeign() {
 		return 0, errForeign
 	}
 	return s.Conn.Write(p)
 }
 
-func (s *stream) Read(p []byte) (int, error) {
+func (s *limitedConn) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
-	s.hear(p[:n])
-	s.read += n
-	if s.read > s.all.short && !s.long {
-		s.long = s.takeSlot()
-		if !s.long {
-			return 0, errCrowded
+	s.scan(p[:n])
+	s.bytesRead += n
+	if s.bytesRead > s.limiter.smallBytes && !s.hasSlot {
+		s.hasSlot = s.acquireSlot()
+		if !s.hasSlot {
+			return 0, errTooManyLargeStreams
 		}
 	}
 	return n, err
 }
 
-func (s *stream) Close() error {
-	defer s.leave()
+func (s *limitedConn) Close() error {
+	defer s.release()
 	return s.Conn.Close()
 }
 
 // takeSlot waits for a slot among the long streams of its address, and then for one among all. So the streams
 // of one address wait for each other, however many there are.
-func (s *stream) takeSlot() bool {
-	late := time.After(streamTime)
+func (s *limitedConn) acquireSlot() bool {
+	timeout := time.After(streamTimeout)
 	select {
-	case s.caller.long <- struct{}{}:
-	case <-late:
+	case s.source.largeSlots <- struct{}{}:
+	case <-timeout:
 		return false
 	}
 	select {
-	case s.all.long <- struct{}{}:
+	case s.limiter.largeSlots <- struct{}{}:
 		return true
-	case <-late:
-		<-s.caller.long
+	case <-timeout:
+		<-s.source.largeSlots
 		return false
 	}
 }

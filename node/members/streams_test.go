@@ -28,13 +28,13 @@ func (endless) Close() error               { return nil }
 
 // The number of open streams is bounded, for each address and in total. Closed streams do not count.
 func TestCrowdOfStreams(t *testing.T) {
-	s := boundStreams(callers{}, true, nil)
+	s := limitStreams(callers{}, true, nil)
 	defer func() { _ = s.Shutdown() }() // it cannot fail
 	var open []net.Conn
 	for from := range byte(5) {
-		want := min(mostStreamsEach, mostStreams-len(open))
-		for i := range mostStreamsEach + 1 {
-			conn := s.enter(endless{from: from})
+		want := min(maxStreamsPerAddr, maxStreams-len(open))
+		for i := range maxStreamsPerAddr + 1 {
+			conn := s.admit(endless{from: from})
 			if (conn != nil) != (i < want) {
 				t.Fatalf("address %d: stream %d is let in: %t, want %d", from, i, conn != nil, want)
 			}
@@ -47,8 +47,8 @@ func TestCrowdOfStreams(t *testing.T) {
 		_ = conn.Close()
 		_ = conn.Close() // a second time, which does not count
 	}
-	if s.open != 0 || len(s.from) != 0 {
-		t.Errorf("%d streams of %d addresses are left", s.open, len(s.from))
+	if s.open != 0 || len(s.byAddr) != 0 {
+		t.Errorf("%d streams of %d addresses are left", s.open, len(s.byAddr))
 	}
 }
 
@@ -58,19 +58,19 @@ func TestLongStreams(t *testing.T) {
 		name      string
 		encrypted bool
 		short     int // bytes that need no slot
-	}{{"encrypted", true, shortStream}, {"plain", false, 0}} {
+	}{{"encrypted", true, smallStreamBytes}, {"plain", false, 0}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := boundStreams(callers{}, c.encrypted, nil)
+			s := limitStreams(callers{}, c.encrypted, nil)
 			defer func() { _ = s.Shutdown() }() // it cannot fail
 			read := func(from byte, bytes int) (net.Conn, time.Duration, error) {
-				conn, begin := s.enter(endless{from: from}), time.Now()
+				conn, begin := s.admit(endless{from: from}), time.Now()
 				_, err := conn.Read(make([]byte, bytes))
 				return conn, time.Since(begin), err
 			}
 			var long []net.Conn
-			for i := range 2 * mostLongEach {
+			for i := range 2 * maxLargeStreamsPerAddr {
 				conn, took, err := read(1, c.short+1)
-				if i < mostLongEach && (err != nil || took > 0) || i >= mostLongEach && (!errors.Is(err, errCrowded) || took != streamTime) {
+				if i < maxLargeStreamsPerAddr && (err != nil || took > 0) || i >= maxLargeStreamsPerAddr && (!errors.Is(err, errTooManyLargeStreams) || took != streamTimeout) {
 					t.Errorf("%s: long stream %d of an address: %v after %v", c.name, i, err, took)
 				}
 				long = append(long, conn)
