@@ -16,7 +16,8 @@ import (
 
 var errNoAddress = errors.New("this host has no address yet at which its seeds could reach it")
 
-// awaitAddress returns the address to advertise. The service may start before DHCP has configured the host, so it waits for one.
+// awaitAddress returns the address to advertise, and waits if the host has none yet. The service may start before DHCP
+// has configured the host.
 func (m *Members) awaitAddress(ctx context.Context, bound string) (string, error) {
 	c := &m.config
 	defer m.awaitingAddress.Store(false)
@@ -37,8 +38,8 @@ func (m *Members) awaitAddress(ctx context.Context, bound string) (string, error
 	}
 }
 
-// advertised returns the address at which others reach this node. That is the given host, or else the bound
-// address, or else one that detect finds.
+// advertiseAddr returns the IP address that other nodes should use to reach this one. It uses the configured host if
+// there is one, otherwise the bound address. If that is empty or a wildcard, it detects an address.
 func advertiseAddr(ctx context.Context, host, bound string, seeds []string, remembered ...Member) (string, error) {
 	host = cmp.Or(host, bound)
 	ip, err := netip.ParseAddr(host)
@@ -53,7 +54,8 @@ func advertiseAddr(ctx context.Context, host, bound string, seeds []string, reme
 	if err != nil {
 		return "", fmt.Errorf("resolve advertised host: %w", err)
 	}
-	// Many hosts resolve their own name to loopback, as Debian does to 127.0.1.1.
+	// Many hosts resolve their own name to a loopback address, as Debian does with 127.0.1.1. Remote seeds could not
+	// reach that address, so ignore the name.
 	if ip.IsLoopback() && host != bound && lookUpSeeds(ctx, seeds).mayBeRemote() {
 		return advertiseAddr(ctx, "", bound, seeds, remembered...)
 	}
@@ -73,8 +75,9 @@ func lookUpHost(ctx context.Context, host string) (netip.Addr, error) {
 	return ips[max(v4, 0)].Unmap(), nil
 }
 
-// detect returns the address from which this machine sends to the seeds, to remembered members or to other networks, or else any
-// address that it has. It returns errNoAddress if that would only be a guess which the seeds cannot reach.
+// detectAddr guesses the address to advertise. It prefers the local address of the route to the seeds, then of the
+// route to a remembered member, then of the default route, then any interface address. It returns errNoAddress if the
+// seeds are unlikely to reach any address that the host has now.
 func detectAddr(ctx context.Context, seeds []string, remembered []Member) (string, error) {
 	own := interfaceAddrs()
 	ip, found := sourceAddrForSeeds(ctx, seeds, len(own) > 1)
@@ -82,12 +85,13 @@ func detectAddr(ctx context.Context, seeds []string, remembered []Member) (strin
 		return ip.String(), nil
 	}
 	var others []string
-	if len(seeds) > 0 { // a node without seeds does not try remembered addresses
+	if len(seeds) > 0 { // a node without seeds never contacts remembered members
 		for _, m := range remembered {
 			others = append(others, m.Gossip)
 		}
 	}
-	// These two addresses are reserved for documentation. A dual-stack host may get its two addresses at different times.
+	// Find the default route with addresses that are reserved for documentation. Use only the IP versions of the seeds,
+	// if they are known, because a dual-stack host may get its two addresses at different times.
 	if found.remote4 || !found.remote6 {
 		others = append(others, "203.0.113.1:9")
 	}
@@ -100,7 +104,8 @@ func detectAddr(ctx context.Context, seeds []string, remembered []Member) (strin
 		}
 	}
 	switch {
-	case found.remote4 || found.remote6: // without a route, an address is that of another interface, such as Docker's bridge
+	case found.remote4 || found.remote6:
+		// There is no route to the seeds, so any address belongs to an unrelated interface, such as Docker's bridge.
 		return "", errNoAddress
 	case len(own) > 0:
 		return own[0].String(), nil
@@ -110,11 +115,11 @@ func detectAddr(ctx context.Context, seeds []string, remembered []Member) (strin
 	return "127.0.0.1", nil
 }
 
-// seedAddrs are the addresses of the seeds at one moment.
+// seedAddrs is the result of resolving all seeds once.
 type seedAddrs struct {
-	all              []string // host:port
-	remote4, remote6 bool     // one of that IP version is not loopback
-	unresolved       bool     // a name has none
+	all              []string // every resolved address, as host:port
+	remote4, remote6 bool     // at least one IPv4 or IPv6 address, respectively, is not loopback
+	unresolved       bool     // at least one seed failed to resolve
 }
 
 func lookUpSeeds(ctx context.Context, seeds []string) (s seedAddrs) {
@@ -136,14 +141,15 @@ func lookUpSeeds(ctx context.Context, seeds []string) (s seedAddrs) {
 
 func (s seedAddrs) mayBeRemote() bool { return s.remote4 || s.remote6 || s.unresolved }
 
-// source returns the address from which this machine sends to another one. It is not valid if that is a
-// loopback address, or a link-local one such as IPv6 has before its address is configured: others cannot reach those.
+// sourceAddr returns the local address that this host would use to send to the given address. It returns the zero Addr
+// if other nodes could not reach that address: if it is loopback, or link-local, as an IPv6 interface has before it is
+// configured.
 func sourceAddr(ctx context.Context, to string) netip.Addr {
-	// Connecting a UDP socket sends nothing: it only asks the system for a route.
+	// Connecting a UDP socket sends nothing. It only makes the kernel choose a route.
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "udp", to)
 	if err != nil {
-		return netip.Addr{} // no route for this version of IP
+		return netip.Addr{} // no route for this IP version
 	}
 	defer conn.Close()
 	from, ok := conn.LocalAddr().(*net.UDPAddr)
@@ -157,8 +163,9 @@ func sourceAddr(ctx context.Context, to string) netip.Addr {
 	return from.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// sourceToSeeds returns the address from which this machine sends to most seeds. On a machine with several
-// addresses the choice matters, so with wait it gives DNS some seconds to resolve a seed.
+// sourceAddrForSeeds returns the local address that this host uses to send to the most seeds, and the resolved seeds.
+// If wait is set, it retries for up to seedTimeout until a seed resolves. That is worthwhile on a host with several
+// addresses, where the choice matters.
 func sourceAddrForSeeds(ctx context.Context, seeds []string, wait bool) (netip.Addr, seedAddrs) {
 	ctx, cancel := context.WithTimeout(ctx, seedTimeout)
 	defer cancel()
@@ -167,7 +174,7 @@ func sourceAddrForSeeds(ctx context.Context, seeds []string, wait bool) (netip.A
 		votes := map[netip.Addr]int{}
 		best := netip.Addr{}
 		for _, addr := range found.all {
-			// Finding a route takes no time, so it goes on after slow look-ups have used up the timeout.
+			// A route lookup is instant, so do it even if slow DNS lookups have used up the timeout.
 			if ip := sourceAddr(context.WithoutCancel(ctx), addr); ip.IsValid() {
 				votes[ip]++
 				if votes[ip] > votes[best] {
@@ -186,11 +193,11 @@ func sourceAddrForSeeds(ctx context.Context, seeds []string, wait bool) (netip.A
 	}
 }
 
-// interfaces returns the addresses of this machine that others may reach, IPv4 first.
+// interfaceAddrs returns the global unicast addresses of this host, IPv4 first.
 func interfaceAddrs() (all []netip.Addr) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
-		return nil // like a machine without any
+		return nil // treat it as a host without addresses
 	}
 	for _, a := range addrs {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
@@ -201,8 +208,8 @@ func interfaceAddrs() (all []netip.Addr) {
 	return all
 }
 
-// isSelf reports whether an address is that of this node's own gossip port. The address of --advertise is no
-// proof: it may be that of the machine around a container or, by mistake, that of another node.
+// isSelf reports whether addr is this node's own gossip port. A match with --advertise does not prove that: the flag
+// may name the host of a container or, by mistake, another node.
 func (m *Members) isSelf(addr string) bool {
 	host, port, err := splitPort(addr)
 	if err != nil || port != m.port {
@@ -220,7 +227,7 @@ func (m *Members) isSelf(addr string) bool {
 	if b, err := netip.ParseAddr(bound); err == nil && !b.IsUnspecified() {
 		return ip == b.Unmap()
 	}
-	// The port is bound on all addresses of this machine, so each of them counts as its own.
+	// The port is bound to the wildcard address, so every local address reaches this node.
 	local, _ := net.InterfaceAddrs()
 	return ip.IsLoopback() || slices.ContainsFunc(local, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
@@ -228,7 +235,7 @@ func (m *Members) isSelf(addr string) bool {
 	})
 }
 
-// wildcard returns the bind address for all addresses of this machine, IPv4 or IPv6 like the advertised one.
+// wildcardAddr returns the address that binds all interfaces, in the IP version of the advertised address.
 func wildcardAddr(advertised string) string {
 	if ip, err := netip.ParseAddr(advertised); err == nil && ip.Is6() {
 		return "::"

@@ -18,67 +18,77 @@ import (
 	"github.com/tokenring/tokenring/node/refusals"
 )
 
-// Shared is data that all nodes have to know alike, such as limits and gossip keys. A node sends news to all
-// others at once. In case one has missed some, nodes compare digests whenever they exchange states, and send
-// all data if these differ, unless both can do with less (see Paged):
+// Shared is data that is replicated to every node, such as limits and gossip keys. A node sends each update to all
+// other nodes at once. To repair missed updates, nodes compare digests in every push/pull. If the digests differ, they
+// send each other all their data, or only the differing parts if both implement [Paged]:
 //
-//	news ── Tell ── a letter to each member ──> Merge
-//	exchange of states ── another digest? ── Messages, in letters to that node ──> Merge
+//	update ─────> Tell ─────────────> one message to each member ──> Merge
+//	push/pull ──> digests differ? ──> Messages, sent to that node ──> Merge
 //
-// A letter is a message that only one boot reads. Otherwise an attacker could record encrypted gossip and
-// send it again after all nodes were stopped. Versions then begin anew, so an old edit would be the newest,
-// and a key that was removed would be back. For the boot that it was sent to, a repeated letter has no news.
-// An exchange of states can be repeated, but only has a digest: an old one costs a letter, or lets a joining
-// node become active a moment before it knows all.
+// Each message travels in an envelope that names the receiver's incarnation, and other incarnations ignore it.
+// Otherwise an attacker could record encrypted gossip and replay it after a full cluster restart. Versions start over
+// then, so an old edit would count as the newest, and a removed key would come back. Replaying a message to the same
+// incarnation has no effect, since that has already merged it.
+//
+// A push/pull can be replayed, but carries only a digest. At worst, a replay causes an unneeded transfer, or lets a
+// joining node become active a moment before it has all the data.
 type Shared interface {
-	Digest() uint64     // of all data
-	Messages() [][]byte // all data, in messages of some megabytes at the most
-	// Merge takes over a message, and reports whether anything in it was new. Messages may come in any order,
-	// and more than once.
+	Digest() uint64     // a hash of all the data
+	Messages() [][]byte // all the data, split into messages of at most a few megabytes
+	// Merge applies a message, and reports whether it contained anything new. Messages may arrive in any order, and
+	// more than once.
 	Merge(message []byte) (news bool, err error)
 }
 
-// A sharedState is what this package adds to an exchange of states.
+// A syncState is the payload that this package adds to each push/pull, so that the two nodes can compare their Shared
+// data.
 type syncState struct {
-	Gossip      string `json:"gossip"` // address of the sender
+	Gossip      string `json:"gossip"` // the sender's gossip address
 	Incarnation uint64 `json:"boot"`
 	Digest      uint64 `json:"digest"`
 
-	Paged      bool `json:"fetches,omitempty"`     // it fetches and serves pages
-	CatchingUp bool `json:"catching_up,omitempty"` // it is joining, and may lack data
+	Paged      bool `json:"fetches,omitempty"`     // the sender supports paged transfers
+	CatchingUp bool `json:"catching_up,omitempty"` // the sender is joining, and may lack data
 }
 
-// A letter is on its way: with all data or a page to one node, or with some messages to all.
+// An outgoing is a queued send. It is one of three things: all data for one member, one page for one member, or some
+// messages for all members.
 type outgoing struct {
-	to       Member // boot and gossip address of the receiver; zero for all members
+	to       Member // the receiver's incarnation and gossip address; zero for a broadcast
 	kind     messageKind
-	messages [][]byte     // if it is for all members
-	request  *pageRequest // if it is a page
+	messages [][]byte     // the messages to send; only set for a broadcast
+	request  *pageRequest // the request to respond to; only set when sending a page
 }
 
-// A purpose is the first byte of a letter. It is followed by the boot that the letter is for, and by a
-// message. An empty message says that the sender has sent all its data.
+// A messageKind is the first byte of the envelope in which Shared data is sent. The receiver's incarnation and the
+// message follow. An update with an empty message marks the end of a transfer of all data.
 type messageKind byte
 
 const (
-	kindUpdate           messageKind = iota // the receiver keeps the news to itself
-	kindUpdateAndForward                    // the receiver tells all others what is new to it, since two halves of a cluster may have met
-	// Older nodes would take these for messages, so they go only to nodes whose state has Fetches.
+	// kindUpdate is data that the receiver merges and does not forward.
+	kindUpdate messageKind = iota
+	// kindUpdateAndForward is data that the receiver merges and, if any of it was new, forwards to all members. The
+	// sender may come from the other side of a network partition that has just healed.
+	kindUpdateAndForward
+	// Older nodes would mistake the next two kinds for updates, so they are only sent to nodes that set
+	// syncState.Paged.
 	kindPageRequest
 	kindPage
 )
 
-// mostSpread is up to what size in bytes news are told on. Exchanges of states spread longer messages.
+// maxForwardBytes is the size of the largest update that a receiver forwards to all members. Larger ones spread through
+// periodic push/pulls.
 const maxForwardBytes = 256 << 10
 
-const envelopeHeaderBytes = 1 + 8 // bytes
+const envelopeHeaderBytes = 1 + 8 // the kind and the receiver's incarnation
 
 func encodeEnvelope(kind messageKind, incarnation uint64, message []byte) []byte {
 	header := binary.BigEndian.AppendUint64([]byte{byte(kind)}, incarnation)
 	return append(header, message...)
 }
 
-// unseal opens a letter. It returns no message if that is for another boot, such as the one before a restart.
+// decodeEnvelope returns the kind and the message in an envelope. The message is nil if the envelope is truncated or is
+// for another incarnation, such as this node before a restart.
 func decodeEnvelope(data []byte, incarnation uint64) (kind messageKind, message []byte) {
 	if len(data) < envelopeHeaderBytes || binary.BigEndian.Uint64(data[1:]) != incarnation {
 		return 0, nil
@@ -86,24 +96,25 @@ func decodeEnvelope(data []byte, incarnation uint64) (kind messageKind, message 
 	return messageKind(data[0]), data[envelopeHeaderBytes:]
 }
 
-// sharing is what memberlist calls with messages and states. To not block it, deliver sends the answers.
+// A syncer replicates the Shared data. It is memberlist's Delegate, and so receives messages and push/pull payloads.
+// Those callbacks must not block, so they queue their responses for sendLoop.
 type syncer struct {
 	*metaDelegate
 	members     *Members
-	paged       Paged         // nil if Config.Shared is not one
-	outbox      chan outgoing // if it is full, letters are dropped, and the next exchange of states replaces them
-	sourceAdded chan struct{} // signals that suppliers has grown
+	paged       Paged         // nil if Config.Shared does not implement Paged
+	outbox      chan outgoing // when full, sends are dropped; the next push/pull makes up for them
+	sourceAdded chan struct{} // wakes fetchLoop after addSource
 
 	mu             sync.Mutex      // guards what follows
-	sawOtherDigest bool            // this node has met a member with other data
-	synced         bool            // this node has all the data of the members that it has met
-	transfers      int             // running transfers that a joining node waits for
-	lastProgress   time.Time       // when the wait of a joining node last started again
-	retried        bool            // it has started again after a failure
-	pushing        map[uint64]bool // boots for which a letter with all data is queued or being sent
-	sources        []fetchSource   // members to fetch from
-	requestID      uint64          // id of the last request
-	response       chan page       // for its page; nil once that has come
+	sawOtherDigest bool            // a member has reported data that differs from this node's
+	synced         bool            // this node has completed its initial sync of the shared data
+	transfers      int             // number of running transfers that a joining node waits for
+	lastProgress   time.Time       // when a transfer last restarted the joining node's syncTimeout
+	retried        bool            // a failed transfer has already restarted syncTimeout once
+	pushing        map[uint64]bool // incarnations to which a transfer of all data is queued or running
+	sources        []fetchSource   // queue of members to fetch pages from
+	requestID      uint64          // id of the latest page request
+	response       chan page       // receives the page for requestID; nil once the page has arrived
 }
 
 func newSyncer(m *Members) *syncer {
@@ -138,12 +149,13 @@ func (s *syncer) MergeRemoteState(data []byte, join bool) {
 	}
 	var remote syncState
 	if err := json.Unmarshal(data, &remote); err != nil || remote.Incarnation == 0 {
-		return // from a program that shares nothing, or damaged
+		return // the payload is empty or malformed
 	}
 	same := remote.Digest == s.members.shared.Digest()
 	s.mu.Lock()
 	s.sawOtherDigest = s.sawOtherDigest || !same
-	// Once behind, meeting a member with the same data does not help: it may be joining too.
+	// A matching digest completes the initial sync only if no member has reported a different one. Otherwise the
+	// matching member may be joining too, and lack the same data.
 	s.synced = s.synced || !s.sawOtherDigest
 	s.mu.Unlock()
 	switch {
@@ -151,14 +163,16 @@ func (s *syncer) MergeRemoteState(data []byte, join bool) {
 	case s.paged == nil || !remote.Paged:
 		s.pushAll(Member{Boot: remote.Incarnation, Gossip: remote.Gossip}, join)
 	default:
-		// A node that is catching up would mostly send back what it has just got. It says when it has caught up.
+		// Do not fetch from a member that is still catching up, unless this node is too: the member would mostly send
+		// back what it has just received. It starts another push/pull if it has more data once it has caught up.
 		if catchingUp := s.isCatchingUp(); catchingUp || !remote.CatchingUp {
 			s.addSource(fetchSource{syncState: remote, needsPushPull: catchingUp})
 		}
 	}
 }
 
-// push sends all data to a member that does not fetch, unless that is under way.
+// pushAll queues a transfer of all data to a member with which paged transfers are not possible, unless such a transfer
+// is already under way.
 func (s *syncer) pushAll(to Member, join bool) {
 	out := outgoing{to: to}
 	if join {
@@ -175,7 +189,7 @@ func (s *syncer) pushAll(to Member, join bool) {
 	}
 }
 
-// enqueue reports whether there was room for the letter. It does not block.
+// enqueue adds a send to the outbox without blocking, and reports whether there was room.
 func (s *syncer) enqueue(out outgoing) bool {
 	select {
 	case s.outbox <- out:
@@ -195,7 +209,7 @@ func (s *syncer) NotifyMsg(data []byte) {
 		s.reportMalformed(s.receivePage(message))
 	case len(message) == 0:
 		s.markSynced()
-	case kind == kindUpdate: // a stream of edits must not keep a joining node waiting
+	case kind == kindUpdate: // not counted as a transfer, or a stream of edits would keep a joining node waiting
 		s.merge(kind, message)
 	default:
 		result := transferUnchanged
@@ -207,11 +221,12 @@ func (s *syncer) NotifyMsg(data []byte) {
 	}
 }
 
-// merge takes over a message, and reports whether it had news.
+// merge applies a message to the Shared data, forwards it if its kind says so, and reports whether it contained
+// anything new.
 func (s *syncer) merge(kind messageKind, message []byte) bool {
 	updated, err := s.members.shared.Merge(message)
 	s.reportMalformed(err)
-	// A joining node tells nothing on: what is new to it is not new to the others.
+	// Only an active node forwards updates. What is new to a joining node is not new to the others.
 	worthForwarding := updated && kind == kindUpdateAndForward && len(message) <= maxForwardBytes
 	if worthForwarding && s.members.table.state() == Active {
 		s.enqueue(outgoing{messages: [][]byte{bytes.Clone(message)}})
@@ -219,14 +234,14 @@ func (s *syncer) merge(kind messageKind, message []byte) bool {
 	return updated
 }
 
-// refuse records why a letter could not be read, unless err is nil.
+// reportMalformed records why a message could not be decoded or merged. It does nothing if err is nil.
 func (s *syncer) reportMalformed(err error) {
 	if err != nil {
-		s.members.config.Refused.Add("a member", refusals.Malformed, err) // memberlist does not say which
+		s.members.config.Refused.Add("a member", refusals.Malformed, err) // memberlist does not identify the sender
 	}
 }
 
-// letterSenders is how many letters are sent at once: many nodes may join together, and each waits for one.
+// sendWorkers is the number of concurrent sends. Many nodes may join at once, and each of them waits for a transfer.
 const sendWorkers = 8
 
 func (s *syncer) sendLoop(ctx context.Context) {
@@ -247,7 +262,7 @@ func (s *syncer) send(out outgoing) {
 	case out.request != nil:
 		s.members.sendTo(out.to, out.kind, [][]byte{s.pageFor(out.request)})
 	default:
-		synced := s.isSynced() // before the data is read
+		synced := s.isSynced() // read first, so that the flag never claims more than the data contains
 		messages := s.members.shared.Messages()
 		if synced {
 			messages = append(messages, nil)
@@ -259,9 +274,9 @@ func (s *syncer) send(out outgoing) {
 	}
 }
 
-// Tell sends messages to the Shared of all members that are not dead. It returns once each of them has merged
-// them, or could not be reached for some seconds. It returns the gossip addresses of the latter, which get
-// the data after their next exchange of states.
+// Tell sends messages to all live members, which pass them to Shared.Merge. It returns when each member has processed
+// them, has failed, or has timed out after a few seconds. The result lists the gossip addresses of the members that
+// failed or timed out. They get the data after their next push/pull.
 func (m *Members) Tell(messages [][]byte) (missing []string) {
 	var sends sync.WaitGroup
 	var mu sync.Mutex
@@ -278,11 +293,11 @@ func (m *Members) Tell(messages [][]byte) (missing []string) {
 	return missing
 }
 
-// tell sends messages to one member, and reports whether it has processed them all.
+// sendTo sends messages to one member in order, and reports whether the member has processed them all.
 func (m *Members) sendTo(member Member, kind messageKind, messages [][]byte) bool {
 	addr, err := netip.ParseAddrPort(member.Gossip)
 	if err != nil {
-		return false // no member has such an address
+		return false // not a valid gossip address
 	}
 	if m.table.isGone(memberlistName(member.ID, member.Boot)) {
 		return false
@@ -297,52 +312,52 @@ func (m *Members) sendTo(member Member, kind messageKind, messages [][]byte) boo
 	return true
 }
 
-// Paged is a Shared whose data is divided into shards. Between two nodes that have one, the receiver drives the
-// transfer: it fetches from one member at a time, and only the shards that differ.
+// Paged is a Shared whose data is divided into shards. If two nodes both implement it, the receiver drives the
+// transfer. It fetches from one member at a time, and only the shards that differ:
 //
-//	exchange of states ── another digest? ── request with ShardDigests ──> Page
-//	                                           ^── Merge <── page ──────────┘
+//	push/pull ──> digests differ? ──> request with ShardDigests ──> Page
+//	                                     ^── Merge <── page ─────────┘
 //
-// Requests and pages are letters, so only one boot reads them. A repeated request costs a page for the boot that sent
-// it. A repeated page is dropped, since it answers no open request.
+// Like other messages, requests and pages are addressed to one incarnation. Replaying a request only causes another
+// page to be sent to the original requester. A replayed page is dropped, since it matches no pending request.
 type Paged interface {
 	Shared
 	ShardDigests() []uint64
-	// Page returns a message of some megabytes with shards that differ from theirs, or nil. The first page is from 0,
-	// and each says where the next one begins: 0 after the last one.
+	// Page returns a message of up to a few megabytes with the shards whose digests differ from theirs, or nil if there
+	// are none. Pass 0 as from for the first page, and next for each following one. After the last page, next is 0.
 	Page(theirs []uint64, from int) (message []byte, next int)
 }
 
-// A request asks a member for one page.
+// A pageRequest requests one page of Shared data from a member.
 type pageRequest struct {
-	Gossip      string   `json:"gossip"` // address of the sender
+	Gossip      string   `json:"gossip"` // the requester's gossip address
 	Incarnation uint64   `json:"boot"`
-	ID          uint64   `json:"id"` // random
+	ID          uint64   `json:"id"` // random; the page repeats it
 	Digests     []uint64 `json:"digests"`
 	From        int      `json:"from"`
 }
 
-// A page answers a request. In a letter it is a line of JSON, followed by the message.
+// A page is the response to a pageRequest. It is encoded as one line of JSON, followed by the message.
 type page struct {
 	ID      uint64 `json:"id"`
 	Next    int    `json:"next"`
 	Synced  bool   `json:"informed"`          // the sender has all data of the cluster
-	Keyring []byte `json:"keyring,omitempty"` // a message; it belongs to no shard
+	Keyring []byte `json:"keyring,omitempty"` // the encoded keyring, which belongs to no shard
 	message []byte
 }
 
 const (
 	maxRequestBytes = 64 << 10
-	pageTimeout     = 3 * time.Second // from a request to its page; merging does not count
+	pageTimeout     = 3 * time.Second // how long to wait for a requested page; excludes the time to merge it
 )
 
-// A supplier is a member whose data differed from this node's in an exchange of states.
+// A fetchSource is a member to fetch from, because a push/pull showed that its data differs from this node's.
 type fetchSource struct {
 	syncState
-	needsPushPull bool // this node was catching up then, so the member has not fetched from it
+	needsPushPull bool // this node was catching up during that push/pull, so the member did not fetch from it
 }
 
-// offer notes a member to fetch from. It replaces an earlier note of the same member.
+// addSource queues a member to fetch from, unless the queue is full. It replaces an earlier entry for the same member.
 func (s *syncer) addSource(from fetchSource) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -357,7 +372,8 @@ func (s *syncer) addSource(from fetchSource) {
 	}
 }
 
-// nextSupplier removes and returns a member to fetch from, if possible one that has all data.
+// nextSource removes a member from the fetch queue and returns it. It prefers members that are not catching up
+// themselves.
 func (s *syncer) nextSource() (fetchSource, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -370,7 +386,7 @@ func (s *syncer) nextSource() (fetchSource, bool) {
 	return next, true
 }
 
-// fetchAll fetches from one offered member after another, until ctx ends.
+// fetchLoop fetches from the members that addSource queues, until ctx is canceled.
 func (s *syncer) fetchLoop(ctx context.Context) {
 	for {
 		select {
@@ -410,7 +426,7 @@ func (s *syncer) drainSources(ctx context.Context) {
 	}
 }
 
-// fetch merges all pages of one member.
+// fetch requests and merges all pages of one member.
 func (s *syncer) fetch(ctx context.Context, from fetchSource) error {
 	result := transferFailed
 	end := s.beginTransfer()
@@ -437,7 +453,7 @@ func (s *syncer) fetch(ctx context.Context, from fetchSource) error {
 	}
 }
 
-// awaitPage sends a request and returns its page.
+// requestPage sends a page request to a member, and waits for the page.
 func (s *syncer) requestPage(ctx context.Context, from Member, request pageRequest) (page, error) {
 	request.ID = rand.Uint64()
 	response := make(chan page, 1)
@@ -459,7 +475,7 @@ func (s *syncer) requestPage(ctx context.Context, from Member, request pageReque
 	}
 }
 
-// receivePage hands a page to the fetch that waits for it.
+// receivePage decodes a page and passes it to the waiting requestPage. It drops a page that matches no pending request.
 func (s *syncer) receivePage(data []byte) error {
 	header, message, _ := bytes.Cut(data, []byte("\n"))
 	var p page
@@ -470,13 +486,13 @@ func (s *syncer) receivePage(data []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.response != nil && p.ID == s.requestID {
-		s.response <- p // has room for one
+		s.response <- p // does not block: the channel buffers one page
 		s.response = nil
 	}
 	return nil
 }
 
-// receiveRequest queues the answer to a request.
+// receiveRequest decodes a page request, and queues the response.
 func (s *syncer) receiveRequest(data []byte) error {
 	if len(data) > maxRequestBytes {
 		return fmt.Errorf("read request for shared data: %d bytes: expected at most %d", len(data), maxRequestBytes)
@@ -491,9 +507,10 @@ func (s *syncer) receiveRequest(data []byte) error {
 	return nil
 }
 
-// pageFor returns the answer to a request.
+// pageFor builds the encoded page that responds to a request.
 func (s *syncer) pageFor(request *pageRequest) []byte {
-	p := page{ID: request.ID, Synced: !s.isCatchingUp()} // before the data is read
+	// Read the flag before the data, so that it never claims more than the page contains.
+	p := page{ID: request.ID, Synced: !s.isCatchingUp()}
 	if keyring := s.members.config.Keyring; keyring != nil && request.From == 0 {
 		p.Keyring = keyring.message()
 	}
@@ -502,11 +519,12 @@ func (s *syncer) pageFor(request *pageRequest) []byte {
 	return slices.Concat(header, []byte("\n"), p.message)
 }
 
-// informTimeout is how long a joining node waits for the data that the others share, while none of it arrives.
+// syncTimeout is how long a joining node waits for the shared data while no transfer makes progress.
 const syncTimeout = 3 * time.Second
 
-// isInformed reports whether this node has the data of the others, or has waited long enough for it. Without
-// that data it would decide by outdated limits.
+// isSynced reports whether this node need not wait for the shared data: it has received it, or the wait has timed out.
+// A node that became active without the data would enforce outdated limits. Only a joining node that has had a
+// push/pull with another node ever waits.
 func (s *syncer) isSynced() bool {
 	firstPushPull := s.members.table.firstPushPullAt()
 	if s.members.shared == nil || s.members.table.state() != Joining || firstPushPull.IsZero() {
@@ -521,21 +539,21 @@ func (s *syncer) isSynced() bool {
 	return s.transfers == 0 && timedOut
 }
 
-// isCatchingUp reports whether this node may lack data that the others have. Unlike isInformed, it does not take a
-// joining node that has met nobody yet for the first of a cluster.
+// isCatchingUp reports whether this node may lack data that other nodes have. Unlike isSynced, it does not assume that
+// a joining node without any contact so far is the first node of its cluster.
 func (s *syncer) isCatchingUp() bool {
 	awaitsFirstContact := s.members.table.state() == Joining && s.members.table.firstPushPullAt().IsZero()
 	return awaitsFirstContact || !s.isSynced()
 }
 
-// AwaitsShared reports whether this node lacks the Shared of the others, and can expect it soon. It cannot if it has tried its seeds
-// and reached none.
+// AwaitsShared reports whether this node still lacks the cluster's Shared data and can expect it soon. It cannot expect
+// the data if it has tried its seeds and reached none.
 func (m *Members) AwaitsShared() bool {
 	seedsUnreachable := m.triedSeeds.Load() && m.table.firstPushPullAt().IsZero()
 	return !seedsUnreachable && m.syncer.isCatchingUp()
 }
 
-// needsSupplier reports whether this node lacks data, and none is on its way.
+// needsSource reports whether this node is waiting for the shared data while no transfer is running.
 func (s *syncer) needsSource() bool {
 	synced := s.isSynced()
 	s.mu.Lock()
@@ -543,7 +561,7 @@ func (s *syncer) needsSource() bool {
 	return !synced && s.transfers == 0
 }
 
-// inform notes that a member with all data has sent all of it.
+// markSynced records that this node has received all the data from a member that had all of it.
 func (s *syncer) markSynced() {
 	s.mu.Lock()
 	s.synced = true
@@ -551,17 +569,18 @@ func (s *syncer) markSynced() {
 	s.members.table.notifyChanged()
 }
 
-// An outcome says how a transfer of data to this node has ended.
+// A transferResult says how a transfer of shared data to this node has ended.
 type transferResult int
 
 const (
 	transferFailed    transferResult = iota // nothing arrived
-	transferUnchanged                       // nothing was new
-	transferUpdated                         // something was new
+	transferUnchanged                       // data arrived, but none of it was new
+	transferUpdated                         // new data arrived
 )
 
-// beginTransfer keeps a joining node waiting until the returned function is called, unless its wait is over already.
-// News start the wait again. So does the first failure, to give another member a turn.
+// beginTransfer keeps a joining node from becoming active until the returned function is called, unless the node has
+// already stopped waiting for the shared data. A transfer that brings new data restarts syncTimeout. So does the first
+// failed transfer, which leaves time to try another member.
 func (s *syncer) beginTransfer() (end func(transferResult)) {
 	if s.isSynced() {
 		return func(transferResult) {}

@@ -8,9 +8,12 @@ import (
 	"time"
 )
 
-// clearOrFail clears a joining node to become active once it is not isolated, or ends this node if another running one has its id.
+// checkActivation allows a joining node to become active once it has found its cluster, has received the shared data
+// and has authenticated its peers. If another running node has this node's id and takes precedence, it reports a fatal
+// error instead.
 func (m *Members) checkActivation(ctx context.Context) {
-	// Read met first: an exchange of states notes the rivals at the same time, so none is missing then.
+	// Read this flag before the list of duplicate ids. A push/pull updates both under one lock, so if the flag is set,
+	// the list that is read afterwards is complete.
 	discovered := m.table.hasDiscovered()
 	self := m.table.selfMember()
 	waiting := false
@@ -33,8 +36,8 @@ func (m *Members) checkActivation(ctx context.Context) {
 	}
 }
 
-// goAlone lets a node that has reached no seed begin a cluster of its own. If a seed answers but has other
-// gossip keys, it does not, and returns false.
+// startIsolated lets a node that has reached no seed form a cluster of its own. It returns false and does nothing if a
+// seed is reachable but has different gossip keys.
 func (m *Members) startIsolated() bool {
 	if seed := m.table.keyMismatch(); seed != "" {
 		if m.logged.isNew(seed, "other keys") {
@@ -49,8 +52,8 @@ func (m *Members) startIsolated() bool {
 	return true
 }
 
-// meet notes that this node has met the cluster, since no seed is missing. If it has gone on alone and knows no other node, it
-// is the whole cluster.
+// markDiscovered records that the search for the cluster is complete, because no seed is left to contact. If this node
+// started isolated and knows no other node, it is the whole cluster and no longer counts as isolated.
 func (t *memberTable) markDiscovered() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -71,7 +74,7 @@ func (t *memberTable) hasDiscovered() bool {
 	return t.discovered
 }
 
-// goAlone lets this node go on without the others, as a guest.
+// markIsolated lets this node proceed without its seeds. It stays unconfirmed until another node connects to it.
 func (t *memberTable) markIsolated() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,18 +108,21 @@ func (t *memberTable) allowActivation() {
 	t.mayActivate = true
 }
 
-// exchangedAt returns when this node first exchanged states with another one, or the zero time.
+// firstPushPullAt returns when this node first exchanged member lists with another node, or the zero time.
 func (t *memberTable) firstPushPullAt() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.firstPushPull
 }
 
-// isolated reports whether a joining node knows other members and reaches none of them. It then waits, since
-// beside them it would give out each limit once more. Members that are joining too do not count, as they
-// decide nothing yet, unless one advertises this node's own address: it will never hear of this node. One
-// that gossip has found dead counts: it may be running where this node does not reach it. The caller holds
-// the lock.
+// reachesNoMember reports whether this node knows of other members but can reach none of them. A joining node must then
+// wait: if it became active beside them, callers would get each limit twice.
+//
+// Members that are still joining are ignored, since they decide no checks yet. There are three exceptions. An
+// unconfirmed member only reports itself as joining. A member that gossip has ever declared dead may be running where
+// this node cannot reach it. A member that advertises this node's own address will never learn of this node.
+//
+// The caller holds the lock.
 func (t *memberTable) reachesNoMember() bool {
 	if !t.requireReachable {
 		return false
@@ -136,13 +142,14 @@ func (t *memberTable) reachesNoMember() bool {
 	return unreachable
 }
 
-// A node that went on alone is active and holds every partition. If it then meets others that cannot reach
-// it, they would wait for ever for these partitions. So it is a guest until another node has connected to it.
-// A guest says in gossip that it is joining, with a flag that older programs do not know, and other nodes
-// leave it out of their View until it has answered a probe.
+// A node that started isolated is active and owns every partition. If it later joins nodes that cannot connect to it,
+// they would wait forever for those partitions. Such a node is therefore "unconfirmed" until another node has connected
+// to it. It gossips its state as Joining, together with a flag that older releases ignore, and other nodes leave it out
+// of their View until it has responded to a probe.
 
-// doubtItself makes a node a guest that becomes active without ever having been reached, although it knows
-// other members. They may have stood still, so that it took them for dead, and may never reach it.
+// markUnconfirmedIfNeverReached marks this node as unconfirmed if it is about to become active and knows of other
+// members, but none of them has ever connected to it. They may have been declared dead only because they stalled, and
+// may be unable to reach this node when they resume.
 func (t *memberTable) markUnconfirmedIfNeverReached() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -151,7 +158,7 @@ func (t *memberTable) markUnconfirmedIfNeverReached() {
 	}
 }
 
-// Reached notes that another node has connected to this node's peer port.
+// Reached records that another node has connected to this node's peer port.
 func (m *Members) Reached() {
 	wasUnconfirmed := m.table.markInboundConn()
 	if wasUnconfirmed {
@@ -168,7 +175,7 @@ func (t *memberTable) markInboundConn() (wasUnconfirmed bool) {
 	return wasUnconfirmed
 }
 
-// Guest reports whether this node went on alone, and no other node has connected to it yet.
+// Guest reports whether this node is unconfirmed: it started isolated, and no other node has connected to it yet.
 func (m *Members) Guest() bool { return m.table.isUnconfirmed() }
 
 func (t *memberTable) isUnconfirmed() bool {
@@ -177,8 +184,8 @@ func (t *memberTable) isUnconfirmed() bool {
 	return t.self.Unconfirmed
 }
 
-// yields reports whether, of two boots with one id, the other one has to end. The boot whose state is behind
-// ends or, in the same state, the greater one.
+// otherMustStop reports whether, of two running incarnations with the same id, other is the one that must exit. That is
+// the one in the earlier state or, if the states are equal, the one with the greater incarnation number.
 func otherMustStop(other, self Member) bool {
 	if other.State != self.State {
 		return other.State < self.State
@@ -186,8 +193,8 @@ func otherMustStop(other, self Member) bool {
 	return other.Boot > self.Boot
 }
 
-// beginRound and endRound enclose a round of exchanges of states. After it, of the boots that others listed
-// under this node's id, only those of this round still count.
+// beginRound and endRound enclose a round of push/pulls. endRound forgets the incarnations with this node's id that no
+// peer has listed during the round.
 func (t *memberTable) beginRound() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -203,7 +210,7 @@ func (t *memberTable) endRound() {
 	t.duplicates = maps.Clone(t.roundDuplicates)
 }
 
-// rivals returns the other boots with this node's id that may still be running.
+// duplicateIncarnations returns the other incarnations with this node's id that may still be running.
 func (t *memberTable) duplicateIncarnations() []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()

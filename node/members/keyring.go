@@ -17,36 +17,36 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A Keyring holds the keys of gossip. Messages are encrypted with the first key, and can be read with any.
-// All nodes share one keyring: an edit at one node reaches the others through Shared, and the newest edit
-// replaces all keys.
+// A Keyring holds the gossip encryption keys. Messages are encrypted with the first key, and can be decrypted with any.
+// The keyring is replicated: an edit on one node reaches the others as Shared data, and the newest edit replaces all
+// keys.
 //
-// A member can only read what is encrypted with a key that it has: see ChangeKeys.
+// A member can only decrypt messages whose key it has, so keys are rotated in steps: see [Members.ChangeKeys].
 type Keyring struct {
 	ring *memberlist.Keyring
 
 	mu           sync.Mutex // guards what follows, and the content of the ring
 	state        keyringState
-	reloadedKeys [][]byte // keys of the file, if that has changed since the start
+	reloadedKeys [][]byte // the keys from the last Reload of the key file, or nil
 }
 
-// keyringState is the keyring as nodes send it to each other.
+// keyringState is the keyring in the form that nodes send to each other.
 type keyringState struct {
-	Version uint64   `json:"version"` // 0 is the file's, before any edit
-	Author  string   `json:"by"`      // the node where the edit was made
+	Version uint64   `json:"version"` // incremented by each edit; 0 means that the keys are from the local file
+	Author  string   `json:"by"`      // id of the node that made the edit
 	Keys    [][]byte `json:"keys"`    // messages are encrypted with the first one
 }
 
-// compare orders edits by age. All nodes get the same order.
+// compare orders keyring edits from older to newer. Ties are broken so that all nodes get the same order.
 func (s *keyringState) compare(t *keyringState) int {
 	return cmp.Or(cmp.Compare(s.Version, t.Version), cmp.Compare(s.Author, t.Author), slices.CompareFunc(s.Keys, t.Keys, bytes.Compare))
 }
 
-// mostKeys is more than a rotation needs.
+// maxKeys limits the size of a keyring. It is more than a key rotation needs.
 const maxKeys = 10
 
-// ParseKeyring reads a file with one key a line, each 16, 24 or 32 random bytes in base64. Messages are
-// encrypted with the first one. Empty lines and lines that begin with # are ignored.
+// ParseKeyring parses a file with one key per line, each 16, 24 or 32 random bytes in base64. Messages are encrypted
+// with the first key. Empty lines and lines that begin with # are ignored.
 func ParseKeyring(file []byte) (*Keyring, error) {
 	var keys [][]byte
 	number := 0
@@ -72,7 +72,7 @@ func ParseKeyring(file []byte) (*Keyring, error) {
 	return &Keyring{ring: ring, state: keyringState{Keys: keys}}, nil
 }
 
-// parseKey reads a key. Its errors do not repeat the text, which may be a secret.
+// parseKey decodes a base64 key. Its errors do not quote the input, which may be a secret.
 func parseKey(text string) ([]byte, error) {
 	key, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || memberlist.ValidateKey(key) != nil {
@@ -81,7 +81,7 @@ func parseKey(text string) ([]byte, error) {
 	return key, nil
 }
 
-// keyName returns the name of a key for people and logs. It does not reveal the key.
+// keyName returns a short fingerprint that identifies a key to operators and in logs without revealing it.
 func keyName(key []byte) string {
 	sum := sha256.Sum256(key)
 	return hex.EncodeToString(sum[:4])
@@ -99,7 +99,8 @@ func (k *Keyring) names() []string {
 	return names
 }
 
-// message returns the keyring for other nodes, or nil before the first edit: until then each uses its file.
+// message encodes the keyring for other nodes. It returns nil before the first edit, since until then each node uses
+// its own key file.
 func (k *Keyring) message() []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -110,14 +111,15 @@ func (k *Keyring) message() []byte {
 	return data
 }
 
-// A keyringMessage differs from the messages of Config.Shared by its only field.
+// A keyringMessage carries the keyring between nodes. The name of its only field distinguishes it from the messages of
+// Config.Shared.
 type keyringMessage struct {
 	Keyring *keyringState `json:"keyring"`
 }
 
 func isKeyring(message []byte) bool { return bytes.HasPrefix(message, []byte(`{"keyring":`)) }
 
-// merge takes over the keyring of another node if its edit is newer.
+// merge adopts the keyring in a message from another node if it is newer than this one.
 func (k *Keyring) merge(message []byte) (updated bool, err error) {
 	m := keyringMessage{new(keyringState)}
 	if err := json.Unmarshal(message, &m); err != nil || m.Keyring == nil {
@@ -135,12 +137,14 @@ func (k *Keyring) merge(message []byte) (updated bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if next.Version == 0 || next.compare(&k.state) <= 0 {
-		return false, nil // also not that of a file: files differ while an operator changes them node by node
+		// Keys from a file (version 0) are never adopted, since the files differ while an operator updates them node by
+		// node.
+		return false, nil
 	}
 	return true, k.set(*next)
 }
 
-// set takes over a state, and puts its keys into the ring. The caller holds the lock.
+// set replaces the state, and updates memberlist's keyring to match. The caller holds the lock.
 func (k *Keyring) set(next keyringState) error {
 	for _, key := range next.Keys {
 		if err := k.ring.AddKey(key); err != nil {
@@ -161,9 +165,9 @@ func (k *Keyring) set(next keyringState) error {
 	return nil
 }
 
-// Reload notes the keys of a file that has changed since ParseKeyring. They are not used at once: the nodes
-// have agreed on their keys, and may have removed some of those in the file. Only a node that is cut off
-// tries them: see switchKey.
+// Reload stores the keys of a key file that has changed since ParseKeyring. They do not take effect at once, because
+// the cluster has agreed on its keys and may have removed some that are still in the file. The node tries them only if
+// other nodes cannot decrypt its messages.
 func (k *Keyring) Reload(file []byte) error {
 	next, err := ParseKeyring(file)
 	if err != nil {
@@ -175,9 +179,9 @@ func (k *Keyring) Reload(file []byte) error {
 	return nil
 }
 
-// switchKey encrypts with another key of this node, since no other node could read the one before: they have
-// removed it while this node was away or suspended. The edits that this node knew are forgotten, so that
-// those of the others count and no key that they have removed comes back.
+// tryNextKey switches to another of this node's keys, including those of a reloaded file. It is called when no other
+// node can decrypt this node's messages, because the cluster removed the key while this node was down or stalled. It
+// also resets the keyring's version, so that the cluster's keyring wins the next merge and no removed key comes back.
 func (k *Keyring) tryNextKey() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -188,7 +192,7 @@ func (k *Keyring) tryNextKey() {
 	if len(keys) <= 1 {
 		return
 	}
-	// The ring has the key in use first, so the last one is the one that was tried longest ago.
+	// UseKey moves a key to the front of the ring, so the last key is the one that was tried longest ago.
 	if err := k.ring.UseKey(keys[len(keys)-1]); err == nil {
 		k.state = keyringState{Keys: slices.Clone(k.ring.GetKeys())}
 	}
@@ -198,8 +202,8 @@ func containsKey(keys [][]byte, key []byte) bool {
 	return slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 }
 
-// publishFile makes the keys of this node's file the first edit, since the files of others may differ. After
-// an edit it does nothing.
+// publishFileKeys turns the keys from this node's file into the first edit, so that they can be replicated to nodes
+// whose files differ. It does nothing if the keyring has been edited before.
 func (k *Keyring) publishFileKeys(author string) error {
 	if k.message() != nil {
 		return nil
@@ -207,7 +211,7 @@ func (k *Keyring) publishFileKeys(author string) error {
 	return k.edit(author, func(keys [][]byte) ([][]byte, error) { return keys, nil })
 }
 
-// edit changes the keys and makes that the newest edit.
+// edit applies change to a copy of the keys, and stores the result as the next version of the keyring.
 func (k *Keyring) edit(author string, change func(keys [][]byte) ([][]byte, error)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -218,9 +222,9 @@ func (k *Keyring) edit(author string, change func(keys [][]byte) ([][]byte, erro
 	return k.set(keyringState{Version: k.state.Version + 1, Author: author, Keys: keys})
 }
 
-// sharedKeyring adds a keyring to the data that nodes share.
+// sharedKeyring is a Shared that replicates the keyring together with the other shared data.
 type sharedKeyring struct {
-	rest    Shared // may be nil
+	rest    Shared // Config.Shared; may be nil
 	keyring *Keyring
 }
 
@@ -256,20 +260,20 @@ func (s sharedKeyring) Merge(message []byte) (news bool, err error) {
 // A KeyChange is a step in rotating the gossip keys: install the new key, use it, remove the old one.
 type KeyChange string
 
-// The changes.
+// The steps of a key rotation.
 const (
-	InstallKey KeyChange = "install" // all members can read what is encrypted with it; the key is given in base64
-	UseKey     KeyChange = "use"     // all members encrypt with it; it is given by its name or in base64
-	RemoveKey  KeyChange = "remove"  // all members forget it; it is given in the same way
+	InstallKey KeyChange = "install" // adds a key, given in base64, with which all members can then decrypt
+	UseKey     KeyChange = "use"     // makes all members encrypt with a key, given by name or in base64
+	RemoveKey  KeyChange = "remove"  // removes a key, given by name or in base64, from all members
 )
 
-// Errors of a change that was not made.
+// Errors with which ChangeKeys rejects a change.
 var (
 	ErrNoKeys  = errors.New("gossip is not encrypted: start the nodes with --gossip-keys")
 	ErrMissing = errors.New("the keys stay as they are, since some nodes do not answer: try again when they are back, or gone for good")
 )
 
-// Keys returns the names of the gossip keys. The first one is in use.
+// Keys returns the names (short fingerprints) of the gossip keys. The first key is used for encryption.
 func (m *Members) Keys() ([]string, error) {
 	if m.config.Keyring == nil {
 		return nil, ErrNoKeys
@@ -277,8 +281,8 @@ func (m *Members) Keys() ([]string, error) {
 	return m.config.Keyring.names(), nil
 }
 
-// ChangeKeys changes the keys of all members. Before that it makes sure that all have the present keys:
-// otherwise a member could be sent messages that it cannot read.
+// ChangeKeys changes the gossip keys of all members. It first sends the current keys to every live member, and returns
+// ErrMissing if that fails for any. Otherwise the change could leave a member unable to decrypt messages.
 func (m *Members) ChangeKeys(change KeyChange, key string) error {
 	k := m.config.Keyring
 	if k == nil {
@@ -298,7 +302,7 @@ func (m *Members) ChangeKeys(change KeyChange, key string) error {
 	return nil
 }
 
-// changed returns the keys after a change, or why the change cannot be made.
+// applyKeyChange returns the keys after a change, or an error if the change is not allowed.
 func applyKeyChange(keys [][]byte, change KeyChange, wanted string) ([][]byte, error) {
 	if change == InstallKey {
 		key, err := parseKey(wanted)

@@ -15,9 +15,9 @@ import (
 	"github.com/tokenring/tokenring/node/refusals"
 )
 
-// bridge returns a logger for memberlist that writes to slog at level Debug: its warnings, such as one about
-// a lost packet, are details to an operator. It also picks out the lines that say what was refused, and which
-// members answer over TCP alone, since memberlist tells that nowhere else.
+// memberlistLogger returns a logger for memberlist that writes to slog at level Debug, because its warnings, such as
+// those about lost packets, need no action from an operator. The logger also parses the lines for two things that
+// memberlist reports nowhere else: rejected messages, and members that respond only over TCP.
 func (m *Members) memberlistLogger() *log.Logger {
 	return log.New(logWriter{m.config.Logger, m.config.Refused, &m.table}, "", 0)
 }
@@ -40,7 +40,7 @@ func (w logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// refusal returns the sender and the reason if a line of memberlist's log says that a message was refused.
+// parseRefusal returns the sender and the reason if a line of memberlist's log reports a rejected message.
 func parseRefusal(line string) (from, what string, ok bool) {
 	what, ok = strings.CutPrefix(line, "[ERR] memberlist: ")
 	at := strings.LastIndex(what, " from=")
@@ -52,24 +52,24 @@ func parseRefusal(line string) (from, what string, ok bool) {
 		return "", "", false
 	}
 	if strings.Contains(what, refusedText) {
-		return "", "", false // run records it as a refused member
+		return "", "", false // Members.run reports this as a refused member instead
 	}
 	for _, own := range []string{"Failed to send", "Failed to forward", "Failed to push"} {
 		if strings.HasPrefix(what, own) && !strings.Contains(what, errForeign.Error()) {
-			return "", "", false // this node failed to send something
+			return "", "", false // a send error of this node, not a rejected message
 		}
 	}
 	return from, what, true
 }
 
-// report logs which of the other members have changed their state.
+// logStateChanges logs each other member whose state differs between two Views.
 func (m *Members) logStateChanges(before, now View) {
 	states := map[uint64]State{}
 	for _, b := range before {
 		states[b.Boot] = b.State
 	}
 	for _, n := range now {
-		// A member that cannot be reached is found dead and listed again by turns. logUnreached reports it.
+		// Skip unreachable members, which flap between dead and alive. logUnreachable reports them.
 		if n.Self || states[n.Boot] == n.State || m.table.isUnreachable(n.Boot) {
 			continue
 		}
@@ -88,12 +88,13 @@ func (m *Members) logStateChanges(before, now View) {
 	}
 }
 
-// remarks holds what was logged last about each subject, so that it is not logged again and again.
+// A logDedup suppresses repeated log lines by remembering what was last logged about each subject.
 type logDedup struct {
 	mu   sync.Mutex
-	last map[string]string // by subject
+	last map[string]string // the last message, by subject
 }
 
+// isNew stores what as the latest message about a subject, and reports whether it differs from the previous one.
 func (d *logDedup) isNew(subject, what string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -107,7 +108,7 @@ func (d *logDedup) isNew(subject, what string) bool {
 	return true
 }
 
-// forget notes that a subject is in order again, and reports whether anything was logged about it.
+// forget clears a subject once its problem is resolved, and reports whether anything had been logged about it.
 func (d *logDedup) forget(subject string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,13 +117,15 @@ func (d *logDedup) forget(subject string) bool {
 	return ok
 }
 
-// Memberlist probes members by UDP, and over TCP if they do not answer. So a firewall that blocks UDP goes
-// unnoticed: nodes find each other, but gossip spreads only with exchanges of states. This file reports it.
+// Memberlist probes members over UDP, and falls back to TCP. A firewall that blocks UDP therefore goes unnoticed: the
+// nodes find each other, but updates spread only through push/pulls. The rest of this file detects and reports that.
 
-// UDP counts as blocked after so many probes in a row that only TCP answered: some packets are always lost.
+// udpBlockedAfter is the number of consecutive probes that must succeed only over TCP before UDP counts as blocked. A
+// single one proves nothing, since some packets are always lost.
 const udpBlockedAfter = 5
 
-// answeredOverTCP returns the member that has answered over TCP alone, if a line of memberlist's log says so.
+// parseTCPOnlyProbe returns the member's name if a line of memberlist's log reports that a probe succeeded only over
+// TCP.
 func parseTCPOnlyProbe(line string) (name string, ok bool) {
 	name, ok = strings.CutPrefix(line, "[WARN] memberlist: Was able to connect to ")
 	if !ok {
@@ -144,7 +147,7 @@ type pingDelegate memberTable
 
 func (*pingDelegate) AckPayload() []byte { return nil }
 
-// NotifyPingComplete is called when a member has answered by UDP.
+// NotifyPingComplete is called when a member has responded to a probe over UDP.
 func (d *pingDelegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -154,7 +157,8 @@ func (d *pingDelegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _
 	}
 }
 
-// OverTCP returns how many members answer over TCP alone.
+// OverTCP returns the number of members that respond to gossip probes only over TCP, which suggests that UDP is
+// blocked.
 func (m *Members) OverTCP() int { return len(m.tcpOnlyMembers()) }
 
 func (m *Members) tcpOnlyMembers() (ids []string) {

@@ -19,15 +19,15 @@ import (
 	"github.com/tokenring/tokenring/node/refusals"
 )
 
-// State is how far a member has come in its life. It only goes forward.
+// State is a member's stage in its life cycle. A node only moves its own state forward.
 type State uint8
 
 // The states of a member.
 const (
-	Joining State = iota + 1 // the others know it, but no partition is placed on it
-	Active                   // partitions are placed on it
-	Leaving                  // about to stop; no partition is placed on it any more
-	Dead                     // stopped without announcing it
+	Joining State = iota + 1 // known to the other nodes, but not yet assigned any partitions
+	Active                   // takes part in the placement of partitions
+	Leaving                  // shutting down, and no longer assigned any partitions
+	Dead                     // stopped responding without announcing that it leaves
 )
 
 var stateNames = [...]string{Joining: "joining", Active: "active", Leaving: "leaving", Dead: "dead"}
@@ -39,88 +39,93 @@ func (s State) String() string {
 	return "unknown"
 }
 
-// A Member is one run of a node.
+// A Member is one incarnation of a node, that is, one run of its process. ID stays the same across restarts, and Boot
+// is the random number that identifies the incarnation.
 type Member struct {
 	ID     string
 	Boot   uint64
 	State  State
-	Peer   string // host:port of its peer port
-	Gossip string // host:port of its gossip port
+	Peer   string // host:port of the member's peer port, which serves the protocol between nodes
+	Gossip string // host:port of the member's gossip port
 	Self   bool
-	// Protocol is the highest version of the protocol between nodes that both the member and this node speak.
+	// Protocol is the highest version of the peer protocol that both the member and this node support.
 	Protocol int
-	Plain    bool   // it has neither gossip keys nor a certificate
-	RESP     string // its listen address for Redis clients; "" if it has none
-	Zone     string // its availability zone; "" if it has none
-	// RESPAdvertise is the address that Redis Cluster clients get in place of RESP, or "".
+	Plain    bool   // the member has neither gossip keys nor a certificate, so its traffic is not encrypted
+	RESP     string // the member's listen address for Redis clients, or ""
+	Zone     string // the member's availability zone, or ""
+	// RESPAdvertise is the address that is advertised to Redis Cluster clients instead of RESP, or "".
 	RESPAdvertise string
-	// LimitsFile is a digest of the limits file that it has taken over, or 0 if that is not known.
+	// LimitsFile is a digest of the limits file that the member has loaded, or 0 if it is unknown.
 	LimitsFile uint32
-	// Cleared is set for this node alone, once it may become active: see the package comment.
+	// Cleared reports that this node meets the conditions for becoming active, which the package comment lists. It is
+	// never set for other members.
 	Cleared bool
-	Alone   bool // it has seeds, but has reached none of them since it started
+	Alone   bool // this node is isolated: it has seeds, but has reached none since it started
 }
 
-// A View lists the members at one moment: this node, then the others by id and boot. It never changes.
+// A View is an immutable snapshot of the member list. This node comes first, then the others, sorted by ID and Boot.
 type View []Member
 
 // Self returns this node.
 func (v View) Self() Member { return v[0] }
 
-// Config describes this node and says where it finds the others.
+// Config describes this node and how it finds the other nodes.
 type Config struct {
 	ID          string
-	Boot        uint64   // random number of this run
-	Cluster     string   // name of the cluster; nodes with another one are refused
-	Fingerprint uint64   // of the placement function; nodes with another one are refused
-	Bind        string   // host:port of the gossip port, TCP and UDP; port 0 takes any free one
-	Advertise   string   // host at which other nodes reach this one; with "" the node looks for it
+	Boot        uint64   // random number that identifies this incarnation (run) of the node
+	Cluster     string   // name of the cluster; nodes with a different name are refused
+	Fingerprint uint64   // identifies the placement function; nodes with a different one are refused
+	Bind        string   // host:port of the gossip port, TCP and UDP; port 0 picks a free port
+	Advertise   string   // host at which other nodes reach this one; detected if empty
 	PeerPort    int      // port of this node's peer listener
 	RESP        string   // listen address for Redis clients; "" if there is none
 	Zone        string   // availability zone; "" if there is none
-	Seeds       []string // host:port; a DNS name stands for all its addresses
-	Remembered  []Member // of an earlier run, this node too; their addresses are tried besides the seeds
+	Seeds       []string // host:port of nodes to join through; a DNS name stands for all its addresses
+	Remembered  []Member // the members before this node restarted, itself included; used as fallback seeds
 	Prober      Prober
-	Relay       Relay    // for broken links; may be nil, and is not used with Transport
-	Shared      Shared   // what all nodes have to know alike; may be nil
-	Keyring     *Keyring // keys of gossip; with nil it is not encrypted
-	// BySlot says that this node places the keys of Redis clients by their hash slot. Nodes that differ in it are refused.
+	Relay       Relay    // routes gossip around broken links; may be nil; ignored if Transport is set
+	Shared      Shared   // data to replicate to every node, such as limits; may be nil
+	Keyring     *Keyring // encryption keys for gossip; nil turns encryption off
+	// BySlot makes this node place the keys of Redis clients by their Redis hash slot. Nodes with a different value are
+	// refused.
 	BySlot        bool
-	RESPAdvertise string // see Member
-	// Proven leaves a member out of the View until its peer port has answered the Prober, for which it needs
-	// a certificate. With a gossip key alone, any program could list itself as a member.
+	RESPAdvertise string // see Member.RESPAdvertise
+	// Proven requires members to authenticate. A member is left out of the View until its peer port has responded to
+	// the Prober, which needs a valid certificate. Otherwise any program that has a gossip key could list itself as a
+	// member.
 	Proven bool
-	// Reach keeps this node from becoming active while it knows other members, but reaches none of them.
+	// Reach keeps this node from becoming active while it knows of other members but cannot reach any of them.
 	Reach bool
-	// AcceptPlain also admits members without gossip keys. What is sent to them is not encrypted.
+	// AcceptPlain also admits members without gossip keys. Messages to those members are not encrypted.
 	AcceptPlain bool
 	Logger      *slog.Logger
-	// Refused records what was refused at the gossip port; may be nil.
+	// Refused records the messages and nodes that the gossip port has rejected. It may be nil.
 	Refused *refusals.Log
-	OnView  func(View) // called by one goroutine, with the first View and each new one
-	// Transport carries gossip, and is shut down by Close. With nil it is the network of this machine.
+	OnView  func(View) // called with the first View and after each change, always by the same goroutine
+	// Transport carries gossip, and is shut down by Close. If it is nil, Start opens TCP and UDP sockets.
 	Transport memberlist.NodeAwareTransport
 }
 
 const (
-	seedTimeout   = 5 * time.Second        // without an answer from any seed, a joining node goes on alone
-	deadRetention = time.Hour              // how long a dead member is listed, and asked whether it is back
-	pollInterval  = 200 * time.Millisecond // for changes that no event announces
+	seedTimeout   = 5 * time.Second        // a joining node starts isolated if no seed responds within this time
+	deadRetention = time.Hour              // how long a dead member stays listed, and is contacted in case it is back
+	pollInterval  = 200 * time.Millisecond // how often to poll for changes that trigger no event
 
-	// Memberlist goes on gossiping to a dead member for so long. If it is alive, it hears and refutes that.
+	// gossipToDeadTime is how long memberlist keeps gossiping to a member that it has declared dead. This lets a member
+	// that is in fact alive learn of the declaration and refute it.
 	gossipToDeadTime = 5 * time.Second
 )
 
-// Members is the membership of this node in the cluster.
+// Members manages this node's membership in the cluster.
 type Members struct {
 	config Config
-	host   string // advertised address
+	host   string // host that this node advertises to the others
 	port   int    // gossip port
 	table  memberTable
 	failed chan error
 	logged logDedup
 
-	shared    Shared // Config.Shared and the keyring; may be nil
+	shared    Shared // Config.Shared combined with the keyring; nil if there is neither
 	syncer    *syncer
 	seeds     *seedList
 	list      *memberlist.Memberlist
@@ -129,8 +134,8 @@ type Members struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	triedSeeds      atomic.Bool // the first round of exchanges has ended
-	awaitingAddress atomic.Bool // Start waits for an address
+	triedSeeds      atomic.Bool // the first round of contacting the seeds has finished
+	awaitingAddress atomic.Bool // Start is waiting for the host to get a network address
 
 	mu   sync.Mutex // guards what follows
 	view View
@@ -217,8 +222,8 @@ func (m *Members) startWorkers(ctx context.Context) {
 	}
 }
 
-// settings returns the configuration of memberlist. With it, all members find out within about 1.5 s that a
-// node does not answer. A node that is too busy itself to answer in time probes others at most half as often.
+// memberlistConfig returns the configuration of memberlist. With these timings, all members detect a failed node within
+// about 1.5 s. A node that is itself too busy to respond in time slows its probes of others, by at most half.
 func (m *Members) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = m.table.name()
@@ -230,14 +235,15 @@ func (m *Members) memberlistConfig() *memberlist.Config {
 	c.SuspicionMaxTimeoutMult = 2
 	c.AwarenessMaxMultiplier = 2
 	c.GossipToTheDeadTime = gossipToDeadTime
-	c.PushPullInterval = 0 // keepInStep exchanges states instead
+	c.PushPullInterval = 0 // antiEntropyLoop schedules the push/pulls instead
 	c.UDPBufferSize -= headerBytes
 	c.TCPTimeout = streamTimeout
-	// Compression takes half of the processor time of a large cluster, and saves 10 kB/s of a thousand nodes.
+	// Compression would use half of the CPU time of a large cluster, and save only 10 kB/s at a thousand nodes.
 	c.EnableCompression = false
 	if m.config.Keyring != nil {
 		c.Keyring = m.config.Keyring.ring
-		// If plain members are accepted, mixed encrypts instead, for those that have keys.
+		// With AcceptPlain, memberlist neither requires nor applies encryption. mixedEncryptionTransport then encrypts
+		// the messages for members that have keys.
 		c.GossipVerifyIncoming = !m.config.AcceptPlain
 		c.GossipVerifyOutgoing = !m.config.AcceptPlain
 	}
@@ -249,8 +255,8 @@ func (m *Members) memberlistConfig() *memberlist.Config {
 	return c
 }
 
-// Failed receives the error that ends this membership: this node does not fit into the cluster, or another
-// running one has its id.
+// Failed returns a channel that receives a fatal error: this node is incompatible with the cluster, or another running
+// node has its id.
 func (m *Members) Failed() <-chan error { return m.failed }
 
 // View returns the latest View.
@@ -263,10 +269,10 @@ func (m *Members) View() View {
 // State returns the state of this node.
 func (m *Members) State() State { return m.table.state() }
 
-// Alone reports whether this node has seeds, has reached none of them, and goes on without.
+// Alone reports whether this node is isolated: it has seeds, has reached none of them, and runs without them.
 func (m *Members) Alone() bool { return m.table.isIsolated() }
 
-// SeedFailures says for each seed that was not reached why.
+// SeedFailures describes the last error of each seed that could not be reached.
 func (m *Members) SeedFailures() string { return m.seeds.failures() }
 
 // Peer returns the advertised address of this node's peer port.
@@ -277,7 +283,7 @@ func (m *Members) Gossip() string {
 	return net.JoinHostPort(m.host, strconv.Itoa(m.port))
 }
 
-// Activate tells the other members that this node is active. The View says when it is Cleared to.
+// Activate announces to the other members that this node is active. Call it once the View shows this node as Cleared.
 func (m *Members) Activate() {
 	if m.config.Reach {
 		m.table.markUnconfirmedIfNeverReached()
@@ -285,10 +291,10 @@ func (m *Members) Activate() {
 	m.announce(Active)
 }
 
-// Leaving tells the other members that this node is about to stop.
+// Leaving announces to the other members that this node is about to stop.
 func (m *Members) Leaving() { m.announce(Leaving) }
 
-// announce moves this node's state forward and tells the other members.
+// announce advances this node's state and, if that changed it, broadcasts it in the background.
 func (m *Members) announce(s State) {
 	changed := m.table.advanceState(s)
 	if changed {
@@ -296,8 +302,9 @@ func (m *Members) announce(s State) {
 	}
 }
 
+// broadcastMetadata sends this node's current metadata, which includes its state, to the cluster.
 func (m *Members) broadcastMetadata() {
-	// Memberlist drops the new state if it is just refuting that this node is dead.
+	// Try several times, because memberlist drops the update if it is refuting a report of this node's death just then.
 	for range 3 {
 		err := m.list.UpdateNode(time.Second)
 		if err == nil {
@@ -305,8 +312,8 @@ func (m *Members) broadcastMetadata() {
 		}
 		m.config.Logger.Debug("no member has been told the new state of this node yet", "error", err)
 	}
-	// Gossip can be lost, and is not repeated for a while. So two members get the new state in an exchange of
-	// states, and gossip it on.
+	// Gossip packets can be lost, and are not repeated for a while. So also send the update to two members over TCP, by
+	// push/pull. They gossip it to the rest.
 	notified := 0
 	for addr := range m.table.liveAddrs() {
 		if m.pushPull(context.Background(), addr) == nil {
@@ -318,14 +325,15 @@ func (m *Members) broadcastMetadata() {
 	}
 }
 
-// Close tells the cluster that this node leaves, and closes the gossip port. It may be called twice.
+// Close announces that this node leaves the cluster, and closes the gossip port. It may be called more than once.
 func (m *Members) Close(context.Context) error {
 	if m.cancel == nil {
 		return nil // never started
 	}
 	m.closeOnce.Do(func() {
 		m.cancel()
-		// The state Leaving must be out first: by it the others tell a planned exit from a death.
+		// Wait until the state Leaving has been broadcast. Other nodes need it to distinguish a graceful exit from a
+		// crash.
 		m.workers.Wait()
 		if err := m.list.Leave(time.Second); err != nil {
 			// The others are leaving too, or cannot be reached. They will notice that this node is gone.
@@ -339,15 +347,16 @@ func (m *Members) Close(context.Context) error {
 func (m *Members) fail(err error) {
 	select {
 	case m.failed <- err:
-	default: // only the first error counts
+	default: // only the first error is reported
 	}
 }
 
-// run publishes every new View, clears this node to become active, and has unproven members probed.
+// run is the main event loop. It publishes each new View, decides when this node may become active, and starts probes
+// of members whose peer port has not responded yet.
 func (m *Members) run(ctx context.Context) {
 	seedTimer := time.NewTimer(seedTimeout)
 	defer seedTimer.Stop()
-	ticker := time.NewTicker(pollInterval) // for what no event announces, such as the answer to a probe
+	ticker := time.NewTicker(pollInterval) // for changes that trigger no event, such as a failed probe
 	defer ticker.Stop()
 	m.publish()
 	unconfirmed := false

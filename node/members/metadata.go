@@ -17,7 +17,7 @@ const (
 	MaxProtocol = protocol.Max
 )
 
-// meta is what a node tells all others about itself in gossip. Encoded, it has at most 512 bytes.
+// meta is the metadata that a node gossips about itself. Its JSON encoding is limited to 512 bytes.
 type meta struct {
 	ID          string `json:"i"`
 	Incarnation uint64 `json:"b"`
@@ -27,18 +27,18 @@ type meta struct {
 	Fingerprint uint64 `json:"f"`
 	MinProtocol int    `json:"v"`
 	MaxProtocol int    `json:"w"`
-	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; programs that speak only version 3 never set it
-	Unconfirmed bool   `json:"g,omitempty"` // went on alone, and no other node has connected to it since
+	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; never set by protocol version 3
+	Unconfirmed bool   `json:"g,omitempty"` // started isolated, and no other node has connected to it since
 	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 	Zone        string `json:"z,omitempty"`
 	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
 
 	BySlot        bool   `json:"h,omitempty"` // see Config.BySlot
 	RESPAdvertise string `json:"a,omitempty"`
-	Started       int64  `json:"t,omitempty"` // Unix milliseconds, for outranks; 0 from an older release
+	Started       int64  `json:"t,omitempty"` // start time in Unix milliseconds (see mustYieldTo); 0 from older releases
 }
 
-// metaPrefix is how encoded metadata begins, in every version.
+// metaPrefix is the beginning of the encoded metadata in every release.
 var metaPrefix = []byte(`{"i":"`)
 
 func (m meta) encode(limit int) ([]byte, error) {
@@ -72,12 +72,12 @@ func decodeMeta(data []byte) (meta, error) {
 	return m, nil
 }
 
-// A RefusedError says why two nodes cannot be in one cluster.
+// A RefusedError explains why two nodes cannot be in the same cluster.
 type RefusedError struct {
-	ID, Peer string // the other node
+	ID, Peer string // id and peer address of the other node
 	Reason   string
 
-	placement bool // the other node has the same cluster name, but differs in BySlot
+	placement bool // the other node has the same cluster name, but a different Config.BySlot
 }
 
 const refusedText = "cannot be in one cluster with node"
@@ -86,7 +86,7 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf(refusedText+" %q at %s: %s", e.ID, e.Peer, e.Reason)
 }
 
-// refuse returns why two nodes cannot be in one cluster, or nil.
+// checkCompatible returns why the node with the metadata other cannot be in the same cluster as this one, or nil.
 func (m meta) checkCompatible(other meta) *RefusedError {
 	reason := ""
 	switch {
@@ -105,7 +105,7 @@ func (m meta) checkCompatible(other meta) *RefusedError {
 	return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: reason}
 }
 
-// admit returns why a node cannot be in this cluster, or nil.
+// admit returns why a node cannot be in this cluster, or nil. It also stores the refusal for Members.run to report.
 func (t *memberTable) admit(n *memberlist.Node) error {
 	if t.hasSameMeta(n) {
 		return nil
@@ -128,7 +128,8 @@ func (t *memberTable) admit(n *memberlist.Node) error {
 	return nil
 }
 
-// knows reports whether a member has said the same before, as gossip repeats everything a dozen times.
+// hasSameMeta reports whether a member is already known with exactly this metadata. It saves decoding the metadata
+// again, since gossip repeats each update about a dozen times.
 func (t *memberTable) hasSameMeta(n *memberlist.Node) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,7 +137,7 @@ func (t *memberTable) hasSameMeta(n *memberlist.Node) bool {
 	return ok && e.rawMeta == string(n.Meta)
 }
 
-// takeRefusal returns the id of the node that was refused last, and why. It returns each refusal once.
+// takeRefusal returns the id of the most recently refused node, and the reason. It returns each refusal only once.
 func (t *memberTable) takeRefusal() (id string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -148,7 +149,8 @@ func (t *memberTable) takeRefusal() (id string, err error) {
 	return id, t.refusal
 }
 
-// refusalIn returns the last refusal if an error of memberlist, which does not wrap it, has its text.
+// refusalIn returns the most recent refusal if it caused err, or nil. It compares the texts, because memberlist does
+// not wrap errors.
 func (t *memberTable) refusalIn(err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -158,11 +160,12 @@ func (t *memberTable) refusalIn(err error) error {
 	return nil
 }
 
-// Nodes that differ in Config.BySlot would keep two buckets for a key, so they refuse each other, and a joining one ends. But a
-// node without seeds, or one that has reached none, has begun a cluster by the time its real one finds it. The two would go on
-// apart, and both be ready. So the nodes of the younger cluster end too.
+// Nodes that differ in Config.BySlot would keep two buckets for the same key. They therefore refuse each other, and a
+// node that is still joining exits. That is not enough for a node that has no seeds or has reached none: it has already
+// formed its own cluster by the time the real one finds it, and both clusters would stay ready. So the nodes of the
+// younger cluster exit even if they are active.
 
-// otherPlacement explains why a node is refused that differs in BySlot.
+// placementMismatch returns the reason for refusing a node with a different Config.BySlot.
 func (m meta) placementMismatch(other meta) string {
 	if other.MaxProtocol < protocol.SlotPlacement {
 		return "its release is too old for --resp-placement slot: upgrade all nodes first"
@@ -172,8 +175,8 @@ func (m meta) placementMismatch(other meta) string {
 		"To change it, stop all nodes before you start the first with the new value", name[other.BySlot], name[m.BySlot])
 }
 
-// leastProtocol returns the version that other nodes need even without any limits. Older nodes do not know BySlot, and refuse
-// this node for its version.
+// baseProtocol returns the protocol version that this node requires of others, whatever features its limits use. Slot
+// placement raises it: older nodes do not know the BySlot field, so the version is what makes them refuse this node.
 func (m meta) baseProtocol() int {
 	if m.BySlot {
 		return protocol.SlotPlacement
@@ -181,13 +184,16 @@ func (m meta) baseProtocol() int {
 	return MinProtocol
 }
 
-// outranks reports whether this node has to end for one with another placement. Both sides compare the same start times, so
-// their clocks need not agree. The caller holds the lock.
+// mustYieldTo reports whether this node must exit in favor of other, a node with a different Config.BySlot. It must if
+// other is active and started before every live node of this node's cluster. Both sides compare the same gossiped start
+// times, so their clocks need not agree. The caller holds the lock.
 func (t *memberTable) mustYieldTo(other meta) bool {
 	if other.State != Active && !other.Unconfirmed {
 		return false
 	}
-	if other.Started == 0 { // its age is unknown, and it must not end a whole cluster
+	if other.Started == 0 {
+		// An older release does not report its start time. It must not stop a whole cluster, so only a node that has
+		// never had contact with another member yields to it.
 		return len(t.others) == 0 && t.firstPushPull.IsZero()
 	}
 	oldest := t.self.Started
@@ -202,14 +208,15 @@ func (t *memberTable) mustYieldTo(other meta) bool {
 	return other.Started < oldest
 }
 
-// outrankedBy returns why this node has to end although it may be active, or nil.
+// fatalPlacementConflict returns the refusal that forces this node to exit even if it is active (see mustYieldTo), or
+// nil.
 func (t *memberTable) fatalPlacementConflict() *RefusedError {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.placementConflict
 }
 
-// Older returns the ids of the members that do not speak this version of the protocol between nodes yet.
+// Older returns the ids of the live members that do not support the given version of the peer protocol.
 func (m *Members) Older(version int) (ids []string) {
 	for _, other := range m.table.liveMembers() {
 		if other.Protocol < version {
@@ -220,7 +227,7 @@ func (m *Members) Older(version int) (ids []string) {
 	return ids
 }
 
-// Protocol returns the highest version of the peer protocol that all members speak.
+// Protocol returns the highest version of the peer protocol that all live members support.
 func (m *Members) Protocol() int {
 	version := MaxProtocol
 	for _, other := range m.table.liveMembers() {
@@ -229,9 +236,9 @@ func (m *Members) Protocol() int {
 	return version
 }
 
-// Require makes this node refuse nodes that do not speak this version of the protocol between nodes. It also
-// tells the others, so that an older node refuses this one in turn, and does not take over partitions from
-// it. A lower version than before lets older nodes join again.
+// Require makes this node refuse nodes that do not support the given version of the peer protocol. The requirement is
+// gossiped, so an older node also refuses this one and does not take over its partitions. Lowering the version lets
+// older nodes join again.
 func (m *Members) Require(version int) {
 	changed := m.table.setMinProtocol(version)
 	if changed && m.list != nil { // before Start, there is nobody to notify
@@ -239,7 +246,7 @@ func (m *Members) Require(version int) {
 	}
 }
 
-// require reports whether the version differs from the one that was required before.
+// setMinProtocol sets the protocol version that this node requires of others, and reports whether it changed.
 func (t *memberTable) setMinProtocol(version int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -248,7 +255,7 @@ func (t *memberTable) setMinProtocol(version int) bool {
 	return t.self.MinProtocol != before
 }
 
-// SetLimitsFile tells the other members the digest of this node's limits file. Call it after Start.
+// SetLimitsFile gossips the digest of this node's limits file to the other members. Call it after Start.
 func (m *Members) SetLimitsFile(digest uint32) {
 	m.table.mu.Lock()
 	changed := m.table.self.LimitsFile != digest

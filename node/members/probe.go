@@ -8,34 +8,35 @@ import (
 	"time"
 )
 
-// A Verdict is the result of probing the peer port of a boot.
+// A Verdict is the result of probing a member's peer port.
 type Verdict uint8
 
 // The verdicts.
 const (
-	Unknown  Verdict = iota // nothing answers, but connections are not refused either
-	Alive                   // this boot answers
-	Gone                    // the port refuses connections, or another boot answers there
-	Stranger                // it cannot prove that it belongs to the cluster
+	Unknown  Verdict = iota // nothing responds, but connections are not refused either
+	Alive                   // the expected incarnation responds
+	Gone                    // the port refuses connections, or another incarnation responds there
+	Stranger                // the node fails authentication: its certificate is not valid for this cluster
 )
 
-// A Prober finds out which node answers on the peer port of a member. If the member is gone, another node may
-// have its address, and Probe returns that one.
+// A Prober finds out which node responds on a member's peer port. If the member has stopped and another node has taken
+// over its address, Probe returns that node.
 type Prober interface {
 	Probe(context.Context, Member) (Resident, Verdict)
 }
 
 const (
-	// A stranger is probed again after this time: its certificate may have been replaced.
+	// authRetryInterval is the delay before a member that failed authentication is probed again. Its certificate may
+	// have been replaced by then.
 	authRetryInterval = 5 * time.Second
-	// joinerPatience is how long a joining node waits for the proof of another one.
+	// joinerProbeTimeout is how long a joining node waits for another joining node to respond to probes.
 	joinerProbeTimeout = time.Second
-	// A listed member may be silent for so long before it counts as unreached. It may just have stopped, and
-	// gossip needs up to three seconds to notice.
+	// unreachableAfter is how long a listed member may fail probes before it is reported as unreachable. The member may
+	// just have stopped, and gossip needs up to three seconds to notice that.
 	unreachableAfter = 4 * time.Second
 )
 
-// proof says whether the peer port of a member has answered.
+// A probeStatus says whether a member's peer port has responded to a probe.
 type probeStatus uint8
 
 const (
@@ -44,18 +45,18 @@ const (
 	verified
 )
 
-// A probeState is what probes have shown of a member: whether it belongs to the cluster, and whether it
-// answers at the address that it advertises.
+// A probeState holds what probes have shown about a member: whether it can authenticate, and whether it responds at the
+// address that it advertises.
 type probeState struct {
 	status        probeStatus
-	everResponded bool // at least once
-	authFailed    bool // the last probe found that it does not belong to the cluster
+	everResponded bool // the member has responded to at least one probe
+	authFailed    bool // the member failed authentication in the last probe
 	firstProbe    time.Time
 	lastProbe     time.Time
 	verdict       Verdict
-	resident      Resident // the node that answers at its address
-	// returned is set if gossip found the member dead and then heard of it again: it runs, though its peer
-	// port refuses connections.
+	resident      Resident // the node that responded at the member's address, which may be a different one
+	// revived is set if the member was dead and counted as stopped, but then reappeared in gossip. It is evidently
+	// running although its peer port refuses connections, so markGone ignores it.
 	revived bool
 }
 
@@ -64,8 +65,9 @@ func (p probeState) probedLongerThan(d time.Duration) bool {
 	return !p.firstProbe.IsZero() && time.Since(p.firstProbe) > d
 }
 
-// probeUnproven probes the members that have not answered yet. With Config.Proven, this node does not become
-// active before they have: the View leaves them out, so it would take itself for the only node.
+// probeUnverified starts background probes of the members whose peer port has not responded yet. With Config.Proven,
+// this node does not become active before they respond: the View leaves them out, so the node would consider itself the
+// only member.
 func (m *Members) probeUnverified(ctx context.Context) {
 	for _, other := range m.table.startDueProbes() {
 		m.workers.Go(func() {
@@ -79,7 +81,7 @@ func (m *Members) probeUnverified(ctx context.Context) {
 	}
 }
 
-// hasUnproven reports whether there are living members that have yet to answer a probe.
+// hasUnverified reports whether any live member has yet to respond to a probe.
 func (t *memberTable) hasUnverified() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,9 +93,9 @@ func (t *memberTable) hasUnverified() bool {
 	return false
 }
 
-// belongs reports whether all members have been probed, and at least one has proved that it is of this
-// cluster. If all seem to be strangers, this node is the stranger. It is true without Config.Proven, or
-// without other members.
+// isAuthenticated reports whether all live members have been probed and at least one of them has passed mutual
+// authentication. If all of them fail, it is probably this node that has the wrong certificate. The result is always
+// true without Config.Proven, or without other members.
 func (t *memberTable) isAuthenticated() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,7 +108,7 @@ func (t *memberTable) isAuthenticated() bool {
 		case e.authFailed:
 			others++
 		case e.State == Joining && e.probedLongerThan(joinerProbeTimeout):
-			others++ // it holds nothing, and may never answer if its port is blocked
+			others++ // stop waiting: a joining member owns no partitions, and its port may be blocked
 		default:
 			return false
 		}
@@ -114,7 +116,8 @@ func (t *memberTable) isAuthenticated() bool {
 	return ours > 0 || others == 0
 }
 
-// unproven returns the members to probe next. They are not returned again before proved is called for them.
+// startDueProbes returns the members that are due for a probe, and marks them as being probed. A member is not returned
+// again until recordProbe has been called for it.
 func (t *memberTable) startDueProbes() (all []Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -140,7 +143,8 @@ func (t *memberTable) startDueProbes() (all []Member) {
 	return all
 }
 
-// proved notes the result of probing a member, and reports whether that has just turned out to be a stranger.
+// recordProbe stores the result of probing a member. It reports whether the member has failed authentication in this
+// probe but not in the previous one.
 func (t *memberTable) recordProbe(incarnation uint64, resident Resident, v Verdict) (newAuthFailure bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -165,19 +169,19 @@ func (t *memberTable) recordProbe(incarnation uint64, resident Resident, v Verdi
 	return newAuthFailure
 }
 
-// A node advertises an address at which others should reach it, and may be wrong: a container only knows its
-// address on its own machine, and a machine may have several. Others then hear of the node through its seeds,
-// but never reach it. This file finds and reports such nodes.
+// A node may advertise an address at which others cannot reach it: a container only knows its address on its own host,
+// and a host may have several addresses. The other nodes then learn of the node through its seeds, but can never
+// connect to it. The rest of this file detects and reports such nodes.
 
-// Gossip finds a member dead that no node reaches. As it goes on exchanging states with others, it is listed
-// again within this time.
+// relistWindow is the time within which an unreachable member reappears after gossip has declared it dead. It reappears
+// because its own outgoing push/pulls still work.
 const relistWindow = 2 * pushPullInterval
 
-// isListed reports whether a member that does not answer is still listed, or will be again.
+// isListed reports whether the member is live, or was declared dead so recently that it may yet reappear.
 func (e entry) isListed() bool { return e.State != Dead || time.Since(e.diedAt) < relistWindow }
 
-// isUnreached reports whether a member has been silent for too long to have just stopped. If this node itself
-// answers at the address of the member, it need not wait: the address is wrong.
+// isUnreachable reports whether the member has failed probes for too long to have merely stopped. If this node itself
+// (the incarnation self) responds at the member's address, the address is wrong and there is no need to wait.
 func (e entry) isUnreachable(self uint64) bool {
 	if e.status == verified || e.authFailed || e.firstProbe.IsZero() {
 		return false
@@ -196,8 +200,8 @@ func (t *memberTable) isUnreachable(incarnation uint64) bool {
 	return false
 }
 
-// resetProof has a member probed again that no longer answers on its peer port. Gossip may not notice: a
-// firewall may block that port alone.
+// markUnverified schedules new probes for a member whose peer port has stopped responding. Gossip may not notice the
+// failure, since a firewall may block only that port.
 func (t *memberTable) markUnverified(incarnation uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -210,15 +214,16 @@ func (t *memberTable) markUnverified(incarnation uint64) {
 	}
 }
 
-// unreached says for each member that has been silent for long what is wrong, ordered by id.
+// unreachableReports returns a description of the problem for each unreachable member, sorted by id.
 func (t *memberTable) unreachableReports() (all []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.others {
 		if e.ID == t.self.ID {
-			continue // an earlier run of this node: see clearOrFail
+			continue // another incarnation with this node's id, which checkActivation handles
 		}
-		// A dead member that has answered before has just stopped.
+		// A dead member is taken to have stopped, rather than to advertise a wrong address, if it has responded before
+		// or has not reappeared in gossip.
 		hasStopped := e.State == Dead && (e.everResponded || !e.isListed())
 		if !hasStopped && e.isUnreachable(t.self.Incarnation) {
 			all = append(all, e.describeUnreachable(t.self))
@@ -243,7 +248,7 @@ func (e entry) describeUnreachable(self meta) string {
 	return fmt.Sprintf("%s says that it is at %s, where nothing answers: let nodes reach this port, or %s", e.ID, e.Peer, advice)
 }
 
-// Unreached says what is wrong with each member that does not answer where it should, and how to mend it.
+// Unreached describes each member that does not respond at its advertised address, and how to fix that.
 func (m *Members) Unreached() []string {
 	if m.awaitingAddress.Load() {
 		return []string{errNoAddress.Error()}

@@ -15,27 +15,28 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Exchanging states makes two nodes members of one cluster, unless the names of their clusters differ. These
-// are the same where operators have left the default. And addresses are used again: a moment after a node has
-// stopped, its address may belong to a node of another cluster, or to another program that uses memberlist.
-// So a node remembers which member was last at an address, and asks on the peer port which node is there now:
+// A push/pull joins two nodes into one cluster unless their cluster names differ, and many operators keep the default
+// name. Addresses are also reused: moments after a node has stopped, its address may belong to a node of another
+// cluster, or to another program that uses memberlist. So a node remembers which member it last saw at each address,
+// and probes that member's peer port before a push/pull:
 //
-//	exchange ── no member was met there ────────────────────────────> states are exchanged
-//	         └─ one was ──── Probe ── the same boot ────────────────> states are exchanged
-//	                               ├─ another one of this cluster ──> states are exchanged
-//	                               ├─ one of another cluster ───────> nothing
-//	                               └─ no answer ────────────────────> nothing
+//	no member was seen at the address ───────────────────────> push/pull
+//	otherwise, Probe ─┬─ the same incarnation responds ──────> push/pull
+//	                  ├─ another node of this cluster ───────> push/pull
+//	                  ├─ a node of another cluster ──────────> skip
+//	                  └─ no response ────────────────────────> skip, unless the probe timed out on a live member
 //
-// Memberlist's own exchanges of states are switched off, since it would not ask first.
+// Memberlist's own periodic push/pull is turned off, since it would not probe first.
 
-// exchangeEvery is how often a node exchanges states with a member, in a cluster of up to 32 nodes.
+// pushPullInterval is roughly the time between periodic push/pulls in a cluster of up to 32 nodes.
 const pushPullInterval = 5 * time.Second
 
-// keepInStep exchanges states with one member after another, since gossip can be lost.
+// antiEntropyLoop periodically runs a push/pull with one member, to repair the effects of lost gossip packets. It also
+// rechecks the members' peer ports.
 func (m *Members) antiEntropyLoop(ctx context.Context) {
 	for {
 		living := m.table.liveAddrs()
-		// States grow with the cluster, so large clusters exchange them less often.
+		// The member list grows with the cluster, so large clusters exchange it less often.
 		interval := pushPullInterval * time.Duration(1+bits.Len(uint(len(living)/32)))
 		select {
 		case <-ctx.Done():
@@ -47,7 +48,7 @@ func (m *Members) antiEntropyLoop(ctx context.Context) {
 	}
 }
 
-// probeMembers checks whether members still answer on their peer ports, in a large cluster some at a time.
+// recheckPeerPorts probes a random sample of up to fanout members, to see whether their peer ports still respond.
 // Gossip does not notice if only the peer port of a member is blocked.
 func (m *Members) recheckPeerPorts(ctx context.Context) {
 	all := m.table.liveMembers()
@@ -59,7 +60,7 @@ func (m *Members) recheckPeerPorts(ctx context.Context) {
 	}
 }
 
-// catchUp exchanges states with one member, the first that answers.
+// pushPullWithAny tries the live members in turn until one push/pull succeeds.
 func (m *Members) pushPullWithAny(ctx context.Context) {
 	for addr := range m.table.liveAddrs() {
 		if m.pushPull(ctx, addr) == nil || ctx.Err() != nil {
@@ -68,7 +69,7 @@ func (m *Members) pushPullWithAny(ctx context.Context) {
 	}
 }
 
-// exchange exchanges states with the node at a gossip address, unless that node belongs to another cluster.
+// pushPull exchanges member lists with the node at a gossip address, unless that node belongs to another cluster.
 func (m *Members) pushPull(ctx context.Context, addr string) error {
 	successor, err := m.checkAddress(ctx, addr)
 	if err != nil {
@@ -84,8 +85,8 @@ func (m *Members) pushPull(ctx context.Context, addr string) error {
 	return nil
 }
 
-// explained turns an error of memberlist into one line that says what to do. Memberlist returns a list of
-// errors, which fills several lines.
+// explainJoinError turns the multi-line error of memberlist's Join into a single line, and adds the likely causes if
+// the connection was closed.
 func explainJoinError(err error, addr string) error {
 	_, why, _ := strings.Cut(err.Error(), "failed to join "+addr+": ")
 	why = cmp.Or(strings.TrimSpace(why), err.Error())
@@ -97,8 +98,9 @@ func explainJoinError(err error, addr string) error {
 	return errors.New(why)
 }
 
-// joinAddress returns an address as memberlist takes it: after the name of the member there, unless another
-// boot has taken its place.
+// joinAddress formats addr for memberlist's Join. It returns "name/addr" with the name of the member last seen there,
+// so that only this member accepts the push/pull. It returns the bare address if no member was seen there, or if
+// another incarnation (successor) has taken the address over.
 func (t *memberTable) joinAddress(addr string, successor uint64) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,8 +110,9 @@ func (t *memberTable) joinAddress(addr string, successor uint64) string {
 	return addr
 }
 
-// successor returns the boot that has taken over the address of a member. It returns 0 if no member was met
-// there or that member still is there, and an error if states must not be exchanged with the node there.
+// checkAddress decides whether a push/pull with the node at addr is safe, and returns an error if it is not. If another
+// incarnation of this cluster has taken over the address of a known member, it returns that incarnation's number. It
+// returns 0 if the member is still there, or if no member was ever seen at addr.
 func (m *Members) checkAddress(ctx context.Context, addr string) (uint64, error) {
 	last, living, known := m.table.lastMemberAt(addr)
 	if !known {
@@ -124,7 +127,7 @@ func (m *Members) checkAddress(ctx context.Context, addr string) (uint64, error)
 		m.table.markGone(last.Boot)
 	}
 	switch {
-	case verdict == Alive, verdict == Unknown && living: // its peer port may be overloaded
+	case verdict == Alive, verdict == Unknown && living: // a live member's peer port may just be overloaded
 		return 0, nil
 	case verdict != Gone || current.Boot == 0:
 		return 0, errNoResponse
@@ -145,32 +148,34 @@ var (
 	errStillDiscovering = errors.New("another node has this address by now, and still looks for its cluster")
 )
 
-// A StrangerError says that a node of another cluster has the address of a member.
+// A StrangerError reports that a node of another cluster has taken over the address of a member.
 type StrangerError struct{ ID, Addr string }
 
 func (e *StrangerError) Error() string {
 	return fmt.Sprintf("node %q of another cluster has the address %s by now", e.ID, e.Addr)
 }
 
-// A Resident is the node that answers on a peer port.
+// A Resident is the node that responds to a probe of a peer port.
 type Resident struct {
 	ID     string
 	Boot   uint64
-	Origin *Origin // nil if the program of that node is too old to tell
+	Origin *Origin // nil if the node's release is too old to report it
 }
 
-// An Origin says how a node looked for its cluster when it started.
+// An Origin describes how a node searched for its cluster when it started. Other nodes use it to judge whether the node
+// belongs to their cluster.
 type Origin struct {
-	Seeds   []uint64      // hashes of the gossip addresses of its seeds; of many, the smallest ones
-	Founder bool          // it was started without seeds
-	Looking time.Duration // for how long; 0 once it has met its cluster
-	// Remembered has boots of its cluster from before it started: see Config.Remembered.
+	Seeds   []uint64      // hashes of its seeds' gossip addresses; only the 32 smallest if there are more
+	Founder bool          // the node has no seeds other than itself
+	Looking time.Duration // how long the node has been searching for its cluster; 0 once the search is over
+	// Remembered has the incarnation numbers of the members that the node knew before its restart: see
+	// Config.Remembered.
 	Remembered []uint64
 }
 
 const (
-	maxOriginEntries = 32              // in an Origin
-	discoveryTime    = 2 * time.Second // a node that finds its cluster has found it by then
+	maxOriginEntries = 32              // the most seeds, and the most remembered incarnations, in an Origin
+	discoveryTime    = 2 * time.Second // a node whose seeds are reachable has found its cluster within this time
 )
 
 func hashAddr(addr string) uint64 { return xxhash.Sum64String(addr) }
@@ -190,7 +195,8 @@ func (m *Members) Origin() Origin {
 	}
 }
 
-// ours returns hashes of the gossip addresses of this cluster: those of its seeds and living members.
+// clusterAddrHashes returns the hashes of this cluster's gossip addresses: those of this node, its seeds and the live
+// members.
 func (m *Members) clusterAddrHashes() map[uint64]bool {
 	ours := map[uint64]bool{hashAddr(m.Gossip()): true}
 	seeds, _ := m.seeds.addrHashes()
@@ -203,17 +209,17 @@ func (m *Members) clusterAddrHashes() map[uint64]bool {
 	return ours
 }
 
-// belongs returns nil if a node that has taken over the address of a member belongs to the same cluster, or
-// else why it does not. It belongs if it was started without seeds, or if one of its seeds is an address of
-// this cluster. Its id proves nothing, since similar clusters use the same ids.
+// checkSameCluster returns nil if r, which has taken over a member's address, belongs to this cluster, and otherwise
+// the reason why not. It belongs if it has no seeds, or if one of its seeds is in ours, the hashed addresses of this
+// cluster. Its id proves nothing, since similar clusters use the same ids.
 func (r Resident) checkSameCluster(addr string, ours map[uint64]bool) error {
 	o := r.Origin
 	switch {
 	case o == nil:
-		return nil // an older program cannot tell, and accepts any node itself
+		return nil // an older release reports no Origin, and itself accepts any node
 	case o.Founder:
 		return nil
-	case o.Looking > 0 && o.Looking < discoveryTime, len(o.Seeds) == 0: // none if DNS does not know them yet
+	case o.Looking > 0 && o.Looking < discoveryTime, len(o.Seeds) == 0: // Seeds is empty until DNS resolves them
 		return errStillDiscovering
 	case slices.ContainsFunc(o.Seeds, func(seed uint64) bool { return seed != hashAddr(addr) && ours[seed] }):
 		return nil
@@ -221,8 +227,9 @@ func (r Resident) checkSameCluster(addr string, ours map[uint64]bool) error {
 	return &StrangerError{ID: r.ID, Addr: addr}
 }
 
-// exchanged notes the members that another node has listed in an exchange of states. Only then has this node
-// met the cluster: gossip alone does not name members that are suspected to be dead.
+// recordPushPull processes the member list that another node has sent in a push/pull. It rejects the list of another
+// cluster, records other incarnations with this node's id, and marks discovery as complete. Gossip packets cannot
+// complete discovery, because they omit members that are suspected to be dead.
 func (t *memberTable) recordPushPull(nodes []*memberlist.Node) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -236,7 +243,7 @@ func (t *memberTable) recordPushPull(nodes []*memberlist.Node) error {
 	}
 	for _, n := range nodes {
 		if e, ok := t.others[n.Name]; ok && e.ID != t.self.ID {
-			continue // a known member with another id: its metadata need not be read
+			continue // a known member with a different id, so there is no need to decode its metadata
 		}
 		m, err := decodeMeta(n.Meta)
 		if err != nil || !isLive(n) {
@@ -260,16 +267,17 @@ func (t *memberTable) recordPushPull(nodes []*memberlist.Node) error {
 	return nil
 }
 
-// A NamesakesError says that a node of another cluster has the id of one that runs here.
+// A NamesakesError reports that a node of another cluster has the same id as a running node of this cluster.
 type NamesakesError struct{ ID, Peer string }
 
 func (e *NamesakesError) Error() string {
 	return fmt.Sprintf("another cluster has a node %q too, at %s: give each cluster a --cluster of its own", e.ID, e.Peer)
 }
 
-// twoClusters returns an error if a list of members, sent by another node, is that of another cluster. It is
-// if one id runs here and there, and the two have never had a member in common, as the halves of a split
-// cluster have. In one cluster, nodes with the same id would end each other. The caller holds the lock.
+// detectOtherCluster returns an error if a member list from another node belongs to a different cluster. That is the
+// case if the same id is active on both sides and the two sides have no incarnation in common. The sides of a network
+// partition would have some in common. Merging two such clusters would make nodes exit because of their duplicate ids.
+// The caller holds the lock.
 func (t *memberTable) detectOtherCluster(list []*memberlist.Node) error {
 	for _, n := range list {
 		if _, ok := t.others[n.Name]; ok || n.Name == memberlistName(t.self.ID, t.self.Incarnation) {
@@ -279,7 +287,7 @@ func (t *memberTable) detectOtherCluster(list []*memberlist.Node) error {
 			return nil
 		}
 	}
-	running := map[string]bool{} // by id
+	running := map[string]bool{} // ids that are active in this cluster
 	for _, e := range t.others {
 		if e.State == Active && !e.isGone() {
 			running[e.ID] = true
@@ -288,7 +296,7 @@ func (t *memberTable) detectOtherCluster(list []*memberlist.Node) error {
 	running[t.self.ID] = t.self.State == Active
 	for _, n := range list {
 		if gossipAddrOf(n) == t.gossipAddr {
-			continue // listed at the address of this node, so it may be its own last run
+			continue // an entry with this node's address may be its own previous incarnation
 		}
 		m, err := decodeMeta(n.Meta)
 		if err != nil || !isLive(n) {
@@ -301,27 +309,27 @@ func (t *memberTable) detectOtherCluster(list []*memberlist.Node) error {
 	return nil
 }
 
-// mostPlaces is how many gossip addresses are remembered.
+// maxAddrHistory is the number of gossip addresses for which the last member is remembered.
 const maxAddrHistory = 4096
 
-// A place says which member was last met at a gossip address.
+// An addrRecord holds the member that was last seen at a gossip address.
 type addrRecord struct {
 	Member
-	lastSeen time.Time // when, the last time
+	lastSeen time.Time // when gossip last updated the member
 	refused  refusedNode
 }
 
-// A refusedBoot was found to belong to another cluster.
+// A refusedNode is an incarnation that turned out to belong to another cluster.
 type refusedNode struct {
 	incarnation uint64
 	err         error
 	at          time.Time
 }
 
-// refusedFor is how long no states are exchanged with such a boot.
+// refusalTTL is how long push/pulls with a node of another cluster are skipped after it was refused.
 const refusalTTL = time.Minute
 
-// refuseAt notes that a boot at an address belongs to another cluster.
+// cacheRefusal records that the incarnation at addr belongs to another cluster.
 func (t *memberTable) cacheRefusal(addr string, incarnation uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -331,7 +339,8 @@ func (t *memberTable) cacheRefusal(addr string, incarnation uint64, err error) {
 	}
 }
 
-// refusedAt returns why a boot at an address does not belong to this cluster, or nil.
+// cachedRefusal returns the error that cacheRefusal has stored for the incarnation at addr, or nil if there is none or
+// it has expired.
 func (t *memberTable) cachedRefusal(addr string, incarnation uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -341,8 +350,8 @@ func (t *memberTable) cachedRefusal(addr string, incarnation uint64) error {
 	return nil
 }
 
-// remember notes which member is at an address. If there are too many places, it forgets the oldest one. The
-// caller holds the lock.
+// recordAddr records m as the member at its gossip address. If the history is full, it evicts the least recently
+// updated address. The caller holds the lock.
 func (t *memberTable) recordAddr(m Member) {
 	if _, ok := t.addrHistory[m.Gossip]; !ok && len(t.addrHistory) >= maxAddrHistory {
 		oldest := ""
@@ -356,7 +365,8 @@ func (t *memberTable) recordAddr(m Member) {
 	t.addrHistory[m.Gossip] = addrRecord{Member: m, lastSeen: time.Now()}
 }
 
-// lastAt returns the member that was last met at a gossip address, and whether it is listed and not dead.
+// lastMemberAt returns the member that was last seen at a gossip address, and whether it is still a live member. ok is
+// false if no member was seen there.
 func (t *memberTable) lastMemberAt(addr string) (last Member, living, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

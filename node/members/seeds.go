@@ -19,15 +19,17 @@ import (
 )
 
 const (
-	joinRetryInterval = 50 * time.Millisecond // between the first attempts of a joining node
-	rejoinInterval    = time.Second           // between attempts for members that are missing
-	// In a round, so many nodes ask a missing member. A node asks or probes at most so many members at once.
+	joinRetryInterval = 50 * time.Millisecond // base delay between a joining node's attempts; it backs off
+	rejoinInterval    = time.Second           // delay between attempts to reach missing members after joining
+	// fanout is about how many nodes contact a missing member per round. It is also the most members that one node
+	// contacts or probes at once.
 	fanout = 10
-	// A pause that took so much longer means that this process was suspended, and has missed news.
+	// If a sleep overruns by more than stallThreshold, the process was stalled and has probably missed gossip.
 	stallThreshold = time.Second
 )
 
-// rejoin keeps asking the seeds and lost members, since memberlist never goes back to a node it has given up.
+// rejoinLoop keeps contacting the seeds and lost members, since memberlist never retries a node that it has declared
+// dead.
 func (m *Members) rejoinLoop(ctx context.Context) {
 	wait := joinRetryInterval
 	for {
@@ -51,16 +53,16 @@ func (m *Members) rejoinLoop(ctx context.Context) {
 		case <-time.After(pause):
 		}
 		stalled := time.Since(begin) > pause+stallThreshold
-		// A joining node that lacks data may have met only nodes that were joining too, and knew as little.
+		// Catch up after a stall. Also try another member if this node is joining and still lacks the shared data: the
+		// nodes that it has contacted so far may have been joining too.
 		if stalled || m.syncer.needsSource() {
 			m.pushPullWithAny(ctx)
 		}
 	}
 }
 
-// seekMissing exchanges states with the seeds and lost members that are missing. A joining node that has not
-// met the cluster, or has a rival that may still run, also asks members that it knows from gossip: they will
-// say when the rival is gone. It reports whether there is a rival.
+// contactMissing runs one round of push/pulls with the seeds and lost members that are not currently live members. It
+// reports whether another incarnation with this node's id may still be running.
 func (m *Members) contactMissing(ctx context.Context) (hasDuplicates bool) {
 	targets, resolved := m.chooseTargets(ctx)
 	m.table.beginRound()
@@ -138,8 +140,9 @@ func (m *Members) recordResults(targets []string, errs []error) roundResult {
 	return round
 }
 
-// isCutOff reports whether this node has to change its key when a seed or lost member cannot read it. It has
-// to while it joins, or when it has lost at least half of the cluster. Otherwise the other one has to.
+// shouldTryOtherKey reports whether this node should switch its gossip key when a seed or lost member cannot decrypt
+// its messages. It should while it is joining, or if it has lost at least half of the cluster. Otherwise it is up to
+// the other node to switch.
 func (m *Members) shouldTryOtherKey() bool {
 	if m.config.Keyring == nil {
 		return false
@@ -147,8 +150,8 @@ func (m *Members) shouldTryOtherKey() bool {
 	return m.table.state() == Joining || len(m.table.lostAddrs()) >= len(m.table.liveAddrs())+1
 }
 
-// exchangeFailed logs why no states were exchanged with a seed or lost member. A node of another cluster is
-// logged once, and ends this node if it is joining and the two can never be in one cluster.
+// handlePushPullError logs why a push/pull with a seed or lost member failed. A node of another cluster is logged only
+// once. If this node is still joining and is incompatible with the other node, the error is fatal.
 func (m *Members) handlePushPullError(addr string, err error) {
 	refusal := m.table.refusalIn(err)
 	refused, _ := refusal.(*RefusedError)
@@ -179,8 +182,8 @@ func (m *Members) handlePushPullError(addr string, err error) {
 	}
 }
 
-// missing returns the gossip addresses of the seeds and lost members that are not listed as living, and
-// whether all seeds could be resolved.
+// missingAddrs returns the gossip addresses of the seeds, fallback seeds and lost members at which no live member is
+// known. It also reports whether all seeds were resolved.
 func (m *Members) missingAddrs(ctx context.Context) (addrs []string, resolved bool) {
 	wanted := m.table.lostAddrs()
 	living := m.table.liveAddrs()
@@ -205,8 +208,8 @@ func (m *Members) missingAddrs(ctx context.Context) (addrs []string, resolved bo
 	return addrs, resolved
 }
 
-// inParallel calls f for 0 to n-1, and waits for all calls. One after another, a few seeds that time out would use up the time
-// before the node goes on alone.
+// inParallel calls f for 0 to n-1, up to fanout calls at a time, and waits for all of them. If seeds were contacted in
+// sequence, a few timeouts would use up seedTimeout, and the node would start isolated.
 func inParallel(n int, f func(i int)) {
 	var calls errgroup.Group
 	calls.SetLimit(fanout)
@@ -219,18 +222,18 @@ func inParallel(n int, f func(i int)) {
 	_ = calls.Wait() // no call fails
 }
 
-// sample selects at random the missing members that this node asks in a round, so that about ten of all nodes
-// ask each. If all did, a node that comes back would exchange states with the whole cluster, and after a
-// split each node with each one of the other side.
+// sampleTargets randomly selects the missing members that this node contacts in a round, so that each is contacted by
+// about fanout nodes of the cluster. Without sampling, a returning node would get a push/pull from every node, and
+// after a network partition every node would contact every node on the other side.
 func sampleTargets(missing []string, nodes int) []string {
 	return slices.DeleteFunc(missing, func(string) bool { return rand.IntN(nodes) >= fanout })
 }
 
-// resolve returns the addresses of a seed.
+// resolve returns the ip:port addresses of a seed, looking up its host in DNS if needed.
 func resolve(ctx context.Context, seed string) ([]string, error) {
 	host, port, err := net.SplitHostPort(seed)
 	if err != nil {
-		return nil, fmt.Errorf("read seed: %w", err) // cannot happen: the settings refuse such a seed
+		return nil, fmt.Errorf("read seed: %w", err) // cannot happen: seeds are validated at startup
 	}
 	if _, err := netip.ParseAddr(host); err == nil {
 		return []string{seed}, nil
@@ -239,7 +242,7 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 	defer cancel()
 	hosts, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
-		return nil, err // the error names the host
+		return nil, err // the error already names the host
 	}
 	for i := range hosts {
 		hosts[i] = net.JoinHostPort(hosts[i], port)
@@ -247,20 +250,20 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 	return hosts, nil
 }
 
-// A search holds the seeds and what came of asking them.
+// A seedList holds the configured seeds, their resolved addresses and the result of the last attempt to contact each.
 type seedList struct {
 	startedAt  time.Time
-	remembered []Member // see remembered.go
+	remembered []Member // Config.Remembered, the candidates for fallbacks
 
 	mu        sync.Mutex // guards what follows
-	seeds     []*seed    // without this node itself
-	fallbacks []Member   // those of remembered that are tried now
+	seeds     []*seed    // Start removes any seed that is this node's own address
+	fallbacks []Member   // the remembered members that are currently tried in addition to the seeds
 }
 
 type seed struct {
-	name  string   // as in Config.Seeds
-	addrs []string // its addresses when it was last resolved
-	err   error    // why the last attempt to exchange states with it failed, or nil
+	name  string   // host:port, as given in Config.Seeds
+	addrs []string // the addresses from the last successful lookup
+	err   error    // why the last lookup or push/pull failed, or nil
 }
 
 func newSeedList(names []string, remembered []Member) *seedList {
@@ -271,14 +274,14 @@ func newSeedList(names []string, remembered []Member) *seedList {
 	return s
 }
 
-// leaveOut drops the seeds that a function selects, and reports whether none is left.
+// removeIf removes the seeds whose name matches.
 func (s *seedList) removeIf(matches func(name string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seeds = slices.DeleteFunc(s.seeds, func(s *seed) bool { return matches(s.name) })
 }
 
-// founder reports whether this node has no seeds, or only itself.
+// hasNoSeeds reports whether this node has no seeds other than itself.
 func (s *seedList) hasNoSeeds() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -294,7 +297,7 @@ func (s *seedList) names() (all []string) {
 	return all
 }
 
-// resolved notes the addresses of a seed. If DNS has failed, the old ones stay.
+// recordLookup stores the result of resolving a seed. If the lookup failed, the previous addresses are kept.
 func (s *seedList) recordLookup(name string, addrs []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -309,7 +312,7 @@ func (s *seedList) recordLookup(name string, addrs []string, err error) {
 	}
 }
 
-// has reports whether an address is that of a seed.
+// hasAddr reports whether addr is a resolved address of a seed.
 func (s *seedList) hasAddr(addr string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -320,7 +323,7 @@ func (s *seedList) hasAddrLocked(addr string) bool {
 	return slices.ContainsFunc(s.seeds, func(seed *seed) bool { return slices.Contains(seed.addrs, addr) })
 }
 
-// tried notes the result of an exchange of states with the node at an address.
+// recordAttempt stores the result of a push/pull with addr in every seed that has this address.
 func (s *seedList) recordAttempt(addr string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -331,7 +334,8 @@ func (s *seedList) recordAttempt(addr string, err error) {
 	}
 }
 
-// found returns hashes of the addresses of all seeds, and for how long this node has been looking for them.
+// addrHashes returns the hashes of all resolved seed addresses, and the time since this node began to look for its
+// seeds.
 func (s *seedList) addrHashes() (seeds []uint64, elapsed time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -343,7 +347,7 @@ func (s *seedList) addrHashes() (seeds []uint64, elapsed time.Duration) {
 	return seeds, time.Since(s.startedAt)
 }
 
-// failures says for each seed that was not reached why.
+// failures describes the last error of each seed that could not be reached.
 func (s *seedList) failures() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -356,15 +360,16 @@ func (s *seedList) failures() string {
 	return strings.Join(all, "; ")
 }
 
-// A node that cannot resolve its seeds would start a second cluster, and so would one whose seeds are down or behind a broken
-// link. So the node also tries fallbacks: the members of Config.Remembered.
+// A node would form a second cluster if its seeds do not resolve, are down, or are behind a broken link. So it also
+// tries fallback seeds: the members that it knew before its restart (Config.Remembered).
 //
-// Their addresses may belong to another cluster by now, which can have the same name and the same ids. Only a boot, the random
-// number of one run of a node, is unique. So the node at such an address has to be the remembered boot, or remember one of the
-// same boots itself.
+// Their addresses may since have passed to another cluster, even one with the same name and node ids. Only incarnation
+// numbers are unique. The node at a fallback address is therefore accepted only if it is the remembered incarnation, or
+// if both nodes remember a common incarnation.
 
-// chooseFallbacks returns the addresses to try besides the seeds, given whether a name has failed to resolve and whether this node
-// has yet to meet another one. Seeds that were no members may be those of a cluster to which the operator has moved the node.
+// chooseFallbacks selects the remembered members to try in addition to the seeds, and returns their addresses. They are
+// tried if a seed has failed to resolve, or if this node has had no contact with any node yet and one of its seeds is a
+// remembered member. If no seed is, the operator may have moved this node to another cluster on purpose.
 func (s *seedList) chooseFallbacks(unresolved, noContactYet bool) (addrs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -381,7 +386,7 @@ func (s *seedList) chooseFallbacks(unresolved, noContactYet bool) (addrs []strin
 	return addrs
 }
 
-// fallbackAt returns the member that is remembered at an address, if it is tried as a fallback now.
+// fallbackAt returns the remembered member at addr, if it is currently used as a fallback seed.
 func (s *seedList) fallbackAt(addr string) (Member, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -392,7 +397,8 @@ func (s *seedList) fallbackAt(addr string) (Member, bool) {
 	return s.fallbacks[at], true
 }
 
-// boots returns the remembered boots, for an Origin.
+// rememberedIncarnations returns the incarnation numbers of the members from before this node's restart, as many as fit
+// into an Origin.
 func (s *seedList) rememberedIncarnations() (all []uint64) {
 	for _, m := range s.remembered[:min(len(s.remembered), maxOriginEntries)] {
 		all = append(all, m.Boot)
@@ -400,7 +406,8 @@ func (s *seedList) rememberedIncarnations() (all []uint64) {
 	return all
 }
 
-// sharesPast reports whether another node remembers a boot that this one remembers.
+// sharesHistory reports whether this node and r remember a common incarnation, which shows that they were in the same
+// cluster before they restarted.
 func (s *seedList) sharesHistory(r Resident) bool {
 	if r.Origin == nil {
 		return false
@@ -410,10 +417,11 @@ func (s *seedList) sharesHistory(r Resident) bool {
 	})
 }
 
-// Peek returns the living members that the seeds list, active ones first, without joining them. It does not open the gossip port
-// of c. The error says why no seed has listed a member of this cluster.
+// Peek returns the live members that the seeds know, active ones first, without joining the cluster. It does not open
+// the gossip port configured in c. If no seed lists a member of this cluster, the error explains why.
 //
-// It sends an exchange of states with no member in it, so the seeds respond, and have nothing to merge.
+// It sends each seed a push/pull with an empty member list, so the seed responds with its own list and has nothing to
+// merge.
 func Peek(ctx context.Context, c Config) ([]Member, error) {
 	m := New(c)
 	m.host = "127.0.0.1"
@@ -452,14 +460,15 @@ func Peek(ctx context.Context, c Config) ([]Member, error) {
 	return collector.result(errors.Join(errs...))
 }
 
-// A peeker collects the members in exchanges of states, and keeps memberlist from listing any node, even this one.
+// A peekDelegate collects the members from the push/pulls of Peek. It keeps memberlist from adding any node to its
+// list, even this one.
 type peekDelegate struct {
 	self        meta
-	encodedMeta []byte // its metadata, without which a node does not respond: see asker
+	encodedMeta []byte // this node's metadata; seeds do not respond without it (see senderSniffer)
 
 	mu      sync.Mutex // guards what follows
 	members []Member
-	refusal error // why a listed node is not of this cluster
+	refusal error // why a listed node is incompatible with this one, or nil
 }
 
 func (p *peekDelegate) LocalState(bool) []byte        { return p.encodedMeta }
@@ -495,7 +504,7 @@ func (p *peekDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	return nil
 }
 
-// result returns the members, or else why there are none.
+// result returns the collected members, active ones first, or an error that explains why there are none.
 func (p *peekDelegate) result(failures error) ([]Member, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,35 +11,36 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Memberlist reads up to 20 MB of a connection before it finds that none of its keys fits, and without keys
-// it allocates as much as a stream announces. So few streams may be long at once:
+// Limits on incoming TCP streams, which bound their memory use. Memberlist reads up to 20 MB from a connection before
+// it finds that none of its keys can decrypt the data. Without keys, it allocates whatever size a stream announces.
 //
-//	StreamCh ── too many, of all or of this address? ──> closed: a node tries again, and suspects no member
-//	         └> memberlist reads ── a long one? ── waits for a slot ──> reads on
+// A connection beyond the maximum number of streams is closed. The sending node retries, and does not suspect this one
+// because of it. A stream that turns out to be large must also acquire one of a few slots before it is read further.
 //
-// The bounds for one address are enough for a test that has all its nodes on one machine.
+// The limits per address are high enough for a test that runs all its nodes on one machine.
 const (
 	maxStreams             = 1024
 	maxStreamsPerAddr      = 256
-	maxLargeStreams        = 4 // each takes up to 60 MB, with the old buffers that are left behind while one grows
+	maxLargeStreams        = 4 // each uses up to 60 MB, counting the garbage from growing its buffer
 	maxLargeStreamsPerAddr = 2
 
-	// With encryption, a stream needs no slot for its first bytes. They hold the states of two hundred nodes.
+	// smallStreamBytes is how much of an encrypted stream is read before it counts as large and needs a slot. That is
+	// enough for a push/pull of two hundred nodes.
 	smallStreamBytes = 64 << 10
 )
 
-// streamTime is how long a stream may take to arrive, and how long it may wait for a slot.
+// streamTimeout is the deadline for transferring a stream, and also the longest wait for a large-stream slot.
 const streamTimeout = 2 * time.Second
 
 var errTooManyLargeStreams = errors.New("too many long streams at once")
 
-// streams bounds the streams that other programs open to the gossip port.
+// A streamLimiter is a transport that limits the number of incoming streams on the gossip port.
 type streamLimiter struct {
 	memberlist.NodeAwareTransport
-	smallBytes int // bytes that need no slot
+	smallBytes int // how many bytes of a stream are read before it needs a slot from largeSlots
 	wrap       func(net.Conn) net.Conn
 	out        chan net.Conn
-	largeSlots chan struct{} // holds one for each long stream
+	largeSlots chan struct{} // semaphore for the large streams of all addresses
 	stop       chan struct{}
 	stopOnce   sync.Once
 	running    sync.WaitGroup
@@ -49,13 +50,14 @@ type streamLimiter struct {
 	byAddr map[netip.Addr]*addrStreams
 }
 
-// A caller is an address that has opened streams.
+// addrStreams tracks the open streams from one remote address.
 type addrStreams struct {
-	open       int           // guarded by the lock of streams
-	largeSlots chan struct{} // holds one for each long stream
+	open       int           // number of open streams; guarded by streamLimiter.mu
+	largeSlots chan struct{} // semaphore for the large streams of this address
 }
 
-// boundStreams returns a transport with bounded streams. Each one is passed through wrap, if that is not nil.
+// limitStreams returns a transport that limits the incoming streams of t. If wrap is not nil, it is applied to each
+// accepted stream.
 func limitStreams(t memberlist.NodeAwareTransport, encrypted bool, wrap func(net.Conn) net.Conn) *streamLimiter {
 	if wrap == nil {
 		wrap = func(conn net.Conn) net.Conn { return conn }
@@ -73,7 +75,8 @@ func limitStreams(t memberlist.NodeAwareTransport, encrypted bool, wrap func(net
 
 func (s *streamLimiter) StreamCh() <-chan net.Conn { return s.out }
 
-// Shutdown goes on handing out streams until the transport below has stopped: that waits until all are taken.
+// Shutdown stops the inner transport first and keeps forwarding streams meanwhile, because the inner Shutdown blocks
+// until its pending streams have been consumed.
 func (s *streamLimiter) Shutdown() error {
 	err := s.NodeAwareTransport.Shutdown()
 	s.stopOnce.Do(func() { close(s.stop) })
@@ -89,26 +92,27 @@ func (s *streamLimiter) run() {
 		case conn := <-s.NodeAwareTransport.StreamCh():
 			next := s.admit(conn)
 			if next == nil {
-				_ = conn.Close() // it was not used
+				_ = conn.Close() // nothing was written, so the error does not matter
 				continue
 			}
 			select {
 			case s.out <- next:
 			case <-s.stop:
-				_ = next.Close() // it was not used
+				_ = next.Close() // nothing was written, so the error does not matter
 			}
 		}
 	}
 }
 
-// enter returns a connection that counts until it is closed, or nil if there are too many.
+// admit wraps conn so that it counts against the stream limits until it is closed. It returns nil if a limit has been
+// reached.
 func (s *streamLimiter) admit(conn net.Conn) net.Conn {
 	var addr netip.Addr
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		addr = tcp.AddrPort().Addr().Unmap()
 	}
 	if network, err := addr.Prefix(64); err == nil {
-		addr = network.Addr() // a user of IPv6 has a whole /64 of addresses
+		addr = network.Addr() // count IPv6 addresses by /64, since one user typically controls a whole /64
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,35 +145,35 @@ func (s *streamLimiter) release(addr netip.Addr, closed *limitedConn) {
 	}
 }
 
-// A stream is a counted connection. Only one goroutine uses it.
+// A limitedConn is an incoming stream that counts against the limits of a streamLimiter. Only one goroutine uses it.
 type limitedConn struct {
 	net.Conn
 	limiter   *streamLimiter
 	source    *addrStreams
 	release   func()
-	bytesRead int  // bytes
-	hasSlot   bool // it has a slot
+	bytesRead int
+	hasSlot   bool // the stream is large, and holds a slot of both the limiter and its source
 	senderSniffer
 }
 
-// An asker is the program that has opened a stream. Memberlist answers an exchange of states with all members
-// that it knows, and another program that uses memberlist would add them to its own. So this looks at the
-// states that came first, and tells whether they are of this program.
+// A senderSniffer inspects an incoming stream to find out whether Tokenring sent it. Memberlist responds to any
+// push/pull with its whole member list, and an unrelated program that uses memberlist would add those members to its
+// own cluster. So the response is sent only if the request contained the metadata of a Tokenring node.
 type senderSniffer struct {
-	msgType     byte   // of the stream: the kind of message
-	tail        []byte // the last bytes that were read, since metaPrefix may come in two parts
-	isTokenring bool   // it has sent the metadata of a node of this program
+	msgType     byte   // first byte of the stream, which is memberlist's message type
+	tail        []byte // the last bytes read, in case metaPrefix spans two reads
+	isTokenring bool   // the stream has contained the metadata of a Tokenring node
 }
 
-// Kinds of messages in memberlist, by the first byte of a stream.
+// Message types of memberlist, as they appear in the first byte of a stream.
 const (
 	pushPullMsg = 6
-	compressMsg = 9 // nodes of this program do not compress
+	compressMsg = 9 // Tokenring nodes never compress
 )
 
 var errForeign = errors.New("this is another program that uses memberlist")
 
-// hear looks for the metadata of a node in the next bytes of the stream.
+// scan searches the next bytes of the stream for the metadata of a Tokenring node.
 func (s *senderSniffer) scan(part []byte) {
 	if s.isTokenring || len(part) == 0 {
 		return
@@ -211,8 +215,8 @@ func (s *limitedConn) Close() error {
 	return s.Conn.Close()
 }
 
-// takeSlot waits for a slot among the long streams of its address, and then for one among all. So the streams
-// of one address wait for each other, however many there are.
+// acquireSlot waits for a large-stream slot of the remote address, and then for a global one. It returns false on
+// timeout. In this order, the streams of one address queue behind each other and cannot crowd out other addresses.
 func (s *limitedConn) acquireSlot() bool {
 	timeout := time.After(streamTimeout)
 	select {

@@ -14,45 +14,47 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// entry is what is known of a member: what it last said about itself in gossip, and what this node has seen.
+// An entry is what this node knows about another member: the metadata that the member last gossiped, and this node's
+// own observations.
 type entry struct {
 	Member
-	rawMeta     string    // its metadata, as it was received
-	unconfirmed bool      // its metadata says that it is a guest: see reach.go
+	rawMeta     string    // the member's encoded metadata, as received
+	unconfirmed bool      // the member reports that it started isolated and no peer has connected to it yet
 	started     int64     // see meta.Started
-	diedAt      time.Time // when gossip last found it dead; it may be listed again since
-	goneAt      time.Time // when its peer port last refused connections, or another boot answered there
-	// missedPings counts the probes in a row that it has answered over TCP, but not by UDP.
+	diedAt      time.Time // when gossip last declared the member dead; kept if the member comes back
+	goneAt      time.Time // when its peer port last refused connections, or responded as another incarnation
+	// missedUDPPings counts the consecutive gossip probes to which the member responded over TCP but not over UDP.
 	missedUDPPings int
 	probeState
 }
 
-// record holds what is known of this node and all others. Memberlist's callbacks write to it while they hold
-// memberlist's lock, so its own lock may only be held for moments.
+// A memberTable holds the state of this node and of all other members. Memberlist's callbacks update it while they hold
+// memberlist's lock, so the table's own lock must only be held briefly.
 type memberTable struct {
-	changed          chan struct{} // gets a signal when there is news; holds one
+	changed          chan struct{} // signals Members.run that the table has changed; buffers one signal
 	requireAuth      bool          // Config.Proven
 	requireReachable bool          // Config.Reach
 
 	mu                sync.Mutex // guards what follows
 	self              meta
 	gossipAddr        string                // gossip address of this node
-	others            map[string]entry      // by name in memberlist
-	addrHistory       map[string]addrRecord // by gossip address
-	refusal           error                 // why the last refused node cannot be in one cluster with this one
-	refusedID         string                // id of that node, until takeRefusal
-	placementConflict *RefusedError         // see outrankedBy
-	discovered        bool                  // this node has met the cluster, or goes on alone
-	isolated          bool                  // it has seeds, and has reached none since it started
-	firstPushPull     time.Time             // when states were first exchanged; zero before
-	mayActivate       bool                  // this node may become active
-	hadInboundConn    bool                  // another node has connected to this one
-	keyMismatchAddr   string                // address of a seed that had other gossip keys, in the last round
+	others            map[string]entry      // the other members, by their name in memberlist
+	addrHistory       map[string]addrRecord // the member last seen at each gossip address
+	refusal           error                 // why the most recently refused node cannot be in this cluster
+	refusedID         string                // id of the refused node; takeRefusal clears it
+	placementConflict *RefusedError         // see fatalPlacementConflict
+	discovered        bool                  // this node has found its cluster, or has stopped waiting for it
+	isolated          bool                  // this node has seeds, but has reached none since it started
+	firstPushPull     time.Time             // when the first push/pull succeeded; zero until then
+	mayActivate       bool                  // checkActivation has allowed this node to become active
+	hadInboundConn    bool                  // another node has connected to this node's peer port
+	keyMismatchAddr   string                // a node that had different gossip keys in the last round, or ""
 
-	// Boots with this node's own id that other nodes listed when they exchanged states with this one. Gossip
-	// does not tell a joining node of members that are only suspected to be dead, and those may be running.
+	// duplicates holds the other incarnations with this node's id that peers have listed in push/pulls. It supplements
+	// others, because gossip does not inform a joining node of members that are suspected to be dead, and those may
+	// still be running.
 	duplicates      map[uint64]Member
-	roundDuplicates map[uint64]Member // those listed in the present round of exchanges
+	roundDuplicates map[uint64]Member // the duplicates listed in the current round of push/pulls
 }
 
 func (t *memberTable) init(self meta) {
@@ -96,7 +98,7 @@ func (t *memberTable) state() State {
 	return t.self.State
 }
 
-// advance moves this node's state forward, and reports whether that changed it.
+// advanceState moves this node's state forward to s, and reports whether the state changed.
 func (t *memberTable) advanceState(s State) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,6 +110,7 @@ func (t *memberTable) advanceState(s State) bool {
 	return true
 }
 
+// encodeMeta returns the metadata that this node gossips, in at most limit bytes.
 func (t *memberTable) encodeMeta(limit int) ([]byte, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,13 +119,14 @@ func (t *memberTable) encodeMeta(limit int) ([]byte, error) {
 		advertised.State = Joining
 	}
 	if advertised.State == Leaving {
-		// This metadata outlives the node, and older releases refuse a cluster that lists a higher requirement.
+		// Other nodes keep this metadata after this node has stopped. Reset the required protocol version, because
+		// older releases refuse to join a cluster in which any listed node requires a version that they lack.
 		advertised.MinProtocol = MinProtocol
 	}
 	return advertised.encode(limit)
 }
 
-// me returns this node as a Member.
+// selfMember returns this node as a Member.
 func (t *memberTable) selfMember() Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -147,12 +151,13 @@ func (t *memberTable) selfMemberLocked() Member {
 	}
 }
 
-// view returns the present View. Of an id whose boots are all dead it lists the one that died last, and other
-// dead boots not at all. As a guest, this node lists only itself.
+// view builds the current View, and deletes members that have been dead for longer than deadRetention. A dead
+// incarnation is listed only if its id has no live one, and then only the one that died last. While this node is
+// unconfirmed (it started isolated, and no peer has connected to it yet), it lists only itself.
 func (t *memberTable) view() View {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	lastDead := map[string]entry{} // by id, the dead boot that died last
+	lastDead := map[string]entry{} // for each id, the incarnation that died last
 	living := map[string]bool{t.self.ID: true}
 	v := View{t.selfMemberLocked()}
 	if t.self.Unconfirmed {
@@ -184,7 +189,7 @@ func (t *memberTable) view() View {
 	return v
 }
 
-// present returns the members that are not dead.
+// liveMembers returns the other members that are not dead.
 func (t *memberTable) liveMembers() (all []Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -196,7 +201,8 @@ func (t *memberTable) liveMembers() (all []Member) {
 	return all
 }
 
-// living returns the gossip addresses of the members that are neither dead nor gone (see isGone).
+// liveAddrs returns the gossip addresses of the members that gossip has not declared dead and that are not known to
+// have stopped (see isGone).
 func (t *memberTable) liveAddrs() map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,7 +215,8 @@ func (t *memberTable) liveAddrs() map[string]bool {
 	return living
 }
 
-// lost returns the gossip addresses of the members that living leaves out.
+// lostAddrs returns the gossip addresses of the members that gossip has declared dead or that are known to have
+// stopped.
 func (t *memberTable) lostAddrs() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -222,12 +229,13 @@ func (t *memberTable) lostAddrs() []string {
 	return lost
 }
 
+// upsert adds or updates a member when memberlist reports that it has joined or changed its metadata.
 func (t *memberTable) upsert(n *memberlist.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m, err := decodeMeta(n.Meta)
 	if err != nil || m.Incarnation == t.self.Incarnation {
-		return // admit has reported the error; or the member is this node itself
+		return // admit has already reported invalid metadata, and this node is not stored in others
 	}
 	next := entry{rawMeta: string(n.Meta), unconfirmed: m.Unconfirmed, started: m.Started}
 	next.Member = Member{
@@ -255,6 +263,8 @@ func (t *memberTable) upsert(n *memberlist.Node) {
 	t.notifyChanged()
 }
 
+// handleLeave is called when memberlist drops a member. A member that has announced its exit is deleted, and any other
+// is marked as dead.
 func (t *memberTable) handleLeave(n *memberlist.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -263,7 +273,8 @@ func (t *memberTable) handleLeave(n *memberlist.Node) {
 	case !ok:
 		return
 	case e.State == Leaving:
-		// An earlier run of the node may have been killed. It was replaced by this one, so nobody misses it.
+		// Also delete dead incarnations with the same id. The node was restarted after those crashes and has now left
+		// gracefully, so it must not be reported as dead.
 		maps.DeleteFunc(t.others, func(name string, o entry) bool {
 			deadPredecessor := o.ID == e.ID && o.State == Dead
 			return name == n.Name || deadPredecessor
@@ -276,11 +287,12 @@ func (t *memberTable) handleLeave(n *memberlist.Node) {
 	t.notifyChanged()
 }
 
-// Gone notes that the peer port of a boot refuses connections, or that another boot answers there. Callers
-// repeat it for as long as that is so.
+// Gone records that an incarnation has stopped: its peer port refuses connections, or another incarnation responds
+// there. The record expires, so callers repeat the call for as long as the condition lasts.
 func (m *Members) Gone(boot uint64) { m.table.markGone(boot) }
 
-// How long that counts. Memberlist goes on gossiping to dead members for a while, so it is longer for them.
+// How long a member counts as stopped after a call of Gone. The time is longer for a dead member, to cover the period
+// in which memberlist still gossips to it.
 const (
 	goneTTL     = 2 * time.Second
 	deadGoneTTL = 2 * gossipToDeadTime
@@ -297,8 +309,8 @@ func (t *memberTable) markGone(incarnation uint64) {
 	}
 }
 
-// isGone reports whether a member, given by its name in memberlist, is known to have stopped. Messages to it
-// would reach the node or program that has its address now.
+// isGone reports whether a member, given by its name in memberlist, is known to have stopped. Messages to it could
+// reach an unrelated node or program that has taken over its address.
 func (t *memberTable) isGone(name string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -313,7 +325,7 @@ func (e entry) isGone() bool {
 	return since < goneTTL
 }
 
-// The delegates are the record, with the methods that memberlist calls.
+// These types adapt memberTable to memberlist's callback interfaces.
 type (
 	metaDelegate      memberTable
 	eventDelegate     memberTable
@@ -321,7 +333,7 @@ type (
 )
 
 func (d *metaDelegate) NodeMeta(limit int) []byte {
-	// Start has made sure that the metadata fits. Later changes add a few bytes at most.
+	// Start has checked that the metadata fits the limit. Later changes add a few bytes at most.
 	data, err := (*memberTable)(d).encodeMeta(limit)
 	if err != nil {
 		return nil
@@ -335,11 +347,13 @@ func (d *eventDelegate) NotifyUpdate(n *memberlist.Node)          { (*memberTabl
 func (d *eventDelegate) NotifyLeave(n *memberlist.Node)           { (*memberTable)(d).handleLeave(n) }
 func (d *admissionDelegate) NotifyAlive(n *memberlist.Node) error { return (*memberTable)(d).admit(n) }
 
+// NotifyMerge checks the member list that a push/pull has delivered. An error makes memberlist discard the list.
 func (d *admissionDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	t := (*memberTable)(d)
 	var refusal error
 	id, _, _ := strings.Cut(t.name(), "@")
-	for _, n := range nodes { // all of them, since any may outrank this node
+	// Keep checking after a refusal, since any of the nodes may be one that forces this node to stop (see mustYieldTo).
+	for _, n := range nodes {
 		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter.
 		if !isLive(n) {
 			continue
@@ -358,7 +372,7 @@ func (d *admissionDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	return t.recordPushPull(nodes)
 }
 
-// isLiving reports whether a node that was listed in an exchange of states is not dead there.
+// isLive reports whether memberlist considers a node alive or merely suspect, as opposed to dead or departed.
 func isLive(n *memberlist.Node) bool {
 	return n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect
 }
@@ -367,16 +381,16 @@ func gossipAddrOf(n *memberlist.Node) string {
 	return net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 }
 
-// nameOf returns the name of a boot in memberlist.
+// memberlistName returns the name under which memberlist knows an incarnation of a node.
 func memberlistName(id string, incarnation uint64) string {
 	return fmt.Sprintf("%s@%016x", id, incarnation)
 }
 
-// bootIn returns the boot in such a name, or 0 if it has none.
+// incarnationIn extracts the incarnation from a name made by memberlistName. It returns 0 for any other name.
 func incarnationIn(name string) uint64 {
 	incarnation, err := strconv.ParseUint(name[strings.LastIndexByte(name, '@')+1:], 16, 64)
 	if err != nil {
-		return 0 // such as newsName
+		return 0 // for example syncReceiverName
 	}
 	return incarnation
 }

@@ -18,11 +18,16 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// network is the transport that memberlist uses. A message to one member has a deadline: a process that is
-// suspended accepts what fits into the buffers of the system, and would then block the sender. And members
-// that are gone are sent nothing, since their address may belong to another program by now. Below it are
+// gossipTransport is the top of the stack of transports that memberlist uses. It sets a deadline on outgoing
+// connections, because a stalled receiver would block the sender once the kernel's buffers are full. It also sends
+// nothing to members that are known to have stopped, since another program may have their address. The layers below it
+// are, from the top:
 //
-//	mixed, if plain members are accepted ── streams ── addressed ── relayed ── memberlist's own transport
+//	mixedEncryptionTransport  encrypts only for members with keys (with Config.AcceptPlain)
+//	streamLimiter             limits incoming TCP streams
+//	addressedTransport        drops messages that are meant for another incarnation
+//	relayTransport            routes around broken links (with Config.Relay)
+//	memberlist.NetTransport   the TCP and UDP sockets
 type gossipTransport struct {
 	memberlist.NodeAwareTransport
 	table *memberTable
@@ -32,18 +37,18 @@ var errGone = errors.New("the member is gone")
 
 func (g gossipTransport) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
 	if g.table.isGone(to.Name) {
-		return time.Now(), nil // like a network that has lost the message
+		return time.Now(), nil // drop the packet silently, as the network might
 	}
 	return g.NodeAwareTransport.WriteToAddress(message, to)
 }
 
-// openNetwork listens on a port of this machine, and returns its number: 0 takes any free one.
+// openTransport opens the gossip port, and returns the transport and the port number. Port 0 picks a free port.
 func (m *Members) openTransport(host string, port int, settings *memberlist.Config) (gossipTransport, int, error) {
 	const attempts = 10
 	c := &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: settings.Logger}
 	for i := 1; ; i++ {
 		t, err := memberlist.NewNetTransport(c)
-		// With port 0 the system chooses one that is free for TCP. If it is taken for UDP, try another.
+		// With port 0, the kernel picks a port that is free for TCP. Retry if that port is taken for UDP.
 		if err == nil {
 			return m.wrapTransport(t, settings.EncryptionEnabled()), t.GetAutoBindPort(), nil
 		}
@@ -82,7 +87,7 @@ func (g gossipTransport) DialAddressTimeout(a memberlist.Address, timeout time.D
 		return nil, err
 	}
 	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
-		_ = conn.Close() // the first error is returned
+		_ = conn.Close() // the SetDeadline error is the one to report
 		return nil, fmt.Errorf("set deadline: %w", err)
 	}
 	if a.Name == syncReceiverName {
@@ -91,12 +96,13 @@ func (g gossipTransport) DialAddressTimeout(a memberlist.Address, timeout time.D
 	return conn, nil
 }
 
-// newsName is the name of the receiver when tell sends a message. Memberlist passes it on to the transport.
+// syncReceiverName is the placeholder node name with which Members.sendTo sends messages. Memberlist passes the name to
+// the transport, which recognizes such connections by it.
 const syncReceiverName = "told"
 
-// awaitingClose is a connection for one message. Its Write returns once the receiver has closed the
-// connection, which it does when it has dealt with the message. A message that only lies in its buffers might
-// be overtaken by a later request.
+// A closeAckConn is a connection for a single message. Write returns only after the receiver has closed the connection,
+// which it does after processing the message. Without that wait, a later request could overtake a message that is still
+// in the receiver's buffers.
 type closeAckConn struct{ net.Conn }
 
 func (c closeAckConn) Write(message []byte) (int, error) {
@@ -107,15 +113,12 @@ func (c closeAckConn) Write(message []byte) (int, error) {
 	return n, err
 }
 
-// mixed is a transport for a cluster in which some members have gossip keys and others have none. Memberlist
-// reads both kinds of messages, but encrypts all or none. So it is told to encrypt none, and mixed encrypts
-// for members with keys:
+// mixedEncryptionTransport serves a cluster in which only some members have gossip keys. Memberlist can read both
+// encrypted and plaintext messages, but encrypts either all outgoing messages or none. So it is configured to encrypt
+// none, and this transport encrypts the messages for members that have keys.
 //
-//	memberlist ── message ──> mixed ── is the receiver Plain? ──> as it is
-//	                                └─ does it have keys? ──────> encrypted
-//
-// The answer on a stream is encrypted if the request was. Whether a seed has keys that this node has not met
-// yet is guessed at random: seeds are asked again and again, so one of the guesses is right.
+// A response on a stream is encrypted if the request was. For a seed that is not yet a known member, the transport
+// guesses at random whether it has keys. Seeds are retried, so a guess is eventually right.
 type mixedEncryptionTransport struct {
 	memberlist.NodeAwareTransport
 	keys  *memberlist.Keyring
@@ -149,17 +152,18 @@ func (m mixedEncryptionTransport) DialAddressTimeout(to memberlist.Address, time
 	return &encryptingConn{Conn: conn, keys: m.keys, encrypt: true, modeKnown: true}, nil
 }
 
-// answered wraps a stream that another node has opened, so that answers are encrypted if the request is.
+// wrapInbound wraps a stream that another node has opened, so that the response is encrypted if the request is.
 func (m mixedEncryptionTransport) wrapInbound(conn net.Conn) net.Conn {
 	return &encryptingConn{Conn: conn, keys: m.keys}
 }
 
-// sealing encrypts each message on a stream if sealed is set. Memberlist writes each message in one piece.
+// An encryptingConn encrypts each Write as one message if encrypt is set. This relies on memberlist writing each
+// message with a single call.
 type encryptingConn struct {
 	net.Conn
 	keys      *memberlist.Keyring
 	encrypt   bool
-	modeKnown bool // sealed is known
+	modeKnown bool // encrypt has been set; on an inbound stream, the first byte read determines it
 }
 
 // encryptMsg is the first byte of an encrypted message on a stream, as memberlist defines it.
@@ -189,10 +193,11 @@ func (c *encryptingConn) Write(message []byte) (int, error) {
 	return len(message), nil
 }
 
-// sealedBytes is how much longer an encrypted message is: by a version, a nonce and an authentication tag.
+// encryptionOverhead is the number of bytes that encryption adds: a version, a nonce and an authentication tag.
 const encryptionOverhead = 1 + 12 + 16
 
-// encrypt encrypts a message as memberlist does (AES-GCM, its version 1). It authenticates the head as well.
+// encrypt encrypts a message in memberlist's format (AES-GCM, encryption version 1). The header is authenticated but
+// not encrypted, and the result begins with it.
 func encrypt(keys *memberlist.Keyring, header, message []byte) ([]byte, error) {
 	block, err := aes.NewCipher(keys.GetPrimaryKey())
 	if err != nil {
@@ -205,7 +210,7 @@ func encrypt(keys *memberlist.Keyring, header, message []byte) ([]byte, error) {
 	return gcm.Seal(append(header[:len(header):len(header)], 1), nil, message, header), nil
 }
 
-// hasKeys reports whether the node at a gossip address has gossip keys. For an unknown node it guesses.
+// hasKeys reports whether the node at a gossip address has gossip keys. For an unknown node, it guesses at random.
 func (t *memberTable) hasKeys(addr string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,18 +233,18 @@ func (t *memberTable) hasKeys(addr string) bool {
 	return !last.Plain
 }
 
-// addressed is a transport that marks each message with the boot it is for. The address of a member that has
-// stopped may belong to a node of another cluster by now: that node would take in the news, and the two
-// clusters would merge. So a packet or stream begins with a head, and a node drops what is for another boot:
+// addressedTransport labels each message with the incarnation that it is meant for. The address of a stopped member may
+// have passed to a node of another cluster. If that node accepted the gossip, the two clusters would merge. So each
+// packet and stream begins with a header, and a node drops those for another incarnation:
 //
-//	mark (1 byte), boot (8 bytes, least significant first), what memberlist sends
+//	headerMagic (1 byte), incarnation (8 bytes, little-endian), memberlist's message
 //
-// Members that only speak version 3 of the protocol do not know the head, and get their messages without. So
-// does a seed that this node has not met yet, since its boot is unknown.
+// The header is omitted for members that only support protocol version 3, which do not understand it, and for seeds
+// whose incarnation is not known yet.
 type addressedTransport struct {
 	memberlist.NodeAwareTransport
 	table       *memberTable
-	incarnation uint64 // of this node
+	incarnation uint64 // this node's incarnation number
 	packets     chan *memberlist.Packet
 	stop        chan struct{}
 	stopOnce    sync.Once
@@ -247,7 +252,7 @@ type addressedTransport struct {
 }
 
 const (
-	headerMagic = 0xd7 // no message of memberlist begins with it
+	headerMagic = 0xd7 // first byte of the header; no memberlist message begins with this byte
 	headerBytes = 1 + 8
 )
 
@@ -282,7 +287,8 @@ func (a *addressedTransport) run() {
 	}
 }
 
-// Shutdown goes on handing out packets until the transport below has stopped: that waits until all are taken.
+// Shutdown stops the inner transport first and keeps forwarding packets meanwhile, because the inner Shutdown blocks
+// until its pending packets have been consumed.
 func (a *addressedTransport) Shutdown() error {
 	err := a.NodeAwareTransport.Shutdown()
 	a.stopOnce.Do(func() { close(a.stop) })
@@ -300,14 +306,15 @@ func (a *addressedTransport) DialAddressTimeout(to memberlist.Address, timeout t
 		return nil, err
 	}
 	if _, err := conn.Write(a.table.headerFor(to.Name)); err != nil {
-		_ = conn.Close() // the first error is returned
+		_ = conn.Close() // the Write error is the one to report
 		return nil, fmt.Errorf("write stream head: %w", err)
 	}
 	return conn, nil
 }
 
-// headFor returns the head of messages for a member, by its name in memberlist, or nil if it gets none. Other
-// nodes may ask this one to probe a member that it does not know. That one gets a head if all living ones do.
+// headerFor returns the header for messages to a member, given by its name in memberlist, or nil if the member would
+// not understand it. The member may be unknown, since other nodes can request an indirect probe of any node. It then
+// gets a header only if all live members support headers.
 func (t *memberTable) headerFor(name string) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -333,7 +340,7 @@ func encodeHeader(incarnation uint64) []byte {
 	return binary.LittleEndian.AppendUint64([]byte{headerMagic}, incarnation)
 }
 
-// opened returns a packet without its head, or nil if it is for another boot.
+// stripHeader returns a packet without its header, or nil if the packet is for another incarnation.
 func (a *addressedTransport) stripHeader(packet []byte) []byte {
 	if len(packet) == 0 || packet[0] != headerMagic {
 		return packet
@@ -344,7 +351,7 @@ func (a *addressedTransport) stripHeader(packet []byte) []byte {
 	return packet[headerBytes:]
 }
 
-// openStream returns a stream without its head. If it is for another boot, reading from it fails.
+// wrapInbound wraps an incoming stream to strip its header. If the stream is for another incarnation, Read fails.
 func (a *addressedTransport) wrapInbound(conn net.Conn) net.Conn {
 	return &addressedConn{Conn: conn, incarnation: a.incarnation}
 }
@@ -355,8 +362,8 @@ type addressedConn struct {
 	headerChecked bool
 }
 
-// Read first takes all that has arrived, and not the head alone: TCP resets a connection that is closed with
-// unread bytes, and an answer that is on its way may then be lost.
+// Read checks and strips the header on the first call. It reads all available data, not just the header, because TCP
+// resets a connection that is closed with unread data, and the reset can discard a response that is in flight.
 func (c *addressedConn) Read(buf []byte) (int, error) {
 	n, err := c.Conn.Read(buf)
 	if c.headerChecked || n == 0 {
@@ -383,31 +390,33 @@ func (c *addressedConn) Read(buf []byte) (int, error) {
 
 // A Relay carries gossip to members whose gossip port this node cannot reach.
 type Relay interface {
-	// DialGossip connects to a boot directly or through other members.
+	// DialGossip connects to the gossip port of an incarnation (boot), directly or through other members.
 	DialGossip(ctx context.Context, boot uint64, addr string) (net.Conn, error)
-	// RelayPacket sends a copy of a packet through other members if that is needed, and reports whether it has.
+	// RelayPacket sends a copy of a packet through other members if the direct link may be broken, and reports whether
+	// it did.
 	RelayPacket(boot uint64, packet []byte) bool
-	// Gossip returns what has been relayed to this node.
+	// Gossip returns the packets and streams that other members have relayed to this node.
 	Gossip() (packets <-chan []byte, streams <-chan net.Conn)
-	// Rerouted gets the gossip address of each member to which RelayPacket begins to relay.
+	// Rerouted returns a channel that receives a member's gossip address when RelayPacket starts relaying to it.
 	Rerouted() <-chan string
 }
 
-// greetRerouted exchanges states with each member whose packets were lost until now. It may have missed that it is
-// suspected, and has to refute that before it is declared dead.
+// pushPullWithRerouted runs a push/pull with each member as soon as its packets start being relayed. Earlier packets to
+// it were lost, so it may not know that it is suspected, and it must refute that before it is declared dead.
 func (m *Members) pushPullWithRerouted(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case addr := <-m.config.Relay.Rerouted():
-			m.workers.Go(func() { _ = m.pushPull(ctx, addr) }) // if it fails, rejoin asks the member once it is dead
+			// If this fails and the member is declared dead, rejoinLoop contacts it.
+			m.workers.Go(func() { _ = m.pushPull(ctx, addr) })
 		}
 	}
 }
 
-// relayed is a transport that also uses a Relay. It is the lowest one, so relayed gossip is encrypted, addressed and bounded
-// like any other.
+// relayTransport sends and receives gossip through a Relay as well as directly. It sits directly above the sockets, so
+// relayed gossip gets the same encryption, headers and stream limits as direct gossip.
 type relayTransport struct {
 	memberlist.NodeAwareTransport
 	relay    Relay
@@ -437,13 +446,13 @@ func (r *relayTransport) StreamCh() <-chan net.Conn           { return r.streams
 func (r *relayTransport) run() {
 	packets, streams := r.relay.Gossip()
 	for {
-		// The transports above take everything until Shutdown has returned.
+		// The sends below cannot block forever: the upper layers keep receiving until Shutdown has returned.
 		select {
 		case <-r.stop:
 			return
 		case p := <-r.NodeAwareTransport.PacketCh():
 			r.packets <- p
-		case data := <-packets: // memberlist answers to the address inside a packet
+		case data := <-packets: // From is a placeholder: memberlist responds to the address inside the packet
 			r.packets <- &memberlist.Packet{Buf: data, From: &net.UDPAddr{IP: net.IPv4zero}, Timestamp: time.Now()}
 		case conn := <-r.NodeAwareTransport.StreamCh():
 			r.streams <- conn
@@ -464,7 +473,7 @@ func (r *relayTransport) WriteToAddress(message []byte, to memberlist.Address) (
 	sent, err := r.NodeAwareTransport.WriteToAddress(message, to)
 	wasRelayed := r.relay.RelayPacket(incarnationIn(to.Name), message)
 	if wasRelayed {
-		return sent, nil // a local firewall makes the direct way fail
+		return sent, nil // ignore the error of the direct send, which a local firewall may have rejected
 	}
 	return sent, err
 }
@@ -475,7 +484,7 @@ func (r *relayTransport) DialAddressTimeout(to memberlist.Address, timeout time.
 		last, _, _ := r.table.lastMemberAt(to.Addr)
 		incarnation = last.Boot
 	}
-	if incarnation == 0 { // a seed that no member has named yet
+	if incarnation == 0 { // a seed that is not a known member yet, so it cannot be reached through the relay
 		return r.NodeAwareTransport.DialAddressTimeout(to, timeout)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
