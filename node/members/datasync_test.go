@@ -413,3 +413,25 @@ func TestOnePushAtATime(t *testing.T) {
 		t.Error("no further letter after the first was sent")
 	}
 }
+
+// A receiver closes the connection both after it has processed a message and after it has failed to decrypt one.
+func TestRejectedMessageIsNotDelivered(t *testing.T) {
+	sender := start(t, Config{ID: "sender", Keyring: ringOf(t, "a"), Shared: &words{}})
+	for _, c := range []struct {
+		name    string
+		keyring *Keyring
+		want    bool
+	}{
+		{"the same key", ringOf(t, "a"), true},
+		{"another key", ringOf(t, "b"), false},
+		{"no keys", nil, false},
+	} {
+		shared := &words{}
+		receiver := start(t, Config{ID: "receiver", Keyring: c.keyring, Shared: shared})
+		to := Member{Gossip: receiver.Gossip(), Boot: receiver.config.Boot}
+		delivered := sender.sendTo(to, kindUpdate, [][]byte{[]byte(`"word"`)})
+		if merged := shared.knows(`"word"`); delivered != c.want || merged != c.want {
+			t.Errorf("receiver with %s: reported as delivered %t, merged %t, want %t", c.name, delivered, merged, c.want)
+		}
+	}
+}

@@ -103,12 +103,23 @@ const syncReceiverName = "told"
 // A closeAckConn is a connection for a single message. Write returns only after the receiver has closed the connection,
 // which it does after processing the message. Without that wait, a later request could overtake a message that is still
 // in the receiver's buffers.
+//
+// A receiver that cannot decrypt the message closes the connection too, but sends an error first, and Write fails. A
+// close without any response is no proof of delivery, though: an overloaded receiver or a relay may drop the connection
+// silently. The next push/pull repairs such a loss.
 type closeAckConn struct{ net.Conn }
+
+var errRejected = errors.New("the member rejected the message, probably because its gossip keys differ")
 
 func (c closeAckConn) Write(message []byte) (int, error) {
 	n, err := c.Conn.Write(message)
-	if err == nil {
-		_, err = io.Copy(io.Discard, c.Conn)
+	if err != nil {
+		return n, err
+	}
+	// Memberlist responds to such a message only to report an error.
+	responseBytes, err := io.Copy(io.Discard, c.Conn)
+	if responseBytes > 0 {
+		return n, errRejected
 	}
 	return n, err
 }
