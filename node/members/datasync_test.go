@@ -349,7 +349,7 @@ func TestDataTravelsBothWays(t *testing.T) {
 
 func TestAJoiningNodeWaitsWhileDataArrives(t *testing.T) {
 	for name, c := range map[string]struct {
-		transfers []transferResult // each takes longer than informTimeout
+		transfers []transferResult // each takes longer than syncTimeout
 		waits     bool             // after them
 	}{
 		"news":             {[]transferResult{transferUpdated, transferUpdated, transferUpdated}, true},
