@@ -293,7 +293,8 @@ func (m *Members) Tell(messages [][]byte) (missing []string) {
 	return missing
 }
 
-// sendTo sends messages to one member in order, and reports whether the member has processed them all.
+// sendTo sends messages to one member in order, and reports whether the member has processed them all. It leaves
+// out the keyring if it could travel in plain text. A member with keys gets it after a later push/pull.
 func (m *Members) sendTo(member Member, kind messageKind, messages [][]byte) bool {
 	addr, err := netip.ParseAddrPort(member.Gossip)
 	if err != nil {
@@ -304,6 +305,9 @@ func (m *Members) sendTo(member Member, kind messageKind, messages [][]byte) boo
 	}
 	to := &memberlist.Node{Name: syncReceiverName, Addr: addr.Addr().AsSlice(), Port: addr.Port()}
 	for _, message := range messages {
+		if isKeyring(message) && !m.encryptsFor(member.Gossip) {
+			continue
+		}
 		if err := m.list.SendReliable(to, encodeEnvelope(kind, member.Boot, message)); err != nil {
 			m.config.Logger.Debug("message not sent, so the member gets it after an exchange of states", "to", member.Gossip, "error", err)
 			return false
@@ -511,7 +515,7 @@ func (s *syncer) receiveRequest(data []byte) error {
 func (s *syncer) pageFor(request *pageRequest) []byte {
 	// Read the flag before the data, so that it never claims more than the page contains.
 	p := page{ID: request.ID, Synced: !s.isCatchingUp()}
-	if keyring := s.members.config.Keyring; keyring != nil && request.From == 0 {
+	if keyring := s.members.config.Keyring; keyring != nil && request.From == 0 && s.members.encryptsFor(request.Gossip) {
 		p.Keyring = keyring.message()
 	}
 	p.message, p.Next = s.paged.Page(request.Digests, request.From)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/wait"
@@ -140,5 +141,46 @@ func TestKeyringsMerge(t *testing.T) {
 	many, _ := json.Marshal(keyringMessage{&keyringState{Version: 9, Keys: make([][]byte, maxKeys+1)}})
 	if _, err := b.merge(many); err == nil || !slices.Equal(b.names(), before) {
 		t.Errorf("too many keys are taken: %v, %v", err, b.names())
+	}
+}
+
+// An eavesdropper is shared data that counts the keyrings which reach a node without keys, and so in plain text.
+type eavesdropper struct {
+	words
+	keyrings atomic.Int64
+}
+
+func (e *eavesdropper) Merge(message []byte) (bool, error) {
+	if isKeyring(message) {
+		e.keyrings.Add(1)
+		return false, nil
+	}
+	return e.words.Merge(message)
+}
+
+// Keys that are rotated while encryption is being turned on reach only the members that have keys.
+func TestKeysNeverTravelInPlainText(t *testing.T) {
+	var spy eavesdropper
+	first := start(t, Config{ID: "first", Keyring: ringOf(t, "a"), AcceptPlain: true, Shared: meter(new(atomic.Int64))})
+	seeds := []string{first.Gossip()}
+	second := start(t, Config{ID: "second", Keyring: ringOf(t, "a"), AcceptPlain: true, Shared: meter(new(atomic.Int64)), Seeds: seeds})
+	plain := start(t, Config{ID: "plain", Shared: &spy, Seeds: seeds})
+	wait.For(t, slow, "three members", func() bool { return first.sees("second", Active) && first.sees("plain", Active) })
+
+	if err := first.ChangeKeys(InstallKey, keyOf("b")); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := second.Keys(); !slices.Equal(got, namesOf("a", "b")) {
+		t.Errorf("the member with keys has %v, want both", got)
+	}
+	first.syncer.send(outgoing{to: plain.View().Self()})
+	if n := spy.keyrings.Load(); n != 0 {
+		t.Errorf("the member without keys has received the keyring %d times", n)
+	}
+	for addr, want := range map[string]bool{second.Gossip(): true, plain.Gossip(): false, "127.0.0.1:1": false} {
+		page := first.syncer.pageFor(&pageRequest{Gossip: addr})
+		if got := strings.Contains(string(page), `"keyring"`); got != want {
+			t.Errorf("the page for %s has the keyring: %v, want %v", addr, got, want)
+		}
 	}
 }

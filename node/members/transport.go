@@ -223,6 +223,24 @@ func encrypt(keys *memberlist.Keyring, header, message []byte) ([]byte, error) {
 
 // hasKeys reports whether the node at a gossip address has gossip keys. For an unknown node, it guesses at random.
 func (t *memberTable) hasKeys(addr string) bool {
+	has, known := t.lookUpKeys(addr)
+	if !known {
+		return rand.IntN(2) == 0
+	}
+	return has
+}
+
+// encryptsFor reports whether messages to a gossip address are certain to be encrypted. Only those may carry the keyring.
+func (m *Members) encryptsFor(addr string) bool {
+	if !m.config.AcceptPlain {
+		return m.config.Keyring != nil
+	}
+	has, _ := m.table.lookUpKeys(addr)
+	return has
+}
+
+// lookUpKeys reports whether the member at a gossip address has gossip keys, and whether any member had that address.
+func (t *memberTable) lookUpKeys(addr string) (has, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// Several incarnations may have had the address. Prefer a live one, and among live ones one without keys. A dead one
@@ -238,10 +256,8 @@ func (t *memberTable) hasKeys(addr string) bool {
 			last = e
 		}
 	}
-	if last.ID == "" {
-		return rand.IntN(2) == 0
-	}
-	return !last.Plain
+	known = last.ID != ""
+	return known && !last.Plain, known
 }
 
 // addressedTransport labels each message with the incarnation that it is meant for. The address of a stopped member may
