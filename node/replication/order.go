@@ -89,7 +89,10 @@ func (k *Keeper) ordered(box *outbox, p *parcel, r *replica) bool {
 	if r.inOrder || r.unruly || k.replicas[r.partition][1-r.index] != nil {
 		return false
 	}
-	if n := k.buckets.Len(r.partition); n > mostInLine || !r.start && (r.passing || r.named <= n || box.lined >= passStates) {
+	count := k.buckets.Len(r.partition)
+	isWorthResending := !r.passing && r.named > count && box.lined < passStates
+	isDue := r.start || isWorthResending
+	if count > mostInLine || !isDue {
 		return false // before Room, which reads every bucket
 	}
 	size := k.buckets.Room(r.partition)

@@ -94,7 +94,11 @@ const inFlight = lag / 2
 // wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
 func (r *Register) wasInFlight(d Doubt) bool {
 	x := r.runs[d.Receiver]
-	return x == nil || !r.live(x) && !x.Stopped && d.From >= x.Seen-inFlight
+	if x == nil {
+		return true
+	}
+	hasFailed := !r.live(x) && !x.Stopped
+	return hasFailed && d.From >= x.Seen-inFlight
 }
 
 // DoubtFor returns up to which age operations should be repeated to a run.
@@ -138,7 +142,9 @@ func (r *Register) MayStop(since time.Duration, together bool) bool {
 			continue
 		}
 		awaitsThis := slices.ContainsFunc(x.Doubts, func(d Doubt) bool { return d.Receiver == r.self.Boot })
-		if awaitsThis || !x.Stopped && (together || x.heard < int64(since)) {
+		hasOldStatus := x.heard < int64(since)
+		mustWaitFor := !x.Stopped && (together || hasOldStatus)
+		if awaitsThis || mustWaitFor {
 			return false
 		}
 	}

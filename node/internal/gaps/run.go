@@ -100,7 +100,9 @@ func (x *run) mergeStatus(in *run) (changed bool) {
 	case later < 0:
 		return false
 	case later > 0:
-		x.Began, x.Status, x.Damaged = in.Began, in.Status, in.Damaged
+		x.Began = in.Began
+		x.Status = in.Status
+		x.Damaged = in.Damaged
 		x.Gone, x.Next = in.Gone, in.Next
 		x.GivenUp, x.Ahead = in.GivenUp, in.Ahead
 		return true
@@ -122,7 +124,8 @@ func (x *run) mergeStatus(in *run) (changed bool) {
 // mergeDisk takes what a later run has found on the disk of this one, and reports whether that is new.
 func (x *run) mergeDisk(in *run) (changed bool) {
 	if in.Saved != 0 && in.saved().since(x.saved()) > 0 {
-		x.Saved, x.SavedUp, x.SavedOwed = in.Saved, in.SavedUp, in.SavedOwed
+		x.Saved, x.SavedUp = in.Saved, in.SavedUp
+		x.SavedOwed = in.SavedOwed
 		changed = true
 	}
 	if in.Copied != 0 && in.copied().since(x.copied()) > 0 {

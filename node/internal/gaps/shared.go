@@ -85,7 +85,9 @@ func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 	owing = len(owed) > 0 || len(s.self.Owed) > 0
 	if urgent || owing || now-s.self.Seen > refreshAfter {
 		s.self.Serial++
-		s.self.Began, s.self.Seen, s.self.Owed = s.began.UnixNano()+s.ahead, now, owed
+		s.self.Began = s.began.UnixNano() + s.ahead
+		s.self.Seen = now
+		s.self.Owed = owed
 		s.add(s.self)
 	}
 	return owing

@@ -38,7 +38,11 @@ type gap struct {
 
 // live reports whether a run is in touch with this one, and takes checks.
 func (r *Register) live(x *run) bool {
-	return x == r.self || x.connected && !x.Stopped && x.Gone == 0 && r.up()-x.heard < lag
+	if x == r.self {
+		return true
+	}
+	hasEnded := x.Stopped || x.Gone != 0
+	return x.connected && !hasEnded && r.up()-x.heard < lag
 }
 
 // successor returns the next run of the same node, or nil.
@@ -80,7 +84,8 @@ func (x *run) witnessed() bool { return x.Gone != 0 && x.Gone-x.Seen <= briefly 
 // misdated reports whether the dates of a run are from a wrong clock, so that its gap may have begun at any time.
 func (r *Register) misdated(x *run) bool {
 	next := r.runs[x.Next]
-	return x.Ahead || r.isFuture(x.Seen) || next != nil && x.Seen-next.Began > skew
+	overlapsNextRun := next != nil && x.Seen-next.Began > skew
+	return x.Ahead || r.isFuture(x.Seen) || overlapsNextRun
 }
 
 // noteRunsAhead marks the runs that are gone, and were last seen at a date that the cluster has yet to reach.
@@ -245,7 +250,8 @@ func (r *Register) Current(q Query) bool {
 	for _, x := range r.runs {
 		_, pending := r.pendingOf(x, q)
 		unheard := x != r.self && x.heard <= int64(q.Since)
-		if r.undecided(x) || r.live(x) && (pending || unheard) {
+		isBehind := pending || unheard
+		if r.undecided(x) || (r.live(x) && isBehind) {
 			return false
 		}
 	}
@@ -269,7 +275,10 @@ func (r *Register) Settled() (settled, sure bool) {
 		}
 		for _, g := range r.gapsOf(x) {
 			ended := r.live(x) || x.Stopped || r.successor(x) != nil
-			if g.To == 0 || g.Reason == usage.Lost && !r.live(x) || !ended && newest < x.Gone {
+			isOpen := g.To == 0
+			lostUsageMayReturn := g.Reason == usage.Lost && !r.live(x)
+			awaitsReplacement := !ended && newest < x.Gone
+			if isOpen || lostUsageMayReturn || awaitsReplacement {
 				return false, false
 			}
 			sure = sure && ended

@@ -26,7 +26,9 @@ func (r *Register) heardFrom(x *run, status moment) {
 		delay = now - status.up - x.transit
 		x.made = now - min(delay, overtaking)
 	}
-	x.connected, x.heard, x.refused = true, now, 0
+	x.connected = true
+	x.heard = now
+	x.refused = 0
 	x.direct, x.skew = status, r.date()-delay-status.date
 }
 
