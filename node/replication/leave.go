@@ -39,14 +39,6 @@ func (k *Keeper) Stranded() (buckets int, silent []string) {
 	return k.stranded()
 }
 
-func (k *Keeper) stranded() (buckets int, silent []string) {
-	parts, silent := k.machine.Stranded()
-	for _, i := range parts {
-		buckets += max(k.buckets.Len(i), k.stash.Len(i))
-	}
-	return buckets, silent
-}
-
 // Goodbye tells all other nodes that this one ends, and waits until they have saved what it has handed over.
 func (k *Keeper) Goodbye(ctx context.Context) error {
 	k.linger(ctx)

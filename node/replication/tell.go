@@ -322,30 +322,6 @@ func (k *Keeper) addExport(p *parcel, e *export) {
 	p.note.Chunks = append(p.note.Chunks, c)
 }
 
-// unheard returns the age of the oldest change that is on its way to a replica. A node that has stopped may have
-// no replicas any more, and never hears of the changes that were sent to it before. The lock is held.
-func (k *Keeper) unheard() (oldest time.Duration) {
-	kept := map[uint64]bool{} // by boot
-	for i := range k.replicas {
-		for _, r := range k.replicas[i] {
-			if r != nil {
-				kept[r.to] = true
-			}
-		}
-	}
-	for _, box := range k.boxes {
-		if !kept[box.boot] {
-			continue
-		}
-		for i := range box.flying {
-			if begun := box.flying[i].begun; begun > 0 {
-				oldest = max(oldest, k.now()-begun)
-			}
-		}
-	}
-	return oldest
-}
-
 // heard takes an acknowledgement of the other node.
 func (k *Keeper) heard(box *outbox, h Heard) {
 	k.mu.Lock()
