@@ -66,11 +66,12 @@ func (k *Keeper) tick() {
 		k.report()
 		k.advise()
 		k.buckets.ExpectSurplus(k.machine.InSmallZone())
-		k.daytime.tick(k.machine.Nodes(), k.account.counts)
-		k.recordLeap()
+		k.daytime.tick(k.machine.Nodes(), k.accountant.quotas.hasHadBuckets)
+		k.accountant.recordClockJump()
 		effects := k.machine.Tick(k.now())
-		if len(effects) > 0 && onlyBeats(effects) || k.now()-k.account.updated >= statusEvery {
-			k.updateStatus()
+		sendsHeartbeats := len(effects) > 0 && onlyBeats(effects)
+		if sendsHeartbeats || k.accountant.isStatusDue() {
+			k.accountant.updateStatus()
 		}
 		if !onlyBeats(effects) {
 			k.wake()

@@ -33,7 +33,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 			k.markStash(e.Partition)
 			k.join(e.Partition, k.buckets, k.stash)
 		case ownership.MergeStash:
-			k.account.exposed = k.now() + exposedFor
+			k.accountant.markExposed()
 			k.join(e.Partition, k.stash, k.buckets)
 			k.markStash(e.Partition)
 		case ownership.Unstash:
@@ -42,7 +42,7 @@ func (k *Keeper) do(effects []ownership.Effect) {
 		case ownership.Snapshot:
 			k.older.forked[e.Partition] = true
 		case ownership.Lose:
-			k.account.register.Expose(e.Owner)
+			k.accountant.register.Expose(e.Owner)
 			k.lost[e.Owner] = loss{at: k.buckets.Clock().Now(), onDisk: !k.machine.Gathered()}
 		case ownership.RecallFrom:
 			k.recallFrom(e.Boot)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -14,92 +15,180 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// This file feeds the register of gaps: see package gaps.
-
 const (
-	statusEvery = 250 * time.Millisecond // as often as heartbeats, which carry it
-	// exposedFor is how long old usage that has changed hands counts as unreplicated.
+	// statusEvery is how often this node renews its status in the gap register. It equals the interval of heartbeats,
+	// which carry the status to other nodes.
+	statusEvery = 250 * time.Millisecond
+	// exposedFor is how long usage that was merged into a partition, or was still undelivered, counts as unreplicated.
 	exposedFor = 2 * statusEvery
-	// maxLag is the replication lag from which a node is exposed.
+	// maxLag is the replication lag above which this node's usage counts as unreplicated.
 	maxLag = time.Second
-	// compactAfter is how long the cluster must have been settled before ledgers are compacted.
+	// compactAfter is how long no node must have been expected to bring missing usage before the store may compact its
+	// ledgers, the usage counters that a quota keeps for each former owner.
 	compactAfter = 5 * time.Second
 )
 
-// An accountant has what the status of this node is made from. The keeper's lock guards it.
-type accountant struct {
-	register  *gaps.Register
-	updated   time.Duration // when the status was
-	exposed   time.Duration // until when, by exposedFor
-	unsettled time.Duration // when compaction was last unsafe
-	custodian time.Duration // when this node last had no replica of a run that is gone
-	stopped   bool          // it takes no more checks
-	final     *gaps.Status  // from when no node takes any, if all its usage had replicas then
-	restored  bool          // buckets were read from disk
-
-	dropped map[bucket.Omission]bucket.Omission // by its cause, the last omission of debts that was recorded
-
-	counts  bool // this node has owned buckets
-	limits  *limits.Set
-	quotas  int       // among the limits
-	billed  bool      // one of them has keep_usage
-	known   int       // quotas in the register when the limits were last read
-	expires time.Time // when the next period of one of them ends or is discarded
+// clusterState is what a gapAccountant reads of the [ownership.Machine].
+type clusterState interface {
+	AllStop() bool
+	MayBeReplaced() bool
+	NotReady() string
 }
 
-func (a *accountant) setView(v members.View) {
-	if slices.ContainsFunc(v[1:], func(m members.Member) bool { return m.State != members.Dead && m.Protocol < protocol.GapRegister }) {
+// A gapAccountant keeps this node's part of the gap register up to date. A gap is a time in which allowed checks may be
+// missing from a usage report (I14, I17): see package gaps. The accountant writes the node's status, which tells other
+// nodes what would be lost if this node failed now, and it records losses that have already happened.
+//
+// The keeper's lock guards all its state, including the register. The caller of each method must hold that lock, except
+// for waitUntil. It starts no goroutine. Its durations are monotonic times since the keeper was created.
+type gapAccountant struct {
+	// The parts of the node that it uses. New sets them, and they do not change.
+	lock          sync.Locker // the keeper's lock
+	now           func() time.Duration
+	daytime       *daytime
+	cluster       clusterState
+	inventory     *inventory
+	older         *older
+	buckets       *bucket.Store
+	currentLimits func() *limits.Set       // Config.Limits; may be nil
+	unbilled      func() []bucket.Omission // Config.Unbilled; may be nil
+	savesToDisk   bool                     // Config.Keeps
+
+	// register has the gaps of the whole cluster. The keeper also uses it directly, to exchange it with other nodes
+	// and to report events of their connections.
+	register *gaps.Register
+	quotas   quotaTracker
+
+	updatedAt        time.Duration // when updateStatus last ran
+	exposedUntil     time.Duration // see markExposed
+	unsettledAt      time.Duration // when it was last unsafe to compact ledgers
+	withoutOrphansAt time.Duration // when this node last had no replica whose owner is gone: see custody.orphaned
+	stopped          bool          // this node takes no more checks
+	// finalStatus is set during a full cluster stop, once no node takes checks, if all usage of this node has replicas
+	// then. It is reported from then on, so that the replicas still count when their streams close.
+	finalStatus *gaps.Status
+	// dropped has the last dropped debts that were recorded for each cause. The key is the omission without its dates.
+	dropped map[bucket.Omission]bucket.Omission
+}
+
+// setView checks for live members whose release has no gap register. Usage from such a node has no record, so quotas
+// may be older than the register knows.
+func (a *gapAccountant) setView(v members.View) {
+	lacksRegister := func(m members.Member) bool { return m.State != members.Dead && m.Protocol < protocol.GapRegister }
+	if slices.ContainsFunc(v[1:], lacksRegister) {
 		a.register.Inherit()
 	}
 }
 
-// updateStatus enters the state of this node into the register. The lock is held.
-func (k *Keeper) updateStatus() {
-	a := &k.account
-	a.updated = k.now()
-	if k.config.Limits != nil {
-		k.watchLimits(k.config.Limits())
+// setStopped records whether this node has stopped taking checks. The next status says so.
+func (a *gapAccountant) setStopped(stopped bool) { a.stopped = stopped }
+
+// awaitsFinalStatus reports whether this node has stopped taking checks, while its status may still change.
+func (a *gapAccountant) awaitsFinalStatus() bool { return a.stopped && a.finalStatus == nil }
+
+// markExposed makes the status say, for the next exposedFor, that this node has usage that no other node has. Merged
+// usage may be much older than the replication lag, so losing it would be worse than an ordinary crash.
+func (a *gapAccountant) markExposed() { a.exposedUntil = a.now() + exposedFor }
+
+// isStatusDue reports whether the last status is at least statusEvery old.
+func (a *gapAccountant) isStatusDue() bool { return a.now()-a.updatedAt >= statusEvery }
+
+// updateStatus writes the current status of this node into the register, with the usage that the node has evicted or
+// dropped since the last call. It also tells the store whether it may compact ledgers.
+func (a *gapAccountant) updateStatus() {
+	a.updatedAt = a.now()
+	if a.currentLimits != nil {
+		a.quotas.update(a.currentLimits())
 	}
-	s := gaps.Status{Stopped: a.stopped}
-	switch {
-	case a.final != nil:
-		s = *a.final
-	case a.quotas > 0: // without quotas there are no reports
-		k.addCustody(&s)
-		if s.Stopped && !s.Exposed && k.machine.AllStop() && a.register.AllStopped() {
-			a.final = new(s)
-		}
-	}
-	for _, o := range k.buckets.Omissions() {
+	s := a.bucketStatus()
+	for _, o := range a.buckets.Omissions() {
 		a.register.Omit(o)
 	}
-	k.addDebts(&s)
+	a.addDebts(&s)
 	a.register.Update(s)
-	if !k.config.Keeps { // otherwise once that is saved
-		a.register.TakeOver(a.custodian)
+	if !a.savesToDisk { // with a disk, the persister does this once the replicas are saved
+		a.register.TakeOver(a.withoutOrphansAt)
 	}
-	a.register.Compacted(k.buckets.AllowCompaction(k.sparedWriters()))
+	a.register.Compacted(a.buckets.AllowCompaction(a.ownersToSpare()))
 }
 
-// addDebts adds the billed operations that this node owes to its status, and records those that it has dropped.
-func (k *Keeper) addDebts(s *gaps.Status) {
-	if k.config.Unbilled == nil {
+// bucketStatus returns the part of the status that describes this node's buckets. It sets finalStatus when that is due.
+func (a *gapAccountant) bucketStatus() gaps.Status {
+	if a.finalStatus != nil {
+		return *a.finalStatus
+	}
+	s := gaps.Status{Stopped: a.stopped}
+	if !a.quotas.hasQuotas() { // only quotas have usage reports
+		return s
+	}
+	a.addCustody(&s)
+	stoppedWithReplicas := s.Stopped && !s.Exposed
+	if stoppedWithReplicas && a.cluster.AllStop() && a.register.AllStopped() {
+		a.finalStatus = new(s)
+	}
+	return s
+}
+
+// addCustody adds to a status which nodes have replicas of this node's usage, whether some usage has yet to reach its
+// owner (Pending), and whether some exists only on this node (Exposed).
+func (a *gapAccountant) addCustody(s *gaps.Status) {
+	c := a.inventory.custody()
+	s.Partitions, s.Backers = c.owned, c.replicaNodes
+	s.Pending = c.undelivered
+	if c.undelivered {
+		a.markExposed()
+	}
+	s.Exposed = c.unreplicated || c.undelivered || a.areReplicasBehind()
+	if !c.orphaned {
+		a.withoutOrphansAt = a.now()
+	}
+	switch {
+	case a.stopped:
+		a.matchExitStatus(s)
+	case c.owned > 0 && a.cluster.MayBeReplaced():
+		s.Pending = true // other nodes may have taken its partitions over, without what it decided last
+	}
+}
+
+// areReplicasBehind reports whether even complete replicas may lack usage that is older than the normal replication lag.
+func (a *gapAccountant) areReplicasBehind() bool {
+	recentlyMerged := a.now() < a.exposedUntil && !a.stopped
+	return recentlyMerged || a.inventory.unacknowledgedAge() > maxLag
+}
+
+// matchExitStatus makes the status of a stopped node agree with Keeper.Stranded, which decides the exit status of the
+// process. If other nodes go on, only stranded buckets count as missing. If the whole cluster stops, pending and
+// unreplicated usage counts too.
+func (a *gapAccountant) matchExitStatus(s *gaps.Status) {
+	stranded, _ := a.inventory.stranded()
+	if !a.cluster.AllStop() {
+		s.Pending, s.Exposed = false, false
+	}
+	if stranded > 0 {
+		s.Exposed = true
+	}
+}
+
+// addDebts adds to a status the operations on billed quotas that this node has yet to deliver to their owners. Those
+// that it has dropped go into the register as gaps.
+func (a *gapAccountant) addDebts(s *gaps.Status) {
+	if a.unbilled == nil {
 		return
 	}
-	r, now := k.account.register, k.daytime.date()
-	correction := now - time.Now().UnixNano() // debts are dated by the machine's clock
-	for _, o := range k.config.Unbilled() {
-		if o.To != 0 {
-			k.recordDropped(o, correction)
+	now := a.daytime.date()
+	correction := now - time.Now().UnixNano() // debts are dated by the local clock, and gaps by the cluster's time
+	for _, o := range a.unbilled() {
+		if wasDropped := o.To != 0; wasDropped {
+			a.recordDropped(o, correction)
 			continue
 		}
-		if o.Reason == string(usage.Full) { // which the owner has recorded
+		if o.Reason == string(usage.Full) { // the owner refused it for lack of memory, and has recorded that itself
 			continue
 		}
 		from := o.From + correction
 		s.Owed = min(cmp.Or(s.Owed, from), from)
 		if o.InDoubt {
-			s.Doubts = append(s.Doubts, r.DoubtOf(o.Receiver, from))
+			s.Doubts = append(s.Doubts, a.register.DoubtOf(o.Receiver, from))
 		} else {
 			s.Pending = true
 			s.Overdue = s.Overdue || s.Stopped || now-from > int64(gaps.OverdueAfter)
@@ -107,10 +196,10 @@ func (k *Keeper) addDebts(s *gaps.Status) {
 	}
 }
 
-// recordDropped enters debts that were given up into the register. They are reported again with each status, when the correction of
-// their dates may be another.
-func (k *Keeper) recordDropped(o bucket.Omission, correction int64) {
-	a, cause := &k.account, o
+// recordDropped records a gap for operations that this node has given up delivering. Config.Unbilled returns the same
+// ones on every call. They are recorded only once, because a different clock correction would give them other dates.
+func (a *gapAccountant) recordDropped(o bucket.Omission, correction int64) {
+	cause := o
 	cause.From, cause.To = 0, 0
 	if a.dropped[cause] == o {
 		return
@@ -124,149 +213,56 @@ func (k *Keeper) recordDropped(o bucket.Omission, correction int64) {
 	}
 }
 
-// sparedWriters returns the argument of AllowCompaction.
-func (k *Keeper) sparedWriters() int {
-	a := &k.account
+// ownersToSpare returns for how many of a quota's latest former owners the store must keep separate usage counters when
+// it compacts ledgers, or -1 to forbid compaction. Usage that arrives late can be merged exactly only with its counter.
+func (a *gapAccountant) ownersToSpare() int {
 	settled, sure := a.register.Settled()
-	if !settled || k.machine.NotReady() != "" || len(k.older.boots) > 0 {
-		a.unsettled = k.now()
+	if !settled || a.cluster.NotReady() != "" || len(a.older.boots) > 0 {
+		a.unsettledAt = a.now()
 	}
 	switch {
-	case k.now()-a.unsettled < compactAfter:
+	case a.now()-a.unsettledAt < compactAfter:
 		return -1
-	case !sure:
-		return 2 // the last owner, and a stash from its failover
+	case !sure: // the disk of a crashed node may still return
+		return 2 // one counter for the last owner, and one for usage that was set aside during its failover
 	}
 	return 0
 }
 
-// addCustody finds the usage that only this node has, and the nodes that have the rest.
-func (k *Keeper) addCustody(s *gaps.Status) {
-	a, orphans := &k.account, false
-	for i := range k.replicas {
-		c := k.machine.Custody(i)
-		s.Pending = s.Pending || c.Stash && k.stash.Len(i) > 0 || c.Kept && k.buckets.Len(i) > 0
-		orphans = orphans || c.Owner != 0 && (c.Kept || k.hearings[c.Owner] == nil)
-		if !c.Owned {
-			continue
-		}
-		s.Partitions++
-		if to := k.backer(i); to == 0 {
-			s.Exposed = s.Exposed || k.buckets.Len(i) > 0
-		} else if !slices.Contains(s.Backers, to) {
-			s.Backers = append(s.Backers, to)
-		}
-	}
-	if s.Pending {
-		a.exposed = k.now() + exposedFor
-	}
-	s.Exposed = s.Exposed || s.Pending || k.now() < a.exposed && !a.stopped || k.unheard() > maxLag
-	if !orphans {
-		a.custodian = k.now()
-	}
-	if a.stopped { // by the rule of its exit status
-		stranded, _ := k.stranded()
-		s.Pending = s.Pending && k.machine.AllStop()
-		s.Exposed = stranded > 0 || s.Exposed && k.machine.AllStop()
-	} else if s.Partitions > 0 && k.machine.MayBeReplaced() {
-		s.Pending = true
-	}
-}
-
-// watchLimits records which periods the limits of this node no longer keep.
-func (k *Keeper) watchLimits(set *limits.Set) {
-	a, now := &k.account, k.buckets.Clock().Now()
-	// A node that has just started may lack the edits of the cluster, but has no usage to discard either.
-	if !a.counts && k.buckets.Stats().Keys > 0 {
-		a.counts, a.expires = true, now
-	}
-	isCurrent := now.Before(a.expires) && a.expires.Sub(now) <= gaps.Foresight // unless the clock was set back
-	if set == a.limits && isCurrent && a.known == a.register.Quotas() {
+// recordClockJump records a gap for each quota whose period has changed because the clock has jumped.
+func (a *gapAccountant) recordClockJump() {
+	overruled := a.daytime.wasOverruled() // this clears the flag, so it comes before any return
+	if !a.quotas.hasHadBuckets || a.daytime.provisional {
 		return
 	}
-	a.known = a.register.Quotas()
-	before := cmp.Or(a.limits, set)
-	a.limits = set
-	a.quotas, a.billed = 0, false
-	a.expires = now.Add(gaps.Foresight)
+	earlier, later, jumped := a.register.Leap(overruled)
+	if !jumped {
+		return
+	}
+	set := a.quotas.limits
 	for name := range set.Names() {
-		rule := set.Resolve(name, "")
-		if rule == nil || !rule.Limit.IsQuota() {
-			if a.counts && a.register.WasQuota(name) { // here its buckets turn into another kind
-				a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: now.Add(gaps.Foresight).UnixNano()})
-			}
-			continue
-		}
-		if until := uncountedUntil(before, rule, now); a.counts && !until.IsZero() {
-			a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: until.UnixNano()})
-		}
-		keep := rule.Limit.Billing().Keep
-		begin, end := rule.Limit.Period(now.Add(-keep))
-		a.quotas++
-		a.billed = a.billed || keep > 0
-		a.register.AddQuota(name)
-		if a.counts {
-			a.register.Discard(name, begin.UnixNano())
-		}
-		end = end.Add(keep)
-		if end.Before(a.expires) {
-			a.expires = end
+		if usage.PeriodEnds(set, name, time.Unix(0, earlier), time.Unix(0, later)) {
+			a.quotas.recordNotKept(name, a.daytime.date())
 		}
 	}
 }
 
-// uncountedUntil returns the time before which earlier limits have not kept all usage that a billed quota reports, or zero.
-func uncountedUntil(before *limits.Set, rule *limits.Rule, now time.Time) time.Time {
-	was := before.Resolve(rule.Name, "")
-	if was == nil || !was.Limit.IsQuota() || rule.Limit.Billing().Keep == 0 {
-		return time.Time{}
-	}
-	if was.Limit.Billing().Keep == 0 && !was.Planned { // so unlimited keys were not metered
-		for e := range before.EntriesOf(rule.Name) {
-			if e.Unlimited {
-				return now
-			}
-		}
-	}
-	begin, end := was.Limit.Period(now)
-	if from, to := rule.Limit.Period(now); from.Before(begin) && to.Sub(from) > end.Sub(begin)/4*5 { // more than months differ by
-		return begin
-	}
-	return time.Time{}
-}
-
-// await waits for a condition on the register, which it tests with the lock, and reports whether that was met in time.
-func (k *Keeper) await(ctx context.Context, patience time.Duration, met func() bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// waitUntil renews the status and tests a condition on the register, until that holds, the timeout passes or ctx ends.
+// The caller must not hold the keeper's lock. The condition is called with that lock held.
+func (a *gapAccountant) waitUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		k.mu.Lock()
-		k.updateStatus()
-		ok := met()
-		k.mu.Unlock()
-		if ok || ctx.Err() != nil {
-			return ok
+		a.lock.Lock()
+		a.updateStatus()
+		holds := condition()
+		a.lock.Unlock()
+		if holds || ctx.Err() != nil {
+			return
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(statusEvery / 5):
-		}
-	}
-}
-
-// recordLeap records a gap for each quota whose period has changed by a leap of the clock. The lock is held.
-func (k *Keeper) recordLeap() {
-	a, overruled := &k.account, k.daytime.wasOverruled()
-	if !a.counts || k.daytime.provisional {
-		return
-	}
-	earlier, later, ok := a.register.Leap(overruled)
-	if !ok {
-		return
-	}
-	for name := range a.limits.Names() {
-		if usage.PeriodEnds(a.limits, name, time.Unix(0, earlier), time.Unix(0, later)) {
-			a.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: k.daytime.date()})
 		}
 	}
 }

@@ -12,56 +12,76 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// OnLimits takes each new set of limits, since one that is soon replaced may cost usage too.
+// This file has the exported API for gaps, the times in which allowed checks may be missing from a usage report. The
+// gapAccountant and its register do the work.
+
+// GapPatience is how long a usage report waits for usage that has yet to reach its owner.
+const GapPatience = gaps.Patience
+
+// SharedGaps is the record of gaps in usage reports for a node in Redis mode, which has no Keeper. It is not safe for
+// concurrent use.
+type SharedGaps = gaps.Shared
+
+// NewSharedGaps returns the SharedGaps of a node that starts now. boot is the number of this incarnation of the node.
+func NewSharedGaps(id string, boot uint64) *SharedGaps { return gaps.NewShared(id, boot, time.Now) }
+
+// OnLimits must be called with each new set of limits. Polling Config.Limits could miss a set that is soon replaced,
+// and even such a set can discard usage.
 func (k *Keeper) OnLimits(set *limits.Set) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.watchLimits(set)
+	k.accountant.quotas.update(set)
 }
 
-// Closed says that the machine of a boot has closed a connection in order. With Gone, that shows a crash.
+// Closed reports that the host of a peer has closed a connection in an orderly way. boot is the peer's incarnation. If
+// Gone is reported for it too, the peer has crashed, and is not merely unreachable.
 func (k *Keeper) Closed(boot uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.account.register.Closed(boot)
+	k.accountant.register.Closed(boot)
 }
 
-// Greeted says that a boot has responded on a new connection, which withdraws Closed.
+// Greeted reports that the peer with the incarnation boot has responded on a new connection. It is still running, so an
+// earlier call of Closed no longer counts as a sign of a crash.
 func (k *Keeper) Greeted(boot uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.account.register.Greeted(boot)
+	k.accountant.register.Greeted(boot)
 }
 
-// DoubtFor returns up to which age billed operations that a boot has not responded to should be repeated.
+// DoubtFor returns up to which age an operation on a billed quota should be retried, if it was sent to the peer with
+// the incarnation boot and got no response.
 func (k *Keeper) DoubtFor(boot uint64) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	isMember := slices.ContainsFunc(k.machine.Peers(), func(m ownership.Member) bool { return m.Boot == boot })
-	return k.account.register.DoubtFor(boot, isMember)
+	return k.accountant.register.DoubtFor(boot, isMember)
 }
 
-// Gaps is a [usage.GapSource].
+// Gaps returns the times in which a usage report may lack checks. It is a [usage.GapSource]. With s.Await, it first
+// waits up to GapPatience for a fresh status from every live node, and for usage that has yet to reach its owner.
 func (k *Keeper) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
+	register := k.accountant.register
 	q := gaps.Query{Scope: s, Since: k.now()}
 	if s.Await {
-		k.await(ctx, gaps.Patience, func() bool { return k.account.register.Current(q) })
+		k.accountant.waitUntil(ctx, gaps.Patience, func() bool { return register.Current(q) })
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.account.register.Gaps(q)
+	return register.Gaps(q)
 }
 
-// AcceptGap is for [usage.Config]. It returns once the acceptance is on disk, and other nodes have it or have had their time.
+// AcceptGap records that an operator accepts the gap with the given id: see [usage.Config]. It saves the acceptance, if
+// the node has a disk, and then waits up to a second for the other nodes to acknowledge it.
 func (k *Keeper) AcceptGap(ctx context.Context, id string, a usage.Acceptance) (usage.Interval, error) {
 	k.mu.Lock()
-	k.updateStatus()
-	gap, err := k.account.register.Accept(id, a.By, a.Reason)
+	k.accountant.updateStatus()
+	gap, err := k.accountant.register.Accept(id, a.By, a.Reason)
 	if err != nil {
 		k.mu.Unlock()
 		return gap, err
 	}
-	sent := k.broadcast(ownership.Beat{})
+	sent := k.broadcast(ownership.Beat{}) // every message carries the changes of the register
 	k.mu.Unlock()
 	if k.config.Disk != nil {
 		if _, err := k.SaveChanges(); err != nil {
@@ -70,15 +90,6 @@ func (k *Keeper) AcceptGap(ctx context.Context, id string, a usage.Acceptance) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = sent.wait(ctx) // heartbeats bring it to the others
+	_ = sent.wait(ctx) // a node that misses it gets it with a later heartbeat
 	return gap, nil
 }
-
-// SharedGaps is what a node in Redis mode, which has no Keeper, knows of the gaps in usage reports. It has no lock.
-type SharedGaps = gaps.Shared
-
-// GapPatience is how long a usage report waits for usage that is on its way.
-const GapPatience = gaps.Patience
-
-// NewSharedGaps returns the SharedGaps of a run that begins now.
-func NewSharedGaps(id string, boot uint64) *SharedGaps { return gaps.NewShared(id, boot, time.Now) }

@@ -76,7 +76,7 @@ func (k *Keeper) welcome(h *hearing, in Incoming) bool {
 func (k *Keeper) forgetHearing(h *hearing) {
 	delete(k.hearings, h.boot)
 	delete(k.daytime.peers, h.boot)
-	k.account.register.Disconnected(h.boot)
+	k.accountant.register.Disconnected(h.boot)
 	k.eventLocked(func() []ownership.Effect { return k.machine.Ended(k.now(), h.boot) })
 }
 
@@ -125,11 +125,11 @@ func (k *Keeper) deal(h *hearing, n Note) bool {
 		return false
 	}
 	k.daytime.receive(h.boot, &n, k.machine.Nodes())
-	if len(n.Gaps) > 0 && k.account.register.Receive(n.Gaps) != nil {
+	if len(n.Gaps) > 0 && k.accountant.register.Receive(n.Gaps) != nil {
 		return false
 	}
-	if k.account.stopped && k.account.final == nil { // a goodbye in this message would end the replicas at its sender
-		k.updateStatus()
+	if k.accountant.awaitsFinalStatus() { // a goodbye in this message would end the replicas at its sender
+		k.accountant.updateStatus()
 	}
 	if n.Message != nil {
 		if n.Message != (ownership.Beat{}) {

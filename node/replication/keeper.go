@@ -93,8 +93,10 @@ type Keeper struct {
 	lost    map[uint64]loss       // by the boot whose partitions were taken over without a complete replica
 	older   older
 
-	account accountant
-	saver   saver
+	// The comment of each of these types says which lock guards it.
+	inventory  *inventory
+	accountant *gapAccountant
+	saver      saver
 
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -123,8 +125,18 @@ func New(c Config) *Keeper {
 		drained: make(chan struct{}), stop: make(chan struct{}),
 	}
 	k.daytime = newDaytime(c, k.now)
-	k.account.register, k.saver.turn = gaps.New(c.ID, c.Boot, k.daytime.date, k.now), make(chan struct{}, 1)
-	k.account.dropped = map[bucket.Omission]bucket.Omission{}
+	k.inventory = &inventory{
+		machine: k.machine, buckets: k.buckets, stash: k.stash, replicas: k.replicas,
+		outgoing: k.boxes, incoming: k.hearings, hasZone: c.Zone != "", now: k.now,
+	}
+	register := gaps.New(c.ID, c.Boot, k.daytime.date, k.now)
+	k.accountant = &gapAccountant{
+		lock: &k.mu, now: k.now, daytime: k.daytime, cluster: k.machine, inventory: k.inventory, older: &k.older,
+		buckets: k.buckets, currentLimits: c.Limits, unbilled: c.Unbilled, savesToDisk: c.Keeps,
+		register: register, quotas: quotaTracker{register: register, buckets: k.buckets},
+		dropped: map[bucket.Omission]bucket.Omission{},
+	}
+	k.saver.turn = make(chan struct{}, 1)
 	k.routes.init()
 	signal := make(chan struct{})
 	k.changed.Store(&signal)
@@ -250,7 +262,7 @@ func (k *Keeper) SetView(v members.View) {
 	}
 	k.event(func() []ownership.Effect {
 		k.older.setView(v)
-		k.account.setView(v)
+		k.accountant.setView(v)
 		return k.machine.Gossip(k.now(), g)
 	})
 	k.poke()
@@ -271,7 +283,7 @@ func stateOf(s members.State) ownership.State {
 // Gone says that the peer port of a boot refuses connections, or that another boot answers there.
 func (k *Keeper) Gone(boot uint64) {
 	k.event(func() []ownership.Effect {
-		k.account.register.Refused(boot)
+		k.accountant.register.Refused(boot)
 		return k.machine.Gone(k.now(), boot)
 	})
 }
@@ -327,7 +339,7 @@ func (k *Keeper) Places() []Place {
 	places := make([]Place, k.buckets.Shards())
 	incomplete := k.buckets.Incomplete()
 	for i := range places {
-		places[i] = Place{k.place(i, incomplete), k.buckets.Len(i)}
+		places[i] = Place{k.inventory.partitionState(i, incomplete), k.buckets.Len(i)}
 	}
 	return places
 }
@@ -336,5 +348,5 @@ func (k *Keeper) Places() []Place {
 func (k *Keeper) Counts() ownership.Counts {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.counts()
+	return k.inventory.counts()
 }

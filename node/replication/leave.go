@@ -36,16 +36,16 @@ func (k *Keeper) Leave(ctx context.Context) error {
 func (k *Keeper) Stranded() (buckets int, silent []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.stranded()
+	return k.inventory.stranded()
 }
 
 // Goodbye tells all other nodes that this one ends, and waits until they have saved what it has handed over.
 func (k *Keeper) Goodbye(ctx context.Context) error {
 	k.linger(ctx)
 	k.mu.Lock()
-	k.account.stopped = true
-	k.updateStatus()
-	inDoubt := k.account.register.LeavesDoubts()
+	k.accountant.setStopped(true)
+	k.accountant.updateStatus()
+	inDoubt := k.accountant.register.LeavesDoubts()
 	sent := k.broadcast(k.machine.Goodbye())
 	k.mu.Unlock()
 	err := sent.wait(ctx)
@@ -64,11 +64,11 @@ func (k *Keeper) Goodbye(ctx context.Context) error {
 // have stopped taking checks. The replicas are then final, although their streams end one after another.
 func (k *Keeper) linger(ctx context.Context) {
 	k.mu.Lock()
-	a, since := &k.account, k.now()
+	since := k.now()
 	together := k.machine.AllStop() && k.config.Keeps
-	a.stopped = together
-	k.updateStatus()
-	isBilled := a.billed
+	k.accountant.setStopped(together)
+	k.accountant.updateStatus()
+	isBilled := k.accountant.quotas.anyBilled
 	if isBilled && together {
 		k.broadcast(ownership.Beat{})
 	}
@@ -76,7 +76,7 @@ func (k *Keeper) linger(ctx context.Context) {
 	if !isBilled {
 		return
 	}
-	k.await(ctx, lingering, func() bool { return a.register.MayStop(since, together) })
+	k.accountant.waitUntil(ctx, lingering, func() bool { return k.accountant.register.MayStop(since, together) })
 }
 
 // A delivery follows a message to all other nodes.

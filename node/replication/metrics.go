@@ -115,9 +115,9 @@ func (c *current) Describe(to chan<- *prometheus.Desc) {
 func (c *current) Collect(to chan<- prometheus.Metric) {
 	k := c.keeper
 	k.mu.Lock()
-	counts := k.counts()
+	counts := k.inventory.counts()
 	k.metrics.turn(k.now())
-	unheard := k.unheard()
+	unheard := k.inventory.unacknowledgedAge()
 	lag := max(k.metrics.before, k.metrics.largest, unheard)
 	below := 0.0
 	if is, _ := k.machine.BelowMinNodes(); is {

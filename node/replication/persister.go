@@ -26,13 +26,14 @@ type saver struct {
 	failed       bool          // the last write has taken changes from the stores, and lost them
 	begun, ended bool
 
-	version gaps.Version // of the register in the last snapshot; guarded by the keeper's lock
+	version  gaps.Version // of the register in the last snapshot; guarded by the keeper's lock
+	restored bool         // buckets were read from disk; guarded by the keeper's lock
 }
 
 // head returns what the disk records of the whole node. All that happened before is in the stores by then. The lock is held.
 func (k *Keeper) head(after gaps.Version) (datadir.Head, gaps.Version) {
-	k.updateStatus()
-	note, version := k.account.register.Save(after)
+	k.accountant.updateStatus()
+	note, version := k.accountant.register.Save(after)
 	clock := k.buckets.Clock()
 	h := datadir.Head{Members: k.machine.Companions(), Latest: clock.Latest(), Notes: [][]byte{note}, Continued: true}
 	h.Now = max(clock.Now().UnixNano(), h.Latest) // the time of the buckets
@@ -49,7 +50,9 @@ func (k *Keeper) SaveSnapshot(final bool) error {
 	}
 	_, parts := k.Kept()
 	k.mu.Lock()
-	k.account.stopped = k.account.stopped || final
+	if final {
+		k.accountant.setStopped(true)
+	}
 	h, version := k.head(0)
 	k.mu.Unlock()
 	h.Continued = !final
@@ -73,7 +76,7 @@ func (k *Keeper) SaveChanges() (due bool, err error) {
 	}
 	k.mu.Lock()
 	h, _ := k.head(s.version)
-	custodian, reports := k.account.custodian, k.account.quotas > 0
+	custodian, reports := k.accountant.withoutOrphansAt, k.accountant.quotas.hasQuotas()
 	k.mu.Unlock()
 	// With quotas, even an empty batch is news: it narrows the gap of a crash.
 	if s.begun && !s.failed && !reports && !k.buckets.HasUnsaved() && !k.stash.HasUnsaved() {
@@ -84,7 +87,7 @@ func (k *Keeper) SaveChanges() (due bool, err error) {
 	if err == nil {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		k.account.register.TakeOver(custodian)
+		k.accountant.register.TakeOver(custodian)
 	}
 	return due, err
 }
@@ -141,9 +144,9 @@ func (k *Keeper) Restore(p *datadir.Partition) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.daytime.resume(p.Saved)
-	k.account.restored = true
+	k.saver.restored = true
 	if len(p.Buckets) > 0 {
-		k.account.register.CountedAt(p.Saved)
+		k.accountant.register.CountedAt(p.Saved)
 	}
 	kept := k.machine.Keep(p.Number)
 	if !p.Changes || p.Last.After(kept.Last) {
@@ -175,9 +178,9 @@ func (k *Keeper) Await(h datadir.Head) {
 	k.daytime.resume(h.Now)
 	k.buckets.Clock().Heard(h.Latest)
 	k.machine.Await(h.Members[min(1, len(h.Members)):]) // the first is this node, perhaps under a former name
-	k.account.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
-	if k.account.restored && len(h.Notes) == 0 { // an older release has saved the buckets
-		k.account.register.Inherit()
+	k.accountant.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
+	if k.saver.restored && len(h.Notes) == 0 { // an older release has saved the buckets
+		k.accountant.register.Inherit()
 	}
 }
 

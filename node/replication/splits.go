@@ -27,7 +27,7 @@ func (k *Keeper) takeMerge(from uint64, c *Chunk) {
 		return
 	}
 	if len(c.States) > 0 {
-		k.account.exposed = k.now() + exposedFor
+		k.accountant.markExposed()
 	}
 	k.metrics.inexact.Add(float64(k.buckets.Join(i, c.States)))
 	if c.End {
@@ -47,7 +47,7 @@ func (k *Keeper) LostSince(t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for boot, l := range k.lost {
-		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) && k.account.register.Lost(boot) {
+		if l.at.After(t) && !(l.onDisk && k.machine.Gathered()) && k.accountant.register.Lost(boot) {
 			return true
 		}
 	}

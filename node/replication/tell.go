@@ -165,7 +165,7 @@ func (k *Keeper) next(box *outbox) (parcel, bool) {
 	box.sent++
 	p.number = box.sent
 	k.daytime.stamp(&p.note)
-	p.note.Gaps, box.gaps = k.account.register.Encode(box.gaps)
+	p.note.Gaps, box.gaps = k.accountant.register.Encode(box.gaps)
 	p.loaded = p.note.Message == nil
 	if p.loaded {
 		box.loads++
