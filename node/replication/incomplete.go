@@ -22,7 +22,7 @@ func (k *Keeper) acknowledgement(h *hearing, notes uint64, last Note) Heard {
 	heard := Heard{Notes: notes, Lost: h.lost, Crowded: k.isCrowded()}
 	h.lost = nil
 	if _, ok := last.Message.(ownership.Goodbye); ok {
-		heard.Unsaved = !k.saveReceived()
+		heard.Unsaved = !k.persister.saveHandedOver()
 	}
 	incomplete := slices.AppendSeq(k.buckets.Incomplete(), maps.Keys(h.ignored))
 	slices.Sort(incomplete)

@@ -96,7 +96,7 @@ type Keeper struct {
 	// The comment of each of these types says which lock guards it.
 	inventory  *inventory
 	accountant *gapAccountant
-	saver      saver
+	persister  *persister
 
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -136,7 +136,10 @@ func New(c Config) *Keeper {
 		register: register, quotas: quotaTracker{register: register, buckets: k.buckets},
 		dropped: map[bucket.Omission]bucket.Omission{},
 	}
-	k.saver.turn = make(chan struct{}, 1)
+	k.persister = &persister{
+		disk: c.Disk, buckets: k.buckets, stash: k.stash, logLock: make(chan struct{}, 1),
+		keeperLock: &k.mu, machine: k.machine, accountant: k.accountant, daytime: k.daytime, older: &k.older,
+	}
 	k.routes.init()
 	signal := make(chan struct{})
 	k.changed.Store(&signal)

@@ -1,10 +1,13 @@
 package replication
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 )
@@ -48,5 +51,21 @@ func markAsCommon(c *Chunk) {
 func (k *Keeper) recallFrom(boot uint64) {
 	if parts := slices.Sorted(maps.Keys(k.older.forked)); len(parts) > 0 {
 		k.send(ownership.Send{To: boot, Message: ownership.Fetch{Claim: ownership.Recall, Parts: parts}})
+	}
+}
+
+// mayRepeatBuckets reports whether a saved partition may have the same bucket twice, and so has to be merged into the
+// store. An older release, whose buckets name no writer, saved the stash of an owned partition beside its buckets.
+func mayRepeatBuckets(saved *datadir.Partition) bool {
+	lacksWriter := func(st bucket.State) bool { return st.Writer == 0 }
+	return saved.Version.Seq == ownerSeq && slices.ContainsFunc(saved.Buckets, lacksWriter)
+}
+
+// labelUnknownWriters gives a writer (the id of the owner that counted the usage) to the buckets that an older release
+// has saved without one. It stands for all writers that began before the save, since no later usage can be included.
+func labelUnknownWriters(saved *datadir.Partition, clock *bucket.Clock) {
+	unknown := bucket.WritersUntil(clock.Machine().Add(-saved.Age))
+	for i := range saved.Buckets {
+		saved.Buckets[i].Writer = cmp.Or(saved.Buckets[i].Writer, unknown)
 	}
 }

@@ -1,11 +1,9 @@
 package replication
 
 import (
-	"cmp"
-	"errors"
 	"iter"
 	"math"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -14,220 +12,260 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// SaveEvery is how often SaveChanges should be called.
-const SaveEvery = time.Second
+// ownerSeq is the sequence number in the version of a partition that this node owns. No replica has a higher one.
+const ownerSeq = math.MaxUint64
 
-// ErrNotSaved says that a node which has received partitions could not write them to its disk.
-var ErrNotSaved = errors.New("a node that has taken over partitions could not write them to its --data")
-
-// A saver has the state of writing to Config.Disk.
-type saver struct {
-	turn         chan struct{} // holds one during SaveChanges; guards the flags
-	failed       bool          // the last write has taken changes from the stores, and lost them
-	begun, ended bool
-
-	version  gaps.Version // of the register in the last snapshot; guarded by the keeper's lock
-	restored bool         // buckets were read from disk; guarded by the keeper's lock
+// persistentOwnership is what a persister saves and restores of the [ownership.Machine].
+type persistentOwnership interface {
+	Keep(partition int) ownership.Kept
+	Place(partition int) ownership.Place
+	Companions() []string
+	Restore(partition int, kept ownership.Kept)
+	Await(ids []string)
 }
 
-// head returns what the disk records of the whole node. All that happened before is in the stores by then. The lock is held.
-func (k *Keeper) head(after gaps.Version) (datadir.Head, gaps.Version) {
-	k.accountant.updateStatus()
-	note, version := k.accountant.register.Save(after)
-	clock := k.buckets.Clock()
-	h := datadir.Head{Members: k.machine.Companions(), Latest: clock.Latest(), Notes: [][]byte{note}, Continued: true}
-	h.Now = max(clock.Now().UnixNano(), h.Latest) // the time of the buckets
+// A persister saves the state of a node to disk, and restores it at the next start. A snapshot has all buckets. Between
+// snapshots, a log gets the changes of long-lived buckets. Both also have the gap register.
+//
+// It runs on the goroutines of its callers, who must not hold the keeper's lock. It takes that lock for short steps,
+// and never holds it during disk I/O. A method that needs both logLock and the keeper's lock takes logLock first.
+type persister struct {
+	// The parts of the node that it uses. New sets them, and they do not change.
+	disk       *datadir.Dir // nil if the node has no data directory
+	buckets    *bucket.Store
+	stash      *bucket.Store // buckets that are set aside to be merged by their partition's owner
+	keeperLock sync.Locker   // must be held to use the next four fields
+	machine    persistentOwnership
+	accountant *gapAccountant
+	daytime    *daytime
+	older      *older
+
+	// Guarded by keeperLock.
+	hasRestored     bool         // at least one partition was read from disk
+	snapshotVersion gaps.Version // version of the gap register in the last snapshot
+
+	// logLock is a mutex that is held during a write to the log and during the final snapshot: a send locks it, and a
+	// receive unlocks it. It guards the fields below.
+	logLock      chan struct{}
+	hasAppended  bool // this incarnation has tried to write to the log
+	appendFailed bool // the last write failed, so the stores no longer know which buckets are unsaved
+	logClosed    bool // the final snapshot has begun, and nothing may follow it
+}
+
+// restorePartition loads one partition from the snapshot, or its later changes from the log.
+func (p *persister) restorePartition(saved *datadir.Partition) {
+	p.keeperLock.Lock()
+	defer p.keeperLock.Unlock()
+	p.daytime.resume(saved.Saved)
+	p.hasRestored = true
+	if len(saved.Buckets) > 0 {
+		p.accountant.register.CountedAt(saved.Saved)
+	}
+	p.restoreOwnership(saved)
+	mayHaveDuplicates := mayRepeatBuckets(saved)
+	labelUnknownWriters(saved, p.buckets.Clock())
+	if saved.Changes || mayHaveDuplicates {
+		p.buckets.Join(saved.Number, saved.Buckets)
+	} else {
+		p.buckets.Install(saved.Number, saved.Buckets)
+	}
+}
+
+// restoreOwnership gives the state machine the epoch and the version of a saved partition. Those from the log count
+// only if they are newer than what has been restored so far.
+func (p *persister) restoreOwnership(saved *datadir.Partition) {
+	kept := p.machine.Keep(saved.Number)
+	fromSnapshot := !saved.Changes
+	if fromSnapshot || saved.Last.After(kept.Last) {
+		kept.Last = saved.Last
+	}
+	if fromSnapshot || saved.Version.Compare(kept.Version) > 0 {
+		kept.Version = saved.Version
+	}
+	p.machine.Restore(saved.Number, kept)
+}
+
+// restoreHead loads the node-wide state: the time, the members to wait for, and the gap register. It must run after all
+// partitions have been restored.
+func (p *persister) restoreHead(h datadir.Head) {
+	p.keeperLock.Lock()
+	defer p.keeperLock.Unlock()
+	p.daytime.resume(h.Now)
+	p.buckets.Clock().Heard(h.Latest)
+	p.machine.Await(h.Members[min(1, len(h.Members)):]) // the first member is this node, perhaps under a former id
+	p.accountant.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
+	if p.hasRestored && len(h.Notes) == 0 { // the buckets were saved by a release without a gap register
+		p.accountant.register.Inherit()
+	}
+}
+
+// currentHead renews this node's status, and returns the node-wide state to save, with the changes of the gap register
+// after the given version. It also returns the register's current version. The keeper's lock must be held.
+//
+// Call it before reading the buckets, so that they include all usage up to the time of the saved status.
+func (p *persister) currentHead(after gaps.Version) (datadir.Head, gaps.Version) {
+	p.accountant.updateStatus()
+	encoded, version := p.accountant.register.Save(after)
+	clock := p.buckets.Clock()
+	h := datadir.Head{Members: p.machine.Companions(), Latest: clock.Latest(), Notes: [][]byte{encoded}, Continued: true}
+	h.Now = max(clock.Now().UnixNano(), h.Latest) // for buckets, time never goes back before the latest period's start
 	return h, version
 }
 
-// SaveSnapshot writes all buckets to Config.Disk. The final one says that this node has decided its last check.
-func (k *Keeper) SaveSnapshot(final bool) error {
+// saveSnapshot writes all buckets and the whole gap register. Only the final snapshot excludes writes to the log.
+func (p *persister) saveSnapshot(final bool) error {
 	if final {
-		_, _ = k.SaveChanges() // in case the snapshot fails or is cut short; its result counts
-		k.saver.turn <- struct{}{}
-		defer func() { <-k.saver.turn }()
-		k.saver.ended = true
+		// Bring the log up to date in case the snapshot fails or is cut short. Only the snapshot's error is reported.
+		_, _ = p.saveChanges()
+		p.logLock <- struct{}{}
+		defer func() { <-p.logLock }()
+		p.logClosed = true
 	}
-	_, parts := k.Kept()
-	k.mu.Lock()
+	_, partitions := p.snapshot()
+	p.keeperLock.Lock()
 	if final {
-		k.accountant.setStopped(true)
+		p.accountant.setStopped(true)
 	}
-	h, version := k.head(0)
-	k.mu.Unlock()
+	h, version := p.currentHead(0)
+	p.keeperLock.Unlock()
 	h.Continued = !final
-	if err := k.config.Disk.WriteBuckets(h, parts); err != nil {
+	if err := p.disk.WriteBuckets(h, partitions); err != nil {
 		return err
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.saver.version = version
+	p.keeperLock.Lock()
+	defer p.keeperLock.Unlock()
+	p.snapshotVersion = version
 	return nil
 }
 
-// SaveChanges writes the long-lived buckets that have changed to Config.Disk. It reports whether a snapshot is due early. Call it
-// once before Start, so that the next run knows of this one.
-func (k *Keeper) SaveChanges() (due bool, err error) {
-	s := &k.saver
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
-	if s.ended {
-		return false, nil
-	}
-	k.mu.Lock()
-	h, _ := k.head(s.version)
-	custodian, reports := k.accountant.withoutOrphansAt, k.accountant.quotas.hasQuotas()
-	k.mu.Unlock()
-	// With quotas, even an empty batch is news: it narrows the gap of a crash.
-	if s.begun && !s.failed && !reports && !k.buckets.HasUnsaved() && !k.stash.HasUnsaved() {
-		return false, nil
-	}
-	due, err = k.config.Disk.AppendBuckets(h, k.unsaved(s.failed))
-	s.begun, s.failed = true, err != nil
-	if err == nil {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.accountant.register.TakeOver(custodian)
-	}
-	return due, err
-}
-
-func (k *Keeper) unsaved(all bool) iter.Seq[*datadir.Partition] {
-	return func(yield func(*datadir.Partition) bool) {
-		var p datadir.Partition
-		burst, paused := 0, 0
-		for i := range k.replicas {
-			p.Number, p.Buckets = i, k.stash.Unsaved(i, all, k.buckets.Unsaved(i, all, p.Buckets[:0]))
-			if len(p.Buckets) == 0 {
-				continue
-			}
-			k.mu.Lock()
-			kept := k.machine.Keep(i)
-			k.mu.Unlock()
-			if kept.Version.Seq != math.MaxUint64 {
-				kept.Version = ownership.Version{Seq: 1} // the log lacks its rates, so a claim prefers a snapshot
-			}
-			p.Last, p.Version = kept.Last, kept.Version
-			if !yield(&p) {
+// snapshot returns the members of the cluster, and an iterator that reads each partition when it gets there. The
+// iterator reuses the memory of the previous partition's buckets.
+func (p *persister) snapshot() (datadir.Head, iter.Seq[*datadir.Partition]) {
+	p.keeperLock.Lock()
+	defer p.keeperLock.Unlock()
+	h := datadir.Head{Members: p.machine.Companions(), Latest: p.buckets.Clock().Latest()}
+	return h, func(yield func(*datadir.Partition) bool) {
+		var states []bucket.State
+		for i := range p.buckets.Shards() {
+			partition, stashed := p.readPartition(i, states[:0])
+			p.mergeStashed(partition, stashed)
+			states = partition.Buckets
+			if !yield(partition) {
 				return
-			}
-			// Short bursts keep checks from waiting for this core. The pauses add up to 130 ms at most.
-			burst += len(p.Buckets)
-			if burst >= 64 && i-paused >= 32 {
-				time.Sleep(time.Millisecond)
-				burst, paused = 0, i
 			}
 		}
 	}
 }
 
-// saveReceived runs before the goodbye of a node is acknowledged, and reports whether what that has handed over is on disk.
-func (k *Keeper) saveReceived() bool {
-	if k.config.Disk == nil {
+// readPartition returns a partition with its buckets appended to into, and those of its stashed buckets that should be
+// saved. It takes the keeper's lock, so that the epoch and the buckets belong together.
+func (p *persister) readPartition(i int, into []bucket.State) (_ *datadir.Partition, stashed []bucket.State) {
+	p.keeperLock.Lock()
+	defer p.keeperLock.Unlock()
+	kept := p.machine.Keep(i)
+	states, _ := p.buckets.Export(i, -1, math.MaxInt, into)
+	if p.machine.Place(i).Role != ownership.Holds && !p.older.withholds(i, kept.Last.Boot) {
+		stashed, _ = p.stash.Export(i, -1, math.MaxInt, nil)
+	}
+	return &datadir.Partition{Number: i, Last: kept.Last, Version: kept.Version, Buckets: states}, stashed
+}
+
+// mergeStashed merges stashed buckets into a partition that is about to be saved. They are not just appended, because
+// after a rollback an older release would add up the usage of a bucket that is in the file twice.
+func (p *persister) mergeStashed(partition *datadir.Partition, stashed []bucket.State) {
+	if len(stashed) == 0 {
+		return
+	}
+	if partition.Version == (ownership.Version{}) {
+		partition.Version.Seq = 1 // the zero version means no buckets, so save them as an incomplete replica
+	}
+	if len(partition.Buckets) == 0 {
+		partition.Buckets = stashed
+		return
+	}
+	merged := bucket.New(bucket.Config{MaxKeys: math.MaxInt, Clock: p.buckets.Clock(), Passive: true})
+	merged.Join(0, append(partition.Buckets, stashed...))
+	partition.Buckets, _ = merged.Export(0, -1, math.MaxInt, partition.Buckets[:0])
+}
+
+// saveChanges appends one batch to the log: the changed long-lived buckets, and what has changed in the gap register
+// since the last snapshot. It reports whether the log has grown so large that a snapshot is due.
+func (p *persister) saveChanges() (snapshotDue bool, err error) {
+	p.logLock <- struct{}{}
+	defer func() { <-p.logLock }()
+	if p.logClosed {
+		return false, nil
+	}
+	p.keeperLock.Lock()
+	h, _ := p.currentHead(p.snapshotVersion)
+	withoutOrphansAt, hasQuotas := p.accountant.withoutOrphansAt, p.accountant.quotas.hasQuotas()
+	p.keeperLock.Unlock()
+	// With quotas, even a batch without buckets is worth writing: its timestamp narrows the gap that a crash leaves.
+	mustWrite := !p.hasAppended || p.appendFailed || hasQuotas
+	if !mustWrite && !p.buckets.HasUnsaved() && !p.stash.HasUnsaved() {
+		return false, nil
+	}
+	snapshotDue, err = p.disk.AppendBuckets(h, p.unsavedPartitions(p.appendFailed))
+	p.hasAppended, p.appendFailed = true, err != nil
+	if err == nil {
+		// The replicas that this node had of failed nodes are on its disk, so it takes responsibility for their usage.
+		p.keeperLock.Lock()
+		defer p.keeperLock.Unlock()
+		p.accountant.register.TakeOver(withoutOrphansAt)
+	}
+	return snapshotDue, err
+}
+
+// unsavedPartitions iterates over the partitions whose long-lived buckets have changed, each with those buckets, which
+// the stores then count as saved. With all, it includes the unchanged long-lived buckets too.
+func (p *persister) unsavedPartitions(all bool) iter.Seq[*datadir.Partition] {
+	return func(yield func(*datadir.Partition) bool) {
+		var partition datadir.Partition
+		bucketsSincePause, pausedAfter := 0, 0
+		for i := range p.buckets.Shards() {
+			partition.Number = i
+			partition.Buckets = p.buckets.Unsaved(i, all, partition.Buckets[:0])
+			partition.Buckets = p.stash.Unsaved(i, all, partition.Buckets)
+			if len(partition.Buckets) == 0 {
+				continue
+			}
+			p.keeperLock.Lock()
+			kept := p.machine.Keep(i)
+			p.keeperLock.Unlock()
+			if kept.Version.Seq != ownerSeq {
+				// The log lacks short-lived buckets such as rates. Save this replica as an incomplete one, so that a
+				// node that claims the partition prefers a replica from a snapshot.
+				kept.Version = ownership.Version{Seq: 1}
+			}
+			partition.Last, partition.Version = kept.Last, kept.Version
+			if !yield(&partition) {
+				return
+			}
+			// Work in short bursts, so that checks need not wait for this CPU core. The pauses total 130 ms at most.
+			bucketsSincePause += len(partition.Buckets)
+			if bucketsSincePause >= 64 && i-pausedAfter >= 32 {
+				time.Sleep(time.Millisecond)
+				bucketsSincePause, pausedAfter = 0, i
+			}
+		}
+	}
+}
+
+// saveHandedOver runs before this node acknowledges the goodbye of a leaving node. It reports whether the long-lived
+// buckets which that node has handed over reached the disk in time. Without a disk, it reports true.
+func (p *persister) saveHandedOver() bool {
+	if p.disk == nil {
 		return true
 	}
 	saved := make(chan bool, 1)
 	go func() {
-		_, err := k.SaveChanges() // the next regular call reports a failure that lasts
+		_, err := p.saveChanges() // if the failure lasts, the next periodic SaveChanges returns the error
 		saved <- err == nil
 	}()
 	select {
 	case ok := <-saved:
 		return ok
-	case <-time.After(4 * time.Second): // the other node waits for five
+	case <-time.After(4 * time.Second): // the leaving node waits five seconds for the acknowledgement
 		return false
 	}
-}
-
-// Restore gives the keeper a partition that this node has kept on disk. Call it before Start.
-func (k *Keeper) Restore(p *datadir.Partition) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.daytime.resume(p.Saved)
-	k.saver.restored = true
-	if len(p.Buckets) > 0 {
-		k.accountant.register.CountedAt(p.Saved)
-	}
-	kept := k.machine.Keep(p.Number)
-	if !p.Changes || p.Last.After(kept.Last) {
-		kept.Last = p.Last
-	}
-	if !p.Changes || p.Version.Compare(kept.Version) > 0 {
-		kept.Version = p.Version
-	}
-	k.machine.Restore(p.Number, kept)
-	// An older release has saved the stash of its own partitions beside their buckets.
-	repeats := p.Version.Seq == math.MaxUint64 && slices.ContainsFunc(p.Buckets, func(st bucket.State) bool { return st.Writer == 0 })
-	// Usage that an older release has counted cannot include that of writers who began after the snapshot.
-	unknown := bucket.WritersUntil(k.buckets.Clock().Machine().Add(-p.Age))
-	for i := range p.Buckets {
-		p.Buckets[i].Writer = cmp.Or(p.Buckets[i].Writer, unknown)
-	}
-	if p.Changes || repeats {
-		k.buckets.Join(p.Number, p.Buckets)
-	} else {
-		k.buckets.Install(p.Number, p.Buckets)
-	}
-}
-
-// Await tells the keeper how things were when this node stopped, and so for which nodes to wait. Call it before
-// Start.
-func (k *Keeper) Await(h datadir.Head) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.daytime.resume(h.Now)
-	k.buckets.Clock().Heard(h.Latest)
-	k.machine.Await(h.Members[min(1, len(h.Members)):]) // the first is this node, perhaps under a former name
-	k.accountant.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
-	if k.saver.restored && len(h.Notes) == 0 { // an older release has saved the buckets
-		k.accountant.register.Inherit()
-	}
-}
-
-// Kept returns what this node should keep on disk. A partition counts until the next one is asked for.
-func (k *Keeper) Kept() (datadir.Head, iter.Seq[*datadir.Partition]) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return datadir.Head{Members: k.machine.Companions(), Latest: k.buckets.Clock().Latest()}, func(yield func(*datadir.Partition) bool) {
-		var states []bucket.State
-		for i := range k.replicas {
-			p, stashed := k.keep(i, states[:0])
-			k.addStash(p, stashed)
-			states = p.Buckets
-			if !yield(p) {
-				return
-			}
-		}
-	}
-}
-
-// keep reads a partition and its stash, with the lock held, so that its epoch and its buckets belong together.
-func (k *Keeper) keep(i int, into []bucket.State) (*datadir.Partition, []bucket.State) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	kept := k.machine.Keep(i)
-	states, _ := k.buckets.Export(i, -1, math.MaxInt, into)
-	var stashed []bucket.State
-	if k.machine.Place(i).Role != ownership.Holds && !k.older.withholds(i, kept.Last.Boot) {
-		stashed, _ = k.stash.Export(i, -1, math.MaxInt, nil)
-	}
-	return &datadir.Partition{Number: i, Last: kept.Last, Version: kept.Version, Buckets: states}, stashed
-}
-
-// addStash merges a stash into a partition that is about to be saved. Older releases would add up a bucket that is in
-// the file twice.
-func (k *Keeper) addStash(p *datadir.Partition, stashed []bucket.State) {
-	if len(stashed) == 0 {
-		return
-	}
-	if p.Version == (ownership.Version{}) {
-		p.Version.Seq = 1 // an incomplete replica
-	}
-	if len(p.Buckets) == 0 {
-		p.Buckets = stashed
-		return
-	}
-	both := bucket.New(bucket.Config{MaxKeys: math.MaxInt, Clock: k.buckets.Clock(), Passive: true})
-	both.Join(0, append(p.Buckets, stashed...))
-	p.Buckets, _ = both.Export(0, -1, math.MaxInt, p.Buckets[:0])
 }
