@@ -14,48 +14,68 @@ import (
 // together pass through every kind of imbalance.
 const settledAfter = 2 * time.Second
 
-// advice is what the log has said about Config.Zone and Config.MinNodes.
-type advice struct {
-	below  bool
-	zones  ownership.Zones
-	since  time.Duration // when zones changed
-	judged bool          // since then
+// An advisor logs when this node stops or resumes deciding because of Config.MinNodes, and warns when the cluster does
+// not fit Config.MinNodes or Config.Zone. It remembers what it has logged. The keeper's lock guards it.
+type advisor struct {
+	config  *Config
+	machine *ownership.Machine   // only read
+	now     func() time.Duration // monotonic time since the keeper was created
+
+	belowMinNodes  bool            // the state that was last logged
+	zones          ownership.Zones // number of nodes in each zone, as last seen
+	zonesChangedAt time.Duration
+	zonesChecked   bool // the cluster has been checked against the settings since zonesChangedAt
 }
 
-// advise logs when this node stops and resumes deciding, and when the cluster does not fit its settings. The lock is held.
-func (k *Keeper) advise() {
-	c, a := &k.config, &k.advice
-	if c.Zone == "" && c.MinNodes == 0 || k.machine.NotReady() != "" {
+// advise runs on every tick. It logs nothing while this node is not ready.
+func (a *advisor) advise() {
+	usesSettings := a.config.Zone != "" || a.config.MinNodes != 0
+	if !usesSettings || a.machine.NotReady() != "" {
 		return
 	}
-	if below, _ := k.machine.BelowMinNodes(); below != a.below {
-		a.below = below
-		if below {
-			reason := "too few members are reachable"
-			if k.machine.Reached() >= c.MinNodes {
-				reason = "members have yet to confirm that no other node has taken over"
-			}
-			c.Logger.Warn("this node is not deciding because of --min-nodes, so failure policies answer its checks",
-				"reason", reason, "reached", k.machine.Reached(), "min_nodes", c.MinNodes)
-		} else {
-			c.Logger.Info("this node reaches --min-nodes and is deciding", "reached", k.machine.Reached(), "min_nodes", c.MinNodes)
-		}
+	a.logMinNodesChange()
+	a.checkSettings()
+}
+
+// logMinNodesChange logs that this node has fallen below Config.MinNodes, or has reached it again.
+func (a *advisor) logMinNodesChange() {
+	below, _ := a.machine.BelowMinNodes()
+	if below == a.belowMinNodes {
+		return
 	}
-	if zones := k.machine.Zones(); !maps.Equal(zones, a.zones) {
+	a.belowMinNodes = below
+	c, reached := a.config, a.machine.Reached()
+	if !below {
+		c.Logger.Info("this node reaches --min-nodes and is deciding", "reached", reached, "min_nodes", c.MinNodes)
+		return
+	}
+	reason := "too few members are reachable"
+	if reached >= c.MinNodes {
+		reason = "members have yet to confirm that no other node has taken over"
+	}
+	c.Logger.Warn("this node is not deciding because of --min-nodes, so failure policies answer its checks",
+		"reason", reason, "reached", reached, "min_nodes", c.MinNodes)
+}
+
+// checkSettings warns if Config.MinNodes is too low for the cluster, or if its zones do not protect the replicas. It
+// does so once for each change of the number of nodes in any zone, after settledAfter.
+func (a *advisor) checkSettings() {
+	if zones := a.machine.Zones(); !maps.Equal(zones, a.zones) {
 		a.zones = zones
-		a.since = k.now()
-		a.judged = false
+		a.zonesChangedAt = a.now()
+		a.zonesChecked = false
 	}
-	if a.judged || k.now()-a.since < settledAfter {
+	if a.zonesChecked || a.now()-a.zonesChangedAt < settledAfter {
 		return
 	}
-	a.judged = true
-	nodes := k.machine.Nodes()
+	a.zonesChecked = true
+	c, nodes := a.config, a.machine.Nodes()
 	if c.MinNodes > 0 && 2*c.MinNodes <= nodes {
 		c.Logger.Warn("--min-nodes is not above half of the cluster, so both sides of a network partition can go on deciding",
 			"min_nodes", c.MinNodes, "nodes", nodes, "recommended", nodes/2+1)
 	}
-	if problem := zoneProblem(a.zones); problem != "" && c.Zone != "" && c.Replicas > 0 && nodes > 1 {
+	replicatesAcrossZones := c.Zone != "" && c.Replicas > 0 && nodes > 1
+	if problem := zoneProblem(a.zones); problem != "" && replicatesAcrossZones {
 		c.Logger.Warn(problem, "zones", describe(a.zones))
 	}
 }

@@ -63,8 +63,8 @@ func (k *Keeper) tick() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.carryOut(func() []ownership.Effect {
-		k.report()
-		k.advise()
+		k.ownershipLog.flushIfQuiet()
+		k.advisor.advise()
 		k.buckets.ExpectSurplus(k.machine.InSmallZone())
 		k.daytime.tick(k.machine.Nodes(), k.accountant.quotas.hasHadBuckets)
 		k.accountant.recordClockJump()

@@ -83,7 +83,7 @@ func (k *Keeper) setRole(e ownership.SetRole) {
 		k.buckets.Release(i)
 		delete(k.older.forked, i)
 	}
-	k.note(e)
+	k.ownershipLog.record(e)
 }
 
 // reset ends all streams.

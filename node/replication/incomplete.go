@@ -3,7 +3,9 @@ package replication
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
@@ -19,7 +21,7 @@ const mostRepairs = 32
 
 // acknowledgement returns the answer to a stream's latest note.
 func (k *Keeper) acknowledgement(h *hearing, notes uint64, last Note) Heard {
-	heard := Heard{Notes: notes, Lost: h.lost, Crowded: k.isCrowded()}
+	heard := Heard{Notes: notes, Lost: h.lost, Crowded: k.memory.isCrowded()}
 	h.lost = nil
 	if _, ok := last.Message.(ownership.Goodbye); ok {
 		heard.Unsaved = !k.persister.saveHandedOver()
@@ -42,14 +44,23 @@ func (k *Keeper) acknowledgement(h *hearing, notes uint64, last Note) Heard {
 // gap between the two values keeps the owners from sending those replicas again.
 const crowdedFrom, crowdedUntil = 0.6, 0.35
 
-func (k *Keeper) isCrowded() bool {
-	if k.config.Zone == "" {
+// A memoryPressure remembers whether this node is crowded, which means short of memory for more replicas. It needs no
+// lock: the goroutines of all incoming streams use it concurrently.
+type memoryPressure struct {
+	buckets *bucket.Store
+	hasZone bool // Config.Zone is set; only such a node can become crowded
+	crowded atomic.Bool
+}
+
+// isCrowded updates the state from the store's memory use, and returns it.
+func (m *memoryPressure) isCrowded() bool {
+	if !m.hasZone {
 		return false
 	}
-	if used := k.buckets.BudgetUsed(); used >= crowdedFrom || used < crowdedUntil {
-		k.crowded.Store(used >= crowdedFrom)
+	if used := m.buckets.BudgetUsed(); used >= crowdedFrom || used < crowdedUntil {
+		m.crowded.Store(used >= crowdedFrom)
 	}
-	return k.crowded.Load()
+	return m.crowded.Load()
 }
 
 // lacks reports whether the node has evicted buckets from its replica of a partition. The keeper's lock is held.

@@ -62,10 +62,8 @@ type Keeper struct {
 	buckets *bucket.Store
 	start   time.Time
 	metrics *metrics
-	daytime *daytime                      // guarded by mu
 	routes  routes                        // written with the lock, and read without
 	changed atomic.Pointer[chan struct{}] // closed when a route or a role changes
-	crowded atomic.Bool                   // see isCrowded
 	poked   chan struct{}                 // holds one: State may have changed
 	woken   chan struct{}                 // holds one: the rest of the machine's clock has ended
 
@@ -79,10 +77,8 @@ type Keeper struct {
 	replicas  [][bucket.Slots]*replica // by partition, those that other nodes keep
 	inPass    []bool                   // by partition: the replica here is being replaced as a whole
 	frozen    []time.Duration          // by partition, when it was frozen, or 0
-	news      news
-	advice    advice
-	stirred   time.Duration // when something other than a beat happened last
-	resting   bool          // the clock of the machine ticks more rarely
+	stirred   time.Duration            // when something other than a beat happened last
+	resting   bool                     // the clock of the machine ticks more rarely
 	leaving   bool
 	drained   chan struct{} // closed once a leaving node has handed everything over
 	closed    bool
@@ -93,10 +89,14 @@ type Keeper struct {
 	lost    map[uint64]loss       // by the boot whose partitions were taken over without a complete replica
 	older   older
 
-	// The comment of each of these types says which lock guards it.
-	inventory  *inventory
-	accountant *gapAccountant
-	persister  *persister
+	// Parts with their own state. The comment of each type says which lock guards it.
+	daytime      *daytime
+	inventory    *inventory
+	accountant   *gapAccountant
+	persister    *persister
+	advisor      advisor
+	ownershipLog ownershipLog
+	memory       memoryPressure
 
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -124,6 +124,10 @@ func New(c Config) *Keeper {
 		stash: c.Buckets.NewStash(), lost: map[uint64]loss{}, older: newOlder(),
 		drained: make(chan struct{}), stop: make(chan struct{}),
 	}
+	k.routes.init()
+	signal := make(chan struct{})
+	k.changed.Store(&signal)
+
 	k.daytime = newDaytime(c, k.now)
 	k.inventory = &inventory{
 		machine: k.machine, buckets: k.buckets, stash: k.stash, replicas: k.replicas,
@@ -140,10 +144,10 @@ func New(c Config) *Keeper {
 		disk: c.Disk, buckets: k.buckets, stash: k.stash, logLock: make(chan struct{}, 1),
 		keeperLock: &k.mu, machine: k.machine, accountant: k.accountant, daytime: k.daytime, older: &k.older,
 	}
-	k.routes.init()
-	signal := make(chan struct{})
-	k.changed.Store(&signal)
 	k.metrics = newMetrics(k)
+	k.advisor = advisor{config: &k.config, machine: k.machine, now: k.now}
+	k.ownershipLog = ownershipLog{logger: c.Logger, metrics: k.metrics, buckets: k.buckets, now: k.now}
+	k.memory = memoryPressure{buckets: k.buckets, hasZone: c.Zone != ""}
 	return k
 }
 

@@ -23,27 +23,8 @@ type pendingSteps struct {
 	begun time.Duration // when the first change in them happened
 }
 
-// addSteps moves the next steps into a note, and reports whether there are any.
-func (k *Keeper) addSteps(box *outbox, p *parcel) bool {
-	if len(box.unsent.All) == 0 {
-		k.readSteps(box)
-	}
-	return k.addUnsent(box, p)
-}
-
-func (k *Keeper) readSteps(box *outbox) {
-	if box.journal == nil {
-		return
-	}
-	since, ended := box.journal.Read(&box.steps)
-	box.unsent = pendingSteps{box.steps, k.now() - since}
-	for _, i := range ended {
-		k.sendAnew(box, i, false)
-	}
-}
-
-func (k *Keeper) addUnsent(box *outbox, p *parcel) bool {
-	u := &box.unsent
+// moveInto moves as many steps as fit into an outgoing message, and reports whether there were any.
+func (u *pendingSteps) moveInto(p *parcel) bool {
 	if len(u.All) == 0 {
 		return false
 	}
@@ -69,6 +50,25 @@ func (k *Keeper) addUnsent(box *outbox, p *parcel) bool {
 	return true
 }
 
+// addSteps moves the next steps into a note, and reports whether there are any.
+func (k *Keeper) addSteps(box *outbox, p *parcel) bool {
+	if len(box.unsent.All) == 0 {
+		k.readSteps(box)
+	}
+	return box.unsent.moveInto(p)
+}
+
+func (k *Keeper) readSteps(box *outbox) {
+	if box.journal == nil {
+		return
+	}
+	since, ended := box.journal.Read(&box.steps)
+	box.unsent = pendingSteps{box.steps, k.now() - since}
+	for _, i := range ended {
+		k.sendAnew(box, i, false)
+	}
+}
+
 // pushSteps puts all steps that there are now into an outbox, in the order of messages.
 func (k *Keeper) pushSteps(box *outbox) {
 	for read := range 2 {
@@ -76,7 +76,7 @@ func (k *Keeper) pushSteps(box *outbox) {
 			box.steps = bucket.Steps{} // the old memory belongs to notes that are not sent yet
 			k.readSteps(box)
 		}
-		for p := (parcel{}); k.addUnsent(box, &p); p = (parcel{}) {
+		for p := (parcel{}); box.unsent.moveInto(&p); p = (parcel{}) {
 			box.push(p)
 		}
 	}

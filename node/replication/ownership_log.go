@@ -1,63 +1,80 @@
 package replication
 
 import (
+	"log/slog"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// news counts the partitions that have changed hands since the last report.
-type news struct {
-	claimed, failedOver, received, given, yielded int
-	last                                          time.Duration // when that happened last
+// firstClaim is the epoch counter of the first claim of a partition, which has had no owner before.
+const firstClaim = 2
+
+// An ownershipLog counts the partitions that this node gains and loses, for the metrics and the log. They move by the
+// thousand, so it logs one summary for each burst. The keeper's lock guards it.
+type ownershipLog struct {
+	logger  *slog.Logger
+	metrics *metrics
+	buckets *bucket.Store
+	now     func() time.Duration // monotonic time since the keeper was created
+
+	unlogged   ownershipChanges
+	lastChange time.Duration // when the last of the unlogged changes happened
 }
 
-func (k *Keeper) note(e ownership.SetRole) {
-	n := &k.news
+// ownershipChanges counts partitions by the way in which they have changed their owner.
+type ownershipChanges struct {
+	claimed    int // claimed by this node, for the first time or after a failure
+	failedOver int // the part of claimed that followed a failure of the previous owner
+	received   int // handed over to this node
+	given      int // handed over to another node
+	yielded    int // given up to an owner with a newer epoch
+}
+
+// record counts a change of a partition's role, if it has made this node the owner or ended its ownership.
+func (l *ownershipLog) record(e ownership.SetRole) {
 	switch e.Cause {
 	case ownership.Claimed:
-		n.claimed++
-		k.metrics.claims.Inc()
+		l.unlogged.claimed++
+		l.metrics.claims.Inc()
 		if e.Epoch.Counter > firstClaim {
-			n.failedOver++
-			k.metrics.failovers.Inc()
+			l.unlogged.failedOver++
+			l.metrics.failovers.Inc()
 		}
 	case ownership.Received:
-		n.received++
-		k.metrics.moved.in.Add(float64(k.buckets.Len(e.Partition)))
+		l.unlogged.received++
+		l.metrics.moved.in.Add(float64(l.buckets.Len(e.Partition)))
 	case ownership.Given:
-		n.given++
-		k.metrics.moved.out.Add(float64(k.buckets.Len(e.Partition)))
+		l.unlogged.given++
+		l.metrics.moved.out.Add(float64(l.buckets.Len(e.Partition)))
 	case ownership.Yielded:
-		n.yielded++
+		l.unlogged.yielded++
 	default:
 		return
 	}
-	n.last = k.now()
+	l.lastChange = l.now()
 }
 
-// firstClaim is the counter of the first claim of a partition, which no node has held before.
-const firstClaim = 2
-
-// report logs how many partitions have changed hands, once no more of them do.
-func (k *Keeper) report() {
-	n := k.news
-	if n == (news{}) || k.now()-n.last < 5*tickEvery {
+// flushIfQuiet logs how many partitions have changed their owner, once no further one has for five ticks.
+func (l *ownershipLog) flushIfQuiet() {
+	c := l.unlogged
+	if c == (ownershipChanges{}) || l.now()-l.lastChange < 5*tickEvery {
 		return
 	}
-	k.news = news{}
-	for _, of := range []struct {
-		event string
-		count int
+	l.unlogged = ownershipChanges{}
+	for _, line := range []struct {
+		message string
+		count   int
 	}{
-		{"partitions claimed for the first time", n.claimed - n.failedOver},
-		{"partitions taken over from a node that is gone", n.failedOver},
-		{"partitions received from other nodes", n.received},
-		{"partitions handed over to other nodes", n.given},
-		{"partitions given up to another holder", n.yielded},
+		{"partitions claimed for the first time", c.claimed - c.failedOver},
+		{"partitions taken over from a node that is gone", c.failedOver},
+		{"partitions received from other nodes", c.received},
+		{"partitions handed over to other nodes", c.given},
+		{"partitions given up to another holder", c.yielded},
 	} {
-		if of.count > 0 {
-			k.config.Logger.Info(of.event, "partitions", of.count)
+		if line.count > 0 {
+			l.logger.Info(line.message, "partitions", line.count)
 		}
 	}
 }
