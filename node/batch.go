@@ -1,396 +1,143 @@
 package node
 
 import (
-	"context"
-	"math"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/internal/alarms"
+	"github.com/tokenring/tokenring/node/internal/fallback"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
-	"github.com/tokenring/tokenring/ring"
 )
 
-// overdue is how long checks may have waited before Node.Check and still be sent to other nodes.
-const overdue = time.Second
-
-// Check decides the checks of one call: answers[i] is for checks[i], and checks of one bucket are decided in
-// their order. It waits for other nodes for at most the time budget.
-//
-// The caller says how long the checks have already waited. A second or more means that this node is
-// overloaded. It then decides only for the partitions that it holds, which costs little, and asks no other
-// node. The other checks go to the failure policies at once, see applyPolicies.
-func (n *Node) Check(ctx context.Context, waited time.Duration, checks []Check, answers []Answer) {
-	n.check(ctx, BudgetAfter(waited, n.config.Budget), math.MaxInt64, checks, answers)
+// A batch has the checks of one call while they are decided. It is taken from a pool and goes back there, so
+// that a check allocates nothing.
+type batch struct {
+	checks  []Check
+	answers []Answer
+	limits  *countedLimits   // in force when the call began
+	budget  time.Duration    // longest wait for other nodes
+	looks   bool             // the peeks only prepare a multi-limit check
+	hurries bool             // with looks: the caller has a deadline, and a slow owner needs all of that time for its takes
+	purpose fallback.Purpose // of all its operations
+	rules   []*limits.Rule   // by check; nil if its limit is not defined
+	inline  []limits.Rule    // of checks that bring their limit along or choose a plan
+	shadows bool             // at least one rule is in shadow mode, or metered
+	groups  []group          // one for each node to ask; the groups beyond its length are spare
 }
 
-// BudgetAfter returns how long checks that have waited in a queue may wait for other nodes: the whole budget, or
-// no time if this node is overloaded.
-func BudgetAfter(waited, budget time.Duration) time.Duration {
-	if waited >= overdue {
-		return 0
-	}
-	return budget
+// newBatch returns a batch from the pool, in which no check is placed yet.
+func (n *Node) newBatch(l *countedLimits, budget time.Duration, checks []Check, answers []Answer) *batch {
+	b := n.batches.Get().(*batch)
+	b.limits = l
+	b.budget = budget
+	b.checks = checks
+	b.answers = answers
+	b.purpose = fallback.Check
+	b.looks = false
+	b.shadows = false
+	b.rules = append(b.rules[:0], make([]*limits.Rule, len(checks))...)
+	b.groups = b.groups[:0]
+	return b
 }
 
-// CheckWithin is Check for a caller with a time budget of its own. That of this node is the longest wait for
-// nodes that do not answer. That of the caller is for the whole call, also if all nodes answer.
-func (n *Node) CheckWithin(ctx context.Context, budget time.Duration, checks []Check, answers []Answer) {
-	n.check(ctx, min(budget, n.config.Budget), budget, checks, answers)
+// newRule returns memory for the rule of an inline limit or a plan. It is valid until recycle.
+func (b *batch) newRule() *limits.Rule {
+	if len(b.inline) == cap(b.inline) {
+		b.inline = make([]limits.Rule, 0, len(b.checks)) // the rules before stay where they are
+	}
+	b.inline = b.inline[:len(b.inline)+1]
+	return &b.inline[len(b.inline)-1]
 }
 
-// check decides a call. The budget is the longest wait for other nodes, and whole is how long the call may take.
-func (n *Node) check(ctx context.Context, budget, whole time.Duration, checks []Check, answers []Answer) {
-	set := n.limits.Load()
-	for i := range checks {
-		if checks[i].Joint {
-			n.checkJoint(ctx, set, budget, whole, checks, answers)
-			return
-		}
-	}
-	n.decideBatch(ctx, set, budget, checks, answers)
-	standBy(checks, answers)
-	if !isLookup(checks) {
-		set.count(answers)
-	}
-	n.notify(ctx, n.observe(set, checks, answers[:len(checks)]), budget)
-}
-
-// decideBatch decides checks independently of each other, and ignores Check.Joint. The budget is the longest
-// wait for other nodes.
-func (n *Node) decideBatch(
-	ctx context.Context, set *countedLimits, budget time.Duration, checks []Check, answers []Answer,
-) {
-	b := n.newBatch(set, budget, checks, answers)
-	for i := range checks {
-		n.place(b, i)
-	}
-	n.decidePlaced(ctx, b)
-	n.recycle(b)
-}
-
-// decidePlaced answers those checks of a batch that place has got.
-func (n *Node) decidePlaced(ctx context.Context, b *batch) {
-	n.decideAll(ctx, b)
-	if b.shadows {
-		b.applyShadowMode()
-	}
-}
-
-// place finds the limit of a check and puts the check into the group of the node to ask. If the limit needs
-// no bucket, it answers the check at once.
-func (n *Node) place(b *batch, i int) {
-	c, a := &b.checks[i], &b.answers[i]
-	rule, name, key := n.resolve(b, c)
-	if rule == nil {
-		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
-		return
-	}
-	var choice limits.Choice
-	if rule.Planned || c.Plan != "" {
-		chosen := b.newRule()
-		*chosen, choice = rule.Choose(c.Plan, c.AnchorDay)
-		rule = chosen
-	}
-	b.rules[i] = rule
-	b.shadows = b.shadows || rule.Shadow || rule.Metered
-	*a = Answer{
-		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
-		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
-		HasLockout: rule.Limit.Options().Lockout > 0, Shadow: rule.Shadow, settles: c.Settles(),
-	}
-	if c.AnchorDay != 0 && (!rule.Anchored() || c.AnchorDay < 0 || c.AnchorDay > bucket.MaxAnchorDay) {
-		a.Err = &AnchorError{rule.Name}
-		return
-	}
-	if c.MaxWait > 0 && (!a.Kind.row().Continuous || c.Joint) {
-		a.Err = &WaitError{rule.Name}
-		return
-	}
-	if ban := rule.Layer(limits.Ban); ban != nil {
-		if rule, a.Err = b.ban(i, ban); a.Err != nil {
-			return
-		}
-	}
-	hidden := false
-	if rule.Limit.Burst() == 0 && !c.Inline {
-		if own := b.hiddenRule(name, c); own != nil {
-			rule = own
-			b.shadows = true
-			hidden = true
-			if c.Op().Needs() == bucket.LeaseHolder {
-				a.Kind = kindOf(own.Limit)
-			}
-		}
-	}
-	var lease bucket.LeaseID
-	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
-		return
-	}
-	switch {
-	case rule.Unlimited && !rule.Metered:
-		a.Allowed = true
-	case rule.Limit.Burst() == 0:
-		a.Allowed = !c.asks()
-		if !a.Allowed {
-			a.RetryAfter = bucket.Never
-		}
-	default:
-		partition := ring.Partition(name, key)
-		take := bucket.Take{
-			Partition: partition, Name: name, Key: key, Cost: c.Cost, Charge: c.Charge, Replace: c.Bucket != "", Lease: lease,
-			Period: c.Period, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay), DryCost: c.DryCost, Held: c.held, Recall: c.Recall,
-		}
-		rule.Apply(&take, choice)
-		take.Tier.StandIn = hidden
-		take.Notices = n.thresholds != nil && rule.NotifyAt() != nil && rule.Limit.IsQuota()
-		take.DropIfLate = rule.OnFailure == limits.Deny && !rule.Shadow && !c.Unenforced
-		if c.Cost == bucket.Unlock {
-			take.Cost = unlockCost(rule.Limit)
-		}
-		if c.MaxWait > 0 {
-			take.MaxWait = min(c.MaxWait, rule.Limit.Options().MaxWait)
-		}
-		if len(c.Plan) > limits.MaxNameBytes {
-			take.Plan = "" // no limit has such a plan
-		}
-		meter(&take, rule)
-		if c.Period != 0 {
-			n.voidLateRefund(&take)
-		}
-		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < protocol.Unlocks {
-			b.add(ownership.Route{To: tooOld}, i, &take)
-			return
-		}
-		route := n.holders.Route(partition)
-		if route.To == n.config.Boot || c.uncached || !n.denyFlood(a, &take) {
-			b.add(route, i, &take)
-		}
-	}
-}
-
-// hiddenRule returns the rule of the bucket that a ban or an exemption of its key or its whole limit hides, if the check settles
-// earlier usage or is an operator's peek at a quota. Otherwise it returns nil.
-func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
-	own := b.limits.withBuckets(name)
-	if op := c.Op(); own == nil || op == bucket.OpTake || op == bucket.OpPeek && !(c.Recall && own.Limit.IsQuota()) || !op.Fits(own.Limit) {
-		return nil
-	}
-	chosen := b.newRule()
-	*chosen, _ = own.Choose(c.Plan, c.AnchorDay)
-	if chosen.Limit.Burst() == 0 {
-		*chosen, _ = own.Choose("", c.AnchorDay)
-	}
-	return chosen
-}
-
-// meter turns a take that its rule will not deny into a charge, so that it also counts beyond the quota.
-func meter(t *bucket.Take, r *limits.Rule) {
-	if r.Metered && t.Op() == bucket.OpTake {
-		t.Charge, t.Locks = true, !r.Unlimited && r.Limit.Options().Lockout > 0
-	}
-}
-
-// unlockCost returns the cost that unlocks a key. A rate or a window is reset, or the key's next check would lock it again.
-func unlockCost(l bucket.Limit) int64 {
-	switch {
-	case l.Options().Lockout == 0:
-		return 0
-	case l.IsQuota():
-		return bucket.Unlock
-	}
-	return bucket.Reset
-}
-
-// denyFlood answers a check from memory if its bucket, which another node holds, denies one check after another.
-// It reports whether it has.
-func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
-	if op := t.Op(); !op.MayUseCache() {
-		if op.Restores() {
-			n.floods.Forget(t)
-		}
-		return false
-	}
-	denial, by, ok := n.floods.Lookup(t)
-	if ok {
-		a.Decision = denial.Decision
-		a.Usage = denial.Usage
-		a.Node = by
-		n.denied.Repeat(t)
-	}
-	return ok
-}
-
-// resolve returns the rule of a check, or nil if its limit is not defined, and the name and key of its
-// bucket.
-func (n *Node) resolve(b *batch, c *Check) (rule *limits.Rule, name, key string) {
-	if !c.Inline {
-		name = limitOf(c)
-		rule = b.limits.Resolve(name, c.Key)
-		if rule == nil {
-			return nil, name, c.Key
-		}
-		key = c.keyUnder(rule)
-		if key != c.Key {
-			rule = b.limits.Resolve(name, key)
-		}
-		return rule, name, key
-	}
-	rule = b.newRule()
-	*rule = limits.Rule{Name: InlineLimit, Limit: c.Rule, OnFailure: n.config.InlinePolicy, Needs: limits.KindNeeds(c.Rule)}
-	if c.Bucket == "" {
-		return rule, inlineName(c.Rule), c.Key
-	}
-	rule.Shadow = c.Shadow
-	if b.limits.counts[c.Limit] != nil {
-		rule.Name = c.Limit
-	}
-	return rule, c.Bucket, c.Key
-}
-
-// decideAll decides the groups of a batch at the same time. The calling goroutine asks this node's store, which
-// responds at once, and then waits for one other node. Every other wait gets a goroutine.
-func (n *Node) decideAll(ctx context.Context, b *batch) {
-	if len(b.groups) == 1 {
-		n.decide(ctx, b, &b.groups[0])
-		return
-	}
-	var asked sync.WaitGroup
-	var local, remote *group
+// add puts a take into the group of the node that its route names.
+func (b *batch) add(r ownership.Route, index int, t *bucket.Take) {
 	for i := range b.groups {
-		switch g := &b.groups[i]; {
-		case n.pathTo(g.to) == pathLocal:
-			local = g
-		case remote == nil:
-			remote = g
-		default:
-			asked.Go(func() { n.decide(ctx, b, g) })
+		if b.groups[i].to == r.To {
+			b.groups[i].add(r, index, t)
+			return
 		}
 	}
-	if g := local; g != nil {
-		n.askFirst(ctx, b, g)
-		if slices.ContainsFunc(g.outs, func(o bucket.Outcome) bool { return o.Err != nil }) {
-			asked.Go(func() { n.finish(ctx, b, g) })
-		} else {
-			n.finish(ctx, b, g)
-		}
+	if len(b.groups) < cap(b.groups) {
+		b.groups = b.groups[:len(b.groups)+1]
+	} else {
+		b.groups = append(b.groups, group{})
 	}
-	if remote != nil {
-		n.decide(ctx, b, remote)
-	}
-	asked.Wait()
+	g := &b.groups[len(b.groups)-1]
+	g.reset(r.To)
+	g.add(r, index, t)
 }
 
-// decide gets an outcome for each take of a group and writes the answers.
-func (n *Node) decide(ctx context.Context, b *batch, g *group) {
-	n.askFirst(ctx, b, g)
-	n.finish(ctx, b, g)
+// recycle puts a batch back into the pool, without the references that would keep the data of a call in memory.
+func (n *Node) recycle(b *batch) {
+	b.limits = nil
+	b.checks = nil
+	b.answers = nil
+	clear(b.rules)
+	clear(b.inline)
+	b.inline = b.inline[:0]
+	for i := range b.groups {
+		clear(b.groups[i].takes)
+		clear(b.groups[i].outs)
+	}
+	n.batches.Put(b)
 }
 
-// finish is the part of decide after the first try. Takes that no owner has decided in time go to their replicas, and
-// then to the failure policies.
-func (n *Node) finish(ctx context.Context, b *batch, g *group) {
-	begin := g.begin
-	n.askUntilDecided(ctx, g)
-	took := time.Since(begin)
-	id, path := n.idOf(g.to), n.pathTo(g.to)
-	if path == pathForwarded {
-		n.notePace(g, took)
-	}
-	var open []int // positions of the takes without a decision
-	for i, at := range g.index {
-		a := &b.answers[at]
-		if g.outs[i].Err != nil || g.takes[i].Repeat {
-			open = append(open, i)
-			continue
-		}
-		if a.Kind.row().ReportsUsage && isBareReceipt(&g.outs[i]) {
-			n.answerFromReceipt(b, g, i)
-			continue
-		}
-		a.Decision = g.outs[i].Decision
-		a.Usage = g.outs[i].Usage
-		a.Customer = g.outs[i].Customer
-		a.Node = id
-		if a.Kind.row().ReportsUsage && a.Period == 0 { // from an older owner
-			a.Usage = deriveUsage(g.takes[i].Limit, &a.Decision, begin)
-			g.outs[i].Usage = a.Usage
-		}
-		if cost := g.takes[i].DryCost; cost > 0 {
-			a.finishDryRun(cost)
-		}
-		if other, ok := g.decidedBy[i]; ok {
-			a.Node = other
-		}
-		if a.Kind.row().Leases {
-			a.finishPlace(&g.takes[i], g.lost[i])
-		}
-		// Local denials matter when the partition moves. Allowed local takes are the fast path, and skip the cache.
-		if path != pathLocal || !a.Allowed || g.takes[i].Op().Restores() {
-			n.denied.Add(&g.takes[i], &g.outs[i], begin.Add(took))
-		}
-		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
-		if o := &g.outs[i]; o.LockBegan || o.Period != 0 { // a plain rate is spared the call
-			n.observeOutcome(b.rules[at], a.Plan, &g.takes[i], o)
-			a.notice = noticeOf(b.rules[at], a.Plan, &g.takes[i], o, begin)
-		}
-		if path == pathForwarded {
-			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
-		}
-	}
-	if len(open) > 0 {
-		n.reviewLater(b, g, open)
-		n.awaitReplicas(ctx, g)
-		n.applyPolicies(ctx, b, g, open, begin.Add(b.budget))
-		took = time.Since(begin)
-	}
-	g.endInquiry()
-	n.metrics.observeDuration(path, took)
+// A group has the checks of a batch that go to the same node. A check that needs a bucket becomes a take:
+// that is what stores and other nodes are asked.
+type group struct {
+	to        uint64 // boot of the node to ask; 0 if no node holds the partitions
+	takes     []bucket.Take
+	outs      []bucket.Outcome  // by take
+	routes    []ownership.Route // by take: where it was last sent
+	index     []int             // by take: the position of its check in the batch
+	decidedBy map[int]string    // by take: the id of the node that decided it, if that is not the node in to
+	mayOwe    bool              // a plain take is owed if it is not decided in time
+	budget    time.Duration     // the part of the timeout that the owner gets
+	begin     time.Time         // of the first try
+	changed   <-chan struct{}   // is closed when a route or a role changes after that
+	lost      map[int]bool      // takes that were sent again because their connection was lost
+
+	// See replica.go.
+	batch   *batch // from the first try on; nil for a group of repeats, debts or questions
+	tried   bool   // the first try has ended, so outs says which takes are undecided
+	watched bool   // alarm is in use
+	alarm   alarms.Alarm[wait]
+	inquiry *inquiry // nil while the owner is not late; set by the alarm, so it is read only while the group is not watched
 }
 
-// trackFlood records a decision of another node for denyFlood.
-func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
-	switch op := t.Op(); {
-	case op.Restores():
-		n.floods.Forget(t) // the denials before it in the same call were noted just now
-	case op.MayUseCache() && !o.Allowed:
-		n.floods.Add(t, o, node)
-	}
+func (g *group) reset(to uint64) {
+	*g = group{to: to, takes: g.takes[:0], outs: g.outs[:0], routes: g.routes[:0], index: g.index[:0]}
 }
 
-// applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers. It also allows
-// unlimited ones that a quota has only counted, and denies those of banned keys.
-func (b *batch) applyShadowMode() {
-	for i, r := range b.rules {
-		switch a := &b.answers[i]; {
-		case r == nil || a.Err != nil:
-		case a.BannedFor != 0 && b.checks[i].asks():
-			a.Decision, a.Unlimited = bucket.Decision{RetryAfter: a.BannedFor, ResetAfter: a.BannedFor}, false
-		case r.Unlimited, r.Limit.Burst() == 0 && !b.checks[i].asks():
-			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
-		case r.Limit.Burst() == 0 && !r.Shadow: // whatever the hidden bucket has said
-			a.Decision = bucket.Decision{RetryAfter: bucket.Never}
-		case r.Shadow && !a.Allowed:
-			a.Allowed = true
-			a.ShadowDenied = true
-			a.RetryAfter = 0
-			a.LockedFor = 0
-		case r.Shadow:
-			a.Wait = 0
+func (g *group) add(r ownership.Route, index int, t *bucket.Take) {
+	g.takes = append(g.takes, *t)
+	g.outs = append(g.outs, bucket.Outcome{})
+	g.routes = append(g.routes, r)
+	g.index = append(g.index, index)
+}
+
+// adopt copies the outcomes of takes that were asked again, and notes the id of the node that was asked. The
+// index of the group again has their positions in g.
+func (g *group) adopt(again *group, id string) {
+	if g.decidedBy == nil {
+		g.decidedBy = map[int]string{}
+	}
+	for j, i := range again.index {
+		g.outs[i], g.decidedBy[i] = again.outs[j], id
+		// If another node has refused a take in doubt, its route may return to the first, which needs the id.
+		refused := g.takes[i].Repeat && g.takes[i].ID.To != again.to && again.outs[j].Err != nil && !again.takes[j].Repeat
+		if again.takes[j].Op() != bucket.OpPeek && !refused { // a peek may stand in for a take that stays in doubt
+			g.takes[i] = again.takes[j]
 		}
 	}
 }
 
-// pathTo returns the path that leads to the node with this boot. Durations are counted by path.
-func (n *Node) pathTo(to uint64) path {
-	switch {
-	case to != n.config.Boot:
-		return pathForwarded
-	case n.config.Holders == nil:
-		return pathRedis
+func (g *group) markLost(i int) {
+	if g.lost == nil {
+		g.lost = map[int]bool{}
 	}
-	return pathLocal
+	g.lost[i] = true
 }
+
+type bucketID struct{ name, key string }

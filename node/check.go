@@ -76,6 +76,9 @@ func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
 // Check.Bucket comes from Envoy, which may enforce the answer, so it does not count as one.
 func (c *Check) Settles() bool { return c.Charge && c.Bucket == "" }
 
+// asks reports whether a check wants tokens or a slot, or is a dry run of that.
+func (c *Check) asks() bool { return c.Cost > 0 || c.DryCost > 0 }
+
 // keyUnder returns the key of the check's bucket.
 func (c *Check) keyUnder(r *limits.Rule) string {
 	switch {
@@ -87,14 +90,11 @@ func (c *Check) keyUnder(r *limits.Rule) string {
 	return r.Key(c.Key)
 }
 
-// isLookup reports whether a call has only peeks of an operator. The metrics leave it out, since it may peek at every limit.
-func isLookup(checks []Check) bool {
-	for i := range checks {
-		if !checks[i].Recall || checks[i].Op() != bucket.OpPeek {
-			return false
-		}
-	}
-	return true
+// A Standby has reservations that other callers have abandoned. Their tokens are taken already, so they can serve a check that
+// finds the queue of its bucket full.
+type Standby interface {
+	// Claim returns how long a denied check has to wait for such a reservation, or false if it gets none.
+	Claim(c *Check, denial *Answer) (wait time.Duration, ok bool)
 }
 
 // An Answer is the reply to one check. Every check gets one, even if nodes have failed. Err is set only if

@@ -3,11 +3,18 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/breaker"
+	"github.com/tokenring/tokenring/node/internal/dedup"
+	"github.com/tokenring/tokenring/node/internal/localshare"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 )
@@ -43,106 +50,6 @@ func (n *Node) askFirst(ctx context.Context, b *batch, g *group) {
 	g.tried = true
 }
 
-// askUntilDecided follows askFirst. Partitions may move meanwhile, so it asks the next holder for takes that are
-// still undecided. It ends when no other try could decide a take, or when the time budget is spent.
-func (n *Node) askUntilDecided(ctx context.Context, g *group) {
-	if !n.canRetryAny(g) {
-		return
-	}
-	changed, budget := g.changed, g.budget
-	caller := ctx // an inquiry may outlast the deadline, after a pause of this process
-	ctx, cancel := context.WithDeadlineCause(ctx, g.begin.Add(budget), errBudget)
-	defer cancel()
-	for woken := false; n.canRetryAny(g) && ctx.Err() == nil; {
-		now := n.holders.Changed()
-		again, down := n.askAgain(g, woken || now != changed)
-		changed, woken = now, false
-		n.watch(caller, g)
-		for i := range again.groups {
-			n.ask(ctx, budget, &again.groups[i])
-		}
-		if len(again.groups) == 0 {
-			woken = waitForChange(ctx, changed, down)
-		}
-		n.unwatch(g)
-		for i := range again.groups {
-			g.adopt(&again.groups[i], n.idOf(again.groups[i].to))
-		}
-	}
-}
-
-// waitForChange waits until a route or a role changes, or ctx ends. If a connection is down, it waits for the
-// time redial at most, and reports whether that time has passed.
-func waitForChange(ctx context.Context, changed <-chan struct{}, down bool) bool {
-	var dialed <-chan time.Time
-	if down {
-		t := time.NewTimer(redial)
-		defer t.Stop()
-		dialed = t.C
-	}
-	select {
-	case <-ctx.Done():
-	case <-changed:
-	case <-dialed:
-		return true
-	}
-	return false
-}
-
-// canRetryAny reports whether another try could decide any of the undecided takes of a group.
-func (n *Node) canRetryAny(g *group) bool {
-	for i := range g.outs {
-		if g.outs[i].Err != nil && n.canRetry(g, i) {
-			return true
-		}
-	}
-	return false
-}
-
-// canRetry reports whether take i could be decided by another node, or later.
-func (n *Node) canRetry(g *group, i int) bool {
-	err := g.outs[i].Err
-	switch {
-	case n.belowMinNodes():
-		return false
-	case errors.Is(err, ErrLost):
-		op := g.takes[i].Op() // without an id, each repeat of a take may count
-		return g.takes[i].Repeat && n.mayRepeat() || op.MayRetry() && !(g.lost[i] && op.NeedsID())
-	case errors.Is(err, errBreakerOpen):
-		return n.holders.Route(g.takes[i].Partition) != g.routes[i]
-	}
-	return isMoved(err) || err == bucket.ErrFrozen || err == bucket.ErrNotHeld || err == errNoHolder ||
-		errors.Is(err, ErrDown)
-}
-
-// askAgain returns the undecided takes that should be asked again, in groups by the node that holds them now.
-// A take is asked again if it has another route, or if the connection was lost. If a route or a role has
-// changed, or the time redial has passed, so are takes for this node itself and for nodes that were not
-// connected. Down reports that some take waits for a connection.
-func (n *Node) askAgain(g *group, changed bool) (again batch, down bool) {
-	for i := range g.outs {
-		err := g.outs[i].Err
-		if err == nil || !n.canRetry(g, i) {
-			continue
-		}
-		if moved, ok := errors.AsType[*MovedError](err); ok && moved.To.After(g.routes[i].Epoch) {
-			n.holders.Missed(g.takes[i].Partition, moved.To)
-		}
-		r := n.holders.Route(g.takes[i].Partition)
-		isDown := errors.Is(err, ErrDown) || errors.Is(err, ErrLost) && g.lost[i] // so that repeated losses do not spin
-		lost := errors.Is(err, ErrLost) && !g.lost[i]
-		if r != g.routes[i] || lost || changed && (isDown || r.To == n.config.Boot) {
-			if lost {
-				g.markLost(i)
-			}
-			g.routes[i] = r
-			again.add(r, i, new(forOwner(&g.takes[i], r.To)))
-		}
-		down = down || isDown
-	}
-	return again, down
-}
-
 // askBudget returns the part of the time budget for asking the holder. It is half of it if a take has the
 // failure policy redis, which may need the other half, and otherwise all of it. A slow owner gets no time for the peeks of a
 // multi-limit check, since the takes would then have too little.
@@ -156,6 +63,15 @@ func (n *Node) askBudget(b *batch, g *group) time.Duration {
 		}
 	}
 	return b.budget
+}
+
+// expectDenials marks the takes for a slow owner that this node will deny if it is late again. They would otherwise use the tokens
+// that come back meanwhile.
+func (n *Node) expectDenials(g *group) {
+	for i := range g.takes {
+		t := &g.takes[i]
+		t.DropIfLate = t.DropIfLate || t.Op() == bucket.OpTake && n.denied.Has(t)
+	}
 }
 
 // ask sends the takes of a group to their node once, and waits for the outcomes for at most the budget. If no
@@ -228,11 +144,221 @@ func setErr(outs []bucket.Outcome, err error) {
 	}
 }
 
-// expectDenials marks the takes for a slow owner that this node will deny if it is late again. They would otherwise use the tokens
-// that come back meanwhile.
-func (n *Node) expectDenials(g *group) {
-	for i := range g.takes {
-		t := &g.takes[i]
-		t.DropIfLate = t.DropIfLate || t.Op() == bucket.OpTake && n.denied.Has(t)
+// askUntilDecided follows askFirst. Partitions may move meanwhile, so it asks the next holder for takes that are
+// still undecided. It ends when no other try could decide a take, or when the time budget is spent.
+func (n *Node) askUntilDecided(ctx context.Context, g *group) {
+	if !n.canRetryAny(g) {
+		return
 	}
+	changed, budget := g.changed, g.budget
+	caller := ctx // an inquiry may outlast the deadline, after a pause of this process
+	ctx, cancel := context.WithDeadlineCause(ctx, g.begin.Add(budget), errBudget)
+	defer cancel()
+	for woken := false; n.canRetryAny(g) && ctx.Err() == nil; {
+		now := n.holders.Changed()
+		again, down := n.askAgain(g, woken || now != changed)
+		changed, woken = now, false
+		n.watch(caller, g)
+		for i := range again.groups {
+			n.ask(ctx, budget, &again.groups[i])
+		}
+		if len(again.groups) == 0 {
+			woken = waitForChange(ctx, changed, down)
+		}
+		n.unwatch(g)
+		for i := range again.groups {
+			g.adopt(&again.groups[i], n.idOf(again.groups[i].to))
+		}
+	}
+}
+
+// canRetryAny reports whether another try could decide any of the undecided takes of a group.
+func (n *Node) canRetryAny(g *group) bool {
+	for i := range g.outs {
+		if g.outs[i].Err != nil && n.canRetry(g, i) {
+			return true
+		}
+	}
+	return false
+}
+
+// canRetry reports whether take i could be decided by another node, or later.
+func (n *Node) canRetry(g *group, i int) bool {
+	err := g.outs[i].Err
+	switch {
+	case n.belowMinNodes():
+		return false
+	case errors.Is(err, ErrLost):
+		op := g.takes[i].Op() // without an id, each repeat of a take may count
+		return g.takes[i].Repeat && n.mayRepeat() || op.MayRetry() && !(g.lost[i] && op.NeedsID())
+	case errors.Is(err, errBreakerOpen):
+		return n.holders.Route(g.takes[i].Partition) != g.routes[i]
+	}
+	return isMoved(err) || err == bucket.ErrFrozen || err == bucket.ErrNotHeld || err == errNoHolder ||
+		errors.Is(err, ErrDown)
+}
+
+// askAgain returns the undecided takes that should be asked again, in groups by the node that holds them now.
+// A take is asked again if it has another route, or if the connection was lost. If a route or a role has
+// changed, or the time redial has passed, so are takes for this node itself and for nodes that were not
+// connected. Down reports that some take waits for a connection.
+func (n *Node) askAgain(g *group, changed bool) (again batch, down bool) {
+	for i := range g.outs {
+		err := g.outs[i].Err
+		if err == nil || !n.canRetry(g, i) {
+			continue
+		}
+		if moved, ok := errors.AsType[*MovedError](err); ok && moved.To.After(g.routes[i].Epoch) {
+			n.holders.Missed(g.takes[i].Partition, moved.To)
+		}
+		r := n.holders.Route(g.takes[i].Partition)
+		isDown := errors.Is(err, ErrDown) || errors.Is(err, ErrLost) && g.lost[i] // so that repeated losses do not spin
+		lost := errors.Is(err, ErrLost) && !g.lost[i]
+		if r != g.routes[i] || lost || changed && (isDown || r.To == n.config.Boot) {
+			if lost {
+				g.markLost(i)
+			}
+			g.routes[i] = r
+			again.add(r, i, new(forOwner(&g.takes[i], r.To)))
+		}
+		down = down || isDown
+	}
+	return again, down
+}
+
+// waitForChange waits until a route or a role changes, or ctx ends. If a connection is down, it waits for the
+// time redial at most, and reports whether that time has passed.
+func waitForChange(ctx context.Context, changed <-chan struct{}, down bool) bool {
+	var dialed <-chan time.Time
+	if down {
+		t := time.NewTimer(redial)
+		defer t.Stop()
+		dialed = t.C
+	}
+	select {
+	case <-ctx.Done():
+	case <-changed:
+	case <-dialed:
+		return true
+	}
+	return false
+}
+
+// path says where a check was decided: by this node, by another one, or by a store that all nodes share.
+type path int
+
+const (
+	pathLocal path = iota
+	pathForwarded
+	pathRedis
+	paths // the number of paths
+)
+
+// pathTo returns the path that leads to the node with this boot. Durations are counted by path.
+func (n *Node) pathTo(to uint64) path {
+	switch {
+	case to != n.config.Boot:
+		return pathForwarded
+	case n.config.Holders == nil:
+		return pathRedis
+	}
+	return pathLocal
+}
+
+// Peers asks other nodes: outs[i] is the outcome of takes[i]. The budget is how long the node may take to
+// answer. A take whose outcome has the error ErrLost or ErrLate may have been charged. The takes may be read meanwhile.
+type Peers interface {
+	Take(ctx context.Context, budget time.Duration, to Peer, takes []bucket.Take, outs []bucket.Outcome)
+}
+
+// ErrLost says that the connection to a node ended after it was asked and before it answered.
+var ErrLost = errors.New("connection lost before the answer")
+
+// ErrLate says that a node was asked and has not answered in time.
+var ErrLate = errors.New("no answer in time")
+
+// ErrDown says that a node was not asked, since it cannot be reached.
+var ErrDown = errors.New("not connected")
+
+// ErrNoIDs says that an operation in doubt was not sent again, since the node is not known to recognize its id. It
+// wraps ErrDown.
+var ErrNoIDs = fmt.Errorf("%w to a node that knows the ids of operations", ErrDown)
+
+// A Peer is one run of another node.
+type Peer struct {
+	ID   string
+	Boot uint64
+	Addr string // host:port of its peer port
+}
+
+// peers has all other nodes at one moment. It never changes, so it can be read without a lock.
+type peers struct {
+	byBoot  map[uint64]*peer
+	nodes   int // how many nodes share each limit under the failure policy local, this one included
+	minimum     // see SetBelowMinNodes
+	// version is higher in each newer peers. It is the version of this node's share of every limit, so
+	// buckets adopt the new share when the number of nodes changes.
+	version uint64
+}
+
+// A peer is another node, with what this node has learned about it.
+type peer struct {
+	Peer
+	ids       *dedup.Stream
+	breaker   *breaker.Breaker
+	counts    forwardCounts
+	slow      atomic.Bool         // the last checks that it was sent have taken more than half of the timeout, or have failed
+	questions *semaphore.Weighted // advisory dry runs in flight
+}
+
+// SetPeers names the other nodes, and how many nodes share the checks, this one included. Calls must not
+// overlap.
+func (n *Node) SetPeers(named []Peer, nodes int) {
+	old := n.peers.Load()
+	next := &peers{byBoot: make(map[uint64]*peer, len(named)), nodes: max(nodes, 1), minimum: old.minimum, version: old.version + 1}
+	for _, p := range named {
+		if known := old.byBoot[p.Boot]; known != nil && known.Peer == p {
+			next.byBoot[p.Boot] = known
+		} else {
+			next.byBoot[p.Boot] = &peer{
+				Peer: p, ids: dedup.NewStream(), breaker: breaker.New(max(n.config.Budget, breakAfter)), counts: n.metrics.forwardsTo(p.ID),
+				questions: semaphore.NewWeighted(maxQuestions),
+			}
+		}
+	}
+	n.peers.Store(next)
+}
+
+type minimum struct {
+	below   bool
+	healthy int
+}
+
+// SetBelowMinNodes says whether this node has stopped deciding because it reaches too few members. That state can last, so
+// checks then wait for no failover. While healthyNodes is above 0, no failure policy fails open, and the policy local divides
+// each limit by healthyNodes. A joining node that has yet to reach the minimum sets healthyNodes without below. Calls must
+// not overlap with each other or with SetPeers.
+func (n *Node) SetBelowMinNodes(below bool, healthyNodes int) {
+	next := *n.peers.Load()
+	next.minimum, next.version = minimum{below, healthyNodes}, next.version+1
+	n.peers.Store(&next)
+}
+
+func (n *Node) belowMinNodes() bool { return n.peers.Load().below }
+
+// idOf returns the id of the node with this boot. If the boot is 0 or unknown it is the id of this node,
+// whose failure policy then answers.
+func (n *Node) idOf(boot uint64) string {
+	if p := n.peers.Load().byBoot[boot]; p != nil {
+		return p.ID
+	}
+	return n.config.ID
+}
+
+// sharing returns among how many nodes a limit is divided.
+func (p *peers) sharing() int { return max(p.nodes, p.healthy) }
+
+func (n *Node) division() localshare.Division {
+	p := n.peers.Load()
+	return localshare.Division{Nodes: p.sharing(), Version: p.version}
 }

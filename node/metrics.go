@@ -1,21 +1,13 @@
 package node
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/tokenring/tokenring/node/limits"
-)
-
-// path says where a check was decided: by this node, by another one, or by a store that all nodes share.
-type path int
-
-const (
-	pathLocal path = iota
-	pathForwarded
-	pathRedis
-	paths // the number of paths
 )
 
 // metrics has the counters of a node. To find a counter by its labels takes time, so the counters that every
@@ -85,39 +77,6 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		m.durations[i] = durations.WithLabelValues(label)
 	}
 	return m
-}
-
-// countedLimits has all limits at one moment, and the counters of each by its name. It never changes.
-type countedLimits struct {
-	*limits.Set
-	others []string // names of SetOthers
-	counts map[string]*checkCounts
-	// hidden has the last rule with buckets of each limit that now denies or allows everything: see hiddenRule.
-	hidden map[string]*limits.Rule
-
-	undefined *topDenied // counts the names of undefined limits in place of keys; all sets share it
-	planless  *prometheus.CounterVec
-}
-
-// withBuckets returns the rule of a limit without its overrides, or its last one that had buckets, or nil.
-func (l *countedLimits) withBuckets(name string) *limits.Rule {
-	if r := l.Resolve(name, ""); r != nil && r.Limit.Burst() > 0 {
-		return r
-	}
-	return l.hidden[name]
-}
-
-// hiddenIn returns the last rule with buckets of a limit that has none in the next set, or nil. This node may have missed that rule,
-// and an edit by an older release does not carry it.
-func (l *countedLimits) hiddenIn(next *limits.Set, name string) *limits.Rule {
-	carried := next.Hidden(name)
-	if l.Set == nil {
-		return carried
-	}
-	if seen := l.withBuckets(name); carried == nil || seen != nil && seen.Version >= carried.Version {
-		return seen
-	}
-	return carried
 }
 
 // withCounts returns a set of limits with their counters. It deletes the counters of limits that only the set
@@ -278,4 +237,62 @@ func (c forwardCounts) count(err error) {
 	} else {
 		c.failed.Inc()
 	}
+}
+
+// besideCounts counts the results of a limit in checks that tokenring_checks_total counts under another limit.
+type besideCounts struct{ allowed, denied, deniedByOther, failed atomic.Uint64 }
+
+// countBeside counts a part of a joint check that is not the decisive one. Allowed is the verdict of the whole check, and
+// undone says that it has taken nothing.
+func (l *countedLimits) countBeside(a *Answer, allowed, undone bool) {
+	of := l.counts[a.Limit]
+	l.countUnknownPlan(a)
+	switch {
+	case a.Err != nil:
+		of.beside.failed.Add(1)
+	case a.isDenial():
+		of.beside.denied.Add(1)
+		of.top.add(a.Key)
+	case undone:
+		of.beside.deniedByOther.Add(1)
+	default:
+		of.beside.allowed.Add(1)
+		if a.isShadowDenial() && allowed {
+			of.countShadowDenial(a.Key)
+		}
+	}
+}
+
+// limitChecks adds both counts when it is collected, so that a check of one limit increments only one counter.
+type limitChecks struct {
+	limits *atomic.Pointer[countedLimits]
+}
+
+var limitChecksDesc = prometheus.NewDesc("tokenring_limit_checks_total",
+	"Checks by each limit that they name and by its own result (allowed, denied, denied_by_other, error).",
+	[]string{"limit", "result"}, nil)
+
+func (limitChecks) Describe(to chan<- *prometheus.Desc) { to <- limitChecksDesc }
+
+func (c limitChecks) Collect(to chan<- prometheus.Metric) {
+	for name, of := range c.limits.Load().counts {
+		send := func(result string, count float64) {
+			to <- prometheus.MustNewConstMetric(limitChecksDesc, prometheus.CounterValue, count, name, result)
+		}
+		send("allowed", valueOf(of.allowed)+float64(of.beside.allowed.Load()))
+		send("denied", valueOf(of.denied)+float64(of.beside.denied.Load()))
+		// Most limits never have these two, and there may be thousands of limits.
+		if count := float64(of.beside.deniedByOther.Load()); count > 0 {
+			send("denied_by_other", count)
+		}
+		if count := valueOf(of.failed) + float64(of.beside.failed.Load()); count > 0 {
+			send("error", count)
+		}
+	}
+}
+
+func valueOf(c prometheus.Counter) float64 {
+	var m dto.Metric
+	_ = c.Write(&m) // cannot fail for a counter
+	return m.GetCounter().GetValue()
 }

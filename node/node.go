@@ -32,8 +32,6 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"slices"
@@ -51,6 +49,7 @@ import (
 	"github.com/tokenring/tokenring/node/internal/denials"
 	"github.com/tokenring/tokenring/node/internal/localshare"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
 )
 
@@ -147,6 +146,38 @@ func New(c Config) *Node {
 	return n
 }
 
+// Start begins the background work: it charges tokens that could not be charged in time, and probes nodes and
+// stores that have stopped answering.
+func (n *Node) Start() {
+	n.shares.Start()
+	n.every(settleEvery, n.settle)
+	n.running.Go(n.probeLoop)
+	n.every(topTurn, n.turnTop)
+}
+
+// every calls f at an interval in the background, until the node closes.
+func (n *Node) every(interval time.Duration, f func()) {
+	n.running.Go(func() {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-n.stop:
+				return
+			case <-tick.C:
+				f()
+			}
+		}
+	})
+}
+
+// Close ends the background work and waits for it. It may be called twice.
+func (n *Node) Close(ctx context.Context) error {
+	n.closeOnce.Do(func() { close(n.stop) })
+	n.running.Wait()
+	return n.shares.Close(ctx)
+}
+
 // SetLimits replaces the limits. Checks that have already begun keep the old ones.
 func (n *Node) SetLimits(set *limits.Set) {
 	n.setting.Lock()
@@ -210,36 +241,43 @@ func (n *Node) Reserves(limit string) bool {
 // CountMissingHeader counts a request of a gateway that lacks the header that Identify has returned for a limit.
 func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabelValues(limit).Inc() }
 
-// Start begins the background work: it charges tokens that could not be charged in time, and probes nodes and
-// stores that have stopped answering.
-func (n *Node) Start() {
-	n.shares.Start()
-	n.every(settleEvery, n.settle)
-	n.running.Go(n.probeLoop)
-	n.every(topTurn, n.turnTop)
+// countedLimits has all limits at one moment, and the counters of each by its name. It never changes.
+type countedLimits struct {
+	*limits.Set
+	others []string // names of SetOthers
+	counts map[string]*checkCounts
+	// hidden has the last rule with buckets of each limit that now denies or allows everything: see hiddenRule.
+	hidden map[string]*limits.Rule
+
+	undefined *topDenied // counts the names of undefined limits in place of keys; all sets share it
+	planless  *prometheus.CounterVec
 }
 
-// every calls f at an interval in the background, until the node closes.
-func (n *Node) every(interval time.Duration, f func()) {
-	n.running.Go(func() {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-n.stop:
-				return
-			case <-tick.C:
-				f()
-			}
-		}
-	})
+// withBuckets returns the rule of a limit without its overrides, or its last one that had buckets, or nil.
+func (l *countedLimits) withBuckets(name string) *limits.Rule {
+	if r := l.Resolve(name, ""); r != nil && r.Limit.Burst() > 0 {
+		return r
+	}
+	return l.hidden[name]
 }
 
-// Close ends the background work and waits for it. It may be called twice.
-func (n *Node) Close(ctx context.Context) error {
-	n.closeOnce.Do(func() { close(n.stop) })
-	n.running.Wait()
-	return n.shares.Close(ctx)
+// hiddenIn returns the last rule with buckets of a limit that has none in the next set, or nil. This node may have missed that rule,
+// and an edit by an older release does not carry it.
+func (l *countedLimits) hiddenIn(next *limits.Set, name string) *limits.Rule {
+	carried := next.Hidden(name)
+	if l.Set == nil {
+		return carried
+	}
+	if seen := l.withBuckets(name); carried == nil || seen != nil && seen.Version >= carried.Version {
+		return seen
+	}
+	return carried
+}
+
+// bans reports whether the key of a bucket is banned.
+func (l *countedLimits) bans(id bucketID) bool {
+	rule := l.Resolve(id.name, "")
+	return rule != nil && l.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
 }
 
 // A Store keeps buckets and takes tokens from them: outs[i] is the outcome of takes[i]. A take is a check
@@ -247,25 +285,6 @@ func (n *Node) Close(ctx context.Context) error {
 type Store interface {
 	Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome)
 }
-
-// Peers asks other nodes: outs[i] is the outcome of takes[i]. The budget is how long the node may take to
-// answer. A take whose outcome has the error ErrLost or ErrLate may have been charged. The takes may be read meanwhile.
-type Peers interface {
-	Take(ctx context.Context, budget time.Duration, to Peer, takes []bucket.Take, outs []bucket.Outcome)
-}
-
-// ErrLost says that the connection to a node ended after it was asked and before it answered.
-var ErrLost = errors.New("connection lost before the answer")
-
-// ErrLate says that a node was asked and has not answered in time.
-var ErrLate = errors.New("no answer in time")
-
-// ErrDown says that a node was not asked, since it cannot be reached.
-var ErrDown = errors.New("not connected")
-
-// ErrNoIDs says that an operation in doubt was not sent again, since the node is not known to recognize its id. It
-// wraps ErrDown.
-var ErrNoIDs = fmt.Errorf("%w to a node that knows the ids of operations", ErrDown)
 
 // Memory makes a Store of buckets in memory.
 func Memory(s *bucket.Store) Store { return memory{s} }
@@ -290,4 +309,36 @@ func (m memory) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outco
 			refused = append(refused, i)
 		}
 	}
+}
+
+// Holders says which node holds a partition.
+type Holders interface {
+	// Route returns the node to ask for a partition, by its boot, and the epoch in which that node holds it.
+	// The boot is 0 if no node is known to hold the partition.
+	Route(partition int) ownership.Route
+	// Missed says that a node was asked for a partition that it does not hold. If it was another node, named
+	// is the epoch that it answered with. If it was this node, named is zero.
+	Missed(partition int, named ownership.Epoch)
+	// Changed returns a channel that is closed at the next change of a route, or of this node's role for a
+	// partition.
+	Changed() <-chan struct{}
+}
+
+// sharedStoreHolders is used if all nodes share one store. Each node then decides all checks itself.
+type sharedStoreHolders struct{ self uint64 }
+
+func (e sharedStoreHolders) Route(partition int) ownership.Route {
+	return ownership.Route{Partition: partition, To: e.self}
+}
+func (sharedStoreHolders) Missed(int, ownership.Epoch) {}
+func (sharedStoreHolders) Changed() <-chan struct{}    { return nil }
+
+// An Observer learns what a node has answered. Its methods run on the request path and concurrently, and must not keep their
+// arguments.
+type Observer interface {
+	// Answered gets checks with their final answers. Each part of a joint check has the answer of its own limit.
+	Answered(checks []Check, answers []Answer)
+	// Decided gets the outcome of a take that has locked its key, or whose rule has thresholds. That includes usage which this node
+	// has owed.
+	Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome)
 }

@@ -183,3 +183,21 @@ func (n *Node) respond(u *undecided, d fallback.Decision, v fallback.Verdict, wa
 		n.owed.Owe(release)
 	}
 }
+
+// isLasting reports whether no failover will end the failure of a take: this node or the owner is below its minimum, the owner is
+// full, or Redis refuses writes.
+func (n *Node) isLasting(err error) bool {
+	return n.peers.Load().healthy > 0 || err == ErrBelowMinNodes || err == bucket.ErrFull || isRefusedWrite(err)
+}
+
+// A refusedWrite is the error of a shared store that responds, but has not applied an operation because it cannot write. Any
+// client can fill a store with invented keys, so this never fails open. It opens no breaker either: the store still denies.
+type refusedWrite interface {
+	error
+	TokensLeft() int64 // in the store's bucket
+}
+
+func isRefusedWrite(err error) bool {
+	_, ok := errors.AsType[refusedWrite](err)
+	return ok
+}

@@ -1,0 +1,899 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/demand"
+	"github.com/tokenring/tokenring/node/internal/fallback"
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// A joint check takes from several limits. It is allowed by all of them, or nothing is taken from any. Each
+// limit has its own bucket, and the buckets may lie on different nodes. The name has nothing to do with joint
+// consensus.
+//
+//	peek at all buckets ─> take from all at once ─> all allow ─> allowed
+//	  ^                      └─ one denies ─> nothing was taken ─> denied
+//	  └───────────────────────────────────── give back what was taken
+//
+// So an allowed check needs two round trips, however many limits it has. It needs one if the buckets on other
+// nodes need no peek: see scope.
+//
+// If the peek finds a limit with too few tokens, that limit is asked alone. So a client that is denied again
+// and again takes nothing from the other limits, not even for a moment.
+//
+// Checks that race for the last tokens can each get some of them, and deny each other. Two rules make up for that:
+//
+//   - A check that sees the race coming (see demand) takes from the limit with the fewest tokens first, and from the
+//     others in a third round trip. That limit then picks the winners, and the losers take nothing.
+//   - A check that has given tokens back tries again. So every check that holds tokens at the last final denial
+//     is allowed in the end, and as many checks are allowed as the tightest limit has tokens.
+//
+// All checks of one call are decided together, in turns. The checks of one bucket have the same turn, so they stay
+// in their order, and foresee tells each what the earlier ones will leave.
+//
+// A limit with a lockout is told which tokens a check may still give back, and whether it has: see bucket.Take.Held. That costs an
+// allowed check one more round trip, unless the limit was the last to be asked.
+//
+// A quota with thresholds is asked after all other limits, for one more round trip. Otherwise a check could find a threshold
+// reached by tokens that others only hold. Of several such quotas, one that is nearly exhausted comes first.
+//
+// Tokens to give back are sent to the present holder. If it cannot be reached, they are owed, and settle
+// gives them back later.
+
+// maxAttempts bounds the round trips of a joint check that loses race after race. It is denied after the last one. In
+// the races of the tests, each attempt is needed by about a tenth as many checks as the one before.
+const maxAttempts = 12
+
+// A jointCheck has the checks of a call that belong together, which are its parts. A check that stands alone
+// is a jointCheck with one part.
+type jointCheck struct {
+	parts []int // positions in the call
+	empty bool  // the look has found too few tokens for at least one part
+	ended bool  // a part was denied or has an error
+}
+
+// A part is one check of a jointCheck, during one attempt.
+type part struct {
+	turn   int
+	slot   demand.Slot // of its bucket; 0 if it has none
+	remote bool        // its bucket is on another node, or in Redis
+	tokens int64       // that the look has found or presumes
+	seen   bool        // its owner has responded to the look
+	empty  bool        // they are too few for it
+	locks  bool        // a denial locks its key
+	last   bool        // it has thresholds, which tokens that are given back must not cross
+	asked  bool        // it has its answer
+	taken  bool        // it has taken tokens, which are given back if another part is denied
+}
+
+// A jointCall is a call of Node.Check with at least one joint check. It is reused for others.
+type jointCall struct {
+	node      *Node
+	limits    *countedLimits
+	checks    []Check // a copy, since leases are written into them
+	answers   []Answer
+	positions []int // 0, 1, 2 and so on, one for each check
+	all       []jointCheck
+	open      []*jointCheck // those of the present attempt, in the order of the call
+	retry     bool          // the present attempt is not the first
+	parts     []part
+	turns     int
+	notices   []*notice // of the checks that have their final answers
+	// budget is what is left of the time budget. Only waiting for nodes that do not answer uses it up. If
+	// every round trip did, the last checks of a large call would go to the failure policies, and clients
+	// could get past limits.
+	budget  time.Duration
+	timeout time.Duration // the whole budget
+	// whole is how long the call may take from its begin, also if all nodes answer. After that its caller
+	// would not see the answer.
+	whole time.Duration
+	begin time.Time
+}
+
+var jointCalls = sync.Pool{New: func() any { return new(jointCall) }}
+
+// checkJoint decides a call with joint checks. All parts of a joint check get the same answer: that of the
+// limit that has denied, or else of the limit that is closest to denying.
+func (n *Node) checkJoint(
+	ctx context.Context, set *countedLimits, budget, whole time.Duration, checks []Check, answers []Answer,
+) {
+	c := jointCalls.Get().(*jointCall)
+	defer c.recycle()
+	c.node = n
+	c.limits = set
+	c.answers = answers
+	c.budget, c.timeout = budget, budget
+	c.whole = whole
+	c.begin = time.Now()
+	c.divide(checks)
+	for attempts, before := 1, whole; ; attempts++ {
+		c.attempt(ctx)
+		c.open = slices.DeleteFunc(c.open, func(j *jointCheck) bool { return !c.lostRace(j) })
+		if len(c.open) == 0 || attempts == maxAttempts || ctx.Err() != nil {
+			break
+		}
+		// An attempt that runs out of time would turn a denial into an answer of the failure policy.
+		left := c.left()
+		if left < max(before-left, fairBudget) {
+			break
+		}
+		c.retry, before = true, left
+	}
+	for i := range c.all {
+		if j := &c.all[i]; checks[j.parts[0]].Apart {
+			c.tellApart(j)
+		} else {
+			c.conclude(j)
+		}
+	}
+	n.notify(ctx, c.notices, min(c.budget, c.left()))
+}
+
+// divide opens a joint check for each group of checks that belong together.
+func (c *jointCall) divide(checks []Check) {
+	c.checks, c.parts = append(c.checks, checks...), append(c.parts, make([]part, len(checks))...)
+	first := 0
+	for i := range checks {
+		c.positions = append(c.positions, i)
+		if !checks[i].Joint || i == len(checks)-1 {
+			c.all, first = append(c.all, jointCheck{parts: c.positions[first : i+1]}), i+1
+		}
+	}
+	for i := range c.all {
+		c.open = append(c.open, &c.all[i])
+		if last := &checks[c.all[i].parts[len(c.all[i].parts)-1]]; last.Plan != "" || last.AnchorDay != 0 {
+			c.narrow(&c.all[i], (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
+			c.narrow(&c.all[i], (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
+		}
+	}
+}
+
+// narrow drops a plan or a billing day from the parts whose limits offer none, if it is meant for another part.
+func (c *jointCall) narrow(j *jointCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
+	offered := func(part int) bool {
+		r := c.limits.Resolve(limitOf(&c.checks[part]), "")
+		return r != nil && offers(r)
+	}
+	if !slices.ContainsFunc(j.parts, offered) {
+		return
+	}
+	for _, part := range j.parts {
+		if !offered(part) {
+			drop(&c.checks[part])
+		}
+	}
+}
+
+// recycle puts c back into the pool, without the references that would keep the data of a call in memory.
+func (c *jointCall) recycle() {
+	clear(c.checks)
+	*c = jointCall{checks: c.checks[:0], positions: c.positions[:0], all: c.all[:0], open: c.open[:0], parts: c.parts[:0]}
+	jointCalls.Put(c)
+}
+
+// left returns how much of its time the call has left.
+func (c *jointCall) left() time.Duration { return c.whole - time.Since(c.begin) }
+
+// attempt decides the open joint checks, and gives back what the denied ones have taken.
+func (c *jointCall) attempt(ctx context.Context) {
+	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
+	defer c.node.recycle(b)
+	c.placePeeks(b)
+	c.addDemand(1)
+	defer c.addDemand(-1)
+	if peeked := c.look(ctx, b); !c.hasLast() && (peeked == nowhere || peeked == everywhere && c.needsNoTurns(b)) {
+		c.takeAtOnce(ctx, b)
+	} else {
+		c.plan(peeked)
+		c.takeByTurns(ctx)
+	}
+	c.giveBackDenied(context.WithoutCancel(ctx))
+}
+
+// lostRace reports whether a joint check has held tokens and was denied by an owner, perhaps for tokens that another
+// check has held and given back. A charge is never repeated. Neither is a second attempt without a look at its buckets, since a
+// third would know no more.
+func (c *jointCall) lostRace(j *jointCheck) bool {
+	taken := func(i int) bool { return c.parts[i].taken }
+	final := func(i int) bool {
+		blind := c.retry && !c.parts[i].seen
+		return c.answers[i].Err != nil || c.answers[i].Degraded || c.checks[i].Charge || blind
+	}
+	return j.ended && slices.ContainsFunc(j.parts, taken) && !slices.ContainsFunc(j.parts, final)
+}
+
+// plenty stands for the tokens of a bucket that is not known to deny anything.
+const plenty = math.MaxInt64 / 2
+
+// A scope says which buckets an attempt peeks at before it takes.
+type scope uint8
+
+const (
+	// No peek is needed if all buckets are large and have their reserve: see package demand. They are unlikely to deny,
+	// and can spare the tokens that a denied check holds for a moment.
+	nowhere scope = iota
+	// Peeks at this node's buckets are enough if only one remote bucket can deny. The take from that bucket comes
+	// first, so nothing is taken when it denies.
+	here
+	// In all other cases the attempt peeks at every bucket.
+	everywhere
+)
+
+// placePeeks puts a peek for each open part into a batch, and resets what the last attempt has left.
+func (c *jointCall) placePeeks(b *batch) {
+	n := c.node
+	for _, j := range c.open {
+		*j = jointCheck{parts: j.parts}
+		for _, i := range j.parts {
+			check, a := &c.checks[i], &c.answers[i]
+			cost, charge := check.Cost, check.Charge
+			// The lease of an earlier attempt was released, and the owners remember that.
+			check.Cost = 0
+			check.Charge = false
+			check.lease = bucket.LeaseID{}
+			check.held = false
+			n.place(b, i)
+			check.Cost, check.Charge = cost, charge
+			if a.Err == nil {
+				_, a.Err = leaseFor(check, b.rules[i]) // a cost that a limit refuses takes nothing from the others
+			}
+			c.parts[i], j.ended = part{tokens: plenty}, j.ended || a.Err != nil
+		}
+	}
+	for _, g := range b.groups {
+		for at, i := range g.index {
+			c.parts[i].slot, c.parts[i].remote = n.demand.Slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
+			c.parts[i].locks = g.takes[at].Limit.Options().Lockout > 0
+			c.parts[i].last = b.rules[i].NotifyAt() != nil
+		}
+	}
+}
+
+// addDemand adds the costs of the open checks to the demand of the node, or subtracts them with a sign of -1.
+func (c *jointCall) addDemand(sign int64) {
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if slot, cost := c.parts[i].slot, c.checks[i].Cost; slot != 0 && cost > 0 {
+				c.node.demand.Add(slot, sign*cost)
+			}
+		}
+	}
+}
+
+// look decides as few of the peeks in a batch as is safe, and returns which.
+func (c *jointCall) look(ctx context.Context, b *batch) scope {
+	before := c.chain(b)
+	if !c.retry && before == nil {
+		if c.presumeReserves(b) && c.uncontested() {
+			return nowhere
+		}
+		if c.remoteTakes() <= 1 && !c.hasLast() {
+			c.peek(ctx, b, here)
+			if c.uncontested() {
+				return here
+			}
+		}
+	}
+	c.peek(ctx, b, everywhere)
+	if before != nil {
+		c.foresee(b, before)
+	}
+	return everywhere
+}
+
+// chain returns, by part, the position of the last part before it with the same bucket. It returns nil if no two
+// parts of different checks can share one.
+func (c *jointCall) chain(b *batch) (before map[int]int) {
+	if len(c.open) == 1 {
+		return nil
+	}
+	last := map[bucketID]int{}
+	for _, g := range b.groups {
+		for at, i := range g.index {
+			id := bucketID{g.takes[at].Name, g.takes[at].Key}
+			if earlier, ok := last[id]; ok {
+				if before == nil {
+					before = map[int]int{}
+				}
+				before[i] = earlier
+			}
+			last[id] = i
+		}
+	}
+	return before
+}
+
+// presumeReserves reports whether all open parts are plain takes from large buckets that have their reserve, and sets
+// their tokens to that.
+func (c *jointCall) presumeReserves(b *batch) bool {
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			p := &c.parts[i]
+			check := &c.checks[i]
+			a := &c.answers[i]
+			if a.Err != nil || a.Kind.row().Leases || check.Op() != bucket.OpTake {
+				return false
+			}
+			if !a.Unlimited {
+				p.tokens = c.node.demand.Reserve(p.slot, b.rules[i].Limit.Burst(), check.Cost, c.begin)
+			}
+			if p.tokens == 0 {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// uncontested reports whether the tokens that were found or presumed are likely to suffice for all open checks.
+func (c *jointCall) uncontested() bool {
+	return !slices.ContainsFunc(c.open, func(j *jointCheck) bool { return j.ended || j.empty || c.races(j) })
+}
+
+// races reports whether other checks may take the tokens that the look has found for a joint check, if every node has
+// as much demand for its buckets as this one.
+func (c *jointCall) races(j *jointCheck) bool {
+	nodes := int64(c.node.peers.Load().nodes)
+	for _, i := range j.parts {
+		p := &c.parts[i]
+		wanted := c.node.demand.Wanted(p.slot)
+		if wanted <= p.tokens/nodes {
+			continue
+		}
+		for _, own := range j.parts {
+			if c.parts[own].slot == p.slot {
+				wanted -= c.checks[own].Cost
+			}
+		}
+		if wanted > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// remoteTakes returns how many buckets elsewhere can deny a check of several limits.
+func (c *jointCall) remoteTakes() (count int) {
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if len(j.parts) > 1 && c.parts[i].remote && c.checks[i].Op() == bucket.OpTake {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+// hasLast reports whether a part has to follow the others of its check.
+func (c *jointCall) hasLast() bool {
+	return slices.ContainsFunc(c.parts, func(p part) bool { return p.last })
+}
+
+// peek decides the peeks of a batch, and notes what they have found. It leaves half of the time budget for the takes.
+func (c *jointCall) peek(ctx context.Context, b *batch, where scope) {
+	n, begin := c.node, time.Now()
+	b.budget, b.looks = min(c.budget/2, c.left()), true
+	b.hurries = c.whole != math.MaxInt64 && slices.ContainsFunc(b.groups, func(g group) bool { return n.isSlow(g.to) })
+	if where == everywhere {
+		n.decideAll(ctx, b)
+	} else if at := slices.IndexFunc(b.groups, func(g group) bool { return n.pathTo(g.to) == pathLocal }); at >= 0 {
+		n.decide(ctx, b, &b.groups[at])
+	}
+	b.looks = false
+	b.applyShadowMode()
+	late := false
+	for _, j := range c.open {
+		j.empty = false
+		for _, i := range j.parts {
+			a := &c.answers[i]
+			p := &c.parts[i]
+			check := &c.checks[i]
+			p.tokens = plenty
+			p.seen = where == everywhere && !a.Degraded
+			if a.Err == nil && check.Op() == bucket.OpTake && (where == everywhere || !p.remote) {
+				check.uncached = c.retry || !a.Degraded && a.Remaining >= check.Cost
+				if !b.rules[i].Shadow {
+					p.tokens = available(a)
+				}
+			}
+			p.empty = p.tokens < check.Cost
+			check.foundEmpty, check.missedPeek = p.empty && !a.Degraded, a.Degraded
+			j.empty = j.empty || p.empty
+			j.ended = j.ended || a.Err != nil
+			late = late || a.Degraded
+		}
+	}
+	if late {
+		c.spend(b, time.Since(begin))
+	}
+}
+
+// available returns how many tokens a peek has found. If the holder did not answer, or the limit is
+// unlimited, that is plenty, unless a denial is remembered.
+func available(a *Answer) int64 {
+	if a.deniedFrom > 0 {
+		return a.deniedFrom - 1
+	}
+	if a.Unlimited || a.Degraded {
+		return plenty
+	}
+	return a.Remaining
+}
+
+// The checks of a call are decided as if one came after another, although they travel together. So a check has to
+// know what the earlier ones leave of its buckets. Otherwise one that is bound to be denied would hold tokens that a
+// later one needs, and give them back after a later refund has filled the bucket.
+//
+// foresee plays the call on the tokens that the peeks have found, and notes what each part will find in its turn.
+func (c *jointCall) foresee(b *batch, before map[int]int) {
+	balance := make([]int64, len(c.parts)) // by part: of its bucket, before its check and then after it; below 0 in debt
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			a, p := &c.answers[i], &c.parts[i]
+			earlier, shared := before[i]
+			switch {
+			case shared:
+				balance[i] = balance[earlier]
+			case a.Kind.row().ReportsUsage && a.LockedFor == 0:
+				balance[i] = a.Burst - a.Used
+			default:
+				balance[i] = a.Remaining
+			}
+			if shared && a.Err == nil && !a.Degraded && c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow && !a.Unlimited {
+				p.tokens, p.empty = balance[i], balance[i] < c.checks[i].Cost
+			}
+		}
+		j.empty = slices.ContainsFunc(j.parts, func(i int) bool { return c.parts[i].empty })
+		for _, i := range j.parts {
+			if check := &c.checks[i]; !j.ended && (check.Op() != bucket.OpTake || !j.empty && balance[i] >= check.Cost) {
+				balance[i] = min(balance[i]-check.Cost, c.answers[i].Burst)
+			}
+		}
+	}
+}
+
+// needsNoTurns reports whether the call is one check of plain takes, and the owners that were asked first have found enough tokens for
+// all of them.
+func (c *jointCall) needsNoTurns(b *batch) bool {
+	if len(c.all) > 1 || c.retry || b.shadows || !c.uncontested() {
+		return false
+	}
+	for i := range c.parts {
+		if p, a := &c.parts[i], &c.answers[i]; p.slot == 0 || p.locks || a.Degraded || a.Kind.row().Leases || c.checks[i].Op() != bucket.OpTake {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(b.groups, func(g group) bool { return g.decidedBy != nil })
+}
+
+// plan gives each open part its turn, after a look. Most often all have the same.
+func (c *jointCall) plan(peeked scope) {
+	c.nameLeases()
+	var turns map[string]int
+	if peeked == everywhere {
+		turns = c.turnsOfLimits()
+	}
+	last := 0
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			switch p := &c.parts[i]; {
+			case peeked == here && !p.remote:
+				p.turn = 1
+			case turns != nil:
+				p.turn = turns[turnName(&c.checks[i])]
+			}
+			last = max(last, c.parts[i].turn)
+		}
+	}
+	// Limits with a lockout follow the others, so that few of their tokens are held, and then those with thresholds.
+	last = c.postpone(last, func(p *part) bool { return p.locks && peeked == everywhere })
+	last = c.postpone(last, func(p *part) bool { return p.last })
+	// Parts whose holder did not answer the look come last, since asking again may use up the time budget.
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if c.answers[i].Degraded {
+				c.parts[i].turn = last + 1
+			}
+		}
+	}
+	c.turns = last + 2
+}
+
+// postpone moves some parts behind the last turn, in their order, and returns the new last turn.
+func (c *jointCall) postpone(last int, moves func(*part) bool) int {
+	others := last + 1
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if p := &c.parts[i]; moves(p) {
+				p.turn += others
+				last = max(last, p.turn)
+			}
+		}
+	}
+	return last
+}
+
+// nameLeases gives the places of each joint check the same id, since they belong to one lease.
+func (c *jointCall) nameLeases() {
+	for _, j := range c.open {
+		size, id := 0, bucket.LeaseID{}
+		for _, i := range j.parts {
+			if !c.answers[i].Kind.row().Leases || c.checks[i].Op() != bucket.OpTake || c.checks[i].Cost != 1 {
+				continue
+			}
+			if size == 0 {
+				id = newLeaseID()
+			}
+			c.checks[i].lease = id
+			size += len(limitOf(&c.checks[i])) + len(c.answers[i].Key)
+			if size > maxLease {
+				c.answers[i].Err, j.ended = errLongLease, true
+			}
+		}
+	}
+}
+
+// turnsOfLimits returns the turn of each limit, or nil if no check races. In a check that does, the other limits come
+// after the tightest one.
+func (c *jointCall) turnsOfLimits() map[string]int {
+	var racing []*jointCheck
+	for _, j := range c.open {
+		if c.retry || c.races(j) || c.mayUndoThreshold(j) {
+			racing = append(racing, j)
+		}
+	}
+	if racing == nil {
+		return nil
+	}
+	tightest := map[string]int64{} // by limit: the fewest tokens that any check would leave
+	for _, j := range racing {
+		for _, i := range j.parts {
+			left, limit := c.parts[i].tokens-c.checks[i].Cost, turnName(&c.checks[i])
+			if least, ok := tightest[limit]; !ok || left < least {
+				tightest[limit] = left
+			}
+		}
+	}
+	before := func(a, b string) int { return cmp.Or(cmp.Compare(tightest[a], tightest[b]), cmp.Compare(a, b)) }
+	looser := map[string][]string{} // by limit: the other limits of the checks in which it is the tightest
+	for _, j := range racing {
+		var limits []string
+		for _, i := range j.parts {
+			limits = append(limits, turnName(&c.checks[i]))
+		}
+		slices.SortFunc(limits, before)
+		looser[limits[0]] = append(looser[limits[0]], slices.Compact(limits)[1:]...)
+	}
+	turns := map[string]int{}
+	for _, limit := range slices.SortedFunc(maps.Keys(tightest), before) {
+		for _, next := range looser[limit] {
+			turns[next] = max(turns[next], turns[limit]+1)
+		}
+	}
+	return turns
+}
+
+// safeChecks is more checks than can come between the peek at a bucket and the take.
+const safeChecks = 1000
+
+// mayUndoThreshold reports whether one quota with thresholds could deny a check after another one has counted it. A node cannot see
+// that race coming if the other checks are on other nodes.
+func (c *jointCall) mayUndoThreshold(j *jointCheck) bool {
+	quotas, tight := 0, false
+	for _, i := range j.parts {
+		if p := &c.parts[i]; p.last {
+			quotas++
+			tight = tight || p.tokens/safeChecks < c.checks[i].Cost
+		}
+	}
+	return quotas > 1 && tight
+}
+
+// turnName returns the name of a limit that gets a turn. Inline limits have one for each name of a bucket.
+func turnName(c *Check) string {
+	if c.Inline {
+		return c.Bucket + " " + c.Limit
+	}
+	return limitOf(c)
+}
+
+// takeAtOnce turns the peeks of a batch into takes, which saves placing them again, and decides them.
+func (c *jointCall) takeAtOnce(ctx context.Context, b *batch) {
+	for _, g := range b.groups {
+		for at, i := range g.index {
+			g.takes[at].Cost = c.checks[i].Cost
+			meter(&g.takes[at], b.rules[i])
+		}
+	}
+	c.take(ctx, b, c.positions, c.budget)
+}
+
+// takeByTurns decides the open parts in the turns that plan has given them.
+func (c *jointCall) takeByTurns(ctx context.Context) {
+	// In the first round, a jointCheck that seems to lack tokens asks only the limits that lack them. If
+	// these allow it after all, the second round asks its other limits.
+	for _, all := range []bool{false, true} {
+		for turn := range c.turns {
+			c.takeTurn(ctx, turn, all)
+		}
+	}
+}
+
+// takeTurn takes tokens for the parts that have this turn. Unless all is set, a jointCheck that seems to
+// lack tokens takes only from the limits that lack them.
+func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
+	var at []int
+	for _, j := range c.open {
+		for _, i := range j.parts {
+			if p := &c.parts[i]; p.turn == turn && !p.asked && c.asks(j, p, all) {
+				at, c.checks[i].held = append(at, i), p.locks && c.mayGiveBack(j, i)
+			}
+		}
+	}
+	if len(at) == 0 {
+		return
+	}
+	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
+	for _, i := range at {
+		c.node.place(b, i)
+	}
+	c.take(ctx, b, at, c.budgetOf(turn))
+	c.node.recycle(b)
+}
+
+// budgetOf returns the timeout of a turn. If no look has reached an owner of a later turn, a late one must leave time to ask for that.
+func (c *jointCall) budgetOf(turn int) time.Duration {
+	unseen := func(p part) bool { return p.turn > turn && p.remote && !p.seen && !p.asked }
+	if slices.ContainsFunc(c.parts, unseen) {
+		return min(c.budget, c.timeout/2)
+	}
+	return c.budget
+}
+
+// mayGiveBack reports whether another part has denied a take, or can still do so.
+func (c *jointCall) mayGiveBack(j *jointCheck, part int) bool {
+	open := func(other int) bool { return other != part && !c.parts[other].asked }
+	return c.checks[part].Op() == bucket.OpTake && (j.ended || slices.ContainsFunc(j.parts, open))
+}
+
+// asks reports whether a part is decided in its turn. A part that has a lockout and seems to lack tokens is decided even if
+// another limit has denied already, so that the order of the limits does not decide whether its key is locked.
+func (c *jointCall) asks(j *jointCheck, p *part, all bool) bool {
+	if j.ended {
+		return p.locks && p.empty && !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
+	}
+	return all || p.empty || !j.empty
+}
+
+// take decides a batch with the parts at these positions. If a node did not answer in time, it takes the time from
+// the budget of the call.
+func (c *jointCall) take(ctx context.Context, b *batch, at []int, budget time.Duration) {
+	left := c.left()
+	b.budget = min(budget, left)
+	c.node.decidePlaced(ctx, b)
+	if slices.ContainsFunc(at, func(part int) bool { return c.answers[part].Degraded }) {
+		c.spend(b, left-c.left())
+	}
+	c.record(at)
+}
+
+// spend takes the wait for a late owner from the timeout of the call. A batch waits longer than its own only during a pause of this
+// process, which does not count.
+func (c *jointCall) spend(b *batch, waited time.Duration) { c.budget -= min(waited, b.budget) }
+
+// record notes the answers to parts in their jointChecks. The positions in at are in ascending order.
+func (c *jointCall) record(at []int) {
+	for _, j := range c.open {
+		for len(at) > 0 && at[0] <= j.parts[len(j.parts)-1] {
+			part := at[0]
+			at, c.parts[part].asked = at[1:], true
+			switch a := &c.answers[part]; {
+			case c.checks[part].Op() == bucket.OpCharge && a.Err == nil: // the tokens were spent, whatever the answer
+			case c.checks[part].Op() == bucket.OpPeek && a.Err == nil: // the other parts need their figures, too
+			case a.Err != nil || !a.Allowed:
+				j.ended = true
+			case c.checks[part].Op().Consumes() && (a.metered || !a.Unlimited && !a.ShadowDenied):
+				c.parts[part].taken = true
+			}
+		}
+	}
+}
+
+// giveBackDenied refunds the tokens that were taken for denied joint checks, each to where it came from: the owner, this
+// node's share of the limit, or the failure policy. It also confirms the held tokens of allowed checks.
+func (c *jointCall) giveBackDenied(ctx context.Context) {
+	var byPurpose [fallback.UndoPolicy + 1][]Check
+	for _, j := range c.open {
+		for _, part := range j.parts {
+			if !c.parts[part].taken {
+				continue
+			}
+			a, back := &c.answers[part], c.checks[part]
+			purpose := fallback.Settlement
+			switch {
+			case j.ended:
+				back.Cost, back.Period = -back.Cost, a.Period
+				if a.Degraded {
+					purpose = a.undo
+				}
+			case back.held && !a.Degraded: // a charge of nothing confirms the tokens
+				back.Cost, back.Period = 0, 0
+				back.Charge = true
+			default:
+				continue
+			}
+			byPurpose[purpose] = append(byPurpose[purpose], back)
+		}
+	}
+	budget := min(c.budget, c.left())
+	if c.left() < fairBudget {
+		budget = 0 // the tokens are owed instead
+	}
+	for purpose, checks := range byPurpose {
+		if len(checks) > 0 {
+			c.node.giveBack(ctx, c.limits, budget, checks, fallback.Purpose(purpose))
+		}
+	}
+}
+
+// giveBack refunds tokens, or releases or renews leases. Only a settlement calls the owners, and what they do not get in time is owed.
+func (n *Node) giveBack(
+	ctx context.Context, set *countedLimits, budget time.Duration, checks []Check, purpose fallback.Purpose,
+) []Answer {
+	answers := make([]Answer, len(checks))
+	b := n.newBatch(set, budget, checks, answers)
+	b.purpose = purpose
+	for i := range checks {
+		n.place(b, i)
+	}
+	if purpose == fallback.Settlement {
+		n.decideAll(ctx, b)
+	} else {
+		n.applyAllPolicies(ctx, b)
+	}
+	n.recycle(b)
+	return answers
+}
+
+// Refund returns the tokens that an allowed check has taken, for a front end whose caller has not got the response. The checks are
+// the parts of one, and must be Itemized if there are several. Slots stay held until Release.
+//
+// It is the rollback of a denied joint check, so each limit gets back only what it has taken, and nothing counts as a check.
+func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
+	c := &jointCall{node: n, limits: n.limits.Load(), answers: answers, budget: n.config.Budget, whole: math.MaxInt64, begin: time.Now()}
+	c.divide(checks)
+	c.record(c.positions)
+	for i := range answers {
+		c.parts[i].taken = c.parts[i].taken && !answers[i].Kind.row().Leases
+	}
+	for _, j := range c.open {
+		j.ended = true
+	}
+	c.giveBackDenied(context.WithoutCancel(ctx))
+}
+
+// Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
+// of the one that is closest to denying, with the lease, the period and the lock of all.
+func Verdict(parts []Answer) Answer {
+	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
+	answer.decisive = false
+	for i := range parts {
+		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
+		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
+		answer.BannedFor = cmp.Or(answer.BannedFor, parts[i].BannedFor)
+		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
+	}
+	return answer
+}
+
+// conclude finds the part with the lowest rank, and counts the check once under its limit. Unless the parts are Itemized,
+// they all get its answer.
+func (c *jointCall) conclude(j *jointCheck) {
+	answers, first := c.answers, j.parts[0]
+	best := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
+	allowed, lease := answers[best].Allowed && answers[best].Err == nil, ""
+	if allowed {
+		lease = j.lease(answers)
+	}
+	for _, part := range j.parts {
+		a := &answers[part]
+		if a.Lease != "" {
+			a.Lease = lease
+		}
+		a.decisive = part == best && len(j.parts) > 1
+		if part != best {
+			c.undo(j, part)
+			c.limits.countBeside(a, allowed, j.ended)
+		}
+	}
+	c.limits.count(answers[best:][:1])
+	c.observe(j)
+	if parts := answers[first:][:len(j.parts)]; !c.checks[first].Itemized {
+		verdict := Verdict(parts)
+		for i := range parts {
+			parts[i] = verdict
+		}
+	}
+}
+
+// tellApart gives each part the answer of its own limit, and counts it as a check.
+func (c *jointCall) tellApart(j *jointCheck) {
+	for _, part := range j.parts {
+		c.undo(j, part)
+		c.limits.count(c.answers[part:][:1])
+	}
+	c.observe(j)
+}
+
+// observe reports the parts of a joint check, unless it was refused with an error.
+func (c *jointCall) observe(j *jointCheck) {
+	first, end := j.parts[0], j.parts[0]+len(j.parts)
+	if !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil }) {
+		c.notices = append(c.notices, c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])...)
+	}
+}
+
+// undo gives a part the figures of a peek if another limit has denied the joint check, since nothing stays taken.
+func (c *jointCall) undo(j *jointCheck, part int) {
+	if j.ended && c.parts[part].taken {
+		c.answers[part].notice = nil
+	}
+	switch a, p, cost := &c.answers[part], &c.parts[part], c.checks[part].Cost; {
+	case a.Err != nil || !j.ended || !a.Allowed:
+	case p.taken && a.Kind.row().ReportsUsage && !a.Degraded:
+		a.Used = max(a.Used-cost, 0)
+		a.Remaining = max(a.Burst-a.Used, 0)
+	case p.taken:
+		a.Remaining = min(a.Remaining+cost, a.Burst)
+	case !p.asked && p.empty:
+		a.Allowed, a.RetryAfter = false, a.ResetAfter
+	}
+}
+
+// lease returns one lease for all places that the joint check has taken.
+func (j *jointCheck) lease(answers []Answer) string {
+	var texts []string
+	for _, part := range j.parts {
+		if lease := answers[part].Lease; lease != "" {
+			texts = append(texts, lease)
+		}
+	}
+	return joinLeases(texts)
+}
+
+// A rank orders the answers to the parts of a joint check. The lowest one becomes the answer to the joint
+// check: an error, else the denial with the longest wait, else the limit with the fewest tokens left.
+type rank struct {
+	kind int
+	left int64
+}
+
+func (r rank) compare(other rank) int {
+	return cmp.Or(cmp.Compare(r.kind, other.kind), cmp.Compare(r.left, other.left))
+}
+
+func rankOf(a *Answer) rank {
+	switch {
+	case a.Err != nil:
+		return rank{0, 0}
+	case !a.Allowed && a.RetryAfter == bucket.Never:
+		return rank{1, 0}
+	case !a.Allowed:
+		return rank{2, -int64(a.RetryAfter)}
+	case a.Degraded:
+		return rank{3, 0}
+	case a.ShadowDenied:
+		return rank{4, 0}
+	case a.Unlimited:
+		return rank{6, 0}
+	}
+	return rank{5, a.Remaining}
+}
