@@ -13,29 +13,29 @@ import (
 // A batch has the checks of one call while they are decided. It is taken from a pool and goes back there, so
 // that a check allocates nothing.
 type batch struct {
-	checks  []Check
-	answers []Answer
-	limits  *countedLimits   // in force when the call began
-	budget  time.Duration    // longest wait for other nodes
-	looks   bool             // the peeks only prepare a multi-limit check
-	hurries bool             // with looks: the caller has a deadline, and a slow owner needs all of that time for its takes
-	purpose fallback.Purpose // of all its operations
-	rules   []*limits.Rule   // by check; nil if its limit is not defined
-	inline  []limits.Rule    // of checks that bring their limit along or choose a plan
-	shadows bool             // at least one rule is in shadow mode, or metered
-	groups  []group          // one for each node to ask; the groups beyond its length are spare
+	checks         []Check
+	answers        []Answer
+	limits         *countedLimits   // in force when the call began
+	timeout        time.Duration    // longest wait for other nodes
+	peekPhase      bool             // the peeks only prepare a multi-limit check
+	skipPeeks      bool             // with looks: the caller has a deadline, and a slow owner needs all of that time for its takes
+	purpose        fallback.Purpose // of all its operations
+	rules          []*limits.Rule   // by check; nil if its limit is not defined
+	scratchRules   []limits.Rule    // of checks that bring their limit along or choose a plan
+	needsAdjusting bool             // at least one rule is in shadow mode, or metered
+	groups         []group          // one for each node to ask; the groups beyond its length are spare
 }
 
 // newBatch returns a batch from the pool, in which no check is placed yet.
-func (n *Node) newBatch(l *countedLimits, budget time.Duration, checks []Check, answers []Answer) *batch {
+func (n *Node) newBatch(l *countedLimits, timeout time.Duration, checks []Check, answers []Answer) *batch {
 	b := n.batches.Get().(*batch)
 	b.limits = l
-	b.budget = budget
+	b.timeout = timeout
 	b.checks = checks
 	b.answers = answers
 	b.purpose = fallback.Check
-	b.looks = false
-	b.shadows = false
+	b.peekPhase = false
+	b.needsAdjusting = false
 	b.rules = append(b.rules[:0], make([]*limits.Rule, len(checks))...)
 	b.groups = b.groups[:0]
 	return b
@@ -43,11 +43,11 @@ func (n *Node) newBatch(l *countedLimits, budget time.Duration, checks []Check, 
 
 // newRule returns memory for the rule of an inline limit or a plan. It is valid until recycle.
 func (b *batch) newRule() *limits.Rule {
-	if len(b.inline) == cap(b.inline) {
-		b.inline = make([]limits.Rule, 0, len(b.checks)) // the rules before stay where they are
+	if len(b.scratchRules) == cap(b.scratchRules) {
+		b.scratchRules = make([]limits.Rule, 0, len(b.checks)) // the rules before stay where they are
 	}
-	b.inline = b.inline[:len(b.inline)+1]
-	return &b.inline[len(b.inline)-1]
+	b.scratchRules = b.scratchRules[:len(b.scratchRules)+1]
+	return &b.scratchRules[len(b.scratchRules)-1]
 }
 
 // add puts a take into the group of the node that its route names.
@@ -74,8 +74,8 @@ func (n *Node) recycle(b *batch) {
 	b.checks = nil
 	b.answers = nil
 	clear(b.rules)
-	clear(b.inline)
-	b.inline = b.inline[:0]
+	clear(b.scratchRules)
+	b.scratchRules = b.scratchRules[:0]
 	for i := range b.groups {
 		clear(b.groups[i].takes)
 		clear(b.groups[i].outs)
@@ -86,44 +86,44 @@ func (n *Node) recycle(b *batch) {
 // A group has the checks of a batch that go to the same node. A check that needs a bucket becomes a take:
 // that is what stores and other nodes are asked.
 type group struct {
-	to        uint64 // boot of the node to ask; 0 if no node holds the partitions
-	takes     []bucket.Take
-	outs      []bucket.Outcome  // by take
-	routes    []ownership.Route // by take: where it was last sent
-	index     []int             // by take: the position of its check in the batch
-	decidedBy map[int]string    // by take: the id of the node that decided it, if that is not the node in to
-	mayOwe    bool              // a plain take is owed if it is not decided in time
-	budget    time.Duration     // the part of the timeout that the owner gets
-	begin     time.Time         // of the first try
-	changed   <-chan struct{}   // is closed when a route or a role changes after that
-	lost      map[int]bool      // takes that were sent again because their connection was lost
+	to              uint64 // boot of the node to ask; 0 if no node holds the partitions
+	takes           []bucket.Take
+	outs            []bucket.Outcome  // by take
+	routes          []ownership.Route // by take: where it was last sent
+	positions       []int             // by take: the position of its check in the batch
+	decidedBy       map[int]string    // by take: the id of the node that decided it, if that is not the node in to
+	mayOwe          bool              // a plain take is owed if it is not decided in time
+	timeout         time.Duration     // the part of the timeout that the owner gets
+	begin           time.Time         // of the first try
+	routesChanged   <-chan struct{}   // is closed when a route or a role changes after that
+	resentAfterLoss map[int]bool      // takes that were sent again because their connection was lost
 
 	// See replica.go.
-	batch   *batch // from the first try on; nil for a group of repeats, debts or questions
-	tried   bool   // the first try has ended, so outs says which takes are undecided
-	watched bool   // alarm is in use
-	alarm   alarms.Alarm[wait]
-	inquiry *inquiry // nil while the owner is not late; set by the alarm, so it is read only while the group is not watched
+	batch    *batch // from the first try on; nil for a group of repeats, debts or questions
+	tried    bool   // the first try has ended, so outs says which takes are undecided
+	alarmSet bool   // alarm is in use
+	alarm    alarms.Alarm[waitingGroup]
+	query    *replicaQuery // nil while the owner is not late; set by the alarm, so it is read only while the group is not watched
 }
 
 func (g *group) reset(to uint64) {
-	*g = group{to: to, takes: g.takes[:0], outs: g.outs[:0], routes: g.routes[:0], index: g.index[:0]}
+	*g = group{to: to, takes: g.takes[:0], outs: g.outs[:0], routes: g.routes[:0], positions: g.positions[:0]}
 }
 
 func (g *group) add(r ownership.Route, index int, t *bucket.Take) {
 	g.takes = append(g.takes, *t)
 	g.outs = append(g.outs, bucket.Outcome{})
 	g.routes = append(g.routes, r)
-	g.index = append(g.index, index)
+	g.positions = append(g.positions, index)
 }
 
 // adopt copies the outcomes of takes that were asked again, and notes the id of the node that was asked. The
 // index of the group again has their positions in g.
-func (g *group) adopt(again *group, id string) {
+func (g *group) mergeRetry(again *group, id string) {
 	if g.decidedBy == nil {
 		g.decidedBy = map[int]string{}
 	}
-	for j, i := range again.index {
+	for j, i := range again.positions {
 		g.outs[i], g.decidedBy[i] = again.outs[j], id
 		// If another node has refused a take in doubt, its route may return to the first, which needs the id.
 		refused := g.takes[i].Repeat && g.takes[i].ID.To != again.to && again.outs[j].Err != nil && !again.takes[j].Repeat
@@ -133,11 +133,11 @@ func (g *group) adopt(again *group, id string) {
 	}
 }
 
-func (g *group) markLost(i int) {
-	if g.lost == nil {
-		g.lost = map[int]bool{}
+func (g *group) markResentAfterLoss(i int) {
+	if g.resentAfterLoss == nil {
+		g.resentAfterLoss = map[int]bool{}
 	}
-	g.lost[i] = true
+	g.resentAfterLoss[i] = true
 }
 
 type bucketID struct{ name, key string }

@@ -60,13 +60,13 @@ type Check struct {
 	// Recall is for operators. The check reaches the bucket of a banned key, and a quota fills in Answer.Customer.
 	Recall bool
 
-	held   bool           // see bucket.Take.Held
-	lease  bucket.LeaseID // of a concurrent limit
-	stored bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
+	held         bool           // see bucket.Take.Held
+	lease        bucket.LeaseID // of a concurrent limit
+	keyFromLease bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
 	// uncached says that a cached denial may be out of date, so the owner is asked. It is only set for takes.
-	uncached bool
+	bypassCache bool
 	// Of a part of a multi-limit check: its peek has found too few tokens at the owner, or has got no response.
-	foundEmpty, missedPeek bool
+	peekFoundTooFew, peekFailed bool
 }
 
 // Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
@@ -77,12 +77,12 @@ func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
 func (c *Check) Settles() bool { return c.Charge && c.Bucket == "" }
 
 // asks reports whether a check wants tokens or a slot, or is a dry run of that.
-func (c *Check) asks() bool { return c.Cost > 0 || c.DryCost > 0 }
+func (c *Check) wantsTokens() bool { return c.Cost > 0 || c.DryCost > 0 }
 
 // keyUnder returns the key of the check's bucket.
-func (c *Check) keyUnder(r *limits.Rule) string {
+func (c *Check) bucketKey(r *limits.Rule) string {
 	switch {
-	case c.stored:
+	case c.keyFromLease:
 		return c.Key
 	case c.Literal && r.Secret && bucket.IsDigest(c.Key):
 		return bucket.Digest(c.Key)
@@ -101,17 +101,17 @@ type Standby interface {
 // the client has asked for something impossible or has given up.
 type Answer struct {
 	bucket.Decision
-	bucket.Usage                  // of a quota, unless the answer is degraded
-	Limit        string           // name of the limit, or InlineLimit or UnknownLimit
-	Key          string           // of the bucket: a digest if the limit is secret
-	Plan         string           // that applied, or ""
-	Node         string           // id of the node that decided
-	FillTime     time.Duration    // in which an empty bucket of the limit fills, or bucket.Never
-	Lease        string           // by which the slots of a concurrency limit are released: see Node.Release
-	BannedFor    time.Duration    // until the ban of the key ends, or bucket.Never; 0 if it has none
-	Customer     *bucket.Customer // see Check.Recall; nil from an older owner
-	deniedFrom   int64            // of a degraded peek: the smallest cost that was denied lately, or 0
-	notice       *notice          // that the take calls for, until the answer is final
+	bucket.Usage                   // of a quota, unless the answer is degraded
+	Limit         string           // name of the limit, or InlineLimit or UnknownLimit
+	Key           string           // of the bucket: a digest if the limit is secret
+	Plan          string           // that applied, or ""
+	Node          string           // id of the node that decided
+	FillTime      time.Duration    // in which an empty bucket of the limit fills, or bucket.Never
+	Lease         string           // by which the slots of a concurrency limit are released: see Node.Release
+	BannedFor     time.Duration    // until the ban of the key ends, or bucket.Never; 0 if it has none
+	Customer      *bucket.Customer // see Check.Recall; nil from an older owner
+	minDeniedCost int64            // of a degraded peek: the smallest cost that was denied lately, or 0
+	notice        *notice          // that the take calls for, until the answer is final
 
 	// The fields of one byte are together, since batches in flight hold many answers.
 	Kind         Kind             // of the limit
@@ -120,7 +120,7 @@ type Answer struct {
 	ShadowDenied bool             // the limit would have denied the check, but is in shadow mode
 	Shadow       bool             // the limit is in shadow mode, so its numbers do not bind the client
 	HasLockout   bool             // the limit locks keys that it denies
-	undo         fallback.Purpose // of the refund that rolls a degraded take back
+	undoPurpose  fallback.Purpose // of the refund that rolls a degraded take back
 	unenforced   bool             // see Check.Unenforced
 	settles      bool             // see Check.Settles
 	metered      bool             // the quota has counted the tokens even if it had too few: see Rule.Metered
@@ -159,7 +159,7 @@ const (
 )
 
 // limitOf returns the name of the limit that a check is for. All inline limits share one name.
-func limitOf(c *Check) string {
+func limitName(c *Check) string {
 	switch {
 	case c.Inline:
 		return InlineLimit
@@ -203,7 +203,7 @@ func inlineName(l bucket.Limit) string {
 }
 
 // limitNamed returns the inline limit without a rate whose name ends with this text.
-func limitNamed(s string) (bucket.Limit, error) {
+func parseInlineName(s string) (bucket.Limit, error) {
 	burst, kind, _ := strings.Cut(s, " ")
 	n, err := strconv.ParseInt(burst, 10, 64)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // overdue is how long checks may have waited before Node.Check and still be sent to other nodes.
-const overdue = time.Second
+const overloadedAfter = time.Second
 
 // Check decides the checks of one call: answers[i] is for checks[i], and checks of one bucket are decided in
 // their order. It waits for other nodes for at most the time budget.
@@ -25,13 +25,13 @@ const overdue = time.Second
 // overloaded. It then decides only for the partitions that it holds, which costs little, and asks no other
 // node. The other checks go to the failure policies at once, see applyPolicies.
 func (n *Node) Check(ctx context.Context, waited time.Duration, checks []Check, answers []Answer) {
-	n.check(ctx, BudgetAfter(waited, n.config.Budget), math.MaxInt64, checks, answers)
+	n.decideCall(ctx, BudgetAfter(waited, n.config.Budget), math.MaxInt64, checks, answers)
 }
 
 // BudgetAfter returns how long checks that have waited in a queue may wait for other nodes: the whole budget, or
 // no time if this node is overloaded.
 func BudgetAfter(waited, budget time.Duration) time.Duration {
-	if waited >= overdue {
+	if waited >= overloadedAfter {
 		return 0
 	}
 	return budget
@@ -40,44 +40,44 @@ func BudgetAfter(waited, budget time.Duration) time.Duration {
 // CheckWithin is Check for a caller with a time budget of its own. That of this node is the longest wait for
 // nodes that do not answer. That of the caller is for the whole call, also if all nodes answer.
 func (n *Node) CheckWithin(ctx context.Context, budget time.Duration, checks []Check, answers []Answer) {
-	n.check(ctx, min(budget, n.config.Budget), budget, checks, answers)
+	n.decideCall(ctx, min(budget, n.config.Budget), budget, checks, answers)
 }
 
 // check decides a call. The budget is the longest wait for other nodes, and whole is how long the call may take.
-func (n *Node) check(ctx context.Context, budget, whole time.Duration, checks []Check, answers []Answer) {
+func (n *Node) decideCall(ctx context.Context, timeout, callTimeout time.Duration, checks []Check, answers []Answer) {
 	set := n.limits.Load()
 	for i := range checks {
 		if checks[i].Joint {
-			n.checkJoint(ctx, set, budget, whole, checks, answers)
+			n.decideMultiCall(ctx, set, timeout, callTimeout, checks, answers)
 			return
 		}
 	}
-	n.decideBatch(ctx, set, budget, checks, answers)
-	standBy(checks, answers)
-	if !isLookup(checks) {
+	n.decideBatch(ctx, set, timeout, checks, answers)
+	claimAbandonedReservations(checks, answers)
+	if !isOperatorLookup(checks) {
 		set.count(answers)
 	}
-	n.notify(ctx, n.observe(set, checks, answers[:len(checks)]), budget)
+	n.sendNotices(ctx, n.observe(set, checks, answers[:len(checks)]), timeout)
 }
 
 // decideBatch decides checks independently of each other, and ignores Check.Joint. The budget is the longest
 // wait for other nodes.
 func (n *Node) decideBatch(
-	ctx context.Context, set *countedLimits, budget time.Duration, checks []Check, answers []Answer,
+	ctx context.Context, set *countedLimits, timeout time.Duration, checks []Check, answers []Answer,
 ) {
-	b := n.newBatch(set, budget, checks, answers)
+	b := n.newBatch(set, timeout, checks, answers)
 	for i := range checks {
-		n.place(b, i)
+		n.resolveAndRoute(b, i)
 	}
-	n.decidePlaced(ctx, b)
+	n.decideRouted(ctx, b)
 	n.recycle(b)
 }
 
 // place finds the limit of a check and puts the check into the group of the node to ask. If the limit needs
 // no bucket, it answers the check at once.
-func (n *Node) place(b *batch, i int) {
+func (n *Node) resolveAndRoute(b *batch, i int) {
 	c, a := &b.checks[i], &b.answers[i]
-	rule, name, key := n.resolve(b, c)
+	rule, name, key := n.resolveLimit(b, c)
 	if rule == nil {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
 		return
@@ -89,7 +89,7 @@ func (n *Node) place(b *batch, i int) {
 		rule = chosen
 	}
 	b.rules[i] = rule
-	b.shadows = b.shadows || rule.Shadow || rule.Metered
+	b.needsAdjusting = b.needsAdjusting || rule.Shadow || rule.Metered
 	*a = Answer{
 		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
 		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
@@ -104,7 +104,7 @@ func (n *Node) place(b *batch, i int) {
 		return
 	}
 	if ban := rule.Layer(limits.Ban); ban != nil {
-		if rule, a.Err = b.ban(i, ban); a.Err != nil {
+		if rule, a.Err = b.applyBan(i, ban); a.Err != nil {
 			return
 		}
 	}
@@ -112,7 +112,7 @@ func (n *Node) place(b *batch, i int) {
 	if rule.Limit.Burst() == 0 && !c.Inline {
 		if own := b.hiddenRule(name, c); own != nil {
 			rule = own
-			b.shadows = true
+			b.needsAdjusting = true
 			hidden = true
 			if c.Op().Needs() == bucket.LeaseHolder {
 				a.Kind = kindOf(own.Limit)
@@ -127,7 +127,7 @@ func (n *Node) place(b *batch, i int) {
 	case rule.Unlimited && !rule.Metered:
 		a.Allowed = true
 	case rule.Limit.Burst() == 0:
-		a.Allowed = !c.asks()
+		a.Allowed = !c.wantsTokens()
 		if !a.Allowed {
 			a.RetryAfter = bucket.Never
 		}
@@ -150,16 +150,16 @@ func (n *Node) place(b *batch, i int) {
 		if len(c.Plan) > limits.MaxNameBytes {
 			take.Plan = "" // no limit has such a plan
 		}
-		meter(&take, rule)
+		chargeIfMetered(&take, rule)
 		if c.Period != 0 {
 			n.voidLateRefund(&take)
 		}
 		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < protocol.Unlocks {
-			b.add(ownership.Route{To: tooOld}, i, &take)
+			b.add(ownership.Route{To: noEligibleNode}, i, &take)
 			return
 		}
-		route := n.holders.Route(partition)
-		if route.To == n.config.Boot || c.uncached || !n.denyFlood(a, &take) {
+		route := n.owners.Route(partition)
+		if route.To == n.config.Boot || c.bypassCache || !n.denyFromCache(a, &take) {
 			b.add(route, i, &take)
 		}
 	}
@@ -167,14 +167,14 @@ func (n *Node) place(b *batch, i int) {
 
 // resolve returns the rule of a check, or nil if its limit is not defined, and the name and key of its
 // bucket.
-func (n *Node) resolve(b *batch, c *Check) (rule *limits.Rule, name, key string) {
+func (n *Node) resolveLimit(b *batch, c *Check) (rule *limits.Rule, name, key string) {
 	if !c.Inline {
-		name = limitOf(c)
+		name = limitName(c)
 		rule = b.limits.Resolve(name, c.Key)
 		if rule == nil {
 			return nil, name, c.Key
 		}
-		key = c.keyUnder(rule)
+		key = c.bucketKey(rule)
 		if key != c.Key {
 			rule = b.limits.Resolve(name, key)
 		}
@@ -193,13 +193,13 @@ func (n *Node) resolve(b *batch, c *Check) (rule *limits.Rule, name, key string)
 }
 
 // banned is the rule of a take or a peek of a banned key. Like a burst of 0 it needs no owner, so a ban holds during any outage.
-var banned = new(limits.Rule)
+var bannedRule = new(limits.Rule)
 
 // ban marks the answer to check i of a banned key, and returns the rule that decides it. What settles earlier usage keeps its
 // rule, and so does an operator's peek.
-func (b *batch) ban(i int, ban *limits.Entry) (*limits.Rule, error) {
+func (b *batch) applyBan(i int, ban *limits.Entry) (*limits.Rule, error) {
 	c, a := &b.checks[i], &b.answers[i]
-	a.BannedFor, b.shadows = bucket.Never, true
+	a.BannedFor, b.needsAdjusting = bucket.Never, true
 	if !ban.Expiry().IsZero() {
 		a.BannedFor = max(ban.Expiry().Sub(b.limits.Now()), time.Millisecond)
 	}
@@ -207,14 +207,14 @@ func (b *batch) ban(i int, ban *limits.Entry) (*limits.Rule, error) {
 		return b.rules[i], nil
 	}
 	_, err := leaseFor(c, b.rules[i])
-	b.rules[i], a.Unlimited, a.Shadow, a.metered, a.FillTime = banned, false, false, false, bucket.Never
-	return banned, err
+	b.rules[i], a.Unlimited, a.Shadow, a.metered, a.FillTime = bannedRule, false, false, false, bucket.Never
+	return bannedRule, err
 }
 
 // hiddenRule returns the rule of the bucket that a ban or an exemption of its key or its whole limit hides, if the check settles
 // earlier usage or is an operator's peek at a quota. Otherwise it returns nil.
 func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
-	own := b.limits.withBuckets(name)
+	own := b.limits.ruleWithBuckets(name)
 	if op := c.Op(); own == nil || op == bucket.OpTake || op == bucket.OpPeek && !(c.Recall && own.Limit.IsQuota()) || !op.Fits(own.Limit) {
 		return nil
 	}
@@ -238,7 +238,7 @@ func unlockCost(l bucket.Limit) int64 {
 }
 
 // meter turns a take that its rule will not deny into a charge, so that it also counts beyond the quota.
-func meter(t *bucket.Take, r *limits.Rule) {
+func chargeIfMetered(t *bucket.Take, r *limits.Rule) {
 	if r.Metered && t.Op() == bucket.OpTake {
 		t.Charge, t.Locks = true, !r.Unlimited && r.Limit.Options().Lockout > 0
 	}
@@ -246,7 +246,7 @@ func meter(t *bucket.Take, r *limits.Rule) {
 
 // denyFlood answers a check from memory if its bucket, which another node holds, denies one check after another.
 // It reports whether it has.
-func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
+func (n *Node) denyFromCache(a *Answer, t *bucket.Take) bool {
 	if op := t.Op(); !op.MayUseCache() {
 		if op.Restores() {
 			n.floods.Forget(t)
@@ -258,24 +258,24 @@ func (n *Node) denyFlood(a *Answer, t *bucket.Take) bool {
 		a.Decision = denial.Decision
 		a.Usage = denial.Usage
 		a.Node = by
-		n.denied.Repeat(t)
+		n.recentDenials.Repeat(t)
 	}
 	return ok
 }
 
 // decidePlaced answers those checks of a batch that place has got.
-func (n *Node) decidePlaced(ctx context.Context, b *batch) {
-	n.decideAll(ctx, b)
-	if b.shadows {
-		b.applyShadowMode()
+func (n *Node) decideRouted(ctx context.Context, b *batch) {
+	n.decideGroups(ctx, b)
+	if b.needsAdjusting {
+		b.adjustVerdicts()
 	}
 }
 
 // decideAll decides the groups of a batch at the same time. The calling goroutine asks this node's store, which
 // responds at once, and then waits for one other node. Every other wait gets a goroutine.
-func (n *Node) decideAll(ctx context.Context, b *batch) {
+func (n *Node) decideGroups(ctx context.Context, b *batch) {
 	if len(b.groups) == 1 {
-		n.decide(ctx, b, &b.groups[0])
+		n.decideGroup(ctx, b, &b.groups[0])
 		return
 	}
 	var asked sync.WaitGroup
@@ -287,41 +287,41 @@ func (n *Node) decideAll(ctx context.Context, b *batch) {
 		case remote == nil:
 			remote = g
 		default:
-			asked.Go(func() { n.decide(ctx, b, g) })
+			asked.Go(func() { n.decideGroup(ctx, b, g) })
 		}
 	}
 	if g := local; g != nil {
-		n.askFirst(ctx, b, g)
+		n.sendFirstAttempt(ctx, b, g)
 		if slices.ContainsFunc(g.outs, func(o bucket.Outcome) bool { return o.Err != nil }) {
-			asked.Go(func() { n.finish(ctx, b, g) })
+			asked.Go(func() { n.finishGroup(ctx, b, g) })
 		} else {
-			n.finish(ctx, b, g)
+			n.finishGroup(ctx, b, g)
 		}
 	}
 	if remote != nil {
-		n.decide(ctx, b, remote)
+		n.decideGroup(ctx, b, remote)
 	}
 	asked.Wait()
 }
 
 // decide gets an outcome for each take of a group and writes the answers.
-func (n *Node) decide(ctx context.Context, b *batch, g *group) {
-	n.askFirst(ctx, b, g)
-	n.finish(ctx, b, g)
+func (n *Node) decideGroup(ctx context.Context, b *batch, g *group) {
+	n.sendFirstAttempt(ctx, b, g)
+	n.finishGroup(ctx, b, g)
 }
 
 // finish is the part of decide after the first try. Takes that no owner has decided in time go to their replicas, and
 // then to the failure policies.
-func (n *Node) finish(ctx context.Context, b *batch, g *group) {
+func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
 	begin := g.begin
-	n.askUntilDecided(ctx, g)
+	n.retryUntilDecided(ctx, g)
 	took := time.Since(begin)
 	id, path := n.idOf(g.to), n.pathTo(g.to)
 	if path == pathForwarded {
-		n.notePace(g, took)
+		n.recordLatency(g, took)
 	}
 	var open []int // positions of the takes without a decision
-	for i, at := range g.index {
+	for i, at := range g.positions {
 		a := &b.answers[at]
 		if g.outs[i].Err != nil || g.takes[i].Repeat {
 			open = append(open, i)
@@ -346,11 +346,11 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			a.Node = other
 		}
 		if a.Kind.row().Leases {
-			a.finishPlace(&g.takes[i], g.lost[i])
+			a.completeLease(&g.takes[i], g.resentAfterLoss[i])
 		}
 		// Local denials matter when the partition moves. Allowed local takes are the fast path, and skip the cache.
 		if path != pathLocal || !a.Allowed || g.takes[i].Op().Restores() {
-			n.denied.Add(&g.takes[i], &g.outs[i], begin.Add(took))
+			n.recentDenials.Add(&g.takes[i], &g.outs[i], begin.Add(took))
 		}
 		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
 		if o := &g.outs[i]; o.LockBegan || o.Period != 0 { // a plain rate is spared the call
@@ -358,21 +358,21 @@ func (n *Node) finish(ctx context.Context, b *batch, g *group) {
 			a.notice = noticeOf(b.rules[at], a.Plan, &g.takes[i], o, begin)
 		}
 		if path == pathForwarded {
-			n.trackFlood(&g.takes[i], &g.outs[i], a.Node)
+			n.updateDenialCache(&g.takes[i], &g.outs[i], a.Node)
 		}
 	}
 	if len(open) > 0 {
-		n.reviewLater(b, g, open)
+		n.queueThresholdPeeks(b, g, open)
 		n.awaitReplicas(ctx, g)
-		n.applyPolicies(ctx, b, g, open, begin.Add(b.budget))
+		n.applyPolicies(ctx, b, g, open, begin.Add(b.timeout))
 		took = time.Since(begin)
 	}
-	g.endInquiry()
+	g.endReplicaQuery()
 	n.metrics.observeDuration(path, took)
 }
 
 // trackFlood records a decision of another node for denyFlood.
-func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
+func (n *Node) updateDenialCache(t *bucket.Take, o *bucket.Outcome, node string) {
 	switch op := t.Op(); {
 	case op.Restores():
 		n.floods.Forget(t) // the denials before it in the same call were noted just now
@@ -383,14 +383,14 @@ func (n *Node) trackFlood(t *bucket.Take, o *bucket.Outcome, node string) {
 
 // applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers. It also allows
 // unlimited ones that a quota has only counted, and denies those of banned keys.
-func (b *batch) applyShadowMode() {
+func (b *batch) adjustVerdicts() {
 	for i, r := range b.rules {
 		switch a := &b.answers[i]; {
 		case r == nil || a.Err != nil:
-		case a.BannedFor != 0 && b.checks[i].asks():
+		case a.BannedFor != 0 && b.checks[i].wantsTokens():
 			a.Decision, a.Unlimited = bucket.Decision{RetryAfter: a.BannedFor, ResetAfter: a.BannedFor}, false
-		case r.Unlimited, r.Limit.Burst() == 0 && !b.checks[i].asks():
-			a.Decision, a.deniedFrom = bucket.Decision{Allowed: true}, 0
+		case r.Unlimited, r.Limit.Burst() == 0 && !b.checks[i].wantsTokens():
+			a.Decision, a.minDeniedCost = bucket.Decision{Allowed: true}, 0
 		case r.Limit.Burst() == 0 && !r.Shadow: // whatever the hidden bucket has said
 			a.Decision = bucket.Decision{RetryAfter: bucket.Never}
 		case r.Shadow && !a.Allowed:
@@ -405,7 +405,7 @@ func (b *batch) applyShadowMode() {
 }
 
 // standBy turns denials into reservations where it can. That comes before answers are counted, since those requests are served.
-func standBy(checks []Check, answers []Answer) {
+func claimAbandonedReservations(checks []Check, answers []Answer) {
 	for i := range checks {
 		c, a := &checks[i], &answers[i]
 		if c.Standby == nil || a.Allowed || a.Err != nil {
@@ -418,7 +418,7 @@ func standBy(checks []Check, answers []Answer) {
 }
 
 // isLookup reports whether a call has only peeks of an operator. The metrics leave it out, since it may peek at every limit.
-func isLookup(checks []Check) bool {
+func isOperatorLookup(checks []Check) bool {
 	for i := range checks {
 		if !checks[i].Recall || checks[i].Op() != bucket.OpPeek {
 			return false

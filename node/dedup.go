@@ -23,7 +23,7 @@ import (
 
 // noteDoubts marks the takes that may have been applied, and clears the mark of those whose outcome is known now.
 // Sent is for OpID.Sent, which only Redis needs.
-func noteDoubts(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
+func markInDoubt(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 	for i := range takes {
 		switch t, err := &takes[i], outs[i].Err; {
 		case err == nil || isMoved(err):
@@ -41,7 +41,7 @@ func noteDoubts(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 // another node, that is a peek: see fitsNewOwner. A plain take of a rate is repeated instead: the old owner
 // has nearly always died without passing it on, and refill makes up for the other cases. It would not make up for a
 // lock, which the repeat could begin.
-func forOwner(t *bucket.Take, owner uint64) bucket.Take {
+func retryFor(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
 	case t.Op() == bucket.OpTake && kinds.RowOf(t.Limit).MayRepeat(t.Limit.Options().Lockout > 0):
@@ -74,7 +74,7 @@ func fitsNewOwner(b *batch, g *group, i int) bool {
 	for j := range i {
 		before := &g.takes[j]
 		sameBucket := before.Key == t.Key && before.Name == t.Name
-		if sameBucket && before.Repeat && b.answers[g.index[j]].Allowed {
+		if sameBucket && before.Repeat && b.answers[g.positions[j]].Allowed {
 			left -= before.Cost
 		}
 	}
@@ -90,13 +90,13 @@ func isBareReceipt(o *bucket.Outcome) bool {
 
 // answerFromReceipt answers take i of a group from a bare receipt. The take has counted, but the usage of its key is unknown.
 func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
-	a := &b.answers[g.index[i]]
+	a := &b.answers[g.positions[i]]
 	a.Decision = g.outs[i].Decision
 	a.Degraded = true
-	a.undo = fallback.UndoDebt
+	a.undoPurpose = fallback.UndoDebt
 	a.Period = g.takes[i].Limit.PeriodAt(g.begin) // so that a refund does not reach the next period
 	if b.purpose == fallback.Check {
-		n.metrics.countDegraded(b.rules[g.index[i]])
+		n.metrics.countDegraded(b.rules[g.positions[i]])
 	}
 }
 
@@ -104,8 +104,8 @@ func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
 // refunds again.
 type Deduplicator interface{ Deduplicates() }
 
-func (n *Node) mayRepeat() (ok bool) {
-	if g, guarded := n.config.Store.(*guarded); guarded {
+func (n *Node) receiversDeduplicate() (ok bool) {
+	if g, guarded := n.config.Store.(*guardedStore); guarded {
 		_, ok = g.store.(Deduplicator)
 	} else if n.config.Holders != nil {
 		_, ok = n.config.Peers.(Deduplicator)

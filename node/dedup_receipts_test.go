@@ -45,7 +45,7 @@ func TestRepeatUsesAnExcessRefundOnce(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Hour) // so that the charges are of this period
 			n := cluster(t, Config{Peers: newPeers()})
-			n.config.Store.(memory).buckets.Claim(ring.Partition("repeats", name))
+			n.config.Store.(memoryStore).buckets.Claim(ring.Partition("repeats", name))
 			for i, a := range attempts {
 				time.Sleep(time.Second)
 				take, outs := a.Take(name, l), make([]bucket.Outcome, 2)
@@ -66,7 +66,7 @@ func TestQuotaIsNotTakenAgainAtTheNextOwner(t *testing.T) {
 		key := keyOf(t, n, "daily", "b")
 		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 			n.config.Store.Take(ctx, takes[:1], outs)
-			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
+			n.owners.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
 			setErr(outs, ErrLost)
 		})
 		check := Check{Limit: "daily", Key: key, Cost: 2}
@@ -87,8 +87,8 @@ func TestReceiptOfAFormerOwnerClaimsNoUsage(t *testing.T) {
 		n := cluster(t, Config{Peers: peersWithIDs{p}}, "b")
 		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 			if former.Take(ctx, takes, outs); !takes[0].Repeat {
-				former.config.Store.(memory).buckets.Release(takes[0].Partition)
-				former.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
+				former.config.Store.(memoryStore).buckets.Release(takes[0].Partition)
+				former.owners.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
 				setErr(outs, ErrLost)
 			}
 		})
@@ -113,7 +113,7 @@ func TestRateCheckOutlivesTwoOwners(t *testing.T) {
 		key := keyOf(t, n, "api", "b")
 		for i, next := range []uint64{bootOf("c"), n.config.Boot} {
 			p.set([]string{"b", "c"}[i], func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-				n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: uint64(9 + i), Boot: next})
+				n.owners.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: uint64(9 + i), Boot: next})
 				setErr(outs, ErrLost)
 			})
 		}
@@ -131,7 +131,7 @@ func TestRateCheckKeepsItsIDForItsFirstOwner(t *testing.T) {
 		var ids []bucket.OpID
 		p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 			if ids = append(ids, takes[0].ID); len(ids) == 1 {
-				n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
+				n.owners.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: bootOf("c")})
 				setErr(outs, ErrLost)
 			} else {
 				n.config.Store.Take(ctx, takes, outs)
@@ -151,7 +151,7 @@ func TestRepeatedLossesDoNotSpin(t *testing.T) {
 		p.set("b", failing(ErrLost))
 		a := n.one(t.Context(), Check{Limit: "api", Key: keyOf(t, n, "api", "b"), Cost: 1})
 		// Beside one call for each redial, there are the first two and the probes of the circuit breaker.
-		if most := 2 + int(n.config.Budget/redial+n.config.Budget/probeEvery); !a.Degraded || p.count("b") > most {
+		if most := 2 + int(n.config.Budget/redialInterval+n.config.Budget/probeInterval); !a.Degraded || p.count("b") > most {
 			t.Errorf("%+v after %d calls, want a degraded answer after at most %d", a, p.count("b"), most)
 		}
 	})
@@ -192,7 +192,7 @@ func TestRefundOvertakesAChargeOnASlowLink(t *testing.T) {
 			owner := cluster(t, Config{Budget: 2 * time.Second})
 			key := keyOf(t, debtor, "daily", "b")
 			time.Sleep(time.Hour) // so that the charge is of this period
-			owner.config.Store.(memory).buckets.Claim(ring.Partition("daily", key))
+			owner.config.Store.(memoryStore).buckets.Claim(ring.Partition("daily", key))
 			p.set("b", failing(ErrDown))
 			debtor.one(t.Context(), Check{Limit: "daily", Key: key, Cost: 5, Charge: true})
 			time.Sleep(time.Millisecond)

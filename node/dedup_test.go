@@ -29,7 +29,7 @@ func TestTakesOfAQuotaInFlightAtAFailover(t *testing.T) {
 			key := keyOf(t, n, "paid", "b")
 			p.set("b", func(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 				time.Sleep(10 * time.Millisecond)
-				n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 2, Boot: n.config.Boot})
+				n.owners.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 2, Boot: n.config.Boot})
 				setErr(outs, ErrLost)
 			})
 			var allowed atomic.Int64

@@ -24,7 +24,7 @@ func TestNotLetThroughForAskingTooMuch(t *testing.T) {
 			t.Fatalf("%+v, want a denial", a)
 		}
 		p.set("b", failing(ErrLate))
-		if a := n.one(t.Context(), c); a.Allowed || !a.Degraded || a.RetryAfter != degradedRetry {
+		if a := n.one(t.Context(), c); a.Allowed || !a.Degraded || a.RetryAfter != degradedRetryAfter {
 			t.Errorf("b has no time: %+v, want a denial as before", a)
 		}
 		other := Check{Limit: "slow", Key: keyOf(t, n, "slow", "b"), Cost: 1}

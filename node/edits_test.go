@@ -29,7 +29,7 @@ func TestIdleKeyKeepsItsUsageInALongerPeriod(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := cluster(t, Config{Peers: newPeers()})
-			registry, store := limits.NewRegistry(limits.RegistryConfig{OnChange: n.SetLimits}), n.config.Store.(memory).buckets
+			registry, store := limits.NewRegistry(limits.RegistryConfig{OnChange: n.SetLimits}), n.config.Store.(memoryStore).buckets
 			err := registry.PutLimit("", "plan", []byte(c.before))
 			if n.one(t.Context(), Check{Limit: "plan", Key: "k", Cost: 600}); err != nil {
 				t.Fatal(err)

@@ -11,10 +11,10 @@ import (
 )
 
 // degradedRetry is the retry time in the response to a client that a failure policy has denied.
-const degradedRetry = time.Second
+const degradedRetryAfter = time.Second
 
 // An undecided is a take for which no owner's decision has arrived.
-type undecided struct {
+type undecidedTake struct {
 	fallback.Case
 	take   *bucket.Take
 	answer *Answer
@@ -24,27 +24,27 @@ type undecided struct {
 // applyPolicies responds to the takes at some positions of a group, as package fallback decides. No policy knows the bucket, so
 // the responses have no numbers. Redis has until the deadline.
 func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions []int, deadline time.Time) {
-	var forRedis []undecided
+	var forRedis []undecidedTake
 	for _, i := range positions {
-		if err := callersError(ctx, b, &g.outs[i]); err != nil {
-			b.answers[g.index[i]].Err = err
+		if err := callerError(ctx, b, &g.outs[i]); err != nil {
+			b.answers[g.positions[i]].Err = err
 			continue
 		}
-		u := n.degrade(b, g, i)
+		u := n.markDegraded(b, g, i)
 		if d := fallback.Decide(u.Case); d.By == fallback.Redis {
 			forRedis = append(forRedis, u)
 		} else {
-			n.carryOut(&u, d)
+			n.decideLocally(&u, d)
 		}
 	}
 	if len(forRedis) > 0 {
-		n.askRedis(ctx, forRedis, deadline)
+		n.decideInRedis(ctx, forRedis, deadline)
 	}
 }
 
 // applyAllPolicies lets the failure policies respond to all takes of a batch, and calls no owner.
 func (n *Node) applyAllPolicies(ctx context.Context, b *batch) {
-	deadline := time.Now().Add(b.budget)
+	deadline := time.Now().Add(b.timeout)
 	for i := range b.groups {
 		all := make([]int, len(b.groups[i].takes))
 		for j := range all {
@@ -56,7 +56,7 @@ func (n *Node) applyAllPolicies(ctx context.Context, b *batch) {
 
 // callersError returns the error of a check for which no node has failed: its caller has given up, or the store cannot represent
 // its limit.
-func callersError(ctx context.Context, b *batch, o *bucket.Outcome) error {
+func callerError(ctx context.Context, b *batch, o *bucket.Outcome) error {
 	switch {
 	case b.purpose != fallback.Check || o.Err == nil:
 	case ctx.Err() != nil:
@@ -68,17 +68,17 @@ func callersError(ctx context.Context, b *batch, o *bucket.Outcome) error {
 }
 
 // degrade marks the response to take i of a group as degraded, and gathers what is known about the take.
-func (n *Node) degrade(b *batch, g *group, i int) undecided {
-	rule := b.rules[g.index[i]]
+func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
+	rule := b.rules[g.positions[i]]
 	t, o := &g.takes[i], &g.outs[i]
-	a := &b.answers[g.index[i]]
+	a := &b.answers[g.positions[i]]
 	a.Degraded = true
 	a.Decision = bucket.Decision{Burst: rule.Limit.Burst()}
-	isFromClient := b.purpose == fallback.Check && !b.looks && !isLookup(b.checks[g.index[i]:][:1])
+	isFromClient := b.purpose == fallback.Check && !b.peekPhase && !isOperatorLookup(b.checks[g.positions[i]:][:1])
 	if isFromClient {
 		n.metrics.countDegraded(rule)
 	}
-	u := undecided{take: t, answer: a, err: o.Err, Case: fallback.Case{
+	u := undecidedTake{take: t, answer: a, err: o.Err, Case: fallback.Case{
 		Purpose:    b.purpose,
 		Op:         t.Op(),
 		DryRun:     t.DryCost > 0,
@@ -88,8 +88,8 @@ func (n *Node) degrade(b *batch, g *group, i int) undecided {
 		RedisReady: n.config.Redis != nil,
 		Sent:       isLate(o.Err) || errors.Is(o.Err, ErrLost),
 		FailedOver: o.Err == nil && t.Repeat,
-		Overloaded: o.Err == errBudget,
-		Lasting:    n.isLasting(o.Err),
+		Overloaded: o.Err == errTimeout,
+		Lasting:    n.isLastingFailure(o.Err),
 	}}
 	if u.FailedOver {
 		a.Burst, a.Wait = o.Burst, o.Wait
@@ -98,13 +98,13 @@ func (n *Node) degrade(b *batch, g *group, i int) undecided {
 	}
 	deniedCost := n.deniedByReplica(g, i)
 	tooLarge := t.Wanted() > t.Limit.Burst()
-	u.Exhausted = deniedCost > 0 || o.Exhausted || tooLarge || b.checks[g.index[i]].foundEmpty
-	if !u.Exhausted && n.denied.Has(t) {
+	u.Exhausted = deniedCost > 0 || o.Exhausted || tooLarge || b.checks[g.positions[i]].peekFoundTooFew
+	if !u.Exhausted && n.recentDenials.Has(t) {
 		u.Exhausted = true
-		n.denied.Repeat(t)
+		n.recentDenials.Repeat(t)
 	}
 	if u.Op == bucket.OpPeek {
-		a.deniedFrom = cmp.Or(deniedCost, n.denied.MinCost(t))
+		a.minDeniedCost = cmp.Or(deniedCost, n.recentDenials.MinCost(t))
 	}
 	return u
 }
@@ -113,7 +113,7 @@ func (n *Node) degrade(b *batch, g *group, i int) undecided {
 func keepsUsage(l bucket.Limit) bool { return l.Billing().Keep > 0 }
 
 // carryOut gets the verdict from a responder other than Redis, and responds with it.
-func (n *Node) carryOut(u *undecided, d fallback.Decision) {
+func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 	v := fallback.Verdict{Allowed: d.By != fallback.Deny}
 	var wait time.Duration
 	switch d.By {
@@ -127,20 +127,20 @@ func (n *Node) carryOut(u *undecided, d fallback.Decision) {
 			wait = u.take.MaxWait
 		}
 	}
-	n.respond(u, d, v, wait)
+	n.writeVerdict(u, d, v, wait)
 }
 
 // takeFromShare decides a take by this node's share of its limit, or of what a store that refuses writes has left.
-func (n *Node) takeFromShare(u *undecided) bucket.Decision {
+func (n *Node) takeFromShare(u *undecidedTake) bucket.Decision {
 	refusal, refused := errors.AsType[refusedWrite](u.err)
-	if refused && !n.ownShare.Fits(u.take, n.division(), refusal.TokensLeft()) {
+	if refused && !n.localShare.Fits(u.take, n.shareDivision(), refusal.TokensLeft()) {
 		return bucket.Decision{}
 	}
-	return n.ownShare.Take(u.take, n.division())
+	return n.localShare.Take(u.take, n.shareDivision())
 }
 
 // askRedis lets Redis give the verdicts on some takes. Those for which it fails too are decided again.
-func (n *Node) askRedis(ctx context.Context, all []undecided, deadline time.Time) {
+func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline time.Time) {
 	takes, outs := make([]bucket.Take, len(all)), make([]bucket.Outcome, len(all))
 	for i := range all {
 		t := &takes[i]
@@ -148,30 +148,30 @@ func (n *Node) askRedis(ctx context.Context, all []undecided, deadline time.Time
 		t.ID, t.Repeat = bucket.OpID{}, false
 		t.Limit = t.Limit.WithoutLockout()
 	}
-	ctx, cancel := context.WithDeadlineCause(ctx, deadline, errBudget)
+	ctx, cancel := context.WithDeadlineCause(ctx, deadline, errTimeout)
 	defer cancel()
 	n.config.Redis.Take(ctx, takes, outs)
 	for i, o := range outs {
 		u := &all[i]
 		if o.Err == nil {
-			n.respond(u, fallback.Decide(u.Case), fallback.Verdict{Allowed: o.Allowed}, o.Wait)
+			n.writeVerdict(u, fallback.Decide(u.Case), fallback.Verdict{Allowed: o.Allowed}, o.Wait)
 			continue
 		}
 		u.err = o.Err
 		u.RedisReady = false
 		u.Lasting = u.Lasting || isRefusedWrite(o.Err)
-		n.carryOut(u, fallback.Decide(u.Case))
+		n.decideLocally(u, fallback.Decide(u.Case))
 	}
 }
 
 // respond writes a verdict into the response, and records what is owed. No other code adds a new debt.
-func (n *Node) respond(u *undecided, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
+func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
 	a := u.answer
-	a.Allowed, a.undo = v.Allowed, d.Undo(v)
+	a.Allowed, a.undoPurpose = v.Allowed, d.Undo(v)
 	if v.Allowed {
 		a.Wait = max(a.Wait, wait) // a new owner may have named a wait too
 	} else {
-		a.Wait, a.RetryAfter = 0, degradedRetry
+		a.Wait, a.RetryAfter = 0, degradedRetryAfter
 	}
 	if d.Owes(v) {
 		refused := isRefusedWrite(u.err) || u.err == bucket.ErrFull
@@ -186,7 +186,7 @@ func (n *Node) respond(u *undecided, d fallback.Decision, v fallback.Verdict, wa
 
 // isLasting reports whether no failover will end the failure of a take: this node or the owner is below its minimum, the owner is
 // full, or Redis refuses writes.
-func (n *Node) isLasting(err error) bool {
+func (n *Node) isLastingFailure(err error) bool {
 	return n.peers.Load().healthy > 0 || err == ErrBelowMinNodes || err == bucket.ErrFull || isRefusedWrite(err)
 }
 

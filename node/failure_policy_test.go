@@ -184,7 +184,7 @@ func TestOwedToAStoreThatCannotHoldIt(t *testing.T) {
 	})})
 	n.owed.Owe(bucket.Take{Name: "api", Key: "k", Cost: 1})
 	for range 3 {
-		n.payAll(t.Context())
+		n.sendAllOwed(t.Context())
 	}
 	if asked != 1 {
 		t.Errorf("the store was asked %d times, want once", asked)
@@ -201,7 +201,7 @@ func TestOverdueChecksAreNotForwarded(t *testing.T) {
 			{Limit: "deny", Key: keyOf(t, n, "deny", "b"), Cost: 1},
 		}
 		answers := make([]Answer, len(checks))
-		n.Check(t.Context(), overdue, checks, answers)
+		n.Check(t.Context(), overloadedAfter, checks, answers)
 		if a := answers[0]; !a.Allowed || a.Degraded || a.Remaining != 19 {
 			t.Errorf("a partition of this node: %+v, want a decision", a)
 		}
@@ -209,7 +209,7 @@ func TestOverdueChecksAreNotForwarded(t *testing.T) {
 			t.Errorf("a partition of b: %+v after asking %d times, want the failure policy at once", a, p.count("b"))
 		}
 		shared := cluster(t, Config{Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))})
-		if shared.Check(t.Context(), overdue, checks[:1], answers); !answers[0].Degraded {
+		if shared.Check(t.Context(), overloadedAfter, checks[:1], answers); !answers[0].Degraded {
 			t.Errorf("a store across the network: %+v, want the failure policy", answers[0])
 		}
 	})

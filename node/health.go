@@ -15,16 +15,16 @@ const (
 	// breakAfter is how long all calls must have failed before a breaker opens. So it stays closed if a
 	// process stands still for a moment. The breaker of another node waits for at least one time budget,
 	// since a new holder may have taken over by then.
-	breakAfter = 100 * time.Millisecond
+	breakerOpensAfter = 100 * time.Millisecond
 	// probeEvery is how often an open breaker is probed.
-	probeEvery = 50 * time.Millisecond
+	probeInterval = 50 * time.Millisecond
 )
 
 var (
 	// errBudget is the cause with which this package ends a context when the time budget is spent. If a
 	// context ends with another cause, the caller has given up, which says nothing about the node or store
 	// that was asked. It is also the error of takes that were not sent, since no budget was left.
-	errBudget      = errors.New("no response within the timeout")
+	errTimeout     = errors.New("no response within the timeout")
 	errBreakerOpen = errors.New("not called, since the node or store has not responded lately")
 )
 
@@ -33,7 +33,7 @@ var (
 // the takes without an answer may just have been too many. A limit that a store cannot represent shows
 // nothing about the store.
 func healthOf(ctx context.Context, outs []bucket.Outcome) error {
-	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errBudget) {
+	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout) {
 		return breaker.ErrUnknownHealth
 	}
 	err := breaker.ErrUnknownHealth
@@ -49,9 +49,9 @@ func healthOf(ctx context.Context, outs []bucket.Outcome) error {
 }
 
 // notePace records whether the node of a group has been slow with it.
-func (n *Node) notePace(g *group, took time.Duration) {
-	p := n.peers.Load().byBoot[g.to]
-	if p == nil || g.budget <= 0 {
+func (n *Node) recordLatency(g *group, took time.Duration) {
+	p := n.peers.Load().byIncarnation[g.to]
+	if p == nil || g.timeout <= 0 {
 		return
 	}
 	was, bound := p.slow.Load(), n.config.Budget/2
@@ -59,14 +59,14 @@ func (n *Node) notePace(g *group, took time.Duration) {
 		bound = n.config.Budget * 2 / 5 // so that a round trip near the bound does not change it with each check
 	}
 	err := g.outs[0].Err
-	slow := took > bound || (hasLateOwner(err) && err != ErrBelowMinNodes)
+	slow := took > bound || (isOwnerFailure(err) && err != ErrBelowMinNodes)
 	if slow != was { // a write for each check would make the cores contend
 		p.slow.Store(slow)
 	}
 }
 
-func (n *Node) isSlow(boot uint64) bool {
-	p := n.peers.Load().byBoot[boot]
+func (n *Node) isSlow(incarnation uint64) bool {
+	p := n.peers.Load().byIncarnation[incarnation]
 	return p != nil && p.slow.Load()
 }
 
@@ -89,7 +89,7 @@ func (n *Node) probeLoop() {
 	defer cancel()
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	tick := time.NewTicker(probeEvery)
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -115,15 +115,15 @@ func (n *Node) probeLoop() {
 func (n *Node) probeTargets() []probeTarget {
 	var all []probeTarget
 	for _, s := range []Store{n.config.Store, n.config.Redis} {
-		if g, ok := s.(*guarded); ok {
+		if g, ok := s.(*guardedStore); ok {
 			all = append(all, probeTarget{g.breaker, func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-				ctx, cancel := context.WithTimeoutCause(ctx, n.config.Budget, errBudget)
+				ctx, cancel := context.WithTimeoutCause(ctx, n.config.Budget, errTimeout)
 				defer cancel()
 				g.store.Take(ctx, takes, outs)
 			}})
 		}
 	}
-	for _, p := range n.peers.Load().byBoot {
+	for _, p := range n.peers.Load().byIncarnation {
 		all = append(all, probeTarget{p.breaker, func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 			n.config.Peers.Take(ctx, n.config.Budget, p.Peer, takes, outs)
 		}})
@@ -133,27 +133,27 @@ func (n *Node) probeTargets() []probeTarget {
 
 // isLate reports whether a take failed only by a timeout. Its owner is probably alive.
 func isLate(err error) bool {
-	return errors.Is(err, ErrLate) || errors.Is(err, errBudget) || errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, ErrLate) || errors.Is(err, errTimeout) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // Guard is for a store across the network. It bounds the time of each call by the budget, and gives the store
 // a breaker. The node that uses the store probes it while the breaker is open.
 func Guard(s Store, budget time.Duration) Store {
-	return &guarded{store: s, budget: budget, breaker: breaker.New(breakAfter)}
+	return &guardedStore{store: s, timeout: budget, breaker: breaker.New(breakerOpensAfter)}
 }
 
-type guarded struct {
+type guardedStore struct {
 	store   Store
-	budget  time.Duration
+	timeout time.Duration
 	breaker *breaker.Breaker
 }
 
-func (g *guarded) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+func (g *guardedStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	if g.breaker.IsOpen() {
 		setErr(outs, errBreakerOpen)
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, g.budget, errBudget)
+	ctx, cancel := context.WithTimeoutCause(ctx, g.timeout, errTimeout)
 	defer cancel()
 	g.store.Take(ctx, takes, outs)
 	g.breaker.Record(healthOf(ctx, outs))

@@ -25,13 +25,13 @@ func TestBreakerSparesTheWaitAndLetsGo(t *testing.T) {
 			return a, time.Since(begin)
 		}
 		begin := time.Now()
-		for !n.peers.Load().byBoot[bootOf("b")].breaker.IsOpen() {
+		for !n.peers.Load().byIncarnation[bootOf("b")].breaker.IsOpen() {
 			if _, took := ask(); took != 60*time.Millisecond {
 				t.Fatalf("took %v before the breaker opened", took)
 			}
 		}
-		if opened := time.Since(begin); opened < breakAfter || opened > 3*breakAfter {
-			t.Errorf("the breaker opened after %v of silence, want a little more than %v", opened, breakAfter)
+		if opened := time.Since(begin); opened < breakerOpensAfter || opened > 3*breakerOpensAfter {
+			t.Errorf("the breaker opened after %v of silence, want a little more than %v", opened, breakerOpensAfter)
 		}
 		for range 1000 {
 			if a, took := ask(); took != 0 || !a.Degraded {
@@ -42,7 +42,7 @@ func TestBreakerSparesTheWaitAndLetsGo(t *testing.T) {
 		// b recovers while there are no checks. Then many come at the same time, and b must decide all of
 		// them.
 		p.set("b", func(_ context.Context, _ []bucket.Take, outs []bucket.Outcome) { clear(outs) })
-		time.Sleep(2*probeEvery + 60*time.Millisecond)
+		time.Sleep(2*probeInterval + 60*time.Millisecond)
 		var all sync.WaitGroup
 		for range 60 {
 			all.Go(func() {
@@ -95,11 +95,11 @@ func TestGuardBoundsASlowStore(t *testing.T) {
 			}
 		}
 		// Only the first few checks wait. Then the breaker is open.
-		if took := time.Since(begin); took > 2*breakAfter || calls.Load() > 10 {
+		if took := time.Since(begin); took > 2*breakerOpensAfter || calls.Load() > 10 {
 			t.Errorf("1000 checks of a silent store took %v and %d calls", took, calls.Load())
 		}
 		slow.Store(0)
-		time.Sleep(2*probeEvery + 40*time.Millisecond)
+		time.Sleep(2*probeInterval + 40*time.Millisecond)
 		if a := n.one(t.Context(), Check{Limit: "api", Key: "k", Cost: 1}); a.Degraded {
 			t.Errorf("the store has recovered, but a check gets %+v", a)
 		}
@@ -120,7 +120,7 @@ func TestLimitsBeyondTheStoreAreTheClientsFault(t *testing.T) {
 			}
 		}), time.Second)
 		n := cluster(t, Config{Peers: newPeers(), Store: shared})
-		for begin := time.Now(); time.Since(begin) < 2*breakAfter; time.Sleep(time.Millisecond) {
+		for begin := time.Now(); time.Since(begin) < 2*breakerOpensAfter; time.Sleep(time.Millisecond) {
 			if a := n.one(t.Context(), Check{Limit: "api", Key: "beyond", Cost: 1}); !errors.Is(a.Err, bucket.ErrLimit) || a.Degraded {
 				t.Fatalf("%+v, want the client's own error", a)
 			}

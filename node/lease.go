@@ -32,13 +32,13 @@ func (e *CostError) Error() string {
 
 // A lease stands for all places that one check has taken.
 type lease struct {
-	id     bucket.LeaseID
-	places []bucketID
+	id      bucket.LeaseID
+	buckets []bucketID
 }
 
 func (l lease) String() string {
-	b := binary.AppendUvarint(l.id[:], uint64(len(l.places)))
-	for _, p := range l.places {
+	b := binary.AppendUvarint(l.id[:], uint64(len(l.buckets)))
+	for _, p := range l.buckets {
 		for _, s := range [...]string{p.name, p.key} {
 			b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
 		}
@@ -71,9 +71,9 @@ func parseLease(s string) (lease, error) {
 		return s
 	}
 	for len(b) > 0 && err == nil {
-		l.places = append(l.places, bucketID{text(), text()})
+		l.buckets = append(l.buckets, bucketID{text(), text()})
 	}
-	if uint64(len(l.places)) != count {
+	if uint64(len(l.buckets)) != count {
 		err = ErrNoLease // a part of it would end a part of the places
 	}
 	return l, err
@@ -81,13 +81,13 @@ func parseLease(s string) (lease, error) {
 
 // maxLease is the most that the names of limits and keys in one lease may take, in bytes. Its text has to fit into
 // the first line of a request, and gateways have to pass it on.
-const maxLease = 8 << 10
+const maxLeaseNames = 8 << 10
 
 // maxLeaseText bounds the work for a made-up lease, in bytes. It is maxLease plus lengths and the encoding.
-const maxLeaseText = 2 * maxLease
+const maxLeaseText = 2 * maxLeaseNames
 
 var errLongLease = fmt.Errorf("the keys are too long for one lease: expected at most %d bytes together with the names of their limits, or "+
-	"several checks", maxLease)
+	"several checks", maxLeaseNames)
 
 // joinLeases returns one lease for the places of several, which have the same id.
 func joinLeases(texts []string) string {
@@ -97,7 +97,7 @@ func joinLeases(texts []string) string {
 	var all lease
 	for _, s := range texts {
 		l, _ := parseLease(s) // this node has just written it
-		all.id, all.places = l.id, append(all.places, l.places...)
+		all.id, all.buckets = l.id, append(all.buckets, l.buckets...)
 	}
 	return all.String()
 }
@@ -123,7 +123,7 @@ func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 
 // refit turns a forwarded take into an acquire, or the reverse, if the owner's limit has another kind than the
 // sender's. Clients send the same request for both, so it is counted while a new limits file is rolled out.
-func refit(t *bucket.Take) {
+func adaptToLimitKind(t *bucket.Take) {
 	switch op := t.Op(); {
 	case op.Fits(t.Limit):
 	case op == bucket.OpTake:
@@ -134,14 +134,16 @@ func refit(t *bucket.Take) {
 }
 
 // Release gives the places of a lease back. The error is ErrNoLease, or that of ctx.
-func (n *Node) Release(ctx context.Context, lease string) error { return n.endLease(ctx, lease, -1) }
+func (n *Node) Release(ctx context.Context, lease string) error {
+	return n.releaseOrRenew(ctx, lease, -1)
+}
 
 // Renew holds the places of a lease from now on for as long as a new one. Its errors are those of Release.
-func (n *Node) Renew(ctx context.Context, lease string) error { return n.endLease(ctx, lease, 0) }
+func (n *Node) Renew(ctx context.Context, lease string) error { return n.releaseOrRenew(ctx, lease, 0) }
 
 // endLease gives places back at a cost of -1, and renews them at 0. If a holder does not answer in time, it or its
 // successor is told later. Like a check, this is no error then.
-func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
+func (n *Node) releaseOrRenew(ctx context.Context, text string, cost int64) error {
 	if len(text) > maxLeaseText {
 		return ErrNoLease
 	}
@@ -149,14 +151,14 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 	if err != nil {
 		return err
 	}
-	checks := make([]Check, 0, len(l.places))
-	for _, p := range l.places {
+	checks := make([]Check, 0, len(l.buckets))
+	for _, p := range l.buckets {
 		if len(p.key) > bucket.MaxKeyBytes {
 			return ErrNoLease // the owner would respond with an error, which counts towards its circuit breaker
 		}
-		c := Check{Limit: p.name, Key: p.key, Cost: cost, lease: l.id, stored: true}
+		c := Check{Limit: p.name, Key: p.key, Cost: cost, lease: l.id, keyFromLease: true}
 		if kind, found := strings.CutPrefix(p.name, InlineLimit+" "); found {
-			if c.Rule, err = limitNamed(kind); err != nil {
+			if c.Rule, err = parseInlineName(kind); err != nil {
 				return ErrNoLease
 			}
 			c.Inline = true
@@ -164,10 +166,10 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 		checks = append(checks, c)
 	}
 	set := n.limits.Load()
-	if cost == 0 && slices.ContainsFunc(l.places, set.bans) {
+	if cost == 0 && slices.ContainsFunc(l.buckets, set.isBanned) {
 		return ErrNoLease
 	}
-	answers := n.giveBack(ctx, set, n.config.Budget, checks, fallback.Settlement)
+	answers := n.sendFollowUps(ctx, set, n.config.Budget, checks, fallback.Settlement)
 	err = ErrNoLease
 	for i := range answers {
 		if a := &answers[i]; a.Kind.row().Leases && (a.Allowed || a.Degraded) {
@@ -182,7 +184,7 @@ func (n *Node) endLease(ctx context.Context, text string, cost int64) error {
 
 // finishPlace finishes the answer of a bucket about a place. Again says that the holder was asked twice, and
 // may have ended the lease the first time.
-func (a *Answer) finishPlace(t *bucket.Take, again bool) {
+func (a *Answer) completeLease(t *bucket.Take, again bool) {
 	switch op := t.Op(); {
 	case op == bucket.OpRelease:
 		a.Allowed = a.Allowed || again

@@ -111,7 +111,7 @@ func TestPlacesOfSeveralLimits(t *testing.T) {
 		// A part of a lease ends nothing.
 		whole, _ := parseLease(n.all(ctx, joint)[0].Lease)
 		text := whole.String()
-		whole.places = whole.places[:1]
+		whole.buckets = whole.buckets[:1]
 		if part := text[:len(whole.String())]; !errors.Is(n.Release(ctx, part), ErrNoLease) {
 			t.Errorf("a part of a lease, %q of %q, is taken for a whole one", part, text)
 		}
@@ -180,14 +180,14 @@ func TestPlacesWithoutAHolder(t *testing.T) {
 			setErr(outs, ErrLate)
 		})
 		late := Check{Limit: "reports", Key: keyOf(t, n, "reports", "other") + "0", Cost: 1}
-		for n.holders.Route(ring.Partition("reports", late.Key)).To != bootOf("other") {
+		for n.owners.Route(ring.Partition("reports", late.Key)).To != bootOf("other") {
 			late.Key += "0"
 		}
 		if a := n.one(ctx, late); !a.Degraded || a.Lease != "" {
 			t.Errorf("%+v: want a degraded answer", a)
 		}
 		peers.set("other", healthy)
-		time.Sleep(3 * settleEvery)
+		time.Sleep(3 * settleInterval)
 		synctest.Wait()
 		for _, c := range []struct {
 			limit, key string

@@ -13,22 +13,22 @@ import (
 // metrics has the counters of a node. To find a counter by its labels takes time, so the counters that every
 // check needs are looked up beforehand.
 type metrics struct {
-	checks     *prometheus.CounterVec
-	shadowed   *prometheus.CounterVec
-	durations  [paths]prometheus.Observer
-	headerless *prometheus.CounterVec
-	planless   *prometheus.CounterVec
-	failures   *prometheus.CounterVec
-	forwards   *prometheus.CounterVec
-	verdicts   struct{ denied, passed prometheus.Counter } // of replicas
-	registry   prometheus.Registerer
+	checks         *prometheus.CounterVec
+	shadowed       *prometheus.CounterVec
+	durations      [paths]prometheus.Observer
+	missingHeaders *prometheus.CounterVec
+	unknownPlans   *prometheus.CounterVec
+	degraded       *prometheus.CounterVec
+	forwards       *prometheus.CounterVec
+	verdicts       struct{ denied, passed prometheus.Counter } // of replicas
+	registry       prometheus.Registerer
 }
 
 // checkCounts counts the checks of one limit.
 type checkCounts struct {
 	allowed, denied, failed, shadowed prometheus.Counter
-	top, shadowTop, busiest           topDenied
-	beside                            *besideCounts
+	top, shadowTop, busiest           topKeyTracker
+	secondary                         *secondaryCounts
 }
 
 type forwardCounts struct{ answered, failed prometheus.Counter }
@@ -61,11 +61,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			"Checks received from clients, by limit and result (allowed, denied, error). A check of several limits counts once. Undefined limits are named unknown.", "limit", "result"),
 		shadowed: counter("tokenring_shadow_denied_total",
 			"Checks that were allowed, and that a limit in shadow mode would have denied.", "limit"),
-		headerless: counter("tokenring_identify_missing_total",
+		missingHeaders: counter("tokenring_identify_missing_total",
 			"Requests of gateways that lacked the identify header of a limit, and were limited by address.", "limit"),
-		planless: counter("tokenring_unknown_plan_total",
+		unknownPlans: counter("tokenring_unknown_plan_total",
 			"Checks whose caller or override named a plan that the limit lacks, and that got the limit's own numbers.", "limit"),
-		failures: counter("tokenring_degraded_total",
+		degraded: counter("tokenring_degraded_total",
 			"Checks answered by a replica or a failure policy because the owner did not respond in time.", "limit", "policy"),
 		forwards: counter("tokenring_forwards_total",
 			"Groups of checks sent to other nodes, by node and result (answered, failed).", "peer", "result"),
@@ -82,9 +82,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 // withCounts returns a set of limits with their counters. It deletes the counters of limits that only the set
 // before had.
 func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []string) *countedLimits {
-	now := &countedLimits{Set: set, others: others, counts: map[string]*checkCounts{}, hidden: map[string]*limits.Rule{}, planless: m.planless}
+	now := &countedLimits{Set: set, extraNames: others, counts: map[string]*checkCounts{}, hidden: map[string]*limits.Rule{}, unknownPlans: m.unknownPlans}
 	if before == nil {
-		before = &countedLimits{undefined: &topDenied{}}
+		before = &countedLimits{undefined: &topKeyTracker{}}
 	}
 	now.undefined = before.undefined
 	keep := func(name string) {
@@ -97,18 +97,18 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 		keep(name)
 		rule := set.Resolve(name, "")
 		if rule.Limit.Burst() == 0 {
-			now.hidden[name] = before.hiddenIn(set, name)
+			now.hidden[name] = before.hiddenRuleIn(set, name)
 		}
 		if rule.Identify != "" {
-			m.headerless.WithLabelValues(name)
+			m.missingHeaders.WithLabelValues(name)
 		}
 		if rule.HasPlans() {
-			m.planless.WithLabelValues(name)
+			m.unknownPlans.WithLabelValues(name)
 		}
 		if rule.Secret && before.Set != nil {
 			if old := before.Resolve(name, ""); old != nil && !old.Secret {
 				now.counts[name] = m.countsOf(name) // drops the readable keys that were denied most
-				now.counts[name].beside = before.counts[name].beside
+				now.counts[name].secondary = before.counts[name].secondary
 			}
 		}
 	}
@@ -124,11 +124,11 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 				m.checks.DeleteLabelValues(name, result)
 			}
 			for policy := limits.Allow; policy <= limits.Redis; policy++ {
-				m.failures.DeleteLabelValues(name, policy.String())
+				m.degraded.DeleteLabelValues(name, policy.String())
 			}
-			m.headerless.DeleteLabelValues(name)
+			m.missingHeaders.DeleteLabelValues(name)
 			m.shadowed.DeleteLabelValues(name)
-			m.planless.DeleteLabelValues(name)
+			m.unknownPlans.DeleteLabelValues(name)
 		}
 	}
 	return now
@@ -136,17 +136,17 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 
 func (m *metrics) countsOf(limit string) *checkCounts {
 	return &checkCounts{
-		allowed:  m.checks.WithLabelValues(limit, "allowed"),
-		denied:   m.checks.WithLabelValues(limit, "denied"),
-		failed:   m.checks.WithLabelValues(limit, "error"),
-		shadowed: m.shadowed.WithLabelValues(limit),
-		beside:   new(besideCounts),
+		allowed:   m.checks.WithLabelValues(limit, "allowed"),
+		denied:    m.checks.WithLabelValues(limit, "denied"),
+		failed:    m.checks.WithLabelValues(limit, "error"),
+		shadowed:  m.shadowed.WithLabelValues(limit),
+		secondary: new(secondaryCounts),
 	}
 }
 
 // registerGauges registers metrics that are read from the node each time they are collected.
 func (m *metrics) registerGauges(n *Node) {
-	m.registry.MustRegister(limitChecks{&n.limits})
+	m.registry.MustRegister(limitChecksCollector{&n.limits})
 	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "tokenring_unconfirmed_operations_total",
 		Help: "Owed charges, refunds and releases that were dropped: their owner never confirmed them, or too many were owed.",
@@ -163,13 +163,13 @@ func (m *metrics) registerGauges(n *Node) {
 // count counts answers by limit and result.
 func (l *countedLimits) count(answers []Answer) {
 	for len(answers) > 0 {
-		answers = answers[l.countFirst(answers):]
+		answers = answers[l.countLeading(answers):]
 	}
 }
 
 // countFirst counts the leading answers that have the same limit, and returns how many they are. A batch then needs few atomic
 // operations and locks.
-func (l *countedLimits) countFirst(answers []Answer) (n int) {
+func (l *countedLimits) countLeading(answers []Answer) (n int) {
 	of := l.counts[answers[0].Limit]
 	allowed := 0
 	denied := 0
@@ -201,7 +201,7 @@ func (l *countedLimits) countFirst(answers []Answer) (n int) {
 
 func (l *countedLimits) countUnknownPlan(a *Answer) {
 	if a.unknownPlan {
-		l.planless.WithLabelValues(a.Limit).Inc()
+		l.unknownPlans.WithLabelValues(a.Limit).Inc()
 	}
 }
 
@@ -213,7 +213,7 @@ func (c *checkCounts) countShadowDenial(key string) {
 func (m *metrics) observeDuration(p path, d time.Duration) { m.durations[p].Observe(d.Seconds()) }
 
 func (m *metrics) countDegraded(r *limits.Rule) {
-	m.failures.WithLabelValues(r.Name, r.OnFailure.String()).Inc()
+	m.degraded.WithLabelValues(r.Name, r.OnFailure.String()).Inc()
 }
 
 func (m *metrics) countVerdict(passed bool) {
@@ -240,23 +240,23 @@ func (c forwardCounts) count(err error) {
 }
 
 // besideCounts counts the results of a limit in checks that tokenring_checks_total counts under another limit.
-type besideCounts struct{ allowed, denied, deniedByOther, failed atomic.Uint64 }
+type secondaryCounts struct{ allowed, denied, deniedByOther, failed atomic.Uint64 }
 
 // countBeside counts a part of a joint check that is not the decisive one. Allowed is the verdict of the whole check, and
 // undone says that it has taken nothing.
-func (l *countedLimits) countBeside(a *Answer, allowed, undone bool) {
+func (l *countedLimits) countSecondary(a *Answer, allowed, undone bool) {
 	of := l.counts[a.Limit]
 	l.countUnknownPlan(a)
 	switch {
 	case a.Err != nil:
-		of.beside.failed.Add(1)
+		of.secondary.failed.Add(1)
 	case a.isDenial():
-		of.beside.denied.Add(1)
+		of.secondary.denied.Add(1)
 		of.top.add(a.Key)
 	case undone:
-		of.beside.deniedByOther.Add(1)
+		of.secondary.deniedByOther.Add(1)
 	default:
-		of.beside.allowed.Add(1)
+		of.secondary.allowed.Add(1)
 		if a.isShadowDenial() && allowed {
 			of.countShadowDenial(a.Key)
 		}
@@ -264,7 +264,7 @@ func (l *countedLimits) countBeside(a *Answer, allowed, undone bool) {
 }
 
 // limitChecks adds both counts when it is collected, so that a check of one limit increments only one counter.
-type limitChecks struct {
+type limitChecksCollector struct {
 	limits *atomic.Pointer[countedLimits]
 }
 
@@ -272,20 +272,20 @@ var limitChecksDesc = prometheus.NewDesc("tokenring_limit_checks_total",
 	"Checks by each limit that they name and by its own result (allowed, denied, denied_by_other, error).",
 	[]string{"limit", "result"}, nil)
 
-func (limitChecks) Describe(to chan<- *prometheus.Desc) { to <- limitChecksDesc }
+func (limitChecksCollector) Describe(to chan<- *prometheus.Desc) { to <- limitChecksDesc }
 
-func (c limitChecks) Collect(to chan<- prometheus.Metric) {
+func (c limitChecksCollector) Collect(to chan<- prometheus.Metric) {
 	for name, of := range c.limits.Load().counts {
 		send := func(result string, count float64) {
 			to <- prometheus.MustNewConstMetric(limitChecksDesc, prometheus.CounterValue, count, name, result)
 		}
-		send("allowed", valueOf(of.allowed)+float64(of.beside.allowed.Load()))
-		send("denied", valueOf(of.denied)+float64(of.beside.denied.Load()))
+		send("allowed", valueOf(of.allowed)+float64(of.secondary.allowed.Load()))
+		send("denied", valueOf(of.denied)+float64(of.secondary.denied.Load()))
 		// Most limits never have these two, and there may be thousands of limits.
-		if count := float64(of.beside.deniedByOther.Load()); count > 0 {
+		if count := float64(of.secondary.deniedByOther.Load()); count > 0 {
 			send("denied_by_other", count)
 		}
-		if count := valueOf(of.failed) + float64(of.beside.failed.Load()); count > 0 {
+		if count := valueOf(of.failed) + float64(of.secondary.failed.Load()); count > 0 {
 			send("error", count)
 		}
 	}

@@ -94,7 +94,7 @@ func TestExitOfAPausedOwnerLeavesNoDebtInDoubt(t *testing.T) {
 				t.Errorf("%+v was in flight when the owner exited", takes[0])
 			}
 		})
-		if left := n.payAll(t.Context()); left != 1 {
+		if left := n.sendAllOwed(t.Context()); left != 1 {
 			t.Errorf("%d operations are owed, expected 1", left)
 		}
 	})

@@ -54,112 +54,112 @@ const maxAttempts = 12
 
 // A jointCheck has the checks of a call that belong together, which are its parts. A check that stands alone
 // is a jointCheck with one part.
-type jointCheck struct {
-	parts []int // positions in the call
-	empty bool  // the look has found too few tokens for at least one part
-	ended bool  // a part was denied or has an error
+type multiCheck struct {
+	parts       []int // positions in the call
+	lacksTokens bool  // the look has found too few tokens for at least one part
+	rejected    bool  // a part was denied or has an error
 }
 
 // A part is one check of a jointCheck, during one attempt.
 type part struct {
-	turn   int
-	slot   demand.Slot // of its bucket; 0 if it has none
-	remote bool        // its bucket is on another node, or in Redis
-	tokens int64       // that the look has found or presumes
-	seen   bool        // its owner has responded to the look
-	empty  bool        // they are too few for it
-	locks  bool        // a denial locks its key
-	last   bool        // it has thresholds, which tokens that are given back must not cross
-	asked  bool        // it has its answer
-	taken  bool        // it has taken tokens, which are given back if another part is denied
+	stage         int
+	demandSlot    demand.Slot // of its bucket; 0 if it has none
+	remote        bool        // its bucket is on another node, or in Redis
+	tokens        int64       // that the look has found or presumes
+	peeked        bool        // its owner has responded to the look
+	lacksTokens   bool        // they are too few for it
+	hasLockout    bool        // a denial locks its key
+	hasThresholds bool        // it has thresholds, which tokens that are given back must not cross
+	decided       bool        // it has its answer
+	taken         bool        // it has taken tokens, which are given back if another part is denied
 }
 
 // A jointCall is a call of Node.Check with at least one joint check. It is reused for others.
-type jointCall struct {
+type multiCall struct {
 	node      *Node
 	limits    *countedLimits
 	checks    []Check // a copy, since leases are written into them
 	answers   []Answer
 	positions []int // 0, 1, 2 and so on, one for each check
-	all       []jointCheck
-	open      []*jointCheck // those of the present attempt, in the order of the call
-	retry     bool          // the present attempt is not the first
+	all       []multiCheck
+	pending   []*multiCheck // those of the present attempt, in the order of the call
+	isRetry   bool          // the present attempt is not the first
 	parts     []part
-	turns     int
+	stages    int
 	notices   []*notice // of the checks that have their final answers
 	// budget is what is left of the time budget. Only waiting for nodes that do not answer uses it up. If
 	// every round trip did, the last checks of a large call would go to the failure policies, and clients
 	// could get past limits.
-	budget  time.Duration
-	timeout time.Duration // the whole budget
+	timeoutLeft time.Duration
+	timeout     time.Duration // the whole budget
 	// whole is how long the call may take from its begin, also if all nodes answer. After that its caller
 	// would not see the answer.
-	whole time.Duration
-	begin time.Time
+	callTimeout time.Duration
+	begin       time.Time
 }
 
-var jointCalls = sync.Pool{New: func() any { return new(jointCall) }}
+var multiCallPool = sync.Pool{New: func() any { return new(multiCall) }}
 
 // checkJoint decides a call with joint checks. All parts of a joint check get the same answer: that of the
 // limit that has denied, or else of the limit that is closest to denying.
-func (n *Node) checkJoint(
-	ctx context.Context, set *countedLimits, budget, whole time.Duration, checks []Check, answers []Answer,
+func (n *Node) decideMultiCall(
+	ctx context.Context, set *countedLimits, timeout, callTimeout time.Duration, checks []Check, answers []Answer,
 ) {
-	c := jointCalls.Get().(*jointCall)
+	c := multiCallPool.Get().(*multiCall)
 	defer c.recycle()
 	c.node = n
 	c.limits = set
 	c.answers = answers
-	c.budget, c.timeout = budget, budget
-	c.whole = whole
+	c.timeoutLeft, c.timeout = timeout, timeout
+	c.callTimeout = callTimeout
 	c.begin = time.Now()
-	c.divide(checks)
-	for attempts, before := 1, whole; ; attempts++ {
+	c.split(checks)
+	for attempts, before := 1, callTimeout; ; attempts++ {
 		c.attempt(ctx)
-		c.open = slices.DeleteFunc(c.open, func(j *jointCheck) bool { return !c.lostRace(j) })
-		if len(c.open) == 0 || attempts == maxAttempts || ctx.Err() != nil {
+		c.pending = slices.DeleteFunc(c.pending, func(j *multiCheck) bool { return !c.lostRace(j) })
+		if len(c.pending) == 0 || attempts == maxAttempts || ctx.Err() != nil {
 			break
 		}
 		// An attempt that runs out of time would turn a denial into an answer of the failure policy.
-		left := c.left()
-		if left < max(before-left, fairBudget) {
+		left := c.callTimeLeft()
+		if left < max(before-left, minFairTimeout) {
 			break
 		}
-		c.retry, before = true, left
+		c.isRetry, before = true, left
 	}
 	for i := range c.all {
 		if j := &c.all[i]; checks[j.parts[0]].Apart {
-			c.tellApart(j)
+			c.finishSeparately(j)
 		} else {
-			c.conclude(j)
+			c.finishCombined(j)
 		}
 	}
-	n.notify(ctx, c.notices, min(c.budget, c.left()))
+	n.sendNotices(ctx, c.notices, min(c.timeoutLeft, c.callTimeLeft()))
 }
 
 // divide opens a joint check for each group of checks that belong together.
-func (c *jointCall) divide(checks []Check) {
+func (c *multiCall) split(checks []Check) {
 	c.checks, c.parts = append(c.checks, checks...), append(c.parts, make([]part, len(checks))...)
 	first := 0
 	for i := range checks {
 		c.positions = append(c.positions, i)
 		if !checks[i].Joint || i == len(checks)-1 {
-			c.all, first = append(c.all, jointCheck{parts: c.positions[first : i+1]}), i+1
+			c.all, first = append(c.all, multiCheck{parts: c.positions[first : i+1]}), i+1
 		}
 	}
 	for i := range c.all {
-		c.open = append(c.open, &c.all[i])
+		c.pending = append(c.pending, &c.all[i])
 		if last := &checks[c.all[i].parts[len(c.all[i].parts)-1]]; last.Plan != "" || last.AnchorDay != 0 {
-			c.narrow(&c.all[i], (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
-			c.narrow(&c.all[i], (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
+			c.dropUnlessOffered(&c.all[i], (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
+			c.dropUnlessOffered(&c.all[i], (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
 		}
 	}
 }
 
 // narrow drops a plan or a billing day from the parts whose limits offer none, if it is meant for another part.
-func (c *jointCall) narrow(j *jointCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
+func (c *multiCall) dropUnlessOffered(j *multiCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
 	offered := func(part int) bool {
-		r := c.limits.Resolve(limitOf(&c.checks[part]), "")
+		r := c.limits.Resolve(limitName(&c.checks[part]), "")
 		return r != nil && offers(r)
 	}
 	if !slices.ContainsFunc(j.parts, offered) {
@@ -173,65 +173,65 @@ func (c *jointCall) narrow(j *jointCheck, offers func(*limits.Rule) bool, drop f
 }
 
 // recycle puts c back into the pool, without the references that would keep the data of a call in memory.
-func (c *jointCall) recycle() {
+func (c *multiCall) recycle() {
 	clear(c.checks)
-	*c = jointCall{checks: c.checks[:0], positions: c.positions[:0], all: c.all[:0], open: c.open[:0], parts: c.parts[:0]}
-	jointCalls.Put(c)
+	*c = multiCall{checks: c.checks[:0], positions: c.positions[:0], all: c.all[:0], pending: c.pending[:0], parts: c.parts[:0]}
+	multiCallPool.Put(c)
 }
 
 // left returns how much of its time the call has left.
-func (c *jointCall) left() time.Duration { return c.whole - time.Since(c.begin) }
+func (c *multiCall) callTimeLeft() time.Duration { return c.callTimeout - time.Since(c.begin) }
 
 // attempt decides the open joint checks, and gives back what the denied ones have taken.
-func (c *jointCall) attempt(ctx context.Context) {
+func (c *multiCall) attempt(ctx context.Context) {
 	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
 	defer c.node.recycle(b)
-	c.placePeeks(b)
+	c.routePeeks(b)
 	c.addDemand(1)
 	defer c.addDemand(-1)
-	if peeked := c.look(ctx, b); !c.hasLast() && (peeked == nowhere || peeked == everywhere && c.needsNoTurns(b)) {
+	if peeked := c.peekAsNeeded(ctx, b); !c.hasThresholds() && (peeked == peekNone || peeked == peekAll && c.canTakeAtOnce(b)) {
 		c.takeAtOnce(ctx, b)
 	} else {
-		c.plan(peeked)
-		c.takeByTurns(ctx)
+		c.assignStages(peeked)
+		c.takeInStages(ctx)
 	}
-	c.giveBackDenied(context.WithoutCancel(ctx))
+	c.rollBackOrConfirm(context.WithoutCancel(ctx))
 }
 
 // lostRace reports whether a joint check has held tokens and was denied by an owner, perhaps for tokens that another
 // check has held and given back. A charge is never repeated. Neither is a second attempt without a look at its buckets, since a
 // third would know no more.
-func (c *jointCall) lostRace(j *jointCheck) bool {
+func (c *multiCall) lostRace(j *multiCheck) bool {
 	taken := func(i int) bool { return c.parts[i].taken }
 	final := func(i int) bool {
-		blind := c.retry && !c.parts[i].seen
+		blind := c.isRetry && !c.parts[i].peeked
 		return c.answers[i].Err != nil || c.answers[i].Degraded || c.checks[i].Charge || blind
 	}
-	return j.ended && slices.ContainsFunc(j.parts, taken) && !slices.ContainsFunc(j.parts, final)
+	return j.rejected && slices.ContainsFunc(j.parts, taken) && !slices.ContainsFunc(j.parts, final)
 }
 
 // plenty stands for the tokens of a bucket that is not known to deny anything.
-const plenty = math.MaxInt64 / 2
+const plentyOfTokens = math.MaxInt64 / 2
 
 // A scope says which buckets an attempt peeks at before it takes.
-type scope uint8
+type peekScope uint8
 
 const (
 	// No peek is needed if all buckets are large and have their reserve: see package demand. They are unlikely to deny,
 	// and can spare the tokens that a denied check holds for a moment.
-	nowhere scope = iota
+	peekNone peekScope = iota
 	// Peeks at this node's buckets are enough if only one remote bucket can deny. The take from that bucket comes
 	// first, so nothing is taken when it denies.
-	here
+	peekLocal
 	// In all other cases the attempt peeks at every bucket.
-	everywhere
+	peekAll
 )
 
 // placePeeks puts a peek for each open part into a batch, and resets what the last attempt has left.
-func (c *jointCall) placePeeks(b *batch) {
+func (c *multiCall) routePeeks(b *batch) {
 	n := c.node
-	for _, j := range c.open {
-		*j = jointCheck{parts: j.parts}
+	for _, j := range c.pending {
+		*j = multiCheck{parts: j.parts}
 		for _, i := range j.parts {
 			check, a := &c.checks[i], &c.answers[i]
 			cost, charge := check.Cost, check.Charge
@@ -240,28 +240,28 @@ func (c *jointCall) placePeeks(b *batch) {
 			check.Charge = false
 			check.lease = bucket.LeaseID{}
 			check.held = false
-			n.place(b, i)
+			n.resolveAndRoute(b, i)
 			check.Cost, check.Charge = cost, charge
 			if a.Err == nil {
 				_, a.Err = leaseFor(check, b.rules[i]) // a cost that a limit refuses takes nothing from the others
 			}
-			c.parts[i], j.ended = part{tokens: plenty}, j.ended || a.Err != nil
+			c.parts[i], j.rejected = part{tokens: plentyOfTokens}, j.rejected || a.Err != nil
 		}
 	}
 	for _, g := range b.groups {
-		for at, i := range g.index {
-			c.parts[i].slot, c.parts[i].remote = n.demand.Slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
-			c.parts[i].locks = g.takes[at].Limit.Options().Lockout > 0
-			c.parts[i].last = b.rules[i].NotifyAt() != nil
+		for at, i := range g.positions {
+			c.parts[i].demandSlot, c.parts[i].remote = n.demand.Slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
+			c.parts[i].hasLockout = g.takes[at].Limit.Options().Lockout > 0
+			c.parts[i].hasThresholds = b.rules[i].NotifyAt() != nil
 		}
 	}
 }
 
 // addDemand adds the costs of the open checks to the demand of the node, or subtracts them with a sign of -1.
-func (c *jointCall) addDemand(sign int64) {
-	for _, j := range c.open {
+func (c *multiCall) addDemand(sign int64) {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
-			if slot, cost := c.parts[i].slot, c.checks[i].Cost; slot != 0 && cost > 0 {
+			if slot, cost := c.parts[i].demandSlot, c.checks[i].Cost; slot != 0 && cost > 0 {
 				c.node.demand.Add(slot, sign*cost)
 			}
 		}
@@ -269,35 +269,35 @@ func (c *jointCall) addDemand(sign int64) {
 }
 
 // look decides as few of the peeks in a batch as is safe, and returns which.
-func (c *jointCall) look(ctx context.Context, b *batch) scope {
-	before := c.chain(b)
-	if !c.retry && before == nil {
+func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
+	before := c.linkSharedBuckets(b)
+	if !c.isRetry && before == nil {
 		if c.presumeReserves(b) && c.uncontested() {
-			return nowhere
+			return peekNone
 		}
-		if c.remoteTakes() <= 1 && !c.hasLast() {
-			c.peek(ctx, b, here)
+		if c.remoteTakes() <= 1 && !c.hasThresholds() {
+			c.peek(ctx, b, peekLocal)
 			if c.uncontested() {
-				return here
+				return peekLocal
 			}
 		}
 	}
-	c.peek(ctx, b, everywhere)
+	c.peek(ctx, b, peekAll)
 	if before != nil {
-		c.foresee(b, before)
+		c.predictBalances(b, before)
 	}
-	return everywhere
+	return peekAll
 }
 
 // chain returns, by part, the position of the last part before it with the same bucket. It returns nil if no two
 // parts of different checks can share one.
-func (c *jointCall) chain(b *batch) (before map[int]int) {
-	if len(c.open) == 1 {
+func (c *multiCall) linkSharedBuckets(b *batch) (before map[int]int) {
+	if len(c.pending) == 1 {
 		return nil
 	}
 	last := map[bucketID]int{}
 	for _, g := range b.groups {
-		for at, i := range g.index {
+		for at, i := range g.positions {
 			id := bucketID{g.takes[at].Name, g.takes[at].Key}
 			if earlier, ok := last[id]; ok {
 				if before == nil {
@@ -313,8 +313,8 @@ func (c *jointCall) chain(b *batch) (before map[int]int) {
 
 // presumeReserves reports whether all open parts are plain takes from large buckets that have their reserve, and sets
 // their tokens to that.
-func (c *jointCall) presumeReserves(b *batch) bool {
-	for _, j := range c.open {
+func (c *multiCall) presumeReserves(b *batch) bool {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
 			p := &c.parts[i]
 			check := &c.checks[i]
@@ -323,7 +323,7 @@ func (c *jointCall) presumeReserves(b *batch) bool {
 				return false
 			}
 			if !a.Unlimited {
-				p.tokens = c.node.demand.Reserve(p.slot, b.rules[i].Limit.Burst(), check.Cost, c.begin)
+				p.tokens = c.node.demand.Reserve(p.demandSlot, b.rules[i].Limit.Burst(), check.Cost, c.begin)
 			}
 			if p.tokens == 0 {
 				return false
@@ -334,22 +334,22 @@ func (c *jointCall) presumeReserves(b *batch) bool {
 }
 
 // uncontested reports whether the tokens that were found or presumed are likely to suffice for all open checks.
-func (c *jointCall) uncontested() bool {
-	return !slices.ContainsFunc(c.open, func(j *jointCheck) bool { return j.ended || j.empty || c.races(j) })
+func (c *multiCall) uncontested() bool {
+	return !slices.ContainsFunc(c.pending, func(j *multiCheck) bool { return j.rejected || j.lacksTokens || c.mayRace(j) })
 }
 
 // races reports whether other checks may take the tokens that the look has found for a joint check, if every node has
 // as much demand for its buckets as this one.
-func (c *jointCall) races(j *jointCheck) bool {
+func (c *multiCall) mayRace(j *multiCheck) bool {
 	nodes := int64(c.node.peers.Load().nodes)
 	for _, i := range j.parts {
 		p := &c.parts[i]
-		wanted := c.node.demand.Wanted(p.slot)
+		wanted := c.node.demand.Wanted(p.demandSlot)
 		if wanted <= p.tokens/nodes {
 			continue
 		}
 		for _, own := range j.parts {
-			if c.parts[own].slot == p.slot {
+			if c.parts[own].demandSlot == p.demandSlot {
 				wanted -= c.checks[own].Cost
 			}
 		}
@@ -361,8 +361,8 @@ func (c *jointCall) races(j *jointCheck) bool {
 }
 
 // remoteTakes returns how many buckets elsewhere can deny a check of several limits.
-func (c *jointCall) remoteTakes() (count int) {
-	for _, j := range c.open {
+func (c *multiCall) remoteTakes() (count int) {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
 			if len(j.parts) > 1 && c.parts[i].remote && c.checks[i].Op() == bucket.OpTake {
 				count++
@@ -373,57 +373,57 @@ func (c *jointCall) remoteTakes() (count int) {
 }
 
 // hasLast reports whether a part has to follow the others of its check.
-func (c *jointCall) hasLast() bool {
-	return slices.ContainsFunc(c.parts, func(p part) bool { return p.last })
+func (c *multiCall) hasThresholds() bool {
+	return slices.ContainsFunc(c.parts, func(p part) bool { return p.hasThresholds })
 }
 
 // peek decides the peeks of a batch, and notes what they have found. It leaves half of the time budget for the takes.
-func (c *jointCall) peek(ctx context.Context, b *batch, where scope) {
+func (c *multiCall) peek(ctx context.Context, b *batch, where peekScope) {
 	n, begin := c.node, time.Now()
-	b.budget, b.looks = min(c.budget/2, c.left()), true
-	b.hurries = c.whole != math.MaxInt64 && slices.ContainsFunc(b.groups, func(g group) bool { return n.isSlow(g.to) })
-	if where == everywhere {
-		n.decideAll(ctx, b)
+	b.timeout, b.peekPhase = min(c.timeoutLeft/2, c.callTimeLeft()), true
+	b.skipPeeks = c.callTimeout != math.MaxInt64 && slices.ContainsFunc(b.groups, func(g group) bool { return n.isSlow(g.to) })
+	if where == peekAll {
+		n.decideGroups(ctx, b)
 	} else if at := slices.IndexFunc(b.groups, func(g group) bool { return n.pathTo(g.to) == pathLocal }); at >= 0 {
-		n.decide(ctx, b, &b.groups[at])
+		n.decideGroup(ctx, b, &b.groups[at])
 	}
-	b.looks = false
-	b.applyShadowMode()
+	b.peekPhase = false
+	b.adjustVerdicts()
 	late := false
-	for _, j := range c.open {
-		j.empty = false
+	for _, j := range c.pending {
+		j.lacksTokens = false
 		for _, i := range j.parts {
 			a := &c.answers[i]
 			p := &c.parts[i]
 			check := &c.checks[i]
-			p.tokens = plenty
-			p.seen = where == everywhere && !a.Degraded
-			if a.Err == nil && check.Op() == bucket.OpTake && (where == everywhere || !p.remote) {
-				check.uncached = c.retry || !a.Degraded && a.Remaining >= check.Cost
+			p.tokens = plentyOfTokens
+			p.peeked = where == peekAll && !a.Degraded
+			if a.Err == nil && check.Op() == bucket.OpTake && (where == peekAll || !p.remote) {
+				check.bypassCache = c.isRetry || !a.Degraded && a.Remaining >= check.Cost
 				if !b.rules[i].Shadow {
-					p.tokens = available(a)
+					p.tokens = availableTokens(a)
 				}
 			}
-			p.empty = p.tokens < check.Cost
-			check.foundEmpty, check.missedPeek = p.empty && !a.Degraded, a.Degraded
-			j.empty = j.empty || p.empty
-			j.ended = j.ended || a.Err != nil
+			p.lacksTokens = p.tokens < check.Cost
+			check.peekFoundTooFew, check.peekFailed = p.lacksTokens && !a.Degraded, a.Degraded
+			j.lacksTokens = j.lacksTokens || p.lacksTokens
+			j.rejected = j.rejected || a.Err != nil
 			late = late || a.Degraded
 		}
 	}
 	if late {
-		c.spend(b, time.Since(begin))
+		c.deductWait(b, time.Since(begin))
 	}
 }
 
 // available returns how many tokens a peek has found. If the holder did not answer, or the limit is
 // unlimited, that is plenty, unless a denial is remembered.
-func available(a *Answer) int64 {
-	if a.deniedFrom > 0 {
-		return a.deniedFrom - 1
+func availableTokens(a *Answer) int64 {
+	if a.minDeniedCost > 0 {
+		return a.minDeniedCost - 1
 	}
 	if a.Unlimited || a.Degraded {
-		return plenty
+		return plentyOfTokens
 	}
 	return a.Remaining
 }
@@ -433,9 +433,9 @@ func available(a *Answer) int64 {
 // later one needs, and give them back after a later refund has filled the bucket.
 //
 // foresee plays the call on the tokens that the peeks have found, and notes what each part will find in its turn.
-func (c *jointCall) foresee(b *batch, before map[int]int) {
+func (c *multiCall) predictBalances(b *batch, before map[int]int) {
 	balance := make([]int64, len(c.parts)) // by part: of its bucket, before its check and then after it; below 0 in debt
-	for _, j := range c.open {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
 			a, p := &c.answers[i], &c.parts[i]
 			earlier, shared := before[i]
@@ -448,12 +448,12 @@ func (c *jointCall) foresee(b *batch, before map[int]int) {
 				balance[i] = a.Remaining
 			}
 			if shared && a.Err == nil && !a.Degraded && c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow && !a.Unlimited {
-				p.tokens, p.empty = balance[i], balance[i] < c.checks[i].Cost
+				p.tokens, p.lacksTokens = balance[i], balance[i] < c.checks[i].Cost
 			}
 		}
-		j.empty = slices.ContainsFunc(j.parts, func(i int) bool { return c.parts[i].empty })
+		j.lacksTokens = slices.ContainsFunc(j.parts, func(i int) bool { return c.parts[i].lacksTokens })
 		for _, i := range j.parts {
-			if check := &c.checks[i]; !j.ended && (check.Op() != bucket.OpTake || !j.empty && balance[i] >= check.Cost) {
+			if check := &c.checks[i]; !j.rejected && (check.Op() != bucket.OpTake || !j.lacksTokens && balance[i] >= check.Cost) {
 				balance[i] = min(balance[i]-check.Cost, c.answers[i].Burst)
 			}
 		}
@@ -462,12 +462,12 @@ func (c *jointCall) foresee(b *batch, before map[int]int) {
 
 // needsNoTurns reports whether the call is one check of plain takes, and the owners that were asked first have found enough tokens for
 // all of them.
-func (c *jointCall) needsNoTurns(b *batch) bool {
-	if len(c.all) > 1 || c.retry || b.shadows || !c.uncontested() {
+func (c *multiCall) canTakeAtOnce(b *batch) bool {
+	if len(c.all) > 1 || c.isRetry || b.needsAdjusting || !c.uncontested() {
 		return false
 	}
 	for i := range c.parts {
-		if p, a := &c.parts[i], &c.answers[i]; p.slot == 0 || p.locks || a.Degraded || a.Kind.row().Leases || c.checks[i].Op() != bucket.OpTake {
+		if p, a := &c.parts[i], &c.answers[i]; p.demandSlot == 0 || p.hasLockout || a.Degraded || a.Kind.row().Leases || c.checks[i].Op() != bucket.OpTake {
 			return false
 		}
 	}
@@ -475,46 +475,46 @@ func (c *jointCall) needsNoTurns(b *batch) bool {
 }
 
 // plan gives each open part its turn, after a look. Most often all have the same.
-func (c *jointCall) plan(peeked scope) {
-	c.nameLeases()
-	var turns map[string]int
-	if peeked == everywhere {
-		turns = c.turnsOfLimits()
+func (c *multiCall) assignStages(peeked peekScope) {
+	c.assignLeaseIDs()
+	var stages map[string]int
+	if peeked == peekAll {
+		stages = c.stagesByLimit()
 	}
 	last := 0
-	for _, j := range c.open {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
 			switch p := &c.parts[i]; {
-			case peeked == here && !p.remote:
-				p.turn = 1
-			case turns != nil:
-				p.turn = turns[turnName(&c.checks[i])]
+			case peeked == peekLocal && !p.remote:
+				p.stage = 1
+			case stages != nil:
+				p.stage = stages[stageKey(&c.checks[i])]
 			}
-			last = max(last, c.parts[i].turn)
+			last = max(last, c.parts[i].stage)
 		}
 	}
 	// Limits with a lockout follow the others, so that few of their tokens are held, and then those with thresholds.
-	last = c.postpone(last, func(p *part) bool { return p.locks && peeked == everywhere })
-	last = c.postpone(last, func(p *part) bool { return p.last })
+	last = c.postpone(last, func(p *part) bool { return p.hasLockout && peeked == peekAll })
+	last = c.postpone(last, func(p *part) bool { return p.hasThresholds })
 	// Parts whose holder did not answer the look come last, since asking again may use up the time budget.
-	for _, j := range c.open {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
 			if c.answers[i].Degraded {
-				c.parts[i].turn = last + 1
+				c.parts[i].stage = last + 1
 			}
 		}
 	}
-	c.turns = last + 2
+	c.stages = last + 2
 }
 
 // postpone moves some parts behind the last turn, in their order, and returns the new last turn.
-func (c *jointCall) postpone(last int, moves func(*part) bool) int {
+func (c *multiCall) postpone(last int, moves func(*part) bool) int {
 	others := last + 1
-	for _, j := range c.open {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
 			if p := &c.parts[i]; moves(p) {
-				p.turn += others
-				last = max(last, p.turn)
+				p.stage += others
+				last = max(last, p.stage)
 			}
 		}
 	}
@@ -522,8 +522,8 @@ func (c *jointCall) postpone(last int, moves func(*part) bool) int {
 }
 
 // nameLeases gives the places of each joint check the same id, since they belong to one lease.
-func (c *jointCall) nameLeases() {
-	for _, j := range c.open {
+func (c *multiCall) assignLeaseIDs() {
+	for _, j := range c.pending {
 		size, id := 0, bucket.LeaseID{}
 		for _, i := range j.parts {
 			if !c.answers[i].Kind.row().Leases || c.checks[i].Op() != bucket.OpTake || c.checks[i].Cost != 1 {
@@ -533,9 +533,9 @@ func (c *jointCall) nameLeases() {
 				id = newLeaseID()
 			}
 			c.checks[i].lease = id
-			size += len(limitOf(&c.checks[i])) + len(c.answers[i].Key)
-			if size > maxLease {
-				c.answers[i].Err, j.ended = errLongLease, true
+			size += len(limitName(&c.checks[i])) + len(c.answers[i].Key)
+			if size > maxLeaseNames {
+				c.answers[i].Err, j.rejected = errLongLease, true
 			}
 		}
 	}
@@ -543,10 +543,10 @@ func (c *jointCall) nameLeases() {
 
 // turnsOfLimits returns the turn of each limit, or nil if no check races. In a check that does, the other limits come
 // after the tightest one.
-func (c *jointCall) turnsOfLimits() map[string]int {
-	var racing []*jointCheck
-	for _, j := range c.open {
-		if c.retry || c.races(j) || c.mayUndoThreshold(j) {
+func (c *multiCall) stagesByLimit() map[string]int {
+	var racing []*multiCheck
+	for _, j := range c.pending {
+		if c.isRetry || c.mayRace(j) || c.mayUndoThreshold(j) {
 			racing = append(racing, j)
 		}
 	}
@@ -556,7 +556,7 @@ func (c *jointCall) turnsOfLimits() map[string]int {
 	tightest := map[string]int64{} // by limit: the fewest tokens that any check would leave
 	for _, j := range racing {
 		for _, i := range j.parts {
-			left, limit := c.parts[i].tokens-c.checks[i].Cost, turnName(&c.checks[i])
+			left, limit := c.parts[i].tokens-c.checks[i].Cost, stageKey(&c.checks[i])
 			if least, ok := tightest[limit]; !ok || left < least {
 				tightest[limit] = left
 			}
@@ -567,74 +567,74 @@ func (c *jointCall) turnsOfLimits() map[string]int {
 	for _, j := range racing {
 		var limits []string
 		for _, i := range j.parts {
-			limits = append(limits, turnName(&c.checks[i]))
+			limits = append(limits, stageKey(&c.checks[i]))
 		}
 		slices.SortFunc(limits, before)
 		looser[limits[0]] = append(looser[limits[0]], slices.Compact(limits)[1:]...)
 	}
-	turns := map[string]int{}
+	stages := map[string]int{}
 	for _, limit := range slices.SortedFunc(maps.Keys(tightest), before) {
 		for _, next := range looser[limit] {
-			turns[next] = max(turns[next], turns[limit]+1)
+			stages[next] = max(stages[next], stages[limit]+1)
 		}
 	}
-	return turns
+	return stages
 }
 
 // safeChecks is more checks than can come between the peek at a bucket and the take.
-const safeChecks = 1000
+const maxChecksInBetween = 1000
 
 // mayUndoThreshold reports whether one quota with thresholds could deny a check after another one has counted it. A node cannot see
 // that race coming if the other checks are on other nodes.
-func (c *jointCall) mayUndoThreshold(j *jointCheck) bool {
+func (c *multiCall) mayUndoThreshold(j *multiCheck) bool {
 	quotas, tight := 0, false
 	for _, i := range j.parts {
-		if p := &c.parts[i]; p.last {
+		if p := &c.parts[i]; p.hasThresholds {
 			quotas++
-			tight = tight || p.tokens/safeChecks < c.checks[i].Cost
+			tight = tight || p.tokens/maxChecksInBetween < c.checks[i].Cost
 		}
 	}
 	return quotas > 1 && tight
 }
 
 // turnName returns the name of a limit that gets a turn. Inline limits have one for each name of a bucket.
-func turnName(c *Check) string {
+func stageKey(c *Check) string {
 	if c.Inline {
 		return c.Bucket + " " + c.Limit
 	}
-	return limitOf(c)
+	return limitName(c)
 }
 
 // takeAtOnce turns the peeks of a batch into takes, which saves placing them again, and decides them.
-func (c *jointCall) takeAtOnce(ctx context.Context, b *batch) {
+func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
 	for _, g := range b.groups {
-		for at, i := range g.index {
+		for at, i := range g.positions {
 			g.takes[at].Cost = c.checks[i].Cost
-			meter(&g.takes[at], b.rules[i])
+			chargeIfMetered(&g.takes[at], b.rules[i])
 		}
 	}
-	c.take(ctx, b, c.positions, c.budget)
+	c.take(ctx, b, c.positions, c.timeoutLeft)
 }
 
 // takeByTurns decides the open parts in the turns that plan has given them.
-func (c *jointCall) takeByTurns(ctx context.Context) {
+func (c *multiCall) takeInStages(ctx context.Context) {
 	// In the first round, a jointCheck that seems to lack tokens asks only the limits that lack them. If
 	// these allow it after all, the second round asks its other limits.
 	for _, all := range []bool{false, true} {
-		for turn := range c.turns {
-			c.takeTurn(ctx, turn, all)
+		for stage := range c.stages {
+			c.takeStage(ctx, stage, all)
 		}
 	}
 }
 
 // takeTurn takes tokens for the parts that have this turn. Unless all is set, a jointCheck that seems to
 // lack tokens takes only from the limits that lack them.
-func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
+func (c *multiCall) takeStage(ctx context.Context, stage int, all bool) {
 	var at []int
-	for _, j := range c.open {
+	for _, j := range c.pending {
 		for _, i := range j.parts {
-			if p := &c.parts[i]; p.turn == turn && !p.asked && c.asks(j, p, all) {
-				at, c.checks[i].held = append(at, i), p.locks && c.mayGiveBack(j, i)
+			if p := &c.parts[i]; p.stage == stage && !p.decided && c.shouldTake(j, p, all) {
+				at, c.checks[i].held = append(at, i), p.hasLockout && c.mayRollBack(j, i)
 			}
 		}
 	}
@@ -643,63 +643,65 @@ func (c *jointCall) takeTurn(ctx context.Context, turn int, all bool) {
 	}
 	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
 	for _, i := range at {
-		c.node.place(b, i)
+		c.node.resolveAndRoute(b, i)
 	}
-	c.take(ctx, b, at, c.budgetOf(turn))
+	c.take(ctx, b, at, c.stageTimeout(stage))
 	c.node.recycle(b)
 }
 
 // budgetOf returns the timeout of a turn. If no look has reached an owner of a later turn, a late one must leave time to ask for that.
-func (c *jointCall) budgetOf(turn int) time.Duration {
-	unseen := func(p part) bool { return p.turn > turn && p.remote && !p.seen && !p.asked }
+func (c *multiCall) stageTimeout(stage int) time.Duration {
+	unseen := func(p part) bool { return p.stage > stage && p.remote && !p.peeked && !p.decided }
 	if slices.ContainsFunc(c.parts, unseen) {
-		return min(c.budget, c.timeout/2)
+		return min(c.timeoutLeft, c.timeout/2)
 	}
-	return c.budget
+	return c.timeoutLeft
 }
 
 // mayGiveBack reports whether another part has denied a take, or can still do so.
-func (c *jointCall) mayGiveBack(j *jointCheck, part int) bool {
-	open := func(other int) bool { return other != part && !c.parts[other].asked }
-	return c.checks[part].Op() == bucket.OpTake && (j.ended || slices.ContainsFunc(j.parts, open))
+func (c *multiCall) mayRollBack(j *multiCheck, part int) bool {
+	open := func(other int) bool { return other != part && !c.parts[other].decided }
+	return c.checks[part].Op() == bucket.OpTake && (j.rejected || slices.ContainsFunc(j.parts, open))
 }
 
 // asks reports whether a part is decided in its turn. A part that has a lockout and seems to lack tokens is decided even if
 // another limit has denied already, so that the order of the limits does not decide whether its key is locked.
-func (c *jointCall) asks(j *jointCheck, p *part, all bool) bool {
-	if j.ended {
-		return p.locks && p.empty && !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
+func (c *multiCall) shouldTake(j *multiCheck, p *part, all bool) bool {
+	if j.rejected {
+		return p.hasLockout && p.lacksTokens && !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
 	}
-	return all || p.empty || !j.empty
+	return all || p.lacksTokens || !j.lacksTokens
 }
 
 // take decides a batch with the parts at these positions. If a node did not answer in time, it takes the time from
 // the budget of the call.
-func (c *jointCall) take(ctx context.Context, b *batch, at []int, budget time.Duration) {
-	left := c.left()
-	b.budget = min(budget, left)
-	c.node.decidePlaced(ctx, b)
+func (c *multiCall) take(ctx context.Context, b *batch, at []int, timeout time.Duration) {
+	left := c.callTimeLeft()
+	b.timeout = min(timeout, left)
+	c.node.decideRouted(ctx, b)
 	if slices.ContainsFunc(at, func(part int) bool { return c.answers[part].Degraded }) {
-		c.spend(b, left-c.left())
+		c.deductWait(b, left-c.callTimeLeft())
 	}
-	c.record(at)
+	c.recordResults(at)
 }
 
 // spend takes the wait for a late owner from the timeout of the call. A batch waits longer than its own only during a pause of this
 // process, which does not count.
-func (c *jointCall) spend(b *batch, waited time.Duration) { c.budget -= min(waited, b.budget) }
+func (c *multiCall) deductWait(b *batch, waited time.Duration) {
+	c.timeoutLeft -= min(waited, b.timeout)
+}
 
 // record notes the answers to parts in their jointChecks. The positions in at are in ascending order.
-func (c *jointCall) record(at []int) {
-	for _, j := range c.open {
+func (c *multiCall) recordResults(at []int) {
+	for _, j := range c.pending {
 		for len(at) > 0 && at[0] <= j.parts[len(j.parts)-1] {
 			part := at[0]
-			at, c.parts[part].asked = at[1:], true
+			at, c.parts[part].decided = at[1:], true
 			switch a := &c.answers[part]; {
 			case c.checks[part].Op() == bucket.OpCharge && a.Err == nil: // the tokens were spent, whatever the answer
 			case c.checks[part].Op() == bucket.OpPeek && a.Err == nil: // the other parts need their figures, too
 			case a.Err != nil || !a.Allowed:
-				j.ended = true
+				j.rejected = true
 			case c.checks[part].Op().Consumes() && (a.metered || !a.Unlimited && !a.ShadowDenied):
 				c.parts[part].taken = true
 			}
@@ -709,9 +711,9 @@ func (c *jointCall) record(at []int) {
 
 // giveBackDenied refunds the tokens that were taken for denied joint checks, each to where it came from: the owner, this
 // node's share of the limit, or the failure policy. It also confirms the held tokens of allowed checks.
-func (c *jointCall) giveBackDenied(ctx context.Context) {
+func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 	var byPurpose [fallback.UndoPolicy + 1][]Check
-	for _, j := range c.open {
+	for _, j := range c.pending {
 		for _, part := range j.parts {
 			if !c.parts[part].taken {
 				continue
@@ -719,10 +721,10 @@ func (c *jointCall) giveBackDenied(ctx context.Context) {
 			a, back := &c.answers[part], c.checks[part]
 			purpose := fallback.Settlement
 			switch {
-			case j.ended:
+			case j.rejected:
 				back.Cost, back.Period = -back.Cost, a.Period
 				if a.Degraded {
-					purpose = a.undo
+					purpose = a.undoPurpose
 				}
 			case back.held && !a.Degraded: // a charge of nothing confirms the tokens
 				back.Cost, back.Period = 0, 0
@@ -733,29 +735,29 @@ func (c *jointCall) giveBackDenied(ctx context.Context) {
 			byPurpose[purpose] = append(byPurpose[purpose], back)
 		}
 	}
-	budget := min(c.budget, c.left())
-	if c.left() < fairBudget {
-		budget = 0 // the tokens are owed instead
+	timeout := min(c.timeoutLeft, c.callTimeLeft())
+	if c.callTimeLeft() < minFairTimeout {
+		timeout = 0 // the tokens are owed instead
 	}
 	for purpose, checks := range byPurpose {
 		if len(checks) > 0 {
-			c.node.giveBack(ctx, c.limits, budget, checks, fallback.Purpose(purpose))
+			c.node.sendFollowUps(ctx, c.limits, timeout, checks, fallback.Purpose(purpose))
 		}
 	}
 }
 
 // giveBack refunds tokens, or releases or renews leases. Only a settlement calls the owners, and what they do not get in time is owed.
-func (n *Node) giveBack(
-	ctx context.Context, set *countedLimits, budget time.Duration, checks []Check, purpose fallback.Purpose,
+func (n *Node) sendFollowUps(
+	ctx context.Context, set *countedLimits, timeout time.Duration, checks []Check, purpose fallback.Purpose,
 ) []Answer {
 	answers := make([]Answer, len(checks))
-	b := n.newBatch(set, budget, checks, answers)
+	b := n.newBatch(set, timeout, checks, answers)
 	b.purpose = purpose
 	for i := range checks {
-		n.place(b, i)
+		n.resolveAndRoute(b, i)
 	}
 	if purpose == fallback.Settlement {
-		n.decideAll(ctx, b)
+		n.decideGroups(ctx, b)
 	} else {
 		n.applyAllPolicies(ctx, b)
 	}
@@ -768,16 +770,16 @@ func (n *Node) giveBack(
 //
 // It is the rollback of a denied joint check, so each limit gets back only what it has taken, and nothing counts as a check.
 func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
-	c := &jointCall{node: n, limits: n.limits.Load(), answers: answers, budget: n.config.Budget, whole: math.MaxInt64, begin: time.Now()}
-	c.divide(checks)
-	c.record(c.positions)
+	c := &multiCall{node: n, limits: n.limits.Load(), answers: answers, timeoutLeft: n.config.Budget, callTimeout: math.MaxInt64, begin: time.Now()}
+	c.split(checks)
+	c.recordResults(c.positions)
 	for i := range answers {
 		c.parts[i].taken = c.parts[i].taken && !answers[i].Kind.row().Leases
 	}
-	for _, j := range c.open {
-		j.ended = true
+	for _, j := range c.pending {
+		j.rejected = true
 	}
-	c.giveBackDenied(context.WithoutCancel(ctx))
+	c.rollBackOrConfirm(context.WithoutCancel(ctx))
 }
 
 // Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
@@ -796,12 +798,12 @@ func Verdict(parts []Answer) Answer {
 
 // conclude finds the part with the lowest rank, and counts the check once under its limit. Unless the parts are Itemized,
 // they all get its answer.
-func (c *jointCall) conclude(j *jointCheck) {
+func (c *multiCall) finishCombined(j *multiCheck) {
 	answers, first := c.answers, j.parts[0]
 	best := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
 	allowed, lease := answers[best].Allowed && answers[best].Err == nil, ""
 	if allowed {
-		lease = j.lease(answers)
+		lease = j.combinedLease(answers)
 	}
 	for _, part := range j.parts {
 		a := &answers[part]
@@ -810,8 +812,8 @@ func (c *jointCall) conclude(j *jointCheck) {
 		}
 		a.decisive = part == best && len(j.parts) > 1
 		if part != best {
-			c.undo(j, part)
-			c.limits.countBeside(a, allowed, j.ended)
+			c.adjustForRollback(j, part)
+			c.limits.countSecondary(a, allowed, j.rejected)
 		}
 	}
 	c.limits.count(answers[best:][:1])
@@ -825,16 +827,16 @@ func (c *jointCall) conclude(j *jointCheck) {
 }
 
 // tellApart gives each part the answer of its own limit, and counts it as a check.
-func (c *jointCall) tellApart(j *jointCheck) {
+func (c *multiCall) finishSeparately(j *multiCheck) {
 	for _, part := range j.parts {
-		c.undo(j, part)
+		c.adjustForRollback(j, part)
 		c.limits.count(c.answers[part:][:1])
 	}
 	c.observe(j)
 }
 
 // observe reports the parts of a joint check, unless it was refused with an error.
-func (c *jointCall) observe(j *jointCheck) {
+func (c *multiCall) observe(j *multiCheck) {
 	first, end := j.parts[0], j.parts[0]+len(j.parts)
 	if !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil }) {
 		c.notices = append(c.notices, c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])...)
@@ -842,24 +844,24 @@ func (c *jointCall) observe(j *jointCheck) {
 }
 
 // undo gives a part the figures of a peek if another limit has denied the joint check, since nothing stays taken.
-func (c *jointCall) undo(j *jointCheck, part int) {
-	if j.ended && c.parts[part].taken {
+func (c *multiCall) adjustForRollback(j *multiCheck, part int) {
+	if j.rejected && c.parts[part].taken {
 		c.answers[part].notice = nil
 	}
 	switch a, p, cost := &c.answers[part], &c.parts[part], c.checks[part].Cost; {
-	case a.Err != nil || !j.ended || !a.Allowed:
+	case a.Err != nil || !j.rejected || !a.Allowed:
 	case p.taken && a.Kind.row().ReportsUsage && !a.Degraded:
 		a.Used = max(a.Used-cost, 0)
 		a.Remaining = max(a.Burst-a.Used, 0)
 	case p.taken:
 		a.Remaining = min(a.Remaining+cost, a.Burst)
-	case !p.asked && p.empty:
+	case !p.decided && p.lacksTokens:
 		a.Allowed, a.RetryAfter = false, a.ResetAfter
 	}
 }
 
 // lease returns one lease for all places that the joint check has taken.
-func (j *jointCheck) lease(answers []Answer) string {
+func (j *multiCheck) combinedLease(answers []Answer) string {
 	var texts []string
 	for _, part := range j.parts {
 		if lease := answers[part].Lease; lease != "" {
@@ -872,12 +874,12 @@ func (j *jointCheck) lease(answers []Answer) string {
 // A rank orders the answers to the parts of a joint check. The lowest one becomes the answer to the joint
 // check: an error, else the denial with the longest wait, else the limit with the fewest tokens left.
 type rank struct {
-	kind int
-	left int64
+	class    int
+	tiebreak int64
 }
 
 func (r rank) compare(other rank) int {
-	return cmp.Or(cmp.Compare(r.kind, other.kind), cmp.Compare(r.left, other.left))
+	return cmp.Or(cmp.Compare(r.class, other.class), cmp.Compare(r.tiebreak, other.tiebreak))
 }
 
 func rankOf(a *Answer) rank {

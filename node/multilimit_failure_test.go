@@ -46,7 +46,7 @@ func TestJointCheckWhoseHolderDies(t *testing.T) {
 			if took := time.Since(begin); a.Allowed || !a.Degraded || a.Limit != "b" || took > n.config.Budget {
 				t.Errorf("given back %s: %+v after %v, want a denial by the policy of b within %v", back, a, took, n.config.Budget)
 			}
-			time.Sleep(2 * settleEvery)
+			time.Sleep(2 * settleInterval)
 			synctest.Wait()
 			if lefts := n.lefts(t, key, "a"); lefts[0] != 20 {
 				t.Errorf("given back %s: %d left, want 20", back, lefts[0])
@@ -111,8 +111,8 @@ func TestGivenBackOnce(t *testing.T) {
 				if a := n.one(t.Context(), Check{Limit: limit, Key: key, Cost: -1}); !a.Degraded || !a.Allowed {
 					t.Errorf("%+v", a)
 				}
-				n.giveBack(t.Context(), n.limits.Load(), n.config.Budget, []Check{{Limit: limit, Key: key, Cost: -1}}, fallback.Settlement)
-				time.Sleep(3 * settleEvery)
+				n.sendFollowUps(t.Context(), n.limits.Load(), n.config.Budget, []Check{{Limit: limit, Key: key, Cost: -1}}, fallback.Settlement)
+				time.Sleep(3 * settleInterval)
 				if count := p.count("b"); count != 2 {
 					t.Errorf("%v, %s: given back %d times, want twice for two checks", err, limit, count)
 				}
@@ -130,8 +130,8 @@ func TestGivenBackOnceToASharedStore(t *testing.T) {
 			silent(ctx, takes, outs)
 		})
 		n := cluster(t, Config{Peers: newPeers(), Store: Guard(shared, 10*time.Millisecond)})
-		n.giveBack(t.Context(), n.limits.Load(), n.config.Budget, []Check{{Limit: "api", Key: "k", Cost: -1}}, fallback.Settlement)
-		time.Sleep(3 * settleEvery)
+		n.sendFollowUps(t.Context(), n.limits.Load(), n.config.Budget, []Check{{Limit: "api", Key: "k", Cost: -1}}, fallback.Settlement)
+		time.Sleep(3 * settleInterval)
 		if asked != 1 {
 			t.Errorf("given back %d times, want once", asked)
 		}
@@ -155,7 +155,7 @@ func TestJointCheckThatAPolicyDenies(t *testing.T) {
 			}
 		}
 		p.set("b", New(Config{ID: "b", Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))}).Take)
-		time.Sleep(3 * settleEvery)
+		time.Sleep(3 * settleInterval)
 		synctest.Wait()
 		lefts, want := n.lefts(t, key, "large", "small"), []int64{20 - allowed, 6 - allowed}
 		if allowed != 3 || !slices.Equal(lefts, want) {
@@ -172,9 +172,9 @@ func TestJointCheckOfAnOverloadedNode(t *testing.T) {
 		n := jointCluster(t, Config{Peers: p}, "b")
 		defer n.Close(context.Background())
 		key, answers := n.keyWhere(map[string]string{"a": "b", "c": "b"}), make([]Answer, 2)
-		n.Check(t.Context(), overdue, jointly(key, 1, "c", "a"), answers)
+		n.Check(t.Context(), overloadedAfter, jointly(key, 1, "c", "a"), answers)
 		p.set("b", New(Config{ID: "b", Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))}).Take)
-		time.Sleep(3 * settleEvery)
+		time.Sleep(3 * settleInterval)
 		synctest.Wait()
 		if left := n.lefts(t, key, "c")[0]; answers[0].Allowed || left != 3 {
 			t.Errorf("%+v, and %d of 3 tokens are left, want a denial and all", answers[0], left)

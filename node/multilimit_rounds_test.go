@@ -71,7 +71,7 @@ func (n *Node) rounds(ctx context.Context, checks []Check) (Answer, int) {
 // elsewhere returns how many buckets of a key other nodes own.
 func (n *Node) elsewhere(key string, names []string) (count int) {
 	for _, name := range names {
-		if n.holders.Route(ring.Partition(name, key)).To != n.config.Boot {
+		if n.owners.Route(ring.Partition(name, key)).To != n.config.Boot {
 			count++
 		}
 	}

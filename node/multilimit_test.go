@@ -75,7 +75,7 @@ func (n *Node) keyWhere(holders map[string]string) string {
 	for i := 0; ; i++ {
 		key, all := string(rune('a'+i)), true
 		for limit, id := range holders {
-			all = all && n.holders.Route(ring.Partition(limit, key)).To == bootOf(id)
+			all = all && n.owners.Route(ring.Partition(limit, key)).To == bootOf(id)
 		}
 		if all {
 			return key

@@ -76,28 +76,28 @@ type Config struct {
 
 // Node decides checks. Its methods may be called concurrently, except where they say otherwise.
 type Node struct {
-	config   Config
-	setting  sync.Mutex // held while limits is replaced
-	limits   atomic.Pointer[countedLimits]
-	holders  Holders
-	replicas replicaFinder // nil if holders knows of none
-	peers    atomic.Pointer[peers]
-	protocol atomic.Int64 // see SetProtocol
-	ownShare *localshare.Share
-	shares   *bucket.Store // of ownShare
-	owed     *debts.Book
-	settling chan struct{} // holds one while payAll or deposit runs
-	receipts *dedup.Receipts
-	storeIDs *dedup.Stream // for a shared store
-	denied   *denials.Recent
-	floods   *denials.Floods
-	demand   *demand.Tracker
-	metrics  *metrics
-	batches  sync.Pool
+	config        Config
+	limitsMu      sync.Mutex // held while limits is replaced
+	limits        atomic.Pointer[countedLimits]
+	owners        Holders
+	replicas      replicaFinder // nil if holders knows of none
+	peers         atomic.Pointer[peerTable]
+	protocol      atomic.Int64 // see SetProtocol
+	localShare    *localshare.Share
+	shareBuckets  *bucket.Store // of ownShare
+	owed          *debts.Book
+	settling      chan struct{} // holds one while payAll or deposit runs
+	receipts      *dedup.Receipts
+	storeIDs      *dedup.Stream // for a shared store
+	recentDenials *denials.Recent
+	floods        *denials.Floods
+	demand        *demand.Tracker
+	metrics       *metrics
+	batches       sync.Pool
 
-	lateOwners *alarms.Clock[wait]
-	thresholds thresholdObserver // nil if Config.Observer is none
-	waiting    waitingNotices
+	lateOwnerAlarms *alarms.Clock[waitingGroup]
+	thresholds      thresholdObserver // nil if Config.Observer is none
+	queuedNotices   noticeQueue
 
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -115,33 +115,33 @@ func New(c Config) *Node {
 	shares := bucket.New(bucket.Config{Shards: ring.Partitions, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes, Elastic: true, Clock: c.Clock})
 	owed := debts.NewBook(shares.MaxKeys(), c.MaxBytes)
 	n := &Node{
-		config:   c,
-		holders:  c.Holders,
-		ownShare: localshare.New(shares),
-		shares:   shares,
-		owed:     owed,
-		settling: make(chan struct{}, 1),
-		receipts: dedup.NewReceipts(isMoved),
-		storeIDs: dedup.NewStream(),
-		denied:   denials.NewRecent(),
-		floods:   denials.NewFloods(),
-		demand:   demand.NewTracker(),
-		metrics:  newMetrics(c.Metrics),
-		batches:  sync.Pool{New: func() any { return new(batch) }},
-		stop:     make(chan struct{}),
+		config:        c,
+		owners:        c.Holders,
+		localShare:    localshare.New(shares),
+		shareBuckets:  shares,
+		owed:          owed,
+		settling:      make(chan struct{}, 1),
+		receipts:      dedup.NewReceipts(isMoved),
+		storeIDs:      dedup.NewStream(),
+		recentDenials: denials.NewRecent(),
+		floods:        denials.NewFloods(),
+		demand:        demand.NewTracker(),
+		metrics:       newMetrics(c.Metrics),
+		batches:       sync.Pool{New: func() any { return new(batch) }},
+		stop:          make(chan struct{}),
 	}
-	if n.holders == nil {
-		n.holders = sharedStoreHolders{c.Boot}
+	if n.owners == nil {
+		n.owners = sharedStoreOwners{c.Boot}
 	}
 	n.replicas, _ = c.Holders.(replicaFinder)
 	n.thresholds, _ = c.Observer.(thresholdObserver)
-	n.lateOwners = alarms.New(n.beginInquiry)
+	n.lateOwnerAlarms = alarms.New(n.startReplicaQuery)
 	n.SetProtocol(math.MaxInt)
 	n.SetLimits(c.Limits)
-	if m, ok := c.Store.(memory); ok {
+	if m, ok := c.Store.(memoryStore); ok {
 		m.buckets.FollowEdits(func(t *bucket.Take) { applyOwnRule(n.limits.Load().Set, t) })
 	}
-	n.peers.Store(&peers{nodes: 1})
+	n.peers.Store(&peerTable{nodes: 1})
 	n.metrics.registerGauges(n)
 	return n
 }
@@ -149,10 +149,10 @@ func New(c Config) *Node {
 // Start begins the background work: it charges tokens that could not be charged in time, and probes nodes and
 // stores that have stopped answering.
 func (n *Node) Start() {
-	n.shares.Start()
-	n.every(settleEvery, n.settle)
+	n.shareBuckets.Start()
+	n.every(settleInterval, n.settleOnce)
 	n.running.Go(n.probeLoop)
-	n.every(topTurn, n.turnTop)
+	n.every(topWindow, n.rotateTopKeys)
 }
 
 // every calls f at an interval in the background, until the node closes.
@@ -175,17 +175,17 @@ func (n *Node) every(interval time.Duration, f func()) {
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() { close(n.stop) })
 	n.running.Wait()
-	return n.shares.Close(ctx)
+	return n.shareBuckets.Close(ctx)
 }
 
 // SetLimits replaces the limits. Checks that have already begun keep the old ones.
 func (n *Node) SetLimits(set *limits.Set) {
-	n.setting.Lock()
-	defer n.setting.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	before := n.limits.Load()
 	var others []string
 	if before != nil {
-		others = before.others
+		others = before.extraNames
 	}
 	n.limits.Store(n.metrics.withCounts(before, set, others))
 }
@@ -195,15 +195,15 @@ func (n *Node) Limits() *limits.Set { return n.limits.Load().Set }
 
 // SetMaxBytes changes Config.MaxBytes.
 func (n *Node) SetMaxBytes(bytes int64) {
-	n.shares.SetMaxBytes(bytes)
+	n.shareBuckets.SetMaxBytes(bytes)
 	n.owed.SetMaxBytes(bytes)
 }
 
 // SetOthers replaces the names under which checks with a limit of their own can be counted: see Check.Bucket. A
 // name must not be that of a limit.
 func (n *Node) SetOthers(names []string) {
-	n.setting.Lock()
-	defer n.setting.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	before := n.limits.Load()
 	n.limits.Store(n.metrics.withCounts(before, before.Set, names))
 }
@@ -239,22 +239,24 @@ func (n *Node) Reserves(limit string) bool {
 }
 
 // CountMissingHeader counts a request of a gateway that lacks the header that Identify has returned for a limit.
-func (n *Node) CountMissingHeader(limit string) { n.metrics.headerless.WithLabelValues(limit).Inc() }
+func (n *Node) CountMissingHeader(limit string) {
+	n.metrics.missingHeaders.WithLabelValues(limit).Inc()
+}
 
 // countedLimits has all limits at one moment, and the counters of each by its name. It never changes.
 type countedLimits struct {
 	*limits.Set
-	others []string // names of SetOthers
-	counts map[string]*checkCounts
+	extraNames []string // names of SetOthers
+	counts     map[string]*checkCounts
 	// hidden has the last rule with buckets of each limit that now denies or allows everything: see hiddenRule.
 	hidden map[string]*limits.Rule
 
-	undefined *topDenied // counts the names of undefined limits in place of keys; all sets share it
-	planless  *prometheus.CounterVec
+	undefined    *topKeyTracker // counts the names of undefined limits in place of keys; all sets share it
+	unknownPlans *prometheus.CounterVec
 }
 
 // withBuckets returns the rule of a limit without its overrides, or its last one that had buckets, or nil.
-func (l *countedLimits) withBuckets(name string) *limits.Rule {
+func (l *countedLimits) ruleWithBuckets(name string) *limits.Rule {
 	if r := l.Resolve(name, ""); r != nil && r.Limit.Burst() > 0 {
 		return r
 	}
@@ -263,19 +265,19 @@ func (l *countedLimits) withBuckets(name string) *limits.Rule {
 
 // hiddenIn returns the last rule with buckets of a limit that has none in the next set, or nil. This node may have missed that rule,
 // and an edit by an older release does not carry it.
-func (l *countedLimits) hiddenIn(next *limits.Set, name string) *limits.Rule {
+func (l *countedLimits) hiddenRuleIn(next *limits.Set, name string) *limits.Rule {
 	carried := next.Hidden(name)
 	if l.Set == nil {
 		return carried
 	}
-	if seen := l.withBuckets(name); carried == nil || seen != nil && seen.Version >= carried.Version {
+	if seen := l.ruleWithBuckets(name); carried == nil || seen != nil && seen.Version >= carried.Version {
 		return seen
 	}
 	return carried
 }
 
 // bans reports whether the key of a bucket is banned.
-func (l *countedLimits) bans(id bucketID) bool {
+func (l *countedLimits) isBanned(id bucketID) bool {
 	rule := l.Resolve(id.name, "")
 	return rule != nil && l.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
 }
@@ -287,11 +289,11 @@ type Store interface {
 }
 
 // Memory makes a Store of buckets in memory.
-func Memory(s *bucket.Store) Store { return memory{s} }
+func Memory(s *bucket.Store) Store { return memoryStore{s} }
 
-type memory struct{ buckets *bucket.Store }
+type memoryStore struct{ buckets *bucket.Store }
 
-func (m memory) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	// A partition may begin to decide while this loop runs. Once it has refused a take, it gets no later one
 	// of this call, so that the takes of a bucket stay in their order.
 	var refused []int
@@ -325,13 +327,13 @@ type Holders interface {
 }
 
 // sharedStoreHolders is used if all nodes share one store. Each node then decides all checks itself.
-type sharedStoreHolders struct{ self uint64 }
+type sharedStoreOwners struct{ self uint64 }
 
-func (e sharedStoreHolders) Route(partition int) ownership.Route {
+func (e sharedStoreOwners) Route(partition int) ownership.Route {
 	return ownership.Route{Partition: partition, To: e.self}
 }
-func (sharedStoreHolders) Missed(int, ownership.Epoch) {}
-func (sharedStoreHolders) Changed() <-chan struct{}    { return nil }
+func (sharedStoreOwners) Missed(int, ownership.Epoch) {}
+func (sharedStoreOwners) Changed() <-chan struct{}    { return nil }
 
 // An Observer learns what a node has answered. Its methods run on the request path and concurrently, and must not keep their
 // arguments.

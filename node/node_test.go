@@ -168,7 +168,7 @@ func bootOf(id string) uint64 { return uint64(id[0]) }
 
 // place shares the partitions between a node and fake nodes of these ids.
 func place(n *Node, others ...string) {
-	h := n.holders.(*holders)
+	h := n.owners.(*holders)
 	h.change(func() { h.placement = h.placer.Place(append([]string{"self"}, others...)) })
 	var peers []Peer
 	for _, id := range others {
@@ -182,7 +182,7 @@ func keyOf(t *testing.T, n *Node, limit, id string) string {
 	t.Helper()
 	for i := range 100_000 {
 		key := fmt.Sprintf("key-%d", i)
-		if n.holders.Route(ring.Partition(limit, key)).To == bootOf(id) {
+		if n.owners.Route(ring.Partition(limit, key)).To == bootOf(id) {
 			return key
 		}
 	}
@@ -333,10 +333,10 @@ func TestWhatIsKnownOfAPeerStays(t *testing.T) {
 	before := n.peers.Load()
 	n.SetPeers([]Peer{{ID: "b", Boot: bootOf("b"), Addr: "b:1"}, {ID: "c", Boot: 1000, Addr: "c:1"}}, 3)
 	after := n.peers.Load()
-	if after.byBoot[bootOf("b")] != before.byBoot[bootOf("b")] {
+	if after.byIncarnation[bootOf("b")] != before.byIncarnation[bootOf("b")] {
 		t.Error("b has not changed, but what this node had learned about it is lost")
 	}
-	if c := after.byBoot[1000]; c == nil || c == before.byBoot[bootOf("c")] || len(after.byBoot) != 2 {
+	if c := after.byIncarnation[1000]; c == nil || c == before.byIncarnation[bootOf("c")] || len(after.byIncarnation) != 2 {
 		t.Error("c has started again, but is treated as its old run")
 	}
 }

@@ -153,7 +153,7 @@ func TestJointChecksOfCallersWithLittleTime(t *testing.T) {
 		away = 4 * time.Millisecond
 		before := n.lefts(t, key, "c")
 		within("a denial", false, jointly(key, 1, "c", "b"))
-		time.Sleep(2 * settleEvery)
+		time.Sleep(2 * settleInterval)
 		synctest.Wait()
 		if after := n.lefts(t, key, "c"); after[0] != before[0] {
 			t.Errorf("a denied check has taken %d tokens", before[0]-after[0])

@@ -13,12 +13,12 @@ import (
 )
 
 // settleEvery is how often owed operations are sent.
-const settleEvery = 250 * time.Millisecond
+const settleInterval = 250 * time.Millisecond
 
 // settle ages the receipts and sends what this node owes.
-func (n *Node) settle() {
-	n.receipts.Age(settleEvery)
-	n.payAll(context.Background())
+func (n *Node) settleOnce() {
+	n.receipts.Age(settleInterval)
+	n.sendAllOwed(context.Background())
 	n.retryNotices(context.Background(), false)
 }
 
@@ -26,15 +26,15 @@ func (n *Node) settle() {
 // returns how many are still owed. Call it after the last check, while other nodes can still be reached.
 func (n *Node) Settle(ctx context.Context) (left int) {
 	defer n.retryNotices(ctx, true)
-	for left = n.payAll(ctx); left > 0; left = n.payAll(ctx) {
-		if to, ok := n.holders.(depositary); ok && n.belowMinNodes() {
+	for left = n.sendAllOwed(ctx); left > 0; left = n.sendAllOwed(ctx) {
+		if to, ok := n.owners.(depositor); ok && n.belowMinNodes() {
 			left = n.deposit(ctx, to)
 			if left == 0 || ctx.Err() != nil {
 				return left
 			}
 		}
 		select {
-		case <-time.After(settleEvery):
+		case <-time.After(settleInterval):
 		case <-ctx.Done():
 			return n.owed.Len()
 		}
@@ -45,7 +45,7 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 // Orphaned returns how many of the owed operations were sent to an owner that has failed over since, without an answer. They
 // may count already, and no other node can apply them.
 func (n *Node) Orphaned() (operations int) {
-	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.holders.Route(d.Partition).To })
+	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.owners.Route(d.Partition).To })
 }
 
 // beginSettling waits until no other goroutine is sending owed operations. It returns false if ctx ends first.
@@ -61,7 +61,7 @@ func (n *Node) beginSettling(ctx context.Context) bool {
 func (n *Node) endSettling() { <-n.settling }
 
 // A depositary is a [Holders] that can keep operations for their owners after this node has ended.
-type depositary interface {
+type depositor interface {
 	Deposit(ctx context.Context, takes []bucket.Take) error
 }
 
@@ -96,7 +96,7 @@ func (n *Node) Unbilled() []bucket.Omission { return n.owed.Unbilled() }
 
 // deposit hands over what is owed, since owners may be paused for longer than this node runs. It returns how many
 // operations are still owed: those in doubt, which only their receiver may get again.
-func (n *Node) deposit(ctx context.Context, to depositary) (left int) {
+func (n *Node) deposit(ctx context.Context, to depositor) (left int) {
 	if !n.beginSettling(ctx) {
 		return n.owed.Len()
 	}
@@ -126,18 +126,18 @@ func (n *Node) deposit(ctx context.Context, to depositary) (left int) {
 }
 
 // payAll sends all that is owed once, and returns how many operations are still owed.
-func (n *Node) payAll(ctx context.Context) (left int) {
+func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 	if !n.beginSettling(ctx) {
 		return n.owed.Len()
 	}
 	defer n.endSettling()
 	var refunds, others []debts.Debt
-	now, nodes := time.Now(), n.peers.Load().sharing()
+	now, nodes := time.Now(), n.peers.Load().shareCount()
 	awaited := map[uint64]time.Duration{}
 	for d := range n.owed.Withdraw() {
 		switch {
 		case d.Drain(now, nodes):
-		case d.Repeat && !n.repeats(&d, awaited):
+		case d.Repeat && !n.shouldResend(&d, awaited):
 			n.owed.Drop(d, "lost")
 		case d.Op() == bucket.OpRefund:
 			refunds = append(refunds, d)
@@ -146,23 +146,23 @@ func (n *Node) payAll(ctx context.Context) (left int) {
 		}
 	}
 	// A refund that overtook the usage that it refunds would find nothing to refund.
-	n.pay(ctx, refunds, n.pay(ctx, others, nil))
+	n.sendDebts(ctx, refunds, n.sendDebts(ctx, others, nil))
 	n.owed.Done()
 	return n.owed.Len()
 }
 
 // A witness is a [Holders] that knows which nodes have ended.
-type witness interface {
+type crashWitness interface {
 	// DoubtFor returns up to which age billed operations in doubt should be repeated to a boot.
 	DoubtFor(boot uint64) time.Duration
 }
 
 // repeats reports whether an operation in doubt is sent again. Awaited caches the responses of the witness.
-func (n *Node) repeats(d *debts.Debt, awaited map[uint64]time.Duration) bool {
-	if !n.mayRepeat() {
+func (n *Node) shouldResend(d *debts.Debt, awaited map[uint64]time.Duration) bool {
+	if !n.receiversDeduplicate() {
 		return false
 	}
-	w, ok := n.holders.(witness)
+	w, ok := n.owners.(crashWitness)
 	if !ok || !d.Billed() {
 		return time.Now().Before(d.Expires)
 	}
@@ -173,7 +173,7 @@ func (n *Node) repeats(d *debts.Debt, awaited map[uint64]time.Duration) bool {
 }
 
 // pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.
-func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
+func (n *Node) sendDebts(ctx context.Context, due []debts.Debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
 	atOnce := 512
 	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) && n.config.Holders == nil {
 		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
@@ -194,32 +194,32 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 				rest.Cost, d.Cost = d.Cost-most, most
 				n.owed.Add(rest)
 			}
-			b.add(n.holders.Route(d.Partition), i, &d.Take)
+			b.add(n.owners.Route(d.Partition), i, &d.Take)
 		}
 	}
 	for _, g := range b.groups {
 		setErr(g.outs, ErrDown)
-		for from, end := 0, n.sendable(ctx, &g); from < end; from += atOnce {
+		for from, end := 0, n.countSendable(ctx, &g); from < end; from += atOnce {
 			to := min(from+atOnce, end)
 			for j := from; j < to; j++ {
-				g.takes[j].Age = time.Since(due[g.index[j]].OwedAt)
+				g.takes[j].Age = time.Since(due[g.positions[j]].OwedAt)
 			}
-			n.ask(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
+			n.send(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
 			if err := g.outs[to-1].Err; isRefusedWrite(err) || isLate(err) { // more would delay the checks, or be in doubt too
 				setErr(g.outs[to:], err)
 				break
 			}
 		}
-		to, stashes := n.holders.(stasher)
+		to, stashes := n.owners.(stasher)
 		var billed []debts.Debt
-		for j, i := range g.index {
+		for j, i := range g.positions {
 			d := due[i]
 			d.Take = g.takes[j]
 			err := g.outs[j].Err
 			d.Refused = d.Refused || isRefusedWrite(err) || err == bucket.ErrFull
 			switch {
 			case err == nil:
-				n.ownShare.Paid(d, n.division())
+				n.localShare.Paid(d, n.shareDivision())
 				rule := n.Limits().Resolve(d.Name, d.Key)
 				n.observeOutcome(rule, d.Tier.Plan, &g.takes[j], &g.outs[j])
 				if c := noticeOf(rule, d.Tier.Plan, &g.takes[j], &g.outs[j], time.Now()); c != nil {
@@ -240,20 +240,20 @@ func (n *Node) pay(ctx context.Context, due []debts.Debt, blocked map[bucketID]b
 			n.stash(to, billed)
 		}
 	}
-	n.notify(ctx, notices, 0)
+	n.sendNotices(ctx, notices, 0)
 	return unpaid
 }
 
 // sendable returns how many leading debts of a group should be sent. Those in doubt have nothing to lose. The others would be in
 // doubt for good if their owner ended without a response, so they wait until it has decided a peek.
-func (n *Node) sendable(ctx context.Context, g *group) int {
+func (n *Node) countSendable(ctx context.Context, g *group) int {
 	fresh := slices.IndexFunc(g.takes, func(t bucket.Take) bool { return !t.Repeat })
 	if fresh < 0 || n.pathTo(g.to) != pathForwarded {
 		return len(g.takes)
 	}
 	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[fresh])}, outs: make([]bucket.Outcome, 1)}
 	peek.takes[0].Lease = bucket.LeaseID{}
-	n.ask(ctx, n.config.Budget, &peek)
+	n.send(ctx, n.config.Budget, &peek)
 	if peek.outs[0].Err != nil && !isMoved(peek.outs[0].Err) {
 		return fresh
 	}

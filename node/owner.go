@@ -23,18 +23,18 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 		applyOwnRule(set.Set, t)
 	}
 	for len(takes) > 0 {
-		done := leadingAlike(takes)
+		done := sameAdvisoryPrefix(takes)
 		if takes[0].Advisory {
-			n.advise(ctx, takes[:done], outs[:done])
+			n.serveDryRuns(ctx, takes[:done], outs[:done])
 		} else {
-			done = n.takeOnce(ctx, takes[:done], outs[:done])
+			done = n.takeDeduplicated(ctx, takes[:done], outs[:done])
 		}
 		takes, outs = takes[done:], outs[done:]
 	}
 }
 
 // leadingAlike returns how many leading takes are all advisory, or all not.
-func leadingAlike(takes []bucket.Take) int {
+func sameAdvisoryPrefix(takes []bucket.Take) int {
 	for i := range takes {
 		if takes[i].Advisory != takes[0].Advisory {
 			return i
@@ -46,7 +46,7 @@ func leadingAlike(takes []bucket.Take) int {
 var errForgotten = errors.New("the id of the operation is too old to tell whether it was applied")
 
 // takeOnce decides one or more leading takes of another node, and returns how many.
-func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) int {
+func (n *Node) takeDeduplicated(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) int {
 	fresh, verdict := n.receipts.Once(takes, outs, func(takes []bucket.Take, outs []bucket.Outcome) { n.takeOwned(ctx, takes, outs) })
 	if fresh > 0 {
 		return fresh
@@ -55,7 +55,7 @@ func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.
 	case dedup.Forgotten:
 		outs[0] = bucket.Outcome{Err: errForgotten}
 	case dedup.Declined:
-		outs[0] = bucket.Outcome{Err: &MovedError{n.holders.Route(t.Partition).Epoch}}
+		outs[0] = bucket.Outcome{Err: &MovedError{n.owners.Route(t.Partition).Epoch}}
 	case dedup.Applied:
 		if outs[0].Err != nil {
 			outs[0] = bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: t.Limit.Burst(), Wait: t.MaxWait}}
@@ -66,12 +66,12 @@ func (n *Node) takeOnce(ctx context.Context, takes []bucket.Take, outs []bucket.
 
 // takeOwned decides the takes whose partitions this node owns, and says why it cannot decide the others.
 func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-	n.takeHere(ctx, takes, outs)
+	n.takeFromOwnStore(ctx, takes, outs)
 	for i := range outs {
 		if outs[i].Err != bucket.ErrNotHeld {
 			continue
 		}
-		if r := n.holders.Route(takes[i].Partition); r.To == n.config.Boot {
+		if r := n.owners.Route(takes[i].Partition); r.To == n.config.Boot {
 			outs[i].Err = bucket.ErrFrozen
 		} else {
 			outs[i].Err = &MovedError{r.Epoch}
@@ -100,7 +100,7 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) {
 		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
 	default:
 		r.Apply(t, choice)
-		refit(t)
+		adaptToLimitKind(t)
 	}
 }
 
@@ -113,7 +113,7 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 	}
 	var again group
 	for {
-		changed := n.holders.Changed()
+		changed := n.owners.Changed()
 		again.reset(n.config.Boot)
 		for i := range takes {
 			if outs[i].Err == bucket.ErrFrozen {
@@ -122,7 +122,7 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 		}
 		n.Take(ctx, again.takes, again.outs)
 		waiting := false
-		for j, i := range again.index {
+		for j, i := range again.positions {
 			outs[i] = again.outs[j]
 			if outs[i].Err == bucket.ErrFrozen && n.belowMinNodes() {
 				outs[i].Err = ErrBelowMinNodes

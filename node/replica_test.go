@@ -198,7 +198,7 @@ func TestReplicaDeniesMultiLimitChecks(t *testing.T) {
 func TestLateOwnerLeavesTimeForLaterTurns(t *testing.T) {
 	withTrio(t, "c", true, func(c *trio) {
 		c.exhaust("notified", "k")
-		c.nodes["self"].holders.(locatingHolders).move(ring.Partition("large", "k"), ownership.Epoch{Counter: 2, Boot: bootOf("c")})
+		c.nodes["self"].owners.(locatingHolders).move(ring.Partition("large", "k"), ownership.Epoch{Counter: 2, Boot: bootOf("c")})
 		c.peers.set("c", silent)
 		if a := c.check(Check{Limit: "large", Key: "k", Cost: 1, Joint: true}, Check{Limit: "notified", Key: "k", Cost: 1}); a.Allowed {
 			c.Errorf("%+v, want the denial of the owner that responds", a)
@@ -211,7 +211,7 @@ func TestReplicaDeniesBeforeItTakesOver(t *testing.T) {
 	for _, id := range []string{"self", "c"} {
 		withTrio(t, id, true, func(c *trio) {
 			c.exhaust("quota", "k")
-			c.nodes["self"].holders.(locatingHolders).move(ring.Partition("quota", "k"), ownership.Epoch{Counter: 2, Boot: bootOf(id)})
+			c.nodes["self"].owners.(locatingHolders).move(ring.Partition("quota", "k"), ownership.Epoch{Counter: 2, Boot: bootOf(id)})
 			c.want(false, Check{Limit: "quota", Key: "k", Cost: 1})
 		})
 	}
@@ -335,7 +335,7 @@ func TestTakesThatFailClosedAreMarked(t *testing.T) {
 			silent(ctx, takes, outs)
 		})
 		c.want(false, Check{Limit: "closed", Key: "k", Cost: 1})
-		c.nodes["self"].peers.Load().byBoot[bootOf("b")].breaker.Record(nil)
+		c.nodes["self"].peers.Load().byIncarnation[bootOf("b")].breaker.Record(nil)
 		c.want(true, Check{Limit: "closed-shadow", Key: "k", Cost: 1})
 		if drop, sent := marked["closed-shadow"]; !marked["closed"] || drop || !sent {
 			c.Errorf("DropIfLate by limit: %v, want it only for the one that is enforced", marked)
@@ -352,7 +352,7 @@ func TestTakesThatWillBeDeniedAreMarked(t *testing.T) {
 			silent(ctx, takes, outs)
 		})
 		c.want(false, Check{Limit: "window", Key: "k", Cost: 1})
-		c.nodes["self"].peers.Load().byBoot[bootOf("b")].breaker.Record(nil)
+		c.nodes["self"].peers.Load().byIncarnation[bootOf("b")].breaker.Record(nil)
 		c.want(false, Check{Limit: "window", Key: "k", Cost: 1})
 		c.want(true, Check{Limit: "window", Key: "new", Cost: 1})
 		if drop, sent := marked["new"]; !marked["k"] || drop || !sent {
@@ -478,7 +478,7 @@ func TestQuestionsDoNotDeepenAnOverload(t *testing.T) {
 			withTrio(t, keeper, true, func(c *trio) {
 				c.exhaust("quota", "k")
 				answers := make([]Answer, 1)
-				c.nodes["self"].Check(c.Context(), overdue, []Check{{Limit: "quota", Key: "k", Cost: 1}}, answers)
+				c.nodes["self"].Check(c.Context(), overloadedAfter, []Check{{Limit: "quota", Key: "k", Cost: 1}}, answers)
 				if messages := c.peers.count("b") + c.peers.count("c"); answers[0].Allowed != allowed || messages > 0 {
 					c.Errorf("replica at %s: %+v after %d messages", keeper, answers[0], messages)
 				}
@@ -504,7 +504,7 @@ func TestQuestionsDoNotDeepenAnOverload(t *testing.T) {
 			var inFlight atomic.Int64
 			c.peers.set("b", silent)
 			c.peers.set("c", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-				if now := inFlight.Add(int64(len(takes))); now > maxQuestions {
+				if now := inFlight.Add(int64(len(takes))); now > maxDryRunsInFlight {
 					c.Errorf("%d questions are in flight", now)
 				}
 				after(time.Millisecond, c.nodes["c"].Take)(ctx, takes, outs)
@@ -512,7 +512,9 @@ func TestQuestionsDoNotDeepenAnOverload(t *testing.T) {
 			})
 			var callers sync.WaitGroup
 			for range 10 { // those that have to wait for room are still denied
-				callers.Go(func() { c.want(false, slices.Repeat([]Check{{Limit: "quota", Key: "k", Cost: 1}}, maxQuestions/2)...) })
+				callers.Go(func() {
+					c.want(false, slices.Repeat([]Check{{Limit: "quota", Key: "k", Cost: 1}}, maxDryRunsInFlight/2)...)
+				})
 			}
 			callers.Wait()
 		})

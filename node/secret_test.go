@@ -51,7 +51,7 @@ func TestOverrideWhileFilesDisagreeOnSecret(t *testing.T) {
 			setSecret(t, n, secret)
 			setSecret(t, owner, !secret)
 			for _, key := range []string{"vip", bucket.Digest("vip")} {
-				n.holders.(*holders).move(ring.Partition("jobs", key), ownership.Epoch{Counter: 1, Boot: bootOf("other")})
+				n.owners.(*holders).move(ring.Partition("jobs", key), ownership.Epoch{Counter: 1, Boot: bootOf("other")})
 			}
 			if a := n.one(t.Context(), Check{Limit: "jobs", Key: "vip", Cost: 1}); a.Node != "other" || a.Burst != 5 {
 				t.Errorf("secret %t at the sender: %+v, want the override of 5 from the owner", secret, a)

@@ -45,7 +45,7 @@ type notice struct {
 }
 
 // A reached is a threshold, and the level at which it became due.
-type reached struct {
+type reachedThreshold struct {
 	percent int
 	thresholds.Level
 }
@@ -89,14 +89,14 @@ func changesLevel(t *bucket.Take) bool {
 
 // reviewLater queues a peek for each undecided take of a group that its owner may have applied. Only billed takes are sent again, so
 // no other response would show the level.
-func (n *Node) reviewLater(b *batch, g *group, open []int) {
+func (n *Node) queueThresholdPeeks(b *batch, g *group, open []int) {
 	var all []*notice
 	for _, i := range open {
-		if t, at := &g.takes[i], g.index[i]; changesLevel(t) && t.Cost > 0 && mayHaveArrived(g.outs[i].Err) {
+		if t, at := &g.takes[i], g.positions[i]; changesLevel(t) && t.Cost > 0 && mayHaveArrived(g.outs[i].Err) {
 			all = append(all, newNotice(b.rules[at], b.answers[at].Plan, t, g.begin))
 		}
 	}
-	n.waiting.add(all)
+	n.queuedNotices.add(all)
 }
 
 func mayHaveArrived(err error) bool { return isLate(err) || errors.Is(err, ErrLost) }
@@ -114,7 +114,7 @@ func levelAfter(t *bucket.Take, o *bucket.Outcome) thresholds.Level {
 }
 
 // due returns the thresholds to report, and the mark that says so.
-func (c *notice) due() (all []reached, mark thresholds.Mark) {
+func (c *notice) due() (all []reachedThreshold, mark thresholds.Mark) {
 	mark = c.mark
 	for _, level := range c.levels {
 		var percents []int
@@ -123,19 +123,19 @@ func (c *notice) due() (all []reached, mark thresholds.Mark) {
 			percents = thresholds.Crossed(c.thresholds, level)
 		}
 		for _, percent := range percents {
-			all = append(all, reached{percent, level})
+			all = append(all, reachedThreshold{percent, level})
 		}
 	}
 	return all, mark
 }
 
 // notify handles the notices of final answers. It waits for owners only while their checks have some of this timeout left.
-func (n *Node) notify(ctx context.Context, all []*notice, timeout time.Duration) {
+func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Duration) {
 	if len(all) == 0 {
 		return
 	}
 	deadline := all[0].begin.Add(timeout)
-	n.waiting.add(n.swapMarks(context.WithoutCancel(ctx), joinNotices(all), func() time.Duration {
+	n.queuedNotices.add(n.swapMarks(context.WithoutCancel(ctx), mergeNotices(all), func() time.Duration {
 		left := time.Until(deadline)
 		if left < n.config.Budget/2 { // the swap would often end in doubt
 			return 0
@@ -145,7 +145,7 @@ func (n *Node) notify(ctx context.Context, all []*notice, timeout time.Duration)
 }
 
 // joinNotices leaves one notice for operations that have found the same mark in the same bucket.
-func joinNotices(all []*notice) (joined []*notice) {
+func mergeNotices(all []*notice) (joined []*notice) {
 	last := map[bucketID]*notice{}
 	for _, c := range all {
 		id := bucketID{c.peek.Name, c.peek.Key}
@@ -164,37 +164,37 @@ func (c *notice) continuesWith(next *notice) bool {
 }
 
 // mostSwaps bounds the round trips of a notice that loses race after race.
-const mostSwaps = 4
+const maxSwapRounds = 4
 
 // swapMarks swaps and reports, and returns the notices whose owners have not responded. Budget says how long the next one may take.
-func (n *Node) swapMarks(ctx context.Context, open []*notice, budget func() time.Duration) (left []*notice) {
-	for range mostSwaps {
+func (n *Node) swapMarks(ctx context.Context, open []*notice, timeout func() time.Duration) (left []*notice) {
+	for range maxSwapRounds {
 		var b batch
 		for i, c := range open {
 			due, next := c.due()
 			switch {
 			case len(c.levels) == 0: // a plain peek
 			case c.unmarked || next == c.mark:
-				n.report(c, due)
+				n.reportThresholds(c, due)
 				continue
 			default:
 				c.peek.Swap = &bucket.NoticeSwap{From: c.mark.Value(), To: next.Value(), Period: c.period}
 			}
-			b.add(n.holders.Route(c.peek.Partition), i, &c.peek)
+			b.add(n.owners.Route(c.peek.Partition), i, &c.peek)
 		}
 		var again []*notice
 		for _, g := range b.groups {
-			within := budget()
-			timed, cancel := context.WithTimeoutCause(ctx, within, errBudget)
-			n.ask(timed, within, &g)
+			timeout := timeout()
+			timed, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
+			n.send(timed, timeout, &g)
 			cancel()
-			for j, i := range g.index {
+			for j, i := range g.positions {
 				c, o := open[i], &g.outs[j]
 				if o.Err != nil {
-					unanswered := within > 0 && c.peek.Swap != nil && mayHaveArrived(o.Err)
+					unanswered := timeout > 0 && c.peek.Swap != nil && mayHaveArrived(o.Err)
 					c.inDoubt = c.inDoubt || unanswered
 					left = append(left, c)
-				} else if n.swapped(c, o) {
+				} else if n.handleSwapOutcome(c, o) {
 					again = append(again, c)
 				}
 			}
@@ -206,7 +206,7 @@ func (n *Node) swapMarks(ctx context.Context, open []*notice, budget func() time
 
 // swapped handles the response to a swap, and reports whether the mark has to change again. Another node may have set a lower one,
 // or a refund may have come between.
-func (n *Node) swapped(c *notice, o *bucket.Outcome) (again bool) {
+func (n *Node) handleSwapOutcome(c *notice, o *bucket.Outcome) (again bool) {
 	if len(c.levels) == 0 {
 		c.restart(o, false)
 		return o.Notice.Known
@@ -219,12 +219,12 @@ func (n *Node) swapped(c *notice, o *bucket.Outcome) (again bool) {
 	won := o.Notice.Swapped || ended || c.inDoubt // in doubt, an event that another node has reported too is better than none
 	if won {
 		due, _ := c.due()
-		n.report(c, due)
+		n.reportThresholds(c, due)
 	}
 	if ended || o.Burst != c.levels[len(c.levels)-1].Quota {
 		return false
 	}
-	c.restart(o, !won && slices.ContainsFunc(c.levels, isDenial))
+	c.restart(o, !won && slices.ContainsFunc(c.levels, isDeniedLevel))
 	return true
 }
 
@@ -234,47 +234,47 @@ func (c *notice) restart(o *bucket.Outcome, denied bool) {
 	c.levels = []thresholds.Level{{Before: o.Used, Used: o.Used, Quota: o.Burst, Denied: denied}}
 }
 
-func isDenial(l thresholds.Level) bool { return l.Denied }
+func isDeniedLevel(l thresholds.Level) bool { return l.Denied }
 
-func (n *Node) report(c *notice, due []reached) {
+func (n *Node) reportThresholds(c *notice, due []reachedThreshold) {
 	for _, r := range due {
 		n.thresholds.Reached(c.peek.Name, c.peek.Key, c.plan, r.percent, r.Quota, bucket.Usage{Used: r.Used, Period: c.period})
 	}
 }
 
 const (
-	mostWaiting = 10_000 // notices that wait for their owners
-	mostRetried = 512    // at a time, so that a slow owner does not get slower
+	maxQueuedNotices   = 10_000 // notices that wait for their owners
+	maxNoticesPerRetry = 512    // at a time, so that a slow owner does not get slower
 )
 
 // retryNotices sends the notices that wait, and gives up on old ones, or on all if it is the last time.
 func (n *Node) retryNotices(ctx context.Context, last bool) {
-	most := mostRetried
+	most := maxNoticesPerRetry
 	if last {
-		most = mostWaiting
+		most = maxQueuedNotices
 	}
-	all := n.waiting.withdraw(most)
+	all := n.queuedNotices.withdraw(most)
 	if len(all) == 0 {
 		return
 	}
 	left := n.swapMarks(ctx, all, func() time.Duration { return n.config.Budget })
-	n.waiting.add(slices.DeleteFunc(left, func(c *notice) bool {
+	n.queuedNotices.add(slices.DeleteFunc(left, func(c *notice) bool {
 		givesUp := last || time.Since(c.begin) > dedup.DoubtFor
 		if givesUp && c.inDoubt {
 			due, _ := c.due()
-			n.report(c, due)
+			n.reportThresholds(c, due)
 		}
 		return givesUp
 	}))
 }
 
 // waitingNotices are those whose owners have not responded. One for each bucket is enough, since its swap also reads the level.
-type waitingNotices struct {
+type noticeQueue struct {
 	mu  sync.Mutex // guards all
 	all map[bucketID]*notice
 }
 
-func (w *waitingNotices) add(more []*notice) {
+func (w *noticeQueue) add(more []*notice) {
 	if len(more) == 0 {
 		return
 	}
@@ -286,18 +286,18 @@ func (w *waitingNotices) add(more []*notice) {
 	for _, c := range more {
 		id := bucketID{c.peek.Name, c.peek.Key}
 		switch before := w.all[id]; {
-		case before == nil && len(w.all) < mostWaiting, before != nil && len(before.levels) == 0:
+		case before == nil && len(w.all) < maxQueuedNotices, before != nil && len(before.levels) == 0:
 			w.all[id] = c
 		case before != nil && before.continuesWith(c):
 			before.inDoubt = before.inDoubt || c.inDoubt
-			if at := slices.IndexFunc(c.levels, isDenial); at >= 0 && !slices.ContainsFunc(before.levels, isDenial) {
+			if at := slices.IndexFunc(c.levels, isDeniedLevel); at >= 0 && !slices.ContainsFunc(before.levels, isDeniedLevel) {
 				before.levels = append(before.levels, c.levels[at]) // no peek would show it
 			}
 		}
 	}
 }
 
-func (w *waitingNotices) withdraw(most int) (some []*notice) {
+func (w *noticeQueue) withdraw(most int) (some []*notice) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, c := range w.all {

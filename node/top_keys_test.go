@@ -15,7 +15,7 @@ import (
 // Some keys are denied often, among a flood of others that are denied once. They are found, and the
 // flood takes no more memory.
 func TestTopDeniedFindsKeysInAFlood(t *testing.T) {
-	var top topDenied
+	var top topKeyTracker
 	for i := range 100_000 {
 		top.add(fmt.Sprint("once-", i))
 		if i%10 == 0 {
@@ -32,23 +32,23 @@ func TestTopDeniedFindsKeysInAFlood(t *testing.T) {
 	if got[0].Denied > 10_000 || got[0].Denied < 9000 || got[1].Denied > 5000 || got[1].Denied < 4000 {
 		t.Errorf("the counts are %v, want up to 10000 and 5000, and not much less", got)
 	}
-	if len(top.now.places) != topKeys || len(top.now.at) != topKeys {
-		t.Errorf("%d and %d keys are kept, want %d", len(top.now.places), len(top.now.at), topKeys)
+	if len(top.current.entries) != maxTopKeys || len(top.current.index) != maxTopKeys {
+		t.Errorf("%d and %d keys are kept, want %d", len(top.current.entries), len(top.current.index), maxTopKeys)
 	}
 }
 
 func TestTopDeniedForgets(t *testing.T) {
-	var top topDenied
+	var top topKeyTracker
 	top.add("a")
 	top.add("a")
-	top.turn()
+	top.stage()
 	top.add("a")
 	top.add("b")
 	if got, want := MostDenied(top.list("api", nil), 9), []DeniedKey{{"api", "a", 3}, {"api", "b", 1}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("in two turns: %v, want %v", got, want)
 	}
-	top.turn()
-	top.turn()
+	top.stage()
+	top.stage()
 	if got := top.list("api", nil); len(got) > 0 {
 		t.Errorf("after two more turns: %v, want none", got)
 	}
@@ -119,8 +119,8 @@ func TestTopShadowDenied(t *testing.T) {
 		if got, want := n.TopDenied(""), []DeniedKey{{"real", "x", 1}}; !reflect.DeepEqual(got, want) {
 			t.Errorf("joint %t: denials are %v, want %v", joint, got, want)
 		}
-		n.turnTop()
-		n.turnTop()
+		n.rotateTopKeys()
+		n.rotateTopKeys()
 		if got := n.TopShadowDenied(""); len(got) > 0 {
 			t.Errorf("after two turns: %v, want none", got)
 		}
@@ -133,18 +133,18 @@ func TestUndefinedLimits(t *testing.T) {
 		n.one(t.Context(), Check{Limit: name, Key: "k", Cost: 1})
 		n.SetLimits(limits.Default(limits.Allow))
 	}
-	if got, want := n.UndefinedLimits(), map[string]int{"lgin": 2, long[:longestUndefined]: 1}; !maps.Equal(got, want) {
+	if got, want := n.UndefinedLimits(), map[string]int{"lgin": 2, long[:maxUndefinedNameBytes]: 1}; !maps.Equal(got, want) {
 		t.Errorf("undefined are %v, want %v", got, want)
 	}
-	n.turnTop()
-	n.turnTop()
+	n.rotateTopKeys()
+	n.rotateTopKeys()
 	if got := n.UndefinedLimits(); len(got) > 0 {
 		t.Errorf("after two turns: %v, want none", got)
 	}
 }
 
 func BenchmarkTopDenied(b *testing.B) {
-	var top topDenied
+	var top topKeyTracker
 	keys := make([]string, 1000)
 	for i := range keys {
 		keys[i] = fmt.Sprint("client-", i) // far more than are counted: the slowest case

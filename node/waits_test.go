@@ -210,7 +210,7 @@ func TestRecentUsageOfAnOutageCounts(t *testing.T) {
 			check, owner := Check{Limit: limit, Key: keyOf(t, n, limit, "b"), Cost: 1}, p.do["b"]
 			p.set("b", failing(errors.New("broken")))
 			n.waits(t, check, 3)
-			time.Sleep(breakAfter / 2)
+			time.Sleep(breakerOpensAfter / 2)
 			p.set("b", owner)
 			if n.Settle(t.Context()); n.lefts(t, check.Key, limit)[0] != 2 {
 				t.Errorf("%s has %d left, want 2", limit, n.lefts(t, check.Key, limit)[0])
@@ -224,7 +224,7 @@ func (p *fakePeers) dieAfter(messages int, n *Node) {
 	p.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 		n.config.Store.Take(ctx, takes, outs)
 		if messages--; messages == 0 {
-			n.holders.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
+			n.owners.(*holders).move(takes[0].Partition, ownership.Epoch{Counter: 9, Boot: n.config.Boot})
 			setErr(outs, ErrLost)
 		}
 	})
