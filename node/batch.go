@@ -117,18 +117,23 @@ func (g *group) add(r ownership.Route, index int, t *bucket.Take) {
 	g.positions = append(g.positions, index)
 }
 
-// adopt copies the outcomes of takes that were asked again, and notes the id of the node that was asked. The
-// index of the group again has their positions in g.
-func (g *group) mergeRetry(again *group, id string) {
+// mergeRetry copies the outcomes of retried takes back into g, and records nodeID as the node that they were sent to.
+// retry.positions has their indexes in g.
+func (g *group) mergeRetry(retry *group, nodeID string) {
 	if g.decidedBy == nil {
 		g.decidedBy = map[int]string{}
 	}
-	for j, i := range again.positions {
-		g.outs[i], g.decidedBy[i] = again.outs[j], id
-		// If another node has refused a take in doubt, its route may return to the first, which needs the id.
-		refused := g.takes[i].Repeat && g.takes[i].ID.To != again.to && again.outs[j].Err != nil && !again.takes[j].Repeat
-		if again.takes[j].Op() != bucket.OpPeek && !refused { // a peek may stand in for a take that stays in doubt
-			g.takes[i] = again.takes[j]
+	for j, i := range retry.positions {
+		original, retried := &g.takes[i], &retry.takes[j]
+		g.outs[i] = retry.outs[j]
+		g.decidedBy[i] = nodeID
+		// A take that may have been applied at its first receiver keeps its id in two cases. If a second node has
+		// refused it, the route may return to the first, which needs the id. If a peek was sent in its place, its own
+		// outcome is still unknown.
+		sentElsewhere := original.Repeat && original.ID.To != retry.to
+		refusedElsewhere := sentElsewhere && retry.outs[j].Err != nil && !retried.Repeat
+		if !refusedElsewhere && retried.Op() != bucket.OpPeek {
+			*original = *retried
 		}
 	}
 }

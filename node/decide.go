@@ -28,6 +28,12 @@ func (n *Node) Check(ctx context.Context, waited time.Duration, checks []Check, 
 	n.decideCall(ctx, BudgetAfter(waited, n.config.Budget), math.MaxInt64, checks, answers)
 }
 
+// CheckWithin is Check for a caller with a time budget of its own. That of this node is the longest wait for
+// nodes that do not answer. That of the caller is for the whole call, also if all nodes answer.
+func (n *Node) CheckWithin(ctx context.Context, budget time.Duration, checks []Check, answers []Answer) {
+	n.decideCall(ctx, min(budget, n.config.Budget), budget, checks, answers)
+}
+
 // BudgetAfter returns how long checks that have waited in a queue may wait for other nodes: the whole budget, or
 // no time if this node is overloaded.
 func BudgetAfter(waited, budget time.Duration) time.Duration {
@@ -37,27 +43,30 @@ func BudgetAfter(waited, budget time.Duration) time.Duration {
 	return budget
 }
 
-// CheckWithin is Check for a caller with a time budget of its own. That of this node is the longest wait for
-// nodes that do not answer. That of the caller is for the whole call, also if all nodes answer.
-func (n *Node) CheckWithin(ctx context.Context, budget time.Duration, checks []Check, answers []Answer) {
-	n.decideCall(ctx, min(budget, n.config.Budget), budget, checks, answers)
-}
-
-// check decides a call. The budget is the longest wait for other nodes, and whole is how long the call may take.
+// decideCall decides all checks of one call, then counts and reports their answers. timeout is the longest wait for
+// other nodes. callTimeout bounds the whole call, even if all nodes respond.
 func (n *Node) decideCall(ctx context.Context, timeout, callTimeout time.Duration, checks []Check, answers []Answer) {
 	set := n.limits.Load()
-	for i := range checks {
-		if checks[i].Joint {
-			n.decideMultiCall(ctx, set, timeout, callTimeout, checks, answers)
-			return
-		}
+	if hasMultiLimitCheck(checks) {
+		n.decideMultiCall(ctx, set, timeout, callTimeout, checks, answers)
+		return
 	}
 	n.decideBatch(ctx, set, timeout, checks, answers)
 	claimAbandonedReservations(checks, answers)
 	if !isOperatorLookup(checks) {
 		set.count(answers)
 	}
-	n.sendNotices(ctx, n.observe(set, checks, answers[:len(checks)]), timeout)
+	notices := n.observe(set, checks, answers[:len(checks)])
+	n.sendNotices(ctx, notices, timeout)
+}
+
+func hasMultiLimitCheck(checks []Check) bool {
+	for i := range checks {
+		if checks[i].Joint {
+			return true
+		}
+	}
+	return false
 }
 
 // decideBatch decides checks independently of each other, and ignores Check.Joint. The budget is the longest
@@ -73,10 +82,12 @@ func (n *Node) decideBatch(
 	n.recycle(b)
 }
 
-// place finds the limit of a check and puts the check into the group of the node to ask. If the limit needs
-// no bucket, it answers the check at once.
+// resolveAndRoute prepares check i of a batch. It finds the rule that applies to the check, turns the check into a
+// take, and adds the take to the group of the node that owns its bucket. Checks that need no owner are answered at
+// once: invalid ones, those whose rule has no bucket, and those that the denial cache denies.
 func (n *Node) resolveAndRoute(b *batch, i int) {
 	c, a := &b.checks[i], &b.answers[i]
+
 	rule, name, key := n.resolveLimit(b, c)
 	if rule == nil {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
@@ -84,146 +95,230 @@ func (n *Node) resolveAndRoute(b *batch, i int) {
 	}
 	var choice limits.Choice
 	if rule.Planned || c.Plan != "" {
-		chosen := b.newRule()
-		*chosen, choice = rule.Choose(c.Plan, c.AnchorDay)
-		rule = chosen
+		rule, choice = b.choosePlan(rule, c)
 	}
-	b.rules[i] = rule
-	b.needsAdjusting = b.needsAdjusting || rule.Shadow || rule.Metered
-	*a = Answer{
-		Limit: rule.Name, Key: key, Node: n.config.ID, Plan: choice.Plan, unknownPlan: choice.Unknown, metered: rule.Metered,
-		Unlimited: rule.Unlimited, FillTime: rule.Limit.FillTime(), Kind: kindOf(rule.Limit), unenforced: c.Unenforced,
-		HasLockout: rule.Limit.Options().Lockout > 0, Shadow: rule.Shadow, settles: c.Settles(),
-	}
-	if c.AnchorDay != 0 && (!rule.Anchored() || c.AnchorDay < 0 || c.AnchorDay > bucket.MaxAnchorDay) {
-		a.Err = &AnchorError{rule.Name}
+	b.setRule(i, rule)
+	n.initAnswer(a, c, rule, key, choice)
+	a.Err = validateOptions(c, rule, a.Kind)
+	if a.Err != nil {
 		return
 	}
-	if c.MaxWait > 0 && (!a.Kind.row().Continuous || c.Joint) {
-		a.Err = &WaitError{rule.Name}
-		return
-	}
+
 	if ban := rule.Layer(limits.Ban); ban != nil {
-		if rule, a.Err = b.applyBan(i, ban); a.Err != nil {
+		rule, a.Err = b.applyBan(i, ban)
+		if a.Err != nil {
 			return
 		}
 	}
-	hidden := false
+	isHidden := false
 	if rule.Limit.Burst() == 0 && !c.Inline {
-		if own := b.hiddenRule(name, c); own != nil {
-			rule = own
-			b.needsAdjusting = true
-			hidden = true
-			if c.Op().Needs() == bucket.LeaseHolder {
-				a.Kind = kindOf(own.Limit)
-			}
-		}
+		rule, isHidden = b.useHiddenRule(i, name, rule)
 	}
-	var lease bucket.LeaseID
-	if lease, a.Err = leaseFor(c, rule); a.Err != nil {
+	lease, err := leaseFor(c, rule)
+	if err != nil {
+		a.Err = err
 		return
 	}
-	switch {
-	case rule.Unlimited && !rule.Metered:
-		a.Allowed = true
-	case rule.Limit.Burst() == 0:
-		a.Allowed = !c.wantsTokens()
-		if !a.Allowed {
-			a.RetryAfter = bucket.Never
-		}
-	default:
-		partition := ring.Partition(name, key)
-		take := bucket.Take{
-			Partition: partition, Name: name, Key: key, Cost: c.Cost, Charge: c.Charge, Replace: c.Bucket != "", Lease: lease,
-			Period: c.Period, Plan: c.Plan, AnchorDay: uint8(c.AnchorDay), DryCost: c.DryCost, Held: c.held, Recall: c.Recall,
-		}
-		rule.Apply(&take, choice)
-		take.Tier.StandIn = hidden
-		take.Notices = n.thresholds != nil && rule.NotifyAt() != nil && rule.Limit.IsQuota()
-		take.DropIfLate = rule.OnFailure == limits.Deny && !rule.Shadow && !c.Unenforced
-		if c.Cost == bucket.Unlock {
-			take.Cost = unlockCost(rule.Limit)
-		}
-		if c.MaxWait > 0 {
-			take.MaxWait = min(c.MaxWait, rule.Limit.Options().MaxWait)
-		}
-		if len(c.Plan) > limits.MaxNameBytes {
-			take.Plan = "" // no limit has such a plan
-		}
-		chargeIfMetered(&take, rule)
-		if c.Period != 0 {
-			n.voidLateRefund(&take)
-		}
-		if version := n.protocol.Load(); int64(rule.Needs) > version || take.Cost == bucket.Unlock && version < protocol.Unlocks {
-			b.add(ownership.Route{To: noEligibleNode}, i, &take)
-			return
-		}
-		route := n.owners.Route(partition)
-		if route.To == n.config.Boot || c.bypassCache || !n.denyFromCache(a, &take) {
-			b.add(route, i, &take)
-		}
+	if answerWithoutBucket(a, c, rule) {
+		return
 	}
+
+	take := bucket.Take{Partition: ring.Partition(name, key), Name: name, Key: key, Lease: lease}
+	n.fillTake(&take, c, rule, choice, isHidden)
+	n.route(b, i, &take, rule)
 }
 
-// resolve returns the rule of a check, or nil if its limit is not defined, and the name and key of its
-// bucket.
+// resolveLimit returns the rule for a check's limit and key, or nil if the limit is not defined. It also returns the
+// name and the key that identify the bucket.
 func (n *Node) resolveLimit(b *batch, c *Check) (rule *limits.Rule, name, key string) {
-	if !c.Inline {
-		name = limitName(c)
-		rule = b.limits.Resolve(name, c.Key)
-		if rule == nil {
-			return nil, name, c.Key
-		}
-		key = c.bucketKey(rule)
-		if key != c.Key {
-			rule = b.limits.Resolve(name, key)
-		}
-		return rule, name, key
+	if c.Inline {
+		rule, name = n.resolveInlineLimit(b, c)
+		return rule, name, c.Key
 	}
+	name = limitName(c)
+	rule = b.limits.Resolve(name, c.Key)
+	if rule == nil {
+		return nil, name, c.Key
+	}
+	key = c.bucketKey(rule)
+	if key != c.Key { // overrides are stored under the bucket's key, such as the digest of a secret key
+		rule = b.limits.Resolve(name, key)
+	}
+	return rule, name, key
+}
+
+// resolveInlineLimit builds the rule of a check that carries its own limit, and returns it with the name of its bucket.
+func (n *Node) resolveInlineLimit(b *batch, c *Check) (rule *limits.Rule, name string) {
 	rule = b.newRule()
 	*rule = limits.Rule{Name: InlineLimit, Limit: c.Rule, OnFailure: n.config.InlinePolicy, Needs: limits.KindNeeds(c.Rule)}
 	if c.Bucket == "" {
-		return rule, inlineName(c.Rule), c.Key
+		return rule, inlineName(c.Rule)
 	}
 	rule.Shadow = c.Shadow
 	if b.limits.counts[c.Limit] != nil {
 		rule.Name = c.Limit
 	}
-	return rule, c.Bucket, c.Key
+	return rule, c.Bucket
+}
+
+// choosePlan returns a copy of a rule with the parameters of the plan and billing day that apply to a check.
+func (b *batch) choosePlan(rule *limits.Rule, c *Check) (chosen *limits.Rule, choice limits.Choice) {
+	chosen = b.newRule()
+	*chosen, choice = rule.Choose(c.Plan, c.AnchorDay)
+	return chosen, choice
+}
+
+// setRule records the rule of check i.
+func (b *batch) setRule(i int, rule *limits.Rule) {
+	b.rules[i] = rule
+	if rule.Shadow || rule.Metered {
+		b.needsAdjusting = true
+	}
+}
+
+// initAnswer resets an answer to the fields that are known before the check is decided.
+func (n *Node) initAnswer(a *Answer, c *Check, rule *limits.Rule, key string, choice limits.Choice) {
+	*a = Answer{
+		Limit:       rule.Name,
+		Key:         key,
+		Plan:        choice.Plan,
+		Node:        n.config.ID,
+		FillTime:    rule.Limit.FillTime(),
+		Kind:        kindOf(rule.Limit),
+		Unlimited:   rule.Unlimited,
+		Shadow:      rule.Shadow,
+		HasLockout:  rule.Limit.Options().Lockout > 0,
+		unenforced:  c.Unenforced,
+		settles:     c.Settles(),
+		metered:     rule.Metered,
+		unknownPlan: choice.Unknown,
+	}
+}
+
+// validateOptions returns an error if a check names a billing day, or offers to wait, and its limit does not support
+// that.
+func validateOptions(c *Check, rule *limits.Rule, kind Kind) error {
+	if c.AnchorDay != 0 {
+		inRange := c.AnchorDay > 0 && c.AnchorDay <= bucket.MaxAnchorDay
+		if !inRange || !rule.Anchored() {
+			return &AnchorError{rule.Name}
+		}
+	}
+	if c.MaxWait > 0 {
+		canReserve := kind.row().Continuous && !c.Joint
+		if !canReserve {
+			return &WaitError{rule.Name}
+		}
+	}
+	return nil
 }
 
 // banned is the rule of a take or a peek of a banned key. Like a burst of 0 it needs no owner, so a ban holds during any outage.
 var bannedRule = new(limits.Rule)
 
-// ban marks the answer to check i of a banned key, and returns the rule that decides it. What settles earlier usage keeps its
-// rule, and so does an operator's peek.
+// applyBan records in the answer to check i that its key is banned, and returns the rule that decides the check. Takes,
+// peeks and acquires get bannedRule. Other operations, such as charges and refunds for earlier requests, keep their
+// rule, and so do an operator's checks.
 func (b *batch) applyBan(i int, ban *limits.Entry) (*limits.Rule, error) {
 	c, a := &b.checks[i], &b.answers[i]
-	a.BannedFor, b.needsAdjusting = bucket.Never, true
+	b.needsAdjusting = true
+	a.BannedFor = bucket.Never
 	if !ban.Expiry().IsZero() {
 		a.BannedFor = max(ban.Expiry().Sub(b.limits.Now()), time.Millisecond)
 	}
-	if op := c.Op(); c.Recall || op != bucket.OpTake && op != bucket.OpPeek && op != bucket.OpAcquire {
+	op := c.Op()
+	isBlocked := op == bucket.OpTake || op == bucket.OpPeek || op == bucket.OpAcquire
+	if c.Recall || !isBlocked {
 		return b.rules[i], nil
 	}
-	_, err := leaseFor(c, b.rules[i])
-	b.rules[i], a.Unlimited, a.Shadow, a.metered, a.FillTime = bannedRule, false, false, false, bucket.Never
+	_, err := leaseFor(c, b.rules[i]) // an invalid cost is an error even for a banned key
+	b.rules[i] = bannedRule
+	a.Unlimited = false
+	a.Shadow = false
+	a.metered = false
+	a.FillTime = bucket.Never
 	return bannedRule, err
 }
 
-// hiddenRule returns the rule of the bucket that a ban or an exemption of its key or its whole limit hides, if the check settles
-// earlier usage or is an operator's peek at a quota. Otherwise it returns nil.
-func (b *batch) hiddenRule(name string, c *Check) *limits.Rule {
-	own := b.limits.ruleWithBuckets(name)
-	if op := c.Op(); own == nil || op == bucket.OpTake || op == bucket.OpPeek && !(c.Recall && own.Limit.IsQuota()) || !op.Fits(own.Limit) {
-		return nil
+// useHiddenRule handles check i if its rule has no bucket, because the key or the whole limit is blocked or unlimited.
+// The bucket from before that change may still exist, hidden by the rule, and some operations must reach it. For those
+// it returns the rule of that bucket and true. For all others it returns the given rule and false.
+func (b *batch) useHiddenRule(i int, name string, rule *limits.Rule) (*limits.Rule, bool) {
+	c := &b.checks[i]
+	base := b.limits.ruleWithBuckets(name)
+	if base == nil || !reachesHiddenBucket(c, base.Limit) {
+		return rule, false
 	}
-	chosen := b.newRule()
-	*chosen, _ = own.Choose(c.Plan, c.AnchorDay)
-	if chosen.Limit.Burst() == 0 {
-		*chosen, _ = own.Choose("", c.AnchorDay)
+	hidden := b.newRule()
+	*hidden, _ = base.Choose(c.Plan, c.AnchorDay)
+	if hidden.Limit.Burst() == 0 { // the plan has no bucket either, so use the limit's own parameters
+		*hidden, _ = base.Choose("", c.AnchorDay)
 	}
-	return chosen
+	b.needsAdjusting = true
+	if c.Op().Needs() == bucket.LeaseHolder {
+		b.answers[i].Kind = kindOf(hidden.Limit)
+	}
+	return hidden, true
+}
+
+// reachesHiddenBucket reports whether a check applies to a key's bucket even while the key is blocked or unlimited.
+// That is so for operations that correct earlier usage, such as charges, refunds, resets and releases, and for an
+// operator's peek at a quota.
+func reachesHiddenBucket(c *Check, limit bucket.Limit) bool {
+	switch op := c.Op(); op {
+	case bucket.OpTake:
+		return false
+	case bucket.OpPeek:
+		return c.Recall && limit.IsQuota() && op.Fits(limit)
+	default:
+		return op.Fits(limit)
+	}
+}
+
+// answerWithoutBucket answers a check whose rule allows everything or denies everything, and reports whether it did.
+func answerWithoutBucket(a *Answer, c *Check, rule *limits.Rule) bool {
+	switch {
+	case rule.Unlimited && !rule.Metered:
+		a.Allowed = true
+	case rule.Limit.Burst() > 0:
+		return false
+	case c.wantsTokens():
+		a.RetryAfter = bucket.Never
+	default:
+		a.Allowed = true
+	}
+	return true
+}
+
+// fillTake completes a take with the operation of its check and the parameters of its rule. isHidden says that the rule
+// comes from useHiddenRule.
+func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limits.Choice, isHidden bool) {
+	t.Cost = c.Cost
+	t.DryCost = c.DryCost
+	t.Charge = c.Charge
+	t.Replace = c.Bucket != ""
+	t.Period = c.Period
+	t.AnchorDay = uint8(c.AnchorDay)
+	t.Held = c.held
+	t.Recall = c.Recall
+	if len(c.Plan) <= limits.MaxNameBytes { // no plan has a longer name, so a longer one is not sent
+		t.Plan = c.Plan
+	}
+
+	rule.Apply(t, choice)
+	t.Tier.StandIn = isHidden
+	t.Notices = n.thresholds != nil && rule.NotifyAt() != nil && rule.Limit.IsQuota()
+	t.DropIfLate = rule.OnFailure == limits.Deny && !rule.Shadow && !c.Unenforced
+	if c.Cost == bucket.Unlock {
+		t.Cost = unlockCost(rule.Limit)
+	}
+	if c.MaxWait > 0 {
+		t.MaxWait = min(c.MaxWait, rule.Limit.Options().MaxWait)
+	}
+	chargeIfMetered(t, rule)
+	if c.Period != 0 {
+		n.voidLateRefund(t)
+	}
 }
 
 // unlockCost returns the cost that unlocks a key. A rate or a window is reset, or the key's next check would lock it again.
@@ -237,11 +332,36 @@ func unlockCost(l bucket.Limit) int64 {
 	return bucket.Reset
 }
 
-// meter turns a take that its rule will not deny into a charge, so that it also counts beyond the quota.
+// chargeIfMetered turns a take into a charge if its rule only counts usage and denies nothing. A charge is counted even
+// beyond the quota.
 func chargeIfMetered(t *bucket.Take, r *limits.Rule) {
 	if r.Metered && t.Op() == bucket.OpTake {
-		t.Charge, t.Locks = true, !r.Unlimited && r.Limit.Options().Lockout > 0
+		t.Charge = true
+		t.Locks = !r.Unlimited && r.Limit.Options().Lockout > 0
 	}
+}
+
+// route adds the take of check i to the group of the node that owns its partition, unless the denial cache answers it.
+func (n *Node) route(b *batch, i int, t *bucket.Take, rule *limits.Rule) {
+	if !n.clusterSupports(rule, t) {
+		b.add(ownership.Route{To: noEligibleNode}, i, t)
+		return
+	}
+	route := n.owners.Route(t.Partition)
+	usesCache := route.To != n.config.Boot && !b.checks[i].bypassCache
+	if usesCache && n.denyFromCache(&b.answers[i], t) {
+		return
+	}
+	b.add(route, i, t)
+}
+
+// clusterSupports reports whether all members speak a protocol version that can decide a take with this rule.
+func (n *Node) clusterSupports(rule *limits.Rule, t *bucket.Take) bool {
+	version := n.protocol.Load()
+	if t.Cost == bucket.Unlock && version < protocol.Unlocks {
+		return false
+	}
+	return int64(rule.Needs) <= version
 }
 
 // denyFlood answers a check from memory if its bucket, which another node holds, denies one check after another.
@@ -271,14 +391,14 @@ func (n *Node) decideRouted(ctx context.Context, b *batch) {
 	}
 }
 
-// decideAll decides the groups of a batch at the same time. The calling goroutine asks this node's store, which
-// responds at once, and then waits for one other node. Every other wait gets a goroutine.
+// decideGroups decides the groups of a batch concurrently. The calling goroutine decides the local group, which
+// normally does not block, and then waits for one other node. Everything else that has to wait gets its own goroutine.
 func (n *Node) decideGroups(ctx context.Context, b *batch) {
 	if len(b.groups) == 1 {
 		n.decideGroup(ctx, b, &b.groups[0])
 		return
 	}
-	var asked sync.WaitGroup
+	var background sync.WaitGroup
 	var local, remote *group
 	for i := range b.groups {
 		switch g := &b.groups[i]; {
@@ -287,13 +407,14 @@ func (n *Node) decideGroups(ctx context.Context, b *batch) {
 		case remote == nil:
 			remote = g
 		default:
-			asked.Go(func() { n.decideGroup(ctx, b, g) })
+			background.Go(func() { n.decideGroup(ctx, b, g) })
 		}
 	}
 	if g := local; g != nil {
 		n.sendFirstAttempt(ctx, b, g)
-		if slices.ContainsFunc(g.outs, func(o bucket.Outcome) bool { return o.Err != nil }) {
-			asked.Go(func() { n.finishGroup(ctx, b, g) })
+		mayWait := slices.ContainsFunc(g.outs, func(o bucket.Outcome) bool { return o.Err != nil })
+		if mayWait {
+			background.Go(func() { n.finishGroup(ctx, b, g) })
 		} else {
 			n.finishGroup(ctx, b, g)
 		}
@@ -301,7 +422,7 @@ func (n *Node) decideGroups(ctx context.Context, b *batch) {
 	if remote != nil {
 		n.decideGroup(ctx, b, remote)
 	}
-	asked.Wait()
+	background.Wait()
 }
 
 // decide gets an outcome for each take of a group and writes the answers.
@@ -310,88 +431,116 @@ func (n *Node) decideGroup(ctx context.Context, b *batch, g *group) {
 	n.finishGroup(ctx, b, g)
 }
 
-// finish is the part of decide after the first try. Takes that no owner has decided in time go to their replicas, and
-// then to the failure policies.
+// finishGroup completes a group after its first attempt. It retries the takes that failed, writes the answers to the
+// decided ones, and falls back for the rest.
 func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
-	begin := g.begin
 	n.retryUntilDecided(ctx, g)
-	took := time.Since(begin)
-	id, path := n.idOf(g.to), n.pathTo(g.to)
+	took := time.Since(g.begin)
+	nodeID, path := n.idOf(g.to), n.pathTo(g.to)
 	if path == pathForwarded {
 		n.recordLatency(g, took)
 	}
-	var open []int // positions of the takes without a decision
+	var undecided []int // indexes into g.takes
 	for i, at := range g.positions {
 		a := &b.answers[at]
-		if g.outs[i].Err != nil || g.takes[i].Repeat {
-			open = append(open, i)
-			continue
-		}
-		if a.Kind.row().ReportsUsage && isBareReceipt(&g.outs[i]) {
+		switch {
+		case g.outs[i].Err != nil || g.takes[i].Repeat:
+			undecided = append(undecided, i)
+		case a.Kind.row().ReportsUsage && isBareReceipt(&g.outs[i]):
 			n.answerFromReceipt(b, g, i)
-			continue
-		}
-		a.Decision = g.outs[i].Decision
-		a.Usage = g.outs[i].Usage
-		a.Customer = g.outs[i].Customer
-		a.Node = id
-		if a.Kind.row().ReportsUsage && a.Period == 0 { // from an older owner
-			a.Usage = deriveUsage(g.takes[i].Limit, &a.Decision, begin)
-			g.outs[i].Usage = a.Usage
-		}
-		if cost := g.takes[i].DryCost; cost > 0 {
-			a.finishDryRun(cost)
-		}
-		if other, ok := g.decidedBy[i]; ok {
-			a.Node = other
-		}
-		if a.Kind.row().Leases {
-			a.completeLease(&g.takes[i], g.resentAfterLoss[i])
-		}
-		// Local denials matter when the partition moves. Allowed local takes are the fast path, and skip the cache.
-		if path != pathLocal || !a.Allowed || g.takes[i].Op().Restores() {
-			n.recentDenials.Add(&g.takes[i], &g.outs[i], begin.Add(took))
-		}
-		n.demand.Learn(&g.takes[i], &g.outs[i], begin)
-		if o := &g.outs[i]; o.LockBegan || o.Period != 0 { // a plain rate is spared the call
-			n.observeOutcome(b.rules[at], a.Plan, &g.takes[i], o)
-			a.notice = noticeOf(b.rules[at], a.Plan, &g.takes[i], o, begin)
-		}
-		if path == pathForwarded {
-			n.updateDenialCache(&g.takes[i], &g.outs[i], a.Node)
+		default:
+			g.writeAnswer(i, a, nodeID)
+			n.learnFromDecision(b, g, i, path, took)
 		}
 	}
-	if len(open) > 0 {
-		n.queueThresholdPeeks(b, g, open)
-		n.awaitReplicas(ctx, g)
-		n.applyPolicies(ctx, b, g, open, begin.Add(b.timeout))
-		took = time.Since(begin)
+	if len(undecided) > 0 {
+		n.fallBack(ctx, b, g, undecided)
+		took = time.Since(g.begin)
 	}
 	g.endReplicaQuery()
 	n.metrics.observeDuration(path, took)
 }
 
-// trackFlood records a decision of another node for denyFlood.
+// writeAnswer copies the owner's decision on take i into its answer. nodeID is the node that got the group's first
+// attempt.
+func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
+	t, o := &g.takes[i], &g.outs[i]
+	a.Decision = o.Decision
+	a.Usage = o.Usage
+	a.Customer = o.Customer
+	a.Node = nodeID
+	if retriedAt, ok := g.decidedBy[i]; ok {
+		a.Node = retriedAt
+	}
+	if a.Kind.row().ReportsUsage && a.Period == 0 { // the owner runs an older release, which sends no usage
+		a.Usage = deriveUsage(t.Limit, &a.Decision, g.begin)
+		o.Usage = a.Usage
+	}
+	if t.DryCost > 0 {
+		a.finishDryRun(t.DryCost)
+	}
+	if a.Kind.row().Leases {
+		a.completeLease(t, g.resentAfterLoss[i])
+	}
+}
+
+// learnFromDecision passes the owner's decision on take i to the denial caches, the demand tracker and the Observer,
+// and checks it for quota thresholds. took is how long the decision took.
+func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time.Duration) {
+	t, o := &g.takes[i], &g.outs[i]
+	at := g.positions[i]
+	a := &b.answers[at]
+	// Local denials are cached too, since the partition may move to another node. Allowed local takes skip the cache,
+	// to keep the most common case fast.
+	isFastPath := path == pathLocal && a.Allowed && !t.Op().Restores()
+	if !isFastPath {
+		n.recentDenials.Add(t, o, g.begin.Add(took))
+	}
+	n.demand.Learn(t, o, g.begin)
+	if o.LockBegan || o.Period != 0 { // only a new lockout or a quota can cause an event
+		n.observeOutcome(b.rules[at], a.Plan, t, o)
+		a.notice = noticeOf(b.rules[at], a.Plan, t, o, g.begin)
+	}
+	if path == pathForwarded {
+		n.updateDenialCache(t, o, a.Node)
+	}
+}
+
+// updateDenialCache records another node's decision in the cache that denyFromCache reads.
 func (n *Node) updateDenialCache(t *bucket.Take, o *bucket.Outcome, node string) {
 	switch op := t.Op(); {
 	case op.Restores():
-		n.floods.Forget(t) // the denials before it in the same call were noted just now
+		n.floods.Forget(t) // earlier takes of the same call may have added denials since this take was routed
 	case op.MayUseCache() && !o.Allowed:
 		n.floods.Add(t, o, node)
 	}
 }
 
-// applyShadowMode allows checks that were denied by a limit in shadow mode, and marks their answers. It also allows
-// unlimited ones that a quota has only counted, and denies those of banned keys.
+// fallBack answers the takes of a group that no owner has decided in time, given by their indexes. A replica may deny
+// them. Otherwise their failure policies decide.
+func (n *Node) fallBack(ctx context.Context, b *batch, g *group, undecided []int) {
+	n.queueThresholdPeeks(b, g, undecided)
+	n.awaitReplicas(ctx, g)
+	n.applyPolicies(ctx, b, g, undecided, g.begin.Add(b.timeout))
+}
+
+// adjustVerdicts corrects the answers whose verdict must not come from the bucket: those of banned keys, of unlimited
+// and blocked keys, and of limits in shadow mode.
 func (b *batch) adjustVerdicts() {
 	for i, r := range b.rules {
-		switch a := &b.answers[i]; {
-		case r == nil || a.Err != nil:
-		case a.BannedFor != 0 && b.checks[i].wantsTokens():
-			a.Decision, a.Unlimited = bucket.Decision{RetryAfter: a.BannedFor, ResetAfter: a.BannedFor}, false
-		case r.Unlimited, r.Limit.Burst() == 0 && !b.checks[i].wantsTokens():
-			a.Decision, a.minDeniedCost = bucket.Decision{Allowed: true}, 0
-		case r.Limit.Burst() == 0 && !r.Shadow: // whatever the hidden bucket has said
+		c, a := &b.checks[i], &b.answers[i]
+		if r == nil || a.Err != nil {
+			continue
+		}
+		isBlocked := r.Limit.Burst() == 0
+		switch {
+		case a.BannedFor != 0 && c.wantsTokens():
+			a.Decision = bucket.Decision{RetryAfter: a.BannedFor, ResetAfter: a.BannedFor}
+			a.Unlimited = false
+		case r.Unlimited, isBlocked && !c.wantsTokens():
+			a.Decision = bucket.Decision{Allowed: true}
+			a.minDeniedCost = 0
+		case isBlocked && !r.Shadow: // denied even if the key's hidden bucket had enough tokens
 			a.Decision = bucket.Decision{RetryAfter: bucket.Never}
 		case r.Shadow && !a.Allowed:
 			a.Allowed = true
@@ -404,7 +553,8 @@ func (b *batch) adjustVerdicts() {
 	}
 }
 
-// standBy turns denials into reservations where it can. That comes before answers are counted, since those requests are served.
+// claimAbandonedReservations allows the denied checks for which their Standby has an abandoned reservation. It must run
+// before the answers are counted, so that these checks count as allowed.
 func claimAbandonedReservations(checks []Check, answers []Answer) {
 	for i := range checks {
 		c, a := &checks[i], &answers[i]
@@ -412,7 +562,9 @@ func claimAbandonedReservations(checks []Check, answers []Answer) {
 			continue
 		}
 		if wait, ok := c.Standby.Claim(c, a); ok {
-			a.Allowed, a.RetryAfter, a.Wait = true, 0, wait
+			a.Allowed = true
+			a.RetryAfter = 0
+			a.Wait = wait
 		}
 	}
 }
@@ -427,20 +579,22 @@ func isOperatorLookup(checks []Check) bool {
 	return true
 }
 
-// observe counts the busiest keys, and passes answers on to the Observer. It returns their notices, which the caller has to handle.
+// observe samples the busiest keys and passes final answers to the Observer. It removes the threshold notices from the
+// answers and returns them. The caller must pass them to sendNotices.
 func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) (notices []*notice) {
-	var of *checkCounts
-	draw := rand.Uint32()
+	var counts *checkCounts
+	random := rand.Uint32()
 	for i := range answers {
 		a := &answers[i]
 		if i == 0 || a.Limit != answers[i-1].Limit {
-			of = set.counts[a.Limit]
+			counts = set.counts[a.Limit]
 		}
 		if a.Err == nil && checks[i].Cost > 0 {
-			of.busiest.sample(a.Key, draw+uint32(i))
+			counts.busiest.sample(a.Key, random+uint32(i))
 		}
 		if a.notice != nil {
-			notices, a.notice = append(notices, a.notice), nil
+			notices = append(notices, a.notice)
+			a.notice = nil
 		}
 	}
 	if n.config.Observer != nil {
@@ -449,9 +603,14 @@ func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) (no
 	return notices
 }
 
-// observeOutcome passes a decision on to the Observer if it may have begun a lock or crossed a threshold. The rule may be nil.
+// observeOutcome passes a decision to the Observer if it has started a lockout, or may have crossed a quota threshold.
+// The rule may be nil.
 func (n *Node) observeOutcome(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
-	if n.config.Observer != nil && rule != nil && (o.LockBegan || o.Period != 0 && rule.NotifyAt() != nil) {
+	if n.config.Observer == nil || rule == nil {
+		return
+	}
+	hasThresholds := o.Period != 0 && rule.NotifyAt() != nil
+	if o.LockBegan || hasThresholds {
 		n.config.Observer.Decided(rule, plan, t, o)
 	}
 }

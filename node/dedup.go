@@ -29,7 +29,7 @@ func markInDoubt(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 		case err == nil || isMoved(err):
 			t.ID, t.Repeat = bucket.OpID{}, false
 		case t.Repeat || t.ID.Seq == 0:
-		case isLate(err) || errors.Is(err, ErrLost) || errors.Is(err, context.Canceled):
+		case mayHaveArrived(err) || errors.Is(err, context.Canceled):
 			t.Repeat, t.ID.Sent = true, sent
 		default:
 			t.ID = bucket.OpID{}

@@ -67,14 +67,15 @@ func callerError(ctx context.Context, b *batch, o *bucket.Outcome) error {
 	return nil
 }
 
-// degrade marks the response to take i of a group as degraded, and gathers what is known about the take.
+// markDegraded marks the answer to take i of a group as degraded, and collects what package fallback needs to know
+// about the take.
 func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
-	rule := b.rules[g.positions[i]]
+	at := g.positions[i]
+	rule, a := b.rules[at], &b.answers[at]
 	t, o := &g.takes[i], &g.outs[i]
-	a := &b.answers[g.positions[i]]
 	a.Degraded = true
 	a.Decision = bucket.Decision{Burst: rule.Limit.Burst()}
-	isFromClient := b.purpose == fallback.Check && !b.peekPhase && !isOperatorLookup(b.checks[g.positions[i]:][:1])
+	isFromClient := b.purpose == fallback.Check && !b.peekPhase && !isOperatorLookup(b.checks[at:at+1])
 	if isFromClient {
 		n.metrics.countDegraded(rule)
 	}
@@ -86,19 +87,19 @@ func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 		Policy:     rule.OnFailure,
 		Billed:     keepsUsage(t.Limit),
 		RedisReady: n.config.Redis != nil,
-		Sent:       isLate(o.Err) || errors.Is(o.Err, ErrLost),
+		Sent:       mayHaveArrived(o.Err),
 		FailedOver: o.Err == nil && t.Repeat,
 		Overloaded: o.Err == errTimeout,
 		Lasting:    n.isLastingFailure(o.Err),
 	}}
-	if u.FailedOver {
+	if u.FailedOver { // the outcome is that of a peek at the new owner
 		a.Burst, a.Wait = o.Burst, o.Wait
 		u.Exhausted = !fitsNewOwner(b, g, i)
 		return u
 	}
 	deniedCost := n.deniedByReplica(g, i)
 	tooLarge := t.Wanted() > t.Limit.Burst()
-	u.Exhausted = deniedCost > 0 || o.Exhausted || tooLarge || b.checks[g.positions[i]].peekFoundTooFew
+	u.Exhausted = deniedCost > 0 || o.Exhausted || tooLarge || b.checks[at].peekFoundTooFew
 	if !u.Exhausted && n.recentDenials.Has(t) {
 		u.Exhausted = true
 		n.recentDenials.Repeat(t)
@@ -119,7 +120,8 @@ func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 	switch d.By {
 	case fallback.Share:
 		share := n.takeFromShare(u)
-		v, wait = fallback.Verdict{Allowed: share.Allowed, Shared: share.Allowed}, share.Wait
+		v = fallback.Verdict{Allowed: share.Allowed, Shared: share.Allowed}
+		wait = share.Wait
 	case fallback.Pace:
 		share := n.takeFromShare(u)
 		v.Shared, wait = share.Allowed, share.Wait
@@ -167,7 +169,8 @@ func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline 
 // respond writes a verdict into the response, and records what is owed. No other code adds a new debt.
 func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
 	a := u.answer
-	a.Allowed, a.undoPurpose = v.Allowed, d.Undo(v)
+	a.Allowed = v.Allowed
+	a.undoPurpose = d.Undo(v)
 	if v.Allowed {
 		a.Wait = max(a.Wait, wait) // a new owner may have named a wait too
 	} else {

@@ -33,16 +33,17 @@ var (
 // tooOld stands in place of a node in the group of checks that no node may decide: see SetProtocol.
 const noEligibleNode = math.MaxUint64
 
-// askFirst asks the node of a group for its takes. The time budget counts from here.
+// sendFirstAttempt sends the takes of a group to its node for the first time. The timeout starts here.
 func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
-	// The channel is read before the node is asked, so a change in the meantime is not missed.
-	g.begin, g.routesChanged = time.Now(), n.owners.Changed()
+	g.begin = time.Now()
+	g.routesChanged = n.owners.Changed() // fetched before sending, so that no change during the request is missed
 	if n.config.Holders == nil {
 		g.mayOwe = slices.ContainsFunc(g.positions, func(at int) bool {
 			return b.rules[at].OnFailure == limits.Local || keepsUsage(b.rules[at].Limit)
 		})
 	}
-	g.batch, g.timeout = b, n.ownerTimeout(b, g)
+	g.batch = b
+	g.timeout = n.ownerTimeout(b, g)
 	if n.pathTo(g.to) == pathForwarded && n.isSlow(g.to) {
 		n.markExpectedDenials(g)
 	}
@@ -65,61 +66,34 @@ func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 	return b.timeout
 }
 
-// expectDenials marks the takes for a slow owner that this node will deny if it is late again. They would otherwise use the tokens
-// that come back meanwhile.
+// markExpectedDenials sets DropIfLate on the takes for a slow owner whose keys were denied recently. This node denies
+// them if the owner is late again, so they must not use up the tokens that refill in the meantime.
 func (n *Node) markExpectedDenials(g *group) {
 	for i := range g.takes {
 		t := &g.takes[i]
-		t.DropIfLate = t.DropIfLate || t.Op() == bucket.OpTake && n.recentDenials.Has(t)
+		if !t.DropIfLate && t.Op() == bucket.OpTake {
+			t.DropIfLate = n.recentDenials.Has(t)
+		}
 	}
 }
 
-// ask sends the takes of a group to their node once, and waits for the outcomes for at most the budget. If no
-// budget is left, it takes only from buckets in the memory of this node.
+// send makes one attempt to decide the takes of a group at its node, and waits at most timeout for the outcomes. If no
+// time is left, only takes for this node's own memory are decided.
 func (n *Node) send(ctx context.Context, timeout time.Duration, g *group) {
-	if g.to == noEligibleNode {
+	switch path := n.pathTo(g.to); {
+	case g.to == noEligibleNode:
 		setErr(g.outs, errTooOld)
-		return
-	}
-	if timeout <= 0 && n.pathTo(g.to) != pathLocal {
+	case path == pathLocal:
+		n.takeFromOwnStore(ctx, g.takes, g.outs)
+	case timeout <= 0:
 		setErr(g.outs, errTimeout)
-		return
-	}
-	if n.pathTo(g.to) == pathRedis {
-		begin := time.Now()
-		n.storeIDs.Number(g.takes, g.to, g.mayOwe) // ids take memory in Redis
-		n.takeFromOwnStore(ctx, g.takes, g.outs)
-		markInDoubt(g.takes, g.outs, begin.UnixNano())
-		return
-	}
-	if g.to == n.config.Boot {
-		n.takeFromOwnStore(ctx, g.takes, g.outs)
-		return
-	}
-	if g.to == 0 {
+	case path == pathRedis:
+		n.sendToSharedStore(ctx, g)
+	case g.to == 0:
 		setErr(g.outs, errNoOwner)
-		return
+	default:
+		n.sendToPeer(ctx, timeout, g)
 	}
-	p := n.peers.Load().byIncarnation[g.to]
-	if p == nil {
-		setErr(g.outs, ErrDown)
-		return
-	}
-	if p.breaker.IsOpen() {
-		setErr(g.outs, errBreakerOpen)
-		p.counts.count(errBreakerOpen)
-		return
-	}
-	p.ids.Number(g.takes, g.to, true)
-	n.setLateAlarm(ctx, g)
-	n.config.Peers.Take(ctx, timeout, p.Peer, g.takes, g.outs)
-	n.stopLateAlarm(g)
-	markInDoubt(g.takes, g.outs, 0)
-	err := healthOf(ctx, g.outs)
-	if err == nil || timeout >= min(minFairTimeout, n.config.Budget/2) {
-		p.breaker.Record(err)
-	}
-	p.counts.count(err)
 }
 
 // takeHere asks this node's own store. If the store does not hold a partition, it tells Holders, so that this
@@ -138,36 +112,75 @@ func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs [
 	}
 }
 
+// sendToSharedStore decides the takes of a group in the store that all nodes share, which is Redis.
+func (n *Node) sendToSharedStore(ctx context.Context, g *group) {
+	begin := time.Now()
+	n.storeIDs.Number(g.takes, g.to, g.mayOwe) // ids cost memory in Redis, so plain takes get one only if they may be resent
+	n.takeFromOwnStore(ctx, g.takes, g.outs)
+	markInDoubt(g.takes, g.outs, begin.UnixNano())
+}
+
+// sendToPeer forwards the takes of a group to another node, unless that node's circuit breaker is open.
+func (n *Node) sendToPeer(ctx context.Context, timeout time.Duration, g *group) {
+	p := n.peers.Load().byIncarnation[g.to]
+	if p == nil {
+		setErr(g.outs, ErrDown)
+		return
+	}
+	if p.breaker.IsOpen() {
+		setErr(g.outs, errBreakerOpen)
+		p.counts.count(errBreakerOpen)
+		return
+	}
+	p.ids.Number(g.takes, g.to, true)
+	n.setLateAlarm(ctx, g)
+	n.config.Peers.Take(ctx, timeout, p.Peer, g.takes, g.outs)
+	n.stopLateAlarm(g)
+	markInDoubt(g.takes, g.outs, 0)
+
+	err := healthOf(ctx, g.outs)
+	hadEnoughTime := timeout >= min(minFairTimeout, n.config.Budget/2)
+	if err == nil || hadEnoughTime {
+		p.breaker.Record(err)
+	}
+	p.counts.count(err)
+}
+
 func setErr(outs []bucket.Outcome, err error) {
 	for i := range outs {
 		outs[i] = bucket.Outcome{Err: err}
 	}
 }
 
-// askUntilDecided follows askFirst. Partitions may move meanwhile, so it asks the next holder for takes that are
-// still undecided. It ends when no other try could decide a take, or when the time budget is spent.
-func (n *Node) retryUntilDecided(ctx context.Context, g *group) {
+// retryUntilDecided resends the takes that the first attempt has left undecided. Their partitions may have moved, so
+// each retry goes to the current owner. It returns when no retry could decide a take, or when the timeout has passed.
+func (n *Node) retryUntilDecided(callerCtx context.Context, g *group) {
 	if !n.canRetryAny(g) {
 		return
 	}
-	changed, timeout := g.routesChanged, g.timeout
-	caller := ctx // an inquiry may outlast the deadline, after a pause of this process
-	ctx, cancel := context.WithDeadlineCause(ctx, g.begin.Add(timeout), errTimeout)
+	ctx, cancel := context.WithDeadlineCause(callerCtx, g.begin.Add(g.timeout), errTimeout)
 	defer cancel()
-	for woken := false; n.canRetryAny(g) && ctx.Err() == nil; {
-		now := n.owners.Changed()
-		again, down := n.groupRetries(g, woken || now != changed)
-		changed, woken = now, false
-		n.setLateAlarm(caller, g)
-		for i := range again.groups {
-			n.send(ctx, timeout, &again.groups[i])
+	routesChanged := g.routesChanged
+	redialDue := false
+	for n.canRetryAny(g) && ctx.Err() == nil {
+		latest := n.owners.Changed() // each change replaces the channel
+		retries, awaitsConnection := n.groupRetries(g, redialDue || latest != routesChanged)
+		routesChanged = latest
+		redialDue = false
+
+		// The replica query gets the caller's context, since after a stall of this process it may outlast the deadline.
+		n.setLateAlarm(callerCtx, g)
+		for i := range retries.groups {
+			n.send(ctx, g.timeout, &retries.groups[i])
 		}
-		if len(again.groups) == 0 {
-			woken = waitForChange(ctx, changed, down)
+		if len(retries.groups) == 0 {
+			redialDue = waitForChange(ctx, routesChanged, awaitsConnection)
 		}
 		n.stopLateAlarm(g)
-		for i := range again.groups {
-			g.mergeRetry(&again.groups[i], n.idOf(again.groups[i].to))
+
+		for i := range retries.groups {
+			retry := &retries.groups[i]
+			g.mergeRetry(retry, n.idOf(retry.to))
 		}
 	}
 }
@@ -182,63 +195,83 @@ func (n *Node) canRetryAny(g *group) bool {
 	return false
 }
 
-// canRetry reports whether take i could be decided by another node, or later.
+// canRetry reports whether the failed take i could still be decided, by another node or at a later time.
 func (n *Node) canRetry(g *group, i int) bool {
 	err := g.outs[i].Err
 	switch {
 	case n.belowMinNodes():
 		return false
 	case errors.Is(err, ErrLost):
-		op := g.takes[i].Op() // without an id, each repeat of a take may count
-		return g.takes[i].Repeat && n.receiversDeduplicate() || op.MayRetry() && !(g.resentAfterLoss[i] && op.NeedsID())
+		return n.canResendAfterLoss(g, i)
 	case errors.Is(err, errBreakerOpen):
 		return n.owners.Route(g.takes[i].Partition) != g.routes[i]
 	}
-	return isMoved(err) || err == bucket.ErrFrozen || err == bucket.ErrNotHeld || err == errNoOwner ||
-		errors.Is(err, ErrDown)
+	isChangingOwner := isMoved(err) || err == bucket.ErrFrozen || err == bucket.ErrNotHeld || err == errNoOwner
+	return isChangingOwner || errors.Is(err, ErrDown)
 }
 
-// askAgain returns the undecided takes that should be asked again, in groups by the node that holds them now.
-// A take is asked again if it has another route, or if the connection was lost. If a route or a role has
-// changed, or the time redial has passed, so are takes for this node itself and for nodes that were not
-// connected. Down reports that some take waits for a connection.
-func (n *Node) groupRetries(g *group, changed bool) (again batch, down bool) {
+// canResendAfterLoss reports whether take i may be sent again after its connection was lost, although it may have been
+// applied.
+func (n *Node) canResendAfterLoss(g *group, i int) bool {
+	t := &g.takes[i]
+	if t.Repeat && n.receiversDeduplicate() {
+		return true
+	}
+	// Without deduplication every resend may count again, so an operation that is not idempotent is resent only once.
+	op := t.Op()
+	hasUsedItsResend := g.resentAfterLoss[i] && op.NeedsID()
+	return op.MayRetry() && !hasUsedItsResend
+}
+
+// groupRetries returns the undecided takes that should be resent now, grouped by their current owner. A take is resent
+// if its route has changed, or if it has lost its connection for the first time. Takes for this node and for
+// disconnected nodes are also resent if mayHaveChanged is set, which says that ownership has changed or redialInterval
+// has passed. awaitsConnection reports whether any take failed for lack of a connection.
+func (n *Node) groupRetries(g *group, mayHaveChanged bool) (retries batch, awaitsConnection bool) {
 	for i := range g.outs {
-		err := g.outs[i].Err
+		t, err := &g.takes[i], g.outs[i].Err
 		if err == nil || !n.canRetry(g, i) {
 			continue
 		}
 		if moved, ok := errors.AsType[*MovedError](err); ok && moved.To.After(g.routes[i].Epoch) {
-			n.owners.Missed(g.takes[i].Partition, moved.To)
+			n.owners.Missed(t.Partition, moved.To)
 		}
-		r := n.owners.Route(g.takes[i].Partition)
-		isDown := errors.Is(err, ErrDown) || errors.Is(err, ErrLost) && g.resentAfterLoss[i] // so that repeated losses do not spin
-		lost := errors.Is(err, ErrLost) && !g.resentAfterLoss[i]
-		if r != g.routes[i] || lost || changed && (isDown || r.To == n.config.Boot) {
-			if lost {
-				g.markResentAfterLoss(i)
-			}
-			g.routes[i] = r
-			again.add(r, i, new(retryFor(&g.takes[i], r.To)))
+		route := n.owners.Route(t.Partition)
+
+		// A second lost connection is treated like a missing one, so that repeated losses do not cause a busy loop.
+		isLost := errors.Is(err, ErrLost)
+		isFirstLoss := isLost && !g.resentAfterLoss[i]
+		isDown := errors.Is(err, ErrDown) || (isLost && !isFirstLoss)
+		if isDown {
+			awaitsConnection = true
 		}
-		down = down || isDown
+		if isFirstLoss {
+			g.markResentAfterLoss(i)
+		}
+
+		isRerouted := route != g.routes[i]
+		mayHaveRecovered := mayHaveChanged && (isDown || route.To == n.config.Boot)
+		if isRerouted || isFirstLoss || mayHaveRecovered {
+			g.routes[i] = route
+			retries.add(route, i, new(retryFor(t, route.To)))
+		}
 	}
-	return again, down
+	return retries, awaitsConnection
 }
 
-// waitForChange waits until a route or a role changes, or ctx ends. If a connection is down, it waits for the
-// time redial at most, and reports whether that time has passed.
-func waitForChange(ctx context.Context, changed <-chan struct{}, down bool) bool {
-	var dialed <-chan time.Time
-	if down {
+// waitForChange waits until ownership changes or ctx ends. If awaitsConnection is set, it waits at most redialInterval,
+// and reports whether that time has passed.
+func waitForChange(ctx context.Context, changed <-chan struct{}, awaitsConnection bool) (redialDue bool) {
+	var redial <-chan time.Time
+	if awaitsConnection {
 		t := time.NewTimer(redialInterval)
 		defer t.Stop()
-		dialed = t.C
+		redial = t.C
 	}
 	select {
 	case <-ctx.Done():
 	case <-changed:
-	case <-dialed:
+	case <-redial:
 		return true
 	}
 	return false
@@ -334,13 +367,14 @@ type minNodesState struct {
 	healthy int
 }
 
-// SetBelowMinNodes says whether this node has stopped deciding because it reaches too few members. That state can last, so
-// checks then wait for no failover. While healthyNodes is above 0, no failure policy fails open, and the policy local divides
-// each limit by healthyNodes. A joining node that has yet to reach the minimum sets healthyNodes without below. Calls must
-// not overlap with each other or with SetPeers.
+// SetBelowMinNodes says whether this node has stopped deciding because it reaches too few members. That state can last
+// for long, so checks then do not wait for a failover. While healthyNodes is above 0, no failure policy fails open, and
+// the policy "local" divides each limit by at least healthyNodes. A joining node that has yet to reach the minimum sets
+// healthyNodes without below. Calls must not overlap with each other or with SetPeers.
 func (n *Node) SetBelowMinNodes(below bool, healthyNodes int) {
 	next := *n.peers.Load()
-	next.minNodesState, next.version = minNodesState{below, healthyNodes}, next.version+1
+	next.minNodesState = minNodesState{below: below, healthy: healthyNodes}
+	next.version++
 	n.peers.Store(&next)
 }
 

@@ -28,24 +28,30 @@ var (
 	errBreakerOpen = errors.New("not called, since the node or store has not responded lately")
 )
 
-// healthOf returns what the outcomes of a call say about the node or store that was asked: nil if it works,
-// breaker.ErrUnknownHealth if they do not show it, or the error. One answer is enough to show that it works, since
-// the takes without an answer may just have been too many. A limit that a store cannot represent shows
-// nothing about the store.
+// healthOf returns what the outcomes of a request say about the node or store that got it: nil if it works,
+// breaker.ErrUnknownHealth if the outcomes do not show whether it works, or else the error. One response is enough to
+// show that it works, since the request may just have had too many takes to finish in time. A limit that a store cannot
+// represent says nothing about the store.
 func healthOf(ctx context.Context, outs []bucket.Outcome) error {
-	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout) {
+	callerGaveUp := ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout)
+	if callerGaveUp {
 		return breaker.ErrUnknownHealth
 	}
-	err := breaker.ErrUnknownHealth
+	health := breaker.ErrUnknownHealth
 	for i := range outs {
-		switch {
-		case outs[i].Err == nil, isMoved(outs[i].Err), outs[i].Err == ErrBelowMinNodes, outs[i].Err == bucket.ErrFull, isRefusedWrite(outs[i].Err):
+		switch err := outs[i].Err; {
+		case err == nil || isRefusal(err):
 			return nil
-		case !errors.Is(outs[i].Err, bucket.ErrLimit) && outs[i].Err != ErrNoIDs:
-			err = outs[i].Err
+		case !errors.Is(err, bucket.ErrLimit) && err != ErrNoIDs:
+			health = err
 		}
 	}
-	return err
+	return health
+}
+
+// isRefusal reports whether an error comes from a node or store that responds, but has refused the operation.
+func isRefusal(err error) bool {
+	return isMoved(err) || err == ErrBelowMinNodes || err == bucket.ErrFull || isRefusedWrite(err)
 }
 
 // notePace records whether the node of a group has been slow with it.
@@ -54,13 +60,13 @@ func (n *Node) recordLatency(g *group, took time.Duration) {
 	if p == nil || g.timeout <= 0 {
 		return
 	}
-	was, bound := p.slow.Load(), n.config.Budget/2
-	if was {
+	wasSlow, bound := p.slow.Load(), n.config.Budget/2
+	if wasSlow {
 		bound = n.config.Budget * 2 / 5 // so that a round trip near the bound does not change it with each check
 	}
 	err := g.outs[0].Err
 	slow := took > bound || (isOwnerFailure(err) && err != ErrBelowMinNodes)
-	if slow != was { // a write for each check would make the cores contend
+	if slow != wasSlow { // a write for each check would make the cores contend
 		p.slow.Store(slow)
 	}
 }
@@ -135,6 +141,8 @@ func (n *Node) probeTargets() []probeTarget {
 func isLate(err error) bool {
 	return errors.Is(err, ErrLate) || errors.Is(err, errTimeout) || errors.Is(err, context.DeadlineExceeded)
 }
+
+func mayHaveArrived(err error) bool { return isLate(err) || errors.Is(err, ErrLost) }
 
 // Guard is for a store across the network. It bounds the time of each call by the budget, and gives the store
 // a breaker. The node that uses the store probes it while the breaker is open.

@@ -97,7 +97,8 @@ func joinLeases(texts []string) string {
 	var all lease
 	for _, s := range texts {
 		l, _ := parseLease(s) // this node has just written it
-		all.id, all.buckets = l.id, append(all.buckets, l.buckets...)
+		all.id = l.id
+		all.buckets = append(all.buckets, l.buckets...)
 	}
 	return all.String()
 }
@@ -141,8 +142,8 @@ func (n *Node) Release(ctx context.Context, lease string) error {
 // Renew holds the places of a lease from now on for as long as a new one. Its errors are those of Release.
 func (n *Node) Renew(ctx context.Context, lease string) error { return n.releaseOrRenew(ctx, lease, 0) }
 
-// endLease gives places back at a cost of -1, and renews them at 0. If a holder does not answer in time, it or its
-// successor is told later. Like a check, this is no error then.
+// releaseOrRenew releases the slots of a lease if cost is -1, and renews them if it is 0. If an owner does not respond
+// in time, the operation is sent later to that node or its successor. As with a check, the caller gets no error then.
 func (n *Node) releaseOrRenew(ctx context.Context, text string, cost int64) error {
 	if len(text) > maxLeaseText {
 		return ErrNoLease
@@ -151,43 +152,52 @@ func (n *Node) releaseOrRenew(ctx context.Context, text string, cost int64) erro
 	if err != nil {
 		return err
 	}
-	checks := make([]Check, 0, len(l.buckets))
-	for _, p := range l.buckets {
-		if len(p.key) > bucket.MaxKeyBytes {
-			return ErrNoLease // the owner would respond with an error, which counts towards its circuit breaker
-		}
-		c := Check{Limit: p.name, Key: p.key, Cost: cost, lease: l.id, keyFromLease: true}
-		if kind, found := strings.CutPrefix(p.name, InlineLimit+" "); found {
-			if c.Rule, err = parseInlineName(kind); err != nil {
-				return ErrNoLease
-			}
-			c.Inline = true
-		}
-		checks = append(checks, c)
+	checks, err := l.checks(cost)
+	if err != nil {
+		return err
 	}
 	set := n.limits.Load()
 	if cost == 0 && slices.ContainsFunc(l.buckets, set.isBanned) {
 		return ErrNoLease
 	}
 	answers := n.sendFollowUps(ctx, set, n.config.Budget, checks, fallback.Settlement)
-	err = ErrNoLease
 	for i := range answers {
 		if a := &answers[i]; a.Kind.row().Leases && (a.Allowed || a.Degraded) {
-			err = nil
+			return nil
 		}
 	}
-	if err != nil && ctx.Err() != nil {
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return err
+	return ErrNoLease
+}
+
+// checks returns one check with this cost for each bucket of the lease, or ErrNoLease if a bucket cannot exist.
+func (l lease) checks(cost int64) ([]Check, error) {
+	checks := make([]Check, 0, len(l.buckets))
+	for _, id := range l.buckets {
+		if len(id.key) > bucket.MaxKeyBytes {
+			return nil, ErrNoLease // the owner would respond with an error, which counts towards its circuit breaker
+		}
+		c := Check{Limit: id.name, Key: id.key, Cost: cost, lease: l.id, keyFromLease: true}
+		if parameters, isInline := strings.CutPrefix(id.name, InlineLimit+" "); isInline {
+			limit, err := parseInlineName(parameters)
+			if err != nil {
+				return nil, ErrNoLease
+			}
+			c.Rule, c.Inline = limit, true
+		}
+		checks = append(checks, c)
+	}
+	return checks, nil
 }
 
 // finishPlace finishes the answer of a bucket about a place. Again says that the holder was asked twice, and
 // may have ended the lease the first time.
-func (a *Answer) completeLease(t *bucket.Take, again bool) {
+func (a *Answer) completeLease(t *bucket.Take, resent bool) {
 	switch op := t.Op(); {
 	case op == bucket.OpRelease:
-		a.Allowed = a.Allowed || again
+		a.Allowed = a.Allowed || resent
 	case op == bucket.OpAcquire && a.Allowed:
 		a.Lease = lease{t.Lease, []bucketID{{t.Name, t.Key}}}.String()
 	}

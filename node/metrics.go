@@ -79,25 +79,31 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// withCounts returns a set of limits with their counters. It deletes the counters of limits that only the set
-// before had.
-func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []string) *countedLimits {
-	now := &countedLimits{Set: set, extraNames: others, counts: map[string]*checkCounts{}, hidden: map[string]*limits.Rule{}, unknownPlans: m.unknownPlans}
+// withCounts returns a set of limits with their counters. It reuses the counters of the previous set, before, and
+// deletes the series of limits that no longer exist.
+func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames []string) *countedLimits {
 	if before == nil {
 		before = &countedLimits{undefined: &topKeyTracker{}}
 	}
-	now.undefined = before.undefined
+	next := &countedLimits{
+		Set:          set,
+		extraNames:   extraNames,
+		counts:       map[string]*checkCounts{},
+		hidden:       map[string]*limits.Rule{},
+		undefined:    before.undefined,
+		unknownPlans: m.unknownPlans,
+	}
 	keep := func(name string) {
-		now.counts[name] = before.counts[name]
-		if now.counts[name] == nil {
-			now.counts[name] = m.countsOf(name)
+		next.counts[name] = before.counts[name]
+		if next.counts[name] == nil {
+			next.counts[name] = m.countsOf(name)
 		}
 	}
 	for name := range set.Names() {
 		keep(name)
 		rule := set.Resolve(name, "")
 		if rule.Limit.Burst() == 0 {
-			now.hidden[name] = before.hiddenRuleIn(set, name)
+			next.hidden[name] = before.hiddenRuleIn(set, name)
 		}
 		if rule.Identify != "" {
 			m.missingHeaders.WithLabelValues(name)
@@ -107,31 +113,36 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, others []st
 		}
 		if rule.Secret && before.Set != nil {
 			if old := before.Resolve(name, ""); old != nil && !old.Secret {
-				now.counts[name] = m.countsOf(name) // drops the readable keys that were denied most
-				now.counts[name].secondary = before.counts[name].secondary
+				next.counts[name] = m.countsOf(name) // the limit has become secret: forget its top keys, which are not hashed
+				next.counts[name].secondary = before.counts[name].secondary
 			}
 		}
 	}
-	for _, name := range others {
+	for _, name := range extraNames {
 		keep(name)
 	}
 	keep(InlineLimit)
 	keep(UnknownLimit)
 	for name := range before.counts {
-		if now.counts[name] == nil {
-			// DeletePartialMatch would read the series of all limits.
-			for _, result := range [...]string{"allowed", "denied", "error"} {
-				m.checks.DeleteLabelValues(name, result)
-			}
-			for policy := limits.Allow; policy <= limits.Redis; policy++ {
-				m.degraded.DeleteLabelValues(name, policy.String())
-			}
-			m.missingHeaders.DeleteLabelValues(name)
-			m.shadowed.DeleteLabelValues(name)
-			m.unknownPlans.DeleteLabelValues(name)
+		if next.counts[name] == nil {
+			m.deleteSeries(name)
 		}
 	}
-	return now
+	return next
+}
+
+// deleteSeries deletes all series of a limit. It names each of them, because DeletePartialMatch would scan the series
+// of all limits.
+func (m *metrics) deleteSeries(limit string) {
+	for _, result := range [...]string{"allowed", "denied", "error"} {
+		m.checks.DeleteLabelValues(limit, result)
+	}
+	for policy := limits.Allow; policy <= limits.Redis; policy++ {
+		m.degraded.DeleteLabelValues(limit, policy.String())
+	}
+	m.missingHeaders.DeleteLabelValues(limit)
+	m.shadowed.DeleteLabelValues(limit)
+	m.unknownPlans.DeleteLabelValues(limit)
 }
 
 func (m *metrics) countsOf(limit string) *checkCounts {

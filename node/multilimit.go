@@ -100,8 +100,8 @@ type multiCall struct {
 
 var multiCallPool = sync.Pool{New: func() any { return new(multiCall) }}
 
-// checkJoint decides a call with joint checks. All parts of a joint check get the same answer: that of the
-// limit that has denied, or else of the limit that is closest to denying.
+// decideMultiCall decides a call that has at least one multi-limit check. By default, all parts of such a check get the
+// same answer: that of the limit that has denied it, or else of the limit that is closest to denying it.
 func (n *Node) decideMultiCall(
 	ctx context.Context, set *countedLimits, timeout, callTimeout time.Duration, checks []Check, answers []Answer,
 ) {
@@ -110,23 +110,13 @@ func (n *Node) decideMultiCall(
 	c.node = n
 	c.limits = set
 	c.answers = answers
-	c.timeoutLeft, c.timeout = timeout, timeout
+	c.timeout = timeout
+	c.timeoutLeft = timeout
 	c.callTimeout = callTimeout
 	c.begin = time.Now()
+
 	c.split(checks)
-	for attempts, before := 1, callTimeout; ; attempts++ {
-		c.attempt(ctx)
-		c.pending = slices.DeleteFunc(c.pending, func(j *multiCheck) bool { return !c.lostRace(j) })
-		if len(c.pending) == 0 || attempts == maxAttempts || ctx.Err() != nil {
-			break
-		}
-		// An attempt that runs out of time would turn a denial into an answer of the failure policy.
-		left := c.callTimeLeft()
-		if left < max(before-left, minFairTimeout) {
-			break
-		}
-		c.isRetry, before = true, left
-	}
+	c.attemptUntilFinal(ctx)
 	for i := range c.all {
 		if j := &c.all[i]; checks[j.parts[0]].Apart {
 			c.finishSeparately(j)
@@ -137,21 +127,26 @@ func (n *Node) decideMultiCall(
 	n.sendNotices(ctx, c.notices, min(c.timeoutLeft, c.callTimeLeft()))
 }
 
-// divide opens a joint check for each group of checks that belong together.
+// split copies the checks of a call, and makes a pending multiCheck of each run of checks that belong together.
 func (c *multiCall) split(checks []Check) {
-	c.checks, c.parts = append(c.checks, checks...), append(c.parts, make([]part, len(checks))...)
+	c.checks = append(c.checks, checks...)
+	c.parts = append(c.parts, make([]part, len(checks))...)
 	first := 0
 	for i := range checks {
 		c.positions = append(c.positions, i)
-		if !checks[i].Joint || i == len(checks)-1 {
-			c.all, first = append(c.all, multiCheck{parts: c.positions[first : i+1]}), i+1
+		isLastPart := !checks[i].Joint || i == len(checks)-1
+		if isLastPart {
+			c.all = append(c.all, multiCheck{parts: c.positions[first : i+1]})
+			first = i + 1
 		}
 	}
 	for i := range c.all {
-		c.pending = append(c.pending, &c.all[i])
-		if last := &checks[c.all[i].parts[len(c.all[i].parts)-1]]; last.Plan != "" || last.AnchorDay != 0 {
-			c.dropUnlessOffered(&c.all[i], (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
-			c.dropUnlessOffered(&c.all[i], (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
+		j := &c.all[i]
+		c.pending = append(c.pending, j)
+		last := &checks[j.parts[len(j.parts)-1]]
+		if last.Plan != "" || last.AnchorDay != 0 {
+			c.dropUnlessOffered(j, (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
+			c.dropUnlessOffered(j, (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
 		}
 	}
 }
@@ -182,14 +177,37 @@ func (c *multiCall) recycle() {
 // left returns how much of its time the call has left.
 func (c *multiCall) callTimeLeft() time.Duration { return c.callTimeout - time.Since(c.begin) }
 
-// attempt decides the open joint checks, and gives back what the denied ones have taken.
+// attemptUntilFinal decides the pending checks, and repeats those that have lost a race for as long as time allows.
+func (c *multiCall) attemptUntilFinal(ctx context.Context) {
+	leftBefore := c.callTimeout
+	for attempts := 1; ; attempts++ {
+		c.attempt(ctx)
+		c.pending = slices.DeleteFunc(c.pending, func(j *multiCheck) bool { return !c.lostRace(j) })
+		if len(c.pending) == 0 || attempts == maxAttempts || ctx.Err() != nil {
+			return
+		}
+		// Retry only if there is time for an attempt as long as the last one. An attempt that times out would replace a
+		// real denial with the verdict of the failure policy.
+		left := c.callTimeLeft()
+		lastAttemptTook := leftBefore - left
+		if left < max(lastAttemptTook, minFairTimeout) {
+			return
+		}
+		c.isRetry = true
+		leftBefore = left
+	}
+}
+
+// attempt decides the pending checks once: it peeks, takes, and refunds what the denied checks have taken.
 func (c *multiCall) attempt(ctx context.Context) {
 	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
 	defer c.node.recycle(b)
 	c.routePeeks(b)
 	c.addDemand(1)
 	defer c.addDemand(-1)
-	if peeked := c.peekAsNeeded(ctx, b); !c.hasThresholds() && (peeked == peekNone || peeked == peekAll && c.canTakeAtOnce(b)) {
+
+	peeked := c.peekAsNeeded(ctx, b)
+	if c.canTakeAtOnce(b, peeked) {
 		c.takeAtOnce(ctx, b)
 	} else {
 		c.assignStages(peeked)
@@ -198,14 +216,16 @@ func (c *multiCall) attempt(ctx context.Context) {
 	c.rollBackOrConfirm(context.WithoutCancel(ctx))
 }
 
-// lostRace reports whether a joint check has held tokens and was denied by an owner, perhaps for tokens that another
-// check has held and given back. A charge is never repeated. Neither is a second attempt without a look at its buckets, since a
-// third would know no more.
+// lostRace reports whether a denied check deserves another attempt. That is so if it has taken tokens from one limit
+// and an owner has denied another, perhaps only because a concurrent check held tokens that it has refunded since. A
+// charge is never repeated. Neither is a retry that could not peek at its buckets, since a further attempt would know
+// no more.
 func (c *multiCall) lostRace(j *multiCheck) bool {
 	taken := func(i int) bool { return c.parts[i].taken }
 	final := func(i int) bool {
-		blind := c.isRetry && !c.parts[i].peeked
-		return c.answers[i].Err != nil || c.answers[i].Degraded || c.checks[i].Charge || blind
+		failed := c.answers[i].Err != nil || c.answers[i].Degraded
+		retriedWithoutPeek := c.isRetry && !c.parts[i].peeked
+		return failed || c.checks[i].Charge || retriedWithoutPeek
 	}
 	return j.rejected && slices.ContainsFunc(j.parts, taken) && !slices.ContainsFunc(j.parts, final)
 }
@@ -227,33 +247,42 @@ const (
 	peekAll
 )
 
-// placePeeks puts a peek for each open part into a batch, and resets what the last attempt has left.
+// routePeeks adds a peek for each pending part to a batch, and resets the state of the previous attempt.
 func (c *multiCall) routePeeks(b *batch) {
-	n := c.node
 	for _, j := range c.pending {
 		*j = multiCheck{parts: j.parts}
 		for _, i := range j.parts {
-			check, a := &c.checks[i], &c.answers[i]
-			cost, charge := check.Cost, check.Charge
-			// The lease of an earlier attempt was released, and the owners remember that.
-			check.Cost = 0
-			check.Charge = false
-			check.lease = bucket.LeaseID{}
-			check.held = false
-			n.resolveAndRoute(b, i)
-			check.Cost, check.Charge = cost, charge
-			if a.Err == nil {
-				_, a.Err = leaseFor(check, b.rules[i]) // a cost that a limit refuses takes nothing from the others
+			c.routePeek(b, i)
+			c.parts[i] = part{tokens: plentyOfTokens}
+			if c.answers[i].Err != nil {
+				j.rejected = true
 			}
-			c.parts[i], j.rejected = part{tokens: plentyOfTokens}, j.rejected || a.Err != nil
 		}
 	}
 	for _, g := range b.groups {
 		for at, i := range g.positions {
-			c.parts[i].demandSlot, c.parts[i].remote = n.demand.Slot(&g.takes[at]), n.pathTo(g.to) != pathLocal
-			c.parts[i].hasLockout = g.takes[at].Limit.Options().Lockout > 0
-			c.parts[i].hasThresholds = b.rules[i].NotifyAt() != nil
+			p, t := &c.parts[i], &g.takes[at]
+			p.demandSlot = c.node.demand.Slot(t)
+			p.remote = c.node.pathTo(g.to) != pathLocal
+			p.hasLockout = t.Limit.Options().Lockout > 0
+			p.hasThresholds = b.rules[i].NotifyAt() != nil
 		}
+	}
+}
+
+// routePeek routes part i as if its cost were 0, and then validates its real cost.
+func (c *multiCall) routePeek(b *batch, i int) {
+	check, a := &c.checks[i], &c.answers[i]
+	check.lease = bucket.LeaseID{} // the lease of an earlier attempt was released, so the owners would refuse its id
+	check.held = false
+
+	cost, charge := check.Cost, check.Charge
+	check.Cost, check.Charge = 0, false
+	c.node.resolveAndRoute(b, i)
+	check.Cost, check.Charge = cost, charge
+
+	if a.Err == nil {
+		_, a.Err = leaseFor(check, b.rules[i]) // find an invalid cost before any other part takes tokens
 	}
 }
 
@@ -270,8 +299,8 @@ func (c *multiCall) addDemand(sign int64) {
 
 // look decides as few of the peeks in a batch as is safe, and returns which.
 func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
-	before := c.linkSharedBuckets(b)
-	if !c.isRetry && before == nil {
+	previous := c.linkSharedBuckets(b)
+	if !c.isRetry && previous == nil {
 		if c.presumeReserves(b) && c.uncontested() {
 			return peekNone
 		}
@@ -283,15 +312,15 @@ func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
 		}
 	}
 	c.peek(ctx, b, peekAll)
-	if before != nil {
-		c.predictBalances(b, before)
+	if previous != nil {
+		c.predictBalances(b, previous)
 	}
 	return peekAll
 }
 
 // chain returns, by part, the position of the last part before it with the same bucket. It returns nil if no two
 // parts of different checks can share one.
-func (c *multiCall) linkSharedBuckets(b *batch) (before map[int]int) {
+func (c *multiCall) linkSharedBuckets(b *batch) (previous map[int]int) {
 	if len(c.pending) == 1 {
 		return nil
 	}
@@ -300,15 +329,15 @@ func (c *multiCall) linkSharedBuckets(b *batch) (before map[int]int) {
 		for at, i := range g.positions {
 			id := bucketID{g.takes[at].Name, g.takes[at].Key}
 			if earlier, ok := last[id]; ok {
-				if before == nil {
-					before = map[int]int{}
+				if previous == nil {
+					previous = map[int]int{}
 				}
-				before[i] = earlier
+				previous[i] = earlier
 			}
 			last[id] = i
 		}
 	}
-	return before
+	return previous
 }
 
 // presumeReserves reports whether all open parts are plain takes from large buckets that have their reserve, and sets
@@ -377,43 +406,62 @@ func (c *multiCall) hasThresholds() bool {
 	return slices.ContainsFunc(c.parts, func(p part) bool { return p.hasThresholds })
 }
 
-// peek decides the peeks of a batch, and notes what they have found. It leaves half of the time budget for the takes.
-func (c *multiCall) peek(ctx context.Context, b *batch, where peekScope) {
-	n, begin := c.node, time.Now()
-	b.timeout, b.peekPhase = min(c.timeoutLeft/2, c.callTimeLeft()), true
-	b.skipPeeks = c.callTimeout != math.MaxInt64 && slices.ContainsFunc(b.groups, func(g group) bool { return n.isSlow(g.to) })
-	if where == peekAll {
-		n.decideGroups(ctx, b)
-	} else if at := slices.IndexFunc(b.groups, func(g group) bool { return n.pathTo(g.to) == pathLocal }); at >= 0 {
-		n.decideGroup(ctx, b, &b.groups[at])
-	}
-	b.peekPhase = false
-	b.adjustVerdicts()
-	late := false
+// peek decides the peeks of a batch that are within scope, and records what they have found. It leaves half of the
+// timeout for the takes.
+func (c *multiCall) peek(ctx context.Context, b *batch, scope peekScope) {
+	begin := time.Now()
+	c.sendPeeks(ctx, b, scope)
+	ownerWasLate := false
 	for _, j := range c.pending {
 		j.lacksTokens = false
 		for _, i := range j.parts {
-			a := &c.answers[i]
-			p := &c.parts[i]
-			check := &c.checks[i]
-			p.tokens = plentyOfTokens
-			p.peeked = where == peekAll && !a.Degraded
-			if a.Err == nil && check.Op() == bucket.OpTake && (where == peekAll || !p.remote) {
-				check.bypassCache = c.isRetry || !a.Degraded && a.Remaining >= check.Cost
-				if !b.rules[i].Shadow {
-					p.tokens = availableTokens(a)
-				}
-			}
-			p.lacksTokens = p.tokens < check.Cost
-			check.peekFoundTooFew, check.peekFailed = p.lacksTokens && !a.Degraded, a.Degraded
-			j.lacksTokens = j.lacksTokens || p.lacksTokens
-			j.rejected = j.rejected || a.Err != nil
-			late = late || a.Degraded
+			c.recordPeek(b, i, scope)
+			j.lacksTokens = j.lacksTokens || c.parts[i].lacksTokens
+			j.rejected = j.rejected || c.answers[i].Err != nil
+			ownerWasLate = ownerWasLate || c.answers[i].Degraded
 		}
 	}
-	if late {
+	if ownerWasLate {
 		c.deductWait(b, time.Since(begin))
 	}
+}
+
+// sendPeeks decides all groups of a batch for peekAll, and otherwise only the local group.
+func (c *multiCall) sendPeeks(ctx context.Context, b *batch, scope peekScope) {
+	n := c.node
+	hasDeadline := c.callTimeout != math.MaxInt64
+	b.timeout = min(c.timeoutLeft/2, c.callTimeLeft())
+	b.skipPeeks = hasDeadline && slices.ContainsFunc(b.groups, func(g group) bool { return n.isSlow(g.to) })
+	b.peekPhase = true
+	if scope == peekAll {
+		n.decideGroups(ctx, b)
+	} else {
+		local := slices.IndexFunc(b.groups, func(g group) bool { return n.pathTo(g.to) == pathLocal })
+		if local >= 0 {
+			n.decideGroup(ctx, b, &b.groups[local])
+		}
+	}
+	b.peekPhase = false
+	b.adjustVerdicts()
+}
+
+// recordPeek stores what the peek of part i has found, in the part and in its check.
+func (c *multiCall) recordPeek(b *batch, i int, scope peekScope) {
+	check, a := &c.checks[i], &c.answers[i]
+	p := &c.parts[i]
+	p.tokens = plentyOfTokens
+	p.peeked = scope == peekAll && !a.Degraded
+	inScope := scope == peekAll || !p.remote
+	if inScope && a.Err == nil && check.Op() == bucket.OpTake {
+		foundEnough := !a.Degraded && a.Remaining >= check.Cost
+		check.bypassCache = c.isRetry || foundEnough
+		if !b.rules[i].Shadow {
+			p.tokens = availableTokens(a)
+		}
+	}
+	p.lacksTokens = p.tokens < check.Cost
+	check.peekFoundTooFew = p.lacksTokens && !a.Degraded
+	check.peekFailed = a.Degraded
 }
 
 // available returns how many tokens a peek has found. If the holder did not answer, or the limit is
@@ -428,50 +476,92 @@ func availableTokens(a *Answer) int64 {
 	return a.Remaining
 }
 
-// The checks of a call are decided as if one came after another, although they travel together. So a check has to
-// know what the earlier ones leave of its buckets. Otherwise one that is bound to be denied would hold tokens that a
-// later one needs, and give them back after a later refund has filled the bucket.
+// predictBalances simulates the call on the tokens that the peeks have found, and records how many each part will find
+// when it is decided. previous is the result of linkSharedBuckets.
 //
-// foresee plays the call on the tokens that the peeks have found, and notes what each part will find in its turn.
-func (c *multiCall) predictBalances(b *batch, before map[int]int) {
-	balance := make([]int64, len(c.parts)) // by part: of its bucket, before its check and then after it; below 0 in debt
+// The checks of a call must be decided as if one came after another, although they are sent together. So each check has
+// to know what the earlier ones leave in its buckets. Otherwise a check that is certain to be denied would hold tokens
+// that a later check needs, and might refund them after a later refund has already filled the bucket.
+func (c *multiCall) predictBalances(b *batch, previous map[int]int) {
+	balance := make([]int64, len(c.parts)) // per part: the tokens in its bucket, first before and then after its check; negative in debt
 	for _, j := range c.pending {
 		for _, i := range j.parts {
-			a, p := &c.answers[i], &c.parts[i]
-			earlier, shared := before[i]
-			switch {
-			case shared:
-				balance[i] = balance[earlier]
-			case a.Kind.row().ReportsUsage && a.LockedFor == 0:
-				balance[i] = a.Burst - a.Used
-			default:
-				balance[i] = a.Remaining
+			earlier, isShared := previous[i]
+			if !isShared {
+				balance[i] = peekedBalance(&c.answers[i])
+				continue
 			}
-			if shared && a.Err == nil && !a.Degraded && c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow && !a.Unlimited {
-				p.tokens, p.lacksTokens = balance[i], balance[i] < c.checks[i].Cost
+			balance[i] = balance[earlier]
+			if c.isEnforcedTake(b, i) {
+				c.parts[i].tokens = balance[i]
+				c.parts[i].lacksTokens = balance[i] < c.checks[i].Cost
 			}
 		}
 		j.lacksTokens = slices.ContainsFunc(j.parts, func(i int) bool { return c.parts[i].lacksTokens })
+		if j.rejected {
+			continue
+		}
 		for _, i := range j.parts {
-			if check := &c.checks[i]; !j.rejected && (check.Op() != bucket.OpTake || !j.lacksTokens && balance[i] >= check.Cost) {
+			check := &c.checks[i]
+			hasEnough := !j.lacksTokens && balance[i] >= check.Cost
+			if hasEnough || check.Op() != bucket.OpTake {
 				balance[i] = min(balance[i]-check.Cost, c.answers[i].Burst)
 			}
 		}
 	}
 }
 
-// needsNoTurns reports whether the call is one check of plain takes, and the owners that were asked first have found enough tokens for
-// all of them.
-func (c *multiCall) canTakeAtOnce(b *batch) bool {
+// peekedBalance returns the tokens that a peek has found. For an overdrawn quota the result is negative.
+func peekedBalance(a *Answer) int64 {
+	if a.Kind.row().ReportsUsage && a.LockedFor == 0 {
+		return a.Burst - a.Used
+	}
+	return a.Remaining
+}
+
+// isEnforcedTake reports whether part i is a take that its bucket can deny, and its peek has succeeded.
+func (c *multiCall) isEnforcedTake(b *batch, i int) bool {
+	a := &c.answers[i]
+	if a.Err != nil || a.Degraded {
+		return false
+	}
+	return c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow && !a.Unlimited
+}
+
+// canTakeAtOnce reports whether all parts can be taken in one round trip, without stages. That is so if no peek was
+// needed, or if the call is one check of plain takes whose peeks have all found enough tokens without a retry. A quota
+// with thresholds always needs stages.
+func (c *multiCall) canTakeAtOnce(b *batch, peeked peekScope) bool {
+	if c.hasThresholds() {
+		return false
+	}
+	if peeked != peekAll {
+		return peeked == peekNone
+	}
 	if len(c.all) > 1 || c.isRetry || b.needsAdjusting || !c.uncontested() {
 		return false
 	}
 	for i := range c.parts {
-		if p, a := &c.parts[i], &c.answers[i]; p.demandSlot == 0 || p.hasLockout || a.Degraded || a.Kind.row().Leases || c.checks[i].Op() != bucket.OpTake {
+		p, a := &c.parts[i], &c.answers[i]
+		hasBucket := p.demandSlot != 0
+		isPlainTake := c.checks[i].Op() == bucket.OpTake && !p.hasLockout && !a.Kind.row().Leases
+		if !hasBucket || !isPlainTake || a.Degraded {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(b.groups, func(g group) bool { return g.decidedBy != nil })
+	wasRetried := slices.ContainsFunc(b.groups, func(g group) bool { return g.decidedBy != nil })
+	return !wasRetried
+}
+
+// takeAtOnce turns the peeks of a batch into takes, which saves placing them again, and decides them.
+func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
+	for _, g := range b.groups {
+		for at, i := range g.positions {
+			g.takes[at].Cost = c.checks[i].Cost
+			chargeIfMetered(&g.takes[at], b.rules[i])
+		}
+	}
+	c.take(ctx, b, c.positions, c.timeoutLeft)
 }
 
 // plan gives each open part its turn, after a look. Most often all have the same.
@@ -507,35 +597,26 @@ func (c *multiCall) assignStages(peeked peekScope) {
 	c.stages = last + 2
 }
 
-// postpone moves some parts behind the last turn, in their order, and returns the new last turn.
-func (c *multiCall) postpone(last int, moves func(*part) bool) int {
-	others := last + 1
-	for _, j := range c.pending {
-		for _, i := range j.parts {
-			if p := &c.parts[i]; moves(p) {
-				p.stage += others
-				last = max(last, p.stage)
-			}
-		}
-	}
-	return last
-}
-
-// nameLeases gives the places of each joint check the same id, since they belong to one lease.
+// assignLeaseIDs gives all parts of a check that acquire a slot the same lease id, so that one lease releases them all.
+// It rejects a check whose lease would be too long.
 func (c *multiCall) assignLeaseIDs() {
 	for _, j := range c.pending {
-		size, id := 0, bucket.LeaseID{}
+		var id bucket.LeaseID
+		size := 0
 		for _, i := range j.parts {
-			if !c.answers[i].Kind.row().Leases || c.checks[i].Op() != bucket.OpTake || c.checks[i].Cost != 1 {
+			check, a := &c.checks[i], &c.answers[i]
+			acquiresSlot := a.Kind.row().Leases && check.Op() == bucket.OpTake && check.Cost == 1
+			if !acquiresSlot {
 				continue
 			}
 			if size == 0 {
 				id = newLeaseID()
 			}
-			c.checks[i].lease = id
-			size += len(limitName(&c.checks[i])) + len(c.answers[i].Key)
+			check.lease = id
+			size += len(limitName(check)) + len(a.Key)
 			if size > maxLeaseNames {
-				c.answers[i].Err, j.rejected = errLongLease, true
+				a.Err = errLongLease
+				j.rejected = true
 			}
 		}
 	}
@@ -562,18 +643,18 @@ func (c *multiCall) stagesByLimit() map[string]int {
 			}
 		}
 	}
-	before := func(a, b string) int { return cmp.Or(cmp.Compare(tightest[a], tightest[b]), cmp.Compare(a, b)) }
+	tighterFirst := func(a, b string) int { return cmp.Or(cmp.Compare(tightest[a], tightest[b]), cmp.Compare(a, b)) }
 	looser := map[string][]string{} // by limit: the other limits of the checks in which it is the tightest
 	for _, j := range racing {
 		var limits []string
 		for _, i := range j.parts {
 			limits = append(limits, stageKey(&c.checks[i]))
 		}
-		slices.SortFunc(limits, before)
+		slices.SortFunc(limits, tighterFirst)
 		looser[limits[0]] = append(looser[limits[0]], slices.Compact(limits)[1:]...)
 	}
 	stages := map[string]int{}
-	for _, limit := range slices.SortedFunc(maps.Keys(tightest), before) {
+	for _, limit := range slices.SortedFunc(maps.Keys(tightest), tighterFirst) {
 		for _, next := range looser[limit] {
 			stages[next] = max(stages[next], stages[limit]+1)
 		}
@@ -605,72 +686,83 @@ func stageKey(c *Check) string {
 	return limitName(c)
 }
 
-// takeAtOnce turns the peeks of a batch into takes, which saves placing them again, and decides them.
-func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
-	for _, g := range b.groups {
-		for at, i := range g.positions {
-			g.takes[at].Cost = c.checks[i].Cost
-			chargeIfMetered(&g.takes[at], b.rules[i])
-		}
-	}
-	c.take(ctx, b, c.positions, c.timeoutLeft)
-}
-
-// takeByTurns decides the open parts in the turns that plan has given them.
-func (c *multiCall) takeInStages(ctx context.Context) {
-	// In the first round, a jointCheck that seems to lack tokens asks only the limits that lack them. If
-	// these allow it after all, the second round asks its other limits.
-	for _, all := range []bool{false, true} {
-		for stage := range c.stages {
-			c.takeStage(ctx, stage, all)
-		}
-	}
-}
-
-// takeTurn takes tokens for the parts that have this turn. Unless all is set, a jointCheck that seems to
-// lack tokens takes only from the limits that lack them.
-func (c *multiCall) takeStage(ctx context.Context, stage int, all bool) {
-	var at []int
+// postpone moves some parts behind the last turn, in their order, and returns the new last turn.
+func (c *multiCall) postpone(last int, moves func(*part) bool) int {
+	others := last + 1
 	for _, j := range c.pending {
 		for _, i := range j.parts {
-			if p := &c.parts[i]; p.stage == stage && !p.decided && c.shouldTake(j, p, all) {
-				at, c.checks[i].held = append(at, i), p.hasLockout && c.mayRollBack(j, i)
+			if p := &c.parts[i]; moves(p) {
+				p.stage += others
+				last = max(last, p.stage)
 			}
 		}
 	}
-	if len(at) == 0 {
+	return last
+}
+
+// takeInStages decides the pending parts stage by stage, in the order that assignStages has chosen.
+func (c *multiCall) takeInStages(ctx context.Context) {
+	// In the first pass, a check that seems to lack tokens takes only from the limits that lack them. If those allow it
+	// after all, the second pass takes from its other limits.
+	for _, isSecondPass := range []bool{false, true} {
+		for stage := range c.stages {
+			c.takeStage(ctx, stage, isSecondPass)
+		}
+	}
+}
+
+// takeStage decides, in one batch, the undecided parts of a stage that shouldTake selects.
+func (c *multiCall) takeStage(ctx context.Context, stage int, isSecondPass bool) {
+	var positions []int
+	for _, j := range c.pending {
+		for _, i := range j.parts {
+			p := &c.parts[i]
+			if p.stage != stage || p.decided || !c.shouldTake(j, p, isSecondPass) {
+				continue
+			}
+			positions = append(positions, i)
+			c.checks[i].held = p.hasLockout && c.mayRollBack(j, i)
+		}
+	}
+	if len(positions) == 0 {
 		return
 	}
 	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
-	for _, i := range at {
+	for _, i := range positions {
 		c.node.resolveAndRoute(b, i)
 	}
-	c.take(ctx, b, at, c.stageTimeout(stage))
+	c.take(ctx, b, positions, c.stageTimeout(stage))
 	c.node.recycle(b)
 }
 
-// budgetOf returns the timeout of a turn. If no look has reached an owner of a later turn, a late one must leave time to ask for that.
-func (c *multiCall) stageTimeout(stage int) time.Duration {
-	unseen := func(p part) bool { return p.stage > stage && p.remote && !p.peeked && !p.decided }
-	if slices.ContainsFunc(c.parts, unseen) {
-		return min(c.timeoutLeft, c.timeout/2)
+// shouldTake reports whether a part is sent to its owner in this pass. A part that has a lockout and seems to lack
+// tokens is sent even if another limit has already denied the check. Otherwise the order of the limits would decide
+// whether the key gets locked out.
+func (c *multiCall) shouldTake(j *multiCheck, p *part, isSecondPass bool) bool {
+	if j.rejected {
+		return p.hasLockout && p.lacksTokens && !c.hasError(j)
 	}
-	return c.timeoutLeft
+	return isSecondPass || p.lacksTokens || !j.lacksTokens
+}
+
+// hasError reports whether any part of a check has failed with an error.
+func (c *multiCall) hasError(j *multiCheck) bool {
+	return slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
 }
 
 // mayGiveBack reports whether another part has denied a take, or can still do so.
 func (c *multiCall) mayRollBack(j *multiCheck, part int) bool {
-	open := func(other int) bool { return other != part && !c.parts[other].decided }
-	return c.checks[part].Op() == bucket.OpTake && (j.rejected || slices.ContainsFunc(j.parts, open))
+	undecided := func(other int) bool { return other != part && !c.parts[other].decided }
+	return c.checks[part].Op() == bucket.OpTake && (j.rejected || slices.ContainsFunc(j.parts, undecided))
 }
 
-// asks reports whether a part is decided in its turn. A part that has a lockout and seems to lack tokens is decided even if
-// another limit has denied already, so that the order of the limits does not decide whether its key is locked.
-func (c *multiCall) shouldTake(j *multiCheck, p *part, all bool) bool {
-	if j.rejected {
-		return p.hasLockout && p.lacksTokens && !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
+// budgetOf returns the timeout of a turn. If no look has reached an owner of a later turn, a late one must leave time to ask for that.
+func (c *multiCall) stageTimeout(stage int) time.Duration {
+	notPeeked := func(p part) bool { return p.stage > stage && p.remote && !p.peeked && !p.decided }
+	if slices.ContainsFunc(c.parts, notPeeked) {
+		return min(c.timeoutLeft, c.timeout/2)
 	}
-	return all || p.lacksTokens || !j.lacksTokens
+	return c.timeoutLeft
 }
 
 // take decides a batch with the parts at these positions. If a node did not answer in time, it takes the time from
@@ -691,26 +783,39 @@ func (c *multiCall) deductWait(b *batch, waited time.Duration) {
 	c.timeoutLeft -= min(waited, b.timeout)
 }
 
-// record notes the answers to parts in their jointChecks. The positions in at are in ascending order.
-func (c *multiCall) recordResults(at []int) {
+// recordResults calls recordResult for the parts at these positions, which must be in ascending order.
+func (c *multiCall) recordResults(positions []int) {
 	for _, j := range c.pending {
-		for len(at) > 0 && at[0] <= j.parts[len(j.parts)-1] {
-			part := at[0]
-			at, c.parts[part].decided = at[1:], true
-			switch a := &c.answers[part]; {
-			case c.checks[part].Op() == bucket.OpCharge && a.Err == nil: // the tokens were spent, whatever the answer
-			case c.checks[part].Op() == bucket.OpPeek && a.Err == nil: // the other parts need their figures, too
-			case a.Err != nil || !a.Allowed:
-				j.rejected = true
-			case c.checks[part].Op().Consumes() && (a.metered || !a.Unlimited && !a.ShadowDenied):
-				c.parts[part].taken = true
-			}
+		lastPart := j.parts[len(j.parts)-1]
+		for len(positions) > 0 && positions[0] <= lastPart {
+			c.recordResult(j, positions[0])
+			positions = positions[1:]
 		}
 	}
 }
 
-// giveBackDenied refunds the tokens that were taken for denied joint checks, each to where it came from: the owner, this
-// node's share of the limit, or the failure policy. It also confirms the held tokens of allowed checks.
+// recordResult marks part i as decided, and records whether it has rejected its check or taken tokens.
+func (c *multiCall) recordResult(j *multiCheck, i int) {
+	a, op := &c.answers[i], c.checks[i].Op()
+	c.parts[i].decided = true
+	bucketCounted := a.metered || (!a.Unlimited && !a.ShadowDenied)
+	switch {
+	case a.Err != nil:
+		j.rejected = true
+	case op == bucket.OpCharge:
+		// The tokens were already spent, so a denied charge neither stops the other parts nor is rolled back.
+	case op == bucket.OpPeek:
+		// A denied dry run does not stop the other parts, since their answers need numbers too.
+	case !a.Allowed:
+		j.rejected = true
+	case op.Consumes() && bucketCounted:
+		c.parts[i].taken = true
+	}
+}
+
+// rollBackOrConfirm ends an attempt. For denied checks it refunds the tokens that were taken, each to where it came
+// from: the owner, this node's share of the limit, or the fallback Redis. For allowed checks it confirms the takes that
+// were marked as held (see bucket.Take.Held).
 func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 	var byPurpose [fallback.UndoPolicy + 1][]Check
 	for _, j := range c.pending {
@@ -718,26 +823,28 @@ func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 			if !c.parts[part].taken {
 				continue
 			}
-			a, back := &c.answers[part], c.checks[part]
+			a, followUp := &c.answers[part], c.checks[part]
 			purpose := fallback.Settlement
 			switch {
 			case j.rejected:
-				back.Cost, back.Period = -back.Cost, a.Period
+				followUp.Cost = -followUp.Cost
+				followUp.Period = a.Period
 				if a.Degraded {
 					purpose = a.undoPurpose
 				}
-			case back.held && !a.Degraded: // a charge of nothing confirms the tokens
-				back.Cost, back.Period = 0, 0
-				back.Charge = true
+			case followUp.held && !a.Degraded: // a charge of 0 confirms the held tokens
+				followUp.Charge = true
+				followUp.Cost = 0
+				followUp.Period = 0
 			default:
 				continue
 			}
-			byPurpose[purpose] = append(byPurpose[purpose], back)
+			byPurpose[purpose] = append(byPurpose[purpose], followUp)
 		}
 	}
 	timeout := min(c.timeoutLeft, c.callTimeLeft())
 	if c.callTimeLeft() < minFairTimeout {
-		timeout = 0 // the tokens are owed instead
+		timeout = 0 // no time to wait for other nodes, so their operations are sent in the background
 	}
 	for purpose, checks := range byPurpose {
 		if len(checks) > 0 {
@@ -765,43 +872,13 @@ func (n *Node) sendFollowUps(
 	return answers
 }
 
-// Refund returns the tokens that an allowed check has taken, for a front end whose caller has not got the response. The checks are
-// the parts of one, and must be Itemized if there are several. Slots stay held until Release.
-//
-// It is the rollback of a denied joint check, so each limit gets back only what it has taken, and nothing counts as a check.
-func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
-	c := &multiCall{node: n, limits: n.limits.Load(), answers: answers, timeoutLeft: n.config.Budget, callTimeout: math.MaxInt64, begin: time.Now()}
-	c.split(checks)
-	c.recordResults(c.positions)
-	for i := range answers {
-		c.parts[i].taken = c.parts[i].taken && !answers[i].Kind.row().Leases
-	}
-	for _, j := range c.pending {
-		j.rejected = true
-	}
-	c.rollBackOrConfirm(context.WithoutCancel(ctx))
-}
-
-// Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
-// of the one that is closest to denying, with the lease, the period and the lock of all.
-func Verdict(parts []Answer) Answer {
-	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
-	answer.decisive = false
-	for i := range parts {
-		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
-		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
-		answer.BannedFor = cmp.Or(answer.BannedFor, parts[i].BannedFor)
-		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
-	}
-	return answer
-}
-
-// conclude finds the part with the lowest rank, and counts the check once under its limit. Unless the parts are Itemized,
-// they all get its answer.
+// finishCombined finalizes a check that counts as one. The part with the lowest rank is decisive: the check is counted
+// under its limit, and unless the check is Itemized, all parts get its answer.
 func (c *multiCall) finishCombined(j *multiCheck) {
 	answers, first := c.answers, j.parts[0]
-	best := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
-	allowed, lease := answers[best].Allowed && answers[best].Err == nil, ""
+	decisive := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
+	allowed := answers[decisive].Allowed && answers[decisive].Err == nil
+	lease := ""
 	if allowed {
 		lease = j.combinedLease(answers)
 	}
@@ -810,15 +887,16 @@ func (c *multiCall) finishCombined(j *multiCheck) {
 		if a.Lease != "" {
 			a.Lease = lease
 		}
-		a.decisive = part == best && len(j.parts) > 1
-		if part != best {
+		a.decisive = part == decisive && len(j.parts) > 1
+		if part != decisive {
 			c.adjustForRollback(j, part)
 			c.limits.countSecondary(a, allowed, j.rejected)
 		}
 	}
-	c.limits.count(answers[best:][:1])
+	c.limits.count(answers[decisive : decisive+1])
 	c.observe(j)
-	if parts := answers[first:][:len(j.parts)]; !c.checks[first].Itemized {
+	if !c.checks[first].Itemized {
+		parts := answers[first : first+len(j.parts)]
 		verdict := Verdict(parts)
 		for i := range parts {
 			parts[i] = verdict
@@ -835,28 +913,39 @@ func (c *multiCall) finishSeparately(j *multiCheck) {
 	c.observe(j)
 }
 
-// observe reports the parts of a joint check, unless it was refused with an error.
+// observe passes the parts of a check to Node.observe and collects their notices, unless a part has an error.
 func (c *multiCall) observe(j *multiCheck) {
-	first, end := j.parts[0], j.parts[0]+len(j.parts)
-	if !slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil }) {
-		c.notices = append(c.notices, c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])...)
+	if c.hasError(j) {
+		return
 	}
+	first, end := j.parts[0], j.parts[0]+len(j.parts)
+	notices := c.node.observe(c.limits, c.checks[first:end], c.answers[first:end])
+	c.notices = append(c.notices, notices...)
 }
 
-// undo gives a part the figures of a peek if another limit has denied the joint check, since nothing stays taken.
-func (c *multiCall) adjustForRollback(j *multiCheck, part int) {
-	if j.rejected && c.parts[part].taken {
-		c.answers[part].notice = nil
+// adjustForRollback corrects the answer to part i if another limit has denied its check. Tokens that the part took have
+// been refunded, so its numbers must not include them. A part that was skipped, and whose peek found too few tokens,
+// becomes a denial.
+func (c *multiCall) adjustForRollback(j *multiCheck, i int) {
+	if !j.rejected {
+		return
 	}
-	switch a, p, cost := &c.answers[part], &c.parts[part], c.checks[part].Cost; {
-	case a.Err != nil || !j.rejected || !a.Allowed:
+	a, p := &c.answers[i], &c.parts[i]
+	if p.taken {
+		a.notice = nil
+	}
+	if a.Err != nil || !a.Allowed {
+		return
+	}
+	switch cost := c.checks[i].Cost; {
 	case p.taken && a.Kind.row().ReportsUsage && !a.Degraded:
 		a.Used = max(a.Used-cost, 0)
 		a.Remaining = max(a.Burst-a.Used, 0)
 	case p.taken:
 		a.Remaining = min(a.Remaining+cost, a.Burst)
 	case !p.decided && p.lacksTokens:
-		a.Allowed, a.RetryAfter = false, a.ResetAfter
+		a.Allowed = false
+		a.RetryAfter = a.ResetAfter
 	}
 }
 
@@ -898,4 +987,35 @@ func rankOf(a *Answer) rank {
 		return rank{6, 0}
 	}
 	return rank{5, a.Remaining}
+}
+
+// Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
+// of the one that is closest to denying, with the lease, the period and the lock of all.
+func Verdict(parts []Answer) Answer {
+	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
+	answer.decisive = false
+	for i := range parts {
+		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
+		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
+		answer.BannedFor = cmp.Or(answer.BannedFor, parts[i].BannedFor)
+		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
+	}
+	return answer
+}
+
+// Refund returns the tokens that an allowed check has taken, for a front end whose caller has not got the response. The checks are
+// the parts of one, and must be Itemized if there are several. Slots stay held until Release.
+//
+// It is the rollback of a denied joint check, so each limit gets back only what it has taken, and nothing counts as a check.
+func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
+	c := &multiCall{node: n, limits: n.limits.Load(), answers: answers, timeoutLeft: n.config.Budget, callTimeout: math.MaxInt64, begin: time.Now()}
+	c.split(checks)
+	c.recordResults(c.positions)
+	for i := range answers {
+		c.parts[i].taken = c.parts[i].taken && !answers[i].Kind.row().Leases
+	}
+	for _, j := range c.pending {
+		j.rejected = true
+	}
+	c.rollBackOrConfirm(context.WithoutCancel(ctx))
 }

@@ -263,14 +263,16 @@ func (l *countedLimits) ruleWithBuckets(name string) *limits.Rule {
 	return l.hidden[name]
 }
 
-// hiddenIn returns the last rule with buckets of a limit that has none in the next set, or nil. This node may have missed that rule,
-// and an edit by an older release does not carry it.
+// hiddenRuleIn returns the last rule with buckets of a limit that has no buckets in the next set, or nil. It picks the
+// newer of two sources, since either can be missing: this node may never have seen the rule, and an edit made by an
+// older release does not carry it.
 func (l *countedLimits) hiddenRuleIn(next *limits.Set, name string) *limits.Rule {
 	carried := next.Hidden(name)
 	if l.Set == nil {
 		return carried
 	}
-	if seen := l.ruleWithBuckets(name); carried == nil || seen != nil && seen.Version >= carried.Version {
+	seen := l.ruleWithBuckets(name)
+	if carried == nil || (seen != nil && seen.Version >= carried.Version) {
 		return seen
 	}
 	return carried

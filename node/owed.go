@@ -42,12 +42,6 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 	return 0
 }
 
-// Orphaned returns how many of the owed operations were sent to an owner that has failed over since, without an answer. They
-// may count already, and no other node can apply them.
-func (n *Node) Orphaned() (operations int) {
-	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.owners.Route(d.Partition).To })
-}
-
 // beginSettling waits until no other goroutine is sending owed operations. It returns false if ctx ends first.
 func (n *Node) beginSettling(ctx context.Context) bool {
 	select {
@@ -60,72 +54,7 @@ func (n *Node) beginSettling(ctx context.Context) bool {
 
 func (n *Node) endSettling() { <-n.settling }
 
-// A depositary is a [Holders] that can keep operations for their owners after this node has ended.
-type depositor interface {
-	Deposit(ctx context.Context, takes []bucket.Take) error
-}
-
-// A stasher is a [Holders] that saves operations, and delivers them once their owners are back.
-type stasher interface {
-	Stash(takes []bucket.Take) (refused []int)
-}
-
-// retryFullFor is how long the debt of a key is kept that its owner has no room for. A customer who keeps calling is admitted
-// meanwhile, and the debts of a flood must not crowd out others.
-const retryFullFor = 2 * time.Second
-
-// stash moves debts from memory to the stash.
-func (n *Node) stash(to stasher, all []debts.Debt) {
-	var takes []bucket.Take
-	var of []int // by take, the position of its debt
-	for i, d := range all {
-		for t := range d.Parts {
-			takes, of = append(takes, t), append(of, i)
-		}
-	}
-	for _, i := range to.Stash(takes) {
-		d := all[of[i]]
-		d.Cost = takes[i].Cost
-		n.owed.Add(d)
-	}
-}
-
-// Unbilled returns the dates of the operations on billed quotas that this node has dropped, and without an end of those that it
-// still owes.
-func (n *Node) Unbilled() []bucket.Omission { return n.owed.Unbilled() }
-
-// deposit hands over what is owed, since owners may be paused for longer than this node runs. It returns how many
-// operations are still owed: those in doubt, which only their receiver may get again.
-func (n *Node) deposit(ctx context.Context, to depositor) (left int) {
-	if !n.beginSettling(ctx) {
-		return n.owed.Len()
-	}
-	defer n.endSettling()
-	var takes, refunds []bucket.Take
-	var all []debts.Debt
-	for d := range n.owed.Withdraw() {
-		if d.Repeat {
-			n.owed.Add(d)
-			continue
-		}
-		all = append(all, d)
-		list := &takes
-		if d.Op() == bucket.OpRefund {
-			list = &refunds
-		}
-		*list = slices.AppendSeq(*list, d.Parts)
-	}
-	n.owed.Done()
-	if len(all) > 0 && to.Deposit(ctx, append(takes, refunds...)) != nil {
-		for _, d := range all { // they may still arrive, so they are not owed again
-			n.owed.Drop(d, "lost")
-		}
-		return n.owed.Len() + len(all)
-	}
-	return n.owed.Len()
-}
-
-// payAll sends all that is owed once, and returns how many operations are still owed.
+// sendAllOwed makes one attempt to send every owed operation, and returns how many are still owed afterwards.
 func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 	if !n.beginSettling(ctx) {
 		return n.owed.Len()
@@ -133,11 +62,14 @@ func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 	defer n.endSettling()
 	var refunds, others []debts.Debt
 	now, nodes := time.Now(), n.peers.Load().shareCount()
-	awaited := map[uint64]time.Duration{}
+	resendFor := map[uint64]time.Duration{}
 	for d := range n.owed.Withdraw() {
+		coveredByRefill := d.Drain(now, nodes)
+		if coveredByRefill {
+			continue
+		}
 		switch {
-		case d.Drain(now, nodes):
-		case d.Repeat && !n.shouldResend(&d, awaited):
+		case d.Repeat && !n.shouldResend(&d, resendFor):
 			n.owed.Drop(d, "lost")
 		case d.Op() == bucket.OpRefund:
 			refunds = append(refunds, d)
@@ -145,8 +77,10 @@ func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 			others = append(others, d)
 		}
 	}
-	// A refund that overtook the usage that it refunds would find nothing to refund.
-	n.sendDebts(ctx, refunds, n.sendDebts(ctx, others, nil))
+	// Refunds go last, and only to buckets whose other debts were delivered. A refund that overtook the usage that it
+	// refunds would have no effect.
+	unpaid := n.sendDebts(ctx, others, nil)
+	n.sendDebts(ctx, refunds, unpaid)
 	n.owed.Done()
 	return n.owed.Len()
 }
@@ -157,105 +91,215 @@ type crashWitness interface {
 	DoubtFor(boot uint64) time.Duration
 }
 
-// repeats reports whether an operation in doubt is sent again. Awaited caches the responses of the witness.
-func (n *Node) shouldResend(d *debts.Debt, awaited map[uint64]time.Duration) bool {
+// shouldResend reports whether an operation in doubt is sent again, instead of being dropped. resendFor caches the
+// results of DoubtFor by receiver.
+func (n *Node) shouldResend(d *debts.Debt, resendFor map[uint64]time.Duration) bool {
 	if !n.receiversDeduplicate() {
 		return false
 	}
-	w, ok := n.owners.(crashWitness)
+	witness, ok := n.owners.(crashWitness)
 	if !ok || !d.Billed() {
 		return time.Now().Before(d.Expires)
 	}
-	if _, known := awaited[d.ID.To]; !known {
-		awaited[d.ID.To] = w.DoubtFor(d.ID.To)
+	if _, known := resendFor[d.ID.To]; !known {
+		resendFor[d.ID.To] = witness.DoubtFor(d.ID.To)
 	}
-	return time.Since(d.OwedAt) < awaited[d.ID.To]
+	return time.Since(d.OwedAt) < resendFor[d.ID.To]
 }
 
-// pay sends debts, except those of the blocked buckets. It returns the buckets to which some stay owed.
+// sendDebts sends debts to their owners, except those of the blocked buckets, which stay owed. It returns the buckets
+// for which a debt could not be delivered and stays in memory.
 func (n *Node) sendDebts(ctx context.Context, due []debts.Debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
-	atOnce := 512
-	if slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) && n.config.Holders == nil {
-		atOnce = 32 // the buffers of a long pipeline would take the room that a full store has regained
-	}
-	sort.Slice(due, func(i, j int) bool { return due[i].ID.To > due[j].ID.To }) // those in doubt first
-	var b batch
-	var notices []*notice
+	sort.Slice(due, func(i, j int) bool { return due[i].ID.To > due[j].ID.To }) // debts in doubt have a receiver, and go first
+	chunkSize := n.debtsPerRequest(due)
+	groups := n.groupDebts(due, blocked)
 	unpaid = map[bucketID]bool{}
-	for i, d := range due {
-		switch {
-		case d.Repeat:
-			b.add(ownership.Route{To: d.ID.To}, i, &d.Take)
-		case blocked[bucketID{d.Name, d.Key}]:
-			n.owed.Add(d)
-		default:
-			if most := min(max(d.Cost, -bucket.MaxCost), bucket.MaxCost); most != d.Cost {
-				rest := d
-				rest.Cost, d.Cost = d.Cost-most, most
-				n.owed.Add(rest)
-			}
-			b.add(n.owners.Route(d.Partition), i, &d.Take)
-		}
-	}
-	for _, g := range b.groups {
-		setErr(g.outs, ErrDown)
-		for from, end := 0, n.countSendable(ctx, &g); from < end; from += atOnce {
-			to := min(from+atOnce, end)
-			for j := from; j < to; j++ {
-				g.takes[j].Age = time.Since(due[g.positions[j]].OwedAt)
-			}
-			n.send(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
-			if err := g.outs[to-1].Err; isRefusedWrite(err) || isLate(err) { // more would delay the checks, or be in doubt too
-				setErr(g.outs[to:], err)
-				break
-			}
-		}
-		to, stashes := n.owners.(stasher)
-		var billed []debts.Debt
-		for j, i := range g.positions {
-			d := due[i]
-			d.Take = g.takes[j]
-			err := g.outs[j].Err
-			d.Refused = d.Refused || isRefusedWrite(err) || err == bucket.ErrFull
-			switch {
-			case err == nil:
-				n.localShare.Paid(d, n.shareDivision())
-				rule := n.Limits().Resolve(d.Name, d.Key)
-				n.observeOutcome(rule, d.Tier.Plan, &g.takes[j], &g.outs[j])
-				if c := noticeOf(rule, d.Tier.Plan, &g.takes[j], &g.outs[j], time.Now()); c != nil {
-					notices = append(notices, c)
-				}
-			case errors.Is(err, bucket.ErrLimit): // the store will never apply it
-				n.owed.Drop(d, "lost")
-			case (stashes && d.Refused || err == bucket.ErrFull) && time.Since(d.OwedAt) > retryFullFor:
-				n.owed.Drop(d, "full")
-			case stashes && d.Billed() && !d.Repeat && !d.Refused:
-				billed = append(billed, d)
-			default:
-				unpaid[bucketID{d.Name, d.Key}] = true
-				n.owed.Add(d)
-			}
-		}
-		if len(billed) > 0 {
-			n.stash(to, billed)
-		}
+	var notices []*notice
+	for i := range groups {
+		n.sendDebtGroup(ctx, &groups[i], due, chunkSize)
+		notices = append(notices, n.handleDebtOutcomes(&groups[i], due, unpaid)...)
 	}
 	n.sendNotices(ctx, notices, 0)
 	return unpaid
 }
 
-// sendable returns how many leading debts of a group should be sent. Those in doubt have nothing to lose. The others would be in
-// doubt for good if their owner ended without a response, so they wait until it has decided a peek.
+// debtsPerRequest returns how many debts are sent in one request.
+func (n *Node) debtsPerRequest(due []debts.Debt) int {
+	isSharedStore := n.config.Holders == nil
+	if isSharedStore && slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) {
+		return 32 // Redis was full, and the buffers of a long pipeline would use up the memory that it has regained
+	}
+	return 512
+}
+
+// groupDebts groups debts by the node to send them to. The positions of the groups are indexes into due. Debts of
+// blocked buckets stay owed, and so does the part of a debt that exceeds the cost of one operation.
+func (n *Node) groupDebts(due []debts.Debt, blocked map[bucketID]bool) []group {
+	var b batch
+	for i, d := range due {
+		switch {
+		case d.Repeat: // only its first receiver knows whether it was applied
+			b.add(ownership.Route{To: d.ID.To}, i, &d.Take)
+		case blocked[bucketID{d.Name, d.Key}]:
+			n.owed.Add(d)
+		default:
+			capped := min(max(d.Cost, -bucket.MaxCost), bucket.MaxCost)
+			if capped != d.Cost {
+				rest := d
+				rest.Cost -= capped
+				n.owed.Add(rest)
+				d.Cost = capped
+			}
+			b.add(n.owners.Route(d.Partition), i, &d.Take)
+		}
+	}
+	return b.groups
+}
+
+// sendDebtGroup sends the debts of a group to its node in chunks. Debts that it does not send get an error as their outcome.
+func (n *Node) sendDebtGroup(ctx context.Context, g *group, due []debts.Debt, chunkSize int) {
+	setErr(g.outs, ErrDown)
+	end := n.countSendable(ctx, g)
+	for from := 0; from < end; from += chunkSize {
+		to := min(from+chunkSize, end)
+		for j := from; j < to; j++ {
+			g.takes[j].Age = time.Since(due[g.positions[j]].OwedAt)
+		}
+		n.send(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
+		// Stop if the receiver is full or slow. More chunks would delay clients' checks, or end without a response too.
+		if err := g.outs[to-1].Err; isRefusedWrite(err) || isLate(err) {
+			setErr(g.outs[to:], err)
+			return
+		}
+	}
+}
+
+// countSendable returns how many leading debts of a group should be sent now. Debts that are already in doubt are
+// always sent. A debt that was never sent would stay in doubt forever if its owner died without a response, so such
+// debts are sent only after the owner has responded to a peek.
 func (n *Node) countSendable(ctx context.Context, g *group) int {
-	fresh := slices.IndexFunc(g.takes, func(t bucket.Take) bool { return !t.Repeat })
-	if fresh < 0 || n.pathTo(g.to) != pathForwarded {
+	firstUnsent := slices.IndexFunc(g.takes, func(t bucket.Take) bool { return !t.Repeat })
+	if firstUnsent < 0 || n.pathTo(g.to) != pathForwarded {
 		return len(g.takes)
 	}
-	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[fresh])}, outs: make([]bucket.Outcome, 1)}
+	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[firstUnsent])}, outs: make([]bucket.Outcome, 1)}
 	peek.takes[0].Lease = bucket.LeaseID{}
 	n.send(ctx, n.config.Budget, &peek)
 	if peek.outs[0].Err != nil && !isMoved(peek.outs[0].Err) {
-		return fresh
+		return firstUnsent
 	}
 	return len(g.takes)
 }
+
+// retryFullFor is how long the debt of a key is kept that its owner has no room for. A customer who keeps calling is admitted
+// meanwhile, and the debts of a flood must not crowd out others.
+const retryFullFor = 2 * time.Second
+
+// handleDebtOutcomes decides what becomes of each debt of a group after sendDebtGroup: it is done, dropped, saved by
+// the stasher, or stays owed. It adds the buckets of those that stay owed to unpaid, and returns the threshold notices
+// of the delivered ones.
+func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketID]bool) (notices []*notice) {
+	stash, canStash := n.owners.(stasher)
+	var toStash []debts.Debt
+	for j, i := range g.positions {
+		t, o := &g.takes[j], &g.outs[j]
+		d := due[i]
+		d.Take = *t
+		d.Refused = d.Refused || isRefusedWrite(o.Err) || o.Err == bucket.ErrFull
+		ownerIsFull := o.Err == bucket.ErrFull || (canStash && d.Refused)
+		switch {
+		case o.Err == nil:
+			n.localShare.Paid(d, n.shareDivision())
+			rule := n.Limits().Resolve(d.Name, d.Key)
+			n.observeOutcome(rule, d.Tier.Plan, t, o)
+			if c := noticeOf(rule, d.Tier.Plan, t, o, time.Now()); c != nil {
+				notices = append(notices, c)
+			}
+		case errors.Is(o.Err, bucket.ErrLimit): // the store cannot represent the limit, so a retry would fail too
+			n.owed.Drop(d, "lost")
+		case ownerIsFull && time.Since(d.OwedAt) > retryFullFor:
+			n.owed.Drop(d, "full")
+		case canStash && d.Billed() && !d.Repeat && !d.Refused:
+			toStash = append(toStash, d)
+		default:
+			unpaid[bucketID{d.Name, d.Key}] = true
+			n.owed.Add(d)
+		}
+	}
+	if len(toStash) > 0 {
+		n.stash(stash, toStash)
+	}
+	return notices
+}
+
+// A stasher is a [Holders] that saves operations, and delivers them once their owners are back.
+type stasher interface {
+	Stash(takes []bucket.Take) (refused []int)
+}
+
+// stash hands debts to the stasher. Those for which it has no room stay owed in memory.
+func (n *Node) stash(to stasher, all []debts.Debt) {
+	var takes []bucket.Take
+	var debtOf []int // per take: the index of its debt in all
+	for i, d := range all {
+		for t := range d.Parts {
+			takes = append(takes, t)
+			debtOf = append(debtOf, i)
+		}
+	}
+	for _, refused := range to.Stash(takes) {
+		d := all[debtOf[refused]]
+		d.Cost = takes[refused].Cost
+		n.owed.Add(d)
+	}
+}
+
+// A depositary is a [Holders] that can keep operations for their owners after this node has ended.
+type depositor interface {
+	Deposit(ctx context.Context, takes []bucket.Take) error
+}
+
+// deposit hands the owed operations to the depositor, since their owners may stay paused until after this node has
+// exited. It returns how many operations were not handed over. That includes all that are in doubt, which only their
+// first receiver may get again.
+func (n *Node) deposit(ctx context.Context, to depositor) (left int) {
+	if !n.beginSettling(ctx) {
+		return n.owed.Len()
+	}
+	defer n.endSettling()
+	var others, refunds []bucket.Take
+	var all []debts.Debt
+	for d := range n.owed.Withdraw() {
+		if d.Repeat {
+			n.owed.Add(d)
+			continue
+		}
+		all = append(all, d)
+		if d.Op() == bucket.OpRefund {
+			refunds = slices.AppendSeq(refunds, d.Parts)
+		} else {
+			others = slices.AppendSeq(others, d.Parts)
+		}
+	}
+	n.owed.Done()
+	if len(all) == 0 {
+		return n.owed.Len()
+	}
+	if err := to.Deposit(ctx, append(others, refunds...)); err != nil {
+		for _, d := range all { // they may still arrive, so sending them again could count them twice
+			n.owed.Drop(d, "lost")
+		}
+		return n.owed.Len() + len(all)
+	}
+	return n.owed.Len()
+}
+
+// Orphaned returns how many of the owed operations were sent to an owner that has failed over since, without an answer. They
+// may count already, and no other node can apply them.
+func (n *Node) Orphaned() (operations int) {
+	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.owners.Route(d.Partition).To })
+}
+
+// Unbilled returns the dates of the operations on billed quotas that this node has dropped, and without an end of those that it
+// still owes.
+func (n *Node) Unbilled() []bucket.Omission { return n.owed.Unbilled() }

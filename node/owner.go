@@ -79,29 +79,45 @@ func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket
 	}
 }
 
-// applyOwnRule gives a forwarded take the rule of this node, unless the sender has a newer one.
+// applyOwnRule replaces the limit in a forwarded take with this node's rule for it, unless the sender's is newer.
 //
-// The node that asks may not know the latest edit of the limit yet. Limits that were read from files
-// all have the same version, and may differ while a new file is deployed node by node: then the limit
-// of the holder counts. If the holder's limit needs no bucket, the bucket keeps the limit that was
-// sent. So it still knows what was used when the holder's limit needs a bucket again.
+// The sender may not know the latest edit of the limit yet. Limits that were read from files all have the same version,
+// and may differ while a new file is rolled out node by node. The owner's limit applies then. If the owner's rule needs
+// no bucket, the take keeps the limit that was sent, so that the bucket still knows the key's usage when the rule needs
+// a bucket again.
 func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	r := set.Resolve(t.Name, t.Key)
+	if r == nil {
+		return
+	}
 	var chosen limits.Rule
 	var choice limits.Choice
-	if r != nil && r.Planned {
+	if r.Planned {
 		chosen, choice = r.Choose(t.Plan, int(t.AnchorDay))
 		r = &chosen
 	}
 	switch {
-	case r == nil || r.Limit.Burst() == 0 || r.Version < t.Version:
-	case r.Unlimited && t.Asks() && (t.Op() == bucket.OpTake || t.Limit != r.Limit): // its quota only counts, and must not deny
-	case r.Version == t.Version && (r.Key(t.Key) != t.Key || !r.Secret && bucket.IsDigest(t.Key)):
-		t.Own = true // the files disagree on whether keys are secret, so only the sender can find an override
+	case r.Limit.Burst() == 0 || r.Version < t.Version:
+		// The take keeps the sender's limit.
+	case r.Unlimited && couldBeDeniedBy(r, t):
+		// The quota of an unlimited rule only counts usage. It must not deny the take.
+	case r.Version == t.Version && disagreesOnSecret(r, t.Key):
+		t.Own = true // the two nodes hash keys differently, so only the sender could find the key's override
 	default:
 		r.Apply(t, choice)
 		adaptToLimitKind(t)
 	}
+}
+
+// couldBeDeniedBy reports whether applying a rule to a forwarded take could cause a denial that the sender does not expect.
+func couldBeDeniedBy(r *limits.Rule, t *bucket.Take) bool {
+	return t.Asks() && (t.Op() == bucket.OpTake || t.Limit != r.Limit)
+}
+
+// disagreesOnSecret reports whether the sender of a key treats its limit differently than the rule does: one of them
+// hashes keys as secrets, and the other does not.
+func disagreesOnSecret(r *limits.Rule, key string) bool {
+	return r.Key(key) != key || (!r.Secret && bucket.IsDigest(key))
 }
 
 // Later decides checks for which Take has returned bucket.ErrFrozen. It waits until they can be decided, or

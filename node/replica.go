@@ -80,8 +80,8 @@ func (n *Node) setLateAlarm(ctx context.Context, g *group) {
 		return
 	}
 	due := g.begin
-	missedPeek := func(at int) bool { return g.batch.checks[at].peekFailed }
-	if !n.isSlow(g.to) && !slices.ContainsFunc(g.positions, missedPeek) {
+	peekFailed := func(at int) bool { return g.batch.checks[at].peekFailed }
+	if !n.isSlow(g.to) && !slices.ContainsFunc(g.positions, peekFailed) {
 		due = due.Add(g.timeout / 2)
 	}
 	g.alarmSet = true

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -67,7 +66,9 @@ func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome,
 		return nil
 	}
 	c := newNotice(rule, plan, t, begin)
-	c.period, c.mark, c.unmarked = o.Period, mark, !o.Notice.Known
+	c.period = o.Period
+	c.mark = mark
+	c.unmarked = !o.Notice.Known
 	c.levels = []thresholds.Level{level}
 	return c
 }
@@ -98,8 +99,6 @@ func (n *Node) queueThresholdPeeks(b *batch, g *group, open []int) {
 	}
 	n.queuedNotices.add(all)
 }
-
-func mayHaveArrived(err error) bool { return isLate(err) || errors.Is(err, ErrLost) }
 
 func levelAfter(t *bucket.Take, o *bucket.Outcome) thresholds.Level {
 	l := thresholds.Level{Before: o.Used, Used: o.Used, Quota: o.Burst}
@@ -135,17 +134,19 @@ func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Dura
 		return
 	}
 	deadline := all[0].begin.Add(timeout)
-	n.queuedNotices.add(n.swapMarks(context.WithoutCancel(ctx), mergeNotices(all), func() time.Duration {
+	nextTimeout := func() time.Duration {
 		left := time.Until(deadline)
 		if left < n.config.Budget/2 { // the swap would often end in doubt
 			return 0
 		}
 		return left
-	}))
+	}
+	unanswered := n.swapMarks(context.WithoutCancel(ctx), mergeNotices(all), nextTimeout)
+	n.queuedNotices.add(unanswered)
 }
 
 // joinNotices leaves one notice for operations that have found the same mark in the same bucket.
-func mergeNotices(all []*notice) (joined []*notice) {
+func mergeNotices(all []*notice) (merged []*notice) {
 	last := map[bucketID]*notice{}
 	for _, c := range all {
 		id := bucketID{c.peek.Name, c.peek.Key}
@@ -154,9 +155,10 @@ func mergeNotices(all []*notice) (joined []*notice) {
 			before.levels = append(before.levels, c.levels...)
 			continue
 		}
-		last[id], joined = c, append(joined, c)
+		last[id] = c
+		merged = append(merged, c)
 	}
-	return joined
+	return merged
 }
 
 func (c *notice) continuesWith(next *notice) bool {
@@ -167,7 +169,7 @@ func (c *notice) continuesWith(next *notice) bool {
 const maxSwapRounds = 4
 
 // swapMarks swaps and reports, and returns the notices whose owners have not responded. Budget says how long the next one may take.
-func (n *Node) swapMarks(ctx context.Context, open []*notice, timeout func() time.Duration) (left []*notice) {
+func (n *Node) swapMarks(ctx context.Context, open []*notice, nextTimeout func() time.Duration) (left []*notice) {
 	for range maxSwapRounds {
 		var b batch
 		for i, c := range open {
@@ -184,7 +186,7 @@ func (n *Node) swapMarks(ctx context.Context, open []*notice, timeout func() tim
 		}
 		var again []*notice
 		for _, g := range b.groups {
-			timeout := timeout()
+			timeout := nextTimeout()
 			timed, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
 			n.send(timed, timeout, &g)
 			cancel()
@@ -194,7 +196,10 @@ func (n *Node) swapMarks(ctx context.Context, open []*notice, timeout func() tim
 					unanswered := timeout > 0 && c.peek.Swap != nil && mayHaveArrived(o.Err)
 					c.inDoubt = c.inDoubt || unanswered
 					left = append(left, c)
-				} else if n.handleSwapOutcome(c, o) {
+					continue
+				}
+				needsAnotherRound := n.handleSwapOutcome(c, o)
+				if needsAnotherRound {
 					again = append(again, c)
 				}
 			}
@@ -204,24 +209,28 @@ func (n *Node) swapMarks(ctx context.Context, open []*notice, timeout func() tim
 	return left
 }
 
-// swapped handles the response to a swap, and reports whether the mark has to change again. Another node may have set a lower one,
-// or a refund may have come between.
+// handleSwapOutcome processes the owner's response to a notice's peek, and reports the thresholds if this node has won
+// the swap. It returns true if the notice needs another round, since another node may have set a lower mark, or a
+// refund may have changed the usage in between.
 func (n *Node) handleSwapOutcome(c *notice, o *bucket.Outcome) (again bool) {
-	if len(c.levels) == 0 {
+	if len(c.levels) == 0 { // the peek had no swap, and has only read the usage and the mark
 		c.restart(o, false)
 		return o.Notice.Known
 	}
-	if o.Notice.Known && o.Notice.Value == c.mark.Value() && !o.Notice.Swapped && o.Period == c.period {
-		return false // Redis cannot write
+	hasMark := o.Notice.Known && o.Period == c.period
+	if hasMark && o.Notice.Value == c.mark.Value() && !o.Notice.Swapped {
+		return false // the expected mark was there and was not swapped, so Redis refuses writes
 	}
-	ended := !o.Notice.Known || o.Period != c.period // so nobody can win the swap, and only the check that has crossed reports
-	c.unmarked = ended && !c.inDoubt
-	won := o.Notice.Swapped || ended || c.inDoubt // in doubt, an event that another node has reported too is better than none
+	// Without a mark for the period, no node can win the swap. Only the check that has crossed a threshold reports it then.
+	c.unmarked = !hasMark && !c.inDoubt
+	// If an earlier swap got no response, this node may have won it. A duplicate event is better than none.
+	won := o.Notice.Swapped || !hasMark || c.inDoubt
 	if won {
 		due, _ := c.due()
 		n.reportThresholds(c, due)
 	}
-	if ended || o.Burst != c.levels[len(c.levels)-1].Quota {
+	quotaChanged := o.Burst != c.levels[len(c.levels)-1].Quota
+	if !hasMark || quotaChanged {
 		return false
 	}
 	c.restart(o, !won && slices.ContainsFunc(c.levels, isDeniedLevel))
@@ -230,7 +239,9 @@ func (n *Node) handleSwapOutcome(c *notice, o *bucket.Outcome) (again bool) {
 
 // restart replaces what the notice knows with the outcome of its peek.
 func (c *notice) restart(o *bucket.Outcome, denied bool) {
-	c.period, c.mark, c.inDoubt = o.Period, thresholds.MarkOf(o.Notice.Value), false
+	c.period = o.Period
+	c.mark = thresholds.MarkOf(o.Notice.Value)
+	c.inDoubt = false
 	c.levels = []thresholds.Level{{Before: o.Used, Used: o.Used, Quota: o.Burst, Denied: denied}}
 }
 

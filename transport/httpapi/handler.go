@@ -167,16 +167,10 @@ func (x *exchange) acceptBody(most int) error {
 	return nil
 }
 
-// check decides the check in x.fields and writes the answer.
+// check decides the check that was decoded into x.fields, and writes the response. Both GET and POST requests to
+// /v1/check end here.
 func (s *Server) check(x *exchange) error {
-	client, err := s.admit(x)
-	if err == nil {
-		x.checks, err = x.fields.AppendItemized(x.checks, client)
-	}
-	if x.fields.unnamed {
-		s.complain("a check names a limit that is empty, so the limit default was used: "+
-			"a variable may be unset in the caller", "peer", x.peer)
-	}
+	client, err := s.admitAndBuildChecks(x)
 	if err != nil {
 		s.refused(x, err)
 		return err
@@ -191,17 +185,45 @@ func (s *Server) check(x *exchange) error {
 	if err := s.releaseAbandoned(x, res.Lease); err != nil {
 		return err
 	}
-	x.limitHeaders(&res, x.fields.Charge)
+	s.writeDecision(x, &res)
+	return nil
+}
+
+// admitAndBuildChecks identifies the client, and turns x.fields into x.checks: one check for each limit that the
+// request names.
+func (s *Server) admitAndBuildChecks(x *exchange) (identity.Client, error) {
+	client, err := s.admit(x)
+	if err == nil {
+		x.checks, err = x.fields.AppendItemized(x.checks, client)
+	}
+	if x.fields.unnamed {
+		s.complain("a check names a limit that is empty, so the limit default was used: "+
+			"a variable may be unset in the caller", "peer", x.peer)
+	}
+	return client, err
+}
+
+// decide passes x.checks through the admission gate to [node.Node.Check], and combines their answers into one response.
+func (s *Server) decide(x *exchange, client identity.Client) request.Response {
+	x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
+	s.gate.Decide(x.ctx, client, 0, x.checks, x.answers)
+	res, _ := request.FirstResponse(x.checks, x.answers)
+	return res
+}
+
+// writeDecision writes the rate limit headers, the JSON body and the status of a decided check.
+func (s *Server) writeDecision(x *exchange, res *request.Response) {
+	x.limitHeaders(res, x.fields.Charge)
 	s.addHint(x)
-	x.out = request.AppendResponse(x.out, &res)
+	x.out = request.AppendResponse(x.out, res)
 	if x.prefers(preferDetails) {
-		x.out = appendDetails(x.out, &res)
+		x.out = appendDetails(x.out, res)
 	}
 	x.out = append(x.out, '\n')
-	if !res.Allowed && !x.fields.Charge { // clients repeat a 429, and the tokens were charged
+	// A denied charge gets status 200: its tokens were taken anyway, and clients would retry after a 429.
+	if !res.Allowed && !x.fields.Charge {
 		x.status = 429
 	}
-	return nil
 }
 
 func (x *exchange) evidence() identity.Evidence {
@@ -217,7 +239,7 @@ func (s *Server) evidenceWithToken(x *exchange) identity.Evidence {
 	return e
 }
 
-// admit returns the client that sent the request, or an error if that client may not ask at all.
+// admit returns the client that sent the request, or an error if that client may not use the API at all.
 func (s *Server) admit(x *exchange) (identity.Client, error) {
 	client, err := s.gate.Admit(s.evidenceWithToken(x))
 	if err != nil {
@@ -237,14 +259,6 @@ func (s *Server) refused(x *exchange, err error) {
 func (r *reply) challenge() {
 	r.values = append(r.values, "Bearer"...)
 	r.header(headerAuthenticate)
-}
-
-// decide decides the check of a request that is no batch.
-func (s *Server) decide(x *exchange, client identity.Client) request.Response {
-	x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
-	s.gate.Decide(x.ctx, client, 0, x.checks, x.answers)
-	res, _ := request.FirstResponse(x.checks, x.answers)
-	return res
 }
 
 func (s *Server) postChecks(x *exchange) error {
@@ -297,7 +311,8 @@ func (x *exchange) results() {
 		if err == nil {
 			res, parts := request.FirstResponse(x.checks[next:], x.answers[next:])
 			next += parts
-			if err = res.Err; err == nil {
+			err = res.Err
+			if err == nil {
 				x.out = request.AppendResponse(x.out, &res)
 				continue
 			}
