@@ -10,23 +10,22 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// A batch has the checks of one call while they are decided. It is taken from a pool and goes back there, so
-// that a check allocates nothing.
+// A batch holds the checks of one call while they are decided. Batches are pooled, so that a check allocates nothing.
 type batch struct {
 	checks         []Check
 	answers        []Answer
-	limits         *countedLimits   // in force when the call began
+	limits         *countedLimits   // the limits as they were when the call began
 	timeout        time.Duration    // longest wait for other nodes
-	peekPhase      bool             // the peeks only prepare a multi-limit check
-	skipPeeks      bool             // with looks: the caller has a deadline, and a slow owner needs all of that time for its takes
-	purpose        fallback.Purpose // of all its operations
-	rules          []*limits.Rule   // by check; nil if its limit is not defined
-	scratchRules   []limits.Rule    // of checks that bring their limit along or choose a plan
-	needsAdjusting bool             // at least one rule is in shadow mode, or metered
-	groups         []group          // one for each node to ask; the groups beyond its length are spare
+	peekPhase      bool             // the operations are the peeks that precede the takes of a multi-limit check
+	skipPeeks      bool             // with peekPhase: send no remote peeks, since a slow owner needs the caller's whole timeout for the takes
+	purpose        fallback.Purpose // whether the operations are callers' checks, or follow-ups such as rollbacks
+	rules          []*limits.Rule   // the rule of each check; nil if its limit is not defined
+	scratchRules   []limits.Rule    // storage for the rules that newRule hands out
+	needsAdjusting bool             // adjustVerdicts must run, because of shadow mode, a metered rule, a ban or a hidden bucket
+	groups         []group          // one for each node to call; elements beyond the length are kept for reuse
 }
 
-// newBatch returns a batch from the pool, in which no check is placed yet.
+// newBatch returns a batch from the pool, in which no check is routed yet.
 func (n *Node) newBatch(l *countedLimits, timeout time.Duration, checks []Check, answers []Answer) *batch {
 	b := n.batches.Get().(*batch)
 	b.limits = l
@@ -41,16 +40,17 @@ func (n *Node) newBatch(l *countedLimits, timeout time.Duration, checks []Check,
 	return b
 }
 
-// newRule returns memory for the rule of an inline limit or a plan. It is valid until recycle.
+// newRule returns storage for a rule that is built for one check, such as that of an inline limit or a plan. It is
+// valid until the batch is recycled.
 func (b *batch) newRule() *limits.Rule {
 	if len(b.scratchRules) == cap(b.scratchRules) {
-		b.scratchRules = make([]limits.Rule, 0, len(b.checks)) // the rules before stay where they are
+		b.scratchRules = make([]limits.Rule, 0, len(b.checks)) // not append: pointers to earlier rules keep the old array
 	}
 	b.scratchRules = b.scratchRules[:len(b.scratchRules)+1]
 	return &b.scratchRules[len(b.scratchRules)-1]
 }
 
-// add puts a take into the group of the node that its route names.
+// add appends a take to the group of the node that its route names, and creates that group if needed.
 func (b *batch) add(r ownership.Route, index int, t *bucket.Take) {
 	for i := range b.groups {
 		if b.groups[i].to == r.To {
@@ -68,7 +68,7 @@ func (b *batch) add(r ownership.Route, index int, t *bucket.Take) {
 	g.add(r, index, t)
 }
 
-// recycle puts a batch back into the pool, without the references that would keep the data of a call in memory.
+// recycle returns a batch to the pool. It first clears the references that would keep the call's data in memory.
 func (n *Node) recycle(b *batch) {
 	b.limits = nil
 	b.checks = nil
@@ -83,27 +83,27 @@ func (n *Node) recycle(b *batch) {
 	n.batches.Put(b)
 }
 
-// A group has the checks of a batch that go to the same node. A check that needs a bucket becomes a take:
-// that is what stores and other nodes are asked.
+// A group holds the checks of a batch that go to the same node. Each is represented by a take, which is the form in
+// which stores and other nodes receive an operation. takes, outs, routes and positions are parallel slices.
 type group struct {
-	to              uint64 // boot of the node to ask; 0 if no node holds the partitions
+	to              uint64 // incarnation of the node to call; 0 if the partitions have no owner
 	takes           []bucket.Take
-	outs            []bucket.Outcome  // by take
-	routes          []ownership.Route // by take: where it was last sent
-	positions       []int             // by take: the position of its check in the batch
-	decidedBy       map[int]string    // by take: the id of the node that decided it, if that is not the node in to
-	mayOwe          bool              // a plain take is owed if it is not decided in time
-	timeout         time.Duration     // the part of the timeout that the owner gets
-	begin           time.Time         // of the first try
-	routesChanged   <-chan struct{}   // is closed when a route or a role changes after that
-	resentAfterLoss map[int]bool      // takes that were sent again because their connection was lost
+	outs            []bucket.Outcome  // the outcome of each take
+	routes          []ownership.Route // where each take was last sent
+	positions       []int             // the index of each take's check in the batch
+	decidedBy       map[int]string    // for each retried take, by index: the id of the node that got the last retry
+	mayOwe          bool              // with a shared store: even a plain take that times out may be sent again later
+	timeout         time.Duration     // the part of the batch's timeout that the owner gets
+	begin           time.Time         // when the first attempt started
+	routesChanged   <-chan struct{}   // is closed when ownership changes after begin
+	resentAfterLoss map[int]bool      // indexes of the takes that were sent again because their connection was lost
 
-	// See replica.go.
-	batch    *batch // from the first try on; nil for a group of repeats, debts or questions
-	tried    bool   // the first try has ended, so outs says which takes are undecided
-	alarmSet bool   // alarm is in use
+	// The remaining fields serve to query the replicas if the owner is late: see replica.go.
+	batch    *batch // set by the first attempt; nil in groups of retries, owed operations or replica requests
+	tried    bool   // the first attempt has ended, so outs shows which takes are undecided
+	alarmSet bool   // alarm is set, and must be stopped before the group is changed
 	alarm    alarms.Alarm[waitingGroup]
-	query    *replicaQuery // nil while the owner is not late; set by the alarm, so it is read only while the group is not watched
+	query    *replicaQuery // nil until the owner is late; the alarm writes it, so read it only while alarmSet is false
 }
 
 func (g *group) reset(to uint64) {

@@ -12,74 +12,78 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// A Check is what a client asks: may this key take so many tokens of this limit? The front end that makes it
-// has already verified that the client may ask for this key, and that key and cost are within their bounds.
+// A Check is a client's request: may this key take so many tokens from this limit? The front end that creates it has
+// already verified that the client may use this key, and that key and cost are within their bounds.
 type Check struct {
-	Limit string       // name of the limit, "" for the default one; see Bucket for inline limits
-	Key   string       // who is limited
-	Cost  int64        // tokens to take; 0 only looks, below 0 gives back
-	Rule  bucket.Limit // the limit itself if Inline is set
-	// Bucket names the bucket of an inline limit, in place of its figures. The figures then replace those
-	// that the bucket has, and what was used stays. It must not be the name of a limit. Limit can then be a name
-	// that SetOthers has announced: the check is counted and answered under it.
+	Limit string       // name of the limit, or "" for the default limit; for inline limits see Bucket
+	Key   string       // the subject that is limited, such as a user id or an IP address
+	Cost  int64        // tokens to take; 0 only peeks, and a negative cost refunds
+	Rule  bucket.Limit // the parameters of the limit if Inline is set
+	// Bucket names the bucket of an inline limit, which is otherwise named after the limit's parameters. Rule then
+	// replaces the parameters that the bucket has, and the bucket keeps its usage. Bucket must not be the name of a
+	// defined limit. With Bucket, Limit may be a name passed to SetOthers: the metrics and the answer then use that
+	// name.
 	Bucket string
-	// Inline says that the check brings its limit along instead of naming one.
+	// Inline says that the check carries its limit in Rule, instead of naming a defined one.
 	Inline bool
-	Shadow bool // with Bucket: the limit is in shadow mode, so it denies nothing
-	// Unenforced says that the caller ignores a denial. The answer is unchanged, but a denial is counted as a shadow denial.
+	Shadow bool // puts an inline limit with a Bucket into shadow mode, where it denies nothing
+	// Unenforced says that the caller ignores a denial. The answer is unchanged, but the metrics count a shadow denial.
 	Unenforced bool
 	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is
-	// denied if the bucket then owes tokens.
+	// denied if that leaves the bucket in debt.
 	Charge bool
-	// Joint says that the next check of the call belongs to this one. Checks that belong together are all
-	// allowed, or nothing is taken for any of them, and they get the same answer. They must have different
-	// buckets, inline ones need a Bucket, and a refund does not go with a take.
+	// Joint links this check to the next one in the call, to form a multi-limit check. Either all of its parts are
+	// allowed, or nothing is taken for any of them, and they all get the same answer. The parts must have different
+	// buckets, inline parts need a Bucket, and refunds cannot be mixed with takes.
 	Joint bool
-	// Apart is set for all or none of the checks that belong together. Each then has an answer of its own: what
-	// its limit says, and what that has left.
+	// Apart gives each part of a multi-limit check its own answer, with the verdict and the remaining tokens of its own
+	// limit. It must be set on all parts or on none.
 	Apart bool
-	// Itemized is like Apart, but the checks count as one, and [Verdict] gives the answer that they would have shared.
+	// Itemized also gives each part its own answer, but unlike with Apart, the metrics count the parts as one check.
+	// [Verdict] returns their combined answer.
 	Itemized bool
-	// Literal says that an untrusted client has chosen Key. A secret limit then hashes it even if it is a digest,
-	// so that the digests which operators see do not work as credentials.
+	// Literal says that an untrusted client has chosen Key. A secret limit then hashes the key even if it already looks
+	// like a digest, so that the digests that operators can see do not work as credentials.
 	Literal bool
-	// Period is that of an earlier answer. A refund with it changes no other period of a quota.
+	// Period restricts a refund to the quota period that an earlier answer has named. It is 0 for the current period.
 	Period bucket.PeriodID
-	// Plan and AnchorDay choose among the plans and billing days of a named limit, unless an override does. They may be ""
-	// and 0.
+	// Plan and AnchorDay choose the plan and the billing day of a defined limit, unless the key's override chooses
+	// them. Both are optional.
 	Plan      string
 	AnchorDay int
-	// DryCost makes a check with Cost 0 a dry run. It gets the verdict, RetryAfter and Wait of a check with this cost, and the
-	// other figures of a peek.
+	// DryCost makes a check with Cost 0 a dry run. The answer has the verdict, RetryAfter and Wait that a check with
+	// this cost would get, and otherwise the numbers of a peek.
 	DryCost int64
-	// MaxWait lets a check of one rate reserve its tokens, as far as the limit's max_wait allows. The caller has to sleep for
-	// Answer.Wait.
+	// MaxWait lets a check of a single rate limit reserve tokens that refill within this time, capped by the limit's
+	// max_wait. The caller must then sleep for Answer.Wait.
 	MaxWait time.Duration
-	// Standby gets a denial before it is counted, unless the call has joint checks. It may be nil.
+	// Standby may turn a denial into a reservation before the answer is counted. It may be nil, and is ignored if the
+	// call has multi-limit checks.
 	Standby Standby
-	// Recall is for operators. The check reaches the bucket of a banned key, and a quota fills in Answer.Customer.
+	// Recall marks an operator's check. It reaches the bucket even if the key is banned, and a quota fills in Answer.Customer.
 	Recall bool
 
-	held         bool           // see bucket.Take.Held
-	lease        bucket.LeaseID // of a concurrent limit
-	keyFromLease bool           // Key comes from a lease, and names its bucket even if the limit has become secret since
-	// uncached says that a cached denial may be out of date, so the owner is asked. It is only set for takes.
+	held         bool           // another part of its multi-limit check may still roll this take back: see bucket.Take.Held
+	lease        bucket.LeaseID // the lease to acquire, renew or release, for a concurrency limit
+	keyFromLease bool           // Key is already the bucket's key, and is not hashed even if the limit has become secret since
+	// bypassCache sends a take to its owner even if the denial cache has a denial for it, which may be out of date.
 	bypassCache bool
-	// Of a part of a multi-limit check: its peek has found too few tokens at the owner, or has got no response.
+	// These two have the result of the peek that precedes the take in a multi-limit check: the owner had too few
+	// tokens, or did not respond.
 	peekFoundTooFew, peekFailed bool
 }
 
 // Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
 func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
 
-// Settles reports whether the check charges for a request that was served, so that its answer denies nobody. A charge with
-// Check.Bucket comes from Envoy, which may enforce the answer, so it does not count as one.
+// Settles reports whether the check charges for a request that was already served, so that a denial blocks no request.
+// A charge with Check.Bucket does not count: it comes from Envoy, which may enforce the answer.
 func (c *Check) Settles() bool { return c.Charge && c.Bucket == "" }
 
-// asks reports whether a check wants tokens or a slot, or is a dry run of that.
+// wantsTokens reports whether a check requests tokens or a slot, or is a dry run of such a request.
 func (c *Check) wantsTokens() bool { return c.Cost > 0 || c.DryCost > 0 }
 
-// keyUnder returns the key of the check's bucket.
+// bucketKey returns the key of the check's bucket under a rule. For a secret limit that is a digest of Check.Key.
 func (c *Check) bucketKey(r *limits.Rule) string {
 	switch {
 	case c.keyFromLease:
@@ -90,75 +94,76 @@ func (c *Check) bucketKey(r *limits.Rule) string {
 	return r.Key(c.Key)
 }
 
-// A Standby has reservations that other callers have abandoned. Their tokens are taken already, so they can serve a check that
-// finds the queue of its bucket full.
+// A Standby keeps reservations that their callers have abandoned. Their tokens are already taken, so they can serve a
+// check that was denied because its bucket has no more tokens to reserve.
 type Standby interface {
-	// Claim returns how long a denied check has to wait for such a reservation, or false if it gets none.
+	// Claim hands an abandoned reservation to a denied check, and returns how long it has to wait. ok is false if there is none.
 	Claim(c *Check, denial *Answer) (wait time.Duration, ok bool)
 }
 
-// An Answer is the reply to one check. Every check gets one, even if nodes have failed. Err is set only if
-// the client has asked for something impossible or has given up.
+// An Answer is the response to one check. Every check gets one, even if nodes have failed. Err is set only if the check
+// is invalid or its caller has given up.
 type Answer struct {
 	bucket.Decision
-	bucket.Usage                   // of a quota, unless the answer is degraded
+	bucket.Usage                   // set for a quota, unless the answer is degraded
 	Limit         string           // name of the limit, or InlineLimit or UnknownLimit
-	Key           string           // of the bucket: a digest if the limit is secret
-	Plan          string           // that applied, or ""
+	Key           string           // the bucket's key, which is a digest if the limit is secret
+	Plan          string           // the plan whose parameters were used, or ""
 	Node          string           // id of the node that decided
-	FillTime      time.Duration    // in which an empty bucket of the limit fills, or bucket.Never
-	Lease         string           // by which the slots of a concurrency limit are released: see Node.Release
-	BannedFor     time.Duration    // until the ban of the key ends, or bucket.Never; 0 if it has none
-	Customer      *bucket.Customer // see Check.Recall; nil from an older owner
-	minDeniedCost int64            // of a degraded peek: the smallest cost that was denied lately, or 0
-	notice        *notice          // that the take calls for, until the answer is final
+	FillTime      time.Duration    // how long an empty bucket of the limit takes to fill, or bucket.Never
+	Lease         string           // the token that releases or renews the acquired slots of a concurrency limit: see Node.Release
+	BannedFor     time.Duration    // time until the key's ban ends, or bucket.Never; 0 if the key is not banned
+	Customer      *bucket.Customer // the key's plan and billing day, with Check.Recall; nil if the owner runs an older release
+	minDeniedCost int64            // for a degraded peek: the smallest cost that the bucket has denied recently, or 0
+	notice        *notice          // quota thresholds that may have to be reported once the answer is final
 
-	// The fields of one byte are together, since batches in flight hold many answers.
-	Kind         Kind             // of the limit
-	Unlimited    bool             // the limit allows everything, so Decision has no figures
-	Degraded     bool             // the owner was late, so the replica has denied or the failure policy has decided
+	// The one-byte fields are adjacent to avoid padding, since batches in flight hold many answers.
+	Kind         Kind             // the kind of the limit, such as Rate or Quota
+	Unlimited    bool             // the limit allows everything, so the numbers in Decision have no meaning
+	Degraded     bool             // the owner did not respond in time, so its replica or the failure policy has decided
 	ShadowDenied bool             // the limit would have denied the check, but is in shadow mode
-	Shadow       bool             // the limit is in shadow mode, so its numbers do not bind the client
-	HasLockout   bool             // the limit locks keys that it denies
-	undoPurpose  fallback.Purpose // of the refund that rolls a degraded take back
-	unenforced   bool             // see Check.Unenforced
-	settles      bool             // see Check.Settles
-	metered      bool             // the quota has counted the tokens even if it had too few: see Rule.Metered
-	unknownPlan  bool
-	decisive     bool // see Verdict
+	Shadow       bool             // the limit is in shadow mode, so the client need not obey its numbers
+	HasLockout   bool             // the limit locks a key out for a while after a denial
+	undoPurpose  fallback.Purpose // for a degraded take: where its refund must go if it is rolled back
+	unenforced   bool             // the caller ignores a denial: see Check.Unenforced
+	settles      bool             // the check charges for a request that was already served: see Check.Settles
+	metered      bool             // the quota has counted the tokens even if it had too few: see limits.Rule.Metered
+	unknownPlan  bool             // the caller or an override has named a plan that the limit lacks
+	decisive     bool             // this part of a multi-limit check provides the combined answer: see Verdict
 
 	Err error
 }
 
-// isDenial reports whether an answer without an error is counted as a denial, whether or not its caller enforces it.
+// isDenial reports whether the metrics treat an answer without an error as a denial. It ignores whether the caller
+// enforces the denial.
 func (a *Answer) isDenial() bool { return !a.Allowed && !a.settles }
 
-// isShadowDenial reports whether only shadow mode has kept an answer from being a denial.
+// isShadowDenial reports whether an answer would have been a denial if its limit were not in shadow mode.
 func (a *Answer) isShadowDenial() bool { return a.ShadowDenied && !a.settles }
 
-// A Kind says how the tokens of a limit come back.
+// A Kind is the algorithm of a limit. The kinds differ in how used tokens become available again.
 type Kind uint8
 
 // The kinds of limits.
 const (
-	Rate       = Kind(kinds.Rate)       // one after another
-	Quota      = Kind(kinds.Quota)      // all together, when the period ends
-	Concurrent = Kind(kinds.Concurrent) // each when its check ends; they are called places
-	Window     = Kind(kinds.Window)     // each when it is as old as the window is long; they are called hits
+	Rate       = Kind(kinds.Rate)       // tokens refill continuously
+	Quota      = Kind(kinds.Quota)      // all tokens return when the period ends
+	Concurrent = Kind(kinds.Concurrent) // a concurrency limit: each slot returns when its lease is released or expires
+	Window     = Kind(kinds.Window)     // a sliding window: each hit expires one window length after it was counted
 )
 
 func kindOf(l bucket.Limit) Kind { return Kind(kinds.Of(l)) }
 
 func (k Kind) row() *kinds.Row { return &kinds.Table[k] }
 
-// Names of limits with a meaning of their own, see package limits.
+// Reserved limit names: see package limits.
 const (
 	DefaultLimit = limits.DefaultName
 	InlineLimit  = limits.InlineName
 	UnknownLimit = limits.UnknownName
 )
 
-// limitOf returns the name of the limit that a check is for. All inline limits share one name.
+// limitName returns the name of the limit that a check is for. All inline limits share one name.
 func limitName(c *Check) string {
 	switch {
 	case c.Inline:
@@ -176,7 +181,8 @@ func (e *UnknownLimitError) Error() string {
 	return fmt.Sprintf("limit %q is not defined", e.Name)
 }
 
-// An AnchorError says that a check has named a billing day, and that none of its limits has such a day.
+// An AnchorError says that a check has named a billing day that is out of range, or that none of its limits supports
+// billing days.
 type AnchorError struct{ Limit string }
 
 func (e *AnchorError) Error() string {
@@ -184,16 +190,17 @@ func (e *AnchorError) Error() string {
 		"and a day from 1 to %d", e.Limit, bucket.MaxAnchorDay)
 }
 
-// A WaitError says that a check has offered to wait where nothing can be reserved.
+// A WaitError says that a check has set MaxWait where tokens cannot be reserved: on a limit that is not a rate, or in a
+// multi-limit check.
 type WaitError struct{ Limit string }
 
 func (e *WaitError) Error() string {
 	return fmt.Sprintf("max_wait_ms: limit %q has no reservations: expected a single limit with a rate, whose tokens come back one by one", e.Limit)
 }
 
-// inlineName returns the name under which a store keeps the buckets of an inline limit. It is made of the
-// figures of the limit, so other figures mean another bucket. With its spaces it is no valid name for a
-// limit.
+// inlineName returns the name under which a store keeps the buckets of an inline limit. The name consists of the
+// limit's parameters, so different parameters get different buckets. It contains spaces, so it cannot collide with the
+// name of a defined limit.
 func inlineName(l bucket.Limit) string {
 	if kind := l.Kind(); kind != "" {
 		return fmt.Sprintf("%s %d %s", InlineLimit, l.Burst(), kind)
@@ -202,7 +209,8 @@ func inlineName(l bucket.Limit) string {
 	return fmt.Sprintf("%s %d/%d %d", InlineLimit, tokens, per.Nanoseconds(), l.Burst())
 }
 
-// limitNamed returns the inline limit without a rate whose name ends with this text.
+// parseInlineName reverses inlineName for a limit that is not a rate. s is the name without its prefix InlineLimit and
+// the space after that.
 func parseInlineName(s string) (bucket.Limit, error) {
 	burst, kind, _ := strings.Cut(s, " ")
 	n, err := strconv.ParseInt(burst, 10, 64)

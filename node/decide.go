@@ -15,27 +15,28 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// overdue is how long checks may have waited before Node.Check and still be sent to other nodes.
+// overloadedAfter is the queueing time from which this node counts as overloaded. Checks that have waited that long
+// before Node.Check are not forwarded to other nodes.
 const overloadedAfter = time.Second
 
-// Check decides the checks of one call: answers[i] is for checks[i], and checks of one bucket are decided in
-// their order. It waits for other nodes for at most the time budget.
+// Check decides the checks of one call: answers[i] is for checks[i], and checks of one bucket are decided in their
+// order. It waits for other nodes for at most Config.Budget.
 //
-// The caller says how long the checks have already waited. A second or more means that this node is
-// overloaded. It then decides only for the partitions that it holds, which costs little, and asks no other
-// node. The other checks go to the failure policies at once, see applyPolicies.
+// waited is how long the checks have already been queued. One second or more means that this node is overloaded. It
+// then decides only the checks of its own partitions, which is cheap, and calls no other node. All other checks go to
+// their failure policies at once.
 func (n *Node) Check(ctx context.Context, waited time.Duration, checks []Check, answers []Answer) {
 	n.decideCall(ctx, BudgetAfter(waited, n.config.Budget), math.MaxInt64, checks, answers)
 }
 
-// CheckWithin is Check for a caller with a time budget of its own. That of this node is the longest wait for
-// nodes that do not answer. That of the caller is for the whole call, also if all nodes answer.
+// CheckWithin is Check for a caller with a timeout of its own, which it passes as budget. That timeout bounds the whole
+// call, even if all nodes respond, whereas Config.Budget only bounds the wait for nodes that do not respond.
 func (n *Node) CheckWithin(ctx context.Context, budget time.Duration, checks []Check, answers []Answer) {
 	n.decideCall(ctx, min(budget, n.config.Budget), budget, checks, answers)
 }
 
-// BudgetAfter returns how long checks that have waited in a queue may wait for other nodes: the whole budget, or
-// no time if this node is overloaded.
+// BudgetAfter returns how long checks may wait for other nodes after they have been queued for the time waited. That is
+// the full timeout (the parameter budget), or 0 if this node is overloaded.
 func BudgetAfter(waited, budget time.Duration) time.Duration {
 	if waited >= overloadedAfter {
 		return 0
@@ -69,8 +70,8 @@ func hasMultiLimitCheck(checks []Check) bool {
 	return false
 }
 
-// decideBatch decides checks independently of each other, and ignores Check.Joint. The budget is the longest
-// wait for other nodes.
+// decideBatch decides checks independently of each other, and ignores Check.Joint. timeout is the longest wait for
+// other nodes.
 func (n *Node) decideBatch(
 	ctx context.Context, set *countedLimits, timeout time.Duration, checks []Check, answers []Answer,
 ) {
@@ -213,7 +214,8 @@ func validateOptions(c *Check, rule *limits.Rule, kind Kind) error {
 	return nil
 }
 
-// banned is the rule of a take or a peek of a banned key. Like a burst of 0 it needs no owner, so a ban holds during any outage.
+// bannedRule is the rule for takes and peeks of a banned key. Its burst of 0 denies without a bucket or an owner, so a
+// ban holds during any outage.
 var bannedRule = new(limits.Rule)
 
 // applyBan records in the answer to check i that its key is banned, and returns the rule that decides the check. Takes,
@@ -321,7 +323,8 @@ func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limi
 	}
 }
 
-// unlockCost returns the cost that unlocks a key. A rate or a window is reset, or the key's next check would lock it again.
+// unlockCost returns the special cost that ends the lockout of a key, or 0 if the limit has no lockout. The bucket of a
+// rate or a window is also reset, since the key's next check would otherwise be denied and lock it out again.
 func unlockCost(l bucket.Limit) int64 {
 	switch {
 	case l.Options().Lockout == 0:
@@ -364,8 +367,8 @@ func (n *Node) clusterSupports(rule *limits.Rule, t *bucket.Take) bool {
 	return int64(rule.Needs) <= version
 }
 
-// denyFlood answers a check from memory if its bucket, which another node holds, denies one check after another.
-// It reports whether it has.
+// denyFromCache answers a check from the denial cache, and reports whether it did. The cache has the buckets on other
+// nodes that deny many checks in a row. An operation that restores tokens removes its bucket from the cache.
 func (n *Node) denyFromCache(a *Answer, t *bucket.Take) bool {
 	if op := t.Op(); !op.MayUseCache() {
 		if op.Restores() {
@@ -383,7 +386,7 @@ func (n *Node) denyFromCache(a *Answer, t *bucket.Take) bool {
 	return ok
 }
 
-// decidePlaced answers those checks of a batch that place has got.
+// decideRouted decides the checks that resolveAndRoute has added to a batch, and completes their answers.
 func (n *Node) decideRouted(ctx context.Context, b *batch) {
 	n.decideGroups(ctx, b)
 	if b.needsAdjusting {
@@ -425,7 +428,7 @@ func (n *Node) decideGroups(ctx context.Context, b *batch) {
 	background.Wait()
 }
 
-// decide gets an outcome for each take of a group and writes the answers.
+// decideGroup gets an outcome for each take of a group, and writes the answers.
 func (n *Node) decideGroup(ctx context.Context, b *batch, g *group) {
 	n.sendFirstAttempt(ctx, b, g)
 	n.finishGroup(ctx, b, g)
@@ -569,7 +572,8 @@ func claimAbandonedReservations(checks []Check, answers []Answer) {
 	}
 }
 
-// isLookup reports whether a call has only peeks of an operator. The metrics leave it out, since it may peek at every limit.
+// isOperatorLookup reports whether a call consists only of an operator's peeks. The metrics leave such a call out,
+// since looking up one key may peek at every limit.
 func isOperatorLookup(checks []Check) bool {
 	for i := range checks {
 		if !checks[i].Recall || checks[i].Op() != bucket.OpPeek {

@@ -9,20 +9,22 @@ import (
 	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
-// An operation that is sent to another node or to Redis gets an id, and its receiver applies each id once. If no
-// response comes, the operation is in doubt (Take.Repeat). It is then sent again only to the same run of the same node,
-// even if the partition has moved, because only that one knows the outcome:
+// An operation that is sent to another node or to Redis gets an id, and its receiver applies each id only once. If no
+// response arrives, the operation is in doubt (Take.Repeat): it may or may not have been applied. It is then resent
+// only to the same incarnation of the same node, even if the partition has moved, because only that receiver knows the
+// outcome:
 //
-//	it has applied the id             it says so, and changes nothing
-//	it has not, and is the owner      it applies the operation
-//	it has not, and is not the owner  it refuses the id for good, and the operation goes to the new owner
-//	it does not respond for a minute  the operation is dropped and counted in a metric
+//	The receiver                                    Result
+//	has applied the id                              it says so, and changes nothing
+//	has not applied it, and owns the partition      it applies the operation
+//	has not applied it, and is no longer the owner  it refuses the id for good, and the operation goes to the new owner
+//	does not respond for a minute                   the operation is dropped and counted in a metric
 //
-// So ids are neither replicated nor saved. An operation on a billed quota is repeated until its receiver is known to have ended, for
-// up to a day: see package gaps.
+// So ids need to be neither replicated nor saved. An operation on a billed quota is resent for up to a day, until its
+// receiver is known to have exited: see package gaps.
 
-// noteDoubts marks the takes that may have been applied, and clears the mark of those whose outcome is known now.
-// Sent is for OpID.Sent, which only Redis needs.
+// markInDoubt sets Take.Repeat on the takes that may have been applied without a response, and clears it on those whose
+// outcome is known. sent is the time for OpID.Sent, which only Redis needs.
 func markInDoubt(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 	for i := range takes {
 		switch t, err := &takes[i], outs[i].Err; {
@@ -37,15 +39,17 @@ func markInDoubt(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 	}
 }
 
-// forOwner returns what to send to the present owner in place of a take that is undecided. If the take is in doubt at
-// another node, that is a peek: see fitsNewOwner. A plain take of a rate is repeated instead: the old owner
-// has nearly always died without passing it on, and refill makes up for the other cases. It would not make up for a
-// lock, which the repeat could begin.
+// retryFor returns what to send to the current owner as the retry of an undecided take. Normally that is the take
+// itself. If a different node may already have applied it, the owner gets a peek instead: see fitsNewOwner.
+//
+// A plain take from a rate limit is the exception, and is sent again as a new take. The old owner has nearly always
+// died without replicating it, and otherwise the refill soon makes up for counting it twice. That does not hold for a
+// limit with a lockout, which the second take could trigger.
 func retryFor(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
 	case t.Op() == bucket.OpTake && kinds.RowOf(t.Limit).MayRepeat(t.Limit.Options().Lockout > 0):
-		fresh := *t // t stays in doubt until that node may have applied it: see group.adopt
+		fresh := *t // t keeps its id until the new owner may have applied the copy: see group.mergeRetry
 		fresh.ID, fresh.Repeat = bucket.OpID{}, false
 		return fresh
 	default:
@@ -54,7 +58,8 @@ func retryFor(t *bucket.Take, owner uint64) bucket.Take {
 	return *t
 }
 
-// peekOf returns the peek that stands in for a take. For one that waits it is a dry run, which also finds the wait.
+// peekOf returns a peek at the bucket of a take. If the take may wait for its tokens, the peek is a dry run, which also
+// returns that wait.
 func peekOf(t bucket.Take) bucket.Take {
 	if t.Op() == bucket.OpTake && t.MaxWait > 0 {
 		t.DryCost = t.Cost
@@ -66,8 +71,9 @@ func peekOf(t bucket.Take) bucket.Take {
 	return t
 }
 
-// fitsNewOwner reports whether take i of a group, which is still in doubt, fits into the tokens that a peek has found at the new
-// owner. All calls that were in flight at a failover find the same tokens there, so the failure policy bounds them too.
+// fitsNewOwner reports whether the new owner has enough tokens for take i of a group, which its old owner may have
+// applied. The take's outcome is that of a peek at the new owner. All calls that were in flight during the failover see
+// the same tokens there, so the failure policy must limit them as well.
 func fitsNewOwner(b *batch, g *group, i int) bool {
 	t, peek := &g.takes[i], &g.outs[i]
 	left := peek.Remaining
@@ -82,28 +88,31 @@ func fitsNewOwner(b *batch, g *group, i int) bool {
 	return t.Cost <= max(left, 0) || reserves
 }
 
-// isBareReceipt reports whether the outcome of a repeated operation on a quota has no figures. A former owner sends that if it
-// has applied the operation: see takeOnce. A real decision that leaves no tokens always has a reset time.
+// isBareReceipt reports whether the outcome of a resent quota operation only confirms that it was applied, and has no
+// numbers. A former owner responds that way: see takeDeduplicated. A real decision that leaves no tokens always has a
+// reset time.
 func isBareReceipt(o *bucket.Outcome) bool {
 	return o.Allowed && o.Period == 0 && o.Remaining == 0 && o.ResetAfter == 0
 }
 
-// answerFromReceipt answers take i of a group from a bare receipt. The take has counted, but the usage of its key is unknown.
+// answerFromReceipt answers take i of a group whose outcome only confirms that it was applied. The key's usage is
+// unknown, so the answer is marked as degraded.
 func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
 	a := &b.answers[g.positions[i]]
 	a.Decision = g.outs[i].Decision
 	a.Degraded = true
 	a.undoPurpose = fallback.UndoDebt
-	a.Period = g.takes[i].Limit.PeriodAt(g.begin) // so that a refund does not reach the next period
+	a.Period = g.takes[i].Limit.PeriodAt(g.begin) // so that a refund cannot be credited to the next period
 	if b.purpose == fallback.Check {
 		n.metrics.countDegraded(b.rules[g.positions[i]])
 	}
 }
 
-// A Deduplicator is a [Peers] or a shared [Store] that applies each [bucket.OpID] once. Others are not sent charges and
-// refunds again.
+// A Deduplicator is a [Peers] or a shared [Store] that applies each [bucket.OpID] only once. If the implementation is
+// not a Deduplicator, charges and refunds that got no response are not sent again.
 type Deduplicator interface{ Deduplicates() }
 
+// receiversDeduplicate reports whether the peers or the shared store recognize a resent operation by its id.
 func (n *Node) receiversDeduplicate() (ok bool) {
 	if g, guarded := n.config.Store.(*guardedStore); guarded {
 		_, ok = g.store.(Deduplicator)

@@ -10,19 +10,20 @@ import (
 	"github.com/tokenring/tokenring/node/internal/fallback"
 )
 
-// degradedRetry is the retry time in the response to a client that a failure policy has denied.
+// degradedRetryAfter is the RetryAfter in the answer to a check that a failure policy has denied.
 const degradedRetryAfter = time.Second
 
-// An undecided is a take for which no owner's decision has arrived.
+// An undecidedTake is a take for which no decision of its owner has arrived.
 type undecidedTake struct {
 	fallback.Case
 	take   *bucket.Take
 	answer *Answer
-	err    error // of the owner, or of Redis after that; nil after a failover and for a rollback
+	err    error // why the owner, or later Redis, gave no decision; nil after a failover and for a rollback
 }
 
-// applyPolicies responds to the takes at some positions of a group, as package fallback decides. No policy knows the bucket, so
-// the responses have no numbers. Redis has until the deadline.
+// applyPolicies answers the takes at these indexes of a group by their failure policies, as package fallback decides.
+// No policy knows the state of the owner's bucket, so the answers have no remaining tokens or reset time. The deadline
+// applies to the policy "redis".
 func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions []int, deadline time.Time) {
 	var forRedis []undecidedTake
 	for _, i := range positions {
@@ -42,7 +43,7 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions 
 	}
 }
 
-// applyAllPolicies lets the failure policies respond to all takes of a batch, and calls no owner.
+// applyAllPolicies answers all takes of a batch by their failure policies, without calling any owner.
 func (n *Node) applyAllPolicies(ctx context.Context, b *batch) {
 	deadline := time.Now().Add(b.timeout)
 	for i := range b.groups {
@@ -54,8 +55,8 @@ func (n *Node) applyAllPolicies(ctx context.Context, b *batch) {
 	}
 }
 
-// callersError returns the error of a check for which no node has failed: its caller has given up, or the store cannot represent
-// its limit.
+// callerError returns an error if a check is undecided although no node has failed: its caller has given up, or the
+// store cannot represent its limit. No failure policy applies then.
 func callerError(ctx context.Context, b *batch, o *bucket.Outcome) error {
 	switch {
 	case b.purpose != fallback.Check || o.Err == nil:
@@ -110,10 +111,11 @@ func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 	return u
 }
 
-// keepsUsage reports whether customers may be billed by a limit.
+// keepsUsage reports whether a limit keeps its usage for reports (keep_usage), so that customers may be billed by it.
 func keepsUsage(l bucket.Limit) bool { return l.Billing().Keep > 0 }
 
-// carryOut gets the verdict from a responder other than Redis, and responds with it.
+// decideLocally answers a take by a failure policy that needs no Redis: it allows, denies, or uses this node's share of
+// the limit.
 func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 	v := fallback.Verdict{Allowed: d.By != fallback.Deny}
 	var wait time.Duration
@@ -132,7 +134,8 @@ func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 	n.writeVerdict(u, d, v, wait)
 }
 
-// takeFromShare decides a take by this node's share of its limit, or of what a store that refuses writes has left.
+// takeFromShare decides a take by this node's share of its limit. If a shared store has refused the write, the take
+// must also fit into this node's share of the tokens that are left in that store's bucket.
 func (n *Node) takeFromShare(u *undecidedTake) bucket.Decision {
 	refusal, refused := errors.AsType[refusedWrite](u.err)
 	if refused && !n.localShare.Fits(u.take, n.shareDivision(), refusal.TokensLeft()) {
@@ -141,12 +144,13 @@ func (n *Node) takeFromShare(u *undecidedTake) bucket.Decision {
 	return n.localShare.Take(u.take, n.shareDivision())
 }
 
-// askRedis lets Redis give the verdicts on some takes. Those for which it fails too are decided again.
+// decideInRedis decides takes by the failure policy "redis". If Redis fails too, package fallback chooses a local way
+// to decide them.
 func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline time.Time) {
 	takes, outs := make([]bucket.Take, len(all)), make([]bucket.Outcome, len(all))
 	for i := range all {
 		t := &takes[i]
-		*t = *all[i].take // the original keeps its id, in case it is in doubt at its owner
+		*t = *all[i].take // a copy: the original keeps its id, since the owner may have applied it
 		t.ID, t.Repeat = bucket.OpID{}, false
 		t.Limit = t.Limit.WithoutLockout()
 	}
@@ -166,13 +170,14 @@ func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline 
 	}
 }
 
-// respond writes a verdict into the response, and records what is owed. No other code adds a new debt.
+// writeVerdict writes the verdict of a failure policy into the answer, and records what has to be sent to the owner
+// later. It is the only function that creates new debts.
 func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
 	a := u.answer
 	a.Allowed = v.Allowed
 	a.undoPurpose = d.Undo(v)
 	if v.Allowed {
-		a.Wait = max(a.Wait, wait) // a new owner may have named a wait too
+		a.Wait = max(a.Wait, wait) // after a failover, the peek at the new owner may already have set a wait
 	} else {
 		a.Wait, a.RetryAfter = 0, degradedRetryAfter
 	}
@@ -187,17 +192,18 @@ func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Ve
 	}
 }
 
-// isLasting reports whether no failover will end the failure of a take: this node or the owner is below its minimum, the owner is
-// full, or Redis refuses writes.
+// isLastingFailure reports whether a failover would not end the failure of a take: this node or the owner reaches too
+// few members, the owner's store is full, or Redis refuses writes.
 func (n *Node) isLastingFailure(err error) bool {
 	return n.peers.Load().healthy > 0 || err == ErrBelowMinNodes || err == bucket.ErrFull || isRefusedWrite(err)
 }
 
-// A refusedWrite is the error of a shared store that responds, but has not applied an operation because it cannot write. Any
-// client can fill a store with invented keys, so this never fails open. It opens no breaker either: the store still denies.
+// A refusedWrite is the error of a shared store that responds, but has not applied an operation because it cannot
+// write. Any client can fill a store with invented keys, so this error never fails open. It does not open the circuit
+// breaker either, since the store can still deny exhausted keys.
 type refusedWrite interface {
 	error
-	TokensLeft() int64 // in the store's bucket
+	TokensLeft() int64 // the tokens that the key's bucket in the store has left
 }
 
 func isRefusedWrite(err error) bool {

@@ -19,10 +19,11 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// redial is how long a check waits before it tries a node again to which no connection is open.
+// redialInterval is how long a check waits before it retries a node to which no connection is open.
 const redialInterval = 5 * time.Millisecond
 
-// fairBudget is how long a node must have had for its answer before its silence counts against it.
+// minFairTimeout is the shortest timeout within which a healthy node can be expected to respond. A request that fails
+// with less time does not count against the node's circuit breaker.
 const minFairTimeout = 5 * time.Millisecond
 
 var (
@@ -30,7 +31,8 @@ var (
 	errTooOld  = errors.New("some members are too old for this kind of limit")
 )
 
-// tooOld stands in place of a node in the group of checks that no node may decide: see SetProtocol.
+// noEligibleNode is a sentinel for group.to. It marks the checks that no node may decide, because some members run a
+// release that is too old for them: see SetProtocol.
 const noEligibleNode = math.MaxUint64
 
 // sendFirstAttempt sends the takes of a group to its node for the first time. The timeout starts here.
@@ -51,9 +53,9 @@ func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
 	g.tried = true
 }
 
-// askBudget returns the part of the time budget for asking the holder. It is half of it if a take has the
-// failure policy redis, which may need the other half, and otherwise all of it. A slow owner gets no time for the peeks of a
-// multi-limit check, since the takes would then have too little.
+// ownerTimeout returns the part of a batch's timeout that the owner of a group gets. That is half if a take has the
+// failure policy "redis", which may need the other half, and otherwise all of it. It is 0 for the peeks of a
+// multi-limit check if an owner is slow, since the takes that follow would otherwise have too little time.
 func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 	if b.peekPhase && (b.skipPeeks || n.isSlow(g.to)) {
 		return 0
@@ -96,12 +98,12 @@ func (n *Node) send(ctx context.Context, timeout time.Duration, g *group) {
 	}
 }
 
-// takeHere asks this node's own store. If the store does not hold a partition, it tells Holders, so that this
-// node claims the partition at once if placement names it.
+// takeFromOwnStore applies takes to this node's own store. If the store does not own a partition, it reports that to
+// Holders, so that this node claims the partition at once if it is the intended owner.
 func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		if takes[i].Age > 0 {
-			takes[i].Timeout = n.config.Budget // the nodes of a cluster share this setting
+			takes[i].Timeout = n.config.Budget // stands for the sender's timeout, which is the same on all nodes
 		}
 	}
 	n.config.Store.Take(ctx, takes, outs)
@@ -185,7 +187,7 @@ func (n *Node) retryUntilDecided(callerCtx context.Context, g *group) {
 	}
 }
 
-// canRetryAny reports whether another try could decide any of the undecided takes of a group.
+// canRetryAny reports whether a retry could decide any of the failed takes of a group.
 func (n *Node) canRetryAny(g *group) bool {
 	for i := range g.outs {
 		if g.outs[i].Err != nil && n.canRetry(g, i) {
@@ -287,7 +289,8 @@ const (
 	paths // the number of paths
 )
 
-// pathTo returns the path that leads to the node with this boot. Durations are counted by path.
+// pathTo returns whether a check for the node with this incarnation is decided locally, in a shared store, or by
+// another node.
 func (n *Node) pathTo(to uint64) path {
 	switch {
 	case to != n.config.Boot:
@@ -298,39 +301,40 @@ func (n *Node) pathTo(to uint64) path {
 	return pathLocal
 }
 
-// Peers asks other nodes: outs[i] is the outcome of takes[i]. The budget is how long the node may take to
-// answer. A take whose outcome has the error ErrLost or ErrLate may have been charged. The takes may be read meanwhile.
+// Peers sends takes to other nodes: outs[i] is the outcome of takes[i], and budget is the timeout for the response. A
+// take whose outcome has the error ErrLost or ErrLate may have been applied. Other goroutines may read the takes during
+// the call.
 type Peers interface {
 	Take(ctx context.Context, budget time.Duration, to Peer, takes []bucket.Take, outs []bucket.Outcome)
 }
 
-// ErrLost says that the connection to a node ended after it was asked and before it answered.
+// ErrLost says that the connection to a node ended after a request was sent and before its response arrived.
 var ErrLost = errors.New("connection lost before the answer")
 
-// ErrLate says that a node was asked and has not answered in time.
+// ErrLate says that a request was sent to a node, which has not responded in time.
 var ErrLate = errors.New("no answer in time")
 
-// ErrDown says that a node was not asked, since it cannot be reached.
+// ErrDown says that a request was not sent, since the node cannot be reached.
 var ErrDown = errors.New("not connected")
 
-// ErrNoIDs says that an operation in doubt was not sent again, since the node is not known to recognize its id. It
-// wraps ErrDown.
+// ErrNoIDs says that an operation which may already have been applied was not sent again, since its receiver is not
+// known to deduplicate operations by id. It wraps ErrDown.
 var ErrNoIDs = fmt.Errorf("%w to a node that knows the ids of operations", ErrDown)
 
-// A Peer is one run of another node.
+// A Peer is one incarnation of another node. A node gets a new incarnation, Boot, each time it starts.
 type Peer struct {
 	ID   string
 	Boot uint64
 	Addr string // host:port of its peer port
 }
 
-// peers has all other nodes at one moment. It never changes, so it can be read without a lock.
+// peerTable is an immutable snapshot of all other nodes, so it can be read without a lock.
 type peerTable struct {
 	byIncarnation map[uint64]*peer
-	nodes         int // how many nodes share each limit under the failure policy local, this one included
-	minNodesState     // see SetBelowMinNodes
-	// version is higher in each newer peers. It is the version of this node's share of every limit, so
-	// buckets adopt the new share when the number of nodes changes.
+	nodes         int // how many nodes share each limit under the failure policy "local", including this node
+	minNodesState     // the arguments of SetBelowMinNodes
+	// version increases with each snapshot. It serves as the version of this node's share of every limit, so that the
+	// buckets of the policy "local" adopt the new share when the number of nodes changes.
 	version uint64
 }
 
@@ -340,12 +344,11 @@ type peer struct {
 	ids     *dedup.Stream
 	breaker *breaker.Breaker
 	counts  forwardCounts
-	slow    atomic.Bool         // the last checks that it was sent have taken more than half of the timeout, or have failed
-	dryRuns *semaphore.Weighted // advisory dry runs in flight
+	slow    atomic.Bool         // its last request took more than half of the timeout, or failed
+	dryRuns *semaphore.Weighted // limits the replica requests in flight to this node
 }
 
-// SetPeers names the other nodes, and how many nodes share the checks, this one included. Calls must not
-// overlap.
+// SetPeers sets the other nodes, and how many nodes share the checks, including this node. Calls must not overlap.
 func (n *Node) SetPeers(named []Peer, nodes int) {
 	old := n.peers.Load()
 	next := &peerTable{byIncarnation: make(map[uint64]*peer, len(named)), nodes: max(nodes, 1), minNodesState: old.minNodesState, version: old.version + 1}
@@ -380,8 +383,8 @@ func (n *Node) SetBelowMinNodes(below bool, healthyNodes int) {
 
 func (n *Node) belowMinNodes() bool { return n.peers.Load().below }
 
-// idOf returns the id of the node with this boot. If the boot is 0 or unknown it is the id of this node,
-// whose failure policy then answers.
+// idOf returns the id of the node with this incarnation. If that is no known peer, it returns the id of this node,
+// which then answers itself or by its failure policy.
 func (n *Node) idOf(incarnation uint64) string {
 	if p := n.peers.Load().byIncarnation[incarnation]; p != nil {
 		return p.ID
@@ -389,7 +392,7 @@ func (n *Node) idOf(incarnation uint64) string {
 	return n.config.ID
 }
 
-// sharing returns among how many nodes a limit is divided.
+// shareCount returns among how many nodes the failure policy "local" divides a limit.
 func (p *peerTable) shareCount() int { return max(p.nodes, p.healthy) }
 
 func (n *Node) shareDivision() localshare.Division {

@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// breakAfter is how long all calls must have failed before a breaker opens. So it stays closed if a
-	// process stands still for a moment. The breaker of another node waits for at least one time budget,
-	// since a new holder may have taken over by then.
+	// breakerOpensAfter is how long all requests must have failed before a circuit breaker opens, so that a short stall
+	// does not open it. The breaker of a peer waits for at least Config.Budget, since a new owner may have taken over
+	// by then.
 	breakerOpensAfter = 100 * time.Millisecond
-	// probeEvery is how often an open breaker is probed.
+	// probeInterval is how often a node or store is probed while its circuit breaker is open.
 	probeInterval = 50 * time.Millisecond
 )
 
 var (
-	// errBudget is the cause with which this package ends a context when the time budget is spent. If a
-	// context ends with another cause, the caller has given up, which says nothing about the node or store
-	// that was asked. It is also the error of takes that were not sent, since no budget was left.
+	// errTimeout is the cause with which this package cancels a context when its own timeout has passed. Any other
+	// cause means that the caller has given up, which says nothing about the health of the node or store. It is also
+	// the error of takes that were not sent because no time was left.
 	errTimeout     = errors.New("no response within the timeout")
 	errBreakerOpen = errors.New("not called, since the node or store has not responded lately")
 )
@@ -54,7 +54,7 @@ func isRefusal(err error) bool {
 	return isMoved(err) || err == ErrBelowMinNodes || err == bucket.ErrFull || isRefusedWrite(err)
 }
 
-// notePace records whether the node of a group has been slow with it.
+// recordLatency updates whether the peer of a group counts as slow, from how long the group took and whether it failed.
 func (n *Node) recordLatency(g *group, took time.Duration) {
 	p := n.peers.Load().byIncarnation[g.to]
 	if p == nil || g.timeout <= 0 {
@@ -62,11 +62,11 @@ func (n *Node) recordLatency(g *group, took time.Duration) {
 	}
 	wasSlow, bound := p.slow.Load(), n.config.Budget/2
 	if wasSlow {
-		bound = n.config.Budget * 2 / 5 // so that a round trip near the bound does not change it with each check
+		bound = n.config.Budget * 2 / 5 // hysteresis: a latency near the bound must not flip the flag with each check
 	}
 	err := g.outs[0].Err
 	slow := took > bound || (isOwnerFailure(err) && err != ErrBelowMinNodes)
-	if slow != wasSlow { // a write for each check would make the cores contend
+	if slow != wasSlow { // write only on a change, since a write for each check would make the cores contend
 		p.slow.Store(slow)
 	}
 }
@@ -76,20 +76,19 @@ func (n *Node) isSlow(incarnation uint64) bool {
 	return p != nil && p.slow.Load()
 }
 
-// probe returns a take that changes nothing: it looks at a bucket that does not exist, since no limit can
-// have this name.
+// probe returns a take that changes nothing. It peeks at a bucket that cannot exist, since no limit can have this name.
 func probe() []bucket.Take {
-	limit, _ := bucket.NewLimit(0, 0, 1) // every store can represent it
+	limit, _ := bucket.NewLimit(0, 0, 1) // a limit that every store can represent
 	return []bucket.Take{{Name: "probe ", Key: "", Limit: limit}}
 }
 
-// A probeTarget is a node or store that has a breaker.
+// A probeTarget is a node or store that has a circuit breaker.
 type probeTarget struct {
 	breaker *breaker.Breaker
-	take    func(context.Context, []bucket.Take, []bucket.Outcome) // it waits for the timeout at most
+	take    func(context.Context, []bucket.Take, []bucket.Outcome) // sends the probe, and waits at most Config.Budget
 }
 
-// probeLoop probes the nodes and stores whose breaker is open, until this node closes.
+// probeLoop probes the nodes and stores whose circuit breaker is open, until this node closes.
 func (n *Node) probeLoop() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -117,7 +116,7 @@ func (n *Node) probeLoop() {
 	}
 }
 
-// probeTargets returns the stores that Guard has made, and all other nodes.
+// probeTargets returns the stores that are wrapped by Guard, and all other nodes.
 func (n *Node) probeTargets() []probeTarget {
 	var all []probeTarget
 	for _, s := range []Store{n.config.Store, n.config.Redis} {
@@ -137,15 +136,16 @@ func (n *Node) probeTargets() []probeTarget {
 	return all
 }
 
-// isLate reports whether a take failed only by a timeout. Its owner is probably alive.
+// isLate reports whether a take has failed only by a timeout, so that its owner is probably alive.
 func isLate(err error) bool {
 	return errors.Is(err, ErrLate) || errors.Is(err, errTimeout) || errors.Is(err, context.DeadlineExceeded)
 }
 
+// mayHaveArrived reports whether a take that has failed with this error may have reached its receiver.
 func mayHaveArrived(err error) bool { return isLate(err) || errors.Is(err, ErrLost) }
 
-// Guard is for a store across the network. It bounds the time of each call by the budget, and gives the store
-// a breaker. The node that uses the store probes it while the breaker is open.
+// Guard wraps a store that is reached over the network. It uses budget as the timeout of each call, and adds a circuit
+// breaker. The node that uses the store probes it while the breaker is open.
 func Guard(s Store, budget time.Duration) Store {
 	return &guardedStore{store: s, timeout: budget, breaker: breaker.New(breakerOpensAfter)}
 }
@@ -167,7 +167,8 @@ func (g *guardedStore) Take(ctx context.Context, takes []bucket.Take, outs []buc
 	g.breaker.Record(healthOf(ctx, outs))
 	for i := range outs {
 		if err := outs[i].Err; err != nil && !errors.Is(err, bucket.ErrLimit) && !isRefusedWrite(err) {
-			// The error does not say whether the store has charged the take. ErrLate says that it may have.
+			// The store's error does not say whether the take was applied. ErrLate tells the caller that it may have
+			// been.
 			outs[i].Err = fmt.Errorf("%w: %w", ErrLate, err)
 		}
 	}

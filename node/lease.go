@@ -16,21 +16,22 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// An allowed check of a concurrent limit has a lease, by which its places are given back or renewed. The text
-// of a lease has its random id, and the names of the buckets with its places. So any node can look after it,
-// and no node has to remember it.
+// An allowed check of a concurrency limit gets a lease, with which its slots are released or renewed. The text of a
+// lease contains its random id, and the limit name and key of each bucket in which it holds a slot. So any node can
+// release or renew it, and no node has to remember it.
 
-// ErrNoLease says that a lease has run out, was given back, or never was one. The lease of a banned key can only be released.
+// ErrNoLease says that a lease has expired, was released, or never existed. It is also returned for renewing the lease
+// of a banned key, which can only be released.
 var ErrNoLease = errors.New("there is no such lease: it has expired or was released, its key is banned, or its text is truncated")
 
-// A CostError says that a check of a concurrent limit has a cost that makes no sense there.
+// A CostError says that a check of a concurrency limit is a charge, or has a cost other than 0 or 1.
 type CostError struct{ Limit string }
 
 func (e *CostError) Error() string {
 	return fmt.Sprintf("limit %q is a concurrency limit: expected cost 1 to acquire a slot or 0 to peek, also in costs, and no charge", e.Limit)
 }
 
-// A lease stands for all places that one check has taken.
+// A lease identifies all slots that one check has acquired.
 type lease struct {
 	id      bucket.LeaseID
 	buckets []bucketID
@@ -74,29 +75,30 @@ func parseLease(s string) (lease, error) {
 		l.buckets = append(l.buckets, bucketID{text(), text()})
 	}
 	if uint64(len(l.buckets)) != count {
-		err = ErrNoLease // a part of it would end a part of the places
+		err = ErrNoLease // the text is truncated, and would release only some of the slots
 	}
 	return l, err
 }
 
-// maxLease is the most that the names of limits and keys in one lease may take, in bytes. Its text has to fit into
-// the first line of a request, and gateways have to pass it on.
+// maxLeaseNames is the maximum total length of the limit names and keys in one lease, in bytes. The lease has to fit
+// into an HTTP request line, and gateways have to pass it on.
 const maxLeaseNames = 8 << 10
 
-// maxLeaseText bounds the work for a made-up lease, in bytes. It is maxLease plus lengths and the encoding.
+// maxLeaseText is the maximum length of an encoded lease, in bytes, which bounds the work for a forged one. It allows
+// for maxLeaseNames, the length prefixes and base64.
 const maxLeaseText = 2 * maxLeaseNames
 
 var errLongLease = fmt.Errorf("the keys are too long for one lease: expected at most %d bytes together with the names of their limits, or "+
 	"several checks", maxLeaseNames)
 
-// joinLeases returns one lease for the places of several, which have the same id.
+// joinLeases merges leases that have the same id into one lease for all their slots.
 func joinLeases(texts []string) string {
 	if len(texts) == 0 {
 		return ""
 	}
 	var all lease
 	for _, s := range texts {
-		l, _ := parseLease(s) // this node has just written it
+		l, _ := parseLease(s) // cannot fail, since this node has just encoded it
 		all.id = l.id
 		all.buckets = append(all.buckets, l.buckets...)
 	}
@@ -115,15 +117,16 @@ func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 	case op.Fits(r.Limit):
 		return c.lease, nil
 	case op == bucket.OpTake && c.Cost == 1:
-		return newLeaseID(), nil // it becomes an acquire
+		return newLeaseID(), nil // a take with a lease id acquires a slot
 	case op.Needs() == bucket.LeaseHolder:
 		return c.lease, ErrNoLease
 	}
 	return c.lease, &CostError{r.Name}
 }
 
-// refit turns a forwarded take into an acquire, or the reverse, if the owner's limit has another kind than the
-// sender's. Clients send the same request for both, so it is counted while a new limits file is rolled out.
+// adaptToLimitKind turns a forwarded take into an acquire, or the reverse, if the owner's limit is of a different kind
+// than the sender's. That can happen while a new limits file is rolled out. Clients send the same request for both
+// operations, so the check should still be counted.
 func adaptToLimitKind(t *bucket.Take) {
 	switch op := t.Op(); {
 	case op.Fits(t.Limit):
@@ -134,12 +137,12 @@ func adaptToLimitKind(t *bucket.Take) {
 	}
 }
 
-// Release gives the places of a lease back. The error is ErrNoLease, or that of ctx.
+// Release frees the slots of a lease. The error is nil, ErrNoLease, or the error of ctx.
 func (n *Node) Release(ctx context.Context, lease string) error {
 	return n.releaseOrRenew(ctx, lease, -1)
 }
 
-// Renew holds the places of a lease from now on for as long as a new one. Its errors are those of Release.
+// Renew extends a lease, so that it lasts from now as long as a new one would. It returns the same errors as Release.
 func (n *Node) Renew(ctx context.Context, lease string) error { return n.releaseOrRenew(ctx, lease, 0) }
 
 // releaseOrRenew releases the slots of a lease if cost is -1, and renews them if it is 0. If an owner does not respond
@@ -192,8 +195,8 @@ func (l lease) checks(cost int64) ([]Check, error) {
 	return checks, nil
 }
 
-// finishPlace finishes the answer of a bucket about a place. Again says that the holder was asked twice, and
-// may have ended the lease the first time.
+// completeLease completes the answer to an operation on a concurrency limit. An allowed acquire gets the text of its
+// lease. A release that was resent counts as successful, since its first attempt may already have ended the lease.
 func (a *Answer) completeLease(t *bucket.Take, resent bool) {
 	switch op := t.Op(); {
 	case op == bucket.OpRelease:

@@ -10,8 +10,8 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// metrics has the counters of a node. To find a counter by its labels takes time, so the counters that every
-// check needs are looked up beforehand.
+// metrics has the counters of a node. Finding a counter by its labels is slow, so those that every check needs are
+// looked up in advance.
 type metrics struct {
 	checks         *prometheus.CounterVec
 	shadowed       *prometheus.CounterVec
@@ -20,7 +20,7 @@ type metrics struct {
 	unknownPlans   *prometheus.CounterVec
 	degraded       *prometheus.CounterVec
 	forwards       *prometheus.CounterVec
-	verdicts       struct{ denied, passed prometheus.Counter } // of replicas
+	verdicts       struct{ denied, passed prometheus.Counter } // verdicts of replicas on checks whose owner was late
 	registry       prometheus.Registerer
 }
 
@@ -33,8 +33,8 @@ type checkCounts struct {
 
 type forwardCounts struct{ answered, failed prometheus.Counter }
 
-// DurationBounds are the upper bounds of the buckets of tokenring_check_duration_seconds, in seconds. Longer
-// durations are counted behind the last one.
+// DurationBounds are the upper bounds of the histogram buckets of tokenring_check_duration_seconds, in seconds. Longer
+// durations are counted in the +Inf bucket.
 var DurationBounds = []float64{
 	1e-6, 2.5e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4,
 	1e-3, 2.5e-3, 5e-3, 1e-2, 2.5e-2, 5e-2, 0.1, 0.25, 1,
@@ -171,15 +171,15 @@ func (m *metrics) registerGauges(n *Node) {
 	}, func() float64 { return float64(n.peers.Load().nodes) }))
 }
 
-// count counts answers by limit and result.
+// count adds answers to the metrics, by limit and result.
 func (l *countedLimits) count(answers []Answer) {
 	for len(answers) > 0 {
 		answers = answers[l.countLeading(answers):]
 	}
 }
 
-// countFirst counts the leading answers that have the same limit, and returns how many they are. A batch then needs few atomic
-// operations and locks.
+// countLeading counts the leading answers that have the same limit, and returns their number. Counting them together
+// saves atomic operations and locks.
 func (l *countedLimits) countLeading(answers []Answer) (n int) {
 	of := l.counts[answers[0].Limit]
 	allowed := 0
@@ -250,11 +250,12 @@ func (c forwardCounts) count(err error) {
 	}
 }
 
-// besideCounts counts the results of a limit in checks that tokenring_checks_total counts under another limit.
+// secondaryCounts counts the results of a limit in multi-limit checks in which another limit was decisive.
+// tokenring_checks_total counts such a check only under that other limit.
 type secondaryCounts struct{ allowed, denied, deniedByOther, failed atomic.Uint64 }
 
-// countBeside counts a part of a joint check that is not the decisive one. Allowed is the verdict of the whole check, and
-// undone says that it has taken nothing.
+// countSecondary counts a part of a multi-limit check that is not the decisive one. allowed is the verdict of the whole
+// check, and undone says that the check was rejected, so that no tokens stay taken.
 func (l *countedLimits) countSecondary(a *Answer, allowed, undone bool) {
 	of := l.counts[a.Limit]
 	l.countUnknownPlan(a)
@@ -274,7 +275,8 @@ func (l *countedLimits) countSecondary(a *Answer, allowed, undone bool) {
 	}
 }
 
-// limitChecks adds both counts when it is collected, so that a check of one limit increments only one counter.
+// limitChecksCollector exports tokenring_limit_checks_total. It adds a limit's checkCounts and secondaryCounts when the
+// metric is collected, so that a single-limit check increments only one counter.
 type limitChecksCollector struct {
 	limits *atomic.Pointer[countedLimits]
 }
@@ -292,7 +294,8 @@ func (c limitChecksCollector) Collect(to chan<- prometheus.Metric) {
 		}
 		send("allowed", valueOf(of.allowed)+float64(of.secondary.allowed.Load()))
 		send("denied", valueOf(of.denied)+float64(of.secondary.denied.Load()))
-		// Most limits never have these two, and there may be thousands of limits.
+		// The other two series are exported only if they are not 0. Most limits never need them, and there may be
+		// thousands of limits.
 		if count := float64(of.secondary.deniedByOther.Load()); count > 0 {
 			send("denied_by_other", count)
 		}

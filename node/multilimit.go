@@ -15,85 +15,86 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// A joint check takes from several limits. It is allowed by all of them, or nothing is taken from any. Each
-// limit has its own bucket, and the buckets may lie on different nodes. The name has nothing to do with joint
-// consensus.
+// A multi-limit check (see Check.Joint) takes from several limits. Either all of them allow it, or nothing is taken
+// from any. Each limit has its own bucket, and the buckets may be on different nodes.
 //
 //	peek at all buckets ─> take from all at once ─> all allow ─> allowed
 //	  ^                      └─ one denies ─> nothing was taken ─> denied
-//	  └───────────────────────────────────── give back what was taken
+//	  └───────────────────────────────────── refund what was taken
 //
-// So an allowed check needs two round trips, however many limits it has. It needs one if the buckets on other
-// nodes need no peek: see scope.
+// So an allowed check needs two round trips, however many limits it has. It needs only one if the buckets on other
+// nodes need no peek: see peekScope.
 //
-// If the peek finds a limit with too few tokens, that limit is asked alone. So a client that is denied again
-// and again takes nothing from the other limits, not even for a moment.
+// If the peek finds a limit with too few tokens, the take goes only to that limit. So a client that is denied
+// repeatedly takes nothing from the other limits, not even for a moment.
 //
-// Checks that race for the last tokens can each get some of them, and deny each other. Two rules make up for that:
+// Checks that race for the last tokens can each get some of them, and so deny each other. Two rules counter that:
 //
-//   - A check that sees the race coming (see demand) takes from the limit with the fewest tokens first, and from the
+//   - A check that expects a race (see package demand) takes from the limit with the fewest tokens first, and from the
 //     others in a third round trip. That limit then picks the winners, and the losers take nothing.
-//   - A check that has given tokens back tries again. So every check that holds tokens at the last final denial
+//   - A check that has refunded tokens tries again. So every check that holds tokens at the time of the last final denial
 //     is allowed in the end, and as many checks are allowed as the tightest limit has tokens.
 //
-// All checks of one call are decided together, in turns. The checks of one bucket have the same turn, so they stay
-// in their order, and foresee tells each what the earlier ones will leave.
+// All checks of one call are decided together, in stages. A stage is one batch of takes, so it costs one round trip.
+// Checks of the same bucket are in the same stage, so they stay in their order, and predictBalances works out what the
+// earlier ones leave for the later ones.
 //
-// A limit with a lockout is told which tokens a check may still give back, and whether it has: see bucket.Take.Held. That costs an
-// allowed check one more round trip, unless the limit was the last to be asked.
+// A limit with a lockout must not lock a key out because of tokens that are refunded afterwards. So such takes are
+// marked as held (bucket.Take.Held), and are later refunded or confirmed. That costs an allowed check one more round
+// trip, unless the limit was in the last stage.
 //
-// A quota with thresholds is asked after all other limits, for one more round trip. Otherwise a check could find a threshold
-// reached by tokens that others only hold. Of several such quotas, one that is nearly exhausted comes first.
+// A quota with thresholds is taken from after all other limits, which costs one more round trip. Otherwise a check
+// could find a threshold reached by tokens that other checks are about to refund. Among several such quotas, one that
+// is nearly exhausted comes first.
 //
-// Tokens to give back are sent to the present holder. If it cannot be reached, they are owed, and settle
-// gives them back later.
+// Refunds are sent to the current owner. If it cannot be reached, they are owed and sent later: see owed.go.
 
-// maxAttempts bounds the round trips of a joint check that loses race after race. It is denied after the last one. In
-// the races of the tests, each attempt is needed by about a tenth as many checks as the one before.
+// maxAttempts bounds the attempts of a multi-limit check that keeps losing races. It is denied after the last one. In
+// the races of the tests, each further attempt is needed by about a tenth as many checks as the one before.
 const maxAttempts = 12
 
-// A jointCheck has the checks of a call that belong together, which are its parts. A check that stands alone
-// is a jointCheck with one part.
+// A multiCheck is one multi-limit check: the checks of a call that Check.Joint links, which are called its parts. An
+// ordinary check in the same call is a multiCheck with one part.
 type multiCheck struct {
-	parts       []int // positions in the call
-	lacksTokens bool  // the look has found too few tokens for at least one part
+	parts       []int // the indexes of its parts in the call
+	lacksTokens bool  // the peeks have found too few tokens for at least one part
 	rejected    bool  // a part was denied or has an error
 }
 
-// A part is one check of a jointCheck, during one attempt.
+// A part is the state of one limit of a multiCheck during one attempt.
 type part struct {
-	stage         int
-	demandSlot    demand.Slot // of its bucket; 0 if it has none
+	stage         int         // when its take is sent; lower stages go first
+	demandSlot    demand.Slot // its bucket's entry in the demand tracker; 0 if it needs no bucket
 	remote        bool        // its bucket is on another node, or in Redis
-	tokens        int64       // that the look has found or presumes
-	peeked        bool        // its owner has responded to the look
-	lacksTokens   bool        // they are too few for it
-	hasLockout    bool        // a denial locks its key
-	hasThresholds bool        // it has thresholds, which tokens that are given back must not cross
-	decided       bool        // it has its answer
-	taken         bool        // it has taken tokens, which are given back if another part is denied
+	tokens        int64       // the tokens in its bucket, as found by a peek or presumed without one
+	peeked        bool        // all buckets were peeked at, and this one's owner has responded
+	lacksTokens   bool        // tokens is less than its cost
+	hasLockout    bool        // a denial locks its key out
+	hasThresholds bool        // its quota reports thresholds, which tokens that get refunded must not cross
+	decided       bool        // its take was sent and has an answer
+	taken         bool        // it has taken tokens, which are refunded if another part is denied
 }
 
-// A jointCall is a call of Node.Check with at least one joint check. It is reused for others.
+// A multiCall is the state of a call of Node.Check that has at least one multi-limit check. It is pooled.
 type multiCall struct {
 	node      *Node
 	limits    *countedLimits
-	checks    []Check // a copy, since leases are written into them
+	checks    []Check // a copy of the caller's checks, since lease ids and peek results are written into them
 	answers   []Answer
-	positions []int // 0, 1, 2 and so on, one for each check
+	positions []int // 0, 1, 2 and so on, one for each check; multiCheck.parts are slices of it
 	all       []multiCheck
-	pending   []*multiCheck // those of the present attempt, in the order of the call
-	isRetry   bool          // the present attempt is not the first
-	parts     []part
-	stages    int
-	notices   []*notice // of the checks that have their final answers
-	// budget is what is left of the time budget. Only waiting for nodes that do not answer uses it up. If
-	// every round trip did, the last checks of a large call would go to the failure policies, and clients
-	// could get past limits.
+	pending   []*multiCheck // the checks of the current attempt, in the order of the call
+	isRetry   bool          // the current attempt is not the first
+	parts     []part        // parallel to checks
+	stages    int           // the number of stages in the current attempt
+	notices   []*notice     // the threshold notices of the checks whose answers are final
+	// timeoutLeft is what remains of timeout. Only waiting for nodes that do not respond reduces it. If every round
+	// trip did, the last checks of a large call would go to the failure policies, and clients could use that to bypass
+	// limits.
 	timeoutLeft time.Duration
-	timeout     time.Duration // the whole budget
-	// whole is how long the call may take from its begin, also if all nodes answer. After that its caller
-	// would not see the answer.
+	timeout     time.Duration // the longest wait for nodes that do not respond
+	// callTimeout is how long the whole call may take from begin, even if all nodes respond. After that its caller no
+	// longer waits for the answer.
 	callTimeout time.Duration
 	begin       time.Time
 }
@@ -151,7 +152,8 @@ func (c *multiCall) split(checks []Check) {
 	}
 }
 
-// narrow drops a plan or a billing day from the parts whose limits offer none, if it is meant for another part.
+// dropUnlessOffered removes a plan or a billing day from the parts whose limits do not offer one. If no limit of the
+// check offers one, all parts keep it, so that it is reported as unknown or invalid.
 func (c *multiCall) dropUnlessOffered(j *multiCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
 	offered := func(part int) bool {
 		r := c.limits.Resolve(limitName(&c.checks[part]), "")
@@ -167,14 +169,14 @@ func (c *multiCall) dropUnlessOffered(j *multiCheck, offers func(*limits.Rule) b
 	}
 }
 
-// recycle puts c back into the pool, without the references that would keep the data of a call in memory.
+// recycle returns c to the pool. It first clears the references that would keep the call's data in memory.
 func (c *multiCall) recycle() {
 	clear(c.checks)
 	*c = multiCall{checks: c.checks[:0], positions: c.positions[:0], all: c.all[:0], pending: c.pending[:0], parts: c.parts[:0]}
 	multiCallPool.Put(c)
 }
 
-// left returns how much of its time the call has left.
+// callTimeLeft returns how much of callTimeout remains.
 func (c *multiCall) callTimeLeft() time.Duration { return c.callTimeout - time.Since(c.begin) }
 
 // attemptUntilFinal decides the pending checks, and repeats those that have lost a race for as long as time allows.
@@ -230,20 +232,20 @@ func (c *multiCall) lostRace(j *multiCheck) bool {
 	return j.rejected && slices.ContainsFunc(j.parts, taken) && !slices.ContainsFunc(j.parts, final)
 }
 
-// plenty stands for the tokens of a bucket that is not known to deny anything.
+// plentyOfTokens is the token count that is assumed for a bucket which is not known to deny anything.
 const plentyOfTokens = math.MaxInt64 / 2
 
-// A scope says which buckets an attempt peeks at before it takes.
+// A peekScope says which buckets an attempt peeks at before it takes.
 type peekScope uint8
 
 const (
-	// No peek is needed if all buckets are large and have their reserve: see package demand. They are unlikely to deny,
-	// and can spare the tokens that a denied check holds for a moment.
+	// peekNone is enough if all buckets are large and presumed to be far from empty: see package demand. They are
+	// unlikely to deny, and can spare the tokens that a denied check holds for a moment.
 	peekNone peekScope = iota
-	// Peeks at this node's buckets are enough if only one remote bucket can deny. The take from that bucket comes
-	// first, so nothing is taken when it denies.
+	// peekLocal peeks only at this node's buckets. That is enough if only one remote bucket can deny. The take from
+	// that bucket comes first, so nothing has been taken if it denies.
 	peekLocal
-	// In all other cases the attempt peeks at every bucket.
+	// peekAll peeks at every bucket. It applies in all other cases.
 	peekAll
 )
 
@@ -286,7 +288,8 @@ func (c *multiCall) routePeek(b *batch, i int) {
 	}
 }
 
-// addDemand adds the costs of the open checks to the demand of the node, or subtracts them with a sign of -1.
+// addDemand adds the costs of the pending checks to the node's demand tracker if sign is 1, and subtracts them if it is
+// -1.
 func (c *multiCall) addDemand(sign int64) {
 	for _, j := range c.pending {
 		for _, i := range j.parts {
@@ -297,7 +300,7 @@ func (c *multiCall) addDemand(sign int64) {
 	}
 }
 
-// look decides as few of the peeks in a batch as is safe, and returns which.
+// peekAsNeeded sends as few of the peeks in a batch as is safe, and returns the scope that it has used.
 func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
 	previous := c.linkSharedBuckets(b)
 	if !c.isRetry && previous == nil {
@@ -318,8 +321,8 @@ func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
 	return peekAll
 }
 
-// chain returns, by part, the position of the last part before it with the same bucket. It returns nil if no two
-// parts of different checks can share one.
+// linkSharedBuckets finds the parts of different checks that use the same bucket. It maps the index of each such part
+// to that of the previous part with this bucket. It returns nil if no bucket is shared.
 func (c *multiCall) linkSharedBuckets(b *batch) (previous map[int]int) {
 	if len(c.pending) == 1 {
 		return nil
@@ -340,8 +343,8 @@ func (c *multiCall) linkSharedBuckets(b *batch) (previous map[int]int) {
 	return previous
 }
 
-// presumeReserves reports whether all open parts are plain takes from large buckets that have their reserve, and sets
-// their tokens to that.
+// presumeReserves reports whether all pending parts are plain takes from large buckets that are presumed to be far from
+// empty. It sets the tokens of each part to the reserve that package demand presumes for its bucket.
 func (c *multiCall) presumeReserves(b *batch) bool {
 	for _, j := range c.pending {
 		for _, i := range j.parts {
@@ -362,13 +365,13 @@ func (c *multiCall) presumeReserves(b *batch) bool {
 	return true
 }
 
-// uncontested reports whether the tokens that were found or presumed are likely to suffice for all open checks.
+// uncontested reports whether the tokens that were found or presumed are likely to suffice for all pending checks.
 func (c *multiCall) uncontested() bool {
 	return !slices.ContainsFunc(c.pending, func(j *multiCheck) bool { return j.rejected || j.lacksTokens || c.mayRace(j) })
 }
 
-// races reports whether other checks may take the tokens that the look has found for a joint check, if every node has
-// as much demand for its buckets as this one.
+// mayRace reports whether concurrent checks could use up the tokens that were found for a check. It assumes that every
+// node has as much demand for these buckets as this one.
 func (c *multiCall) mayRace(j *multiCheck) bool {
 	nodes := int64(c.node.peers.Load().nodes)
 	for _, i := range j.parts {
@@ -389,7 +392,7 @@ func (c *multiCall) mayRace(j *multiCheck) bool {
 	return false
 }
 
-// remoteTakes returns how many buckets elsewhere can deny a check of several limits.
+// remoteTakes counts the takes from buckets on other nodes or in Redis, among the pending checks with several parts.
 func (c *multiCall) remoteTakes() (count int) {
 	for _, j := range c.pending {
 		for _, i := range j.parts {
@@ -401,7 +404,7 @@ func (c *multiCall) remoteTakes() (count int) {
 	return count
 }
 
-// hasLast reports whether a part has to follow the others of its check.
+// hasThresholds reports whether any part is for a quota with thresholds, which must be taken after the other parts.
 func (c *multiCall) hasThresholds() bool {
 	return slices.ContainsFunc(c.parts, func(p part) bool { return p.hasThresholds })
 }
@@ -464,8 +467,8 @@ func (c *multiCall) recordPeek(b *batch, i int, scope peekScope) {
 	check.peekFailed = a.Degraded
 }
 
-// available returns how many tokens a peek has found. If the holder did not answer, or the limit is
-// unlimited, that is plenty, unless a denial is remembered.
+// availableTokens returns how many tokens a peek has found. If the owner did not respond or the limit is unlimited, it
+// returns plentyOfTokens, unless a recent denial gives an upper bound.
 func availableTokens(a *Answer) int64 {
 	if a.minDeniedCost > 0 {
 		return a.minDeniedCost - 1
@@ -553,7 +556,7 @@ func (c *multiCall) canTakeAtOnce(b *batch, peeked peekScope) bool {
 	return !wasRetried
 }
 
-// takeAtOnce turns the peeks of a batch into takes, which saves placing them again, and decides them.
+// takeAtOnce turns the peeks of a batch into takes and decides them. Reusing the batch saves routing them again.
 func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
 	for _, g := range b.groups {
 		for at, i := range g.positions {
@@ -564,7 +567,8 @@ func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
 	c.take(ctx, b, c.positions, c.timeoutLeft)
 }
 
-// plan gives each open part its turn, after a look. Most often all have the same.
+// assignStages chooses the stage in which each pending part is taken, after the peeks. Usually all parts get the same
+// stage.
 func (c *multiCall) assignStages(peeked peekScope) {
 	c.assignLeaseIDs()
 	var stages map[string]int
@@ -583,10 +587,11 @@ func (c *multiCall) assignStages(peeked peekScope) {
 			last = max(last, c.parts[i].stage)
 		}
 	}
-	// Limits with a lockout follow the others, so that few of their tokens are held, and then those with thresholds.
+	// Limits with a lockout come after the others, so that their tokens are rarely held for a rollback. Quotas with
+	// thresholds come after those.
 	last = c.postpone(last, func(p *part) bool { return p.hasLockout && peeked == peekAll })
 	last = c.postpone(last, func(p *part) bool { return p.hasThresholds })
-	// Parts whose holder did not answer the look come last, since asking again may use up the time budget.
+	// Parts whose owner did not respond to the peek come last, since calling it again may use up the timeout.
 	for _, j := range c.pending {
 		for _, i := range j.parts {
 			if c.answers[i].Degraded {
@@ -622,8 +627,8 @@ func (c *multiCall) assignLeaseIDs() {
 	}
 }
 
-// turnsOfLimits returns the turn of each limit, or nil if no check races. In a check that does, the other limits come
-// after the tightest one.
+// stagesByLimit returns the stage of each limit by its stageKey, or nil if no check expects a race. In a check that
+// does, the limit with the fewest tokens gets an earlier stage than the others.
 func (c *multiCall) stagesByLimit() map[string]int {
 	var racing []*multiCheck
 	for _, j := range c.pending {
@@ -634,7 +639,7 @@ func (c *multiCall) stagesByLimit() map[string]int {
 	if racing == nil {
 		return nil
 	}
-	tightest := map[string]int64{} // by limit: the fewest tokens that any check would leave
+	tightest := map[string]int64{} // for each limit: the fewest tokens that any one check would leave in it
 	for _, j := range racing {
 		for _, i := range j.parts {
 			left, limit := c.parts[i].tokens-c.checks[i].Cost, stageKey(&c.checks[i])
@@ -644,7 +649,7 @@ func (c *multiCall) stagesByLimit() map[string]int {
 		}
 	}
 	tighterFirst := func(a, b string) int { return cmp.Or(cmp.Compare(tightest[a], tightest[b]), cmp.Compare(a, b)) }
-	looser := map[string][]string{} // by limit: the other limits of the checks in which it is the tightest
+	looser := map[string][]string{} // for each limit: the other limits of those checks in which it has the fewest tokens
 	for _, j := range racing {
 		var limits []string
 		for _, i := range j.parts {
@@ -662,11 +667,13 @@ func (c *multiCall) stagesByLimit() map[string]int {
 	return stages
 }
 
-// safeChecks is more checks than can come between the peek at a bucket and the take.
+// maxChecksInBetween is a generous bound on the number of other checks that can reach a bucket between a peek and the
+// take that follows it.
 const maxChecksInBetween = 1000
 
-// mayUndoThreshold reports whether one quota with thresholds could deny a check after another one has counted it. A node cannot see
-// that race coming if the other checks are on other nodes.
+// mayUndoThreshold reports whether a check has several quotas with thresholds, and one is nearly exhausted. That one
+// could deny the check after another has counted it and crossed a threshold. mayRace does not foresee this if the
+// competing checks are on other nodes.
 func (c *multiCall) mayUndoThreshold(j *multiCheck) bool {
 	quotas, tight := 0, false
 	for _, i := range j.parts {
@@ -678,7 +685,8 @@ func (c *multiCall) mayUndoThreshold(j *multiCheck) bool {
 	return quotas > 1 && tight
 }
 
-// turnName returns the name of a limit that gets a turn. Inline limits have one for each name of a bucket.
+// stageKey returns the name under which a check's limit is assigned a stage. Inline limits are told apart by their
+// bucket name.
 func stageKey(c *Check) string {
 	if c.Inline {
 		return c.Bucket + " " + c.Limit
@@ -686,7 +694,8 @@ func stageKey(c *Check) string {
 	return limitName(c)
 }
 
-// postpone moves some parts behind the last turn, in their order, and returns the new last turn.
+// postpone moves the parts that match moves into new stages after the last one, and keeps their relative order. It
+// returns the new last stage.
 func (c *multiCall) postpone(last int, moves func(*part) bool) int {
 	others := last + 1
 	for _, j := range c.pending {
@@ -750,13 +759,15 @@ func (c *multiCall) hasError(j *multiCheck) bool {
 	return slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
 }
 
-// mayGiveBack reports whether another part has denied a take, or can still do so.
+// mayRollBack reports whether the take of a part may have to be refunded, because another part has been denied or is
+// still undecided.
 func (c *multiCall) mayRollBack(j *multiCheck, part int) bool {
 	undecided := func(other int) bool { return other != part && !c.parts[other].decided }
 	return c.checks[part].Op() == bucket.OpTake && (j.rejected || slices.ContainsFunc(j.parts, undecided))
 }
 
-// budgetOf returns the timeout of a turn. If no look has reached an owner of a later turn, a late one must leave time to ask for that.
+// stageTimeout returns the timeout for the takes of a stage. If a later stage has a remote bucket that no peek has
+// reached, this stage gets at most half of the timeout, so that a late owner leaves time for that bucket.
 func (c *multiCall) stageTimeout(stage int) time.Duration {
 	notPeeked := func(p part) bool { return p.stage > stage && p.remote && !p.peeked && !p.decided }
 	if slices.ContainsFunc(c.parts, notPeeked) {
@@ -765,8 +776,8 @@ func (c *multiCall) stageTimeout(stage int) time.Duration {
 	return c.timeoutLeft
 }
 
-// take decides a batch with the parts at these positions. If a node did not answer in time, it takes the time from
-// the budget of the call.
+// take decides a batch that holds the parts at the indexes in at, and records their results. If a node did not respond
+// in time, the wait is deducted from the call's timeout.
 func (c *multiCall) take(ctx context.Context, b *batch, at []int, timeout time.Duration) {
 	left := c.callTimeLeft()
 	b.timeout = min(timeout, left)
@@ -777,8 +788,8 @@ func (c *multiCall) take(ctx context.Context, b *batch, at []int, timeout time.D
 	c.recordResults(at)
 }
 
-// spend takes the wait for a late owner from the timeout of the call. A batch waits longer than its own only during a pause of this
-// process, which does not count.
+// deductWait subtracts the time spent waiting for a late owner from timeoutLeft, but at most the batch's timeout. A
+// batch waits longer than that only during a stall of this process, which does not count.
 func (c *multiCall) deductWait(b *batch, waited time.Duration) {
 	c.timeoutLeft -= min(waited, b.timeout)
 }
@@ -853,7 +864,9 @@ func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 	}
 }
 
-// giveBack refunds tokens, or releases or renews leases. Only a settlement calls the owners, and what they do not get in time is owed.
+// sendFollowUps applies operations that follow earlier checks: it refunds or confirms tokens, or releases or renews
+// leases. With the purpose Settlement they go to their owners, and are owed if they do not arrive in time. The other
+// purposes roll back the verdict of a failure policy, and call no owner.
 func (n *Node) sendFollowUps(
 	ctx context.Context, set *countedLimits, timeout time.Duration, checks []Check, purpose fallback.Purpose,
 ) []Answer {
@@ -904,7 +917,8 @@ func (c *multiCall) finishCombined(j *multiCheck) {
 	}
 }
 
-// tellApart gives each part the answer of its own limit, and counts it as a check.
+// finishSeparately finalizes a check with Check.Apart: each part keeps the answer of its own limit, and counts as a
+// check.
 func (c *multiCall) finishSeparately(j *multiCheck) {
 	for _, part := range j.parts {
 		c.adjustForRollback(j, part)
@@ -949,7 +963,7 @@ func (c *multiCall) adjustForRollback(j *multiCheck, i int) {
 	}
 }
 
-// lease returns one lease for all places that the joint check has taken.
+// combinedLease returns one lease for all slots that the check has acquired, or "" if it has none.
 func (j *multiCheck) combinedLease(answers []Answer) string {
 	var texts []string
 	for _, part := range j.parts {
@@ -960,8 +974,9 @@ func (j *multiCheck) combinedLease(answers []Answer) string {
 	return joinLeases(texts)
 }
 
-// A rank orders the answers to the parts of a joint check. The lowest one becomes the answer to the joint
-// check: an error, else the denial with the longest wait, else the limit with the fewest tokens left.
+// A rank orders the answers to the parts of a multi-limit check. The lowest becomes the combined answer: an error, else
+// the denial with the longest wait, else a degraded answer, else a shadow denial, else the limit with the fewest tokens
+// left.
 type rank struct {
 	class    int
 	tiebreak int64
@@ -989,13 +1004,13 @@ func rankOf(a *Answer) rank {
 	return rank{5, a.Remaining}
 }
 
-// Verdict returns the answer to a joint check from those to its Itemized parts: that of the limit that has denied, or else
-// of the one that is closest to denying, with the lease, the period and the lock of all.
+// Verdict combines the answers to the Itemized parts of a multi-limit check. It returns the answer of the limit that
+// has denied, or else of the one that is closest to denying, with the lease, period, ban and lockout of all parts.
 func Verdict(parts []Answer) Answer {
 	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
 	answer.decisive = false
 	for i := range parts {
-		answer.Period = max(answer.Period, parts[i].Period) // so that one refund fits all quotas
+		answer.Period = max(answer.Period, parts[i].Period) // the latest period, so that one refund with it is valid for all quotas
 		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
 		answer.BannedFor = cmp.Or(answer.BannedFor, parts[i].BannedFor)
 		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
@@ -1003,10 +1018,12 @@ func Verdict(parts []Answer) Answer {
 	return answer
 }
 
-// Refund returns the tokens that an allowed check has taken, for a front end whose caller has not got the response. The checks are
-// the parts of one, and must be Itemized if there are several. Slots stay held until Release.
+// Refund returns the tokens that an allowed check has taken. Front ends call it if their caller has not received the
+// response. checks are the parts of that one check, and must be Itemized if there are several. Slots of concurrency
+// limits stay held until Release.
 //
-// It is the rollback of a denied joint check, so each limit gets back only what it has taken, and nothing counts as a check.
+// It works like the rollback of a denied multi-limit check, so each limit gets back only what was taken from it, and
+// the metrics count no check.
 func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
 	c := &multiCall{node: n, limits: n.limits.Load(), answers: answers, timeoutLeft: n.config.Budget, callTimeout: math.MaxInt64, begin: time.Now()}
 	c.split(checks)

@@ -1,33 +1,55 @@
-// Package node decides checks. If this node holds the partition of a check, its own store decides. Otherwise
-// the node asks the holder.
+// Package node decides rate limit checks. Each limit and key hashes to a partition, and each partition has one owner.
+// If this node is the owner, its own store decides. Otherwise it forwards the check to the owner.
 //
 //	client ──> front end (transport) ──> Node.Check ──> decideBatch
-//	    1. limit   resolve           the name of the limit becomes a rule, which travels with the check
-//	    2. place   place             limit and key are hashed into a partition, whose route names a node
-//	    3. decide  askUntilDecided   this node's Store.Take, or one message to the holder, which does the same
-//	    4. fail    applyPolicies     no decision came in time: the replica may deny, or else the failure policy responds
+//	    1. resolve    resolveAndRoute  the limit's name and the key give a rule, whose parameters travel with the check
+//	    2. route      route            the check joins the group of checks for the owner of its partition
+//	    3. decide     decideGroup      this node's store decides the group, or one request carries it to the owner
+//	    4. fall back  fallBack         if the owner is late, its replica may deny; otherwise the failure policy decides
 //	<── Answer
 //
-// The files follow these steps: batch.go has all four in short, forward.go calls the owner, replica.go the replica, and
-// failure.go carries out what internal/fallback decides. remote.go answers the questions of other nodes. joint.go decides checks of
-// several limits that are allowed together or not at all. lease.go releases the slots of concurrency limits, and notices.go
-// reports the thresholds of quotas.
-// The parts that need no routes are below internal/, among them the table of how each kind behaves in a failure.
+// A take ([bucket.Take]) is a check in the form that stores and other nodes receive: one operation on one bucket, with
+// the parameters of its limit.
 //
-// The checks of one call are grouped by the node that decides them. So a call costs one message for each
-// other node, and checks of one bucket stay in their order. To find the node takes one atomic read. A check
-// that this node decides allocates nothing and takes 0.4 µs: a quarter of that is the bucket, a quarter the
-// clock.
+// Since checks are grouped by owner, a call costs one request for each other node, and checks of one bucket stay in
+// their order. Finding the owner takes one atomic read. A check that this node decides allocates nothing and takes 0.4
+// µs: a quarter of that is spent in the bucket, and a quarter in reading the clock.
 //
-// Partitions move from node to node, so a node may be asked for a partition that it does not hold. It then
-// charges nothing, and answers with the epoch in which the partition is held, as far as it knows. The node
-// that asked follows only an epoch that is newer than that of its own route, so a check never goes in a
-// circle. At times no node can decide: the partition is being handed over, or its holder has died and no
-// other node has claimed it yet. The check then waits for the next change of a route or a role, within its
-// time budget.
+// Partitions move between nodes, so a node may receive a check for a partition that it does not own. It then applies
+// nothing, and responds with the epoch (the number of the ownership term) of the owner that it knows. The sender
+// follows only an epoch that is newer than that of its own route, so a check never loops. At times no node can decide,
+// because the partition is being handed over, or its owner has died and no other node has claimed it yet. The check
+// then waits, within its timeout, for the next change of ownership.
 //
-// An operation applies once, even if it is sent again after a timeout or a lost connection: see once.go. The
-// answer of a holder counts, even if the partition has moved to another node meanwhile.
+// An operation is applied only once, even if it is resent after a timeout or a lost connection: dedup.go has the
+// protocol and its one exception. An owner's response is valid even if the partition has moved to another node in the
+// meantime.
+//
+// Start reading in decide.go. The files have these jobs:
+//
+//	node.go            Config, Node, and the interfaces for its store, routes and observer
+//	check.go           Check, Answer and the errors of invalid checks
+//	decide.go          the four steps above, in the order of their calls
+//	batch.go           the pooled state of one call, and its groups
+//	forward.go         sending a group to its owner, retries, and the table of peers
+//	owner.go           the receiving side: deciding what other nodes forward
+//	replica.go         querying the replica when the owner is late
+//	failure_policy.go  answering without an owner, as package internal/fallback decides
+//	health.go          circuit breakers, probes and slow peers
+//	dedup.go           deduplication of resent operations
+//	owed.go            delivering operations that were answered without their owner
+//	multilimit.go      checks of several limits that are allowed together or not at all
+//	lease.go           releasing and renewing the slots of concurrency limits
+//	thresholds.go      events for keys that reach a threshold of their quota
+//	metrics.go         Prometheus metrics
+//	top_keys.go        the keys with the most denials or checks
+//	older_nodes.go     support for members that run an older release
+//
+// The parts that need no routing are in packages below internal/. Among them is kinds, the table of how each kind of
+// limit behaves in a failure.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package node
 
 import (
@@ -53,23 +75,23 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// Config says what a node is made of. Zero values stand for the defaults, which are named last.
+// Config has the parts and settings of a node. A field with the zero value gets the default that its comment names.
 type Config struct {
-	ID      string
-	Boot    uint64
-	Store   Store   // decides for the partitions that this node holds
-	Holders Holders // nil if all nodes share one store, so that every node decides
-	Peers   Peers
-	Redis   Store // for the failure policy redis; nil if this node has no Redis
+	ID      string  // the node's name, which answers report in Answer.Node
+	Boot    uint64  // the node's incarnation: a random number that identifies this run of its process
+	Store   Store   // decides the checks of the partitions that this node owns
+	Holders Holders // finds the owner of a partition; nil if all nodes share one store, so that every node decides
+	Peers   Peers   // forwards checks to other nodes
+	Redis   Store   // the store for the failure policy "redis"; nil if this node has none
 
-	Observer Observer // may be nil
+	Observer Observer // receives the node's answers; may be nil
 
-	Limits       *limits.Set   // in force until SetLimits; limits.Default
-	InlinePolicy limits.Policy // failure policy of limits that checks bring along
-	Budget       time.Duration // longest wait for the holder and the policy redis together; 100 ms
-	MaxBytes     int64         // most memory of the buckets of the policy local, and as much of owed operations; 0 for no bound
-	MaxKeys      int           // most buckets of the policy local, and most keys to charge later; 1 000 000
-	Clock        *bucket.Clock // of the policy local; that of this machine
+	Limits       *limits.Set   // the limits that apply until SetLimits is called; default: limits.Default
+	InlinePolicy limits.Policy // the failure policy for inline limits, which a check carries itself
+	Budget       time.Duration // timeout for the owner, including the fallback to Redis; default: 100 ms
+	MaxBytes     int64         // memory limit for the buckets of the policy "local", and again for owed operations; 0 for none
+	MaxKeys      int           // maximum number of buckets of the policy "local", and of keys with owed usage; default: 1 000 000
+	Clock        *bucket.Clock // wall clock for the buckets of the policy "local"; default: the machine's clock
 	Metrics      prometheus.Registerer
 	Logger       *slog.Logger // not used: this package logs nothing
 }
@@ -77,26 +99,26 @@ type Config struct {
 // Node decides checks. Its methods may be called concurrently, except where they say otherwise.
 type Node struct {
 	config        Config
-	limitsMu      sync.Mutex // held while limits is replaced
+	limitsMu      sync.Mutex // serializes the writers of limits; readers need no lock
 	limits        atomic.Pointer[countedLimits]
 	owners        Holders
-	replicas      replicaFinder // nil if holders knows of none
+	replicas      replicaFinder // nil if Config.Holders cannot locate replicas
 	peers         atomic.Pointer[peerTable]
-	protocol      atomic.Int64 // see SetProtocol
-	localShare    *localshare.Share
-	shareBuckets  *bucket.Store // of ownShare
-	owed          *debts.Book
-	settling      chan struct{} // holds one while payAll or deposit runs
-	receipts      *dedup.Receipts
-	storeIDs      *dedup.Stream // for a shared store
-	recentDenials *denials.Recent
-	floods        *denials.Floods
-	demand        *demand.Tracker
+	protocol      atomic.Int64      // highest version of the peer protocol that all members speak
+	localShare    *localshare.Share // decides for the failure policy "local"
+	shareBuckets  *bucket.Store     // holds the buckets of localShare
+	owed          *debts.Book       // operations that were answered here and have yet to reach their owners
+	settling      chan struct{}     // a semaphore of size 1, held while sendAllOwed or deposit runs
+	receipts      *dedup.Receipts   // ids of the operations from other nodes that were applied here
+	storeIDs      *dedup.Stream     // issues the ids of operations that are sent to a shared store
+	recentDenials *denials.Recent   // keeps recently denied keys denied when their owner times out
+	floods        *denials.Floods   // denies keys that are denied repeatedly, without a request to their owner
+	demand        *demand.Tracker   // estimates whether multi-limit checks compete for a bucket's last tokens
 	metrics       *metrics
 	batches       sync.Pool
 
-	lateOwnerAlarms *alarms.Clock[waitingGroup]
-	thresholds      thresholdObserver // nil if Config.Observer is none
+	lateOwnerAlarms *alarms.Clock[waitingGroup] // starts a replica query when an owner is late
+	thresholds      thresholdObserver           // nil if Config.Observer does not report quota thresholds
 	queuedNotices   noticeQueue
 
 	stop      chan struct{}
@@ -104,7 +126,7 @@ type Node struct {
 	closeOnce sync.Once
 }
 
-// New returns a node that knows no other node until SetPeers. Start begins its background work.
+// New returns a node. It knows no other nodes until SetPeers is called. Start begins its background work.
 func New(c Config) *Node {
 	if c.Limits == nil {
 		c.Limits = limits.Default(limits.Allow)
@@ -146,8 +168,8 @@ func New(c Config) *Node {
 	return n
 }
 
-// Start begins the background work: it charges tokens that could not be charged in time, and probes nodes and
-// stores that have stopped answering.
+// Start begins the background work: it sends owed operations to their owners, and probes nodes and stores that have
+// stopped responding.
 func (n *Node) Start() {
 	n.shareBuckets.Start()
 	n.every(settleInterval, n.settleOnce)
@@ -190,7 +212,7 @@ func (n *Node) SetLimits(set *limits.Set) {
 	n.limits.Store(n.metrics.withCounts(before, set, others))
 }
 
-// Limits returns those that are in force.
+// Limits returns the current limits.
 func (n *Node) Limits() *limits.Set { return n.limits.Load().Set }
 
 // SetMaxBytes changes Config.MaxBytes.
@@ -199,8 +221,8 @@ func (n *Node) SetMaxBytes(bytes int64) {
 	n.owed.SetMaxBytes(bytes)
 }
 
-// SetOthers replaces the names under which checks with a limit of their own can be counted: see Check.Bucket. A
-// name must not be that of a limit.
+// SetOthers replaces the extra names under which the metrics can count checks with an inline limit: see Check.Bucket.
+// No name may be that of a defined limit.
 func (n *Node) SetOthers(names []string) {
 	n.limitsMu.Lock()
 	defer n.limitsMu.Unlock()
@@ -208,15 +230,14 @@ func (n *Node) SetOthers(names []string) {
 	n.limits.Store(n.metrics.withCounts(before, before.Set, names))
 }
 
-// Counts reports whether the checks of a limit are counted under this name.
+// Counts reports whether the metrics have counters for this limit name.
 func (n *Node) Counts(limit string) bool { return n.limits.Load().counts[limit] != nil }
 
-// SetProtocol sets the highest version of the peer protocol that all members speak. The failure policies answer
-// for rules that need a higher one: older nodes would decide them as other limits.
+// SetProtocol sets the highest version of the peer protocol that all members speak. Checks whose rules need a higher
+// version go to their failure policies, because an older node would misread those rules.
 func (n *Node) SetProtocol(version int) { n.protocol.Store(int64(version)) }
 
-// Identify returns the header by which gateways tell the clients of a limit apart, or "" for their IP
-// address.
+// Identify returns the header that gateways use as the key of a limit, or "" if they use the client's IP address.
 func (n *Node) Identify(limit string) string {
 	if r := n.limits.Load().Resolve(limit, ""); r != nil {
 		return r.Identify
@@ -224,7 +245,7 @@ func (n *Node) Identify(limit string) string {
 	return ""
 }
 
-// PlanFrom returns the header in which gateways name the plan of a limit, or "".
+// PlanFrom returns the header from which gateways read the client's plan for a limit, or "" if there is none.
 func (n *Node) PlanFrom(limit string) string {
 	if r := n.limits.Load().Resolve(limit, ""); r != nil {
 		return r.PlanFrom()
@@ -232,30 +253,32 @@ func (n *Node) PlanFrom(limit string) string {
 	return ""
 }
 
-// Reserves reports whether a limit has max_wait.
+// Reserves reports whether a limit has max_wait, so that checks can reserve tokens and wait for them.
 func (n *Node) Reserves(limit string) bool {
 	r := n.limits.Load().Resolve(limit, "")
 	return r != nil && r.Limit.Options().MaxWait > 0
 }
 
-// CountMissingHeader counts a request of a gateway that lacks the header that Identify has returned for a limit.
+// CountMissingHeader counts a gateway request that lacks the header that Identify returns for its limit.
 func (n *Node) CountMissingHeader(limit string) {
 	n.metrics.missingHeaders.WithLabelValues(limit).Inc()
 }
 
-// countedLimits has all limits at one moment, and the counters of each by its name. It never changes.
+// countedLimits is an immutable snapshot of all limits, with the metric counters of each.
 type countedLimits struct {
 	*limits.Set
-	extraNames []string // names of SetOthers
-	counts     map[string]*checkCounts
-	// hidden has the last rule with buckets of each limit that now denies or allows everything: see hiddenRule.
+	extraNames []string                // the names passed to SetOthers
+	counts     map[string]*checkCounts // by limit name
+	// hidden has, for each limit that denies or allows everything, its last rule that used buckets. Refunds and charges
+	// still reach those buckets: see useHiddenRule.
 	hidden map[string]*limits.Rule
 
-	undefined    *topKeyTracker // counts the names of undefined limits in place of keys; all sets share it
+	undefined    *topKeyTracker // the undefined limit names that checks use most; shared by all snapshots
 	unknownPlans *prometheus.CounterVec
 }
 
-// withBuckets returns the rule of a limit without its overrides, or its last one that had buckets, or nil.
+// ruleWithBuckets returns the base rule of a limit, without per-key overrides. If that rule uses no buckets, it returns
+// the last one that did, or nil.
 func (l *countedLimits) ruleWithBuckets(name string) *limits.Rule {
 	if r := l.Resolve(name, ""); r != nil && r.Limit.Burst() > 0 {
 		return r
@@ -278,26 +301,26 @@ func (l *countedLimits) hiddenRuleIn(next *limits.Set, name string) *limits.Rule
 	return carried
 }
 
-// bans reports whether the key of a bucket is banned.
+// isBanned reports whether the key of a bucket is banned.
 func (l *countedLimits) isBanned(id bucketID) bool {
 	rule := l.Resolve(id.name, "")
 	return rule != nil && l.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
 }
 
-// A Store keeps buckets and takes tokens from them: outs[i] is the outcome of takes[i]. A take is a check
-// with the figures of its limit, so the store needs no list of limits.
+// A Store keeps buckets and applies takes to them: outs[i] is the outcome of takes[i]. A take is one operation on a
+// bucket. It carries the parameters of its limit, so the store needs no list of limits.
 type Store interface {
 	Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome)
 }
 
-// Memory makes a Store of buckets in memory.
+// Memory adapts an in-memory bucket store to the Store interface.
 func Memory(s *bucket.Store) Store { return memoryStore{s} }
 
 type memoryStore struct{ buckets *bucket.Store }
 
 func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-	// A partition may begin to decide while this loop runs. Once it has refused a take, it gets no later one
-	// of this call, so that the takes of a bucket stay in their order.
+	// A partition may become available while this loop runs. Once it has refused one take, all its later takes in this
+	// call get the same error, so that the takes of a bucket are never applied out of order.
 	var refused []int
 	for i := range takes {
 		if i%bucket.PrefetchSize == 0 {
@@ -315,20 +338,21 @@ func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.
 	}
 }
 
-// Holders says which node holds a partition.
+// Holders finds the owner of a partition.
 type Holders interface {
-	// Route returns the node to ask for a partition, by its boot, and the epoch in which that node holds it.
-	// The boot is 0 if no node is known to hold the partition.
+	// Route returns the incarnation of the node that owns a partition, and the epoch of its ownership. The incarnation
+	// is 0 if no owner is known.
 	Route(partition int) ownership.Route
-	// Missed says that a node was asked for a partition that it does not hold. If it was another node, named
-	// is the epoch that it answered with. If it was this node, named is zero.
+	// Missed reports that a check was sent to a node that does not own its partition. If that was another node, named
+	// is the epoch in its response. If it was this node, named is zero.
 	Missed(partition int, named ownership.Epoch)
 	// Changed returns a channel that is closed at the next change of a route, or of this node's role for a
 	// partition.
 	Changed() <-chan struct{}
 }
 
-// sharedStoreHolders is used if all nodes share one store. Each node then decides all checks itself.
+// sharedStoreOwners routes every partition to this node. It is used if all nodes share one store, so that each node
+// decides its own checks.
 type sharedStoreOwners struct{ self uint64 }
 
 func (e sharedStoreOwners) Route(partition int) ownership.Route {
@@ -337,12 +361,12 @@ func (e sharedStoreOwners) Route(partition int) ownership.Route {
 func (sharedStoreOwners) Missed(int, ownership.Epoch) {}
 func (sharedStoreOwners) Changed() <-chan struct{}    { return nil }
 
-// An Observer learns what a node has answered. Its methods run on the request path and concurrently, and must not keep their
-// arguments.
+// An Observer receives the answers of a node. Its methods run concurrently on the request path, and must not keep their
+// arguments after they return.
 type Observer interface {
-	// Answered gets checks with their final answers. Each part of a joint check has the answer of its own limit.
+	// Answered receives checks with their final answers. Each part of a multi-limit check has the answer of its own limit.
 	Answered(checks []Check, answers []Answer)
-	// Decided gets the outcome of a take that has locked its key, or whose rule has thresholds. That includes usage which this node
-	// has owed.
+	// Decided receives the outcome of a take that has started a lockout of its key, or whose rule has thresholds. That
+	// includes owed operations, when they reach their owner.
 	Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome)
 }

@@ -10,7 +10,7 @@ import (
 
 // This file serves only clusters with nodes of an older release.
 
-// SetMixed is SetProtocol for callers that only know whether some members are too old for quotas.
+// SetMixed is SetProtocol for callers that only know whether some members run a release that is too old for quotas.
 func (n *Node) SetMixed(mixed bool) {
 	version := math.MaxInt
 	if mixed {
@@ -19,20 +19,21 @@ func (n *Node) SetMixed(mixed bool) {
 	n.SetProtocol(version)
 }
 
-// voidLateRefund turns the refund for a period that has ended into a peek, if an older owner could apply it to the current one.
+// voidLateRefund turns a refund for a quota period that has ended into a peek, if some members run an older release.
+// Such an owner would credit the refund to the current period.
 func (n *Node) voidLateRefund(t *bucket.Take) {
 	if n.protocol.Load() < protocol.RefundPeriods && t.Misses(t.Limit, time.Now()) {
 		t.Cost = 0
 	}
 }
 
-// deriveUsage returns the usage of a quota whose owner has sent only the decision.
+// deriveUsage computes the usage of a quota from its decision, for owners of an older release that do not send it.
 func deriveUsage(l bucket.Limit, d *bucket.Decision, at time.Time) bucket.Usage {
 	return bucket.Usage{Used: d.Burst - d.Remaining, Period: l.PeriodAt(at)}
 }
 
-// finishDryRun derives the verdict of a dry run from the response to a peek, if an older owner has taken it for one. Such an
-// owner has no windows, reservations or locks.
+// finishDryRun computes the verdict of a dry run if the owner runs an older release, which treats a dry run as a plain
+// peek. Such an owner has no windows, reservations or lockouts.
 func (a *Answer) finishDryRun(cost int64) {
 	if !a.Allowed || a.Wait > 0 || cost <= a.Remaining {
 		return

@@ -12,10 +12,16 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// settleEvery is how often owed operations are sent.
+// An operation is owed if this node has answered it without its owner, and still has to deliver it. Examples are usage
+// that a failure policy has allowed, and charges, refunds and releases that timed out. Package debts keeps them in
+// memory as debts, and the functions in this file send them. A debt is in doubt if it was sent without a response: see
+// dedup.go.
+
+// settleInterval is how often owed operations are sent.
 const settleInterval = 250 * time.Millisecond
 
-// settle ages the receipts and sends what this node owes.
+// settleOnce is one round of background work: it expires old deduplication receipts, sends the owed operations, and
+// retries queued threshold notices.
 func (n *Node) settleOnce() {
 	n.receipts.Age(settleInterval)
 	n.sendAllOwed(context.Background())
@@ -85,9 +91,10 @@ func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 	return n.owed.Len()
 }
 
-// A witness is a [Holders] that knows which nodes have ended.
+// A crashWitness is a [Holders] that knows which incarnations of other nodes have exited.
 type crashWitness interface {
-	// DoubtFor returns up to which age billed operations in doubt should be repeated to a boot.
+	// DoubtFor returns up to which age an operation on a billed quota should be resent to the node with this
+	// incarnation, if that node has not responded to it.
 	DoubtFor(boot uint64) time.Duration
 }
 
@@ -191,8 +198,9 @@ func (n *Node) countSendable(ctx context.Context, g *group) int {
 	return len(g.takes)
 }
 
-// retryFullFor is how long the debt of a key is kept that its owner has no room for. A customer who keeps calling is admitted
-// meanwhile, and the debts of a flood must not crowd out others.
+// retryFullFor is how long a debt is retried while its owner has no room for the key. That is long enough for the key
+// of a customer who keeps calling to get a bucket, and short enough that the debts from a flood of new keys do not
+// crowd out others.
 const retryFullFor = 2 * time.Second
 
 // handleDebtOutcomes decides what becomes of each debt of a group after sendDebtGroup: it is done, dropped, saved by
@@ -232,7 +240,8 @@ func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketI
 	return notices
 }
 
-// A stasher is a [Holders] that saves operations, and delivers them once their owners are back.
+// A stasher is a [Holders] that saves owed operations, and delivers them once their owners are back. Stash returns the
+// indexes of those for which it has no room.
 type stasher interface {
 	Stash(takes []bucket.Take) (refused []int)
 }
@@ -254,7 +263,8 @@ func (n *Node) stash(to stasher, all []debts.Debt) {
 	}
 }
 
-// A depositary is a [Holders] that can keep operations for their owners after this node has ended.
+// A depositor is a [Holders] that can hand owed operations to other nodes, which keep them for their owners after this
+// node has exited.
 type depositor interface {
 	Deposit(ctx context.Context, takes []bucket.Take) error
 }
@@ -294,12 +304,12 @@ func (n *Node) deposit(ctx context.Context, to depositor) (left int) {
 	return n.owed.Len()
 }
 
-// Orphaned returns how many of the owed operations were sent to an owner that has failed over since, without an answer. They
-// may count already, and no other node can apply them.
+// Orphaned returns how many owed operations were sent, without a response, to an owner that has been replaced since.
+// They may already have been applied, so no other node may apply them.
 func (n *Node) Orphaned() (operations int) {
 	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.owners.Route(d.Partition).To })
 }
 
-// Unbilled returns the dates of the operations on billed quotas that this node has dropped, and without an end of those that it
-// still owes.
+// Unbilled returns the time ranges in which usage reports may lack operations on billed quotas, because this node has
+// dropped them or still owes them. The ranges of those that it still owes have no end.
 func (n *Node) Unbilled() []bucket.Omission { return n.owed.Unbilled() }

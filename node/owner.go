@@ -12,9 +12,9 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// Take decides checks that other nodes send. For a partition that another node holds, the outcome has a
-// MovedError, which names the epoch. If this node cannot decide at the moment, as during a handover, the
-// outcome has bucket.ErrFrozen, and the caller passes the check to Later.
+// Take decides the takes that other nodes forward to this node. If another node owns a take's partition, its outcome
+// has a MovedError with that owner's epoch. If this node cannot decide at the moment, as during a handover, the outcome
+// has bucket.ErrFrozen, and the caller should pass the take to Later.
 func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	set := n.limits.Load()
 	for i := range takes {
@@ -33,7 +33,8 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 	}
 }
 
-// leadingAlike returns how many leading takes are all advisory, or all not.
+// sameAdvisoryPrefix returns how many leading takes have the same value of Advisory. Advisory takes read a replica, and
+// are handled separately from the others.
 func sameAdvisoryPrefix(takes []bucket.Take) int {
 	for i := range takes {
 		if takes[i].Advisory != takes[0].Advisory {
@@ -45,7 +46,8 @@ func sameAdvisoryPrefix(takes []bucket.Take) int {
 
 var errForgotten = errors.New("the id of the operation is too old to tell whether it was applied")
 
-// takeOnce decides one or more leading takes of another node, and returns how many.
+// takeDeduplicated decides one or more leading takes from another node, and returns how many. A take whose id was seen
+// before is not applied again.
 func (n *Node) takeDeduplicated(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) int {
 	fresh, verdict := n.receipts.Once(takes, outs, func(takes []bucket.Take, outs []bucket.Outcome) { n.takeOwned(ctx, takes, outs) })
 	if fresh > 0 {
@@ -64,7 +66,8 @@ func (n *Node) takeDeduplicated(ctx context.Context, takes []bucket.Take, outs [
 	return 1
 }
 
-// takeOwned decides the takes whose partitions this node owns, and says why it cannot decide the others.
+// takeOwned decides the takes whose partitions this node owns. The others get a MovedError, or bucket.ErrFrozen if
+// their route already leads to this node.
 func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	n.takeFromOwnStore(ctx, takes, outs)
 	for i := range outs {
@@ -120,8 +123,9 @@ func disagreesOnSecret(r *limits.Rule, key string) bool {
 	return r.Key(key) != key || (!r.Secret && bucket.IsDigest(key))
 }
 
-// Later decides checks for which Take has returned bucket.ErrFrozen. It waits until they can be decided, or
-// ctx ends. A node below its minimum does not wait. Of the checks that stay undecided, it says which are exhausted.
+// Later decides takes for which Take has returned bucket.ErrFrozen. It waits until they can be decided or ctx ends, but
+// does not wait while this node reaches too few members. For takes that stay undecided, Outcome.Exhausted says whether
+// their bucket would have denied them.
 func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	defer n.markExhausted(ctx, takes, outs)
 	for i := range outs {
@@ -152,17 +156,17 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 		case <-changed:
 		case <-ctx.Done():
 		}
-		if ctx.Err() != nil { // also if both are ready: the caller has stopped waiting
+		if ctx.Err() != nil { // checked separately, since select picks at random if both channels are ready
 			return
 		}
 	}
 }
 
-// ErrBelowMinNodes says that the node that was asked reaches too few members to decide, and has charged nothing.
+// ErrBelowMinNodes says that the node that got a take reaches too few members to decide, and has not applied it.
 var ErrBelowMinNodes = errors.New("the node is below its minimum of members")
 
-// A MovedError says that the node that was asked does not hold the partition, and has charged nothing. To is
-// the epoch in which the partition is held, as far as that node knows.
+// A MovedError says that the node that got a take does not own its partition, and has not applied it. To is the epoch
+// of the current owner, as far as that node knows.
 type MovedError struct{ To ownership.Epoch }
 
 func (e *MovedError) Error() string {

@@ -14,25 +14,28 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// If an owner is late, the replica can deny (invariant I16). Failing open should spare honest clients, and not free those that
-// are already stopped.
+// If an owner is late, the replica of its partition can deny a check (invariant I16). Failing open should spare
+// well-behaved clients, but must not let through those that have already exhausted their limit. The replica gets an
+// advisory dry run: a request that reads its copy of the bucket, changes nothing, and returns the verdict that a take
+// would get.
 //
 //	          0                      half of the timeout                    timeout
 //	owner     ├── take ─────────────────────────────────────────────────────┤
 //	replica                          ├── advisory dry run ──┤               └─> denied, or the failure policy
 //
-// The owner keeps its whole timeout, and its response always wins. The replica is asked at once if the owner was late the
-// last time too. It counts nothing, so it can only deny: a key that it would allow is left to the failure policy.
+// The owner keeps its whole timeout, and its response always wins. The replica is queried at once if the owner was slow
+// the last time too. Since the replica counts nothing, it can only deny: a check that it would allow is left to the
+// failure policy.
 //
-// Three rules keep the questions from deepening an overload. An overloaded node reads only the replicas that it keeps itself.
-// A key that its replica has just denied is not asked for again. And a replica gets at most maxQuestions at a time from a node,
-// so the slower it responds, the fewer it gets.
+// Three rules keep these queries from making an overload worse. An overloaded node reads only the replicas that it
+// stores itself. A key that its replica has just denied is not queried again. And each node has at most
+// maxDryRunsInFlight dry runs in flight to another, so a slower replica gets fewer of them.
 
 const (
-	// So many advisory dry runs may be in flight to one node, and to one whose breaker is open.
+	// The maximum number of advisory dry runs in flight to one node: normally, and while its circuit breaker is open.
 	maxDryRunsInFlight  = 2048
 	maxDryRunsIfFailing = 256
-	// maxGuesses is how many nodes are asked at most, if it is not known which of them has a replica.
+	// maxBroadcastPeers is the largest number of peers that are all queried when it is unknown which has the replica.
 	maxBroadcastPeers = 5
 )
 
@@ -41,40 +44,41 @@ type replicaFinder interface {
 	Replica(partition int) (boot uint64, known bool)
 }
 
-// A wait is a group that waits for its owner.
+// A waitingGroup is a group that waits for its owner's response. It is the argument of the alarm for a late owner.
 type waitingGroup struct {
 	ctx   context.Context
 	group *group
 }
 
-// An inquiry asks the replicas about the undecided takes of one group.
+// A replicaQuery gets the verdicts of the replicas on the undecided takes of one group.
 type replicaQuery struct {
-	requests   []replicaRequest // by take
-	begin      time.Time        // of the group's first try
-	timeout    time.Duration    // timeout of the replicas
-	skipsOwner bool             // its breaker is open, so it was not sent the takes
-	queriedAt  time.Time        // of the verdicts, or before
+	requests   []replicaRequest // one for each take of the group
+	begin      time.Time        // when the group's first attempt started
+	timeout    time.Duration    // how long the replicas have to respond
+	skipsOwner bool             // the takes were not sent to the owner, because its circuit breaker is open
+	queriedAt  time.Time        // when the query started, so no verdict is older than this
 
-	// An inquiry in the background has these. Its verdicts may be read once done is closed.
+	// These are set only if the query runs in the background. Its verdicts may be read once done is closed.
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-// A question is what a replica is asked about a take.
+// A replicaRequest is the advisory dry run for one take, with the replica's verdict.
 type replicaRequest struct {
-	dryRun  bucket.Take    // zero if no replica is asked
-	sent    bool           // the take may have counted at the owner
-	verdict bucket.Outcome // with an error if no replica has given one
+	dryRun  bucket.Take    // the zero value if this take needs no verdict from a replica
+	sent    bool           // the original take was sent to the owner, which may have applied it
+	verdict bucket.Outcome // has an error until a replica responds
 }
 
-// These stand in place of a verdict.
+// These errors mark a replicaRequest that has no verdict from a replica.
 var (
 	errNoVerdict  = errors.New("no replica has responded")
 	errJustDenied = errors.New("the replica was not asked, since it has just denied the key")
 )
 
-// watch lets an inquiry begin if the owner of a group is late. Until unwatch, the caller must not change the group's takes, nor
-// its outcomes after the first try.
+// setLateAlarm arranges for a replica query to start if the owner of a group is late. The alarm reads the group from
+// another goroutine. So until stopLateAlarm, the caller must not change the group's takes, nor its outcomes once the
+// first attempt has ended.
 func (n *Node) setLateAlarm(ctx context.Context, g *group) {
 	if !n.mayQueryReplicas(g) {
 		return
@@ -88,7 +92,7 @@ func (n *Node) setLateAlarm(ctx context.Context, g *group) {
 	n.lateOwnerAlarms.Set(&g.alarm, due, waitingGroup{ctx, g})
 }
 
-// mayInquire reports whether a group has checks of callers, and no inquiry yet.
+// mayQueryReplicas reports whether replicas can be queried for a group: it holds callers' checks, and has no query yet.
 func (n *Node) mayQueryReplicas(g *group) bool {
 	return n.replicas != nil && g.batch != nil && g.batch.purpose == fallback.Check && g.query == nil
 }
@@ -100,7 +104,8 @@ func (n *Node) stopLateAlarm(g *group) {
 	}
 }
 
-// beginInquiry starts the inquiry of a group whose owner is late. It does not block.
+// startReplicaQuery starts the replica query of a group in the background. The alarm for a late owner calls it, so it
+// must not block.
 func (n *Node) startReplicaQuery(w waitingGroup) {
 	query := newReplicaQuery(w.group)
 	ctx, cancel := context.WithCancel(w.ctx)
@@ -112,7 +117,8 @@ func (n *Node) startReplicaQuery(w waitingGroup) {
 	}()
 }
 
-// awaitReplicas completes the inquiry of a group with undecided takes. If the owner has failed early, it makes one.
+// awaitReplicas waits for the replica query of a group with undecided takes. If the owner failed before the alarm had
+// started a query, it runs one now.
 func (n *Node) awaitReplicas(ctx context.Context, g *group) {
 	if g.query != nil {
 		<-g.query.done
@@ -122,7 +128,8 @@ func (n *Node) awaitReplicas(ctx context.Context, g *group) {
 	}
 }
 
-// endInquiry ends the inquiry of a group, which is still running if the owner has responded after all.
+// endReplicaQuery cancels the replica query of a group and waits for its end. The query can still be running if the
+// owner has responded after all.
 func (g *group) endReplicaQuery() {
 	if query := g.query; query != nil && query.cancel != nil {
 		query.cancel()
@@ -131,8 +138,8 @@ func (g *group) endReplicaQuery() {
 	g.query = nil
 }
 
-// timeForReplicas returns the rest of the timeout. Less than half is left only after a pause of this process, which does not
-// count against the replicas.
+// timeForReplicas returns the rest of the group's timeout, but at least half of it. Less is left only after a stall of
+// this process, which should not shorten the time that the replicas get.
 func (g *group) timeForReplicas() time.Duration {
 	return max(g.timeout-time.Since(g.begin), g.timeout/2)
 }
@@ -142,11 +149,12 @@ func newReplicaQuery(g *group) *replicaQuery {
 	for i, at := range g.positions {
 		q, t := &all[i], &g.takes[i]
 		q.verdict.Err = errNoVerdict
-		err := ErrLate // while the first try is in flight
+		err := ErrLate // assumed while the first attempt is still in flight
 		if g.tried {
 			err = g.outs[i].Err
 		}
-		// A multi-limit check begins with peeks. They stand for its takes here, since it may have no time left for those.
+		// For the peeks that begin a multi-limit check, use the cost of the take that would follow, since there may be
+		// no time left to send that take.
 		cost := max(t.Wanted(), g.batch.checks[at].Cost)
 		if cost <= 0 || !isOwnerFailure(err) || !needsReplica(g.batch.rules[at]) {
 			continue
@@ -158,13 +166,14 @@ func newReplicaQuery(g *group) *replicaQuery {
 	return &replicaQuery{requests: all, begin: g.begin, timeout: g.timeForReplicas(), skipsOwner: skipsOwner}
 }
 
-// hasLateOwner reports whether a take has failed in a way that says nothing about its bucket.
+// isOwnerFailure reports whether a take has failed because its owner was slow or unavailable. A full store, an
+// unsupported limit and members that are too old are not such failures.
 func isOwnerFailure(err error) bool {
 	return err != nil && err != bucket.ErrFull && err != errTooOld && !errors.Is(err, bucket.ErrLimit)
 }
 
-// needsReplica reports whether a denial by the replica could change a response. Slots are left out: their releases wait for the
-// same owner, so the replica would deny keys whose slots are free.
+// needsReplica reports whether a denial by the replica could change the answer for a rule. Concurrency limits are left
+// out: their releases wait for the same late owner, so the replica would deny keys whose slots are in fact free.
 func needsReplica(r *limits.Rule) bool {
 	enforced := !r.Shadow && !r.Unlimited
 	return enforced && r.OnFailure != limits.Deny && !kindOf(r.Limit).row().Leases
@@ -179,7 +188,8 @@ func advisoryOf(t bucket.Take, cost int64) bucket.Take {
 	return t
 }
 
-// inquire gets the verdicts of an inquiry. Without time, it reads only the replicas on this node.
+// queryReplicas sends the dry runs of a query and collects their verdicts. If the query has no time, it reads only the
+// replicas on this node.
 func (n *Node) queryReplicas(ctx context.Context, query *replicaQuery) {
 	query.queriedAt = time.Now()
 	var byNode batch
@@ -202,8 +212,9 @@ func (n *Node) queryReplicas(ctx context.Context, query *replicaQuery) {
 	query.collect(&byNode)
 }
 
-// askWithOwnerInReserve asks the replicas, and if they are late also an owner whose breaker is open. That may have resumed, or be
-// paused only because the replica has failed.
+// queryReplicasThenOwner queries the replicas. If they are late or fail, it also sends the dry runs to the owner,
+// although its circuit breaker is open. The owner may have recovered, or may be paused only because the replica's node
+// has failed.
 func (n *Node) queryReplicasThenOwner(ctx context.Context, query *replicaQuery, replicas *batch) {
 	headStart := query.timeout / 2
 	if slices.ContainsFunc(replicas.groups, func(g group) bool { return n.isSlow(g.to) }) {
@@ -233,7 +244,7 @@ func (n *Node) queryReplicasThenOwner(ctx context.Context, query *replicaQuery, 
 	query.collect(&owners)
 }
 
-// askNodes sends each group of questions to its node, all at once.
+// sendDryRuns sends each group of dry runs to its node, concurrently, and waits for all of them.
 func (n *Node) sendDryRuns(ctx context.Context, timeout time.Duration, byNode *batch) {
 	var calls sync.WaitGroup
 	for i := range byNode.groups {
@@ -246,7 +257,7 @@ func (n *Node) sendDryRuns(ctx context.Context, timeout time.Duration, byNode *b
 	calls.Wait()
 }
 
-// collect takes the responses to a batch of questions.
+// collect records the responses to a batch of dry runs as the verdicts of the query.
 func (query *replicaQuery) collect(byNode *batch) {
 	waited := time.Since(query.begin)
 	for _, g := range byNode.groups {
@@ -256,7 +267,9 @@ func (query *replicaQuery) collect(byNode *batch) {
 	}
 }
 
-// accept takes the response of one node, some time after the take was first sent. Of several, a denial wins.
+// accept records one node's response as the verdict. If several nodes respond, a denial wins. waited is the time since
+// the take was first sent. If the owner may have applied the take, and the bucket has changed within that time, a
+// denial is ignored: the take itself may have used the last tokens.
 func (q *replicaRequest) accept(o *bucket.Outcome, waited time.Duration) {
 	mayBeOwnTokens := q.sent && o.Unchanged > 0 && o.Unchanged <= waited
 	if o.Err == nil && !mayBeOwnTokens && !q.isDenied() {
@@ -268,8 +281,9 @@ func (q *replicaRequest) isDenied() bool {
 	return (q.verdict.Err == nil && !q.verdict.Allowed) || q.verdict.Err == errJustDenied
 }
 
-// nodesToAsk returns the boot of the replica of a partition, if it has one. A small cluster asks all nodes if that is not known, or if
-// the replica is slow while it takes over: the former owner may be back.
+// replicaCandidates returns the incarnations of the nodes to query for a partition: normally only the one with the
+// replica, if there is one. A small cluster queries all peers if the replica's node is unknown. It also does so if that
+// node is slow while it takes over the partition, since the former owner may be back.
 func (n *Node) replicaCandidates(partition int) []uint64 {
 	replica, known := n.replicas.Replica(partition)
 	takesOverSlowly := n.isSlow(replica) && n.owners.Route(partition).To == replica
@@ -283,14 +297,15 @@ func (n *Node) replicaCandidates(partition int) []uint64 {
 	return nil
 }
 
-// askReplica sends a group of questions to another node, once that has room for them.
+// sendDryRunsToPeer sends a group of dry runs to another node, as soon as the limit on dry runs in flight to it allows.
 func (n *Node) sendDryRunsToPeer(ctx context.Context, timeout time.Duration, g *group) {
 	setErr(g.outs, errNoVerdict)
 	p := n.peers.Load().byIncarnation[g.to]
 	if p == nil || timeout <= 0 {
 		return
 	}
-	// An open breaker lags behind a node that has resumed, and no other node could give the verdict. So that gets some questions too.
+	// A node whose circuit breaker is open still gets dry runs, though fewer. It may have recovered before the breaker
+	// has noticed, and no other node could give the verdict.
 	failing, size := p.breaker.IsOpen(), int64(len(g.takes))
 	if failing {
 		size *= maxDryRunsInFlight / maxDryRunsIfFailing
@@ -310,14 +325,15 @@ func (n *Node) sendDryRunsToPeer(ctx context.Context, timeout time.Duration, g *
 	}
 	defer p.dryRuns.Release(size)
 	n.config.Peers.Take(ctx, timeout, p.Peer, g.takes, g.outs)
-	// A node that needs more than half of the timeout can still decide its own checks.
+	// A failure counts against the breaker only if the node had more than half of the timeout. A node that misses a
+	// shorter deadline may still be fast enough for the checks that it owns.
 	if err := healthOf(ctx, g.outs); err == nil || timeout > n.config.Budget/2 {
 		p.breaker.Record(err)
 	}
 }
 
-// deniedByReplica returns the cost that the replica has denied for take i of a group, or 0. It passes a new verdict on to the
-// recent denials.
+// deniedByReplica returns the cost that the replica has denied for take i of a group, or 0. It also records a new
+// verdict in the recent denials and in the metrics.
 func (n *Node) deniedByReplica(g *group, i int) (cost int64) {
 	if g.query == nil {
 		return 0
@@ -333,8 +349,8 @@ func (n *Node) deniedByReplica(g *group, i int) (cost int64) {
 	return q.dryRun.DryCost
 }
 
-// advise responds to advisory dry runs. Buckets that are no current replica, such as those from a
-// disk, give no verdict, since they may have missed a refund.
+// serveDryRuns responds to advisory dry runs from this node's copies of the buckets. Copies that are not a current
+// replica, such as those loaded from disk, give no verdict, since they may have missed a refund.
 func (n *Node) serveDryRuns(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		if partition := takes[i].Partition; n.hasReplica(partition) {
@@ -345,8 +361,8 @@ func (n *Node) serveDryRuns(ctx context.Context, takes []bucket.Take, outs []buc
 	}
 }
 
-// markExhausted marks the outcomes of the takes that this node would deny if it were not paused. It may wait for a member that
-// has the only replica, and nobody else could deny them then.
+// markExhausted sets Outcome.Exhausted for the takes that this node would deny if their partition were not paused. This
+// node may be paused while it waits for the member with the only replica, and no other node could deny them then.
 func (n *Node) markExhausted(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		t := &takes[i]

@@ -13,43 +13,49 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// The level of a key is its usage as a part of its quota, and the mark of its bucket says which threshold was reported last: see package
-// thresholds. Each response for a quota with thresholds has that mark, as bucket.Notice.Value. If the level calls for
-// another mark, the node swaps it with a peek once the check is final, and the one node that succeeds reports the thresholds.
+// A quota can report an event when the usage of a key reaches a threshold, such as 80 %. Two terms come from package
+// thresholds: the level of a key is its usage relative to its quota, and the mark is a number in its bucket that says
+// which threshold was reported last.
+//
+// Each response for a quota with thresholds carries the mark, as bucket.Notice.Value. If the level needs a different
+// mark, the node waits until the check is final, and then sends a peek with a compare-and-swap of the mark. Only the
+// node whose swap succeeds reports the thresholds. A notice holds the state of this work.
 //
 //	take ──> usage and mark ──> swap the mark ──> report
 //	  │            ^              └─ no response ──> again in the background
 //	  └─ no response ──> peek in the background
 //
-// The take cannot move the mark itself: its response may be lost, and a multi-limit check may roll it back. A notice that is
-// dropped is found again by the key's next check.
+// The take cannot change the mark itself, because its response may be lost, and a multi-limit check may roll it back.
+// If a notice is dropped, the key's next check finds the same mismatch again.
 
-// A thresholdObserver is an [Observer] that wants to know of thresholds.
+// A thresholdObserver is an [Observer] that also receives the quota thresholds that keys reach.
 type thresholdObserver interface {
-	// Reached gets each threshold of a key once, and again only after its level has fallen.
+	// Reached is called once for each threshold that a key reaches, and again only after its usage has fallen below it.
 	Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage)
 }
 
-// A notice is the work that remains if the mark of a bucket does not fit its level.
+// A notice is the pending work for a bucket whose mark (the last reported threshold) does not match its usage: swap the
+// mark at the owner, then report the thresholds that are due.
 type notice struct {
-	peek       bucket.Take
+	peek       bucket.Take // the operation that reads the bucket and swaps its mark
 	plan       string
-	thresholds []int
+	thresholds []int // the limit's thresholds, in percent
 	period     bucket.PeriodID
-	mark       thresholds.Mark    // that the bucket had last
-	levels     []thresholds.Level // that operations have left since, in their order; none if a response was lost
-	begin      time.Time          // of the first of them
-	unmarked   bool               // the owner keeps no mark for the period
-	inDoubt    bool               // a swap has got no response
+	mark       thresholds.Mark    // the last threshold that was reported, as last seen in the bucket
+	levels     []thresholds.Level // the key's usage after each operation since then, in order; empty if a response was lost
+	begin      time.Time          // when the first of those operations started
+	unmarked   bool               // the owner stores no mark for the period, so there is nothing to swap
+	inDoubt    bool               // a swap was sent without a response, so it may have succeeded
 }
 
-// A reached is a threshold, and the level at which it became due.
+// A reachedThreshold is a threshold that has to be reported, with the key's usage when it reached it.
 type reachedThreshold struct {
 	percent int
 	thresholds.Level
 }
 
-// noticeOf returns the notice that a decided take calls for, which is nearly always nil.
+// noticeOf returns a notice if a decided take leaves thresholds to report, or requires a change of the bucket's mark.
+// Nearly always it returns nil.
 func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome, begin time.Time) *notice {
 	if rule == nil || !changesLevel(t) || o.Period == 0 {
 		return nil
@@ -62,7 +68,7 @@ func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome,
 	if len(due) == 0 && next == mark {
 		return nil
 	}
-	if len(due) > 0 && t.Cost <= 0 { // a refund need not name the plan, so its quota may be too low
+	if len(due) > 0 && t.Cost <= 0 { // a refund may omit the plan, so the quota in its outcome may be too low to report by
 		return nil
 	}
 	c := newNotice(rule, plan, t, begin)
@@ -78,18 +84,19 @@ func newNotice(rule *limits.Rule, plan string, t *bucket.Take, begin time.Time) 
 		Partition: t.Partition, Name: t.Name, Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Planned: t.Planned,
 		AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true,
 	}
-	// A notice may wait for a minute, and the caller's texts may be part of a whole request.
+	// A notice may be queued for a minute. Clone the strings, since they may point into a large request and keep it in
+	// memory.
 	peek.Key, peek.Plan = strings.Clone(t.Key), strings.Clone(t.Plan)
 	return &notice{peek: peek, plan: plan, thresholds: rule.NotifyAt(), begin: begin}
 }
 
-// changesLevel reports whether a take can bring its key to a threshold, or below one.
+// changesLevel reports whether a take can raise the usage of its key to a threshold, or lower it below one.
 func changesLevel(t *bucket.Take) bool {
 	return t.Notices && t.Op() != bucket.OpPeek && !t.Tier.Unlimited
 }
 
-// reviewLater queues a peek for each undecided take of a group that its owner may have applied. Only billed takes are sent again, so
-// no other response would show the level.
+// queueThresholdPeeks queues a background peek for each undecided take that its owner may have applied, to find out
+// whether it has crossed a threshold. Only takes of billed quotas are resent, so no other response would show that.
 func (n *Node) queueThresholdPeeks(b *batch, g *group, open []int) {
 	var all []*notice
 	for _, i := range open {
@@ -106,13 +113,13 @@ func levelAfter(t *bucket.Take, o *bucket.Outcome) thresholds.Level {
 	case t.Cost <= 0:
 	case o.Allowed || t.Charge:
 		l.Before -= t.Cost
-	default: // a lock or a cost above the whole quota is no lack of it
+	default: // a denial for a lockout, or for a cost above the whole quota, does not mean that the quota is used up
 		l.Denied = o.Remaining < t.Cost && t.Cost <= o.Burst
 	}
 	return l
 }
 
-// due returns the thresholds to report, and the mark that says so.
+// due returns the thresholds to report, and the mark that records them as reported.
 func (c *notice) due() (all []reachedThreshold, mark thresholds.Mark) {
 	mark = c.mark
 	for _, level := range c.levels {
@@ -128,7 +135,8 @@ func (c *notice) due() (all []reachedThreshold, mark thresholds.Mark) {
 	return all, mark
 }
 
-// notify handles the notices of final answers. It waits for owners only while their checks have some of this timeout left.
+// sendNotices swaps the marks and reports the thresholds for the notices of final answers. It waits for owners only
+// within what their checks have left of timeout. Notices without a response are queued for the background.
 func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Duration) {
 	if len(all) == 0 {
 		return
@@ -136,7 +144,7 @@ func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Dura
 	deadline := all[0].begin.Add(timeout)
 	nextTimeout := func() time.Duration {
 		left := time.Until(deadline)
-		if left < n.config.Budget/2 { // the swap would often end in doubt
+		if left < n.config.Budget/2 { // too little time: the swap would often be sent and get no response
 			return 0
 		}
 		return left
@@ -145,7 +153,8 @@ func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Dura
 	n.queuedNotices.add(unanswered)
 }
 
-// joinNotices leaves one notice for operations that have found the same mark in the same bucket.
+// mergeNotices combines consecutive notices of the same bucket that have seen the same mark, so that one swap serves
+// them all.
 func mergeNotices(all []*notice) (merged []*notice) {
 	last := map[bucketID]*notice{}
 	for _, c := range all {
@@ -165,17 +174,18 @@ func (c *notice) continuesWith(next *notice) bool {
 	return c.mark == next.mark && c.period == next.period && c.plan == next.plan && c.unmarked == next.unmarked
 }
 
-// mostSwaps bounds the round trips of a notice that loses race after race.
+// maxSwapRounds bounds the round trips for a notice whose compare-and-swap keeps losing to other nodes.
 const maxSwapRounds = 4
 
-// swapMarks swaps and reports, and returns the notices whose owners have not responded. Budget says how long the next one may take.
+// swapMarks sends the compare-and-swap of each notice to its owner, and reports the thresholds of those that succeed.
+// It returns the notices whose owners have not responded. nextTimeout returns the timeout for the next request.
 func (n *Node) swapMarks(ctx context.Context, open []*notice, nextTimeout func() time.Duration) (left []*notice) {
 	for range maxSwapRounds {
 		var b batch
 		for i, c := range open {
 			due, next := c.due()
 			switch {
-			case len(c.levels) == 0: // a plain peek
+			case len(c.levels) == 0: // the usage is unknown, so the peek only reads it, without a swap
 			case c.unmarked || next == c.mark:
 				n.reportThresholds(c, due)
 				continue
@@ -237,7 +247,7 @@ func (n *Node) handleSwapOutcome(c *notice, o *bucket.Outcome) (again bool) {
 	return true
 }
 
-// restart replaces what the notice knows with the outcome of its peek.
+// restart replaces the period, mark and usage of a notice with those that its peek has returned.
 func (c *notice) restart(o *bucket.Outcome, denied bool) {
 	c.period = o.Period
 	c.mark = thresholds.MarkOf(o.Notice.Value)
@@ -254,11 +264,12 @@ func (n *Node) reportThresholds(c *notice, due []reachedThreshold) {
 }
 
 const (
-	maxQueuedNotices   = 10_000 // notices that wait for their owners
-	maxNoticesPerRetry = 512    // at a time, so that a slow owner does not get slower
+	maxQueuedNotices   = 10_000 // notices that are queued because their owners have not responded
+	maxNoticesPerRetry = 512    // notices sent in one round, so that retries do not make a slow owner slower
 )
 
-// retryNotices sends the notices that wait, and gives up on old ones, or on all if it is the last time.
+// retryNotices sends queued notices again. Those that still get no response are queued again, unless they are too old
+// or last is set, as at shutdown. A dropped notice is still reported if its swap may have succeeded.
 func (n *Node) retryNotices(ctx context.Context, last bool) {
 	most := maxNoticesPerRetry
 	if last {
@@ -279,7 +290,8 @@ func (n *Node) retryNotices(ctx context.Context, last bool) {
 	}))
 }
 
-// waitingNotices are those whose owners have not responded. One for each bucket is enough, since its swap also reads the level.
+// A noticeQueue holds the notices whose owners have not responded. One for each bucket is enough, since its swap also
+// reads the current usage.
 type noticeQueue struct {
 	mu  sync.Mutex // guards all
 	all map[bucketID]*notice
@@ -302,7 +314,7 @@ func (w *noticeQueue) add(more []*notice) {
 		case before != nil && before.continuesWith(c):
 			before.inDoubt = before.inDoubt || c.inDoubt
 			if at := slices.IndexFunc(c.levels, isDeniedLevel); at >= 0 && !slices.ContainsFunc(before.levels, isDeniedLevel) {
-				before.levels = append(before.levels, c.levels[at]) // no peek would show it
+				before.levels = append(before.levels, c.levels[at]) // keep the denial, since a later peek cannot show it
 			}
 		}
 	}
@@ -318,6 +330,6 @@ func (w *noticeQueue) withdraw(most int) (some []*notice) {
 		some = append(some, c)
 		delete(w.all, id)
 	}
-	w.all = nil // a map does not shrink
+	w.all = nil // frees the memory, since an emptied map does not shrink
 	return some
 }

@@ -17,30 +17,31 @@ import (
 type DeniedKey struct {
 	Limit  string `json:"limit"`
 	Key    string `json:"key"`
-	Denied int64  `json:"denied"` // how many were denied, at least
+	Denied int64  `json:"denied"` // a lower bound on the number of its checks that were denied
 }
 
 const (
-	maxTopKeys = 64 // that are counted for each limit
-	// busyKeys is topKeys for the count of all checks. Checks spread over far more keys than denials do.
+	maxTopKeys = 64 // the number of denied keys that are tracked for each limit
+	// maxBusyKeys is the number of keys that are tracked for each limit when all checks are counted. Checks spread over
+	// far more keys than denials do.
 	maxBusyKeys = 256
-	topWindow   = 5 * time.Minute // how long a topDenied counts before it begins anew
+	topWindow   = 5 * time.Minute // the length of a topKeyTracker's counting window
 )
 
-// A deniedCount counts denials by key in bounded memory. If there is no place for a key, it may take that of the
-// key with the lowest count, and inherits this count. The higher the count, the less likely that is. So keys
-// that are denied once hardly ever replace one that is denied often, and cost little. (Randomized Admission
-// Policy, by Ben Basat, Einziger, Friedman and Kassner)
+// A keyCounter counts the most frequent keys in bounded memory. If it is full, a new key may replace the key with the
+// lowest count, and inherits that count. The higher the count, the less likely the replacement is. So keys that occur
+// once hardly ever replace a frequent one, and cost little. (Randomized Admission Policy, by Ben Basat, Einziger,
+// Friedman and Kassner)
 type keyCounter struct {
 	entries []keyCount
-	index   map[string]int // by key
-	lowest  int64          // the lowest count, or less
+	index   map[string]int // the position of each key in entries
+	lowest  int64          // a lower bound on the counts in entries
 }
 
 type keyCount struct {
 	key       string
 	count     int64
-	inherited int64 // part of the count that other keys may have caused
+	inherited int64 // the part of count that was taken over from the replaced key
 }
 
 func (c *keyCounter) add(key string, n int64, capacity int) {
@@ -52,7 +53,7 @@ func (c *keyCounter) add(key string, n int64, capacity int) {
 		c.index = map[string]int{}
 	}
 	if len(c.entries) < capacity {
-		key = strings.Clone(key) // it may be part of a whole request
+		key = strings.Clone(key) // the key may point into a large request, and would keep it in memory
 		c.index[key] = len(c.entries)
 		c.entries = append(c.entries, keyCount{key: key, count: n})
 		return
@@ -74,13 +75,13 @@ func (c *keyCounter) add(key string, n int64, capacity int) {
 	*p = keyCount{key: key, count: p.count + n, inherited: p.count}
 }
 
-// A topDenied knows which keys of one limit were denied most in the last minutes. It counts in turns, and
-// knows two of them: the present one and the one before.
+// A topKeyTracker finds the most frequent keys of the last minutes, such as the most denied keys of one limit. It
+// counts in fixed windows, and keeps the current and the previous one.
 type topKeyTracker struct {
 	mu                sync.Mutex
 	current, previous keyCounter
-	samples           int64         // in the present turn
-	skip              atomic.Uint32 // sample counts one key in 2^skip
+	samples           int64         // the number of samples in the current window
+	skip              atomic.Uint32 // the sample method counts one in 2^skip keys
 }
 
 func (t *topKeyTracker) add(key string) {
@@ -89,7 +90,7 @@ func (t *topKeyTracker) add(key string) {
 	t.current.add(key, 1, maxTopKeys)
 }
 
-// addDenied adds the keys of those answers that deny.
+// addDenied counts the keys of those answers that are enforced denials.
 func (t *topKeyTracker) addDenied(answers []Answer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,8 +101,8 @@ func (t *topKeyTracker) addDenied(answers []Answer) {
 	}
 }
 
-// sample is add for a count of all checks, which must stay cheap. Each turn begins with exact counts. The more checks it has seen, the
-// fewer it counts, and the more each of them weighs. The draw is a random number.
+// sample is a cheap form of add, for counting all checks. Each window begins with exact counts. As it sees more checks,
+// it counts a smaller fraction of them, each with a higher weight. draw is a random number.
 func (t *topKeyTracker) sample(key string, draw uint32) {
 	if weight := uint32(1) << t.skip.Load(); draw&(weight-1) == 0 {
 		t.addSample(key, weight)
@@ -128,7 +129,7 @@ func (t *topKeyTracker) stage() {
 	t.skip.Store(0)
 }
 
-// list appends the keys of both turns. It counts only denials that the keys themselves have caused.
+// list appends the keys of both windows to all. Their counts exclude what they have inherited from replaced keys.
 func (t *topKeyTracker) list(limit string, all []DeniedKey) []DeniedKey {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -147,9 +148,9 @@ func (t *topKeyTracker) list(limit string, all []DeniedKey) []DeniedKey {
 	return all
 }
 
-// TopDenied returns the keys that were denied most in the last five to ten minutes, the most denied one first.
-// It knows the checks that clients have sent to this node. If the limit is "", it returns as many keys of all
-// limits together.
+// TopDenied returns the keys that were denied most in the last five to ten minutes, the most denied one first. It
+// covers only the checks that clients have sent to this node. If limit is "", it returns the top keys across all
+// limits.
 func (n *Node) TopDenied(limit string) []DeniedKey {
 	return n.topOf(limit, func(c *checkCounts) *topKeyTracker { return &c.top })
 }
@@ -159,7 +160,8 @@ func (n *Node) TopShadowDenied(limit string) []DeniedKey {
 	return n.topOf(limit, func(c *checkCounts) *topKeyTracker { return &c.shadowTop })
 }
 
-// TopChecked is TopDenied for all checks with a cost, which DeniedKey.Denied then counts. On a busy limit that is an estimate.
+// TopChecked is like TopDenied, but counts all checks with a positive cost, in DeniedKey.Denied. For a busy limit the
+// counts are estimates.
 func (n *Node) TopChecked(limit string) []DeniedKey {
 	return n.topOf(limit, func(c *checkCounts) *topKeyTracker { return &c.busiest })
 }
@@ -184,7 +186,8 @@ func (n *Node) UndefinedLimits() map[string]int {
 	return all
 }
 
-// longestUndefined bounds the name of an undefined limit, which any client can choose, in bytes.
+// maxUndefinedNameBytes is the length to which the recorded name of an undefined limit is cut, since any client can
+// choose that name.
 const maxUndefinedNameBytes = 64
 
 func (l *countedLimits) countUndefined(err error) {
@@ -193,7 +196,7 @@ func (l *countedLimits) countUndefined(err error) {
 	}
 }
 
-// turnTop lets the denials of old turns be forgotten.
+// rotateTopKeys starts a new counting window in all trackers, which drops their oldest counts.
 func (n *Node) rotateTopKeys() {
 	set := n.limits.Load()
 	for _, counts := range set.counts {
@@ -204,7 +207,7 @@ func (n *Node) rotateTopKeys() {
 	set.undefined.stage()
 }
 
-// MostDenied sorts keys, the most denied one first, and returns at most so many of them.
+// MostDenied sorts keys, the most denied one first, and returns a prefix whose length is limited by most.
 func MostDenied(all []DeniedKey, most int) []DeniedKey {
 	sort.Slice(all, func(i, j int) bool {
 		a, b := &all[i], &all[j]

@@ -1,15 +1,18 @@
-// Package httpapi is the HTTP port of a node. Clients and gateways ask there whether a request may continue,
-// and load balancers ask for the health of the node. docs/api.md lists the paths, fields and headers.
+// Package httpapi is the HTTP API of a node. Clients and gateways call it to check whether a request may continue,
+// and load balancers call it for the health of the node. docs/api.md lists the paths, fields and headers.
 //
 //	connection ─ fasthttp ─> exchange ─ route ─ decode ─ request.Check ─> admission
 //	                          reply  <─ headers, JSON ─ request.NewFigures ─┘
 //
 // Only server.go and body.go call fasthttp, the library that speaks HTTP. The rest of the package turns the
-// bytes of a request into a reply.
+// bytes of a request into a reply. To follow a check, start at Server.check in handler.go.
 //
 // System calls take about 60 % of the time of a check, fasthttp 20 %, and this package with the decision
-// itself 20 %. So requests are decoded and replies are written in buffers that are reused, and the system
-// hears of a new deadline only when it must (see conn).
+// itself 20 %. So requests are decoded and replies are written in buffers that are reused, and a
+// connection's deadline is updated only when necessary (see conn).
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package httpapi
 
 import (
