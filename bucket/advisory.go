@@ -11,8 +11,8 @@ import (
 // tokens, and must not be denied for what it has used itself. So a replica remembers when its nearly exhausted buckets
 // have last changed: see Outcome.Unchanged.
 
-// advise decides an advisory dry run on a copy of its bucket, since even a peek may adopt a limit or begin a period.
-func (s *Store) advise(t *Take) (o Outcome) {
+// takeAdvisory decides an advisory dry run on a copy of its bucket, since even a peek may adopt a limit or begin a period.
+func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	hash := s.hash(t.Key)
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
@@ -25,42 +25,42 @@ func (s *Store) advise(t *Take) (o Outcome) {
 	cell := sh.entries[i].Clone()
 	now := s.now()
 	now.Clock = s.clock.Stopped()
-	question := Take{ // without the fields that would make it another operation
+	dryRun := Take{ // without the fields that would make it another operation
 		Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Replace: t.Replace, Planned: t.Planned,
 		AnchorDay: t.AnchorDay, Tier: t.Tier, DryCost: t.DryCost, MaxWait: t.MaxWait,
 	}
-	r, _ := cell.Apply(question.request(), now)
+	r, _ := cell.Apply(dryRun.request(), now)
 	o.Decision = Decision(r.Decision)
 	if o.Allowed || o.LockedFor > 0 {
 		return o
 	}
-	if unchanged := sh.account.recent.since(hash, now); unchanged > 0 && !inDebt(&cell, question, now) {
+	if unchanged := sh.account.recent.since(hash, now); unchanged > 0 && !inDebt(&cell, dryRun, now) {
 		o.Unchanged = unchanged
 	}
 	return o
 }
 
 // inDebt reports whether a bucket lacks more tokens than takes like the question can have used. It may change the bucket.
-func inDebt(cell *algo.Cell, question Take, now calendar.Moment) bool {
-	if question.MaxWait > 0 || question.Limit.Concurrent() {
+func inDebt(cell *algo.Cell, dryRun Take, now calendar.Moment) bool {
+	if dryRun.MaxWait > 0 || dryRun.Limit.Concurrent() {
 		return false // reservations leave a debt too, and slots have none
 	}
-	question.DryCost, question.Charge = 0, true // a charge of nothing is denied for a debt
-	r, _ := cell.Apply(question.request(), now)
+	dryRun.DryCost, dryRun.Charge = 0, true // a charge of nothing is denied for a debt
+	r, _ := cell.Apply(dryRun.request(), now)
 	return !r.Allowed
 }
 
 // recentChanges has the buckets of a replica that have changed last and are nearly exhausted.
-type recentChanges [8]change
+type recentChanges [8]recentChange
 
-type change struct {
+type recentChange struct {
 	hash uint32 // of the key
 	used bool
 	at   int64 // on the monotonic clock
 }
 
-// noteReplicated records that the owner has changed the bucket at position i of a replica. The caller holds the lock.
-func (s *shard) noteReplicated(i int, now calendar.Moment) {
+// recordReplicaChange records that the owner has changed the bucket at position i of a replica. The caller holds the lock.
+func (s *shard) recordReplicaChange(i int, now calendar.Moment) {
 	b := &s.entries[i]
 	if b.HasPlenty() {
 		return
@@ -78,7 +78,7 @@ func (s *shard) noteReplicated(i int, now calendar.Moment) {
 			oldest = j
 		}
 	}
-	all[oldest] = change{hash: b.hash, used: true, at: now.Mono}
+	all[oldest] = recentChange{hash: b.hash, used: true, at: now.Mono}
 }
 
 // since returns how long ago a bucket has changed, or 0 if it is not in the list. The list may be nil.

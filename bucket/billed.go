@@ -44,16 +44,16 @@ func (s *Store) keyBound() int64 {
 
 // hasEvictableBytes reports whether the limits that are not billed have more than the memory that is kept for them.
 func (m *budget) hasEvictableBytes() bool {
-	return m.owned.Load()-m.billed.bytes.Load() > m.forKeys()/20
+	return m.owned.Load()-m.billed.bytes.Load() > m.newKeyBound()/20
 }
 
 // billedLoad returns how near the store is to its bounds, which are at 1: with all buckets, and with only the billed ones.
 func (s *Store) billedLoad() (all, billed float64) {
 	m := s.budget
-	all, billed = float64(s.keys.Load()-s.lent.Load())/float64(s.maxKeys), float64(m.billed.keys.Load())/float64(s.maxKeys)
+	all, billed = float64(s.keys.Load()-s.borrowed.Load())/float64(s.maxKeys), float64(m.billed.keys.Load())/float64(s.maxKeys)
 	if most, growth := m.max.Load(), m.billed.growth.Load(); most > 0 {
 		owned := float64(max(m.owned.Load()+growth, 1))
-		bytes := min(float64(m.withReplicas())/float64(m.forKeys()), 3*owned/float64(most)) // as in reached
+		bytes := min(float64(m.withReplicas())/float64(m.newKeyBound()), 3*owned/float64(most)) // as in reached
 		all, billed = max(all, bytes), max(billed, bytes*float64(m.billed.bytes.Load()+growth)/owned)
 	}
 	return all, billed
@@ -61,7 +61,7 @@ func (s *Store) billedLoad() (all, billed float64) {
 
 // admitBilled reserves room for a new billed bucket, and reports whether there is any. The caller holds no lock.
 func (s *Store) admitBilled(t *Take, hash uint32) bool {
-	s.lent.Store(min(s.lent.Load(), max(s.keys.Load()-s.maxKeys, 0))) // the sweep or a handover may have made room
+	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.maxKeys, 0))) // the sweep or a handover may have made room
 	load, billed := s.billedLoad()
 	othersSmall := billed > 0.8 // they have no more than their part
 	if othersSmall {
@@ -70,31 +70,31 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	switch tookOver := billed > 1.2; {
 	case load < 1:
 		if s.keys.Load() < s.maxKeys {
-			s.lentToBilled.Store(0)
+			s.borrowedByBilled.Store(0)
 		}
-	case (!othersSmall || tookOver) && s.mayLend() && s.lentToBilled.Load() < s.maxKeys/10 && !s.budget.reached(100):
-		s.lentToBilled.Add(1)
-		s.lent.Add(1)
-	case !othersSmall && s.displace(t):
-	case s.callers.returns(hash, t, 10*(load-1)):
+	case (!othersSmall || tookOver) && s.mayBorrow() && s.borrowedByBilled.Load() < s.maxKeys/10 && !s.budget.reached(100):
+		s.borrowedByBilled.Add(1)
+		s.borrowed.Add(1)
+	case !othersSmall && s.evictForBilled(t):
+	case s.refusedKeys.isRepeatCaller(hash, t, 10*(load-1)):
 	default:
 		now := s.clock.UnixNano()
-		s.losses.omit(Omission{Name: t.Name, Reason: "full", From: now - int64(t.Age), To: now})
+		s.losses.addOmission(Omission{Name: t.Name, Reason: "full", From: now - int64(t.Age), To: now})
 		return false
 	}
 	s.keys.Add(1)
 	return true
 }
 
-// displace evicts cheap buckets for a new billed one, and reports whether there were any.
-func (s *Store) displace(t *Take) bool {
+// evictForBilled evicts cheap buckets for a new billed one, and reports whether there were any.
+func (s *Store) evictForBilled(t *Take) bool {
 	needed := int64(1)
 	if s.budget.reached(100) {
 		needed = 3*entryBytes + int64(len(t.Key))
 	}
 	for needed > 0 {
-		switch e := s.evict(holding, demand{cheap: true, bytes: true, firm: true}); e.result {
-		case admitted:
+		switch e := s.evict(roleOwner, evictionRequest{cheapOnly: true, byBytes: true, noBorrow: true}); e.result {
+		case notEvicted:
 			return false
 		case evicted:
 			s.keys.Add(-1)
@@ -104,15 +104,15 @@ func (s *Store) displace(t *Take) bool {
 	return true
 }
 
-// callers counts the refused takes of recent keys. A slot has the hash of a key and its count. Another key wears the count down
+// refusedKeys counts the refused takes of recent keys. A slot has the hash of a key and its count. Another key wears the count down
 // before it gets the slot, so a key that keeps calling outlasts a flood.
-type callers struct {
+type refusedKeys struct {
 	mu    sync.Mutex // guards slots
 	slots []struct{ hash, calls uint32 }
 }
 
-// returns counts a take, and reports whether its key has called often enough for a reserve of which a share is used.
-func (c *callers) returns(hash uint32, t *Take, used float64) bool {
+// isRepeatCaller counts a take, and reports whether its key has called often enough for a reserve of which a share is used.
+func (c *refusedKeys) isRepeatCaller(hash uint32, t *Take, used float64) bool {
 	if used >= 1 || t.Age > 0 { // a node repeats what it owes
 		return false
 	}
@@ -137,19 +137,19 @@ func (c *callers) returns(hash uint32, t *Take, used float64) bool {
 // owners, or forbids that with -1. It is exact only while no copy elsewhere has more usage of the others. The result is the time
 // of the last compaction in Unix nanoseconds, or 0.
 func (s *Store) AllowCompaction(spare int) (last int64) {
-	s.spared.Store(int64(spare))
-	return s.compacted.Load()
+	s.keptWriters.Store(int64(spare))
+	return s.lastCompaction.Load()
 }
 
-// settleClaim is how long after a claim its partition is not compacted, since AllowCompaction may not reflect the failure yet.
-const settleClaim = 5 * time.Second
+// compactionDelay is how long after a claim its partition is not compacted, since AllowCompaction may not reflect the failure yet.
+const compactionDelay = 5 * time.Second
 
 // compact reports whether the ledger stays long, since stashes have added writers that are newer than the owner's.
 func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) (long bool) {
 	sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change {
 		c := b.Compact(sh.writer, spare, now)
 		if c.Scope != algo.Unchanged {
-			s.compacted.Store(now.Clock.UnixNano())
+			s.lastCompaction.Store(now.Clock.UnixNano())
 		}
 		return c
 	})

@@ -10,13 +10,13 @@ import (
 // New keys fill four fifths of it. The rest is for what other nodes send, which no node can time: a second replica
 // during a rebalance, or a stash.
 type budget struct {
-	max                    atomic.Int64 // 0 for no bound
-	owned, copies, stashed atomic.Int64
-	spare                  atomic.Int64          // the part of stashed that no owner waits for
-	stash                  atomic.Pointer[Store] // the last one of NewStash
-	replicated             atomic.Bool           // see ExpectReplicas
-	surplus                atomic.Bool           // see ExpectSurplus
-	billed                 billedTotals          // of owned buckets
+	max                      atomic.Int64 // 0 for no bound
+	owned, replicas, stashed atomic.Int64
+	spare                    atomic.Int64          // the part of stashed that no owner waits for
+	stash                    atomic.Pointer[Store] // the last one of NewStash
+	replicated               atomic.Bool           // see ExpectReplicas
+	surplus                  atomic.Bool           // see ExpectSurplus
+	billed                   billedTotals          // of owned buckets
 }
 
 func newBudget(bytes int64) *budget {
@@ -28,13 +28,13 @@ func newBudget(bytes int64) *budget {
 // SetMaxBytes changes Config.MaxBytes, and evicts what no longer fits.
 func (s *Store) SetMaxBytes(bytes int64) {
 	s.budget.max.Store(bytes)
-	s.shed()
+	s.enforceBudget()
 }
 
-// forKeys returns the bytes from which a new key evicts another.
-func (m *budget) forKeys() int64 { return m.max.Load() / 5 * 4 }
+// newKeyBound returns the bytes from which a new key evicts another.
+func (m *budget) newKeyBound() int64 { return m.max.Load() / 5 * 4 }
 
-func (m *budget) total() int64 { return m.owned.Load() + m.copies.Load() + m.stashed.Load() }
+func (m *budget) total() int64 { return m.owned.Load() + m.replicas.Load() + m.stashed.Load() }
 
 // needed returns the bytes without the spare copies in the stash, which can be dropped at any time.
 func (m *budget) needed() int64 { return m.total() - m.spare.Load() }
@@ -54,7 +54,7 @@ func (s *Store) ExpectSurplus(expected bool) { s.budget.surplus.Store(expected) 
 
 // withReplicas returns the bytes of owned buckets with their reserved growth, and of the replicas that are there or expected.
 func (m *budget) withReplicas() int64 {
-	owned, copies := m.owned.Load()+m.billed.growth.Load(), m.copies.Load()
+	owned, copies := m.owned.Load()+m.billed.growth.Load(), m.replicas.Load()
 	if m.surplus.Load() {
 		copies = min(copies, owned)
 	}
@@ -68,7 +68,7 @@ func (m *budget) withReplicas() int64 {
 // claim the third that is kept for owned buckets.
 func (m *budget) reached(percent int64) bool {
 	most := m.max.Load()
-	return most > 0 && m.withReplicas() >= m.forKeys()/100*percent && m.owned.Load()+m.billed.growth.Load() >= most/300*percent
+	return most > 0 && m.withReplicas() >= m.newKeyBound()/100*percent && m.owned.Load()+m.billed.growth.Load() >= most/300*percent
 }
 
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
@@ -88,8 +88,8 @@ func (m *budget) backlog(parts int) int64 {
 	return max(m.max.Load()/8/int64(parts), 4<<10)
 }
 
-// An account has the rarely used fields of a shard, whose lock guards it.
-type account struct {
+// An shardAccount has the rarely used fields of a shard, whose lock guards it.
+type shardAccount struct {
 	store *Store
 	footprint
 	// Of a replica: eviction has dropped usage since its last full transfer began. Of a stash: it is undelivered.
@@ -121,29 +121,31 @@ func (b *entry) footprint() footprint {
 	return footprint{bytes, billedPart{1, bytes, b.Growth()}}
 }
 
-// resize enters a change into the accounts of the shard and its store, and returns the added bytes.
-func (s *shard) resize(before, after footprint) int64 {
+// accountChange enters a change into the accounts of the shard and its store, and returns the added bytes.
+func (s *shard) accountChange(before, after footprint) int64 {
 	bytes := after.bytes - before.bytes
 	if before == after || s.account == nil {
 		return bytes
 	}
 	a, store := s.account, s.account.store
 	a.bytes += bytes
-	store.bytes(s.role).Add(bytes)
+	store.byteCount(s.role).Add(bytes)
 	if store.parent != nil && !a.marked {
 		store.budget.spare.Add(bytes)
 	}
 	if added := after.billed.plus(before.billed, -1); added != (billedPart{}) {
 		a.billed = a.billed.plus(added, 1)
-		if s.role != copied {
+		if s.role != roleReplica {
 			store.budget.billed.add(added, 1)
 		}
 	}
 	return bytes
 }
 
-// resized is resize for the bucket at position i.
-func (s *shard) resized(i int, before footprint) { s.resize(before, s.entries[i].footprint()) }
+// accountEntry is resize for the bucket at position i.
+func (s *shard) accountEntry(i int, before footprint) {
+	s.accountChange(before, s.entries[i].footprint())
+}
 
 // recount accounts for a replacement of all buckets.
 func (s *shard) recount() {
@@ -152,16 +154,16 @@ func (s *shard) recount() {
 		f := s.entries[i].footprint()
 		sum = footprint{sum.bytes + f.bytes, sum.billed.plus(f.billed, 1)}
 	}
-	s.resize(s.account.footprint, sum)
+	s.accountChange(s.account.footprint, sum)
 }
 
-// bytes returns the counter for shards in a role.
-func (s *Store) bytes(r role) *atomic.Int64 {
+// byteCount returns the counter for shards in a role.
+func (s *Store) byteCount(r role) *atomic.Int64 {
 	switch {
 	case s.parent != nil:
 		return &s.budget.stashed
-	case r == copied:
-		return &s.budget.copies
+	case r == roleReplica:
+		return &s.budget.replicas
 	}
 	return &s.budget.owned
 }

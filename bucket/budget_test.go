@@ -110,7 +110,7 @@ func TestSurplusReplicasEvictNoOwnedBucket(t *testing.T) {
 	m := newBudget(1000)
 	m.replicated.Store(true)
 	m.owned.Store(350)
-	m.copies.Store(600)
+	m.replicas.Store(600)
 	before := m.reached(100)
 	if m.surplus.Store(true); !before || m.reached(100) {
 		t.Errorf("new keys evict: %t with lasting replicas and %t with a surplus, want only the first", before, m.reached(100))

@@ -19,16 +19,16 @@ type Load struct {
 // Load estimates the load from a sample, which takes about 0.1 ms.
 func (s *Store) Load() Load {
 	var buckets, bytes struct{ all, used float64 }
-	s.sample(holding, sampleSize, true, func(b sampled) {
+	s.sample(roleOwner, sampleSize, true, func(b sampled) {
 		buckets.all, bytes.all = buckets.all+1, bytes.all+float64(b.weight)
 		if !b.free() {
 			buckets.used, bytes.used = buckets.used+1, bytes.used+float64(b.weight)
 		}
 	})
-	s.roomy.Store(buckets.used < buckets.all*0.9)
+	s.hasFreeBuckets.Store(buckets.used < buckets.all*0.9)
 	load := Load{Keys: float64(s.keys.Load()) * buckets.used / max(buckets.all, 1) / float64(s.maxKeys)}
 	if m := s.budget; m.max.Load() > 0 {
-		perByte := bytes.used / max(bytes.all, 1) / float64(m.forKeys())
+		perByte := bytes.used / max(bytes.all, 1) / float64(m.newKeyBound())
 		load.OwnedBytes = float64(m.owned.Load()+m.billed.growth.Load()) * perByte
 		load.Bytes = float64(m.withReplicas()) * perByte
 	}
@@ -37,7 +37,7 @@ func (s *Store) Load() Load {
 
 // InUse returns how many owned buckets are not full. It reads all of them.
 func (s *Store) InUse() (n int) {
-	s.sample(holding, math.MaxInt64, false, func(b sampled) {
+	s.sample(roleOwner, math.MaxInt64, false, func(b sampled) {
 		if !b.free() {
 			n++
 		}
@@ -55,7 +55,7 @@ type Loss struct {
 	Buckets int
 }
 
-const mostLosses = 256
+const maxLosses = 256
 
 type losses struct {
 	mu      sync.Mutex // guards what follows; it may be taken while a shard is locked
@@ -65,15 +65,15 @@ type losses struct {
 
 func (l *losses) add(b *entry, now int64) {
 	for p := range b.UsedPeriods {
-		l.omitUntil(Omission{Name: b.Rule.Value().Name, Reason: "evicted", From: p.Begin, To: min(now, p.End-1)}, p.End)
+		l.addPeriodOmission(Omission{Name: b.Rule.Value().Name, Reason: "evicted", From: p.Begin, To: min(now, p.End-1)}, p.End)
 	}
-	c := classOf(b.Rule, b.dirty)
+	c := classOf(b.Rule, b.flags)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	loss := l.all[c]
-	if loss == nil && len(l.all) >= mostLosses {
+	if loss == nil && len(l.all) >= maxLosses {
 		c = c.family()
-		if l.all[c] == nil && len(l.all) >= 2*mostLosses {
+		if l.all[c] == nil && len(l.all) >= 2*maxLosses {
 			c = class{}
 		}
 		loss = l.all[c]
@@ -116,15 +116,15 @@ func (s *Store) BudgetUsed() float64 {
 	if m.max.Load() == 0 {
 		return 0
 	}
-	return float64(m.owned.Load()+m.copies.Load()) / float64(m.max.Load())
+	return float64(m.owned.Load()+m.replicas.Load()) / float64(m.max.Load())
 }
 
-// mark records that a replica is incomplete, or that a partition of a stash is undelivered. The partition's lock is held.
-func (s *Store) mark(partition int, is bool) {
+// setMarked records that a replica is incomplete, or that a partition of a stash is undelivered. The partition's lock is held.
+func (s *Store) setMarked(partition int, is bool) {
 	word, bit := &s.marked[partition/64], uint64(1)<<(partition%64)
 	a := s.shards[partition].account
-	if a.marked && s.parent == nil && s.shards[partition].role == holding { // an incomplete replica takes over
-		s.losses.omit(Omission{Reason: "evicted", To: s.clock.UnixNano()})
+	if a.marked && s.parent == nil && s.shards[partition].role == roleOwner { // an incomplete replica takes over
+		s.losses.addOmission(Omission{Reason: "evicted", To: s.clock.UnixNano()})
 	}
 	switch {
 	case s.parent == nil || a.marked == is:

@@ -8,43 +8,47 @@ import (
 // This file has the order in which buckets are evicted.
 
 // leftByFlood reports whether the bucket has its place from another of its limit, and denies nobody yet.
-func (b *sampled) leftByFlood() bool { return b.marks&displacing != 0 && b.rank < rankLateSpent }
+func (b *sampled) leftByFlood() bool {
+	return b.flags&flagDisplacing != 0 && b.rank < rankProbationExhausted
+}
 
 // A chooser fills the pool of owned buckets from one sample. The lock of the pool is held.
 type chooser struct {
-	*victims
-	store *Store
-	most  int // size of the pool
+	*victimPool
+	store    *Store
+	poolSize int // size of the pool
 	// Transfers have taken the store above MaxKeys, so only full buckets and late ones may make room.
 	overloaded bool
 }
 
 // choose takes a sample and fills the pool: see the package comment for the order.
-func (v *victims) choose(s *Store, r role, d demand) {
+func (v *victimPool) choose(s *Store, r role, d evictionRequest) {
 	v.sample, v.choice = v.sample[:0], choice{pool: v.pool[:0]}
-	s.sample(r, sampleSize, d.bytes, func(b sampled) {
+	s.sample(r, sampleSize, d.byBytes, func(b sampled) {
 		// A key whose takes evicted its own bucket would have no limit.
-		if d.taker == nil || b.hash != *d.taker || b.weight > heavyBytes {
+		if d.exceptHash == nil || b.hash != *d.exceptHash || b.weight > heavyBytes {
 			v.sample = append(v.sample, b)
 		}
 	})
 	billed := func(b sampled) bool { return !b.free() && b.rule.Value().KeepsUsage() }
-	if r == holding && !d.billed || slices.ContainsFunc(v.sample, func(b sampled) bool { return !billed(b) }) {
+	if r == roleOwner && !d.allowBilled || slices.ContainsFunc(v.sample, func(b sampled) bool { return !billed(b) }) {
 		v.sample = slices.DeleteFunc(v.sample, billed)
 	}
 	most := max(len(v.sample)/poolShare, 1)
-	if d.cheap {
-		v.barren = !v.fill(v.sample, most, func(b *sampled) bool { return b.barelyUsed() || b.marks&late != 0 && b.rank < rankLateLocked })
+	if d.cheapOnly {
+		v.nothingCheap = !v.fill(v.sample, most, func(b *sampled) bool {
+			return b.barelyUsed() || b.flags&flagProbation != 0 && b.rank < rankProbationLocked
+		})
 		return
 	}
-	if r == copied {
+	if r == roleReplica {
 		v.fill(v.sample, most, anyBucket)
 		return
 	}
-	s.lent.Store(min(s.lent.Load(), max(s.keys.Load()-s.keyBound(), 0))) // the sweep or a handover may have made room
+	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.keyBound(), 0))) // the sweep or a handover may have made room
 	c := chooser{v, s, most, s.overloaded()}
-	free := count(v.sample, c.free)
-	s.roomy.Store(free > len(v.sample)/10)
+	free := countIf(v.sample, c.free)
+	s.hasFreeBuckets.Store(free > len(v.sample)/10)
 	if free > 0 && free >= min(int(s.keys.Load()/sampleSize), poolShare) { // fewer are not worth a sample each
 		v.fill(v.sample, free, c.free)
 		return
@@ -58,92 +62,92 @@ func (c chooser) free(b *sampled) bool { return b.rank == rankFull || b.free() &
 
 // expendable reports whether a growing limit may lose the bucket.
 func (c chooser) expendable(b *sampled) bool {
-	return b.marks&late != 0 || b.rank < rankSpent && !c.overloaded
+	return b.flags&flagProbation != 0 || b.rank < rankExhausted && !c.overloaded
 }
 
-// take fills the pool with the free and the eligible buckets, and reports whether there are any.
-func (c chooser) take(eligible func(*sampled) bool) bool {
-	return c.fill(c.sample, c.most, func(b *sampled) bool { return b.free() || eligible(b) })
+// pick fills the pool with the free and the eligible buckets, and reports whether there are any.
+func (c chooser) pick(eligible func(*sampled) bool) bool {
+	return c.fill(c.sample, c.poolSize, func(b *sampled) bool { return b.free() || eligible(b) })
 }
 
 // chooseUsed is choose for a store without enough free buckets.
-func (c chooser) chooseUsed(d demand) {
-	g := c.arrivals.weigh(c.sample, c.expendable)
-	hog, large := c.crowding.update(g), g.led*minimumShare >= g.whole
-	borrows := c.store.mayLend() && d.of != nil && !d.firm
+func (c chooser) chooseUsed(d evictionRequest) {
+	g := c.arrivals.measureGrowth(c.sample, c.expendable)
+	dominant, large := c.history.update(g), g.leaderWeight*minimumShare >= g.totalWeight
+	borrows := c.store.mayBorrow() && d.class != nil && !d.noBorrow
 	switch {
-	case c.takeSurplus(g):
+	case c.pickSurplus(g):
 	// Its late buckets go last, since they show what it is if another limit has led in between.
-	case hog != nil && c.takeOfOthers(func(b *sampled) bool { return b.stake == hog && b.barelyUsed() && b.marks&late == 0 }):
-	case hog != nil && c.takeOfOthers(func(b *sampled) bool { return b.stake == hog && b.barelyUsed() }):
-	case !(borrows && c.crowding.borrowing && !c.overloaded) && c.charge(g.leadingPayers()):
-		c.leading = true
-	case c.takeOfOthers(func(b *sampled) bool { return !g.leads(b) && b.leftByFlood() }):
-	case !large && c.charge(g.ablePayers(len(g.top))):
+	case dominant != nil && c.pickFromOthers(func(b *sampled) bool { return b.share == dominant && b.barelyUsed() && b.flags&flagProbation == 0 }):
+	case dominant != nil && c.pickFromOthers(func(b *sampled) bool { return b.share == dominant && b.barelyUsed() }):
+	case !(borrows && c.history.borrowing && !c.overloaded) && c.pickFromPayers(g.leadingPayers()):
+		c.payersLead = true
+	case c.pickFromOthers(func(b *sampled) bool { return !g.leads(b) && b.leftByFlood() }):
+	case !large && c.pickFromPayers(g.ablePayers(len(g.top))):
 	case borrows:
-		c.fill(c.sample, c.most, c.free)
-		c.loans = c.most
+		c.fill(c.sample, c.poolSize, c.free)
+		c.loans = c.poolSize
 	case large:
-		c.take(g.leads)
-	case d.bytes && d.of != nil && d.of.limit.HasLeases() && c.takeHeavy(d.of):
-	case c.take(func(b *sampled) bool { return !g.leads(b) }):
+		c.pick(g.leads)
+	case d.byBytes && d.class != nil && d.class.limit.HasLeases() && c.pickHeavy(d.class):
+	case c.pick(func(b *sampled) bool { return !g.leads(b) }):
 	default:
-		c.take(anyBucket)
+		c.pick(anyBucket)
 	}
 }
 
-// takeOfOthers is take for the used buckets of limits that do not grow.
-func (c chooser) takeOfOthers(eligible func(*sampled) bool) bool {
-	return !c.overloaded && count(c.sample, func(b *sampled) bool { return !b.free() && eligible(b) }) > 0 && c.take(eligible)
+// pickFromOthers is take for the used buckets of limits that do not grow.
+func (c chooser) pickFromOthers(eligible func(*sampled) bool) bool {
+	return !c.overloaded && countIf(c.sample, func(b *sampled) bool { return !b.free() && eligible(b) }) > 0 && c.pick(eligible)
 }
 
-// charge fills the pool from the less used half of the payers' buckets.
-func (c chooser) charge(p payers) bool {
+// pickFromPayers fills the pool from the less used half of the payers' buckets.
+func (c chooser) pickFromPayers(p payers) bool {
 	own := func(b *sampled) bool { return c.free(b) || p.has(b) && c.expendable(b) }
-	if len(p.classes) == 0 || !c.fill(c.sample, min(c.most, (count(c.sample, own)+1)/2), own) {
+	if len(p.classes) == 0 || !c.fill(c.sample, min(c.poolSize, (countIf(c.sample, own)+1)/2), own) {
 		return false
 	}
 	c.payers = p.classes
-	c.plenty = p.plenty
-	c.loans = c.most
+	c.payersAreLarge = p.large
+	c.loans = c.poolSize
 	return true
 }
 
-// takeSurplus brings a flooded store back to its bound. Transfers drop the marks of buckets, so each restart would
+// pickSurplus brings a flooded store back to its bound. Transfers drop the marks of buckets, so each restart would
 // otherwise add what the flood has made meanwhile. Only a store at twice its bound loses buckets that are more than barely used.
 // One failover can double a store, so locks go only at three times the bound.
-func (c chooser) takeSurplus(g *growth) bool {
+func (c chooser) pickSurplus(g *growth) bool {
 	s, all := c.store, c.sample
 	if len(g.top) == 0 {
 		return false
 	}
-	if !c.overloaded && !s.budget.reached(102) || g.top[0].class != c.churner {
-		c.churned, c.churner = 0, g.top[0].class
+	if !c.overloaded && !s.budget.reached(102) || g.top[0].class != c.floodClass {
+		c.floodEvictions, c.floodClass = 0, g.top[0].class
 	}
 	tenth := min(s.maxKeys, s.keys.Load()) / 10
-	if c.churned <= tenth {
+	if c.floodEvictions <= tenth {
 		return false // a few new keys during a failover are no flood
 	}
 	doubled := s.keys.Load() > 2*s.maxKeys || s.budget.reached(200)
 	tripled := s.keys.Load() > 3*s.maxKeys || s.budget.reached(300)
 	// The newest keys keep a tenth of the bound. With more, a merge that brings evicted buckets back would add to them.
-	newest := int64(count(all, func(b *sampled) bool { return g.leads(b) && b.marks&late != 0 })) * s.keys.Load() / int64(max(len(all), 1))
+	newest := int64(countIf(all, func(b *sampled) bool { return g.leads(b) && b.flags&flagProbation != 0 })) * s.keys.Load() / int64(max(len(all), 1))
 	surplus := func(b *sampled) bool {
-		return g.leads(b) && (b.marks&late != 0) == (newest > tenth) && (tripled || doubled && b.rank != rankLocked || b.barelyUsed())
+		return g.leads(b) && (b.flags&flagProbation != 0) == (newest > tenth) && (tripled || doubled && b.rank != rankLocked || b.barelyUsed())
 	}
-	c.surplus = count(all, surplus) >= 2 && c.fill(all, max(c.most/2, 2), surplus)
+	c.surplus = countIf(all, surplus) >= 2 && c.fill(all, max(c.poolSize/2, 2), surplus)
 	return c.surplus
 }
 
-// takeHeavy makes the pool of a limit's buckets if they have the minimum share of the bytes. It reads the whole store: a
+// pickHeavy makes the pool of a limit's buckets if they have the minimum share of the bytes. It reads the whole store: a
 // few buckets with thousands of leases can have that share, and be in no sample.
-func (c chooser) takeHeavy(of *class) bool {
+func (c chooser) pickHeavy(of *class) bool {
 	s := c.store
 	var own []sampled
-	s.sample(holding, math.MaxInt64, true, func(b sampled) {
-		if b.weight > heavyBytes && classOf(b.rule, b.marks) == *of {
+	s.sample(roleOwner, math.MaxInt64, true, func(b sampled) {
+		if b.weight > heavyBytes && classOf(b.rule, b.flags) == *of {
 			own = append(own, b)
 		}
 	})
-	return weigh(own)*minimumShare >= s.budget.owned.Load() && c.fill(own, (len(own)+3)/4, anyBucket)
+	return weightOf(own)*minimumShare >= s.budget.owned.Load() && c.fill(own, (len(own)+3)/4, anyBucket)
 }

@@ -25,10 +25,10 @@ const (
 	partBits  = Parts << partShift
 )
 
-func partOf(marks uint8) uint8 { return marks & partBits >> partShift }
+func partOf(flags uint8) uint8 { return flags & partBits >> partShift }
 
-func classOf(r unique.Handle[algo.Rule], marks uint8) class {
-	return class{r.Value().Name, Limit(r.Value().Limit), partOf(marks)}
+func classOf(r unique.Handle[algo.Rule], flags uint8) class {
+	return class{r.Value().Name, Limit(r.Value().Limit), partOf(flags)}
 }
 
 // family returns a class that stands for all whose names begin with the same word, such as all inline limits.
@@ -49,8 +49,8 @@ type Divider func(name string, l Limit) func(key string) int
 // Divide lets eviction tell limits apart that differ only in their keys, as Envoy rules with the same numbers do.
 func (s *Store) Divide(d Divider) { s.divider.Store(&d) }
 
-// divide returns a function that gives a key's partBits, or nil.
-func (s *Store) divide(name string, l Limit) func(key string) uint8 {
+// partFunc returns a function that gives a key's partBits, or nil.
+func (s *Store) partFunc(name string, l Limit) func(key string) uint8 {
 	if d := s.divider.Load(); d != nil {
 		if number := (*d)(name, l); number != nil {
 			return func(key string) uint8 { return uint8(1+number(key)%Parts) << partShift }
@@ -63,7 +63,7 @@ func (s *Store) divide(name string, l Limit) func(key string) uint8 {
 func (s *Store) classOf(t *Take) class {
 	c := class{name: t.Name, limit: t.Limit}
 	if s.crowded() {
-		if bits := s.divide(t.Name, t.Limit); bits != nil {
+		if bits := s.partFunc(t.Name, t.Limit); bits != nil {
 			c.part = partOf(bits(t.Key))
 		}
 	}

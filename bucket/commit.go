@@ -11,7 +11,7 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
 		return s.applyRequest(i, t, now, o)
 	}
-	if b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision)) && s.tracked&^logged != 0 { // no plain rate is logged
+	if b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision)) && s.tracked&^trackLog != 0 { // no plain rate is logged
 		s.commit(i, &levelChange, now.Mono)
 	}
 	return 0
@@ -37,7 +37,7 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 	o.Notice.Swapped = swapped
 	o.Redeemable = t.ID.Seq != 0 && !r.Redeemed && b.HasCredit()
 	s.commit(i, &c, now.Mono)
-	return s.resize(before, b.footprint())
+	return s.accountChange(before, b.footprint())
 }
 
 // transform lets a function change the bucket at position i, and commits that.
@@ -46,7 +46,7 @@ func (s *shard) transform(i int, now calendar.Moment, f func(*entry, calendar.Mo
 	before := b.footprint()
 	c := f(b, now)
 	s.commit(i, &c, now.Mono)
-	s.resize(before, b.footprint())
+	s.accountChange(before, b.footprint())
 }
 
 // commit passes a change of the bucket at position i on to all that follow the partition: replicas and the log. The caller holds
@@ -55,13 +55,13 @@ func (s *shard) commit(i int, c *algo.Change, now int64) {
 	if c.Scope == algo.Unchanged {
 		return
 	}
-	if s.tracked&inOrder != 0 {
+	if s.tracked&trackJournal != 0 {
 		s.journalChange(i, c, now)
 	}
-	if s.tracked&byName != 0 {
-		s.noteNamed(i, now)
+	if s.tracked&trackByKey != 0 {
+		s.queueChange(i, now)
 	}
-	if s.tracked&logged != 0 {
+	if s.tracked&trackLog != 0 {
 		s.markUnsaved(i)
 	}
 }

@@ -13,11 +13,11 @@ import (
 // Arrange replaces the buckets of a copy by these, in their order, and lets steps of this sender follow. It
 // returns false if the partition is not a copy.
 func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
-	defer s.shed()
+	defer s.enforceBudget()
 	sh := &s.shards[partition]
 	reserved := max(len(states)-s.Len(partition), 0)
 	for range reserved {
-		s.reserveForTransfer(copied)
+		s.reserveForTransfer(roleReplica)
 	}
 	fresh := make([]entry, len(states), len(states)+len(states)/8+4)
 	var last algo.Rule
@@ -28,24 +28,24 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 			fresh[i] = newEntry(s.hash(st.Key), r, st.Key)
 			continue
 		}
-		fresh[i] = keyed(s.hash(st.Key), fresh[i-1].Rule, st.Key)
+		fresh[i] = newEntryWithRule(s.hash(st.Key), fresh[i-1].Rule, st.Key)
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.role != copied {
-		s.copies.Add(-int64(reserved))
+	if sh.role != roleReplica {
+		s.replicaKeys.Add(-int64(reserved))
 		return false
 	}
-	s.copies.Add(int64(len(fresh) - len(sh.entries) - reserved))
+	s.replicaKeys.Add(int64(len(fresh) - len(sh.entries) - reserved))
 	sh.entries = fresh
 	sh.index = nil
 	sh.sender = sender
 	sh.recount()
-	s.mark(partition, false)
+	s.setMarked(partition, false)
 	now := s.now()
 	for i := range fresh {
-		fresh[i].mark = sh.pass
-		sh.set(i, &states[i], now)
+		fresh[i].tag = sh.transfer
+		sh.importState(i, &states[i], now)
 	}
 	if len(fresh) > 0 {
 		sh.rehash(slotsFor(len(fresh)))
@@ -80,24 +80,24 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 		switch {
 		case t.Kind() == Ended:
 			ended = append(ended, partition)
-		case !s.follow(&s.shards[partition], sender, t, bucket, l, now) && !slices.Contains(lost, partition):
+		case !s.applyStep(&s.shards[partition], sender, t, bucket, l, now) && !slices.Contains(lost, partition):
 			lost = append(lost, partition)
 		}
 	}
-	s.shed()
+	s.enforceBudget()
 	return ended, lost
 }
 
-// follow carries out one step. It returns false if the copy is out of order.
-func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l ledger.Lease, now calendar.Moment) bool {
+// applyStep carries out one step. It returns false if the copy is out of order.
+func (s *Store) applyStep(sh *shard, sender uint64, t *Step, put *State, l ledger.Lease, now calendar.Moment) bool {
 	if t.Kind() == Put {
-		return s.followPut(sh, sender, t, put, now)
+		return s.applyPut(sh, sender, t, put, now)
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	i := t.Position()
 	switch {
-	case sh.role != copied:
+	case sh.role != roleReplica:
 		return true
 	case sh.sender != sender || i >= len(sh.entries):
 		sh.sender = 0
@@ -105,9 +105,9 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l ledger.L
 	case t.Kind() == Removed:
 		sh.remove(i)
 		sh.sender = sender
-		s.copies.Add(-1)
+		s.replicaKeys.Add(-1)
 	default:
-		defer sh.resized(i, sh.entries[i].footprint())
+		defer sh.accountEntry(i, sh.entries[i].footprint())
 		if b := &sh.entries[i]; t.Kind() != Leased {
 			b.FollowLevel(t.Deficit, now)
 		} else if !b.FollowLease(l, now) {
@@ -115,35 +115,35 @@ func (s *Store) follow(sh *shard, sender uint64, t *Step, put *State, l ledger.L
 			return false
 		}
 		sh.markUnsaved(i)
-		sh.noteReplicated(i, now)
+		sh.recordReplicaChange(i, now)
 	}
 	return true
 }
 
-func (s *Store) followPut(sh *shard, sender uint64, t *Step, put *State, now calendar.Moment) bool {
+func (s *Store) applyPut(sh *shard, sender uint64, t *Step, put *State, now calendar.Moment) bool {
 	st := *put
 	st.Deficit = t.Deficit
-	fresh := s.transferred(s.hash(st.Key), &st)
-	s.reserveForTransfer(copied)
+	fresh := s.newTransferredEntry(s.hash(st.Key), &st)
+	s.reserveForTransfer(roleReplica)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	i := t.Position()
-	if sh.role == copied && sh.sender == sender && i == len(sh.entries) {
+	if sh.role == roleReplica && sh.sender == sender && i == len(sh.entries) {
 		sh.insert(fresh)
-		sh.set(i, &st, now)
-		sh.noteReplicated(i, now)
+		sh.importState(i, &st, now)
+		sh.recordReplicaChange(i, now)
 		sh.sender = sender
 		return true
 	}
-	s.copies.Add(-1)
+	s.replicaKeys.Add(-1)
 	switch {
-	case sh.role != copied:
+	case sh.role != roleReplica:
 		return true
 	case sh.sender != sender || i >= len(sh.entries) || !sh.entries[i].is(st.Name, st.Key):
 		sh.sender = 0
 		return false
 	}
-	sh.set(i, &st, now)
-	sh.noteReplicated(i, now)
+	sh.importState(i, &st, now)
+	sh.recordReplicaChange(i, now)
 	return true
 }

@@ -42,7 +42,7 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 
 // update transforms the bucket that a state names. A missing bucket is added as a full one.
 func (s *Store) update(sh *shard, st *State, f func(*entry, calendar.Moment) algo.Change) {
-	defer s.shed()
+	defer s.enforceBudget()
 	hash := s.hash(st.Key)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -54,10 +54,10 @@ func (s *Store) update(sh *shard, st *State, f func(*entry, calendar.Moment) alg
 		sh.mu.Lock()
 		i = sh.find(hash, st.Name, st.Key)
 		if i >= 0 || sh.role != role {
-			s.places(role).Add(-1)
+			s.keyCount(role).Add(-1)
 			continue
 		}
-		fresh := s.transferred(hash, st)
+		fresh := s.newTransferredEntry(hash, st)
 		fresh.Fill(s.now())
 		sh.insert(fresh)
 		i = len(sh.entries) - 1
@@ -69,7 +69,7 @@ func (s *Store) update(sh *shard, st *State, f func(*entry, calendar.Moment) alg
 // not overlap, since it locks both.
 func (s *Store) JoinInto(partition int, to *Store) (inexact int) {
 	if s.cloneInto(partition, to) {
-		to.shed()
+		to.enforceBudget()
 		return 0
 	}
 	states, _ := s.Export(partition, -1, math.MaxInt, nil)
@@ -84,10 +84,10 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	n := int64(len(from.entries))
-	if s.seed != stash.seed || to.role != copied || len(to.entries) > 0 || !stash.elastic && stash.copies.Load()+n > stash.maxKeys {
+	if s.seed != stash.seed || to.role != roleReplica || len(to.entries) > 0 || !stash.elastic && stash.replicaKeys.Load()+n > stash.maxKeys {
 		return false
 	}
-	stash.copies.Add(n)
+	stash.replicaKeys.Add(n)
 	to.entries, to.index = make([]entry, n), slices.Clone(from.index)
 	for i, b := range from.entries {
 		b.Cell = b.Clone()

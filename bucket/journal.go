@@ -55,8 +55,8 @@ const maxSteps = math.MaxUint16
 // A Step is one change of a copy in order.
 type Step struct {
 	Partition uint16
-	shape     uint16 // of the shard, which tells whether the bucket at Position is still the same
-	place     uint32 // position, below three bits for the kind
+	layout    uint16 // of the shard, which tells whether the bucket at Position is still the same
+	packed    uint32 // position, below three bits for the kind
 	Deficit   int64  // of the bucket: see State; of a Leased step, how long the lease runs, in nanoseconds
 }
 
@@ -79,14 +79,14 @@ const MaxPosition = 1<<kindShift - 1
 
 // NewStep returns a step.
 func NewStep(partition, position int, kind StepKind, deficit int64) Step {
-	return Step{Partition: uint16(partition), place: uint32(position) | uint32(kind)<<kindShift, Deficit: deficit}
+	return Step{Partition: uint16(partition), packed: uint32(position) | uint32(kind)<<kindShift, Deficit: deficit}
 }
 
 // Position returns that of the bucket.
-func (s Step) Position() int { return int(s.place & MaxPosition) }
+func (s Step) Position() int { return int(s.packed & MaxPosition) }
 
 // Kind says what the step does.
-func (s Step) Kind() StepKind { return StepKind(s.place >> kindShift) }
+func (s Step) Kind() StepKind { return StepKind(s.packed >> kindShift) }
 
 // Steps are changes of copies in order, the oldest first.
 type Steps struct {
@@ -141,24 +141,24 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	k := sh.replicas[slot]
 	now := s.now()
 	c := Changes{Seq: uint64(now.Mono)}
-	if len(k.changed)+len(k.gone) > 0 {
+	if len(k.changed)+len(k.removed) > 0 {
 		c.Since = time.Duration(now.Mono - k.since)
 	}
 	for i := range sh.entries {
-		sh.entries[i].dirty &^= 1 << slot
-		into = append(into, sh.state(i, now))
+		sh.entries[i].flags &^= 1 << slot
+		into = append(into, sh.exportState(i, now))
 	}
-	k.unseen = 0
+	k.unsent = 0
 	k.changed = nil
-	k.gone = nil
-	k.goneBytes = 0
+	k.removed = nil
+	k.removedBytes = 0
 	k.restart = false
-	k.inOrder = true
+	k.ordered = true
 	k.pending.And(^k.bit)
-	sh.tracked = sh.tracked&^(1<<slot) | inOrder
-	sh.journal, sh.number = j, uint16(partition)
-	sh.told = len(sh.entries)
-	sh.shape++
+	sh.tracked = sh.tracked&^(1<<slot) | trackJournal
+	sh.journal, sh.partition = j, uint16(partition)
+	sh.journaled = len(sh.entries)
+	sh.layout++
 	c.States = into
 	return c
 }
@@ -166,66 +166,66 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 // journalChange adds the steps for a change of the bucket at position i.
 func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 	switch {
-	case i >= s.told:
-		s.tellNew(i, now)
+	case i >= s.journaled:
+		s.journalNew(i, now)
 	case c.Scope == algo.LevelChanged:
-		s.step(i, Leveled, now)
+		s.journalStep(i, Leveled, now)
 	case c.Scope == algo.LeasesChanged:
 		for l := range c.Leases {
 			if s.journal != nil { // a step can find the journal full
-				s.add(i, Leased, max(l.Until-now, 0), l, now)
+				s.appendStep(i, Leased, max(l.Until-now, 0), l, now)
 			}
 		}
 	default:
-		s.step(i, Put, now)
+		s.journalStep(i, Put, now)
 	}
 }
 
-// cut notes for the copy in order that the bucket at position i is about to be dropped.
-func (s *shard) cut(i int, now int64) {
-	s.tellNew(len(s.entries)-1, now)
+// journalRemoval notes for the copy in order that the bucket at position i is about to be dropped.
+func (s *shard) journalRemoval(i int, now int64) {
+	s.journalNew(len(s.entries)-1, now)
 	if s.journal != nil {
-		s.step(i, Removed, now)
-		s.told--
-		s.shape++
+		s.journalStep(i, Removed, now)
+		s.journaled--
+		s.layout++
 	}
 }
 
-// tellNew notes the buckets that are new, up to position last.
-func (s *shard) tellNew(last int, now int64) {
-	for ; s.journal != nil && s.told <= last; s.told++ {
-		s.step(s.told, Put, now)
+// journalNew notes the buckets that are new, up to position last.
+func (s *shard) journalNew(last int, now int64) {
+	for ; s.journal != nil && s.journaled <= last; s.journaled++ {
+		s.journalStep(s.journaled, Put, now)
 	}
 }
 
-// step adds a step about the bucket at position i to the journal.
-func (s *shard) step(i int, kind StepKind, now int64) {
+// journalStep adds a step about the bucket at position i to the journal.
+func (s *shard) journalStep(i int, kind StepKind, now int64) {
 	b := &s.entries[i]
-	s.add(i, kind, b.Deficit(), ledger.Lease{}, now)
+	s.appendStep(i, kind, b.Deficit(), ledger.Lease{}, now)
 }
 
-// add adds a step to the journal. Only a Leased one has a lease.
-func (s *shard) add(i int, kind StepKind, deficit int64, l ledger.Lease, now int64) {
+// appendStep adds a step to the journal. Only a Leased one has a lease.
+func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, now int64) {
 	b := &s.entries[i]
-	p := &s.journal.parts[s.number%journalParts]
+	p := &s.journal.parts[s.partition%journalParts]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if at := int(b.mark); kind == Leveled && at < len(p.steps) {
+	if at := int(b.tag); kind == Leveled && at < len(p.steps) {
 		// As long as the shape is the same, one position means one bucket.
-		if t := &p.steps[at]; t.Partition == s.number && t.shape == s.shape && t.Position() == i && t.Kind() < Removed {
+		if t := &p.steps[at]; t.Partition == s.partition && t.layout == s.layout && t.Position() == i && t.Kind() < Removed {
 			t.Deficit = deficit
 			return
 		}
 	}
 	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // steps keep evicted keys alive
-		p.steps = append(p.steps, NewStep(int(s.number), 0, Ended, 0))
-		p.ended = append(p.ended, int(s.number))
-		s.leaveOrder()
+		p.steps = append(p.steps, NewStep(int(s.partition), 0, Ended, 0))
+		p.ended = append(p.ended, int(s.partition))
+		s.stopJournal()
 		return
 	}
 	if len(p.steps) == 0 {
 		p.since = now
-		s.journal.store.stir()
+		s.journal.store.wakeSender()
 	}
 	switch kind {
 	case Put:
@@ -235,13 +235,13 @@ func (s *shard) add(i int, kind StepKind, deficit int64, l ledger.Lease, now int
 	case Leased:
 		p.lease = append(p.lease, l)
 	}
-	b.mark = uint16(len(p.steps))
-	t := NewStep(int(s.number), i, kind, deficit)
-	t.shape = s.shape
+	b.tag = uint16(len(p.steps))
+	t := NewStep(int(s.partition), i, kind, deficit)
+	t.layout = s.layout
 	p.steps = append(p.steps, t)
 }
 
-func (s *shard) leaveOrder() {
+func (s *shard) stopJournal() {
 	s.journal = nil
-	s.tracked &^= inOrder
+	s.tracked &^= trackJournal
 }

@@ -25,9 +25,11 @@ type omissionID struct {
 
 const maxOmissions = 1024
 
-func (l *losses) omit(o Omission) { l.omitUntil(o, o.To-o.To%int64(time.Hour)+int64(time.Hour)) }
+func (l *losses) addOmission(o Omission) {
+	l.addPeriodOmission(o, o.To-o.To%int64(time.Hour)+int64(time.Hour))
+}
 
-func (l *losses) omitUntil(o Omission, end int64) {
+func (l *losses) addPeriodOmission(o Omission, end int64) {
 	// Names with a space are those of inline limits, which have no reports, and which callers can make up.
 	if strings.Contains(o.Name, " ") {
 		return

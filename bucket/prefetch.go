@@ -46,7 +46,7 @@ func (p *prefetch) readEntries() {
 	var sum int64
 	for i, sh := range p.shards[:p.n] {
 		if at := p.at[i]; at < uint32(len(sh.entries)) {
-			sum += int64(sh.entries[at].short[shortKey-1])
+			sum += int64(sh.entries[at].inlineKey[maxInlineKey-1])
 			if sh.entries[at].Level == (algo.Level{}) {
 				sum++
 			}

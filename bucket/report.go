@@ -50,12 +50,12 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	now := s.now()
-	if err := s.refuses(sh, now); err != nil {
+	if err := s.checkDeciding(sh, now); err != nil {
 		return into, err
 	}
 	// One reading of the clock serves all buckets, so that they agree on which period is the current one.
 	now.Clock = s.clock.Stopped()
-	current := s.current.Load()
+	current := s.currentLimit.Load()
 	var t Take // outside the loop, since it escapes
 	for i := range sh.entries {
 		b := &sh.entries[i]
@@ -69,7 +69,7 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 			continue
 		}
 		view := b.Cell
-		t = b.take()
+		t = b.asPeek()
 		if current != nil {
 			(*current)(&t)
 			view = b.Under(t.request(), now)

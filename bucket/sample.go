@@ -23,14 +23,14 @@ const (
 	rankFull      rank = 0
 	rankTombstone rank = 1
 	// Each band has two ranks for each grade of usage: the lower one is for late buckets.
-	rankUsed        rank = 2
-	rankLateSpent        = rankUsed + 2*grades      // exhausted, or with a lease
-	rankSpent            = rankLateSpent + 2*grades // the same, and not late
-	ranks                = rankSpent + 2*grades
-	rankLateLocked       = rankSpent - 1
-	rankLocked           = ranks - 1
-	grades               = 256
-	gradesPerOctave      = 8
+	rankUsed               rank = 2
+	rankProbationExhausted      = rankUsed + 2*grades               // exhausted, or with a lease
+	rankExhausted               = rankProbationExhausted + 2*grades // the same, and not late
+	ranks                       = rankExhausted + 2*grades
+	rankProbationLocked         = rankExhausted - 1
+	rankLocked                  = ranks - 1
+	grades                      = 256
+	gradesPerOctave             = 8
 )
 
 // grade returns a usage, from 0 to 1 or more, on a logarithmic scale.
@@ -40,17 +40,17 @@ func grade(usage float32) rank {
 	return rank(min(max(g, 0), grades-1))
 }
 
-// terms are what a sample needs of a limit.
-type terms struct {
+// ruleInfo are what a sample needs of a limit.
+type ruleInfo struct {
 	gauge algo.Gauge
 	part  func(key string) uint8 // see Store.divide
 }
 
 func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {
-	used, spent := g.Read(&b.Cell, now)
+	used, exhausted := g.Read(&b.Cell, now)
 	switch locked := b.Locked(now); {
-	case locked && b.dirty&late != 0:
-		return rankLateLocked
+	case locked && b.flags&flagProbation != 0:
+		return rankProbationLocked
 	case locked:
 		return rankLocked
 	case used > 0:
@@ -61,11 +61,11 @@ func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {
 	}
 	r := 2 * grade(used)
 	switch {
-	case b.dirty&late == 0 && spent:
-		return rankSpent + r
-	case spent:
-		return rankLateSpent + r
-	case b.dirty&late == 0:
+	case b.flags&flagProbation == 0 && exhausted:
+		return rankExhausted + r
+	case exhausted:
+		return rankProbationExhausted + r
+	case b.flags&flagProbation == 0:
 		r++
 	}
 	return rankUsed + r
@@ -75,13 +75,13 @@ func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {
 type sampled struct {
 	level algo.Level
 	rule  unique.Handle[algo.Rule]
-	stake *stake // set with grower
+	share *classShare // set with grower
 	location
-	shard  uint32
-	weight int32 // its bytes if they are short, or else 1
-	rank   rank
-	marks  uint8 // partBits, late and displacing
-	grower uint8 // position of its limit in growth.top, or the length of that
+	shard    uint32
+	weight   int32 // its bytes if they are short, or else 1
+	rank     rank
+	flags    uint8 // partBits, late and displacing
+	position uint8 // position of its limit in growth.top, or the length of that
 }
 
 // barelyUsed reports whether the bucket has at least three quarters of its tokens.
@@ -92,11 +92,11 @@ func (b *sampled) free() bool { return b.rank < rankUsed }
 // sample calls visit for about that many buckets of the shards with a role, or for all if there are fewer. It locks one
 // shard at a time.
 func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
-	now, gap := s.now(), int(max(s.places(r).Load()/(size/sampleRun)-sampleRun, 0))
+	now, gap := s.now(), int(max(s.keyCount(r).Load()/(size/sampleRun)-sampleRun, 0))
 	skip, run := rand.IntN(gap+1), sampleRun
 	var of unique.Handle[algo.Rule]
-	var t *terms
-	known := map[unique.Handle[algo.Rule]]*terms{}
+	var t *ruleInfo
+	known := map[unique.Handle[algo.Rule]]*ruleInfo{}
 	for first, n := rand.IntN(len(s.shards)), 0; n < len(s.shards); n++ {
 		at := (first + n) % len(s.shards)
 		sh := &s.shards[at]
@@ -110,16 +110,16 @@ func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 			if b.Rule != of {
 				of, t = b.Rule, known[b.Rule]
 				if t == nil {
-					t = &terms{of.Value().Gauge(now), s.divide(of.Value().Name, Limit(of.Value().Limit))}
+					t = &ruleInfo{of.Value().Gauge(now), s.partFunc(of.Value().Name, Limit(of.Value().Limit))}
 					known[of] = t
 				}
 			}
-			if t.part != nil && b.dirty&partBits == 0 {
-				b.dirty |= t.part(b.key())
+			if t.part != nil && b.flags&partBits == 0 {
+				b.flags |= t.part(b.key())
 			}
 			found := sampled{
 				level: b.Level, rule: of, location: location{b.hash, uint32(skip)}, shard: uint32(at),
-				weight: 1, rank: b.rank(&t.gauge, now), marks: b.dirty & (partBits | late | displacing),
+				weight: 1, rank: b.rank(&t.gauge, now), flags: b.flags & (partBits | flagProbation | flagDisplacing),
 			}
 			if weigh {
 				found.weight = int32(sh.size(skip))

@@ -10,7 +10,7 @@ func (s *Store) NewStash() *Store {
 	})
 	stash.seed = s.seed
 	stash.start = s.start
-	stash.lossy = s.lossy
+	stash.droppedUsed = s.droppedUsed
 	stash.losses = s.losses
 	stash.parent, stash.budget = s, s.budget
 	s.budget.stash.Store(stash)
@@ -23,7 +23,7 @@ func (s *Store) Undelivered(partition int, is bool) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	s.mark(partition, is)
+	s.setMarked(partition, is)
 	if !is {
 		sh.writer = 0 // see Record
 	}
@@ -33,22 +33,22 @@ func (s *Store) Undelivered(partition int, is bool) {
 // undelivered. It gets a new writer after each delivery or eviction, since the counters of a writer must never start again.
 // Record returns false if the stash has no room.
 func (s *Store) Record(t *Take) bool {
-	defer s.shed()
+	defer s.enforceBudget()
 	sh, hash := &s.shards[t.Partition], s.hash(t.Key)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	i, now := sh.find(hash, t.Name, t.Key), s.now()
-	if i < 0 && (s.copies.Load() >= 2*s.maxKeys || !s.budget.hasStashRoom()) {
+	if i < 0 && (s.replicaKeys.Load() >= 2*s.maxKeys || !s.budget.hasStashRoom()) {
 		return false
 	}
 	if sh.writer == 0 {
 		sh.writer = s.writers.next(t.Partition, now.Clock)
 	}
-	s.mark(t.Partition, true)
+	s.setMarked(t.Partition, true)
 	sh.account.diverged = true
 	if i < 0 {
 		i = len(sh.entries)
-		s.copies.Add(1)
+		s.replicaKeys.Add(1)
 		sh.insertFull(t, hash, 0, now)
 	}
 	sh.apply(i, t, now, new(Outcome))
@@ -67,13 +67,13 @@ func (s *Store) KeepsUsage(partition int) {
 // dropSpare empties a partition of a stash that is not undelivered, and reports whether there was one.
 func (s *Store) dropSpare() bool {
 	for range s.shards {
-		at := int(s.cursor.Add(1) % uint64(len(s.shards))) // a stash has no sweep
+		at := int(s.nextShard.Add(1) % uint64(len(s.shards))) // a stash has no sweep
 		sh := &s.shards[at]
 		sh.mu.Lock()
 		spare := len(sh.entries) > 0 && !sh.account.marked
 		if spare {
-			s.parent.spares.Add(uint64(len(sh.entries)))
-			s.empty(at)
+			s.parent.droppedSpares.Add(uint64(len(sh.entries)))
+			s.clearReplica(at)
 		}
 		sh.mu.Unlock()
 		if spare {

@@ -30,8 +30,8 @@ type State struct {
 	Tiers   Tiers
 }
 
-// state returns the bucket at position i as it is now, to be sent to another store.
-func (s *shard) state(i int, now calendar.Moment) State {
+// exportState returns the bucket at position i as it is now, to be sent to another store.
+func (s *shard) exportState(i int, now calendar.Moment) State {
 	b := &s.entries[i]
 	return stateOf(b.Rule.Value(), b.key(), new(b.Export(now)))
 }
@@ -55,9 +55,9 @@ func (st *State) rule() algo.Rule {
 	return algo.Rule{Limit: algo.Limit(st.Limit), Version: st.Version, Name: st.Name, Writer: ledger.Writer(st.Writer), Tiers: algo.Tiers(st.Tiers)}
 }
 
-// set gives the bucket at position i the limit, the level and the leases of a state.
-func (s *shard) set(i int, st *State, now calendar.Moment) {
-	defer s.resized(i, s.entries[i].footprint())
+// importState gives the bucket at position i the limit, the level and the leases of a state.
+func (s *shard) importState(i int, st *State, now calendar.Moment) {
+	defer s.accountEntry(i, s.entries[i].footprint())
 	b := &s.entries[i]
 	if r := st.rule(); b.Rule.Value() != r {
 		b.Rule = unique.Make(r)

@@ -42,48 +42,48 @@ func (c Config) withDefaults() Config {
 
 // Store keeps buckets in memory. Its methods may be called concurrently.
 type Store struct {
-	maxKeys int64
-	idleTTL int64 // nanoseconds
-	start   time.Time
-	clock   *calendar.Clock
-	seed    maphash.Seed
-	shards  []shard
-	writers *writers
-	strays  *strays
-	current atomic.Pointer[func(*Take)] // see FollowEdits
-	divider atomic.Pointer[Divider]
+	maxKeys      int64
+	idleTTL      int64 // nanoseconds
+	start        time.Time
+	clock        *calendar.Clock
+	seed         maphash.Seed
+	shards       []shard
+	writers      *writers
+	strays       *strayLimiter
+	currentLimit atomic.Pointer[func(*Take)] // see FollowEdits
+	divider      atomic.Pointer[Divider]
 
-	elastic bool
-	budget  *budget // shared with stashes, as is losses
-	losses  *losses
-	parent  *Store // of a stash
-	victims [3]victims
-	callers callers
-	marked  []atomic.Uint64 // one bit for each partition: see Incomplete and Undelivered
-	roomy   atomic.Bool     // a tenth of the last sample was full, so the store only seems crowded
+	elastic        bool
+	budget         *budget // shared with stashes, as is losses
+	losses         *losses
+	parent         *Store // of a stash
+	victims        [3]victimPool
+	refusedKeys    refusedKeys
+	marked         []atomic.Uint64 // one bit for each partition: see Incomplete and Undelivered
+	hasFreeBuckets atomic.Bool     // a tenth of the last sample was full, so the store only seems crowded
 
-	spared    atomic.Int64 // see AllowCompaction
-	compacted atomic.Int64
+	keptWriters    atomic.Int64 // see AllowCompaction
+	lastCompaction atomic.Int64
 
-	keys         counted // places of buckets in held partitions
-	copies       counted // places of buckets in copies
-	lent         counted // how many of keys were admitted above the bounds: see mayLend
-	lentToBilled counted // the same for billed keys, since the store last had room
-	frozen       counted // number of frozen partitions
-	maxGap       int64
-	ticked       atomic.Int64
-	ignoresGaps  atomic.Bool
+	keys             keyCounter // places of buckets in held partitions
+	replicaKeys      keyCounter // places of buckets in copies
+	borrowed         keyCounter // how many of keys were admitted above the bounds: see mayLend
+	borrowedByBilled keyCounter // the same for billed keys, since the store last had room
+	frozenShards     keyCounter // number of frozen partitions
+	maxGap           int64
+	lastTick         atomic.Int64
+	ignoresStalls    atomic.Bool
 	// pending has one bit for each partition, set while its copy in the slot lacks something.
-	pending [Slots][]atomic.Uint64
-	noted   atomic.Bool   // a change has been noted since AwaitChange looked
-	awaited atomic.Bool   // AwaitChange waits
-	changed chan struct{} // ends that; holds one
+	pending      [Slots][]atomic.Uint64
+	hasNewChange atomic.Bool   // a change has been noted since AwaitChange looked
+	hasWaiter    atomic.Bool   // AwaitChange waits
+	wakeup       chan struct{} // ends that; holds one
 
-	full   atomic.Uint64
-	lossy  *atomic.Uint64 // shared with stashes
-	tombs  atomic.Uint64  // see Stats.Tombstones
-	spares atomic.Uint64  // see Stats.Spares
-	cursor atomic.Uint64  // next shard of the sweep
+	droppedFull       atomic.Uint64
+	droppedUsed       *atomic.Uint64 // shared with stashes
+	droppedTombstones atomic.Uint64  // see Stats.Tombstones
+	droppedSpares     atomic.Uint64  // see Stats.Spares
+	nextShard         atomic.Uint64  // next shard of the sweep
 
 	stop     chan struct{}
 	stopOnce sync.Once
@@ -94,41 +94,41 @@ type Store struct {
 func New(c Config) *Store {
 	c = c.withDefaults()
 	s := &Store{
-		maxKeys: int64(c.MaxKeys),
-		idleTTL: int64(c.IdleTTL),
-		start:   time.Now(),
-		clock:   (*calendar.Clock)(c.Clock),
-		seed:    maphash.MakeSeed(),
-		shards:  make([]shard, c.Shards),
-		writers: newWriters(c.Shards),
-		strays:  newStrays(c.MaxKeys),
-		lossy:   new(atomic.Uint64),
-		maxGap:  int64(c.MaxGap),
-		stop:    make(chan struct{}),
-		changed: make(chan struct{}, 1),
+		maxKeys:     int64(c.MaxKeys),
+		idleTTL:     int64(c.IdleTTL),
+		start:       time.Now(),
+		clock:       (*calendar.Clock)(c.Clock),
+		seed:        maphash.MakeSeed(),
+		shards:      make([]shard, c.Shards),
+		writers:     newWriters(c.Shards),
+		strays:      newStrayLimiter(c.MaxKeys),
+		droppedUsed: new(atomic.Uint64),
+		maxGap:      int64(c.MaxGap),
+		stop:        make(chan struct{}),
+		wakeup:      make(chan struct{}, 1),
 
 		elastic: c.Elastic,
 		budget:  newBudget(c.MaxBytes),
 		losses:  &losses{all: map[class]*Loss{}, omitted: map[omissionID]Omission{}},
 		marked:  make([]atomic.Uint64, c.Shards/64+1),
 	}
-	s.spared.Store(-1)
+	s.keptWriters.Store(-1)
 	for slot := range s.pending {
 		s.pending[slot] = make([]atomic.Uint64, c.Shards/64+1)
 	}
-	accounts := make([]account, c.Shards)
+	accounts := make([]shardAccount, c.Shards)
 	for i := range s.shards {
 		accounts[i].store = s
 		s.shards[i].account = &accounts[i]
 		if c.Passive {
-			s.shards[i].role = copied
+			s.shards[i].role = roleReplica
 		}
 	}
 	return s
 }
 
-// counted is a number of places. A place is reserved before its bucket is inserted.
-type counted = atomic.Int64
+// keyCounter is a number of places. A place is reserved before its bucket is inserted.
+type keyCounter = atomic.Int64
 
 // now is the present moment.
 func (s *Store) now() calendar.Moment {
@@ -152,34 +152,34 @@ func (s *Store) Take(t *Take) (o Outcome) {
 		return Outcome{Decision: Mismatch(t.Limit)}
 	}
 	if t.Advisory {
-		return s.advise(t)
+		return s.takeAdvisory(t)
 	}
 	hash := s.hash(t.Key)
-	known, grown := s.takeKnown(t, hash, &o)
+	known, grown := s.takeExisting(t, hash, &o)
 	if !known {
 		grown = s.takeNew(t, hash, &o)
 	}
 	switch {
 	case grown <= 0:
 	case known && t.Limit.IsQuota() && o.LockedFor == 0, algo.Limit(t.Limit).KeepsUsage():
-		s.shed() // the budget has room for a failover, the end of a period, and what admitBilled has let in
+		s.enforceBudget() // the budget has room for a failover, the end of a period, and what admitBilled has let in
 	default:
 		if known && s.budget.reached(90) {
-			s.victims[ofOwner].arrive(new(s.classOf(t)))
+			s.victims[poolOwned].recordGrowth(new(s.classOf(t)))
 		}
-		s.payFor(t, grown)
+		s.evictForGrowth(t, grown)
 	}
 	return o
 }
 
-// takeKnown writes the outcome of a check, unless its bucket does not exist. It returns by how many bytes that has grown.
-func (s *Store) takeKnown(t *Take, hash uint32, o *Outcome) (known bool, grown int64) {
+// takeExisting writes the outcome of a check, unless its bucket does not exist. It returns by how many bytes that has grown.
+func (s *Store) takeExisting(t *Take, hash uint32, o *Outcome) (known bool, grown int64) {
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock() // front ends recover from panics, which must not leave the partition locked
 	// The clock is read under the lock, so that times never go back from one check of a bucket to the next.
 	now := s.now()
-	if o.Err = s.refuses(sh, now); o.Err != nil {
+	if o.Err = s.checkDeciding(sh, now); o.Err != nil {
 		return true, 0
 	}
 	if i := sh.find(hash, t.Name, t.Key); i >= 0 {
@@ -196,10 +196,10 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 		o.set(t, new(t.request().DecideFull(s.now())), "")
 		return 0
 	}
-	var marks uint8
+	var flags uint8
 	var freed int64
 	if !algo.Limit(t.Limit).KeepsUsage() {
-		marks, freed = s.reserve(new(s.classOf(t)))
+		flags, freed = s.reserveForNewKey(new(s.classOf(t)))
 	} else if !s.admitBilled(t, hash) {
 		o.Err = ErrFull
 		return 0
@@ -208,7 +208,7 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	now := s.now()
-	if o.Err = s.refuses(sh, now); o.Err != nil {
+	if o.Err = s.checkDeciding(sh, now); o.Err != nil {
 		s.keys.Add(-1)
 		return 0
 	}
@@ -217,16 +217,16 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 		s.keys.Add(-1)
 	} else {
 		i = len(sh.entries)
-		grown = sh.insertFull(t, hash, marks, now)
+		grown = sh.insertFull(t, hash, flags, now)
 	}
 	return grown + sh.apply(i, t, now, o) - freed
 }
 
 // insertFull adds the bucket of a take, and returns its size.
-func (s *shard) insertFull(t *Take, hash uint32, marks uint8, now calendar.Moment) int64 {
+func (s *shard) insertFull(t *Take, hash uint32, flags uint8, now calendar.Moment) int64 {
 	b := newEntry(hash, algo.Rule{Limit: algo.Limit(t.Limit), Version: t.Version, Name: t.Name, Writer: s.writer}, t.Key)
 	b.Fill(now)
-	b.dirty = marks
+	b.flags = flags
 	return s.insert(b)
 }
 
@@ -239,7 +239,7 @@ func (s *Store) needsBucket(t *Take) bool {
 	case !s.writers.used.Load() || op == OpRefund && !algo.Limit(t.Limit).KeepsCredit():
 		return false
 	case !s.fitsTombstone():
-		s.tombs.Add(1)
+		s.droppedTombstones.Add(1)
 		return false
 	default:
 		return op != OpRelease || s.strays.admit(0, s.now())
@@ -248,7 +248,7 @@ func (s *Store) needsBucket(t *Take) bool {
 
 // fitsTombstone reports whether a new bucket would evict none with usage.
 func (s *Store) fitsTombstone() bool {
-	return s.keys.Load() < s.keyBound() && !s.budget.reached(100) || s.roomy.Load() || s.overloaded() && s.mayLend()
+	return s.keys.Load() < s.keyBound() && !s.budget.reached(100) || s.hasFreeBuckets.Load() || s.overloaded() && s.mayBorrow()
 }
 
 // Stats says how many buckets the store has, and how many it has dropped.
@@ -268,8 +268,8 @@ type Stats struct {
 // Stats returns the store's counts.
 func (s *Store) Stats() Stats {
 	return Stats{
-		Keys: int(s.keys.Load()), Copies: int(s.copies.Load()), Full: s.full.Load(), Lossy: s.lossy.Load(),
-		Tombstones: s.tombs.Load() + s.strays.refused.Load(), Spares: s.spares.Load(),
+		Keys: int(s.keys.Load()), Copies: int(s.replicaKeys.Load()), Full: s.droppedFull.Load(), Lossy: s.droppedUsed.Load(),
+		Tombstones: s.droppedTombstones.Load() + s.strays.refused.Load(), Spares: s.droppedSpares.Load(),
 	}
 }
 

@@ -80,7 +80,7 @@ func (s *Store) checkBytes(tb testing.TB) {
 		for at := range sh.entries {
 			bytes += sh.size(at)
 		}
-		if sums[s.bytes(sh.role)] += bytes; bytes != sh.account.bytes {
+		if sums[s.byteCount(sh.role)] += bytes; bytes != sh.account.bytes {
 			tb.Errorf("shard %d counts %d bytes and has %d", i, sh.account.bytes, bytes)
 		}
 		sh.mu.Unlock()
@@ -312,7 +312,7 @@ func TestIndexKeepsEntriesFindable(t *testing.T) {
 	name := algo.Rule{Name: "n"}
 	for step := range 20_000 {
 		if rng.IntN(2+step/5000) == 0 || len(ids) == 0 {
-			id := strings.Repeat("k", rng.IntN(shortKey)) + fmt.Sprint(step) // some keys are short, some are not
+			id := strings.Repeat("k", rng.IntN(maxInlineKey)) + fmt.Sprint(step) // some keys are short, some are not
 			// A few hashes near both ends of the index make long runs that wrap around.
 			hash := uint32(rng.IntN(12)) - 6
 			s.insert(newEntry(hash, name, id))

@@ -21,7 +21,7 @@ func (s *Store) Sweep(shards int) int {
 	s.clock.CatchUp()
 	dropped := 0
 	for range min(shards, len(s.shards)) {
-		at := int((s.cursor.Add(1) - 1) % uint64(len(s.shards)))
+		at := int((s.nextShard.Add(1) - 1) % uint64(len(s.shards)))
 		dropped += s.sweepShard(at)
 	}
 	return dropped
@@ -31,14 +31,14 @@ func (s *Store) sweepShard(partition int) int {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.role != holding {
+	if sh.role != roleOwner {
 		return 0 // a frozen partition must not change, and the holder decides what a copy drops
 	}
 	now := s.now()
 	dropped := 0
-	current := s.current.Load()
-	spare := int(s.spared.Load())
-	if now.Clock.UnixNano()-int64(sh.writer) < int64(settleClaim) {
+	current := s.currentLimit.Load()
+	spare := int(s.keptWriters.Load())
+	if now.Clock.UnixNano()-int64(sh.writer) < int64(compactionDelay) {
 		spare = -1
 	}
 	long := false
@@ -63,7 +63,7 @@ func (s *Store) sweepShard(partition int) int {
 			sh.transform(i, now, (*entry).DropExpired)
 			continue
 		}
-		s.count(b, now)
+		s.countDropped(b, now)
 		sh.drop(i, now.Mono)
 		s.keys.Add(-1)
 		dropped++
@@ -77,7 +77,7 @@ func (s *Store) sweepShard(partition int) int {
 // FollowEdits gives the store a function that sets the current limit of a take's key. It is called with the lock of a
 // partition. A bucket adopts an edit with its next take, so without this function the sweep drops the usage of an idle
 // key by its old limit, although it counts in a longer period now.
-func (s *Store) FollowEdits(current func(*Take)) { s.current.Store(&current) }
+func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current) }
 
 // followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction. Unbilled is the last
 // rule of a quota that has not become billed, which spares most buckets the lookup.
@@ -87,7 +87,7 @@ func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[a
 	if !expires && (b.Rule == *unbilled || !b.Rule.Value().IsQuota() || b.Rule.Value().KeepsUsage()) {
 		return
 	}
-	t := b.take()
+	t := b.asPeek()
 	current(&t)
 	if !expires && !algo.Limit(t.Limit).KeepsUsage() {
 		*unbilled = b.Rule
@@ -96,8 +96,8 @@ func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[a
 	s.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
 }
 
-// take returns a peek under the bucket's own limit and billing day.
-func (b *entry) take() Take {
+// asPeek returns a peek under the bucket's own limit and billing day.
+func (b *entry) asPeek() Take {
 	r := b.Rule.Value()
 	return Take{Name: r.Name, Key: b.key(), Limit: Limit(r.Limit), Version: r.Version, AnchorDay: uint8(r.Billing().AnchorDay)}
 }

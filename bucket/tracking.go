@@ -11,22 +11,22 @@ import (
 // Slots is how many copies of a partition can be kept up to date at once. Each copy has one slot, 0 or 1.
 const Slots = 2
 
-// A replica is a copy of a partition at another node. It notes which buckets that node has not been sent yet.
+// A replicaTracker is a copy of a partition at another node. It notes which buckets that node has not been sent yet.
 // At first these are all buckets of the shard, in a pass from the last one to the first, and then those that
 // change. The pass runs backwards, since removal moves the last bucket into the gap: a bucket may be sent
 // twice, but none is missed. A new bucket counts as changed. The lock of the shard guards its replicas.
-type replica struct {
-	unseen  int        // how many buckets, from the front of entries, the pass has still to send
+type replicaTracker struct {
+	unsent  int        // how many buckets, from the front of entries, the pass has still to send
 	changed []location // changed buckets in order; each has its dirty bit set
-	gone    []bucketID // dropped buckets
+	removed []bucketID // dropped buckets
 	since   int64      // time of the oldest change in changed and gone
 	store   *Store
 	pending *atomic.Uint64
 	bit     uint64 // of this partition in pending, set while there is something to send
-	inOrder bool   // changes go into the journal of the shard instead
+	ordered bool   // changes go into the journal of the shard instead
 
-	goneBytes int64 // of gone, and of what it has had since it was last empty
-	restart   bool  // gone had become too large, so a new pass replaces the copy
+	removedBytes int64 // of gone, and of what it has had since it was last empty
+	restart      bool  // gone had become too large, so a new pass replaces the copy
 }
 
 // A location finds a bucket at once, unless a removal has moved it: then the hash finds it in the index.
@@ -39,13 +39,13 @@ func (s *Store) Track(partition, slot int, whole bool) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	sh.untrack(slot)
-	k := &replica{store: s, pending: &s.pending[slot][partition/64], bit: 1 << (partition % 64)}
+	k := &replicaTracker{store: s, pending: &s.pending[slot][partition/64], bit: 1 << (partition % 64)}
 	sh.replicas[slot] = k
 	sh.tracked |= 1 << slot
 	if whole {
-		k.unseen = len(sh.entries)
+		k.unsent = len(sh.entries)
 	}
-	k.announce() // even a copy that lacks nothing has to learn the present Seq
+	k.markPending() // even a copy that lacks nothing has to learn the present Seq
 }
 
 // Untrack stops what Track has started.
@@ -61,19 +61,19 @@ func (s *shard) untrack(slot int) {
 	if k == nil {
 		return
 	}
-	if k.inOrder {
-		s.leaveOrder()
+	if k.ordered {
+		s.stopJournal()
 	}
 	k.pending.And(^k.bit)
 	s.replicas[slot] = nil
 	s.tracked &^= 1 << slot
-	s.clean(slot)
+	s.clearDirty(slot)
 }
 
-// clean forgets which buckets have changed for the replica in a slot.
-func (s *shard) clean(slot int) {
+// clearDirty forgets which buckets have changed for the replica in a slot.
+func (s *shard) clearDirty(slot int) {
 	for i := range s.entries {
-		s.entries[i].dirty &^= 1 << slot
+		s.entries[i].flags &^= 1 << slot
 	}
 }
 
@@ -117,46 +117,46 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	now := s.now()
 	c := Changes{Seq: uint64(now.Mono), Restart: k.restart}
 	if k.restart {
-		k.restart, k.unseen = false, len(sh.entries)
+		k.restart, k.unsent = false, len(sh.entries)
 	}
-	for k.unseen = min(k.unseen, len(sh.entries)); k.unseen > 0 && most > 0; {
-		k.unseen--
-		into = append(into, sh.state(k.unseen, now))
+	for k.unsent = min(k.unsent, len(sh.entries)); k.unsent > 0 && most > 0; {
+		k.unsent--
+		into = append(into, sh.exportState(k.unsent, now))
 		most -= into[len(into)-1].Room()
 	}
-	if len(k.changed)+len(k.gone) > 0 && most > 0 {
+	if len(k.changed)+len(k.removed) > 0 && most > 0 {
 		c.Since = time.Duration(now.Mono - k.since)
 	}
-	told := min(max(most, 0), len(k.gone))
-	for _, id := range k.gone[:told] {
+	sent := min(max(most, 0), len(k.removed))
+	for _, id := range k.removed[:sent] {
 		// A bucket that was made again since is noted as changed.
 		if sh.find(s.hash(id.key), id.name, id.key) < 0 {
 			into = append(into, State{Name: id.name, Key: id.key, Gone: true})
 		}
 	}
-	k.gone = slices.Delete(k.gone, 0, told)
-	if len(k.gone) == 0 {
-		k.goneBytes = 0
+	k.removed = slices.Delete(k.removed, 0, sent)
+	if len(k.removed) == 0 {
+		k.removedBytes = 0
 	}
-	most -= told
-	for told = 0; told < len(k.changed) && most > 0; told++ {
-		if i := sh.dirty(k.changed[told], 1<<slot); i >= 0 {
-			sh.entries[i].dirty &^= 1 << slot
-			into = append(into, sh.state(i, now))
+	most -= sent
+	for sent = 0; sent < len(k.changed) && most > 0; sent++ {
+		if i := sh.findChanged(k.changed[sent], 1<<slot); i >= 0 {
+			sh.entries[i].flags &^= 1 << slot
+			into = append(into, sh.exportState(i, now))
 			most -= into[len(into)-1].Room()
 		}
 	}
-	k.changed = slices.Delete(k.changed, 0, told)
-	c.States, c.Rest = into, k.unseen > 0 || len(k.gone)+len(k.changed) > 0
+	k.changed = slices.Delete(k.changed, 0, sent)
+	c.States, c.Rest = into, k.unsent > 0 || len(k.removed)+len(k.changed) > 0
 	if !c.Rest {
 		k.pending.And(^k.bit)
 	}
 	return c
 }
 
-// dirty returns the position of a changed bucket, or -1 if it was dropped. Mark is the bit of the replica.
-func (s *shard) dirty(c location, mark uint8) int {
-	if int(c.at) < len(s.entries) && s.entries[c.at].hash == c.hash && s.entries[c.at].dirty&mark != 0 {
+// findChanged returns the position of a changed bucket, or -1 if it was dropped. Mark is the bit of the replica.
+func (s *shard) findChanged(c location, mark uint8) int {
+	if int(c.at) < len(s.entries) && s.entries[c.at].hash == c.hash && s.entries[c.at].flags&mark != 0 {
 		return int(c.at)
 	}
 	if len(s.index) == 0 {
@@ -164,20 +164,20 @@ func (s *shard) dirty(c location, mark uint8) int {
 	}
 	mask := uint32(len(s.index) - 1)
 	for i := c.hash & mask; s.index[i].pos != 0; i = (i + 1) & mask {
-		if at := int(s.index[i].pos) - 1; s.index[i].hash == c.hash && s.entries[at].dirty&mark != 0 {
+		if at := int(s.index[i].pos) - 1; s.index[i].hash == c.hash && s.entries[at].flags&mark != 0 {
 			return at
 		}
 	}
 	return -1
 }
 
-// noteNamed tells the replicas that get changes by name.
-func (s *shard) noteNamed(i int, now int64) {
+// queueChange tells the replicas that get changes by name.
+func (s *shard) queueChange(i int, now int64) {
 	b := &s.entries[i]
 	for slot, k := range s.replicas {
-		if s.tracked&^b.dirty&(1<<slot) != 0 && !k.restart {
-			b.dirty |= 1 << slot
-			k.begin(now)
+		if s.tracked&^b.flags&(1<<slot) != 0 && !k.restart {
+			b.flags |= 1 << slot
+			k.beforeChange(now)
 			k.changed = append(k.changed, location{b.hash, uint32(i)})
 		}
 	}
@@ -185,53 +185,53 @@ func (s *shard) noteNamed(i int, now int64) {
 
 // drop removes the bucket at position i and tells all replicas.
 func (s *shard) drop(i int, now int64) {
-	if s.tracked&inOrder != 0 {
-		s.cut(i, now)
+	if s.tracked&trackJournal != 0 {
+		s.journalRemoval(i, now)
 	}
 	for slot, k := range s.replicas {
 		if s.tracked&(1<<slot) != 0 && !k.restart {
-			k.begin(now)
-			s.noteGone(slot, s.entries[i].id())
+			k.beforeChange(now)
+			s.queueRemoval(slot, s.entries[i].id())
 		}
 	}
 	s.remove(i)
 }
 
-// noteGone notes a dropped bucket for a replica. During a flood the list would grow for as long as that stalls.
-func (s *shard) noteGone(slot int, id bucketID) {
+// queueRemoval notes a dropped bucket for a replica. During a flood the list would grow for as long as that stalls.
+func (s *shard) queueRemoval(slot int, id bucketID) {
 	k := s.replicas[slot]
-	k.gone, k.goneBytes = append(k.gone, id), k.goneBytes+2*listBytes+int64(len(id.key))
-	if k.goneBytes > k.store.budget.backlog(len(k.store.shards)) && k.goneBytes > s.account.bytes/8 {
-		k.gone = nil
-		k.goneBytes = 0
+	k.removed, k.removedBytes = append(k.removed, id), k.removedBytes+2*listBytes+int64(len(id.key))
+	if k.removedBytes > k.store.budget.backlog(len(k.store.shards)) && k.removedBytes > s.account.bytes/8 {
+		k.removed = nil
+		k.removedBytes = 0
 		k.changed = nil
 		k.restart = true
-		s.clean(slot)
+		s.clearDirty(slot)
 	}
 }
 
-// begin marks the partition as pending if this is the first change to send.
-func (k *replica) begin(now int64) {
-	if len(k.changed)+len(k.gone) == 0 {
+// beforeChange marks the partition as pending if this is the first change to send.
+func (k *replicaTracker) beforeChange(now int64) {
+	if len(k.changed)+len(k.removed) == 0 {
 		k.since = now
-		k.announce()
+		k.markPending()
 	}
 }
 
-// announce marks the partition as pending.
-func (k *replica) announce() {
+// markPending marks the partition as pending.
+func (k *replicaTracker) markPending() {
 	k.pending.Or(k.bit)
-	k.store.stir()
+	k.store.wakeSender()
 }
 
-// stir ends AwaitChange.
-func (s *Store) stir() {
-	if !s.noted.Load() {
-		s.noted.Store(true)
+// wakeSender ends AwaitChange.
+func (s *Store) wakeSender() {
+	if !s.hasNewChange.Load() {
+		s.hasNewChange.Store(true)
 	}
-	if s.awaited.Load() && s.awaited.CompareAndSwap(true, false) {
+	if s.hasWaiter.Load() && s.hasWaiter.CompareAndSwap(true, false) {
 		select {
-		case s.changed <- struct{}{}:
+		case s.wakeup <- struct{}{}:
 		default:
 		}
 	}
@@ -240,14 +240,14 @@ func (s *Store) stir() {
 // AwaitChange waits until a copy lacks something, or has lacked something since the last call. It returns
 // false if stop is closed before. Only one caller may wait.
 func (s *Store) AwaitChange(stop <-chan struct{}) bool {
-	for !s.lacking() {
+	for !s.hasPending() {
 		// A change that is made before the second look is seen there. A later one finds that it is awaited.
-		s.awaited.Store(true)
-		if s.lacking() {
+		s.hasWaiter.Store(true)
+		if s.hasPending() {
 			break
 		}
 		select {
-		case <-s.changed:
+		case <-s.wakeup:
 		case <-stop:
 			return false
 		}
@@ -255,9 +255,9 @@ func (s *Store) AwaitChange(stop <-chan struct{}) bool {
 	return true
 }
 
-// lacking reports whether any copy lacks something.
-func (s *Store) lacking() bool {
-	if s.noted.Swap(false) {
+// hasPending reports whether any copy lacks something.
+func (s *Store) hasPending() bool {
+	if s.hasNewChange.Swap(false) {
 		return true
 	}
 	for slot := range s.pending {

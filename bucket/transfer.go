@@ -9,13 +9,13 @@ func (s *Store) Begin(partition int) bool {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	// No bucket that is there now may have the number of the new transfer.
-	sh.pass = 1
+	sh.transfer = 1
 	sh.sender = 0
 	sh.account.marked = false
 	for i := range sh.entries {
-		sh.entries[i].mark = 0
+		sh.entries[i].tag = 0
 	}
-	return sh.role == copied
+	return sh.role == roleReplica
 }
 
 // Install writes the latest states of some buckets into a copy. Their levels count from this moment, so no
@@ -26,7 +26,7 @@ func (s *Store) Install(partition int, states []State) bool {
 		if !s.install(&s.shards[partition], &states[i], now) {
 			return false
 		}
-		s.shed()
+		s.enforceBudget()
 	}
 	return true
 }
@@ -34,7 +34,7 @@ func (s *Store) Install(partition int, states []State) bool {
 func (s *Store) install(sh *shard, st *State, now calendar.Moment) bool {
 	hash := s.hash(st.Key)
 	sh.mu.Lock()
-	if sh.role != copied {
+	if sh.role != roleReplica {
 		sh.mu.Unlock()
 		return false
 	}
@@ -42,13 +42,13 @@ func (s *Store) install(sh *shard, st *State, now calendar.Moment) bool {
 	switch {
 	case i >= 0 && st.Empty():
 		sh.remove(i)
-		s.copies.Add(-1)
+		s.replicaKeys.Add(-1)
 	case i >= 0:
-		changed := sh.entries[i].mark == sh.pass // otherwise a full transfer brings it again
-		sh.entries[i].mark = sh.pass
-		sh.set(i, st, now)
+		changed := sh.entries[i].tag == sh.transfer // otherwise a full transfer brings it again
+		sh.entries[i].tag = sh.transfer
+		sh.importState(i, st, now)
 		if changed {
-			sh.noteReplicated(i, now)
+			sh.recordReplicaChange(i, now)
 		}
 	case !st.Empty():
 		sh.mu.Unlock()
@@ -59,16 +59,16 @@ func (s *Store) install(sh *shard, st *State, now calendar.Moment) bool {
 }
 
 func (s *Store) installNew(sh *shard, st *State, hash uint32, now calendar.Moment) bool {
-	s.reserveForTransfer(copied)
+	s.reserveForTransfer(roleReplica)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.role != copied || sh.find(hash, st.Name, st.Key) >= 0 {
-		s.copies.Add(-1)
-		return sh.role == copied
+	if sh.role != roleReplica || sh.find(hash, st.Name, st.Key) >= 0 {
+		s.replicaKeys.Add(-1)
+		return sh.role == roleReplica
 	}
-	sh.insert(s.transferred(hash, st))
-	sh.set(len(sh.entries)-1, st, now)
-	sh.noteReplicated(len(sh.entries)-1, now)
+	sh.insert(s.newTransferredEntry(hash, st))
+	sh.importState(len(sh.entries)-1, st, now)
+	sh.recordReplicaChange(len(sh.entries)-1, now)
 	return true
 }
 
@@ -77,24 +77,24 @@ func (s *Store) Complete(partition int) bool {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.role != copied {
+	if sh.role != roleReplica {
 		return false
 	}
 	for i := len(sh.entries) - 1; i >= 0; i-- {
-		if sh.entries[i].mark != sh.pass {
+		if sh.entries[i].tag != sh.transfer {
 			sh.remove(i)
-			s.copies.Add(-1)
+			s.replicaKeys.Add(-1)
 		}
 	}
-	s.mark(partition, sh.account.marked)
+	s.setMarked(partition, sh.account.marked)
 	return true
 }
 
-// transferred returns a new bucket for a state, without its level.
-func (s *Store) transferred(hash uint32, st *State) entry {
+// newTransferredEntry returns a new bucket for a state, without its level.
+func (s *Store) newTransferredEntry(hash uint32, st *State) entry {
 	b := newEntry(hash, st.rule(), st.Key)
 	if !s.budget.hasSpare(s.budget.needed()) {
-		b.dirty = late
+		b.flags = flagProbation
 	}
 	return b
 }
@@ -104,22 +104,22 @@ func (s *Store) Forget(partition int) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.role == copied {
-		s.empty(partition)
+	if sh.role == roleReplica {
+		s.clearReplica(partition)
 	}
 }
 
-// empty drops all buckets of a copy, whose lock is held.
-func (s *Store) empty(partition int) {
+// clearReplica drops all buckets of a copy, whose lock is held.
+func (s *Store) clearReplica(partition int) {
 	sh := &s.shards[partition]
-	s.copies.Add(-int64(len(sh.entries)))
+	s.replicaKeys.Add(-int64(len(sh.entries)))
 	sh.entries = nil
 	sh.index = nil
 	sh.sender = 0
 	sh.account.diverged = false
 	sh.writer = 0
 	sh.recount()
-	s.mark(partition, false)
+	s.setMarked(partition, false)
 }
 
 // Len returns how many buckets a partition has.
@@ -155,7 +155,7 @@ func (s *Store) Export(partition, cursor, most int, into []State) ([]State, int)
 	now := s.now()
 	for cursor > 0 && most > 0 {
 		cursor--
-		into = append(into, sh.state(cursor, now))
+		into = append(into, sh.exportState(cursor, now))
 		most -= into[len(into)-1].Room()
 	}
 	return into, cursor

@@ -11,7 +11,7 @@ func (s *Store) TrackUnsaved() {
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.mu.Lock()
-		sh.tracked |= logged
+		sh.tracked |= trackLog
 		sh.mu.Unlock()
 	}
 }
@@ -43,9 +43,9 @@ func (s *Store) Unsaved(partition int, all bool, into []State) []State {
 	now.Clock = s.clock.Stopped() // reading it would take longer than the rest
 	for first := 0; first < len(sh.entries); first += 64 {
 		for set := sh.unsaved; set != 0; set &= set - 1 {
-			if i := first + bits.TrailingZeros64(set); i < len(sh.entries) && sh.entries[i].size&unsavedBit != 0 {
-				sh.entries[i].size &^= unsavedBit
-				into = append(into, sh.state(i, now))
+			if i := first + bits.TrailingZeros64(set); i < len(sh.entries) && sh.entries[i].keyLen&unsavedBit != 0 {
+				sh.entries[i].keyLen &^= unsavedBit
+				into = append(into, sh.exportState(i, now))
 			}
 		}
 	}
@@ -54,8 +54,8 @@ func (s *Store) Unsaved(partition int, all bool, into []State) []State {
 }
 
 func (s *shard) markUnsaved(i int) {
-	if b := &s.entries[i]; s.tracked&logged != 0 && b.Durable() {
-		b.size |= unsavedBit
+	if b := &s.entries[i]; s.tracked&trackLog != 0 && b.Durable() {
+		b.keyLen |= unsavedBit
 		s.unsaved |= 1 << (i % 64)
 	}
 }

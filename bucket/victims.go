@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// A demand is the reason for an eviction.
-type demand struct {
-	of     *class  // that grows; nil for a transfer
-	bytes  bool    // memory is short, not places
-	firm   bool    // it may not be admitted above the bound
-	taker  *uint32 // hash of the bucket whose growth is paid for, or nil
-	cheap  bool    // only buckets whose loss matters little may go
-	billed bool    // MaxBytes is exceeded, so billed usage may go if there is nothing else
-	extra  bool    // it repays a loan, which is not worth a new sample
+// A evictionRequest is the reason for an eviction.
+type evictionRequest struct {
+	class       *class  // that grows; nil for a transfer
+	byBytes     bool    // memory is short, not places
+	noBorrow    bool    // it may not be admitted above the bound
+	exceptHash  *uint32 // hash of the bucket whose growth is paid for, or nil
+	cheapOnly   bool    // only buckets whose loss matters little may go
+	allowBilled bool    // MaxBytes is exceeded, so billed usage may go if there is nothing else
+	repayment   bool    // it repays a loan, which is not worth a new sample
 }
 
 const (
@@ -31,86 +31,86 @@ const (
 
 // Indexes of Store.victims.
 const (
-	ofOwner = iota
-	ofReplica
-	forBilled
+	poolOwned = iota
+	poolReplica
+	poolForBilled
 )
 
-// victims chooses the buckets to evict, for many evictions at once.
-type victims struct {
-	mu        sync.Mutex // guards all fields; shards are locked while it is held
-	arrivals  arrivals
-	crowding  crowding
-	churned   int64 // victims with usage since the store has exceeded its bound, while churner has led
-	churner   class
-	strangers int       // arrivals in a row that are not of a leading payer
-	sample    []sampled // only for its memory
+// victimPool chooses the buckets to evict, for many evictions at once.
+type victimPool struct {
+	mu             sync.Mutex // guards all fields; shards are locked while it is held
+	arrivals       arrivals
+	history        sampleHistory
+	floodEvictions int64 // victims with usage since the store has exceeded its bound, while churner has led
+	floodClass     class
+	otherArrivals  int       // arrivals in a row that are not of a leading payer
+	sample         []sampled // only for its memory
 	choice
 }
 
 // A choice is what one sample has led to.
 type choice struct {
-	pool    []sampled // the next victim comes last
-	payers  []class   // whose buckets the pool has; nil if it serves every limit
-	plenty  bool      // they have well above the minimum share
-	leading bool      // they get most of the new keys
-	surplus bool      // each victim takes a second one with it
-	loans   int       // how many keys of other limits may be admitted above the bound
-	barren  bool      // the sample had nothing cheap, so the next one can wait
-	expires int64
+	pool           []sampled // the next victim comes last
+	payers         []class   // whose buckets the pool has; nil if it serves every limit
+	payersAreLarge bool      // they have well above the minimum share
+	payersLead     bool      // they get most of the new keys
+	surplus        bool      // each victim takes a second one with it
+	loans          int       // how many keys of other limits may be admitted above the bound
+	nothingCheap   bool      // the sample had nothing cheap, so the next one can wait
+	expires        int64
 }
 
-// arrive records that a limit has grown, and reports whether it pays for that with its own buckets.
-func (v *victims) arrive(c *class) (pays bool) {
+// recordGrowth records that a limit has grown, and reports whether it pays for that with its own buckets.
+func (v *victimPool) recordGrowth(c *class) (pays bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.arrivals.add(c)
 	pays = c.among(v.payers)
-	v.strangers++
-	if pays || !v.leading {
-		v.strangers = 0
-	} else if v.strangers >= 16 {
+	v.otherArrivals++
+	if pays || !v.payersLead {
+		v.otherArrivals = 0
+	} else if v.otherArrivals >= 16 {
 		v.expires = 0 // another limit grows now
 	}
 	return pays
 }
 
 // next returns the next victim if the result is evicted.
-func (v *victims) next(s *Store, r role, d demand) (sampled, eviction) {
+func (v *victimPool) next(s *Store, r role, d evictionRequest) (sampled, eviction) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	mayBorrow := d.of != nil && !d.firm && s.mayLend()
-	drained := len(v.pool) == 0 && !v.barren && (v.loans == 0 || v.payers != nil || !mayBorrow)
-	if now := s.now().Mono; !d.extra && (drained || now >= v.expires) {
+	mayBorrow := d.class != nil && !d.noBorrow && s.mayBorrow()
+	drained := len(v.pool) == 0 && !v.nothingCheap && (v.loans == 0 || v.payers != nil || !mayBorrow)
+	if now := s.now().Mono; !d.repayment && (drained || now >= v.expires) {
 		v.choose(s, r, d)
-		v.expires, v.strangers = now+poolLife, 0
+		v.expires, v.otherArrivals = now+poolLife, 0
 	}
-	pays, last := d.of != nil && d.of.among(v.payers), len(v.pool)-1
+	pays, last := d.class != nil && d.class.among(v.payers), len(v.pool)-1
 	switch {
 	case mayBorrow && v.loans > 0 && (last < 0 || !pays && !v.pool[last].free() && !v.pool[last].leftByFlood()):
 		v.loans--
 		if v.loans == 0 {
 			v.expires = 0
 		}
-		s.lent.Add(1)
-		return sampled{}, eviction{result: admitted}
+		s.borrowed.Add(1)
+		return sampled{}, eviction{result: notEvicted}
 	case last >= 0:
 		b := v.pool[last]
 		v.pool = v.pool[:last]
 		if !b.free() {
-			v.churned++
+			v.floodEvictions++
 		}
-		cheap := pays && v.plenty && b.marks&displacing != 0 || last > 0 && v.pool[last-1].free()
-		return b, eviction{repay: v.surplus || cheap && !d.bytes && s.lent.Load() > 0}
-	case s.frozen.Load() > 0 || d.bytes: // frozen partitions must not change
-		return sampled{}, eviction{result: admitted}
+		cheap := pays && v.payersAreLarge && b.flags&flagDisplacing != 0 || last > 0 && v.pool[last-1].free()
+		return b, eviction{repay: v.surplus || cheap && !d.byBytes && s.borrowed.Load() > 0}
+	case s.frozenShards.Load() > 0 || d.byBytes: // frozen partitions must not change
+		return sampled{}, eviction{result: notEvicted}
 	}
-	return sampled{}, eviction{result: tooLate}
+	return sampled{}, eviction{result: staleVictim}
 }
 
 // fill makes the pool of the lowest ranks among the eligible buckets, and reports whether there are any. It takes none
 // that is exhausted or has a lease, unless the others are too few to be worth a sample.
-func (v *victims) fill(all []sampled, most int, eligible func(*sampled) bool) bool {
+func (v *victimPool) fill(all []sampled, most int, eligible func(*sampled) bool) bool {
 	var counts [ranks]int32
 	for i := range all {
 		if b := &all[i]; eligible(b) {
@@ -119,7 +119,7 @@ func (v *victims) fill(all []sampled, most int, eligible func(*sampled) bool) bo
 	}
 	left := most
 	for r := range ranks {
-		if (r == rankLateSpent || r == rankSpent) && most-left > most/poolShare {
+		if (r == rankProbationExhausted || r == rankExhausted) && most-left > most/poolShare {
 			left = 0
 		}
 		counts[r] = min(counts[r], int32(left))
@@ -137,7 +137,7 @@ func (v *victims) fill(all []sampled, most int, eligible func(*sampled) bool) bo
 	return len(v.pool) > 0
 }
 
-func count(all []sampled, f func(*sampled) bool) (n int) {
+func countIf(all []sampled, f func(*sampled) bool) (n int) {
 	for i := range all {
 		if f(&all[i]) {
 			n++
@@ -146,7 +146,7 @@ func count(all []sampled, f func(*sampled) bool) (n int) {
 	return n
 }
 
-func weigh(all []sampled) (weight int64) {
+func weightOf(all []sampled) (weight int64) {
 	for i := range all {
 		weight += int64(all[i].weight)
 	}

@@ -15,7 +15,7 @@ const maxTombstoneLife = 31 * 24 * time.Hour
 
 func (b *Cell) hasLedger() bool { return b.more != nil && b.more.ledger != "" }
 
-func (b *Cell) head() (shares, reset, keep int64) {
+func (b *Cell) ledgerHead() (shares, reset, keep int64) {
 	if !b.hasLedger() {
 		return 0, 0, 0
 	}
@@ -60,12 +60,12 @@ func (b *Cell) sharesRefill() bool {
 	if b.Rule.Value().n == 0 {
 		return false
 	}
-	shares, _, _ := b.head()
+	shares, _, _ := b.ledgerHead()
 	return shares > 1
 }
 
-// sign makes w the writer of a bucket that has just been refilled.
-func (b *Cell) sign(w ledger.Writer, now calendar.Moment) {
+// switchWriter makes w the writer of a bucket that has just been refilled.
+func (b *Cell) switchWriter(w ledger.Writer, now calendar.Moment) {
 	if b.Rule.Value().Writer != w {
 		g := b.ledger(now)
 		b.SetWriter(w)
@@ -108,7 +108,7 @@ func (b *Cell) HasTombstone(now calendar.Moment) bool {
 	if k, ok := b.kind().kind.(periodicKind); ok {
 		return !k.ended(b.Rule.Value().Limit, b.Level, now)
 	}
-	_, _, keep := b.head()
+	_, _, keep := b.ledgerHead()
 	if len(released) > 0 {
 		keep = max(keep, released[len(released)-1].Until)
 	}

@@ -67,9 +67,9 @@ func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
 	return w
 }
 
-// nameOf returns the name under which a writer changes a bucket that has just been refilled. A sole writer keeps the name under
+// writerAlias returns the name under which a writer changes a bucket that has just been refilled. A sole writer keeps the name under
 // which it has begun the period, since a second one would need a ledger.
-func (b *Cell) nameOf(w ledger.Writer) ledger.Writer {
+func (b *Cell) writerAlias(w ledger.Writer) ledger.Writer {
 	switch r := b.Rule.Value(); {
 	case !r.IsQuota():
 		return w
@@ -97,7 +97,7 @@ type PeriodUsage struct {
 }
 
 // endedByWrongClock reports whether a closed period has yet to end at a time.
-func (p PeriodUsage) endedByWrongClock(t int64) bool { return p.End-t > int64(mostAhead) }
+func (p PeriodUsage) endedByWrongClock(t int64) bool { return p.End-t > int64(maxClockSkew) }
 
 func readPast(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
 	if h == "" {
@@ -152,46 +152,46 @@ func (b *Cell) inPeriod(req *Request) (l Limit, v Level, s calendar.Span) {
 	return l, v, s
 }
 
-// own returns the period of a quota's level with its usage. The period may have ended.
-func (b *Cell) own() PeriodUsage {
+// levelUsage returns the period of a quota's level with its usage. The period may have ended.
+func (b *Cell) levelUsage() PeriodUsage {
 	return PeriodUsage{calendar.Span{Begin: b.span().Begin, End: b.Level.at}, b.Deficit()}
 }
 
-// close ends the period of a quota's level, and gives the bucket this history.
-func (b *Cell) close(h History) {
+// closePeriod ends the period of a quota's level, and gives the bucket this history.
+func (b *Cell) closePeriod(h History) {
 	b.setHistory(h)
 	b.clearLedger()
 	b.Level.units = b.Rule.Value().capacity()
 }
 
-// closed returns the history that the bucket has once the period of its level is over.
-func (b *Cell) closed(now calendar.Moment) History {
+// closedHistory returns the history that the bucket has once the period of its level is over.
+func (b *Cell) closedHistory(now calendar.Moment) History {
 	if b.Deficit() <= 0 && !b.hasLedger() {
 		return b.history()
 	}
-	s := b.own().Span
+	s := b.levelUsage().Span
 	if b.past().End != s.End {
 		return historyOf(s, b.ledger(now))
 	}
 	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
 }
 
-// mostAhead is how far the clock of another node can be ahead without being wrong. If usage of a period that it has begun were moved to
+// maxClockSkew is how far the clock of another node can be ahead without being wrong. If usage of a period that it has begun were moved to
 // the one before, a merge would count it in both.
-const mostAhead = 30 * time.Second
+const maxClockSkew = 30 * time.Second
 
 // beganByWrongClock reports whether the period of a quota's level has yet to begin at a time.
 func (b *Cell) beganByWrongClock(t int64) bool {
 	length := b.Rule.Value().period().Length()
-	return b.Level.at-t > int64(length+min(length, mostAhead))
+	return b.Level.at-t > int64(length+min(length, maxClockSkew))
 }
 
-// turnBilled is Level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
-func (b *Cell) turnBilled(now calendar.Moment) {
+// rollOverBilled is Level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
+func (b *Cell) rollOverBilled(now calendar.Moment) {
 	p := b.Rule.Value().period()
 	t := now.Clock.In(p)
 	if b.Level.at <= t {
-		b.close(b.closed(now))
+		b.closePeriod(b.closedHistory(now))
 	}
 	if b.Deficit() <= 0 || b.beganByWrongClock(t) {
 		s := p.Following(b.past().Span, t)
@@ -225,7 +225,7 @@ func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
 // lastPeriod returns the last period with usage that has ended by a time.
 func (b *Cell) lastPeriod(t int64) PeriodUsage {
 	if b.Level.at <= t && (b.Deficit() > 0 || b.hasLedger()) {
-		return b.own()
+		return b.levelUsage()
 	}
 	return b.past()
 }
@@ -256,7 +256,7 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 	// An edit of the time zone can leave a key in a period that is just as far ahead, but follows its previous one.
 	isMisdated := b.beganByWrongClock(t) && l.period().Following(b.past().Span, t).End < b.Level.at
 	if b.Level.at > t && b.Deficit() > 0 && !isMisdated {
-		return b.own(), true
+		return b.levelUsage(), true
 	}
 	if p := b.past(); p.Used > 0 && p.Has(t) && p.endedByWrongClock(t) {
 		return p, true
@@ -266,7 +266,7 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 
 // UsedPeriods yields the periods for which a quota has usage.
 func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
-	if !b.Rule.Value().IsQuota() || b.Deficit() > 0 && !yield(b.own().Span) {
+	if !b.Rule.Value().IsQuota() || b.Deficit() > 0 && !yield(b.levelUsage().Span) {
 		return
 	}
 	if p := b.past(); p.Used > 0 {
@@ -274,9 +274,9 @@ func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
 	}
 }
 
-// yields reports whether a bucket that is kept only for its previous period takes over an older version of its quota, as a
+// acceptsOlderVersion reports whether a bucket that is kept only for its previous period takes over an older version of its quota, as a
 // new bucket would. Redis cannot do otherwise, since its buckets outlive a full cluster restart, after which versions start again.
-func (b *Cell) yields(req *Request, now calendar.Moment) bool {
+func (b *Cell) acceptsOlderVersion(req *Request, now calendar.Moment) bool {
 	r := b.Rule.Value()
 	if req.Version >= r.Version || !r.billed() || !req.Limit.IsQuota() || b.Locked(now) {
 		return false
@@ -291,7 +291,7 @@ func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
 	if !l.billed() || !from.billed() || l.sameParams(from) || b.Deficit() <= 0 || max(l.period().Day(), 1) != max(from.period().Day(), 1) {
 		return 0, false
 	}
-	s, ok := l.period().Counterpart(b.own().Span)
+	s, ok := l.period().Counterpart(b.levelUsage().Span)
 	return s.End, ok && b.past().End < s.End && s.End <= l.period().Following(b.past().Span, now.Clock.In(l.period())).End
 }
 
@@ -312,10 +312,10 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 	switch {
 	case !c.limit.billed() && !from.billed():
 	case c.ended:
-		c.history = b.closed(now)
-		c.after.open(c.limit, now)
+		c.history = b.closedHistory(now)
+		c.after.openPeriod(c.limit, now)
 	case b.Deficit() <= 0:
-		c.after.open(c.limit, now) // an unused period does not keep its billing day
+		c.after.openPeriod(c.limit, now) // an unused period does not keep its billing day
 	case rezoned:
 		c.after, c.fresh = Level{c.limit.unitsAt(b.Deficit()), end}, false
 	case c.fresh: // the period into which an edit has carried the usage is over
@@ -358,7 +358,7 @@ func (k *quotaKind) postponesEdit(b *Cell, _ bool, now calendar.Moment) bool {
 
 func (k *quotaKind) exportHistory(b Cell, deficit int64, now calendar.Moment) History {
 	if l := b.Rule.Value().Limit; deficit == 0 && l.billed() && k.ended(l, b.Level, now) {
-		return b.closed(now)
+		return b.closedHistory(now)
 	}
 	return b.history()
 }

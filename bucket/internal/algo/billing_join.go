@@ -36,7 +36,7 @@ func joinPeriods(a, b History) History {
 // agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
 // the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
 func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
-	if b.obeysNewer(other) {
+	if b.hasNewerLimit(other) {
 		other.moveToZoneOf(b.Rule.Value().Limit, now)
 	} else {
 		b.moveToZoneOf(other.Rule.Value().Limit, now)
@@ -72,16 +72,16 @@ func (b *Cell) cutAt(ended calendar.Span, now calendar.Moment) {
 	case ended.Overlaps(b.span()):
 		earlier = b.ledger(now)
 		later = earlier.Extract(ended.End, math.MaxInt64)
-		b.close(joinPeriods(b.history(), historyOf(ended, earlier)))
+		b.closePeriod(joinPeriods(b.history(), historyOf(ended, earlier)))
 	case ended.Overlaps(past.Span):
 		earlier, _ = text.Decode()                   // historyOf has written it
 		later = earlier.Extract(ended.End, past.End) // still newer writers have only settled what they owed
 		later.Join(b.ledger(now))
-		b.close(historyOf(ended, earlier))
+		b.closePeriod(historyOf(ended, earlier))
 	default:
 		return
 	}
-	b.turnBilled(now)
+	b.rollOverBilled(now)
 	if !later.IsEmpty() {
 		b.kind().merge(b, later, written, now)
 		b.setLedger(later)

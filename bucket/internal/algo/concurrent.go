@@ -49,8 +49,8 @@ func (*concurrentKind) refill(_ Limit, v Level, _ calendar.Moment) (_ Level, end
 	return v, false
 }
 
-func (*concurrentKind) refresh(b *Cell, now calendar.Moment) (turned bool) {
-	b.hold(b.held().Unexpired(now.Mono))
+func (*concurrentKind) refresh(b *Cell, now calendar.Moment) (newPeriod bool) {
+	b.setHeld(b.held().Unexpired(now.Mono))
 	return false
 }
 
@@ -58,7 +58,7 @@ func (*concurrentKind) fullAt(_ Limit, v Level, _ calendar.Moment) int64 { retur
 
 // gauge ranks a bucket with any lease as exhausted.
 func (*concurrentKind) gauge(l Limit, now calendar.Moment) Gauge {
-	return Gauge{limit: l, expired: now.Mono, spentBelow: l.capacity()}
+	return Gauge{limit: l, expired: now.Mono, exhaustedBelow: l.capacity()}
 }
 
 // apply denies a renewal or a release if there is no such lease.
@@ -72,7 +72,7 @@ func (*concurrentKind) apply(b *Cell, req Request, now calendar.Moment) (o Respo
 	case OpPeek:
 		allowed = admits(l, held, req.DryCost)
 	case OpReset:
-		b.record(op, now, func() { b.hold(nil) })
+		b.record(op, now, func() { b.setHeld(nil) })
 		c.Scope = AllChanged
 	case OpRelease:
 		allowed = at >= 0
@@ -154,7 +154,7 @@ func (*concurrentKind) install(b Cell, sent ledger.LeaseText, now calendar.Momen
 	for i, l := range held {
 		held[i].Writer, held[i].Stamp = stamped[l.ID].Writer, stamped[l.ID].Stamp
 	}
-	b.hold(held)
+	b.setHeld(held)
 	b.setReleased(g.Released, now)
 	b.setLedger(g)
 	return b
@@ -165,6 +165,6 @@ func (*concurrentKind) followLevel(b *Cell, deficit int64, _ calendar.Moment) {
 }
 
 func (*concurrentKind) merge(b *Cell, g ledger.Ledger, _ int64, now calendar.Moment) {
-	b.hold(g.Held)
+	b.setHeld(g.Held)
 	b.setReleased(g.Released, now)
 }

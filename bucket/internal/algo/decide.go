@@ -5,30 +5,30 @@ import "github.com/tokenring/tokenring/bucket/internal/calendar"
 // Apply applies an operation: it adopts a newer limit, refills, decides and records. The operation must fit the limit of the
 // request.
 func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
-	b.recallDay(req)
+	b.useStoredBillingDay(req)
 	before, l := b.Rule, b.Rule.Value().Limit
-	req.translated = req.Replace && l.translates(req.Limit)
-	var turned bool
+	req.decidesByTime = req.Replace && l.canDecideByTime(req.Limit)
+	var newPeriod bool
 	switch {
-	case req.translated || !b.follows(req, l, now) && !b.yields(req, now) || b.defersPlan(req, now):
+	case req.decidesByTime || !b.adoptsLimit(req, l, now) && !b.acceptsOlderVersion(req, now) || b.defersPlan(req, now):
 		if !req.Op.Fits(l) { // it has a newer limit of another kind
 			o.Decision = Mismatch(l)
 			return o, c
 		}
-		if req.Op == OpPeek && !req.translated && b.postponesEdit(req, now) {
+		if req.Op == OpPeek && !req.decidesByTime && b.postponesEdit(req, now) {
 			own := Request{Op: OpPeek, Limit: l, Version: before.Value().Version, Planned: true, DryCost: req.DryCost, MaxWait: req.MaxWait}
 			own.Tier.Grant = req.Tier.Grant
 			b.preview(&own, now, &o) // which never declines a planned limit
 			return o, c
 		}
-		turned = l.kind().refresh(b, now)
+		newPeriod = l.kind().refresh(b, now)
 	case req.Op == OpPeek && b.preview(req, now, &o):
 		return o, c
 	default:
-		turned = b.switchLimit(req, now)
+		newPeriod = b.switchLimit(req, now)
 	}
 	if req.Op != OpPeek {
-		b.sign(b.nameOf(req.Writer), now)
+		b.switchWriter(b.writerAlias(req.Writer), now)
 	}
 	used := b.Deficit()
 	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || req.Op == OpUnlock {
@@ -37,10 +37,10 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 		o, c = b.kind().apply(b, *req, now)
 	}
 	if req.Op.Consumes() && b.Rule.Value().hasTiers() {
-		b.remember(req, &o, used, now)
+		b.recordTier(req, &o, used, now)
 		b.coverOwed(req, used, now)
 	}
-	if turned || b.Rule != before {
+	if newPeriod || b.Rule != before {
 		c.Scope = AllChanged
 	}
 	return o, c
@@ -51,9 +51,9 @@ func (req *Request) DecideFull(now calendar.Moment) Response {
 	return req.Limit.kind().decideFull(*req, now)
 }
 
-func (l Limit) translates(other Limit) bool {
+func (l Limit) canDecideByTime(other Limit) bool {
 	k, ok := l.kind().kind.(planKind)
-	return ok && k.translates(l, other)
+	return ok && k.canDecideByTime(l, other)
 }
 
 func (b *Cell) postponesEdit(req *Request, now calendar.Moment) bool {
@@ -65,7 +65,7 @@ func (b *Cell) postponesEdit(req *Request, now calendar.Moment) bool {
 func (b *Cell) refill(now calendar.Moment) {
 	l, ended := b.Rule.Value().Limit, false
 	if l.billed() {
-		b.turnBilled(now)
+		b.rollOverBilled(now)
 	} else if b.Level, ended = l.kind().refill(l, b.Level, now); ended {
 		b.clearLedger()
 	}

@@ -56,7 +56,7 @@ func (f Fork) Deficit(of Limit, now calendar.Moment) int64 {
 		return 0
 	}
 	from := f.cell.Rule.Value().Limit
-	return of.debt(f.cell.Level.lacks(from, now), from)
+	return of.debt(f.cell.Level.deficit(from, now), from)
 }
 
 // A Branch is the other history of a bucket.
@@ -76,17 +76,17 @@ func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change
 	}
 	if b.kind().hasLeases {
 		common := own.joinLeases(b, other.Forked.Decode(now.Mono), other.Age)
-		b.hold(mergeLeases(b.held(), other.State.Leases.Decode(now.Mono), common))
+		b.setHeld(mergeLeases(b.held(), other.State.Leases.Decode(now.Mono), common))
 		return Change{Scope: AllChanged}
 	}
 	l, from := b.Rule.Value().Limit, other.Rule.Limit
-	mine := b.Deficit()
+	ours := b.Deficit()
 	theirs := l.debt(other.State.Deficit, from)
 	common := l.debt(other.Common, from)
-	if other.State.level(from, now).lacks(from, now) == 0 {
+	if other.State.level(from, now).deficit(from, now) == 0 {
 		theirs, common = 0, 0 // such as a quota whose period is over
 	}
-	b.Level.units = l.unitsAt(max(mine, theirs, mine+theirs-own.join(b, common, other.Age, now)))
+	b.Level.units = l.unitsAt(max(ours, theirs, ours+theirs-own.join(b, common, other.Age, now)))
 	return Change{Scope: AllChanged}
 }
 
@@ -94,15 +94,15 @@ func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change
 // common. All deficits are in units of the bucket's limit.
 func (f *Fork) join(of *Cell, theirs int64, age int, now calendar.Moment) int64 {
 	l := of.Rule.Value().Limit
-	mine := f.Deficit(l, now)
-	joint, common := mine, max(mine, theirs)
+	ours := f.Deficit(l, now)
+	joint, common := ours, max(ours, theirs)
 	switch {
 	case age < 0:
 		joint = theirs
 	case age == 0:
-		joint, common = common, min(mine, theirs)
+		joint, common = common, min(ours, theirs)
 	}
-	if joint != mine {
+	if joint != ours {
 		f.cell = Cell{Level: Level{l.capacity() - joint, of.Level.at}, Rule: of.Rule}
 	}
 	return common
@@ -116,8 +116,8 @@ func (f *Fork) joinLeases(of *Cell, theirs ledger.Leases, age int) ledger.Leases
 	case age < 0:
 		joint = theirs
 	case age == 0:
-		mine, theirs := f.held.IDs(), theirs.IDs()
-		joint, common = both, slices.DeleteFunc(slices.Clone(both), func(l ledger.Lease) bool { return !mine[l.ID] || !theirs[l.ID] })
+		ours, theirs := f.held.IDs(), theirs.IDs()
+		joint, common = both, slices.DeleteFunc(slices.Clone(both), func(l ledger.Lease) bool { return !ours[l.ID] || !theirs[l.ID] })
 	}
 	if len(joint) > 0 {
 		*f = Fork{Cell{Level: of.Level, Rule: of.Rule}, joint}
@@ -140,7 +140,7 @@ func (l Limit) debt(deficit int64, from Limit) int64 {
 // histories forked counts only if neither has released it since.
 func mergeLeases(all, theirs, common ledger.Leases) ledger.Leases {
 	ends := map[ledger.LeaseID]int64{}
-	mine := all.IDs()
+	ours := all.IDs()
 	other := theirs.IDs()
 	forked := common.IDs()
 	for _, l := range all {
@@ -149,7 +149,7 @@ func mergeLeases(all, theirs, common ledger.Leases) ledger.Leases {
 		}
 	}
 	for _, l := range theirs {
-		if !forked[l.ID] || mine[l.ID] {
+		if !forked[l.ID] || ours[l.ID] {
 			ends[l.ID] = max(l.Until, ends[l.ID])
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// follows reports whether the bucket takes over the limit of a request instead of its own, which is l.
-func (b *Cell) follows(req *Request, l Limit, now calendar.Moment) bool {
+// adoptsLimit reports whether the bucket takes over the limit of a request instead of its own, which is l.
+func (b *Cell) adoptsLimit(req *Request, l Limit, now calendar.Moment) bool {
 	v := b.Rule.Value().Version
 	planned := req.Planned && (req.Version == v || req.Limit.sameParams(l))
 	return req.Version > v || req.Limit != l && (req.Own && req.Version == v || req.Replace || planned || b.isTombstone(now))
@@ -27,20 +27,20 @@ func (b *Cell) isTombstone(now calendar.Moment) bool {
 
 // switchLimit gives the bucket the limit of a request, and refreshes it. It keeps its leases if the new limit counts the
 // same units. Turned says that it has another period.
-func (b *Cell) switchLimit(req *Request, now calendar.Moment) (turned bool) {
+func (b *Cell) switchLimit(req *Request, now calendar.Moment) (newPeriod bool) {
 	if b.held() != nil {
 		b.setLists(b.leasesUnder(req, now), b.released())
 	}
 	end, former := b.periodEnd(), b.Rule.Value()
 	b.adopt(req, now)
-	turned = req.Limit.kind().refresh(b, now) || b.periodEnd() != end
+	newPeriod = req.Limit.kind().refresh(b, now) || b.periodEnd() != end
 	b.coverFormer(former, req, now)
-	return turned
+	return newPeriod
 }
 
 // adopt is switchLimit without the leases.
 func (b *Cell) adopt(req *Request, now calendar.Moment) {
-	if b.yields(req, now) {
+	if b.acceptsOlderVersion(req, now) {
 		b.refill(now) // like a dropped bucket, it has no usage to carry over
 	}
 	r, c := b.Rule.Value(), b.convert(req, now)
@@ -103,7 +103,7 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 	switch used := from.capacity() - c.before.units; {
 	case l == from:
 		c.after = c.before
-	case !l.sameUnits(from) || periodic && k.outlived(l, from, max(req.Since, written), now):
+	case !l.sameUnits(from) || periodic && k.usageExpired(l, from, max(req.Since, written), now):
 		c.after, c.fresh = full(l, now), true
 	case l.sameParams(from):
 		c.after = Level{l.capacity() - l.convert(used, from), c.before.at}
@@ -116,7 +116,7 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 // Prolong gives the bucket the limit of a request, if its usage may count for longer under that.
 func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
 	from := b.Rule.Value().Limit
-	if k, ok := req.Limit.kind().kind.(prolongingKind); !ok || !k.prolongs(req.Limit, from) || !b.follows(req, from, now) {
+	if k, ok := req.Limit.kind().kind.(prolongingKind); !ok || !k.prolongs(req.Limit, from) || !b.adoptsLimit(req, from, now) {
 		return Change{}
 	}
 	b.switchLimit(req, now)
@@ -125,7 +125,7 @@ func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
 
 // Under returns a read-only view of the bucket with the periods that it would have after a request.
 func (b *Cell) Under(req *Request, now calendar.Moment) Cell {
-	if l := b.Rule.Value().Limit; !req.Limit.sameParams(l) && b.follows(req, l, now) {
+	if l := b.Rule.Value().Limit; !req.Limit.sameParams(l) && b.adoptsLimit(req, l, now) {
 		return b.afterEdit(req, now)
 	}
 	return *b
@@ -134,14 +134,14 @@ func (b *Cell) Under(req *Request, now calendar.Moment) Cell {
 // sinceRounding is how much later than Request.Since an edit may have happened.
 const sinceRounding = int64(time.Second)
 
-// dated reports whether the time of the edit is known, and does not come from a clock that is ahead.
-func (req *Request) dated(now calendar.Moment) bool {
+// hasEditTime reports whether the time of the edit is known, and does not come from a clock that is ahead.
+func (req *Request) hasEditTime(now calendar.Moment) bool {
 	return req.Since != 0 && req.Since <= now.Clock.UnixNano()+sinceRounding
 }
 
 // editedAt returns the moment of the edit, or that of a bucket's last write if it is later, or now if it is not known.
 func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment {
-	if req.dated(now) {
+	if req.hasEditTime(now) {
 		now.Mono -= max(0, now.Clock.UnixNano()-max(req.Since+sinceRounding, written))
 	}
 	return now

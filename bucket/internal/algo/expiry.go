@@ -49,10 +49,10 @@ func (b *Cell) DropExpired(now calendar.Moment) Change {
 
 // A Gauge measures the usage of many buckets of one limit, without a call of the kind or a reading of the wall clock for each.
 type Gauge struct {
-	limit      Limit
-	expired    int64 // a bucket is full if Level.at is no later
-	spentBelow int64 // a bucket with fewer units is exhausted
-	reports    bool  // the usage of the previous period counts too
+	limit          Limit
+	expired        int64 // a bucket is full if Level.at is no later
+	exhaustedBelow int64 // a bucket with fewer units is exhausted
+	reports        bool  // the usage of the previous period counts too
 }
 
 // Gauge returns a gauge for this moment.
@@ -64,11 +64,11 @@ func (g *Gauge) Read(b *Cell, now calendar.Moment) (fraction float32, exhausted 
 	if v.at <= g.expired {
 		v.units = capacity
 	} else {
-		v.flow(g.limit, now.Mono) // adds nothing without a rate
+		v.accrue(g.limit, now.Mono) // adds nothing without a rate
 	}
 	used := capacity - v.units
 	if g.reports {
 		used = max(used, b.Reported(now))
 	}
-	return float32(used) / float32(max(capacity, 1)), v.units < g.spentBelow
+	return float32(used) / float32(max(capacity, 1)), v.units < g.exhaustedBelow
 }

@@ -11,26 +11,26 @@ import (
 // Join merges another copy into the bucket, and uses that copy up. Exact is false if their common part was not known, so that
 // one of the amounts counts instead of their sum.
 func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
-	turned := b.kind().refresh(b, now)
+	newPeriod := b.kind().refresh(b, now)
 	oldRule, oldState := b.Rule, b.Export(now)
 	other.refill(now)
 	b.agreeOnPeriod(&other, now)
-	mine, theirs := b.ledger(now), other.ledger(now)
+	ours, theirs := b.ledger(now), other.ledger(now)
 	history, otherHistory := b.history(), other.history()
-	mine.Held, mine.Released = b.held(), b.released()
+	ours.Held, ours.Released = b.held(), b.released()
 	theirs.Held, theirs.Released = other.held(), other.released()
 	tiers := b.Rule.Value().Tiers.join(other.Rule.Value().Tiers)
 	reserved := max(b.Level.reserved(b.Rule.Value().Limit), other.Level.reserved(other.Rule.Value().Limit))
-	if other.obeysNewer(b) {
+	if other.hasNewerLimit(b) {
 		b.Rule, other.Rule = other.Rule, b.Rule
-		b.Level, mine, theirs, history, otherHistory = other.Level, theirs, mine, otherHistory, history
+		b.Level, ours, theirs, history, otherHistory = other.Level, theirs, ours, otherHistory, history
 	}
 	if r := b.Rule.Value(); r.hasTiers() && r.Tiers != tiers {
 		r.Tiers = tiers
 		b.Rule = unique.Make(r)
 	}
 	l, old := b.Rule.Value().Limit, other.Rule.Value().Limit
-	exact = mine.Join(editLedger(theirs, old, l, now))
+	exact = ours.Join(editLedger(theirs, old, l, now))
 	written := max(b.written(), other.written())
 	if k, ok := l.kind().kind.(historyKind); ok && l.kind() == old.kind() {
 		history = k.joinHistory(history, otherHistory, now)
@@ -38,15 +38,15 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	b.clearLedger()
 	b.setHistory(history)
 	b.setLock(b.lock().join(other.lock()).current(now))
-	l.kind().merge(b, mine, written, now)
-	b.setLedger(mine)
-	if reserved > 0 && l != old && l.n > 0 && mine.ResetAt == 0 { // a copy has missed an edit
-		b.Level.units = min(b.Level.units, l.behind(reserved))
+	l.kind().merge(b, ours, written, now)
+	b.setLedger(ours)
+	if reserved > 0 && l != old && l.n > 0 && ours.ResetAt == 0 { // a copy has missed an edit
+		b.Level.units = min(b.Level.units, l.unitsAfterReservations(reserved))
 	}
 	if k, ok := l.kind().kind.(planKind); ok {
 		b.Level = k.absorb(*b, old, now)
 	}
-	return changedIf(turned || b.Rule != oldRule || b.Export(now) != oldState), exact
+	return changedIf(newPeriod || b.Rule != oldRule || b.Export(now) != oldState), exact
 }
 
 // editLedger applies to the ledger of a copy the edit that it may have missed.
@@ -56,14 +56,14 @@ func editLedger(g ledger.Ledger, from, to Limit, now calendar.Moment) ledger.Led
 		k.retime(g.Held, from, to)
 	}
 	if k, ok := from.kind().kind.(periodicKind); ok {
-		return k.outdate(g, from, to, now)
+		return k.dropOutdated(g, from, to, now)
 	}
 	return g
 }
 
-// obeysNewer reports whether the limit of b replaces that of another copy. Limits from files all have one version, and so
+// hasNewerLimit reports whether the limit of b replaces that of another copy. Limits from files all have one version, and so
 // have the plans of a limit.
-func (b *Cell) obeysNewer(other *Cell) bool {
+func (b *Cell) hasNewerLimit(other *Cell) bool {
 	r, o := b.Rule.Value(), other.Rule.Value()
 	if k, ok := r.kind().kind.(planKind); ok && r.kind() == o.kind() && r.Version == o.Version {
 		if wins := k.outranks(r.Limit, o.Limit); wins || k.outranks(o.Limit, r.Limit) {

@@ -49,7 +49,7 @@ type levelKind interface {
 	// refill brings a level up to date. Ended says that the ledger belongs to a period that is over.
 	refill(l Limit, v Level, now calendar.Moment) (_ Level, ended bool)
 	// refresh is refill for a whole cell. Turned says that it has begun another period.
-	refresh(b *Cell, now calendar.Moment) (turned bool)
+	refresh(b *Cell, now calendar.Moment) (newPeriod bool)
 	// fullAt returns the monotonic time at which a bucket will be full, or math.MaxInt64 for never.
 	fullAt(l Limit, v Level, now calendar.Moment) int64
 	// expiresBy implements [Cell.ExpiresBy].
@@ -102,8 +102,8 @@ type historyKind interface {
 
 // A planKind loses usage when a bucket adopts a smaller limit, so it has to reconcile limits that are in use at once.
 type planKind interface {
-	// translates reports whether apply can decide by the other limit while the bucket keeps l.
-	translates(l, other Limit) bool
+	// canDecideByTime reports whether apply can decide by the other limit while the bucket keeps l.
+	canDecideByTime(l, other Limit) bool
 	// outranks reports whether a merged bucket gets the limit l rather than another one of the same version.
 	outranks(l, other Limit) bool
 	// absorb returns the level of a merged bucket, one of whose copies had another limit.
@@ -118,10 +118,10 @@ type periodicKind interface {
 	align(l Limit, end int64) int64
 	// continues reports whether the limit of the request, which is of this kind, takes over a level without a refill.
 	continues(req Request, from Limit, v Level, now calendar.Moment) bool
-	// outlived reports whether usage that l took over at a Unix time, which is 0 if unknown, no longer counts.
-	outlived(l, from Limit, edit int64, now calendar.Moment) bool
-	// outdate drops from the ledger of a copy with the limit l what has expired under the newer limit.
-	outdate(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger
+	// usageExpired reports whether usage that l took over at a Unix time, which is 0 if unknown, no longer counts.
+	usageExpired(l, from Limit, edit int64, now calendar.Moment) bool
+	// dropOutdated drops from the ledger of a copy with the limit l what has expired under the newer limit.
+	dropOutdated(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger
 	// exportHistory returns the history of a bucket that is sent with this deficit.
 	exportHistory(b Cell, deficit int64, now calendar.Moment) History
 }

@@ -48,8 +48,8 @@ func (b *Cell) setLists(held, released ledger.Leases) {
 	b.setRare(r)
 }
 
-// hold gives the bucket these leases, and the level that follows from them.
-func (b *Cell) hold(held ledger.Leases) {
+// setHeld gives the bucket these leases, and the level that follows from them.
+func (b *Cell) setHeld(held ledger.Leases) {
 	b.Level = levelOf(b.Rule.Value().Limit, held)
 	b.setLists(held, b.released())
 }
@@ -71,13 +71,13 @@ func (b *Cell) setLease(l ledger.Lease, now calendar.Moment) {
 		if l.Stamp != 0 {
 			b.annex().written = l.Stamp
 		}
-		b.hold(held.With(l))
+		b.setHeld(held.With(l))
 		return
 	}
 	if l.Writer != 0 {
 		b.addTombstone(l.ID, held, now)
 	}
-	b.hold(held.Without(l.ID))
+	b.setHeld(held.Without(l.ID))
 }
 
 // addTombstone lists a lease as released, for as long as another copy may have it. Held are the leases before the release.
@@ -99,7 +99,7 @@ func (b *Cell) setReleased(all ledger.Leases, now calendar.Moment) {
 
 // stamp returns the next stamp of the bucket's writer, which is later than after.
 func (b *Cell) stamp(after int64, now calendar.Moment) int64 {
-	_, reset, _ := b.head()
+	_, reset, _ := b.ledgerHead()
 	b.annex().written = max(now.Clock.UnixNano(), max(after, reset, b.written())+1)
 	return b.more.written
 }

@@ -28,17 +28,17 @@ type Level struct {
 // full is the level of a new bucket.
 func full(l Limit, now calendar.Moment) Level { return l.kind().newLevel(l, 0, now) }
 
-// lacks returns how many units the bucket is below full by now. Leases do not count.
-func (v Level) lacks(l Limit, now calendar.Moment) int64 {
+// deficit returns how many units the bucket is below full by now. Leases do not count.
+func (v Level) deficit(l Limit, now calendar.Moment) int64 {
 	deficit, _ := l.kind().export(l, v, nil, now)
 	return deficit
 }
 
-// flow adds the units that have refilled by now, at a rate. The product of time and rate has 128 bits and is
+// accrue adds the units that have refilled by now, at a rate. The product of time and rate has 128 bits and is
 // compared with what is missing, so it cannot overflow however long the bucket was idle. A whole number of
 // units refills in each nanosecond, so nothing is rounded. If the clock has not advanced, nothing
 // changes.
-func (v *Level) flow(l Limit, now int64) {
+func (v *Level) accrue(l Limit, now int64) {
 	if now <= v.at {
 		return
 	}
@@ -64,8 +64,8 @@ func (v *Level) take(l Limit, cost int64) bool {
 	return true
 }
 
-// serve calls take with the cost of an operation. For a dry run it uses a copy of the level, so nothing changes.
-func (v *Level) serve(l Limit, req *Request) bool {
+// takeOrDryRun calls take with the cost of an operation. For a dry run it uses a copy of the level, so nothing changes.
+func (v *Level) takeOrDryRun(l Limit, req *Request) bool {
 	if req.DryCost > 0 {
 		return new(*v).take(l, req.DryCost)
 	}

@@ -122,6 +122,6 @@ func (l Limit) scale(units int64, from Limit) int64 {
 // DeficitAfter returns what is left of a deficit after an idle time.
 func (l Limit) DeficitAfter(deficit int64, d time.Duration) int64 {
 	v := Level{units: l.unitsAt(deficit)}
-	v.flow(l, int64(d))
+	v.accrue(l, int64(d))
 	return l.capacity() - v.units
 }

@@ -19,8 +19,8 @@ func (k Lock) Valid() bool {
 	return k == Lock{} || 0 < k.At && k.At < k.Until && k.Until-k.At <= 2*int64(calendar.MaxPeriod)
 }
 
-// left returns how long the lock still holds under a limit, or 0. An edit can shorten a lock, but not prolong it.
-func (k Lock) left(l Limit, now calendar.Moment) time.Duration {
+// remaining returns how long the lock still holds under a limit, or 0. An edit can shorten a lock, but not prolong it.
+func (k Lock) remaining(l Limit, now calendar.Moment) time.Duration {
 	if k.Until == 0 || k.Lifted {
 		return 0
 	}
@@ -36,9 +36,9 @@ func (k Lock) current(now calendar.Moment) Lock {
 	return k
 }
 
-// under returns the lock as an edit has shortened it, so that a later edit does not bring it back.
-func (k Lock) under(l Limit, now calendar.Moment) Lock {
-	if k.left(l, now) > 0 {
+// shortenedBy returns the lock as an edit has shortened it, so that a later edit does not bring it back.
+func (k Lock) shortenedBy(l Limit, now calendar.Moment) Lock {
+	if k.remaining(l, now) > 0 {
 		k.Until = min(k.Until, k.At+int64(l.Options().Lockout))
 	} else if k.Until != 0 {
 		k.Lifted = true
@@ -96,7 +96,7 @@ func (b *Cell) setLock(k Lock) { b.setLockState(lockState{k, b.lockState().uncon
 
 // Locked reports whether the key of the bucket is locked out.
 func (b *Cell) Locked(now calendar.Moment) bool {
-	return b.rare().lock != nil && b.lock().left(b.Rule.Value().Limit, now) > 0
+	return b.rare().lock != nil && b.lock().remaining(b.Rule.Value().Limit, now) > 0
 }
 
 // applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Later denials do not extend a lock.
@@ -104,7 +104,7 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	op, changed := req.Op, false
 	l, lock := b.Rule.Value().Limit, b.lock().current(now)
 	lockout := l.Options().Lockout
-	if shortened := lock.under(l, now); op != OpPeek && shortened != lock {
+	if shortened := lock.shortenedBy(l, now); op != OpPeek && shortened != lock {
 		lock, changed = shortened, true
 	}
 	switch {
@@ -114,7 +114,7 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 		if op == OpUnlock {
 			req.Op, req.Cost = OpPeek, 0
 		}
-	case op == OpTake && lock.left(l, now) > 0:
+	case op == OpTake && lock.remaining(l, now) > 0:
 		req.Op, req.Cost, req.DryCost = OpPeek, 0, req.Cost
 	}
 	b.setLock(lock)
@@ -122,9 +122,9 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	pending := b.lockState().unconfirmed
 	switch {
 	case lockout == 0: // the key may return to a plan that has one
-	case op == OpReset, lock.left(l, now) > 0:
+	case op == OpReset, lock.remaining(l, now) > 0:
 		pending = unconfirmed{}
-	case pending.locks(&req, &o.Decision, now.Mono):
+	case pending.beginsLock(&req, &o.Decision, now.Mono):
 		lock = lock.next(lockout, now)
 		changed = true
 		pending = unconfirmed{}
@@ -140,7 +140,7 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 
 // respond changes the decision of a kind into that for a key with this lock.
 func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
-	left := k.left(l, now)
+	left := k.remaining(l, now)
 	if left == 0 {
 		if !d.Allowed && req.DryCost > 0 { // the real check would begin a lock
 			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)

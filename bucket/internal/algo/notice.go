@@ -27,6 +27,6 @@ func (b *Cell) SwapNotice(end, from, to int64, now calendar.Moment) (swapped boo
 		t.Quota = r.QuotaIn(b.span(), 0)
 	}
 	t.Notice = to
-	b.setTier(t, b.running(t, now))
+	b.setTier(t, b.isCurrentTier(t, now))
 	return true
 }

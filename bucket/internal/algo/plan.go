@@ -75,12 +75,12 @@ func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment)
 		return c
 	}
 	x := excessAt(c.history, now)
-	c.after.flow(l, now.Mono)
+	c.after.accrue(l, now.Mono)
 	if l.burst > from.burst {
 		c.after = x.within(l, c.after)
 	}
 	clipped := l.scale(from.capacity()-c.before.units, from) > l.capacity()
-	if own := (excess{from, b.Level.lacks(from, now)}); clipped && own.in(l) > x.in(l) {
+	if own := (excess{from, b.Level.deficit(from, now)}); clipped && own.in(l) > x.in(l) {
 		x = own
 	}
 	if x.in(l) <= l.capacity()-max(c.after.units, 0) {

@@ -74,41 +74,41 @@ func (*quotaKind) deficitBounds(Limit) (deepest, carried int64) {
 
 func (*quotaKind) newLevel(l Limit, deficit int64, now calendar.Moment) Level {
 	v := Level{units: l.unitsAt(deficit)}
-	v.open(l, now)
+	v.openPeriod(l, now)
 	return v
 }
 
 func (*quotaKind) refill(l Limit, v Level, now calendar.Moment) (_ Level, ended bool) {
 	end := v.at
-	v.turn(l, now)
+	v.rollOver(l, now)
 	return v, v.at > end
 }
 
-func (*quotaKind) refresh(b *Cell, now calendar.Moment) (turned bool) {
+func (*quotaKind) refresh(b *Cell, now calendar.Moment) (newPeriod bool) {
 	end, l := b.Level.at, b.Rule.Value().Limit
 	if l.billed() {
-		b.turnBilled(now)
-	} else if b.Level.turn(l, now); b.Level.at > end {
+		b.rollOverBilled(now)
+	} else if b.Level.rollOver(l, now); b.Level.at > end {
 		b.clearLedger()
 	}
 	return b.Level.at != end
 }
 
-// turn fills the bucket of a quota if its period is over. The period ends at v.at, in Unix nanoseconds.
-func (v *Level) turn(l Limit, now calendar.Moment) {
+// rollOver fills the bucket of a quota if its period is over. The period ends at v.at, in Unix nanoseconds.
+func (v *Level) rollOver(l Limit, now calendar.Moment) {
 	p := l.period()
 	switch left := v.at - now.Clock.In(p); {
 	case left <= 0:
 		v.units = l.capacity()
-		v.open(l, now)
+		v.openPeriod(l, now)
 	case left > int64(p.Length()):
 		// The period began by a clock that was wrong. What was used counts in the current one.
-		v.open(l, now)
+		v.openPeriod(l, now)
 	}
 }
 
-// open begins the current period of a quota.
-func (v *Level) open(l Limit, now calendar.Moment) {
+// openPeriod begins the current period of a quota.
+func (v *Level) openPeriod(l Limit, now calendar.Moment) {
 	current := l.currentPeriod(now)
 	v.at = current.End
 	now.Clock.Observe(current.Begin)
@@ -122,7 +122,7 @@ func (*quotaKind) fullAt(l Limit, v Level, now calendar.Moment) int64 {
 }
 
 func (*quotaKind) gauge(l Limit, now calendar.Moment) Gauge {
-	return Gauge{limit: l, expired: now.Clock.In(l.period()), spentBelow: l.d, reports: l.Billing().Keep > 0}
+	return Gauge{limit: l, expired: now.Clock.In(l.period()), exhaustedBelow: l.d, reports: l.Billing().Keep > 0}
 }
 
 func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
@@ -140,10 +140,10 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 		case req.Charge:
 			allowed = k.charge(l, &v, req.Cost)
 		default:
-			allowed = v.serve(l, &req)
+			allowed = v.takeOrDryRun(l, &req)
 		}
 		b.Level.units += v.units - before
-		k.respond(l, v, span, req.waitsFor(), allowed, now.Clock.InAt(l.period(), wall), &o)
+		k.respond(l, v, span, req.retryCost(), allowed, now.Clock.InAt(l.period(), wall), &o)
 	})
 	if op == OpRefund {
 		b.credit(&req, used, now)
@@ -160,15 +160,15 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 
 func (k *quotaKind) decideFull(req Request, now calendar.Moment) (o Response) {
 	v := k.newLevel(req.Limit, 0, now)
-	allowed := v.serve(req.Limit, &req)
-	k.respond(req.Limit, v, req.Limit.period().At(v.at-1), req.waitsFor(), allowed, now.Clock.In(req.Limit.period()), &o)
+	allowed := v.takeOrDryRun(req.Limit, &req)
+	k.respond(req.Limit, v, req.Limit.period().At(v.at-1), req.retryCost(), allowed, now.Clock.In(req.Limit.period()), &o)
 	return o
 }
 
 func (k *quotaKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
 	edited := b.afterEdit(&req, now)
 	l, v, span := edited.inPeriod(&req)
-	k.respond(l, v, span, req.DryCost, v.serve(l, &req), now.Clock.In(l.period()), &o)
+	k.respond(l, v, span, req.DryCost, v.takeOrDryRun(l, &req), now.Clock.In(l.period()), &o)
 	return o, true
 }
 
@@ -225,7 +225,7 @@ func (req *Request) missesSpan(current calendar.Span) bool {
 
 // misses reports whether an operation changes nothing in a bucket: by Misses, or because it was owed before a reset.
 func (b *Cell) misses(req *Request, now calendar.Moment) bool {
-	return b.overtaken(req, now) || req.Period != 0 && req.missesSpan(b.span())
+	return b.predatesReset(req, now) || req.Period != 0 && req.missesSpan(b.span())
 }
 
 // credit records the part of a refund that exceeds the usage that the bucket had before it.
@@ -259,11 +259,11 @@ func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
 
 // continues is true if a quota got another period before the period of the bucket had ended.
 func (*quotaKind) continues(req Request, from Limit, v Level, now calendar.Moment) bool {
-	return from.IsQuota() && !req.Limit.sameParams(from) && req.dated(now) && req.Since < v.at
+	return from.IsQuota() && !req.Limit.sameParams(from) && req.hasEditTime(now) && req.Since < v.at
 }
 
-// outlived is true if the bucket gets another period, and the period of that edit is over.
-func (*quotaKind) outlived(l, from Limit, edit int64, now calendar.Moment) bool {
+// usageExpired is true if the bucket gets another period, and the period of that edit is over.
+func (*quotaKind) usageExpired(l, from Limit, edit int64, now calendar.Moment) bool {
 	return !l.sameParams(from) && edit != 0 && edit < l.currentPeriod(now).Begin
 }
 
@@ -272,7 +272,7 @@ func (*quotaKind) prolongs(l, from Limit) bool {
 	return !l.sameParams(from) || now.Keep > was.Keep || now.AnchorDay != 0 && was.AnchorDay == 0
 }
 
-func (*quotaKind) outdate(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger {
+func (*quotaKind) dropOutdated(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger {
 	switch {
 	case l.sameParams(to):
 	case to.IsQuota():

@@ -50,12 +50,12 @@ func (*rateKind) refills(l Limit) bool                              { return l.n
 func (*rateKind) fillTime(l Limit, _ *calendar.Clock) time.Duration { return l.wait(l.capacity()) }
 
 func (*rateKind) refill(l Limit, v Level, now calendar.Moment) (_ Level, ended bool) {
-	v.flow(l, now.Mono)
+	v.accrue(l, now.Mono)
 	return v, false
 }
 
-func (*rateKind) refresh(b *Cell, now calendar.Moment) (turned bool) {
-	b.Level.flow(b.Rule.Value().Limit, now.Mono)
+func (*rateKind) refresh(b *Cell, now calendar.Moment) (newPeriod bool) {
+	b.Level.accrue(b.Rule.Value().Limit, now.Mono)
 	return false
 }
 
@@ -68,7 +68,7 @@ func (*rateKind) fullAt(l Limit, v Level, _ calendar.Moment) int64 {
 }
 
 func (*rateKind) gauge(l Limit, _ calendar.Moment) Gauge {
-	return Gauge{limit: l, expired: math.MinInt64, spentBelow: l.d}
+	return Gauge{limit: l, expired: math.MinInt64, exhaustedBelow: l.d}
 }
 
 // IsPlain reports whether TakePlain may stand in for Apply: the bucket is a rate whose limit and ledger stay as they are.
@@ -82,7 +82,7 @@ func (b *Cell) IsPlain(l *Limit, version uint64, w ledger.Writer) bool {
 // whether the level may have changed.
 func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (changed bool) {
 	l := b.Rule.Value().Limit
-	b.Level.flow(l, mono)
+	b.Level.accrue(l, mono)
 	if charge {
 		allowed := b.Level.charge(l, cost)
 		b.Level.respond(l, 1, allowed, d)
@@ -96,13 +96,13 @@ func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (chan
 func (*rateKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	used := b.Deficit()
 	// While reservations wait, a refund would give the start time of the last one to a second caller.
-	void := b.overtaken(&req, now) || req.Op == OpRefund && b.Level.reserved(b.Rule.Value().Limit) > 0
+	void := b.predatesReset(&req, now) || req.Op == OpRefund && b.Level.reserved(b.Rule.Value().Limit) > 0
 	b.record(req.Op, now, func() {
 		switch l := b.Rule.Value().Limit; {
-		case req.translated:
+		case req.decidesByTime:
 			b.decideByTime(&req, now, &o.Decision)
 		case void:
-			b.Level.respond(l, req.waitsFor(), true, &o.Decision)
+			b.Level.respond(l, req.retryCost(), true, &o.Decision)
 		default:
 			b.Level.decide(l, &req, &o.Decision)
 		}
@@ -136,13 +136,13 @@ func (v *Level) decide(l Limit, req *Request, d *Decision) {
 	default:
 		v.refund(l, -req.Cost)
 	}
-	v.respond(l, req.waitsFor(), allowed, d)
+	v.respond(l, req.retryCost(), allowed, d)
 }
 
 // preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
 // wait for ever. A peek never changes the plan, though.
 func (*rateKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
-	if !req.dated(now) && !req.Planned {
+	if !req.hasEditTime(now) && !req.Planned {
 		return o, false
 	}
 	edited := b.afterEdit(&req, now)
@@ -185,8 +185,8 @@ func (v *Level) charge(l Limit, tokens int64) bool {
 	return v.units >= 0
 }
 
-// translates is true if tokens refill one by one under both limits. Then a unit is a nanosecond: see decideByTime.
-func (*rateKind) translates(l, other Limit) bool { return l.n == 1 && other.n == 1 }
+// canDecideByTime is true if tokens refill one by one under both limits. Then a unit is a nanosecond: see decideByTime.
+func (*rateKind) canDecideByTime(l, other Limit) bool { return l.n == 1 && other.n == 1 }
 
 // decideByTime decides a check by its own rate and burst, which may differ from those of the check before. What a
 // bucket lacks is the time until it is full, and that stays as it is. So the decisions are those of the generic cell
@@ -196,16 +196,16 @@ func (*rateKind) translates(l, other Limit) bool { return l.n == 1 && other.n ==
 // would forget what was used beyond a smaller one.
 func (b *Cell) decideByTime(req *Request, now calendar.Moment, d *Decision) {
 	r, own := b.Rule.Value(), req.Limit
-	b.Level.flow(r.Limit, now.Mono)
+	b.Level.accrue(r.Limit, now.Mono)
 	before := r.capacity() - b.Level.units
 	left := Level{own.capacity() - before, b.Level.at}
 	left.decide(own, req, d)
-	lacks := own.capacity() - left.units
-	if lacks > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {
+	deficit := own.capacity() - left.units
+	if deficit > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {
 		r.Limit, r.Version = own, req.Version
 		b.Rule = unique.Make(r)
 	}
-	b.Level.units = r.capacity() - lacks
+	b.Level.units = r.capacity() - deficit
 }
 
 func (k *rateKind) completeLedger(b Cell, g ledger.Ledger, now calendar.Moment) ledger.Ledger {
@@ -216,7 +216,7 @@ func (k *rateKind) completeLedger(b Cell, g ledger.Ledger, now calendar.Moment) 
 }
 
 func (*rateKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) (deficit int64, _ ledger.LeaseText) {
-	v.flow(l, now.Mono)
+	v.accrue(l, now.Mono)
 	return l.capacity() - v.units, ""
 }
 
@@ -229,6 +229,6 @@ func (*rateKind) install(b Cell, _ ledger.LeaseText, now calendar.Moment) Cell {
 
 func (*rateKind) followLevel(b *Cell, deficit int64, now calendar.Moment) {
 	l := b.Rule.Value().Limit
-	b.Level.flow(l, now.Mono)
+	b.Level.accrue(l, now.Mono)
 	b.record(OpTake, now, func() { b.Level.units = l.unitsAt(deficit) })
 }

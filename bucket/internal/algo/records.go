@@ -67,6 +67,6 @@ func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 
 // Writers returns how many writers the ledger lists.
 func (b *Cell) Writers() int {
-	shares, _, _ := b.head()
+	shares, _, _ := b.ledgerHead()
 	return int(shares)
 }

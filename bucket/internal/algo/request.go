@@ -16,8 +16,8 @@ type Request struct {
 	Planned bool
 	Held    bool
 	Locks   bool
-	// translated says that the bucket keeps its limit while that of the request decides: see planKind.translates.
-	translated bool
+	// decidesByTime says that the bucket keeps its limit while that of the request decides: see planKind.translates.
+	decidesByTime bool
 
 	Limit   Limit
 	Version uint64
@@ -100,8 +100,8 @@ func (req *Request) deniable() bool { return req.DryCost > 0 || req.Op.Consumes(
 // wanted returns the cost of the request, or that of its dry run.
 func (req *Request) wanted() int64 { return req.Cost + req.DryCost }
 
-// waitsFor returns how many tokens the bucket needs for the next check like this one. After a charge that is one.
-func (req *Request) waitsFor() int64 {
+// retryCost returns how many tokens the bucket needs for the next check like this one. After a charge that is one.
+func (req *Request) retryCost() int64 {
 	if req.Charge {
 		return 1
 	}

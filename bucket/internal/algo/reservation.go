@@ -11,8 +11,8 @@ import (
 // waiting callers is only a debt of the bucket, and it is first come, first served: a take that does not wait finds no
 // tokens until the debt is paid. The limit knows its MaxWait, so replicas, merges and disks keep a debt of that depth.
 
-// ahead returns how many units refill within a wait. It is bounded, so that the deepest debt stays within MaxDeficit.
-func (l Limit) ahead(wait time.Duration) int64 {
+// unitsWithin returns how many units refill within a wait. It is bounded, so that the deepest debt stays within MaxDeficit.
+func (l Limit) unitsWithin(wait time.Duration) int64 {
 	hi, units := bits.Mul64(uint64(max(wait, 0)), uint64(l.n))
 	if most := maxCapacity - l.capacity(); hi != 0 || units > uint64(most) {
 		return most
@@ -21,11 +21,11 @@ func (l Limit) ahead(wait time.Duration) int64 {
 }
 
 // reservable returns how many units reservations can take beyond an empty bucket.
-func (l Limit) reservable() int64 { return l.ahead(l.Options().MaxWait) }
+func (l Limit) reservable() int64 { return l.unitsWithin(l.Options().MaxWait) }
 
 // reserve is take for a caller that accepts a wait, and returns how long that is.
 func (v *Level) reserve(l Limit, cost int64, maxWait time.Duration) (allowed bool, wait time.Duration) {
-	if cost > l.burst || v.units-cost*l.d < -min(l.ahead(maxWait), l.reservable()) {
+	if cost > l.burst || v.units-cost*l.d < -min(l.unitsWithin(maxWait), l.reservable()) {
 		return false, 0
 	}
 	v.units -= cost * l.d
@@ -37,9 +37,9 @@ func (v Level) reserved(l Limit) time.Duration {
 	return max(min(l.wait(-v.units), l.Options().MaxWait), 0)
 }
 
-// behind returns the units of a bucket that is empty when reservations end that were made under another limit.
-func (l Limit) behind(reserved time.Duration) int64 {
-	return -min(l.ahead(reserved), l.capacity()+l.reservable())
+// unitsAfterReservations returns the units of a bucket that is empty when reservations end that were made under another limit.
+func (l Limit) unitsAfterReservations(reserved time.Duration) int64 {
+	return -min(l.unitsWithin(reserved), l.capacity()+l.reservable())
 }
 
 // keepReservations converts a debt by its time, since a new rate does not move the start times that were given out.
@@ -53,7 +53,7 @@ func (c *conversion) keepReservations(from Limit) {
 		o.MaxWait = from.Options().MaxWait
 		c.limit = c.limit.withOptions(o)
 	}
-	c.after.units = c.limit.behind(reserved)
+	c.after.units = c.limit.unitsAfterReservations(reserved)
 }
 
 // defersPlan reports whether the bucket keeps its limit until its last reservation has started. A plan that never refills
@@ -63,6 +63,6 @@ func (b *Cell) defersPlan(req *Request, now calendar.Moment) bool {
 	if !req.Planned || r.Options().MaxWait == 0 || req.Version > r.Version || req.Limit.kind() != r.kind() || req.Limit.Refills() {
 		return false
 	}
-	v.flow(r.Limit, now.Mono)
+	v.accrue(r.Limit, now.Mono)
 	return v.reserved(r.Limit) > 0
 }

@@ -155,16 +155,16 @@ func (b *Cell) coveredNow(r Rule, used int64) int64 {
 	return covered(r.reportedQuota(r.Tiers.Last(), PeriodUsage{b.span(), used}), used)
 }
 
-// recallDay gives a request that names no billing day the one that its key has.
-func (b *Cell) recallDay(req *Request) {
+// useStoredBillingDay gives a request that names no billing day the one that its key has.
+func (b *Cell) useStoredBillingDay(req *Request) {
 	if billing := req.Limit.Billing(); req.Tier.KeepsDay && billing.AnchorDay != 0 {
 		billing.AnchorDay = cmp.Or(int(b.Rule.Value().Tiers.Last().Day), billing.AnchorDay)
 		req.Limit, _ = req.Limit.WithBilling(billing) // cannot fail, since the limit has billing days
 	}
 }
 
-// remember records the tier of a take or a charge that a quota has just decided. Used is the usage before it.
-func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Moment) {
+// recordTier records the tier of a take or a charge that a quota has just decided. Used is the usage before it.
+func (b *Cell) recordTier(req *Request, o *Response, used int64, now calendar.Moment) {
 	r, tier := b.Rule.Value(), &req.Tier
 	ordinary := r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited
 	if tier.StandIn || ordinary || max(len(tier.Plan), len(req.NamedPlan)) > maxPlanBytes {
@@ -172,45 +172,45 @@ func (b *Cell) remember(req *Request, o *Response, used int64, now calendar.Mome
 	}
 	last := r.Tiers.Last()
 	next := PeriodTier{Quota: max(o.Burst, covered(last.Quota, used)), Day: cmp.Or(int64(req.NamedDay), last.Day), Plan: tier.Plan}
-	running := b.running(last, now)
+	isCurrent := b.isCurrentTier(last, now)
 	denied := req.Op == OpTake && !o.Allowed // a charge counts also beyond the quota
 	if tier.Unlimited {
 		next.Quota = Unlimited
 	}
 	switch {
-	case running && req.Age > 0: // later operations have overtaken it
+	case isCurrent && req.Age > 0: // later operations have overtaken it
 		return
 	case tier.Plan != "":
 	case tier.Override:
-		if running {
+		if isCurrent {
 			next.Plan = last.Plan
 		}
 	case last.Plan != "" && (denied || req.Cost == 0): // a caller that forgets the plan must not hide it
 		next.Plan, next.Quota = last.Plan, last.Quota
 	}
 	// A denial counts nothing, so the report keeps the quota of a boost or a grant that has ended.
-	if running && denied && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
+	if isCurrent && denied && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
 		next.Quota = last.Quota
 	}
 	next.Named, next.Notice = req.NamedPlan, last.noticeIn(b.Level.at)
 	if req.Cost == 0 && last.End != 0 { // it comes from an operator, or settles an earlier take
 		next.Named = last.Named
 	}
-	b.setTier(next, running)
+	b.setTier(next, isCurrent)
 }
 
-// running reports whether a tier is that of the current period. An edit may have moved the end of that.
-func (b *Cell) running(t PeriodTier, now calendar.Moment) bool {
+// isCurrentTier reports whether a tier is that of the current period. An edit may have moved the end of that.
+func (b *Cell) isCurrentTier(t PeriodTier, now calendar.Moment) bool {
 	return t.End == b.Level.at || t.End > now.Clock.In(b.Rule.Value().period())
 }
 
 // setTier records the tier of the current period. It replaces the last one if that is running.
-func (b *Cell) setTier(next PeriodTier, running bool) {
+func (b *Cell) setTier(next PeriodTier, isCurrent bool) {
 	r := b.Rule.Value()
 	all, _ := r.Tiers.decode()
 	earlier := all[0]
 	next.End, next.changes = b.Level.at, 0
-	if running {
+	if isCurrent {
 		next.changes, earlier = all[0].changes, all[1]
 	}
 	if next != all[0] {
@@ -226,7 +226,7 @@ func (b *Cell) cover(tokens int64, now calendar.Moment) {
 	if b.coveredNow(r, tokens) < tokens {
 		t := r.Tiers.Last()
 		t.Quota, t.Notice = tokens, t.noticeIn(b.Level.at)
-		b.setTier(t, b.running(t, now))
+		b.setTier(t, b.isCurrentTier(t, now))
 	}
 }
 

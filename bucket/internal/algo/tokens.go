@@ -49,11 +49,11 @@ func (b *Cell) tokenScope(req *Request, used int64) Scope {
 	return Unchanged
 }
 
-// overtaken reports whether an operation was owed before the last reset of the bucket, so that it changes nothing.
-func (b *Cell) overtaken(req *Request, now calendar.Moment) bool {
+// predatesReset reports whether an operation was owed before the last reset of the bucket, so that it changes nothing.
+func (b *Cell) predatesReset(req *Request, now calendar.Moment) bool {
 	if req.Age <= 0 {
 		return false
 	}
-	_, reset, _ := b.head()
+	_, reset, _ := b.ledgerHead()
 	return reset != 0 && req.owedSince(now) < reset
 }

@@ -18,9 +18,9 @@ type unconfirmed struct {
 // holdLife is far above the time that a check takes.
 const holdLife = 2 * time.Second
 
-// locks follows an operation on an unlocked key, and reports whether a lock begins. That takes a denied cost that the limit could
+// beginsLock follows an operation on an unlocked key, and reports whether a lock begins. That takes a denied cost that the limit could
 // allow, and that is still too high once no usage is unconfirmed.
-func (u *unconfirmed) locks(req *Request, d *Decision, mono int64) bool {
+func (u *unconfirmed) beginsLock(req *Request, d *Decision, mono int64) bool {
 	if u.heldUntil <= mono {
 		*u = unconfirmed{lateUntil: u.lateUntil}
 	}

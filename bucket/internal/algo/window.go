@@ -50,18 +50,18 @@ func (*windowKind) format(l Limit) string { return windowInfo.name + " " + l.hol
 
 // gauge ranks a bucket as exhausted only if the window is full.
 func (*windowKind) gauge(l Limit, now calendar.Moment) Gauge {
-	return Gauge{limit: l, expired: now.Mono, spentBelow: 1}
+	return Gauge{limit: l, expired: now.Mono, exhaustedBelow: 1}
 }
 
 func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	l, whole := b.Rule.Value().Limit, false
 	free := l.burst - int64(len(b.held()))
-	allowed := req.Cost <= 0 && req.DryCost == 0 || req.waitsFor() <= free
+	allowed := req.Cost <= 0 && req.DryCost == 0 || req.retryCost() <= free
 	switch op := req.Op; {
-	case b.overtaken(&req, now):
+	case b.predatesReset(&req, now):
 		allowed = true
 	case op == OpReset:
-		b.record(op, now, func() { b.hold(nil) })
+		b.record(op, now, func() { b.setHeld(nil) })
 		whole = true
 	case op == OpRefund:
 		c.hits = k.refund(b, &req, now)
@@ -79,7 +79,7 @@ func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Respons
 	} else if len(c.hits) > 0 {
 		c.Scope = LeasesChanged
 	}
-	k.respond(l, b.held(), req.waitsFor(), allowed, now, &o.Decision)
+	k.respond(l, b.held(), req.retryCost(), allowed, now, &o.Decision)
 	return o, c
 }
 
@@ -92,7 +92,7 @@ func (*windowKind) add(b *Cell, count int64, age time.Duration, now calendar.Mom
 		binary.BigEndian.PutUint64(hit.ID[8:], uint64(hit.Stamp))
 		held, added = held.Insert(hit), append(added, hit)
 	}
-	b.hold(held)
+	b.setHeld(held)
 	return added
 }
 
@@ -124,7 +124,7 @@ func (*windowKind) respond(l Limit, hits ledger.Leases, cost int64, allowed bool
 }
 
 func (k *windowKind) decideFull(req Request, now calendar.Moment) (o Response) {
-	k.respond(req.Limit, nil, req.waitsFor(), req.waitsFor() <= req.Limit.burst, now, &o.Decision)
+	k.respond(req.Limit, nil, req.retryCost(), req.retryCost() <= req.Limit.burst, now, &o.Decision)
 	return o
 }
 
