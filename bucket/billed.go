@@ -50,11 +50,13 @@ func (m *budget) hasEvictableBytes() bool {
 // billedLoad returns how near the store is to its bounds, which are at 1: with all buckets, and with only the billed ones.
 func (s *Store) billedLoad() (all, billed float64) {
 	m := s.budget
-	all, billed = float64(s.keys.Load()-s.borrowed.Load())/float64(s.maxKeys), float64(m.billed.keys.Load())/float64(s.maxKeys)
+	all = float64(s.keys.Load()-s.borrowed.Load()) / float64(s.maxKeys)
+	billed = float64(m.billed.keys.Load()) / float64(s.maxKeys)
 	if most, growth := m.max.Load(), m.billed.growth.Load(); most > 0 {
 		owned := float64(max(m.owned.Load()+growth, 1))
 		bytes := min(float64(m.withReplicas())/float64(m.newKeyBound()), 3*owned/float64(most)) // as in reached
-		all, billed = max(all, bytes), max(billed, bytes*float64(m.billed.bytes.Load()+growth)/owned)
+		all = max(all, bytes)
+		billed = max(billed, bytes*float64(m.billed.bytes.Load()+growth)/owned)
 	}
 	return all, billed
 }
@@ -67,12 +69,13 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	if othersSmall {
 		load = billed
 	}
-	switch tookOver := billed > 1.2; {
+	tookOver := billed > 1.2 // only a transfer from another node takes billed buckets this far beyond the bounds
+	switch {
 	case load < 1:
 		if s.keys.Load() < s.maxKeys {
 			s.borrowedByBilled.Store(0)
 		}
-	case (!othersSmall || tookOver) && s.mayBorrow() && s.borrowedByBilled.Load() < s.maxKeys/10 && !s.budget.reached(100):
+	case (!othersSmall || tookOver) && s.billedMayBorrow():
 		s.borrowedByBilled.Add(1)
 		s.borrowed.Add(1)
 	case !othersSmall && s.evictForBilled(t):
@@ -86,6 +89,11 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	return true
 }
 
+// billedMayBorrow reports whether a billed key may exceed MaxKeys. Billed keys borrow up to a tenth of it, and no memory.
+func (s *Store) billedMayBorrow() bool {
+	return s.mayBorrow() && s.borrowedByBilled.Load() < s.maxKeys/10 && !s.budget.reached(100)
+}
+
 // evictForBilled evicts cheap buckets for a new billed one, and reports whether there were any.
 func (s *Store) evictForBilled(t *Take) bool {
 	needed := int64(1)
@@ -93,7 +101,8 @@ func (s *Store) evictForBilled(t *Take) bool {
 		needed = 3*entryBytes + int64(len(t.Key))
 	}
 	for needed > 0 {
-		switch e := s.evict(roleOwner, evictionRequest{cheapOnly: true, byBytes: true, noBorrow: true}); e.result {
+		e := s.evict(roleOwner, evictionRequest{cheapOnly: true, byBytes: true, noBorrow: true})
+		switch e.result {
 		case notEvicted:
 			return false
 		case evicted:

@@ -68,7 +68,10 @@ func (m *budget) withReplicas() int64 {
 // claim the third that is kept for owned buckets.
 func (m *budget) reached(percent int64) bool {
 	most := m.max.Load()
-	return most > 0 && m.withReplicas() >= m.newKeyBound()/100*percent && m.owned.Load()+m.billed.growth.Load() >= most/300*percent
+	if most <= 0 || m.withReplicas() < m.newKeyBound()/100*percent {
+		return false
+	}
+	return m.owned.Load()+m.billed.growth.Load() >= most/300*percent
 }
 
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
@@ -77,7 +80,8 @@ func (m *budget) hasSpare(bytes int64) bool { return m.max.Load() == 0 || bytes 
 // hasStashRoom reports whether the undelivered stash would fit into what its owners keep free for transfers.
 func (m *budget) hasStashRoom() bool {
 	most := m.max.Load()
-	return most == 0 || m.hasSpare(m.needed()) && m.stashed.Load()-m.spare.Load() < most/5
+	undelivered := m.stashed.Load() - m.spare.Load()
+	return most == 0 || (m.hasSpare(m.needed()) && undelivered < most/5)
 }
 
 // backlog returns how many bytes of changes may wait for one replica's node, divided among some parts.

@@ -20,9 +20,11 @@ type Load struct {
 func (s *Store) Load() Load {
 	var buckets, bytes struct{ all, used float64 }
 	s.sample(roleOwner, sampleSize, true, func(b sampled) {
-		buckets.all, bytes.all = buckets.all+1, bytes.all+float64(b.weight)
+		buckets.all++
+		bytes.all += float64(b.weight)
 		if !b.free() {
-			buckets.used, bytes.used = buckets.used+1, bytes.used+float64(b.weight)
+			buckets.used++
+			bytes.used += float64(b.weight)
 		}
 	})
 	s.hasFreeBuckets.Store(buckets.used < buckets.all*0.9)
@@ -79,7 +81,7 @@ func (l *losses) add(b *entry, now int64) {
 		loss = l.all[c]
 	}
 	if loss == nil {
-		loss = (&Loss{Key: b.key()})
+		loss = &Loss{Key: b.key()}
 		if c.name != "" {
 			loss.Name = b.Rule.Value().Name
 		}

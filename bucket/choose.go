@@ -22,23 +22,12 @@ type chooser struct {
 }
 
 // choose takes a sample and fills the pool: see the package comment for the order.
-func (v *victimPool) choose(s *Store, r role, d evictionRequest) {
-	v.sample, v.choice = v.sample[:0], choice{pool: v.pool[:0]}
-	s.sample(r, sampleSize, d.byBytes, func(b sampled) {
-		// A key whose takes evicted its own bucket would have no limit.
-		if d.exceptHash == nil || b.hash != *d.exceptHash || b.weight > heavyBytes {
-			v.sample = append(v.sample, b)
-		}
-	})
-	billed := func(b sampled) bool { return !b.free() && b.rule.Value().KeepsUsage() }
-	if r == roleOwner && !d.allowBilled || slices.ContainsFunc(v.sample, func(b sampled) bool { return !billed(b) }) {
-		v.sample = slices.DeleteFunc(v.sample, billed)
-	}
+func (v *victimPool) choose(s *Store, r role, req evictionRequest) {
+	v.choice = choice{pool: v.pool[:0]}
+	v.takeSample(s, r, req)
 	most := max(len(v.sample)/poolShare, 1)
-	if d.cheapOnly {
-		v.nothingCheap = !v.fill(v.sample, most, func(b *sampled) bool {
-			return b.barelyUsed() || b.flags&flagProbation != 0 && b.rank < rankProbationLocked
-		})
+	if req.cheapOnly {
+		v.nothingCheap = !v.fill(v.sample, most, (*sampled).cheap)
 		return
 	}
 	if r == roleReplica {
@@ -49,20 +38,38 @@ func (v *victimPool) choose(s *Store, r role, d evictionRequest) {
 	c := chooser{v, s, most, s.overloaded()}
 	free := countIf(v.sample, c.free)
 	s.hasFreeBuckets.Store(free > len(v.sample)/10)
-	if free > 0 && free >= min(int(s.keys.Load()/sampleSize), poolShare) { // fewer are not worth a sample each
+	worthASample := max(min(int(s.keys.Load()/sampleSize), poolShare), 1) // with fewer victims, sampling would be too frequent
+	if free >= worthASample {
 		v.fill(v.sample, free, c.free)
 		return
 	}
-	c.chooseUsed(d)
+	c.chooseUsed(req)
+}
+
+// takeSample replaces the sample with a new one, without the buckets that the request must not evict.
+func (v *victimPool) takeSample(s *Store, r role, req evictionRequest) {
+	v.sample = v.sample[:0]
+	s.sample(r, sampleSize, req.byBytes, func(b sampled) {
+		// A key whose takes evicted its own bucket would never be limited. Only a very large bucket may evict itself.
+		isRequester := req.exceptHash != nil && b.hash == *req.exceptHash
+		if !isRequester || b.weight > heavyBytes {
+			v.sample = append(v.sample, b)
+		}
+	})
+	billed := func(b sampled) bool { return !b.free() && b.rule.Value().KeepsUsage() }
+	protectsBilled := r == roleOwner && !req.allowBilled
+	if protectsBilled || slices.ContainsFunc(v.sample, func(b sampled) bool { return !billed(b) }) {
+		v.sample = slices.DeleteFunc(v.sample, billed)
+	}
 }
 
 func anyBucket(*sampled) bool { return true }
 
-func (c chooser) free(b *sampled) bool { return b.rank == rankFull || b.free() && !c.overloaded }
+func (c chooser) free(b *sampled) bool { return b.rank == rankFull || (b.free() && !c.overloaded) }
 
 // expendable reports whether a growing limit may lose the bucket.
 func (c chooser) expendable(b *sampled) bool {
-	return b.flags&flagProbation != 0 || b.rank < rankExhausted && !c.overloaded
+	return b.onProbation() || (b.rank < rankExhausted && !c.overloaded)
 }
 
 // pick fills the pool with the free and the eligible buckets, and reports whether there are any.
@@ -70,41 +77,85 @@ func (c chooser) pick(eligible func(*sampled) bool) bool {
 	return c.fill(c.sample, c.poolSize, func(b *sampled) bool { return b.free() || eligible(b) })
 }
 
-// chooseUsed is choose for a store without enough free buckets.
-func (c chooser) chooseUsed(d evictionRequest) {
+// chooseUsed fills the pool if the sample has too few buckets without usage. It tries one group of victims after the
+// other, and stops at the first that the sample has.
+func (c chooser) chooseUsed(req evictionRequest) {
 	g := c.arrivals.measureGrowth(c.sample, c.expendable)
-	dominant, large := c.history.update(g), g.leaderWeight*minimumShare >= g.totalWeight
-	borrows := c.store.mayBorrow() && d.class != nil && !d.noBorrow
-	switch {
-	case c.pickSurplus(g):
-	// Its late buckets go last, since they show what it is if another limit has led in between.
-	case dominant != nil && c.pickFromOthers(func(b *sampled) bool { return b.share == dominant && b.barelyUsed() && b.flags&flagProbation == 0 }):
-	case dominant != nil && c.pickFromOthers(func(b *sampled) bool { return b.share == dominant && b.barelyUsed() }):
-	case !(borrows && c.history.borrowing && !c.overloaded) && c.pickFromPayers(g.leadingPayers()):
+	dominant := c.history.update(g)
+	leadersAreLarge := g.leaderWeight*minimumShare >= g.totalWeight
+	mayBorrow := req.mayBorrow(c.store)
+	leadersStillBorrow := mayBorrow && c.history.borrowing && !c.overloaded
+
+	if c.pickSurplus(g) || c.pickFromDominant(dominant) {
+		return
+	}
+	if !leadersStillBorrow && c.pickFromPayers(g.leadingPayers()) {
 		c.payersLead = true
-	case c.pickFromOthers(func(b *sampled) bool { return !g.leads(b) && b.leftByFlood() }):
-	case !large && c.pickFromPayers(g.ablePayers(len(g.top))):
-	case borrows:
+		return
+	}
+	if c.pickFloodLeftovers(g) {
+		return
+	}
+	if !leadersAreLarge && c.pickFromPayers(g.ablePayers(len(g.top))) {
+		return
+	}
+	switch {
+	case mayBorrow: // evict no usage, and let new keys exceed the bounds
 		c.fill(c.sample, c.poolSize, c.free)
 		c.loans = c.poolSize
-	case large:
+	case leadersAreLarge:
 		c.pick(g.leads)
-	case d.byBytes && d.class != nil && d.class.limit.HasLeases() && c.pickHeavy(d.class):
-	case c.pick(func(b *sampled) bool { return !g.leads(b) }):
 	default:
+		c.pickLastResort(g, req)
+	}
+}
+
+// pickFromDominant picks barely used buckets of the class that has filled the store, which may be nil. Its buckets on
+// probation go last: they identify the class as a past flood after another class has led for a while.
+func (c chooser) pickFromDominant(dominant *classShare) bool {
+	if dominant == nil {
+		return false
+	}
+	barelyUsed := func(b *sampled) bool { return b.share == dominant && b.barelyUsed() }
+	established := func(b *sampled) bool { return barelyUsed(b) && !b.onProbation() }
+	return c.pickFromOthers(established) || c.pickFromOthers(barelyUsed)
+}
+
+// pickFloodLeftovers picks buckets that an earlier flood has left in a class that no longer gets most of the new keys.
+func (c chooser) pickFloodLeftovers(g *growth) bool {
+	return c.pickFromOthers(func(b *sampled) bool { return !g.leads(b) && b.leftByFlood() })
+}
+
+// pickLastResort fills the pool if the growing classes have too few buckets to evict their own, and may not borrow.
+func (c chooser) pickLastResort(g *growth, req evictionRequest) {
+	leasesNeedBytes := req.byBytes && req.class != nil && req.class.limit.HasLeases()
+	if leasesNeedBytes && c.pickHeavy(req.class) {
+		return
+	}
+	found := c.pick(func(b *sampled) bool { return !g.leads(b) })
+	if !found {
 		c.pick(anyBucket)
 	}
 }
 
 // pickFromOthers is take for the used buckets of limits that do not grow.
 func (c chooser) pickFromOthers(eligible func(*sampled) bool) bool {
-	return !c.overloaded && countIf(c.sample, func(b *sampled) bool { return !b.free() && eligible(b) }) > 0 && c.pick(eligible)
+	if c.overloaded {
+		return false
+	}
+	used := countIf(c.sample, func(b *sampled) bool { return !b.free() && eligible(b) })
+	return used > 0 && c.pick(eligible)
 }
 
 // pickFromPayers fills the pool from the less used half of the payers' buckets.
 func (c chooser) pickFromPayers(p payers) bool {
-	own := func(b *sampled) bool { return c.free(b) || p.has(b) && c.expendable(b) }
-	if len(p.classes) == 0 || !c.fill(c.sample, min(c.poolSize, (countIf(c.sample, own)+1)/2), own) {
+	if len(p.classes) == 0 {
+		return false
+	}
+	eligible := func(b *sampled) bool { return c.free(b) || (p.has(b) && c.expendable(b)) }
+	half := (countIf(c.sample, eligible) + 1) / 2
+	found := c.fill(c.sample, min(c.poolSize, half), eligible)
+	if !found {
 		return false
 	}
 	c.payers = p.classes
@@ -121,7 +172,8 @@ func (c chooser) pickSurplus(g *growth) bool {
 	if len(g.top) == 0 {
 		return false
 	}
-	if !c.overloaded && !s.budget.reached(102) || g.top[0].class != c.floodClass {
+	aboveBounds := c.overloaded || s.budget.reached(102)
+	if !aboveBounds || g.top[0].class != c.floodClass {
 		c.floodEvictions, c.floodClass = 0, g.top[0].class
 	}
 	tenth := min(s.maxKeys, s.keys.Load()) / 10
@@ -130,10 +182,14 @@ func (c chooser) pickSurplus(g *growth) bool {
 	}
 	doubled := s.keys.Load() > 2*s.maxKeys || s.budget.reached(200)
 	tripled := s.keys.Load() > 3*s.maxKeys || s.budget.reached(300)
-	// The newest keys keep a tenth of the bound. With more, a merge that brings evicted buckets back would add to them.
-	newest := int64(countIf(all, func(b *sampled) bool { return g.leads(b) && b.flags&flagProbation != 0 })) * s.keys.Load() / int64(max(len(all), 1))
+	// The flood's buckets on probation, which are its newest, may fill a tenth of the bound. If they kept more, a merge
+	// that brings evicted buckets back would add to them. Within that tenth, the older buckets go.
+	sampledNewest := countIf(all, func(b *sampled) bool { return g.leads(b) && b.onProbation() })
+	newest := int64(sampledNewest) * s.keys.Load() / int64(max(len(all), 1))
+	evictsNewest := newest > tenth
 	surplus := func(b *sampled) bool {
-		return g.leads(b) && (b.flags&flagProbation != 0) == (newest > tenth) && (tripled || doubled && b.rank != rankLocked || b.barelyUsed())
+		mayGo := tripled || (doubled && b.rank != rankLocked) || b.barelyUsed()
+		return g.leads(b) && b.onProbation() == evictsNewest && mayGo
 	}
 	c.surplus = countIf(all, surplus) >= 2 && c.fill(all, max(c.poolSize/2, 2), surplus)
 	return c.surplus

@@ -11,7 +11,8 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
 		return s.applyRequest(i, t, now, o)
 	}
-	if b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision)) && s.tracked&^trackLog != 0 { // no plain rate is logged
+	changed := b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision))
+	if changed && s.tracked&^trackLog != 0 { // only replicas need the change: a plain rate is never logged to disk
 		s.commit(i, &levelChange, now.Mono)
 	}
 	return 0

@@ -43,10 +43,11 @@ func (s *Store) mayBorrow() bool {
 	return s.elastic && s.borrowed.Load() < s.maxKeys/5 && s.budget.hasSpare(s.budget.owned.Load())
 }
 
-// reserveForNewKey reserves a place for a new key of a limit. It returns the bits for the bucket's dirty field, and how many
-// bytes it has freed.
+// reserveForNewKey reserves room for a new key of a class, and evicts a bucket if necessary. It returns the flags of
+// the new bucket, and how many bytes it has freed.
 func (s *Store) reserveForNewKey(of *class) (flags uint8, freed int64) {
-	flags, pays := of.part<<partShift, false
+	flags = of.part << partShift
+	pays := false
 	if s.crowded() {
 		pays = s.victims[poolOwned].recordGrowth(of)
 		if !s.hasFreeBuckets.Load() {
@@ -54,7 +55,7 @@ func (s *Store) reserveForNewKey(of *class) (flags uint8, freed int64) {
 		}
 	}
 	e := s.reserveOrEvict(roleOwner, of)
-	if e.sameClass || pays && s.budget.reached(100) {
+	if e.sameClass || (pays && s.budget.reached(100)) {
 		flags |= flagDisplacing
 	}
 	return flags, e.bytes
@@ -90,7 +91,8 @@ func (s *Store) reserveOrEvict(r role, of *class) eviction {
 		case e.result == notEvicted:
 			places.Add(1)
 		case n > bound && (e.repay || !s.elastic):
-			if s.evict(r, evictionRequest{class: of, noBorrow: true, repayment: s.elastic}).result == evicted {
+			second := s.evict(r, evictionRequest{class: of, noBorrow: true, repayment: s.elastic})
+			if second.result == evicted {
 				places.Add(-1)
 				s.borrowed.Add(-min(s.borrowed.Load(), 1))
 			}
@@ -109,8 +111,11 @@ func (s *Store) evictForGrowth(t *Take, bytes int64) {
 		if e.result == evicted {
 			s.keys.Add(-1)
 			bytes -= e.bytes
-			if e.repay && s.evict(roleOwner, evictionRequest{byBytes: true, noBorrow: true, repayment: true}).result == evicted {
-				s.keys.Add(-1)
+			if e.repay {
+				second := s.evict(roleOwner, evictionRequest{byBytes: true, noBorrow: true, repayment: true})
+				if second.result == evicted {
+					s.keys.Add(-1)
+				}
 			}
 		}
 	}
@@ -121,7 +126,9 @@ func (s *Store) evictForGrowth(t *Take, bytes int64) {
 // undelivered stash stays while there are replicas, which can be sent again. The caller holds no lock.
 func (s *Store) enforceBudget() {
 	for m := s.budget; m.exceeded(); {
-		switch main, stash, stashed := cmp.Or(s.parent, s), m.stash.Load(), m.stashed.Load(); {
+		main := cmp.Or(s.parent, s)
+		stash, stashed := m.stash.Load(), m.stashed.Load()
+		switch { // the first case that evicts something ends the round
 		case m.spare.Load() > 0 && stash.dropSpare():
 		case stashed > m.max.Load()/5 && stash.evictOne(roleReplica):
 		case main.evictOne(roleReplica):
@@ -147,51 +154,88 @@ func (s *Store) evictOne(r role) bool {
 	return false
 }
 
-// evict drops the next victim among the shards with a role. The count of places stays the same.
-func (s *Store) evict(r role, d evictionRequest) eviction {
-	pool := &s.victims[poolOwned]
+// evict drops the next victim among the shards with role r. The caller adjusts the count of keys, or uses the freed
+// room for a new bucket.
+func (s *Store) evict(r role, req evictionRequest) eviction {
 	if r == roleReplica {
-		pool, d.class = &s.victims[poolReplica], nil
+		req.class = nil
 	} else {
-		r = roleOwner
+		r = roleOwner // frozen partitions must not change
 	}
-	if d.cheapOnly {
-		pool = &s.victims[poolForBilled]
-	}
-	v, e := pool.next(s, r, d)
+	victim, e := s.poolFor(r, req).next(s, r, req)
 	if e.result != evicted {
 		return e
 	}
-	sh := &s.shards[v.shard]
+	sh := &s.shards[victim.shard]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	now, i := s.now(), int(v.at)
-	if sh.role != r || i >= len(sh.entries) || sh.entries[i].hash != v.hash || sh.entries[i].Rule != v.rule {
+	now, i := s.now(), int(victim.at)
+	if !sh.stillHas(&victim, r) {
 		return eviction{result: staleVictim}
 	}
 	b := &sh.entries[i]
-	if (b.Level != v.level || b.Locked(now)) && b.rank(new(b.Rule.Value().Gauge(now)), now) > v.rank {
-		return eviction{result: staleVictim} // it has been used since
-	}
-	if r == roleOwner && !d.allowBilled && b.Rule.Value().KeepsUsage() && v.rank >= rankUsed {
-		return eviction{result: staleVictim} // the pool was filled for shed
+	// The pool can have billed usage if it was filled for enforceBudget, which alone may evict that.
+	protected := r == roleOwner && !req.allowBilled && b.Rule.Value().KeepsUsage() && !victim.free()
+	if b.usedSince(&victim, now) || protected {
+		return eviction{result: staleVictim}
 	}
 	if s.parent != nil {
-		sh.writer = 0 // see Record
+		sh.writer = 0 // a stash needs a new writer after an eviction: see Record
 	}
 	e.bytes = sh.size(i)
-	switch {
-	case s.parent != nil && s.elastic && !sh.account.diverged:
-		s.parent.droppedSpares.Add(1)
-	case !s.countDropped(b, now):
-	case r == roleReplica && s.parent == nil:
-		s.setMarked(int(v.shard), true)
-	default:
-		e.sameClass = d.class != nil && *d.class == classOf(b.Rule, b.flags)
-		s.losses.add(b, now.Clock.UnixNano())
-	}
+	lostUsage := s.recordEviction(int(victim.shard), b, now)
+	e.sameClass = lostUsage && req.class != nil && *req.class == classOf(b.Rule, b.flags)
 	sh.drop(i, now.Mono)
 	return e
+}
+
+// poolFor returns the pool that has the victims for a request.
+func (s *Store) poolFor(r role, req evictionRequest) *victimPool {
+	switch {
+	case req.cheapOnly:
+		return &s.victims[poolForBilled]
+	case r == roleReplica:
+		return &s.victims[poolReplica]
+	}
+	return &s.victims[poolOwned]
+}
+
+// stillHas reports whether the shard still has role r, and a sampled bucket is still at its position.
+func (s *shard) stillHas(victim *sampled, r role) bool {
+	if s.role != r || int(victim.at) >= len(s.entries) {
+		return false
+	}
+	b := &s.entries[victim.at]
+	return b.hash == victim.hash && b.Rule == victim.rule
+}
+
+// usedSince reports whether checks have raised the bucket's rank since it was sampled.
+func (b *entry) usedSince(sample *sampled, now calendar.Moment) bool {
+	if b.Level == sample.level && !b.Locked(now) {
+		return false
+	}
+	return b.rank(new(b.Rule.Value().Gauge(now)), now) > sample.rank
+}
+
+// recordEviction updates the statistics for a bucket that is about to be evicted. It reports whether usage is lost
+// that no owner can send again. The caller holds the partition's lock.
+func (s *Store) recordEviction(partition int, b *entry, now calendar.Moment) (lostUsage bool) {
+	sh := &s.shards[partition]
+	isStash := s.parent != nil
+	if isStash && s.elastic && !sh.account.diverged { // another node has the same usage
+		s.parent.droppedSpares.Add(1)
+		return false
+	}
+	hadUsage := s.countDropped(b, now)
+	if !hadUsage {
+		return false
+	}
+	if sh.role == roleReplica && !isStash {
+		s.setMarked(partition, true)
+		return false
+	}
+	s.losses.add(b, now.Clock.UnixNano())
+	return true
 }
 
 // countDropped adds a dropped bucket to the statistics, and reports whether it had usage.

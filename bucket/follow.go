@@ -77,10 +77,12 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 			leased++
 		}
 		partition := int(t.Partition)
-		switch {
-		case t.Kind() == Ended:
+		if t.Kind() == Ended {
 			ended = append(ended, partition)
-		case !s.applyStep(&s.shards[partition], sender, t, bucket, l, now) && !slices.Contains(lost, partition):
+			continue
+		}
+		inOrder := s.applyStep(&s.shards[partition], sender, t, bucket, l, now)
+		if !inOrder && !slices.Contains(lost, partition) {
 			lost = append(lost, partition)
 		}
 	}

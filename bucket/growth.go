@@ -81,21 +81,23 @@ func (a *arrivals) measureGrowth(all []sampled, expendable func(*sampled) bool) 
 		part uint8
 	}
 	var last id
-	var h *classShare
+	var share *classShare
 	known := map[id]*classShare{}
 	for i := range all {
 		b, weight := &all[i], int64(all[i].weight)
 		if of := (id{b.rule, partOf(b.flags)}); of != last {
-			last, h = of, known[of]
-			if h == nil {
-				h = g.shareOf(classOf(b.rule, b.flags))
-				known[of] = h
+			last, share = of, known[of]
+			if share == nil {
+				share = g.shareOf(classOf(b.rule, b.flags))
+				known[of] = share
 			}
 		}
-		b.share, b.position = h, h.position
-		h.weight, g.totalWeight = h.weight+weight, g.totalWeight+weight
-		if b.flags&flagProbation != 0 {
-			b.position, h.probation = h.probationPosition, h.probation+weight
+		b.share, b.position = share, share.position
+		share.weight += weight
+		g.totalWeight += weight
+		if b.onProbation() {
+			b.position = share.probationPosition
+			share.probation += weight
 		}
 		if g.leads(b) {
 			g.leaderWeight += weight
@@ -132,14 +134,23 @@ type sampleHistory struct {
 
 // update returns the hog's stake if that is clearly larger than the leaders', or else nil.
 func (c *sampleHistory) update(g *growth) (dominant *classShare) {
-	c.borrowing = 10*g.leaderWeight < g.totalWeight || c.borrowing && 100*g.leaderWeight < 15*g.totalWeight
-	for _, h := range g.shares {
-		filled := h.class == c.dominant || h.probation*minimumShare >= g.totalWeight || 10*h.weight > 9*g.totalWeight
-		if filled && int(h.probationPosition) >= g.leaders && h.weight > g.leaderWeight+g.totalWeight/10 && (dominant == nil || h.weight > dominant.weight) {
-			dominant = h
+	belowTenth := 10*g.leaderWeight < g.totalWeight
+	belowTarget := 100*g.leaderWeight < 15*g.totalWeight
+	c.borrowing = belowTenth || (c.borrowing && belowTarget)
+	for _, share := range g.shares {
+		hasFlooded := share.probation*minimumShare >= g.totalWeight
+		hasNearlyAll := 10*share.weight > 9*g.totalWeight
+		filledStore := share.class == c.dominant || hasFlooded || hasNearlyAll
+		leads := int(share.probationPosition) < g.leaders
+		outweighsLeaders := share.weight > g.leaderWeight+g.totalWeight/10
+		if !filledStore || leads || !outweighsLeaders {
+			continue
+		}
+		if dominant == nil || share.weight > dominant.weight {
+			dominant = share
 		}
 	}
-	c.dominant = (class{})
+	c.dominant = class{}
 	if dominant != nil {
 		c.dominant = dominant.class
 	}
@@ -161,8 +172,8 @@ func (g *growth) payers(n int, least int64) (p payers) {
 	for i, c := range g.top[:n] {
 		if c.expendable >= least {
 			p.classes = append(p.classes, c.class)
-			p.positions = p.positions | 1<<i
-			sum = sum + c.expendable
+			p.positions |= 1 << i
+			sum += c.expendable
 		}
 	}
 	if sum == 0 || sum*minimumShare < g.totalWeight {

@@ -84,7 +84,9 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	n := int64(len(from.entries))
-	if s.seed != stash.seed || to.role != roleReplica || len(to.entries) > 0 || !stash.elastic && stash.replicaKeys.Load()+n > stash.maxKeys {
+	isEmptyReplica := to.role == roleReplica && len(to.entries) == 0
+	fits := stash.elastic || stash.replicaKeys.Load()+n <= stash.maxKeys
+	if s.seed != stash.seed || !isEmptyReplica || !fits {
 		return false
 	}
 	stash.replicaKeys.Add(n)

@@ -118,7 +118,8 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 			into.Put = append(into.Put, stateOf(b.Rule.Value(), b.key(), &b.state))
 		}
 		for _, l := range p.lease {
-			into.Leased, into.Stamps = append(into.Leased, LeaseID(l.ID)), append(into.Stamps, l.Stamp)
+			into.Leased = append(into.Leased, LeaseID(l.ID))
+			into.Stamps = append(into.Stamps, l.Stamp)
 		}
 		ended = append(ended, p.ended...)
 		clear(p.put)
@@ -138,23 +139,23 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	k := sh.replicas[slot]
+	tr := sh.replicas[slot]
 	now := s.now()
 	c := Changes{Seq: uint64(now.Mono)}
-	if len(k.changed)+len(k.removed) > 0 {
-		c.Since = time.Duration(now.Mono - k.since)
+	if len(tr.changed)+len(tr.removed) > 0 {
+		c.Since = time.Duration(now.Mono - tr.since)
 	}
 	for i := range sh.entries {
 		sh.entries[i].flags &^= 1 << slot
 		into = append(into, sh.exportState(i, now))
 	}
-	k.unsent = 0
-	k.changed = nil
-	k.removed = nil
-	k.removedBytes = 0
-	k.restart = false
-	k.ordered = true
-	k.pending.And(^k.bit)
+	tr.unsent = 0
+	tr.changed = nil
+	tr.removed = nil
+	tr.removedBytes = 0
+	tr.restart = false
+	tr.ordered = true
+	tr.pending.And(^tr.bit)
 	sh.tracked = sh.tracked&^(1<<slot) | trackJournal
 	sh.journal, sh.partition = j, uint16(partition)
 	sh.journaled = len(sh.entries)
@@ -212,7 +213,9 @@ func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, 
 	defer p.mu.Unlock()
 	if at := int(b.tag); kind == Leveled && at < len(p.steps) {
 		// As long as the shape is the same, one position means one bucket.
-		if t := &p.steps[at]; t.Partition == s.partition && t.layout == s.layout && t.Position() == i && t.Kind() < Removed {
+		t := &p.steps[at]
+		sameBucket := t.Partition == s.partition && t.layout == s.layout && t.Position() == i
+		if sameBucket && t.Kind() < Removed {
 			t.Deficit = deficit
 			return
 		}

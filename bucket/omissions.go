@@ -40,7 +40,9 @@ func (l *losses) addPeriodOmission(o Omission, end int64) {
 	if known, ok := l.omitted[id]; ok {
 		o.From, o.To = min(o.From, known.From), max(o.To, known.To)
 	} else if len(l.omitted) >= maxOmissions {
-		delete(l.omitted, slices.MinFunc(slices.Collect(maps.Keys(l.omitted)), func(a, b omissionID) int { return cmp.Compare(a.end, b.end) }))
+		ids := slices.Collect(maps.Keys(l.omitted))
+		oldest := slices.MinFunc(ids, func(a, b omissionID) int { return cmp.Compare(a.end, b.end) })
+		delete(l.omitted, oldest)
 	}
 	l.omitted[id] = o
 }
@@ -63,7 +65,9 @@ func (s *Store) HasEvicted(q UsageQuery, since int64) bool {
 		if q.Previous {
 			listed = since < id.end && id.end <= now && now-id.end < int64(q.Keep)
 		}
-		if o.Reason == "evicted" && (o.Name == "" && o.To > since || o.Name == q.Name && listed) {
+		ofAnyLimit := o.Name == "" && o.To > since
+		ofThisLimit := o.Name == q.Name && listed
+		if o.Reason == "evicted" && (ofAnyLimit || ofThisLimit) {
 			return true
 		}
 	}

@@ -87,12 +87,22 @@ type sampled struct {
 // barelyUsed reports whether the bucket has at least three quarters of its tokens.
 func (b *sampled) barelyUsed() bool { return b.rank <= rankUsed+2*grade(0.25)+1 }
 
+// onProbation reports whether the bucket was created while the store was nearly full.
+func (b *sampled) onProbation() bool { return b.flags&flagProbation != 0 }
+
+// cheap reports whether losing the bucket matters little: it is barely used, or on probation and not locked out.
+func (b *sampled) cheap() bool {
+	return b.barelyUsed() || (b.onProbation() && b.rank < rankProbationLocked)
+}
+
+// free reports whether the bucket has no usage: it is full, or only a tombstone.
 func (b *sampled) free() bool { return b.rank < rankUsed }
 
 // sample calls visit for about that many buckets of the shards with a role, or for all if there are fewer. It locks one
 // shard at a time.
 func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
-	now, gap := s.now(), int(max(s.keyCount(r).Load()/(size/sampleRun)-sampleRun, 0))
+	now := s.now()
+	gap := int(max(s.keyCount(r).Load()/(size/sampleRun)-sampleRun, 0))
 	skip, run := rand.IntN(gap+1), sampleRun
 	var of unique.Handle[algo.Rule]
 	var t *ruleInfo

@@ -76,12 +76,14 @@ func (st *State) Room() int {
 
 // Empty reports whether the bucket has nothing that another store needs to know.
 func (st *State) Empty() bool {
-	return st.Gone || st.Deficit <= 0 && st.Ledger == "" && st.History == "" && st.Lock == Lock{}
+	hasRecords := st.Ledger != "" || st.History != "" || st.Lock != Lock{}
+	return st.Gone || (st.Deficit <= 0 && !hasRecords)
 }
 
 // After returns the bucket as it is after a time without checks. A time below zero changes nothing.
 func (st State) After(d time.Duration) State {
-	st.Deficit, st.Common = algo.Limit(st.Limit).DeficitAfter(st.Deficit, d), algo.Limit(st.Limit).DeficitAfter(st.Common, d)
+	st.Deficit = algo.Limit(st.Limit).DeficitAfter(st.Deficit, d)
+	st.Common = algo.Limit(st.Limit).DeficitAfter(st.Common, d)
 	if st.Limit.HasLeases() && d > 0 {
 		st.Leases = Leases(ledger.LeaseText(st.Leases).Decode(0).Encode(int64(d)))
 		st.Deficit = int64(st.Leases.Len())

@@ -145,8 +145,9 @@ func (s *Store) hash(key string) uint32 {
 	return uint32(h ^ h>>32)
 }
 
-// Take decides one check and charges it. With the error ErrNotHeld, ErrFrozen or ErrFull it has decided nothing. It denies
-// an operation that does not fit the limit: see Mismatch.
+// Take decides one check, and subtracts its cost from the bucket if it is allowed. If Outcome.Err is ErrNotHeld,
+// ErrFrozen or ErrFull, nothing was decided or charged. An operation that the kind of limit does not support is denied:
+// see [Mismatch].
 func (s *Store) Take(t *Take) (o Outcome) {
 	if !t.Op().Fits(t.Limit) {
 		return Outcome{Decision: Mismatch(t.Limit)}
@@ -155,31 +156,26 @@ func (s *Store) Take(t *Take) (o Outcome) {
 		return s.takeAdvisory(t)
 	}
 	hash := s.hash(t.Key)
-	known, grown := s.takeExisting(t, hash, &o)
-	if !known {
+	existed, grown := s.takeExisting(t, hash, &o)
+	if !existed {
 		grown = s.takeNew(t, hash, &o)
 	}
-	switch {
-	case grown <= 0:
-	case known && t.Limit.IsQuota() && o.LockedFor == 0, algo.Limit(t.Limit).KeepsUsage():
-		s.enforceBudget() // the budget has room for a failover, the end of a period, and what admitBilled has let in
-	default:
-		if known && s.budget.reached(90) {
-			s.victims[poolOwned].recordGrowth(new(s.classOf(t)))
-		}
-		s.evictForGrowth(t, grown)
+	if grown > 0 {
+		s.makeRoomAfter(t, &o, existed, grown)
 	}
 	return o
 }
 
-// takeExisting writes the outcome of a check, unless its bucket does not exist. It returns by how many bytes that has grown.
-func (s *Store) takeExisting(t *Take, hash uint32, o *Outcome) (known bool, grown int64) {
+// takeExisting decides a check whose bucket exists, and returns by how many bytes the bucket has grown. Done is false
+// if there is no such bucket. It is true if o has a decision or an error.
+func (s *Store) takeExisting(t *Take, hash uint32, o *Outcome) (done bool, grown int64) {
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock() // front ends recover from panics, which must not leave the partition locked
-	// The clock is read under the lock, so that times never go back from one check of a bucket to the next.
+	// The clock is read under the lock, so that time never goes back from one check of a bucket to the next.
 	now := s.now()
-	if o.Err = s.checkDeciding(sh, now); o.Err != nil {
+	o.Err = s.checkDeciding(sh, now)
+	if o.Err != nil {
 		return true, 0
 	}
 	if i := sh.find(hash, t.Name, t.Key); i >= 0 {
@@ -188,38 +184,59 @@ func (s *Store) takeExisting(t *Take, hash uint32, o *Outcome) (known bool, grow
 	return false, 0
 }
 
-// takeNew decides a check of a bucket that was not found. It reserves a place without a lock and then
-// searches again, since another check may have made the bucket meanwhile. It returns by how many bytes the store has
-// grown.
+// takeNew decides a check whose bucket was not found, and returns by how many bytes the store has grown. It reserves
+// room before it locks the shard, because eviction may lock any shard.
 func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	if !s.needsBucket(t) {
 		o.set(t, new(t.request().DecideFull(s.now())), "")
 		return 0
 	}
-	var flags uint8
-	var freed int64
 	if !algo.Limit(t.Limit).KeepsUsage() {
-		flags, freed = s.reserveForNewKey(new(s.classOf(t)))
-	} else if !s.admitBilled(t, hash) {
-		o.Err = ErrFull
-		return 0
+		flags, freed := s.reserveForNewKey(new(s.classOf(t)))
+		return s.takeReserved(t, hash, flags, freed, o)
 	}
+	if s.admitBilled(t, hash) {
+		return s.takeReserved(t, hash, 0, 0, o)
+	}
+	o.Err = ErrFull
+	return 0
+}
+
+// takeReserved inserts a bucket for which room is reserved, and decides the check. It cancels the reservation if it
+// inserts nothing. It returns by how many bytes the store has grown, less the bytes that were freed for the bucket.
+func (s *Store) takeReserved(t *Take, hash uint32, flags uint8, freed int64, o *Outcome) (grown int64) {
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	now := s.now()
-	if o.Err = s.checkDeciding(sh, now); o.Err != nil {
+	o.Err = s.checkDeciding(sh, now)
+	if o.Err != nil {
 		s.keys.Add(-1)
 		return 0
 	}
 	i := sh.find(hash, t.Name, t.Key)
-	if i >= 0 {
+	if i >= 0 { // another check has created the bucket while the shard was unlocked
 		s.keys.Add(-1)
 	} else {
 		i = len(sh.entries)
 		grown = sh.insertFull(t, hash, flags, now)
 	}
 	return grown + sh.apply(i, t, now, o) - freed
+}
+
+// makeRoomAfter evicts buckets, if necessary, after a take has added bytes to the store. The caller holds no lock.
+func (s *Store) makeRoomAfter(t *Take, o *Outcome, existed bool, grown int64) {
+	// An existing quota grows after a failover or at the end of a period, and a billed bucket has been through admitBilled.
+	// The budget has headroom for both, so they evict only if MaxBytes itself is exceeded.
+	existingQuota := existed && t.Limit.IsQuota() && o.LockedFor == 0
+	if existingQuota || algo.Limit(t.Limit).KeepsUsage() {
+		s.enforceBudget()
+		return
+	}
+	if existed && s.budget.reached(90) { // reserveForNewKey has already recorded a new bucket
+		s.victims[poolOwned].recordGrowth(new(s.classOf(t)))
+	}
+	s.evictForGrowth(t, grown)
 }
 
 // insertFull adds the bucket of a take, and returns its size.
@@ -230,25 +247,37 @@ func (s *shard) insertFull(t *Take, hash uint32, flags uint8, now calendar.Momen
 	return s.insert(b)
 }
 
-// needsBucket reports whether an operation on a full bucket leaves something to keep. One that frees tokens or slots
-// does, since a copy with earlier usage may still arrive.
+// needsBucket reports whether an operation on a key without a bucket has to create one.
 func (s *Store) needsBucket(t *Take) bool {
-	switch op := t.Op(); {
-	case !op.Restores():
-		return op == OpCharge || op.Consumes() && t.Cost <= t.Limit.Burst()
-	case !s.writers.used.Load() || op == OpRefund && !algo.Limit(t.Limit).KeepsCredit():
-		return false
-	case !s.fitsTombstone():
-		s.droppedTombstones.Add(1)
-		return false
-	default:
-		return op != OpRelease || s.strays.admit(0, s.now())
+	op := t.Op()
+	if op.Restores() {
+		return s.needsTombstone(t, op)
 	}
+	return op == OpCharge || (op.Consumes() && t.Cost <= t.Limit.Burst())
 }
 
-// fitsTombstone reports whether a new bucket would evict none with usage.
+// needsTombstone reports whether a refund, reset, unlock or release has to be recorded although its key has no bucket.
+// A merge may still bring earlier usage, which the operation must then cancel. Without room, the record is dropped.
+func (s *Store) needsTombstone(t *Take, op Op) bool {
+	keepsLedgers := s.writers.used.Load()
+	hasNoEffect := op == OpRefund && !algo.Limit(t.Limit).KeepsCredit()
+	if !keepsLedgers || hasNoEffect {
+		return false
+	}
+	if !s.fitsTombstone() {
+		s.droppedTombstones.Add(1)
+		return false
+	}
+	return op != OpRelease || s.strays.admit(0, s.now())
+}
+
+// fitsTombstone reports whether a bucket can be added without evicting one that has usage.
 func (s *Store) fitsTombstone() bool {
-	return s.keys.Load() < s.keyBound() && !s.budget.reached(100) || s.hasFreeBuckets.Load() || s.overloaded() && s.mayBorrow()
+	withinBounds := s.keys.Load() < s.keyBound() && !s.budget.reached(100)
+	if withinBounds || s.hasFreeBuckets.Load() {
+		return true
+	}
+	return s.overloaded() && s.mayBorrow()
 }
 
 // Stats says how many buckets the store has, and how many it has dropped.

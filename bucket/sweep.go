@@ -84,7 +84,8 @@ func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
 	b := &s.entries[i]
 	expires := b.ExpiresBy(now.Mono+int64(2*sweepRound), now)
-	if !expires && (b.Rule == *unbilled || !b.Rule.Value().IsQuota() || b.Rule.Value().KeepsUsage()) {
+	mayBecomeBilled := b.Rule != *unbilled && b.Rule.Value().IsQuota() && !b.Rule.Value().KeepsUsage()
+	if !expires && !mayBecomeBilled {
 		return
 	}
 	t := b.asPeek()

@@ -39,13 +39,13 @@ func (s *Store) Track(partition, slot int, whole bool) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	sh.untrack(slot)
-	k := &replicaTracker{store: s, pending: &s.pending[slot][partition/64], bit: 1 << (partition % 64)}
-	sh.replicas[slot] = k
+	tr := &replicaTracker{store: s, pending: &s.pending[slot][partition/64], bit: 1 << (partition % 64)}
+	sh.replicas[slot] = tr
 	sh.tracked |= 1 << slot
 	if whole {
-		k.unsent = len(sh.entries)
+		tr.unsent = len(sh.entries)
 	}
-	k.markPending() // even a copy that lacks nothing has to learn the present Seq
+	tr.markPending() // even a copy that lacks nothing has to learn the present Seq
 }
 
 // Untrack stops what Track has started.
@@ -57,14 +57,14 @@ func (s *Store) Untrack(partition, slot int) {
 }
 
 func (s *shard) untrack(slot int) {
-	k := s.replicas[slot]
-	if k == nil {
+	tr := s.replicas[slot]
+	if tr == nil {
 		return
 	}
-	if k.ordered {
+	if tr.ordered {
 		s.stopJournal()
 	}
-	k.pending.And(^k.bit)
+	tr.pending.And(^tr.bit)
 	s.replicas[slot] = nil
 	s.tracked &^= 1 << slot
 	s.clearDirty(slot)
@@ -110,46 +110,48 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	k := sh.replicas[slot]
-	if k == nil {
+	tr := sh.replicas[slot]
+	if tr == nil {
 		return Changes{States: into}
 	}
 	now := s.now()
-	c := Changes{Seq: uint64(now.Mono), Restart: k.restart}
-	if k.restart {
-		k.restart, k.unsent = false, len(sh.entries)
+	c := Changes{Seq: uint64(now.Mono), Restart: tr.restart}
+	if tr.restart {
+		tr.restart, tr.unsent = false, len(sh.entries)
 	}
-	for k.unsent = min(k.unsent, len(sh.entries)); k.unsent > 0 && most > 0; {
-		k.unsent--
-		into = append(into, sh.exportState(k.unsent, now))
+	tr.unsent = min(tr.unsent, len(sh.entries))
+	for tr.unsent > 0 && most > 0 {
+		tr.unsent--
+		into = append(into, sh.exportState(tr.unsent, now))
 		most -= into[len(into)-1].Room()
 	}
-	if len(k.changed)+len(k.removed) > 0 && most > 0 {
-		c.Since = time.Duration(now.Mono - k.since)
+	if len(tr.changed)+len(tr.removed) > 0 && most > 0 {
+		c.Since = time.Duration(now.Mono - tr.since)
 	}
-	sent := min(max(most, 0), len(k.removed))
-	for _, id := range k.removed[:sent] {
+	sent := min(max(most, 0), len(tr.removed))
+	for _, id := range tr.removed[:sent] {
 		// A bucket that was made again since is noted as changed.
 		if sh.find(s.hash(id.key), id.name, id.key) < 0 {
 			into = append(into, State{Name: id.name, Key: id.key, Gone: true})
 		}
 	}
-	k.removed = slices.Delete(k.removed, 0, sent)
-	if len(k.removed) == 0 {
-		k.removedBytes = 0
+	tr.removed = slices.Delete(tr.removed, 0, sent)
+	if len(tr.removed) == 0 {
+		tr.removedBytes = 0
 	}
 	most -= sent
-	for sent = 0; sent < len(k.changed) && most > 0; sent++ {
-		if i := sh.findChanged(k.changed[sent], 1<<slot); i >= 0 {
+	for sent = 0; sent < len(tr.changed) && most > 0; sent++ {
+		if i := sh.findChanged(tr.changed[sent], 1<<slot); i >= 0 {
 			sh.entries[i].flags &^= 1 << slot
 			into = append(into, sh.exportState(i, now))
 			most -= into[len(into)-1].Room()
 		}
 	}
-	k.changed = slices.Delete(k.changed, 0, sent)
-	c.States, c.Rest = into, k.unsent > 0 || len(k.removed)+len(k.changed) > 0
+	tr.changed = slices.Delete(tr.changed, 0, sent)
+	c.States = into
+	c.Rest = tr.unsent > 0 || len(tr.removed)+len(tr.changed) > 0
 	if !c.Rest {
-		k.pending.And(^k.bit)
+		tr.pending.And(^tr.bit)
 	}
 	return c
 }
@@ -174,11 +176,11 @@ func (s *shard) findChanged(c location, mark uint8) int {
 // queueChange tells the replicas that get changes by name.
 func (s *shard) queueChange(i int, now int64) {
 	b := &s.entries[i]
-	for slot, k := range s.replicas {
-		if s.tracked&^b.flags&(1<<slot) != 0 && !k.restart {
+	for slot, tr := range s.replicas {
+		if s.tracked&^b.flags&(1<<slot) != 0 && !tr.restart {
 			b.flags |= 1 << slot
-			k.beforeChange(now)
-			k.changed = append(k.changed, location{b.hash, uint32(i)})
+			tr.beforeChange(now)
+			tr.changed = append(tr.changed, location{b.hash, uint32(i)})
 		}
 	}
 }
@@ -188,9 +190,9 @@ func (s *shard) drop(i int, now int64) {
 	if s.tracked&trackJournal != 0 {
 		s.journalRemoval(i, now)
 	}
-	for slot, k := range s.replicas {
-		if s.tracked&(1<<slot) != 0 && !k.restart {
-			k.beforeChange(now)
+	for slot, tr := range s.replicas {
+		if s.tracked&(1<<slot) != 0 && !tr.restart {
+			tr.beforeChange(now)
 			s.queueRemoval(slot, s.entries[i].id())
 		}
 	}
@@ -199,29 +201,30 @@ func (s *shard) drop(i int, now int64) {
 
 // queueRemoval notes a dropped bucket for a replica. During a flood the list would grow for as long as that stalls.
 func (s *shard) queueRemoval(slot int, id bucketID) {
-	k := s.replicas[slot]
-	k.removed, k.removedBytes = append(k.removed, id), k.removedBytes+2*listBytes+int64(len(id.key))
-	if k.removedBytes > k.store.budget.backlog(len(k.store.shards)) && k.removedBytes > s.account.bytes/8 {
-		k.removed = nil
-		k.removedBytes = 0
-		k.changed = nil
-		k.restart = true
+	tr := s.replicas[slot]
+	tr.removed = append(tr.removed, id)
+	tr.removedBytes += 2*listBytes + int64(len(id.key))
+	if tr.removedBytes > tr.store.budget.backlog(len(tr.store.shards)) && tr.removedBytes > s.account.bytes/8 {
+		tr.removed = nil
+		tr.removedBytes = 0
+		tr.changed = nil
+		tr.restart = true
 		s.clearDirty(slot)
 	}
 }
 
 // beforeChange marks the partition as pending if this is the first change to send.
-func (k *replicaTracker) beforeChange(now int64) {
-	if len(k.changed)+len(k.removed) == 0 {
-		k.since = now
-		k.markPending()
+func (tr *replicaTracker) beforeChange(now int64) {
+	if len(tr.changed)+len(tr.removed) == 0 {
+		tr.since = now
+		tr.markPending()
 	}
 }
 
 // markPending marks the partition as pending.
-func (k *replicaTracker) markPending() {
-	k.pending.Or(k.bit)
-	k.store.wakeSender()
+func (tr *replicaTracker) markPending() {
+	tr.pending.Or(tr.bit)
+	tr.store.wakeSender()
 }
 
 // wakeSender ends AwaitChange.

@@ -75,37 +75,84 @@ func (v *victimPool) recordGrowth(c *class) (pays bool) {
 	return pays
 }
 
-// next returns the next victim if the result is evicted.
-func (v *victimPool) next(s *Store, r role, d evictionRequest) (sampled, eviction) {
+// mayBorrow reports whether the request may be met by exceeding the bounds of the store instead of evicting.
+func (req evictionRequest) mayBorrow(s *Store) bool {
+	return req.class != nil && !req.noBorrow && s.mayBorrow()
+}
+
+// next returns the next bucket to evict, and takes a new sample if necessary. The bucket is valid only if the result
+// is evicted.
+func (v *victimPool) next(s *Store, r role, req evictionRequest) (sampled, eviction) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	mayBorrow := d.class != nil && !d.noBorrow && s.mayBorrow()
-	drained := len(v.pool) == 0 && !v.nothingCheap && (v.loans == 0 || v.payers != nil || !mayBorrow)
-	if now := s.now().Mono; !d.repayment && (drained || now >= v.expires) {
-		v.choose(s, r, d)
-		v.expires, v.otherArrivals = now+poolLife, 0
+	mayBorrow := req.mayBorrow(s)
+	now := s.now().Mono
+	outdated := v.drained(mayBorrow) || now >= v.expires
+	if outdated && !req.repayment {
+		v.choose(s, r, req)
+		v.expires = now + poolLife
+		v.otherArrivals = 0
 	}
-	pays, last := d.class != nil && d.class.among(v.payers), len(v.pool)-1
+	pays := req.class != nil && req.class.among(v.payers)
 	switch {
-	case mayBorrow && v.loans > 0 && (last < 0 || !pays && !v.pool[last].free() && !v.pool[last].leftByFlood()):
-		v.loans--
-		if v.loans == 0 {
-			v.expires = 0
-		}
-		s.borrowed.Add(1)
+	case mayBorrow && v.prefersLoan(pays):
+		v.lend(s)
 		return sampled{}, eviction{result: notEvicted}
-	case last >= 0:
-		b := v.pool[last]
-		v.pool = v.pool[:last]
-		if !b.free() {
-			v.floodEvictions++
-		}
-		cheap := pays && v.payersAreLarge && b.flags&flagDisplacing != 0 || last > 0 && v.pool[last-1].free()
-		return b, eviction{repay: v.surplus || cheap && !d.byBytes && s.borrowed.Load() > 0}
-	case s.frozenShards.Load() > 0 || d.byBytes: // frozen partitions must not change
+	case len(v.pool) > 0:
+		victim := v.pop()
+		mayRepay := !req.byBytes && s.borrowed.Load() > 0 && v.secondIsCheap(&victim, pays)
+		return victim, eviction{repay: v.surplus || mayRepay}
+	case s.frozenShards.Load() > 0 || req.byBytes: // a retry may find nothing either, since frozen partitions must not change
 		return sampled{}, eviction{result: notEvicted}
 	}
 	return sampled{}, eviction{result: staleVictim}
+}
+
+// drained reports whether the last sample has neither a victim nor a loan left, and a new sample is worth taking.
+func (v *victimPool) drained(mayBorrow bool) bool {
+	onlyLends := mayBorrow && v.loans != 0 && v.payers == nil
+	return len(v.pool) == 0 && !v.nothingCheap && !onlyLends
+}
+
+// prefersLoan reports whether a new key should exceed the bounds rather than evict the next victim. Pays says that
+// the key's class is one of the payers, which evict their own buckets.
+func (v *victimPool) prefersLoan(pays bool) bool {
+	if v.loans <= 0 {
+		return false
+	}
+	if len(v.pool) == 0 {
+		return true
+	}
+	victim := &v.pool[len(v.pool)-1]
+	return !pays && !victim.free() && !victim.leftByFlood()
+}
+
+// lend counts a key that is admitted above the bounds. After the last loan, the next request takes a new sample.
+func (v *victimPool) lend(s *Store) {
+	v.loans--
+	if v.loans == 0 {
+		v.expires = 0
+	}
+	s.borrowed.Add(1)
+}
+
+// pop removes the next victim from the pool, which must not be empty.
+func (v *victimPool) pop() sampled {
+	last := len(v.pool) - 1
+	victim := v.pool[last]
+	v.pool = v.pool[:last]
+	if !victim.free() {
+		v.floodEvictions++
+	}
+	return victim
+}
+
+// secondIsCheap reports whether evicting another bucket after the first would lose little: a large flood is evicting
+// its own buckets, or the next victim has no usage.
+func (v *victimPool) secondIsCheap(first *sampled, pays bool) bool {
+	floodEvictsItself := pays && v.payersAreLarge && first.flags&flagDisplacing != 0
+	nextIsFree := len(v.pool) > 0 && v.pool[len(v.pool)-1].free()
+	return floodEvictsItself || nextIsFree
 }
 
 // fill makes the pool of the lowest ranks among the eligible buckets, and reports whether there are any. It takes none
@@ -119,7 +166,8 @@ func (v *victimPool) fill(all []sampled, most int, eligible func(*sampled) bool)
 	}
 	left := most
 	for r := range ranks {
-		if (r == rankProbationExhausted || r == rankExhausted) && most-left > most/poolShare {
+		beginsExhaustedBand := r == rankProbationExhausted || r == rankExhausted
+		if beginsExhaustedBand && most-left > most/poolShare {
 			left = 0
 		}
 		counts[r] = min(counts[r], int32(left))

@@ -206,7 +206,8 @@ func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
 	l := b.Rule.Value().Limit
 	made := req.owedSince(now)
 	begin := b.span().Begin
-	if !l.KeepsUsage() || made >= begin || req.Op != OpCharge && req.Op != OpRefund {
+	changesUsage := req.Op == OpCharge || req.Op == OpRefund
+	if !l.KeepsUsage() || made >= begin || !changesUsage {
 		return false
 	}
 	p, text, _ := readPast(b.history())
@@ -214,8 +215,10 @@ func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
 		p.Span, text = l.period().At(begin-1), ""
 	}
 	g, _ := text.Decode() // historyOf has written it
-	// No report shows an earlier period.
-	if req.Cost != 0 && p.Has(made) && made >= g.ResetAt && (req.Period == 0 || !req.missesSpan(p.Span)) {
+	// An operation from before the previous period is dropped, since no report shows its period.
+	counts := p.Has(made) && made >= g.ResetAt
+	refundsOtherPeriod := req.Period != 0 && req.missesSpan(p.Span)
+	if req.Cost != 0 && counts && !refundsOtherPeriod {
 		g.Write(l.writerIn(p.Span, req.Writer), req.Cost, made)
 		b.setHistory(historyOf(p.Span, g))
 	}
@@ -266,7 +269,10 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 
 // UsedPeriods yields the periods for which a quota has usage.
 func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
-	if !b.Rule.Value().IsQuota() || b.Deficit() > 0 && !yield(b.levelUsage().Span) {
+	if !b.Rule.Value().IsQuota() {
+		return
+	}
+	if b.Deficit() > 0 && !yield(b.levelUsage().Span) {
 		return
 	}
 	if p := b.past(); p.Used > 0 {
@@ -274,25 +280,39 @@ func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
 	}
 }
 
-// acceptsOlderVersion reports whether a bucket that is kept only for its previous period takes over an older version of its quota, as a
-// new bucket would. Redis cannot do otherwise, since its buckets outlive a full cluster restart, after which versions start again.
+// acceptsOlderVersion reports whether the bucket adopts an older version of its quota, as a new bucket would. It does
+// so if it exists only to keep its previous period. This matches Redis, whose buckets outlive a full cluster restart,
+// after which version numbers start again.
 func (b *Cell) acceptsOlderVersion(req *Request, now calendar.Moment) bool {
-	r := b.Rule.Value()
-	if req.Version >= r.Version || !r.billed() || !req.Limit.IsQuota() || b.Locked(now) {
+	if req.Version >= b.Rule.Value().Version {
 		return false
 	}
-	return b.Deficit() <= 0 || b.Level.at <= now.Clock.In(r.period())
+	l := b.Rule.Value().Limit
+	if !l.billed() || !req.Limit.IsQuota() || b.Locked(now) {
+		return false
+	}
+	unused := b.Deficit() <= 0
+	return unused || b.Level.at <= now.Clock.In(l.period()) // or the period with the usage has ended
 }
 
 // endInZoneOf returns the end of a used period under a limit with another time zone. The period stays the same although that zone
 // is already in the next one, or still in one that the key has used up.
 func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
 	from := b.Rule.Value().Limit
-	if !l.billed() || !from.billed() || l.sameParams(from) || b.Deficit() <= 0 || max(l.period().Day(), 1) != max(from.period().Day(), 1) {
+	periodsDiffer := l.billed() && from.billed() && !l.sameParams(from)
+	if !periodsDiffer || b.Deficit() <= 0 {
+		return 0, false
+	}
+	sameDay := max(l.period().Day(), 1) == max(from.period().Day(), 1)
+	if !sameDay {
 		return 0, false
 	}
 	s, ok := l.period().Counterpart(b.levelUsage().Span)
-	return s.End, ok && b.past().End < s.End && s.End <= l.period().Following(b.past().Span, now.Clock.In(l.period())).End
+	if !ok || s.End <= b.past().End {
+		return s.End, false
+	}
+	current := l.period().Following(b.past().Span, now.Clock.In(l.period()))
+	return s.End, s.End <= current.End
 }
 
 // moveToZoneOf applies an edit of the time zone to a copy that has missed it.
@@ -328,7 +348,8 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 		c.limit = c.limit.onDayOf(from)
 		// A used calendar month keeps its begin, by which reports identify it. With a billing day, it would be joined to an
 		// earlier period, which no report shows any more.
-		if from.period().Day() == 0 && c.limit.period().Day() != 0 && c.limit.period().Joined(b.past().Span, b.span()) != b.span() {
+		getsBillingDay := from.period().Day() == 0 && c.limit.period().Day() != 0
+		if getsBillingDay && c.limit.period().Joined(b.past().Span, b.span()) != b.span() {
 			c.history = ""
 		}
 	}
@@ -347,7 +368,8 @@ func (*quotaKind) retains(b Cell, now calendar.Moment) (needed bool, reported in
 	last := b.lastPeriod(t)
 	// A period that was refunded or reset is kept as a tombstone.
 	kept := t-last.End < int64(min(billing.Keep, l.period().Length())) && last.Used <= 0
-	return kept || billing.AnchorDay != 0 && t-last.End < calendar.LongestMonth, 0
+	datesNextPeriod := billing.AnchorDay != 0 && t-last.End < calendar.LongestMonth
+	return kept || datesNextPeriod, 0
 }
 
 // postponesEdit is true for a period that has yet to be closed, since an edit carries no usage out of a closed one.

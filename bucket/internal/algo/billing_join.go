@@ -21,10 +21,17 @@ func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return 
 func joinPeriods(a, b History) History {
 	earlier, earlierLedger, _ := readPast(a)
 	later, laterLedger, _ := readPast(b)
-	if later.End < earlier.End || later.End == earlier.End && later.Begin > earlier.Begin {
-		a, b, earlier, later, earlierLedger, laterLedger = b, a, later, earlier, laterLedger, earlierLedger
+	swapped := later.End < earlier.End || (later.End == earlier.End && later.Begin > earlier.Begin)
+	if swapped {
+		a, b = b, a
+		earlier, later = later, earlier
+		earlierLedger, laterLedger = laterLedger, earlierLedger
 	}
-	if a == b || a == "" || earlier.End != later.End && !earlier.Overlaps(later.Span) && !earlier.Matches(later.Span) {
+	if a == b || a == "" {
+		return b
+	}
+	samePeriod := earlier.End == later.End || earlier.Overlaps(later.Span) || earlier.Matches(later.Span)
+	if !samePeriod {
 		return b
 	}
 	g, _ := laterLedger.Decode() // historyOf has written both

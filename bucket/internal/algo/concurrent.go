@@ -76,10 +76,11 @@ func (*concurrentKind) apply(b *Cell, req Request, now calendar.Moment) (o Respo
 		c.Scope = AllChanged
 	case OpRelease:
 		allowed = at >= 0
-		changed = allowed || req.Writer != 0 && b.released().Find(req.Lease) < 0 && req.Strays.AdmitStray(now)
+		changed = allowed || b.admitStray(&req, now)
 	default:
-		// A release can overtake an acquire that has timed out.
-		allowed = req.Cost <= 1 && (at >= 0 || op == OpAcquire && int64(len(held)) < l.burst && b.released().Find(req.Lease) < 0)
+		// A release can overtake an acquire that has timed out, so a released lease is not acquired again.
+		acquires := op == OpAcquire && int64(len(held)) < l.burst && !b.wasReleased(req.Lease)
+		allowed = req.Cost <= 1 && (at >= 0 || acquires)
 		if at >= 0 {
 			next = held[at]
 		}
@@ -95,6 +96,17 @@ func (*concurrentKind) apply(b *Cell, req Request, now calendar.Moment) (o Respo
 	}
 	decideSlots(l, b.held(), req.wanted(), allowed, now.Mono, &o.Decision)
 	return o, c
+}
+
+// wasReleased reports whether the bucket has a tombstone for the lease.
+func (b *Cell) wasReleased(id ledger.LeaseID) bool { return b.released().Find(id) >= 0 }
+
+// admitStray reports whether the release of an unknown lease gets a tombstone, and counts it against req.Strays if so.
+func (b *Cell) admitStray(req *Request, now calendar.Moment) bool {
+	if req.Writer == 0 || b.wasReleased(req.Lease) {
+		return false
+	}
+	return req.Strays.AdmitStray(now)
 }
 
 // admits reports whether a peek with a dry cost is allowed.

@@ -2,48 +2,89 @@ package algo
 
 import "github.com/tokenring/tokenring/bucket/internal/calendar"
 
-// Apply applies an operation: it adopts a newer limit, refills, decides and records. The operation must fit the limit of the
-// request.
+// Apply applies an operation to the bucket: it adopts a newer limit, refills, decides, and records what reports need.
+// The operation must fit the limit of the request.
 func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 	b.useStoredBillingDay(req)
-	before, l := b.Rule, b.Rule.Value().Limit
+	before := b.Rule
+	l := before.Value().Limit
 	req.decidesByTime = req.Replace && l.canDecideByTime(req.Limit)
+
+	// Bring the bucket up to date, under its own limit or that of the request. A peek avoids that where it would have a
+	// lasting effect (I10).
 	var newPeriod bool
-	switch {
-	case req.decidesByTime || !b.adoptsLimit(req, l, now) && !b.acceptsOlderVersion(req, now) || b.defersPlan(req, now):
-		if !req.Op.Fits(l) { // it has a newer limit of another kind
+	if b.keepsLimit(req, l, now) {
+		if !req.Op.Fits(l) { // the bucket has a newer limit, of another kind
 			o.Decision = Mismatch(l)
 			return o, c
 		}
-		if req.Op == OpPeek && !req.decidesByTime && b.postponesEdit(req, now) {
-			own := Request{Op: OpPeek, Limit: l, Version: before.Value().Version, Planned: true, DryCost: req.DryCost, MaxWait: req.MaxWait}
-			own.Tier.Grant = req.Tier.Grant
-			b.preview(&own, now, &o) // which never declines a planned limit
+		if req.Op == OpPeek && b.peekNeedsClone(req, now) {
+			b.previewOwnLimit(req, now, &o)
 			return o, c
 		}
 		newPeriod = l.kind().refresh(b, now)
-	case req.Op == OpPeek && b.preview(req, now, &o):
-		return o, c
-	default:
+	} else {
+		previewed := req.Op == OpPeek && b.preview(req, now, &o)
+		if previewed {
+			return o, c
+		}
 		newPeriod = b.switchLimit(req, now)
 	}
 	if req.Op != OpPeek {
 		b.switchWriter(b.writerAlias(req.Writer), now)
 	}
-	used := b.Deficit()
-	if b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || req.Op == OpUnlock {
+
+	// Decide.
+	usedBefore := b.Deficit()
+	if b.involvesLockout(req.Op) {
 		o, c = b.applyLocking(*req, now)
 	} else {
 		o, c = b.kind().apply(b, *req, now)
 	}
+
+	// Record the plan and the quota for usage reports, and what a replica needs.
 	if req.Op.Consumes() && b.Rule.Value().hasTiers() {
-		b.recordTier(req, &o, used, now)
-		b.coverOwed(req, used, now)
+		b.recordTier(req, &o, usedBefore, now)
+		b.coverOwed(req, usedBefore, now)
 	}
 	if newPeriod || b.Rule != before {
 		c.Scope = AllChanged
 	}
 	return o, c
+}
+
+// keepsLimit reports whether the bucket keeps its own limit l, rather than switch to the limit of the request.
+func (b *Cell) keepsLimit(req *Request, l Limit, now calendar.Moment) bool {
+	if req.decidesByTime {
+		return true
+	}
+	switches := b.adoptsLimit(req, l, now) || b.acceptsOlderVersion(req, now)
+	return !switches || b.defersPlan(req, now)
+}
+
+// peekNeedsClone reports whether a peek must not refresh the bucket, since that would change the effect of an edit
+// that the bucket has not seen yet.
+func (b *Cell) peekNeedsClone(req *Request, now calendar.Moment) bool {
+	if req.decidesByTime {
+		return false
+	}
+	k, ok := b.kind().kind.(historyKind)
+	return ok && k.postponesEdit(b, req.DryCost > 0, now)
+}
+
+// previewOwnLimit decides a peek by the bucket's own limit, without changing the bucket.
+func (b *Cell) previewOwnLimit(req *Request, now calendar.Moment, o *Response) {
+	own := Request{
+		Op: OpPeek, Limit: b.Rule.Value().Limit, Version: b.Rule.Value().Version, DryCost: req.DryCost, MaxWait: req.MaxWait,
+		Planned: true, // so that preview cannot decline
+	}
+	own.Tier.Grant = req.Tier.Grant
+	b.preview(&own, now, o)
+}
+
+// involvesLockout reports whether the bucket has a lock or can get one, or the operation lifts one.
+func (b *Cell) involvesLockout(op Op) bool {
+	return b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || op == OpUnlock
 }
 
 // DecideFull decides a request that finds no bucket, and leaves nothing to keep.
@@ -56,17 +97,16 @@ func (l Limit) canDecideByTime(other Limit) bool {
 	return ok && k.canDecideByTime(l, other)
 }
 
-func (b *Cell) postponesEdit(req *Request, now calendar.Moment) bool {
-	k, ok := b.kind().kind.(historyKind)
-	return ok && k.postponesEdit(b, req.DryCost > 0, now)
-}
-
 // refill brings the level and the ledger of a bucket up to date, but not its leases.
 func (b *Cell) refill(now calendar.Moment) {
-	l, ended := b.Rule.Value().Limit, false
+	l := b.Rule.Value().Limit
 	if l.billed() {
 		b.rollOverBilled(now)
-	} else if b.Level, ended = l.kind().refill(l, b.Level, now); ended {
+		return
+	}
+	level, ended := l.kind().refill(l, b.Level, now)
+	b.Level = level
+	if ended {
 		b.clearLedger()
 	}
 }

@@ -11,14 +11,26 @@ import (
 
 // adoptsLimit reports whether the bucket takes over the limit of a request instead of its own, which is l.
 func (b *Cell) adoptsLimit(req *Request, l Limit, now calendar.Moment) bool {
-	v := b.Rule.Value().Version
-	planned := req.Planned && (req.Version == v || req.Limit.sameParams(l))
-	return req.Version > v || req.Limit != l && (req.Own && req.Version == v || req.Replace || planned || b.isTombstone(now))
+	version := b.Rule.Value().Version
+	if req.Version > version {
+		return true
+	}
+	if req.Limit == l {
+		return false
+	}
+	sameVersion := req.Version == version
+	ownerPrevails := req.Own && sameVersion // the nodes' limits files differ
+	planChanged := req.Planned && (sameVersion || req.Limit.sameParams(l))
+	return ownerPrevails || req.Replace || planChanged || b.isTombstone(now)
 }
 
 // isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
 func (b *Cell) isTombstone(now calendar.Moment) bool {
-	if b.Deficit() != 0 || !b.hasLedger() && b.released() == nil && b.lock() == (Lock{}) {
+	if b.Deficit() != 0 {
+		return false
+	}
+	hasMergeRecords := b.hasLedger() || b.released() != nil || b.lock() != Lock{}
+	if !hasMergeRecords {
 		return false
 	}
 	needed, _ := b.retains(now)
@@ -103,7 +115,7 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 	switch used := from.capacity() - c.before.units; {
 	case l == from:
 		c.after = c.before
-	case !l.sameUnits(from) || periodic && k.usageExpired(l, from, max(req.Since, written), now):
+	case !l.sameUnits(from), periodic && k.usageExpired(l, from, max(req.Since, written), now):
 		c.after, c.fresh = full(l, now), true
 	case l.sameParams(from):
 		c.after = Level{l.capacity() - l.convert(used, from), c.before.at}
@@ -116,7 +128,9 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 // Prolong gives the bucket the limit of a request, if its usage may count for longer under that.
 func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
 	from := b.Rule.Value().Limit
-	if k, ok := req.Limit.kind().kind.(prolongingKind); !ok || !k.prolongs(req.Limit, from) || !b.adoptsLimit(req, from, now) {
+	k, ok := req.Limit.kind().kind.(prolongingKind)
+	countsLonger := ok && k.prolongs(req.Limit, from)
+	if !countsLonger || !b.adoptsLimit(req, from, now) {
 		return Change{}
 	}
 	b.switchLimit(req, now)
@@ -149,7 +163,8 @@ func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment
 
 // preview decides a peek with a newer limit and leaves the bucket as it is, unless the kind declines.
 func (b *Cell) preview(req *Request, now calendar.Moment, o *Response) (ok bool) {
-	if *o, ok = req.Limit.kind().preview(b, *req, now); ok {
+	*o, ok = req.Limit.kind().preview(b, *req, now)
+	if ok {
 		b.lock().respond(req.Limit, req, now, &o.Decision)
 	}
 	return ok

@@ -23,7 +23,9 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	reserved := max(b.Level.reserved(b.Rule.Value().Limit), other.Level.reserved(other.Rule.Value().Limit))
 	if other.hasNewerLimit(b) {
 		b.Rule, other.Rule = other.Rule, b.Rule
-		b.Level, ours, theirs, history, otherHistory = other.Level, theirs, ours, otherHistory, history
+		b.Level = other.Level
+		ours, theirs = theirs, ours
+		history, otherHistory = otherHistory, history
 	}
 	if r := b.Rule.Value(); r.hasTiers() && r.Tiers != tiers {
 		r.Tiers = tiers

@@ -16,7 +16,8 @@ type Lock struct {
 
 // Valid reports whether the lock can have come from a store.
 func (k Lock) Valid() bool {
-	return k == Lock{} || 0 < k.At && k.At < k.Until && k.Until-k.At <= 2*int64(calendar.MaxPeriod)
+	ordered := 0 < k.At && k.At < k.Until
+	return k == Lock{} || (ordered && k.Until-k.At <= 2*int64(calendar.MaxPeriod))
 }
 
 // remaining returns how long the lock still holds under a limit, or 0. An edit can shorten a lock, but not prolong it.
@@ -110,12 +111,16 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	switch {
 	case op == OpReset, op == OpUnlock:
 		lifted := lock.next(lockout, now)
-		lock, changed = (Lock{lifted.At, max(lifted.Until, lock.Until), true}), true
+		lock = Lock{At: lifted.At, Until: max(lifted.Until, lock.Until), Lifted: true}
+		changed = true
 		if op == OpUnlock {
 			req.Op, req.Cost = OpPeek, 0
 		}
 	case op == OpTake && lock.remaining(l, now) > 0:
-		req.Op, req.Cost, req.DryCost = OpPeek, 0, req.Cost
+		// The take of a locked key uses no tokens, so it becomes a dry run.
+		req.Op = OpPeek
+		req.DryCost = req.Cost
+		req.Cost = 0
 	}
 	b.setLock(lock)
 	o, c := l.kind().apply(b, req, now)
@@ -151,7 +156,9 @@ func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	d.Remaining = 0
 	d.ResetAfter = notBefore(d.ResetAfter, left)
 	if req.deniable() {
-		d.Allowed, d.Wait, d.RetryAfter = false, 0, notBefore(d.RetryAfter, max(left, d.Wait))
+		d.Allowed = false
+		d.RetryAfter = notBefore(d.RetryAfter, max(left, d.Wait))
+		d.Wait = 0
 	}
 }
 

@@ -88,8 +88,11 @@ func (*quotaKind) refresh(b *Cell, now calendar.Moment) (newPeriod bool) {
 	end, l := b.Level.at, b.Rule.Value().Limit
 	if l.billed() {
 		b.rollOverBilled(now)
-	} else if b.Level.rollOver(l, now); b.Level.at > end {
-		b.clearLedger()
+	} else {
+		b.Level.rollOver(l, now)
+		if b.Level.at > end {
+			b.clearLedger()
+		}
 	}
 	return b.Level.at != end
 }
@@ -131,7 +134,9 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 		k.respond(l, v, span, 1, !req.Charge || v.units >= 0, now.Clock.In(l.period()), &o)
 		return o, Change{Scope: AllChanged}
 	}
-	op, used, wall := req.Op, b.Deficit(), now.Clock.UnixNano()
+	op := req.Op
+	used := b.Deficit()
+	wall := now.Clock.UnixNano()
 	k.record(b, op, now, wall, func() {
 		l, v, span := b.inPeriod(&req)
 		allowed, before := true, v.units
@@ -269,7 +274,8 @@ func (*quotaKind) usageExpired(l, from Limit, edit int64, now calendar.Moment) b
 
 func (*quotaKind) prolongs(l, from Limit) bool {
 	now, was := l.Billing(), from.Billing()
-	return !l.sameParams(from) || now.Keep > was.Keep || now.AnchorDay != 0 && was.AnchorDay == 0
+	getsBillingDay := now.AnchorDay != 0 && was.AnchorDay == 0
+	return !l.sameParams(from) || now.Keep > was.Keep || getsBillingDay
 }
 
 func (*quotaKind) dropOutdated(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger {

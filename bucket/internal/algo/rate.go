@@ -96,19 +96,21 @@ func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (chan
 func (*rateKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	used := b.Deficit()
 	// While reservations wait, a refund would give the start time of the last one to a second caller.
-	void := b.predatesReset(&req, now) || req.Op == OpRefund && b.Level.reserved(b.Rule.Value().Limit) > 0
+	refundsWhileReserved := req.Op == OpRefund && b.Level.reserved(b.Rule.Value().Limit) > 0
+	ignored := refundsWhileReserved || b.predatesReset(&req, now)
 	b.record(req.Op, now, func() {
 		switch l := b.Rule.Value().Limit; {
 		case req.decidesByTime:
 			b.decideByTime(&req, now, &o.Decision)
-		case void:
+		case ignored:
 			b.Level.respond(l, req.retryCost(), true, &o.Decision)
 		default:
 			b.Level.decide(l, &req, &o.Decision)
 		}
 	})
 	c.Scope = b.tokenScope(&req, used)
-	if b.hasHistory() && (b.Deficit() != used || req.Op.Restores() && !void) {
+	restored := req.Op.Restores() && !ignored
+	if b.hasHistory() && (b.Deficit() != used || restored) {
 		b.followExcess(&req, b.Deficit()-used, now)
 		c.Scope = AllChanged
 	}
@@ -201,7 +203,9 @@ func (b *Cell) decideByTime(req *Request, now calendar.Moment, d *Decision) {
 	left := Level{own.capacity() - before, b.Level.at}
 	left.decide(own, req, d)
 	deficit := own.capacity() - left.units
-	if deficit > before && own != r.Limit && (before == 0 || own.capacity() > r.capacity()) {
+	tookTokens := deficit > before
+	isLargestSinceFull := before == 0 || own.capacity() > r.capacity()
+	if tookTokens && own != r.Limit && isLargestSinceFull {
 		r.Limit, r.Version = own, req.Version
 		b.Rule = unique.Make(r)
 	}

@@ -60,7 +60,11 @@ func (c *conversion) keepReservations(from Limit) {
 // cannot hold that debt, so the start times would be given out again after the next change of plan.
 func (b *Cell) defersPlan(req *Request, now calendar.Moment) bool {
 	r, v := b.Rule.Value(), b.Level
-	if !req.Planned || r.Options().MaxWait == 0 || req.Version > r.Version || req.Limit.kind() != r.kind() || req.Limit.Refills() {
+	changesPlan := req.Planned && req.Version <= r.Version
+	if !changesPlan || r.Options().MaxWait == 0 {
+		return false
+	}
+	if req.Limit.kind() != r.kind() || req.Limit.Refills() {
 		return false
 	}
 	v.accrue(r.Limit, now.Mono)

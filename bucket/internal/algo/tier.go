@@ -163,40 +163,62 @@ func (b *Cell) useStoredBillingDay(req *Request) {
 	}
 }
 
-// recordTier records the tier of a take or a charge that a quota has just decided. Used is the usage before it.
+// recordTier stores the plan, the quota and the billing day of a take or a charge that a quota has just decided. Used
+// is the usage before the operation.
 func (b *Cell) recordTier(req *Request, o *Response, used int64, now calendar.Moment) {
-	r, tier := b.Rule.Value(), &req.Tier
-	ordinary := r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited
-	if tier.StandIn || ordinary || max(len(tier.Plan), len(req.NamedPlan)) > maxPlanBytes {
+	if !b.storesTierOf(req) {
 		return
 	}
-	last := r.Tiers.Last()
-	next := PeriodTier{Quota: max(o.Burst, covered(last.Quota, used)), Day: cmp.Or(int64(req.NamedDay), last.Day), Plan: tier.Plan}
+	last := b.Rule.Value().Tiers.Last()
 	isCurrent := b.isCurrentTier(last, now)
-	denied := req.Op == OpTake && !o.Allowed // a charge counts also beyond the quota
-	if tier.Unlimited {
+	if isCurrent && req.Age > 0 { // the operation was delivered late, so the stored tier is newer
+		return
+	}
+	next := PeriodTier{
+		Quota:  max(o.Burst, covered(last.Quota, used)),
+		Day:    cmp.Or(int64(req.NamedDay), last.Day),
+		Plan:   req.Tier.Plan,
+		Named:  req.NamedPlan,
+		Notice: last.noticeIn(b.Level.at),
+	}
+	if req.Tier.Unlimited {
 		next.Quota = Unlimited
 	}
-	switch {
-	case isCurrent && req.Age > 0: // later operations have overtaken it
-		return
-	case tier.Plan != "":
-	case tier.Override:
-		if isCurrent {
-			next.Plan = last.Plan
-		}
-	case last.Plan != "" && (denied || req.Cost == 0): // a caller that forgets the plan must not hide it
-		next.Plan, next.Quota = last.Plan, last.Quota
-	}
-	// A denial counts nothing, so the report keeps the quota of a boost or a grant that has ended.
-	if isCurrent && denied && next.Plan == last.Plan && uint64(last.Quota) > uint64(next.Quota) { // Unlimited is the highest
+	denied := req.Op == OpTake && !o.Allowed // a charge counts even beyond the quota
+	next.inheritPlan(&last, req, isCurrent, denied)
+	// A denial uses nothing, so the report keeps the higher quota of a temporary override or a grant that has expired.
+	quotaFell := uint64(last.Quota) > uint64(next.Quota) // as an unsigned number, Unlimited is the highest
+	if isCurrent && denied && next.Plan == last.Plan && quotaFell {
 		next.Quota = last.Quota
 	}
-	next.Named, next.Notice = req.NamedPlan, last.noticeIn(b.Level.at)
-	if req.Cost == 0 && last.End != 0 { // it comes from an operator, or settles an earlier take
+	if req.Cost == 0 && last.End != 0 { // a charge of zero comes from an operator, or confirms an earlier take
 		next.Named = last.Named
 	}
 	b.setTier(next, isCurrent)
+}
+
+// storesTierOf reports whether the bucket has to store the tier of a request. An ordinary quota, which has neither
+// billing nor a plan, needs no tier.
+func (b *Cell) storesTierOf(req *Request) bool {
+	r, tier := b.Rule.Value(), &req.Tier
+	ordinary := r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited
+	tooLong := max(len(tier.Plan), len(req.NamedPlan)) > maxPlanBytes
+	return !tier.StandIn && !ordinary && !tooLong
+}
+
+// inheritPlan keeps the plan of the last tier if the request has none, and runs under an override or uses no tokens.
+// IsCurrent says that the last tier belongs to the current period.
+func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, denied bool) {
+	usedNothing := denied || req.Cost == 0
+	switch {
+	case req.Tier.Plan != "":
+	case req.Tier.Override:
+		if isCurrent {
+			t.Plan = last.Plan
+		}
+	case last.Plan != "" && usedNothing: // a caller that forgets to name the plan must not remove it from reports
+		t.Plan, t.Quota = last.Plan, last.Quota
+	}
 }
 
 // isCurrentTier reports whether a tier is that of the current period. An edit may have moved the end of that.

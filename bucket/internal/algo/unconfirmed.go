@@ -1,6 +1,9 @@
 package algo
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // A lock outlasts the denial that begins it, so it must not rest on usage that may be refunded in a moment, or that a node has
 // allowed during an outage. This file decides whether a denial begins one.
@@ -18,45 +21,88 @@ type unconfirmed struct {
 // holdLife is far above the time that a check takes.
 const holdLife = 2 * time.Second
 
-// beginsLock follows an operation on an unlocked key, and reports whether a lock begins. That takes a denied cost that the limit could
-// allow, and that is still too high once no usage is unconfirmed.
+// beginsLock updates u for an operation on an unlocked key, and reports whether a lockout begins. That requires a
+// denied cost that the limit could allow, and that is still too high once no usage is unconfirmed.
 func (u *unconfirmed) beginsLock(req *Request, d *Decision, mono int64) bool {
+	u.expire(mono)
+	if supersedesEarlierUsage(req, d) {
+		*u = unconfirmed{} // just as if the bucket had been dropped
+	}
+	isTake := req.Op == OpTake || (req.Locks && req.Cost > 0)
+	denied := false
+	switch {
+	case req.Op == OpPeek || req.Applied != 0: // a peek or a repeat adds no usage
+	case req.Age > 0:
+		u.recordLateUsage(req, d, mono)
+	case isTake && !d.Allowed:
+		denied = u.recordDenial(req, d)
+	case isTake && req.Held:
+		u.addHold(mono)
+	case req.Held && u.holds > 0:
+		denied = u.endHold(d)
+	}
+	return denied && u.holds == 0 && u.lateUntil == 0
+}
+
+// expire forgets the holds and the late usage whose time has passed.
+func (u *unconfirmed) expire(mono int64) {
 	if u.heldUntil <= mono {
 		*u = unconfirmed{lateUntil: u.lateUntil}
 	}
 	if u.lateUntil <= mono {
 		u.lateUntil = 0
 	}
+}
+
+// supersedesEarlierUsage reports whether earlier usage no longer matters after an operation: the bucket was full
+// before it, or it is a charge that exceeds the burst by itself.
+func supersedesEarlierUsage(req *Request, d *Decision) bool {
+	if req.Applied != 0 || req.Cost <= 0 {
+		return false
+	}
 	wasFull := d.Allowed && d.Wait == 0 && d.Remaining+req.Cost >= d.Burst
-	if req.Applied == 0 && req.Cost > 0 && (wasFull || req.Op != OpTake && req.Cost > d.Burst) {
-		*u = unconfirmed{} // no earlier usage matters, just as if the bucket had been dropped
+	overdraws := req.Op != OpTake && req.Cost > d.Burst
+	return wasFull || overdraws
+}
+
+// recordLateUsage prevents lockouts until the usage of an operation that was delivered late has expired.
+func (u *unconfirmed) recordLateUsage(req *Request, d *Decision, mono int64) {
+	if req.Cost <= 0 {
+		return
 	}
-	denied := false
-	switch takes := req.Op == OpTake || req.Locks && req.Cost > 0; {
-	case req.Op == OpPeek || req.Applied != 0:
-	case req.Age > 0:
-		if req.Cost > 0 {
-			lasts := d.ResetAfter
-			if lasts == Never || lasts > maxTombstoneLife {
-				lasts = maxTombstoneLife
-			}
-			u.lateUntil = max(u.lateUntil, mono+int64(lasts))
-		}
-	case takes && !d.Allowed:
-		denied = req.Cost <= d.Burst
-		if denied && u.holds > 0 && req.MaxWait == 0 {
-			u.denied = max(u.denied, int32(min(req.Cost, 1<<31-1)))
-		}
-	case takes && req.Held:
-		u.holds++
-		if u.holds == 1 {
-			u.heldUntil = mono + int64(holdLife)
-		}
-	case req.Held && u.holds > 0:
-		u.holds--
-		if u.holds == 0 {
-			denied, *u = int64(u.denied) > d.Remaining, unconfirmed{lateUntil: u.lateUntil}
-		}
+	lasts := d.ResetAfter
+	if lasts == Never || lasts > maxTombstoneLife {
+		lasts = maxTombstoneLife
 	}
-	return denied && u.holds == 0 && u.lateUntil == 0
+	u.lateUntil = max(u.lateUntil, mono+int64(lasts))
+}
+
+// recordDenial reports whether a denial can justify a lockout, which a cost above the burst cannot. While there are
+// holds, it keeps the cost for endHold.
+func (u *unconfirmed) recordDenial(req *Request, d *Decision) (justifiesLock bool) {
+	justifiesLock = req.Cost <= d.Burst
+	if justifiesLock && u.holds > 0 && req.MaxWait == 0 {
+		u.denied = max(u.denied, int32(min(req.Cost, math.MaxInt32)))
+	}
+	return justifiesLock
+}
+
+// addHold counts an allowed take that is refunded if another limit denies its check.
+func (u *unconfirmed) addHold(mono int64) {
+	u.holds++
+	if u.holds == 1 {
+		u.heldUntil = mono + int64(holdLife)
+	}
+}
+
+// endHold counts the refund or the confirmation of a held take. After the last one, it reports whether a cost that
+// was denied in the meantime would still be denied.
+func (u *unconfirmed) endHold(d *Decision) (stillDenied bool) {
+	u.holds--
+	if u.holds > 0 {
+		return false
+	}
+	stillDenied = int64(u.denied) > d.Remaining
+	*u = unconfirmed{lateUntil: u.lateUntil}
+	return stillDenied
 }

@@ -56,7 +56,8 @@ func (*windowKind) gauge(l Limit, now calendar.Moment) Gauge {
 func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	l, whole := b.Rule.Value().Limit, false
 	free := l.burst - int64(len(b.held()))
-	allowed := req.Cost <= 0 && req.DryCost == 0 || req.retryCost() <= free
+	needsNoHits := req.Cost <= 0 && req.DryCost == 0
+	allowed := needsNoHits || req.retryCost() <= free
 	switch op := req.Op; {
 	case b.predatesReset(&req, now):
 		allowed = true
@@ -69,7 +70,8 @@ func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Respons
 		if req.Age >= l.hold() {
 			req.Cost = 0
 		}
-		allowed, c.hits = req.Cost <= free, k.add(b, min(req.Cost, free+l.burst), max(req.Age, 0), now)
+		allowed = req.Cost <= free
+		c.hits = k.add(b, min(req.Cost, free+l.burst), max(req.Age, 0), now)
 		whole = free == l.burst // even a charge of nothing has made a bucket
 	case allowed:
 		c.hits = k.add(b, req.Cost, 0, now)
