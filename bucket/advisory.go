@@ -7,11 +7,12 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// An advisory dry run asks a replica about a take whose response is late. That take may have reached the owner and got the last
-// tokens, and must not be denied for what it has used itself. So a replica remembers when its nearly exhausted buckets
-// have last changed: see Outcome.Unchanged.
+// When the owner's response to a take is late, the node sends an advisory dry run to the replica, to learn whether the
+// key is exhausted. The late take may itself have used the last tokens, and must not be denied for that. So a replica
+// records when its nearly exhausted buckets last changed: see Outcome.Unchanged.
 
-// takeAdvisory decides an advisory dry run on a copy of its bucket, since even a peek may adopt a limit or begin a period.
+// takeAdvisory decides an advisory dry run. It works on a clone of the bucket, since even a peek may adopt a limit or
+// begin a period.
 func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	hash := s.hash(t.Key)
 	sh := &s.shards[t.Partition]
@@ -25,7 +26,7 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	cell := sh.entries[i].Clone()
 	now := s.now()
 	now.Clock = s.clock.Stopped()
-	dryRun := Take{ // without the fields that would make it another operation
+	dryRun := Take{ // leaves out Cost, Charge and Lease, so that it can only be a peek
 		Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Replace: t.Replace, Planned: t.Planned,
 		AnchorDay: t.AnchorDay, Tier: t.Tier, DryCost: t.DryCost, MaxWait: t.MaxWait,
 	}
@@ -40,23 +41,24 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	return o
 }
 
-// inDebt reports whether a bucket lacks more tokens than takes like the question can have used. It may change the bucket.
+// inDebt reports whether the bucket is below zero tokens, which a take like the dry run cannot have caused. It may
+// change the bucket.
 func inDebt(cell *algo.Cell, dryRun Take, now calendar.Moment) bool {
 	if dryRun.MaxWait > 0 || dryRun.Limit.Concurrent() {
-		return false // reservations leave a debt too, and slots have none
+		return false // a reservation can cause a debt, and a concurrency limit has none
 	}
-	dryRun.DryCost, dryRun.Charge = 0, true // a charge of nothing is denied for a debt
+	dryRun.DryCost, dryRun.Charge = 0, true // a charge of zero is denied exactly if the bucket is in debt
 	r, _ := cell.Apply(dryRun.request(), now)
 	return !r.Allowed
 }
 
-// recentChanges has the buckets of a replica that have changed last and are nearly exhausted.
+// recentChanges records, for one replica partition, the last few changes to buckets that are nearly exhausted.
 type recentChanges [8]recentChange
 
 type recentChange struct {
-	hash uint32 // of the key
+	hash uint32 // hash of the bucket's key
 	used bool
-	at   int64 // on the monotonic clock
+	at   int64 // time of the change, on the monotonic clock
 }
 
 // recordReplicaChange records that the owner has changed the bucket at position i of a replica. The caller holds the lock.
@@ -81,7 +83,7 @@ func (s *shard) recordReplicaChange(i int, now calendar.Moment) {
 	all[oldest] = recentChange{hash: b.hash, used: true, at: now.Mono}
 }
 
-// since returns how long ago a bucket has changed, or 0 if it is not in the list. The list may be nil.
+// since returns how long ago the bucket with this hash changed, or 0 if it is not in the list. The list may be nil.
 func (c *recentChanges) since(hash uint32, now calendar.Moment) time.Duration {
 	if c == nil {
 		return 0

@@ -10,19 +10,23 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// The bucket of a quota with Billing.Keep is a record, so no new key evicts it. Instead, the store decides whether to admit it:
+// A billed bucket belongs to a quota with Billing.Keep. Its usage is needed for invoices, so no new key may evict it.
+// Instead, the store decides whether to admit a new billed key at all:
 //
-//  1. Within the bounds it is admitted, and the memory for the end of its period is reserved.
-//  2. Beyond them, it may borrow as other keys do, or replace a bucket of another kind that is barely used, or that a flood has left.
-//  3. Otherwise it is refused with ErrFull. A tenth above the bounds is kept for keys that call again and again, as customers do
-//     and invented keys do not. The less of it is left, the more calls a key needs.
+//  1. Within MaxKeys and MaxBytes, the key is admitted, and the memory that it needs when its period ends is reserved.
+//  2. Beyond them, it may exceed MaxKeys as other keys do, or evict an unbilled bucket that is barely used or was created
+//     while the store was nearly full.
+//  3. Otherwise it is refused with ErrFull. A reserve of a tenth above the bounds is kept for keys that call repeatedly,
+//     as real customers do and made-up keys do not. The fuller the reserve, the more calls a key needs.
 //
-// Other limits keep a part of the store however many keys are billed.
+// Unbilled limits keep a part of the store, however many keys are billed.
 
-// ErrFull says that there is no room for a new key of a quota with Billing.Keep. Take has then decided and charged nothing.
+// ErrFull says that the store has no room for a new key of a quota with Billing.Keep. Take has then decided and charged
+// nothing.
 var ErrFull = errors.New("the owner has no room for another billed key")
 
-// A billedPart measures billed buckets.
+// A billedPart is the number and the memory of some billed buckets (quotas with Billing.Keep). Growth is the additional
+// memory that they will need when their periods end.
 type billedPart struct{ keys, bytes, growth int64 }
 
 func (p billedPart) plus(q billedPart, sign int64) billedPart {
@@ -37,24 +41,26 @@ func (t *billedTotals) add(p billedPart, sign int64) {
 	t.growth.Add(sign * p.growth)
 }
 
-// keyBound returns the number of owned buckets from which a new key evicts another.
+// keyBound returns the number of owned buckets at which a new key evicts another. It is MaxKeys, or more if billed
+// buckets would otherwise leave less than a fifth of MaxKeys to other limits.
 func (s *Store) keyBound() int64 {
 	return max(s.maxKeys, s.budget.billed.keys.Load()+max(s.maxKeys/5, 1))
 }
 
-// hasEvictableBytes reports whether the limits that are not billed have more than the memory that is kept for them.
+// hasEvictableBytes reports whether unbilled buckets use more than their guaranteed memory, a twentieth of newKeyBound.
 func (m *budget) hasEvictableBytes() bool {
 	return m.owned.Load()-m.billed.bytes.Load() > m.newKeyBound()/20
 }
 
-// billedLoad returns how near the store is to its bounds, which are at 1: with all buckets, and with only the billed ones.
+// billedLoad returns how full the store is, counting all buckets and counting only billed ones. A load of 1 means that
+// it has reached its bound for keys or for bytes.
 func (s *Store) billedLoad() (all, billed float64) {
 	m := s.budget
 	all = float64(s.keys.Load()-s.borrowed.Load()) / float64(s.maxKeys)
 	billed = float64(m.billed.keys.Load()) / float64(s.maxKeys)
 	if most, growth := m.max.Load(), m.billed.growth.Load(); most > 0 {
 		owned := float64(max(m.owned.Load()+growth, 1))
-		bytes := min(float64(m.withReplicas())/float64(m.newKeyBound()), 3*owned/float64(most)) // as in reached
+		bytes := min(float64(m.withReplicas())/float64(m.newKeyBound()), 3*owned/float64(most)) // the same two conditions as in budget.reached
 		all = max(all, bytes)
 		billed = max(billed, bytes*float64(m.billed.bytes.Load()+growth)/owned)
 	}
@@ -63,9 +69,9 @@ func (s *Store) billedLoad() (all, billed float64) {
 
 // admitBilled reserves room for a new billed bucket, and reports whether there is any. The caller holds no lock.
 func (s *Store) admitBilled(t *Take, hash uint32) bool {
-	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.maxKeys, 0))) // the sweep or a handover may have made room
+	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.maxKeys, 0))) // expiry or a handover may have made room
 	load, billed := s.billedLoad()
-	othersSmall := billed > 0.8 // they have no more than their part
+	othersSmall := billed > 0.8 // unbilled limits have no more than their guaranteed fifth
 	if othersSmall {
 		load = billed
 	}
@@ -89,12 +95,14 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	return true
 }
 
-// billedMayBorrow reports whether a billed key may exceed MaxKeys. Billed keys borrow up to a tenth of it, and no memory.
+// billedMayBorrow reports whether a new billed key may exceed MaxKeys. Billed keys may exceed it by a tenth, as long as
+// there is memory for new keys.
 func (s *Store) billedMayBorrow() bool {
 	return s.mayBorrow() && s.borrowedByBilled.Load() < s.maxKeys/10 && !s.budget.reached(100)
 }
 
-// evictForBilled evicts cheap buckets for a new billed one, and reports whether there were any.
+// evictForBilled makes room for a new billed bucket by evicting buckets whose loss matters little. It reports whether
+// it found enough.
 func (s *Store) evictForBilled(t *Take) bool {
 	needed := int64(1)
 	if s.budget.reached(100) {
@@ -113,16 +121,19 @@ func (s *Store) evictForBilled(t *Take) bool {
 	return true
 }
 
-// refusedKeys counts the refused takes of recent keys. A slot has the hash of a key and its count. Another key wears the count down
-// before it gets the slot, so a key that keeps calling outlasts a flood.
+// refusedKeys counts how often recent billed keys were refused, to find those that keep calling. A slot has the hash of
+// one key and its count. A colliding key decrements the count, and takes the slot only at zero. So a key that keeps
+// calling survives a flood of random keys.
 type refusedKeys struct {
 	mu    sync.Mutex // guards slots
 	slots []struct{ hash, calls uint32 }
 }
 
-// isRepeatCaller counts a take, and reports whether its key has called often enough for a reserve of which a share is used.
+// isRepeatCaller counts a refused take, and reports whether its key has called often enough to be admitted into the
+// reserve above the bounds. Used is the occupied fraction of that reserve: the higher it is, the more calls a key
+// needs.
 func (c *refusedKeys) isRepeatCaller(hash uint32, t *Take, used float64) bool {
-	if used >= 1 || t.Age > 0 { // a node repeats what it owes
+	if used >= 1 || t.Age > 0 { // a node's retries of a late operation are not calls of the client
 		return false
 	}
 	c.mu.Lock()
@@ -142,18 +153,21 @@ func (c *refusedKeys) isRepeatCaller(hash uint32, t *Take, used float64) bool {
 	return false
 }
 
-// AllowCompaction lets the sweep sum up the ledgers that failovers have left in quotas, except for so many of the latest former
-// owners, or forbids that with -1. It is exact only while no copy elsewhere has more usage of the others. The result is the time
-// of the last compaction in Unix nanoseconds, or 0.
+// AllowCompaction lets the sweep compact the ledgers of quotas, which gain one usage counter with each failover. The
+// counters of former owners are summed into one, except for the latest spare of them. A spare of -1 forbids compaction.
+// It is exact only if no other node still has unmerged usage for the summed counters. The result is the time of the
+// last compaction in Unix nanoseconds, or 0.
 func (s *Store) AllowCompaction(spare int) (last int64) {
 	s.keptWriters.Store(int64(spare))
 	return s.lastCompaction.Load()
 }
 
-// compactionDelay is how long after a claim its partition is not compacted, since AllowCompaction may not reflect the failure yet.
+// compactionDelay is how long a partition is not compacted after a failover, since the last call of AllowCompaction may
+// not reflect the failure yet.
 const compactionDelay = 5 * time.Second
 
-// compact reports whether the ledger stays long, since stashes have added writers that are newer than the owner's.
+// compact sums up old usage counters in the ledger of the bucket at position i. It reports whether the ledger is still
+// long. That happens if merges have added counters that are newer than the owner's own.
 func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) (long bool) {
 	sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change {
 		c := b.Compact(sh.writer, spare, now)

@@ -5,18 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// A budget counts the bytes of a store and its stash against Config.MaxBytes.
+// A budget counts the memory of a store and its stash (buckets set aside for merging) against Config.MaxBytes.
 //
-// New keys fill four fifths of it. The rest is for what other nodes send, which no node can time: a second replica
+// New keys may fill four fifths of it. The rest is headroom for what other nodes can send at any time: a second replica
 // during a rebalance, or a stash.
 type budget struct {
-	max                      atomic.Int64 // 0 for no bound
+	max                      atomic.Int64 // Config.MaxBytes; 0 for no bound
 	owned, replicas, stashed atomic.Int64
-	spare                    atomic.Int64          // the part of stashed that no owner waits for
-	stash                    atomic.Pointer[Store] // the last one of NewStash
+	spare                    atomic.Int64          // the part of stashed that is only a backup, and need not be delivered
+	stash                    atomic.Pointer[Store] // the store that NewStash returned last
 	replicated               atomic.Bool           // see ExpectReplicas
 	surplus                  atomic.Bool           // see ExpectSurplus
-	billed                   billedTotals          // of owned buckets
+	billed                   billedTotals          // totals of the owned buckets of billed quotas
 }
 
 func newBudget(bytes int64) *budget {
@@ -31,12 +31,12 @@ func (s *Store) SetMaxBytes(bytes int64) {
 	s.enforceBudget()
 }
 
-// newKeyBound returns the bytes from which a new key evicts another.
+// newKeyBound returns the memory use, in bytes, at which a new key evicts another.
 func (m *budget) newKeyBound() int64 { return m.max.Load() / 5 * 4 }
 
 func (m *budget) total() int64 { return m.owned.Load() + m.replicas.Load() + m.stashed.Load() }
 
-// needed returns the bytes without the spare copies in the stash, which can be dropped at any time.
+// needed returns the bytes in use without the backups in the stash, which can be dropped at any time.
 func (m *budget) needed() int64 { return m.total() - m.spare.Load() }
 
 func (m *budget) exceeded() bool {
@@ -44,15 +44,16 @@ func (m *budget) exceeded() bool {
 	return most > 0 && m.total() > most
 }
 
-// ExpectReplicas says whether the store is meant to keep about as many replicas as it owns buckets. New keys then leave
-// room for them, also while they are missing after a failover.
+// ExpectReplicas says whether the store is meant to keep about as many replica buckets as it owns. New keys then leave
+// room for the replicas, even while those are missing after a failover.
 func (s *Store) ExpectReplicas(expected bool) { s.budget.replicated.Store(expected) }
 
-// ExpectSurplus says whether the store may have more replicas than owned buckets only for as long as it has room: their
-// owners take the surplus back. New keys then evict no owned bucket for its sake.
+// ExpectSurplus says whether replicas beyond the size of the owned buckets are optional: their owners move them
+// elsewhere when this store runs out of room. New keys then evict no owned bucket because of that surplus.
 func (s *Store) ExpectSurplus(expected bool) { s.budget.surplus.Store(expected) }
 
-// withReplicas returns the bytes of owned buckets with their reserved growth, and of the replicas that are there or expected.
+// withReplicas returns the bytes of the owned buckets, of the growth reserved for billed ones, and of the replicas that
+// are present or expected.
 func (m *budget) withReplicas() int64 {
 	owned, copies := m.owned.Load()+m.billed.growth.Load(), m.replicas.Load()
 	if m.surplus.Load() {
@@ -64,8 +65,8 @@ func (m *budget) withReplicas() int64 {
 	return owned + copies
 }
 
-// reached reports whether owned buckets and replicas take so many percent of forKeys. Replicas for larger nodes cannot
-// claim the third that is kept for owned buckets.
+// reached reports whether owned buckets and replicas together use this percentage of newKeyBound. Owned buckets must
+// also use that percentage of a third of MaxBytes, so that the replicas of larger nodes cannot crowd them out.
 func (m *budget) reached(percent int64) bool {
 	most := m.max.Load()
 	if most <= 0 || m.withReplicas() < m.newKeyBound()/100*percent {
@@ -77,14 +78,16 @@ func (m *budget) reached(percent int64) bool {
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
 func (m *budget) hasSpare(bytes int64) bool { return m.max.Load() == 0 || bytes < m.max.Load()/10*9 }
 
-// hasStashRoom reports whether the undelivered stash would fit into what its owners keep free for transfers.
+// hasStashRoom reports whether the stash may grow. The budget must have room, and the undelivered part of the stash
+// must fit into the fifth of MaxBytes that its receivers keep free for transfers.
 func (m *budget) hasStashRoom() bool {
 	most := m.max.Load()
 	undelivered := m.stashed.Load() - m.spare.Load()
 	return most == 0 || (m.hasSpare(m.needed()) && undelivered < most/5)
 }
 
-// backlog returns how many bytes of changes may wait for one replica's node, divided among some parts.
+// backlog returns how many bytes of unsent changes one queue may hold, if the allowance for a replica's node is divided
+// among this number of queues.
 func (m *budget) backlog(parts int) int64 {
 	if m.max.Load() == 0 {
 		return math.MaxInt64
@@ -92,26 +95,27 @@ func (m *budget) backlog(parts int) int64 {
 	return max(m.max.Load()/8/int64(parts), 4<<10)
 }
 
-// An shardAccount has the rarely used fields of a shard, whose lock guards it.
+// A shardAccount has the memory accounting of a shard and its other rarely used fields. The shard's lock guards it.
 type shardAccount struct {
 	store *Store
 	footprint
-	// Of a replica: eviction has dropped usage since its last full transfer began. Of a stash: it is undelivered.
+	// marked says of a replica that eviction has dropped usage since its last full transfer began. Of a partition in a
+	// stash, it says that it has yet to be delivered to its owner.
 	marked   bool
-	diverged bool           // see KeepsUsage
-	recent   *recentChanges // of a replica; nil until there is one
+	diverged bool           // in a stash: the partition has usage that no other node has (see KeepsUsage)
+	recent   *recentChanges // on a replica: the last changes, for advisory dry runs; nil until the first
 }
 
-// Sizes on the heap, with the average slack of slices, tables and size classes.
+// Estimated sizes on the heap, including the average unused space of slices, hash tables and allocator size classes.
 const (
-	entryBytes = 92 // with its slot in the index
+	entryBytes = 92 // an entry, including its slot in the index
 	listBytes  = 32 // a slice header
 )
 
 // size returns the bytes that the bucket at position i takes.
 func (s *shard) size(i int) int64 { return entryBytes + s.entries[i].HeapBytes() }
 
-// A footprint is what some buckets take.
+// A footprint is the memory of one or more buckets, and how much of it belongs to billed quotas.
 type footprint struct {
 	bytes  int64
 	billed billedPart
@@ -125,7 +129,8 @@ func (b *entry) footprint() footprint {
 	return footprint{bytes, billedPart{1, bytes, b.Growth()}}
 }
 
-// accountChange enters a change into the accounts of the shard and its store, and returns the added bytes.
+// accountChange updates the memory counters of the shard and its store for a changed footprint, and returns the added
+// bytes.
 func (s *shard) accountChange(before, after footprint) int64 {
 	bytes := after.bytes - before.bytes
 	if before == after || s.account == nil {
@@ -146,12 +151,12 @@ func (s *shard) accountChange(before, after footprint) int64 {
 	return bytes
 }
 
-// accountEntry is resize for the bucket at position i.
+// accountEntry updates the memory counters after the bucket at position i has changed.
 func (s *shard) accountEntry(i int, before footprint) {
 	s.accountChange(before, s.entries[i].footprint())
 }
 
-// recount accounts for a replacement of all buckets.
+// recount recomputes the memory counters after all buckets of the shard were replaced.
 func (s *shard) recount() {
 	var sum footprint
 	for i := range s.entries {
@@ -161,7 +166,7 @@ func (s *shard) recount() {
 	s.accountChange(s.account.footprint, sum)
 }
 
-// byteCount returns the counter for shards in a role.
+// byteCount returns the memory counter that buckets of shards with role r are added to.
 func (s *Store) byteCount(r role) *atomic.Int64 {
 	switch {
 	case s.parent != nil:

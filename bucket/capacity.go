@@ -6,12 +6,12 @@ import (
 	"sync"
 )
 
-// This file tells a node how full its store is, and what eviction has cost.
+// This file reports how full the store is, and how much usage eviction has lost.
 
-// Load says how near a store is to evicting buckets with usage. It does so at 1.
+// Load says how full a store is. When Keys or Bytes reaches 1, the store begins to evict buckets that have usage.
 type Load struct {
-	Keys  float64 // owned buckets that are not full, to MaxKeys
-	Bytes float64 // their bytes and those of replicas, to the part of MaxBytes that new keys may fill; 0 without MaxBytes
+	Keys  float64 // owned buckets with usage, as a fraction of MaxKeys
+	Bytes float64 // their memory and that of replicas, as a fraction of what new keys may fill; 0 without MaxBytes
 
 	OwnedBytes float64 // the part of Bytes without replicas
 }
@@ -37,7 +37,7 @@ func (s *Store) Load() Load {
 	return load
 }
 
-// InUse returns how many owned buckets are not full. It reads all of them.
+// InUse returns how many owned buckets have usage. It reads all of them.
 func (s *Store) InUse() (n int) {
 	s.sample(roleOwner, math.MaxInt64, false, func(b sampled) {
 		if !b.free() {
@@ -47,13 +47,14 @@ func (s *Store) InUse() (n int) {
 	return n
 }
 
-// Bytes returns how much memory owned buckets, replicas and the stash take together.
+// Bytes returns how much memory owned buckets, replicas and the stash (see NewStash) use together.
 func (s *Store) Bytes() int64 { return s.budget.total() }
 
-// A Loss counts the evicted buckets of one limit that had usage. Those of replicas do not count: see Incomplete.
+// A Loss counts the buckets of one limit that were evicted although they had usage. Buckets of replicas do not count:
+// see Incomplete.
 type Loss struct {
-	Name    string // of the limit; "" for all beyond the first few hundred
-	Key     string // of one of the buckets
+	Name    string // name of the limit; "" collects all limits beyond the first few hundred
+	Key     string // key of one evicted bucket, as an example
 	Buckets int
 }
 
@@ -90,7 +91,8 @@ func (l *losses) add(b *entry, now int64) {
 	loss.Buckets++
 }
 
-// TakeLosses returns the losses since the last call. A name comes once for each of its sets of parameters.
+// TakeLosses returns the losses since the last call. A limit's name appears once for each set of parameters that it
+// has.
 func (s *Store) TakeLosses() (all []Loss) {
 	l := s.losses
 	l.mu.Lock()
@@ -102,11 +104,11 @@ func (s *Store) TakeLosses() (all []Loss) {
 	return all
 }
 
-// Incomplete returns the partitions whose replicas here lack usage that was evicted, in ascending order. A full transfer
-// that fits completes them.
+// Incomplete returns, in ascending order, the replica partitions that have lost usage through eviction. A full transfer
+// that fits into memory makes them complete again.
 func (s *Store) Incomplete() []int { return slices.Collect(partitionsIn(s.marked)) }
 
-// HasSpareBytes reports whether there is room to complete replicas.
+// HasSpareBytes reports whether there is enough free memory to receive incomplete replicas again.
 func (s *Store) HasSpareBytes() bool {
 	m := s.budget
 	return m.max.Load() == 0 || m.needed() < m.max.Load()/20*19
@@ -121,11 +123,12 @@ func (s *Store) BudgetUsed() float64 {
 	return float64(m.owned.Load()+m.replicas.Load()) / float64(m.max.Load())
 }
 
-// setMarked records that a replica is incomplete, or that a partition of a stash is undelivered. The partition's lock is held.
+// setMarked sets whether a replica is incomplete or, in a stash, whether a partition has yet to be delivered to its
+// owner. The caller holds the partition's lock.
 func (s *Store) setMarked(partition int, is bool) {
 	word, bit := &s.marked[partition/64], uint64(1)<<(partition%64)
 	a := s.shards[partition].account
-	if a.marked && s.parent == nil && s.shards[partition].role == roleOwner { // an incomplete replica takes over
+	if a.marked && s.parent == nil && s.shards[partition].role == roleOwner { // an incomplete replica becomes the owner
 		s.losses.addOmission(Omission{Reason: "evicted", To: s.clock.UnixNano()})
 	}
 	switch {

@@ -5,23 +5,25 @@ import (
 	"slices"
 )
 
-// This file has the order in which buckets are evicted.
+// This file chooses which buckets are evicted first. The package comment lists the order.
 
-// leftByFlood reports whether the bucket has its place from another of its limit, and denies nobody yet.
+// leftByFlood reports whether the bucket probably comes from a flood of new keys: it was created by evicting a used
+// bucket of the same limit. An exhausted bucket does not qualify, since it is denying checks.
 func (b *sampled) leftByFlood() bool {
 	return b.flags&flagDisplacing != 0 && b.rank < rankProbationExhausted
 }
 
-// A chooser fills the pool of owned buckets from one sample. The lock of the pool is held.
+// A chooser fills the pool of victims for owned partitions from one sample. Its user holds the pool's lock.
 type chooser struct {
 	*victimPool
 	store    *Store
-	poolSize int // size of the pool
-	// Transfers have taken the store above MaxKeys, so only full buckets and late ones may make room.
+	poolSize int // most victims to pick from the sample
+	// overloaded says that transfers from other nodes have taken the store above MaxKeys. New keys should then evict
+	// only full buckets and those on probation (created while the store was nearly full).
 	overloaded bool
 }
 
-// choose takes a sample and fills the pool: see the package comment for the order.
+// choose takes a new sample, and fills the pool with the next victims. The package comment lists their order.
 func (v *victimPool) choose(s *Store, r role, req evictionRequest) {
 	v.choice = choice{pool: v.pool[:0]}
 	v.takeSample(s, r, req)
@@ -34,7 +36,7 @@ func (v *victimPool) choose(s *Store, r role, req evictionRequest) {
 		v.fill(v.sample, most, anyBucket)
 		return
 	}
-	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.keyBound(), 0))) // the sweep or a handover may have made room
+	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.keyBound(), 0))) // expiry or a handover may have made room
 	c := chooser{v, s, most, s.overloaded()}
 	free := countIf(v.sample, c.free)
 	s.hasFreeBuckets.Store(free > len(v.sample)/10)
@@ -65,14 +67,15 @@ func (v *victimPool) takeSample(s *Store, r role, req evictionRequest) {
 
 func anyBucket(*sampled) bool { return true }
 
+// free reports whether evicting the bucket loses nothing. An overloaded store keeps its tombstones.
 func (c chooser) free(b *sampled) bool { return b.rank == rankFull || (b.free() && !c.overloaded) }
 
-// expendable reports whether a growing limit may lose the bucket.
+// expendable reports whether new keys of a growing limit may evict this bucket of the same limit.
 func (c chooser) expendable(b *sampled) bool {
 	return b.onProbation() || (b.rank < rankExhausted && !c.overloaded)
 }
 
-// pick fills the pool with the free and the eligible buckets, and reports whether there are any.
+// pick fills the pool with eligible buckets and those without usage, and reports whether it found any.
 func (c chooser) pick(eligible func(*sampled) bool) bool {
 	return c.fill(c.sample, c.poolSize, func(b *sampled) bool { return b.free() || eligible(b) })
 }
@@ -110,8 +113,8 @@ func (c chooser) chooseUsed(req evictionRequest) {
 	}
 }
 
-// pickFromDominant picks barely used buckets of the class that has filled the store, which may be nil. Its buckets on
-// probation go last: they identify the class as a past flood after another class has led for a while.
+// pickFromDominant picks barely used buckets of the limit that has filled the store, if there is one. Its buckets on
+// probation go last: they are how later samples recognize that limit, after another one has been growing in between.
 func (c chooser) pickFromDominant(dominant *classShare) bool {
 	if dominant == nil {
 		return false
@@ -138,7 +141,8 @@ func (c chooser) pickLastResort(g *growth, req evictionRequest) {
 	}
 }
 
-// pickFromOthers is take for the used buckets of limits that do not grow.
+// pickFromOthers is pick for buckets of limits that are not growing. It picks nothing if the store is overloaded, or if
+// no eligible bucket has usage.
 func (c chooser) pickFromOthers(eligible func(*sampled) bool) bool {
 	if c.overloaded {
 		return false
@@ -147,7 +151,8 @@ func (c chooser) pickFromOthers(eligible func(*sampled) bool) bool {
 	return used > 0 && c.pick(eligible)
 }
 
-// pickFromPayers fills the pool from the less used half of the payers' buckets.
+// pickFromPayers makes growing limits evict their own buckets: it fills the pool from the less used half of them. It
+// reports whether it found any.
 func (c chooser) pickFromPayers(p payers) bool {
 	if len(p.classes) == 0 {
 		return false
@@ -164,9 +169,12 @@ func (c chooser) pickFromPayers(p payers) bool {
 	return true
 }
 
-// pickSurplus brings a flooded store back to its bound. Transfers drop the marks of buckets, so each restart would
-// otherwise add what the flood has made meanwhile. Only a store at twice its bound loses buckets that are more than barely used.
-// One failover can double a store, so locks go only at three times the bound.
+// pickSurplus shrinks a store that is above its bounds and is being flooded with new keys: it picks buckets of the
+// flooded limit, which are then evicted two at a time. Transfers do not carry the flags that identify a flood's
+// buckets, so without this each restart would add the keys that the flood has created since the last one.
+//
+// Buckets that are more than barely used go only at twice the bound. One failover can double a store, so locked-out
+// keys go only at three times the bound.
 func (c chooser) pickSurplus(g *growth) bool {
 	s, all := c.store, c.sample
 	if len(g.top) == 0 {
@@ -178,12 +186,13 @@ func (c chooser) pickSurplus(g *growth) bool {
 	}
 	tenth := min(s.maxKeys, s.keys.Load()) / 10
 	if c.floodEvictions <= tenth {
-		return false // a few new keys during a failover are no flood
+		return false // a few new keys during a failover are not a flood
 	}
 	doubled := s.keys.Load() > 2*s.maxKeys || s.budget.reached(200)
 	tripled := s.keys.Load() > 3*s.maxKeys || s.budget.reached(300)
-	// The flood's buckets on probation, which are its newest, may fill a tenth of the bound. If they kept more, a merge
-	// that brings evicted buckets back would add to them. Within that tenth, the older buckets go.
+	// The flooded limit's newest buckets (those on probation) may fill a tenth of the bound. While they exceed that,
+	// they are evicted, or a merge that brings evicted buckets back would keep adding to them. Otherwise the limit's
+	// older buckets are.
 	sampledNewest := countIf(all, func(b *sampled) bool { return g.leads(b) && b.onProbation() })
 	newest := int64(sampledNewest) * s.keys.Load() / int64(max(len(all), 1))
 	evictsNewest := newest > tenth
@@ -195,8 +204,9 @@ func (c chooser) pickSurplus(g *growth) bool {
 	return c.surplus
 }
 
-// pickHeavy makes the pool of a limit's buckets if they have the minimum share of the bytes. It reads the whole store: a
-// few buckets with thousands of leases can have that share, and be in no sample.
+// pickHeavy fills the pool with the large buckets of one class, if they use at least a twentieth of the owned memory.
+// It scans the whole store: a few buckets with thousands of leases can use that much, and still be missed by every
+// sample.
 func (c chooser) pickHeavy(of *class) bool {
 	s := c.store
 	var own []sampled

@@ -8,18 +8,19 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 )
 
-// A class is a limit as eviction sees it. The parameters are part of it, since all Envoy rules with one unit share a
-// name, as do all keys of CL.THROTTLE. So a flood does not touch keys whose override has other numbers either.
+// A class identifies a limit for the purposes of eviction. It includes the parameters, since all Envoy rules with one
+// time unit share a name, as do all keys of the Redis command CL.THROTTLE. As a result, a flood of new keys also spares
+// keys whose override has other parameters.
 type class struct {
 	name  string
 	limit Limit
-	part  uint8 // see Divide; 0 if the limit is not divided
+	part  uint8 // distinguishes limits with equal name and parameters (see Divide); otherwise 0
 }
 
-// Parts is how many limits with one name and the same parameters eviction can tell apart.
+// Parts is the number of limits with equal name and parameters that eviction can distinguish: see Divide.
 const Parts = 15
 
-// Four bits of entry.dirty have the part of a bucket, once it was needed.
+// Four bits of entry.flags cache the class.part of a bucket. They are 0 until eviction first needs it.
 const (
 	partShift = 2
 	partBits  = Parts << partShift
@@ -31,7 +32,8 @@ func classOf(r unique.Handle[algo.Rule], flags uint8) class {
 	return class{r.Value().Name, Limit(r.Value().Limit), partOf(flags)}
 }
 
-// family returns a class that stands for all whose names begin with the same word, such as all inline limits.
+// family returns a class that represents all limits whose names begin with the same word, such as all inline limits
+// (those whose parameters come with the request).
 func (c class) family() class {
 	word, _, _ := strings.Cut(c.name, " ")
 	return class{name: word, part: Parts + 1}
@@ -42,14 +44,15 @@ func (c *class) among(all []class) bool {
 	return slices.Contains(all, *c) || slices.Contains(all, c.family())
 }
 
-// A Divider returns a function that numbers the limit to which a key belongs, or nil if only one limit has this name and
-// these parameters. Numbers count modulo Parts. Both may be called with the lock of a partition.
+// A Divider distinguishes limits that share a name and parameters. It returns a function that maps a key to the number
+// of its limit, modulo Parts, or nil if there is only one such limit. Both functions may be called while a partition is
+// locked.
 type Divider func(name string, l Limit) func(key string) int
 
-// Divide lets eviction tell limits apart that differ only in their keys, as Envoy rules with the same numbers do.
+// Divide lets eviction distinguish limits that differ only in their keys, such as Envoy rules with the same parameters.
 func (s *Store) Divide(d Divider) { s.divider.Store(&d) }
 
-// partFunc returns a function that gives a key's partBits, or nil.
+// partFunc returns a function that computes the partBits of a key, or nil if the Divider does not divide this limit.
 func (s *Store) partFunc(name string, l Limit) func(key string) uint8 {
 	if d := s.divider.Load(); d != nil {
 		if number := (*d)(name, l); number != nil {
@@ -59,7 +62,8 @@ func (s *Store) partFunc(name string, l Limit) func(key string) uint8 {
 	return nil
 }
 
-// classOf returns the class of a take. It is only exact in a crowded store, where it is needed.
+// classOf returns the eviction class of a take. It computes the part only if the store is nearly full, since only
+// eviction needs it.
 func (s *Store) classOf(t *Take) class {
 	c := class{name: t.Name, limit: t.Limit}
 	if s.crowded() {

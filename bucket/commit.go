@@ -5,7 +5,8 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// apply applies a take to the bucket at position i, and returns by how many bytes that has grown. The caller holds the lock.
+// apply applies a take to the bucket at position i, and returns by how many bytes the bucket has grown. A plain rate
+// takes a fast path. The caller holds the lock.
 func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
 	b := &s.entries[i]
 	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
@@ -18,9 +19,10 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 	return 0
 }
 
-// levelChange is constant. It spares the fast path building one.
+// levelChange is never modified. It saves the fast path from building a Change for each take.
 var levelChange = algo.Change{Scope: algo.LevelChanged}
 
+// applyRequest is the general path of apply, for every kind of limit and operation.
 func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
 	req := t.request()
 	req.Writer = s.writer
@@ -41,7 +43,7 @@ func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (g
 	return s.accountChange(before, b.footprint())
 }
 
-// transform lets a function change the bucket at position i, and commits that.
+// transform calls f to change the bucket at position i, then commits the change and updates the memory counters.
 func (s *shard) transform(i int, now calendar.Moment, f func(*entry, calendar.Moment) algo.Change) {
 	b := &s.entries[i]
 	before := b.footprint()
@@ -50,8 +52,8 @@ func (s *shard) transform(i int, now calendar.Moment, f func(*entry, calendar.Mo
 	s.accountChange(before, b.footprint())
 }
 
-// commit passes a change of the bucket at position i on to all that follow the partition: replicas and the log. The caller holds
-// the lock.
+// commit queues a change of the bucket at position i for the partition's replicas and for the log on disk. The caller
+// holds the lock.
 func (s *shard) commit(i int, c *algo.Change, now int64) {
 	if c.Scope == algo.Unchanged {
 		return

@@ -6,16 +6,17 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file has the three-way merge of the released Go API. Nodes do not use it: see join.go.
+// This file has the deprecated three-way merge, which remains because it is part of the released Go API. Nodes use Join
+// instead.
 
-// A Base holds the buckets of a partition as they were when its history forked: while the holder was silent,
-// a second node began to decide, from its copy or from nothing. Both histories have these buckets in common,
-// so Merge must not count them twice.
+// A Base is the common ancestor in a three-way merge: the buckets of a partition at the moment when its history forked.
+// That happens when the owner is unreachable and a second node begins to decide, from its replica or from nothing. Both
+// histories include this usage, so Merge must not count it twice.
 type Base struct {
 	buckets map[bucketID]algo.Fork
 }
 
-// of returns a bucket of the base. A nil base has none.
+// of returns the base's version of the bucket that st names, or a full bucket if there is none. The base may be nil.
 func (b *Base) of(st *State) algo.Fork {
 	if b == nil {
 		return algo.Fork{}
@@ -23,7 +24,7 @@ func (b *Base) of(st *State) algo.Fork {
 	return b.buckets[bucketID{st.Name, st.Key}]
 }
 
-// Snapshot returns the present buckets of a partition.
+// Snapshot returns the current buckets of a partition, as the Base for a later Merge.
 func (s *Store) Snapshot(partition int) *Base {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -35,8 +36,7 @@ func (s *Store) Snapshot(partition int) *Base {
 	return base
 }
 
-// Based returns the buckets of a base as they would be by now, to be sent to another store. A nil base has
-// none.
+// Based returns the buckets of a base, refilled up to now, for sending to another store. A nil base has none.
 func (s *Store) Based(b *Base) []State {
 	if b == nil {
 		return nil
@@ -50,7 +50,7 @@ func (s *Store) Based(b *Base) []State {
 	return states
 }
 
-// Rebase adds buckets to a base and returns it. Their levels count from now on. A nil base is an empty one.
+// Rebase adds buckets to a base and returns it. They refill from now on. A nil base counts as empty.
 func (s *Store) Rebase(b *Base, states []State) *Base {
 	if b == nil {
 		b = &Base{make(map[bucketID]algo.Fork, len(states))}
@@ -61,10 +61,9 @@ func (s *Store) Rebase(b *Base, states []State) *Base {
 	return b
 }
 
-// Fade shrinks the base of a partition. It drops buckets that would be full by now, and those that the
-// partition does not have any more: they make no difference to a merge. A bucket with leases stays in the base even
-// if the partition does not have it: its leases were given back, and a merge must not take them again. Fade returns
-// how many buckets are left.
+// Fade shrinks the base of a partition, and returns how many buckets are left. It drops those that would be full by
+// now, and those that the partition no longer has, since they make no difference to a merge. A bucket with leases stays
+// even if the partition no longer has it: its leases were released, and a merge must not bring them back.
 func (s *Store) Fade(partition int, b *Base) int {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -79,8 +78,8 @@ func (s *Store) Fade(partition int, b *Base) int {
 	return len(b.buckets)
 }
 
-// Shared writes into each state what the base has of it too: into the field Common how much of its deficit, or
-// into Forked which leases.
+// Shared records in each state how much of its usage the base has too: the shared deficit in Common, or the shared
+// leases in Forked.
 func (s *Store) Shared(states []State, base *Base) {
 	now := s.now()
 	for i := range states {
@@ -92,8 +91,8 @@ func (s *Store) Shared(states []State, base *Base) {
 	}
 }
 
-// Returned appends the buckets of which a partition has nothing any more, since all leases that the base has were
-// given back.
+// Returned appends a state for each bucket that has leases in the base but no longer exists in the partition, because
+// all those leases were released.
 func (s *Store) Returned(partition int, base *Base, into []State) []State {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -110,21 +109,20 @@ func (s *Store) Returned(partition int, base *Base, into []State) []State {
 	return into
 }
 
-// Merge adds another history of the same buckets to a partition, whatever its role. Let a and b be what a
-// bucket lacks in the two histories, and common what it lacked when they forked, all refilled to now. After
-// the merge it lacks max(a, b, a+b-common), and at most two capacities.
+// Merge adds another history of the same buckets to a partition, whatever its role. Let a and b be a bucket's deficits
+// in the two histories, and common its deficit when they forked, all refilled up to now. After the merge its deficit is
+// max(a, b, a+b-common), and at most twice its capacity.
 //
-// The base is that of the history here, or nil if it never forked. The field Common of the states comes from
-// the base of the other history. Age compares the two forks: below 0 the other one is older, above 0 it is
-// younger. A history that never forked is the oldest.
+// Base belongs to the local history, and is nil if that never forked. The field Common of the states comes from the
+// base of the other history. Age compares the two forks: it is negative if the other fork is older, and positive if it
+// is younger. A history that never forked is the oldest.
 //
-// The younger fork began with buckets that the older one has too, so the younger base is what both have in
-// common. At age 0 both forked from the same holder, each with its own copy. One copy may lack something, so
-// only what both have counts as common. The merged history forked where the older one did, so base becomes
-// the older base.
+// The younger fork began with usage that the older one has too, so the younger base is what both have in common. At age
+// 0 both forked from the same owner, each from its own replica. One replica may have lagged, so only what both have
+// counts as common. The merged history forked where the older one did, so base is updated to the older base.
 //
-// Leases are merged in the same way, but each for itself. A place that one history had given back, and of which
-// the other one knows nothing, may count as taken until its lease runs out.
+// Leases are merged in the same way, one by one. A slot that one history has released, and that the other knows nothing
+// about, may count as taken until its lease expires.
 //
 // Deprecated: Merge counts a history twice if it arrives twice. Use [Store.Join], which needs no [Base].
 func (s *Store) Merge(partition int, states []State, base *Base, age int) {

@@ -6,31 +6,31 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// This file says when buckets are evicted. choose.go says which.
+// This file decides when buckets are evicted, and evicts them. choose.go decides which ones.
 
-// Bits of entry.dirty that tell the buckets of a flood from those that were there before.
+// Bits of entry.flags that distinguish the buckets of a flood of new keys from those that were there before it.
 const (
-	flagProbation  = 1 << 6 // made while the store was crowded
-	flagDisplacing = 1 << 7 // made in place of a used bucket of the same limit
+	flagProbation  = 1 << 6 // created while the store was nearly full, so it is evicted before older buckets
+	flagDisplacing = 1 << 7 // created by evicting a used bucket of the same limit
 )
 
-// An eviction is the result of trying to drop a bucket.
+// An eviction is the result of one attempt to evict a bucket.
 type eviction struct {
 	result    evictionResult
-	bytes     int64 // that the bucket took
-	sameClass bool  // it had usage, and was of the limit that has demanded the room
-	repay     bool  // the store is above its bound, and a second bucket should go
+	bytes     int64 // memory that was freed
+	sameClass bool  // the victim had usage, and belonged to the same limit as the key that needs the room
+	repay     bool  // the store is above its bound, so the caller should evict a second bucket
 }
 
 type evictionResult int
 
 const (
 	evicted     evictionResult = iota
-	staleVictim                // another check has removed or used the bucket, or has reserved a place and not filled it yet
-	notEvicted                 // nothing was dropped, and the new bucket exceeds the bound
+	staleVictim                // try again: a concurrent check has removed or used the victim, or has yet to insert its bucket
+	notEvicted                 // nothing was evicted, so a new bucket would exceed the bound
 )
 
-// crowded reports whether the store is within a tenth of a bound for new keys.
+// crowded reports whether the store is nearly full: at 90 % of the keys or of the memory that new keys may fill.
 func (s *Store) crowded() bool {
 	return s.keys.Load() >= s.maxKeys-s.maxKeys/10 || s.budget.reached(90)
 }
@@ -38,7 +38,8 @@ func (s *Store) crowded() bool {
 // overloaded reports whether transfers from other nodes have taken the store above MaxKeys.
 func (s *Store) overloaded() bool { return s.elastic && s.keys.Load()-s.borrowed.Load() > s.keyBound() }
 
-// mayBorrow reports whether a bucket may be admitted above the bounds for new keys. Up to a fifth of MaxKeys are.
+// mayBorrow reports whether a new key may be admitted above the bounds instead of evicting. Such keys are counted in
+// Store.borrowed, and may add up to a fifth of MaxKeys.
 func (s *Store) mayBorrow() bool {
 	return s.elastic && s.borrowed.Load() < s.maxKeys/5 && s.budget.hasSpare(s.budget.owned.Load())
 }
@@ -61,7 +62,8 @@ func (s *Store) reserveForNewKey(of *class) (flags uint8, freed int64) {
 	return flags, e.bytes
 }
 
-// reserveForTransfer reserves a place for a bucket from another store, in a shard with a role.
+// reserveForTransfer reserves room for a bucket that comes from another store, in a shard with role r. Only a store
+// that is not Elastic evicts for it.
 func (s *Store) reserveForTransfer(r role) {
 	if s.elastic {
 		s.keyCount(r).Add(1)
@@ -70,7 +72,8 @@ func (s *Store) reserveForTransfer(r role) {
 	}
 }
 
-// reserveOrEvict takes a free place, or else that of an evicted bucket.
+// reserveOrEvict reserves room for one bucket in a shard with role r. At the bound for keys, it evicts a bucket and
+// reuses its room. Of is the class of the new key, or nil for a transfer.
 func (s *Store) reserveOrEvict(r role, of *class) eviction {
 	places := s.keyCount(r)
 	for {
@@ -101,7 +104,8 @@ func (s *Store) reserveOrEvict(r role, of *class) eviction {
 	}
 }
 
-// evictForGrowth evicts as many bytes as a take has added, if the budget for keys is used up. The caller holds no lock.
+// evictForGrowth evicts as many bytes as a take has added, if the memory that new keys may fill is used up. The caller
+// holds no lock.
 func (s *Store) evictForGrowth(t *Take, bytes int64) {
 	for bytes > 0 && s.budget.reached(100) && s.budget.hasEvictableBytes() {
 		e := s.evict(roleOwner, evictionRequest{class: new(s.classOf(t)), exceptHash: new(s.hash(t.Key)), byBytes: true})
@@ -122,8 +126,9 @@ func (s *Store) evictForGrowth(t *Take, bytes int64) {
 	s.enforceBudget()
 }
 
-// enforceBudget evicts until the budget holds. Owned buckets go last, since other nodes have most of the others too. A small
-// undelivered stash stays while there are replicas, which can be sent again. The caller holds no lock.
+// enforceBudget evicts until the store and its stash (buckets set aside for merging) fit into MaxBytes. Owned buckets
+// go last, since other nodes also have most of the rest. Replicas, which their owners can send again, go before a small
+// stash that has yet to be delivered. The caller holds no lock.
 func (s *Store) enforceBudget() {
 	for m := s.budget; m.exceeded(); {
 		main := cmp.Or(s.parent, s)
@@ -135,12 +140,12 @@ func (s *Store) enforceBudget() {
 		case stashed > 0 && stash.evictOne(roleReplica):
 		case main.evictOne(roleOwner):
 		default:
-			return // the rest is frozen
+			return // only frozen partitions are left, and they must not change
 		}
 	}
 }
 
-// evictOne evicts a bucket of a shard with a role, and reports whether there was any.
+// evictOne evicts one bucket from the shards with role r, and reports whether it found one.
 func (s *Store) evictOne(r role) bool {
 	for s.keyCount(r).Load() > 0 {
 		switch s.evict(r, evictionRequest{byBytes: true, noBorrow: true, allowBilled: true}).result {
@@ -174,7 +179,7 @@ func (s *Store) evict(r role, req evictionRequest) eviction {
 		return eviction{result: staleVictim}
 	}
 	b := &sh.entries[i]
-	// The pool can have billed usage if it was filled for enforceBudget, which alone may evict that.
+	// Only enforceBudget may evict billed usage, but the pool can still have victims that were chosen for it.
 	protected := r == roleOwner && !req.allowBilled && b.Rule.Value().KeepsUsage() && !victim.free()
 	if b.usedSince(&victim, now) || protected {
 		return eviction{result: staleVictim}

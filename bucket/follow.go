@@ -8,10 +8,11 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file is the side of the copy: see journal.go.
+// This file has the replica's side of ordered replication, which identifies buckets by position. journal.go explains
+// it, and has the owner's side.
 
-// Arrange replaces the buckets of a copy by these, in their order, and lets steps of this sender follow. It
-// returns false if the partition is not a copy.
+// Arrange replaces all buckets of a replica with states, at the same positions as on the owner. From then on, Follow
+// accepts journal steps from this sender. Arrange returns false if the partition is not a replica.
 func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 	defer s.enforceBudget()
 	sh := &s.shards[partition]
@@ -53,8 +54,8 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 	return true
 }
 
-// Follow carries out steps on the copies that are in order. It returns the partitions whose steps have ended,
-// and those that are copies here and not in order, so that the sender has to send their buckets again.
+// Follow applies the steps of an owner's Journal to the ordered replicas. It returns the partitions for which the owner
+// has ended the journal, and those whose replicas are out of sync, so that the sender has to send their buckets again.
 func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 	now := s.now()
 	put := steps.Put
@@ -90,7 +91,7 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 	return ended, lost
 }
 
-// applyStep carries out one step. It returns false if the copy is out of order.
+// applyStep applies one journal step to a replica. It returns false if the replica is out of sync with the sender.
 func (s *Store) applyStep(sh *shard, sender uint64, t *Step, put *State, l ledger.Lease, now calendar.Moment) bool {
 	if t.Kind() == Put {
 		return s.applyPut(sh, sender, t, put, now)

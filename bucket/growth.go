@@ -9,9 +9,10 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 )
 
-// This file finds the limits that are growing, and one that has filled the store before.
+// This file compares the latest new keys with a sample of the store. That shows eviction which limits are growing, and
+// whether another limit has filled the store earlier.
 
-// arrivals has the limits of the latest new keys.
+// arrivals is a ring buffer with the limits (eviction classes) of the latest new keys.
 type arrivals struct {
 	ring  [64]class
 	count int
@@ -22,10 +23,11 @@ func (a *arrivals) add(c *class) {
 	a.count++
 }
 
-// minFamilySize is how many limits of a family, with one new key each, count as one limit whose parameters vary.
+// minFamilySize is the number of similarly named limits, with one new key each, from which they count as a single
+// limit. That catches a flood that varies the parameters with each key.
 const minFamilySize = 8
 
-// top returns the limits with the most new keys first.
+// top returns the limits of the latest new keys, sorted by their number of new keys, the highest first.
 func (a *arrivals) top() []growingClass {
 	counts, singles := map[class]growingClass{}, map[class][]class{}
 	for _, c := range a.ring[:min(a.count, len(a.ring))] {
@@ -47,30 +49,34 @@ func (a *arrivals) top() []growingClass {
 	return growers
 }
 
+// A growingClass is a limit with its number of recent new keys.
 type growingClass struct {
 	class
 	arrivals   int
-	expendable int64 // weight in the sample
+	expendable int64 // total weight of its sampled buckets that its own new keys may evict
 }
 
-// A classShare is what one limit has in a sample, by weight.
+// A classShare is the total weight (bytes or number) of one limit's buckets in a sample, and that of those on
+// probation.
 type classShare struct {
 	class
 	weight, probation int64
-	// Positions in growth.top, or its length. A family has only the late buckets of its members.
+	// position is the limit's index in growth.top, or len(top) if it is not growing. probationPosition is the index for
+	// its buckets on probation, which also count as part of a growing family of limits (see class.family).
 	position, probationPosition uint8
 }
 
-// growth compares the latest new keys with a sample.
+// growth is the result of comparing the latest new keys with a sample of the store.
 type growth struct {
 	top          []growingClass
-	leaders      int   // so many of them got more than half of the new keys
-	totalWeight  int64 // weight of the sample
-	leaderWeight int64 // that of the leaders
+	leaders      int   // the leaders, top[:leaders], together got more than half of the new keys
+	totalWeight  int64 // weight of all sampled buckets: their bytes, or their number
+	leaderWeight int64 // weight of the sampled buckets that belong to the leaders
 	shares       map[class]*classShare
 }
 
-// measureGrowth returns the growth, and sets the fields stake and grower of the sample.
+// measureGrowth compares the latest new keys with a sample. It also sets the fields share and position of each sampled
+// bucket.
 func (a *arrivals) measureGrowth(all []sampled, expendable func(*sampled) bool) *growth {
 	g := &growth{top: a.top(), shares: map[class]*classShare{}}
 	for covered := 0; g.leaders < len(g.top) && 2*covered <= min(a.count, len(a.ring)); g.leaders++ {
@@ -123,16 +129,22 @@ func (g *growth) shareOf(c class) *classShare {
 	return g.shares[c]
 }
 
+// leads reports whether the bucket belongs to one of the limits that get most of the new keys.
 func (g *growth) leads(b *sampled) bool { return int(b.position) < g.leaders }
 
-// A sampleHistory is what earlier samples have shown. Its thresholds are far from the four fifths of the store that other
-// limits are promised, since the share in a sample is off by some percent.
+// A sampleHistory carries conclusions from one eviction sample to the next. A limit's share of a sample is off by some
+// percent, so the thresholds keep well clear of the four fifths of the store that are guaranteed to other limits (I11).
 type sampleHistory struct {
-	dominant  class // has filled the store; its late buckets have shown that, or after a restart its size
-	borrowing bool  // the leaders have had less than a tenth of the store, and have not reached 15 % yet
+	// dominant is the limit that has filled the store. It is recognized by its many buckets on probation or, after a
+	// restart has cleared those flags, by its size.
+	dominant class
+	// borrowing says that the growing limits fell below a tenth of the store, and have not reached 15 % since. Until
+	// they do, their new keys may exceed the bounds.
+	borrowing bool
 }
 
-// update returns the hog's stake if that is clearly larger than the leaders', or else nil.
+// update records a new sample. It returns the share of the limit that has filled the store, if that is clearly larger
+// than the share of the growing limits, and otherwise nil.
 func (c *sampleHistory) update(g *growth) (dominant *classShare) {
 	belowTenth := 10*g.leaderWeight < g.totalWeight
 	belowTarget := 100*g.leaderWeight < 15*g.totalWeight
@@ -157,16 +169,17 @@ func (c *sampleHistory) update(g *growth) (dominant *classShare) {
 	return dominant
 }
 
-// payers are growing limits that have enough expendable buckets to pay for new keys.
+// payers are growing limits that are large enough to make room for their new keys by evicting their own buckets.
 type payers struct {
 	classes   []class
-	positions uint64 // a bit for each position in growth.top
+	positions uint64 // bit i is set if growth.top[i] is a payer
 	large     bool
 }
 
 func (p *payers) has(b *sampled) bool { return p.positions>>b.position&1 != 0 }
 
-// payers returns those of the first n limits that have at least a weight each, if they have the minimum share together.
+// payers returns those of the n fastest growing limits whose expendable buckets weigh at least least. It returns none
+// if together they have less than a twentieth of the sample.
 func (g *growth) payers(n int, least int64) (p payers) {
 	sum := int64(0)
 	for i, c := range g.top[:n] {
@@ -183,12 +196,14 @@ func (g *growth) payers(n int, least int64) (p payers) {
 	return p
 }
 
-// ablePayers returns those of the first n limits that have the minimum share each.
+// ablePayers returns those of the n fastest growing limits whose expendable buckets make up a twentieth of the sample
+// each.
 func (g *growth) ablePayers(n int) payers {
 	return g.payers(n, (g.totalWeight+minimumShare-1)/minimumShare)
 }
 
-// leadingPayers returns the leaders that are able to pay. If there are none, many small limits may be so together.
+// leadingPayers returns the limits that get most of the new keys and are large enough to evict their own buckets. If
+// none is large enough by itself, several small ones may qualify together.
 func (g *growth) leadingPayers() payers {
 	if p := g.ablePayers(g.leaders); len(p.classes) > 0 {
 		return p

@@ -11,9 +11,10 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// Join merges other copies of buckets into an owned partition or a replica. Join is idempotent, and the order in which
-// copies arrive does not matter: see docs/internals/merging.md. It returns for how many buckets the common part was not
-// known, so that one of the amounts counts instead of their sum.
+// Join merges other versions of buckets, such as those from the other side of a network partition, into an owned
+// partition or a replica. It is idempotent, and the order in which versions arrive does not matter: see
+// docs/internals/merging.md. It returns the number of buckets for which it could not determine the usage that both
+// versions share. For those, one of the two amounts counts instead of their sum.
 func (s *Store) Join(partition int, states []State) (inexact int) {
 	sh, own := &s.shards[partition], ledger.Writer(s.Writer(partition))
 	for _, st := range states {
@@ -40,7 +41,7 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 	return inexact
 }
 
-// update transforms the bucket that a state names. A missing bucket is added as a full one.
+// update calls f to change the bucket with the name and key of st. If there is none, it first inserts a full one.
 func (s *Store) update(sh *shard, st *State, f func(*entry, calendar.Moment) algo.Change) {
 	defer s.enforceBudget()
 	hash := s.hash(st.Key)
@@ -50,7 +51,7 @@ func (s *Store) update(sh *shard, st *State, f func(*entry, calendar.Moment) alg
 	for i < 0 {
 		role := sh.role
 		sh.mu.Unlock()
-		s.reserveForTransfer(role) // it may lock any shard
+		s.reserveForTransfer(role) // eviction may lock any shard, so this one must be unlocked
 		sh.mu.Lock()
 		i = sh.find(hash, st.Name, st.Key)
 		if i >= 0 || sh.role != role {
@@ -76,7 +77,8 @@ func (s *Store) JoinInto(partition int, to *Store) (inexact int) {
 	return to.Join(partition, states)
 }
 
-// cloneInto is a shortcut for an empty partition of a stash. Thousands of partitions may be set aside at once.
+// cloneInto is a fast path of JoinInto that copies the buckets into an empty partition of a stash, and reports whether
+// that was possible. It matters because thousands of partitions may be stashed at once.
 func (s *Store) cloneInto(partition int, stash *Store) bool {
 	from, to := &s.shards[partition], &stash.shards[partition]
 	from.mu.Lock()
@@ -96,6 +98,6 @@ func (s *Store) cloneInto(partition int, stash *Store) bool {
 		to.entries[i] = b
 	}
 	to.recount()
-	to.unsaved = from.unsaved // the rest is on disk already
+	to.unsaved = from.unsaved // the other buckets are on disk already
 	return true
 }

@@ -9,55 +9,57 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// To find a changed bucket again by its name, here to send it and at the copy to store it, costs more than the
-// decision did. So a copy can be put in order: its buckets get the positions that they have here. From then on
-// each change is noted at once, as a position and a level, and the copy inserts and removes buckets as this
-// shard does. Every step depends on those before it, so a copy that misses one is out of order, and has to be
-// sent its buckets by name again.
+// Replicating a change by key needs two lookups, one on the owner and one on the replica, which costs more than the
+// decision did. So a replica can be ordered: its buckets get the same positions as on the owner. From then on the owner
+// appends each change to a journal, as a position and a level, and the replica inserts and removes buckets exactly as
+// the owner does. Every step depends on those before it, so a replica that misses one is out of sync, and has to be
+// sent its buckets by key again.
 
-// A Journal has the changes of all copies that one other node keeps in order.
+// A Journal queues the changes for the ordered replicas on one other node. An ordered replica keeps its buckets at the
+// same positions as the owner, so a change names a position instead of a key.
 type Journal struct {
 	store *Store
 	parts [journalParts]journalPart
 }
 
-// NewJournal returns a journal without steps.
+// NewJournal returns an empty journal.
 func (s *Store) NewJournal() *Journal {
 	return &Journal{store: s}
 }
 
-// Partitions share the parts of a journal by their number, so that few decisions wait for each other.
+// A journal is striped by partition number into this many parts, each with its own lock, to reduce contention.
 const journalParts = 16
 
 type journalPart struct {
 	mu    sync.Mutex // guards what follows; it may be taken while a shard is locked
 	steps []Step
 	put   []putBucket    // the buckets of the steps of kind Put
-	lease []ledger.Lease // those of the steps of kind Leased
-	bytes int64          // of put
-	since int64          // time of the first step
-	ended []int          // partitions that are not in order any more since the journal was full
+	lease []ledger.Lease // the leases of the steps of kind Leased
+	bytes int64          // estimated memory of put
+	since int64          // monotonic time of the oldest step
+	ended []int          // partitions that have left ordered replication because this part was full
 }
 
-// A putBucket is a bucket as it was when its step was noted.
+// A putBucket is a snapshot of a bucket, taken when its Put step was added to the journal.
 type putBucket struct {
-	entry // for its rule and key
+	entry // only its rule and its key are used
 	state algo.State
 }
 
-// putBytes is about what a putBucket and the State that it becomes take, without key, leases and ledger.
+// putBytes is the approximate memory of a putBucket and of the State that Read makes of it, without key, leases and
+// ledger.
 const putBytes = 368
 
-// maxSteps is how many steps a part of a journal takes before it is read. A bucket that changes again has its
-// step changed, so only a node that reads nothing for long gets so many.
+// maxSteps is how many unread steps a part of a journal can hold. Another change of a bucket's level overwrites its
+// earlier step, so a part fills up only if the journal is not read for a long time.
 const maxSteps = math.MaxUint16
 
-// A Step is one change of a copy in order.
+// A Step is one entry of a Journal: a change to the bucket at some position of a partition.
 type Step struct {
 	Partition uint16
-	layout    uint16 // of the shard, which tells whether the bucket at Position is still the same
-	packed    uint32 // position, below three bits for the kind
-	Deficit   int64  // of the bucket: see State; of a Leased step, how long the lease runs, in nanoseconds
+	layout    uint16 // shard.layout at the time; while that is unchanged, Position means the same bucket
+	packed    uint32 // the kind in the highest three bits, and the position in the rest
+	Deficit   int64  // the bucket's State.Deficit; in a Leased step, the nanoseconds until the lease expires
 }
 
 // StepKind says what a step does with the bucket at its position.
@@ -65,11 +67,11 @@ type StepKind uint8
 
 // The kinds of steps.
 const (
-	Leveled StepKind = iota // the bucket has this deficit
-	Put                     // it has this deficit and another limit, or it is new and comes last
-	Removed                 // it is dropped, and the last bucket takes its position
-	Ended                   // no further step of this partition follows
-	Leased                  // a lease of it is new or renewed, or was given back if it runs for 0 ns
+	Leveled StepKind = iota // only the bucket's deficit has changed
+	Put                     // the whole bucket is replaced, or is appended if it is new
+	Removed                 // the bucket is dropped, and the last bucket takes its position
+	Ended                   // the journal has no further steps for this partition
+	Leased                  // a lease was acquired or renewed, or released if Deficit is 0
 )
 
 const kindShift = 29
@@ -77,28 +79,28 @@ const kindShift = 29
 // MaxPosition is the highest position that a step can have.
 const MaxPosition = 1<<kindShift - 1
 
-// NewStep returns a step.
+// NewStep returns a journal step for the bucket at a position of a partition.
 func NewStep(partition, position int, kind StepKind, deficit int64) Step {
 	return Step{Partition: uint16(partition), packed: uint32(position) | uint32(kind)<<kindShift, Deficit: deficit}
 }
 
-// Position returns that of the bucket.
+// Position returns the position of the step's bucket within its partition.
 func (s Step) Position() int { return int(s.packed & MaxPosition) }
 
 // Kind says what the step does.
 func (s Step) Kind() StepKind { return StepKind(s.packed >> kindShift) }
 
-// Steps are changes of copies in order, the oldest first.
+// Steps are a batch of changes from a Journal, the oldest first.
 type Steps struct {
 	All    []Step
-	Put    []State   // the buckets of the steps of kind Put, in their order; the deficits stand in the steps
+	Put    []State   // the buckets of the steps of kind Put, in their order; their deficits are in the steps
 	Leased []LeaseID // the leases of the steps of kind Leased, in their order
-	Seq    uint64    // see Changes
-	Stamps []int64   // one for each of Leased; none from older releases
+	Seq    uint64    // the owner's time up to which all changes are included: see Changes.Seq
+	Stamps []int64   // the merge timestamp of each lease in Leased; empty if an older release sent the steps
 }
 
-// Read moves all steps into a slice that may be used again, and says how old the first one is. It also returns
-// the partitions whose copies are not in order any more.
+// Read moves all steps of the journal to into, whose memory it reuses. It returns the age of the oldest step, and the
+// partitions that have left ordered replication because the journal was full.
 func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 	now := j.store.now().Mono
 	into.All = into.All[:0]
@@ -133,8 +135,9 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 	return since, ended
 }
 
-// Order puts the copy in a slot in order. It appends all buckets of the partition to a slice, in the order that
-// the copy has to have. The copy is then up to date with Seq, and further changes go into the journal.
+// Order switches the replica in a replication slot to ordered replication. It appends all buckets of the partition to
+// into, in the order that the replica must keep. They bring the replica up to date with Changes.Seq, and later changes
+// go into the journal.
 func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -164,7 +167,7 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	return c
 }
 
-// journalChange adds the steps for a change of the bucket at position i.
+// journalChange adds the journal steps for a change of the bucket at position i.
 func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 	switch {
 	case i >= s.journaled:
@@ -173,7 +176,7 @@ func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 		s.journalStep(i, Leveled, now)
 	case c.Scope == algo.LeasesChanged:
 		for l := range c.Leases {
-			if s.journal != nil { // a step can find the journal full
+			if s.journal != nil { // the previous step may have found the journal full, and detached it
 				s.appendStep(i, Leased, max(l.Until-now, 0), l, now)
 			}
 		}
@@ -182,7 +185,7 @@ func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 	}
 }
 
-// journalRemoval notes for the copy in order that the bucket at position i is about to be dropped.
+// journalRemoval adds the journal step for the removal of the bucket at position i. Call it before the removal.
 func (s *shard) journalRemoval(i int, now int64) {
 	s.journalNew(len(s.entries)-1, now)
 	if s.journal != nil {
@@ -192,7 +195,7 @@ func (s *shard) journalRemoval(i int, now int64) {
 	}
 }
 
-// journalNew notes the buckets that are new, up to position last.
+// journalNew adds a Put step for each bucket up to position last that the ordered replica does not have yet.
 func (s *shard) journalNew(last int, now int64) {
 	for ; s.journal != nil && s.journaled <= last; s.journaled++ {
 		s.journalStep(s.journaled, Put, now)
@@ -205,14 +208,15 @@ func (s *shard) journalStep(i int, kind StepKind, now int64) {
 	s.appendStep(i, kind, b.Deficit(), ledger.Lease{}, now)
 }
 
-// appendStep adds a step to the journal. Only a Leased one has a lease.
+// appendStep adds a step to the journal, or overwrites the deficit in the bucket's previous step. If the journal is
+// full, the partition leaves ordered replication. The lease l matters only for the kind Leased.
 func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, now int64) {
 	b := &s.entries[i]
 	p := &s.journal.parts[s.partition%journalParts]
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at := int(b.tag); kind == Leveled && at < len(p.steps) {
-		// As long as the shape is the same, one position means one bucket.
+		// While the layout is unchanged, no bucket has moved, so the same position means the same bucket.
 		t := &p.steps[at]
 		sameBucket := t.Partition == s.partition && t.layout == s.layout && t.Position() == i
 		if sameBucket && t.Kind() < Removed {
@@ -220,7 +224,7 @@ func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, 
 			return
 		}
 	}
-	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // steps keep evicted keys alive
+	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // steps keep the memory of evicted keys alive
 		p.steps = append(p.steps, NewStep(int(s.partition), 0, Ended, 0))
 		p.ended = append(p.ended, int(s.partition))
 		s.stopJournal()

@@ -8,10 +8,10 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file, period.go and state.go give the released names to the types of internal/. They are defined types rather than
-// aliases, so that they offer only the released methods.
+// This file, period.go and state.go expose the types of the internal packages under their public names. They are
+// defined types rather than aliases, so that the internal methods stay out of the public API.
 
-// Bounds of limits.
+// Upper bounds for the parameters of limits.
 const (
 	MaxPlaces    = ledger.MaxLeases  // slots of a concurrency limit
 	MaxHits      = algo.MaxHits      // hits of a window
@@ -19,7 +19,8 @@ const (
 	LongestWait  = algo.LongestWait  // Options.MaxWait
 )
 
-// Never stands for a time that will not come: that of a cost above the burst, or the reset of a bucket that never refills.
+// Never is the duration until something that will not happen: the retry of a cost above the burst, or the reset of a
+// bucket that never refills.
 const Never = algo.Never
 
 // ErrLimit is wrapped by every error that says why a limit cannot be represented.
@@ -31,23 +32,24 @@ type Limit algo.Limit
 
 func limitOrError(l algo.Limit, err error) (Limit, error) { return Limit(l), err }
 
-// NewLimit returns a rate: a bucket of burst tokens, which gains so many tokens in each period per. With 0 tokens it never
-// refills, and per is ignored. An error wraps ErrLimit and says what is allowed.
+// NewLimit returns a rate limit: a token bucket that holds burst tokens, and gains the given number of tokens in each
+// interval per. With 0 tokens it never refills, and per is ignored. An error wraps ErrLimit and says what is allowed.
 func NewLimit(tokens int64, per time.Duration, burst int64) (Limit, error) {
 	return limitOrError(algo.NewLimit(tokens, per, burst))
 }
 
-// NewQuota returns a limit of so many tokens in each period.
+// NewQuota returns a quota: a limit that allows this number of tokens in each period.
 func NewQuota(tokens int64, p Period) (Limit, error) {
 	return limitOrError(algo.NewQuota(tokens, calendar.Period(p)))
 }
 
-// NewConcurrent returns a concurrency limit. A slot is taken until it is released, or for the time hold.
+// NewConcurrent returns a concurrency limit. A slot stays taken until it is released, or until the time hold has
+// passed.
 func NewConcurrent(slots int64, hold time.Duration) (Limit, error) {
 	return limitOrError(algo.NewConcurrent(slots, hold))
 }
 
-// NewWindow returns a limit of so many hits in any interval of a length.
+// NewWindow returns a sliding window: a limit that allows this number of hits in any interval of the given length.
 func NewWindow(hits int64, length time.Duration) (Limit, error) {
 	return limitOrError(algo.NewWindow(hits, length))
 }
@@ -63,19 +65,20 @@ func (l Limit) Kind() string { return algo.Limit(l).Kind() }
 // IsQuota reports whether the bucket refills at the end of each period.
 func (l Limit) IsQuota() bool { return algo.Limit(l).IsQuota() }
 
-// IsWindow reports whether the limit is a sliding window. Its FillTime is the length.
+// IsWindow reports whether the limit is a sliding window. FillTime then returns the window's length.
 func (l Limit) IsWindow() bool { return algo.Limit(l).IsWindow() }
 
 // Concurrent reports whether it is a concurrency limit.
 func (l Limit) Concurrent() bool { return algo.Limit(l).Concurrent() }
 
-// HasLeases reports whether State.Leases has the usage of the limit's buckets.
+// HasLeases reports whether the limit's buckets keep their usage as a list in State.Leases, as concurrency limits and
+// windows do.
 func (l Limit) HasLeases() bool { return algo.Limit(l).HasLeases() }
 
 // Burst is the number of tokens in a full bucket.
 func (l Limit) Burst() int64 { return algo.Limit(l).Burst() }
 
-// Rate returns the rate as a reduced fraction. With 0 tokens there is no rate.
+// Rate returns the refill rate as a reduced fraction. Tokens is 0 if the limit does not refill continuously.
 func (l Limit) Rate() (tokens int64, per time.Duration) { return algo.Limit(l).Rate() }
 
 // Refills reports whether an idle bucket becomes full again.
@@ -91,23 +94,23 @@ var machineClock = calendar.NewClock(time.Now)
 // 1/n of the burst, quota or slots rounded up. If that rate cannot be represented exactly, it is rounded down, but not to zero.
 func (l Limit) Share(n int) Limit { return Limit(algo.Limit(l).Share(n)) }
 
-// Plus returns a quota with so many more tokens in each period. Other limits stay as they are.
+// Plus returns the quota with this number of additional tokens in each period. Other limits are returned unchanged.
 func (l Limit) Plus(tokens int64) Limit { return Limit(algo.Limit(l).Plus(tokens)) }
 
-// Period returns the start and the end of the period of a quota in which a time lies.
+// Period returns the start and the end of the quota's period that contains t.
 func (l Limit) Period(t time.Time) (begin, end time.Time) { return algo.Limit(l).Period(t) }
 
-// PeriodAt returns the id of the period of a quota in which a time lies.
+// PeriodAt returns the id of the quota's period that contains t.
 func (l Limit) PeriodAt(t time.Time) PeriodID { return PeriodID(algo.Limit(l).PeriodAt(t)) }
 
 // Monthly reports whether the limit is a quota that can have a billing day.
 func (l Limit) Monthly() bool { return algo.Limit(l).Monthly() }
 
-// Billing has the options of a quota that is sold. It is not part of [Limit.Kind], so older releases read such a bucket as
-// a plain quota.
+// Billing has the options of a quota whose usage is invoiced. It is not part of [Limit.Kind], so older releases read
+// such a bucket as a plain quota.
 type Billing struct {
-	AnchorDay int           // on which monthly periods begin, or the last day of a shorter month; 0 for calendar months
-	Keep      time.Duration // after the end of a period, for which its usage can be read
+	AnchorDay int           // day on which monthly periods begin (in a shorter month, its last day); 0 for calendar months
+	Keep      time.Duration // how long a period's usage stays readable after the period has ended
 }
 
 // Billing returns the options of a quota. Other limits have none.
@@ -121,11 +124,11 @@ func (l Limit) WithBilling(b Billing) (Limit, error) {
 // Options say how a limit treats checks that find too few tokens. They are not part of [Limit.Kind], so older releases read
 // such a bucket without them.
 type Options struct {
-	MaxWait time.Duration // of a rate: how far ahead a take may reserve tokens
-	Lockout time.Duration // for which a key is denied from its first denial on
+	MaxWait time.Duration // for a rate: how far ahead a take may reserve tokens
+	Lockout time.Duration // how long all takes of a key are denied after its first denial
 }
 
-// For returns those of the options that a limit can have.
+// For returns o without the options that the limit l does not support.
 func (o Options) For(l Limit) Options { return Options(algo.Options(o).For(algo.Limit(l))) }
 
 // Options returns the options of the limit.
@@ -136,5 +139,5 @@ func (l Limit) WithOptions(o Options) (Limit, error) {
 	return limitOrError(algo.Limit(l).WithOptions(algo.Options(o)))
 }
 
-// WithoutLockout returns the limit for a bucket whose denials must not lock its key.
+// WithoutLockout returns the limit without Options.Lockout, so that denials do not lock the key out.
 func (l Limit) WithoutLockout() Limit { return Limit(algo.Limit(l).WithoutLockout()) }

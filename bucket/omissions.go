@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// An Omission is a time for which the usage of a quota may be missing.
+// An Omission is a time interval in which usage of a quota may be missing from reports.
 type Omission struct {
-	Name     string // of the limit, or "" for any
-	Reason   string // as usage reports name it
+	Name     string // name of the limit, or "" if any limit may be affected
+	Reason   string // the reason that usage reports show, such as "evicted" or "full"
 	From, To int64  // Unix nanoseconds
-	InDoubt  bool   // the operations were sent without a response, and may have counted
-	Receiver uint64 // of those: the boot of a node, or 0 for a shared store
+	InDoubt  bool   // the operations were sent but got no response, so they may have been counted
+	Receiver uint64 // if InDoubt: the incarnation of the node that they were sent to, or 0 for a shared store
 }
 
-// An omissionID names the omissions that are kept as one.
+// An omissionID groups omissions: those with the same id are merged into one interval.
 type omissionID struct {
 	name, reason string
-	end          int64 // of their period, or of their hour
+	end          int64 // end of the quota period, or of the hour, in which they lie
 }
 
 const maxOmissions = 1024
@@ -30,7 +30,8 @@ func (l *losses) addOmission(o Omission) {
 }
 
 func (l *losses) addPeriodOmission(o Omission, end int64) {
-	// Names with a space are those of inline limits, which have no reports, and which callers can make up.
+	// A name with a space belongs to an inline limit, whose parameters come with the request. Those have no usage
+	// reports, and callers can make up any number of them.
 	if strings.Contains(o.Name, " ") {
 		return
 	}
@@ -47,15 +48,16 @@ func (l *losses) addPeriodOmission(o Omission, end int64) {
 	l.omitted[id] = o
 }
 
-// Omissions returns the latest times for which the store has evicted usage of a quota, or has refused it with ErrFull.
+// Omissions returns the latest intervals for which the store has evicted usage of a quota, or has refused it with
+// ErrFull.
 func (s *Store) Omissions() []Omission {
 	s.losses.mu.Lock()
 	defer s.losses.mu.Unlock()
 	return slices.Collect(maps.Values(s.losses.omitted))
 }
 
-// HasEvicted reports whether this store has evicted usage that a query would list. Since is a time, in Unix nanoseconds,
-// before which none of the listed periods began.
+// HasEvicted reports whether the store has evicted usage that the query would have listed. Since is a lower bound for
+// the start of the listed periods, in Unix nanoseconds.
 func (s *Store) HasEvicted(q UsageQuery, since int64) bool {
 	l, now := s.losses, s.clock.UnixNano()
 	l.mu.Lock()

@@ -9,8 +9,8 @@ type Op uint8
 // The operations.
 const (
 	OpTake    = Op(algo.OpTake)    // takes tokens if the bucket has enough
-	OpPeek    = Op(algo.OpPeek)    // reads the bucket; with a DryCost, as a dry run
-	OpRefund  = Op(algo.OpRefund)  // puts tokens back
+	OpPeek    = Op(algo.OpPeek)    // reads the bucket; with a DryCost, it is a dry run of a take
+	OpRefund  = Op(algo.OpRefund)  // returns tokens to the bucket
 	OpCharge  = Op(algo.OpCharge)  // takes tokens that were already spent, and may leave a debt
 	OpReset   = Op(algo.OpReset)   // fills the bucket, or releases all of its slots
 	OpAcquire = Op(algo.OpAcquire) // takes a slot under a new lease
@@ -24,9 +24,9 @@ type Permission uint8
 
 // The permissions.
 const (
-	AnyClient     Permission = iota + 1 // admission to the port
-	TrustedCaller                       // admission as a trusted caller
-	LeaseHolder                         // only the lease, which cannot be guessed
+	AnyClient     Permission = iota + 1 // every client that may use the port
+	TrustedCaller                       // only a client that is configured as trusted
+	LeaseHolder                         // any client that presents the lease id, which cannot be guessed
 )
 
 // opRules says how nodes treat each operation. The methods of Op explain the columns.
@@ -54,8 +54,8 @@ func Ops() (all []Op) {
 	return all
 }
 
-// OpOf returns the operation that the fields of a take stand for. A lease takes precedence, so a take with one
-// is never a refund.
+// OpOf returns the operation that the fields of a take encode. A lease takes precedence, so a take with a lease is
+// never a refund.
 func OpOf(cost int64, charge bool, lease LeaseID) Op {
 	leased := lease != LeaseID{}
 	switch {
@@ -97,12 +97,12 @@ func (op Op) MayRetry() bool { return opRules[op].retry }
 // NeedsID reports whether the operation adds or subtracts tokens, so that only an [OpID] makes it idempotent.
 func (op Op) NeedsID() bool { return !algo.Op(op).Idempotent() }
 
-// MayOwe reports whether the operation may be applied later if the owner is unreachable. A late reset would
-// forgive later usage, and a late acquire would take a slot that no client can release.
+// MayOwe reports whether a node may queue the operation while the owner is unreachable, and deliver it later. A late
+// reset would forgive later usage, and a late acquire would take a slot that no client can release.
 func (op Op) MayOwe() bool { return opRules[op].owe }
 
-// MayUseCache reports whether a cached denial may answer the operation without a call to the owner. A charge has
-// to be counted, and a slot can become free at any moment.
+// MayUseCache reports whether the operation may get a cached denial without a call to the owner. A charge may not,
+// since it has to be counted. Nor may an acquire, since a slot can become free at any moment.
 func (op Op) MayUseCache() bool { return opRules[op].cached }
 
 // Consumes reports whether the operation uses tokens or a slot. Only such operations are denied by a failure
@@ -112,7 +112,7 @@ func (op Op) Consumes() bool { return algo.Op(op).Consumes() }
 // Restores reports whether the operation frees tokens or slots, which invalidates cached denials.
 func (op Op) Restores() bool { return algo.Op(op).Restores() }
 
-// Mismatch returns the decision for an operation that does not fit the limit l. The bucket stays unchanged. It is
-// a denial and not an error, because nodes of every release take an error for a failed owner: they retry, open the
-// circuit breaker and fail open.
+// Mismatch returns the decision for an operation that the limit l does not support. The bucket stays unchanged. It is a
+// denial and not an error, because nodes of every release treat an error as a failure of the owner: they retry, open
+// the circuit breaker and fail open.
 func Mismatch(l Limit) Decision { return Decision(algo.Mismatch(algo.Limit(l))) }

@@ -6,9 +6,9 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 )
 
-// Finding a bucket waits for memory twice, for the index and for the entry, and each lock keeps the processor from
-// starting on the next bucket meanwhile. So a batch first reads that memory for several buckets, with all their shards
-// locked and no lock operation in between. The waits then overlap, and the decisions find everything in the cache.
+// A lookup has two cache misses, for the index and for the entry, and each lock operation keeps the CPU from starting
+// on the next lookup meanwhile. So a batch first reads that memory for several buckets, with all their shards locked
+// and no lock operation in between. The misses then overlap, and the decisions find everything in the cache.
 
 const (
 	// PrefetchSize is the most buckets whose memory is read together. Processors overlap about that many reads.
@@ -17,14 +17,14 @@ const (
 	minPrefetch = 3
 )
 
-// A prefetch has the shards of some buckets, locked.
+// A prefetch holds the locks of the shards whose buckets are being read into the CPU cache.
 type prefetch struct {
 	shards [PrefetchSize]*shard
-	at     [PrefetchSize]uint32 // by shard: first the hash of the bucket, if it has to be searched, and then its position
+	at     [PrefetchSize]uint32 // for each shard, the bucket's position; before readIndexes, it may be the key's hash
 	n      int
 }
 
-// add leaves out a shard that is locked already, so holding several cannot deadlock.
+// add locks a shard and adds it. It skips a shard that is already locked, so holding several locks cannot deadlock.
 func (p *prefetch) add(sh *shard, at uint32) {
 	if sh.mu.TryLock() {
 		p.shards[p.n], p.at[p.n] = sh, at
@@ -32,7 +32,8 @@ func (p *prefetch) add(sh *shard, at uint32) {
 	}
 }
 
-// readIndexes replaces each hash by the position in the first slot that a search would read. That is mostly the bucket.
+// readIndexes replaces each hash with the position in the first index slot that a lookup would probe. That is usually
+// the bucket's position.
 func (p *prefetch) readIndexes() {
 	for i, sh := range p.shards[:p.n] {
 		if len(sh.index) > 0 {
@@ -52,7 +53,7 @@ func (p *prefetch) readEntries() {
 			}
 		}
 	}
-	runtime.KeepAlive(sum) // the compiler would drop the reads
+	runtime.KeepAlive(sum) // or the compiler would remove the reads
 }
 
 func (p *prefetch) unlock() {
@@ -61,7 +62,8 @@ func (p *prefetch) unlock() {
 	}
 }
 
-// Prefetch speeds up calls of Take for the first PrefetchSize takes, if they follow at once. It changes nothing.
+// Prefetch loads the buckets of the first PrefetchSize takes into the CPU cache, which speeds up calls of Take that
+// follow immediately. It changes nothing.
 func (s *Store) Prefetch(takes []Take) {
 	if len(takes) < minPrefetch {
 		return
@@ -75,7 +77,7 @@ func (s *Store) Prefetch(takes []Take) {
 	p.readEntries()
 }
 
-// prefetchSteps is Prefetch for the buckets that steps change.
+// prefetchSteps is Prefetch for the buckets that journal steps are about to change.
 func (s *Store) prefetchSteps(steps []Step) {
 	if len(steps) < minPrefetch {
 		return

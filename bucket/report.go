@@ -7,44 +7,47 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// A UsageQuery names the period of a quota that a report lists.
+// A UsageQuery selects the limit, the period and the keys that a usage report lists.
 type UsageQuery struct {
-	Name     string // of the limit
+	Name     string // name of the limit
 	Previous bool
-	Keep     time.Duration // the limit's present Billing.Keep
+	Keep     time.Duration // the limit's current Billing.Keep
 	Only     Selection
 }
 
 // A Selection says which keys a query lists.
 type Selection uint8
 
-// The selections. The last two apply to every kind of limit, and their rows have only a key.
+// The selections. AllKeys and LockedKeys apply to every kind of limit, and their results have only KeyUsage.Key.
 const (
-	KeysWithUsage Selection = iota // of a quota, in the period
-	AllKeys                        // that have a bucket
+	KeysWithUsage Selection = iota // keys that have used a quota in the period
+	AllKeys                        // all keys that have a bucket
 	LockedKeys
 )
 
 // A KeyUsage is what one key has used in one period.
 type KeyUsage struct {
 	Key        string
-	Used       int64  // tokens, overage included
+	Used       int64  // tokens, including those beyond the quota
 	Begin, End int64  // Unix nanoseconds
-	Plan       string // the last that applied in the period
-	Quota      int64  // tokens that applied last, or the usage that a higher quota has covered; -1 if unlimited, 0 from an older release
-	Named      string // see Customer
+	Plan       string // the last plan that applied in the period
+	// Quota is the last quota that applied in the period. If it was lowered, it is at least the usage that the higher
+	// quota had covered. It is -1 if unlimited, and 0 if the row comes from an older release.
+	Quota int64
+	Named string // the plan that the last take or charge named: see Customer.Named
 	// QuotaNow is the quota that applies to the key now. Stores leave it 0, since they do not know the limits.
 	QuotaNow int64
 }
 
-// QuotaIn returns the tokens that a quota has in the period of a row. That is more than its burst if a new billing day has made the
-// period longer than a month. The tokens of a grant, which are part of the burst, do not grow.
+// QuotaIn returns how many tokens the quota allows in the period of a report's row. That is more than Burst if a change
+// of billing day has made the period longer than a month. Grant is the part of Burst that was granted as extra tokens,
+// which is not prorated.
 func (l Limit) QuotaIn(row *KeyUsage, grant int64) int64 {
 	return algo.Limit(l).QuotaIn(calendar.Span{Begin: row.Begin, End: row.End}, grant)
 }
 
-// Usage appends the keys of a partition that have usage, in no order. It changes no bucket, and reads each as a peek would
-// after an edit of its limit: see FollowEdits. The error is ErrNotHeld or ErrFrozen.
+// Usage appends the keys of a partition that the query selects, in no particular order. It changes no bucket, but reads
+// each under the current version of its limit, as a peek would: see FollowEdits. The error is ErrNotHeld or ErrFrozen.
 func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage, error) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -56,7 +59,7 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 	// One reading of the clock serves all buckets, so that they agree on which period is the current one.
 	now.Clock = s.clock.Stopped()
 	current := s.currentLimit.Load()
-	var t Take // outside the loop, since it escapes
+	var t Take // declared outside the loop, since it escapes to the heap
 	for i := range sh.entries {
 		b := &sh.entries[i]
 		if b.Rule.Value().Name != q.Name {

@@ -8,30 +8,30 @@ import (
 
 // Take returns these errors when it has decided nothing and charged nothing.
 var (
-	// ErrNotHeld says that another node decides for the partition. This node has at most a copy of it.
+	// ErrNotHeld says that this node does not own the partition. It has at most a replica of it.
 	ErrNotHeld = errors.New("the partition is not held here")
-	// ErrFrozen says that the partition decides nothing for a moment: it is moving to another node, or this
-	// process has stood still and must first ask whether another node has taken over.
+	// ErrFrozen says that the partition decides nothing for a moment. Either it is being handed over to another node,
+	// or this process has stalled and must first find out whether another node has taken over.
 	ErrFrozen = errors.New("the partition is frozen")
 )
 
-// role is what a node does with a partition. Only a shard in the role holding decides.
+// role is what this node does with a partition. Only a shard with roleOwner decides checks.
 type role uint8
 
 const (
 	roleOwner   role = iota
-	roleFrozen       // decides nothing; only Merge changes the buckets
-	roleReplica      // another node decides; the buckets, if there are any, are a copy
+	roleFrozen       // owned but paused; only merges change the buckets
+	roleReplica      // another node owns the partition; any buckets here are a replica
 )
 
-// Hold makes a partition decide, starting with the buckets that it has.
+// Hold makes this store the owner of a partition. It starts deciding from the buckets that it has.
 func (s *Store) Hold(partition int) { s.setRole(partition, roleOwner) }
 
 // Freeze stops decisions for a partition and keeps its buckets unchanged. Checks get ErrFrozen, and their
 // callers wait.
 func (s *Store) Freeze(partition int) { s.setRole(partition, roleFrozen) }
 
-// Release stops decisions for a partition. Its buckets become a copy.
+// Release gives up the ownership of a partition. Its buckets stay, as a replica.
 func (s *Store) Release(partition int) { s.setRole(partition, roleReplica) }
 
 func (s *Store) setRole(partition int, r role) {
@@ -56,7 +56,7 @@ func (s *Store) setRole(partition int, r role) {
 	s.byteCount(r).Add(sh.account.bytes)
 	if sh.role == roleReplica && r != roleReplica {
 		s.budget.billed.add(sh.account.billed, 1)
-		sh.markAllUnsaved() // so that the log names this node as the owner
+		sh.markAllUnsaved() // so that the log on disk records this node as their owner
 	} else if sh.role != roleReplica && r == roleReplica {
 		s.budget.billed.add(sh.account.billed, -1)
 	}
@@ -69,31 +69,32 @@ func (s *Store) setRole(partition int, r role) {
 	}
 }
 
-// Tick says that this process is running. If the last tick is longer ago than MaxGap, the store decides
-// nothing, since other nodes may believe that this process has ended and decide in its place. Tick then
-// returns false, and only Restart lets the store decide again.
+// Tick is a heartbeat that shows that this process is running. If the last tick is older than MaxGap, the process has
+// stalled, and other nodes may have declared it dead and taken over its partitions. The store then stops deciding and
+// Tick returns false, until Restart is called.
 func (s *Store) Tick() bool {
 	now := s.now().Mono
 	if s.stalled(now) {
 		return false
 	}
-	// If the process is stopped right here, an old time is stored, so the store still notices the gap.
+	// If the process stalls right here, an old time is stored, so the stall is still detected.
 	s.lastTick.Store(now)
 	return true
 }
 
-// Restart lets the store decide again after a gap.
+// Restart lets the store decide again after a stall: see Tick.
 func (s *Store) Restart() { s.lastTick.Store(s.now().Mono) }
 
-// IgnoreGaps says whether the store goes on deciding after a gap, since there is no other node that could have taken over.
-// Tick reports the gap all the same.
+// IgnoreGaps sets whether the store keeps deciding after a stall, which is safe if there is no other node that could
+// have taken over. Tick still reports the stall.
 func (s *Store) IgnoreGaps(ignore bool) { s.ignoresStalls.Store(ignore) }
 
 func (s *Store) stalled(now int64) bool {
 	return s.maxGap > 0 && now-s.lastTick.Load() > s.maxGap
 }
 
-// checkDeciding returns the error for a check if the shard does not decide now, or nil. The caller holds the lock.
+// checkDeciding returns nil if the shard may decide checks now, and otherwise the error for them. The caller holds the
+// lock.
 func (s *Store) checkDeciding(sh *shard, now calendar.Moment) error {
 	switch {
 	case sh.role == roleReplica:
@@ -104,7 +105,7 @@ func (s *Store) checkDeciding(sh *shard, now calendar.Moment) error {
 	return nil
 }
 
-// keyCount returns the counter for buckets of shards in a role.
+// keyCount returns the counter for the buckets of all shards with role r.
 func (s *Store) keyCount(r role) *keyCounter {
 	if r == roleReplica {
 		return &s.replicaKeys

@@ -9,23 +9,24 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// A sample has runs of buckets at even distances through all shards with a role. So it shows each limit with its true
-// share, even if a client has chosen keys that fall into a few partitions.
+// Eviction works on a sample of the store: short runs of adjacent buckets, evenly spaced over all shards with the same
+// role. So each limit appears with its true share, even if a client has chosen keys that fall into a few partitions.
 const (
 	sampleRun  = 8 // adjacent buckets cost little more to read than one
 	sampleSize = 512 * sampleRun
 )
 
-// A rank orders buckets by what their eviction loses.
+// A rank orders buckets by how much their eviction would lose. The lowest rank is evicted first.
 type rank uint16
 
 const (
 	rankFull      rank = 0
 	rankTombstone rank = 1
-	// Each band has two ranks for each grade of usage: the lower one is for late buckets.
+	// Buckets with usage fall into three bands. Each has two ranks for each grade of usage (see grade). In the first band, the
+	// lower of the two is for buckets on probation: those created while the store was nearly full.
 	rankUsed               rank = 2
-	rankProbationExhausted      = rankUsed + 2*grades               // exhausted, or with a lease
-	rankExhausted               = rankProbationExhausted + 2*grades // the same, and not late
+	rankProbationExhausted      = rankUsed + 2*grades               // on probation, and exhausted or with a lease
+	rankExhausted               = rankProbationExhausted + 2*grades // not on probation, and exhausted or with a lease
 	ranks                       = rankExhausted + 2*grades
 	rankProbationLocked         = rankExhausted - 1
 	rankLocked                  = ranks - 1
@@ -33,17 +34,17 @@ const (
 	gradesPerOctave             = 8
 )
 
-// grade returns a usage, from 0 to 1 or more, on a logarithmic scale.
+// grade maps the used fraction of a bucket, which can exceed 1, to a logarithmic scale from 0 to grades-1.
 func grade(usage float32) rank {
-	const shift, one = 20, grades - 2*gradesPerOctave // a float32 has three bits of its mantissa above bit 20
+	const shift, one = 20, grades - 2*gradesPerOctave // keeps the exponent and the top three mantissa bits
 	g := int(math.Float32bits(usage)>>shift) - int(math.Float32bits(1)>>shift) + one
 	return rank(min(max(g, 0), grades-1))
 }
 
-// ruleInfo are what a sample needs of a limit.
+// ruleInfo caches what sampling computes once for all buckets with the same limit.
 type ruleInfo struct {
 	gauge algo.Gauge
-	part  func(key string) uint8 // see Store.divide
+	part  func(key string) uint8 // computes the key's partBits, or is nil: see Store.partFunc
 }
 
 func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {
@@ -71,17 +72,17 @@ func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {
 	return rankUsed + r
 }
 
-// A sampled bucket is one as it was when the sample was taken.
+// A sampled is the snapshot of one bucket in an eviction sample.
 type sampled struct {
 	level algo.Level
 	rule  unique.Handle[algo.Rule]
-	share *classShare // set with grower
+	share *classShare // its limit's share of the sample; measureGrowth sets it
 	location
 	shard    uint32
-	weight   int32 // its bytes if they are short, or else 1
+	weight   int32 // its size in bytes if the eviction has to free memory, and otherwise 1
 	rank     rank
-	flags    uint8 // partBits, late and displacing
-	position uint8 // position of its limit in growth.top, or the length of that
+	flags    uint8 // partBits, flagProbation and flagDisplacing
+	position uint8 // index of its limit in growth.top, or len(top) if the limit is not growing
 }
 
 // barelyUsed reports whether the bucket has at least three quarters of its tokens.
@@ -98,8 +99,8 @@ func (b *sampled) cheap() bool {
 // free reports whether the bucket has no usage: it is full, or only a tombstone.
 func (b *sampled) free() bool { return b.rank < rankUsed }
 
-// sample calls visit for about that many buckets of the shards with a role, or for all if there are fewer. It locks one
-// shard at a time.
+// sample calls visit for about size buckets of the shards with role r, or for all if there are fewer. With weigh, their
+// weight is their size in bytes. It locks one shard at a time.
 func (s *Store) sample(r role, size int64, weigh bool, visit func(sampled)) {
 	now := s.now()
 	gap := int(max(s.keyCount(r).Load()/(size/sampleRun)-sampleRun, 0))

@@ -9,22 +9,25 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// maxInlineKey is the longest key that a bucket has in itself. The key of an IPv6 network fits.
+// maxInlineKey is the longest key, in bytes, that is stored inside an entry rather than on the heap. The key of an IPv6
+// network fits.
 const maxInlineKey = 24
 
-// entry is one bucket in a shard. It takes 64 bytes, one cache line, so that a decision waits for memory once
-// and not for each field.
+// entry is one bucket in a shard. It takes 64 bytes, one cache line, so that a decision has one cache miss for the
+// whole bucket.
 type entry struct {
 	algo.Cell
 	hash      uint32
-	tag       uint16 // in a copy, the number of the transfer that brought the bucket last; else see shard.step
-	flags     uint8  // a bit for each replica that has noted a change and not sent it yet; and partBits, late, displacing
-	keyLen    uint8  // length of the key, or longKey; and unsavedBit
+	tag       uint16 // on a replica, the full transfer that last included the bucket; on the owner, its last journal step
+	flags     uint8  // one dirty bit per replica that has yet to be sent a change; partBits, flagProbation, flagDisplacing
+	keyLen    uint8  // length of inlineKey, or longKey; the highest bit is unsavedBit
 	inlineKey [maxInlineKey]byte
 }
 
 const (
-	longKey    = 127
+	// longKey in entry.keyLen says that the key is too long for inlineKey, and is stored in the Cell.
+	longKey = 127
+	// unsavedBit in entry.keyLen says that the bucket has changed since it was last written to the log on disk.
 	unsavedBit = 128
 )
 
@@ -34,7 +37,7 @@ func newEntry(hash uint32, r algo.Rule, key string) entry {
 
 func newEntryWithRule(hash uint32, r unique.Handle[algo.Rule], key string) entry {
 	if len(key) > maxInlineKey {
-		return entry{Cell: algo.NewCell(r, strings.Clone(key)), hash: hash, keyLen: longKey} // key may be part of a large message
+		return entry{Cell: algo.NewCell(r, strings.Clone(key)), hash: hash, keyLen: longKey} // cloned, or it could keep a large message alive
 	}
 	b := entry{Cell: algo.NewCell(r, ""), hash: hash}
 	b.keyLen = uint8(copy(b.inlineKey[:], key))
@@ -48,7 +51,7 @@ func (b *entry) key() string {
 	return string(b.inlineKey[:b.keyLen&^unsavedBit])
 }
 
-// A bucketID names a bucket in any store.
+// A bucketID identifies a bucket by the name of its limit and its key, so it is valid in any store.
 type bucketID struct{ name, key string }
 
 func (b *entry) id() bucketID { return bucketID{b.Rule.Value().Name, b.key()} }
@@ -61,41 +64,41 @@ func (b *entry) is(name, key string) bool {
 	return string(b.inlineKey[:b.keyLen&^unsavedBit]) == key && b.Rule.Value().Name == name
 }
 
-// indexSlot is an element of the index: the hash of a bucket, and its position in entries plus one. A free slot
-// has pos 0. With the hash here, a search need not read the buckets that it passes.
+// indexSlot is an element of a shard's hash table: the hash of a bucket, and its position in entries plus one. A free
+// slot has pos 0. Since the hash is stored here, probing need not read the buckets that it skips.
 type indexSlot struct{ hash, pos uint32 }
 
 const minSlots = 8
 
-// shard holds the buckets of one partition. It takes two cache lines, and the first has all that finding a
-// bucket needs.
+// shard holds the buckets of one partition. It takes two cache lines, and the first has all the fields that a lookup
+// needs.
 type shard struct {
 	mu      sync.Mutex  // guards all fields below
-	index   []indexSlot // finds entries by hash; its length is a power of two, and at most three quarters are used
+	index   []indexSlot // hash table over entries; its length is a power of two, and at most 3/4 of it is used
 	entries []entry
 
 	role     role
-	tracked  uint8  // who follows the changes
-	transfer uint16 // in a copy, the number of the present transfer
+	tracked  uint8  // where changes are sent: a combination of trackByKey, trackLog and trackJournal
+	transfer uint16 // on a replica, the number of the current full transfer: see Begin
 
-	partition uint16 // of this partition, if a replica is kept in order
-	layout    uint16 // changes with each removal
+	partition uint16 // number of this partition; set only while there is a journal
+	layout    uint16 // changes with each removal, since that moves a bucket to another position
 
-	journal   *Journal // for the replica that is kept in order
-	journaled int      // how many buckets, from the front of entries, that replica has been told of
+	journal   *Journal // collects the changes for the ordered replica, or nil: see Journal
+	journaled int      // the journal's replica has been sent entries[:journaled]; later buckets are new to it
 	replicas  [Slots]*replicaTracker
-	sender    uint64 // of a copy in order: from whom it takes steps; else 0
+	sender    uint64 // on an ordered replica, the node whose journal it follows; otherwise 0
 
-	writer  ledger.Writer // of the partition while it is owned here; 0 if it keeps no ledgers
+	writer  ledger.Writer // id under which this owner records usage for merges; 0 if it records none
 	account *shardAccount
-	unsaved uint64 // bit n is set if a bucket at a position n modulo 64 may have its unsavedBit
+	unsaved uint64 // bit n is set if a bucket at a position i with i%64 == n may have its unsavedBit set
 }
 
 // Bits of shard.tracked.
 const (
-	trackByKey   = 1<<Slots - 1 // replicas that get changes by name
-	trackLog     = 1 << 6       // see TrackUnsaved
-	trackJournal = 1 << 7       // one replica is kept in order
+	trackByKey   = 1<<Slots - 1 // one bit for each replication slot whose replica gets changes by key
+	trackLog     = 1 << 6       // changes are marked for the log on disk: see TrackUnsaved
+	trackJournal = 1 << 7       // one replica gets changes by position, through the journal
 )
 
 // find returns the position of the bucket of this limit and key, or -1.
@@ -112,13 +115,13 @@ func (s *shard) find(hash uint32, name, key string) int {
 	return -1
 }
 
-// insert adds a bucket that is not in the shard yet, and returns its size.
+// insert adds a bucket that is not in the shard yet, and returns its size in bytes.
 func (s *shard) insert(b entry) int64 {
 	if 4*(len(s.entries)+1) > 3*len(s.index) {
 		s.rehash(max(2*len(s.index), minSlots))
 	}
 	if len(s.entries) == cap(s.entries) {
-		// It grows by an eighth: doubling would leave a third of the memory unused.
+		// The slice grows by an eighth, because doubling would leave a third of the memory unused.
 		s.reallocate(len(s.entries) + len(s.entries)/8 + 4)
 	}
 	b.tag, s.sender = s.transfer, 0
@@ -127,7 +130,7 @@ func (s *shard) insert(b entry) int64 {
 	return s.accountChange(footprint{}, b.footprint())
 }
 
-// remove drops the bucket at position i and moves the last one into its place.
+// remove drops the bucket at position i, and moves the last bucket to that position.
 func (s *shard) remove(i int) {
 	s.sender = 0
 	s.accountChange(s.entries[i].footprint(), footprint{})
@@ -143,7 +146,7 @@ func (s *shard) remove(i int) {
 	switch {
 	case last == 0:
 		s.entries, s.index = nil, nil
-	case 2*last+8 < cap(s.entries): // the budget does not count unused capacity
+	case 2*last+8 < cap(s.entries): // shrink, since the memory budget does not count unused capacity
 		s.reallocate(last + last/8 + 4)
 		if slots := slotsFor(cap(s.entries)); slots < len(s.index) {
 			s.rehash(slots)
@@ -157,7 +160,7 @@ func (s *shard) reallocate(capacity int) {
 	s.entries = moved
 }
 
-// slotsFor returns the length of an index for so many buckets.
+// slotsFor returns the length of the index that this number of buckets needs.
 func slotsFor(buckets int) int {
 	slots := minSlots
 	for 4*buckets > 3*slots {
@@ -182,7 +185,7 @@ func (s *shard) link(hash, pos uint32) {
 	s.index[i] = indexSlot{hash, pos}
 }
 
-// slotOf returns the slot of the bucket at position i.
+// slotOf returns the index slot that points to the bucket at position i.
 func (s *shard) slotOf(i int) uint32 {
 	mask := uint32(len(s.index) - 1)
 	at := s.entries[i].hash & mask
@@ -192,12 +195,12 @@ func (s *shard) slotOf(i int) uint32 {
 	return at
 }
 
-// unlink frees a slot and moves entries back that had been pushed past it. So no search ends early, and no
-// markers for deleted entries pile up.
+// unlink frees a slot of the index by backward-shift deletion: it moves back the slots that linear probing had pushed
+// past it. So no lookup ends early, and no deletion markers pile up.
 func (s *shard) unlink(gap uint32) {
 	mask := uint32(len(s.index) - 1)
 	for i := (gap + 1) & mask; s.index[i].pos != 0; i = (i + 1) & mask {
-		// The entry may move into the gap, unless its search starts after the gap.
+		// The slot may move into the gap, unless its probe sequence starts after the gap.
 		if (i-s.index[i].hash)&mask >= (i-gap)&mask {
 			s.index[gap] = s.index[i]
 			gap = i

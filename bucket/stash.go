@@ -2,8 +2,9 @@ package bucket
 
 import "math"
 
-// NewStash returns a passive store for buckets that s sets aside. It has room for all buckets and replicas of s.
-// Its bytes and its evictions count as those of s. A store with MaxBytes has one stash.
+// NewStash returns the stash of s: a second, passive store for buckets that are set aside until their owner has merged
+// them, as after a network partition. It has room for all owned and replica buckets of s, and its memory and evictions
+// count as those of s. A store with MaxBytes must have only one stash.
 func (s *Store) NewStash() *Store {
 	stash := New(Config{
 		Shards: len(s.shards), MaxKeys: int(2 * min(s.maxKeys, math.MaxInt/2)), Elastic: s.elastic, Clock: s.Clock(), Passive: true,
@@ -17,21 +18,22 @@ func (s *Store) NewStash() *Store {
 	return stash
 }
 
-// Undelivered says whether a partition of a stash has yet to reach its owner. Other partitions are only spare copies,
-// and are the first to go at MaxBytes.
+// Undelivered sets whether a partition of a stash has yet to reach its owner. The other partitions of a stash are only
+// backups, and are dropped first at MaxBytes.
 func (s *Store) Undelivered(partition int, is bool) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	s.setMarked(partition, is)
 	if !is {
-		sh.writer = 0 // see Record
+		sh.writer = 0 // a stash needs a new writer after a delivery: see Record
 	}
 }
 
-// Record applies a charge, a refund or a release to a stash, as one more side of a network partition would. The partition becomes
-// undelivered. It gets a new writer after each delivery or eviction, since the counters of a writer must never start again.
-// Record returns false if the stash has no room.
+// Record applies a charge, a refund or a release to a stash, for the owner to merge later, as if the stash were one
+// more side of a network partition. It marks the partition as undelivered, and returns false if the stash has no room.
+// After each delivery or eviction, usage is recorded under a new [Writer], since a writer's counters must never restart
+// from zero.
 func (s *Store) Record(t *Take) bool {
 	defer s.enforceBudget()
 	sh, hash := &s.shards[t.Partition], s.hash(t.Key)
@@ -55,8 +57,8 @@ func (s *Store) Record(t *Take) bool {
 	return true
 }
 
-// KeepsUsage says that a partition of a stash has usage that no other node has, until Forget. While it is undelivered, its
-// evictions count as losses.
+// KeepsUsage records, until Forget, that a partition of a stash has usage that no other node has. While it is
+// undelivered, evictions from it count as lost usage.
 func (s *Store) KeepsUsage(partition int) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -64,10 +66,10 @@ func (s *Store) KeepsUsage(partition int) {
 	sh.account.diverged = true
 }
 
-// dropSpare empties a partition of a stash that is not undelivered, and reports whether there was one.
+// dropSpare empties one partition of a stash that is only a backup, and reports whether it found one.
 func (s *Store) dropSpare() bool {
 	for range s.shards {
-		at := int(s.nextShard.Add(1) % uint64(len(s.shards))) // a stash has no sweep
+		at := int(s.nextShard.Add(1) % uint64(len(s.shards))) // a stash is never swept, so nextShard is free for this
 		sh := &s.shards[at]
 		sh.mu.Lock()
 		spare := len(sh.entries) > 0 && !sh.account.marked

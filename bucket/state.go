@@ -11,26 +11,26 @@ import (
 
 // A State is one bucket as it is sent to another node.
 type State struct {
-	Name    string // of the limit
+	Name    string // name of the limit
 	Key     string
 	Limit   Limit
-	Version uint64 // of Limit
-	Deficit int64  // units below full; more than the capacity is a debt
-	Common  int64  // part of Deficit that the sender's Base has too; see Merge
-	Gone    bool   // the bucket was dropped; only Name and Key count then
-	End     int64  // of the period of a quota, in Unix nanoseconds
-	Leases  Leases // of a concurrent limit or a window; Deficit is how many there are
-	Forked  Leases // those that the sender's Base has, in place of Common
+	Version uint64 // version of Limit
+	Deficit int64  // how far the bucket is below full, in units (fractions of a token); beyond its capacity, a debt
+	Common  int64  // only for the deprecated Merge: the part of Deficit that the sender's Base has too
+	Gone    bool   // the bucket was dropped; only Name and Key are then set
+	End     int64  // for a quota: the end of its period, in Unix nanoseconds
+	Leases  Leases // taken slots of a concurrency limit, or hits of a window; Deficit is their number
+	Forked  Leases // only for the deprecated Merge: the leases that the sender's Base has
 
-	Writer  Writer // has taken what Deficit has beyond Ledger
-	Written int64  // Unix nanoseconds of its last write to a quota or a concurrency limit
+	Writer  Writer // the writer to which all usage in Deficit belongs that Ledger does not list
+	Written int64  // Unix nanoseconds of Writer's last write to a quota or a concurrency limit
 	Ledger  Ledger
 	History History
 	Lock    Lock
 	Tiers   Tiers
 }
 
-// exportState returns the bucket at position i as it is now, to be sent to another store.
+// exportState returns the current state of the bucket at position i, for sending to another store.
 func (s *shard) exportState(i int, now calendar.Moment) State {
 	b := &s.entries[i]
 	return stateOf(b.Rule.Value(), b.key(), new(b.Export(now)))
@@ -51,11 +51,12 @@ func (st *State) cell() *algo.State {
 	}
 }
 
+// rule returns the part of the state that buckets of one limit share.
 func (st *State) rule() algo.Rule {
 	return algo.Rule{Limit: algo.Limit(st.Limit), Version: st.Version, Name: st.Name, Writer: ledger.Writer(st.Writer), Tiers: algo.Tiers(st.Tiers)}
 }
 
-// importState gives the bucket at position i the limit, the level and the leases of a state.
+// importState replaces the limit, the level and the leases of the bucket at position i with those of st.
 func (s *shard) importState(i int, st *State, now calendar.Moment) {
 	defer s.accountEntry(i, s.entries[i].footprint())
 	b := &s.entries[i]
@@ -66,10 +67,10 @@ func (s *shard) importState(i int, st *State, now calendar.Moment) {
 	s.markUnsaved(i)
 }
 
-// roomBytes is about the size of a plain bucket in a message.
+// roomBytes is the approximate size of a bucket without leases or ledger in a message.
 const roomBytes = 96
 
-// Room returns how many plain buckets would take as much room in a message.
+// Room estimates the size of the state in a message. The unit is the size of one plain bucket without leases.
 func (st *State) Room() int {
 	return 1 + (len(st.Key)+len(st.Leases)+len(st.Ledger)+len(st.History))/roomBytes
 }
@@ -80,7 +81,7 @@ func (st *State) Empty() bool {
 	return st.Gone || (st.Deficit <= 0 && !hasRecords)
 }
 
-// After returns the bucket as it is after a time without checks. A time below zero changes nothing.
+// After returns the state after it has refilled for the time d without checks. A negative d changes nothing.
 func (st State) After(d time.Duration) State {
 	st.Deficit = algo.Limit(st.Limit).DeficitAfter(st.Deficit, d)
 	st.Common = algo.Limit(st.Limit).DeficitAfter(st.Common, d)
@@ -100,30 +101,32 @@ func (s Leases) Valid() bool { return ledger.LeaseText(s).Valid() }
 // Len returns how many leases there are.
 func (s Leases) Len() int { return ledger.LeaseText(s).Len() }
 
-// A Ledger says which writers have used a bucket, and what was refunded, reset or released. It is empty if all usage is that
-// of State.Writer.
+// A Ledger is the encoded record that lets two versions of a bucket merge, similar to a CRDT: a usage counter for each
+// [Writer], and what was refunded, reset or released. It is empty if all usage belongs to State.Writer.
 type Ledger string
 
 // Valid reports whether the text can have come from a store.
 func (s Ledger) Valid() bool { return ledger.Text(s).Valid() }
 
-// A History is the previous period of a quota, or the usage of a rate under a larger plan. Most buckets have none.
+// A History is encoded usage beside a bucket's current level: the previous period of a quota, or what a rate had used
+// under a larger plan before a downgrade. Most buckets have none.
 type History string
 
 // Valid reports whether the text can have come from a bucket with this limit.
 func (h History) Valid(l Limit) bool { return algo.History(h).Valid(algo.Limit(l)) }
 
-// Tiers are the plan, the quota and the billing day that applied in the last periods of a quota.
+// Tiers encodes the plan, the quota and the billing day that applied in each of the last two periods of a quota.
 type Tiers string
 
 // Valid reports whether the text can have come from a store.
 func (s Tiers) Valid() bool { return algo.Tiers(s).Valid() }
 
-// A Lock is the lockout of a key. It is kept in the key's bucket rather than in a second one, so the two cannot be evicted or
-// transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.
+// A Lock is the lockout of a key: a time after a denial in which all its takes are denied. It is kept in the key's
+// bucket rather than in a second one, so that the two are always evicted and transferred together. Two versions merge
+// as a last-writer-wins register. The zero Lock means no lockout.
 type Lock struct {
-	At     int64 // Unix nanoseconds of the denial that began it, or of the reset that lifted it
-	Until  int64 // Unix nanoseconds of its end; if it is lifted, of the end of any lock that an older copy may have
+	At     int64 // Unix nanoseconds of the denial that began the lockout, or of the reset that lifted it
+	Until  int64 // Unix nanoseconds of its end; if Lifted, the latest end that an older version may have
 	Lifted bool
 }
 

@@ -12,22 +12,22 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// Config says how a Store is built. Zero values stand for the defaults.
+// Config configures a Store. Zero values select the defaults.
 type Config struct {
-	Shards  int           // number of partitions; 1 unless given
-	MaxKeys int           // most buckets in held partitions, and most buckets in copies, but see Elastic; 1 000 000
-	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; 1 h
+	Shards  int           // number of partitions; default 1
+	MaxKeys int           // most owned buckets, and separately most replica buckets (but see Elastic); default 1 000 000
+	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; default 1 h
 
-	// MaxBytes bounds the memory of all buckets, with their keys and leases, in held partitions, copies and the stash;
-	// 0 for no bound.
+	// MaxBytes bounds the memory of all buckets with their keys and leases: those of owned partitions, of replicas, and
+	// of the stash (see NewStash). 0 means no bound.
 	MaxBytes int64
-	// Elastic lets the store exceed MaxKeys rather than evict for a transfer from another store, or for a new key of
-	// another limit.
+	// Elastic lets the store exceed MaxKeys in two cases, instead of evicting: for buckets that another store
+	// transfers, and for new keys of a limit that has too small a share of the store.
 	Elastic bool
 
-	Clock   *Clock        // the time of day, for quotas; by default that of this machine
-	Passive bool          // all partitions start as copies and decide nothing before Hold
-	MaxGap  time.Duration // longest time between two ticks, after which nothing is decided; 0 for no bound
+	Clock   *Clock        // wall clock for quotas and lockouts; default: the system clock
+	Passive bool          // all partitions start as replicas, and decide nothing until Hold is called
+	MaxGap  time.Duration // a longer time between two calls of Tick is a stall, which stops decisions; 0 for no bound
 }
 
 func (c Config) withDefaults() Config {
@@ -50,47 +50,48 @@ type Store struct {
 	shards       []shard
 	writers      *writers
 	strays       *strayLimiter
-	currentLimit atomic.Pointer[func(*Take)] // see FollowEdits
+	currentLimit atomic.Pointer[func(*Take)] // looks up the current limit of a key: see FollowEdits
 	divider      atomic.Pointer[Divider]
 
-	elastic        bool
-	budget         *budget // shared with stashes, as is losses
-	losses         *losses
-	parent         *Store // of a stash
-	victims        [3]victimPool
-	refusedKeys    refusedKeys
-	marked         []atomic.Uint64 // one bit for each partition: see Incomplete and Undelivered
-	hasFreeBuckets atomic.Bool     // a tenth of the last sample was full, so the store only seems crowded
+	elastic     bool
+	budget      *budget // memory accounting; a store shares it and losses with its stash
+	losses      *losses
+	parent      *Store // the main store if this store is its stash (see NewStash); otherwise nil
+	victims     [3]victimPool
+	refusedKeys refusedKeys
+	marked      []atomic.Uint64 // one bit per partition: an incomplete replica or, in a stash, an undelivered partition
+	// hasFreeBuckets says that over a tenth of the last eviction sample had no usage. The store then only seems full.
+	hasFreeBuckets atomic.Bool
 
-	keptWriters    atomic.Int64 // see AllowCompaction
+	keptWriters    atomic.Int64 // the argument of AllowCompaction; -1 forbids compaction
 	lastCompaction atomic.Int64
 
-	keys             keyCounter // places of buckets in held partitions
-	replicaKeys      keyCounter // places of buckets in copies
-	borrowed         keyCounter // how many of keys were admitted above the bounds: see mayLend
-	borrowedByBilled keyCounter // the same for billed keys, since the store last had room
+	keys             keyCounter // buckets of owned and frozen partitions
+	replicaKeys      keyCounter // buckets of replica partitions
+	borrowed         keyCounter // how many owned buckets were admitted above the bounds: see mayBorrow
+	borrowedByBilled keyCounter // billed buckets admitted above the bounds since the store last had room
 	frozenShards     keyCounter // number of frozen partitions
 	maxGap           int64
 	lastTick         atomic.Int64
 	ignoresStalls    atomic.Bool
-	// pending has one bit for each partition, set while its copy in the slot lacks something.
+	// pending has a bit set for each replication slot and partition whose replica has changes waiting to be sent.
 	pending      [Slots][]atomic.Uint64
-	hasNewChange atomic.Bool   // a change has been noted since AwaitChange looked
-	hasWaiter    atomic.Bool   // AwaitChange waits
-	wakeup       chan struct{} // ends that; holds one
+	hasNewChange atomic.Bool   // a change was queued for a replica since AwaitChange last checked
+	hasWaiter    atomic.Bool   // a goroutine is waiting in AwaitChange
+	wakeup       chan struct{} // wakes that goroutine; buffers one signal
 
 	droppedFull       atomic.Uint64
-	droppedUsed       *atomic.Uint64 // shared with stashes
+	droppedUsed       *atomic.Uint64 // see Stats.Lossy; a store shares this counter with its stash
 	droppedTombstones atomic.Uint64  // see Stats.Tombstones
 	droppedSpares     atomic.Uint64  // see Stats.Spares
-	nextShard         atomic.Uint64  // next shard of the sweep
+	nextShard         atomic.Uint64  // the shard that the sweep visits next
 
 	stop     chan struct{}
 	stopOnce sync.Once
 	running  sync.WaitGroup
 }
 
-// New returns an empty store. Start starts its sweep.
+// New returns an empty store. Call Start to drop expired buckets in the background.
 func New(c Config) *Store {
 	c = c.withDefaults()
 	s := &Store{
@@ -127,27 +128,26 @@ func New(c Config) *Store {
 	return s
 }
 
-// keyCounter is a number of places. A place is reserved before its bucket is inserted.
+// A keyCounter counts buckets, including those for which room is reserved but which are not inserted yet.
 type keyCounter = atomic.Int64
 
-// now is the present moment.
+// now reads the store's monotonic clock.
 func (s *Store) now() calendar.Moment {
 	return calendar.Moment{Mono: int64(time.Since(s.start)), Clock: s.clock}
 }
 
-// Clock returns the time of day by which the store decides.
+// Clock returns the wall clock that the store uses for quotas and lockouts.
 func (s *Store) Clock() *Clock { return (*Clock)(s.clock) }
 
-// hash leaves out the name of the limit. Buckets of one key under several limits nearly always lie in
-// different shards, so they do not collide.
+// hash returns the hash of a key for the index of a shard. It leaves out the name of the limit: the buckets of one key
+// under several limits nearly always lie in different shards, so they do not collide.
 func (s *Store) hash(key string) uint32 {
 	h := maphash.String(s.seed, key)
 	return uint32(h ^ h>>32)
 }
 
-// Take decides one check, and subtracts its cost from the bucket if it is allowed. If Outcome.Err is ErrNotHeld,
-// ErrFrozen or ErrFull, nothing was decided or charged. An operation that the kind of limit does not support is denied:
-// see [Mismatch].
+// Take decides one check and updates its bucket. If Outcome.Err is ErrNotHeld, ErrFrozen or ErrFull, nothing was
+// decided or charged. An operation that the kind of limit does not support is denied: see [Mismatch].
 func (s *Store) Take(t *Take) (o Outcome) {
 	if !t.Op().Fits(t.Limit) {
 		return Outcome{Decision: Mismatch(t.Limit)}
@@ -233,13 +233,13 @@ func (s *Store) makeRoomAfter(t *Take, o *Outcome, existed bool, grown int64) {
 		s.enforceBudget()
 		return
 	}
-	if existed && s.budget.reached(90) { // reserveForNewKey has already recorded a new bucket
+	if existed && s.budget.reached(90) { // for a new bucket, reserveForNewKey has recorded the growth
 		s.victims[poolOwned].recordGrowth(new(s.classOf(t)))
 	}
 	s.evictForGrowth(t, grown)
 }
 
-// insertFull adds the bucket of a take, and returns its size.
+// insertFull inserts a new bucket with all its tokens for the key of a take, and returns its size in bytes.
 func (s *shard) insertFull(t *Take, hash uint32, flags uint8, now calendar.Moment) int64 {
 	b := newEntry(hash, algo.Rule{Limit: algo.Limit(t.Limit), Version: t.Version, Name: t.Name, Writer: s.writer}, t.Key)
 	b.Fill(now)
@@ -282,15 +282,15 @@ func (s *Store) fitsTombstone() bool {
 
 // Stats says how many buckets the store has, and how many it has dropped.
 type Stats struct {
-	Keys   int    // buckets of held partitions
-	Copies int    // buckets of copies, for which other nodes decide
+	Keys   int    // buckets of owned partitions
+	Copies int    // buckets of replicas, whose partitions other nodes own
 	Full   uint64 // dropped buckets that were full, so nothing was lost
-	Lossy  uint64 // dropped buckets that were not full: at MaxKeys or MaxBytes, or after IdleTTL
-	// Tombstones counts refunds, resets and releases whose record was dropped for lack of room, so that an older copy
-	// of their bucket can undo them.
+	Lossy  uint64 // dropped buckets that had usage: evicted at MaxKeys or MaxBytes, or idle for IdleTTL
+	// Tombstones counts refunds, resets and releases whose record was dropped for lack of room. A merge with an older
+	// version of their bucket can undo them.
 	Tombstones uint64
-	// Spares counts the buckets that MaxBytes has evicted from the stash, and that were there only in case another node
-	// fails. See KeepsUsage.
+	// Spares counts the buckets that were evicted from the stash (see NewStash) at MaxBytes, and that were kept there
+	// only as a backup in case another node fails. See KeepsUsage.
 	Spares uint64
 }
 
@@ -302,7 +302,7 @@ func (s *Store) Stats() Stats {
 	}
 }
 
-// Start runs the sweep in the background until Close.
+// Start runs the sweep, which drops expired buckets, in the background until Close.
 func (s *Store) Start() {
 	s.running.Go(func() {
 		tick := time.NewTicker(sweepTick)

@@ -8,15 +8,16 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// The sweep visits some shards in each tick and gets round all of them within sweepRound. It locks one shard
-// at a time.
+// The sweep drops expired buckets in the background. It visits some shards on each tick, one at a time, and covers all
+// of them within sweepRound.
 const (
 	sweepTick  = 200 * time.Millisecond
 	sweepRound = 20 * time.Second
 )
 
-// Sweep visits the given number of shards, starting after those of the last call. It drops each bucket that
-// is full and no tombstone, and each one that never refills and got no check for IdleTTL. It returns how many it dropped.
+// Sweep visits the given number of shards, continuing where the last call stopped, and returns how many buckets it
+// dropped. It drops full buckets unless a merge or a report still needs them, and buckets that never refill and have
+// had no check for IdleTTL.
 func (s *Store) Sweep(shards int) int {
 	s.clock.CatchUp()
 	dropped := 0
@@ -32,7 +33,7 @@ func (s *Store) sweepShard(partition int) int {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.role != roleOwner {
-		return 0 // a frozen partition must not change, and the holder decides what a copy drops
+		return 0 // a frozen partition must not change, and a replica drops only what its owner drops
 	}
 	now := s.now()
 	dropped := 0
@@ -43,7 +44,7 @@ func (s *Store) sweepShard(partition int) int {
 	}
 	long := false
 	var unbilled unique.Handle[algo.Rule]
-	// It goes backwards: removal moves the last bucket, which was already visited, into the gap.
+	// Iterate backwards: a removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
 		if current != nil {
@@ -69,18 +70,19 @@ func (s *Store) sweepShard(partition int) int {
 		dropped++
 	}
 	if long && spare == 0 {
-		sh.writer = s.writers.next(partition, s.clock) // so that the next sweep can compact all others
+		sh.writer = s.writers.next(partition, s.clock) // a new writer lets the next sweep compact the counters of all others
 	}
 	return dropped
 }
 
-// FollowEdits gives the store a function that sets the current limit of a take's key. It is called with the lock of a
-// partition. A bucket adopts an edit with its next take, so without this function the sweep drops the usage of an idle
-// key by its old limit, although it counts in a longer period now.
+// FollowEdits registers a function that fills in the current limit for the key of a take. It is called while a
+// partition is locked. A bucket normally adopts an edited limit only with its next take. Without this function, the
+// sweep would expire an idle key's usage under the old limit, even if the new one has a longer period.
 func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current) }
 
-// followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction. Unbilled is the last
-// rule of a quota that has not become billed, which spares most buckets the lookup.
+// followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction.
+// Unbilled caches the last rule that was found not to have become a billed quota, which saves the lookup for most
+// buckets.
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
 	b := &s.entries[i]
 	expires := b.ExpiresBy(now.Mono+int64(2*sweepRound), now)
@@ -97,7 +99,7 @@ func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[a
 	s.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
 }
 
-// asPeek returns a peek under the bucket's own limit and billing day.
+// asPeek returns a Take that peeks at this bucket, with its own limit and billing day.
 func (b *entry) asPeek() Take {
 	r := b.Rule.Value()
 	return Take{Name: r.Name, Key: b.key(), Limit: Limit(r.Limit), Version: r.Version, AnchorDay: uint8(r.Billing().AnchorDay)}

@@ -8,158 +8,169 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// MaxCost is the largest number of tokens that one check may take or give back.
+// MaxCost is the largest number of tokens that one check may take or refund.
 const MaxCost = 1_000_000_000
 
-// Reset is the cost that fills a bucket completely, whatever it misses.
+// Reset is the special Take.Cost that refills a bucket completely, however many tokens were used.
 const Reset = -1 << 62
 
-// Unlock is the cost that ends a lockout, and leaves the usage as it is.
+// Unlock is the special Take.Cost that ends a lockout, and leaves the usage as it is.
 const Unlock = Reset + 1
 
-// A Take is one check as a store sees it. It carries the limit itself: the node that was asked has looked up
-// its name, and a store knows no limits by name.
+// A Take is one operation on a bucket, as a store sees it. It carries the limit's parameters, because a store has no
+// table of limits: the node that received the check has already resolved the limit's name.
 type Take struct {
-	Partition int    // its number, below Config.Shards
-	Name      string // of the limit; with Key it names the bucket
+	Partition int    // number of the key's partition, below Config.Shards
+	Name      string // name of the limit; Name and Key identify the bucket
 	Key       string
 	Limit     Limit
-	Version   uint64 // of Limit; a bucket adopts only a newer limit than its own
-	Cost      int64  // tokens to take; 0 only looks, below 0 gives back
-	// Own says that Limit comes from the limits of this node, not from the node that sent the check. The
-	// bucket then adopts it in place of a different limit of the same version.
+	Version   uint64 // version of Limit; a bucket adopts the limit if it is newer than its own
+	Cost      int64  // tokens to take; 0 is a peek, and a negative cost is a refund
+	// Own says that Limit comes from this node's configuration, not from the node that forwarded the check. The bucket
+	// then adopts it even in place of a different limit with the same version.
 	Own bool
 	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied
 	// if the bucket then owes tokens.
 	Charge bool
-	// Replace decides the check by Limit, even if that of the bucket has a newer version. What was used stays: of a
-	// quota its tokens, and of a rate the time until the bucket is full.
+	// Replace decides the check by Limit, even if the bucket's limit has a newer version. Usage is kept: a quota keeps
+	// its used tokens, and a rate keeps the time until the bucket is full.
 	Replace bool
-	Lease   LeaseID // of a concurrent limit: names the place that is taken, renewed (cost 0) or given back (below 0)
-	Repeat  bool    // the take may have been applied already, so only a receiver that knows ids may get it
-	// Planned says that Limit can change without a new version: by a plan, a billing day or an override that expires. The
-	// bucket adopts it, and keeps the tokens that were used.
+	Lease   LeaseID // for a concurrency limit: the slot to acquire, to renew (cost 0) or to release (negative cost)
+	Repeat  bool    // this is a retry that may already be applied, so its receiver must deduplicate by ID
+	// Planned says that Limit can change without a new version: through the caller's plan, a billing day, or an
+	// override that expires. The bucket adopts the limit, and keeps its usage.
 	Planned bool
 
-	// Held marks a take that another limit of its check may still deny, and later the refund or the charge of nothing that
-	// settles it. No lock begins in between.
+	// Held marks a take of a multi-limit check, which another limit may still deny. It also marks the follow-up that
+	// ends the uncertainty: a refund, or a charge of zero as confirmation. No lockout begins between the two.
 	Held bool
-	// Locks makes a denied charge begin a lock. It stands for a take that a quota in shadow mode has to count.
+	// Locks lets a denied charge begin a lockout, as a denied take would. A quota in shadow mode (which counts but does
+	// not enforce) sends its takes as such charges.
 	Locks bool
-	// Recall asks a quota for Outcome.Customer.
+	// Recall makes a quota return the key's stored plan and billing day in Outcome.Customer.
 	Recall bool
-	// DropIfLate says that the sender denies the take if no response comes in time, so it must not count after that.
+	// DropIfLate says that the sender denies the check if the response times out, so the take must not be applied after
+	// that.
 	DropIfLate bool
-	// Advisory lets a dry run read its bucket in any partition, also in a replica. It changes nothing there, and is allowed if
-	// there is no bucket.
+	// Advisory lets a dry run read its bucket even if the partition is frozen or a replica. It changes nothing, and is
+	// allowed if the key has no bucket.
 	Advisory bool
-	// Notices asks a quota for Outcome.Notice.
+	// Notices makes a quota return Outcome.Notice, the record of which usage thresholds were already reported.
 	Notices bool
 
-	// The billing day and the plan that the caller has named. The owner needs them to choose from its own limit, which may be
-	// newer. A quota remembers the day.
+	// AnchorDay and Plan are the billing day and the plan that the caller has named. The owner needs them to choose the
+	// parameters from its own version of the limit, which may be newer. A quota stores the day.
 	AnchorDay uint8
 	Plan      string
 	Tier      Tier
 
-	// Swap makes a peek with Notices change the notice. It may be nil.
+	// Swap, if not nil, makes a peek with Notices also compare and swap the bucket's Notice.
 	Swap *NoticeSwap
 
-	// DryCost makes a peek a dry run: it gets the verdict, RetryAfter and Wait of a take with this cost.
+	// DryCost turns a peek into a dry run: it gets the Allowed, RetryAfter and Wait of a take with this cost, but uses
+	// no tokens.
 	DryCost int64
-	// MaxWait lets a take of a rate reserve tokens that come back within that time, and within Options.MaxWait.
+	// MaxWait lets a take of a rate reserve tokens that will refill within this time. Options.MaxWait caps it.
 	MaxWait time.Duration
 
-	Since  int64    // Unix nanoseconds of the edit that made Limit, rounded down to seconds; 0 if that is not known
-	Period PeriodID // of a refund: the period in which its tokens were taken; 0 for the current one
-	ID     OpID     // lets another node or Redis apply the take once, however often it arrives
+	Since  int64    // when Limit was last edited, in Unix nanoseconds rounded down to seconds; 0 if unknown
+	Period PeriodID // for a refund: the period in which the tokens were taken; 0 for the current one
+	ID     OpID     // lets the owner or Redis apply the take only once, however often it arrives
 
-	// Age is how long ago a client was told that the operation is owed, or 0. Refunds and resets may have overtaken it.
+	// Age is set for an owed operation: one that a node has already confirmed to its client, and delivers to the owner
+	// late. It is the time since that response, and otherwise 0. Later refunds and resets may have arrived first.
 	Age time.Duration
-	// Timeout is the forward timeout if Age is set. Age lacks the time on the network, so a store allows that long for it.
+	// Timeout is the forward timeout, and is set together with Age. Age does not include the time on the network, so
+	// the store allows this much for it.
 	Timeout time.Duration
-	// Applied is what an earlier attempt has cost. Cost is 0 then. An owed charge sets that much against the excess of a refund, so
-	// it has Applied only if all earlier attempts were Outcome.Redeemable.
+	// Applied is set when a retry is recognized: it is the cost that the earlier attempt has charged, and Cost is then
+	// 0. A refund that overtook an owed charge leaves a credit, against which up to Applied tokens are offset. So an
+	// owed charge has Applied only if all its earlier attempts were Outcome.Redeemable.
 	Applied int64
 }
 
-// A Tier says where the limit of a take comes from, so that a quota can remember it. The zero Tier stands for the parameters of
-// the limit itself.
+// A Tier says where the parameters of a take come from, such as a plan or an override, so that a quota can store that
+// for usage reports. The zero Tier means the limit's default parameters.
 type Tier struct {
-	Plan      string // that applies
-	Grant     int64  // tokens of the quota that were granted
-	Override  bool   // the parameters are those of an override
-	Unlimited bool   // the quota only counts
-	KeepsDay  bool   // the billing day is only the limit's default, so one that the key remembers wins
-	StandIn   bool   // the limit only serves to reach the bucket, as that of a blocked key does, and is not remembered
+	Plan      string // name of the plan that applies, or ""
+	Grant     int64  // extra tokens that were granted to the key; they are included in the quota
+	Override  bool   // the parameters come from an override for this key
+	Unlimited bool   // the quota counts usage, but does not limit it
+	KeepsDay  bool   // the billing day is only the limit's default, so a day stored in the bucket wins
+	StandIn   bool   // the limit is a placeholder to reach the bucket, as for a banned key; the tier is not stored
 }
 
-// A Customer is what the bucket of a quota remembers of its key.
+// A Customer is the plan and the billing day that the bucket of a quota has stored for its key.
 type Customer struct {
-	Plan      string // that applied last
-	Named     string // the plan that the last take or charge has named, which applies without an override
-	AnchorDay int    // that a caller has named last, or 0
+	Plan      string // the plan that applied to the last take or charge
+	Named     string // the plan that the last take or charge named; it applies unless the key has an override
+	AnchorDay int    // the billing day that a caller named last, or 0
 	PeriodEnd int64  // Unix nanoseconds
 }
 
-// A Notice is a number that the bucket of a quota keeps for the nodes until its period ends. They record in it which thresholds they
-// have reported.
+// A Notice is a number that the bucket of a quota stores until its period ends. Nodes record in it which usage
+// thresholds they have reported. The store does not interpret it.
 type Notice struct {
-	Value   int64 // not negative; 0 at first
-	Known   bool  // false without Take.Notices, and from the owner of an older release
+	Value   int64 // never negative; 0 at the start of a period
+	Known   bool  // false without Take.Notices, or if the owner runs an older release
 	Swapped bool  // Take.Swap has set Value
 }
 
-// A NoticeSwap sets Notice.Value to To if it is From, and if the period has not ended.
+// A NoticeSwap is a compare-and-swap: it sets Notice.Value to To if it equals From, and if Period has not ended.
 type NoticeSwap struct {
 	From, To int64
 	Period   PeriodID
 }
 
-// An OpID names one operation that is sent over the network. The zero OpID names none.
+// An OpID identifies an operation that is sent over the network, so that its receiver can ignore duplicates. The zero
+// OpID means that the operation has no id.
 type OpID struct {
-	Stream uint64 // random, for one sender and one receiver
-	Seq    uint64 // counts the operations of the stream from 1
+	Stream uint64 // random number that identifies one pair of sender and receiver
+	Seq    uint64 // sequence number within the stream, starting at 1
 
-	// Only the sender knows these.
-	To   uint64 // boot of the receiver
-	Sent int64  // of a Repeat: Unix nanoseconds, no later than the first attempt
+	// The following fields are the sender's own bookkeeping, and are not transmitted.
+	To   uint64 // incarnation of the receiver: the random id of one run of that node
+	Sent int64  // for a Take.Repeat: a time no later than the first attempt, in Unix nanoseconds
 }
 
-// A LeaseID names the slots that one check has taken. The node that receives the check draws it at random: so a check that is
-// sent twice takes one slot, and nobody else can guess it.
+// A LeaseID identifies the slot that one check has acquired from a concurrency limit. The node that receives the check
+// chooses it at random. So a check that is sent twice takes only one slot, and no other client can guess the id.
 type LeaseID [16]byte
 
-// A Decision is the answer to one check.
+// A Decision is the result of one check.
 type Decision struct {
 	Allowed    bool
-	Burst      int64         // tokens in a full bucket, by the limit that the bucket obeys
+	Burst      int64         // tokens in a full bucket, under the limit that the bucket uses
 	Remaining  int64         // whole tokens left, from 0 to Burst
 	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
 	ResetAfter time.Duration // time until the bucket is full, or Never
-	Wait       time.Duration // that the caller of an allowed take has to wait for its tokens: see Take.MaxWait
+	Wait       time.Duration // how long the caller of an allowed take must wait for reserved tokens: see Take.MaxWait
 	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
 }
 
-// An Outcome is the answer of a store to one check: a decision, or an error that says why there is none.
+// An Outcome is a store's response to one check: a decision, or an error that says why there is none.
 type Outcome struct {
 	Decision
 	Err error
 	Usage
 	Customer  *Customer // nil without Take.Recall
 	Notice    Notice
-	LockBegan bool // this take has locked the key; owners of older releases do not say so
-	// Redeemable says that a take with an ID has found the excess of a refund in a quota, and has used none of it. A repeat that is
-	// owed may still do so. Only a store in memory sets it, since Redis recognizes repeats by itself.
+	LockBegan bool // this take has started a lockout; owners that run older releases never set it
+	// Redeemable says that the quota has a credit, left by a refund that exceeded its usage, and that this take with an
+	// ID has used none of it. A late retry of the take may still be offset against the credit: see Take.Applied. Only
+	// the in-memory store sets it, since Redis recognizes retries by itself.
 	Redeemable bool
-	// Exhausted can be set with an error. The owner decides nothing for now, but knows that its bucket would deny the take.
+	// Exhausted can accompany Err. It says that the owner cannot decide at the moment, but knows that the bucket would
+	// deny the take.
 	Exhausted bool
-	// Unchanged is set if a replica denies an advisory dry run for tokens that a take may have got so long ago. It is 0 if the key
-	// is locked or in debt, or if the replica does not remember its last change.
+	// Unchanged is set if a replica denies an advisory dry run, and is the time since the bucket last changed. It lets
+	// the sender judge whether its own take, whose response is late, used the last tokens. It is 0 if the key is locked
+	// out or in debt, or if the replica has no record of the last change.
 	Unchanged time.Duration
 }
 
-// set fills in the outcome of a take from the response of a bucket that remembers these tiers.
+// set fills in the outcome of a take from the algorithm's response, and from the plans and billing days (tiers) that
+// the bucket has stored.
 func (o *Outcome) set(t *Take, r *algo.Response, tiers algo.Tiers) {
 	o.Decision = Decision(r.Decision)
 	o.Usage = Usage{r.Used, PeriodID(r.Period)}
@@ -173,7 +184,7 @@ func (o *Outcome) set(t *Take, r *algo.Response, tiers algo.Tiers) {
 	}
 }
 
-// fill decodes the take into a zero request.
+// fill copies the take into req, which must be zero.
 func (t *Take) fill(req *algo.Request) {
 	req.Op = algo.Op(t.Op())
 	req.Charge = t.Charge
@@ -204,7 +215,7 @@ func (t *Take) request() *algo.Request {
 	return &req
 }
 
-// NamedPlan returns the plan that the caller has named, or "" if the limit is known to lack it.
+// NamedPlan returns the plan that the caller has named, or "" if the limit is known to have no such plan.
 func (t *Take) NamedPlan() string {
 	if t.Tier.Plan == "" && !t.Tier.Override {
 		return ""
@@ -212,25 +223,25 @@ func (t *Take) NamedPlan() string {
 	return t.Plan
 }
 
-// Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run of that.
+// Asks reports whether the take can be denied for lack of tokens or slots: it consumes them, or is a dry run.
 func (t *Take) Asks() bool { return t.DryCost > 0 || t.Op().Consumes() }
 
 // Wanted returns the cost of the take, or that of its dry run.
 func (t *Take) Wanted() int64 { return t.Cost + t.DryCost }
 
-// Misses reports whether the take is a refund of tokens that no longer count in the period of the quota l at now. It then
-// changes nothing.
+// Misses reports whether the take is a refund of tokens that do not count in the period of quota l at time now, usually
+// because they were taken in an earlier period. Such a refund changes nothing.
 func (t *Take) Misses(l Limit, now time.Time) bool { return t.request().Misses(algo.Limit(l), now) }
 
 // Usage is what a key has used of a quota. It is zero for other limits.
 type Usage struct {
-	Used   int64 // tokens; above the quota after a charge, or after the quota was lowered
+	Used   int64 // tokens; can exceed the quota after a charge, or after the quota was lowered
 	Period PeriodID
 }
 
-// MoreAfter returns how long a bucket takes to gain one more whole token. It is worked out from resetAfter,
-// when the bucket is full, and fillTime, in which an empty one fills, since tokens come back in equal steps.
-// The result is Never for a bucket that is full or does not refill.
+// MoreAfter returns how long a bucket takes to gain one more whole token. Tokens refill at equal intervals, so this
+// follows from resetAfter, the time until the bucket is full, and fillTime, the time that an empty bucket takes to
+// fill. The result is Never for a bucket that is full or does not refill.
 func MoreAfter(burst, remaining int64, resetAfter, fillTime time.Duration) time.Duration {
 	if remaining >= burst || resetAfter < 0 {
 		return Never

@@ -8,32 +8,34 @@ import (
 	"time"
 )
 
-// Slots is how many copies of a partition can be kept up to date at once. Each copy has one slot, 0 or 1.
+// Slots is how many replicas of a partition an owner can keep up to date at once. Each uses one replication slot, 0 or
+// 1.
 const Slots = 2
 
-// A replicaTracker is a copy of a partition at another node. It notes which buckets that node has not been sent yet.
-// At first these are all buckets of the shard, in a pass from the last one to the first, and then those that
-// change. The pass runs backwards, since removal moves the last bucket into the gap: a bucket may be sent
-// twice, but none is missed. A new bucket counts as changed. The lock of the shard guards its replicas.
+// A replicaTracker records, on the owner, which buckets of a partition have yet to be sent to one replica. At first
+// these are all buckets, in a scan from the last to the first, and then those that change. The scan runs backwards
+// because a removal moves the last bucket into the gap: a bucket may be sent twice, but none is missed. A new bucket
+// counts as changed. The shard's lock guards its trackers.
 type replicaTracker struct {
-	unsent  int        // how many buckets, from the front of entries, the pass has still to send
-	changed []location // changed buckets in order; each has its dirty bit set
+	unsent  int        // the initial scan has yet to send entries[:unsent]
+	changed []location // changed buckets, the oldest first; each has this replica's dirty bit set
 	removed []bucketID // dropped buckets
-	since   int64      // time of the oldest change in changed and gone
+	since   int64      // monotonic time of the oldest change in changed and removed
 	store   *Store
 	pending *atomic.Uint64
-	bit     uint64 // of this partition in pending, set while there is something to send
-	ordered bool   // changes go into the journal of the shard instead
+	bit     uint64 // this partition's bit in pending; it is set while there is something to send
+	ordered bool   // the replica gets its changes through the shard's journal instead
 
-	removedBytes int64 // of gone, and of what it has had since it was last empty
-	restart      bool  // gone had become too large, so a new pass replaces the copy
+	removedBytes int64 // memory of all ids that were added to removed since it was last empty
+	restart      bool  // removed has grown too large, so a full transfer will replace the replica
 }
 
-// A location finds a bucket at once, unless a removal has moved it: then the hash finds it in the index.
+// A location is the position and the hash of a bucket. If a removal has moved the bucket, the hash still finds it in
+// the index.
 type location struct{ hash, at uint32 }
 
-// Track starts to note what the copy in a slot lacks. If whole is set, it lacks everything. Otherwise it
-// already has all buckets as they are now.
+// Track starts to record which buckets the replica in a replication slot has yet to be sent. If whole is set, it needs
+// all of them. Otherwise it already has their current state.
 func (s *Store) Track(partition, slot int, whole bool) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -45,7 +47,7 @@ func (s *Store) Track(partition, slot int, whole bool) {
 	if whole {
 		tr.unsent = len(sh.entries)
 	}
-	tr.markPending() // even a copy that lacks nothing has to learn the present Seq
+	tr.markPending() // even a replica that is up to date has to be sent the current Changes.Seq
 }
 
 // Untrack stops what Track has started.
@@ -70,14 +72,14 @@ func (s *shard) untrack(slot int) {
 	s.clearDirty(slot)
 }
 
-// clearDirty forgets which buckets have changed for the replica in a slot.
+// clearDirty clears the dirty bit of one replication slot in all buckets.
 func (s *shard) clearDirty(slot int) {
 	for i := range s.entries {
 		s.entries[i].flags &^= 1 << slot
 	}
 }
 
-// Pending yields the partitions whose copy in a slot lacks something.
+// Pending yields the partitions that have unsent changes for the replica in a replication slot.
 func (s *Store) Pending(slot int) iter.Seq[int] { return partitionsIn(s.pending[slot]) }
 
 // partitionsIn yields the partitions whose bits are set, in ascending order.
@@ -93,19 +95,19 @@ func partitionsIn(set []atomic.Uint64) iter.Seq[int] {
 	}
 }
 
-// Changes is what a copy has to be sent next.
+// Changes is the next batch of buckets to send to a replica.
 type Changes struct {
 	States []State
-	Seq    uint64        // time of this store up to which all changes are in States, or were sent before
-	Rest   bool          // there is more to send; if false, the copy is up to date with Seq
-	Since  time.Duration // age of the oldest change in States; 0 if all come from a pass over the shard
-	// Restart says that a full transfer begins with these states, since the copy has fallen too far behind. It needs
-	// MaxBytes.
+	Seq    uint64        // the owner's monotonic time; unless Rest is set, all changes up to it have been returned
+	Rest   bool          // there is more to send; if false, this batch brings the replica up to date with Seq
+	Since  time.Duration // age of the oldest change in States; 0 if they all come from the initial scan
+	// Restart says that a full transfer begins with these states, because the replica has fallen too far behind. That
+	// happens only if Config.MaxBytes is set.
 	Restart bool
 }
 
-// Changes appends up to most buckets that the copy in a slot lacks to into. They count as sent. Those with many
-// leases count as several.
+// Changes appends to into up to most buckets that the replica in a replication slot has yet to be sent, and marks them
+// as sent. A bucket with many leases counts as several.
 func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -130,7 +132,7 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	}
 	sent := min(max(most, 0), len(tr.removed))
 	for _, id := range tr.removed[:sent] {
-		// A bucket that was made again since is noted as changed.
+		// A bucket that was created again after its removal is sent as a change instead.
 		if sh.find(s.hash(id.key), id.name, id.key) < 0 {
 			into = append(into, State{Name: id.name, Key: id.key, Gone: true})
 		}
@@ -156,7 +158,8 @@ func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	return c
 }
 
-// findChanged returns the position of a changed bucket, or -1 if it was dropped. Mark is the bit of the replica.
+// findChanged returns the current position of a changed bucket, or -1 if it was dropped. Mark is the replica's dirty
+// bit.
 func (s *shard) findChanged(c location, mark uint8) int {
 	if int(c.at) < len(s.entries) && s.entries[c.at].hash == c.hash && s.entries[c.at].flags&mark != 0 {
 		return int(c.at)
@@ -173,7 +176,7 @@ func (s *shard) findChanged(c location, mark uint8) int {
 	return -1
 }
 
-// queueChange tells the replicas that get changes by name.
+// queueChange queues the bucket at position i for the replicas that get changes by key, unless it is queued already.
 func (s *shard) queueChange(i int, now int64) {
 	b := &s.entries[i]
 	for slot, tr := range s.replicas {
@@ -185,7 +188,7 @@ func (s *shard) queueChange(i int, now int64) {
 	}
 }
 
-// drop removes the bucket at position i and tells all replicas.
+// drop removes the bucket at position i, and queues the removal for all replicas.
 func (s *shard) drop(i int, now int64) {
 	if s.tracked&trackJournal != 0 {
 		s.journalRemoval(i, now)
@@ -199,7 +202,8 @@ func (s *shard) drop(i int, now int64) {
 	s.remove(i)
 }
 
-// queueRemoval notes a dropped bucket for a replica. During a flood the list would grow for as long as that stalls.
+// queueRemoval queues a dropped bucket for a replica. If the replica stalls during a flood of new keys, that queue
+// would grow without bound. So a queue that is too large is discarded in favour of a full transfer.
 func (s *shard) queueRemoval(slot int, id bucketID) {
 	tr := s.replicas[slot]
 	tr.removed = append(tr.removed, id)
@@ -213,7 +217,7 @@ func (s *shard) queueRemoval(slot int, id bucketID) {
 	}
 }
 
-// beforeChange marks the partition as pending if this is the first change to send.
+// beforeChange marks the partition as pending, and records the time, if no change is queued yet.
 func (tr *replicaTracker) beforeChange(now int64) {
 	if len(tr.changed)+len(tr.removed) == 0 {
 		tr.since = now
@@ -221,13 +225,13 @@ func (tr *replicaTracker) beforeChange(now int64) {
 	}
 }
 
-// markPending marks the partition as pending.
+// markPending records that the partition has something to send, and wakes the sender.
 func (tr *replicaTracker) markPending() {
 	tr.pending.Or(tr.bit)
 	tr.store.wakeSender()
 }
 
-// wakeSender ends AwaitChange.
+// wakeSender wakes the goroutine that waits in AwaitChange, or makes its next call return at once.
 func (s *Store) wakeSender() {
 	if !s.hasNewChange.Load() {
 		s.hasNewChange.Store(true)
@@ -240,11 +244,11 @@ func (s *Store) wakeSender() {
 	}
 }
 
-// AwaitChange waits until a copy lacks something, or has lacked something since the last call. It returns
-// false if stop is closed before. Only one caller may wait.
+// AwaitChange waits until some replica has unsent changes, or has had some since the last call. It returns false if
+// stop is closed first. Only one goroutine may call it at a time.
 func (s *Store) AwaitChange(stop <-chan struct{}) bool {
 	for !s.hasPending() {
-		// A change that is made before the second look is seen there. A later one finds that it is awaited.
+		// No wakeup is lost: the second hasPending sees any change before it, and a later change sees hasWaiter.
 		s.hasWaiter.Store(true)
 		if s.hasPending() {
 			break
@@ -258,7 +262,7 @@ func (s *Store) AwaitChange(stop <-chan struct{}) bool {
 	return true
 }
 
-// hasPending reports whether any copy lacks something.
+// hasPending reports whether any replica has unsent changes, or has had some since the last call.
 func (s *Store) hasPending() bool {
 	if s.hasNewChange.Swap(false) {
 		return true

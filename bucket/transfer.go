@@ -2,13 +2,15 @@ package bucket
 
 import "github.com/tokenring/tokenring/bucket/internal/calendar"
 
-// Begin starts a full transfer of a copy. Install then brings all buckets, and Complete drops those that did
-// not come. Begin, Install and Complete return false if the partition is not a copy.
+// This file has the replica's side of replication by key, and the export of a partition. The owner's side is in tracking.go.
+
+// Begin starts a full transfer into a replica. Install then writes all buckets, and Complete drops those that were not
+// part of the transfer. Begin, Install and Complete return false if the partition is not a replica.
 func (s *Store) Begin(partition int) bool {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	// No bucket that is there now may have the number of the new transfer.
+	// Reset the tags, so that no existing bucket seems to be part of the new transfer.
 	sh.transfer = 1
 	sh.sender = 0
 	sh.account.marked = false
@@ -18,8 +20,8 @@ func (s *Store) Begin(partition int) bool {
 	return sh.role == roleReplica
 }
 
-// Install writes the latest states of some buckets into a copy. Their levels count from this moment, so no
-// tokens come back for the time on the network.
+// Install writes the latest states of some buckets into a replica. They refill from now on, so they gain no tokens for
+// the time that they spent on the network.
 func (s *Store) Install(partition int, states []State) bool {
 	now := s.now()
 	for i := range states {
@@ -44,7 +46,7 @@ func (s *Store) install(sh *shard, st *State, now calendar.Moment) bool {
 		sh.remove(i)
 		s.replicaKeys.Add(-1)
 	case i >= 0:
-		changed := sh.entries[i].tag == sh.transfer // otherwise a full transfer brings it again
+		changed := sh.entries[i].tag == sh.transfer // false if a full transfer merely resends the bucket
 		sh.entries[i].tag = sh.transfer
 		sh.importState(i, st, now)
 		if changed {
@@ -72,7 +74,7 @@ func (s *Store) installNew(sh *shard, st *State, hash uint32, now calendar.Momen
 	return true
 }
 
-// Complete ends a full transfer. It drops the buckets that Install has not brought since Begin.
+// Complete ends a full transfer. It drops the buckets that Install has not written since Begin.
 func (s *Store) Complete(partition int) bool {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -90,7 +92,8 @@ func (s *Store) Complete(partition int) bool {
 	return true
 }
 
-// newTransferredEntry returns a new bucket for a state, without its level.
+// newTransferredEntry returns a new bucket with the key and the limit of a state from another store. The caller sets
+// its level. If memory is short, the bucket is on probation, so it is evicted early.
 func (s *Store) newTransferredEntry(hash uint32, st *State) entry {
 	b := newEntry(hash, st.rule(), st.Key)
 	if !s.budget.hasSpare(s.budget.needed()) {
@@ -99,7 +102,7 @@ func (s *Store) newTransferredEntry(hash uint32, st *State) entry {
 	return b
 }
 
-// Forget drops all buckets of a copy.
+// Forget drops all buckets of a replica partition.
 func (s *Store) Forget(partition int) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -109,7 +112,7 @@ func (s *Store) Forget(partition int) {
 	}
 }
 
-// clearReplica drops all buckets of a copy, whose lock is held.
+// clearReplica drops all buckets of a replica partition. The caller holds its lock.
 func (s *Store) clearReplica(partition int) {
 	sh := &s.shards[partition]
 	s.replicaKeys.Add(-int64(len(sh.entries)))
@@ -130,7 +133,7 @@ func (s *Store) Len(partition int) int {
 	return len(sh.entries)
 }
 
-// Room returns how many buckets without leases would take as much room in a message as those of a partition.
+// Room estimates the size of a partition in messages. The unit is the size of one plain bucket without leases.
 func (s *Store) Room(partition int) int {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -143,8 +146,8 @@ func (s *Store) Room(partition int) int {
 	return room
 }
 
-// Export appends up to most buckets of a partition to into, whatever its role. Call it with a cursor below 0
-// first, then with the cursor that it has returned, until that is 0.
+// Export appends up to most buckets of a partition to into, whatever the partition's role, and returns a cursor. Pass a
+// negative cursor first, then the returned one, until that is 0.
 func (s *Store) Export(partition, cursor, most int, into []State) ([]State, int) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()

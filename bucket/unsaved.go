@@ -2,11 +2,12 @@ package bucket
 
 import "math/bits"
 
-// The log on disk follows the buckets of billed quotas, and of quotas, windows and locks that last a day or longer. A change only
-// sets two bits, so a check never waits for the disk, and a bucket that changes often is read once for each write of the log.
+// Between snapshots, a log on disk records changes to long-lived buckets: billed quotas, and quotas, windows and
+// lockouts that last a day or longer. A change only sets two dirty bits. So a check never waits for the disk, and a
+// bucket that changes often is read only once for each write of the log.
 
-// TrackUnsaved makes the store record changes for Unsaved, also those of replicas: once an owner has crashed, they are the only
-// copy of its last second, and no timeout tells them so soon enough.
+// TrackUnsaved makes the store record changes for Unsaved. That includes replicas: after an owner crashes, only they
+// have its last second of usage, and they learn of the crash too late to start saving then.
 func (s *Store) TrackUnsaved() {
 	for i := range s.shards {
 		sh := &s.shards[i]
@@ -40,7 +41,7 @@ func (s *Store) Unsaved(partition int, all bool, into []State) []State {
 		return into
 	}
 	now := s.now()
-	now.Clock = s.clock.Stopped() // reading it would take longer than the rest
+	now.Clock = s.clock.Stopped() // reading the wall clock for each bucket would take longer than exporting it
 	for first := 0; first < len(sh.entries); first += 64 {
 		for set := sh.unsaved; set != 0; set &= set - 1 {
 			if i := first + bits.TrailingZeros64(set); i < len(sh.entries) && sh.entries[i].keyLen&unsavedBit != 0 {

@@ -7,25 +7,26 @@ import (
 	"time"
 )
 
-// A evictionRequest is the reason for an eviction.
+// An evictionRequest says why a bucket has to be evicted, and which ones may be.
 type evictionRequest struct {
-	class       *class  // that grows; nil for a transfer
-	byBytes     bool    // memory is short, not places
-	noBorrow    bool    // it may not be admitted above the bound
-	exceptHash  *uint32 // hash of the bucket whose growth is paid for, or nil
-	cheapOnly   bool    // only buckets whose loss matters little may go
-	allowBilled bool    // MaxBytes is exceeded, so billed usage may go if there is nothing else
-	repayment   bool    // it repays a loan, which is not worth a new sample
+	class       *class  // the limit that needs the room; nil if no limit is to blame, as for a transfer
+	byBytes     bool    // the store is short of memory, rather than at its bound for keys
+	noBorrow    bool    // the request must not be met by exceeding the bound
+	exceptHash  *uint32 // hash of the bucket whose growth needs the room, which is spared; or nil
+	cheapOnly   bool    // only buckets whose loss matters little may be evicted
+	allowBilled bool    // MaxBytes is exceeded, so billed usage may be evicted as a last resort
+	repayment   bool    // an extra eviction to get back to the bound, which is not worth a new sample
 }
 
 const (
-	// A growing limit pays with its own buckets once it has a twentieth of the store to choose from. With less, its new
+	// A growing limit evicts its own buckets once it has 1/minimumShare of the store to choose from. With less, its new
 	// keys would evict each other before their second request, and would not be limited at all.
 	minimumShare = 20
-	// One sample serves for a sixteenth as many evictions, so each victim is among the least used buckets.
+	// At most 1/poolShare of a sample is evicted, so each victim is among the least used buckets.
 	poolShare = 16
 	poolLife  = int64(100 * time.Millisecond)
-	// Smaller buckets are in every sample if they have the minimum share of the bytes.
+	// heavyBytes is the size above which a bucket counts as large. Smaller buckets that together use a twentieth of the
+	// memory are numerous enough to appear in every sample.
 	heavyBytes = 2 << 10
 )
 
@@ -36,31 +37,32 @@ const (
 	poolForBilled
 )
 
-// victimPool chooses the buckets to evict, for many evictions at once.
+// A victimPool holds the next buckets to evict. It chooses many of them from one sample of the store.
 type victimPool struct {
-	mu             sync.Mutex // guards all fields; shards are locked while it is held
+	mu             sync.Mutex // guards all fields; take it before the lock of any shard
 	arrivals       arrivals
 	history        sampleHistory
-	floodEvictions int64 // victims with usage since the store has exceeded its bound, while churner has led
+	floodEvictions int64 // victims with usage since the store exceeded its bound, while floodClass got the most new keys
 	floodClass     class
-	otherArrivals  int       // arrivals in a row that are not of a leading payer
-	sample         []sampled // only for its memory
+	otherArrivals  int       // consecutive new keys from limits other than the payers, while payersLead is set
+	sample         []sampled // the last sample; kept only to reuse its memory
 	choice
 }
 
-// A choice is what one sample has led to.
+// A choice is the eviction plan that was derived from one sample.
 type choice struct {
-	pool           []sampled // the next victim comes last
-	payers         []class   // whose buckets the pool has; nil if it serves every limit
-	payersAreLarge bool      // they have well above the minimum share
-	payersLead     bool      // they get most of the new keys
-	surplus        bool      // each victim takes a second one with it
-	loans          int       // how many keys of other limits may be admitted above the bound
-	nothingCheap   bool      // the sample had nothing cheap, so the next one can wait
+	pool           []sampled // the victims; the last element is evicted first
+	payers         []class   // growing limits that evict their own buckets from this pool; nil if it serves all limits
+	payersAreLarge bool      // the payers have well above the minimum share of the store
+	payersLead     bool      // the payers get most of the new keys
+	surplus        bool      // the store has to shrink, so each new key evicts two buckets
+	loans          int       // how many more new keys may be admitted above the bound, without an eviction
+	nothingCheap   bool      // the sample had no cheap victim, so do not sample again before it expires
 	expires        int64
 }
 
-// recordGrowth records that a limit has grown, and reports whether it pays for that with its own buckets.
+// recordGrowth records that a limit has got a new key or a larger bucket. It reports whether that limit currently makes
+// room by evicting its own buckets.
 func (v *victimPool) recordGrowth(c *class) (pays bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -70,7 +72,7 @@ func (v *victimPool) recordGrowth(c *class) (pays bool) {
 	if pays || !v.payersLead {
 		v.otherArrivals = 0
 	} else if v.otherArrivals >= 16 {
-		v.expires = 0 // another limit grows now
+		v.expires = 0 // another limit is growing now, so take a new sample
 	}
 	return pays
 }
@@ -102,13 +104,14 @@ func (v *victimPool) next(s *Store, r role, req evictionRequest) (sampled, evict
 		victim := v.pop()
 		mayRepay := !req.byBytes && s.borrowed.Load() > 0 && v.secondIsCheap(&victim, pays)
 		return victim, eviction{repay: v.surplus || mayRepay}
-	case s.frozenShards.Load() > 0 || req.byBytes: // a retry may find nothing either, since frozen partitions must not change
+	case s.frozenShards.Load() > 0 || req.byBytes: // retrying is futile if the remaining buckets are frozen
 		return sampled{}, eviction{result: notEvicted}
 	}
 	return sampled{}, eviction{result: staleVictim}
 }
 
-// drained reports whether the last sample has neither a victim nor a loan left, and a new sample is worth taking.
+// drained reports whether the last sample is used up, so that a new one is needed: it has no victim left, and cannot
+// admit this request above the bounds either.
 func (v *victimPool) drained(mayBorrow bool) bool {
 	onlyLends := mayBorrow && v.loans != 0 && v.payers == nil
 	return len(v.pool) == 0 && !v.nothingCheap && !onlyLends
@@ -155,8 +158,8 @@ func (v *victimPool) secondIsCheap(first *sampled, pays bool) bool {
 	return floodEvictsItself || nextIsFree
 }
 
-// fill makes the pool of the lowest ranks among the eligible buckets, and reports whether there are any. It takes none
-// that is exhausted or has a lease, unless the others are too few to be worth a sample.
+// fill replaces the pool with up to most eligible buckets of the lowest ranks, and reports whether it found any. It
+// picks none that is exhausted or has a lease, unless the others are too few to justify the cost of a sample.
 func (v *victimPool) fill(all []sampled, most int, eligible func(*sampled) bool) bool {
 	var counts [ranks]int32
 	for i := range all {
@@ -180,7 +183,8 @@ func (v *victimPool) fill(all []sampled, most int, eligible func(*sampled) bool)
 			v.pool = append(v.pool, *b)
 		}
 	}
-	// Within a rank the highest position goes first, since a removal moves the last bucket of its shard.
+	// Within a rank, the highest position is evicted first. A removal moves the shard's last bucket, so this order
+	// keeps the positions of the remaining victims valid.
 	slices.SortFunc(v.pool, func(a, b sampled) int { return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(a.at, b.at)) })
 	return len(v.pool) > 0
 }

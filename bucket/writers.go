@@ -11,37 +11,39 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// A Writer names one unbroken line of owners of a partition. A handover passes it on, and a claim starts a new one. Zero stands
-// for a release that records no writers.
+// A Writer identifies an unbroken sequence of owners of a partition, like an actor id in a CRDT: usage is counted for
+// each writer, so that a merge counts it once. A planned handover passes the writer on, and a failover (Claim) starts a
+// new one. Zero means an older release that records no writers.
 type Writer uint64
 
-// WritersUntil returns a writer that stands for all that began until t. It labels usage of unknown origin, which
-// [Store.Join] compares with theirs instead of adding it.
+// WritersUntil returns a special writer that represents all writers that began up to t. It labels usage of unknown
+// origin, which [Store.Join] compares with the usage of those writers instead of adding it.
 func WritersUntil(t time.Time) Writer { return Writer(ledger.WritersUntil(t)) }
 
-// writers issues the writers of a store. Partitions that are claimed together get the same one, so that their
-// buckets still share their rules.
+// writers generates the Writer ids of a store. Partitions that are claimed at the same time get the same id, so that
+// their buckets can still share one algo.Rule in memory.
 type writers struct {
 	tag    ledger.Writer
-	issued []ledger.Writer // the last one of each partition; guarded by the lock of its shard
-	used   atomic.Bool     // some partition has a writer
+	issued []ledger.Writer // the last writer generated for each partition; guarded by the lock of its shard
+	used   atomic.Bool     // some partition has had a writer, so the store keeps records for merges
 }
 
 func newWriters(partitions int) *writers {
 	return &writers{tag: rand.N(ledger.RandomBits), issued: make([]ledger.Writer, partitions)}
 }
 
-// next returns a new writer for a partition, whose lock is held.
+// next returns a new writer for a partition. The caller holds the partition's lock.
 func (w *writers) next(partition int, c *calendar.Clock) ledger.Writer {
 	w.issued[partition] = max(ledger.Writer(c.UnixNano())&^ledger.TagMask, w.issued[partition]+ledger.TagMask+1)
 	return w.issued[partition] | w.tag
 }
 
-// Claim gives a partition a new writer. Call it before Hold if the last owner has not handed the partition over.
-// A store without writers keeps no ledgers.
+// Claim gives a partition a new Writer. Call it before Hold when taking over without a handover from the last owner. A
+// store on which neither Claim nor Inherit is called keeps no ledgers for merging.
 func (s *Store) Claim(partition int) { s.setWriter(partition, 0, 0) }
 
-// Inherit continues with the writer of the node that hands a partition over, or zero for an older release.
+// Inherit sets a partition's Writer to that of the previous owner, after a handover. Pass zero if that owner runs an
+// older release without writers.
 func (s *Store) Inherit(partition int, w Writer) {
 	s.setWriter(partition, ledger.Writer(w), ledger.Upgraded)
 }
@@ -62,7 +64,7 @@ func (s *Store) setWriter(partition int, w, flags ledger.Writer) {
 			b.Rule = to
 		} else if b.Rule.Value().Writer == 0 {
 			from = b.Rule
-			b.SetWriter(sh.writer&^ledger.TagMask - 1) // all earlier writers
+			b.SetWriter(sh.writer&^ledger.TagMask - 1) // the special writer that represents all earlier ones
 			to = b.Rule
 		}
 	}

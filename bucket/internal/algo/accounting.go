@@ -8,9 +8,10 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file keeps the ledger of a cell in step with its level.
+// This file keeps the ledger of a cell in step with its level. The ledger has a usage counter for each writer (a
+// sequence of owners), so that two versions of a bucket can be merged: see docs/internals/merging.md.
 
-// maxTombstoneLife is how long a rate remembers a refund or reset at most, also one that never refills.
+// maxTombstoneLife is the longest time for which a rate remembers a refund or reset, even if it never refills.
 const maxTombstoneLife = 31 * 24 * time.Hour
 
 func (b *Cell) hasLedger() bool { return b.more != nil && b.more.ledger != "" }
@@ -30,7 +31,8 @@ func (b *Cell) clearLedger() {
 	}
 }
 
-// ledger returns the ledger of a bucket that has just been refilled, without its leases.
+// ledger decodes the ledger of a bucket that has just been refilled, and adds the usage that only the level records. It
+// leaves out the leases.
 func (b *Cell) ledger(now calendar.Moment) (g ledger.Ledger) {
 	if b.hasLedger() {
 		g, _ = b.more.ledger.Decode() // setLedger has written it
@@ -38,7 +40,8 @@ func (b *Cell) ledger(now calendar.Moment) (g ledger.Ledger) {
 	return b.kind().completeLedger(*b, g, now)
 }
 
-// setLedger stores a ledger without its leases, unless the bucket implies all of it.
+// setLedger stores a ledger without its leases. It stores nothing if the ledger has only takes of the current writer,
+// which the level already records.
 func (b *Cell) setLedger(g ledger.Ledger) {
 	r := b.Rule.Value()
 	g.Held, g.Released = nil, nil
@@ -54,8 +57,9 @@ func (b *Cell) setLedger(g ledger.Ledger) {
 	}
 }
 
-// sharesRefill reports whether the bucket is a rate that refills the shares of other writers. Its level does not
-// distinguish that from takes, so its ledger is rewritten with each change.
+// sharesRefill reports whether the bucket is a rate whose ledger has counters of several writers. Refill lowers the
+// oldest counter while takes raise the current one, and the level shows only the sum. So such a ledger is rewritten
+// with each change.
 func (b *Cell) sharesRefill() bool {
 	if b.Rule.Value().n == 0 {
 		return false
@@ -64,7 +68,8 @@ func (b *Cell) sharesRefill() bool {
 	return shares > 1
 }
 
-// switchWriter makes w the writer of a bucket that has just been refilled.
+// switchWriter makes w the writer of a bucket that has just been refilled. The usage so far stays with the previous
+// writer.
 func (b *Cell) switchWriter(w ledger.Writer, now calendar.Moment) {
 	if b.Rule.Value().Writer != w {
 		g := b.ledger(now)
@@ -73,7 +78,8 @@ func (b *Cell) switchWriter(w ledger.Writer, now calendar.Moment) {
 	}
 }
 
-// record runs a change of a bucket that has just been refilled, and enters it into the ledger.
+// record calls apply to change a bucket that has just been refilled, and enters the change into the ledger if
+// necessary.
 func (b *Cell) record(op Op, now calendar.Moment, apply func()) {
 	r, before := b.Rule.Value(), b.Deficit()
 	if r.Writer == 0 || !op.Restores() && !b.sharesRefill() {
@@ -99,7 +105,8 @@ func (b *Cell) record(op Op, now calendar.Moment, apply func()) {
 	b.setLedger(g)
 }
 
-// HasTombstone reports whether the bucket keeps an older copy from undoing a refund, a reset or a release.
+// HasTombstone reports whether the bucket still records a refund, a reset or a release that a merge with an older
+// version could otherwise undo.
 func (b *Cell) HasTombstone(now calendar.Moment) bool {
 	released := b.released()
 	if !b.hasLedger() && released == nil {

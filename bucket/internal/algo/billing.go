@@ -18,11 +18,11 @@ import (
 // new day, but not before a month has passed since the previous one ended, or each change would bring an early refill. Its quota
 // grows in proportion. The bucket keeps counting by the monthly quota, and only decisions add the rest.
 
-// Billing has the options of a quota that is sold. It is not part of [Limit.Kind], so older releases read such a bucket as
-// a plain quota.
+// Billing has the options of a quota whose usage is invoiced. It is not part of [Limit.Kind], so older releases read
+// such a bucket as a plain quota.
 type Billing struct {
-	AnchorDay int           // on which monthly periods begin, or the last day of a shorter month; 0 for calendar months
-	Keep      time.Duration // after the end of a period, for which its usage can be read
+	AnchorDay int           // day on which monthly periods begin (in a shorter month, its last day); 0 for calendar months
+	Keep      time.Duration // how long a period's usage stays readable after the period has ended
 }
 
 // MaxAnchorDay is the highest billing day.
@@ -59,7 +59,8 @@ func (l Limit) WithBilling(b Billing) (Limit, error) {
 // billed reports whether buckets of the limit keep their previous period.
 func (l Limit) billed() bool { return l.Billing() != Billing{} }
 
-// writerIn returns the name of a writer in a period of the limit.
+// writerIn returns the id under which w records usage in the period s. In a monthly quota with Billing, a writer has a
+// separate id for each period: see billing_join.go.
 func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
 	if l.billed() && l.Monthly() {
 		return w.Since(s.Begin)
@@ -67,8 +68,8 @@ func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
 	return w
 }
 
-// writerAlias returns the name under which a writer changes a bucket that has just been refilled. A sole writer keeps the name under
-// which it has begun the period, since a second one would need a ledger.
+// writerAlias returns the id under which w records usage in a bucket that has just been refilled: see writerIn. A
+// bucket's only writer keeps the id with which it began the period, since a second id would need a ledger.
 func (b *Cell) writerAlias(w ledger.Writer) ledger.Writer {
 	switch r := b.Rule.Value(); {
 	case !r.IsQuota():
@@ -80,7 +81,8 @@ func (b *Cell) writerAlias(w ledger.Writer) ledger.Writer {
 	}
 }
 
-// onDayOf returns l for a bucket whose period has begun under another limit with the same periods.
+// onDayOf returns l with the billing day of other, under which the bucket's current period has begun. Both have the
+// same kind of period.
 func (l Limit) onDayOf(other Limit) Limit {
 	b := l.Billing()
 	if day := other.Billing().AnchorDay; day != 0 || b.AnchorDay != 0 {
@@ -96,7 +98,8 @@ type PeriodUsage struct {
 	Used int64
 }
 
-// endedByWrongClock reports whether a closed period has yet to end at a time.
+// endedByWrongClock reports whether a closed period ends well after the time t, so that a wrong clock must have closed
+// it.
 func (p PeriodUsage) endedByWrongClock(t int64) bool { return p.End-t > int64(maxClockSkew) }
 
 func readPast(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
@@ -157,14 +160,14 @@ func (b *Cell) levelUsage() PeriodUsage {
 	return PeriodUsage{calendar.Span{Begin: b.span().Begin, End: b.Level.at}, b.Deficit()}
 }
 
-// closePeriod ends the period of a quota's level, and gives the bucket this history.
+// closePeriod ends the bucket's current period: it stores h as the history, and refills the quota.
 func (b *Cell) closePeriod(h History) {
 	b.setHistory(h)
 	b.clearLedger()
 	b.Level.units = b.Rule.Value().capacity()
 }
 
-// closedHistory returns the history that the bucket has once the period of its level is over.
+// closedHistory returns the history that the bucket will have once its current period is closed.
 func (b *Cell) closedHistory(now calendar.Moment) History {
 	if b.Deficit() <= 0 && !b.hasLedger() {
 		return b.history()
@@ -176,17 +179,19 @@ func (b *Cell) closedHistory(now calendar.Moment) History {
 	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
 }
 
-// maxClockSkew is how far the clock of another node can be ahead without being wrong. If usage of a period that it has begun were moved to
-// the one before, a merge would count it in both.
+// maxClockSkew is how far another node's clock can be ahead without counting as wrong. Usage in a period that such a
+// node has begun early stays there. If it were moved to the period before, a merge would count it in both.
 const maxClockSkew = 30 * time.Second
 
-// beganByWrongClock reports whether the period of a quota's level has yet to begin at a time.
+// beganByWrongClock reports whether the bucket's period starts well after the time t, so that a wrong clock must have
+// begun it.
 func (b *Cell) beganByWrongClock(t int64) bool {
 	length := b.Rule.Value().period().Length()
 	return b.Level.at-t > int64(length+min(length, maxClockSkew))
 }
 
-// rollOverBilled is Level.turn for a quota with Billing. It reads the clock once, or a period could end without being closed.
+// rollOverBilled is Level.rollOver for a quota with Billing, which keeps the ended period as its history. It reads the
+// clock only once, or a period could end between two readings without being closed.
 func (b *Cell) rollOverBilled(now calendar.Moment) {
 	p := b.Rule.Value().period()
 	t := now.Clock.In(p)
@@ -200,8 +205,8 @@ func (b *Cell) rollOverBilled(now calendar.Moment) {
 	}
 }
 
-// settleEnded applies an owed charge or refund to the period in which it was made. It returns false if that is the current one,
-// or if the quota keeps no usage.
+// settleEnded applies a charge or refund that is delivered late to the ended period in which it was made. It returns
+// false if it was made in the current period, or if the quota keeps no usage.
 func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
 	l := b.Rule.Value().Limit
 	made := req.owedSince(now)
@@ -242,10 +247,11 @@ func (b *Cell) previous(t int64, keep time.Duration) (_ PeriodUsage, ok bool) {
 	return last, p.Following(last.Span, t).Follows(last.Span)
 }
 
-// Usage returns the period with its usage, if it has any. It is the current period, or the previous one for as long as keep.
+// Usage returns the current or the previous period with its usage, if it has any. The previous period is available for
+// the time keep after its end.
 //
-// A period that a wrong clock has begun is neither. Its usage moves to the current one with the next take, not with a report or the
-// sweep, since it may be the present clock that is wrong.
+// A period that a wrong clock has begun is neither of the two. Its usage moves to the current period with the next
+// take, but not with a report or the sweep, since it may be the present clock that is wrong.
 func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ PeriodUsage, ok bool) {
 	l := b.Rule.Value().Limit
 	if !l.IsQuota() {
@@ -256,7 +262,8 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 		p, ok := b.previous(t, keep)
 		return p, ok && !p.endedByWrongClock(t)
 	}
-	// An edit of the time zone can leave a key in a period that is just as far ahead, but follows its previous one.
+	// An edit of the time zone can also leave a key in a period that is this far ahead. That period is valid, and is
+	// recognized by directly following the previous one.
 	isMisdated := b.beganByWrongClock(t) && l.period().Following(b.past().Span, t).End < b.Level.at
 	if b.Level.at > t && b.Deficit() > 0 && !isMisdated {
 		return b.levelUsage(), true
@@ -295,8 +302,8 @@ func (b *Cell) acceptsOlderVersion(req *Request, now calendar.Moment) bool {
 	return unused || b.Level.at <= now.Clock.In(l.period()) // or the period with the usage has ended
 }
 
-// endInZoneOf returns the end of a used period under a limit with another time zone. The period stays the same although that zone
-// is already in the next one, or still in one that the key has used up.
+// endInZoneOf returns when the bucket's used period ends under a limit with another time zone. The key stays in the
+// same period, such as March, even if that zone is already in the next one, or still in the previous one.
 func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
 	from := b.Rule.Value().Limit
 	periodsDiffer := l.billed() && from.billed() && !l.sameParams(from)
@@ -315,7 +322,7 @@ func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
 	return s.End, s.End <= current.End
 }
 
-// moveToZoneOf applies an edit of the time zone to a copy that has missed it.
+// moveToZoneOf applies an edit of the time zone to a version of the bucket that has missed it.
 func (b *Cell) moveToZoneOf(l Limit, now calendar.Moment) {
 	if end, ok := b.endInZoneOf(l, now); ok {
 		r := b.Rule.Value()
@@ -346,8 +353,8 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 		}
 	case c.limit.sameParams(from):
 		c.limit = c.limit.onDayOf(from)
-		// A used calendar month keeps its begin, by which reports identify it. With a billing day, it would be joined to an
-		// earlier period, which no report shows any more.
+		// A used calendar month must keep its start, by which reports identify it. With a billing day, it would be
+		// joined to the period in the history. No report shows that period any more, so it is dropped.
 		getsBillingDay := from.period().Day() == 0 && c.limit.period().Day() != 0
 		if getsBillingDay && c.limit.period().Joined(b.past().Span, b.span()) != b.span() {
 			c.history = ""
@@ -372,7 +379,8 @@ func (*quotaKind) retains(b Cell, now calendar.Moment) (needed bool, reported in
 	return kept || datesNextPeriod, 0
 }
 
-// postponesEdit is true for a period that has yet to be closed, since an edit carries no usage out of a closed one.
+// postponesEdit is true if the period has ended but is not closed yet. A peek must not close it, since an edit carries
+// no usage out of a closed period.
 func (k *quotaKind) postponesEdit(b *Cell, _ bool, now calendar.Moment) bool {
 	l := b.Rule.Value().Limit
 	return l.billed() && k.ended(l, b.Level, now)

@@ -8,16 +8,16 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file merges copies of a quota that have different billing days, as after a network partition.
+// This file merges versions of a quota's bucket that have different billing days, as after a network partition.
 //
-// The period that ends first wins, so a merge can move usage into another period, and a later merge can move it again. Each counter
-// of a ledger must then go where all its older versions go. So it belongs to the period in which its writer began, and a writer
-// takes a new name in each month: see nameOf.
+// The period that ends first wins, so a merge can move usage into another period, and a later merge can move it again.
+// Each counter of a ledger must then go where all its older versions go. So a counter belongs to the period in which
+// its writer began, and a writer takes a new id in each month: see writerAlias.
 
 func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return joinPeriods(a, b) }
 
-// joinPeriods adds up the usage of one period, which two copies may have given different billing days. Of two
-// successive periods it keeps the later one.
+// joinPeriods merges two histories. If they describe the same period, possibly with different billing days, it adds up
+// their usage. Of two successive periods it keeps the later one.
 func joinPeriods(a, b History) History {
 	earlier, earlierLedger, _ := readPast(a)
 	later, laterLedger, _ := readPast(b)
@@ -40,8 +40,8 @@ func joinPeriods(a, b History) History {
 	return historyOf(earlier.Span, g)
 }
 
-// agreeOnPeriod gives two refilled copies with different billing days the same period: the earlier one that has usage. That is
-// the only choice which an older copy cannot contradict, since it closes the earlier period by itself.
+// agreeOnPeriod gives two refilled versions of a bucket with different billing days the same period: the earlier one
+// that has usage. An older version can contradict any other choice, since it closes the earlier period by itself.
 func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	if b.hasNewerLimit(other) {
 		other.moveToZoneOf(b.Rule.Value().Limit, now)
@@ -67,7 +67,8 @@ func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	to.Rule, to.Level.at = unique.Make(r), from.Level.at
 }
 
-// cutAt gives a refilled copy the previous period of the merged bucket, if one of its own periods reaches beyond that.
+// cutAt makes ended, the previous period of the merged bucket, the previous period of this refilled version too. If one
+// of its own periods overlaps ended, its usage is split at the end of ended.
 func (b *Cell) cutAt(ended calendar.Span, now calendar.Moment) {
 	if !b.Rule.Value().billed() {
 		return
@@ -82,7 +83,7 @@ func (b *Cell) cutAt(ended calendar.Span, now calendar.Moment) {
 		b.closePeriod(joinPeriods(b.history(), historyOf(ended, earlier)))
 	case ended.Overlaps(past.Span):
 		earlier, _ = text.Decode()                   // historyOf has written it
-		later = earlier.Extract(ended.End, past.End) // still newer writers have only settled what they owed
+		later = earlier.Extract(ended.End, past.End) // even newer writers have only added late charges
 		later.Join(b.ledger(now))
 		b.closePeriod(historyOf(ended, earlier))
 	default:

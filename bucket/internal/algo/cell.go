@@ -9,45 +9,47 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// A Rule is a limit with its name and version. Buckets of one limit share their rule, which costs each of
-// them one word.
+// A Rule is a limit with its name, its version and other data that many buckets have in common. Rules are interned, so
+// each bucket needs only one pointer for its rule.
 type Rule struct {
 	Limit
 	Version uint64
-	Name    string        // of the limit
-	Writer  ledger.Writer // who changed the bucket last
+	Name    string        // name of the limit
+	Writer  ledger.Writer // the sequence of owners that changed the bucket last: see ledger.Writer
 	Tiers   Tiers
 }
 
-// A Cell is the state of one bucket. It takes 32 bytes, which leaves half of a cache line for the key. Its methods change
-// nothing but the cell and the clock's record of periods, and calls for one cell must not overlap.
+// A Cell is the state of one bucket. It takes 32 bytes, which leaves half of a cache line for the key. Its methods
+// change only the cell and the clock's record of the latest period. They are not safe for concurrent use on one cell.
 type Cell struct {
 	Level Level
 	Rule  unique.Handle[Rule]
 	more  *annex // nil for most rates
 }
 
-// An annex has what does not fit into a cell. A rate with a short key and one writer needs none.
+// An annex has the fields of a bucket that do not fit into a Cell. A rate with a short key and no merge records needs
+// none.
 type annex struct {
-	key string // see LongKey
-	// The ledger is rewritten only when it has to be. What the level lacks beyond it was taken by the writer in the
-	// bucket's rule, so a take changes neither it nor the ledger of a replica. It has no leases here.
+	key string // a key that is too long for the store's entry: see LongKey
+	// ledger has the usage counters for merges, without leases. It is rewritten only when necessary: any usage in the
+	// level that it does not list belongs to Rule.Writer. So an ordinary take changes the ledger neither here nor on a
+	// replica.
 	ledger  ledger.Text
-	written int64 // Unix nanoseconds of the last take of a quota, or the writer's last stamp of a lease
+	written int64 // Unix nanoseconds of the last take of a quota, or the writer's latest lease timestamp
 	rare    *rare
 }
 
-// rare has the fields that few annexes need.
+// rare has the fields that few buckets need, so that an annex stays small.
 type rare struct {
 	history History
-	lock    *lockState // it is replaced, never changed
+	lock    *lockState // immutable, so that clones can share it
 	lists   *leaseLists
 }
 
 // leaseLists has the leases of a concurrency limit, or the hits of a window.
 type leaseLists struct {
-	held     ledger.Leases // they expire on the monotonic clock
-	released ledger.Leases // tombstones, which expire by Unix time
+	held     ledger.Leases // active leases; they expire on the monotonic clock
+	released ledger.Leases // tombstones of released leases; they expire by Unix time
 }
 
 // NewCell returns a cell without a level: call Fill or Import next.
@@ -61,8 +63,8 @@ func NewCell(r unique.Handle[Rule], longKey string) Cell {
 // Fill makes a new bucket full.
 func (b *Cell) Fill(now calendar.Moment) { b.Level = full(b.Rule.Value().Limit, now) }
 
-// LongKey returns the key for which the caller has no room. It never changes, so it may be read from a copy of the cell at
-// any time.
+// LongKey returns the key that was passed to NewCell because it is too long for the store's entry. It never changes, so
+// it may be read from a copy of the cell at any time.
 func (b *Cell) LongKey() string {
 	if b.more == nil {
 		return ""
@@ -72,10 +74,11 @@ func (b *Cell) LongKey() string {
 
 func (b *Cell) kind() *kindInfo { return b.Rule.Value().kind() }
 
-// Deficit returns the units that the bucket lacked at its last refill.
+// Deficit returns how many units the bucket was below full at its last refill.
 func (b *Cell) Deficit() int64 { return b.Rule.Value().capacity() - b.Level.units }
 
-// HasPlenty reports whether a rate or a quota has at least half of its tokens. A take that leaves so many would fit again.
+// HasPlenty reports whether a rate or a quota has at least half of its tokens left. The last take would then be allowed
+// again.
 func (b *Cell) HasPlenty() bool { return !b.kind().hasLeases && b.Level.units >= b.Deficit() }
 
 func (b *Cell) written() int64 {
@@ -126,7 +129,7 @@ func (b Cell) Clone() Cell {
 	return b
 }
 
-// HeapBytes returns the memory that the cell points to, with the average slack of size classes.
+// HeapBytes estimates the heap memory that the cell points to, including the allocator's rounding to size classes.
 func (b *Cell) HeapBytes() int64 {
 	a := b.more
 	if a == nil {
@@ -147,7 +150,8 @@ func (b *Cell) HeapBytes() int64 {
 
 func textBytes(length int) uintptr { return uintptr(length+length/8+7) &^ 7 }
 
-// Extras returns what the bucket adds to a message beyond a plain one: a number of leases, and bytes of text.
+// Extras returns how much larger than a plain bucket this one is in a message: its number of leases, and its bytes of
+// key, ledger and history.
 func (b *Cell) Extras() (leases, bytes int) {
 	if b.more == nil {
 		return 0, 0

@@ -15,7 +15,8 @@ type concurrentKind struct{ kindDefaults }
 
 var concurrentInfo = kindInfo{kind: &concurrentKind{}, name: "hold", counts: slotUnit, hasLeases: true}
 
-// NewConcurrent returns a concurrency limit. A slot is taken until it is released, or for the time hold.
+// NewConcurrent returns a concurrency limit. A slot stays taken until it is released, or until the time hold has
+// passed.
 func NewConcurrent(slots int64, hold time.Duration) (Limit, error) {
 	switch {
 	case slots < 1 || slots > ledger.MaxLeases:
@@ -109,7 +110,7 @@ func (b *Cell) admitStray(req *Request, now calendar.Moment) bool {
 	return req.Strays.AdmitStray(now)
 }
 
-// admits reports whether a peek with a dry cost is allowed.
+// admits reports whether a concurrency limit allows a peek. A dry run needs a cost of 1 and a free slot.
 func admits(l Limit, all ledger.Leases, dryCost int64) bool {
 	return dryCost == 0 || dryCost == 1 && int64(len(all)) < l.burst
 }
@@ -135,7 +136,7 @@ func decideSlots(l Limit, all ledger.Leases, cost int64, allowed bool, now int64
 	case allowed:
 	case cost > 1:
 		d.RetryAfter = Never
-	case over >= 0: // more than are allowed by now, if the limit was lowered
+	case over >= 0: // over is positive if the limit was lowered below the slots in use
 		d.RetryAfter = time.Duration(all[over].Until - now)
 	}
 }

@@ -87,7 +87,8 @@ func (b *Cell) involvesLockout(op Op) bool {
 	return b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || op == OpUnlock
 }
 
-// DecideFull decides a request that finds no bucket, and leaves nothing to keep.
+// DecideFull decides a request for a key without a bucket, as a full bucket would. It is for requests that leave
+// nothing to store.
 func (req *Request) DecideFull(now calendar.Moment) Response {
 	return req.Limit.kind().decideFull(*req, now)
 }
@@ -97,7 +98,7 @@ func (l Limit) canDecideByTime(other Limit) bool {
 	return ok && k.canDecideByTime(l, other)
 }
 
-// refill brings the level and the ledger of a bucket up to date, but not its leases.
+// refill brings the level and the ledger of a bucket up to date. Unlike kind.refresh, it does not expire leases.
 func (b *Cell) refill(now calendar.Moment) {
 	l := b.Rule.Value().Limit
 	if l.billed() {

@@ -125,7 +125,7 @@ func (f *Fork) joinLeases(of *Cell, theirs ledger.Leases, age int) ledger.Leases
 	return common
 }
 
-// debt is convert for a deficit that may be above the capacity. Slots and tokens do not become each other.
+// debt is convert for a deficit that may exceed the capacity. It is 0 if the limits count different units.
 func (l Limit) debt(deficit int64, from Limit) int64 {
 	if !l.sameUnits(from) {
 		return 0

@@ -9,7 +9,7 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// adoptsLimit reports whether the bucket takes over the limit of a request instead of its own, which is l.
+// adoptsLimit reports whether the bucket should replace its own limit l with the limit of the request.
 func (b *Cell) adoptsLimit(req *Request, l Limit, now calendar.Moment) bool {
 	version := b.Rule.Value().Version
 	if req.Version > version {
@@ -24,7 +24,8 @@ func (b *Cell) adoptsLimit(req *Request, l Limit, now calendar.Moment) bool {
 	return ownerPrevails || req.Replace || planChanged || b.isTombstone(now)
 }
 
-// isTombstone reports whether the bucket is kept only for merges, so that checks should find it like a new one.
+// isTombstone reports whether the bucket is full and is kept only for merges. Checks should then treat it like a new
+// bucket.
 func (b *Cell) isTombstone(now calendar.Moment) bool {
 	if b.Deficit() != 0 {
 		return false
@@ -37,8 +38,8 @@ func (b *Cell) isTombstone(now calendar.Moment) bool {
 	return !needed && !b.Locked(now)
 }
 
-// switchLimit gives the bucket the limit of a request, and refreshes it. It keeps its leases if the new limit counts the
-// same units. Turned says that it has another period.
+// switchLimit gives the bucket the limit of a request, and refreshes it. The leases stay if the new limit counts the
+// same units. It reports whether the bucket is now in another period.
 func (b *Cell) switchLimit(req *Request, now calendar.Moment) (newPeriod bool) {
 	if b.held() != nil {
 		b.setLists(b.leasesUnder(req, now), b.released())
@@ -50,7 +51,8 @@ func (b *Cell) switchLimit(req *Request, now calendar.Moment) (newPeriod bool) {
 	return newPeriod
 }
 
-// adopt is switchLimit without the leases.
+// adopt converts the level, the ledger and the history of the bucket to the limit of a request. It leaves the leases to
+// switchLimit.
 func (b *Cell) adopt(req *Request, now calendar.Moment) {
 	if b.acceptsOlderVersion(req, now) {
 		b.refill(now) // like a dropped bucket, it has no usage to carry over
@@ -84,17 +86,18 @@ func (b *Cell) adopt(req *Request, now calendar.Moment) {
 	b.refill(now)
 }
 
-// A conversion is what an edit does to a bucket.
+// A conversion describes how a bucket changes when its limit is edited.
 type conversion struct {
-	before, after Level // at the time of the edit, under the old limit and under the new one
-	ended         bool  // a period of the old limit had ended by then
+	before, after Level // the level at the time of the edit, under the old limit and under the new one
+	ended         bool  // the period of the old limit had ended before the edit
 	fresh         bool  // no usage is carried over
-	limit         Limit // that the bucket gets
+	limit         Limit // the limit that the bucket gets
 	history       History
 }
 
-// convert works out the level under the limit of a request, as if the bucket had got it at the time of the edit. What was
-// used stays used, unless it is outlived or the new limit counts something else. It changes nothing in the bucket.
+// convert computes the level under the limit of a request, as if the bucket had adopted it at the time of the edit.
+// Usage is carried over, unless it has expired since or the new limit counts other units. It does not change the
+// bucket.
 func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 	from := b.Rule.Value().Limit
 	l := req.Limit
@@ -102,7 +105,7 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 	edit := req.editedAt(now, written)
 	c.limit = l
 	if req.Planned && edit.Mono < b.Level.at {
-		edit = now // the bucket has seen that edit, so this is a change of plan
+		edit = now // the bucket was used after the edit, so this is a change of plan, which applies from now
 	}
 	k, periodic := l.kind().kind.(periodicKind)
 	c.before = b.Level
@@ -125,7 +128,7 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 	return c
 }
 
-// Prolong gives the bucket the limit of a request, if its usage may count for longer under that.
+// Prolong gives the bucket the limit of a request, if its usage may count for longer under that limit.
 func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
 	from := b.Rule.Value().Limit
 	k, ok := req.Limit.kind().kind.(prolongingKind)
@@ -148,12 +151,14 @@ func (b *Cell) Under(req *Request, now calendar.Moment) Cell {
 // sinceRounding is how much later than Request.Since an edit may have happened.
 const sinceRounding = int64(time.Second)
 
-// hasEditTime reports whether the time of the edit is known, and does not come from a clock that is ahead.
+// hasEditTime reports whether the time of the limit's last edit is known. A time in the future comes from a wrong
+// clock, and counts as unknown.
 func (req *Request) hasEditTime(now calendar.Moment) bool {
 	return req.Since != 0 && req.Since <= now.Clock.UnixNano()+sinceRounding
 }
 
-// editedAt returns the moment of the edit, or that of a bucket's last write if it is later, or now if it is not known.
+// editedAt returns the moment from which an edited limit applies to a bucket: that of the edit, or that of the bucket's
+// last write if it is later. If the time of the edit is unknown, it returns now.
 func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment {
 	if req.hasEditTime(now) {
 		now.Mono -= max(0, now.Clock.UnixNano()-max(req.Since+sinceRounding, written))
@@ -161,7 +166,8 @@ func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment
 	return now
 }
 
-// preview decides a peek with a newer limit and leaves the bucket as it is, unless the kind declines.
+// preview decides a peek by the request's limit, without changing the bucket. It returns false if the kind declines,
+// because the bucket has to adopt that limit.
 func (b *Cell) preview(req *Request, now calendar.Moment, o *Response) (ok bool) {
 	*o, ok = req.Limit.kind().preview(b, *req, now)
 	if ok {

@@ -8,8 +8,8 @@ import (
 
 // This file says what would be lost if a bucket were dropped. The store decides whether to drop it.
 
-// Full reports whether the bucket has no usage by now. The clock records a period that has ended, so that it does not begin
-// again once its bucket is dropped.
+// Full reports whether the bucket has no usage now. If a period with usage has ended, Full records that in the clock,
+// so that the period cannot begin again after the bucket is dropped.
 func (b *Cell) Full(now calendar.Moment) bool {
 	l := b.Rule.Value().Limit
 	if l.kind().fullAt(l, b.Level, now) > now.Mono {
@@ -29,7 +29,8 @@ func (b *Cell) Idle(now calendar.Moment) time.Duration {
 	return time.Duration(now.Mono - b.Level.at)
 }
 
-// ExpiresBy reports whether the bucket has usage that an edit could prolong, and that may be gone by a monotonic time.
+// ExpiresBy reports whether the bucket has usage that may expire by the monotonic time mono, and that an edit of its
+// limit could make last longer.
 func (b *Cell) ExpiresBy(mono int64, now calendar.Moment) bool {
 	return b.kind().expiresBy(b.Rule.Value().Limit, b.Level, mono, now)
 }
@@ -40,17 +41,18 @@ func (b *Cell) Needed(now calendar.Moment) bool {
 	return needed || b.HasTombstone(now) || b.lock().current(now) != Lock{}
 }
 
-// DropExpired refreshes a full bucket, unless its history is needed. Like a dropped bucket, a tombstone then has no expired
-// usage that an edit could bring back.
+// DropExpired removes the expired usage from a full bucket, unless its history is needed. A later edit of the limit
+// then cannot bring that usage back, just as if the bucket had been dropped.
 func (b *Cell) DropExpired(now calendar.Moment) Change {
 	needed, _ := b.retains(now)
 	return changedIf(!needed && b.Deficit() != 0 && b.kind().refresh(b, now))
 }
 
-// A Gauge measures the usage of many buckets of one limit, without a call of the kind or a reading of the wall clock for each.
+// A Gauge measures the usage of many buckets of one limit, without an interface call or a reading of the wall clock for
+// each.
 type Gauge struct {
 	limit          Limit
-	expired        int64 // a bucket is full if Level.at is no later
+	expired        int64 // a bucket is full if its Level.at is at or before this time
 	exhaustedBelow int64 // a bucket with fewer units is exhausted
 	reports        bool  // the usage of the previous period counts too
 }

@@ -27,7 +27,8 @@ func (b *Cell) setHistory(h History) {
 	b.setRare(r)
 }
 
-// retains is historyKind.retains for a bucket of any kind.
+// retains reports whether a full bucket must be kept for its history, and how many tokens usage reports would lose
+// without it.
 func (b *Cell) retains(now calendar.Moment) (needed bool, reported int64) {
 	if k, ok := b.kind().kind.(historyKind); ok && (b.hasHistory() || b.Rule.Value().billed()) {
 		return k.retains(*b, now)

@@ -8,8 +8,8 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// Join merges another copy into the bucket, and uses that copy up. Exact is false if their common part was not known, so that
-// one of the amounts counts instead of their sum.
+// Join merges another version of the bucket into b. The caller must not use other afterwards. Exact is false if the
+// usage that both share was unknown, so that one of the amounts counts instead of their sum.
 func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	newPeriod := b.kind().refresh(b, now)
 	oldRule, oldState := b.Rule, b.Export(now)
@@ -42,7 +42,7 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	b.setLock(b.lock().join(other.lock()).current(now))
 	l.kind().merge(b, ours, written, now)
 	b.setLedger(ours)
-	if reserved > 0 && l != old && l.n > 0 && ours.ResetAt == 0 { // a copy has missed an edit
+	if reserved > 0 && l != old && l.n > 0 && ours.ResetAt == 0 { // one version has missed an edit; keep its reservations
 		b.Level.units = min(b.Level.units, l.unitsAfterReservations(reserved))
 	}
 	if k, ok := l.kind().kind.(planKind); ok {
@@ -51,7 +51,7 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	return changedIf(newPeriod || b.Rule != oldRule || b.Export(now) != oldState), exact
 }
 
-// editLedger applies to the ledger of a copy the edit that it may have missed.
+// editLedger converts the ledger of a bucket that may have missed an edit, from its limit to the newer one.
 func editLedger(g ledger.Ledger, from, to Limit, now calendar.Moment) ledger.Ledger {
 	convertLedger(&g, from, to)
 	if k, ok := from.kind().kind.(retimingKind); ok {
@@ -63,8 +63,8 @@ func editLedger(g ledger.Ledger, from, to Limit, now calendar.Moment) ledger.Led
 	return g
 }
 
-// hasNewerLimit reports whether the limit of b replaces that of another copy. Limits from files all have one version, and so
-// have the plans of a limit.
+// hasNewerLimit reports whether a merge keeps the limit of b rather than that of other. It needs tie-breakers, because
+// all limits from files have the same version, as do the plans of one limit.
 func (b *Cell) hasNewerLimit(other *Cell) bool {
 	r, o := b.Rule.Value(), other.Rule.Value()
 	if k, ok := r.kind().kind.(planKind); ok && r.kind() == o.kind() && r.Version == o.Version {

@@ -21,8 +21,8 @@ var kinds = [...]*kindInfo{
 // A kind is the algorithm of a limit. Implementations have no state, and each gives Level.at its own meaning. Some also
 // implement historyKind, planKind, periodicKind, prolongingKind or retimingKind.
 //
-// A pointer that passes through an interface escapes to the heap. So all that a caller may have on its stack is passed and
-// returned by value.
+// A pointer that passes through an interface escapes to the heap. So values that a caller may have on its stack are
+// passed and returned by value.
 type kind interface {
 	limitKind
 	levelKind
@@ -38,17 +38,20 @@ type limitKind interface {
 	// refills and fillTime implement [Limit.Refills] and [Limit.FillTime].
 	refills(l Limit) bool
 	fillTime(l Limit, c *calendar.Clock) time.Duration
-	// deficitBounds returns how many units a bucket can lack, and how many of them it takes over from another limit.
+	// deficitBounds returns the largest deficit that a bucket can have, and the largest that it carries over from
+	// another limit.
 	deficitBounds(l Limit) (deepest, carried int64)
 }
 
-// levelKind is the part of a kind that follows the passing of time.
+// levelKind is the part of a kind that refills buckets as time passes.
 type levelKind interface {
-	// newLevel returns the level of a bucket that lacks so many units from now on.
+	// newLevel returns the level of a bucket that has this deficit now.
 	newLevel(l Limit, deficit int64, now calendar.Moment) Level
-	// refill brings a level up to date. Ended says that the ledger belongs to a period that is over.
+	// refill brings a level up to date. Ended says that a period has ended, so the caller must clear the bucket's
+	// ledger.
 	refill(l Limit, v Level, now calendar.Moment) (_ Level, ended bool)
-	// refresh is refill for a whole cell. Turned says that it has begun another period.
+	// refresh brings a whole cell up to date, including its ledger and leases. It reports whether a new period has
+	// begun.
 	refresh(b *Cell, now calendar.Moment) (newPeriod bool)
 	// fullAt returns the monotonic time at which a bucket will be full, or math.MaxInt64 for never.
 	fullAt(l Limit, v Level, now calendar.Moment) int64
@@ -62,10 +65,10 @@ type levelKind interface {
 type decidingKind interface {
 	// apply applies an operation to a refreshed bucket.
 	apply(b *Cell, req Request, now calendar.Moment) (Response, Change)
-	// decideFull decides a request that finds no bucket and needs none.
+	// decideFull decides a request for a key that has no bucket and needs none.
 	decideFull(req Request, now calendar.Moment) Response
-	// preview decides a peek as if the bucket had adopted its limit, which is of this kind. If it declines, the
-	// bucket does adopt the limit.
+	// preview decides a peek as if the bucket had adopted the request's limit, which is of this kind, but changes
+	// nothing. If ok is false, it has declined, and the caller makes the bucket adopt the limit.
 	preview(b *Cell, req Request, now calendar.Moment) (_ Response, ok bool)
 }
 
@@ -73,40 +76,48 @@ type decidingKind interface {
 type replicatedKind interface {
 	// export returns the deficit and the leases as of now. It changes nothing.
 	export(l Limit, v Level, held ledger.Leases, now calendar.Moment) (deficit int64, sent ledger.LeaseText)
-	// install completes a bucket that has the level and the ledger of an exported state.
+	// install finishes the import of an exported state. The bucket already has the state's level and ledger.
 	install(b Cell, sent ledger.LeaseText, now calendar.Moment) Cell
 	// followLevel implements [Cell.FollowLevel].
 	followLevel(b *Cell, deficit int64, now calendar.Moment)
-	// completeLedger adds to a stored ledger what its refilled bucket implies. trimLedger prepares it to be stored again.
+	// completeLedger adds to a stored ledger the usage that only the refilled bucket records. trimLedger removes what
+	// need not be stored.
 	completeLedger(b Cell, g ledger.Ledger, now calendar.Moment) ledger.Ledger
 	trimLedger(b Cell, g ledger.Ledger) (Cell, ledger.Ledger)
-	// tombstoneLife returns how long any copy of a bucket may take to become full.
+	// tombstoneLife returns how long a refund or reset must be remembered: the time that any older version of the
+	// bucket may take to become full.
 	tombstoneLife(l Limit, now calendar.Moment) time.Duration
-	// merge gives a bucket the usage of a joined ledger. Written is the time of the last write to either copy.
+	// merge sets the usage of a bucket to that of a merged ledger. Written is the time of the last write to either
+	// version.
 	merge(b *Cell, g ledger.Ledger, written int64, now calendar.Moment)
 }
 
 // A historyKind keeps a History.
 type historyKind interface {
 	validHistory(h History) bool
-	// inherit completes the conversion of a bucket to another limit of the same kind.
+	// inherit computes the History, and adjusts the conversion, when a bucket switches to another limit of the same
+	// kind.
 	inherit(b Cell, c conversion, req Request, now calendar.Moment) conversion
-	// joinHistory merges the histories of two copies. It is idempotent and commutative.
+	// joinHistory merges the histories of two versions of a bucket. It is idempotent and commutative.
 	joinHistory(a, b History, now calendar.Moment) History
-	// retains reports whether the history of a full bucket is still needed, and how many tokens a report would miss.
+	// retains reports whether a full bucket must be kept for its history, and how many tokens usage reports would lose
+	// without it.
 	retains(b Cell, now calendar.Moment) (needed bool, reported int64)
 	// postponesEdit reports whether a peek has to work on a clone, because a refresh would change the effect of an edit
 	// that the bucket has not seen yet.
 	postponesEdit(b *Cell, dryRun bool, now calendar.Moment) bool
 }
 
-// A planKind loses usage when a bucket adopts a smaller limit, so it has to reconcile limits that are in use at once.
+// A planKind loses usage when a bucket adopts a smaller limit. So it needs special rules for limits that are used
+// alternately on one bucket, such as plans.
 type planKind interface {
-	// canDecideByTime reports whether apply can decide by the other limit while the bucket keeps l.
+	// canDecideByTime reports whether apply can decide by the other limit while the bucket keeps l: see
+	// Cell.decideByTime.
 	canDecideByTime(l, other Limit) bool
-	// outranks reports whether a merged bucket gets the limit l rather than another one of the same version.
+	// outranks reports whether a merged bucket gets the limit l rather than the other limit, which has the same
+	// version.
 	outranks(l, other Limit) bool
-	// absorb returns the level of a merged bucket, one of whose copies had another limit.
+	// absorb returns the level of a merged bucket, one of whose two versions had the other limit.
 	absorb(b Cell, other Limit, now calendar.Moment) Level
 }
 
@@ -116,20 +127,23 @@ type periodicKind interface {
 	ended(l Limit, v Level, now calendar.Moment) bool
 	// align returns level.at for the end of a period that another node or an earlier run has computed.
 	align(l Limit, end int64) int64
-	// continues reports whether the limit of the request, which is of this kind, takes over a level without a refill.
+	// continues reports whether the request's limit, which is of this kind, takes over the level v without refilling it
+	// first.
 	continues(req Request, from Limit, v Level, now calendar.Moment) bool
-	// usageExpired reports whether usage that l took over at a Unix time, which is 0 if unknown, no longer counts.
+	// usageExpired reports whether the usage that an edit carried over from the limit from to l has expired since. Edit
+	// is the Unix time of that edit, or 0 if unknown.
 	usageExpired(l, from Limit, edit int64, now calendar.Moment) bool
-	// dropOutdated drops from the ledger of a copy with the limit l what has expired under the newer limit.
+	// dropOutdated takes the ledger of a bucket that still has the limit l, and drops the usage that has expired under
+	// the newer limit to.
 	dropOutdated(g ledger.Ledger, l, to Limit, now calendar.Moment) ledger.Ledger
-	// exportHistory returns the history of a bucket that is sent with this deficit.
+	// exportHistory returns the History to send with a bucket whose exported deficit is given.
 	exportHistory(b Cell, deficit int64, now calendar.Moment) History
 }
 
 // A prolongingKind may count usage for longer than the limit that it replaces.
 type prolongingKind interface{ prolongs(l, from Limit) bool }
 
-// A retimingKind changes the expiry of leases for another limit of the same kind.
+// A retimingKind adjusts the expiry of leases when a bucket switches to another limit of the same kind.
 type retimingKind interface {
 	retime(held ledger.Leases, from, to Limit)
 }
@@ -149,7 +163,7 @@ var (
 type kindInfo struct {
 	kind
 	name      string // the first word of Limit.Kind, which is stored and sent
-	counts    units  // decides which operations fit, and between which kinds an edit carries usage
+	counts    units  // what it counts; decides which operations fit, and whether usage survives a change of kind
 	credits   bool   // a refund counts even if its bucket is full: see ledger.Ledger.AddCredit
 	hasLeases bool   // buckets have leases, so a few of them can take much of the memory
 }
@@ -158,12 +172,12 @@ type kindInfo struct {
 type params struct {
 	kind     *kindInfo
 	period   calendar.Period
-	duration time.Duration // the hold of a concurrency limit, the length of a window, or Billing.Keep
+	duration time.Duration // the lease time of a concurrency limit, the length of a window, or Billing.Keep
 	options  Options
 }
 
-// noParams is what rates without Options have, the zero Limit among them. So the fast path recognizes them without reading
-// memory.
+// noParams is the Limit.params of a rate without Options, and of the zero Limit. So the fast path recognizes these
+// without following a pointer.
 var noParams unique.Handle[params]
 
 // kind maps a limit to its kind.
@@ -174,7 +188,8 @@ func (l Limit) kind() *kindInfo {
 	return l.params.Value().kind
 }
 
-// HasLeases reports whether State.Leases has the usage of the limit's buckets.
+// HasLeases reports whether the limit's buckets keep their usage as a list of leases, as concurrency limits and windows
+// do.
 func (l Limit) HasLeases() bool { return l.kind().hasLeases }
 
 // KeepsCredit reports whether a refund counts even if its bucket is full.
@@ -214,8 +229,8 @@ func (l Limit) sameParams(other Limit) bool {
 	return l.period().OnDay(0) == other.period().OnDay(0)
 }
 
-// sameUnits reports whether usage under one limit means anything under the other. Slots, hits and tokens do not become
-// each other.
+// sameUnits reports whether two limits count the same thing, so that usage can be carried over. Slots, hits and tokens
+// cannot be converted into each other.
 func (l Limit) sameUnits(other Limit) bool { return l.kind().counts == other.kind().counts }
 
 // Kind returns the kind of a limit as text, to be stored or sent with the other parameters. It is "" for a rate.
@@ -232,14 +247,15 @@ func LimitOf(kind string, tokens int64, per time.Duration, burst int64) (Limit, 
 	return Limit{}, fmt.Errorf("%w: its kind %q is not known here", calendar.ErrLimit, name)
 }
 
-// kindDefaults has the methods in which most kinds agree. It suits a kind whose level runs on the monotonic clock.
+// kindDefaults has default methods for kinds to embed. It suits a kind whose level uses the monotonic clock.
 type kindDefaults struct{}
 
 func (*kindDefaults) refills(Limit) bool { return true }
 
 func (*kindDefaults) install(b Cell, _ ledger.LeaseText, _ calendar.Moment) Cell { return b }
 
-// deficitBounds ends a debt at one full bucket, and carries none over. Reservations come on top of both.
+// deficitBounds caps the debt at one full bucket, and carries no debt over to another limit. Reserved tokens come on
+// top of both bounds.
 func (*kindDefaults) deficitBounds(l Limit) (deepest, carried int64) {
 	return 2*l.capacity() + l.reservable(), l.capacity() + l.reservable()
 }

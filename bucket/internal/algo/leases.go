@@ -63,7 +63,7 @@ func levelOf(l Limit, held ledger.Leases) Level {
 	return v
 }
 
-// setLease adds or renews a lease, or releases it if it has expired. The owner and its replica both do so.
+// setLease adds or renews a lease, or releases it if l has expired. It runs on both the owner and the replica.
 func (b *Cell) setLease(l ledger.Lease, now calendar.Moment) {
 	held := b.held().Unexpired(now.Mono)
 	l.Writer = b.Rule.Value().Writer
@@ -80,7 +80,8 @@ func (b *Cell) setLease(l ledger.Lease, now calendar.Moment) {
 	b.setHeld(held.Without(l.ID))
 }
 
-// addTombstone lists a lease as released, for as long as another copy may have it. Held are the leases before the release.
+// addTombstone records a lease as released, for as long as another version of the bucket may still have it. Held are
+// the leases before the release.
 func (b *Cell) addTombstone(id ledger.LeaseID, held ledger.Leases, now calendar.Moment) {
 	hold := b.Rule.Value().hold()
 	l, left := ledger.Lease{ID: id}, int64(min(hold, StrayLife))
@@ -97,7 +98,8 @@ func (b *Cell) setReleased(all ledger.Leases, now calendar.Moment) {
 	b.setLists(b.held(), all.Unexpired(now.Clock.Steady()).Trim(most))
 }
 
-// stamp returns the next stamp of the bucket's writer, which is later than after.
+// stamp returns a new timestamp for a lease, by which merges order its versions. It is later than after, than the last
+// reset, and than the writer's earlier timestamps.
 func (b *Cell) stamp(after int64, now calendar.Moment) int64 {
 	_, reset, _ := b.ledgerHead()
 	b.annex().written = max(now.Clock.UnixNano(), max(after, reset, b.written())+1)

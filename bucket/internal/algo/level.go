@@ -10,25 +10,25 @@ import (
 // A Decision is the result of one check.
 type Decision struct {
 	Allowed    bool
-	Burst      int64         // tokens in a full bucket, by the limit that the bucket obeys
+	Burst      int64         // tokens in a full bucket, under the limit that the bucket uses
 	Remaining  int64         // whole tokens left, from 0 to Burst
 	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
 	ResetAfter time.Duration // time until the bucket is full, or Never
-	Wait       time.Duration // that the caller of an allowed take has to wait for its tokens: see Request.MaxWait
+	Wait       time.Duration // how long the caller of an allowed take must wait for reserved tokens: see Request.MaxWait
 	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
 }
 
-// Level is the state of one bucket: how many units it had at a time. It is below zero while the bucket is in
-// debt.
+// Level is how many units (fractions of a token: see Limit) a bucket had at some time. The units are negative while the
+// bucket is in debt.
 type Level struct {
 	units int64
-	at    int64 // a time in nanoseconds; the kind of the limit says which, and on which clock
+	at    int64 // a time in nanoseconds; its meaning and its clock depend on the kind of limit
 }
 
 // full is the level of a new bucket.
 func full(l Limit, now calendar.Moment) Level { return l.kind().newLevel(l, 0, now) }
 
-// deficit returns how many units the bucket is below full by now. Leases do not count.
+// deficit returns how many units the bucket is below full, after refilling up to now. It ignores leases.
 func (v Level) deficit(l Limit, now calendar.Moment) int64 {
 	deficit, _ := l.kind().export(l, v, nil, now)
 	return deficit
@@ -51,7 +51,8 @@ func (v *Level) accrue(l Limit, now int64) {
 	}
 }
 
-// take charges a check to the bucket, which the caller has refilled, and reports whether it is allowed.
+// take subtracts the cost from a refilled level if it has enough tokens, and reports whether it had. A negative cost is
+// refunded.
 func (v *Level) take(l Limit, cost int64) bool {
 	if cost <= 0 {
 		v.refund(l, -cost)

@@ -13,8 +13,8 @@ import (
 // the distance between full and the deepest debt then fits into an int64.
 const maxCapacity = ledger.MaxDeficit / 2
 
-// Never stands for a time that will not come: that of a cost above the burst, or the reset of a bucket that
-// never refills.
+// Never is the duration until something that will not happen: the retry of a cost above the burst, or the reset of a
+// bucket that never refills.
 const Never time.Duration = -1
 
 // A Limit is how many tokens a bucket holds and how it refills: at a rate, all at once at the end of a
@@ -41,8 +41,7 @@ func gcd(a, b int64) int64 {
 // Burst is the number of tokens in a full bucket.
 func (l Limit) Burst() int64 { return l.burst }
 
-// Rate returns the rate as a reduced fraction: that many tokens refill in that time. With 0 tokens there is
-// no rate.
+// Rate returns the refill rate as a reduced fraction. Tokens is 0 if the limit does not refill continuously.
 func (l Limit) Rate() (tokens int64, per time.Duration) {
 	return l.n, time.Duration(max(l.d, 1))
 }
@@ -69,8 +68,8 @@ func (l Limit) Share(n int) Limit {
 	}
 	g := gcd(share.n, parts)
 	share.n, parts = share.n/g, parts/g
-	// What the division leaves over makes a token larger, as far as the capacity allows. Beyond that it
-	// lowers the rate.
+	// The rest of the divisor multiplies the units per token, which is exact. If the capacity would overflow, it
+	// divides the units per nanosecond instead, which rounds down.
 	if room := maxCapacity / share.burst / share.d; parts <= room {
 		share.d *= parts
 	} else {
@@ -94,7 +93,7 @@ func (l Limit) wait(units int64) time.Duration {
 	return time.Duration((units-1)/l.n + 1)
 }
 
-// unitsAt returns the level of a bucket with a deficit. The kind bounds the debt.
+// unitsAt returns the units of a bucket with this deficit, capped at the deepest debt that the kind allows.
 func (l Limit) unitsAt(deficit int64) int64 {
 	deepest, _ := l.kind().deficitBounds(l)
 	return l.capacity() - min(deficit, deepest)

@@ -6,11 +6,12 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// A Lock is the lockout of a key. It is kept in the key's bucket rather than in a second one, so the two cannot be evicted or
-// transferred apart. Copies merge as a last-writer-wins register. The zero Lock is none.
+// A Lock is the lockout of a key: a time after a denial in which all its takes are denied. It is kept in the key's
+// bucket rather than in a second one, so that the two are always evicted and transferred together. Two versions merge
+// as a last-writer-wins register. The zero Lock means no lockout.
 type Lock struct {
-	At     int64 // Unix nanoseconds of the denial that began it, or of the reset that lifted it
-	Until  int64 // Unix nanoseconds of its end; if it is lifted, of the end of any lock that an older copy may have
+	At     int64 // Unix nanoseconds of the denial that began the lockout, or of the reset that lifted it
+	Until  int64 // Unix nanoseconds of its end; if Lifted, the latest end that an older version may have
 	Lifted bool
 }
 
@@ -20,7 +21,8 @@ func (k Lock) Valid() bool {
 	return k == Lock{} || (ordered && k.Until-k.At <= 2*int64(calendar.MaxPeriod))
 }
 
-// remaining returns how long the lock still holds under a limit, or 0. An edit can shorten a lock, but not prolong it.
+// remaining returns how long the lockout still lasts under the limit l, or 0. An edit of the limit can shorten a
+// lockout, but not extend it.
 func (k Lock) remaining(l Limit, now calendar.Moment) time.Duration {
 	if k.Until == 0 || k.Lifted {
 		return 0
@@ -29,7 +31,7 @@ func (k Lock) remaining(l Limit, now calendar.Moment) time.Duration {
 	return min(max(time.Duration(min(k.Until, k.At+int64(lockout))-now.Clock.UnixNano()), 0), lockout)
 }
 
-// current returns the lock, unless no copy needs it any more.
+// current returns the lock, or the zero Lock once it has expired and no merge needs it.
 func (k Lock) current(now calendar.Moment) Lock {
 	if k.Until == 0 || k.Until <= now.Clock.UnixNano() {
 		return Lock{}
@@ -37,7 +39,8 @@ func (k Lock) current(now calendar.Moment) Lock {
 	return k
 }
 
-// shortenedBy returns the lock as an edit has shortened it, so that a later edit does not bring it back.
+// shortenedBy returns the lock, cut to the lockout time of the limit l. Storing that keeps a later edit from extending
+// it again.
 func (k Lock) shortenedBy(l Limit, now calendar.Moment) Lock {
 	if k.remaining(l, now) > 0 {
 		k.Until = min(k.Until, k.At+int64(l.Options().Lockout))
@@ -62,14 +65,14 @@ func (k Lock) join(other Lock) Lock {
 	return k
 }
 
-// next returns a lock of a length that begins now, and wins against k.
+// next returns a lock of this length that begins now, and that wins a merge against k.
 func (k Lock) next(length time.Duration, now calendar.Moment) Lock {
 	wall := now.Clock.UnixNano()
 	at := max(wall, k.At+1)
 	return Lock{At: at, Until: max(wall+int64(length), at+1)}
 }
 
-// A lockState is the lock of a bucket, and what keeps a new one from beginning.
+// A lockState is the lock of a bucket, and the unconfirmed usage that keeps a new lockout from beginning.
 type lockState struct {
 	Lock
 	unconfirmed
@@ -100,7 +103,8 @@ func (b *Cell) Locked(now calendar.Moment) bool {
 	return b.rare().lock != nil && b.lock().remaining(b.Rule.Value().Limit, now) > 0
 }
 
-// applyLocking is decidingKind.apply for a bucket that has a lock or can get one. Later denials do not extend a lock.
+// applyLocking wraps the kind's apply for a bucket that has a lock or can get one. Further denials do not extend a
+// lockout.
 func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change) {
 	op, changed := req.Op, false
 	l, lock := b.Rule.Value().Limit, b.lock().current(now)
@@ -126,7 +130,7 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	o, c := l.kind().apply(b, req, now)
 	pending := b.lockState().unconfirmed
 	switch {
-	case lockout == 0: // the key may return to a plan that has one
+	case lockout == 0: // keep pending, since the key may return to a plan with a lockout
 	case op == OpReset, lock.remaining(l, now) > 0:
 		pending = unconfirmed{}
 	case pending.beginsLock(&req, &o.Decision, now.Mono):
@@ -143,7 +147,7 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	return o, c
 }
 
-// respond changes the decision of a kind into that for a key with this lock.
+// respond adjusts a decision for the lock: a locked-out key is denied, and has to wait at least until the lockout ends.
 func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	left := k.remaining(l, now)
 	if left == 0 {

@@ -2,8 +2,9 @@ package algo
 
 import "github.com/tokenring/tokenring/bucket/internal/calendar"
 
-// A quota keeps one number for its current period, which says what the nodes have reported of its usage. Only they know what it
-// means. It is part of the tier, so it is replicated and saved with that, and keys with the same number share its memory.
+// A quota stores one number for its current period, the notice, in which nodes record the usage thresholds that they
+// have reported. This package does not interpret it. It is part of the PeriodTier, so it is replicated and saved with
+// that, and keys with the same number share its memory.
 
 // noticeIn returns the notice of the period with this end.
 func (t PeriodTier) noticeIn(end int64) int64 {
@@ -16,7 +17,8 @@ func (t PeriodTier) noticeIn(end int64) int64 {
 // Notice returns the notice of the period with this end, or 0.
 func (s Tiers) Notice(end int64) int64 { return s.Last().noticeIn(end) }
 
-// SwapNotice replaces the notice of the period with this end if it is from, and if the bucket is in that period.
+// SwapNotice is a compare-and-swap: it sets the notice to to if it equals from, and if the bucket's period has this
+// end.
 func (b *Cell) SwapNotice(end, from, to int64, now calendar.Moment) (swapped bool) {
 	r := b.Rule.Value()
 	t := r.Tiers.Last()

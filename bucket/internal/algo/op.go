@@ -6,18 +6,18 @@ type Op uint8
 // The operations.
 const (
 	OpTake    Op = iota // takes tokens if the bucket has enough
-	OpPeek              // reads the bucket; with a DryCost, as a dry run
-	OpRefund            // puts tokens back
+	OpPeek              // reads the bucket; with a DryCost, it is a dry run of a take
+	OpRefund            // returns tokens to the bucket
 	OpCharge            // takes tokens that were already spent, and may leave a debt
 	OpReset             // fills the bucket, or releases all of its slots
 	OpAcquire           // takes a slot under a new lease
 	OpRenew             // extends a lease
 	OpRelease           // ends a lease
-	OpUnlock            // ends a lockout, and is a peek otherwise
+	OpUnlock            // ends a lockout, and otherwise acts as a peek
 	numOps
 )
 
-// units is a set of the things that limits count.
+// units is a bit set of what a limit can count: tokens, slots or hits.
 type units uint8
 
 const (
@@ -25,11 +25,11 @@ const (
 	slotUnit
 	hitUnit
 
-	costUnits = tokenUnit | hitUnit // those that a check takes by its cost
+	costUnits = tokenUnit | hitUnit // the units of which a check takes as many as its cost
 	anyUnit   = costUnits | slotUnit
 )
 
-// effects says what each operation counts, and in which direction.
+// effects says, for each operation, which units it applies to, and whether it uses or frees them.
 var effects = [numOps]struct {
 	on                 units
 	consumes, restores bool

@@ -10,14 +10,14 @@ import (
 // Options say how a limit treats checks that find too few tokens. They are not part of [Limit.Kind], so older releases read
 // such a bucket without them.
 type Options struct {
-	MaxWait time.Duration // of a rate: how far ahead a take may reserve tokens
-	Lockout time.Duration // for which a key is denied from its first denial on
+	MaxWait time.Duration // for a rate: how far ahead a take may reserve tokens
+	Lockout time.Duration // how long all takes of a key are denied after its first denial
 }
 
 // LongestWait bounds Options.MaxWait.
 const LongestWait = 24 * time.Hour
 
-// For returns those of the options that a limit can have.
+// For returns o without the options that the limit l does not support.
 func (o Options) For(l Limit) Options {
 	if l.n == 0 {
 		o.MaxWait = 0
@@ -41,5 +41,5 @@ func (l Limit) WithOptions(o Options) (Limit, error) {
 	return l.withOptions(o), nil
 }
 
-// WithoutLockout returns the limit for a bucket whose denials must not lock its key.
+// WithoutLockout returns the limit without Options.Lockout, so that denials do not lock the key out.
 func (l Limit) WithoutLockout() Limit { return l.withOptions(Options{MaxWait: l.Options().MaxWait}) }

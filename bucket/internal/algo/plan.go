@@ -8,14 +8,15 @@ import (
 )
 
 // The plans of a limit share one bucket, which adopts the limit of each Planned take as it adopts an edit. Quotas and
-// concurrency limits keep all usage that way. A rate cannot: after a downgrade its bucket is merely empty, since a debt of the
-// larger burst could take days to refill at the smaller rate. Alternating between two plans would then refill the larger one
-// each time. So the bucket keeps the level of the larger plan as its History, until that would be full again.
+// concurrency limits keep all their usage that way. A rate cannot: after a downgrade its bucket is merely empty, since
+// a debt the size of the larger burst could take days to refill at the smaller rate. A caller could then refill the
+// larger plan by switching back and forth. So the bucket keeps the level of the larger plan as its History, until that
+// level would be full again.
 
-// An excess is the level of a plan whose usage did not fit into the burst of the bucket's current plan.
+// An excess is the usage of a rate under an earlier, larger plan, which did not fit into the burst of the current plan.
 type excess struct {
 	limit   Limit
-	deficit int64 // units of limit; 0 if there is no excess
+	deficit int64 // in units of limit; 0 if there is no excess
 }
 
 func readExcess(h History) (x excess, at int64, ok bool) {
@@ -32,7 +33,7 @@ func readExcess(h History) (x excess, at int64, ok bool) {
 	return x, at, true
 }
 
-// excessAt returns what is left of an excess by now.
+// excessAt decodes the excess in a History, and refills it up to now.
 func excessAt(h History, now calendar.Moment) excess {
 	x, at, ok := readExcess(h)
 	elapsed := time.Duration(now.Clock.UnixNano() - at)
@@ -53,7 +54,7 @@ func (x excess) history(now calendar.Moment) History {
 // in returns the deficit in units of another limit.
 func (x excess) in(l Limit) int64 { return l.scale(x.deficit, x.limit) }
 
-// within returns a level of another limit that lacks at least the excess, up to an empty bucket.
+// within lowers a level of the limit l until its deficit is at least the excess, but not below empty.
 func (x excess) within(l Limit, v Level) Level {
 	v.units = min(v.units, max(l.capacity()-x.in(l), 0))
 	return v
@@ -93,7 +94,8 @@ func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment)
 // outranks prefers the larger burst, which can hold the usage of both plans.
 func (*rateKind) outranks(l, other Limit) bool { return l.burst > other.burst }
 
-// followExcess applies to the excess an operation that has changed the bucket's deficit by so many units.
+// followExcess applies an operation to the stored usage of the larger plan too. Units is how much the operation has
+// changed the bucket's deficit.
 func (b *Cell) followExcess(req *Request, units int64, now calendar.Moment) {
 	l, x := b.Rule.Value().Limit, excessAt(b.history(), now)
 	v := Level{units: x.limit.capacity() - x.deficit}
@@ -125,7 +127,8 @@ func (*rateKind) retains(b Cell, now calendar.Moment) (needed bool, reported int
 	return excessAt(b.history(), now).deficit > 0, 0
 }
 
-// postponesEdit is true for a dry run, since an edit applies from the last refill.
+// postponesEdit is true for a dry run. An edit applies from the bucket's last refill, so a refill by the dry run would
+// delay it.
 func (*rateKind) postponesEdit(b *Cell, dryRun bool, _ calendar.Moment) bool {
 	return dryRun && b.Rule.Value().n > 0
 }

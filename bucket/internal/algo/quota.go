@@ -16,7 +16,7 @@ type quotaKind struct{ tokenBased }
 
 var quotaInfo = kindInfo{kind: &quotaKind{}, name: "quota", counts: tokenUnit, credits: true}
 
-// NewQuota returns a limit of so many tokens in each period.
+// NewQuota returns a quota: a limit that allows this number of tokens in each period.
 func NewQuota(tokens int64, p calendar.Period) (Limit, error) {
 	if tokens < 1 || tokens > maxCapacity {
 		return Limit{}, fmt.Errorf("%w: a quota has from 1 to %d tokens", calendar.ErrLimit, int64(maxCapacity))
@@ -27,7 +27,8 @@ func NewQuota(tokens int64, p calendar.Period) (Limit, error) {
 // IsQuota reports whether all tokens refill at the end of a period.
 func (l Limit) IsQuota() bool { return l.kind() == &quotaInfo }
 
-// Plus returns a quota with so many more tokens, as far as it can hold them.
+// Plus returns the quota with this number of additional tokens, up to the largest capacity. Other limits are returned
+// unchanged.
 func (l Limit) Plus(tokens int64) Limit {
 	if tokens > 0 && l.IsQuota() {
 		l.burst += min(tokens, maxCapacity-l.burst)
@@ -37,13 +38,13 @@ func (l Limit) Plus(tokens int64) Limit {
 
 func (l Limit) period() calendar.Period { return l.params.Value().period }
 
-// Period returns the begin and the end of the period of a quota in which a time lies.
+// Period returns the start and the end of the quota's period that contains t.
 func (l Limit) Period(t time.Time) (begin, end time.Time) {
 	s := l.period().At(t.UnixNano())
 	return time.Unix(0, s.Begin), time.Unix(0, s.End)
 }
 
-// PeriodAt returns the id of the period of a quota in which a time lies.
+// PeriodAt returns the id of the quota's period that contains t.
 func (l Limit) PeriodAt(t time.Time) calendar.PeriodID { return l.period().At(t.UnixNano()).ID() }
 
 // currentPeriod returns the current period of a quota.
@@ -105,7 +106,7 @@ func (v *Level) rollOver(l Limit, now calendar.Moment) {
 		v.units = l.capacity()
 		v.openPeriod(l, now)
 	case left > int64(p.Length()):
-		// The period began by a clock that was wrong. What was used counts in the current one.
+		// The period lies in the future, so a wrong clock has begun it. Its usage moves to the current period.
 		v.openPeriod(l, now)
 	}
 }
@@ -154,7 +155,7 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 		b.credit(&req, used, now)
 	}
 	if op.Restores() && b.Deficit() <= 0 {
-		b.refill(now) // only usage holds a key in a period that an edit has laid over the previous one
+		b.refill(now) // an edit may have left the key in an overlapping period, which it leaves once unused
 	}
 	c.Scope = b.tokenScope(&req, used)
 	if op == OpCharge && b.redeem(&req, now) {
@@ -196,7 +197,7 @@ func (*quotaKind) charge(l Limit, v *Level, tokens int64) bool {
 	return v.units >= 0
 }
 
-// respond fills in the outcome of a check that was allowed or denied at a time by Clock.In.
+// respond fills in the response for a check that was allowed or denied. At is the current time, as Clock.In returns it.
 func (*quotaKind) respond(l Limit, v Level, period calendar.Span, cost int64, allowed bool, at int64, o *Response) {
 	left := time.Duration(v.at - at)
 	o.Used = l.burst - v.units
@@ -212,8 +213,8 @@ func (*quotaKind) respond(l Limit, v Level, period calendar.Span, cost int64, al
 	}
 }
 
-// Misses reports whether the request is a refund of tokens that no longer count in the period of the quota l at now. It then
-// changes nothing.
+// Misses reports whether the request is a refund of tokens that do not count in the period of quota l at time now,
+// usually because they were taken in an earlier period. Such a refund changes nothing.
 func (req *Request) Misses(l Limit, now time.Time) bool {
 	return req.Period != 0 && l.IsQuota() && req.missesSpan(l.period().At(now.UnixNano()))
 }
@@ -228,12 +229,14 @@ func (req *Request) missesSpan(current calendar.Span) bool {
 	return !current.Has(int64(req.Period))
 }
 
-// misses reports whether an operation changes nothing in a bucket: by Misses, or because it was owed before a reset.
+// misses reports whether an operation must change nothing: it refunds tokens of another period, or was delivered late
+// and predates a reset.
 func (b *Cell) misses(req *Request, now calendar.Moment) bool {
 	return b.predatesReset(req, now) || req.Period != 0 && req.missesSpan(b.span())
 }
 
-// credit records the part of a refund that exceeds the usage that the bucket had before it.
+// credit records the part of a refund that exceeds the bucket's usage, to offset usage that arrives later. Used is the
+// usage before the refund.
 func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
 	if r := b.Rule.Value(); r.Writer != 0 && -req.Cost > used && !b.misses(req, now) {
 		g := b.ledger(now)
@@ -242,10 +245,11 @@ func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
 	}
 }
 
-// HasCredit reports whether refunds have exceeded the usage of the bucket, and charges have yet to use all of that.
+// HasCredit reports whether refunds have exceeded the bucket's usage, and later charges have not yet used up the
+// difference.
 func (b *Cell) HasCredit() bool { return b.hasLedger() && b.more.ledger.HasCredit() }
 
-// redeem refunds a charge that has just been applied, as far as a refund has overtaken it and has become a credit. It
+// redeem offsets a late charge, which has just been applied, against the credit from a refund that overtook it. It
 // reports whether the bucket has changed.
 func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
 	r := b.Rule.Value()
@@ -262,12 +266,12 @@ func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
 	return true
 }
 
-// continues is true if a quota got another period before the period of the bucket had ended.
+// continues is true if an edit changed the quota's period before the bucket's own period had ended.
 func (*quotaKind) continues(req Request, from Limit, v Level, now calendar.Moment) bool {
 	return from.IsQuota() && !req.Limit.sameParams(from) && req.hasEditTime(now) && req.Since < v.at
 }
 
-// usageExpired is true if the bucket gets another period, and the period of that edit is over.
+// usageExpired is true if an edit changed the quota's period, and the new period that contains the edit has ended.
 func (*quotaKind) usageExpired(l, from Limit, edit int64, now calendar.Moment) bool {
 	return !l.sameParams(from) && edit != 0 && edit < l.currentPeriod(now).Begin
 }
@@ -297,7 +301,7 @@ func (*quotaKind) ended(l Limit, v Level, now calendar.Moment) bool {
 
 func (k *quotaKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) (deficit int64, _ ledger.LeaseText) {
 	if k.ended(l, v, now) {
-		now.Clock.Observe(v.at) // or the period would begin again at a next owner whose clock is behind
+		now.Clock.Observe(v.at) // or a next owner whose clock is behind would begin the period again
 		return 0, ""
 	}
 	return l.capacity() - v.units, ""

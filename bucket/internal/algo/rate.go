@@ -71,15 +71,16 @@ func (*rateKind) gauge(l Limit, _ calendar.Moment) Gauge {
 	return Gauge{limit: l, expired: math.MinInt64, exhaustedBelow: l.d}
 }
 
-// IsPlain reports whether TakePlain may stand in for Apply: the bucket is a rate whose limit and ledger stay as they are.
+// IsPlain reports whether the fast path TakePlain may replace Apply. The bucket must be a rate without options, ledger,
+// history or lock, and must already have the take's limit, version and writer.
 func (b *Cell) IsPlain(l *Limit, version uint64, w ledger.Writer) bool {
-	// Copying the whole rule would take longer than deciding.
+	// Each field is read separately, because copying the whole rule would take longer than the decision.
 	return b.Rule.Value().Limit == *l && l.params == noParams && version <= b.Rule.Value().Version && b.Rule.Value().Writer == w &&
 		(b.more == nil || b.more.ledger == "" && b.more.rare == nil)
 }
 
-// TakePlain is the fast path for a take, a charge or a peek, which needs neither a request nor the kind interface. It reports
-// whether the level may have changed.
+// TakePlain is the fast path for a take, a charge or a peek. It builds no Request and makes no interface call. It
+// reports whether the level may have changed.
 func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (changed bool) {
 	l := b.Rule.Value().Limit
 	b.Level.accrue(l, mono)
@@ -95,7 +96,8 @@ func (b *Cell) TakePlain(cost int64, charge bool, mono int64, d *Decision) (chan
 
 func (*rateKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
 	used := b.Deficit()
-	// While reservations wait, a refund would give the start time of the last one to a second caller.
+	// A refund is ignored while reservations are waiting, or it would give the start time of the last one to a second
+	// caller.
 	refundsWhileReserved := req.Op == OpRefund && b.Level.reserved(b.Rule.Value().Limit) > 0
 	ignored := refundsWhileReserved || b.predatesReset(&req, now)
 	b.record(req.Op, now, func() {
@@ -133,7 +135,7 @@ func (v *Level) decide(l Limit, req *Request, d *Decision) {
 		allowed, d.Wait = v.reserve(l, req.Cost, req.MaxWait)
 	case req.DryCost > 0:
 		allowed, d.Wait = new(*v).reserve(l, req.DryCost, req.MaxWait)
-	case req.Applied > 0: // the first response was lost, and no reservation waits longer than the last
+	case req.Applied > 0: // a retry after a lost response; it waits as long as the last reservation, to be safe
 		d.Wait = min(v.reserved(l), req.MaxWait)
 	default:
 		v.refund(l, -req.Cost)
@@ -141,8 +143,8 @@ func (v *Level) decide(l Limit, req *Request, d *Decision) {
 	v.respond(l, req.retryCost(), allowed, d)
 }
 
-// preview declines a new rate of unknown age: it has to start refilling, or a client that peeks before it takes would
-// wait for ever. A peek never changes the plan, though.
+// preview declines if the time of the edit is unknown. The bucket must then adopt the new rate and start refilling by
+// it, or a client that peeks before it takes would wait for ever. A peek never changes the bucket's plan, though.
 func (*rateKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
 	if !req.hasEditTime(now) && !req.Planned {
 		return o, false
@@ -152,8 +154,8 @@ func (*rateKind) preview(b *Cell, req Request, now calendar.Moment) (o Response,
 	return o, true
 }
 
-// respond fills in the decision for a check that take has allowed or denied. It writes into d, since copying a
-// decision costs as much as making one.
+// respond fills in the decision for a check that was allowed or denied. It writes into d, since copying a Decision
+// costs as much as computing it.
 func (v Level) respond(l Limit, cost int64, allowed bool, d *Decision) {
 	d.Allowed = allowed
 	d.Burst = l.burst
@@ -172,10 +174,11 @@ func (v Level) respond(l Limit, cost int64, allowed bool, d *Decision) {
 	}
 }
 
-// charge takes tokens even if the bucket has too few, since they were already spent. The debt of a rate ends at one full
-// bucket beyond the reservations. Tokens below zero are refunded. It reports whether the bucket owes nothing.
+// charge takes tokens even if the bucket has too few, since they were already spent. The debt is capped at one full
+// bucket beyond the reservations. A negative number of tokens is refunded. It reports whether the bucket is free of
+// debt.
 func (v *Level) charge(l Limit, tokens int64) bool {
-	deepest := min(v.units, -l.capacity()-l.reservable()) // the bucket may lack more by a larger limit: see decideByTime
+	deepest := min(v.units, -l.capacity()-l.reservable()) // a larger limit may have left a deeper debt: see decideByTime
 	switch {
 	case tokens < 0:
 		v.refund(l, -tokens)
@@ -187,15 +190,16 @@ func (v *Level) charge(l Limit, tokens int64) bool {
 	return v.units >= 0
 }
 
-// canDecideByTime is true if tokens refill one by one under both limits. Then a unit is a nanosecond: see decideByTime.
+// canDecideByTime is true if both limits refill one unit per nanosecond. A deficit is then a time, which means the same
+// under both.
 func (*rateKind) canDecideByTime(l, other Limit) bool { return l.n == 1 && other.n == 1 }
 
-// decideByTime decides a check by its own rate and burst, which may differ from those of the check before. What a
-// bucket lacks is the time until it is full, and that stays as it is. So the decisions are those of the generic cell
-// rate algorithm (GCRA), which keeps nothing but this time.
+// decideByTime decides a check by the rate and burst of the request, which may differ from one check to the next. The
+// bucket's deficit is the time until it is full, and a change of limit leaves that time as it is. So the decisions are
+// those of the generic cell rate algorithm (GCRA), which stores only this time.
 //
-// Of the checks that took tokens since it was full, the bucket keeps the limit with the largest capacity. Otherwise it
-// would forget what was used beyond a smaller one.
+// Among the checks that took tokens since the bucket was last full, it keeps the limit with the largest capacity. A
+// smaller one could not represent all the usage.
 func (b *Cell) decideByTime(req *Request, now calendar.Moment, d *Decision) {
 	r, own := b.Rule.Value(), req.Limit
 	b.Level.accrue(r.Limit, now.Mono)
@@ -225,7 +229,7 @@ func (*rateKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) 
 }
 
 func (*rateKind) install(b Cell, _ ledger.LeaseText, now calendar.Moment) Cell {
-	if b.sharesRefill() { // a journal adds later takes only to the deficit
+	if b.sharesRefill() { // replication sends later takes only as deficits, so complete the ledger now
 		b.setLedger(b.ledger(now))
 	}
 	return b

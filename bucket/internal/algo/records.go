@@ -7,12 +7,12 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file says which buckets are records rather than a cache, and bounds their size.
+// This file says which buckets are long-lived records that have to be saved to disk, and bounds their size.
 
-// KeepsUsage reports whether the limit is a billed quota.
+// KeepsUsage reports whether the limit is a billed quota: one with Billing.Keep.
 func (l Limit) KeepsUsage() bool { return l.IsQuota() && l.params.Value().duration > 0 }
 
-// longLived is a day on which clocks are set forward.
+// longLived is the length of the shortest day, on which daylight saving time begins.
 const longLived = 23 * time.Hour
 
 // Durable reports whether the bucket is billed, or has usage or a lock that lasts a day or longer.
@@ -40,8 +40,8 @@ func (b *Cell) Growth() int64 {
 	return historyBytes
 }
 
-// Compact sums up what the writers before w have used of a quota, except for the newest few. More of their usage may not add up if a
-// copy brings it later, so the caller must know that there is none.
+// Compact sums up the usage counters of a quota's writers before w, except for the newest spare of them. If a later
+// merge brings more usage of the summed writers, it may be lost, so the caller must know that no node has any.
 func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 	if !b.Rule.Value().IsQuota() || b.more == nil {
 		return Change{}

@@ -7,16 +7,16 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// A Request is one operation on a bucket. Fields without a comment are those of the same name in bucket.Take.
+// A Request is one operation on a bucket. Fields without a comment are explained in bucket.Take.
 type Request struct {
 	Op      Op
-	Charge  bool // the decision says whether the bucket is in debt; set for OpCharge, and possible for OpRefund
+	Charge  bool // the decision reports whether the bucket is in debt; set for OpCharge, optional for OpRefund
 	Own     bool
 	Replace bool
 	Planned bool
 	Held    bool
 	Locks   bool
-	// decidesByTime says that the bucket keeps its limit while that of the request decides: see planKind.translates.
+	// decidesByTime says that the request's limit decides, while the bucket keeps its own: see Cell.decideByTime.
 	decidesByTime bool
 
 	Limit   Limit
@@ -36,8 +36,8 @@ type Request struct {
 	Timeout time.Duration
 	Applied int64
 
-	Writer ledger.Writer // under which the change is recorded; 0 keeps no ledger
-	Strays StrayLimit    // needed for OpRelease with a Writer
+	Writer ledger.Writer // the id under which the change is recorded for merges; 0 keeps no ledger
+	Strays StrayLimit    // required for OpRelease if Writer is set
 }
 
 // A StrayLimit bounds the tombstones for releases of unknown leases.
@@ -48,19 +48,19 @@ type StrayLimit interface {
 // A Response is the result of a request.
 type Response struct {
 	Decision
-	Used   int64             // tokens of a quota
-	Period calendar.PeriodID // of a quota
-	End    int64             // of that period, in Unix nanoseconds
+	Used   int64             // for a quota: the tokens used in the current period
+	Period calendar.PeriodID // for a quota: the current period
+	End    int64             // for a quota: the end of the current period, in Unix nanoseconds
 
-	LockBegan bool // this request has locked the key
-	Redeemed  bool // a credit has offset this charge
+	LockBegan bool // this request has started a lockout
+	Redeemed  bool // this late charge was offset against a refund that had arrived before it
 }
 
 // A Change says what an operation has done to a cell, and so what a replica needs. The zero value is no change.
 type Change struct {
 	Scope Scope
-	lease ledger.Lease  // of a concurrency limit, which spares an allocation
-	hits  ledger.Leases // of a window
+	lease ledger.Lease  // the changed lease of a concurrency limit; not a slice, to avoid an allocation
+	hits  ledger.Leases // the added or refunded hits of a window
 }
 
 // A Scope is the part of a cell that has changed.
@@ -69,12 +69,13 @@ type Scope uint8
 // The scopes.
 const (
 	Unchanged     Scope = iota
-	LevelChanged        // a replica can follow with FollowLevel
-	LeasesChanged       // with FollowLease
-	AllChanged          // only with Import
+	LevelChanged        // only the level; a replica applies it with FollowLevel
+	LeasesChanged       // only some leases; a replica applies them with FollowLease
+	AllChanged          // anything else; a replica needs the whole state, with Import
 )
 
-// Leases yields the leases that were added or renewed, and released ones as expired. Scope must be LeasesChanged.
+// Leases yields the leases that were added, renewed or released. A released lease appears as expired. Scope must be
+// LeasesChanged.
 func (c *Change) Leases(yield func(ledger.Lease) bool) {
 	if c.hits == nil {
 		yield(c.lease)
@@ -86,7 +87,7 @@ func (c *Change) Leases(yield func(ledger.Lease) bool) {
 	}
 }
 
-// changedIf returns a change of the whole cell, or none.
+// changedIf returns a Change of the whole cell if all is true, and otherwise no change.
 func changedIf(all bool) Change {
 	if all {
 		return Change{Scope: AllChanged}
@@ -94,13 +95,13 @@ func changedIf(all bool) Change {
 	return Change{}
 }
 
-// deniable reports whether the request consumes tokens or slots, or is a dry run of that.
+// deniable reports whether the request can be denied: it consumes tokens or slots, or is a dry run.
 func (req *Request) deniable() bool { return req.DryCost > 0 || req.Op.Consumes() }
 
 // wanted returns the cost of the request, or that of its dry run.
 func (req *Request) wanted() int64 { return req.Cost + req.DryCost }
 
-// retryCost returns how many tokens the bucket needs for the next check like this one. After a charge that is one.
+// retryCost returns the number of tokens for which RetryAfter is computed: the request's cost, or 1 after a charge.
 func (req *Request) retryCost() int64 {
 	if req.Charge {
 		return 1
@@ -108,11 +109,13 @@ func (req *Request) retryCost() int64 {
 	return req.wanted()
 }
 
-// ageSlack allows for the time that an owed charge and its refund spend on the network, which their ages do not include. A
-// charge that takes longer than Timeout is sent again, and a refund that has overtaken it is set against it then.
+// ageSlack is the tolerance for comparing the time of a late (owed) charge with that of its refund, since Age does not
+// include the time on the network. Timeout is enough: a charge that takes longer is sent again, and the retry is offset
+// against a refund that has overtaken it.
 func (req *Request) ageSlack() time.Duration { return max(req.Timeout, 100*time.Millisecond) }
 
-// owedSince returns the Unix time of Age in nanoseconds. Time on the network makes it later, never earlier.
+// owedSince returns when the client made an operation that is delivered late, in Unix nanoseconds. The time on the
+// network makes the result too late, never too early.
 func (req *Request) owedSince(now calendar.Moment) int64 {
 	return now.Clock.UnixNano() - int64(req.Age)
 }

@@ -11,7 +11,8 @@ import (
 // waiting callers is only a debt of the bucket, and it is first come, first served: a take that does not wait finds no
 // tokens until the debt is paid. The limit knows its MaxWait, so replicas, merges and disks keep a debt of that depth.
 
-// unitsWithin returns how many units refill within a wait. It is bounded, so that the deepest debt stays within MaxDeficit.
+// unitsWithin returns how many units refill within the time wait. The result is capped, so that the deepest debt stays
+// within MaxDeficit.
 func (l Limit) unitsWithin(wait time.Duration) int64 {
 	hi, units := bits.Mul64(uint64(max(wait, 0)), uint64(l.n))
 	if most := maxCapacity - l.capacity(); hi != 0 || units > uint64(most) {
@@ -23,7 +24,7 @@ func (l Limit) unitsWithin(wait time.Duration) int64 {
 // reservable returns how many units reservations can take beyond an empty bucket.
 func (l Limit) reservable() int64 { return l.unitsWithin(l.Options().MaxWait) }
 
-// reserve is take for a caller that accepts a wait, and returns how long that is.
+// reserve is take for a caller that accepts a wait of up to maxWait. It returns how long the caller has to wait.
 func (v *Level) reserve(l Limit, cost int64, maxWait time.Duration) (allowed bool, wait time.Duration) {
 	if cost > l.burst || v.units-cost*l.d < -min(l.unitsWithin(maxWait), l.reservable()) {
 		return false, 0
@@ -37,13 +38,14 @@ func (v Level) reserved(l Limit) time.Duration {
 	return max(min(l.wait(-v.units), l.Options().MaxWait), 0)
 }
 
-// unitsAfterReservations returns the units of a bucket that is empty when reservations end that were made under another limit.
+// unitsAfterReservations returns the negative level from which a bucket refills to zero in the time reserved. That
+// preserves the waits of reservations that were made under another limit.
 func (l Limit) unitsAfterReservations(reserved time.Duration) int64 {
 	return -min(l.unitsWithin(reserved), l.capacity()+l.reservable())
 }
 
-// keepReservations converts a debt by its time, since a new rate does not move the start times that were given out.
-// For as long as they need it, the bucket also keeps a longer MaxWait.
+// keepReservations converts the debt of reservations to a new rate by its duration, since the start times that callers
+// were given do not move. If they lie beyond the new MaxWait, the bucket keeps the old one.
 func (c *conversion) keepReservations(from Limit) {
 	reserved, o := c.before.reserved(from), c.limit.Options()
 	if reserved == 0 || c.limit.n == 0 || c.limit == from {
@@ -56,8 +58,9 @@ func (c *conversion) keepReservations(from Limit) {
 	c.after.units = c.limit.unitsAfterReservations(reserved)
 }
 
-// defersPlan reports whether the bucket keeps its limit until its last reservation has started. A plan that never refills
-// cannot hold that debt, so the start times would be given out again after the next change of plan.
+// defersPlan reports whether the bucket postpones a change of plan until its last reservation has started. A plan that
+// never refills cannot represent that debt, so the same start times would be given out again after the next change of
+// plan.
 func (b *Cell) defersPlan(req *Request, now calendar.Moment) bool {
 	r, v := b.Rule.Value(), b.Level
 	changesPlan := req.Planned && req.Version <= r.Version

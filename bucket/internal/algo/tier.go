@@ -10,12 +10,12 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// The bucket of a quota remembers the plan, the quota and the billing day of its last two periods, for reports and for callers
-// that do not name them. They are not in the bucket's limit, which also follows the checks that must not change them. They are in
-// its rule, because most keys share them.
+// The bucket of a quota stores a tier for each of its last two periods: the plan, the quota and the billing day. Usage
+// reports need them, as do callers that do not name them. They are not part of the bucket's limit, because checks that
+// must not change them can still change the limit. They are part of its interned Rule, because most keys share them.
 //
-// A report shows the usage beyond the remembered quota as overage. So when a quota falls within a period, the remembered one stays
-// as high as the usage that the former one has covered.
+// A report shows usage beyond the stored quota as overage. So when a quota is lowered within a period, the stored quota
+// stays at least as high as the usage that the former quota covered.
 
 // A Tier says where the limit of a request comes from. Its fields are those of bucket.Tier.
 type Tier struct {
@@ -27,21 +27,22 @@ type Tier struct {
 	StandIn   bool
 }
 
-// Tiers is what a bucket remembers: up to two PeriodTiers, the later first. It is stored on disk. Each has the signed varints end,
-// changes, quota, day and the length of the plan, and then the plan. If the later one has a Notice, or a Named that is not its Plan,
-// those follow the second tier, where release 72a1f5d stops reading.
+// Tiers encodes up to two PeriodTiers, the later first. It is stored on disk. Each has the signed varints end, changes,
+// quota, day and the length of the plan, and then the plan. If the later one has a Notice, or a Named that is not its
+// Plan, those follow the second tier, where release 72a1f5d stops reading.
 type Tiers string
 
-// A PeriodTier is what applied last in one period.
+// A PeriodTier is the plan, the quota and the billing day that applied last in one period of a quota.
 type PeriodTier struct {
-	End   int64 // Unix nanoseconds; 0 if nothing is remembered
-	Quota int64 // tokens that are no overage, or Unlimited
+	End   int64 // end of the period in Unix nanoseconds; 0 if no tier is stored
+	Quota int64 // tokens that do not count as overage, or Unlimited
 	Day   int64 // the billing day that a caller has named last, or 0
 	Plan  string
 	// Named is the plan that the last take or charge has named. It differs from Plan under an override, and applies when that ends.
 	Named  string
-	Notice int64 // see SwapNotice
-	// changes counts the versions within the period. Copies merge by it, since a time would keep keys from sharing the text.
+	Notice int64 // which usage thresholds were reported: see notice.go
+	// changes counts the updates within the period, and the higher count wins a merge. A timestamp would differ for
+	// each key, so keys could not share the encoded text.
 	changes int64
 }
 
@@ -50,7 +51,7 @@ const Unlimited = -1
 
 const maxPlanBytes = 128
 
-// covered returns how much of some usage lies within a quota.
+// covered returns how much of the usage lies within the quota, and so is not overage.
 func covered(quota, used int64) int64 {
 	if quota == Unlimited {
 		return used
@@ -58,7 +59,7 @@ func covered(quota, used int64) int64 {
 	return min(quota, used)
 }
 
-// filler stands in for a missing second tier if more follows. It has ended too long ago to be that of any period.
+// filler is encoded in place of a missing second tier if more fields follow. Its End is too early for any real period.
 var filler = PeriodTier{End: 1, changes: 1}
 
 func (s Tiers) decode() (all [2]PeriodTier, ok bool) {
@@ -121,13 +122,14 @@ func (s Tiers) Valid() bool {
 	return ok
 }
 
-// Last returns what applied last.
+// Last returns the tier of the latest period.
 func (s Tiers) Last() PeriodTier {
 	all, _ := s.decode() // it was validated when it was read
 	return all[0]
 }
 
-// TierOf returns what applied last in a period. An edit or a merge may have moved the end of that since.
+// TierOf returns the stored tier of a period. It picks the one with the nearest end, since an edit or a merge may have
+// moved the period's end.
 func (b *Cell) TierOf(p PeriodUsage) PeriodTier {
 	r := b.Rule.Value()
 	all, _ := r.Tiers.decode()
@@ -150,12 +152,12 @@ func (l Limit) reportedQuota(t PeriodTier, p PeriodUsage) int64 {
 	return max(l.QuotaIn(p.Span, 0), covered(t.Quota, p.Used))
 }
 
-// coveredNow returns how much of some usage in the current period is no overage by a rule.
+// coveredNow returns how much of the usage in the current period is not overage under the rule r.
 func (b *Cell) coveredNow(r Rule, used int64) int64 {
 	return covered(r.reportedQuota(r.Tiers.Last(), PeriodUsage{b.span(), used}), used)
 }
 
-// useStoredBillingDay gives a request that names no billing day the one that its key has.
+// useStoredBillingDay gives a request that names no billing day the day that the bucket has stored, if any.
 func (b *Cell) useStoredBillingDay(req *Request) {
 	if billing := req.Limit.Billing(); req.Tier.KeepsDay && billing.AnchorDay != 0 {
 		billing.AnchorDay = cmp.Or(int(b.Rule.Value().Tiers.Last().Day), billing.AnchorDay)
@@ -221,12 +223,14 @@ func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, deni
 	}
 }
 
-// isCurrentTier reports whether a tier is that of the current period. An edit may have moved the end of that.
+// isCurrentTier reports whether a tier belongs to the current period. Their ends can differ, since an edit may have
+// moved the period's end.
 func (b *Cell) isCurrentTier(t PeriodTier, now calendar.Moment) bool {
 	return t.End == b.Level.at || t.End > now.Clock.In(b.Rule.Value().period())
 }
 
-// setTier records the tier of the current period. It replaces the last one if that is running.
+// setTier stores the tier of the current period. If isCurrent is set, it replaces the last tier. Otherwise the last
+// tier becomes that of the previous period.
 func (b *Cell) setTier(next PeriodTier, isCurrent bool) {
 	r := b.Rule.Value()
 	all, _ := r.Tiers.decode()
@@ -242,7 +246,7 @@ func (b *Cell) setTier(next PeriodTier, isCurrent bool) {
 	}
 }
 
-// cover raises the remembered quota, if a report would show some of so many tokens as overage.
+// cover raises the stored quota to tokens, if a report would otherwise show some of them as overage.
 func (b *Cell) cover(tokens int64, now calendar.Moment) {
 	r := b.Rule.Value()
 	if b.coveredNow(r, tokens) < tokens {
@@ -252,8 +256,8 @@ func (b *Cell) cover(tokens int64, now calendar.Moment) {
 	}
 }
 
-// coverFormer keeps usage from becoming overage after the limit of a request has replaced a former rule. Without a tier, nothing
-// else would know of that rule's quota.
+// coverFormer keeps existing usage from becoming overage after the request's limit has replaced the former rule. A
+// bucket without a tier has no other record of the former quota.
 func (b *Cell) coverFormer(former Rule, req *Request, now calendar.Moment) {
 	if !former.hasTiers() || !b.Rule.Value().hasTiers() {
 		return
@@ -266,7 +270,8 @@ func (b *Cell) coverFormer(former Rule, req *Request, now calendar.Moment) {
 	b.cover(b.coveredNow(former, used), now)
 }
 
-// coverOwed keeps an owed charge from becoming overage, as far as it fits into the quota that it names. Used is the usage before it.
+// coverOwed keeps a charge that is delivered late from becoming overage, as far as it fits into the quota under which
+// it was allowed. Used is the usage before the charge.
 func (b *Cell) coverOwed(req *Request, used int64, now calendar.Moment) {
 	if req.Age <= 0 || req.Tier.StandIn || !req.Limit.hasTiers() {
 		return
@@ -279,7 +284,7 @@ func (b *Cell) coverOwed(req *Request, used int64, now calendar.Moment) {
 	b.cover(covered(quota, b.Deficit()-overage), now)
 }
 
-// join merges what two copies remember. It is idempotent and commutative.
+// join merges the tiers of two versions of a bucket. It is idempotent and commutative.
 func (s Tiers) join(other Tiers) Tiers {
 	if s == other || s == "" || other == "" {
 		return max(s, other)
@@ -303,7 +308,8 @@ func (s Tiers) join(other Tiers) Tiers {
 	return encodeTiers(all[0], all[1])
 }
 
-// later returns the later of two versions of one period. Of concurrent ones, the one that knows more wins.
+// later returns the newer of two versions of one period's tier. Between concurrent versions, the greater field values
+// win, so a set field beats an empty one.
 func (t PeriodTier) later(o PeriodTier) PeriodTier {
 	order := cmp.Or(
 		cmp.Compare(t.changes, o.changes), cmp.Compare(t.Day, o.Day), strings.Compare(t.Plan, o.Plan), cmp.Compare(t.Quota, o.Quota),

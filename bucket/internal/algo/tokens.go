@@ -7,11 +7,11 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// tokenBased has the methods that kinds share whose level is all their state, as it is for rates and quotas. Their
-// ledgers count units for each writer.
+// tokenBased has the methods that rates and quotas share. Their whole state is their level, and their ledgers count
+// units for each writer.
 type tokenBased struct{ kindDefaults }
 
-// tombstoneLife allows for the deepest debt.
+// tombstoneLife is the time in which a bucket refills from the deepest possible debt.
 func (*tokenBased) tombstoneLife(l Limit, now calendar.Moment) time.Duration {
 	if fill := l.FillTime(now.Clock); fill != Never && fill <= maxTombstoneLife/2 {
 		return 2*fill + l.Options().MaxWait
@@ -38,10 +38,10 @@ func (*tokenBased) merge(b *Cell, g ledger.Ledger, _ int64, _ calendar.Moment) {
 	b.Level.units = b.Rule.Value().unitsAt(max(g.Sum(), 0))
 }
 
-// tokenScope returns what an operation has changed in a bucket that lacked so many units before it.
+// tokenScope returns which part of a rate or quota an operation has changed. Used is the deficit before the operation.
 func (b *Cell) tokenScope(req *Request, used int64) Scope {
 	switch {
-	case req.Op.Restores(): // which the ledger records
+	case req.Op.Restores(): // refunds and resets also change the ledger
 		return AllChanged
 	case req.Charge || b.Deficit() != used:
 		return LevelChanged
@@ -49,7 +49,8 @@ func (b *Cell) tokenScope(req *Request, used int64) Scope {
 	return Unchanged
 }
 
-// predatesReset reports whether an operation was owed before the last reset of the bucket, so that it changes nothing.
+// predatesReset reports whether an operation that is delivered late was made before the bucket's last reset. It must
+// then change nothing.
 func (b *Cell) predatesReset(req *Request, now calendar.Moment) bool {
 	if req.Age <= 0 {
 		return false

@@ -32,14 +32,15 @@ func (b *Cell) Export(now calendar.Moment) State {
 	return st
 }
 
-// Capture returns the bucket as the last operation has left it, except for the deficit, which later ones overwrite.
+// Capture returns the state as the last operation has left it, without refilling. It leaves out the deficit, which the
+// store's journal keeps separately so that later takes can overwrite it.
 func (b *Cell) Capture(mono int64) State {
 	return State{
 		End: b.periodEnd(), Written: b.written(), Leases: b.held().Encode(mono), Ledger: b.exportLedger(), History: b.history(), Lock: b.lock(),
 	}
 }
 
-// Import replaces the state of the bucket with one of the same limit. Its level counts from now on.
+// Import replaces the state of the bucket with an exported state of the same limit. It refills from now on.
 func (b *Cell) Import(st *State, now calendar.Moment) {
 	b.setLists(nil, nil)
 	b.clearLedger()
@@ -64,7 +65,7 @@ func (b *Cell) FollowLease(l ledger.Lease, now calendar.Moment) bool {
 	return true
 }
 
-// level turns the deficit of a state into a level that counts from now on.
+// level turns the deficit of a state into a level that refills from now on.
 func (st *State) level(l Limit, now calendar.Moment) Level {
 	if k, ok := l.kind().kind.(periodicKind); ok {
 		return Level{l.unitsAt(st.Deficit), k.align(l, st.End)}

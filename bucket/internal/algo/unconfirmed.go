@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// A lock outlasts the denial that begins it, so it must not rest on usage that may be refunded in a moment, or that a node has
-// allowed during an outage. This file decides whether a denial begins one.
+// This file decides whether a denial begins a lockout. A lockout lasts long, so it must not be based on unconfirmed
+// usage: tokens that may be refunded in a moment, or that a node allowed during an outage and has delivered late.
 
-// unconfirmed describes such usage. It is not replicated: it matters only briefly, and a failover can at worst begin a lock that
-// the key's usage justifies.
+// unconfirmed tracks the usage of a bucket that must not cause a lockout. It is not replicated: it matters only
+// briefly, and at worst a failover begins a lockout that the key's usage justifies.
 type unconfirmed struct {
-	holds  int32 // takes that wait for the verdict of their whole check: see Request.Held
-	denied int32 // the highest cost that was denied meanwhile, or 0
-	// On the monotonic clock, or 0:
-	heldUntil int64 // when the holds are given up, since their sender may have failed
-	lateUntil int64 // when the usage that was charged late has expired
+	holds  int32 // allowed takes whose multi-limit check is still undecided: see bucket.Take.Held
+	denied int32 // the highest cost that was denied while there were holds, or 0
+	// The following times are on the monotonic clock, or 0 if unset.
+	heldUntil int64 // when the holds time out, since their sender may have failed
+	lateUntil int64 // when the usage that was delivered late will have expired
 }
 
-// holdLife is far above the time that a check takes.
+// holdLife is the timeout for the refund or the confirmation of a held take. It is far longer than a check takes.
 const holdLife = 2 * time.Second
 
 // beginsLock updates u for an operation on an unlocked key, and reports whether a lockout begins. That requires a

@@ -18,13 +18,14 @@ type windowKind struct{ concurrentKind }
 
 var windowInfo = kindInfo{kind: &windowKind{}, name: "window", counts: hitUnit, hasLeases: true}
 
-// MaxHits is the most that a window can allow.
+// MaxHits is the largest number of hits that a window can allow.
 const MaxHits = 1000
 
-// maxSteps is the number of hits beyond which a replica gets the whole bucket instead of a step for each.
+// maxSteps is the number of changed hits above which a replica gets the whole bucket, instead of one journal step for
+// each.
 const maxSteps = 8
 
-// NewWindow returns a limit of so many hits in any interval of a length.
+// NewWindow returns a sliding window: a limit that allows this number of hits in any interval of the given length.
 func NewWindow(hits int64, length time.Duration) (Limit, error) {
 	switch {
 	case hits < 1 || hits > MaxHits:
@@ -72,7 +73,7 @@ func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Respons
 		}
 		allowed = req.Cost <= free
 		c.hits = k.add(b, min(req.Cost, free+l.burst), max(req.Age, 0), now)
-		whole = free == l.burst // even a charge of nothing has made a bucket
+		whole = free == l.burst // even a charge of zero may have created the bucket, which replicas then need
 	case allowed:
 		c.hits = k.add(b, req.Cost, 0, now)
 	}
@@ -85,7 +86,8 @@ func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Respons
 	return o, c
 }
 
-// add adds hits of an age to the bucket, and returns them. The writer and its stamp make their ids unique.
+// add adds count hits that were made age ago, and returns them. Each id consists of the writer and a timestamp, so it
+// is unique.
 func (*windowKind) add(b *Cell, count int64, age time.Duration, now calendar.Moment) (added []ledger.Lease) {
 	held := b.held()
 	for r := b.Rule.Value(); count > 0; count-- {
@@ -98,7 +100,8 @@ func (*windowKind) add(b *Cell, count int64, age time.Duration, now calendar.Mom
 	return added
 }
 
-// refund removes the latest hits that the refund can mean: if it was owed, those from before. It returns them as ended.
+// refund removes the latest hits, and returns them as expired leases. A refund that is delivered late removes only hits
+// that were made before it.
 func (*windowKind) refund(b *Cell, req *Request, now calendar.Moment) (ended []ledger.Lease) {
 	latest := now.Mono + int64(b.Rule.Value().hold()-req.Age+req.ageSlack())
 	for _, hit := range slices.Backward(b.held()) {
