@@ -7,19 +7,11 @@
 package admin
 
 import (
-	"context"
-	"crypto/tls"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/pprof"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -29,12 +21,9 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/replication"
-	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/openapi"
-	"github.com/tokenring/tokenring/transport/internal/turns"
 	"github.com/tokenring/tokenring/transport/request"
-	"github.com/tokenring/tokenring/transport/sockets"
 )
 
 // A Cluster shows its members.
@@ -149,149 +138,4 @@ func MetricsOnly(g prometheus.Gatherer, more ...string) http.Handler {
 		}
 	}
 	return withJSONErrors(mux)
-}
-
-func respond(w http.ResponseWriter, code int, body any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(code)
-	// An error means that the connection is broken, so it cannot be reported to the client.
-	_ = json.NewEncoder(w).Encode(body)
-}
-
-// withJSONErrors answers requests that no pattern of the mux matches with an error in JSON, as all other
-// errors are.
-func withJSONErrors(mux *http.ServeMux) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, pattern := mux.Handler(r); pattern != "" {
-			mux.ServeHTTP(w, r)
-			return
-		}
-		probe := &statusProbe{header: http.Header{}}
-		mux.ServeHTTP(probe, r)
-		if probe.status != http.StatusMethodNotAllowed {
-			respondNoRoute(w, r)
-			return
-		}
-		w.Header().Set("Allow", probe.header.Get("Allow"))
-		respond(w, probe.status, errorBody("method_not_allowed", fmt.Sprintf("%s is not allowed here, but %s", r.Method, probe.header.Get("Allow"))))
-	})
-}
-
-func respondNoRoute(w http.ResponseWriter, r *http.Request) {
-	respond(w, http.StatusNotFound, errorBody("not_found", fmt.Sprintf("there is nothing at %q", r.URL.Path)))
-}
-
-func errorBody(code, message string) any {
-	return map[string]any{"error": map[string]string{"code": code, "message": message}}
-}
-
-// respondError answers with an error, and with the status and the code that belong to it.
-func respondError(w http.ResponseWriter, err error) {
-	missing, isMissing := errors.AsType[*limits.NotDefinedError](err)
-	_, isUnknown := errors.AsType[*node.UnknownLimitError](err)
-	status, code := http.StatusBadRequest, "invalid_argument"
-	switch {
-	case isUnknown || isMissing && missing.Key == "":
-		status, code = http.StatusNotFound, "unknown_limit"
-	case isMissing, errors.Is(err, usage.ErrNoGap):
-		status, code = http.StatusNotFound, "not_found"
-	case errors.Is(err, errTooLarge):
-		status, code = http.StatusRequestEntityTooLarge, "body_too_large"
-	case errors.Is(err, errChanged):
-		status, code = http.StatusPreconditionFailed, "precondition_failed"
-	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy), errors.Is(err, usage.ErrNotSaved):
-		status, code = http.StatusServiceUnavailable, "unavailable"
-	}
-	respond(w, status, errorBody(code, err.Error()))
-}
-
-// A statusProbe finds out with which status and headers the mux would answer. It drops the body.
-type statusProbe struct {
-	header http.Header
-	status int
-}
-
-func (p *statusProbe) Header() http.Header         { return p.header }
-func (p *statusProbe) WriteHeader(status int)      { p.status = status }
-func (p *statusProbe) Write(b []byte) (int, error) { return len(b), nil }
-
-// Server serves one handler on one listener.
-type Server struct {
-	tls     *tls.Config // with nil, all requests come in plain text
-	http    *http.Server
-	silent  *sync.Map // has each net.Conn on which no request has arrived
-	running sync.WaitGroup
-
-	draining atomic.Bool
-}
-
-// NewServer returns a server that does not run yet. If it has settings for TLS, it accepts plain text from
-// this machine alone.
-func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
-	s := &Server{tls: settings, silent: new(sync.Map), http: &http.Server{
-		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		ReadHeaderTimeout: 5 * time.Second,
-		IdleTimeout:       2 * time.Minute,
-		ErrorLog:          slog.NewLogLogger(l.Handler(), slog.LevelWarn),
-	}}
-	s.http.Handler = s.endingConnections(receive(h))
-	s.http.ConnState = func(c net.Conn, state http.ConnState) {
-		if state == http.StateNew {
-			s.silent.Store(c, nil)
-		} else {
-			s.silent.Delete(c)
-		}
-	}
-	return s
-}
-
-// bodyTimeout is how long the body of a request may take to arrive. A read timeout of the whole server would
-// also end requests for profiles, which last longer.
-const bodyTimeout = 10 * time.Second
-
-// receive refuses requests that should have come over TLS, and sets the timeout of bodies. Bodies that no
-// handler reads need it too, since net/http reads them to their end.
-func receive(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ContentLength != 0 {
-			// This fails only in tests, which have no connection.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
-		}
-		if lacksTLS(r) {
-			respond(w, http.StatusBadRequest, errorBody("tls_required", "this port speaks TLS with other machines: expected https"))
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
-// Start serves requests in the background, until Close. The server closes the listener.
-func (s *Server) Start(l net.Listener) {
-	if s.tls != nil {
-		l = listener{l, s.tls}
-	}
-	s.running.Go(func() {
-		// Serve returns after Close. If the listener fails before, operators notice it, since the port does
-		// not answer.
-		_ = s.http.Serve(l)
-	})
-}
-
-// Close waits for open requests until ctx ends, and then closes their connections. It may be called twice.
-func (s *Server) Close(ctx context.Context) error {
-	defer time.AfterFunc(sockets.SilentGrace, s.dropSilent).Stop()
-	err := s.http.Shutdown(ctx)
-	if err != nil {
-		err = errors.Join(fmt.Errorf("wait for open requests: %w", err), s.http.Close())
-	}
-	s.running.Wait()
-	return err
-}
-
-// dropSilent closes the connections without a request. During a shutdown, net/http would not serve one any more.
-func (s *Server) dropSilent() {
-	for c := range s.silent.Range {
-		_ = c.(net.Conn).Close() // it was not used
-	}
 }

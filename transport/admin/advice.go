@@ -1,15 +1,22 @@
 package admin
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/handshake"
 )
 
 // Advice says what is wrong or unusual in a cluster, and what to do about it.
@@ -390,4 +397,354 @@ func undefinedLimits(all []told) string {
 		}
 	}
 	return listHighest(checks)
+}
+
+// A minimum is what the reports say about --min-nodes.
+type minimum struct {
+	lowest, highest int      // values of the flag; they differ while it is being changed
+	below           []string // nodes that have stopped deciding
+	stopped         bool     // no node that has reported is deciding, so no key fails over
+}
+
+func minimumOf(all []told) minimum {
+	var m minimum
+	var values []int
+	for _, t := range all {
+		if t.err == nil {
+			values = append(values, t.MinNodes)
+		}
+		if t.BelowMinNodes {
+			m.below = append(m.below, t.node)
+		}
+	}
+	if len(values) > 0 {
+		m.lowest = slices.Min(values)
+		m.highest = slices.Max(values)
+		m.stopped = len(m.below) == len(values)
+	}
+	slices.Sort(m.below)
+	return m
+}
+
+// onMinimum says which nodes have stopped deciding, or that the next failure would stop them.
+func (a *adviser) onMinimum(m minimum, living, dead int) {
+	switch {
+	case len(m.below) > 0:
+		a.add(checkMinNodes, failure, "Restart the missing nodes, or repair the network between the nodes. Add nodes or lower --min-nodes only if the "+
+			"missing ones are really stopped: otherwise both sides decide.",
+			"Below --min-nodes %d: %s. These nodes reach too few members, so their partitions are paused and failure policies answer their "+
+				"checks. on_failure: deny rejects them all, and allow acts as local.", m.highest, strings.Join(m.below, ", "))
+	case m.lowest != m.highest:
+		a.add(checkMinNodes, warning, "Finish the rolling restart, so that all nodes have the same --min-nodes.",
+			"--min-nodes ranges from %d to %d, so limits may not hold during a network partition.", m.lowest, m.highest)
+	case dead > 0 && living > 1 && living == m.highest:
+		a.add(checkMinNodes, warning, "Do not stop a node until the dead ones are replaced.",
+			"Only the %d nodes that --min-nodes requires are left. If another one fails, the others stop deciding.", living)
+	}
+}
+
+// onLostZones names the zones whose nodes are all dead.
+func (a *adviser) onLostZones(nodes []NodeFigures) {
+	living, dead := livingZones(nodes), map[string][]string{}
+	for _, n := range nodes {
+		if n.Zone != "" && living[n.Zone] == 0 {
+			dead[n.Zone] = append(dead[n.Zone], n.ID)
+		}
+	}
+	for _, zone := range slices.Sorted(maps.Keys(dead)) {
+		a.add(checkZones, warning, "Check the zone and the network to it. Start replacements in other zones only if its nodes are really stopped.",
+			"Zone %s is down or cut off: all its nodes are dead (%s).", zone, strings.Join(dead[zone], ", "))
+	}
+}
+
+// onZones says why the loss of a zone would reset buckets.
+func (a *adviser) onZones(all []told, nodes []NodeFigures) {
+	zones := livingZones(nodes)
+	var with, without []string
+	remedy := "Add nodes to the smallest zone, or raise --max-memory there."
+	for _, n := range nodes {
+		switch {
+		case n.State == members.Dead.String():
+		case n.Zone == "":
+			without = append(without, n.ID)
+		default:
+			with = append(with, n.ID)
+		}
+	}
+	switch {
+	case len(with) == 0 || len(with)+len(without) == 1:
+		return
+	case slices.ContainsFunc(all, func(t told) bool { return t.NoReplicas && slices.Contains(with, t.node) }):
+		a.add(checkZones, warning, "Remove --replicas 0, or --zone.", "--zone protects no bucket with --replicas 0.")
+		return
+	case len(without) > 0:
+		remedy = "Set --zone on every node."
+		a.add(checkZones, warning, remedy+" Nodes of an older release need an upgrade first.",
+			"Nodes without a zone: %s. The loss of a zone can reset their buckets, and they do not count as another zone for the other nodes.",
+			strings.Join(without, ", "))
+	case len(zones) == 1:
+		a.add(checkZones, warning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
+			slices.Collect(maps.Keys(zones))[0])
+		return // so no partition can have a replica in another zone
+	case zones.Uneven():
+		a.add(checkZones, warning, "Run the same number of nodes in each zone.",
+			"Zones are uneven (%s), so the nodes of small zones keep more replicas and need more memory.", listZones(zones))
+	}
+	a.onZoneCopies(all, remedy, slices.ContainsFunc(nodes, func(n NodeFigures) bool {
+		return n.State != members.Active.String() && n.State != members.Dead.String()
+	}))
+}
+
+// onZoneCopies counts the partitions without a replica in another zone. That passes by itself while the membership is
+// changing, or if their replicas are still being filled.
+func (a *adviser) onZoneCopies(all []told, remedy string, changing bool) {
+	count := 0
+	lasts := false
+	owners := []string{}
+	for _, t := range all {
+		if t.WithoutZoneCopy > 0 && !t.BelowMinNodes {
+			count, owners = count+t.WithoutZoneCopy, append(owners, t.node)
+			lasts = lasts || t.WithoutZoneCopy > t.Partitions-t.Copied
+		}
+	}
+	if count == 0 {
+		return
+	}
+	level, do := atEase, "Wait for replication to finish before you stop a zone."
+	if lasts && !changing {
+		level, do = warning, remedy
+	}
+	slices.Sort(owners)
+	a.add(checkReplication, level, do, "Partitions without a replica in another zone: %d, on %s. The loss of the owner's zone would reset their buckets.",
+		count, strings.Join(owners, ", "))
+}
+
+// livingZones counts the nodes that are not dead.
+func livingZones(nodes []NodeFigures) ownership.Zones {
+	zones := ownership.Zones{}
+	for _, n := range nodes {
+		if n.State != members.Dead.String() {
+			zones[n.Zone]++
+		}
+	}
+	return zones
+}
+
+func listZones(zones ownership.Zones) string {
+	var list []string
+	for _, zone := range slices.Sorted(maps.Keys(zones)) {
+		list = append(list, fmt.Sprintf("%d in %s", zones[zone], zone))
+	}
+	return strings.Join(list, ", ")
+}
+
+// onCapacity says which nodes are about to evict usage, or have evicted from their replicas.
+func (a *adviser) onCapacity(all []told) {
+	var full, evicting []string
+	load := 0.0
+	failoverLoad := 0.0
+	incomplete := 0
+	for _, t := range all {
+		if report.LacksHeadroom(t.Load, t.FailoverLoad) {
+			full = append(full, t.node)
+			load = max(load, t.Load)
+			failoverLoad = max(failoverLoad, t.FailoverLoad)
+		}
+		if t.Incomplete > 0 {
+			evicting, incomplete = append(evicting, t.node), incomplete+t.Incomplete
+		}
+	}
+	const raise = "Raise --max-keys or --max-memory, as the log suggests, or add nodes."
+	switch nodes := strings.Join(full, ", "); {
+	case failoverLoad > 0:
+		a.add(checkCapacity, warning, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
+			"Up to %.0f%% of the capacity is used on %s, and a failover would need %.0f%%.", 100*load, nodes, 100*failoverLoad)
+	case len(full) > 0:
+		a.add(checkCapacity, warning, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
+	}
+	if incomplete > 0 {
+		a.add(checkCapacity, warning, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.",
+			incomplete, strings.Join(evicting, ", "))
+	}
+}
+
+// limitsWithLosses lists the limits that have lost the most buckets with usage to eviction.
+func limitsWithLosses(all []told) string { return listHighest(troublesByLimit(all, report.Lost)) }
+
+// troublesByLimit adds up the troubles whose kind is a prefix and the name of a limit.
+func troublesByLimit(all []told, prefix string) map[string]int {
+	counts := map[string]int{}
+	for _, t := range all {
+		for kind, n := range t.Troubles {
+			if name, ok := strings.CutPrefix(kind, prefix); ok {
+				counts[name] += n
+			}
+		}
+	}
+	return counts
+}
+
+// listHighest lists the names with the highest counts.
+func listHighest(counts map[string]int) string {
+	const most = 5
+	names := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+	if len(names) > most {
+		names = append(names[:most], "and others")
+	}
+	return strings.Join(names, ", ")
+}
+
+// onUnknownPlans warns of checks that name a plan which their limit lacks. No caller sees an error for them.
+func (a *adviser) onUnknownPlans(all []told) {
+	if checks := troublesByLimit(all, report.UnknownPlan); len(checks) > 0 {
+		a.add(checkCallers, warning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
+			"Checks name an unknown plan, so they get the limit's own parameters (%d in the last five minutes; limits: %s).",
+			sum(slices.Collect(maps.Values(checks))), listHighest(checks))
+	}
+}
+
+// onFiles warns of nodes whose limits files differ. It names the smallest side, which differs from the most nodes.
+func (a *adviser) onFiles(all []told) {
+	var odd told
+	for _, t := range all {
+		if len(t.OtherFiles) > len(odd.OtherFiles) {
+			odd = t
+		}
+	}
+	if odd.OtherFiles != nil {
+		a.add(checkFiles, warning, "Give all nodes the same limits file, and look in their logs for one that was refused.",
+			"The limits file of %s has differed from that of %s for more than a minute, so a check may get other limits on each.",
+			odd.node, input.Cut(strings.Join(odd.OtherFiles, ", "), 200))
+	}
+}
+
+// renewals has the remedy for each file with a certificate that is ending.
+var renewals = map[string]string{
+	"peer-cert": renewCertificate,
+	"tls-cert":  renewCertificate,
+	"peer-ca": "Create a new CA with tokenring init. Add it to --peer-ca on every node, then replace the node certificates, " +
+		"and then remove the old CA. Nodes reload the files.",
+	"tls-client-ca": "Add a new CA to the file, and issue new client certificates from it. Remove the old CA once no caller uses it.",
+}
+
+const renewCertificate = "Issue a new one with tokenring init --renew or your own CA, and replace the file. Nodes reload it without a restart."
+
+// onCertificates names the certificates that should have been renewed.
+func (a *adviser) onCertificates(all []told) {
+	for _, flag := range slices.Sorted(maps.Keys(renewals)) {
+		if nodes, first := certificatesWith(all, flag, true); nodes != "" {
+			a.add(checkCertificates, warning, renewals[flag], "A certificate in --%s has expired on %s, at %s, so new connections that rely on it fail.",
+				flag, nodes, first)
+		}
+		if nodes, first := certificatesWith(all, flag, false); nodes != "" {
+			a.add(checkCertificates, warning, renewals[flag], "A certificate in --%s expires soon on %s, at %s.", flag, nodes, first)
+		}
+	}
+}
+
+// certificatesWith lists the nodes on which the certificate of a flag is ending, and has expired or not. first is the earliest expiry.
+func certificatesWith(all []told, flag string, expired bool) (nodes, first string) {
+	var ids []string
+	var ends []time.Time
+	for _, t := range all {
+		for _, c := range t.tls().Certificates {
+			if c.Flag == flag && c.Ending && c.Expired == expired {
+				ids, ends = append(ids, t.node), append(ends, c.Expires)
+			}
+		}
+	}
+	if len(ids) == 0 {
+		return "", ""
+	}
+	return strings.Join(ids, ", "), slices.MinFunc(ends, time.Time.Compare).UTC().Format(time.RFC3339)
+}
+
+// tls returns an empty state for a node that has reported none.
+func (t *told) tls() report.TLS {
+	if t.TLS == nil {
+		return report.TLS{}
+	}
+	return *t.TLS
+}
+
+// strayRepeats is how many connections may be closed without a request, beyond one on each node, and still be taken for a scanner
+// or a timeout. The other causes are certain, and a gateway that fails open may retry only rarely, so each of those counts.
+const strayRepeats = 2
+
+// failedHandshakes are those of one port and cause, on all nodes.
+type failedHandshakes struct {
+	port, cause string
+	count       int
+	nodes, from []string
+}
+
+func (a *adviser) onHandshakes(all []told) {
+	var kinds []*failedHandshakes
+	for _, t := range all {
+		for _, h := range t.tls().Failures {
+			at := slices.IndexFunc(kinds, func(f *failedHandshakes) bool { return f.port == h.Port && f.cause == h.Cause })
+			if at < 0 {
+				at, kinds = len(kinds), append(kinds, &failedHandshakes{port: h.Port, cause: h.Cause})
+			}
+			f := kinds[at]
+			f.count += h.Count
+			f.nodes, f.from = append(f.nodes, t.node), append(f.from, h.From)
+		}
+	}
+	for _, f := range kinds {
+		what, do := handshake.Cause(f.cause).Explain()
+		level := warning
+		if handshake.Cause(f.cause) == handshake.Closed && f.count <= len(f.nodes)+strayRepeats {
+			level, do = atEase, "None, unless the caller is yours. If it is: "+do
+		}
+		slices.Sort(f.from)
+		a.add(checkHandshakes, level, do+" This clears a minute after the last failure.",
+			"TLS handshakes fail on the %s port: %s (%d in the last five minutes, on %s, last from %s). Most callers then fail open.",
+			f.port, what, f.count, strings.Join(f.nodes, ", "), strings.Join(slices.Compact(f.from), ", "))
+	}
+}
+
+// onVolatile warns of billed quotas on nodes without --data.
+func (a *adviser) onVolatile(all []told) {
+	var nodes, names []string
+	for _, t := range all {
+		if len(t.Volatile) > 0 {
+			nodes, names = append(nodes, t.node), t.Volatile
+		}
+	}
+	if len(nodes) > 0 {
+		a.add(checkData, warning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
+			strings.Join(names, ", "), strings.Join(nodes, ", "))
+	}
+}
+
+// adviseOfDormant warns of overrides whose limit a bad file may have taken away.
+func (o *overviewer) adviseOfDormant() []Advice {
+	a, names := adviser{}, []string{}
+	for name := range o.config.Limits.Set().Dormant() {
+		names = append(names, name)
+	}
+	if len(names) > 0 {
+		a.add(checkFiles, warning, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
+			"Overrides are dormant because their limit was deleted or changed its kind: %s.", input.Cut(strings.Join(names, ", "), 200))
+	}
+	return a
+}
+
+// adviseOfGaps warns of gaps when they arise, so that the invoice job is not the first to notice.
+func (o *overviewer) adviseOfGaps(ctx context.Context, await bool) (a adviser) {
+	gaps, ok := o.config.Usage.(gapKeeper)
+	if !ok || o.config.Ring.NotReady() != "" { // a node that starts has yet to hear from the others
+		return nil
+	}
+	open := gaps.OpenGaps(ctx, await)
+	const most, see = 5, "See tokenring gaps."
+	for _, g := range open[:min(len(open), most)] {
+		a.add(checkGaps, warning, g.Remedy+" "+see, "Usage reports of %s are incomplete from %s (gap %s): %s.",
+			input.Cut(strings.Join(g.Limits, ", "), 200), time.Unix(0, g.From).UTC().Format(time.RFC3339), g.ID, g.Message)
+	}
+	if len(open) > most {
+		a.add(checkGaps, warning, see, "Usage reports have %d more open gaps.", len(open)-most)
+	}
+	return a
 }

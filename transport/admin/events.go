@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/internal/events"
@@ -87,25 +86,6 @@ func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
 		q.Since, err = parseSince(since)
 	}
 	return q, err
-}
-
-// spellings returns the keys under which the events or the usage of a client may have been recorded, also before an edit of secret.
-func spellings(set *limits.Set, limit, key string) []string {
-	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
-	if rule := set.Resolve(limit, ""); rule != nil {
-		key = limits.CanonicalValue(rule.Identify, key)
-		return append(all, key, bucket.Digest(key))
-	}
-	all = append(all, limits.CanonicalValue("Authorization", key))
-	for name := range set.Names() {
-		all = append(all, set.LayerKeys(limits.ID{Limit: name, Key: key})...)
-	}
-	slices.Sort(all)
-	all = slices.Compact(all)
-	for _, key := range all {
-		all = append(all, bucket.Digest(key))
-	}
-	return all
 }
 
 // parseSince reads a duration before now, or a time.

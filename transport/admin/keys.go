@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
@@ -16,6 +19,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/request"
@@ -277,4 +281,273 @@ func (h keyHandler) respond(w http.ResponseWriter, r *http.Request, a *node.Answ
 	w.Header().Set("Cache-Control", "no-store")
 	// An error means that the connection is broken, so it cannot be reported to the client.
 	_, _ = w.Write(append(keyState(h.limits.Set(), a, r.URL.Query().Get("plan"), total), '\n'))
+}
+
+// A keyLister is a UsageLister that can also list the keys of any limit: see usage.Lister.Keys.
+type keyLister interface {
+	Keys(ctx context.Context, limit string, only bucket.Selection, visit func(keys []string) error) error
+}
+
+// restoreAtOnce is few enough keys for one timeout of the limiter.
+const restoreAtOnce = 128
+
+// restoreAll is restore for every key of a limit. It fails if it may have missed one.
+func (h keyHandler) restoreAll(w http.ResponseWriter, r *http.Request, cost int64) {
+	limit := r.PathValue("limit")
+	only := bucket.AllKeys
+	err := h.understood("all=true")
+	switch {
+	case r.URL.RawQuery != "all=true":
+		err = errors.New("all: expected ?all=true without any other parameter, or ?key=KEY")
+	case h.limits.Set().Resolve(limit, "") == nil:
+		err = &node.UnknownLimitError{Name: limit}
+	case h.lister == nil:
+		err = errors.New("all: this node cannot list keys: expected ?key=KEY")
+	case cost == bucket.Unlock:
+		only, err = bucket.LockedKeys, h.mayUnlock(limit)
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	var total restored
+	err = h.lister.Keys(r.Context(), limit, only, func(keys []string) error {
+		for some := range slices.Chunk(keys, restoreAtOnce) {
+			checks := make([]node.Check, len(some))
+			for i, key := range some {
+				checks[i] = node.Check{Limit: limit, Key: key, Cost: cost, Recall: true}
+			}
+			h.apply(r, checks, &total)
+		}
+		return r.Context().Err()
+	})
+	failed := func(m members.Member) bool { return !m.Self && (m.State == members.Dead || !h.peers.Connected(m.Boot)) }
+	if errors.Is(err, usage.ErrLost) && !slices.ContainsFunc(h.cluster.View(), failed) {
+		err = nil // the nodes are back without those keys
+	}
+	if err == nil && total.failed > 0 {
+		err = fmt.Errorf("the owners of %d keys did not respond", total.failed)
+	}
+	h.audit(r).RestoredAll(bucket.OpOf(cost, false, bucket.LeaseID{}), limit, total.Keys, total.Erased, err == nil)
+	if err != nil {
+		respond(w, http.StatusServiceUnavailable, errorBody("unavailable",
+			fmt.Sprintf("not all keys were reached, so try again: %v. So far, %d keys have changed, and %d tokens of usage were erased", err, total.Keys, total.Erased)))
+		return
+	}
+	respond(w, http.StatusOK, struct {
+		Limit string `json:"limit"`
+		restored
+	}{limit, total})
+}
+
+// restoreWarnings says why a reset or an unlock, which the cost selects, may not help a key that now has this state.
+func restoreWarnings(key string, cost int64, total *restored, a *node.Answer) (all []string) {
+	isUnlock := cost == bucket.Unlock
+	switch _, err := netip.ParsePrefix(key); {
+	case total.Keys > 0:
+	case isUnlock && a.Used > 0:
+		all = append(all, "the key was not locked, so nothing has changed")
+	case err == nil || strings.ContainsAny(key, "*?%"):
+		all = append(all, "the key had no usage and no lockout, so nothing has changed: a pattern or a network stands only for itself here, "+
+			"and --all or all=true for every key")
+	default:
+		all = append(all, "the key had no usage and no lockout, so nothing has changed: check its spelling and its limit")
+	}
+	if isUnlock && a.Kind == node.Quota && !a.Unlimited && a.Burst > 0 && a.Remaining == 0 {
+		all = append(all, "its quota is used up, so its next check locks it again: a grant adds to it")
+	}
+	return all
+}
+
+// This file reads the buckets of the client that an operator names, who may be counted in several.
+
+// clientKeys returns the keys under which the client that an operator names may be counted, the likeliest first. Some may come twice.
+func clientKeys(set *limits.Set, id limits.ID) []string {
+	keys := append(bucketKeys(id.Key), set.LayerKeys(id)...)
+	if addr, err := netip.ParseAddr(id.Key); err == nil {
+		mapped := netip.AddrFrom16(addr.As16()) // as a service on a dual-stack socket sends an IPv4 address
+		keys = append(keys, addr.Unmap().String(), mapped.String())
+	}
+	return keys
+}
+
+// coveredChecks returns a peek of each bucket of clientKeys.
+func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
+	set := h.limits.Set()
+	rule := set.Resolve(id.Limit, "")
+	for _, key := range clientKeys(set, id) {
+		if rule != nil {
+			key = rule.Key(key)
+		}
+		if !slices.ContainsFunc(checks, func(c node.Check) bool { return c.Key == key }) {
+			checks = append(checks, node.Check{Limit: id.Limit, Key: key, Recall: true})
+		}
+	}
+	return checks
+}
+
+// otherSpellings returns those clientKeys beyond bucketKeys that a peek, a reset or an unlock has to reach as well: the ones that have
+// usage or a lock. The cost selects the operation.
+func (h keyHandler) otherSpellings(ctx context.Context, id limits.ID, cost int64) (keys []string) {
+	rule := h.limits.Set().Resolve(id.Limit, "")
+	if rule == nil {
+		return nil
+	}
+	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 { // each spelling is a row of an invoice, and the operator has named one
+		return nil
+	}
+	others := slices.DeleteFunc(h.coveredChecks(id), func(c node.Check) bool {
+		return slices.ContainsFunc(bucketKeys(id.Key), func(key string) bool { return rule.Key(key) == c.Key })
+	})
+	if len(others) == 0 {
+		return nil
+	}
+	for _, a := range h.peek(ctx, others) {
+		mayStayLocked := a.Degraded && cost != 0 // the change must then fail, and not report success
+		if a.Err == nil && (hasUsage(&a) || mayStayLocked) {
+			keys = append(keys, a.Key)
+		}
+	}
+	return keys
+}
+
+// spellings returns the keys under which the events or the usage of a client may have been recorded, also before an edit of secret.
+func spellings(set *limits.Set, limit, key string) []string {
+	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
+	if rule := set.Resolve(limit, ""); rule != nil {
+		key = limits.CanonicalValue(rule.Identify, key)
+		return append(all, key, bucket.Digest(key))
+	}
+	all = append(all, limits.CanonicalValue("Authorization", key))
+	for name := range set.Names() {
+		all = append(all, set.LayerKeys(limits.ID{Limit: name, Key: key})...)
+	}
+	slices.Sort(all)
+	all = slices.Compact(all)
+	for _, key := range all {
+		all = append(all, bucket.Digest(key))
+	}
+	return all
+}
+
+// isTighter reports whether a is the more interesting of two buckets of one client: the one that is locked for longer, or
+// else has less left, or else has used more.
+func isTighter(a, b *node.Answer) bool {
+	return cmp.Or(cmp.Compare(a.LockedFor, b.LockedFor), cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Used, b.Used)) > 0
+}
+
+// keyState returns the JSON of a peek, a reset or an unlock, with the members that only operators get. The plan is the one that the
+// request has named, and the total may be nil.
+func keyState(set *limits.Set, a *node.Answer, plan string, total *restored) []byte {
+	b := request.AppendAnswer(nil, a, request.NewFigures(a))
+	b = b[:len(b)-1] // the closing brace
+	if override := set.Override(a.Limit, a.Key); override != "" {
+		b = request.AppendString(append(b, `,"override":`...), override)
+	}
+	appendDuration := func(name string, d time.Duration) {
+		if d > 0 && !a.Degraded && !a.Unlimited {
+			b = fmt.Appendf(b, ",%q:%d", name, request.InUnits(d, time.Millisecond))
+		}
+	}
+	if a.Kind == node.Window {
+		appendDuration("window_ms", a.FillTime)
+	}
+	appendDuration("locked_for_ms", a.LockedFor)
+	appendDuration("reserved_for_ms", reservedFor(set, a))
+	who := customerIn(set, a)
+	if total == nil {
+		who.Rule = ruleOf(set, a, plan)
+		who.Verdict = verdictOf(set, a)
+		who.KindName = kindNames[a.Kind]
+		who.ResetsAt = resetTime(a)
+	}
+	more, _ := json.Marshal(struct { // cannot fail for these types
+		customer
+		*restored
+	}{who, total})
+	if len(more) > len("{}") {
+		b = append(b, ',')
+	}
+	return append(b, more[1:]...)
+}
+
+// A customer has what applies to a key beside its override.
+type customer struct {
+	Ban       *Layer `json:"ban,omitempty"`
+	Grant     *Layer `json:"grant,omitempty"`
+	AnchorDay int    `json:"anchor_day,omitempty"` // that its callers have named last
+	// PlanUnknown says that the limit has plans, and that its buckets do not remember one.
+	PlanUnknown bool `json:"plan_unknown,omitempty"`
+
+	// Only a peek has these.
+	Rule     *appliedRule `json:"rule,omitempty"`
+	Verdict  *verdict     `json:"verdict,omitempty"`
+	KindName string       `json:"kind,omitempty"`
+	ResetsAt time.Time    `json:"resets_at,omitzero"`
+}
+
+var kindNames = map[node.Kind]string{node.Rate: "rate", node.Quota: "quota", node.Concurrent: "concurrent", node.Window: "window"}
+
+// An appliedRule says which parameters apply to a key, and where they come from.
+type appliedRule struct {
+	Parameters string    `json:"parameters"`
+	Shadow     bool      `json:"shadow,omitempty"`
+	Lockout    string    `json:"lockout,omitempty"`
+	Limit      Terms     `json:"limit"`
+	Override   *Override `json:"override,omitempty"`
+	// PlanFrom says who has named the plan: override, request, or last_check if the bucket of a quota remembers it.
+	PlanFrom string `json:"plan_from,omitempty"`
+}
+
+// ruleOf explains the answer for a key. Named is the plan in the operator's request.
+func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
+	limit, override := set.Find(limits.ID{Limit: a.Limit}), set.OverrideOf(a.Limit, a.Key)
+	if limit == nil { // a rule for Envoy
+		return nil
+	}
+	r := &appliedRule{Parameters: set.Parameters(a.Limit, a.Key, cmp.Or(a.Plan, named)), Shadow: limit.Shadow, Lockout: limit.Extras.Terms().Lockout, Limit: termsOf(limit)}
+	if override != nil {
+		r.Override = &Override{Key: override.Key, Terms: termsOf(override)}
+	}
+	switch {
+	case a.Plan == "":
+	case override != nil && r.Override.Plan == a.Plan:
+		r.PlanFrom = "override"
+	case named != "":
+		r.PlanFrom = "request"
+	default:
+		r.PlanFrom = "last_check"
+	}
+	return r
+}
+
+func customerIn(set *limits.Set, a *node.Answer) (c customer) {
+	rule := set.Resolve(a.Limit, a.Key)
+	if rule == nil {
+		return c
+	}
+	if e := rule.Layer(limits.Ban); e != nil {
+		c.Ban = new(layerOf(e))
+	}
+	if e := rule.Layer(limits.Grant); e != nil {
+		c.Grant = new(layerOf(e))
+	}
+	if a.Customer != nil {
+		c.AnchorDay = a.Customer.AnchorDay
+	}
+	c.PlanUnknown = rule.HasPlans() && a.Customer == nil && a.Plan == "" && !a.Degraded && set.Override(a.Limit, a.Key) == ""
+	return c
+}
+
+// reservedFor returns for how long the tokens that come back to a rate with max_wait are already taken. Reservations are a
+// debt, so that is the part of ResetAfter beyond the time in which an empty bucket fills.
+func reservedFor(set *limits.Set, a *node.Answer) time.Duration {
+	rule := set.Resolve(a.Limit, a.Key)
+	if rule == nil || a.ResetAfter <= a.LockedFor { // the end of the lock hides the bucket's own time
+		return 0
+	}
+	if chosen, _ := rule.Choose(a.Plan, 0); chosen.Limit.Options().MaxWait == 0 {
+		return 0
+	}
+	return a.ResetAfter - a.FillTime
 }

@@ -1,14 +1,24 @@
 package admin
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
+	"sort"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/internal/traffic"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // limitHandlers show limits and edit them. The registry tells all other nodes of an edit.
@@ -259,4 +269,251 @@ func keyOf(r *http.Request) (string, error) {
 func readLimits(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	body, err := readBody(w, r)
 	return withoutReadOnly(body), err
+}
+
+// excerpt responds with a limit and the first of its overrides, bans and grants, for the page. There may be a million.
+func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
+	const largest = 1000
+	params, err := readQuery(r, "most")
+	n, wrong := input.Int(params.Get("most"))
+	set, id := h.registry.Set(), limits.ID{Limit: r.PathValue("name")}
+	switch {
+	case err != nil:
+	case wrong != nil || n < 0 || n > largest:
+		err = fmt.Errorf("most: %s is out of range: expected 0 to %d", request.Quote(params.Get("most")), largest)
+	case set.Find(id) == nil:
+		err = &limits.NotDefinedError{ID: id}
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	most, omitted := int(n), map[string]int{}
+	l := limitOf(set.Find(id))
+	for e := range set.EntriesOf(id.Limit) {
+		if e.Key != "" && len(l.Overrides) < most {
+			l.Overrides = append(l.Overrides, Override{Key: e.Key, Terms: termsOf(e)})
+		} else if e.Key != "" {
+			omitted["overrides"]++
+		}
+	}
+	for kind, to := range map[string]*[]Layer{limits.Ban: &l.Bans, limits.Grant: &l.Grants} {
+		for i, e := range set.Layers(id.Limit, kind) {
+			if i < most {
+				*to = append(*to, layerOf(e))
+			} else {
+				omitted[kind+"s"]++
+			}
+		}
+	}
+	respond(w, http.StatusOK, struct {
+		Limit
+		Omitted map[string]int `json:"omitted"`
+	}{l, omitted})
+}
+
+// mostChanges is how many changes a Diff lists.
+const mostChanges = 1000
+
+// A Diff is the answer to POST /v1/limits/diff: what PUT /v1/limits would do with the same request.
+type Diff struct {
+	// These count all limits and overrides, also those that Changes omits.
+	Created int `json:"created"`
+	Changed int `json:"changed"`
+	Deleted int `json:"deleted"`
+
+	Changes []Change `json:"changes"` // limits first, so that many overrides do not hide one
+	Omitted int      `json:"omitted"` // how many more there are
+}
+
+// A Change is the difference in one limit or override.
+type Change struct {
+	Name    string `json:"name"`
+	Key     string `json:"key,omitempty"`     // "" for the limit itself
+	Before  *Limit `json:"before,omitempty"`  // nil if it would be created
+	After   *Limit `json:"after,omitempty"`   // nil if it would be deleted
+	Dormant bool   `json:"dormant,omitempty"` // the override is dormant now
+}
+
+// diff answers with the changes that apply would make. It is a route of its own since an older node might ignore a
+// parameter, and apply the file.
+func (h limitHandlers) diff(w http.ResponseWriter, r *http.Request) {
+	body, prune, err := fileOf(w, r)
+	var changes []limits.Change
+	if err == nil {
+		changes, err = h.registry.Preview(body, prune)
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	respond(w, http.StatusOK, showDiff(changes, h.registry.Set()))
+}
+
+func showDiff(changes []limits.Change, now *limits.Set) Diff {
+	d := Diff{Changes: []Change{}, Omitted: max(0, len(changes)-mostChanges)}
+	sort.SliceStable(changes, func(i, j int) bool { return changes[i].Key == "" && changes[j].Key != "" })
+	for _, c := range changes {
+		switch {
+		case c.Before == nil:
+			d.Created++
+		case c.After == nil:
+			d.Deleted++
+		default:
+			d.Changed++
+		}
+		if len(d.Changes) == mostChanges {
+			continue
+		}
+		shown := Change{Name: c.Limit, Key: c.Key, Dormant: c.Dormant}
+		if c.Before != nil {
+			shown.Before = new(limitOf(c.Before))
+		}
+		if c.After == nil && c.Key == "" {
+			shown.Before.addLayers(now)
+		}
+		if c.After != nil { // without a version, node and time, since no edit was made
+			shown.After = new(limitOf(&limits.Entry{ID: c.ID, Terms: c.After.Terms, Origin: c.After.Origin}))
+		}
+		d.Changes = append(d.Changes, shown)
+	}
+	return d
+}
+
+// mostWarnings is about how many a response has. A limits file may have a million overrides.
+const mostWarnings = 100
+
+// editWarnings returns the warnings about the changes that a request about an ID has made.
+func editWarnings(set *limits.Set, id limits.ID, changes []limits.Change) (all []string) {
+	for _, c := range changes {
+		if len(all) >= mostWarnings {
+			break
+		}
+		for _, w := range set.WarningsOf(c, id.Key) {
+			all = append(all, changePrefix(id, c)+w.Field+": "+w.Message)
+		}
+	}
+	return all
+}
+
+// changePrefix names what a change is about, as far as the ID of its request does not.
+func changePrefix(id limits.ID, c limits.Change) (prefix string) {
+	if id.Limit == "" {
+		prefix = c.Limit + ": "
+	}
+	if c.Key != "" && id.Key == "" {
+		prefix += fmt.Sprintf("key %q: ", c.Key)
+	}
+	return prefix
+}
+
+// This file has the conditional requests of RFC 9110. A tag is the same on all nodes that have the same entry.
+
+var errChanged = errors.New("the entry is not as If-Match or If-None-Match expects, so nothing was changed: read it again, and repeat the edit")
+
+// etagOf returns the tag of some entries, or "" if the only one is nil.
+func etagOf(entries iter.Seq[*limits.Entry]) string {
+	sum := xxhash.New()
+	text := json.NewEncoder(sum)
+	for e := range entries {
+		if e == nil {
+			return ""
+		}
+		_ = text.Encode([...]any{e.ID, e.Version, &e.Terms}) // neither the types nor the hash can fail
+	}
+	return fmt.Sprintf(`"%016x"`, sum.Sum64())
+}
+
+// tagOf returns the tag of a limit without its overrides, of an override, or of everything for the zero ID.
+func tagOf(set *limits.Set, id limits.ID) string {
+	if id == (limits.ID{}) {
+		return etagOf(set.Entries())
+	}
+	return etagOf(slices.Values([]*limits.Entry{set.Find(set.Locate(id))}))
+}
+
+// precondition returns the test for the headers of an edit, or nil if it has none.
+func precondition(r *http.Request, id limits.ID) func(*limits.Set) error {
+	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
+	if match == nil && noneMatch == nil {
+		return nil
+	}
+	return func(set *limits.Set) error {
+		if tag := tagOf(set, id); match != nil && !listsTag(match, tag) || listsTag(noneMatch, tag) {
+			return errChanged
+		}
+		return nil
+	}
+}
+
+// listsTag also accepts a weak tag, since proxies that compress responses weaken them.
+func listsTag(values []string, tag string) bool {
+	return tag != "" && slices.ContainsFunc(strings.Split(strings.Join(values, ","), ","), func(listed string) bool {
+		listed = strings.TrimPrefix(strings.TrimSpace(listed), "W/")
+		return listed == tag || listed == "*"
+	})
+}
+
+// unconditional returns an error for a condition on a key, which its sender would otherwise rely on.
+func unconditional(r *http.Request) error {
+	if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
+		return errors.New("keys, bans and grants have no ETag: expected a request without If-Match and If-None-Match")
+	}
+	return nil
+}
+
+type trafficAnalyser interface {
+	Suggest(ctx context.Context, limit string, own *traffic.Candidate) (traffic.Suggestion, error)
+}
+
+// suggestHandler serves GET /v1/limits/{name}/suggest.
+type suggestHandler struct {
+	traffic trafficAnalyser
+	counts  func(limit string) bool
+}
+
+func (h suggestHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h.traffic == nil {
+		respondNoRoute(w, r)
+		return
+	}
+	limit := r.PathValue("name")
+	own, err := candidateOf(r)
+	if err == nil && !h.counts(limit) {
+		err = &limits.NotDefinedError{ID: limits.ID{Limit: limit}}
+	}
+	var suggestion traffic.Suggestion
+	if err == nil {
+		suggestion, err = h.traffic.Suggest(r.Context(), limit, own)
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	respond(w, http.StatusOK, suggestion)
+}
+
+// candidateOf returns the rate and the burst that a request wants to try, or nil.
+func candidateOf(r *http.Request) (*traffic.Candidate, error) {
+	params, err := readQuery(r, "rate", "burst")
+	switch {
+	case err != nil || len(params) == 0:
+		return nil, err
+	case !params.Has("rate"):
+		return nil, errors.New("burst: it needs a rate: expected both, such as the rate 100/m with the burst 20")
+	}
+	tokens, per, err := limits.ParseRate(params.Get("rate"))
+	if err != nil {
+		return nil, fmt.Errorf("rate: %w", err)
+	}
+	if tokens == 0 {
+		return nil, errors.New("rate: 0 never refills, so no sample can predict its denials: expected such as 100/m")
+	}
+	burst := tokens
+	if params.Has("burst") {
+		if burst, err = limits.ParseNumber(params.Get("burst")); err != nil || burst < 1 {
+			return nil, fmt.Errorf("burst: %s is not a number of tokens: expected 1 or more", request.Quote(params.Get("burst")))
+		}
+	}
+	return traffic.NewCandidate(params.Get("rate"), tokens, per, burst), nil
 }

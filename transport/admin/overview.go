@@ -3,22 +3,23 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // Reports tells what nodes have done. With a limit, a report only has the keys that this limit has denied most.
@@ -244,19 +245,6 @@ func (o *overviewer) collect(ctx context.Context, all []told) Overview {
 	return v
 }
 
-// adviseOfDormant warns of overrides whose limit a bad file may have taken away.
-func (o *overviewer) adviseOfDormant() []Advice {
-	a, names := adviser{}, []string{}
-	for name := range o.config.Limits.Set().Dormant() {
-		names = append(names, name)
-	}
-	if len(names) > 0 {
-		a.add(checkFiles, warning, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
-			"Overrides are dormant because their limit was deleted or changed its kind: %s.", input.Cut(strings.Join(names, ", "), 200))
-	}
-	return a
-}
-
 // limits returns the limits with most checks, and then others by name.
 func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigures, more int) {
 	set := o.config.Limits.Set()
@@ -360,4 +348,176 @@ func (o *overviewer) nodes(all []told) []NodeFigures {
 	}
 	sort.Slice(nodes, func(i, j int) bool { return nodes[i].ID < nodes[j].ID })
 	return nodes
+}
+
+// This file combines the reports of single nodes into figures for the cluster.
+
+// addLimit adds the checks of one node to those of others. Each history has the newest figure last.
+func addLimit(to, from *report.Limit) {
+	to.Allowed = addUp(to.Allowed, from.Allowed)
+	to.Denied = addUp(to.Denied, from.Denied)
+	to.Degraded = addUp(to.Degraded, from.Degraded)
+	to.ShadowDenied, to.DeniedByOther = addUp(to.ShadowDenied, from.ShadowDenied), addUp(to.DeniedByOther, from.DeniedByOther)
+}
+
+func sum(counts []int) (total int) {
+	for _, n := range counts {
+		total += n
+	}
+	return total
+}
+
+func addUp(to, from []int) []int {
+	if len(to) < len(from) {
+		to = append(make([]int, len(from)-len(to)), to...)
+	}
+	for i, n := range from {
+		to[len(to)-len(from)+i] += n
+	}
+	return to
+}
+
+// percentile returns a quantile of the decision latency, in seconds. Like Prometheus, it interpolates linearly within a
+// histogram bucket.
+func percentile(counts []int, quantile float64) float64 {
+	total := sum(counts)
+	rank, lower := quantile*float64(total), 0.0
+	for i, n := range counts {
+		if i >= len(node.DurationBounds) {
+			break
+		}
+		if n > 0 && float64(n) >= rank {
+			return lower + (node.DurationBounds[i]-lower)*rank/float64(n)
+		}
+		rank -= float64(n)
+		lower = node.DurationBounds[i]
+	}
+	if total == 0 {
+		return 0
+	}
+	return lower
+}
+
+// addEvents adds the events of a node. What several nodes have logged becomes one event.
+func addEvents(all []ClusterEvent, from string, events []report.Event) []ClusterEvent {
+	for _, e := range events {
+		at := slices.IndexFunc(all, func(c ClusterEvent) bool {
+			return c.Text == e.Text && c.About == e.About && c.Level == e.Level && !slices.Contains(c.Nodes, from)
+		})
+		if at < 0 {
+			all = append(all, ClusterEvent{e, []string{from}})
+			continue
+		}
+		c := &all[at]
+		c.Nodes = append(c.Nodes, from)
+		if e.Time.After(c.Time) {
+			c.Time = e.Time
+		}
+	}
+	return all
+}
+
+// topKeys returns the keys with the most denials, and those with the most shadow denials, over all nodes.
+func topKeys(all []told) (denied, shadowDenied []node.DeniedKey) {
+	for _, t := range all {
+		denied, shadowDenied = append(denied, t.Denied...), append(shadowDenied, t.ShadowDenied...)
+	}
+	return mostDenied(denied), mostDenied(shadowDenied)
+}
+
+// withoutShadow returns the nodes that sent a report, but are too old to report shadow denials.
+func withoutShadow(all []told) (nodes []string) {
+	for _, t := range all {
+		if t.err == nil && t.ShadowDenied == nil {
+			nodes = append(nodes, t.node)
+		}
+	}
+	return nodes
+}
+
+// mostDenied adds up what nodes have denied for the same keys.
+func mostDenied(all []node.DeniedKey) []node.DeniedKey {
+	sums := map[node.DeniedKey]int64{}
+	for _, d := range all {
+		sums[node.DeniedKey{Limit: d.Limit, Key: d.Key}] += d.Denied
+	}
+	list := make([]node.DeniedKey, 0, len(sums))
+	for d, n := range sums {
+		d.Denied = n
+		list = append(list, d)
+	}
+	return node.MostDenied(list, mostShown)
+}
+
+// Top is the answer to GET /v1/top: the keys that a limit has denied most in the last five to ten minutes.
+type Top struct {
+	Limit   string           `json:"limit"`
+	Keys    []node.DeniedKey `json:"keys"`
+	Missing []Missing        `json:"missing,omitzero"` // nodes that did not tell which keys they denied
+
+	ShadowKeys []node.DeniedKey `json:"shadow_keys"` // the keys that it would have denied most without shadow mode
+	// ShadowMissing lists the nodes that are too old to report shadow denials, if the limit may have any.
+	ShadowMissing []string `json:"shadow_missing,omitempty"`
+}
+
+func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
+	params, err := readQuery(r, "limit", "by")
+	limit, by := params.Get("limit"), params.Get("by")
+	switch {
+	case err != nil:
+	case limit == "":
+		err = errors.New("limit: expected one in the query, ?limit=NAME")
+	case params.Has("by") && by != "denied" && by != "checks":
+		err = fmt.Errorf("by: %s is unknown: expected denied or checks", request.Quote(by))
+	case !o.config.Counts(limit):
+		err = &limits.NotDefinedError{ID: limits.ID{Limit: limit}}
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	all := o.ask(r.Context(), limit)
+	top := Top{Limit: limit, Missing: missing(all)}
+	for _, m := range o.config.Cluster.View() {
+		if m.State == members.Dead { // denials are counted in the memory of the node that received the check
+			top.Missing = append(top.Missing, Missing{m.ID, "it is dead"})
+		}
+	}
+	if by == "checks" {
+		respond(w, http.StatusOK, busiestOf(all, &top))
+		return
+	}
+	top.Keys, top.ShadowKeys = topKeys(all)
+	if rule := o.config.Limits.Set().Resolve(limit, ""); rule != nil && rule.Shadow || len(top.ShadowKeys) > 0 {
+		top.ShadowMissing = withoutShadow(all)
+	}
+	respond(w, http.StatusOK, top)
+}
+
+// busiest is the response to GET /v1/top?by=checks.
+type busiest struct {
+	Limit   string       `json:"limit"`
+	Keys    []checkedKey `json:"keys"`
+	Missing []Missing    `json:"missing,omitzero"`
+}
+
+type checkedKey struct {
+	Limit  string `json:"limit"`
+	Key    string `json:"key"`
+	Checks int64  `json:"checks"`
+}
+
+func busiestOf(all []told, top *Top) busiest {
+	b := busiest{Limit: top.Limit, Keys: []checkedKey{}, Missing: top.Missing}
+	var counts []node.DeniedKey
+	for _, t := range all {
+		counts = append(counts, t.Busiest...)
+		if t.err == nil && t.Busiest == nil {
+			b.Missing = append(b.Missing, Missing{t.node, "its version is too old"})
+		}
+	}
+	for _, k := range mostDenied(counts) {
+		b.Keys = append(b.Keys, checkedKey{k.Limit, k.Key, k.Denied})
+	}
+	return b
 }

@@ -3,8 +3,10 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -14,6 +16,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // A UsageLister lists what all keys have used of a quota.
@@ -78,20 +81,6 @@ func intervalOf(in usage.Interval) UsageInterval {
 		shown.AcceptedBy, shown.AcceptedFor = a.By, a.Reason
 	}
 	return shown
-}
-
-// onVolatile warns of billed quotas on nodes without --data.
-func (a *adviser) onVolatile(all []told) {
-	var nodes, names []string
-	for _, t := range all {
-		if len(t.Volatile) > 0 {
-			nodes, names = append(nodes, t.node), t.Volatile
-		}
-	}
-	if len(nodes) > 0 {
-		a.add(checkData, warning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
-			strings.Join(names, ", "), strings.Join(nodes, ", "))
-	}
 }
 
 // KeyUsage is what one key has used in a period. Times are in RFC 3339.
@@ -188,4 +177,171 @@ func usageQuery(r *http.Request) (q usage.Query, key string, err error) {
 		q.Above = &percent
 	}
 	return q, key, nil
+}
+
+// This file writes and reads the rows of usage reports without encoding/json. That would take half the CPU time of an export,
+// and the command usually runs on the machine of a node.
+
+const beforeKey, beforeUsed, beforeStart, beforeEnd = `{"key":`, `,"used":`, `,"period_start":`, `,"period_end":`
+
+const beforePlan, beforeQuota, beforeOverage = `,"plan":`, `,"quota":`, `,"overage":`
+
+// AppendJSON appends the row as JSON.
+func (u *KeyUsage) AppendJSON(b []byte) []byte {
+	b = request.AppendString(append(b, beforeKey...), u.Key)
+	b = strconv.AppendInt(append(b, beforeUsed...), u.Used, 10)
+	b = request.AppendString(append(b, beforeStart...), u.PeriodStart)
+	b = request.AppendString(append(b, beforeEnd...), u.PeriodEnd)
+	b = request.AppendString(append(b, beforePlan...), u.Plan)
+	b = strconv.AppendInt(append(b, beforeQuota...), u.Quota, 10)
+	b = strconv.AppendInt(append(b, beforeOverage...), u.Overage, 10)
+	return append(b, '}')
+}
+
+// UsageOpening is the JSON of a UsagePage before its rows.
+const UsageOpening = `{"usage":[`
+
+// AppendClosing appends the JSON of a UsagePage after its rows.
+func (s *UsageStatus) AppendClosing(b []byte) []byte {
+	text, _ := json.Marshal(s) // cannot fail for this type
+	return append(append(append(b, "],"...), text[1:]...), '\n')
+}
+
+// Parse reads the JSON of a page, and reuses the memory of the rows.
+func (p *UsagePage) Parse(data []byte) error {
+	*p = UsagePage{Usage: p.Usage[:0]}
+	r := rowReader{rest: string(data), ok: true}
+	for more := r.cut(UsageOpening); more; more = r.cut(",") {
+		row := KeyUsage{
+			r.text(beforeKey), r.number(beforeUsed), r.text(beforeStart), r.text(beforeEnd), r.text(beforePlan), r.number(beforeQuota), r.number(beforeOverage),
+		}
+		if !r.ok || !r.cut("}") {
+			break
+		}
+		p.Usage = append(p.Usage, row)
+		if r.cut("],") {
+			return json.Unmarshal([]byte("{"+r.rest), p)
+		}
+	}
+	clear(p.Usage[:cap(p.Usage)])
+	return json.Unmarshal(data, p) // it is empty, or has escapes or another layout
+}
+
+// A rowReader reads what AppendJSON has written, as long as that has no escapes.
+type rowReader struct {
+	rest string
+	ok   bool // all values so far were as expected
+}
+
+func (r *rowReader) cut(prefix string) (found bool) {
+	r.rest, found = strings.CutPrefix(r.rest, prefix)
+	return found
+}
+
+func (r *rowReader) text(before string) (value string) {
+	r.ok = r.ok && r.cut(before) && r.cut(`"`)
+	value, r.rest, _ = strings.Cut(r.rest, `"`)
+	r.ok = r.ok && !strings.Contains(value, `\`)
+	return value
+}
+
+func (r *rowReader) number(before string) int64 {
+	r.ok = r.ok && r.cut(before)
+	end := max(strings.IndexAny(r.rest, ",}"), 0)
+	n, err := strconv.ParseInt(r.rest[:end], 10, 64)
+	r.rest, r.ok = r.rest[end:], r.ok && err == nil
+	return n
+}
+
+// A gapKeeper is a UsageLister that also knows the gaps of all reports.
+type gapKeeper interface {
+	OpenGaps(ctx context.Context, await bool) []usage.OpenGap
+	Accept(ctx context.Context, id, by, reason string) (usage.Interval, error)
+}
+
+// A GapList is the response to GET /v1/gaps.
+type GapList struct {
+	Gaps []OpenGap `json:"gaps"`
+}
+
+// An OpenGap makes the reports of some limits incomplete.
+type OpenGap struct {
+	UsageInterval
+	Limits  []string `json:"limits"`
+	Message string   `json:"message"` // what is in doubt
+	Remedy  string   `json:"remedy"`  // what would close it
+}
+
+type gapHandler struct {
+	gaps gapKeeper
+	auditor
+}
+
+func (h gapHandler) register(mux router) {
+	mux.HandleFunc("GET /v1/gaps", h.list)
+	mux.HandleFunc("PUT /v1/gaps/{id}/accepted", h.accept)
+}
+
+func (h gapHandler) list(w http.ResponseWriter, r *http.Request) {
+	if _, err := readQuery(r); err != nil {
+		respondError(w, err)
+		return
+	}
+	list := GapList{Gaps: []OpenGap{}}
+	if h.gaps != nil {
+		for _, g := range h.gaps.OpenGaps(r.Context(), true) {
+			list.Gaps = append(list.Gaps, OpenGap{intervalOf(g.Interval), g.Limits, g.Message, g.Remedy})
+		}
+	}
+	respond(w, http.StatusOK, list)
+}
+
+func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
+	id := r.PathValue("id")
+	reason, err := readReason(w, r)
+	if err == nil && h.gaps == nil {
+		err = usage.ErrNoGap
+	}
+	var gap usage.Interval
+	if err == nil {
+		gap, err = h.gaps.Accept(r.Context(), id, h.author(r), reason)
+	}
+	shown := intervalOf(gap)
+	// An earlier acceptance stays as it is, so its record must not be contradicted. One that could not be saved is in force too.
+	if shown.Accepted && shown.AcceptedBy == h.author(r) && shown.AcceptedFor == strings.TrimSpace(reason) {
+		h.audit(r).GapAccepted(id, string(gap.Reason), gap.Node, shown.From, *shown.To, shown.AcceptedFor)
+	}
+	if err != nil {
+		respondError(w, fmt.Errorf("accept gap %.64q: %w", id, err))
+		return
+	}
+	respond(w, http.StatusOK, shown)
+}
+
+// maxAcceptance bounds the body of an acceptance in bytes.
+const maxAcceptance = 4 << 10
+
+func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
+	if _, err := readQuery(r); err != nil {
+		return "", err
+	}
+	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxAcceptance))
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return "", fmt.Errorf("the body has more than 4 KiB: expected a reason of at most %d bytes", usage.MaxReasonBytes)
+	}
+	errNoReason := errors.New(`the body has no reason: expected {"reason":"..."}`)
+	var body map[string]json.RawMessage
+	if err != nil || json.Unmarshal(data, &body) != nil {
+		return "", errNoReason
+	}
+	for field := range body {
+		if field != "reason" { // it may ask for a dry run, and an acceptance cannot be undone
+			return "", fmt.Errorf("unknown field %.64q: expected only reason", field)
+		}
+	}
+	var reason string
+	if json.Unmarshal(body["reason"], &reason) != nil {
+		return "", errNoReason
+	}
+	return reason, nil
 }

@@ -1,8 +1,12 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"reflect"
 	"strings"
@@ -14,6 +18,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/identity"
 )
@@ -93,4 +98,146 @@ func FuzzParseUsage(f *testing.F) {
 			t.Errorf("%s is read as %+v, %v", page, got, err)
 		}
 	})
+}
+
+// A gapPort is the admin port of a node whose reports have some gaps.
+type gapPort struct {
+	config   Config
+	gaps     []usage.Interval
+	notSaved bool
+	log      bytes.Buffer
+}
+
+// newGapPort returns one with the gap g1, of a node that went silent at noon of 2027-01-17. It is an hour later.
+func newGapPort(t *testing.T) *gapPort {
+	set, err := limits.Parse([]byte("limits: [{name: api, quota: 5/day}]"), limits.Allow)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tokens, err := identity.ParseTokens([]byte(`tokens:
+- {name: operator, token: administrates-all, may: [admin]}
+- {name: billing, token: reads-everything, may: [read]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := time.Date(2027, 1, 17, 13, 0, 0, 0, time.UTC)
+	p := &gapPort{gaps: []usage.Interval{{ID: "g1", Reason: usage.Silent, From: now.Add(-time.Hour).UnixNano(), Node: "n", Partitions: 3}}}
+	accept := func(_ context.Context, id string, a usage.Acceptance) (usage.Interval, error) {
+		g := &p.gaps[0]
+		if id != g.ID {
+			return usage.Interval{}, usage.ErrNoGap
+		}
+		a.At = now.UnixNano()
+		if g.Accepted.At == 0 {
+			g.To, g.Accepted = a.At, a
+		}
+		if p.notSaved {
+			return *g, usage.ErrNotSaved
+		}
+		return *g, nil
+	}
+	p.config = Config{
+		Metrics: prometheus.NewRegistry(), Tokens: tokens, Audit: slog.New(slog.NewJSONHandler(&p.log, nil)),
+		Usage: usage.NewLister(usage.Config{
+			Limits: func() *limits.Set { return set }, Now: func() time.Time { return now }, Accept: accept,
+			Gaps: func(context.Context, usage.Scope) []usage.Interval { return p.gaps },
+		}),
+	}
+	return p
+}
+
+// expect sends "METHOD path body" from another machine, and checks that the response has a status and contains a text.
+func (p *gapPort) expect(t *testing.T, token, request string, status int, text string) {
+	t.Helper()
+	parts := strings.SplitN(request+" ", " ", 3)
+	r, w := httptest.NewRequest(parts[0], here+parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
+	r.Header.Set("Authorization", "Bearer "+token)
+	if Handler(p.config).ServeHTTP(w, r); w.Code != status || !strings.Contains(w.Body.String(), text) {
+		t.Errorf("%.80s: %d %s, expected %d %s", request, w.Code, w.Body, status, text)
+	}
+}
+
+const acceptG1 = `PUT /v1/gaps/g1/accepted {"reason":"it is gone"}`
+
+func TestAGapIsListedUntilItIsAccepted(t *testing.T) {
+	p := newGapPort(t)
+	p.expect(t, "reads-everything", "GET /v1/gaps", http.StatusOK,
+		`{"gaps":[{"reason":"silent","from":"2027-01-17T12:00:00Z","to":null,"partitions":3,"node":"n","id":"g1","limits":["api"],`+
+			`"message":"node n: some usage may be missing, since the node went silent and may have kept deciding","remedy":"Reconnect`)
+	p.expect(t, "administrates-all", acceptG1, http.StatusOK, `"to":"2027-01-17T13:00:00Z","partitions":3,"node":"n","id":"g1",`+
+		`"accepted":true,"accepted_at":"2027-01-17T13:00:00Z","accepted_by":"operator","accepted_for":"it is gone"}`)
+	p.expect(t, "reads-everything", "GET /v1/gaps", http.StatusOK, `{"gaps":[]}`)
+	for _, field := range []string{
+		`"msg":"audit"`, `"action":"gap.accept"`, `"token":"operator"`, `"gap":"g1"`, `"cause":"silent"`, `"node":"n"`,
+		`"from":"2027-01-17T12:00:00Z"`, `"to":"2027-01-17T13:00:00Z"`, `"reason":"it is gone"`,
+	} {
+		if strings.Count(p.log.String(), field) != 1 {
+			t.Errorf("the audit log is %s, expected %s once", &p.log, field)
+		}
+	}
+}
+
+func TestTheAuditLogHasOnlyTheReasonThatStands(t *testing.T) {
+	p := newGapPort(t)
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g1/accepted {"reason":" first "}`, http.StatusOK, `"accepted_for":"first"`)
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g1/accepted {"reason":"second"}`, http.StatusOK, `"accepted_for":"first"`)
+	if log := p.log.String(); strings.Count(log, "gap.accept") != 1 || !strings.Contains(log, `"reason":"first"`) {
+		t.Errorf("the audit log is %s", log)
+	}
+}
+
+func TestARefusedAcceptanceChangesNothing(t *testing.T) {
+	p := newGapPort(t)
+	p.gaps = append(p.gaps, usage.Interval{ID: "g2", Reason: usage.Pending})
+	p.expect(t, "reads-everything", acceptG1, http.StatusForbidden, "permission_denied")
+	p.expect(t, "nobody-has-this-one", acceptG1, http.StatusUnauthorized, "")
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g9/accepted {"reason":"why"}`, http.StatusNotFound, `accept gap \"g9\": there is no such gap`)
+	withReason := func(bytes int) string { return `g1/accepted {"reason":"` + strings.Repeat("x", bytes) + `"}` }
+	for request, problem := range map[string]string{
+		"g1/accepted":                               "the body has no reason",
+		`g1/accepted {"reason":5}`:                  "the body has no reason",
+		"g1/accepted {}":                            "the body has no reason",
+		`g1/accepted {"reason":" "}`:                "reason: it is empty",
+		`g1/accepted {"reason":"a","dry_run":true}`: `unknown field \"dry_run\"`,
+		withReason(257):                             "expected at most 256",
+		withReason(maxAcceptance):                   "more than 4 KiB: expected a reason of at most 256 bytes",
+		`g1/accepted?force=1 {"reason":"a"}`:        `unknown parameter \"force\": expected none`,
+		`g2/accepted {"reason":"why"}`:              "its usage may still arrive",
+	} {
+		p.expect(t, "administrates-all", "PUT /v1/gaps/"+request, http.StatusBadRequest, problem)
+	}
+	if p.gaps[0].Accepted.At != 0 || strings.Contains(p.log.String(), "gap.accept") {
+		t.Errorf("the gap is %+v, and the audit log is %s", p.gaps[0], &p.log)
+	}
+}
+
+func TestAnAcceptanceThatIsNotSavedFailsAndIsAudited(t *testing.T) {
+	p := newGapPort(t)
+	p.notSaved = true
+	p.expect(t, "administrates-all", acceptG1, http.StatusServiceUnavailable, "may not outlast a restart")
+	if !strings.Contains(p.log.String(), "gap.accept") {
+		t.Errorf("the audit log is %q", &p.log)
+	}
+}
+
+type readyCluster struct{ cluster }
+
+func (readyCluster) NotReady() string { return "" }
+
+func TestAdviceOfGaps(t *testing.T) {
+	p := newGapPort(t)
+	for i := range 6 {
+		p.gaps = append(p.gaps, usage.Interval{ID: fmt.Sprint("later-", i), Reason: usage.Lost, From: p.gaps[0].From + 1})
+	}
+	o := &overviewer{config: p.config}
+	o.config.Ring = cluster{}
+	if advice := o.adviseOfGaps(t.Context(), false); len(advice) > 0 {
+		t.Errorf("a node that is not ready advises %+v", advice)
+	}
+	o.config.Ring = readyCluster{}
+	advice := o.adviseOfGaps(t.Context(), false)
+	const first, last = "Usage reports of api are incomplete from 2027-01-17T12:00:00Z (gap g1): node n:", "Usage reports have 2 more open gaps."
+	if len(advice) != 6 || !strings.HasPrefix(advice[0].Text, first) || advice[5].Text != last {
+		t.Errorf("the advice is %+v", advice)
+	}
 }

@@ -2,11 +2,14 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -209,4 +212,56 @@ func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind str
 		}
 	}
 	respond(w, http.StatusOK, result)
+}
+
+// isUnknown reports whether nothing shows that a key is that of a client. It is false if that cannot be told, as for a network.
+func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
+	network, err := netip.ParsePrefix(id.Key)
+	hasManyAddresses := err == nil && !network.IsSingleIP()
+	if hasManyAddresses || h.limiter == nil {
+		return false
+	}
+	set := h.limits.Set()
+	return !slices.ContainsFunc(h.peek(ctx, h.coveredChecks(id)), func(a node.Answer) bool {
+		uncounted := a.Err != nil || a.Degraded || a.Unlimited || a.Burst == 0
+		return uncounted || hasUsage(&a) || set.Override(a.Limit, a.Key) != ""
+	})
+}
+
+// mostUsed returns the answer with the highest usage, or the first of several.
+func mostUsed(answers []node.Answer) *node.Answer {
+	return new(slices.MaxFunc(answers, func(a, b node.Answer) int { return cmp.Compare(a.Used, b.Used) }))
+}
+
+// periodEnd returns when the current period of a key ends. It is zero if the limit can have no grant.
+func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, error) {
+	if e := h.limits.Set().Find(limits.ID{Limit: id.Limit}); e == nil || e.Quota == "" {
+		return time.Time{}, nil
+	}
+	if err := h.understood("a grant"); err != nil {
+		return time.Time{}, err
+	}
+	a := mostUsed(h.decide(ctx, h.coveredChecks(id)))
+	switch {
+	case a.Err != nil:
+		return time.Time{}, a.Err
+	case a.Customer == nil:
+		return time.Time{}, errUnreachable
+	}
+	return time.Unix(0, a.Customer.PeriodEnd), nil
+}
+
+// updateReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
+// report with the key's next check. It returns the state of the key.
+func (h keyHandler) updateReport(ctx context.Context, id limits.ID) *node.Answer {
+	ctx = context.WithoutCancel(ctx)
+	checks := h.coveredChecks(id)
+	answers := h.peek(ctx, checks)
+	for i := range checks {
+		if answers[i].Used > 0 {
+			checks[i].Charge = true
+			h.decide(ctx, checks[i:i+1]) // the node owes it if the owner does not respond
+		}
+	}
+	return mostUsed(answers)
 }

@@ -1,0 +1,195 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/audit"
+	"github.com/tokenring/tokenring/transport/internal/turns"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// The largest bodies in bytes. Parsing one takes about fifty times its size in memory.
+const (
+	mostBody       = 64 << 10
+	mostLimitsBody = 16 << 20 // of limitsRoutes
+)
+
+// limitsRoutes are the patterns whose body is a limits file or a limit, with any number of overrides.
+var limitsRoutes = []string{"PUT /v1/limits", "POST /v1/limits/diff", "PUT /v1/limits/{name}"}
+
+var errTooLarge = errors.New("the body is too large")
+
+func tooLarge(most int64) error {
+	return fmt.Errorf("%w: expected at most %d bytes", errTooLarge, most)
+}
+
+// boundBodies refuses a request whose body is too large for its route in mux. It reads nothing of one that announces its length.
+func boundBodies(mux *http.ServeMux, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		most := int64(mostBody)
+		if _, pattern := mux.Handler(r); slices.Contains(limitsRoutes, pattern) {
+			most = mostLimitsBody
+		}
+		if err := boundBody(w, r, most); err != nil {
+			w.Header().Set("Connection", "close") // or net/http would wait for the rest of the body before it responds
+			respondError(w, err)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func boundBody(w http.ResponseWriter, r *http.Request, most int64) error {
+	if r.ContentLength > most {
+		return tooLarge(most)
+	}
+	if r.ContentLength >= 0 {
+		return nil
+	}
+	// Only reading tells the length of a chunked body, and some routes act without reading theirs.
+	r.Body = http.MaxBytesReader(w, r.Body, most)
+	body, err := readBody(w, r)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return err
+}
+
+// readBody returns the body of a request that has passed boundBodies.
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(r.Body)
+	if bound, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, tooLarge(bound.Limit)
+	} else if err != nil {
+		return nil, fmt.Errorf("read body: %w", err)
+	}
+	// The body is complete, so its timeout ends. This fails only in tests, which have no connection.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
+	return body, nil
+}
+
+// readQuery returns the parameters of a request, each of which must be known and given once.
+func readQuery(r *http.Request, known ...string) (url.Values, error) {
+	expected := "none"
+	if len(known) > 0 {
+		expected = known[len(known)-1]
+	}
+	if len(known) > 1 {
+		expected = strings.Join(known[:len(known)-1], ", ") + " or " + expected
+	}
+	params, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, fmt.Errorf("query: %w: expected %s, URL-encoded", err, expected)
+	}
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		switch {
+		case !slices.Contains(known, name):
+			return nil, fmt.Errorf("unknown parameter %s: expected %s", request.Quote(name), expected)
+		case len(params[name]) > 1:
+			return nil, fmt.Errorf("%s: given %d times: expected it once", name, len(params[name]))
+		}
+	}
+	return params, nil
+}
+
+// An auditor identifies the senders of requests.
+type auditor struct {
+	tokens *identity.Tokens // may be nil
+	logger *slog.Logger     // may be nil
+}
+
+// author returns the name of the token with which a request came, or "" if it had none.
+func (a auditor) author(r *http.Request) string {
+	if a.tokens == nil {
+		return ""
+	}
+	return a.tokens.NameOf(r.Header.Get("Authorization"))
+}
+
+// audit returns the log for the changes that a request makes.
+func (a auditor) audit(r *http.Request) audit.Log {
+	who := audit.Actor{Via: audit.ViaAdmin, Remote: r.RemoteAddr, Token: a.author(r)}
+	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
+		who.Cert = audit.CertName(c.spoken)
+	}
+	return audit.For(a.logger, who)
+}
+
+func respond(w http.ResponseWriter, code int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(code)
+	// An error means that the connection is broken, so it cannot be reported to the client.
+	_ = json.NewEncoder(w).Encode(body)
+}
+
+// withJSONErrors answers requests that no pattern of the mux matches with an error in JSON, as all other
+// errors are.
+func withJSONErrors(mux *http.ServeMux) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, pattern := mux.Handler(r); pattern != "" {
+			mux.ServeHTTP(w, r)
+			return
+		}
+		probe := &statusProbe{header: http.Header{}}
+		mux.ServeHTTP(probe, r)
+		if probe.status != http.StatusMethodNotAllowed {
+			respondNoRoute(w, r)
+			return
+		}
+		w.Header().Set("Allow", probe.header.Get("Allow"))
+		respond(w, probe.status, errorBody("method_not_allowed", fmt.Sprintf("%s is not allowed here, but %s", r.Method, probe.header.Get("Allow"))))
+	})
+}
+
+func respondNoRoute(w http.ResponseWriter, r *http.Request) {
+	respond(w, http.StatusNotFound, errorBody("not_found", fmt.Sprintf("there is nothing at %q", r.URL.Path)))
+}
+
+func errorBody(code, message string) any {
+	return map[string]any{"error": map[string]string{"code": code, "message": message}}
+}
+
+// respondError answers with an error, and with the status and the code that belong to it.
+func respondError(w http.ResponseWriter, err error) {
+	missing, isMissing := errors.AsType[*limits.NotDefinedError](err)
+	_, isUnknown := errors.AsType[*node.UnknownLimitError](err)
+	status, code := http.StatusBadRequest, "invalid_argument"
+	switch {
+	case isUnknown || isMissing && missing.Key == "":
+		status, code = http.StatusNotFound, "unknown_limit"
+	case isMissing, errors.Is(err, usage.ErrNoGap):
+		status, code = http.StatusNotFound, "not_found"
+	case errors.Is(err, errTooLarge):
+		status, code = http.StatusRequestEntityTooLarge, "body_too_large"
+	case errors.Is(err, errChanged):
+		status, code = http.StatusPreconditionFailed, "precondition_failed"
+	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy), errors.Is(err, usage.ErrNotSaved):
+		status, code = http.StatusServiceUnavailable, "unavailable"
+	}
+	respond(w, status, errorBody(code, err.Error()))
+}
+
+// A statusProbe finds out with which status and headers the mux would answer. It drops the body.
+type statusProbe struct {
+	header http.Header
+	status int
+}
+
+func (p *statusProbe) Header() http.Header         { return p.header }
+func (p *statusProbe) WriteHeader(status int)      { p.status = status }
+func (p *statusProbe) Write(b []byte) (int, error) { return len(b), nil }
