@@ -16,6 +16,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -24,6 +25,7 @@ import (
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/internal/apierror"
 )
 
 const (
@@ -183,10 +185,34 @@ func (a *address) local() bool {
 // A refusedError is the error that a node has answered with.
 type refusedError struct {
 	code, message string
-	noAdminRoute  bool // an admin port does not know the path, perhaps because its node is too old
+	reason        apierror.Reason
+	fields        []string // paths of the fields with invalid values
+	unknownFields []string // paths of the fields, or names of the query parameters, that the node does not know
 }
 
 func (e *refusedError) Error() string { return e.message }
+
+// rejectsField reports whether a node has rejected the value of a top-level field, or something inside that value.
+func rejectsField(err error, name string) bool {
+	refused, ok := errors.AsType[*refusedError](err)
+	return ok && slices.ContainsFunc(refused.fields, func(path string) bool {
+		return path == name || strings.HasPrefix(path, name+".")
+	})
+}
+
+// unknownFields returns the fields and query parameters that a node has rejected as unknown.
+func unknownFields(err error) []string {
+	if refused, ok := errors.AsType[*refusedError](err); ok {
+		return refused.unknownFields
+	}
+	return nil
+}
+
+// lacksRoute reports whether an admin port does not know the path, perhaps because its node is too old.
+func lacksRoute(err error) bool {
+	refused, ok := errors.AsType[*refusedError](err)
+	return ok && refused.reason == apierror.UnknownAdminPath
+}
 
 // refusedWith reports whether a node has answered with an error of this code.
 func refusedWith(err error, code string) bool {
@@ -196,14 +222,17 @@ func refusedWith(err error, code string) bool {
 
 // refusal returns the error for an answer that is not the expected one. It adds what the user can do.
 func (a *address) refusal(status int, answer []byte) error {
-	var body struct {
-		Error struct{ Code, Message string }
-	}
+	var body apierror.Body
 	if json.Unmarshal(answer, &body) != nil || body.Error.Message == "" {
 		return fmt.Errorf("%s does not answer as the %s port of a node does: status %d: %.100q", a.addr, a.port, status, answer)
 	}
-	e := &refusedError{code: body.Error.Code, message: body.Error.Message}
-	e.noAdminRoute = strings.HasPrefix(e.message, "there is nothing at")
+	if body.Error.Reason == "" {
+		inferReason(&body.Error)
+	}
+	e := &refusedError{
+		code: body.Error.Code, message: body.Error.Message,
+		reason: body.Error.Reason, fields: body.Error.Fields, unknownFields: body.Error.UnknownFields,
+	}
 	switch {
 	case e.code == "unknown_limit":
 		e.message += ": " + a.command("limits get") + " lists all limits"
@@ -211,7 +240,7 @@ func (a *address) refusal(status int, answer []byte) error {
 		e.message = unauthenticated()
 	case e.code == "tls_required":
 		e.message = "this node requires TLS: set " + caVariable + " to its CA file"
-	case strings.HasPrefix(e.message, "there is no"): // so all ports say that they do not know a path
+	case e.reason == apierror.UnknownAdminPath, e.reason == apierror.UnknownClientPath:
 		e.message = fmt.Sprintf("%s is another port of a node: expected its %s port with --%s", a.addr, a.port, a.flag)
 	}
 	return e

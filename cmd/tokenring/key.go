@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -142,11 +141,6 @@ func (p *adminPort) explainOldRoute(err error) error {
 		return fmt.Errorf("the node at %s is too old for this command, and nothing was changed: upgrade all nodes first", p.addr)
 	}
 	return err
-}
-
-func lacksRoute(err error) bool {
-	e, ok := errors.AsType[*refusedError](err)
-	return ok && e.noAdminRoute
 }
 
 // tooOld returns the error for a node that cannot be asked for something yet.

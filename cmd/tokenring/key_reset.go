@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,7 +100,7 @@ func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) er
 	var done restored
 	p.patience = time.Hour // there may be millions of keys
 	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &done, func() bool { return done.Keys != nil })
-	if refusedWith(err, "invalid_argument") && strings.HasPrefix(err.Error(), "key: ") {
+	if rejectsField(err, "key") { // a node that does not know all=true requires a key
 		return fmt.Errorf("the node at %s is too old for --all, and nothing was changed: upgrade all nodes first", p.addr)
 	} else if err != nil {
 		return p.explainOldRoute(err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -131,8 +130,8 @@ func (e *edit) explainConflict(err error, p *adminPort, old *admin.Limit) error 
 	var kept []string
 	was, changes := specOf(old), e.changes()
 	for f := range limits.Fields(limits.InLimit) {
-		faulty := regexp.MustCompile(`(^|; )` + f.Name + `[.:]`).MatchString(err.Error())
-		if faulty && f.Kind == "" && f.Of(&was).Given() && !slices.Contains(changes, f.Name) {
+		isKept := f.Kind == "" && f.Of(&was).Given() && !slices.Contains(changes, f.Name)
+		if isKept && rejectsField(err, f.Name) {
 			kept = append(kept, f.Flag())
 		}
 	}
@@ -253,15 +252,13 @@ func (p *adminPort) put(c *cobra.Command, name, key string, wanted limits.Spec, 
 	return answer, p.explainOldNode(err)
 }
 
-// unknownField matches a node's error about a field that it does not know.
-var unknownField = regexp.MustCompile(`"(\w+)" is not a field`)
-
 // explainOldNode rewords the refusal of a field. Except inside --plans, this command sends only valid ones, so the node
 // is older than it.
 func (p *adminPort) explainOldNode(err error) error {
-	if refused, ok := errors.AsType[*refusedError](err); ok && !strings.HasPrefix(refused.message, "plans.") {
-		if m := unknownField.FindStringSubmatch(refused.message); m != nil && slices.Contains(limits.FieldNames(anyScope), m[1]) {
-			return fmt.Errorf("the node at %s is too old for the field %s, and nothing was changed: upgrade all nodes first", p.addr, m[1])
+	for _, path := range unknownFields(err) {
+		name := path[strings.LastIndex(path, ".")+1:]
+		if !strings.HasPrefix(path, "plans.") && slices.Contains(limits.FieldNames(anyScope), name) {
+			return fmt.Errorf("the node at %s is too old for the field %s, and nothing was changed: upgrade all nodes first", p.addr, name)
 		}
 	}
 	return err

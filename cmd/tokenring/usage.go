@@ -141,7 +141,7 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 		switch {
 		case refusedWith(err, "not_found"):
 			return fmt.Errorf("%s has no usage reports: expected the admin port of a node of this version or a later one", e.port.addr)
-		case strings.Contains(err.Error(), `unknown parameter "key"`):
+		case slices.Contains(unknownFields(err), "key"):
 			return e.port.tooOld()
 		}
 		return err

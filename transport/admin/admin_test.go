@@ -106,7 +106,7 @@ func TestWhatIsThereAndWhatIsNot(t *testing.T) {
 		{handler(), http.MethodGet, "/metrics", 200, "tokenring_answer 42"},
 		{handler(), http.MethodGet, "/debug/pprof/", 200, "goroutine"},
 		{handler(), http.MethodGet, "/debug/pprof/goroutine?debug=1", 200, "goroutine profile"},
-		{handler(), http.MethodGet, "/nothing", 404, `{"error":{"code":"not_found","message":"there is nothing at \"/nothing\""}}`},
+		{handler(), http.MethodGet, "/nothing", 404, `{"error":{"code":"not_found","message":"there is nothing at \"/nothing\"","reason":"unknown_admin_path"}}`},
 		{handler(), http.MethodPost, "/v1/members", 405, `{"error":{"code":"method_not_allowed","message":"POST is not allowed here, but GET, HEAD"}}`},
 		{only, http.MethodGet, "/metrics", 200, ""},
 		{only, http.MethodGet, "/v1/members", 404, "not_found"},

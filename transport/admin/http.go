@@ -10,10 +10,13 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/internal/apierror"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
@@ -82,6 +85,16 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	return body, nil
 }
 
+// An unknownParameterError rejects a query parameter that the route does not have.
+type unknownParameterError struct {
+	name     string
+	expected string // the route's parameters, as text for the message
+}
+
+func (e *unknownParameterError) Error() string {
+	return fmt.Sprintf("unknown parameter %s: expected %s", request.Quote(e.name), e.expected)
+}
+
 // readQuery returns the parameters of a request, each of which must be known and given once.
 func readQuery(r *http.Request, known ...string) (url.Values, error) {
 	expected := "none"
@@ -98,7 +111,7 @@ func readQuery(r *http.Request, known ...string) (url.Values, error) {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		switch {
 		case !slices.Contains(known, name):
-			return nil, fmt.Errorf("unknown parameter %s: expected %s", request.Quote(name), expected)
+			return nil, &unknownParameterError{name: name, expected: expected}
 		case len(params[name]) > 1:
 			return nil, fmt.Errorf("%s: given %d times: expected it once", name, len(params[name]))
 		}
@@ -157,11 +170,13 @@ func withJSONErrors(mux *http.ServeMux) http.Handler {
 }
 
 func respondNoRoute(w http.ResponseWriter, r *http.Request) {
-	respond(w, http.StatusNotFound, errorBody("not_found", fmt.Sprintf("there is nothing at %q", r.URL.Path)))
+	body := errorBody("not_found", fmt.Sprintf("there is nothing at %q", r.URL.Path))
+	body.Error.Reason = apierror.UnknownAdminPath
+	respond(w, http.StatusNotFound, body)
 }
 
-func errorBody(code, message string) any {
-	return map[string]any{"error": map[string]string{"code": code, "message": message}}
+func errorBody(code, message string) apierror.Body {
+	return apierror.Body{Error: apierror.Error{Code: code, Message: message}}
 }
 
 // respondError answers with an error, and with the status and the code that belong to it.
@@ -181,7 +196,35 @@ func respondError(w http.ResponseWriter, err error) {
 	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy), errors.Is(err, usage.ErrNotSaved):
 		status, code = http.StatusServiceUnavailable, "unavailable"
 	}
-	respond(w, status, errorBody(code, err.Error()))
+	body := errorBody(code, err.Error())
+	addFaultyFields(&body.Error, err)
+	respond(w, status, body)
+}
+
+// maxFaultyFields is how many faults contribute to the lists of fields in an error. The message has as many.
+const maxFaultyFields = 20
+
+// unknownFieldFault matches the parser's fault for an unknown field, whose name a limits.Fault has only in its message.
+// The parser is part of this binary and a test covers the match, so clients need not depend on the wording.
+var unknownFieldFault = regexp.MustCompile(`^"(\w+)" is not a field`)
+
+// addFaultyFields lists the invalid and the unknown fields in the response e, if err identifies any.
+func addFaultyFields(e *apierror.Error, err error) {
+	if unknown, ok := errors.AsType[*unknownParameterError](err); ok {
+		e.UnknownFields = []string{input.Cut(unknown.name, 64)}
+	}
+	if file, ok := errors.AsType[*limits.FileError](err); ok {
+		for _, f := range file.Faults[:min(len(file.Faults), maxFaultyFields)] {
+			if m := unknownFieldFault.FindStringSubmatch(f.Message); m != nil {
+				e.UnknownFields = append(e.UnknownFields, strings.TrimPrefix(f.Field+"."+m[1], "."))
+			} else if f.Field != "" && !slices.Contains(e.Fields, f.Field) {
+				e.Fields = append(e.Fields, f.Field)
+			}
+		}
+	}
+	if e.Fields != nil || e.UnknownFields != nil {
+		e.Reason = apierror.InvalidFields
+	}
 }
 
 // A statusProbe finds out with which status and headers the mux would answer. It drops the body.

@@ -2,17 +2,20 @@ package admin
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tokenring/tokenring/internal/apierror"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -68,6 +71,36 @@ func TestBodiesAreBoundedByRoute(t *testing.T) {
 			if status, text := send(route, rest); status != 200 {
 				t.Errorf("%s with %.25q: %d %s, want 200", route, rest, status, text)
 			}
+		}
+	}
+}
+
+func TestErrorsNameTheirFields(t *testing.T) {
+	set, err := limits.Parse([]byte("limits: []"), limits.Allow)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := Handler(Config{Metrics: prometheus.NewRegistry(), Limits: limits.NewRegistry(limits.RegistryConfig{Read: set})})
+	for _, c := range []struct {
+		method, path, body string
+		invalid, unknown   []string
+	}{
+		{"PUT", "/v1/limits", `{"limits":[{"name":"a","rate":"fast"}]}`, []string{"limits[0].rate"}, nil},
+		{"PUT", "/v1/limits", `{"limits":[{"name":"a","rate":"1/s","brust":2}],"more":1}`, nil, []string{"more", "limits[0].brust"}},
+		{"POST", "/v1/limits/diff", `{"limits":[{"name":"a","quota":"1/day","max_wait":"1s"}]}`, []string{"limits[0].max_wait"}, nil},
+		{"GET", "/v1/usage/a?colour=red", "", nil, []string{"colour"}},
+	} {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequest(c.method, here+c.path, strings.NewReader(c.body)))
+		var got apierror.Body
+		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
+			t.Fatal(err)
+		}
+		want := apierror.Error{
+			Code: "invalid_argument", Message: got.Error.Message, Reason: apierror.InvalidFields, Fields: c.invalid, UnknownFields: c.unknown,
+		}
+		if w.Code != http.StatusBadRequest || !reflect.DeepEqual(got.Error, want) {
+			t.Errorf("%s %s %s: %d %s", c.method, c.path, c.body, w.Code, w.Body)
 		}
 	}
 }

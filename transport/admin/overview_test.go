@@ -166,7 +166,7 @@ func TestTopRefusals(t *testing.T) {
 	h := overviewOf(t, reporting{})
 	for path, want := range map[string]string{
 		"/v1/top":                      `400 {"error":{"code":"invalid_argument","message":"limit: expected one in the query, ?limit=NAME"}}`,
-		"/v1/top?limit=api&key=x":      `400 {"error":{"code":"invalid_argument","message":"unknown parameter \"key\": expected limit or by"}}`,
+		"/v1/top?limit=api&key=x":      `400 {"error":{"code":"invalid_argument","message":"unknown parameter \"key\": expected limit or by","reason":"invalid_fields","unknown_fields":["key"]}}`,
 		"/v1/top?limit=api&by=x":       `400 {"error":{"code":"invalid_argument","message":"by: \"x\" is unknown: expected denied or checks"}}`,
 		"/v1/top?limit=api&limit=idle": `400 {"error":{"code":"invalid_argument","message":"limit: given 2 times: expected it once"}}`,
 		"/v1/top?limit=apo":            `404 {"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`,

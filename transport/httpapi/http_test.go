@@ -193,7 +193,11 @@ func raw(method, target, body string, headers ...string) string {
 // wantError compares a reply with an error.
 func (a answer) wantError(t *testing.T, name string, status int, code, message string) {
 	t.Helper()
-	want := `{"error":{"code":"` + code + `","message":` + strconv.Quote(message) + "}}\n"
+	want := `{"error":{"code":"` + code + `","message":` + strconv.Quote(message)
+	if isUnknownPath := strings.HasPrefix(message, `there is no "`); isUnknownPath {
+		want += `,"reason":"unknown_client_path"`
+	}
+	want += "}}\n"
 	if a.StatusCode != status || a.body != want {
 		t.Errorf("%s: %d %s, want %d %s", name, a.StatusCode, a.body, status, want)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tokenring/tokenring/internal/apierror"
 	"github.com/tokenring/tokenring/transport/internal/openapi"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -75,7 +76,17 @@ func (s *Server) handle(x *exchange) {
 	if err := s.dispatch(x); err != nil {
 		x.span.Fail(err)
 		x.fail(request.AsError(err))
+		if x.route == nil {
+			x.out = withReason(x.out, apierror.UnknownClientPath)
+		}
 	}
+}
+
+// withReason adds a reason to the JSON of an error response. A request.Error has no field for it.
+func withReason(body []byte, reason apierror.Reason) []byte {
+	const end = "}}\n"
+	body = append(bytes.TrimSuffix(body, []byte(end)), `,"reason":`...)
+	return append(request.AppendString(body, string(reason)), end...)
 }
 
 func (s *Server) dispatch(x *exchange) error {

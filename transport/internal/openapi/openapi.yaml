@@ -1173,6 +1173,23 @@ components:
           enum: [invalid_argument, unauthenticated, permission_denied, unknown_limit, not_found, method_not_allowed,
             body_too_large, unsupported_media_type, tls_required, unavailable, internal, precondition_failed]
         message: {type: string, description: What is wrong and what is allowed. The wording may change.}
+        reason:
+          type: string
+          description: |
+            Distinguishes some errors that share a code. Releases up to v0.4.0 never send it.
+
+            - `unknown_client_path`, with `not_found`: the client port has no such route.
+            - `unknown_admin_path`, with `not_found`: the admin or metrics port has no such route.
+            - `invalid_fields`, with `invalid_argument` on the admin port: see `fields` and `unknown_fields`.
+          enum: [unknown_client_path, unknown_admin_path, invalid_fields]
+        fields:
+          type: array
+          items: {type: string}
+          description: The paths of up to 20 fields with invalid values, such as `limits[0].rate`.
+        unknown_fields:
+          type: array
+          items: {type: string}
+          description: The paths of up to 20 fields, or the name of a query parameter, that the node does not know.
     Status:
       type: object
       required: [status]

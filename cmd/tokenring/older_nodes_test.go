@@ -1,0 +1,79 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// refusingNode has a limit with max_wait, and responds to all requests but those that read limits with one error.
+func refusingNode(t *testing.T, code, members string) (addr string) {
+	t.Helper()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/v1/limits") {
+			_, _ = io.WriteString(w, `{"limits":[],"name":"api","rate":"1/s","burst":1,"max_wait":"5s","origin":"file"}`)
+			return
+		}
+		w.WriteHeader(map[string]int{"not_found": 404, "invalid_argument": 400}[code])
+		_, _ = io.WriteString(w, `{"error":{"code":"`+code+`","message":`+members+`}}`)
+	}))
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+// The advice depends on the reason and the fields of an error. The message matters only if there is no reason.
+func TestAdviceDoesNotDependOnWording(t *testing.T) {
+	t.Chdir(t.TempDir())
+	file(t, "l.yaml", "limits: [{name: api, rate: 1/s, lockout: 1m}]")
+	for _, c := range []struct {
+		args, code   string
+		olderMessage string
+		details      string // that a current node sends beside the message
+		advice       string
+	}{
+		{"doctor", "not_found", `"there is nothing at \"/v1/doctor\""`, `"reason":"unknown_admin_path"`, "is too old for this"},
+		{"key ban api k", "not_found", `"there is nothing at \"/v1/keys/api/ban\""`, `"reason":"unknown_admin_path"`, "is too old for this command"},
+		{"members", "not_found", `"there is no \"/v1/members\""`, `"reason":"unknown_client_path"`, "is another port of a node"},
+		{"doctor", "not_found", `"there is no \"/v1/doctor\""`, `"reason":"unknown_client_path"`, "is another port of a node"},
+		{"limits set api --quota 5/day", "invalid_argument", `"quota: no; max_wait: the limit has a quota"`,
+			`"reason":"invalid_fields","fields":["quota","max_wait"]`, "remove them with --unset max-wait"},
+		{"limits set api --lockout 1m", "invalid_argument", `"\"lockout\" is not a field: expected name"`,
+			`"reason":"invalid_fields","unknown_fields":["lockout"]`, "is too old for the field lockout"},
+		{"limits apply l.yaml", "invalid_argument", `"limits file:1: limits[0]: \"lockout\" is not a field: expected name"`,
+			`"reason":"invalid_fields","unknown_fields":["limits[0].lockout"]`, "is too old for the field lockout"},
+		{"usage api k", "invalid_argument", `"unknown parameter \"key\": expected period"`,
+			`"reason":"invalid_fields","unknown_fields":["key"]`, "is too old for this"},
+		{"key unlock api --all", "invalid_argument", `"key: expected one in the query"`,
+			`"reason":"invalid_fields","fields":["key"]`, "is too old for --all"},
+	} {
+		for _, node := range []struct {
+			name, members string
+			advises       bool
+		}{
+			{"older node", c.olderMessage, true},
+			{"reworded message", `"reworded",` + c.details, true},
+			{"reworded message without a reason", `"reworded"`, false},
+			{"same message with another reason", c.olderMessage + `,"reason":"of_a_later_release"`, false},
+		} {
+			code, _, errs := runAt(t, refusingNode(t, c.code, node.members), "--admin", strings.Fields(c.args)...)
+			if code == 0 || strings.Contains(errs, c.advice) != node.advises {
+				t.Errorf("%s, %s: exit code %d and %q, want the advice %q: %t", c.args, node.name, code, errs, c.advice, node.advises)
+			}
+		}
+	}
+}
+
+// Users write the fields inside --plans themselves, so an unknown one does not show that the node is old.
+func TestUnknownFieldOfAPlanIsTheUsersMistake(t *testing.T) {
+	for _, members := range []string{
+		`"plans.pro: \"shadow\" is not a field"`,
+		`"reworded","reason":"invalid_fields","unknown_fields":["plans.pro.shadow"]`,
+	} {
+		code, got := limitsAt(t, refusingNode(t, "invalid_argument", members), `set api --plans {"pro":{"shadow":true}}`)
+		if code != 1 || strings.Contains(got, "too old") {
+			t.Errorf("%s: exit code %d, %s", members, code, got)
+		}
+	}
+}
