@@ -199,6 +199,7 @@ type keyState struct {
 	Rule        *appliedRule `json:"rule"` // nil from an older node, and for a rule for Envoy
 	Verdict     *keyVerdict  `json:"verdict"`
 	restored
+	editNotes
 }
 
 // describe says what the key has left, or for how long it is locked out.

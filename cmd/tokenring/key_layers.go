@@ -80,18 +80,21 @@ func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields
 	if f := c.Flag("for"); f.Changed {
 		fields["for"] = f.Value.String()
 	}
-	var now admin.Layer
+	var now struct {
+		admin.Layer
+		editNotes
+	}
 	body, _ := json.Marshal(fields) // cannot fail for this type
 	answer, err := p.read(c.Context(), http.MethodPut, path, body, &now, func() bool { return now.Key != "" })
 	if err != nil {
 		return p.explainOldRoute(err)
 	}
-	p.passOnWarnings(c, answer, nil)
+	p.passOnWarnings(c, now.editNotes, nil)
 	state := "banned"
 	if kind == limits.Grant {
 		state = fmt.Sprint("granted ", now.Amount)
 	}
-	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now))+droppedLines(answer))
+	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now.Layer))+now.droppedLines())
 }
 
 func (p *adminPort) deleteLayer(c *cobra.Command, t *keyTarget, kind string) error {

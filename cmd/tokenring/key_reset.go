@@ -83,7 +83,7 @@ func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *
 		}
 		warnOfBilled(c, a.Erased, undo)
 	}
-	p.passOnWarnings(c, answer, nil)
+	p.passOnWarnings(c, a.editNotes, nil)
 	return show(c, p.format, answer, text)
 }
 

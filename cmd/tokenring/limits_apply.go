@@ -50,7 +50,10 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 	if err != nil {
 		return err
 	}
-	var after admin.Limits
+	var after struct {
+		Limits []admin.Limit
+		editNotes
+	}
 	answer, err := p.read(c.Context(), http.MethodPut, fmt.Sprintf("%s?prune=%t", limitsPath, prune), data, &after,
 		func() bool { return after.Limits != nil })
 	if err != nil {
@@ -64,7 +67,7 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 			}
 		}
 	}
-	text := droppedLines(answer) + changes(before.Limits, after.Limits)
+	text := after.droppedLines() + changes(before.Limits, after.Limits)
 	if prune {
 		for _, name := range slices.Sorted(maps.Keys(before.Dormant)) {
 			text += fmt.Sprintf("%s: dormant overrides: %d deleted or replaced\n", name, before.Dormant[name])

@@ -65,7 +65,10 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 	case older && wanted.Then != nil && *wanted.Then == "null":
 		wanted.Then = nil
 	}
-	var now admin.Override
+	var now struct {
+		admin.Override
+		editNotes
+	}
 	answer, err := p.put(c, of.Name, key, wanted, &now, func() bool { return now.Origin != "" })
 	if err != nil {
 		return err
@@ -78,11 +81,11 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 		warn(c, "--key %s", doubt)
 		said = append(said, limits.Fault{Field: "key", Message: doubt})
 	}
-	p.passOnWarnings(c, answer, said)
-	if doubt := e.expiryWarning(&now); doubt != "" {
+	p.passOnWarnings(c, now.editNotes, said)
+	if doubt := e.expiryWarning(&now.Override); doubt != "" {
 		warn(c, "%s", doubt)
 	}
-	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now))+"\n"+droppedLines(answer))
+	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now.Override))+"\n"+now.droppedLines())
 }
 
 // removeTemporary ends the temporary overrides of a key, and leaves its permanent one.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -38,14 +37,4 @@ func (p *adminPort) expectUnchanged(exists bool) {
 	} else if p.etag != "" {
 		p.condition = http.Header{"If-Match": {p.etag}}
 	}
-}
-
-// droppedLines returns a line for each setting that is gone by the response to an edit.
-func droppedLines(answer []byte) (lines string) {
-	var body struct{ Dropped []string }
-	_ = json.Unmarshal(answer, &body) // it has been parsed before
-	for _, text := range body.Dropped {
-		lines += "dropped: " + text + "\n"
-	}
-	return lines
 }

@@ -60,6 +60,7 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 	var body struct {
 		Key     string
 		Deleted bool
+		editNotes
 	}
 	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &body, func() bool { return body.Deleted })
 	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
@@ -75,5 +76,5 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 	case name == limits.DefaultName:
 		text = "default has its built-in rate and burst again: see " + p.command("limits get default") + "\n"
 	}
-	return show(c, p.format, answer, text+droppedLines(answer))
+	return show(c, p.format, answer, text+body.droppedLines())
 }
