@@ -315,11 +315,14 @@ const caVariable = daemon.CAVariable
 // include a certificate, the HTTP port needs TLS, but no authority: a node on the same machine need not prove
 // who it is.
 func (a *address) security() (scheme string, settings *tls.Config, err error) {
-	ca, own := os.Getenv(caVariable), os.Getenv(daemon.Variable("tls-cert")) != "" && a.local()
+	ca := os.Getenv(caVariable)
+	hasOwnCertificate := os.Getenv(daemon.Variable("tls-cert")) != "" && a.local()
+	isLocalAdminPort := a.flag == adminAddress().flag && a.local()
+	expectsTLS := ca != "" || hasOwnCertificate
 	switch {
 	case a.own == ownTLS:
 		return "https", &tls.Config{InsecureSkipVerify: true}, nil
-	case a.own == ownPlain || a.flag == adminAddress().flag && a.local() || ca == "" && !own:
+	case a.own == ownPlain || isLocalAdminPort || !expectsTLS:
 		return "http", nil, nil
 	case ca == "":
 		return "https", &tls.Config{InsecureSkipVerify: true}, nil

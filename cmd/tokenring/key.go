@@ -48,6 +48,10 @@ func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Comm
 	c.ValidArgsFunction = offerLimit
 	c.Args = func(c *cobra.Command, args []string) (err error) {
 		named := c.Flags().Changed("limit")
+		wantedArgs := 2 + more
+		if named {
+			wantedArgs--
+		}
 		switch {
 		case t.allLimits && !named && len(args) == 1:
 			t.key = args[0]
@@ -59,7 +63,7 @@ func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Comm
 			t.limit = args[0]
 		case t.all:
 			err = fmt.Errorf("--all takes no key: expected %s LIMIT --all", c.CommandPath())
-		case more > 0 && (named && len(args) != 1+more || !named && len(args) != 2+more):
+		case more > 0 && len(args) != wantedArgs:
 			err = fmt.Errorf("wrong number of arguments, %d: expected %s", len(args), c.Parent().CommandPath()+" "+c.Use)
 		case len(args) == 1 && !named:
 			err = formError(c, args) // key reset api must not seem to have reset that limit

@@ -141,7 +141,10 @@ func foldDenials(events []event) (all []event) {
 		})
 		if at < 0 {
 			all = append(all, e)
-		} else if all[at].Count += e.Count; e.Time.Before(all[at].Time) {
+			continue
+		}
+		all[at].Count += e.Count
+		if e.Time.Before(all[at].Time) {
 			all[at].Time = e.Time
 		}
 	}

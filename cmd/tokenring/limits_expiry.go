@@ -21,8 +21,9 @@ var hasDate = regexp.MustCompile(`\d{4}-|\pL \d{4}\b|\d \d{4} \d`)
 func (e *edit) resolveExpiry(now time.Time) error {
 	typed := e.values.Expires
 	d, err := limits.ParseLifetime(*typed)
+	isDate := err != nil && hasDate.MatchString(*typed)
 	switch {
-	case !e.flags.Changed("expires") || *typed == never || err != nil && hasDate.MatchString(*typed):
+	case !e.flags.Changed("expires") || *typed == never || isDate:
 		return nil
 	case err != nil:
 		return fmt.Errorf("--expires: %q is neither a positive duration nor a time: expected a duration such as 24h or 7d, "+

@@ -181,7 +181,8 @@ func (e *edit) validate() error {
 // apply returns the limit as it will be after the edit.
 func (e *edit) apply(name string, old *admin.Limit, isNew bool) (limits.Spec, error) {
 	now, err := e.edited(old)
-	if err != nil || kindOf(&now) != "" || now.Burst != nil && *now.Burst == 0 {
+	deniesAll := now.Burst != nil && *now.Burst == 0
+	if err != nil || kindOf(&now) != "" || deniesAll {
 		return now, err
 	}
 	state := "has no rate"
@@ -234,7 +235,8 @@ func warn(c *cobra.Command, format string, args ...any) {
 // rate.
 func burstIsDefault(t *admin.Terms) bool {
 	tokens, _, err := limits.ParseRate(t.Rate)
-	return t.Origin == limits.FromNobody || t.Burst == nil || err == nil && tokens == *t.Burst
+	equalsRate := err == nil && t.Burst != nil && tokens == *t.Burst
+	return t.Origin == limits.FromNobody || t.Burst == nil || equalsRate
 }
 
 // put sends a limit, or the override for a key, in the format of the limits file. It decodes the answer,

@@ -25,7 +25,9 @@ const exitIncomplete = 2
 const interrupted usage.Reason = "interrupted"
 
 func newUsage() *cobra.Command {
-	period, wide, above := admin.CurrentPeriod, false, ""
+	period := admin.CurrentPeriod
+	var wide bool
+	var above string
 	var only filter
 	c := newAdminCommand(&cobra.Command{
 		Use:   "usage LIMIT [KEY]",
@@ -136,7 +138,7 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	if err != nil {
 		return err
 	}
-	if status != http.StatusOK || e.page.Parse(answer) != nil || e.page.Usage == nil || !e.page.Complete && e.page.Incomplete == nil {
+	if status != http.StatusOK || e.page.Parse(answer) != nil || !isUsagePage(&e.page) {
 		err := e.port.refusal(status, answer)
 		switch {
 		case refusedWith(err, "not_found"):
@@ -148,7 +150,9 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	}
 	for _, g := range e.page.Gaps { // each page repeats them, perhaps with a later end
 		e.intervals = append(slices.DeleteFunc(e.intervals, func(known admin.UsageInterval) bool {
-			return known.Reason == g.Reason && known.Node == g.Node && known.From.Equal(g.From) && (g.To == nil || known.To != nil && !known.To.After(*g.To))
+			isSameGap := known.Reason == g.Reason && known.Node == g.Node && known.From.Equal(g.From)
+			endsNoEarlier := g.To == nil || (known.To != nil && !known.To.After(*g.To))
+			return isSameGap && endsNoEarlier
 		}), g)
 	}
 	for _, g := range e.page.Incomplete {
@@ -157,6 +161,12 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 		}
 	}
 	return nil
+}
+
+// isUsagePage reports whether a parsed response has the members of a report. Another server's JSON may parse too.
+func isUsagePage(p *admin.UsagePage) bool {
+	hasStatus := p.Complete || p.Incomplete != nil
+	return p.Usage != nil && hasStatus
 }
 
 // printGaps lists the times in which checks may be missing. A complete report can have some.

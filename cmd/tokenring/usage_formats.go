@@ -152,7 +152,10 @@ func guardCells(text string) string {
 // needsGuard reports whether a cell gets an apostrophe. One that has its own does, so that readers can always remove one. An empty one
 // does, since the cell would begin with whatever follows it.
 func needsGuard(cell string) bool {
-	return cell == "" || cell[0] == '\'' || !isExactInteger(cell) && !staysText(cell)
+	if cell == "" || cell[0] == '\'' {
+		return true
+	}
+	return !isExactInteger(cell) && !staysText(cell)
 }
 
 // isExactInteger reports whether a cell is an integer of which spreadsheets keep every digit.
