@@ -66,7 +66,8 @@ func (a *adviser) add(check, level, do, format string, args ...any) {
 
 // advise looks at the reports and the members of a cluster. With redis, no node owns buckets.
 func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
-	a, least := adviser{}, minimumOf(all)
+	a := adviser{}
+	least := minimumOf(all)
 	var living, dead []string
 	for i := range nodes {
 		n := &nodes[i]
@@ -142,6 +143,7 @@ func (a *adviser) onNode(n *NodeFigures, t *told, least minimum) {
 	if errors.Is(t.err, report.ErrTooOld) { // see onVersions
 		t = &told{node: t.node}
 	}
+	joinedAfterReports := t.node == ""
 	switch {
 	case n.State == members.Leaving.String() && t.BelowMinNodes:
 		a.add(checkMembers, atEase, noAction, "%s is shutting down.", n.ID)
@@ -156,7 +158,7 @@ func (a *adviser) onNode(n *NodeFigures, t *told, least minimum) {
 			"%s is a cluster member but does not respond to this node, so its statistics are missing here: %v.", n.ID, t.err)
 	case t.NotReady != "" && (t.Up >= startsFor || t.EnvoyRules != ""): // waiting does not bring rules
 		a.add(checkMembers, warning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
-	case t.NotReady != "" || n.State == members.Joining.String() || t.node == "": // the last has joined after the others were asked
+	case t.NotReady != "" || n.State == members.Joining.String() || joinedAfterReports:
 		a.add(checkMembers, atEase, noAction, "%s is starting and taking over its share of the keys.", n.ID)
 	case n.State == suspect:
 		a.add(checkMembers, atEase, "Wait a few seconds.", "%s responds, but this node is not connected to it yet.", n.ID)
@@ -241,7 +243,8 @@ func (a *adviser) onChecks(all []told, least minimum, redis bool) {
 	}
 	checks, steps := 0, 0
 	for _, n := range degraded[max(0, len(degraded)-recent):] {
-		checks, steps = checks+n, steps+min(n, 1)
+		checks += n
+		steps += min(n, 1)
 	}
 	cause, do := "their owner did not respond in time", "Check the nodes for CPU saturation, and the network between them."
 	switch {
@@ -271,14 +274,15 @@ func (a *adviser) onCopies(all []told) {
 		if t.BelowMinNodes { // its paused partitions count as copied, but not as held
 			continue
 		}
-		held = held + t.Partitions
-		copied = copied + t.Copied + t.Incomplete
+		held += t.Partitions
+		copied += t.Copied + t.Incomplete
 		lag = max(lag, t.Lag)
 		if t.TLS != nil && !t.NoReplicas {
 			replicating++
 		}
 	}
-	if copied < held && (copied > 0 || replicating > 1) { // there are none at all with one node, or with --replicas 0
+	expectsReplicas := copied > 0 || replicating > 1 // there are none with a single node, or with --replicas 0
+	if copied < held && expectsReplicas {
 		a.add(checkReplication, atEase, "Wait for it to finish before you stop another node.",
 			"Replication is %d%% complete. If a node failed now, buckets without a replica would lose their usage.", 100*copied/held)
 	}
@@ -361,13 +365,15 @@ var troubles = []struct{ check, kind, text, do string }{
 
 func (a *adviser) onTroubles(all []told) {
 	for _, trouble := range troubles {
-		count, nodes := 0, []string{}
+		count := 0
+		nodes := []string{}
 		for _, t := range all {
 			if trouble.kind == report.EnvoyRefused && t.EnvoyRules != "" {
 				continue // it has no previous rules: see onEnvoyRules
 			}
 			if n := t.Troubles[trouble.kind]; n > 0 {
-				count, nodes = count+n, append(nodes, t.node)
+				count += n
+				nodes = append(nodes, t.node)
 			}
 		}
 		if count == 0 {
@@ -445,7 +451,8 @@ func (a *adviser) onMinimum(m minimum, living, dead int) {
 
 // onLostZones names the zones whose nodes are all dead.
 func (a *adviser) onLostZones(nodes []NodeFigures) {
-	living, dead := livingZones(nodes), map[string][]string{}
+	living := livingZones(nodes)
+	dead := map[string][]string{}
 	for _, n := range nodes {
 		if n.Zone != "" && living[n.Zone] == 0 {
 			dead[n.Zone] = append(dead[n.Zone], n.ID)
@@ -503,7 +510,8 @@ func (a *adviser) onZoneCopies(all []told, remedy string, changing bool) {
 	owners := []string{}
 	for _, t := range all {
 		if t.WithoutZoneCopy > 0 && !t.BelowMinNodes {
-			count, owners = count+t.WithoutZoneCopy, append(owners, t.node)
+			count += t.WithoutZoneCopy
+			owners = append(owners, t.node)
 			lasts = lasts || t.WithoutZoneCopy > t.Partitions-t.Copied
 		}
 	}
@@ -551,7 +559,8 @@ func (a *adviser) onCapacity(all []told) {
 			failoverLoad = max(failoverLoad, t.FailoverLoad)
 		}
 		if t.Incomplete > 0 {
-			evicting, incomplete = append(evicting, t.node), incomplete+t.Incomplete
+			evicting = append(evicting, t.node)
+			incomplete += t.Incomplete
 		}
 	}
 	const raise = "Raise --max-keys or --max-memory, as the log suggests, or add nodes."
@@ -649,7 +658,8 @@ func certificatesWith(all []told, flag string, expired bool) (nodes, first strin
 	for _, t := range all {
 		for _, c := range t.tls().Certificates {
 			if c.Flag == flag && c.Ending && c.Expired == expired {
-				ids, ends = append(ids, t.node), append(ends, c.Expires)
+				ids = append(ids, t.node)
+				ends = append(ends, c.Expires)
 			}
 		}
 	}
@@ -684,11 +694,13 @@ func (a *adviser) onHandshakes(all []told) {
 		for _, h := range t.tls().Failures {
 			at := slices.IndexFunc(kinds, func(f *failedHandshakes) bool { return f.port == h.Port && f.cause == h.Cause })
 			if at < 0 {
-				at, kinds = len(kinds), append(kinds, &failedHandshakes{port: h.Port, cause: h.Cause})
+				at = len(kinds)
+				kinds = append(kinds, &failedHandshakes{port: h.Port, cause: h.Cause})
 			}
 			f := kinds[at]
 			f.count += h.Count
-			f.nodes, f.from = append(f.nodes, t.node), append(f.from, h.From)
+			f.nodes = append(f.nodes, t.node)
+			f.from = append(f.from, h.From)
 		}
 	}
 	for _, f := range kinds {
@@ -709,7 +721,8 @@ func (a *adviser) onVolatile(all []told) {
 	var nodes, names []string
 	for _, t := range all {
 		if len(t.Volatile) > 0 {
-			nodes, names = append(nodes, t.node), t.Volatile
+			nodes = append(nodes, t.node)
+			names = t.Volatile
 		}
 	}
 	if len(nodes) > 0 {
@@ -720,7 +733,8 @@ func (a *adviser) onVolatile(all []told) {
 
 // adviseOfDormant warns of overrides whose limit a bad file may have taken away.
 func (o *overviewer) adviseOfDormant() []Advice {
-	a, names := adviser{}, []string{}
+	a := adviser{}
+	names := []string{}
 	for name := range o.config.Limits.Set().Dormant() {
 		names = append(names, name)
 	}

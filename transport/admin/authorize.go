@@ -63,53 +63,101 @@ func isNetwork(key string) bool {
 // requests only seem to come from an operator on this machine. Web pages that are open in a browser here may
 // change nothing, and read nothing. What a service mesh passes on from other machines is refused.
 func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
-	pages, next := http.NewCrossOriginProtection(), boundBodies(mux, withJSONErrors(mux))
+	crossOrigin := http.NewCrossOriginProtection()
+	next := boundBodies(mux, withJSONErrors(mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Browsers ask people for a name and a password. The token is the password, and any name will do.
-		_, token, byBrowser := r.BasicAuth()
-		if byBrowser {
-			r.Header.Set("Authorization", "Bearer "+token)
+		denied := checkAccess(tokens, r, permissionFor(mux, r))
+		if denied == nil && crossOrigin.Check(r) != nil {
+			denied = forbidden("a web page of another site may change nothing here: send the request without a browser")
 		}
-		authorization, needed := r.Header.Get("Authorization"), permissionFor(mux, r)
-		permitted := tokens != nil && tokens.Allow(authorization, needed)
-		switch {
-		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MaySupport):
-			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this token may only read, and ban, grant, unlock or reset a key that it names: "+
-					"networks, all=true and all other changes require the admin permission"))
-		case !permitted && tokens != nil && tokens.Allow(authorization, identity.MayRead):
-			// This also holds on this machine, where a dashboard or its reverse proxy may run.
-			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this token is read-only: changes, dry runs, profiles and the keyring require the admin permission, "+
-					"or support to change a key"))
-		case !permitted && tokens != nil && !isLocal(r):
-			e, status := request.AsError(tokens.Verify(authorization, needed)), http.StatusForbidden
-			// A browser only asks for another token after a 401. The page itself says why its figures are refused.
-			if e.Code == request.Unauthenticated || byBrowser && r.URL.Path == "/" {
-				w.Header()["Www-Authenticate"] = []string{"Bearer", `Basic realm="Tokenring: the password is an admin or read token", charset="UTF-8"`}
-				status = http.StatusUnauthorized
-			}
-			respond(w, status, errorBody(string(e.Code), e.Message))
-		case !permitted && isLoopback(r) && !isLocal(r):
-			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this request has come through a service mesh, perhaps from another machine: "+
-					"start the node with --tokens, and send an admin or read token"))
-		case tokens == nil && isRemote(r) && r.URL.Path != "/metrics":
-			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"this node has no tokens, so other machines may only read /metrics: give it an admin or read token"))
-		case !permitted && isName(r.Host):
-			// A web page can have its own host name resolve to this machine. Its browser then takes this port
-			// for the server of the page, and lets the page read all answers.
-			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				fmt.Sprintf("a web page could have sent this request, since its host is the name %q: "+
-					"expected an IP address or localhost, or an admin or read token", r.Host)))
-		case pages.Check(r) != nil:
-			respond(w, http.StatusForbidden, errorBody("permission_denied",
-				"a web page of another site may change nothing here: send the request without a browser"))
-		default:
-			next.ServeHTTP(w, r)
+		if denied != nil {
+			denied.write(w)
+			return
 		}
+		next.ServeHTTP(w, r)
 	})
+}
+
+// checkAccess returns why a request is denied, or nil if its token or its origin gives it the needed permission.
+func checkAccess(tokens *identity.Tokens, r *http.Request, needed identity.Right) *denial {
+	fromBrowser := convertBasicAuth(r)
+	if tokens == nil {
+		if isRemote(r) && r.URL.Path != "/metrics" {
+			return forbidden("this node has no tokens, so other machines may only read /metrics: give it an admin or read token")
+		}
+		return checkWithoutToken(r)
+	}
+	authorization := r.Header.Get("Authorization")
+	if tokens.Allow(authorization, needed) {
+		return nil
+	}
+	if denied := checkRestrictedToken(tokens, authorization); denied != nil {
+		return denied
+	}
+	if isLocal(r) {
+		return checkWithoutToken(r)
+	}
+	e := request.AsError(tokens.Verify(authorization, needed))
+	// A browser prompts for another token only after a 401, so the page's HTML gets one. The page's own API calls
+	// keep their 403, whose message the page shows.
+	isPageLoad := fromBrowser && r.URL.Path == "/"
+	return &denial{code: string(e.Code), message: e.Message, challenge: e.Code == request.Unauthenticated || isPageLoad}
+}
+
+// convertBasicAuth rewrites HTTP Basic credentials as a bearer token, and reports whether the request had any. Browsers
+// prompt for a user name and a password: the password is the token, and the name is ignored.
+func convertBasicAuth(r *http.Request) bool {
+	_, token, ok := r.BasicAuth()
+	if ok {
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	return ok
+}
+
+// checkRestrictedToken denies a request that exceeds the permission of its support or read token. That also applies on
+// this machine, where a dashboard or its reverse proxy may run. For any other token, it returns nil.
+func checkRestrictedToken(tokens *identity.Tokens, authorization string) *denial {
+	switch {
+	case tokens.Allow(authorization, identity.MaySupport):
+		return forbidden("this token may only read, and ban, grant, unlock or reset a key that it names: " +
+			"networks, all=true and all other changes require the admin permission")
+	case tokens.Allow(authorization, identity.MayRead):
+		return forbidden("this token is read-only: changes, dry runs, profiles and the keyring require the admin permission, " +
+			"or support to change a key")
+	}
+	return nil
+}
+
+// checkWithoutToken denies a request that would need no token, if it only seems to come from an operator on this machine.
+func checkWithoutToken(r *http.Request) *denial {
+	switch {
+	case isLoopback(r) && !isLocal(r):
+		return forbidden("this request has come through a service mesh, perhaps from another machine: " +
+			"start the node with --tokens, and send an admin or read token")
+	case isName(r.Host):
+		// DNS rebinding: a web page can make its own host name resolve to this machine. The browser then treats this
+		// port as the page's own server, and lets the page read every response.
+		return forbidden(fmt.Sprintf("a web page could have sent this request, since its host is the name %q: "+
+			"expected an IP address or localhost, or an admin or read token", r.Host))
+	}
+	return nil
+}
+
+// A denial is the error response to a request that is not authorized.
+type denial struct {
+	code, message string
+	challenge     bool // respond with 401 and WWW-Authenticate instead of 403
+}
+
+func forbidden(message string) *denial { return &denial{code: "permission_denied", message: message} }
+
+func (d *denial) write(w http.ResponseWriter) {
+	status := http.StatusForbidden
+	if d.challenge {
+		w.Header()["Www-Authenticate"] = []string{"Bearer", `Basic realm="Tokenring: the password is an admin or read token", charset="UTF-8"`}
+		status = http.StatusUnauthorized
+	}
+	respond(w, status, errorBody(d.code, d.message))
 }
 
 // isLocal reports whether a request comes from this machine, and not through the proxy of a service mesh.

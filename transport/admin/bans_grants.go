@@ -55,7 +55,8 @@ func readLayer(w http.ResponseWriter, r *http.Request, kind string, now time.Tim
 	}
 	asked.id = limits.ID{Limit: r.PathValue("limit"), Key: fields.Get("key")}
 	if kind == limits.Grant {
-		if asked.amount, err = limits.ParseNumber(fields.Get("amount")); err != nil {
+		asked.amount, err = limits.ParseNumber(fields.Get("amount"))
+		if err != nil {
 			return asked, fmt.Errorf("amount: %s is not a number of tokens: expected one such as 5000", request.Quote(fields.Get("amount")))
 		}
 	}
@@ -73,7 +74,9 @@ func addMembers(fields url.Values, body []byte) error {
 		return errors.New(`the body is not a JSON object: expected one such as {"for":"7d"}, or none`)
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
-	for _, _ = d.Token(); d.More(); { // no call fails, since the JSON is valid
+	// No call of the decoder fails, since the JSON is valid.
+	_, _ = d.Token() // the opening brace
+	for d.More() {
 		token, _ := d.Token()
 		name, _ := token.(string)
 		var raw json.RawMessage
@@ -128,7 +131,8 @@ func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string
 	var e limits.Entry
 	var dropped []string
 	if err == nil {
-		e, err = h.editor(r, func(c limits.Change) { dropped = append(dropped, c.Dropped()...) }).PutLayer(h.author(r), kind, asked.id, asked.amount, asked.until)
+		editor := h.editor(r, func(c limits.Change) { dropped = append(dropped, c.Dropped()...) })
+		e, err = editor.PutLayer(h.author(r), kind, asked.id, asked.amount, asked.until)
 	}
 	if !confirm(w, h.limits, err) {
 		return
@@ -184,7 +188,8 @@ func grantWarnings(a *node.Answer) (all []string) {
 
 func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind string) {
 	key, err := keyOf(r)
-	id, found := limits.ID{Limit: r.PathValue("limit"), Key: key}, false
+	id := limits.ID{Limit: r.PathValue("limit"), Key: key}
+	found := false
 	if err == nil {
 		err = h.refuseEnvoyRule(kind, id)
 	}

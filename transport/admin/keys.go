@@ -126,8 +126,10 @@ func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer
 	answers := h.decide(ctx, peeksOf(checks))
 	again := false
 	for i, a := range answers {
-		if a.Customer != nil && checks[i].Plan == "" && a.Customer.Named != "" && a.Customer.Named != a.Plan {
-			checks[i].Plan, again = a.Customer.Named, true
+		remembersOtherPlan := a.Customer != nil && a.Customer.Named != "" && a.Customer.Named != a.Plan
+		if checks[i].Plan == "" && remembersOtherPlan {
+			checks[i].Plan = a.Customer.Named
+			again = true
 		}
 	}
 	if again {
@@ -172,15 +174,16 @@ func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) 
 		return
 	}
 	var total restored
-	if a := tightest(h.apply(r, checks, &total)); a.Degraded {
+	a := tightest(h.apply(r, checks, &total))
+	if a.Degraded {
 		respondError(w, fmt.Errorf("%w, unless the key shows that the change has arrived late", errUnreachable))
-	} else {
-		total.Warnings = restoreWarnings(r.URL.Query().Get("key"), cost, &total, a)
-		if h.limits.Isolated() {
-			total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: the change applies to that when it joins"}
-		}
-		h.respond(w, r, a, &total)
+		return
 	}
+	total.Warnings = restoreWarnings(r.URL.Query().Get("key"), cost, &total, a)
+	if h.limits.Isolated() {
+		total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: the change applies to that when it joins"}
+	}
+	h.respond(w, r, a, &total)
 }
 
 // mayUnlock returns an error unless a limit has locks, and all nodes can end them.
@@ -264,7 +267,10 @@ func (t *restored) add(before, after *node.Answer) {
 func tightest(answers []node.Answer) *node.Answer {
 	a := &answers[0]
 	for i := range answers {
-		if other := &answers[i]; a.Err == nil && !a.Degraded && (isTighter(other, a) || other.Degraded) {
+		if a.Err != nil || a.Degraded {
+			break
+		}
+		if other := &answers[i]; other.Degraded || isTighter(other, a) {
 			a = other
 		}
 	}
@@ -304,7 +310,8 @@ func (h keyHandler) restoreAll(w http.ResponseWriter, r *http.Request, cost int6
 	case h.lister == nil:
 		err = errors.New("all: this node cannot list keys: expected ?key=KEY")
 	case cost == bucket.Unlock:
-		only, err = bucket.LockedKeys, h.mayUnlock(limit)
+		only = bucket.LockedKeys
+		err = h.mayUnlock(limit)
 	}
 	if err != nil {
 		respondError(w, err)
@@ -353,7 +360,8 @@ func restoreWarnings(key string, cost int64, total *restored, a *node.Answer) (a
 	default:
 		all = append(all, "the key had no usage and no lockout, so nothing has changed: check its spelling and its limit")
 	}
-	if isUnlock && a.Kind == node.Quota && !a.Unlimited && a.Burst > 0 && a.Remaining == 0 {
+	quotaExhausted := a.Kind == node.Quota && !a.Unlimited && a.Burst > 0 && a.Remaining == 0
+	if isUnlock && quotaExhausted {
 		all = append(all, "its quota is used up, so its next check locks it again: a grant adds to it")
 	}
 	return all
@@ -505,7 +513,12 @@ func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	if limit == nil { // a rule for Envoy
 		return nil
 	}
-	r := &appliedRule{Parameters: set.Parameters(a.Limit, a.Key, cmp.Or(a.Plan, named)), Shadow: limit.Shadow, Lockout: limit.Extras.Terms().Lockout, Limit: termsOf(limit)}
+	r := &appliedRule{
+		Parameters: set.Parameters(a.Limit, a.Key, cmp.Or(a.Plan, named)),
+		Shadow:     limit.Shadow,
+		Lockout:    limit.Extras.Terms().Lockout,
+		Limit:      termsOf(limit),
+	}
 	if override != nil {
 		r.Override = &Override{Key: override.Key, Terms: termsOf(override)}
 	}
@@ -535,7 +548,8 @@ func customerIn(set *limits.Set, a *node.Answer) (c customer) {
 	if a.Customer != nil {
 		c.AnchorDay = a.Customer.AnchorDay
 	}
-	c.PlanUnknown = rule.HasPlans() && a.Customer == nil && a.Plan == "" && !a.Degraded && set.Override(a.Limit, a.Key) == ""
+	bucketHasNoPlan := a.Customer == nil && a.Plan == "" && !a.Degraded
+	c.PlanUnknown = rule.HasPlans() && bucketHasNoPlan && set.Override(a.Limit, a.Key) == ""
 	return c
 }
 

@@ -142,13 +142,16 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	default:
 		err = editor.PutOverride(h.author(r), id, body)
 	}
-	switch set := h.registry.Set(); {
-	case !confirm(w, h.registry, err):
-	case r.Method == http.MethodPatch && set.Find(set.Locate(id)) == nil:
-		h.showDeleted(w, id, result)
-	default:
-		h.show(w, id, result)
+	set := h.registry.Set()
+	if !confirm(w, h.registry, err) {
+		return
 	}
+	deletedByPatch := r.Method == http.MethodPatch && set.Find(set.Locate(id)) == nil
+	if deletedByPatch {
+		h.showDeleted(w, id, result)
+		return
+	}
+	h.show(w, id, result)
 }
 
 func (h limitHandlers) delete(w http.ResponseWriter, r *http.Request) {
@@ -206,16 +209,20 @@ func confirm(w http.ResponseWriter, registry *limits.Registry, err error) bool {
 	}
 	if err != nil {
 		respondError(w, err)
-	} else if err = registry.Save(); err != nil {
+		return false
+	}
+	if err := registry.Save(); err != nil {
 		respond(w, http.StatusServiceUnavailable, errorBody("unavailable",
 			"the edit is in effect, but this node could not write it to --data, so a restart may undo it: "+err.Error()))
+		return false
 	}
-	return err == nil
+	return true
 }
 
 // fileOf returns the limits file in a request, and its parameter prune.
 func fileOf(w http.ResponseWriter, r *http.Request) (body []byte, prune bool, err error) {
-	if prune, err = pruneOf(r); err == nil {
+	prune, err = pruneOf(r)
+	if err == nil {
 		body, err = readLimits(w, r)
 	}
 	return body, prune, err
@@ -276,7 +283,8 @@ func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
 	const largest = 1000
 	params, err := readQuery(r, "most")
 	n, wrong := input.Int(params.Get("most"))
-	set, id := h.registry.Set(), limits.ID{Limit: r.PathValue("name")}
+	set := h.registry.Set()
+	id := limits.ID{Limit: r.PathValue("name")}
 	switch {
 	case err != nil:
 	case wrong != nil || n < 0 || n > largest:
@@ -288,7 +296,8 @@ func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	most, omitted := int(n), map[string]int{}
+	most := int(n)
+	omitted := map[string]int{}
 	l := limitOf(set.Find(id))
 	for e := range set.EntriesOf(id.Limit) {
 		if e.Key != "" && len(l.Overrides) < most {
@@ -439,7 +448,10 @@ func precondition(r *http.Request, id limits.ID) func(*limits.Set) error {
 		return nil
 	}
 	return func(set *limits.Set) error {
-		if tag := tagOf(set, id); match != nil && !listsTag(match, tag) || listsTag(noneMatch, tag) {
+		tag := tagOf(set, id)
+		failsIfMatch := match != nil && !listsTag(match, tag)
+		failsIfNoneMatch := listsTag(noneMatch, tag)
+		if failsIfMatch || failsIfNoneMatch {
 			return errChanged
 		}
 		return nil
@@ -511,7 +523,8 @@ func candidateOf(r *http.Request) (*traffic.Candidate, error) {
 	}
 	burst := tokens
 	if params.Has("burst") {
-		if burst, err = limits.ParseNumber(params.Get("burst")); err != nil || burst < 1 {
+		burst, err = limits.ParseNumber(params.Get("burst"))
+		if err != nil || burst < 1 {
 			return nil, fmt.Errorf("burst: %s is not a number of tokens: expected 1 or more", request.Quote(params.Get("burst")))
 		}
 	}

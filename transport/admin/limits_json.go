@@ -139,7 +139,8 @@ func termsOf(e *limits.Entry) Terms {
 		t.Concurrent = e.Concurrent
 		t.Hold = e.Hold
 		t.Window = e.Window
-		if !e.Unlimited && e.Quota == "" && e.Concurrent == 0 && e.Window == "" {
+		isRate := !e.Unlimited && e.Quota == "" && e.Concurrent == 0 && e.Window == ""
+		if isRate {
 			t.Burst = &e.Burst
 		}
 	}
@@ -232,11 +233,13 @@ func stripObject(object []byte) (stripped []byte, found bool) {
 			continue
 		}
 		var list []json.RawMessage
-		if (name == "limits" || name == "overrides") && json.Unmarshal(value, &list) == nil && list != nil {
+		mayNest := name == "limits" || name == "overrides"
+		if mayNest && json.Unmarshal(value, &list) == nil && list != nil {
 			items := make([][]byte, len(list))
 			for i := range list {
 				item, inside := stripObject(list[i])
-				items[i], found = item, found || inside
+				items[i] = item
+				found = found || inside
 			}
 			value = enclose('[', items, ']')
 		}

@@ -52,7 +52,10 @@ func wouldDropFields(set *limits.Set, id limits.ID) error {
 
 // wouldDropThresholds is wouldDropFields for the CLI of 56d3547, which knows all other fields. Later ones send a precondition.
 func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
-	if e := set.Find(id); r.UserAgent() == "tokenring" && unconditional(r) == nil && e != nil && e.Extras.Terms().NotifyAt != "" {
+	e := set.Find(id)
+	fromOldCLI := r.UserAgent() == "tokenring" && unconditional(r) == nil
+	hasThresholds := e != nil && e.Extras.Terms().NotifyAt != ""
+	if fromOldCLI && hasThresholds {
 		return dropError("set", []string{"notify_at"}, "")
 	}
 	return nil

@@ -225,10 +225,12 @@ func (o *overviewer) collect(ctx context.Context, all []told) Overview {
 		for i, step := range t.Latency[:min(len(t.Latency), len(latency))] {
 			latency[i] = addUp(latency[i], step)
 		}
-		v.Events, v.BrokenLinks = addEvents(v.Events, t.node, t.Events), append(v.BrokenLinks, t.BrokenLinks...)
+		v.Events = addEvents(v.Events, t.node, t.Events)
+		v.BrokenLinks = append(v.BrokenLinks, t.BrokenLinks...)
 	}
 	for _, step := range latency {
-		v.Median, v.Slowest = append(v.Median, percentile(step, 0.5)), append(v.Slowest, percentile(step, 0.99))
+		v.Median = append(v.Median, percentile(step, 0.5))
+		v.Slowest = append(v.Slowest, percentile(step, 0.99))
 	}
 	v.Denied, v.ShadowDenied = topKeys(all)
 	sort.SliceStable(v.Events, func(i, j int) bool { return v.Events[i].Time.After(v.Events[j].Time) })
@@ -267,7 +269,8 @@ func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigur
 	for _, name := range names[:len(names)-more] {
 		l := o.termsOf(set, name).at(time.Now())
 		if checks[name] != nil {
-			l.Limit, l.Deleted = *checks[name], !o.config.Counts(name)
+			l.Limit = *checks[name]
+			l.Deleted = !o.config.Counts(name)
 		}
 		shown = append(shown, l)
 	}
@@ -308,8 +311,8 @@ func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
 	return l
 }
 
-func (o *overviewer) nodes(all []told) []NodeFigures {
-	now, silent := time.Now(), map[string]time.Time{}
+func (o *overviewer) trackSilence(all []told, now time.Time) {
+	silent := map[string]time.Time{}
 	if latest := o.latest.Load(); latest == nil || now.Sub(latest.at) > time.Minute {
 		o.silent = nil // nobody has looked since, so it may have been another silence
 	}
@@ -322,13 +325,19 @@ func (o *overviewer) nodes(all []told) []NodeFigures {
 		}
 	}
 	o.silent = silent
+}
+
+func (o *overviewer) nodes(all []told) []NodeFigures {
+	now := time.Now()
+	o.trackSilence(all, now)
 	var nodes []NodeFigures
 	for _, m := range listMembers(o.config) {
 		n := NodeFigures{Member: m}
-		if since, ok := silent[m.ID]; ok {
+		if since, ok := o.silent[m.ID]; ok {
 			n.SilentS = int(now.Sub(since).Seconds())
 		}
-		if at := slices.IndexFunc(all, func(t told) bool { return t.node == m.ID && t.err == nil }); at >= 0 && m.State != members.Dead.String() {
+		at := slices.IndexFunc(all, func(t told) bool { return t.node == m.ID && t.err == nil })
+		if at >= 0 && m.State != members.Dead.String() {
 			t := &all[at]
 			n.Told = true
 			n.Version = t.Version
@@ -339,7 +348,8 @@ func (o *overviewer) nodes(all []told) []NodeFigures {
 			n.Copies = t.Copies
 			n.Memory = t.Memory
 			n.Cores = t.Cores
-			n.WithoutZoneCopy, n.BelowMinNodes = t.WithoutZoneCopy, t.BelowMinNodes
+			n.WithoutZoneCopy = t.WithoutZoneCopy
+			n.BelowMinNodes = t.BelowMinNodes
 			if step := len(t.Total.Allowed) - 2; step >= 0 {
 				n.Checks = t.Total.Allowed[step] + t.Total.Denied[step]
 			}
@@ -357,7 +367,8 @@ func addLimit(to, from *report.Limit) {
 	to.Allowed = addUp(to.Allowed, from.Allowed)
 	to.Denied = addUp(to.Denied, from.Denied)
 	to.Degraded = addUp(to.Degraded, from.Degraded)
-	to.ShadowDenied, to.DeniedByOther = addUp(to.ShadowDenied, from.ShadowDenied), addUp(to.DeniedByOther, from.DeniedByOther)
+	to.ShadowDenied = addUp(to.ShadowDenied, from.ShadowDenied)
+	to.DeniedByOther = addUp(to.DeniedByOther, from.DeniedByOther)
 }
 
 func sum(counts []int) (total int) {
@@ -420,7 +431,8 @@ func addEvents(all []ClusterEvent, from string, events []report.Event) []Cluster
 // topKeys returns the keys with the most denials, and those with the most shadow denials, over all nodes.
 func topKeys(all []told) (denied, shadowDenied []node.DeniedKey) {
 	for _, t := range all {
-		denied, shadowDenied = append(denied, t.Denied...), append(shadowDenied, t.ShadowDenied...)
+		denied = append(denied, t.Denied...)
+		shadowDenied = append(shadowDenied, t.ShadowDenied...)
 	}
 	return mostDenied(denied), mostDenied(shadowDenied)
 }
@@ -488,7 +500,9 @@ func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	top.Keys, top.ShadowKeys = topKeys(all)
-	if rule := o.config.Limits.Set().Resolve(limit, ""); rule != nil && rule.Shadow || len(top.ShadowKeys) > 0 {
+	rule := o.config.Limits.Set().Resolve(limit, "")
+	inShadowMode := rule != nil && rule.Shadow
+	if inShadowMode || len(top.ShadowKeys) > 0 {
 		top.ShadowMissing = withoutShadow(all)
 	}
 	respond(w, http.StatusOK, top)

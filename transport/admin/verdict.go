@@ -287,7 +287,8 @@ func (h keyHandler) partialDenial(ctx context.Context, set *limits.Set, key stri
 		return nil
 	}
 	for i, a := range h.peek(ctx, checks) {
-		if a.Err == nil && !a.Degraded && !a.Unlimited && !a.Shadow && a.Remaining < checks[i].Cost {
+		isEnforced := a.Err == nil && !a.Degraded && !a.Unlimited && !a.Shadow
+		if isEnforced && a.Remaining < checks[i].Cost {
 			return judge{&a, customerIn(set, &a), set}.partlyDenied(checks[i].Cost)
 		}
 	}
