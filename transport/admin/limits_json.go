@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"iter"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -145,9 +146,8 @@ func termsOf(e *limits.Entry) Terms {
 		}
 	}
 	if extra.Then != "" {
-		then := new(Then)
-		_ = json.Unmarshal([]byte(extra.Then), then) // cannot fail, since the registry has validated the text
-		t.Then = then
+		t.Then = new(Then)
+		decodeStored(e, "then", extra.Then, t.Then)
 	}
 	if extra.Boosts != "" {
 		t.Resumes = new([]Resumed)
@@ -191,12 +191,22 @@ func limitOf(e *limits.Entry) Limit {
 		l.PlanFrom = "header:" + extra.PlanFrom
 	}
 	if extra.Plans != "" {
-		_ = json.Unmarshal([]byte(extra.Plans), &l.Plans) // cannot fail, since the registry has written the text
+		decodeStored(e, "plans", extra.Plans, &l.Plans)
 	}
 	if extra.NotifyAt != "" {
-		_ = json.Unmarshal([]byte(extra.NotifyAt), &l.NotifyAt) // as above
+		decodeStored(e, "notify_at", extra.NotifyAt, &l.NotifyAt)
 	}
 	return l
+}
+
+// decodeStored decodes a field that the registry stores as JSON text. The text cannot be passed on as it is, since
+// the exported response types have typed fields. The registry has validated it, so a failure is a bug. It is logged and
+// not returned, so that one bad entry does not make every limit unreadable.
+func decodeStored(e *limits.Entry, field, text string, into any) {
+	if err := json.Unmarshal([]byte(text), into); err != nil {
+		slog.Error("a stored field of a limit cannot be decoded, so the admin API shows it incompletely",
+			"limit", e.Limit, "field", field, "error", err)
+	}
 }
 
 // readOnly are the members that responses have in addition to the fields of a limits file.

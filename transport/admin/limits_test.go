@@ -3,10 +3,12 @@ package admin
 import (
 	"context"
 	"fmt"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -157,4 +159,20 @@ func TestEditsWarn(t *testing.T) {
 			expectWarning(t, h, method, "/v1/"+path, c.body, c.warning)
 		}
 	})
+}
+
+func TestUndecodableStoredFieldIsLogged(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged) // the default logger of slog writes there
+	e := &limits.Entry{ID: limits.ID{Limit: "api"}}
+	var thresholds []int
+	decodeStored(e, "notify_at", "[80,100]", &thresholds)
+	if logged.Len() > 0 || !slices.Equal(thresholds, []int{80, 100}) {
+		t.Errorf("valid text gives %v, and logs %q", thresholds, logged.String())
+	}
+	decodeStored(e, "notify_at", "80%", &thresholds)
+	if !strings.Contains(logged.String(), "limit=api field=notify_at error=") {
+		t.Errorf("invalid text logs %q", logged.String())
+	}
 }
