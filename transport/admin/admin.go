@@ -90,19 +90,19 @@ func register(mux router, c Config) {
 	mux.HandleFunc("GET /v1/ring", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, showRing(c))
 	})
-	who := auditor{c.Tokens, c.Audit}
-	limitHandlers{c.Limits, who}.register(mux)
+	audits := auditor{c.Tokens, c.Audit}
+	limitHandlers{c.Limits, audits}.register(mux)
 	keys, _ := c.Usage.(keyLister)
-	oneKey := keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, c.Events, who}
-	oneKey.register(mux)
-	mux.HandleFunc("GET /v1/keys", oneKey.lookUp)
-	keyringHandler{c.Keyring, who}.register(mux)
-	overviews := &overviewer{config: c}
-	overviews.register(mux)
-	mux.HandleFunc("GET /v1/members", overviews.members)
+	keyRoutes := keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, c.Events, audits}
+	keyRoutes.register(mux)
+	mux.HandleFunc("GET /v1/keys", keyRoutes.lookUp)
+	keyringHandler{c.Keyring, audits}.register(mux)
+	reports := &reportCollector{config: c}
+	reports.register(mux)
+	mux.HandleFunc("GET /v1/members", reports.members)
 	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage, c.Limits})
-	gaps, _ := c.Usage.(gapKeeper)
-	gapHandler{gaps, who}.register(mux)
+	gaps, _ := c.Usage.(gapStore)
+	gapHandler{gaps, audits}.register(mux)
 	mux.Handle("GET /v1/events", eventsHandler{c.Events, c.Limits, c.Counts})
 	mux.Handle("GET /v1/limits/{name}/suggest", suggestHandler{c.Traffic, c.Counts})
 	registerPage(mux)

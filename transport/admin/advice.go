@@ -29,14 +29,14 @@ type Advice struct {
 
 // Levels of advice.
 const (
-	atEase  = "ok"      // nobody needs to do anything now
-	warning = "warning" // somebody should do something
-	failure = "error"   // nodes are not deciding
+	levelOK      = "ok"      // nobody needs to do anything now
+	levelWarning = "warning" // somebody should do something
+	levelError   = "error"   // nodes are not deciding
 )
 
 // sortAdvice puts the most urgent first.
 func sortAdvice(all []Advice) {
-	order := []string{failure, warning, atEase}
+	order := []string{levelError, levelWarning, levelOK}
 	sort.SliceStable(all, func(i, j int) bool {
 		a, b := &all[i], &all[j]
 		return slices.Index(order, a.Level) < slices.Index(order, b.Level)
@@ -44,18 +44,18 @@ func sortAdvice(all []Advice) {
 }
 
 const (
-	recent    = 12  // steps of a history that count for advice: a minute
-	briefly   = 4   // steps with degraded checks that are usual when a node dies or stands still
-	patience  = 15  // seconds without an answer, after which a node that stopped would be known to be dead
-	startsFor = 60  // seconds in which a node may still wait for its share of the keys
-	lateAfter = 5.0 // seconds that copies may be behind under load
+	recentSteps             = 12  // steps of a history that count for advice: a minute
+	briefSteps              = 4   // steps with degraded checks that are usual when a node dies or stands still
+	failureDetectionSeconds = 15  // seconds without an answer, after which a node that stopped would be known to be dead
+	startupSeconds          = 60  // seconds in which a node may still wait for its share of the keys
+	maxLagSeconds           = 5.0 // seconds that copies may be behind under load
 )
 
 // Actions that several kinds of advice share.
 const (
 	noAction      = "None."
 	finishUpgrade = "Finish the upgrade."
-	mendSecret    = "Correct the error in the log before the node restarts: it may not start with this file."
+	fixSecretFile = "Correct the error in the log before the node restarts: it may not start with this file."
 )
 
 type adviser []Advice
@@ -65,10 +65,10 @@ func (a *adviser) add(check, level, do, format string, args ...any) {
 }
 
 // advise looks at the reports and the members of a cluster. With redis, no node owns buckets.
-func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
+func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	a := adviser{}
-	least := minimumOf(all)
-	var living, dead []string
+	minNodes := minNodesStateOf(all)
+	var live, dead []string
 	for i := range nodes {
 		n := &nodes[i]
 		if n.State == members.Dead.String() {
@@ -77,30 +77,30 @@ func advise(all []told, nodes []NodeFigures, redis bool) []Advice {
 			}
 			continue
 		}
-		living = append(living, n.ID)
-		t := &told{}
-		if at := slices.IndexFunc(all, func(t told) bool { return t.node == n.ID }); at >= 0 {
+		live = append(live, n.ID)
+		t := &nodeReport{}
+		if at := slices.IndexFunc(all, func(t nodeReport) bool { return t.node == n.ID }); at >= 0 {
 			t = &all[at]
 		}
-		a.onNode(n, t, least)
+		a.onNode(n, t, minNodes)
 	}
 	a.onLostZones(nodes)
-	a.onDead(dead, living, least, redis)
-	a.onMinimum(least, len(living), len(dead))
-	if !redis && !least.stopped { // a minority sees only a part of the zones
+	a.onDead(dead, live, minNodes, redis)
+	a.onMinNodes(minNodes, len(live), len(dead))
+	if !redis && !minNodes.stopped { // a minority sees only a part of the zones
 		a.onZones(all, nodes)
 	}
 	a.onConnections(all)
 	a.onSlowMembers(all)
 	a.onVersions(all)
-	a.onChecks(all, least, redis)
-	a.onCopies(all)
+	a.onDegradedChecks(all, minNodes, redis)
+	a.onReplication(all)
 	a.onCapacity(all)
-	a.onVolatile(all)
+	a.onUnsavedUsage(all)
 	a.onEnvoyRules(all)
-	a.onTroubles(all)
+	a.onProblems(all)
 	a.onUnknownPlans(all)
-	a.onFiles(all)
+	a.onDifferingFiles(all)
 	a.onCertificates(all)
 	a.onHandshakes(all)
 	sortAdvice(a)
@@ -114,64 +114,64 @@ func isReplaced(dead *NodeFigures, nodes []NodeFigures) bool {
 	})
 }
 
-func (a *adviser) onDead(dead, living []string, least minimum, redis bool) {
+func (a *adviser) onDead(dead, live []string, minNodes minNodesState, redis bool) {
 	const restart = "Restart or replace the dead nodes, which stay listed for an hour. If they are still running, "
 	switch names := strings.Join(dead, ", "); {
 	case len(dead) == 0:
 	case redis:
-		a.add(checkDead, warning, restart+"repair the network between the nodes.",
+		a.add(checkDead, levelWarning, restart+"repair the network between the nodes.",
 			"Dead nodes: %s. No usage was lost, because the buckets are in Redis.", names)
-	case least.stopped:
-		a.add(checkDead, warning, restart+"this is a network partition, and their side may still be deciding: see the page of one of them.",
+	case minNodes.stopped:
+		a.add(checkDead, levelWarning, restart+"this is a network partition, and their side may still be deciding: see the page of one of them.",
 			"Dead nodes: %s. No node here takes over their keys below --min-nodes.", names)
 	default:
 		harm := "each side grants the full limits"
-		if len(dead) < least.lowest {
+		if len(dead) < minNodes.lowest {
 			harm = "they are below --min-nodes, and failure policies answer their checks"
 		}
-		a.add(checkDead, warning, restart+"this is a network partition: repair it, because "+harm+" until then.",
+		a.add(checkDead, levelWarning, restart+"this is a network partition: repair it, because "+harm+" until then.",
 			"Dead nodes: %s. Their keys have failed over to the remaining nodes.", names)
-		if len(living) == 1 {
-			a.add(checkDead, warning, "Start another node.", "Only %s is left, so its buckets have no replicas and it is a single point of failure.", living[0])
+		if len(live) == 1 {
+			a.add(checkDead, levelWarning, "Start another node.", "Only %s is left, so its buckets have no replicas and it is a single point of failure.", live[0])
 		}
 	}
 }
 
 // onNode says what is unusual about one node. A node that starts or stops is no reason to worry, and neither is
 // one that has just died.
-func (a *adviser) onNode(n *NodeFigures, t *told, least minimum) {
+func (a *adviser) onNode(n *NodeFigures, t *nodeReport, minNodes minNodesState) {
 	if errors.Is(t.err, report.ErrTooOld) { // see onVersions
-		t = &told{node: t.node}
+		t = &nodeReport{node: t.node}
 	}
 	joinedAfterReports := t.node == ""
 	switch {
 	case n.State == members.Leaving.String() && t.BelowMinNodes:
-		a.add(checkMembers, atEase, noAction, "%s is shutting down.", n.ID)
+		a.add(checkMembers, levelOK, noAction, "%s is shutting down.", n.ID)
 	case n.State == members.Leaving.String():
-		a.add(checkMembers, atEase, noAction, "%s is shutting down and handing its keys over to the other nodes.", n.ID)
-	case t.err != nil && n.SilentS < patience && least.stopped:
-		a.add(checkMembers, atEase, "Wait a few seconds.", "%s is not responding.", n.ID)
-	case t.err != nil && n.SilentS < patience:
-		a.add(checkMembers, atEase, "Wait a few seconds.", "%s is not responding. If it has stopped, its keys will fail over to the other nodes.", n.ID)
+		a.add(checkMembers, levelOK, noAction, "%s is shutting down and handing its keys over to the other nodes.", n.ID)
+	case t.err != nil && n.SilentS < failureDetectionSeconds && minNodes.stopped:
+		a.add(checkMembers, levelOK, "Wait a few seconds.", "%s is not responding.", n.ID)
+	case t.err != nil && n.SilentS < failureDetectionSeconds:
+		a.add(checkMembers, levelOK, "Wait a few seconds.", "%s is not responding. If it has stopped, its keys will fail over to the other nodes.", n.ID)
 	case t.err != nil:
-		a.add(checkMembers, warning, "Check its log, its load and the expiry of its certificate, and that all nodes can reach its peer port, "+n.Addr+".",
+		a.add(checkMembers, levelWarning, "Check its log, its load and the expiry of its certificate, and that all nodes can reach its peer port, "+n.Addr+".",
 			"%s is a cluster member but does not respond to this node, so its statistics are missing here: %v.", n.ID, t.err)
-	case t.NotReady != "" && (t.Up >= startsFor || t.EnvoyRules != ""): // waiting does not bring rules
-		a.add(checkMembers, warning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
+	case t.NotReady != "" && (t.Up >= startupSeconds || t.EnvoyRules != ""): // waiting does not bring rules
+		a.add(checkMembers, levelWarning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
 	case t.NotReady != "" || n.State == members.Joining.String() || joinedAfterReports:
-		a.add(checkMembers, atEase, noAction, "%s is starting and taking over its share of the keys.", n.ID)
-	case n.State == suspect:
-		a.add(checkMembers, atEase, "Wait a few seconds.", "%s responds, but this node is not connected to it yet.", n.ID)
+		a.add(checkMembers, levelOK, noAction, "%s is starting and taking over its share of the keys.", n.ID)
+	case n.State == stateSuspect:
+		a.add(checkMembers, levelOK, "Wait a few seconds.", "%s responds, but this node is not connected to it yet.", n.ID)
 	}
 }
 
 // onConnections says what is wrong between nodes that run. Several often report the same.
-func (a *adviser) onConnections(all []told) {
+func (a *adviser) onConnections(all []nodeReport) {
 	var warnings, overTCP []string
 	from := map[string][]string{}
 	namesSlowLink := map[string]bool{} // by warning
 	for _, t := range all {
-		if t.BelowMinNodes { // see onMinimum
+		if t.BelowMinNodes { // see onMinNodes
 			t.Warning = t.Unreached
 		}
 		if t.Warning != "" && t.NotReady == "" { // otherwise the reason for that says the same
@@ -190,23 +190,23 @@ func (a *adviser) onConnections(all []told) {
 		if namesSlowLink[w] {
 			do = "Check the latency, packet loss and MTU between the two nodes, and keep the relay running until that is repaired."
 		}
-		a.add(checkLinks, warning, do, "%s: %s.", strings.Join(from[w], ", "), w)
+		a.add(checkLinks, levelWarning, do, "%s: %s.", strings.Join(from[w], ", "), w)
 	}
 	if len(overTCP) > 0 {
-		a.add(checkLinks, atEase, "Allow both UDP and TCP on the gossip port.",
+		a.add(checkLinks, levelOK, "Allow both UDP and TCP on the gossip port.",
 			"Gossip from %s gets responses only over TCP, which slows down failure detection.", strings.Join(overTCP, ", "))
 	}
 }
 
-func (a *adviser) onSlowMembers(all []told) {
+func (a *adviser) onSlowMembers(all []nodeReport) {
 	for _, m := range slowMembers(all) {
-		a.add(checkLinks, warning, "Check its CPU limit, its load and its network. If the fault is on its host, stop it: its keys then move to the other nodes.",
+		a.add(checkLinks, levelWarning, "Check its CPU limit, its load and its network. If the fault is on its host, stop it: its keys then move to the other nodes.",
 			"%s is slow: it keeps responding late to %s, and no relay does better. Its replicas deny exhausted keys, "+
 				"and the failure policy decides for its other keys.", m.ID, strings.Join(m.SlowFor, ", "))
 	}
 }
 
-func (a *adviser) onVersions(all []told) {
+func (a *adviser) onVersions(all []nodeReport) {
 	var old, list []string
 	versions := map[string][]string{}
 	for _, t := range all {
@@ -217,7 +217,7 @@ func (a *adviser) onVersions(all []told) {
 		}
 	}
 	if len(old) > 0 {
-		a.add(checkVersions, atEase, finishUpgrade,
+		a.add(checkVersions, levelOK, finishUpgrade,
 			"The version on %s is too old to report statistics, so this page omits the checks received there.", strings.Join(old, ", "))
 	}
 	if len(versions) > 1 {
@@ -225,24 +225,24 @@ func (a *adviser) onVersions(all []told) {
 			list = append(list, version+" on "+strings.Join(nodes, ", "))
 		}
 		slices.Sort(list)
-		a.add(checkVersions, atEase, finishUpgrade, "The nodes run different versions: %s.", strings.Join(list, "; "))
+		a.add(checkVersions, levelOK, finishUpgrade, "The nodes run different versions: %s.", strings.Join(list, "; "))
 	}
 }
 
-func (a *adviser) onShadowGaps(nodes []string) {
+func (a *adviser) onMissingShadowDenials(nodes []string) {
 	if len(nodes) > 0 {
-		a.add(checkVersions, atEase, finishUpgrade, "The version on %s is too old to report shadow denials, so this page omits those of the checks received there.",
+		a.add(checkVersions, levelOK, finishUpgrade, "The version on %s is too old to report shadow denials, so this page omits those of the checks received there.",
 			strings.Join(nodes, ", "))
 	}
 }
 
-func (a *adviser) onChecks(all []told, least minimum, redis bool) {
+func (a *adviser) onDegradedChecks(all []nodeReport, minNodes minNodesState, redis bool) {
 	var degraded []int
 	for _, t := range all {
-		degraded = addUp(degraded, t.Total.Degraded)
+		degraded = addSeries(degraded, t.Total.Degraded)
 	}
 	checks, steps := 0, 0
-	for _, n := range degraded[max(0, len(degraded)-recent):] {
+	for _, n := range degraded[max(0, len(degraded)-recentSteps):] {
 		checks += n
 		steps += min(n, 1)
 	}
@@ -250,66 +250,66 @@ func (a *adviser) onChecks(all []told, least minimum, redis bool) {
 	switch {
 	case redis:
 		cause, do = "Redis did not respond in time or refused writes", "The log names the cause. Check Redis, its memory, and the network between it and the nodes."
-	case len(least.below) > 0:
+	case len(minNodes.below) > 0:
 		cause, do = "nodes are below --min-nodes", "Restore the missing members."
-	case least.highest > 1:
+	case minNodes.highest > 1:
 		cause, do = cause+", or nodes were below --min-nodes", "None if nodes have just come back. Otherwise: "+do
 	}
 	switch {
-	case steps > briefly:
-		a.add(checkDegraded, warning, do, "Checks keep being degraded: %d in the last minute. Replicas or the failure policy decided them because %s.", checks, cause)
+	case steps > briefSteps:
+		a.add(checkDegraded, levelWarning, do, "Checks keep being degraded: %d in the last minute. Replicas or the failure policy decided them because %s.", checks, cause)
 	case steps > 0:
-		a.add(checkDegraded, atEase, "None, unless it continues.",
+		a.add(checkDegraded, levelOK, "None, unless it continues.",
 			"Checks were briefly degraded: %d in the last minute. Replicas or the failure policy decided them because %s.", checks, cause)
 	}
 }
 
-// onCopies says which copies are missing or late.
-func (a *adviser) onCopies(all []told) {
-	held := 0
-	copied := 0
+// onReplication says which copies are missing or late.
+func (a *adviser) onReplication(all []nodeReport) {
+	owned := 0
+	replicated := 0
 	lag := 0.0
 	replicating := 0        // nodes that are known to keep replicas: old releases do not report --replicas 0
 	for _, t := range all { // onCapacity explains the incomplete ones
 		if t.BelowMinNodes { // its paused partitions count as copied, but not as held
 			continue
 		}
-		held += t.Partitions
-		copied += t.Copied + t.Incomplete
+		owned += t.Partitions
+		replicated += t.Copied + t.Incomplete
 		lag = max(lag, t.Lag)
 		if t.TLS != nil && !t.NoReplicas {
 			replicating++
 		}
 	}
-	expectsReplicas := copied > 0 || replicating > 1 // there are none with a single node, or with --replicas 0
-	if copied < held && expectsReplicas {
-		a.add(checkReplication, atEase, "Wait for it to finish before you stop another node.",
-			"Replication is %d%% complete. If a node failed now, buckets without a replica would lose their usage.", 100*copied/held)
+	expectsReplicas := replicated > 0 || replicating > 1 // there are none with a single node, or with --replicas 0
+	if replicated < owned && expectsReplicas {
+		a.add(checkReplication, levelOK, "Wait for it to finish before you stop another node.",
+			"Replication is %d%% complete. If a node failed now, buckets without a replica would lose their usage.", 100*replicated/owned)
 	}
-	if lag > lateAfter {
-		a.add(checkReplication, atEase, "Do not stop a node until it recovers. If it persists, add nodes.",
+	if lag > maxLagSeconds {
+		a.add(checkReplication, levelOK, "Do not stop a node until it recovers. If it persists, add nodes.",
 			"Replication lag is up to %.0f seconds. If a node failed now, the usage of that time would be lost.", lag)
 	}
 }
 
 // onEnvoyRules warns of nodes that serve Envoy without any rule.
-func (a *adviser) onEnvoyRules(all []told) {
+func (a *adviser) onEnvoyRules(all []nodeReport) {
 	nodes := map[report.RulesState][]string{}
 	for _, t := range all {
 		nodes[t.EnvoyRules] = append(nodes[t.EnvoyRules], t.node)
 	}
 	if missing := nodes[report.RulesMissing]; missing != nil {
-		a.add(checkFiles, warning, "Check the log for the cause: a missing or invalid rules file, or an unreachable xDS server.",
+		a.add(checkFiles, levelWarning, "Check the log for the cause: a missing or invalid rules file, or an unreachable xDS server.",
 			"No valid Envoy rules are loaded on %s, so Envoy's calls fail. By default Envoy then fails open.", strings.Join(missing, ", "))
 	}
 	if empty := nodes[report.RulesEmpty]; empty != nil {
-		a.add(checkFiles, warning, "Add rules, or check that the node reads the right directory or xDS server. Its log names the source.",
+		a.add(checkFiles, levelWarning, "Add rules, or check that the node reads the right directory or xDS server. Its log names the source.",
 			"The Envoy configuration on %s has no rules, so it limits no request.", strings.Join(empty, ", "))
 	}
 }
 
 // troubles says what each kind means and what to do, in the order in which they are shown.
-var troubles = []struct{ check, kind, text, do string }{
+var problemKinds = []struct{ check, name, text, do string }{
 	{
 		checkCapacity, report.Dropped, "Buckets were evicted for lack of capacity, so their keys lost usage",
 		"Raise --max-keys or --max-memory on these nodes, or add nodes.",
@@ -344,18 +344,18 @@ var troubles = []struct{ check, kind, text, do string }{
 		"Correct the error in the log before the node restarts.",
 	},
 	{
-		checkFiles, report.FlagRefused + "tokens", "The changed tokens file is refused, so the previous tokens stay in force", mendSecret,
+		checkFiles, report.FlagRefused + "tokens", "The changed tokens file is refused, so the previous tokens stay in force", fixSecretFile,
 	},
 	{
-		checkFiles, report.FlagRefused + "gossip-keys", "The changed gossip keys are refused, so the previous keys stay in use", mendSecret,
+		checkFiles, report.FlagRefused + "gossip-keys", "The changed gossip keys are refused, so the previous keys stay in use", fixSecretFile,
 	},
 	{
 		checkFiles, report.FlagRefused + "peer-cert",
-		"The changed files of --peer-cert, --peer-key or --peer-ca are refused, so the previous certificates stay in use", mendSecret,
+		"The changed files of --peer-cert, --peer-key or --peer-ca are refused, so the previous certificates stay in use", fixSecretFile,
 	},
 	{
 		checkFiles, report.FlagRefused + "tls-cert",
-		"The changed files of --tls-cert, --tls-key or --tls-client-ca are refused, so the previous certificates stay in use", mendSecret,
+		"The changed files of --tls-cert, --tls-key or --tls-client-ca are refused, so the previous certificates stay in use", fixSecretFile,
 	},
 	{
 		checkData, report.NotKept, "Writes to --data failed, so a full cluster restart would lose state",
@@ -363,15 +363,15 @@ var troubles = []struct{ check, kind, text, do string }{
 	},
 }
 
-func (a *adviser) onTroubles(all []told) {
-	for _, trouble := range troubles {
+func (a *adviser) onProblems(all []nodeReport) {
+	for _, kind := range problemKinds {
 		count := 0
 		nodes := []string{}
 		for _, t := range all {
-			if trouble.kind == report.EnvoyRefused && t.EnvoyRules != "" {
+			if kind.name == report.EnvoyRefused && t.EnvoyRules != "" {
 				continue // it has no previous rules: see onEnvoyRules
 			}
-			if n := t.Troubles[trouble.kind]; n > 0 {
+			if n := t.Troubles[kind.name]; n > 0 {
 				count += n
 				nodes = append(nodes, t.node)
 			}
@@ -380,22 +380,22 @@ func (a *adviser) onTroubles(all []told) {
 			continue
 		}
 		where := "on " + strings.Join(nodes, ", ")
-		if trouble.check != checkFiles { // these are so until they are mended
+		if kind.check != checkFiles { // these are so until they are mended
 			where = fmt.Sprintf("%d in the last five minutes, %s", count, where)
 		}
-		text := trouble.text
-		if names := limitsWithLosses(all); trouble.kind == report.Dropped && names != "" {
+		text := kind.text
+		if names := limitsWithLosses(all); kind.name == report.Dropped && names != "" {
 			where += "; limits: " + names
 		}
-		if names := undefinedLimits(all); trouble.kind == report.UnknownLimit && names != "" {
+		if names := undefinedLimits(all); kind.name == report.UnknownLimit && names != "" {
 			text += ": " + names
 		}
-		a.add(trouble.check, warning, trouble.do, "%s (%s).", text, where)
+		a.add(kind.check, levelWarning, kind.do, "%s (%s).", text, where)
 	}
 }
 
 // undefinedLimits lists the undefined limits with the most checks. Clients choose the names, so they are quoted.
-func undefinedLimits(all []told) string {
+func undefinedLimits(all []nodeReport) string {
 	checks := map[string]int{}
 	for _, t := range all {
 		for name, n := range t.Undefined {
@@ -406,14 +406,14 @@ func undefinedLimits(all []told) string {
 }
 
 // A minimum is what the reports say about --min-nodes.
-type minimum struct {
+type minNodesState struct {
 	lowest, highest int      // values of the flag; they differ while it is being changed
 	below           []string // nodes that have stopped deciding
 	stopped         bool     // no node that has reported is deciding, so no key fails over
 }
 
-func minimumOf(all []told) minimum {
-	var m minimum
+func minNodesStateOf(all []nodeReport) minNodesState {
+	var m minNodesState
 	var values []int
 	for _, t := range all {
 		if t.err == nil {
@@ -432,41 +432,41 @@ func minimumOf(all []told) minimum {
 	return m
 }
 
-// onMinimum says which nodes have stopped deciding, or that the next failure would stop them.
-func (a *adviser) onMinimum(m minimum, living, dead int) {
+// onMinNodes says which nodes have stopped deciding, or that the next failure would stop them.
+func (a *adviser) onMinNodes(m minNodesState, live, dead int) {
 	switch {
 	case len(m.below) > 0:
-		a.add(checkMinNodes, failure, "Restart the missing nodes, or repair the network between the nodes. Add nodes or lower --min-nodes only if the "+
+		a.add(checkMinNodes, levelError, "Restart the missing nodes, or repair the network between the nodes. Add nodes or lower --min-nodes only if the "+
 			"missing ones are really stopped: otherwise both sides decide.",
 			"Below --min-nodes %d: %s. These nodes reach too few members, so their partitions are paused and failure policies answer their "+
 				"checks. on_failure: deny rejects them all, and allow acts as local.", m.highest, strings.Join(m.below, ", "))
 	case m.lowest != m.highest:
-		a.add(checkMinNodes, warning, "Finish the rolling restart, so that all nodes have the same --min-nodes.",
+		a.add(checkMinNodes, levelWarning, "Finish the rolling restart, so that all nodes have the same --min-nodes.",
 			"--min-nodes ranges from %d to %d, so limits may not hold during a network partition.", m.lowest, m.highest)
-	case dead > 0 && living > 1 && living == m.highest:
-		a.add(checkMinNodes, warning, "Do not stop a node until the dead ones are replaced.",
-			"Only the %d nodes that --min-nodes requires are left. If another one fails, the others stop deciding.", living)
+	case dead > 0 && live > 1 && live == m.highest:
+		a.add(checkMinNodes, levelWarning, "Do not stop a node until the dead ones are replaced.",
+			"Only the %d nodes that --min-nodes requires are left. If another one fails, the others stop deciding.", live)
 	}
 }
 
 // onLostZones names the zones whose nodes are all dead.
 func (a *adviser) onLostZones(nodes []NodeFigures) {
-	living := livingZones(nodes)
+	live := liveZones(nodes)
 	dead := map[string][]string{}
 	for _, n := range nodes {
-		if n.Zone != "" && living[n.Zone] == 0 {
+		if n.Zone != "" && live[n.Zone] == 0 {
 			dead[n.Zone] = append(dead[n.Zone], n.ID)
 		}
 	}
 	for _, zone := range slices.Sorted(maps.Keys(dead)) {
-		a.add(checkZones, warning, "Check the zone and the network to it. Start replacements in other zones only if its nodes are really stopped.",
+		a.add(checkZones, levelWarning, "Check the zone and the network to it. Start replacements in other zones only if its nodes are really stopped.",
 			"Zone %s is down or cut off: all its nodes are dead (%s).", zone, strings.Join(dead[zone], ", "))
 	}
 }
 
 // onZones says why the loss of a zone would reset buckets.
-func (a *adviser) onZones(all []told, nodes []NodeFigures) {
-	zones := livingZones(nodes)
+func (a *adviser) onZones(all []nodeReport, nodes []NodeFigures) {
+	zones := liveZones(nodes)
 	var with, without []string
 	remedy := "Add nodes to the smallest zone, or raise --max-memory there."
 	for _, n := range nodes {
@@ -481,54 +481,54 @@ func (a *adviser) onZones(all []told, nodes []NodeFigures) {
 	switch {
 	case len(with) == 0 || len(with)+len(without) == 1:
 		return
-	case slices.ContainsFunc(all, func(t told) bool { return t.NoReplicas && slices.Contains(with, t.node) }):
-		a.add(checkZones, warning, "Remove --replicas 0, or --zone.", "--zone protects no bucket with --replicas 0.")
+	case slices.ContainsFunc(all, func(t nodeReport) bool { return t.NoReplicas && slices.Contains(with, t.node) }):
+		a.add(checkZones, levelWarning, "Remove --replicas 0, or --zone.", "--zone protects no bucket with --replicas 0.")
 		return
 	case len(without) > 0:
 		remedy = "Set --zone on every node."
-		a.add(checkZones, warning, remedy+" Nodes of an older release need an upgrade first.",
+		a.add(checkZones, levelWarning, remedy+" Nodes of an older release need an upgrade first.",
 			"Nodes without a zone: %s. The loss of a zone can reset their buckets, and they do not count as another zone for the other nodes.",
 			strings.Join(without, ", "))
 	case len(zones) == 1:
-		a.add(checkZones, warning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
+		a.add(checkZones, levelWarning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
 			slices.Collect(maps.Keys(zones))[0])
 		return // so no partition can have a replica in another zone
 	case zones.Uneven():
-		a.add(checkZones, warning, "Run the same number of nodes in each zone.",
+		a.add(checkZones, levelWarning, "Run the same number of nodes in each zone.",
 			"Zones are uneven (%s), so the nodes of small zones keep more replicas and need more memory.", listZones(zones))
 	}
-	a.onZoneCopies(all, remedy, slices.ContainsFunc(nodes, func(n NodeFigures) bool {
+	a.onZoneReplicas(all, remedy, slices.ContainsFunc(nodes, func(n NodeFigures) bool {
 		return n.State != members.Active.String() && n.State != members.Dead.String()
 	}))
 }
 
-// onZoneCopies counts the partitions without a replica in another zone. That passes by itself while the membership is
+// onZoneReplicas counts the partitions without a replica in another zone. That passes by itself while the membership is
 // changing, or if their replicas are still being filled.
-func (a *adviser) onZoneCopies(all []told, remedy string, changing bool) {
+func (a *adviser) onZoneReplicas(all []nodeReport, remedy string, changing bool) {
 	count := 0
-	lasts := false
+	persists := false
 	owners := []string{}
 	for _, t := range all {
 		if t.WithoutZoneCopy > 0 && !t.BelowMinNodes {
 			count += t.WithoutZoneCopy
 			owners = append(owners, t.node)
-			lasts = lasts || t.WithoutZoneCopy > t.Partitions-t.Copied
+			persists = persists || t.WithoutZoneCopy > t.Partitions-t.Copied
 		}
 	}
 	if count == 0 {
 		return
 	}
-	level, do := atEase, "Wait for replication to finish before you stop a zone."
-	if lasts && !changing {
-		level, do = warning, remedy
+	level, do := levelOK, "Wait for replication to finish before you stop a zone."
+	if persists && !changing {
+		level, do = levelWarning, remedy
 	}
 	slices.Sort(owners)
 	a.add(checkReplication, level, do, "Partitions without a replica in another zone: %d, on %s. The loss of the owner's zone would reset their buckets.",
 		count, strings.Join(owners, ", "))
 }
 
-// livingZones counts the nodes that are not dead.
-func livingZones(nodes []NodeFigures) ownership.Zones {
+// liveZones counts the nodes that are not dead.
+func liveZones(nodes []NodeFigures) ownership.Zones {
 	zones := ownership.Zones{}
 	for _, n := range nodes {
 		if n.State != members.Dead.String() {
@@ -547,7 +547,7 @@ func listZones(zones ownership.Zones) string {
 }
 
 // onCapacity says which nodes are about to evict usage, or have evicted from their replicas.
-func (a *adviser) onCapacity(all []told) {
+func (a *adviser) onCapacity(all []nodeReport) {
 	var full, evicting []string
 	load := 0.0
 	failoverLoad := 0.0
@@ -566,22 +566,22 @@ func (a *adviser) onCapacity(all []told) {
 	const raise = "Raise --max-keys or --max-memory, as the log suggests, or add nodes."
 	switch nodes := strings.Join(full, ", "); {
 	case failoverLoad > 0:
-		a.add(checkCapacity, warning, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
+		a.add(checkCapacity, levelWarning, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
 			"Up to %.0f%% of the capacity is used on %s, and a failover would need %.0f%%.", 100*load, nodes, 100*failoverLoad)
 	case len(full) > 0:
-		a.add(checkCapacity, warning, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
+		a.add(checkCapacity, levelWarning, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
 	}
 	if incomplete > 0 {
-		a.add(checkCapacity, warning, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.",
+		a.add(checkCapacity, levelWarning, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.",
 			incomplete, strings.Join(evicting, ", "))
 	}
 }
 
 // limitsWithLosses lists the limits that have lost the most buckets with usage to eviction.
-func limitsWithLosses(all []told) string { return listHighest(troublesByLimit(all, report.Lost)) }
+func limitsWithLosses(all []nodeReport) string { return listHighest(problemsByLimit(all, report.Lost)) }
 
-// troublesByLimit adds up the troubles whose kind is a prefix and the name of a limit.
-func troublesByLimit(all []told, prefix string) map[string]int {
+// problemsByLimit adds up the troubles whose kind is a prefix and the name of a limit.
+func problemsByLimit(all []nodeReport, prefix string) map[string]int {
 	counts := map[string]int{}
 	for _, t := range all {
 		for kind, n := range t.Troubles {
@@ -604,26 +604,26 @@ func listHighest(counts map[string]int) string {
 }
 
 // onUnknownPlans warns of checks that name a plan which their limit lacks. No caller sees an error for them.
-func (a *adviser) onUnknownPlans(all []told) {
-	if checks := troublesByLimit(all, report.UnknownPlan); len(checks) > 0 {
-		a.add(checkCallers, warning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
+func (a *adviser) onUnknownPlans(all []nodeReport) {
+	if checks := problemsByLimit(all, report.UnknownPlan); len(checks) > 0 {
+		a.add(checkCallers, levelWarning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
 			"Checks name an unknown plan, so they get the limit's own parameters (%d in the last five minutes; limits: %s).",
 			sum(slices.Collect(maps.Values(checks))), listHighest(checks))
 	}
 }
 
-// onFiles warns of nodes whose limits files differ. It names the smallest side, which differs from the most nodes.
-func (a *adviser) onFiles(all []told) {
-	var odd told
+// onDifferingFiles warns of nodes whose limits files differ. It names the smallest side, which differs from the most nodes.
+func (a *adviser) onDifferingFiles(all []nodeReport) {
+	var outlier nodeReport
 	for _, t := range all {
-		if len(t.OtherFiles) > len(odd.OtherFiles) {
-			odd = t
+		if len(t.OtherFiles) > len(outlier.OtherFiles) {
+			outlier = t
 		}
 	}
-	if odd.OtherFiles != nil {
-		a.add(checkFiles, warning, "Give all nodes the same limits file, and look in their logs for one that was refused.",
+	if outlier.OtherFiles != nil {
+		a.add(checkFiles, levelWarning, "Give all nodes the same limits file, and look in their logs for one that was refused.",
 			"The limits file of %s has differed from that of %s for more than a minute, so a check may get other limits on each.",
-			odd.node, input.Cut(strings.Join(odd.OtherFiles, ", "), 200))
+			outlier.node, input.Cut(strings.Join(outlier.OtherFiles, ", "), 200))
 	}
 }
 
@@ -639,20 +639,20 @@ var renewals = map[string]string{
 const renewCertificate = "Issue a new one with tokenring init --renew or your own CA, and replace the file. Nodes reload it without a restart."
 
 // onCertificates names the certificates that should have been renewed.
-func (a *adviser) onCertificates(all []told) {
+func (a *adviser) onCertificates(all []nodeReport) {
 	for _, flag := range slices.Sorted(maps.Keys(renewals)) {
 		if nodes, first := certificatesWith(all, flag, true); nodes != "" {
-			a.add(checkCertificates, warning, renewals[flag], "A certificate in --%s has expired on %s, at %s, so new connections that rely on it fail.",
+			a.add(checkCertificates, levelWarning, renewals[flag], "A certificate in --%s has expired on %s, at %s, so new connections that rely on it fail.",
 				flag, nodes, first)
 		}
 		if nodes, first := certificatesWith(all, flag, false); nodes != "" {
-			a.add(checkCertificates, warning, renewals[flag], "A certificate in --%s expires soon on %s, at %s.", flag, nodes, first)
+			a.add(checkCertificates, levelWarning, renewals[flag], "A certificate in --%s expires soon on %s, at %s.", flag, nodes, first)
 		}
 	}
 }
 
 // certificatesWith lists the nodes on which the certificate of a flag is ending, and has expired or not. first is the earliest expiry.
-func certificatesWith(all []told, flag string, expired bool) (nodes, first string) {
+func certificatesWith(all []nodeReport, flag string, expired bool) (nodes, first string) {
 	var ids []string
 	var ends []time.Time
 	for _, t := range all {
@@ -670,16 +670,16 @@ func certificatesWith(all []told, flag string, expired bool) (nodes, first strin
 }
 
 // tls returns an empty state for a node that has reported none.
-func (t *told) tls() report.TLS {
+func (t *nodeReport) tls() report.TLS {
 	if t.TLS == nil {
 		return report.TLS{}
 	}
 	return *t.TLS
 }
 
-// strayRepeats is how many connections may be closed without a request, beyond one on each node, and still be taken for a scanner
+// toleratedCloses is how many connections may be closed without a request, beyond one on each node, and still be taken for a scanner
 // or a timeout. The other causes are certain, and a gateway that fails open may retry only rarely, so each of those counts.
-const strayRepeats = 2
+const toleratedCloses = 2
 
 // failedHandshakes are those of one port and cause, on all nodes.
 type failedHandshakes struct {
@@ -688,7 +688,7 @@ type failedHandshakes struct {
 	nodes, from []string
 }
 
-func (a *adviser) onHandshakes(all []told) {
+func (a *adviser) onHandshakes(all []nodeReport) {
 	var kinds []*failedHandshakes
 	for _, t := range all {
 		for _, h := range t.tls().Failures {
@@ -705,9 +705,9 @@ func (a *adviser) onHandshakes(all []told) {
 	}
 	for _, f := range kinds {
 		what, do := handshake.Cause(f.cause).Explain()
-		level := warning
-		if handshake.Cause(f.cause) == handshake.Closed && f.count <= len(f.nodes)+strayRepeats {
-			level, do = atEase, "None, unless the caller is yours. If it is: "+do
+		level := levelWarning
+		if handshake.Cause(f.cause) == handshake.Closed && f.count <= len(f.nodes)+toleratedCloses {
+			level, do = levelOK, "None, unless the caller is yours. If it is: "+do
 		}
 		slices.Sort(f.from)
 		a.add(checkHandshakes, level, do+" This clears a minute after the last failure.",
@@ -716,8 +716,8 @@ func (a *adviser) onHandshakes(all []told) {
 	}
 }
 
-// onVolatile warns of billed quotas on nodes without --data.
-func (a *adviser) onVolatile(all []told) {
+// onUnsavedUsage warns of billed quotas on nodes without --data.
+func (a *adviser) onUnsavedUsage(all []nodeReport) {
 	var nodes, names []string
 	for _, t := range all {
 		if len(t.Volatile) > 0 {
@@ -726,39 +726,39 @@ func (a *adviser) onVolatile(all []told) {
 		}
 	}
 	if len(nodes) > 0 {
-		a.add(checkData, warning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
+		a.add(checkData, levelWarning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
 			strings.Join(names, ", "), strings.Join(nodes, ", "))
 	}
 }
 
-// adviseOfDormant warns of overrides whose limit a bad file may have taken away.
-func (o *overviewer) adviseOfDormant() []Advice {
+// adviseOnDormant warns of overrides whose limit a bad file may have taken away.
+func (o *reportCollector) adviseOnDormant() []Advice {
 	a := adviser{}
 	names := []string{}
 	for name := range o.config.Limits.Set().Dormant() {
 		names = append(names, name)
 	}
 	if len(names) > 0 {
-		a.add(checkFiles, warning, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
+		a.add(checkFiles, levelWarning, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
 			"Overrides are dormant because their limit was deleted or changed its kind: %s.", input.Cut(strings.Join(names, ", "), 200))
 	}
 	return a
 }
 
-// adviseOfGaps warns of gaps when they arise, so that the invoice job is not the first to notice.
-func (o *overviewer) adviseOfGaps(ctx context.Context, await bool) (a adviser) {
-	gaps, ok := o.config.Usage.(gapKeeper)
+// adviseOnGaps warns of gaps when they arise, so that the invoice job is not the first to notice.
+func (o *reportCollector) adviseOnGaps(ctx context.Context, await bool) (a adviser) {
+	gaps, ok := o.config.Usage.(gapStore)
 	if !ok || o.config.Ring.NotReady() != "" { // a node that starts has yet to hear from the others
 		return nil
 	}
 	open := gaps.OpenGaps(ctx, await)
 	const most, see = 5, "See tokenring gaps."
 	for _, g := range open[:min(len(open), most)] {
-		a.add(checkGaps, warning, g.Remedy+" "+see, "Usage reports of %s are incomplete from %s (gap %s): %s.",
+		a.add(checkGaps, levelWarning, g.Remedy+" "+see, "Usage reports of %s are incomplete from %s (gap %s): %s.",
 			input.Cut(strings.Join(g.Limits, ", "), 200), time.Unix(0, g.From).UTC().Format(time.RFC3339), g.ID, g.Message)
 	}
 	if len(open) > most {
-		a.add(checkGaps, warning, see, "Usage reports have %d more open gaps.", len(open)-most)
+		a.add(checkGaps, levelWarning, see, "Usage reports have %d more open gaps.", len(open)-most)
 	}
 	return a
 }

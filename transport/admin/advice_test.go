@@ -11,7 +11,7 @@ import (
 // adviceFor advises on nodes that are written as ID:ZONE or ID:ZONE:STATE. Those that are not dead or suspect send a
 // healthy report, after change has seen it.
 func adviceFor(cluster string, redis bool, change func(id string, r *report.Report)) []Advice {
-	var all []told
+	var all []nodeReport
 	var nodes []NodeFigures
 	for text := range strings.FieldsSeq(cluster) {
 		parts := strings.Split(text+":active", ":")
@@ -19,13 +19,13 @@ func adviceFor(cluster string, redis bool, change func(id string, r *report.Repo
 		nodes = append(nodes, NodeFigures{Member: Member{ID: id, Zone: parts[1], State: state}})
 		switch r := (report.Report{Up: 3600, Partitions: 10, Copied: 10}); state {
 		case "dead":
-		case suspect:
-			all = append(all, told{id, report.Report{}, errors.New("no answer")})
+		case stateSuspect:
+			all = append(all, nodeReport{id, report.Report{}, errors.New("no answer")})
 		default:
 			if change != nil {
 				change(id, &r)
 			}
-			all = append(all, told{id, r, nil})
+			all = append(all, nodeReport{id, r, nil})
 		}
 	}
 	return advise(all, nodes, redis)

@@ -64,7 +64,7 @@ func isNetwork(key string) bool {
 // change nothing, and read nothing. What a service mesh passes on from other machines is refused.
 func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
 	crossOrigin := http.NewCrossOriginProtection()
-	next := boundBodies(mux, withJSONErrors(mux))
+	next := limitBodies(mux, withJSONErrors(mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		denied := checkAccess(tokens, r, permissionFor(mux, r))
 		if denied == nil && crossOrigin.Check(r) != nil {
@@ -134,7 +134,7 @@ func checkWithoutToken(r *http.Request) *denial {
 	case isLoopback(r) && !isLocal(r):
 		return forbidden("this request has come through a service mesh, perhaps from another machine: " +
 			"start the node with --tokens, and send an admin or read token")
-	case isName(r.Host):
+	case isDNSName(r.Host):
 		// DNS rebinding: a web page can make its own host name resolve to this machine. The browser then treats this
 		// port as the page's own server, and lets the page read every response.
 		return forbidden(fmt.Sprintf("a web page could have sent this request, since its host is the name %q: "+
@@ -181,9 +181,9 @@ func isRemote(r *http.Request) bool {
 	return overTCP && !isLoopback(r)
 }
 
-// isName reports whether a Host header has a host name, to which anybody can give the address of this machine
+// isDNSName reports whether a Host header has a host name, to which anybody can give the address of this machine
 // in DNS. It is false for localhost and for an empty header, which no browser sends.
-func isName(host string) bool {
+func isDNSName(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}

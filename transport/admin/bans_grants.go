@@ -22,25 +22,25 @@ import (
 
 // This file serves the bans and grants of keys.
 
-// A layerRequest has what a PUT of a ban or a grant names.
-type layerRequest struct {
+// A banOrGrantRequest has what a PUT of a ban or a grant names.
+type banOrGrantRequest struct {
 	id     limits.ID
 	amount int64
 	until  time.Time // zero if it is not named
 }
 
-// readLayer reads the fields of a PUT, each from the query or from a JSON object in the body.
-func readLayer(w http.ResponseWriter, r *http.Request, kind string, now time.Time) (asked layerRequest, err error) {
+// readBanOrGrant reads the fields of a PUT, each from the query or from a JSON object in the body.
+func readBanOrGrant(w http.ResponseWriter, r *http.Request, kind string, now time.Time) (req banOrGrantRequest, err error) {
 	fields, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil || len(fields["key"]) != 1 || !limits.ValidKey(fields.Get("key")) {
-		return asked, errKeyParameter
+		return req, errKeyParameter
 	}
 	body, err := readBody(w, r)
 	if err == nil {
-		err = addMembers(fields, body)
+		err = addBodyFields(fields, body)
 	}
 	if err != nil {
-		return asked, err
+		return req, err
 	}
 	known := []string{"key", "for", "expires"}
 	if kind == limits.Grant {
@@ -48,24 +48,24 @@ func readLayer(w http.ResponseWriter, r *http.Request, kind string, now time.Tim
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if !slices.Contains(known, name) {
-			return asked, fmt.Errorf("%s is not a field of a %s: expected %s", request.Quote(name), kind, strings.Join(known[1:], ", "))
+			return req, fmt.Errorf("%s is not a field of a %s: expected %s", request.Quote(name), kind, strings.Join(known[1:], ", "))
 		} else if len(fields[name]) > 1 {
-			return asked, fmt.Errorf("%s is given twice: expected it once", name)
+			return req, fmt.Errorf("%s is given twice: expected it once", name)
 		}
 	}
-	asked.id = limits.ID{Limit: r.PathValue("limit"), Key: fields.Get("key")}
+	req.id = limits.ID{Limit: r.PathValue("limit"), Key: fields.Get("key")}
 	if kind == limits.Grant {
-		asked.amount, err = limits.ParseNumber(fields.Get("amount"))
+		req.amount, err = limits.ParseNumber(fields.Get("amount"))
 		if err != nil {
-			return asked, fmt.Errorf("amount: %s is not a number of tokens: expected one such as 5000", request.Quote(fields.Get("amount")))
+			return req, fmt.Errorf("amount: %s is not a number of tokens: expected one such as 5000", request.Quote(fields.Get("amount")))
 		}
 	}
-	asked.until, err = endOf(fields, now)
-	return asked, err
+	req.until, err = endOf(fields, now)
+	return req, err
 }
 
-// addMembers adds the numbers and strings of a JSON object to fields. The body may be empty.
-func addMembers(fields url.Values, body []byte) error {
+// addBodyFields adds the numbers and strings of a JSON object to fields. The body may be empty.
+func addBodyFields(fields url.Values, body []byte) error {
 	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff")))
 	if len(body) == 0 {
 		return nil
@@ -117,34 +117,34 @@ func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits
 		for _, c := range all {
 			changed(c)
 		}
-	}).If(func(*limits.Set) error { return unconditional(r) })
+	}).If(func(*limits.Set) error { return rejectPreconditions(r) })
 }
 
-func (h keyHandler) putLayer(w http.ResponseWriter, r *http.Request, kind string) {
-	asked, err := readLayer(w, r, kind, h.limits.Now())
+func (h keyHandler) putBanOrGrant(w http.ResponseWriter, r *http.Request, kind string) {
+	req, err := readBanOrGrant(w, r, kind, h.limits.Now())
 	if err == nil {
-		err = h.refuseEnvoyRule(kind, asked.id)
+		err = h.refuseEnvoyRule(kind, req.id)
 	}
-	if err == nil && kind == limits.Grant && asked.until.IsZero() {
-		asked.until, err = h.periodEnd(r.Context(), asked.id)
+	if err == nil && kind == limits.Grant && req.until.IsZero() {
+		req.until, err = h.periodEnd(r.Context(), req.id)
 	}
 	var e limits.Entry
 	var dropped []string
 	if err == nil {
 		editor := h.editor(r, func(c limits.Change) { dropped = append(dropped, c.Dropped()...) })
-		e, err = editor.PutLayer(h.author(r), kind, asked.id, asked.amount, asked.until)
+		e, err = editor.PutLayer(h.author(r), kind, req.id, req.amount, req.until)
 	}
-	if !confirm(w, h.limits, err) {
+	if !finishEdit(w, h.limits, err) {
 		return
 	}
-	kept := !e.Expiry().Equal(asked.until)
-	warnings := append(h.limits.Set().LayerWarnings(kind, asked.id), isolationWarnings(h.limits)...)
+	kept := !e.Expiry().Equal(req.until)
+	warnings := append(h.limits.Set().LayerWarnings(kind, req.id), isolationWarnings(h.limits)...)
 	switch {
 	case kind == limits.Grant:
-		warnings = append(warnings, grantWarnings(h.updateReport(r.Context(), asked.id))...)
+		warnings = append(warnings, grantWarnings(h.refreshUsageReport(r.Context(), req.id))...)
 	case kept:
 		warnings = append(warnings, "the key has a longer ban, which stays: to shorten it, unban the key first")
-	case h.isUnknown(r.Context(), asked.id):
+	case h.isUnknown(r.Context(), req.id):
 		warnings = append(warnings, "the key has no usage, no lockout and no override: if it should have, check its spelling and its limit")
 	}
 	respond(w, http.StatusOK, struct {
@@ -186,7 +186,7 @@ func grantWarnings(a *node.Answer) (all []string) {
 	return all
 }
 
-func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind string) {
+func (h keyHandler) deleteBanOrGrant(w http.ResponseWriter, r *http.Request, kind string) {
 	key, err := keyOf(r)
 	id := limits.ID{Limit: r.PathValue("limit"), Key: key}
 	found := false
@@ -196,11 +196,11 @@ func (h keyHandler) deleteLayer(w http.ResponseWriter, r *http.Request, kind str
 	if err == nil {
 		found, err = h.editor(r, func(limits.Change) {}).DeleteLayer(h.author(r), kind, id)
 	}
-	if !confirm(w, h.limits, err) {
+	if !finishEdit(w, h.limits, err) {
 		return
 	}
 	if kind == limits.Grant && found {
-		h.updateReport(r.Context(), id)
+		h.refreshUsageReport(r.Context(), id)
 	}
 	result := struct {
 		Limit     string   `json:"limit"`
@@ -227,15 +227,15 @@ func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
 		return false
 	}
 	set := h.limits.Set()
-	return !slices.ContainsFunc(h.peek(ctx, h.coveredChecks(id)), func(a node.Answer) bool {
+	return !slices.ContainsFunc(h.peek(ctx, h.clientPeeks(id)), func(a node.Answer) bool {
 		uncounted := a.Err != nil || a.Degraded || a.Unlimited || a.Burst == 0
 		return uncounted || hasUsage(&a) || set.Override(a.Limit, a.Key) != ""
 	})
 }
 
 // mostUsed returns the answer with the highest usage, or the first of several.
-func mostUsed(answers []node.Answer) *node.Answer {
-	return new(slices.MaxFunc(answers, func(a, b node.Answer) int { return cmp.Compare(a.Used, b.Used) }))
+func mostUsed(responses []node.Answer) *node.Answer {
+	return new(slices.MaxFunc(responses, func(a, b node.Answer) int { return cmp.Compare(a.Used, b.Used) }))
 }
 
 // periodEnd returns when the current period of a key ends. It is zero if the limit can have no grant.
@@ -243,10 +243,10 @@ func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, err
 	if e := h.limits.Set().Find(limits.ID{Limit: id.Limit}); e == nil || e.Quota == "" {
 		return time.Time{}, nil
 	}
-	if err := h.understood("a grant"); err != nil {
+	if err := h.requireUpgraded("a grant"); err != nil {
 		return time.Time{}, err
 	}
-	a := mostUsed(h.decide(ctx, h.coveredChecks(id)))
+	a := mostUsed(h.decide(ctx, h.clientPeeks(id)))
 	switch {
 	case a.Err != nil:
 		return time.Time{}, a.Err
@@ -256,17 +256,17 @@ func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, err
 	return time.Unix(0, a.Customer.PeriodEnd), nil
 }
 
-// updateReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
+// refreshUsageReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
 // report with the key's next check. It returns the state of the key.
-func (h keyHandler) updateReport(ctx context.Context, id limits.ID) *node.Answer {
+func (h keyHandler) refreshUsageReport(ctx context.Context, id limits.ID) *node.Answer {
 	ctx = context.WithoutCancel(ctx)
-	checks := h.coveredChecks(id)
-	answers := h.peek(ctx, checks)
+	checks := h.clientPeeks(id)
+	responses := h.peek(ctx, checks)
 	for i := range checks {
-		if answers[i].Used > 0 {
+		if responses[i].Used > 0 {
 			checks[i].Charge = true
 			h.decide(ctx, checks[i:i+1]) // the node owes it if the owner does not respond
 		}
 	}
-	return mostUsed(answers)
+	return mostUsed(responses)
 }

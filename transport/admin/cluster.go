@@ -40,7 +40,7 @@ type Member struct {
 }
 
 // suspect is the state of a member that is active by gossip, but that this node is not connected to.
-const suspect = "suspect"
+const stateSuspect = "suspect"
 
 // firstRelease is the only one that cannot report its version.
 const firstRelease = "v0.1.0"
@@ -51,7 +51,7 @@ type (
 	slowReporter interface{ SlowMembers() []string }
 )
 
-func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
+func (o *reportCollector) members(w http.ResponseWriter, r *http.Request) {
 	var list MemberList
 	versions := map[string]string{}
 	if node, ok := o.config.Reports.(linkReporter); ok {
@@ -60,8 +60,8 @@ func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
 	switch links := r.URL.Query().Get("links"); links {
 	case "":
 		if node, ok := o.config.Reports.(slowReporter); ok {
-			own := told{node: o.config.Cluster.View().Self().ID, Report: report.Report{SlowMembers: node.SlowMembers()}}
-			list.SlowMembers = slowMembers([]told{own})
+			own := nodeReport{node: o.config.Cluster.View().Self().ID, Report: report.Report{SlowMembers: node.SlowMembers()}}
+			list.SlowMembers = slowMembers([]nodeReport{own})
 		}
 	case "all":
 		all := o.overview()
@@ -90,7 +90,7 @@ func (o *overviewer) members(w http.ResponseWriter, r *http.Request) {
 
 // slowMembers returns the members that some of these nodes find slow. Those that most nodes name come first: a node whose own
 // network is slow names all others.
-func slowMembers(all []told) (slow []report.SlowMember) {
+func slowMembers(all []nodeReport) (slow []report.SlowMember) {
 	namedBy := map[string][]string{}
 	for _, t := range all {
 		for _, id := range t.SlowMembers {
@@ -117,7 +117,7 @@ func listMembers(c Config) []Member {
 			shown.Partitions = partitions[m.ID]
 		}
 		if m.State == members.Active && !m.Self && !c.Connections.Connected(m.Boot) {
-			shown.State = suspect
+			shown.State = stateSuspect
 		}
 		list = append(list, shown)
 	}
@@ -138,8 +138,8 @@ type RingView struct {
 
 // These are optional methods of Config.Reports, since a released interface cannot gain one.
 type (
-	belowMinimum interface{ BelowMinNodes() bool }
-	warner       interface{ Warning() string }
+	minNodesReporter interface{ BelowMinNodes() bool }
+	warningReporter  interface{ Warning() string }
 )
 
 // A Partition is one slice of all keys, as the node that was asked knows it.
@@ -168,23 +168,23 @@ func showRing(c Config) RingView {
 			r.Zones[m.ID] = m.Zone
 		}
 	}
-	if node, ok := c.Reports.(belowMinimum); ok {
+	if node, ok := c.Reports.(minNodesReporter); ok {
 		r.BelowMinNodes = node.BelowMinNodes()
 	}
-	if node, ok := c.Reports.(warner); ok {
+	if node, ok := c.Reports.(warningReporter); ok {
 		r.Warning = node.Warning()
 	}
 	for i, p := range c.Ring.Places() {
 		r.Partitions = append(r.Partitions, Partition{
 			Partition: i, Owner: p.Owner, Holder: p.Holder, Epoch: p.Epoch.Counter, Role: p.Role.String(),
-			Heir: p.Heir, Copied: p.Copied, Copy: copyOf(p), Buckets: p.Buckets, WithoutZoneCopy: p.WithoutZoneCopy,
+			Heir: p.Heir, Copied: p.Copied, Copy: replicaStateOf(p), Buckets: p.Buckets, WithoutZoneCopy: p.WithoutZoneCopy,
 			Unmerged: p.Unmerged,
 		})
 	}
 	return r
 }
 
-func copyOf(p replication.Place) string {
+func replicaStateOf(p replication.Place) string {
 	switch {
 	case p.Complete:
 		return "complete"

@@ -40,34 +40,34 @@ const (
 
 // A check groups the advice on one subject.
 type check struct {
-	name  string
-	claim string // what holds if there is no advice
+	name      string
+	okSummary string // what holds if there is no advice
 	// strict makes it fail even for advice that passes by itself: until it has passed, no further node may be stopped.
 	strict bool
-	// byGossip says that the asked node can decide it without hearing from each member.
-	byGossip bool
+	// needsNoReports says that the asked node can decide it without hearing from each member.
+	needsNoReports bool
 }
 
 var checks = []check{
-	{name: checkMembers, claim: "all respond, and are active and ready", strict: true, byGossip: true},
-	{name: checkDead, claim: "there are none", byGossip: true},
-	{name: checkSize, claim: "at least three nodes, and one for each seed", byGossip: true},
-	{name: checkMinNodes, claim: "no node is below --min-nodes"},
-	{name: checkVersions, claim: "all nodes run the same version", strict: true},
-	{name: checkReplication, claim: "no replica is incomplete or lags", strict: true},
-	{name: checkZones, claim: "evenly filled, or not in use", byGossip: true},
-	{name: checkLinks, claim: "no broken or slow link, and no slow member"},
-	{name: checkDegraded, claim: "no degraded checks in the last minute"},
-	{name: checkRedis, claim: "responds and does not evict, or is not in use"},
-	{name: checkCapacity, claim: "enough memory and connections"},
-	{name: checkData, claim: "every node writes to --data"},
-	{name: checkGaps, claim: "usage reports have no open gap", byGossip: true},
-	{name: checkFiles, claim: "no file is refused, and limits and tokens agree"},
-	{name: checkPeerSecurity, claim: "no other host can join without keys"},
-	{name: checkClientTLS, claim: "other hosts reach client ports only over TLS"},
-	{name: checkCertificates, claim: "none is unusable or near its expiry"},
-	{name: checkHandshakes, claim: "none has failed in the last minute"},
-	{name: checkCallers, claim: "proxies, limits and plans are known"},
+	{name: checkMembers, okSummary: "all respond, and are active and ready", strict: true, needsNoReports: true},
+	{name: checkDead, okSummary: "there are none", needsNoReports: true},
+	{name: checkSize, okSummary: "at least three nodes, and one for each seed", needsNoReports: true},
+	{name: checkMinNodes, okSummary: "no node is below --min-nodes"},
+	{name: checkVersions, okSummary: "all nodes run the same version", strict: true},
+	{name: checkReplication, okSummary: "no replica is incomplete or lags", strict: true},
+	{name: checkZones, okSummary: "evenly filled, or not in use", needsNoReports: true},
+	{name: checkLinks, okSummary: "no broken or slow link, and no slow member"},
+	{name: checkDegraded, okSummary: "no degraded checks in the last minute"},
+	{name: checkRedis, okSummary: "responds and does not evict, or is not in use"},
+	{name: checkCapacity, okSummary: "enough memory and connections"},
+	{name: checkData, okSummary: "every node writes to --data"},
+	{name: checkGaps, okSummary: "usage reports have no open gap", needsNoReports: true},
+	{name: checkFiles, okSummary: "no file is refused, and limits and tokens agree"},
+	{name: checkPeerSecurity, okSummary: "no other host can join without keys"},
+	{name: checkClientTLS, okSummary: "other hosts reach client ports only over TLS"},
+	{name: checkCertificates, okSummary: "none is unusable or near its expiry"},
+	{name: checkHandshakes, okSummary: "none has failed in the last minute"},
+	{name: checkCallers, okSummary: "proxies, limits and plans are known"},
 }
 
 // A diagnosis is the response to GET /v1/doctor.
@@ -97,12 +97,12 @@ const (
 )
 
 // facts are what the doctor needs of the reports, beyond the advice.
-type facts struct {
+type doctorFacts struct {
 	current     []string  // the nodes that have responded, and whose release reports all that the doctor checks
 	firstExpiry time.Time // of all certificates; zero if there are none
 }
 
-func factsOf(all []told) (f facts) {
+func doctorFactsOf(all []nodeReport) (f doctorFacts) {
 	for _, t := range all {
 		if t.err == nil && t.TLS != nil {
 			f.current = append(f.current, t.node)
@@ -116,31 +116,31 @@ func factsOf(all []told) (f facts) {
 	return f
 }
 
-func (o *overviewer) doctor(w http.ResponseWriter, r *http.Request) {
+func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	ignored, err := readIgnored(r)
 	if err != nil {
 		respondError(w, err)
 		return
 	}
 	var gaps adviser
-	var asked sync.WaitGroup
-	asked.Go(func() { gaps = o.adviseOfGaps(r.Context(), true) })
-	setups := o.askSetups(r.Context()) // first, since it makes each node bring its report up to date
-	latest := o.refresh()              // a cached overview could pass a node that has stopped since
-	asked.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { gaps = o.adviseOnGaps(r.Context(), true) })
+	setups := o.fetchSetups(r.Context()) // first, since it makes each node bring its report up to date
+	latest := o.refresh()                // a cached overview could pass a node that has stopped since
+	wg.Wait()
 
 	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkGaps }))
 	advice = append(advice, gaps...)
-	unheard := advice.onChecklist(latest, setups)
+	unreported := advice.onChecklist(latest, setups)
 	sortAdvice(advice)
 	d := diagnosis{OK: true, Node: latest.Node, Cluster: latest.Cluster}
 	for _, c := range checks {
-		result := c.judge(advice, unheard)
+		result := c.evaluate(advice, unreported)
 		if result.Status == statusFailed && slices.Contains(ignored, c.name) {
 			result.Status = statusIgnored
 		}
-		if c.name == checkCertificates && result.Status == statusOK && !latest.facts.firstExpiry.IsZero() {
-			result.Summary = "the first expires at " + latest.facts.firstExpiry.UTC().Format(time.RFC3339)
+		if c.name == checkCertificates && result.Status == statusOK && !latest.doctorFacts.firstExpiry.IsZero() {
+			result.Summary = "the first expires at " + latest.doctorFacts.firstExpiry.UTC().Format(time.RFC3339)
 		}
 		d.OK = d.OK && result.Status != statusFailed
 		d.Checks = append(d.Checks, result)
@@ -149,7 +149,7 @@ func (o *overviewer) doctor(w http.ResponseWriter, r *http.Request) {
 }
 
 // judge returns the result of a check. unheard are the living members that have not reported everything.
-func (c check) judge(all []Advice, unheard []string) checkResult {
+func (c check) evaluate(all []Advice, unreported []string) checkResult {
 	result := checkResult{Name: c.name, Findings: []Advice{}}
 	failed := false
 	for _, a := range all {
@@ -160,20 +160,20 @@ func (c check) judge(all []Advice, unheard []string) checkResult {
 			a.Do = "Wait until that has finished."
 		}
 		result.Findings = append(result.Findings, a)
-		failed = failed || c.strict || a.Level != atEase
+		failed = failed || c.strict || a.Level != levelOK
 	}
 	switch {
 	case failed:
 		result.Status = statusFailed
-	case len(unheard) > 0 && !c.byGossip:
+	case len(unreported) > 0 && !c.needsNoReports:
 		result.Status = statusUnknown
 	case len(result.Findings) > 0:
 		result.Status = statusNote
 	default:
-		result.Status, result.Summary = statusOK, c.claim
+		result.Status, result.Summary = statusOK, c.okSummary
 	}
 	if result.Status == statusUnknown && len(result.Findings) == 0 {
-		result.Summary = "not known for " + input.Cut(strings.Join(unheard, ", "), 200)
+		result.Summary = "not known for " + input.Cut(strings.Join(unreported, ", "), 200)
 	}
 	return result
 }
@@ -209,7 +209,7 @@ type setupSurveyor interface {
 // setups are those of the nodes that have responded.
 type setups []survey.Replied[checkup.Setup]
 
-func (o *overviewer) askSetups(ctx context.Context) setups {
+func (o *reportCollector) fetchSetups(ctx context.Context) setups {
 	if cluster, ok := o.config.Reports.(setupSurveyor); ok {
 		return cluster.Setups(ctx).Replies
 	}
@@ -229,62 +229,62 @@ func (all setups) where(condition func(checkup.Setup) bool) string {
 }
 
 // onChecklist compares the cluster with the checklist for production. It returns the living members that it knows too little of.
-func (a *adviser) onChecklist(latest *timedOverview, all setups) (unheard []string) {
+func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []string) {
 	var old []string
-	living := 0
+	live := 0
 	for _, n := range latest.Nodes {
 		if n.State == members.Dead.String() {
 			continue
 		}
-		living++
-		isCurrent := slices.Contains(latest.facts.current, n.ID)
+		live++
+		isCurrent := slices.Contains(latest.doctorFacts.current, n.ID)
 		hasSetup := slices.ContainsFunc(all, func(s survey.Replied[checkup.Setup]) bool { return s.Node == n.ID })
 		switch {
 		case isCurrent && hasSetup:
 			continue
 		case isCurrent:
-			a.add(checkMembers, atEase, "Try again. If it persists, check its log and load.", "%s has not reported its settings.", n.ID)
+			a.add(checkMembers, levelOK, "Try again. If it persists, check its log and load.", "%s has not reported its settings.", n.ID)
 		case n.Told: // for the others, see onNode and onVersions
 			old = append(old, n.ID)
 		}
-		unheard = append(unheard, n.ID)
+		unreported = append(unreported, n.ID)
 	}
 	if len(old) > 0 {
-		a.add(checkVersions, atEase, finishUpgrade, "The version on %s is too old to report its settings, certificates and handshakes.",
+		a.add(checkVersions, levelOK, finishUpgrade, "The version on %s is too old to report its settings, certificates and handshakes.",
 			strings.Join(old, ", "))
 	}
-	a.onSize(all, living, len(latest.Nodes))
+	a.onSize(all, live, len(latest.Nodes))
 	a.onSecurity(all)
 	a.onCredentials(all)
 	a.onData(all, latest.Redis)
 	a.onRedis(all)
-	return unheard
+	return unreported
 }
 
 // onSize looks for nodes that are gone. One that has shut down gracefully is not listed as dead, so only the seeds remember it.
-func (a *adviser) onSize(all setups, living, listed int) {
+func (a *adviser) onSize(all setups, live, listed int) {
 	seeds := 0
 	for _, s := range all {
 		seeds = max(seeds, s.Reply.Seeds)
 	}
 	switch {
 	case listed < seeds:
-		a.add(checkSize, warning, "Start the missing nodes, or remove their addresses from --join.",
+		a.add(checkSize, levelWarning, "Start the missing nodes, or remove their addresses from --join.",
 			"--join names %d nodes, but the cluster has only %d.", seeds, listed)
-	case living == 1:
-		a.add(checkSize, atEase, "For production, run at least three nodes.", "There is only one node, so checks fail while it restarts.")
-	case living == 2:
-		a.add(checkSize, atEase, "For production, run at least three nodes.", "There are only two nodes, so none is redundant while the other restarts.")
+	case live == 1:
+		a.add(checkSize, levelOK, "For production, run at least three nodes.", "There is only one node, so checks fail while it restarts.")
+	case live == 2:
+		a.add(checkSize, levelOK, "For production, run at least three nodes.", "There are only two nodes, so none is redundant while the other restarts.")
 	}
 }
 
 func (a *adviser) onSecurity(all setups) {
 	if nodes := all.where(func(s checkup.Setup) bool { return s.OpenToStrangers }); nodes != "" {
-		a.add(checkPeerSecurity, warning, "Create gossip keys and certificates with tokenring init, or keep these ports on a private network.",
+		a.add(checkPeerSecurity, levelWarning, "Create gossip keys and certificates with tokenring init, or keep these ports on a private network.",
 			"Any host that reaches the gossip and peer ports of %s can join the cluster.", nodes)
 	}
 	if nodes := all.where(func(s checkup.Setup) bool { return s.AcceptPlain }); nodes != "" {
-		a.add(checkPeerSecurity, warning, "Restart them without --accept-plain once all nodes have keys and certificates.",
+		a.add(checkPeerSecurity, levelWarning, "Restart them without --accept-plain once all nodes have keys and certificates.",
 			"--accept-plain is set on %s, so nodes without keys can join the cluster.", nodes)
 	}
 	const addTLS = "Create certificates with tokenring init, and set --tls-cert and --tls-key. Switch callers to TLS at the same time."
@@ -297,13 +297,13 @@ func (a *adviser) onSecurity(all setups) {
 	without := all.where(func(s checkup.Setup) bool { return !s.ClientTLS })
 	switch {
 	case with != "" && without != "":
-		a.add(checkClientTLS, warning, addTLS, "Client ports have TLS on %s, but not on %s, so a caller cannot use them alike.", with, without)
+		a.add(checkClientTLS, levelWarning, addTLS, "Client ports have TLS on %s, but not on %s, so a caller cannot use them alike.", with, without)
 	case len(ports) > 0:
-		a.add(checkClientTLS, warning, addTLS, "Keys and tokens reach %s in plain text (%s).",
+		a.add(checkClientTLS, levelWarning, addTLS, "Keys and tokens reach %s in plain text (%s).",
 			all.where(func(s checkup.Setup) bool { return len(s.PlainPorts) > 0 }), strings.Join(slices.Compact(ports), ", "))
 	}
 	if nodes := all.where(func(s checkup.Setup) bool { return s.AnyProxy }); nodes != "" {
-		a.add(checkCallers, warning, "List only the addresses of your proxies in --trusted-proxies.",
+		a.add(checkCallers, levelWarning, "List only the addresses of your proxies in --trusted-proxies.",
 			"Every address is a trusted proxy on %s, so a client can claim another address and evade its limit.", nodes)
 	}
 }
@@ -312,11 +312,11 @@ func (a *adviser) onSecurity(all setups) {
 func (a *adviser) onCredentials(all setups) {
 	const reissue = "Issue a new one with tokenring init --renew or your own CA."
 	if nodes := all.where(func(s checkup.Setup) bool { return s.NamelessCert }); nodes != "" {
-		a.add(checkCertificates, warning, reissue+" It needs a subjectAltName for each name or address that callers use.",
+		a.add(checkCertificates, levelWarning, reissue+" It needs a subjectAltName for each name or address that callers use.",
 			"The certificate in --tls-cert on %s names no host, so most callers reject it.", nodes)
 	}
 	if nodes := all.where(func(s checkup.Setup) bool { return s.NonServerCert }); nodes != "" {
-		a.add(checkCertificates, warning, reissue+" Its extended key usage must include serverAuth.",
+		a.add(checkCertificates, levelWarning, reissue+" Its extended key usage must include serverAuth.",
 			"The certificate in --tls-cert on %s is not for servers, so callers reject it.", nodes)
 	}
 	if len(all) == 0 {
@@ -324,7 +324,7 @@ func (a *adviser) onCredentials(all setups) {
 	}
 	first := all[0].Reply.Tokens
 	if others := all.where(func(s checkup.Setup) bool { return s.Tokens != first }); others != "" {
-		a.add(checkFiles, warning, "Give all nodes the same --tokens file.",
+		a.add(checkFiles, levelWarning, "Give all nodes the same --tokens file.",
 			"The tokens of %s differ from those of %s, so only some nodes refuse a caller or a revoked token.",
 			others, all.where(func(s checkup.Setup) bool { return s.Tokens == first }))
 	}
@@ -335,10 +335,10 @@ func (a *adviser) onData(all setups, redis bool) {
 	switch nodes := all.where(func(s checkup.Setup) bool { return !s.Data }); {
 	case nodes == "":
 	case redis:
-		a.add(checkData, atEase, "If you use them: "+do,
+		a.add(checkData, levelOK, "If you use them: "+do,
 			"There is no --data on %s. Redis keeps the usage, but a full cluster restart erases bans, grants and limits that commands have set.", nodes)
 	default:
-		a.add(checkData, warning, do,
+		a.add(checkData, levelWarning, do,
 			"There is no --data on %s, so a full cluster restart can erase usage, bans, grants and limits that commands have set.", nodes)
 	}
 }
@@ -346,11 +346,11 @@ func (a *adviser) onData(all setups, redis bool) {
 func (a *adviser) onRedis(all setups) {
 	isFailing := func(s checkup.Setup) bool { return s.RedisError != "" }
 	if at := slices.IndexFunc(all, func(s survey.Replied[checkup.Setup]) bool { return isFailing(s.Reply) }); at >= 0 {
-		a.add(checkRedis, warning, "Check Redis, --redis-url, and the network between Redis and the nodes.",
+		a.add(checkRedis, levelWarning, "Check Redis, --redis-url, and the network between Redis and the nodes.",
 			"Calls to Redis fail on %s: %s.", all.where(isFailing), all[at].Reply.RedisError)
 	}
 	if nodes := all.where(func(s checkup.Setup) bool { return s.RedisEvicts }); nodes != "" {
-		a.add(checkRedis, warning, "Set maxmemory-policy to noeviction, and watch its memory.",
+		a.add(checkRedis, levelWarning, "Set maxmemory-policy to noeviction, and watch its memory.",
 			"The Redis of %s evicts keys when it is full, and an evicted bucket loses its usage.", nodes)
 	}
 }

@@ -153,7 +153,7 @@ func TestDeadNodeWhoseAddressIsTaken(t *testing.T) {
 		var dead, living NodeFigures
 		dead.ID, dead.Addr, dead.State = "old", addr, members.Dead.String()
 		living.ID, living.Addr, living.State = "new", "10.0.0.1:7947", members.Active.String()
-		advice := advise([]told{{"new", healthyReport(), nil}}, []NodeFigures{dead, living}, false)
+		advice := advise([]nodeReport{{"new", healthyReport(), nil}}, []NodeFigures{dead, living}, false)
 		if strings.Contains(fmt.Sprint(advice), "Dead nodes: old") != want {
 			t.Errorf("with a dead node at %s: %+v", addr, advice)
 		}
@@ -176,7 +176,7 @@ func TestAdviceWithoutAnyReplica(t *testing.T) {
 	for noReplicas, want := range map[bool]int{false: 1, true: 0} {
 		r, a := healthyReport(), adviser{}
 		r.Copied, r.NoReplicas = 0, noReplicas
-		if a.onCopies([]told{{"a", r, nil}, {"b", r, nil}}); len(a) != want {
+		if a.onReplication([]nodeReport{{"a", r, nil}, {"b", r, nil}}); len(a) != want {
 			t.Errorf("with --replicas 0 %t: %+v", noReplicas, a)
 		}
 	}

@@ -62,7 +62,7 @@ func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
 	if key := params.Get("key"); key != "" && !limits.ValidKey(key) {
 		return q, errors.New("key: it is too long or not text: expected 1 to 1024 bytes of UTF-8, or the digest of a longer key")
 	} else if key != "" {
-		q.Keys = spellings(h.limits.Set(), q.Limit, key)
+		q.Keys = recordedKeys(h.limits.Set(), q.Limit, key)
 	}
 	if names := params.Get("type"); names != "" {
 		for name := range strings.SplitSeq(names, ",") {

@@ -29,8 +29,8 @@ import (
 
 // The largest bodies in bytes. Parsing one takes about fifty times its size in memory.
 const (
-	mostBody       = 64 << 10
-	mostLimitsBody = 16 << 20 // of limitsRoutes
+	maxBody       = 64 << 10
+	maxLimitsBody = 16 << 20 // of limitsRoutes
 )
 
 // limitsRoutes are the patterns whose body is a limits file or a limit, with any number of overrides.
@@ -42,14 +42,14 @@ func tooLarge(most int64) error {
 	return fmt.Errorf("%w: expected at most %d bytes", errTooLarge, most)
 }
 
-// boundBodies refuses a request whose body is too large for its route in mux. It reads nothing of one that announces its length.
-func boundBodies(mux *http.ServeMux, next http.Handler) http.Handler {
+// limitBodies refuses a request whose body is too large for its route in mux. It reads nothing of one that announces its length.
+func limitBodies(mux *http.ServeMux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		most := int64(mostBody)
+		most := int64(maxBody)
 		if _, pattern := mux.Handler(r); slices.Contains(limitsRoutes, pattern) {
-			most = mostLimitsBody
+			most = maxLimitsBody
 		}
-		if err := boundBody(w, r, most); err != nil {
+		if err := limitBody(w, r, most); err != nil {
 			w.Header().Set("Connection", "close") // or net/http would wait for the rest of the body before it responds
 			respondError(w, err)
 			return
@@ -58,7 +58,7 @@ func boundBodies(mux *http.ServeMux, next http.Handler) http.Handler {
 	})
 }
 
-func boundBody(w http.ResponseWriter, r *http.Request, most int64) error {
+func limitBody(w http.ResponseWriter, r *http.Request, most int64) error {
 	if r.ContentLength > most {
 		return tooLarge(most)
 	}
@@ -72,7 +72,7 @@ func boundBody(w http.ResponseWriter, r *http.Request, most int64) error {
 	return err
 }
 
-// readBody returns the body of a request that has passed boundBodies.
+// readBody returns the body of a request that has passed limitBodies.
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(r.Body)
 	if bound, ok := errors.AsType[*http.MaxBytesError](err); ok {
@@ -137,7 +137,7 @@ func (a auditor) author(r *http.Request) string {
 func (a auditor) audit(r *http.Request) audit.Log {
 	who := audit.Actor{Via: audit.ViaAdmin, Remote: r.RemoteAddr, Token: a.author(r)}
 	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
-		who.Cert = audit.CertName(c.spoken)
+		who.Cert = audit.CertName(c.stream)
 	}
 	return audit.For(a.logger, who)
 }

@@ -31,7 +31,7 @@ type keyLookup struct {
 }
 
 // A finding is the bucket that says most about a key in one limit.
-type finding struct {
+type limitFinding struct {
 	*node.Answer
 	verdict *verdict
 }
@@ -39,7 +39,7 @@ type finding struct {
 // lookUp serves GET /v1/keys.
 func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 	set := h.limits.Set()
-	key, named, err := customerOf(r)
+	key, named, err := parseKeyQuery(r)
 	if err == nil && named.Plan != "" && !anyHasPlan(set, named.Plan) {
 		err = fmt.Errorf("plan: no limit has the plan %s: expected one that tokenring limits get lists", request.Quote(named.Plan))
 	}
@@ -48,16 +48,16 @@ func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	checks := append(h.checksInLimits(set, key, named), checksInEnvoyRules(h.envoy, key)...)
-	answers := h.peek(r.Context(), checks)
+	responses := h.peek(r.Context(), checks)
 	if named.Plan == "" {
-		h.peekWithRememberedPlan(r.Context(), set, checks, answers)
+		h.peekWithRememberedPlan(r.Context(), set, checks, responses)
 	}
 	if err := r.Context().Err(); err != nil {
 		respondError(w, err)
 		return
 	}
-	l := lookupOf(set, key, named.Plan, answers)
-	if l.Verdict.State.gravity() < keyPartlyDenied.gravity() {
+	l := lookupOf(set, key, named.Plan, responses)
+	if l.Verdict.State.severity() < keyPartlyDenied.severity() {
 		l.Verdict = cmp.Or(h.partialDenial(r.Context(), set, key), l.Verdict)
 	}
 	if h.limits.Isolated() { // the cluster may have any usage, ban or unban
@@ -88,7 +88,7 @@ func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check
 		if rule == nil {
 			continue
 		}
-		for _, c := range h.coveredChecks(limits.ID{Limit: limit, Key: key}) {
+		for _, c := range h.clientPeeks(limits.ID{Limit: limit, Key: key}) {
 			if hasPlan(set, limit, named.Plan) {
 				c.Plan = named.Plan
 			}
@@ -103,9 +103,9 @@ func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check
 
 // peekWithRememberedPlan replaces the answers of limits that remember no plan, if they define the one that the key's checks
 // have named to its quotas. By a limit's own numbers, a customer with a larger plan would seem to be exhausted.
-func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set, checks []node.Check, answers []node.Answer) {
+func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set, checks []node.Check, responses []node.Answer) {
 	var plans []string
-	for _, a := range answers {
+	for _, a := range responses {
 		if a.Customer != nil && a.Customer.Named != "" {
 			plans = append(plans, a.Customer.Named)
 		}
@@ -117,7 +117,7 @@ func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set,
 	var again []node.Check
 	var positions []int
 	for i, c := range checks {
-		if customerIn(set, &answers[i]).PlanUnknown && hasPlan(set, c.Limit, plans[0]) {
+		if keyDetailsOf(set, &responses[i]).PlanUnknown && hasPlan(set, c.Limit, plans[0]) {
 			c.Plan = plans[0]
 			again = append(again, c)
 			positions = append(positions, i)
@@ -127,21 +127,21 @@ func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set,
 		return
 	}
 	for i, a := range h.decide(ctx, again) {
-		answers[positions[i]] = a
+		responses[positions[i]] = a
 	}
 }
 
 // lookupOf sums up the peeks at all buckets of a key. The plan is the one that the request has named.
-func lookupOf(set *limits.Set, key, plan string, answers []node.Answer) keyLookup {
+func lookupOf(set *limits.Set, key, plan string, responses []node.Answer) keyLookup {
 	l := keyLookup{DeniedBy: []string{}, Limits: []json.RawMessage{}, Unknown: []string{}}
-	var found []finding
-	for len(answers) > 0 {
+	var found []limitFinding
+	for len(responses) > 0 {
 		end := 1 // the buckets of one limit follow each other
-		for end < len(answers) && answers[end].Limit == answers[0].Limit {
+		for end < len(responses) && responses[end].Limit == responses[0].Limit {
 			end++
 		}
-		buckets := answers[:end]
-		answers = answers[end:]
+		buckets := responses[:end]
+		responses = responses[end:]
 		l.Searched++
 		if slices.ContainsFunc(buckets, func(a node.Answer) bool { return a.Degraded }) {
 			l.Unknown = append(l.Unknown, buckets[0].Limit)
@@ -168,13 +168,13 @@ func lookupOf(set *limits.Set, key, plan string, answers []node.Answer) keyLooku
 }
 
 // findingOf chooses among the buckets of a key in one limit. It reports false if none differs from that of a new key.
-func findingOf(set *limits.Set, buckets []node.Answer) (best finding, ok bool) {
+func findingOf(set *limits.Set, buckets []node.Answer) (best limitFinding, ok bool) {
 	for i := range buckets {
 		a := &buckets[i]
 		if a.Err != nil || !isKnown(set, a) { // the error is that of a limit which has just been deleted
 			continue
 		}
-		f := finding{a, verdictOf(set, a)}
+		f := limitFinding{a, verdictOf(set, a)}
 		if !ok || f.outweighs(best) {
 			best, ok = f, true
 		}
@@ -182,11 +182,11 @@ func findingOf(set *limits.Set, buckets []node.Answer) (best finding, ok bool) {
 	return best, ok
 }
 
-func (f finding) outweighs(other finding) bool {
+func (f limitFinding) outweighs(other limitFinding) bool {
 	if f.verdict.State != other.verdict.State {
-		return f.verdict.State.gravity() > other.verdict.State.gravity()
+		return f.verdict.State.severity() > other.verdict.State.severity()
 	}
-	return isTighter(f.Answer, other.Answer)
+	return isMoreRestricted(f.Answer, other.Answer)
 }
 
 // hasUsage reports whether the owner has usage or a lock for a key.
@@ -196,13 +196,13 @@ func hasUsage(a *node.Answer) bool {
 
 // isKnown reports whether a key has usage, a lock, an override, a grant or a ban.
 func isKnown(set *limits.Set, a *node.Answer) bool {
-	return hasUsage(a) || a.BannedFor != 0 || customerIn(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
+	return hasUsage(a) || a.BannedFor != 0 || keyDetailsOf(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
 }
 
 // shownKey returns the key if it cannot be a credential, or if a limit shows it anyway. Otherwise it returns its digest if a
 // secret limit knows that, and else "".
-func shownKey(set *limits.Set, key string, found []finding) string {
-	if slices.ContainsFunc(found, func(f finding) bool { return !bucket.IsDigest(f.Key) }) {
+func shownKey(set *limits.Set, key string, found []limitFinding) string {
+	if slices.ContainsFunc(found, func(f limitFinding) bool { return !bucket.IsDigest(f.Key) }) {
 		return key
 	}
 	if len(found) > 0 {
@@ -217,7 +217,7 @@ func shownKey(set *limits.Set, key string, found []finding) string {
 }
 
 // overallVerdict returns the gravest verdict. The findings are sorted, and unknown has the limits without a response.
-func overallVerdict(found []finding, unknown []string) *verdict {
+func overallVerdict(found []limitFinding, unknown []string) *verdict {
 	switch {
 	case len(found) > 0 && found[0].verdict.State.denies():
 		return found[0].verdict

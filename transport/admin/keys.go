@@ -44,11 +44,11 @@ type keyHandler struct {
 
 func (h keyHandler) register(mux router) {
 	mux.HandleFunc("GET /v1/keys/{limit}", h.show)
-	mux.HandleFunc("DELETE /v1/keys/{limit}", func(w http.ResponseWriter, r *http.Request) { h.restore(w, r, bucket.Reset) })
-	mux.HandleFunc("DELETE /v1/keys/{limit}/lock", func(w http.ResponseWriter, r *http.Request) { h.restore(w, r, bucket.Unlock) })
+	mux.HandleFunc("DELETE /v1/keys/{limit}", func(w http.ResponseWriter, r *http.Request) { h.resetOrUnlock(w, r, bucket.Reset) })
+	mux.HandleFunc("DELETE /v1/keys/{limit}/lock", func(w http.ResponseWriter, r *http.Request) { h.resetOrUnlock(w, r, bucket.Unlock) })
 	for _, kind := range []string{limits.Ban, limits.Grant} {
-		mux.HandleFunc("PUT /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.putLayer(w, r, kind) })
-		mux.HandleFunc("DELETE /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.deleteLayer(w, r, kind) })
+		mux.HandleFunc("PUT /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.putBanOrGrant(w, r, kind) })
+		mux.HandleFunc("DELETE /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.deleteBanOrGrant(w, r, kind) })
 	}
 }
 
@@ -61,44 +61,44 @@ func bucketKeys(key string) []string {
 	return []string{key}
 }
 
-// customerOf reads the query of a request. It returns the key, and a check that has the plan and the billing day.
-func customerOf(r *http.Request) (key string, c node.Check, err error) {
+// parseKeyQuery reads the query of a request. It returns the key, and a check that has the plan and the billing day.
+func parseKeyQuery(r *http.Request) (key string, c node.Check, err error) {
 	params, err := url.ParseQuery(r.URL.RawQuery)
 	keys := params["key"]
 	if err != nil || len(keys) != 1 || !limits.ValidKey(keys[0]) {
 		return "", c, errKeyParameter
 	}
-	var asked request.Request
+	var req request.Request
 	for name, values := range params {
 		switch {
 		case len(values) > 1:
 			return "", c, fmt.Errorf("parameter %s is given twice", request.Quote(name))
 		case name == "plan":
-			asked.Plan = values[0]
+			req.Plan = values[0]
 		case name == "anchor_day":
 			day, err := input.Int(values[0])
 			if err != nil {
 				return "", c, fmt.Errorf("anchor_day: %s is not a whole number: expected 1 to 31", request.Quote(values[0]))
 			}
-			asked.AnchorDay = &day
+			req.AnchorDay = &day
 		case name != "key":
 			return "", c, fmt.Errorf("unknown parameter %s: expected key, plan or anchor_day", request.Quote(name))
 		}
 	}
-	c, err = asked.Check(admission.InProcess) // the admin port has admitted the operator
+	c, err = req.Check(admission.InProcess) // the admin port has admitted the operator
 	return keys[0], c, err
 }
 
 // checksOf returns a check for each bucket that an operator may mean.
 func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, err error) {
 	limit := r.PathValue("limit")
-	key, customer, err := customerOf(r)
+	key, named, err := parseKeyQuery(r)
 	if err != nil {
 		return nil, err
 	}
 	if h.envoy != nil {
 		if c, ok, err := h.envoy.CheckOf(limit, key, cost); ok {
-			if customer.Plan != "" || customer.AnchorDay != 0 {
+			if named.Plan != "" || named.AnchorDay != 0 {
 				return nil, fmt.Errorf("plan and anchor_day: %s is a rule for Envoy, which has neither: expected only key", request.Quote(limit))
 			}
 			return []node.Check{c}, err
@@ -108,24 +108,24 @@ func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, 
 		// The limiter would count an operator's typo as a failed check, and raise a warning.
 		return nil, &node.UnknownLimitError{Name: limit}
 	}
-	others := h.otherSpellings(r.Context(), limits.ID{Limit: limit, Key: key}, cost)
+	others := h.aliasesInUse(r.Context(), limits.ID{Limit: limit, Key: key}, cost)
 	for _, key := range append(bucketKeys(key), others...) {
-		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: customer.Plan, AnchorDay: customer.AnchorDay, Recall: true})
+		checks = append(checks, node.Check{Limit: limit, Key: key, Cost: cost, Plan: named.Plan, AnchorDay: named.AnchorDay, Recall: true})
 	}
 	return checks, nil
 }
 
 func (h keyHandler) decide(ctx context.Context, checks []node.Check) []node.Answer {
-	answers := make([]node.Answer, len(checks))
-	h.limiter.Check(ctx, 0, checks, answers)
-	return answers
+	responses := make([]node.Answer, len(checks))
+	h.limiter.Check(ctx, 0, checks, responses)
+	return responses
 }
 
 // peek returns the answers to checks as peeks. One without a plan gets the plan that the last check of its key has named, and keeps it.
 func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer {
-	answers := h.decide(ctx, peeksOf(checks))
+	responses := h.decide(ctx, peeksOf(checks))
 	again := false
-	for i, a := range answers {
+	for i, a := range responses {
 		remembersOtherPlan := a.Customer != nil && a.Customer.Named != "" && a.Customer.Named != a.Plan
 		if checks[i].Plan == "" && remembersOtherPlan {
 			checks[i].Plan = a.Customer.Named
@@ -135,7 +135,7 @@ func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer
 	if again {
 		return h.decide(ctx, peeksOf(checks))
 	}
-	return answers
+	return responses
 }
 
 func peeksOf(checks []node.Check) []node.Check {
@@ -152,17 +152,17 @@ func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	h.respond(w, r, tightest(h.peek(r.Context(), checks)), nil)
+	h.respond(w, r, mostRestricted(h.peek(r.Context(), checks)), nil)
 }
 
 // restore serves a reset or an unlock, which the cost selects.
-func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) {
-	if err := unconditional(r); err != nil {
+func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost int64) {
+	if err := rejectPreconditions(r); err != nil {
 		respondError(w, err)
 		return
 	}
 	if r.URL.Query().Has("all") {
-		h.restoreAll(w, r, cost)
+		h.resetOrUnlockAll(w, r, cost)
 		return
 	}
 	checks, err := h.checksOf(r, cost)
@@ -173,13 +173,13 @@ func (h keyHandler) restore(w http.ResponseWriter, r *http.Request, cost int64) 
 		respondError(w, err)
 		return
 	}
-	var total restored
-	a := tightest(h.apply(r, checks, &total))
+	var total resetTotals
+	a := mostRestricted(h.applyResets(r, checks, &total))
 	if a.Degraded {
 		respondError(w, fmt.Errorf("%w, unless the key shows that the change has arrived late", errUnreachable))
 		return
 	}
-	total.Warnings = restoreWarnings(r.URL.Query().Get("key"), cost, &total, a)
+	total.Warnings = resetWarnings(r.URL.Query().Get("key"), cost, &total, a)
 	if h.limits.Isolated() {
 		total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: the change applies to that when it joins"}
 	}
@@ -191,11 +191,11 @@ func (h keyHandler) mayUnlock(limit string) error {
 	if e := h.limits.Set().Find(limits.ID{Limit: limit}); e == nil || e.Extras.Terms().Lockout == "" {
 		return fmt.Errorf("limit %q has no lockout, so none of its keys is locked: to let a key go on, give it a grant or reset it", limit)
 	}
-	return h.understood("unlocking")
+	return h.requireUpgraded("unlocking")
 }
 
 // understood returns an error if some members are too old for a feature of keys.
-func (h keyHandler) understood(feature string) error {
+func (h keyHandler) requireUpgraded(feature string) error {
 	var older []string
 	for _, m := range h.cluster.View() {
 		if m.State != members.Dead && !m.Self && m.Protocol < protocol.Layers {
@@ -209,7 +209,7 @@ func (h keyHandler) understood(feature string) error {
 }
 
 // restored sums up what resets or unlocks have done.
-type restored struct {
+type resetTotals struct {
 	Keys     int   `json:"count"`            // that had usage or a lock
 	Unlocked int   `json:"unlocked"`         // how many of them had a lock
 	Erased   int64 `json:"erased"`           // tokens, hits or slots; those of a locked rate or window are not known
@@ -220,36 +220,36 @@ type restored struct {
 	audited, failed int
 }
 
-// mostAudited is how many keys of one request get a line in the audit log.
-const mostAudited = 1000
+// maxAudited is how many keys of one request get a line in the audit log.
+const maxAudited = 1000
 
 // apply is decide for resets or unlocks. It peeks at the buckets in the same call, for the audit log and the total.
-func (h keyHandler) apply(r *http.Request, checks []node.Check, total *restored) []node.Answer {
+func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *resetTotals) []node.Answer {
 	set, limit := h.limits.Set(), checks[0].Limit
 	if rule := set.Resolve(limit, ""); rule != nil && rule.HasPlans() {
 		h.peek(r.Context(), checks) // for the plans
 	}
 	// An operation that was sent takes effect without its caller, and must be audited. The limiter has its own timeout.
-	answers := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
+	responses := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
 	for i, c := range checks {
-		before, after := &answers[i], &answers[len(checks)+i]
+		before, after := &responses[i], &responses[len(checks)+i]
 		if after.Err != nil || after.Degraded {
 			total.failed++
 		} else {
 			total.add(before, after)
 		}
 		total.audited++
-		if after.Err == nil && total.audited <= mostAudited {
+		if after.Err == nil && total.audited <= maxAudited {
 			h.audit(r).Restored(c.Op(), limit, set.LoggedKey(limit, after.Key), before, after)
 		}
 	}
 	if e := set.Find(limits.ID{Limit: limit}); e != nil {
 		total.Billed = total.Erased > 0 && e.Extras.Terms().KeepUsage != ""
 	}
-	return answers[len(checks):]
+	return responses[len(checks):]
 }
 
-func (t *restored) add(before, after *node.Answer) {
+func (t *resetTotals) add(before, after *node.Answer) {
 	erased := max(before.Used-after.Used, 0)
 	if before.Period == 0 && before.LockedFor == 0 && !before.Degraded {
 		erased = max(before.Burst-before.Remaining, 0)
@@ -264,13 +264,13 @@ func (t *restored) add(before, after *node.Answer) {
 }
 
 // tightest returns the most interesting answer for the buckets of one client.
-func tightest(answers []node.Answer) *node.Answer {
-	a := &answers[0]
-	for i := range answers {
+func mostRestricted(responses []node.Answer) *node.Answer {
+	a := &responses[0]
+	for i := range responses {
 		if a.Err != nil || a.Degraded {
 			break
 		}
-		if other := &answers[i]; other.Degraded || isTighter(other, a) {
+		if other := &responses[i]; other.Degraded || isMoreRestricted(other, a) {
 			a = other
 		}
 	}
@@ -278,7 +278,7 @@ func tightest(answers []node.Answer) *node.Answer {
 }
 
 // respond sends the state of a key. The total may be nil.
-func (h keyHandler) respond(w http.ResponseWriter, r *http.Request, a *node.Answer, total *restored) {
+func (h keyHandler) respond(w http.ResponseWriter, r *http.Request, a *node.Answer, total *resetTotals) {
 	if a.Err != nil {
 		respondError(w, a.Err)
 		return
@@ -294,14 +294,14 @@ type keyLister interface {
 	Keys(ctx context.Context, limit string, only bucket.Selection, visit func(keys []string) error) error
 }
 
-// restoreAtOnce is few enough keys for one timeout of the limiter.
-const restoreAtOnce = 128
+// resetBatchSize is few enough keys for one timeout of the limiter.
+const resetBatchSize = 128
 
-// restoreAll is restore for every key of a limit. It fails if it may have missed one.
-func (h keyHandler) restoreAll(w http.ResponseWriter, r *http.Request, cost int64) {
+// resetOrUnlockAll is restore for every key of a limit. It fails if it may have missed one.
+func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cost int64) {
 	limit := r.PathValue("limit")
 	only := bucket.AllKeys
-	err := h.understood("all=true")
+	err := h.requireUpgraded("all=true")
 	switch {
 	case r.URL.RawQuery != "all=true":
 		err = errors.New("all: expected ?all=true without any other parameter, or ?key=KEY")
@@ -317,14 +317,14 @@ func (h keyHandler) restoreAll(w http.ResponseWriter, r *http.Request, cost int6
 		respondError(w, err)
 		return
 	}
-	var total restored
+	var total resetTotals
 	err = h.lister.Keys(r.Context(), limit, only, func(keys []string) error {
-		for some := range slices.Chunk(keys, restoreAtOnce) {
+		for some := range slices.Chunk(keys, resetBatchSize) {
 			checks := make([]node.Check, len(some))
 			for i, key := range some {
 				checks[i] = node.Check{Limit: limit, Key: key, Cost: cost, Recall: true}
 			}
-			h.apply(r, checks, &total)
+			h.applyResets(r, checks, &total)
 		}
 		return r.Context().Err()
 	})
@@ -343,12 +343,12 @@ func (h keyHandler) restoreAll(w http.ResponseWriter, r *http.Request, cost int6
 	}
 	respond(w, http.StatusOK, struct {
 		Limit string `json:"limit"`
-		restored
+		resetTotals
 	}{limit, total})
 }
 
-// restoreWarnings says why a reset or an unlock, which the cost selects, may not help a key that now has this state.
-func restoreWarnings(key string, cost int64, total *restored, a *node.Answer) (all []string) {
+// resetWarnings says why a reset or an unlock, which the cost selects, may not help a key that now has this state.
+func resetWarnings(key string, cost int64, total *resetTotals, a *node.Answer) (all []string) {
 	isUnlock := cost == bucket.Unlock
 	switch _, err := netip.ParsePrefix(key); {
 	case total.Keys > 0:
@@ -379,8 +379,8 @@ func clientKeys(set *limits.Set, id limits.ID) []string {
 	return keys
 }
 
-// coveredChecks returns a peek of each bucket of clientKeys.
-func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
+// clientPeeks returns a peek of each bucket of clientKeys.
+func (h keyHandler) clientPeeks(id limits.ID) (checks []node.Check) {
 	set := h.limits.Set()
 	rule := set.Resolve(id.Limit, "")
 	for _, key := range clientKeys(set, id) {
@@ -394,9 +394,9 @@ func (h keyHandler) coveredChecks(id limits.ID) (checks []node.Check) {
 	return checks
 }
 
-// otherSpellings returns those clientKeys beyond bucketKeys that a peek, a reset or an unlock has to reach as well: the ones that have
+// aliasesInUse returns those clientKeys beyond bucketKeys that a peek, a reset or an unlock has to reach as well: the ones that have
 // usage or a lock. The cost selects the operation.
-func (h keyHandler) otherSpellings(ctx context.Context, id limits.ID, cost int64) (keys []string) {
+func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) (keys []string) {
 	rule := h.limits.Set().Resolve(id.Limit, "")
 	if rule == nil {
 		return nil
@@ -404,7 +404,7 @@ func (h keyHandler) otherSpellings(ctx context.Context, id limits.ID, cost int64
 	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 { // each spelling is a row of an invoice, and the operator has named one
 		return nil
 	}
-	others := slices.DeleteFunc(h.coveredChecks(id), func(c node.Check) bool {
+	others := slices.DeleteFunc(h.clientPeeks(id), func(c node.Check) bool {
 		return slices.ContainsFunc(bucketKeys(id.Key), func(key string) bool { return rule.Key(key) == c.Key })
 	})
 	if len(others) == 0 {
@@ -420,7 +420,7 @@ func (h keyHandler) otherSpellings(ctx context.Context, id limits.ID, cost int64
 }
 
 // spellings returns the keys under which the events or the usage of a client may have been recorded, also before an edit of secret.
-func spellings(set *limits.Set, limit, key string) []string {
+func recordedKeys(set *limits.Set, limit, key string) []string {
 	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
 	if rule := set.Resolve(limit, ""); rule != nil {
 		key = limits.CanonicalValue(rule.Identify, key)
@@ -438,15 +438,15 @@ func spellings(set *limits.Set, limit, key string) []string {
 	return all
 }
 
-// isTighter reports whether a is the more interesting of two buckets of one client: the one that is locked for longer, or
+// isMoreRestricted reports whether a is the more interesting of two buckets of one client: the one that is locked for longer, or
 // else has less left, or else has used more.
-func isTighter(a, b *node.Answer) bool {
+func isMoreRestricted(a, b *node.Answer) bool {
 	return cmp.Or(cmp.Compare(a.LockedFor, b.LockedFor), cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Used, b.Used)) > 0
 }
 
 // keyState returns the JSON of a peek, a reset or an unlock, with the members that only operators get. The plan is the one that the
 // request has named, and the total may be nil.
-func keyState(set *limits.Set, a *node.Answer, plan string, total *restored) []byte {
+func keyState(set *limits.Set, a *node.Answer, plan string, total *resetTotals) []byte {
 	b := request.AppendAnswer(nil, a, request.NewFigures(a))
 	b = b[:len(b)-1] // the closing brace
 	if override := set.Override(a.Limit, a.Key); override != "" {
@@ -462,17 +462,17 @@ func keyState(set *limits.Set, a *node.Answer, plan string, total *restored) []b
 	}
 	appendDuration("locked_for_ms", a.LockedFor)
 	appendDuration("reserved_for_ms", reservedFor(set, a))
-	who := customerIn(set, a)
+	details := keyDetailsOf(set, a)
 	if total == nil {
-		who.Rule = ruleOf(set, a, plan)
-		who.Verdict = verdictOf(set, a)
-		who.KindName = kindNames[a.Kind]
-		who.ResetsAt = resetTime(a)
+		details.Rule = ruleOf(set, a, plan)
+		details.Verdict = verdictOf(set, a)
+		details.KindName = kindNames[a.Kind]
+		details.ResetsAt = resetTime(a)
 	}
 	more, _ := json.Marshal(struct { // cannot fail for these types
-		customer
-		*restored
-	}{who, total})
+		keyDetails
+		*resetTotals
+	}{details, total})
 	if len(more) > len("{}") {
 		b = append(b, ',')
 	}
@@ -480,7 +480,7 @@ func keyState(set *limits.Set, a *node.Answer, plan string, total *restored) []b
 }
 
 // A customer has what applies to a key beside its override.
-type customer struct {
+type keyDetails struct {
 	Ban       *Layer `json:"ban,omitempty"`
 	Grant     *Layer `json:"grant,omitempty"`
 	AnchorDay int    `json:"anchor_day,omitempty"` // that its callers have named last
@@ -534,7 +534,7 @@ func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	return r
 }
 
-func customerIn(set *limits.Set, a *node.Answer) (c customer) {
+func keyDetailsOf(set *limits.Set, a *node.Answer) (c keyDetails) {
 	rule := set.Resolve(a.Limit, a.Key)
 	if rule == nil {
 		return c

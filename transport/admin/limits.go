@@ -27,8 +27,8 @@ type limitHandlers struct {
 	auditor
 }
 
-// mostDropped is how many settings a response names. A limit may be deleted with a million overrides.
-const mostDropped = 100
+// maxDropped is how many settings a response names. A limit may be deleted with a million overrides.
+const maxDropped = 100
 
 // An editResult has what the edit of a request has done.
 type editResult struct {
@@ -44,7 +44,7 @@ func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult)
 		result.changes = len(changes)
 		result.Warnings = append(editWarnings(h.registry.Set(), id, changes), isolationWarnings(h.registry)...)
 		for i, c := range changes {
-			if len(result.Dropped) >= mostDropped {
+			if len(result.Dropped) >= maxDropped {
 				result.Dropped = append(result.Dropped, fmt.Sprintf("and what %d more changes drop", len(changes)-i))
 				break
 			}
@@ -72,7 +72,7 @@ func (h limitHandlers) list(w http.ResponseWriter, _ *http.Request) { h.showAll(
 
 func (h limitHandlers) showAll(w http.ResponseWriter, result editResult) {
 	set := h.registry.Set()
-	all := showLimits(set.Entries()).withLayers(set)
+	all := showLimits(set.Entries()).withBansAndGrants(set)
 	all.Dormant = maps.Collect(set.Dormant())
 	w.Header().Set("ETag", tagOf(set, limits.ID{}))
 	respond(w, http.StatusOK, struct {
@@ -117,7 +117,7 @@ func (h limitHandlers) show(w http.ResponseWriter, id limits.ID, result editResu
 		respond(w, http.StatusOK, struct {
 			Limit
 			editResult
-		}{showLimits(set.EntriesOf(id.Limit)).withLayers(set).Limits[0], result})
+		}{showLimits(set.EntriesOf(id.Limit)).withBansAndGrants(set).Limits[0], result})
 	}
 }
 
@@ -127,7 +127,7 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		body, err = readLimits(w, r)
 	}
-	if err == nil && fromReleasedCLI(r, body) {
+	if err == nil && fromOldLimitsSet(r, body) {
 		err = wouldDropFields(h.registry.Set(), id)
 	} else if err == nil && id.Key == "" {
 		err = wouldDropThresholds(r, h.registry.Set(), id)
@@ -143,7 +143,7 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 		err = editor.PutOverride(h.author(r), id, body)
 	}
 	set := h.registry.Set()
-	if !confirm(w, h.registry, err) {
+	if !finishEdit(w, h.registry, err) {
 		return
 	}
 	deletedByPatch := r.Method == http.MethodPatch && set.Find(set.Locate(id)) == nil
@@ -160,7 +160,7 @@ func (h limitHandlers) delete(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = h.editor(r, id, &result).Delete(h.author(r), id)
 	}
-	if confirm(w, h.registry, err) {
+	if finishEdit(w, h.registry, err) {
 		h.showDeleted(w, id, result)
 	}
 }
@@ -188,7 +188,7 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		h.audit(r).Applied(prune, result.changes)
 	}
-	if confirm(w, h.registry, err) {
+	if finishEdit(w, h.registry, err) {
 		h.showAll(w, result)
 	}
 }
@@ -203,7 +203,7 @@ func isolationWarnings(registry *limits.Registry) []string {
 }
 
 // confirm reports whether an edit has ended without an error and is on disk. Otherwise it responds with an error.
-func confirm(w http.ResponseWriter, registry *limits.Registry, err error) bool {
+func finishEdit(w http.ResponseWriter, registry *limits.Registry, err error) bool {
 	for _, text := range isolationWarnings(registry) { // it also explains an error, such as an unknown limit
 		w.Header().Set("X-RateLimit-Warning", text)
 	}
@@ -282,12 +282,12 @@ func readLimits(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
 	const largest = 1000
 	params, err := readQuery(r, "most")
-	n, wrong := input.Int(params.Get("most"))
+	n, parseErr := input.Int(params.Get("most"))
 	set := h.registry.Set()
 	id := limits.ID{Limit: r.PathValue("name")}
 	switch {
 	case err != nil:
-	case wrong != nil || n < 0 || n > largest:
+	case parseErr != nil || n < 0 || n > largest:
 		err = fmt.Errorf("most: %s is out of range: expected 0 to %d", request.Quote(params.Get("most")), largest)
 	case set.Find(id) == nil:
 		err = &limits.NotDefinedError{ID: id}
@@ -321,8 +321,8 @@ func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
 	}{l, omitted})
 }
 
-// mostChanges is how many changes a Diff lists.
-const mostChanges = 1000
+// maxChanges is how many changes a Diff lists.
+const maxChanges = 1000
 
 // A Diff is the answer to POST /v1/limits/diff: what PUT /v1/limits would do with the same request.
 type Diff struct {
@@ -360,7 +360,7 @@ func (h limitHandlers) diff(w http.ResponseWriter, r *http.Request) {
 }
 
 func showDiff(changes []limits.Change, now *limits.Set) Diff {
-	d := Diff{Changes: []Change{}, Omitted: max(0, len(changes)-mostChanges)}
+	d := Diff{Changes: []Change{}, Omitted: max(0, len(changes)-maxChanges)}
 	sort.SliceStable(changes, func(i, j int) bool { return changes[i].Key == "" && changes[j].Key != "" })
 	for _, c := range changes {
 		switch {
@@ -371,7 +371,7 @@ func showDiff(changes []limits.Change, now *limits.Set) Diff {
 		default:
 			d.Changed++
 		}
-		if len(d.Changes) == mostChanges {
+		if len(d.Changes) == maxChanges {
 			continue
 		}
 		shown := Change{Name: c.Limit, Key: c.Key, Dormant: c.Dormant}
@@ -379,7 +379,7 @@ func showDiff(changes []limits.Change, now *limits.Set) Diff {
 			shown.Before = new(limitOf(c.Before))
 		}
 		if c.After == nil && c.Key == "" {
-			shown.Before.addLayers(now)
+			shown.Before.addBansAndGrants(now)
 		}
 		if c.After != nil { // without a version, node and time, since no edit was made
 			shown.After = new(limitOf(&limits.Entry{ID: c.ID, Terms: c.After.Terms, Origin: c.After.Origin}))
@@ -389,13 +389,13 @@ func showDiff(changes []limits.Change, now *limits.Set) Diff {
 	return d
 }
 
-// mostWarnings is about how many a response has. A limits file may have a million overrides.
-const mostWarnings = 100
+// maxWarnings is about how many a response has. A limits file may have a million overrides.
+const maxWarnings = 100
 
 // editWarnings returns the warnings about the changes that a request about an ID has made.
 func editWarnings(set *limits.Set, id limits.ID, changes []limits.Change) (all []string) {
 	for _, c := range changes {
-		if len(all) >= mostWarnings {
+		if len(all) >= maxWarnings {
 			break
 		}
 		for _, w := range set.WarningsOf(c, id.Key) {
@@ -467,7 +467,7 @@ func listsTag(values []string, tag string) bool {
 }
 
 // unconditional returns an error for a condition on a key, which its sender would otherwise rely on.
-func unconditional(r *http.Request) error {
+func rejectPreconditions(r *http.Request) error {
 	if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
 		return errors.New("keys, bans and grants have no ETag: expected a request without If-Match and If-None-Match")
 	}

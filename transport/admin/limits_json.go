@@ -52,15 +52,15 @@ func layerOf(e *limits.Entry) Layer {
 	return Layer{Key: e.Key, Amount: e.Extras.Terms().Grant, Expires: t.Expires, Changed: t.Changed, By: t.By}
 }
 
-// withLayers adds the bans and grants of each limit.
-func (all Limits) withLayers(set *limits.Set) Limits {
+// withBansAndGrants adds the bans and grants of each limit.
+func (all Limits) withBansAndGrants(set *limits.Set) Limits {
 	for i := range all.Limits {
-		all.Limits[i].addLayers(set)
+		all.Limits[i].addBansAndGrants(set)
 	}
 	return all
 }
 
-func (l *Limit) addLayers(set *limits.Set) {
+func (l *Limit) addBansAndGrants(set *limits.Set) {
 	for _, e := range set.Layers(l.Name, limits.Ban) {
 		l.Bans = append(l.Bans, layerOf(e))
 	}

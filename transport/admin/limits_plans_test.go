@@ -158,7 +158,7 @@ func TestOverviewShowsPlansAndExpiry(t *testing.T) {
 		t.Errorf("the advice is %s", advice)
 	}
 	// An override expires without an edit.
-	later := (&overviewer{}).termsOf(set, "saas").at(time.Date(2098, 6, 1, 0, 0, 0, 0, time.UTC))
+	later := (&reportCollector{}).cachedLimitOf(set, "saas").at(time.Date(2098, 6, 1, 0, 0, 0, 0, time.UTC))
 	if later.Expiring != 1 || later.Expired != 2 || later.NextExpiry != "2099-01-01T00:00:00Z" {
 		t.Errorf("later it is %+v", later)
 	}

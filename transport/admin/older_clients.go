@@ -17,13 +17,13 @@ func sendsYAMLAsJSON(r *http.Request, body []byte) bool {
 	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get("Content-Type") == "application/json" && !json.Valid(body)
 }
 
-// fromReleasedCLI reports whether a PUT comes from a released tokenring limits set, which begins with the name or the key.
-func fromReleasedCLI(r *http.Request, body []byte) bool {
+// fromOldLimitsSet reports whether a PUT comes from a released tokenring limits set, which begins with the name or the key.
+func fromOldLimitsSet(r *http.Request, body []byte) bool {
 	return sendsYAMLAsJSON(r, body) && (bytes.HasPrefix(body, []byte("name: ")) || bytes.HasPrefix(body, []byte("key: ")))
 }
 
-// unreleasedFields returns the names of the fields of an entry that a released CLI does not know. The entry may be nil.
-func unreleasedFields(e *limits.Entry) (names []string) {
+// fieldsUnknownToOldCLI returns the names of the fields of an entry that a released CLI does not know. The entry may be nil.
+func fieldsUnknownToOldCLI(e *limits.Entry) (names []string) {
 	if e == nil {
 		return nil
 	}
@@ -47,13 +47,13 @@ func unreleasedFields(e *limits.Entry) (names []string) {
 // wouldDropFields returns an error if a limit or an override has fields that a released CLI does not know. It reads the
 // entry and writes it back without them, which would take away every customer's plan, or make a ban permanent.
 func wouldDropFields(set *limits.Set, id limits.ID) error {
-	return dropError("set", unreleasedFields(set.Find(set.Locate(id))), "")
+	return dropError("set", fieldsUnknownToOldCLI(set.Find(set.Locate(id))), "")
 }
 
 // wouldDropThresholds is wouldDropFields for the CLI of 56d3547, which knows all other fields. Later ones send a precondition.
 func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
 	e := set.Find(id)
-	fromOldCLI := r.UserAgent() == "tokenring" && unconditional(r) == nil
+	fromOldCLI := r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil
 	hasThresholds := e != nil && e.Extras.Terms().NotifyAt != ""
 	if fromOldCLI && hasThresholds {
 		return dropError("set", []string{"notify_at"}, "")
@@ -65,8 +65,8 @@ func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
 func applyWouldDropFields(registry *limits.Registry, file []byte, prune bool) error {
 	changes, _ := registry.Preview(file, prune) // Apply returns the same error
 	for _, c := range changes {
-		kept := unreleasedFields(c.After)
-		lost := slices.DeleteFunc(unreleasedFields(c.Before), func(name string) bool { return slices.Contains(kept, name) })
+		kept := fieldsUnknownToOldCLI(c.After)
+		lost := slices.DeleteFunc(fieldsUnknownToOldCLI(c.Before), func(name string) bool { return slices.Contains(kept, name) })
 		if c.After != nil && len(lost) > 0 {
 			return dropError("apply", lost, fmt.Sprintf(" in limit %q", c.Limit))
 		}

@@ -91,14 +91,14 @@ type LimitFigures struct {
 	NextExpiry string `json:"next_expiry,omitempty"` // RFC 3339
 }
 
-// A knownLimit is what the overview shows of a limit, as far as it does not change with time.
-type knownLimit struct {
+// A cachedLimit is what the overview shows of a limit, as far as it does not change with time.
+type cachedLimit struct {
 	LimitFigures
 	expiries []time.Time // of its overrides, sorted
 }
 
 // at returns the limit with the state of its overrides at a time.
-func (k *knownLimit) at(now time.Time) LimitFigures {
+func (k *cachedLimit) at(now time.Time) LimitFigures {
 	l := k.LimitFigures
 	l.Expired = sort.Search(len(k.expiries), func(i int) bool { return k.expiries[i].After(now) })
 	l.Expiring = len(k.expiries) - l.Expired
@@ -120,80 +120,80 @@ type Missing struct {
 	Why  string `json:"why"`
 }
 
-// mostShown is how many limits, keys and events an overview has at most of each.
-const mostShown = 50
+// maxShown is how many limits, keys and events an overview has at most of each.
+const maxShown = 50
 
-// An overviewer collects reports. However many people look, it asks the other nodes once in freshFor, unless the
+// An overviewer collects reports. However many people look, it asks the other nodes once in overviewTTL, unless the
 // doctor needs newer ones.
-type overviewer struct {
+type reportCollector struct {
 	config Config
 	group  singleflight.Group
 	latest atomic.Pointer[timedOverview]
 
 	// Only collect uses these, and it runs once at a time.
-	silent map[string]time.Time // since when nodes have not told
-	set    *limits.Set          // of which terms are known
-	terms  map[string]*knownLimit
+	silentSince map[string]time.Time // since when nodes have not told
+	set         *limits.Set          // of which terms are known
+	cached      map[string]*cachedLimit
 }
 
 type timedOverview struct {
 	Overview
-	at    time.Time
-	facts facts // for the doctor
+	at          time.Time
+	doctorFacts doctorFacts // for the doctor
 }
 
-const freshFor = 2 * time.Second
+const overviewTTL = 2 * time.Second
 
-func (o *overviewer) register(mux router) {
+func (o *reportCollector) register(mux router) {
 	mux.HandleFunc("GET /v1/overview", func(w http.ResponseWriter, _ *http.Request) { respond(w, http.StatusOK, o.overview()) })
 	mux.HandleFunc("GET /v1/top", o.top)
 	mux.HandleFunc("GET /v1/doctor", o.doctor)
 }
 
-func (o *overviewer) overview() Overview {
-	if latest := o.latest.Load(); latest != nil && time.Since(latest.at) < freshFor {
+func (o *reportCollector) overview() Overview {
+	if latest := o.latest.Load(); latest != nil && time.Since(latest.at) < overviewTTL {
 		return latest.Overview
 	}
 	return o.refresh().Overview
 }
 
 // refresh asks the other nodes, however new the latest overview is.
-func (o *overviewer) refresh() *timedOverview {
-	made, _, _ := o.group.Do("", func() (any, error) {
+func (o *reportCollector) refresh() *timedOverview {
+	result, _, _ := o.group.Do("", func() (any, error) {
 		// The context is not that of a request, since others may wait for the same overview.
-		all := o.ask(context.Background(), "")
-		next := &timedOverview{o.collect(context.Background(), all), time.Now(), factsOf(all)}
+		all := o.fetchReports(context.Background(), "")
+		next := &timedOverview{o.collect(context.Background(), all), time.Now(), doctorFactsOf(all)}
 		o.latest.Store(next)
 		return next, nil
 	})
-	return made.(*timedOverview)
+	return result.(*timedOverview)
 }
 
 // A told is the report of a node, or why there is none.
-type told struct {
+type nodeReport struct {
 	node string
 	report.Report
 	err error
 }
 
 // ask returns the reports of all nodes that are not dead, this one first.
-func (o *overviewer) ask(ctx context.Context, limit string) []told {
+func (o *reportCollector) fetchReports(ctx context.Context, limit string) []nodeReport {
 	view := o.config.Cluster.View()
 	others := slices.DeleteFunc(slices.Clone(view), func(m members.Member) bool { return m.Self || m.State == members.Dead })
-	all := make([]told, 1+len(others))
-	all[0] = told{node: view.Self().ID, Report: o.config.Reports.Report(limit)}
-	var asked sync.WaitGroup
+	all := make([]nodeReport, 1+len(others))
+	all[0] = nodeReport{node: view.Self().ID, Report: o.config.Reports.Report(limit)}
+	var wg sync.WaitGroup
 	for i, m := range others {
-		asked.Go(func() {
+		wg.Go(func() {
 			report, err := o.config.Reports.Inquire(ctx, m, limit)
-			all[1+i] = told{m.ID, report, err}
+			all[1+i] = nodeReport{m.ID, report, err}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 	return all
 }
 
-func missing(all []told) []Missing {
+func missing(all []nodeReport) []Missing {
 	var list []Missing
 	for _, t := range all {
 		if t.err != nil {
@@ -203,7 +203,7 @@ func missing(all []told) []Missing {
 	return list
 }
 
-func (o *overviewer) collect(ctx context.Context, all []told) Overview {
+func (o *reportCollector) collect(ctx context.Context, all []nodeReport) Overview {
 	v := Overview{
 		Node: all[0].node, StepS: int(report.Step.Seconds()), Missing: missing(all), Cluster: o.config.ClusterName, Redis: o.config.Redis,
 		Total: report.Limit{}, Limits: []LimitFigures{}, Events: []ClusterEvent{},
@@ -223,7 +223,7 @@ func (o *overviewer) collect(ctx context.Context, all []told) Overview {
 			addLimit(byLimit[l.Name], l)
 		}
 		for i, step := range t.Latency[:min(len(t.Latency), len(latency))] {
-			latency[i] = addUp(latency[i], step)
+			latency[i] = addSeries(latency[i], step)
 		}
 		v.Events = addEvents(v.Events, t.node, t.Events)
 		v.BrokenLinks = append(v.BrokenLinks, t.BrokenLinks...)
@@ -234,21 +234,21 @@ func (o *overviewer) collect(ctx context.Context, all []told) Overview {
 	}
 	v.Denied, v.ShadowDenied = topKeys(all)
 	sort.SliceStable(v.Events, func(i, j int) bool { return v.Events[i].Time.After(v.Events[j].Time) })
-	v.Events = v.Events[:min(len(v.Events), mostShown)]
+	v.Events = v.Events[:min(len(v.Events), maxShown)]
 	v.Limits, v.MoreLimits = o.limits(byLimit)
 	v.Nodes = o.nodes(all)
 	v.SlowMembers = slowMembers(all)
-	advice := slices.Concat(o.adviseOfDormant(), advise(all, v.Nodes, v.Redis), o.adviseOfGaps(ctx, false))
+	advice := slices.Concat(o.adviseOnDormant(), advise(all, v.Nodes, v.Redis), o.adviseOnGaps(ctx, false))
 	v.Advice = append([]Advice{}, advice...) // never null, since the page iterates over it
 	sortAdvice(v.Advice)
 	if len(v.ShadowDenied) > 0 || slices.ContainsFunc(v.Limits, func(l LimitFigures) bool { return l.Shadow }) {
-		(*adviser)(&v.Advice).onShadowGaps(withoutShadow(all))
+		(*adviser)(&v.Advice).onMissingShadowDenials(withoutShadow(all))
 	}
 	return v
 }
 
 // limits returns the limits with most checks, and then others by name.
-func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigures, more int) {
+func (o *reportCollector) limits(checks map[string]*report.Limit) (shown []LimitFigures, more int) {
 	set := o.config.Limits.Set()
 	sums := map[string]int{}
 	for name, l := range checks {
@@ -264,10 +264,10 @@ func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigur
 		}
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(sums[b], sums[a]), cmp.Compare(a, b)) })
-	more = max(0, len(names)-mostShown)
+	more = max(0, len(names)-maxShown)
 	shown = []LimitFigures{}
 	for _, name := range names[:len(names)-more] {
-		l := o.termsOf(set, name).at(time.Now())
+		l := o.cachedLimitOf(set, name).at(time.Now())
 		if checks[name] != nil {
 			l.Limit = *checks[name]
 			l.Deleted = !o.config.Counts(name)
@@ -279,14 +279,14 @@ func (o *overviewer) limits(checks map[string]*report.Limit) (shown []LimitFigur
 
 // termsOf returns a limit without its checks. A set never changes, so it is enough to look once for overrides,
 // of which there may be many.
-func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
+func (o *reportCollector) cachedLimitOf(set *limits.Set, name string) *cachedLimit {
 	if o.set != set {
-		o.set, o.terms = set, map[string]*knownLimit{}
+		o.set, o.cached = set, map[string]*cachedLimit{}
 	}
-	if known, ok := o.terms[name]; ok {
+	if known, ok := o.cached[name]; ok {
 		return known
 	}
-	l := &knownLimit{LimitFigures: LimitFigures{Limit: report.Limit{Name: name}}}
+	l := &cachedLimit{LimitFigures: LimitFigures{Limit: report.Limit{Name: name}}}
 	for e := range set.EntriesOf(name) {
 		if e.Key == "" {
 			shown := limitOf(e)
@@ -307,36 +307,36 @@ func (o *overviewer) termsOf(set *limits.Set, name string) *knownLimit {
 		}
 	}
 	sort.Slice(l.expiries, func(i, j int) bool { return l.expiries[i].Before(l.expiries[j]) })
-	o.terms[name] = l
+	o.cached[name] = l
 	return l
 }
 
-func (o *overviewer) trackSilence(all []told, now time.Time) {
-	silent := map[string]time.Time{}
+func (o *reportCollector) trackSilence(all []nodeReport, now time.Time) {
+	silentSince := map[string]time.Time{}
 	if latest := o.latest.Load(); latest == nil || now.Sub(latest.at) > time.Minute {
-		o.silent = nil // nobody has looked since, so it may have been another silence
+		o.silentSince = nil // nobody has looked since, so it may have been another silence
 	}
 	for _, t := range all {
 		if t.err != nil {
-			silent[t.node] = now
-			if since, ok := o.silent[t.node]; ok {
-				silent[t.node] = since
+			silentSince[t.node] = now
+			if since, ok := o.silentSince[t.node]; ok {
+				silentSince[t.node] = since
 			}
 		}
 	}
-	o.silent = silent
+	o.silentSince = silentSince
 }
 
-func (o *overviewer) nodes(all []told) []NodeFigures {
+func (o *reportCollector) nodes(all []nodeReport) []NodeFigures {
 	now := time.Now()
 	o.trackSilence(all, now)
 	var nodes []NodeFigures
 	for _, m := range listMembers(o.config) {
 		n := NodeFigures{Member: m}
-		if since, ok := o.silent[m.ID]; ok {
+		if since, ok := o.silentSince[m.ID]; ok {
 			n.SilentS = int(now.Sub(since).Seconds())
 		}
-		at := slices.IndexFunc(all, func(t told) bool { return t.node == m.ID && t.err == nil })
+		at := slices.IndexFunc(all, func(t nodeReport) bool { return t.node == m.ID && t.err == nil })
 		if at >= 0 && m.State != members.Dead.String() {
 			t := &all[at]
 			n.Told = true
@@ -364,11 +364,11 @@ func (o *overviewer) nodes(all []told) []NodeFigures {
 
 // addLimit adds the checks of one node to those of others. Each history has the newest figure last.
 func addLimit(to, from *report.Limit) {
-	to.Allowed = addUp(to.Allowed, from.Allowed)
-	to.Denied = addUp(to.Denied, from.Denied)
-	to.Degraded = addUp(to.Degraded, from.Degraded)
-	to.ShadowDenied = addUp(to.ShadowDenied, from.ShadowDenied)
-	to.DeniedByOther = addUp(to.DeniedByOther, from.DeniedByOther)
+	to.Allowed = addSeries(to.Allowed, from.Allowed)
+	to.Denied = addSeries(to.Denied, from.Denied)
+	to.Degraded = addSeries(to.Degraded, from.Degraded)
+	to.ShadowDenied = addSeries(to.ShadowDenied, from.ShadowDenied)
+	to.DeniedByOther = addSeries(to.DeniedByOther, from.DeniedByOther)
 }
 
 func sum(counts []int) (total int) {
@@ -378,7 +378,7 @@ func sum(counts []int) (total int) {
 	return total
 }
 
-func addUp(to, from []int) []int {
+func addSeries(to, from []int) []int {
 	if len(to) < len(from) {
 		to = append(make([]int, len(from)-len(to)), to...)
 	}
@@ -429,7 +429,7 @@ func addEvents(all []ClusterEvent, from string, events []report.Event) []Cluster
 }
 
 // topKeys returns the keys with the most denials, and those with the most shadow denials, over all nodes.
-func topKeys(all []told) (denied, shadowDenied []node.DeniedKey) {
+func topKeys(all []nodeReport) (denied, shadowDenied []node.DeniedKey) {
 	for _, t := range all {
 		denied = append(denied, t.Denied...)
 		shadowDenied = append(shadowDenied, t.ShadowDenied...)
@@ -438,7 +438,7 @@ func topKeys(all []told) (denied, shadowDenied []node.DeniedKey) {
 }
 
 // withoutShadow returns the nodes that sent a report, but are too old to report shadow denials.
-func withoutShadow(all []told) (nodes []string) {
+func withoutShadow(all []nodeReport) (nodes []string) {
 	for _, t := range all {
 		if t.err == nil && t.ShadowDenied == nil {
 			nodes = append(nodes, t.node)
@@ -458,7 +458,7 @@ func mostDenied(all []node.DeniedKey) []node.DeniedKey {
 		d.Denied = n
 		list = append(list, d)
 	}
-	return node.MostDenied(list, mostShown)
+	return node.MostDenied(list, maxShown)
 }
 
 // Top is the answer to GET /v1/top: the keys that a limit has denied most in the last five to ten minutes.
@@ -472,7 +472,7 @@ type Top struct {
 	ShadowMissing []string `json:"shadow_missing,omitempty"`
 }
 
-func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
+func (o *reportCollector) top(w http.ResponseWriter, r *http.Request) {
 	params, err := readQuery(r, "limit", "by")
 	limit, by := params.Get("limit"), params.Get("by")
 	switch {
@@ -488,7 +488,7 @@ func (o *overviewer) top(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	all := o.ask(r.Context(), limit)
+	all := o.fetchReports(r.Context(), limit)
 	top := Top{Limit: limit, Missing: missing(all)}
 	for _, m := range o.config.Cluster.View() {
 		if m.State == members.Dead { // denials are counted in the memory of the node that received the check
@@ -521,7 +521,7 @@ type checkedKey struct {
 	Checks int64  `json:"checks"`
 }
 
-func busiestOf(all []told, top *Top) busiest {
+func busiestOf(all []nodeReport, top *Top) busiest {
 	b := busiest{Limit: top.Limit, Keys: []checkedKey{}, Missing: top.Missing}
 	var counts []node.DeniedKey
 	for _, t := range all {

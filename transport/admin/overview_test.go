@@ -155,7 +155,7 @@ func TestDeletedLimitIsMarked(t *testing.T) {
 
 // With Redis, nodes own no buckets, so advice speaks neither of owners nor of replicas.
 func TestAdviceWithRedis(t *testing.T) {
-	all := []told{{"a", report.Report{Total: report.Limit{Degraded: history(1, 1, 1, 1, 1)}}, nil}}
+	all := []nodeReport{{"a", report.Report{Total: report.Limit{Degraded: history(1, 1, 1, 1, 1)}}, nil}}
 	got := advise(all, []NodeFigures{{Member: Member{ID: "a", State: "active"}}, {Member: Member{ID: "b", State: "dead"}}}, true)
 	if len(got) != 2 || !strings.Contains(got[0].Text, "buckets are in Redis") || !strings.Contains(got[1].Text, "Redis did not respond") {
 		t.Errorf("the advice is %+v", got)
@@ -230,53 +230,53 @@ func TestAdvice(t *testing.T) {
 	longSilent.SilentS = 60
 	for _, test := range []struct {
 		what  string
-		all   []told
+		all   []nodeReport
 		nodes []NodeFigures
 		want  []string // the beginnings of level and text
 	}{
-		{"all well", []told{{"a", well, nil}, {"b", well, nil}}, []NodeFigures{a, b}, nil},
-		{"one node alone", []told{{"a", with(func(r *report.Report) { r.Copied = 0 }), nil}}, []NodeFigures{a}, nil},
+		{"all well", []nodeReport{{"a", well, nil}, {"b", well, nil}}, []NodeFigures{a, b}, nil},
+		{"one node alone", []nodeReport{{"a", with(func(r *report.Report) { r.Copied = 0 }), nil}}, []NodeFigures{a}, nil},
 
-		{"killed a moment ago", []told{{"a", well, nil}, {"b", report.Report{}, silent}, {"c", well, nil}}, []NodeFigures{a, node("b", "suspect"), c},
+		{"killed a moment ago", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}, {"c", well, nil}}, []NodeFigures{a, node("b", "suspect"), c},
 			[]string{"ok b is not responding"}},
-		{"killed", []told{{"a", well, nil}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c}, []string{"warning Dead nodes: b."}},
-		{"killed while it was asked", []told{{"a", well, nil}, {"b", report.Report{}, silent}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c},
+		{"killed", []nodeReport{{"a", well, nil}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c}, []string{"warning Dead nodes: b."}},
+		{"killed while it was asked", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c},
 			[]string{"warning Dead nodes: b."}},
-		{"stopped while it was asked", []told{{"a", well, nil}, {"b", report.Report{}, silent}}, []NodeFigures{a}, nil},
-		{"one is left", []told{{"a", well, nil}}, []NodeFigures{a, node("b", "dead")}, []string{"warning Dead nodes: b.", "warning Only a is left"}},
-		{"not reached", []told{{"a", well, nil}, {"b", report.Report{}, silent}}, []NodeFigures{a, longSilent},
+		{"stopped while it was asked", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}}, []NodeFigures{a}, nil},
+		{"one is left", []nodeReport{{"a", well, nil}}, []NodeFigures{a, node("b", "dead")}, []string{"warning Dead nodes: b.", "warning Only a is left"}},
+		{"not reached", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}}, []NodeFigures{a, longSilent},
 			[]string{"warning b is a cluster member but does not respond to this node, so its statistics are missing here: no answer."}},
-		{"starting", []told{{"a", well, nil}, {"b", unready(3), nil}, {"c", unready(3), nil}}, []NodeFigures{a, node("b", "joining"), c},
+		{"starting", []nodeReport{{"a", well, nil}, {"b", unready(3), nil}, {"c", unready(3), nil}}, []NodeFigures{a, node("b", "joining"), c},
 			[]string{"ok b is starting", "ok c is starting"}},
-		{"does not get ready", []told{{"a", well, nil}, {"b", unready(90), nil}}, []NodeFigures{a, node("b", "joining")}, []string{"warning b is not ready: waiting for 3 of 10"}},
-		{"leaving", []told{{"a", well, nil}, {"b", unready(3600), nil}}, []NodeFigures{a, node("b", "leaving")}, []string{"ok b is shutting down"}},
-		{"connections", []told{{"a", with(func(r *report.Report) { r.Warning = "b cannot connect" }), nil}}, []NodeFigures{a}, []string{"warning a: b cannot connect."}},
-		{"connections of two", []told{{"a", with(func(r *report.Report) { r.Warning = "c is not reached" }), nil}, {"b", with(func(r *report.Report) { r.Warning = "c is not reached" }), nil}},
+		{"does not get ready", []nodeReport{{"a", well, nil}, {"b", unready(90), nil}}, []NodeFigures{a, node("b", "joining")}, []string{"warning b is not ready: waiting for 3 of 10"}},
+		{"leaving", []nodeReport{{"a", well, nil}, {"b", unready(3600), nil}}, []NodeFigures{a, node("b", "leaving")}, []string{"ok b is shutting down"}},
+		{"connections", []nodeReport{{"a", with(func(r *report.Report) { r.Warning = "b cannot connect" }), nil}}, []NodeFigures{a}, []string{"warning a: b cannot connect."}},
+		{"connections of two", []nodeReport{{"a", with(func(r *report.Report) { r.Warning = "c is not reached" }), nil}, {"b", with(func(r *report.Report) { r.Warning = "c is not reached" }), nil}},
 			[]NodeFigures{a, b}, []string{"warning a, b: c is not reached."}},
-		{"no UDP", []told{{"a", with(func(r *report.Report) { r.OverTCP = 1 }), nil}}, []NodeFigures{a}, []string{"ok Gossip from a gets responses only over TCP"}},
+		{"no UDP", []nodeReport{{"a", with(func(r *report.Report) { r.OverTCP = 1 }), nil}}, []NodeFigures{a}, []string{"ok Gossip from a gets responses only over TCP"}},
 
-		{"upgrade", []told{{"a", well, nil}, {"b", with(func(r *report.Report) { r.Version = "v1.1.0" }), nil}, {"c", report.Report{}, report.ErrTooOld}},
+		{"upgrade", []nodeReport{{"a", well, nil}, {"b", with(func(r *report.Report) { r.Version = "v1.1.0" }), nil}, {"c", report.Report{}, report.ErrTooOld}},
 			[]NodeFigures{a, b, c}, []string{"ok The version on c is too old", "ok The nodes run different versions: v1.0.0 on a; v1.1.0 on b."}},
-		{"copies", []told{{"a", with(func(r *report.Report) { r.Copied = 4 }), nil}}, []NodeFigures{a}, []string{"ok Replication is 40% complete"}},
-		{"late copies", []told{{"a", with(func(r *report.Report) { r.Lag = 12 }), nil}}, []NodeFigures{a}, []string{"ok Replication lag is up to 12 seconds"}},
+		{"copies", []nodeReport{{"a", with(func(r *report.Report) { r.Copied = 4 }), nil}}, []NodeFigures{a}, []string{"ok Replication is 40% complete"}},
+		{"late copies", []nodeReport{{"a", with(func(r *report.Report) { r.Lag = 12 }), nil}}, []NodeFigures{a}, []string{"ok Replication lag is up to 12 seconds"}},
 
-		{"degraded for a moment", []told{{"a", degraded(7, 3, 0), nil}}, []NodeFigures{a}, []string{"ok Checks were briefly degraded: 10"}},
-		{"degraded by two nodes", []told{{"a", degraded(1, 0, 1, 0, 1, 0), nil}, {"b", degraded(0, 1, 0, 1, 0, 0), nil}}, []NodeFigures{a, b},
+		{"degraded for a moment", []nodeReport{{"a", degraded(7, 3, 0), nil}}, []NodeFigures{a}, []string{"ok Checks were briefly degraded: 10"}},
+		{"degraded by two nodes", []nodeReport{{"a", degraded(1, 0, 1, 0, 1, 0), nil}, {"b", degraded(0, 1, 0, 1, 0, 0), nil}}, []NodeFigures{a, b},
 			[]string{"warning Checks keep being degraded: 5"}},
-		{"degraded long ago", []told{{"a", degraded(append([]int{9}, make([]int, recent)...)...), nil}}, []NodeFigures{a}, nil},
+		{"degraded long ago", []nodeReport{{"a", degraded(append([]int{9}, make([]int, recentSteps)...)...), nil}}, []NodeFigures{a}, nil},
 
-		{"no room", []told{{"a", trouble(report.Dropped, 5), nil}, {"b", trouble(report.Dropped, 2), nil}}, []NodeFigures{a, b},
+		{"no room", []nodeReport{{"a", trouble(report.Dropped, 5), nil}, {"b", trouble(report.Dropped, 2), nil}}, []NodeFigures{a, b},
 			[]string{"warning Buckets were evicted for lack of capacity, so their keys lost usage (7 in the last five minutes, on a, b)."}},
-		{"limits file", []told{{"a", trouble(report.FileRefused, 1), nil}}, []NodeFigures{a},
+		{"limits file", []nodeReport{{"a", trouble(report.FileRefused, 1), nil}}, []NodeFigures{a},
 			[]string{"warning The changed limits file is invalid, so the previous limits stay in force (on a)."}},
-		{"limits for Envoy", []told{{"a", trouble(report.EnvoyRefused, 1), nil}}, []NodeFigures{a},
+		{"limits for Envoy", []nodeReport{{"a", trouble(report.EnvoyRefused, 1), nil}}, []NodeFigures{a},
 			[]string{"warning The changed Envoy rules are invalid, so the previous rules stay in force (on a)."}},
-		{"invalid Envoy rules from the start", []told{{"a", with(func(r *report.Report) {
+		{"invalid Envoy rules from the start", []nodeReport{{"a", with(func(r *report.Report) {
 			r.Troubles, r.EnvoyRules = map[string]int{report.EnvoyRefused: 1}, report.RulesMissing
 		}), nil}}, []NodeFigures{a}, []string{"warning No valid Envoy rules are loaded on a"}},
-		{"unready without Envoy rules", []told{{"a", with(func(r *report.Report) { r.Up, r.NotReady, r.EnvoyRules = 3, "no domain", report.RulesEmpty }), nil}},
+		{"unready without Envoy rules", []nodeReport{{"a", with(func(r *report.Report) { r.Up, r.NotReady, r.EnvoyRules = 3, "no domain", report.RulesEmpty }), nil}},
 			[]NodeFigures{a}, []string{"warning a is not ready: no domain.", "warning The Envoy configuration on a has no rules"}},
-		{"undefined limits", []told{{"a", with(func(r *report.Report) {
+		{"undefined limits", []nodeReport{{"a", with(func(r *report.Report) {
 			r.Troubles, r.Undefined = map[string]int{report.UnknownLimit: 3}, map[string]int{"a\nb": 1, "lgin": 2}
 		}), nil}}, []NodeFigures{a}, []string{`warning Checks failed because they name an undefined limit: "lgin", "a\nb" (3 in`}},
 	} {

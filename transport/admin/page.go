@@ -13,7 +13,7 @@ var page embed.FS
 
 // policy lets the page load its own files and its figures. So nothing that a client has sent, such as a key,
 // could run as a script, even if the page took it for more than text.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 func registerPage(mux router) {
@@ -35,7 +35,7 @@ func serveModule(w http.ResponseWriter, r *http.Request) {
 
 func servePageFile(w http.ResponseWriter, r *http.Request, file string) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", policy)
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cache-Control", "no-cache") // an upgraded node has a new page

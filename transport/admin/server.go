@@ -22,7 +22,7 @@ import (
 type Server struct {
 	tls     *tls.Config // with nil, all requests come in plain text
 	http    *http.Server
-	silent  *sync.Map // has each net.Conn on which no request has arrived
+	unused  *sync.Map // has each net.Conn on which no request has arrived
 	running sync.WaitGroup
 
 	draining atomic.Bool
@@ -31,18 +31,18 @@ type Server struct {
 // NewServer returns a server that does not run yet. If it has settings for TLS, it accepts plain text from
 // this machine alone.
 func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
-	s := &Server{tls: settings, silent: new(sync.Map), http: &http.Server{
+	s := &Server{tls: settings, unused: new(sync.Map), http: &http.Server{
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          slog.NewLogLogger(l.Handler(), slog.LevelWarn),
 	}}
-	s.http.Handler = s.endingConnections(receive(h))
+	s.http.Handler = s.closeWhenDraining(checkTransport(h))
 	s.http.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateNew {
-			s.silent.Store(c, nil)
+			s.unused.Store(c, nil)
 		} else {
-			s.silent.Delete(c)
+			s.unused.Delete(c)
 		}
 	}
 	return s
@@ -54,7 +54,7 @@ const bodyTimeout = 10 * time.Second
 
 // receive refuses requests that should have come over TLS, and sets the timeout of bodies. Bodies that no
 // handler reads need it too, since net/http reads them to their end.
-func receive(next http.Handler) http.Handler {
+func checkTransport(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
 			// This fails only in tests, which have no connection.
@@ -82,7 +82,7 @@ func (s *Server) Start(l net.Listener) {
 
 // Close waits for open requests until ctx ends, and then closes their connections. It may be called twice.
 func (s *Server) Close(ctx context.Context) error {
-	defer time.AfterFunc(sockets.SilentGrace, s.dropSilent).Stop()
+	defer time.AfterFunc(sockets.SilentGrace, s.closeUnused).Stop()
 	err := s.http.Shutdown(ctx)
 	if err != nil {
 		err = errors.Join(fmt.Errorf("wait for open requests: %w", err), s.http.Close())
@@ -91,9 +91,9 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// dropSilent closes the connections without a request. During a shutdown, net/http would not serve one any more.
-func (s *Server) dropSilent() {
-	for c := range s.silent.Range {
+// closeUnused closes the connections without a request. During a shutdown, net/http would not serve one any more.
+func (s *Server) closeUnused() {
+	for c := range s.unused.Range {
 		_ = c.(net.Conn).Close() // it was not used
 	}
 }
@@ -101,8 +101,8 @@ func (s *Server) dropSilent() {
 // Drain makes responses end their connections from now on, so that callers behind a load balancer move to other nodes before Close.
 func (s *Server) Drain() { s.draining.Store(true) }
 
-// endingConnections carries out Drain. SetKeepAlivesEnabled would also close idle connections, on which a request may be on its way.
-func (s *Server) endingConnections(next http.Handler) http.Handler {
+// closeWhenDraining carries out Drain. SetKeepAlivesEnabled would also close idle connections, on which a request may be on its way.
+func (s *Server) closeWhenDraining(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.draining.Load() {
 			w.Header().Set("Connection", "close")
@@ -123,49 +123,49 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	plain := &buffered{secure.Patient(c), bufio.NewReader(c)}
-	return &conn{buffered: plain, tls: tls.Server(plain, l.settings), spoken: plain}, nil
+	plain := &bufferedConn{secure.Patient(c), bufio.NewReader(c)}
+	return &conn{bufferedConn: plain, tls: tls.Server(plain, l.settings), stream: plain}, nil
 }
 
 // A buffered connection allows to look at the next bytes without reading them.
-type buffered struct {
+type bufferedConn struct {
 	net.Conn
 	in *bufio.Reader
 }
 
-func (b *buffered) Read(into []byte) (int, error) { return b.in.Read(into) }
+func (b *bufferedConn) Read(into []byte) (int, error) { return b.in.Read(into) }
 
 // NetConn returns the wrapped connection.
-func (b *buffered) NetConn() net.Conn { return b.Conn }
+func (b *bufferedConn) NetConn() net.Conn { return b.Conn }
 
 // A conn speaks TLS or plain HTTP, as the client does.
 type conn struct {
-	*buffered
-	tls    *tls.Conn // speaks TLS over buffered
-	begun  bool      // the client has sent its first byte
-	spoken net.Conn  // buffered or tls; final once begun is set
+	*bufferedConn
+	tls      *tls.Conn // speaks TLS over buffered
+	detected bool      // the client has sent its first byte
+	stream   net.Conn  // buffered or tls; final once begun is set
 }
 
 // Read finds out at its first call whether the client speaks TLS. The handshake is part of that call, so it
 // is bound by the timeout for the headers of a request.
 func (c *conn) Read(into []byte) (int, error) {
-	if c.begun {
-		return c.spoken.Read(into)
+	if c.detected {
+		return c.stream.Read(into)
 	}
 	first, err := c.in.Peek(1)
 	if err != nil {
 		return 0, err
 	}
-	c.begun = true
+	c.detected = true
 	if handshake.Begins(first) {
-		c.spoken = c.tls
+		c.stream = c.tls
 	}
-	n, err := c.spoken.Read(into)
-	handshake.FirstRead(c.spoken, err)
+	n, err := c.stream.Read(into)
+	handshake.FirstRead(c.stream, err)
 	return n, err
 }
 
-func (c *conn) Write(from []byte) (int, error) { return c.spoken.Write(from) }
+func (c *conn) Write(from []byte) (int, error) { return c.stream.Write(from) }
 
 // Close also tells the client that TLS ends, if there was a handshake. The server may call it at any time.
 func (c *conn) Close() error { return c.tls.Close() }
@@ -176,5 +176,5 @@ type connKey struct{}
 // certificate.
 func lacksTLS(r *http.Request) bool {
 	c, ok := r.Context().Value(connKey{}).(*conn)
-	return ok && c.spoken != c.tls && !isLoopback(r)
+	return ok && c.stream != c.tls && !isLoopback(r)
 }

@@ -114,7 +114,7 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if key != "" { // the gaps stay those of all keys, so a report is never complete by mistake
-		keys := spellings(h.limits.Set(), q.Limit, key)
+		keys := recordedKeys(h.limits.Set(), q.Limit, key)
 		page.Rows = slices.DeleteFunc(page.Rows, func(row bucket.KeyUsage) bool { return !slices.Contains(keys, row.Key) })
 	}
 	status := UsageStatus{NextCursor: page.Next, Complete: len(page.Gaps) == 0, Incomplete: page.Gaps, Progress: page.Progress}
@@ -253,8 +253,8 @@ func (r *rowReader) number(before string) int64 {
 	return n
 }
 
-// A gapKeeper is a UsageLister that also knows the gaps of all reports.
-type gapKeeper interface {
+// A gapStore is a UsageLister that also knows the gaps of all reports.
+type gapStore interface {
 	OpenGaps(ctx context.Context, await bool) []usage.OpenGap
 	Accept(ctx context.Context, id, by, reason string) (usage.Interval, error)
 }
@@ -273,7 +273,7 @@ type OpenGap struct {
 }
 
 type gapHandler struct {
-	gaps gapKeeper
+	gaps gapStore
 	auditor
 }
 

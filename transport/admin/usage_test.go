@@ -229,13 +229,13 @@ func TestAdviceOfGaps(t *testing.T) {
 	for i := range 6 {
 		p.gaps = append(p.gaps, usage.Interval{ID: fmt.Sprint("later-", i), Reason: usage.Lost, From: p.gaps[0].From + 1})
 	}
-	o := &overviewer{config: p.config}
+	o := &reportCollector{config: p.config}
 	o.config.Ring = cluster{}
-	if advice := o.adviseOfGaps(t.Context(), false); len(advice) > 0 {
+	if advice := o.adviseOnGaps(t.Context(), false); len(advice) > 0 {
 		t.Errorf("a node that is not ready advises %+v", advice)
 	}
 	o.config.Ring = readyCluster{}
-	advice := o.adviseOfGaps(t.Context(), false)
+	advice := o.adviseOnGaps(t.Context(), false)
 	const first, last = "Usage reports of api are incomplete from 2027-01-17T12:00:00Z (gap g1): node n:", "Usage reports have 2 more open gaps."
 	if len(advice) != 6 || !strings.HasPrefix(advice[0].Text, first) || advice[5].Text != last {
 		t.Errorf("the advice is %+v", advice)
