@@ -1,9 +1,31 @@
-// Package admin serves the admin port of a node. Operators, and the commands of the program tokenring, look
-// at metrics, members, partitions, limits, single buckets, usage, events and profiles there, and change limits, buckets and
-// gossip keys.
+// Package admin serves the admin port of a node. Through it, operators and the tokenring CLI inspect metrics, members,
+// partitions, limits, keys, usage, events and profiles, and change limits, keys and the gossip keyring.
 //
-// Processes on the machine of the node may use everything without a token, so the port is only open on
-// loopback by default. Other machines need a token with the permission admin, support or read.
+// Processes on the node's machine need no token, so by default the port listens only on loopback. Other machines need
+// a token with the admin, support or read permission.
+//
+// Start reading at [Handler] and register in admin.go, which wire up all routes. The other files are:
+//
+//	server.go         the HTTP server: TLS and plain HTTP on one port, draining and shutdown
+//	authorize.go      who may call which route
+//	http.go           helpers of all handlers: bodies, queries, the audit log and error responses
+//	limits.go         /v1/limits: reading and editing limits and overrides, ETags, diffs and suggestions
+//	limits_json.go    the JSON form of limits
+//	older_clients.go  guards against older CLIs, which would drop fields that they do not know
+//	keys.go           /v1/keys/{limit}: the state of one key, resets and unlocks
+//	bans_grants.go    the ban and the grant of a key
+//	key_lookup.go     /v1/keys: one key under all limits
+//	verdict.go        the sentence that says whether a key is allowed, and which commands change that
+//	cluster.go        /v1/members, /v1/ring and /v1/keyring
+//	overview.go       /v1/overview and /v1/top: the statistics of all nodes, added up
+//	advice.go         problems found in those statistics, with their remedies
+//	doctor.go         /v1/doctor: the advice and a production checklist, as checks that pass or fail
+//	usage.go          /v1/usage and /v1/gaps: usage reports of quotas
+//	events.go         /v1/events: recent events of keys, such as denials
+//	page.go           the static files of the admin page
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package admin
 
 import (
@@ -26,27 +48,28 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// A Cluster shows its members.
+// A Cluster provides this node's view of the cluster's members.
 type Cluster interface {
 	View() members.View
 }
 
-// Ring shows which node holds which partition, as far as this node knows.
+// Ring reports which node owns each partition, as far as this node knows.
 type Ring interface {
 	Counts() ownership.Counts
-	Places() []replication.Place // by partition
+	Places() []replication.Place // the state of each partition, indexed by partition number
 	NotReady() string            // why this node is not ready, or ""
 }
 
-// Connections shows whether this node is connected to the run of another node that has this boot number.
+// Connections reports whether this node has a peer connection to another node. The boot number identifies that node's
+// incarnation: one run of its process.
 type Connections interface {
 	Connected(boot uint64) bool
 }
 
-// Envoy knows the rules of Envoy's rate limit service.
+// Envoy gives access to the rules of this node's Envoy rate limit service.
 type Envoy interface {
-	WriteRules(io.Writer) error                                               // a line for each
-	CheckOf(limit, key string, cost int64) (c node.Check, ok bool, err error) // of one bucket
+	WriteRules(io.Writer) error                                               // writes one line per rule
+	CheckOf(limit, key string, cost int64) (c node.Check, ok bool, err error) // builds the check for a key; ok is false if limit is no Envoy rule
 }
 
 // Config has the parts of a node that the admin port shows and changes.
@@ -58,17 +81,17 @@ type Config struct {
 	Ring        Ring
 	Connections Connections
 	Limits      *limits.Registry
-	Limiter     request.Limiter // reads and fills single buckets
+	Limiter     request.Limiter // peeks at, resets and unlocks buckets
 	Keyring     Keyring
 	Reports     Reports
 	Usage       UsageLister
 	Events      eventFeed               // may be nil
 	Traffic     trafficAnalyser         // may be nil
-	Counts      func(limit string) bool // whether checks are counted under this name
+	Counts      func(limit string) bool // reports whether statistics are kept under this limit name
 	Envoy       Envoy                   // nil if Envoy's service is off
-	// Tokens are the tokens that operators may show. With nil, other machines may only read the metrics.
+	// Tokens are the tokens that operators may present. If it is nil, other machines may only read the metrics.
 	Tokens *identity.Tokens
-	Audit  *slog.Logger // gets a line for each change; may be nil
+	Audit  *slog.Logger // the audit log, with one line per change; may be nil
 }
 
 // Handler returns the handler of the admin port.
@@ -122,13 +145,13 @@ func register(mux router, c Config) {
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 }
 
-// MetricsHandler returns a handler that answers every request with the metrics.
+// MetricsHandler returns a handler that serves the Prometheus metrics, whatever the request's path.
 func MetricsHandler(g prometheus.Gatherer) http.Handler {
 	return promhttp.HandlerFor(g, promhttp.HandlerOpts{})
 }
 
-// MetricsOnly returns a handler that serves the metrics at /metrics and nothing else, for scrapers that must
-// not reach the admin port. It can serve them at more paths.
+// MetricsOnly returns a handler that serves the metrics at /metrics and nothing else, for scrapers that must not reach
+// the admin port. The arguments in more are additional paths for the metrics.
 func MetricsOnly(g prometheus.Gatherer, more ...string) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", MetricsHandler(g))

@@ -24,14 +24,14 @@ type Advice struct {
 	Level string `json:"level"`
 	Text  string `json:"text"`
 	Do    string `json:"do"`
-	Check string `json:"check"` // the check of tokenring doctor to which it belongs
+	Check string `json:"check"` // the check of "tokenring doctor" under which this advice is listed
 }
 
 // Levels of advice.
 const (
-	levelOK      = "ok"      // nobody needs to do anything now
-	levelWarning = "warning" // somebody should do something
-	levelError   = "error"   // nodes are not deciding
+	levelOK      = "ok"      // informational: no action is needed now
+	levelWarning = "warning" // an operator should act
+	levelError   = "error"   // nodes have stopped deciding checks
 )
 
 // sortAdvice puts the most urgent first.
@@ -44,11 +44,11 @@ func sortAdvice(all []Advice) {
 }
 
 const (
-	recentSteps             = 12  // steps of a history that count for advice: a minute
-	briefSteps              = 4   // steps with degraded checks that are usual when a node dies or stands still
-	failureDetectionSeconds = 15  // seconds without an answer, after which a node that stopped would be known to be dead
-	startupSeconds          = 60  // seconds in which a node may still wait for its share of the keys
-	maxLagSeconds           = 5.0 // seconds that copies may be behind under load
+	recentSteps             = 12  // how many of the latest 5-second steps of a time series the advice considers: one minute
+	briefSteps              = 4   // this many steps with degraded checks are normal when a node dies or stalls
+	failureDetectionSeconds = 15  // after this long without a report, a stopped node would have been declared dead
+	startupSeconds          = 60  // how long a new node may stay unready while it takes over its partitions
+	maxLagSeconds           = 5.0 // the replication lag that is normal under load
 )
 
 // Actions that several kinds of advice share.
@@ -58,13 +58,18 @@ const (
 	fixSecretFile = "Correct the error in the log before the node restarts: it may not start with this file."
 )
 
+// An adviser collects advice. Each of its methods named on... examines one subject, and adds advice if it finds a
+// problem.
 type adviser []Advice
 
+// add appends advice: check is the doctor's check that it belongs to, do is the remedy, and format describes the
+// problem.
 func (a *adviser) add(check, level, do, format string, args ...any) {
 	*a = append(*a, Advice{level, fmt.Sprintf(format, args...), do, check})
 }
 
-// advise looks at the reports and the members of a cluster. With redis, no node owns buckets.
+// advise derives advice from the reports and the members of a cluster, the most urgent first. If redis is set, the
+// buckets are in Redis and no node owns any.
 func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	a := adviser{}
 	minNodes := minNodesStateOf(all)
@@ -87,7 +92,7 @@ func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	a.onLostZones(nodes)
 	a.onDead(dead, live, minNodes, redis)
 	a.onMinNodes(minNodes, len(live), len(dead))
-	if !redis && !minNodes.stopped { // a minority sees only a part of the zones
+	if !redis && !minNodes.stopped { // nodes below --min-nodes are a minority, which sees only some of the zones
 		a.onZones(all, nodes)
 	}
 	a.onConnections(all)
@@ -107,7 +112,8 @@ func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	return a
 }
 
-// isReplaced reports whether a living member has the address of a dead one, as after a rename.
+// isReplaced reports whether a live member has the address of a dead one, as after a node was restarted with another
+// id.
 func isReplaced(dead *NodeFigures, nodes []NodeFigures) bool {
 	return dead.Addr != "" && slices.ContainsFunc(nodes, func(n NodeFigures) bool {
 		return n.Addr == dead.Addr && n.State != members.Dead.String()
@@ -137,10 +143,10 @@ func (a *adviser) onDead(dead, live []string, minNodes minNodesState, redis bool
 	}
 }
 
-// onNode says what is unusual about one node. A node that starts or stops is no reason to worry, and neither is
-// one that has just died.
+// onNode reports an unusual state of one node. A node that is starting, stopping or has only just stopped responding
+// gets a note and no warning.
 func (a *adviser) onNode(n *NodeFigures, t *nodeReport, minNodes minNodesState) {
-	if errors.Is(t.err, report.ErrTooOld) { // see onVersions
+	if errors.Is(t.err, report.ErrTooOld) { // not a failure: onVersions reports nodes that are too old
 		t = &nodeReport{node: t.node}
 	}
 	joinedAfterReports := t.node == ""
@@ -156,7 +162,7 @@ func (a *adviser) onNode(n *NodeFigures, t *nodeReport, minNodes minNodesState) 
 	case t.err != nil:
 		a.add(checkMembers, levelWarning, "Check its log, its load and the expiry of its certificate, and that all nodes can reach its peer port, "+n.Addr+".",
 			"%s is a cluster member but does not respond to this node, so its statistics are missing here: %v.", n.ID, t.err)
-	case t.NotReady != "" && (t.Up >= startupSeconds || t.EnvoyRules != ""): // waiting does not bring rules
+	case t.NotReady != "" && (t.Up >= startupSeconds || t.EnvoyRules != ""): // missing Envoy rules are a problem even during startup
 		a.add(checkMembers, levelWarning, "If this persists, check its log. Load balancers send it no traffic until it is ready.", "%s is not ready: %s.", n.ID, t.NotReady)
 	case t.NotReady != "" || n.State == members.Joining.String() || joinedAfterReports:
 		a.add(checkMembers, levelOK, noAction, "%s is starting and taking over its share of the keys.", n.ID)
@@ -165,16 +171,17 @@ func (a *adviser) onNode(n *NodeFigures, t *nodeReport, minNodes minNodesState) 
 	}
 }
 
-// onConnections says what is wrong between nodes that run. Several often report the same.
+// onConnections reports connection problems between running nodes. Nodes that report the same warning are listed in one
+// piece of advice.
 func (a *adviser) onConnections(all []nodeReport) {
 	var warnings, overTCP []string
 	from := map[string][]string{}
-	namesSlowLink := map[string]bool{} // by warning
+	namesSlowLink := map[string]bool{} // keyed by the text of the warning
 	for _, t := range all {
-		if t.BelowMinNodes { // see onMinNodes
+		if t.BelowMinNodes { // onMinNodes reports that state, so keep only the connection problems
 			t.Warning = t.Unreached
 		}
-		if t.Warning != "" && t.NotReady == "" { // otherwise the reason for that says the same
+		if t.Warning != "" && t.NotReady == "" { // for an unready node, onNode reports the same problem
 			if from[t.Warning] == nil {
 				warnings = append(warnings, t.Warning)
 			}
@@ -236,6 +243,8 @@ func (a *adviser) onMissingShadowDenials(nodes []string) {
 	}
 }
 
+// onDegradedChecks reports checks of the last minute that were decided without their owner or Redis, and names the
+// likely cause.
 func (a *adviser) onDegradedChecks(all []nodeReport, minNodes minNodesState, redis bool) {
 	var degraded []int
 	for _, t := range all {
@@ -264,19 +273,20 @@ func (a *adviser) onDegradedChecks(all []nodeReport, minNodes minNodesState, red
 	}
 }
 
-// onReplication says which copies are missing or late.
+// onReplication reports incomplete replication, and high replication lag.
 func (a *adviser) onReplication(all []nodeReport) {
 	owned := 0
 	replicated := 0
 	lag := 0.0
-	replicating := 0        // nodes that are known to keep replicas: old releases do not report --replicas 0
-	for _, t := range all { // onCapacity explains the incomplete ones
-		if t.BelowMinNodes { // its paused partitions count as copied, but not as held
+	replicating := 0        // nodes that certainly keep replicas; older releases do not report --replicas 0
+	for _, t := range all { // replicas that have lost buckets to eviction count as complete here: onCapacity reports them
+		if t.BelowMinNodes { // such a node reports its paused partitions as replicated but not as owned, which would skew the ratio
 			continue
 		}
 		owned += t.Partitions
 		replicated += t.Copied + t.Incomplete
 		lag = max(lag, t.Lag)
+		// The TLS field is nil only in reports of older releases.
 		if t.TLS != nil && !t.NoReplicas {
 			replicating++
 		}
@@ -308,7 +318,8 @@ func (a *adviser) onEnvoyRules(all []nodeReport) {
 	}
 }
 
-// troubles says what each kind means and what to do, in the order in which they are shown.
+// problemKinds maps each kind of problem that nodes count in report.Report.Troubles to its description and its remedy.
+// Advice is shown in this order.
 var problemKinds = []struct{ check, name, text, do string }{
 	{
 		checkCapacity, report.Dropped, "Buckets were evicted for lack of capacity, so their keys lost usage",
@@ -363,13 +374,14 @@ var problemKinds = []struct{ check, name, text, do string }{
 	},
 }
 
+// onProblems adds a warning for each of the problemKinds that some node has counted.
 func (a *adviser) onProblems(all []nodeReport) {
 	for _, kind := range problemKinds {
 		count := 0
 		nodes := []string{}
 		for _, t := range all {
 			if kind.name == report.EnvoyRefused && t.EnvoyRules != "" {
-				continue // it has no previous rules: see onEnvoyRules
+				continue // the node has no previous rules that could stay in force: onEnvoyRules reports that
 			}
 			if n := t.Troubles[kind.name]; n > 0 {
 				count += n
@@ -380,7 +392,7 @@ func (a *adviser) onProblems(all []nodeReport) {
 			continue
 		}
 		where := "on " + strings.Join(nodes, ", ")
-		if kind.check != checkFiles { // these are so until they are mended
+		if kind.check != checkFiles { // an invalid file is a lasting state, so it has no count
 			where = fmt.Sprintf("%d in the last five minutes, %s", count, where)
 		}
 		text := kind.text
@@ -394,7 +406,8 @@ func (a *adviser) onProblems(all []nodeReport) {
 	}
 }
 
-// undefinedLimits lists the undefined limits with the most checks. Clients choose the names, so they are quoted.
+// undefinedLimits lists the names of undefined limits that checks have used most. Clients choose these names, so they
+// are quoted.
 func undefinedLimits(all []nodeReport) string {
 	checks := map[string]int{}
 	for _, t := range all {
@@ -405,11 +418,12 @@ func undefinedLimits(all []nodeReport) string {
 	return listHighest(checks)
 }
 
-// A minimum is what the reports say about --min-nodes.
+// A minNodesState summarizes what the reports say about --min-nodes. A node that reaches fewer members than that stops
+// deciding checks.
 type minNodesState struct {
-	lowest, highest int      // values of the flag; they differ while it is being changed
-	below           []string // nodes that have stopped deciding
-	stopped         bool     // no node that has reported is deciding, so no key fails over
+	lowest, highest int      // the range of the flag over all nodes; they differ during a rolling change
+	below           []string // ids of the nodes that reach too few members
+	stopped         bool     // all nodes that have reported are in below, so no key fails over
 }
 
 func minNodesStateOf(all []nodeReport) minNodesState {
@@ -432,7 +446,8 @@ func minNodesStateOf(all []nodeReport) minNodesState {
 	return m
 }
 
-// onMinNodes says which nodes have stopped deciding, or that the next failure would stop them.
+// onMinNodes reports nodes that are below --min-nodes, differing values of the flag, or that one more failure would
+// stop the cluster.
 func (a *adviser) onMinNodes(m minNodesState, live, dead int) {
 	switch {
 	case len(m.below) > 0:
@@ -464,7 +479,7 @@ func (a *adviser) onLostZones(nodes []NodeFigures) {
 	}
 }
 
-// onZones says why the loss of a zone would reset buckets.
+// onZones warns if the loss of an availability zone would reset buckets, or if the zones are unevenly filled.
 func (a *adviser) onZones(all []nodeReport, nodes []NodeFigures) {
 	zones := liveZones(nodes)
 	var with, without []string
@@ -492,7 +507,7 @@ func (a *adviser) onZones(all []nodeReport, nodes []NodeFigures) {
 	case len(zones) == 1:
 		a.add(checkZones, levelWarning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
 			slices.Collect(maps.Keys(zones))[0])
-		return // so no partition can have a replica in another zone
+		return // skip onZoneReplicas, which would report every partition
 	case zones.Uneven():
 		a.add(checkZones, levelWarning, "Run the same number of nodes in each zone.",
 			"Zones are uneven (%s), so the nodes of small zones keep more replicas and need more memory.", listZones(zones))
@@ -502,8 +517,8 @@ func (a *adviser) onZones(all []nodeReport, nodes []NodeFigures) {
 	}))
 }
 
-// onZoneReplicas counts the partitions without a replica in another zone. That passes by itself while the membership is
-// changing, or if their replicas are still being filled.
+// onZoneReplicas reports partitions without a replica in another zone. It is only a note while members are joining or
+// leaving, or while replicas are still being filled, since it then resolves by itself.
 func (a *adviser) onZoneReplicas(all []nodeReport, remedy string, changing bool) {
 	count := 0
 	persists := false
@@ -527,7 +542,7 @@ func (a *adviser) onZoneReplicas(all []nodeReport, remedy string, changing bool)
 		count, strings.Join(owners, ", "))
 }
 
-// liveZones counts the nodes that are not dead.
+// liveZones counts the live nodes in each zone.
 func liveZones(nodes []NodeFigures) ownership.Zones {
 	zones := ownership.Zones{}
 	for _, n := range nodes {
@@ -546,7 +561,8 @@ func listZones(zones ownership.Zones) string {
 	return strings.Join(list, ", ")
 }
 
-// onCapacity says which nodes are about to evict usage, or have evicted from their replicas.
+// onCapacity warns of nodes that are close to evicting buckets with usage, or that have already evicted buckets from
+// their replicas.
 func (a *adviser) onCapacity(all []nodeReport) {
 	var full, evicting []string
 	load := 0.0
@@ -580,7 +596,8 @@ func (a *adviser) onCapacity(all []nodeReport) {
 // limitsWithLosses lists the limits that have lost the most buckets with usage to eviction.
 func limitsWithLosses(all []nodeReport) string { return listHighest(problemsByLimit(all, report.Lost)) }
 
-// problemsByLimit adds up the troubles whose kind is a prefix and the name of a limit.
+// problemsByLimit sums the counters in report.Report.Troubles whose key is prefix followed by a limit's name. It
+// returns the sums by that name.
 func problemsByLimit(all []nodeReport, prefix string) map[string]int {
 	counts := map[string]int{}
 	for _, t := range all {
@@ -603,7 +620,8 @@ func listHighest(counts map[string]int) string {
 	return strings.Join(names, ", ")
 }
 
-// onUnknownPlans warns of checks that name a plan which their limit lacks. No caller sees an error for them.
+// onUnknownPlans warns of checks that name a plan which their limit lacks. Such checks succeed, so their callers would
+// not notice.
 func (a *adviser) onUnknownPlans(all []nodeReport) {
 	if checks := problemsByLimit(all, report.UnknownPlan); len(checks) > 0 {
 		a.add(checkCallers, levelWarning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
@@ -612,7 +630,8 @@ func (a *adviser) onUnknownPlans(all []nodeReport) {
 	}
 }
 
-// onDifferingFiles warns of nodes whose limits files differ. It names the smallest side, which differs from the most nodes.
+// onDifferingFiles warns if the limits files of the nodes differ. It names the node that disagrees with the most other
+// nodes, which is the likely outlier.
 func (a *adviser) onDifferingFiles(all []nodeReport) {
 	var outlier nodeReport
 	for _, t := range all {
@@ -627,7 +646,7 @@ func (a *adviser) onDifferingFiles(all []nodeReport) {
 	}
 }
 
-// renewals has the remedy for each file with a certificate that is ending.
+// renewals has the remedy for an expiring certificate, by the flag that names its file.
 var renewals = map[string]string{
 	"peer-cert": renewCertificate,
 	"tls-cert":  renewCertificate,
@@ -638,7 +657,7 @@ var renewals = map[string]string{
 
 const renewCertificate = "Issue a new one with tokenring init --renew or your own CA, and replace the file. Nodes reload it without a restart."
 
-// onCertificates names the certificates that should have been renewed.
+// onCertificates warns of certificates that have expired or expire soon.
 func (a *adviser) onCertificates(all []nodeReport) {
 	for _, flag := range slices.Sorted(maps.Keys(renewals)) {
 		if nodes, first := certificatesWith(all, flag, true); nodes != "" {
@@ -651,7 +670,8 @@ func (a *adviser) onCertificates(all []nodeReport) {
 	}
 }
 
-// certificatesWith lists the nodes on which the certificate of a flag is ending, and has expired or not. first is the earliest expiry.
+// certificatesWith lists the nodes on which the certificate of a flag has expired or, if expired is false, expires
+// soon. It also returns the earliest of their expiry times.
 func certificatesWith(all []nodeReport, flag string, expired bool) (nodes, first string) {
 	var ids []string
 	var ends []time.Time
@@ -669,7 +689,7 @@ func certificatesWith(all []nodeReport, flag string, expired bool) (nodes, first
 	return strings.Join(ids, ", "), slices.MinFunc(ends, time.Time.Compare).UTC().Format(time.RFC3339)
 }
 
-// tls returns an empty state for a node that has reported none.
+// tls returns the node's TLS state, which is empty if the node has reported none.
 func (t *nodeReport) tls() report.TLS {
 	if t.TLS == nil {
 		return report.TLS{}
@@ -677,11 +697,12 @@ func (t *nodeReport) tls() report.TLS {
 	return *t.TLS
 }
 
-// toleratedCloses is how many connections may be closed without a request, beyond one on each node, and still be taken for a scanner
-// or a timeout. The other causes are certain, and a gateway that fails open may retry only rarely, so each of those counts.
+// toleratedCloses is how many connections that close without a request are attributed to a port scanner or a timeout,
+// in addition to one per node. All other causes of failed handshakes are certain misconfigurations. A single one of
+// those is a warning, since a gateway that fails open may retry only rarely.
 const toleratedCloses = 2
 
-// failedHandshakes are those of one port and cause, on all nodes.
+// failedHandshakes sums up the failed TLS handshakes of all nodes for one port and one cause.
 type failedHandshakes struct {
 	port, cause string
 	count       int
@@ -716,7 +737,7 @@ func (a *adviser) onHandshakes(all []nodeReport) {
 	}
 }
 
-// onUnsavedUsage warns of billed quotas on nodes without --data.
+// onUnsavedUsage warns of billed quotas on nodes without --data, whose usage is only in memory.
 func (a *adviser) onUnsavedUsage(all []nodeReport) {
 	var nodes, names []string
 	for _, t := range all {
@@ -731,7 +752,8 @@ func (a *adviser) onUnsavedUsage(all []nodeReport) {
 	}
 }
 
-// adviseOnDormant warns of overrides whose limit a bad file may have taken away.
+// adviseOnDormant warns of dormant overrides: those that no longer apply because their limit was deleted or has changed
+// its kind. A faulty limits file may be the cause.
 func (o *reportCollector) adviseOnDormant() []Advice {
 	a := adviser{}
 	names := []string{}
@@ -745,10 +767,11 @@ func (o *reportCollector) adviseOnDormant() []Advice {
 	return a
 }
 
-// adviseOnGaps warns of gaps when they arise, so that the invoice job is not the first to notice.
+// adviseOnGaps warns of open gaps, which are times for which usage reports may lack checks. Operators then learn of
+// them before an invoice job does. With await, it first waits for current data from the other nodes.
 func (o *reportCollector) adviseOnGaps(ctx context.Context, await bool) (a adviser) {
 	gaps, ok := o.config.Usage.(gapStore)
-	if !ok || o.config.Ring.NotReady() != "" { // a node that starts has yet to hear from the others
+	if !ok || o.config.Ring.NotReady() != "" { // a starting node has not yet received the other nodes' data
 		return nil
 	}
 	open := gaps.OpenGaps(ctx, await)

@@ -22,7 +22,8 @@ var readRoutes = []string{
 	"GET /v1/gaps", "GET /v1/doctor", "GET /v1/events", "GET /v1/limits/{name}/suggest",
 }
 
-// permissionFor returns the permission that a request needs. One without a route only gets a 404 or 405.
+// permissionFor returns the permission that a request needs. A request that matches no route needs only the read
+// permission, since it just gets a 404 or 405.
 func permissionFor(mux *http.ServeMux, r *http.Request) identity.Right {
 	switch _, pattern := mux.Handler(r); {
 	case pattern == "" || slices.Contains(readRoutes, pattern):
@@ -33,12 +34,13 @@ func permissionFor(mux *http.ServeMux, r *http.Request) identity.Right {
 	return identity.MayAdmin
 }
 
-// namesManyClients reports whether the query of a route for keys selects all keys, or a network.
+// namesManyClients reports whether the query of a /v1/keys request selects all keys, or a whole network.
 func namesManyClients(query url.Values) bool {
 	return query.Has("all") || slices.ContainsFunc(query["key"], isNetwork)
 }
 
-// nat64 has all IPv4 clients behind a translator (RFC 6052). An address in it stands for this whole network, like any IPv6 address.
+// nat64 contains all IPv4 clients behind a NAT64 translator (RFC 6052). IPv6 clients are limited by their /64 network,
+// so a single address in this prefix stands for all those clients.
 var nat64 = netip.MustParsePrefix("64:ff9b::/64")
 
 // isNetwork reports whether a key stands for more than a single client.
@@ -59,9 +61,9 @@ func isNetwork(key string) bool {
 	return p.Bits() < identity.Network(p.Addr()).Bits()
 }
 
-// authorize lets requests through that come from this machine, or have a token that permits them. Two kinds of
-// requests only seem to come from an operator on this machine. Web pages that are open in a browser here may
-// change nothing, and read nothing. What a service mesh passes on from other machines is refused.
+// authorize passes on requests that come from this machine, or whose token has the needed permission. It rejects two
+// kinds of requests that only seem to come from a local operator: those from foreign web pages in a local browser, and
+// those that a service mesh's local proxy forwards from other machines.
 func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
 	crossOrigin := http.NewCrossOriginProtection()
 	next := limitBodies(mux, withJSONErrors(mux))
@@ -167,22 +169,22 @@ func isLocal(r *http.Request) bool {
 	return err == nil && identity.SameMachine(from.Addr(), identity.Peer(local))
 }
 
-// isLoopback reports whether a request comes from a loopback address. That is this machine, or another one
-// whose connection a proxy on this machine has passed on.
+// isLoopback reports whether a request comes from a loopback address. Its sender is either this machine, or another
+// machine whose connection a local proxy has forwarded.
 func isLoopback(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && from.Addr().Unmap().IsLoopback()
 }
 
-// isRemote reports whether a request comes over TCP from an address other than loopback. The permissions of its
-// file protect a Unix socket.
+// isRemote reports whether a request comes over TCP from an address other than loopback. A request on a Unix socket is
+// never remote, since file permissions protect the socket.
 func isRemote(r *http.Request) bool {
 	_, overTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	return overTCP && !isLoopback(r)
 }
 
-// isDNSName reports whether a Host header has a host name, to which anybody can give the address of this machine
-// in DNS. It is false for localhost and for an empty header, which no browser sends.
+// isDNSName reports whether a Host header has a DNS name, which its owner could point at this machine. It is false for
+// IP addresses, for localhost and for an empty header, which no browser sends.
 func isDNSName(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

@@ -20,13 +20,13 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// This file serves the bans and grants of keys.
+// A ban denies all checks of a key, and a grant raises its quota. The package limits calls both layers.
 
-// A banOrGrantRequest has what a PUT of a ban or a grant names.
+// A banOrGrantRequest is a parsed PUT of a ban or a grant.
 type banOrGrantRequest struct {
 	id     limits.ID
 	amount int64
-	until  time.Time // zero if it is not named
+	until  time.Time // zero if the request names no expiry
 }
 
 // readBanOrGrant reads the fields of a PUT, each from the query or from a JSON object in the body.
@@ -64,7 +64,7 @@ func readBanOrGrant(w http.ResponseWriter, r *http.Request, kind string, now tim
 	return req, err
 }
 
-// addBodyFields adds the numbers and strings of a JSON object to fields. The body may be empty.
+// addBodyFields adds the fields of the JSON object in body to fields, as text. It skips nulls. The body may be empty.
 func addBodyFields(fields url.Values, body []byte) error {
 	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff")))
 	if len(body) == 0 {
@@ -82,14 +82,14 @@ func addBodyFields(fields url.Values, body []byte) error {
 		var raw json.RawMessage
 		_ = d.Decode(&raw)
 		if text := string(raw); text != "null" {
-			_ = json.Unmarshal(raw, &text) // any other value stays as it is
+			_ = json.Unmarshal(raw, &text) // unquotes a string; for any other value this fails, and text keeps the raw JSON
 			fields.Add(name, text)
 		}
 	}
 	return nil
 }
 
-// endOf returns the time that the field for or expires names.
+// endOf returns the expiry given by the field "for" (a duration) or "expires" (a time). It is zero if there is neither.
 func endOf(fields url.Values, now time.Time) (time.Time, error) {
 	switch {
 	case fields.Has("for") && fields.Has("expires"):
@@ -107,10 +107,11 @@ func endOf(fields url.Values, now time.Time) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, fmt.Errorf("for: %w", err)
 	}
-	return now.Add(d).Add(time.Second - 1).Truncate(time.Second), nil // many keys then share one expiry in memory
+	return now.Add(d).Add(time.Second - 1).Truncate(time.Second), nil // rounded up to a second, so that many entries share one interned expiry
 }
 
-// editor returns the registry for the edit of a request, which calls changed with each of its changes.
+// editor returns a view of the registry through which a request edits a ban or a grant. An edit through it is audited,
+// and calls changed for each of its changes.
 func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits.Registry {
 	return h.limits.Observed(func(all []limits.Change) {
 		h.audit(r).Edited(all)
@@ -120,6 +121,8 @@ func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits
 	}).If(func(*limits.Set) error { return rejectPreconditions(r) })
 }
 
+// putBanOrGrant sets a ban or a grant: kind is limits.Ban or limits.Grant. By default, a grant lasts until the key's
+// current quota period ends.
 func (h keyHandler) putBanOrGrant(w http.ResponseWriter, r *http.Request, kind string) {
 	req, err := readBanOrGrant(w, r, kind, h.limits.Now())
 	if err == nil {
@@ -150,13 +153,14 @@ func (h keyHandler) putBanOrGrant(w http.ResponseWriter, r *http.Request, kind s
 	respond(w, http.StatusOK, struct {
 		Limit string `json:"limit"`
 		Layer
-		Kept     bool     `json:"kept,omitempty"` // a longer ban stays
+		Kept     bool     `json:"kept,omitempty"` // an existing ban lasts longer, and was left in place
 		Dropped  []string `json:"dropped,omitempty"`
 		Warnings []string `json:"warnings,omitempty"`
 	}{e.Limit, layerOf(&e), kept, slices.Compact(dropped), warnings})
 }
 
-// refuseEnvoyRule returns an error if an ID names a rule for Envoy. Its numbers come from its own configuration, which nodes cannot edit.
+// refuseEnvoyRule returns an error if id names an Envoy rule. Such a rule comes from the Envoy configuration, which
+// nodes cannot edit.
 func (h keyHandler) refuseEnvoyRule(kind string, id limits.ID) error {
 	if h.envoy == nil {
 		return nil
@@ -172,7 +176,7 @@ func (h keyHandler) refuseEnvoyRule(kind string, id limits.ID) error {
 		"with the key's value and %s", request.Quote(id.Limit), kind, instead)
 }
 
-// grantWarnings says why a grant is not enough for a key with this state.
+// grantWarnings explains why a key is still denied after a grant. The argument is the key's state with the grant.
 func grantWarnings(a *node.Answer) (all []string) {
 	if a.Err != nil || a.Degraded || a.Unlimited || a.BannedFor != 0 {
 		return nil
@@ -206,7 +210,7 @@ func (h keyHandler) deleteBanOrGrant(w http.ResponseWriter, r *http.Request, kin
 		Limit     string   `json:"limit"`
 		Key       string   `json:"key"`
 		Deleted   bool     `json:"deleted"`
-		CoveredBy *Layer   `json:"covered_by,omitempty"` // that of a network, which still applies
+		CoveredBy *Layer   `json:"covered_by,omitempty"` // the ban or grant of a network, which still applies to the key
 		Warnings  []string `json:"warnings,omitempty"`
 	}{Limit: id.Limit, Deleted: found, Warnings: isolationWarnings(h.limits)}
 	set := h.limits.Set()
@@ -219,7 +223,8 @@ func (h keyHandler) deleteBanOrGrant(w http.ResponseWriter, r *http.Request, kin
 	respond(w, http.StatusOK, result)
 }
 
-// isUnknown reports whether nothing shows that a key is that of a client. It is false if that cannot be told, as for a network.
+// isUnknown reports whether a key has no usage, lockout or override, which suggests a typo. It returns false whenever
+// that cannot be determined, as for a network.
 func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
 	network, err := netip.ParsePrefix(id.Key)
 	hasManyAddresses := err == nil && !network.IsSingleIP()
@@ -233,12 +238,13 @@ func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
 	})
 }
 
-// mostUsed returns the answer with the highest usage, or the first of several.
+// mostUsed returns the response with the highest usage. In a tie, the first wins.
 func mostUsed(responses []node.Answer) *node.Answer {
 	return new(slices.MaxFunc(responses, func(a, b node.Answer) int { return cmp.Compare(a.Used, b.Used) }))
 }
 
-// periodEnd returns when the current period of a key ends. It is zero if the limit can have no grant.
+// periodEnd returns when the current quota period of a key ends. It is zero if the limit is not a quota, and so can
+// have no grant.
 func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, error) {
 	if e := h.limits.Set().Find(limits.ID{Limit: id.Limit}); e == nil || e.Quota == "" {
 		return time.Time{}, nil
@@ -256,8 +262,9 @@ func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, err
 	return time.Unix(0, a.Customer.PeriodEnd), nil
 }
 
-// refreshUsageReport has a key with usage remember its quota anew, by a charge of nothing. Otherwise a grant would only reach the usage
-// report with the key's next check. It returns the state of the key.
+// refreshUsageReport makes a changed grant appear in the usage report at once, and not only after the key's next check.
+// It charges zero tokens to each of the key's buckets that has usage, which makes the bucket record its new quota. It
+// returns the state of the key.
 func (h keyHandler) refreshUsageReport(ctx context.Context, id limits.ID) *node.Answer {
 	ctx = context.WithoutCancel(ctx)
 	checks := h.clientPeeks(id)
@@ -265,7 +272,7 @@ func (h keyHandler) refreshUsageReport(ctx context.Context, id limits.ID) *node.
 	for i := range checks {
 		if responses[i].Used > 0 {
 			checks[i].Charge = true
-			h.decide(ctx, checks[i:i+1]) // the node owes it if the owner does not respond
+			h.decide(ctx, checks[i:i+1]) // if the owner does not respond, the node delivers the charge later
 		}
 	}
 	return mostUsed(responses)

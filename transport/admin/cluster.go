@@ -15,42 +15,46 @@ import (
 	"github.com/tokenring/tokenring/node/report"
 )
 
-// A MemberList is the answer to GET /v1/members.
+// A MemberList is the response to GET /v1/members.
 type MemberList struct {
 	Members []Member `json:"members"`
-	// BrokenLinks are those from the node that was asked, or with ?links=all from all nodes that respond to it.
+	// BrokenLinks are the connections to other members that fail or are slow. By default they are those of the
+	// responding node, and with ?links=all those of all nodes that it reaches.
 	BrokenLinks []report.BrokenLink `json:"broken_links,omitempty"`
-	// SlowMembers are those that the same nodes find slow.
+	// SlowMembers are the members that keep responding late, as seen by the same nodes as BrokenLinks.
 	SlowMembers []report.SlowMember `json:"slow_members,omitempty"`
 }
 
-// A Member is a node, as the node that was asked knows it.
+// A Member is a node, as seen by the responding node.
 type Member struct {
 	ID         string `json:"id"`
 	State      string `json:"state"`
-	Addr       string `json:"addr"`       // of its peer port
-	Partitions int    `json:"partitions"` // how many it holds
-	Self       bool   `json:"self"`       // it is the node that was asked
-	Protocol   int    `json:"protocol"`   // the highest version that the member and this node both speak
-	Secured    bool   `json:"secured"`    // it has gossip keys and a certificate
+	Addr       string `json:"addr"`       // the address of its peer port
+	Partitions int    `json:"partitions"` // how many partitions it owns
+	Self       bool   `json:"self"`       // this member is the responding node
+	Protocol   int    `json:"protocol"`   // the highest protocol version that both it and the responding node support
+	Secured    bool   `json:"secured"`    // the member has gossip keys and a peer certificate
 
 	Zone string `json:"zone,omitempty"` // its availability zone
-	// Version is that of its binary, if it has responded. Only ?links=all sets it, since that asks the members.
+	// Version is the version of the member's binary. It is set only with ?links=all, which queries the members, and
+	// only if the member has responded.
 	Version string `json:"version,omitempty"`
 }
 
-// suspect is the state of a member that is active by gossip, but that this node is not connected to.
+// stateSuspect is the state shown for a member that gossip lists as active, but to which this node has no connection.
 const stateSuspect = "suspect"
 
-// firstRelease is the only one that cannot report its version.
+// firstRelease is the only release that cannot report its version.
 const firstRelease = "v0.1.0"
 
-// These are optional methods of Config.Reports, since a released interface cannot gain one.
+// Config.Reports may also implement these interfaces. Their methods are not in Reports, since adding one to a released
+// interface would break its implementations.
 type (
 	linkReporter interface{ BrokenLinks() []report.BrokenLink }
 	slowReporter interface{ SlowMembers() []string }
 )
 
+// members serves GET /v1/members.
 func (o *reportCollector) members(w http.ResponseWriter, r *http.Request) {
 	var list MemberList
 	versions := map[string]string{}
@@ -88,8 +92,8 @@ func (o *reportCollector) members(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, list)
 }
 
-// slowMembers returns the members that some of these nodes find slow. Those that most nodes name come first: a node whose own
-// network is slow names all others.
+// slowMembers returns the members that at least one report names as slow. Those named by the most nodes come first,
+// since a node whose own network is slow blames all others.
 func slowMembers(all []nodeReport) (slow []report.SlowMember) {
 	namedBy := map[string][]string{}
 	for _, t := range all {
@@ -124,39 +128,42 @@ func listMembers(c Config) []Member {
 	return list
 }
 
-// A RingView is the answer to GET /v1/ring: what the node that was asked knows of all partitions.
+// A RingView is the response to GET /v1/ring: the responding node's view of all partitions.
 type RingView struct {
 	Node       string      `json:"node"`
 	Ready      bool        `json:"ready"`
-	NotReady   string      `json:"not_ready,omitempty"` // the reason, unless Ready
+	NotReady   string      `json:"not_ready,omitempty"` // why the node is not ready; empty if Ready
 	Partitions []Partition `json:"partitions"`
 
-	Zones         map[string]string `json:"zones,omitempty"`           // by id, of the nodes that have one and are not dead
-	BelowMinNodes bool              `json:"below_min_nodes,omitempty"` // it decides nothing, although it may be ready
-	Warning       string            `json:"warning,omitempty"`         // what is wrong with it, as GET /readyz says
+	Zones         map[string]string `json:"zones,omitempty"`           // the zone of each live node that has one, by node id
+	BelowMinNodes bool              `json:"below_min_nodes,omitempty"` // the node reaches fewer than --min-nodes members and decides nothing, even if Ready
+	Warning       string            `json:"warning,omitempty"`         // a problem of the node, as reported by GET /readyz
 }
 
-// These are optional methods of Config.Reports, since a released interface cannot gain one.
+// Config.Reports may also implement these interfaces. Their methods are not in Reports, since adding one to a released
+// interface would break its implementations.
 type (
 	minNodesReporter interface{ BelowMinNodes() bool }
 	warningReporter  interface{ Warning() string }
 )
 
-// A Partition is one slice of all keys, as the node that was asked knows it.
+// A Partition is one shard of the key space, as seen by the responding node.
 type Partition struct {
 	Partition int    `json:"partition"`
-	Owner     string `json:"owner"`  // node that should hold it, by placement
-	Holder    string `json:"holder"` // node that decides for it; "" if the asked node knows of none
+	Owner     string `json:"owner"`  // the intended owner, computed from the member list
+	Holder    string `json:"holder"` // the current owner; "" if the responding node knows of none
 	Epoch     uint64 `json:"epoch"`
-	Role      string `json:"role"`    // of the asked node: none, claiming, holding, frozen or paused
-	Heir      string `json:"heir"`    // node that keeps the copy; "" unless the asked node is the holder
-	Copied    bool   `json:"copied"`  // the copy of the heir is complete
-	Copy      string `json:"copy"`    // copy that the asked node keeps: none, partial or complete
-	Buckets   int    `json:"buckets"` // that the asked node has, of its own or in its copy
+	Role      string `json:"role"`    // the responding node's role: none, claiming, holding, frozen or paused
+	Heir      string `json:"heir"`    // the node with the replica; "" unless the responding node is the current owner
+	Copied    bool   `json:"copied"`  // the replica on the node Heir is complete
+	Copy      string `json:"copy"`    // the state of the responding node's own replica: none, partial or complete
+	Buckets   int    `json:"buckets"` // how many buckets the responding node has, as owner or as replica
 
-	// WithoutZoneCopy says that the asked node is the holder and has a zone, and that no other zone has a complete replica.
+	// WithoutZoneCopy is set if the responding node is the current owner and has a zone, but no other zone has a
+	// complete replica.
 	WithoutZoneCopy bool `json:"without_zone_copy,omitempty"`
-	// Unmerged says that the asked node may have usage that the owner has not merged yet.
+	// Unmerged is set if the responding node may have counted usage that the owner has not merged yet, as after a
+	// network partition.
 	Unmerged bool `json:"unmerged,omitempty"`
 }
 
@@ -210,12 +217,12 @@ func (h keyringHandler) register(mux router) {
 	mux.HandleFunc("POST /v1/keyring/{change}", h.change)
 }
 
-// A KeyList is the answer to GET /v1/keyring, and to changes.
+// A KeyList is the response to GET /v1/keyring, and to changes of the keyring.
 type KeyList struct {
 	Keys []Key `json:"keys"`
 }
 
-// A Key can decrypt gossip. The one in use also encrypts it.
+// A Key is a gossip key. Every installed key can decrypt gossip, and the one in use also encrypts it.
 type Key struct {
 	Name  string `json:"name"`
 	InUse bool   `json:"in_use"`
@@ -254,7 +261,7 @@ func (h keyringHandler) change(w http.ResponseWriter, r *http.Request) {
 
 func (h keyringHandler) changeKeys(r *http.Request, key string) error {
 	change := members.KeyChange(r.PathValue("change"))
-	before, _ := h.keyring.Keys() // fails only without a keyring, and then so does ChangeKeys
+	before, _ := h.keyring.Keys() // fails only if there is no keyring, in which case ChangeKeys fails too
 	if err := h.keyring.ChangeKeys(change, key); err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
-// The names of the checks. Scripts pass them to --ignore, so they never change.
+// The names of the doctor's checks. Scripts pass them to --ignore, so they never change.
 const (
 	checkMembers      = "members"
 	checkDead         = "dead-members"
@@ -38,13 +38,15 @@ const (
 	checkCallers      = "callers"
 )
 
-// A check groups the advice on one subject.
+// A check is one line of "tokenring doctor". It groups the advice on one subject, and has nothing to do with rate limit
+// checks.
 type check struct {
 	name      string
-	okSummary string // what holds if there is no advice
-	// strict makes it fail even for advice that passes by itself: until it has passed, no further node may be stopped.
+	okSummary string // the text to show if there is no advice
+	// strict makes the check fail even for informational advice, such as that a node is starting. No further node may
+	// be stopped until such a state has ended.
 	strict bool
-	// needsNoReports says that the asked node can decide it without hearing from each member.
+	// needsNoReports means that this node can evaluate the check even if some members have not reported.
 	needsNoReports bool
 }
 
@@ -81,7 +83,7 @@ type diagnosis struct {
 type checkResult struct {
 	Name     string      `json:"name"`
 	Status   checkStatus `json:"status"`
-	Summary  string      `json:"summary,omitempty"` // only without findings
+	Summary  string      `json:"summary,omitempty"` // set only if there are no findings
 	Findings []Advice    `json:"findings"`
 }
 
@@ -89,17 +91,17 @@ type checkStatus string
 
 const (
 	statusOK      checkStatus = "ok"
-	statusNote    checkStatus = "note" // its findings need no action
+	statusNote    checkStatus = "note" // the check has findings, but they need no action
 	statusFailed  checkStatus = "failed"
-	statusIgnored checkStatus = "ignored" // it has failed, and the request excuses that
-	// statusUnknown says that some members have not reported. The check of members or versions then fails.
+	statusIgnored checkStatus = "ignored" // the check has failed, but the request lists it in ?ignore
+	// statusUnknown means that some members have not reported. The check "members" or "versions" then fails.
 	statusUnknown checkStatus = "unknown"
 )
 
-// facts are what the doctor needs of the reports, beyond the advice.
+// doctorFacts are what the doctor needs from the nodes' reports, in addition to the advice.
 type doctorFacts struct {
-	current     []string  // the nodes that have responded, and whose release reports all that the doctor checks
-	firstExpiry time.Time // of all certificates; zero if there are none
+	current     []string  // the nodes that have responded, and are new enough to report all that the doctor checks
+	firstExpiry time.Time // the earliest expiry of any certificate; zero if there are none
 }
 
 func doctorFactsOf(all []nodeReport) (f doctorFacts) {
@@ -116,6 +118,7 @@ func doctorFactsOf(all []nodeReport) (f doctorFacts) {
 	return f
 }
 
+// doctor serves GET /v1/doctor.
 func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	ignored, err := readIgnored(r)
 	if err != nil {
@@ -125,10 +128,11 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	var gaps adviser
 	var wg sync.WaitGroup
 	wg.Go(func() { gaps = o.adviseOnGaps(r.Context(), true) })
-	setups := o.fetchSetups(r.Context()) // first, since it makes each node bring its report up to date
-	latest := o.refresh()                // a cached overview could pass a node that has stopped since
+	setups := o.fetchSetups(r.Context()) // must come before refresh, since it makes each node update its report
+	latest := o.refresh()                // a cached overview could show a node as healthy that has stopped since
 	wg.Wait()
 
+	// Replace the overview's advice on gaps, which did not wait for current data.
 	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkGaps }))
 	advice = append(advice, gaps...)
 	unreported := advice.onChecklist(latest, setups)
@@ -148,7 +152,8 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, d)
 }
 
-// judge returns the result of a check. unheard are the living members that have not reported everything.
+// evaluate returns the result of the check, given all advice. The list unreported has the live members whose reports
+// are missing or incomplete.
 func (c check) evaluate(all []Advice, unreported []string) checkResult {
 	result := checkResult{Name: c.name, Findings: []Advice{}}
 	failed := false
@@ -178,7 +183,7 @@ func (c check) evaluate(all []Advice, unreported []string) checkResult {
 	return result
 }
 
-// readIgnored returns the names of the checks that a request excuses.
+// readIgnored returns the checks that the query parameter ignore lists. Their failure does not fail the diagnosis.
 func readIgnored(r *http.Request) (ignored []string, err error) {
 	query, err := readQuery(r, "ignore")
 	if err != nil {
@@ -198,15 +203,16 @@ func readIgnored(r *http.Request) (ignored []string, err error) {
 	return ignored, nil
 }
 
-// This file has the advice that only the doctor gives. A cluster may lack these things on purpose, and the admin page has no way
-// to excuse them.
+// The rest of this file is the production checklist: advice that only the doctor gives. A cluster may deviate from it
+// on purpose, and unlike the doctor, the admin page has no way to ignore a check.
 
-// setupSurveyor is an optional method of Config.Reports, since a released interface cannot gain one.
+// A setupSurveyor fetches the configuration of all nodes. Config.Reports may implement it. The method is not in
+// Reports, since adding one to a released interface would break its implementations.
 type setupSurveyor interface {
 	Setups(context.Context) survey.Result[checkup.Setup]
 }
 
-// setups are those of the nodes that have responded.
+// setups are the configurations of the nodes that have responded.
 type setups []survey.Replied[checkup.Setup]
 
 func (o *reportCollector) fetchSetups(ctx context.Context) setups {
@@ -228,7 +234,8 @@ func (all setups) where(condition func(checkup.Setup) bool) string {
 	return strings.Join(ids, ", ")
 }
 
-// onChecklist compares the cluster with the checklist for production. It returns the living members that it knows too little of.
+// onChecklist compares the cluster with the production checklist. It returns the live members that have not sent both a
+// complete report and their configuration.
 func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []string) {
 	var old []string
 	live := 0
@@ -244,7 +251,7 @@ func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []s
 			continue
 		case isCurrent:
 			a.add(checkMembers, levelOK, "Try again. If it persists, check its log and load.", "%s has not reported its settings.", n.ID)
-		case n.Told: // for the others, see onNode and onVersions
+		case n.Told: // onNode and onVersions cover the nodes that sent no report
 			old = append(old, n.ID)
 		}
 		unreported = append(unreported, n.ID)
@@ -261,7 +268,8 @@ func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []s
 	return unreported
 }
 
-// onSize looks for nodes that are gone. One that has shut down gracefully is not listed as dead, so only the seeds remember it.
+// onSize reports a cluster that has fewer members than --join has seeds, or fewer than three. A node that has shut down
+// gracefully is not listed as dead, so only the number of seeds reveals that it is missing.
 func (a *adviser) onSize(all setups, live, listed int) {
 	seeds := 0
 	for _, s := range all {
@@ -308,7 +316,7 @@ func (a *adviser) onSecurity(all setups) {
 	}
 }
 
-// onCredentials looks for tokens and certificates that a node has accepted, but with which callers fail.
+// onCredentials warns of certificates and tokens that a node has loaded without an error, but that make callers fail.
 func (a *adviser) onCredentials(all setups) {
 	const reissue = "Issue a new one with tokenring init --renew or your own CA."
 	if nodes := all.where(func(s checkup.Setup) bool { return s.NamelessCert }); nodes != "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
+// An eventFeed reads the recent events of keys, such as denials and lockouts.
 type eventFeed interface {
 	Read(context.Context, events.Query) (events.Page, error)
 }
@@ -36,7 +37,8 @@ func (h eventsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		page, err = h.feed.Read(r.Context(), q)
 	}
-	// A deleted limit still has its history, and a follower waits for it to come back. Any other name is a typo.
+	// Report an undefined limit only on an empty first page, where it is probably a typo. A deleted limit may still
+	// have events, and a client that follows with a cursor waits for the limit to come back.
 	if err == nil && q.Limit != "" && q.Cursor == "" && len(page.Events) == 0 && !h.counts(q.Limit) {
 		err = &limits.NotDefinedError{ID: limits.ID{Limit: q.Limit}}
 	}
@@ -47,7 +49,7 @@ func (h eventsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, page)
 }
 
-// query reads the parameters. An empty one counts as left out.
+// query parses the query parameters. An empty parameter counts as absent.
 func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
 	params, err := readQuery(r, "limit", "key", "type", "since", "cursor", "order", "page_size")
 	if err != nil {
@@ -88,7 +90,7 @@ func (h eventsHandler) query(r *http.Request) (q events.Query, err error) {
 	return q, err
 }
 
-// parseSince reads a duration before now, or a time.
+// parseSince parses the parameter since: a duration before now, or a time.
 func parseSince(s string) (time.Time, error) {
 	if d, err := limits.ParseLifetime(s); err == nil {
 		return time.Now().Add(-d), nil
@@ -97,10 +99,10 @@ func parseSince(s string) (time.Time, error) {
 	if err == nil {
 		return at, nil
 	}
-	if at, err := limits.ParseExpires(strings.ReplaceAll(s, " ", "+")); err == nil { // in a URL, the plus sign of a zone reads as a space
+	if at, err := limits.ParseExpires(strings.ReplaceAll(s, " ", "+")); err == nil { // in a URL, an unescaped + of a time zone offset is decoded as a space
 		return at, nil
 	}
-	if strings.Contains(s, "-") && strings.Contains(s, ":") { // meant as a time, so that error names the cause
+	if strings.Contains(s, "-") && strings.Contains(s, ":") { // it looks like a time, so return the more specific error
 		return time.Time{}, fmt.Errorf("since: %w", err)
 	}
 	return time.Time{}, fmt.Errorf("since: %s is neither a duration nor a time: expected one such as 2h, or a time with its zone such as 2027-03-01T09:00:00Z", request.Quote(s))

@@ -27,10 +27,10 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// The largest bodies in bytes. Parsing one takes about fifty times its size in memory.
+// The maximum sizes of request bodies in bytes. Parsing a body takes about fifty times its size in memory.
 const (
 	maxBody       = 64 << 10
-	maxLimitsBody = 16 << 20 // of limitsRoutes
+	maxLimitsBody = 16 << 20 // for the routes in limitsRoutes
 )
 
 // limitsRoutes are the patterns whose body is a limits file or a limit, with any number of overrides.
@@ -42,7 +42,8 @@ func tooLarge(most int64) error {
 	return fmt.Errorf("%w: expected at most %d bytes", errTooLarge, most)
 }
 
-// limitBodies refuses a request whose body is too large for its route in mux. It reads nothing of one that announces its length.
+// limitBodies rejects a request whose body is too large for its route in mux. If the request has a Content-Length, the
+// body is not read for this.
 func limitBodies(mux *http.ServeMux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		most := int64(maxBody)
@@ -50,7 +51,7 @@ func limitBodies(mux *http.ServeMux, next http.Handler) http.Handler {
 			most = maxLimitsBody
 		}
 		if err := limitBody(w, r, most); err != nil {
-			w.Header().Set("Connection", "close") // or net/http would wait for the rest of the body before it responds
+			w.Header().Set("Connection", "close") // otherwise net/http would wait for the rest of the body before it responds
 			respondError(w, err)
 			return
 		}
@@ -65,14 +66,15 @@ func limitBody(w http.ResponseWriter, r *http.Request, most int64) error {
 	if r.ContentLength >= 0 {
 		return nil
 	}
-	// Only reading tells the length of a chunked body, and some routes act without reading theirs.
+	// The length of a chunked body is only known after reading it. Read it here, since some routes act without reading
+	// their body.
 	r.Body = http.MaxBytesReader(w, r.Body, most)
 	body, err := readBody(w, r)
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return err
 }
 
-// readBody returns the body of a request that has passed limitBodies.
+// readBody returns the body of a request, whose size limitBodies has already restricted.
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(r.Body)
 	if bound, ok := errors.AsType[*http.MaxBytesError](err); ok {
@@ -80,7 +82,7 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("read body: %w", err)
 	}
-	// The body is complete, so its timeout ends. This fails only in tests, which have no connection.
+	// The body is complete, so clear its read deadline. This fails only in tests, which have no connection.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 	return body, nil
 }
@@ -95,7 +97,7 @@ func (e *unknownParameterError) Error() string {
 	return fmt.Sprintf("unknown parameter %s: expected %s", request.Quote(e.name), e.expected)
 }
 
-// readQuery returns the parameters of a request, each of which must be known and given once.
+// readQuery returns the query parameters of a request. It returns an error if one is not in known, or is repeated.
 func readQuery(r *http.Request, known ...string) (url.Values, error) {
 	expected := "none"
 	if len(known) > 0 {
@@ -119,7 +121,7 @@ func readQuery(r *http.Request, known ...string) (url.Values, error) {
 	return params, nil
 }
 
-// An auditor identifies the senders of requests.
+// An auditor identifies the sender of a request, and opens the audit log for the request's changes.
 type auditor struct {
 	tokens *identity.Tokens // may be nil
 	logger *slog.Logger     // may be nil
@@ -142,6 +144,7 @@ func (a auditor) audit(r *http.Request) audit.Log {
 	return audit.For(a.logger, who)
 }
 
+// respond sends body as JSON, with the HTTP status code.
 func respond(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
@@ -150,8 +153,7 @@ func respond(w http.ResponseWriter, code int, body any) {
 	_ = json.NewEncoder(w).Encode(body)
 }
 
-// withJSONErrors answers requests that no pattern of the mux matches with an error in JSON, as all other
-// errors are.
+// withJSONErrors replaces the mux's plain-text 404 and 405 responses with JSON errors, like those of the routes.
 func withJSONErrors(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern != "" {
@@ -179,7 +181,7 @@ func errorBody(code, message string) apierror.Body {
 	return apierror.Body{Error: apierror.Error{Code: code, Message: message}}
 }
 
-// respondError answers with an error, and with the status and the code that belong to it.
+// respondError sends err with the HTTP status and the error code for its type. An error of no special type is a 400.
 func respondError(w http.ResponseWriter, err error) {
 	missing, isMissing := errors.AsType[*limits.NotDefinedError](err)
 	_, isUnknown := errors.AsType[*node.UnknownLimitError](err)
@@ -227,7 +229,7 @@ func addFaultyFields(e *apierror.Error, err error) {
 	}
 }
 
-// A statusProbe finds out with which status and headers the mux would answer. It drops the body.
+// A statusProbe is a ResponseWriter that records the status and the headers of a response, and discards its body.
 type statusProbe struct {
 	header http.Header
 	status int

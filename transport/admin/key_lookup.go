@@ -20,17 +20,18 @@ import (
 
 // A keyLookup is the response to GET /v1/keys: one key under all limits.
 type keyLookup struct {
-	// Key is the key as it may be shown. It is empty if the key may be a credential that no limit knows.
+	// Key is the key or its digest, whichever is safe to show. It is empty if the key may be a credential, and no limit
+	// has state for it.
 	Key      string            `json:"key,omitempty"`
 	Verdict  *verdict          `json:"verdict"`
 	DeniedBy []string          `json:"denied_by"` // the limits that would deny its next check
-	Limits   []json.RawMessage `json:"limits"`    // its states, the gravest first
-	Searched int               `json:"searched"`  // number of limits and Envoy rules
+	Limits   []json.RawMessage `json:"limits"`    // the key's state in each limit that has one, the most severe first
+	Searched int               `json:"searched"`  // how many limits and Envoy rules were searched
 	Unknown  []string          `json:"unknown"`   // the limits for which the owner or Redis did not respond
-	Complete bool              `json:"complete"`  // Unknown is empty, and the node is not isolated
+	Complete bool              `json:"complete"`  // every owner has responded, and this node has reached its cluster
 }
 
-// A finding is the bucket that says most about a key in one limit.
+// A limitFinding is the most relevant bucket of a key in one limit, with its verdict.
 type limitFinding struct {
 	*node.Answer
 	verdict *verdict
@@ -60,14 +61,15 @@ func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 	if l.Verdict.State.severity() < keyPartlyDenied.severity() {
 		l.Verdict = cmp.Or(h.partialDenial(r.Context(), set, key), l.Verdict)
 	}
-	if h.limits.Isolated() { // the cluster may have any usage, ban or unban
+	if h.limits.Isolated() { // the rest of the cluster may know other usage and bans
 		l.Complete = false
 		l.Verdict = &verdict{State: keyUnknown, Summary: "This node has not reached its cluster, so it shows only what it knows by itself"}
 	}
 	respond(w, http.StatusOK, l)
 }
 
-// hasPlan reports whether a limit defines a plan. A check that names another one would raise the warning about unknown plans.
+// hasPlan reports whether a limit defines a plan. Peeks must name only defined plans, or they would trigger the warning
+// about checks with unknown plans.
 func hasPlan(set *limits.Set, limit, plan string) bool {
 	rule := set.Resolve(limit, "")
 	if rule == nil || plan == "" {
@@ -81,7 +83,8 @@ func anyHasPlan(set *limits.Set, plan string) bool {
 	return slices.ContainsFunc(slices.Collect(set.Names()), func(limit string) bool { return hasPlan(set, limit, plan) })
 }
 
-// checksInLimits returns a peek for each bucket of a key. It has the named plan and billing day where its limit knows them.
+// checksInLimits returns a peek for each bucket of a key, in all limits. A peek gets the plan and the billing day of
+// named only if its limit supports them.
 func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check) (checks []node.Check) {
 	for limit := range set.Names() {
 		rule := set.Resolve(limit, "")
@@ -101,8 +104,9 @@ func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check
 	return checks
 }
 
-// peekWithRememberedPlan replaces the answers of limits that remember no plan, if they define the one that the key's checks
-// have named to its quotas. By a limit's own numbers, a customer with a larger plan would seem to be exhausted.
+// peekWithRememberedPlan repeats the peeks whose plan is unknown, and updates responses. Only quotas remember a key's
+// plan, so if they agree on one, it is assumed for the other limits that define it. With a limit's default parameters,
+// a customer on a larger plan would seem to be exhausted.
 func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set, checks []node.Check, responses []node.Answer) {
 	var plans []string
 	for _, a := range responses {
@@ -131,12 +135,12 @@ func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set,
 	}
 }
 
-// lookupOf sums up the peeks at all buckets of a key. The plan is the one that the request has named.
+// lookupOf builds the response from the peeks at all buckets of a key. The plan is the one named in the request.
 func lookupOf(set *limits.Set, key, plan string, responses []node.Answer) keyLookup {
 	l := keyLookup{DeniedBy: []string{}, Limits: []json.RawMessage{}, Unknown: []string{}}
 	var found []limitFinding
 	for len(responses) > 0 {
-		end := 1 // the buckets of one limit follow each other
+		end := 1 // the responses for one limit are adjacent
 		for end < len(responses) && responses[end].Limit == responses[0].Limit {
 			end++
 		}
@@ -167,11 +171,12 @@ func lookupOf(set *limits.Set, key, plan string, responses []node.Answer) keyLoo
 	return l
 }
 
-// findingOf chooses among the buckets of a key in one limit. It reports false if none differs from that of a new key.
+// findingOf picks the most relevant of a key's buckets in one limit. It returns false if the key has no state in any of
+// them.
 func findingOf(set *limits.Set, buckets []node.Answer) (best limitFinding, ok bool) {
 	for i := range buckets {
 		a := &buckets[i]
-		if a.Err != nil || !isKnown(set, a) { // the error is that of a limit which has just been deleted
+		if a.Err != nil || !isKnown(set, a) { // an error means that the limit has just been deleted
 			continue
 		}
 		f := limitFinding{a, verdictOf(set, a)}
@@ -189,7 +194,7 @@ func (f limitFinding) outweighs(other limitFinding) bool {
 	return isMoreRestricted(f.Answer, other.Answer)
 }
 
-// hasUsage reports whether the owner has usage or a lock for a key.
+// hasUsage reports whether a response from the bucket's owner shows usage or a lockout.
 func hasUsage(a *node.Answer) bool {
 	return !a.Degraded && (a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0)
 }
@@ -199,8 +204,9 @@ func isKnown(set *limits.Set, a *node.Answer) bool {
 	return hasUsage(a) || a.BannedFor != 0 || keyDetailsOf(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
 }
 
-// shownKey returns the key if it cannot be a credential, or if a limit shows it anyway. Otherwise it returns its digest if a
-// secret limit knows that, and else "".
+// shownKey returns the form of a key that is safe to show, since the key of a secret limit is a credential. That is the
+// key itself if a limit already shows it in plain text, or if no limit would hash it. It is the digest if only secret
+// limits have state for the key, and otherwise "".
 func shownKey(set *limits.Set, key string, found []limitFinding) string {
 	if slices.ContainsFunc(found, func(f limitFinding) bool { return !bucket.IsDigest(f.Key) }) {
 		return key
@@ -216,7 +222,8 @@ func shownKey(set *limits.Set, key string, found []limitFinding) string {
 	return key
 }
 
-// overallVerdict returns the gravest verdict. The findings are sorted, and unknown has the limits without a response.
+// overallVerdict returns the verdict over all limits. The findings must be sorted with the most severe first, and
+// unknown lists the limits whose owner did not respond.
 func overallVerdict(found []limitFinding, unknown []string) *verdict {
 	switch {
 	case len(found) > 0 && found[0].verdict.State.denies():
@@ -233,14 +240,14 @@ func overallVerdict(found []limitFinding, unknown []string) *verdict {
 	return found[0].verdict
 }
 
-// An envoyIndex is an Envoy that can also find the rules for a key.
+// An envoyIndex has the optional methods of Config.Envoy that find the rules for a key.
 type envoyIndex interface {
 	Limits() iter.Seq2[string, bucket.Limit]
 	RuleOf(key string) string
 }
 
-// checksInEnvoyRules returns a peek for each rule that limits a key, sorted by rule. The key is a whole descriptor, such as
-// "shop user=ann", or the value of one that has a single entry, such as "ann".
+// checksInEnvoyRules returns a peek for each Envoy rule that limits a key, sorted by rule. The key is either a whole
+// descriptor, such as "shop user=ann", or only the value of a single-entry descriptor, such as "ann".
 func checksInEnvoyRules(envoy Envoy, key string) (checks []node.Check) {
 	index, ok := envoy.(envoyIndex)
 	if !ok {
@@ -261,8 +268,9 @@ func checksInEnvoyRules(envoy Envoy, key string) (checks []node.Check) {
 	return slices.CompactFunc(checks, func(a, b node.Check) bool { return order(a, b) == 0 })
 }
 
-// descriptorsOf returns the descriptors with one value that a rule such as envoy:shop.user may limit. Any dot may be the one
-// between the domain and the entry, since both can have dots.
+// descriptorsOf returns the single-entry descriptors that a rule may match for a value: "shop user=ann" for the rule
+// envoy:shop.user and the value ann. Domains and entry names can both contain dots, so it tries each dot as their
+// separator.
 func descriptorsOf(rule, value string) (all []string) {
 	path := url.PathEscape(strings.TrimPrefix(rule, "envoy:"))
 	for i, c := range path {

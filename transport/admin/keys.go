@@ -25,12 +25,13 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// errUnreachable is the answer to a reset if the bucket may not have been filled.
+// errUnreachable means that the owner of a key did not respond, so a change such as a reset may not have happened.
 var errUnreachable = errors.New("the owner of this key did not respond in time: try again")
 
 var errKeyParameter = errors.New("key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
 
-// A keyHandler shows and changes single keys. Any node can, since it asks the owner of the bucket.
+// A keyHandler shows and changes single keys. Any node can serve it, since the limiter forwards each operation to the
+// owner of the bucket.
 type keyHandler struct {
 	limiter request.Limiter
 	limits  *limits.Registry
@@ -61,7 +62,8 @@ func bucketKeys(key string) []string {
 	return []string{key}
 }
 
-// parseKeyQuery reads the query of a request. It returns the key, and a check that has the plan and the billing day.
+// parseKeyQuery parses the query parameters key, plan and anchor_day. It returns the key, and a check in which the plan
+// and the billing day are validated and set.
 func parseKeyQuery(r *http.Request) (key string, c node.Check, err error) {
 	params, err := url.ParseQuery(r.URL.RawQuery)
 	keys := params["key"]
@@ -85,11 +87,11 @@ func parseKeyQuery(r *http.Request) (key string, c node.Check, err error) {
 			return "", c, fmt.Errorf("unknown parameter %s: expected key, plan or anchor_day", request.Quote(name))
 		}
 	}
-	c, err = req.Check(admission.InProcess) // the admin port has admitted the operator
+	c, err = req.Check(admission.InProcess) // trusted, since authorize has already checked the operator
 	return keys[0], c, err
 }
 
-// checksOf returns a check for each bucket that an operator may mean.
+// checksOf returns a check with the given cost for each bucket that the key in a request may refer to.
 func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, err error) {
 	limit := r.PathValue("limit")
 	key, named, err := parseKeyQuery(r)
@@ -115,13 +117,16 @@ func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, 
 	return checks, nil
 }
 
+// decide runs checks through the limiter, and returns one response per check.
 func (h keyHandler) decide(ctx context.Context, checks []node.Check) []node.Answer {
 	responses := make([]node.Answer, len(checks))
 	h.limiter.Check(ctx, 0, checks, responses)
 	return responses
 }
 
-// peek returns the answers to checks as peeks. One without a plan gets the plan that the last check of its key has named, and keeps it.
+// peek reads the buckets of checks without consuming tokens. If a check names no plan, but its bucket remembers one
+// from the key's last check, peek repeats the read with that plan. It also stores the plan in checks, for the caller's
+// next operation.
 func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer {
 	responses := h.decide(ctx, peeksOf(checks))
 	again := false
@@ -138,6 +143,7 @@ func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer
 	return responses
 }
 
+// peeksOf returns copies of checks with the cost 0, which makes them peeks.
 func peeksOf(checks []node.Check) []node.Check {
 	peeks := slices.Clone(checks)
 	for i := range peeks {
@@ -155,7 +161,8 @@ func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
 	h.respond(w, r, mostRestricted(h.peek(r.Context(), checks)), nil)
 }
 
-// restore serves a reset or an unlock, which the cost selects.
+// resetOrUnlock serves a reset or an unlock. The cost is bucket.Reset or bucket.Unlock, the special costs that encode
+// these operations in a check.
 func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost int64) {
 	if err := rejectPreconditions(r); err != nil {
 		respondError(w, err)
@@ -186,7 +193,7 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 	h.respond(w, r, a, &total)
 }
 
-// mayUnlock returns an error unless a limit has locks, and all nodes can end them.
+// mayUnlock returns an error unless the limit has a lockout, and all nodes support unlocking.
 func (h keyHandler) mayUnlock(limit string) error {
 	if e := h.limits.Set().Find(limits.ID{Limit: limit}); e == nil || e.Extras.Terms().Lockout == "" {
 		return fmt.Errorf("limit %q has no lockout, so none of its keys is locked: to let a key go on, give it a grant or reset it", limit)
@@ -194,7 +201,8 @@ func (h keyHandler) mayUnlock(limit string) error {
 	return h.requireUpgraded("unlocking")
 }
 
-// understood returns an error if some members are too old for a feature of keys.
+// requireUpgraded returns an error if a live member is older than protocol.Layers, which introduced bans, grants and
+// unlocks. The feature is named in the error.
 func (h keyHandler) requireUpgraded(feature string) error {
 	var older []string
 	for _, m := range h.cluster.View() {
@@ -208,28 +216,30 @@ func (h keyHandler) requireUpgraded(feature string) error {
 	return nil
 }
 
-// restored sums up what resets or unlocks have done.
+// resetTotals sums up what the resets or unlocks of one request have changed.
 type resetTotals struct {
-	Keys     int   `json:"count"`            // that had usage or a lock
-	Unlocked int   `json:"unlocked"`         // how many of them had a lock
-	Erased   int64 `json:"erased"`           // tokens, hits or slots; those of a locked rate or window are not known
-	Billed   bool  `json:"billed,omitempty"` // the erased usage is gone from the report of a quota with keep_usage
+	Keys     int   `json:"count"`            // how many keys had usage or a lockout
+	Unlocked int   `json:"unlocked"`         // how many keys had a lockout
+	Erased   int64 `json:"erased"`           // erased usage in tokens, hits or slots; a locked rate or window does not report any
+	Billed   bool  `json:"billed,omitempty"` // the limit has keep_usage, so its usage report now lacks the erased usage
 
 	Warnings []string `json:"warnings,omitempty"`
 
-	audited, failed int
+	audited, failed int // how many operations were run, and how many of those failed
 }
 
 // maxAudited is how many keys of one request get a line in the audit log.
 const maxAudited = 1000
 
-// apply is decide for resets or unlocks. It peeks at the buckets in the same call, for the audit log and the total.
+// applyResets runs checks that are resets or unlocks, audits them and adds them to total. It peeks at each bucket
+// first, in the same batch, to learn what the operation erases. It returns the states after the operations.
 func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *resetTotals) []node.Answer {
 	set, limit := h.limits.Set(), checks[0].Limit
 	if rule := set.Resolve(limit, ""); rule != nil && rule.HasPlans() {
-		h.peek(r.Context(), checks) // for the plans
+		h.peek(r.Context(), checks) // fills in the plan that each bucket remembers
 	}
-	// An operation that was sent takes effect without its caller, and must be audited. The limiter has its own timeout.
+	// Ignore cancellation: an operation that was sent takes effect even if the caller disconnects, and must be audited.
+	// The limiter has its own timeout.
 	responses := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
 	for i, c := range checks {
 		before, after := &responses[i], &responses[len(checks)+i]
@@ -249,6 +259,7 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 	return responses[len(checks):]
 }
 
+// add counts one reset or unlock, given the states of its bucket before and after.
 func (t *resetTotals) add(before, after *node.Answer) {
 	erased := max(before.Used-after.Used, 0)
 	if before.Period == 0 && before.LockedFor == 0 && !before.Degraded {
@@ -263,7 +274,8 @@ func (t *resetTotals) add(before, after *node.Answer) {
 	}
 }
 
-// tightest returns the most interesting answer for the buckets of one client.
+// mostRestricted picks which of a client's buckets to show. An error or a degraded response takes precedence, since the
+// client's state is then unknown. Otherwise isMoreRestricted decides.
 func mostRestricted(responses []node.Answer) *node.Answer {
 	a := &responses[0]
 	for i := range responses {
@@ -277,7 +289,7 @@ func mostRestricted(responses []node.Answer) *node.Answer {
 	return a
 }
 
-// respond sends the state of a key. The total may be nil.
+// respond sends the state of a key. The total is that of a reset or an unlock, and nil for a peek.
 func (h keyHandler) respond(w http.ResponseWriter, r *http.Request, a *node.Answer, total *resetTotals) {
 	if a.Err != nil {
 		respondError(w, a.Err)
@@ -294,10 +306,11 @@ type keyLister interface {
 	Keys(ctx context.Context, limit string, only bucket.Selection, visit func(keys []string) error) error
 }
 
-// resetBatchSize is few enough keys for one timeout of the limiter.
+// resetBatchSize is how many keys are reset per call to the limiter: few enough to finish within its timeout.
 const resetBatchSize = 128
 
-// resetOrUnlockAll is restore for every key of a limit. It fails if it may have missed one.
+// resetOrUnlockAll serves ?all=true, which resets or unlocks every key of a limit. It responds with an error if it may
+// have missed a key.
 func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cost int64) {
 	limit := r.PathValue("limit")
 	only := bucket.AllKeys
@@ -330,7 +343,7 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 	})
 	failed := func(m members.Member) bool { return !m.Self && (m.State == members.Dead || !h.peers.Connected(m.Boot)) }
 	if errors.Is(err, usage.ErrLost) && !slices.ContainsFunc(h.cluster.View(), failed) {
-		err = nil // the nodes are back without those keys
+		err = nil // no node is down, so the lost keys cannot come back and need no reset
 	}
 	if err == nil && total.failed > 0 {
 		err = fmt.Errorf("the owners of %d keys did not respond", total.failed)
@@ -347,7 +360,8 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 	}{limit, total})
 }
 
-// resetWarnings says why a reset or an unlock, which the cost selects, may not help a key that now has this state.
+// resetWarnings explains why a reset or an unlock may not have helped. The cost is bucket.Reset or bucket.Unlock, and a
+// is the state of the key afterwards.
 func resetWarnings(key string, cost int64, total *resetTotals, a *node.Answer) (all []string) {
 	isUnlock := cost == bucket.Unlock
 	switch _, err := netip.ParsePrefix(key); {
@@ -367,19 +381,21 @@ func resetWarnings(key string, cost int64, total *resetTotals, a *node.Answer) (
 	return all
 }
 
-// This file reads the buckets of the client that an operator names, who may be counted in several.
+// One client may be counted in several buckets. For example, an IP address has several spellings, and an IPv6 address
+// is also counted by its /64 network. The following functions find all buckets of the client that an operator names.
 
-// clientKeys returns the keys under which the client that an operator names may be counted, the likeliest first. Some may come twice.
+// clientKeys returns the keys under which the client in id may be counted, the most likely first. The list may have
+// duplicates.
 func clientKeys(set *limits.Set, id limits.ID) []string {
 	keys := append(bucketKeys(id.Key), set.LayerKeys(id)...)
 	if addr, err := netip.ParseAddr(id.Key); err == nil {
-		mapped := netip.AddrFrom16(addr.As16()) // as a service on a dual-stack socket sends an IPv4 address
+		mapped := netip.AddrFrom16(addr.As16()) // ::ffff:a.b.c.d, the form in which a dual-stack socket reports an IPv4 address
 		keys = append(keys, addr.Unmap().String(), mapped.String())
 	}
 	return keys
 }
 
-// clientPeeks returns a peek of each bucket of clientKeys.
+// clientPeeks returns one peek for each distinct bucket of the keys from clientKeys.
 func (h keyHandler) clientPeeks(id limits.ID) (checks []node.Check) {
 	set := h.limits.Set()
 	rule := set.Resolve(id.Limit, "")
@@ -394,14 +410,15 @@ func (h keyHandler) clientPeeks(id limits.ID) (checks []node.Check) {
 	return checks
 }
 
-// aliasesInUse returns those clientKeys beyond bucketKeys that a peek, a reset or an unlock has to reach as well: the ones that have
-// usage or a lock. The cost selects the operation.
+// aliasesInUse returns the other keys of a client that have usage or a lockout, so that a peek, a reset or an unlock
+// covers them too. The candidates are clientKeys without bucketKeys. The cost identifies the operation: 0, bucket.Reset
+// or bucket.Unlock.
 func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) (keys []string) {
 	rule := h.limits.Set().Resolve(id.Limit, "")
 	if rule == nil {
 		return nil
 	}
-	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 { // each spelling is a row of an invoice, and the operator has named one
+	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 { // each alias is billed separately, so reset only the key that was named
 		return nil
 	}
 	others := slices.DeleteFunc(h.clientPeeks(id), func(c node.Check) bool {
@@ -411,7 +428,7 @@ func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) 
 		return nil
 	}
 	for _, a := range h.peek(ctx, others) {
-		mayStayLocked := a.Degraded && cost != 0 // the change must then fail, and not report success
+		mayStayLocked := a.Degraded && cost != 0 // include it, so that the change fails instead of reporting success
 		if a.Err == nil && (hasUsage(&a) || mayStayLocked) {
 			keys = append(keys, a.Key)
 		}
@@ -419,7 +436,9 @@ func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) 
 	return keys
 }
 
-// spellings returns the keys under which the events or the usage of a client may have been recorded, also before an edit of secret.
+// recordedKeys returns the keys under which a client's events or usage may have been recorded. It includes both the
+// plain key and its digest, since the limit's secret setting may have changed. With an empty or unknown limit, it
+// considers all limits.
 func recordedKeys(set *limits.Set, limit, key string) []string {
 	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
 	if rule := set.Resolve(limit, ""); rule != nil {
@@ -438,17 +457,17 @@ func recordedKeys(set *limits.Set, limit, key string) []string {
 	return all
 }
 
-// isMoreRestricted reports whether a is the more interesting of two buckets of one client: the one that is locked for longer, or
-// else has less left, or else has used more.
+// isMoreRestricted reports whether bucket a restricts its client more than b. It compares the remaining lockout first,
+// then the remaining tokens, then the usage.
 func isMoreRestricted(a, b *node.Answer) bool {
 	return cmp.Or(cmp.Compare(a.LockedFor, b.LockedFor), cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Used, b.Used)) > 0
 }
 
-// keyState returns the JSON of a peek, a reset or an unlock, with the members that only operators get. The plan is the one that the
-// request has named, and the total may be nil.
+// keyState returns the JSON response to a peek, a reset or an unlock: that of a check, plus the fields that only
+// operators get. The plan is the one named in the request. The total is nil for a peek.
 func keyState(set *limits.Set, a *node.Answer, plan string, total *resetTotals) []byte {
 	b := request.AppendAnswer(nil, a, request.NewFigures(a))
-	b = b[:len(b)-1] // the closing brace
+	b = b[:len(b)-1] // drop the closing brace, to append more fields
 	if override := set.Override(a.Limit, a.Key); override != "" {
 		b = request.AppendString(append(b, `,"override":`...), override)
 	}
@@ -479,15 +498,15 @@ func keyState(set *limits.Set, a *node.Answer, plan string, total *resetTotals) 
 	return append(b, more[1:]...)
 }
 
-// A customer has what applies to a key beside its override.
+// keyDetails has the fields of a key's state that the response to a check lacks.
 type keyDetails struct {
 	Ban       *Layer `json:"ban,omitempty"`
 	Grant     *Layer `json:"grant,omitempty"`
-	AnchorDay int    `json:"anchor_day,omitempty"` // that its callers have named last
-	// PlanUnknown says that the limit has plans, and that its buckets do not remember one.
+	AnchorDay int    `json:"anchor_day,omitempty"` // the billing day that the key's callers named last
+	// PlanUnknown is set if the limit has plans, but nothing shows which plan this key's checks name.
 	PlanUnknown bool `json:"plan_unknown,omitempty"`
 
-	// Only a peek has these.
+	// The remaining fields are set only for a peek, not for a reset or an unlock.
 	Rule     *appliedRule `json:"rule,omitempty"`
 	Verdict  *verdict     `json:"verdict,omitempty"`
 	KindName string       `json:"kind,omitempty"`
@@ -503,14 +522,15 @@ type appliedRule struct {
 	Lockout    string    `json:"lockout,omitempty"`
 	Limit      Terms     `json:"limit"`
 	Override   *Override `json:"override,omitempty"`
-	// PlanFrom says who has named the plan: override, request, or last_check if the bucket of a quota remembers it.
+	// PlanFrom says where the plan comes from: override, request, or last_check if the bucket of a quota remembers it.
 	PlanFrom string `json:"plan_from,omitempty"`
 }
 
-// ruleOf explains the answer for a key. Named is the plan in the operator's request.
+// ruleOf describes the limit and the override that produced the response a. The argument named is the plan in the
+// operator's request.
 func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	limit, override := set.Find(limits.ID{Limit: a.Limit}), set.OverrideOf(a.Limit, a.Key)
-	if limit == nil { // a rule for Envoy
+	if limit == nil { // Envoy rules are not in the registry
 		return nil
 	}
 	r := &appliedRule{
@@ -534,6 +554,7 @@ func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	return r
 }
 
+// keyDetailsOf returns the ban, the grant and the billing state of the key in a response.
 func keyDetailsOf(set *limits.Set, a *node.Answer) (c keyDetails) {
 	rule := set.Resolve(a.Limit, a.Key)
 	if rule == nil {
@@ -553,11 +574,11 @@ func keyDetailsOf(set *limits.Set, a *node.Answer) (c keyDetails) {
 	return c
 }
 
-// reservedFor returns for how long the tokens that come back to a rate with max_wait are already taken. Reservations are a
-// debt, so that is the part of ResetAfter beyond the time in which an empty bucket fills.
+// reservedFor returns how far into the future a rate limit with max_wait has already promised its tokens. Reservations
+// put the bucket into debt, so this is the part of ResetAfter that exceeds the time to fill an empty bucket.
 func reservedFor(set *limits.Set, a *node.Answer) time.Duration {
 	rule := set.Resolve(a.Limit, a.Key)
-	if rule == nil || a.ResetAfter <= a.LockedFor { // the end of the lock hides the bucket's own time
+	if rule == nil || a.ResetAfter <= a.LockedFor { // during a long lockout, ResetAfter is the lockout's end and not the refill time
 		return 0
 	}
 	if chosen, _ := rule.Choose(a.Plan, 0); chosen.Limit.Options().MaxWait == 0 {

@@ -21,23 +21,24 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// limitHandlers show limits and edit them. The registry tells all other nodes of an edit.
+// limitHandlers serves the routes that read and edit limits. The registry propagates each edit to all other nodes.
 type limitHandlers struct {
 	registry *limits.Registry
 	auditor
 }
 
-// maxDropped is how many settings a response names. A limit may be deleted with a million overrides.
+// maxDropped is roughly how many removed settings a response lists. A deleted limit may have had a million overrides.
 const maxDropped = 100
 
-// An editResult has what the edit of a request has done.
+// An editResult describes the side effects of an edit, for the response.
 type editResult struct {
-	changes  int
-	Dropped  []string `json:"dropped,omitempty"` // settings that are gone
+	changes  int      // how many changes the edit has made, for the audit log
+	Dropped  []string `json:"dropped,omitempty"` // settings that the edit has removed
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// editor returns the registry for the edit of an ID by a request: with its preconditions, and audited.
+// editor returns a view of the registry through which a request edits id. An edit through it first checks the request's
+// If-Match and If-None-Match headers, and afterwards writes the audit log and fills in result.
 func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult) *limits.Registry {
 	return h.registry.If(precondition(r, id)).Observed(func(changes []limits.Change) {
 		h.audit(r).Edited(changes)
@@ -94,7 +95,7 @@ func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
 	h.show(w, id, editResult{})
 }
 
-// show answers with one limit, or one override, as it is now. It looks at nothing else, since there may be a
+// show responds with the current state of one limit or one override. It reads no other entries, since there may be a
 // million overrides.
 func (h limitHandlers) show(w http.ResponseWriter, id limits.ID, result editResult) {
 	set := h.registry.Set()
@@ -121,6 +122,7 @@ func (h limitHandlers) show(w http.ResponseWriter, id limits.ID, result editResu
 	}
 }
 
+// put serves PUT of a limit, and PUT and PATCH of an override.
 func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	id, err := idOf(r)
 	var body []byte
@@ -174,8 +176,8 @@ func (h limitHandlers) showDeleted(w http.ResponseWriter, id limits.ID, result e
 	}{id.Limit, h.registry.Set().Locate(id).Key, true, result})
 }
 
-// apply edits all limits that differ in a limits file. With prune=true it also deletes what the file does not
-// have.
+// apply serves PUT /v1/limits: it creates or updates the limits and overrides of the limits file in the body. With
+// prune=true it also deletes those that the file lacks.
 func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	body, prune, err := fileOf(w, r)
 	if err == nil && sendsYAMLAsJSON(r, body) {
@@ -193,7 +195,8 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isolationWarnings returns the warning for each edit through a node that has not reached its cluster, or nil.
+// isolationWarnings returns a warning if this node is isolated, that is, has not reached its cluster. Otherwise it
+// returns nil.
 func isolationWarnings(registry *limits.Registry) []string {
 	if !registry.Isolated() {
 		return nil
@@ -202,9 +205,10 @@ func isolationWarnings(registry *limits.Registry) []string {
 		"with those: check the result once it has joined, or use another node"}
 }
 
-// confirm reports whether an edit has ended without an error and is on disk. Otherwise it responds with an error.
+// finishEdit saves a successful edit to disk and returns true. If the edit has failed with err, or saving fails, it
+// sends the error response and returns false.
 func finishEdit(w http.ResponseWriter, registry *limits.Registry, err error) bool {
-	for _, text := range isolationWarnings(registry) { // it also explains an error, such as an unknown limit
+	for _, text := range isolationWarnings(registry) { // as a header, since isolation may also explain an error such as an unknown limit
 		w.Header().Set("X-RateLimit-Warning", text)
 	}
 	if err != nil {
@@ -219,7 +223,7 @@ func finishEdit(w http.ResponseWriter, registry *limits.Registry, err error) boo
 	return true
 }
 
-// fileOf returns the limits file in a request, and its parameter prune.
+// fileOf returns the limits file in the body of a request, and the query parameter prune.
 func fileOf(w http.ResponseWriter, r *http.Request) (body []byte, prune bool, err error) {
 	prune, err = pruneOf(r)
 	if err == nil {
@@ -228,8 +232,8 @@ func fileOf(w http.ResponseWriter, r *http.Request) (body []byte, prune bool, er
 	return body, prune, err
 }
 
-// pruneOf returns the only parameter of apply. A typing mistake in its name must not count as false: limits
-// would stay that the caller wants deleted.
+// pruneOf parses the query parameter prune, and rejects any other. Otherwise a typo in the name would count as false,
+// and keep limits that the caller wants deleted.
 func pruneOf(r *http.Request) (bool, error) {
 	params, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -272,13 +276,15 @@ func keyOf(r *http.Request) (string, error) {
 	return keys[0], nil
 }
 
-// readLimits returns a body with a limits file, a limit or an override.
+// readLimits reads a request body with a limits file, a limit or an override, and strips the fields that only responses
+// have.
 func readLimits(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	body, err := readBody(w, r)
 	return withoutReadOnly(body), err
 }
 
-// excerpt responds with a limit and the first of its overrides, bans and grants, for the page. There may be a million.
+// excerpt serves GET /v1/limits/{name}?most=N: a limit with at most N each of its overrides, bans and grants. The admin
+// page uses it, since a limit may have a million of them.
 func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
 	const largest = 1000
 	params, err := readQuery(r, "most")
@@ -324,28 +330,28 @@ func (h limitHandlers) excerpt(w http.ResponseWriter, r *http.Request) {
 // maxChanges is how many changes a Diff lists.
 const maxChanges = 1000
 
-// A Diff is the answer to POST /v1/limits/diff: what PUT /v1/limits would do with the same request.
+// A Diff is the response to POST /v1/limits/diff: what PUT /v1/limits would change for the same request.
 type Diff struct {
-	// These count all limits and overrides, also those that Changes omits.
+	// Created, Changed and Deleted count all limits and overrides, including those that Changes omits.
 	Created int `json:"created"`
 	Changed int `json:"changed"`
 	Deleted int `json:"deleted"`
 
-	Changes []Change `json:"changes"` // limits first, so that many overrides do not hide one
-	Omitted int      `json:"omitted"` // how many more there are
+	Changes []Change `json:"changes"` // limits come first, so that many overrides cannot push a limit out
+	Omitted int      `json:"omitted"` // how many changes are not listed
 }
 
 // A Change is the difference in one limit or override.
 type Change struct {
 	Name    string `json:"name"`
 	Key     string `json:"key,omitempty"`     // "" for the limit itself
-	Before  *Limit `json:"before,omitempty"`  // nil if it would be created
-	After   *Limit `json:"after,omitempty"`   // nil if it would be deleted
-	Dormant bool   `json:"dormant,omitempty"` // the override is dormant now
+	Before  *Limit `json:"before,omitempty"`  // nil if the entry would be created
+	After   *Limit `json:"after,omitempty"`   // nil if the entry would be deleted
+	Dormant bool   `json:"dormant,omitempty"` // the override does not apply now, since its limit is gone or has another kind
 }
 
-// diff answers with the changes that apply would make. It is a route of its own since an older node might ignore a
-// parameter, and apply the file.
+// diff responds with the changes that apply would make. It is a separate route and not a dry-run parameter, since an
+// older node might ignore a parameter and apply the file.
 func (h limitHandlers) diff(w http.ResponseWriter, r *http.Request) {
 	body, prune, err := fileOf(w, r)
 	var changes []limits.Change
@@ -381,7 +387,7 @@ func showDiff(changes []limits.Change, now *limits.Set) Diff {
 		if c.After == nil && c.Key == "" {
 			shown.Before.addBansAndGrants(now)
 		}
-		if c.After != nil { // without a version, node and time, since no edit was made
+		if c.After != nil { // shown without version, node and time, since no edit was made
 			shown.After = new(limitOf(&limits.Entry{ID: c.ID, Terms: c.After.Terms, Origin: c.After.Origin}))
 		}
 		d.Changes = append(d.Changes, shown)
@@ -389,10 +395,11 @@ func showDiff(changes []limits.Change, now *limits.Set) Diff {
 	return d
 }
 
-// maxWarnings is about how many a response has. A limits file may have a million overrides.
+// maxWarnings is roughly how many warnings a response lists. A limits file may have a million overrides.
 const maxWarnings = 100
 
-// editWarnings returns the warnings about the changes that a request about an ID has made.
+// editWarnings returns the warnings about the changes of an edit. The id is the limit or override that the request has
+// named, or zero for a whole file.
 func editWarnings(set *limits.Set, id limits.ID, changes []limits.Change) (all []string) {
 	for _, c := range changes {
 		if len(all) >= maxWarnings {
@@ -405,7 +412,8 @@ func editWarnings(set *limits.Set, id limits.ID, changes []limits.Change) (all [
 	return all
 }
 
-// changePrefix names what a change is about, as far as the ID of its request does not.
+// changePrefix returns a prefix such as `api: key "k": ` for a message about a change. It omits the limit and the key
+// if the request has named them in id.
 func changePrefix(id limits.ID, c limits.Change) (prefix string) {
 	if id.Limit == "" {
 		prefix = c.Limit + ": "
@@ -416,11 +424,12 @@ func changePrefix(id limits.ID, c limits.Change) (prefix string) {
 	return prefix
 }
 
-// This file has the conditional requests of RFC 9110. A tag is the same on all nodes that have the same entry.
+// Conditional requests (RFC 9110) keep concurrent edits from overwriting each other. An ETag is a hash of the entries,
+// so it is the same on all nodes that have the same entries.
 
 var errChanged = errors.New("the entry is not as If-Match or If-None-Match expects, so nothing was changed: read it again, and repeat the edit")
 
-// etagOf returns the tag of some entries, or "" if the only one is nil.
+// etagOf returns the ETag of some entries. It returns "" for a nil entry, which stands for one that does not exist.
 func etagOf(entries iter.Seq[*limits.Entry]) string {
 	sum := xxhash.New()
 	text := json.NewEncoder(sum)
@@ -428,12 +437,13 @@ func etagOf(entries iter.Seq[*limits.Entry]) string {
 		if e == nil {
 			return ""
 		}
-		_ = text.Encode([...]any{e.ID, e.Version, &e.Terms}) // neither the types nor the hash can fail
+		_ = text.Encode([...]any{e.ID, e.Version, &e.Terms}) // cannot fail: these types always encode, and a hash accepts every write
 	}
 	return fmt.Sprintf(`"%016x"`, sum.Sum64())
 }
 
-// tagOf returns the tag of a limit without its overrides, of an override, or of everything for the zero ID.
+// tagOf returns the ETag of a limit without its overrides, or of one override. For the zero ID, the ETag covers all
+// limits and overrides.
 func tagOf(set *limits.Set, id limits.ID) string {
 	if id == (limits.ID{}) {
 		return etagOf(set.Entries())
@@ -441,7 +451,8 @@ func tagOf(set *limits.Set, id limits.ID) string {
 	return etagOf(slices.Values([]*limits.Entry{set.Find(set.Locate(id))}))
 }
 
-// precondition returns the test for the headers of an edit, or nil if it has none.
+// precondition returns a function that checks a request's If-Match and If-None-Match headers against the current
+// limits. It returns nil if the request has neither header.
 func precondition(r *http.Request, id limits.ID) func(*limits.Set) error {
 	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
 	if match == nil && noneMatch == nil {
@@ -458,7 +469,8 @@ func precondition(r *http.Request, id limits.ID) func(*limits.Set) error {
 	}
 }
 
-// listsTag also accepts a weak tag, since proxies that compress responses weaken them.
+// listsTag reports whether the values of an If-Match or If-None-Match header contain tag or "*". It accepts weak ETags
+// too, since proxies that compress responses weaken them.
 func listsTag(values []string, tag string) bool {
 	return tag != "" && slices.ContainsFunc(strings.Split(strings.Join(values, ","), ","), func(listed string) bool {
 		listed = strings.TrimPrefix(strings.TrimSpace(listed), "W/")
@@ -466,7 +478,8 @@ func listsTag(values []string, tag string) bool {
 	})
 }
 
-// unconditional returns an error for a condition on a key, which its sender would otherwise rely on.
+// rejectPreconditions returns an error if a request has If-Match or If-None-Match. Keys have no ETag, and ignoring the
+// header would let the caller rely on a check that never happens.
 func rejectPreconditions(r *http.Request) error {
 	if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
 		return errors.New("keys, bans and grants have no ETag: expected a request without If-Match and If-None-Match")
@@ -474,6 +487,7 @@ func rejectPreconditions(r *http.Request) error {
 	return nil
 }
 
+// A trafficAnalyser suggests parameters for a limit from a sample of its recent checks.
 type trafficAnalyser interface {
 	Suggest(ctx context.Context, limit string, own *traffic.Candidate) (traffic.Suggestion, error)
 }
@@ -505,7 +519,7 @@ func (h suggestHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, suggestion)
 }
 
-// candidateOf returns the rate and the burst that a request wants to try, or nil.
+// candidateOf returns the rate and the burst that the caller wants evaluated, or nil if the query names none.
 func candidateOf(r *http.Request) (*traffic.Candidate, error) {
 	params, err := readQuery(r, "rate", "burst")
 	switch {

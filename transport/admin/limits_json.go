@@ -11,11 +11,12 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// Limits is the answer to GET /v1/limits. In YAML it is a limits file. In JSON it has the same fields and
-// some more.
+// Limits is the response to GET /v1/limits. Encoded as YAML, it is a limits file. Its JSON has the same fields, and
+// some read-only ones.
 type Limits struct {
 	Limits []Limit `json:"limits" yaml:"limits"`
-	// Dormant has the number of overrides that do not apply since their limit is gone or has another kind, by its name.
+	// Dormant counts, by limit name, the overrides that are kept but do not apply, because their limit was deleted or
+	// has changed its kind.
 	Dormant map[string]int `json:"dormant,omitempty" yaml:"-"`
 }
 
@@ -38,11 +39,11 @@ type Limit struct {
 	Grants    []Layer         `json:"grants,omitempty" yaml:"-"`
 }
 
-// A Layer is the ban or the grant of a key or a network.
+// A Layer is a ban, or a grant of extra quota, for a key or a network.
 type Layer struct {
 	Key     string `json:"key"`
-	Amount  int64  `json:"amount,omitempty"`  // of a grant, in tokens
-	Expires string `json:"expires,omitempty"` // in RFC 3339; "" for never
+	Amount  int64  `json:"amount,omitempty"`  // the extra tokens of a grant; 0 for a ban
+	Expires string `json:"expires,omitempty"` // in RFC 3339; "" if it never expires
 	Changed string `json:"changed,omitempty"`
 	By      string `json:"by,omitempty"`
 }
@@ -79,20 +80,20 @@ type Plan struct {
 	Unlimited  bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
 }
 
-// Then has the fields of the override that follows one which expires.
+// Then is the permanent override that takes effect when a temporary override expires.
 type Then struct {
 	Plan      `yaml:",inline"`
-	Name      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of a plan, in place of parameters
+	Name      string `json:"plan,omitempty" yaml:"plan,omitempty"` // the name of a plan, used instead of explicit parameters
 	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
 }
 
-// A Resumed is a temporary override that a shorter one hides at present.
+// A Resumed is a temporary override that is hidden by a shorter one. It applies again when the shorter one expires.
 type Resumed struct {
 	Then
 	Expires string `json:"expires"`
 }
 
-// An Override has the rate and the burst of one key, in place of those of the limit.
+// An Override replaces the parameters of a limit for one key.
 type Override struct {
 	Key   string `json:"key" yaml:"key"`
 	Terms `yaml:",inline"`
@@ -104,28 +105,31 @@ type Terms struct {
 	Burst     *int64 `json:"burst,omitempty" yaml:"burst,omitempty"` // nil if unlimited, or if there is no rate
 	Unlimited bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
 
-	// In place of rate and burst. An override has the time zone and the hold of its limit.
+	// The other kinds of limits have these parameters instead of Rate and Burst. An override inherits Timezone and Hold
+	// from its limit.
 	Quota      string `json:"quota,omitempty" yaml:"quota,omitempty"`
 	Timezone   string `json:"timezone,omitempty" yaml:"timezone,omitempty"`
 	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
 	Hold       string `json:"hold,omitempty" yaml:"hold,omitempty"`
 	Window     string `json:"window,omitempty" yaml:"window,omitempty"`
 
-	Plan      string `json:"plan,omitempty" yaml:"plan,omitempty"` // of an override, in place of all of the above
+	Plan      string `json:"plan,omitempty" yaml:"plan,omitempty"` // only in an override: a plan to use instead of explicit parameters
 	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
-	Expires   string `json:"expires,omitempty" yaml:"expires,omitempty"` // of an override, in RFC 3339
+	Expires   string `json:"expires,omitempty" yaml:"expires,omitempty"` // when a temporary override ends, in RFC 3339
 	Then      *Then  `json:"then,omitempty" yaml:"then,omitempty"`
-	Expired   bool   `json:"expired,omitempty" yaml:"-"` // by the clock of the node that responds; only those of files stay listed
-	// Resumes has the longer temporary overrides that apply, in this order, between Expires and Then.
+	Expired   bool   `json:"expired,omitempty" yaml:"-"` // by this node's clock; an expired override stays listed only if it is from the limits file
+	// Resumes lists longer temporary overrides of the same key. After Expires they apply in this order, and after them
+	// Then applies.
 	Resumes *[]Resumed `json:"resumes,omitempty" yaml:"-"`
 
-	Version uint64 `json:"version" yaml:"-"`           // the edit with the highest one counts; 0 if there was none
-	Origin  string `json:"origin" yaml:"-"`            // built-in, file or command
+	Version uint64 `json:"version" yaml:"-"`           // orders edits: the highest version wins; 0 if never edited
+	Origin  string `json:"origin" yaml:"-"`            // where the entry comes from: built-in, file or command
 	Node    string `json:"node,omitempty" yaml:"-"`    // id of the node where the last edit was made
-	Changed string `json:"changed,omitempty" yaml:"-"` // time of the last edit, by the clock of that node
-	By      string `json:"by,omitempty" yaml:"-"`      // name of the token of who made it; "" without a token
+	Changed string `json:"changed,omitempty" yaml:"-"` // time of the last edit, by the clock of Node
+	By      string `json:"by,omitempty" yaml:"-"`      // name of the token that made the last edit; "" without a token
 }
 
+// termsOf converts the fields that limits and overrides share from their stored form to that of the API.
 func termsOf(e *limits.Entry) Terms {
 	extra := e.Extras.Terms()
 	t := Terms{
@@ -163,7 +167,8 @@ func termsOf(e *limits.Entry) Terms {
 	return t
 }
 
-// showLimits converts entries, in which each limit comes before its overrides.
+// showLimits converts stored entries to the form of the API. In entries, each limit must come directly before its
+// overrides.
 func showLimits(entries iter.Seq[*limits.Entry]) Limits {
 	all := Limits{Limits: []Limit{}}
 	for e := range entries {
@@ -177,7 +182,7 @@ func showLimits(entries iter.Seq[*limits.Entry]) Limits {
 	return all
 }
 
-// limitOf converts one entry, without overrides.
+// limitOf converts one stored entry to the form of the API, without adding its overrides.
 func limitOf(e *limits.Entry) Limit {
 	l := Limit{Name: e.Limit, Terms: termsOf(e), OnFailure: e.OnFailure, Secret: e.Secret, Shadow: e.Shadow}
 	if e.Identify != "" {
@@ -209,11 +214,12 @@ func decodeStored(e *limits.Entry, field, text string, into any) {
 	}
 }
 
-// readOnly are the members that responses have in addition to the fields of a limits file.
+// readOnly lists the JSON fields that responses have, but that a limits file does not allow.
 var readOnly = []string{"version", "origin", "node", "changed", "by", "expired", "dormant", "resumes", "bans", "grants", "dropped", "warnings"}
 
-// withoutReadOnly removes the read-only members from a response that is sent back as a request. Every limit and override
-// in a response has an origin. Any other body is returned as it is, so that the parser reports its unknown fields.
+// withoutReadOnly lets clients send a response back as a request, by removing its read-only fields. It recognizes a
+// response by the field "origin", which each of its limits and overrides has. Any other body is returned unchanged, so
+// that the parser reports its unknown fields.
 func withoutReadOnly(body []byte) []byte {
 	if !bytes.Contains(body, []byte(`"origin"`)) || !json.Valid(body) {
 		return body
@@ -225,15 +231,16 @@ func withoutReadOnly(body []byte) []byte {
 	return stripped
 }
 
-// stripObject returns a file, a limit or an override without its read-only members, and whether it has an origin at any
-// level. It does not descend into plans, whose names are the user's. Order and duplicates stay, for the parser to judge.
+// stripObject removes the read-only fields from the JSON of a limits file, a limit or an override. It also reports
+// whether it found "origin" at any level. It does not descend into plans, since a user may name a plan like a read-only
+// field. It keeps the order of fields and any duplicates, so that the parser can report those.
 func stripObject(object []byte) (stripped []byte, found bool) {
 	d := json.NewDecoder(bytes.NewReader(object))
 	if open, _ := d.Token(); open != json.Delim('{') {
 		return object, false
 	}
 	var members [][]byte
-	for d.More() { // no call fails, since the JSON is valid
+	for d.More() { // no call of the decoder fails, since the JSON is valid
 		token, _ := d.Token()
 		name, _ := token.(string)
 		var value json.RawMessage

@@ -11,18 +11,23 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// sendsYAMLAsJSON reports whether a request has the marks of the CLI of 7878725 or e8f5857. These send no version, but
-// they label YAML as JSON.
+// The CLI edits a limit by reading it, changing it and writing it back. An older CLI silently drops the fields that it
+// does not know. This file recognizes such requests, and rejects those that would lose a setting.
+
+// sendsYAMLAsJSON reports whether a request seems to come from the CLI of v0.1.0 or v0.2.0. Those send no version, but
+// they use Go's default User-Agent and label a YAML body as JSON.
 func sendsYAMLAsJSON(r *http.Request, body []byte) bool {
 	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get("Content-Type") == "application/json" && !json.Valid(body)
 }
 
-// fromOldLimitsSet reports whether a PUT comes from a released tokenring limits set, which begins with the name or the key.
+// fromOldLimitsSet reports whether a PUT comes from "tokenring limits set" of v0.1.0 or v0.2.0, whose YAML body begins
+// with the name or the key.
 func fromOldLimitsSet(r *http.Request, body []byte) bool {
 	return sendsYAMLAsJSON(r, body) && (bytes.HasPrefix(body, []byte("name: ")) || bytes.HasPrefix(body, []byte("key: ")))
 }
 
-// fieldsUnknownToOldCLI returns the names of the fields of an entry that a released CLI does not know. The entry may be nil.
+// fieldsUnknownToOldCLI returns the names of the fields that are set in e, and that the CLI of v0.1.0 or v0.2.0 does
+// not know. The entry may be nil.
 func fieldsUnknownToOldCLI(e *limits.Entry) (names []string) {
 	if e == nil {
 		return nil
@@ -44,13 +49,15 @@ func fieldsUnknownToOldCLI(e *limits.Entry) (names []string) {
 	return names
 }
 
-// wouldDropFields returns an error if a limit or an override has fields that a released CLI does not know. It reads the
-// entry and writes it back without them, which would take away every customer's plan, or make a ban permanent.
+// wouldDropFields returns an error if a limit or an override has fields that the CLI of v0.1.0 or v0.2.0 does not know.
+// That CLI would write the entry back without them, which could remove every customer's plan, or make a temporary block
+// permanent.
 func wouldDropFields(set *limits.Set, id limits.ID) error {
 	return dropError("set", fieldsUnknownToOldCLI(set.Find(set.Locate(id))), "")
 }
 
-// wouldDropThresholds is wouldDropFields for the CLI of 56d3547, which knows all other fields. Later ones send a precondition.
+// wouldDropThresholds returns an error if the CLI of v0.3.0 edits a limit with notify_at, the only field that it does
+// not know. Later CLIs are recognized by their If-Match or If-None-Match header.
 func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
 	e := set.Find(id)
 	fromOldCLI := r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil
@@ -61,9 +68,10 @@ func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
 	return nil
 }
 
-// applyWouldDropFields is wouldDropFields for a limits file, which a released CLI may have exported without these fields.
+// applyWouldDropFields returns an error if applying a limits file would remove fields that the CLI of v0.1.0 or v0.2.0
+// does not know. That CLI may have exported the file without them.
 func applyWouldDropFields(registry *limits.Registry, file []byte, prune bool) error {
-	changes, _ := registry.Preview(file, prune) // Apply returns the same error
+	changes, _ := registry.Preview(file, prune) // an error can be ignored, since the caller's Apply then fails with it
 	for _, c := range changes {
 		kept := fieldsUnknownToOldCLI(c.After)
 		lost := slices.DeleteFunc(fieldsUnknownToOldCLI(c.Before), func(name string) bool { return slices.Contains(kept, name) })

@@ -22,29 +22,30 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// Reports tells what nodes have done. With a limit, a report only has the keys that this limit has denied most.
+// Reports provides the statistics of this node and of other members. If limit is not empty, a report has only the top
+// keys of that limit.
 type Reports interface {
-	Report(limit string) report.Report // of this node
+	Report(limit string) report.Report // returns the report of this node
 	Inquire(ctx context.Context, of members.Member, limit string) (report.Report, error)
 }
 
-// An Overview is the answer to GET /v1/overview: what all nodes have done in the last 15 minutes. The page at /
-// shows it.
+// An Overview is the response to GET /v1/overview: the statistics of all nodes for the last 15 minutes, which the admin
+// page shows. Its time series have one value per step, with the newest last. The newest step is still in progress.
 type Overview struct {
-	Node       string           `json:"node"`   // the node that was asked
-	StepS      int              `json:"step_s"` // seconds of each figure in a history. The newest stands last, and its step has only begun
-	Advice     []Advice         `json:"advice"` // what is wrong, or unusual
+	Node       string           `json:"node"`   // the id of the responding node
+	StepS      int              `json:"step_s"` // the length of one step of a time series, in seconds
+	Advice     []Advice         `json:"advice"` // problems and unusual states, with their remedies
 	Nodes      []NodeFigures    `json:"nodes"`
-	Total      report.Limit     `json:"total"`            // checks of all limits, with no name
-	Limits     []LimitFigures   `json:"limits"`           // the ones with most checks first
-	MoreLimits int              `json:"more_limits"`      // that are left out
-	Median     []float64        `json:"median_s"`         // of the time that decisions took, by step; 0 without any
-	Slowest    []float64        `json:"percentile_99_s"`  // the slowest of a hundred took longer
+	Total      report.Limit     `json:"total"`            // the checks of all limits together; its name is empty
+	Limits     []LimitFigures   `json:"limits"`           // the limits with the most checks first
+	MoreLimits int              `json:"more_limits"`      // how many limits are not listed in Limits
+	Median     []float64        `json:"median_s"`         // p50 of the decision latency in seconds, per step; 0 for a step without decisions
+	Slowest    []float64        `json:"percentile_99_s"`  // p99 of the decision latency in seconds, per step
 	Denied     []node.DeniedKey `json:"denied"`           // the keys that were denied most
-	Events     []ClusterEvent   `json:"events"`           // the newest first
-	Missing    []Missing        `json:"missing,omitzero"` // nodes whose figures are missing in all this
+	Events     []ClusterEvent   `json:"events"`           // log messages of the nodes, the newest first
+	Missing    []Missing        `json:"missing,omitzero"` // nodes that sent no report, so that this overview lacks their statistics
 
-	Cluster      string           `json:"cluster"`       // its name
+	Cluster      string           `json:"cluster"`       // the name of the cluster
 	Redis        bool             `json:"redis"`         // the buckets are in Redis, and no node owns any
 	ShadowDenied []node.DeniedKey `json:"shadow_denied"` // the keys with the most shadow denials
 
@@ -52,32 +53,33 @@ type Overview struct {
 	SlowMembers []report.SlowMember `json:"slow_members,omitempty"`
 }
 
-// NodeFigures are those of one node. If it has not told them, it only has a member.
+// NodeFigures are the statistics of one node. If the node has sent no report, only Member and SilentS are set.
 type NodeFigures struct {
 	Member
-	Told    bool    `json:"told"`
-	SilentS int     `json:"silent_s,omitempty"` // for how long it has not told, as far as the node that was asked knows
-	Checks  int     `json:"checks"`             // that clients sent to it in the last whole step
+	Told    bool    `json:"told"`               // the node has sent its report
+	SilentS int     `json:"silent_s,omitempty"` // for how many seconds the responding node has got no report from it
+	Checks  int     `json:"checks"`             // how many checks clients sent to the node in the last complete step
 	Version string  `json:"version,omitempty"`
 	UpS     int64   `json:"up_s"`
-	Copied  int     `json:"copied"` // of its partitions
-	LagS    float64 `json:"lag_s"`
-	Keys    int     `json:"keys"`
-	Copies  int     `json:"copies"`
-	Memory  int64   `json:"memory"`
-	Cores   float64 `json:"cores"`
+	Copied  int     `json:"copied"` // how many of its partitions have a complete replica
+	LagS    float64 `json:"lag_s"`  // replication lag in seconds
+	Keys    int     `json:"keys"`   // how many buckets it owns
+	Copies  int     `json:"copies"` // how many buckets it keeps as replicas for other nodes
+	Memory  int64   `json:"memory"` // RAM in use, in bytes
+	Cores   float64 `json:"cores"`  // CPU cores in use
 
-	WithoutZoneCopy int  `json:"without_zone_copy,omitempty"` // of its partitions
+	WithoutZoneCopy int  `json:"without_zone_copy,omitempty"` // how many of its partitions lack a replica in another zone
 	BelowMinNodes   bool `json:"below_min_nodes,omitempty"`
 }
 
-// LimitFigures are a limit and its checks. A limit that checks bring along has no terms.
+// LimitFigures are the parameters and the check statistics of one limit. Terms is nil for a limit that the registry
+// does not define, such as an inline limit, whose parameters come with each check.
 type LimitFigures struct {
 	report.Limit
 	Terms      *Terms `json:"terms,omitempty"`
 	Shadow     bool   `json:"shadow,omitempty"`
-	Overridden bool   `json:"overridden,omitempty"` // some keys have terms of their own
-	Deleted    bool   `json:"deleted,omitempty"`    // it had checks, but this node does not know it now
+	Overridden bool   `json:"overridden,omitempty"` // the limit has at least one override
+	Deleted    bool   `json:"deleted,omitempty"`    // the limit had checks recently, but is no longer defined on this node
 
 	Plans     map[string]Plan `json:"plans,omitempty"`
 	PlanFrom  string          `json:"plan_from,omitempty"`
@@ -86,18 +88,18 @@ type LimitFigures struct {
 	MaxWait   string          `json:"max_wait,omitempty"`
 	Lockout   string          `json:"lockout,omitempty"`
 
-	Expiring   int    `json:"expiring,omitempty"`    // overrides that will expire
-	Expired    int    `json:"expired,omitempty"`     // overrides that have expired
-	NextExpiry string `json:"next_expiry,omitempty"` // RFC 3339
+	Expiring   int    `json:"expiring,omitempty"`    // how many overrides have an expiry in the future
+	Expired    int    `json:"expired,omitempty"`     // how many overrides have expired
+	NextExpiry string `json:"next_expiry,omitempty"` // when the next override expires, in RFC 3339
 }
 
-// A cachedLimit is what the overview shows of a limit, as far as it does not change with time.
+// A cachedLimit is the part of a limit's overview that changes only when the limits are edited.
 type cachedLimit struct {
 	LimitFigures
-	expiries []time.Time // of its overrides, sorted
+	expiries []time.Time // the expiry times of the limit's overrides, sorted
 }
 
-// at returns the limit with the state of its overrides at a time.
+// at returns the limit with its counts of expired and expiring overrides at the time now.
 func (k *cachedLimit) at(now time.Time) LimitFigures {
 	l := k.LimitFigures
 	l.Expired = sort.Search(len(k.expiries), func(i int) bool { return k.expiries[i].After(now) })
@@ -108,38 +110,39 @@ func (k *cachedLimit) at(now time.Time) LimitFigures {
 	return l
 }
 
-// A ClusterEvent is what one or more nodes have logged.
+// A ClusterEvent is a log message, with the nodes that have logged it.
 type ClusterEvent struct {
 	report.Event
 	Nodes []string `json:"nodes"`
 }
 
-// Missing is a node that did not tell what it has done.
+// Missing names a node that sent no report, and says why.
 type Missing struct {
 	Node string `json:"node"`
 	Why  string `json:"why"`
 }
 
-// maxShown is how many limits, keys and events an overview has at most of each.
+// maxShown is the maximum length of each list of limits, keys and events in an overview.
 const maxShown = 50
 
-// An overviewer collects reports. However many people look, it asks the other nodes once in overviewTTL, unless the
-// doctor needs newer ones.
+// A reportCollector fetches the reports of all nodes, and serves the routes that are based on them. It caches the
+// overview for overviewTTL, so that many viewers cause no more peer requests than one. The doctor bypasses the cache.
 type reportCollector struct {
 	config Config
 	group  singleflight.Group
 	latest atomic.Pointer[timedOverview]
 
-	// Only collect uses these, and it runs once at a time.
-	silentSince map[string]time.Time // since when nodes have not told
-	set         *limits.Set          // of which terms are known
-	cached      map[string]*cachedLimit
+	// These fields need no lock: only collect uses them, and group lets only one collect run at a time.
+	silentSince map[string]time.Time    // by node id, since when its reports have been missing
+	set         *limits.Set             // the limits from which cached was computed
+	cached      map[string]*cachedLimit // by limit name
 }
 
+// A timedOverview is a cached overview with the time at which it was collected.
 type timedOverview struct {
 	Overview
 	at          time.Time
-	doctorFacts doctorFacts // for the doctor
+	doctorFacts doctorFacts // what the doctor needs from the same reports
 }
 
 const overviewTTL = 2 * time.Second
@@ -157,10 +160,11 @@ func (o *reportCollector) overview() Overview {
 	return o.refresh().Overview
 }
 
-// refresh asks the other nodes, however new the latest overview is.
+// refresh collects a new overview, even if the cached one is still fresh. Concurrent calls share one collection.
 func (o *reportCollector) refresh() *timedOverview {
 	result, _, _ := o.group.Do("", func() (any, error) {
-		// The context is not that of a request, since others may wait for the same overview.
+		// Do not use a request's context: other requests may be waiting for the same overview when that one is
+		// canceled.
 		all := o.fetchReports(context.Background(), "")
 		next := &timedOverview{o.collect(context.Background(), all), time.Now(), doctorFactsOf(all)}
 		o.latest.Store(next)
@@ -169,14 +173,14 @@ func (o *reportCollector) refresh() *timedOverview {
 	return result.(*timedOverview)
 }
 
-// A told is the report of a node, or why there is none.
+// A nodeReport is the report of one node, or the error that fetching it returned.
 type nodeReport struct {
 	node string
 	report.Report
 	err error
 }
 
-// ask returns the reports of all nodes that are not dead, this one first.
+// fetchReports gets the reports of all live nodes in parallel. This node's report comes first.
 func (o *reportCollector) fetchReports(ctx context.Context, limit string) []nodeReport {
 	view := o.config.Cluster.View()
 	others := slices.DeleteFunc(slices.Clone(view), func(m members.Member) bool { return m.Self || m.State == members.Dead })
@@ -203,6 +207,7 @@ func missing(all []nodeReport) []Missing {
 	return list
 }
 
+// collect adds up the reports of all nodes, and derives the advice from them.
 func (o *reportCollector) collect(ctx context.Context, all []nodeReport) Overview {
 	v := Overview{
 		Node: all[0].node, StepS: int(report.Step.Seconds()), Missing: missing(all), Cluster: o.config.ClusterName, Redis: o.config.Redis,
@@ -247,7 +252,7 @@ func (o *reportCollector) collect(ctx context.Context, all []nodeReport) Overvie
 	return v
 }
 
-// limits returns the limits with most checks, and then others by name.
+// limits returns the limits to show, sorted by their number of checks and then by name, and how many it leaves out.
 func (o *reportCollector) limits(checks map[string]*report.Limit) (shown []LimitFigures, more int) {
 	set := o.config.Limits.Set()
 	sums := map[string]int{}
@@ -255,7 +260,7 @@ func (o *reportCollector) limits(checks map[string]*report.Limit) (shown []Limit
 		for i := range l.Allowed {
 			sums[name] += l.Allowed[i] + l.Denied[i]
 		}
-		sums[name] = max(sums[name]+sum(l.DeniedByOther), sum(l.ShadowDenied)) // older nodes count a check under one of its limits
+		sums[name] = max(sums[name]+sum(l.DeniedByOther), sum(l.ShadowDenied)) // older nodes count a check of several limits under only one of them
 	}
 	names := slices.Collect(maps.Keys(checks))
 	for name := range set.Names() {
@@ -277,8 +282,8 @@ func (o *reportCollector) limits(checks map[string]*report.Limit) (shown []Limit
 	return shown, more
 }
 
-// termsOf returns a limit without its checks. A set never changes, so it is enough to look once for overrides,
-// of which there may be many.
+// cachedLimitOf returns a limit without its check statistics. Scanning its overrides can be slow, so the result is
+// cached. A limits.Set is immutable, so the cache is valid until an edit replaces the set.
 func (o *reportCollector) cachedLimitOf(set *limits.Set, name string) *cachedLimit {
 	if o.set != set {
 		o.set, o.cached = set, map[string]*cachedLimit{}
@@ -302,7 +307,7 @@ func (o *reportCollector) cachedLimitOf(set *limits.Set, name string) *cachedLim
 		}
 		l.Overridden = true
 		if expires := e.Extras.Terms().Expires; expires != "" {
-			at, _ := time.Parse(time.RFC3339, expires) // cannot fail, since the registry has validated it
+			at, _ := time.Parse(time.RFC3339, expires) // cannot fail, since the registry has validated the time
 			l.expiries = append(l.expiries, at)
 		}
 	}
@@ -311,10 +316,11 @@ func (o *reportCollector) cachedLimitOf(set *limits.Set, name string) *cachedLim
 	return l
 }
 
+// trackSilence records in o.silentSince since when each node has failed to report.
 func (o *reportCollector) trackSilence(all []nodeReport, now time.Time) {
 	silentSince := map[string]time.Time{}
 	if latest := o.latest.Load(); latest == nil || now.Sub(latest.at) > time.Minute {
-		o.silentSince = nil // nobody has looked since, so it may have been another silence
+		o.silentSince = nil // the last overview is old, so a node may have recovered and failed again since
 	}
 	for _, t := range all {
 		if t.err != nil {
@@ -327,6 +333,7 @@ func (o *reportCollector) trackSilence(all []nodeReport, now time.Time) {
 	o.silentSince = silentSince
 }
 
+// nodes returns all members with their statistics, sorted by id.
 func (o *reportCollector) nodes(all []nodeReport) []NodeFigures {
 	now := time.Now()
 	o.trackSilence(all, now)
@@ -360,9 +367,9 @@ func (o *reportCollector) nodes(all []nodeReport) []NodeFigures {
 	return nodes
 }
 
-// This file combines the reports of single nodes into figures for the cluster.
+// The following functions combine the reports of single nodes into statistics for the cluster.
 
-// addLimit adds the checks of one node to those of others. Each history has the newest figure last.
+// addLimit adds one node's time series for a limit to the sums in to.
 func addLimit(to, from *report.Limit) {
 	to.Allowed = addSeries(to.Allowed, from.Allowed)
 	to.Denied = addSeries(to.Denied, from.Denied)
@@ -378,6 +385,8 @@ func sum(counts []int) (total int) {
 	return total
 }
 
+// addSeries adds from to to, element by element, and returns the sum. It aligns both at their ends, since a time series
+// has its newest value last.
 func addSeries(to, from []int) []int {
 	if len(to) < len(from) {
 		to = append(make([]int, len(from)-len(to)), to...)
@@ -409,7 +418,7 @@ func percentile(counts []int, quantile float64) float64 {
 	return lower
 }
 
-// addEvents adds the events of a node. What several nodes have logged becomes one event.
+// addEvents adds the log messages of the node from to all. A message that several nodes have logged becomes one event.
 func addEvents(all []ClusterEvent, from string, events []report.Event) []ClusterEvent {
 	for _, e := range events {
 		at := slices.IndexFunc(all, func(c ClusterEvent) bool {
@@ -447,7 +456,7 @@ func withoutShadow(all []nodeReport) (nodes []string) {
 	return nodes
 }
 
-// mostDenied adds up what nodes have denied for the same keys.
+// mostDenied adds up the counts that several nodes report for the same key, and returns the keys with the highest sums.
 func mostDenied(all []node.DeniedKey) []node.DeniedKey {
 	sums := map[node.DeniedKey]int64{}
 	for _, d := range all {
@@ -461,17 +470,18 @@ func mostDenied(all []node.DeniedKey) []node.DeniedKey {
 	return node.MostDenied(list, maxShown)
 }
 
-// Top is the answer to GET /v1/top: the keys that a limit has denied most in the last five to ten minutes.
+// Top is the response to GET /v1/top: the keys that a limit has denied most in the last five to ten minutes.
 type Top struct {
 	Limit   string           `json:"limit"`
 	Keys    []node.DeniedKey `json:"keys"`
-	Missing []Missing        `json:"missing,omitzero"` // nodes that did not tell which keys they denied
+	Missing []Missing        `json:"missing,omitzero"` // nodes whose denials are not included
 
-	ShadowKeys []node.DeniedKey `json:"shadow_keys"` // the keys that it would have denied most without shadow mode
+	ShadowKeys []node.DeniedKey `json:"shadow_keys"` // the keys that the limit would have denied most without shadow mode
 	// ShadowMissing lists the nodes that are too old to report shadow denials, if the limit may have any.
 	ShadowMissing []string `json:"shadow_missing,omitempty"`
 }
 
+// top serves GET /v1/top.
 func (o *reportCollector) top(w http.ResponseWriter, r *http.Request) {
 	params, err := readQuery(r, "limit", "by")
 	limit, by := params.Get("limit"), params.Get("by")
@@ -491,7 +501,7 @@ func (o *reportCollector) top(w http.ResponseWriter, r *http.Request) {
 	all := o.fetchReports(r.Context(), limit)
 	top := Top{Limit: limit, Missing: missing(all)}
 	for _, m := range o.config.Cluster.View() {
-		if m.State == members.Dead { // denials are counted in the memory of the node that received the check
+		if m.State == members.Dead { // a dead node's counts are lost, since they were only in its memory
 			top.Missing = append(top.Missing, Missing{m.ID, "it is dead"})
 		}
 	}
@@ -521,6 +531,7 @@ type checkedKey struct {
 	Checks int64  `json:"checks"`
 }
 
+// busiestOf returns the keys with the most checks. Reports carry those counts in the field Denied of a node.DeniedKey.
 func busiestOf(all []nodeReport, top *Top) busiest {
 	b := busiest{Limit: top.Limit, Keys: []checkedKey{}, Missing: top.Missing}
 	var counts []node.DeniedKey

@@ -6,13 +6,13 @@ import (
 	"net/http"
 )
 
-// The page shows the cluster, its limits and their keys, and loads nothing from elsewhere.
+// page has the files of the admin page, which loads nothing from other sites.
 //
 //go:embed page
 var page embed.FS
 
-// policy lets the page load its own files and its figures. So nothing that a client has sent, such as a key,
-// could run as a script, even if the page took it for more than text.
+// contentSecurityPolicy lets the page load only its own files and call only this port. So text from a client, such as a
+// key, cannot run as a script even if the page failed to escape it.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
@@ -23,7 +23,7 @@ func registerPage(mux router) {
 	mux.HandleFunc("GET /scripts/{file}", serveModule)
 }
 
-// serveModule serves one of the modules that page.js imports.
+// serveModule serves one of the JavaScript modules that page.js imports.
 func serveModule(w http.ResponseWriter, r *http.Request) {
 	file := "page/scripts/" + r.PathValue("file")
 	if _, err := fs.Stat(page, file); err != nil {

@@ -20,16 +20,15 @@ import (
 
 // Server serves one handler on one listener.
 type Server struct {
-	tls     *tls.Config // with nil, all requests come in plain text
+	tls     *tls.Config // nil if the port has no certificate, and serves only plain HTTP
 	http    *http.Server
-	unused  *sync.Map // has each net.Conn on which no request has arrived
+	unused  *sync.Map // the set of connections (net.Conn) on which no request has arrived yet
 	running sync.WaitGroup
 
 	draining atomic.Bool
 }
 
-// NewServer returns a server that does not run yet. If it has settings for TLS, it accepts plain text from
-// this machine alone.
+// NewServer returns a server that is not started yet. With TLS settings, it accepts plain HTTP only from loopback.
 func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
 	s := &Server{tls: settings, unused: new(sync.Map), http: &http.Server{
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
@@ -48,12 +47,12 @@ func NewServer(h http.Handler, settings *tls.Config, l *slog.Logger) *Server {
 	return s
 }
 
-// bodyTimeout is how long the body of a request may take to arrive. A read timeout of the whole server would
-// also end requests for profiles, which last longer.
+// bodyTimeout is how long a request body may take to arrive. It is set per request, because a server-wide ReadTimeout
+// would also end pprof requests, which last longer.
 const bodyTimeout = 10 * time.Second
 
-// receive refuses requests that should have come over TLS, and sets the timeout of bodies. Bodies that no
-// handler reads need it too, since net/http reads them to their end.
+// checkTransport rejects requests that should have used TLS, and sets the read deadline of the body. A body that no
+// handler reads needs the deadline too, since net/http drains it.
 func checkTransport(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
@@ -74,8 +73,8 @@ func (s *Server) Start(l net.Listener) {
 		l = listener{l, s.tls}
 	}
 	s.running.Go(func() {
-		// Serve returns after Close. If the listener fails before, operators notice it, since the port does
-		// not answer.
+		// Serve always returns an error, normally because of Close. If the listener fails earlier, operators notice
+		// that the port does not respond.
 		_ = s.http.Serve(l)
 	})
 }
@@ -91,17 +90,20 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// closeUnused closes the connections without a request. During a shutdown, net/http would not serve one any more.
+// closeUnused closes the connections that have not sent a request. During a shutdown, net/http would wait for them
+// although it serves no new request.
 func (s *Server) closeUnused() {
 	for c := range s.unused.Range {
-		_ = c.(net.Conn).Close() // it was not used
+		_ = c.(net.Conn).Close() // the connection was never used, so an error does not matter
 	}
 }
 
-// Drain makes responses end their connections from now on, so that callers behind a load balancer move to other nodes before Close.
+// Drain makes all further responses close their connection, so that callers behind a load balancer move to other nodes
+// before Close.
 func (s *Server) Drain() { s.draining.Store(true) }
 
-// closeWhenDraining carries out Drain. SetKeepAlivesEnabled would also close idle connections, on which a request may be on its way.
+// closeWhenDraining adds "Connection: close" to responses after Drain. http.Server.SetKeepAlivesEnabled is not used,
+// since it also closes idle connections, on which a request may be in flight.
 func (s *Server) closeWhenDraining(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.draining.Load() {
@@ -111,8 +113,8 @@ func (s *Server) closeWhenDraining(next http.Handler) http.Handler {
 	})
 }
 
-// A listener accepts connections that speak TLS or plain HTTP, and tells them apart by their first byte. It
-// hides TLS from net/http, which would log each failed handshake: any client could fill the disk.
+// A listener accepts both TLS and plain HTTP connections, and distinguishes them by their first byte. It hides TLS from
+// net/http, which would log each failed handshake: any client could then fill the disk.
 type listener struct {
 	net.Listener
 	settings *tls.Config
@@ -127,7 +129,7 @@ func (l listener) Accept() (net.Conn, error) {
 	return &conn{bufferedConn: plain, tls: tls.Server(plain, l.settings), stream: plain}, nil
 }
 
-// A buffered connection allows to look at the next bytes without reading them.
+// A bufferedConn is a connection whose next bytes can be peeked without consuming them.
 type bufferedConn struct {
 	net.Conn
 	in *bufio.Reader
@@ -138,16 +140,16 @@ func (b *bufferedConn) Read(into []byte) (int, error) { return b.in.Read(into) }
 // NetConn returns the wrapped connection.
 func (b *bufferedConn) NetConn() net.Conn { return b.Conn }
 
-// A conn speaks TLS or plain HTTP, as the client does.
+// A conn is a connection that uses TLS or plain HTTP, depending on the first byte from the client.
 type conn struct {
 	*bufferedConn
-	tls      *tls.Conn // speaks TLS over buffered
-	detected bool      // the client has sent its first byte
-	stream   net.Conn  // buffered or tls; final once begun is set
+	tls      *tls.Conn // the TLS layer on top of bufferedConn; unused for plain HTTP
+	detected bool      // the first byte has arrived, so the protocol is known
+	stream   net.Conn  // carries the HTTP data: bufferedConn or tls; final once detected is set
 }
 
-// Read finds out at its first call whether the client speaks TLS. The handshake is part of that call, so it
-// is bound by the timeout for the headers of a request.
+// Read detects on its first call whether the client uses TLS. The handshake happens within that call, so the server's
+// ReadHeaderTimeout applies to it.
 func (c *conn) Read(into []byte) (int, error) {
 	if c.detected {
 		return c.stream.Read(into)
@@ -167,9 +169,11 @@ func (c *conn) Read(into []byte) (int, error) {
 
 func (c *conn) Write(from []byte) (int, error) { return c.stream.Write(from) }
 
-// Close also tells the client that TLS ends, if there was a handshake. The server may call it at any time.
+// Close closes the connection, and first sends TLS's close_notify if there was a handshake. It does not use c.stream,
+// because the server may call it concurrently with the first Read.
 func (c *conn) Close() error { return c.tls.Close() }
 
+// connKey is the context key for the net.Conn of a request.
 type connKey struct{}
 
 // lacksTLS reports whether a request has come from another machine in plain text, although this port has a

@@ -24,7 +24,7 @@ type UsageLister interface {
 	Page(context.Context, usage.Query) (usage.Page, error)
 }
 
-// The values of the parameter period.
+// The values of the query parameter period of GET /v1/usage/{name}.
 const (
 	CurrentPeriod  = "current"
 	PreviousPeriod = "previous"
@@ -36,29 +36,29 @@ type UsagePage struct {
 	UsageStatus
 }
 
-// UsageStatus is what follows the rows of a UsagePage.
+// UsageStatus has the fields of a UsagePage that follow its rows: the cursor, and whether the report is complete.
 type UsageStatus struct {
 	NextCursor string          `json:"next_cursor"` // "" on the last page
-	Complete   bool            `json:"complete"`    // neither this page nor an earlier one lacks anything
+	Complete   bool            `json:"complete"`    // no usage is missing from this page or from an earlier one
 	Incomplete []usage.Gap     `json:"incomplete,omitempty"`
-	Gaps       []UsageInterval `json:"gaps"` // each allowed check that the report lacks lies within one
+	Gaps       []UsageInterval `json:"gaps"` // any allowed check that the report lacks was made during one of these intervals
 	Caveat     string          `json:"caveat,omitempty"`
-	Progress   float64         `json:"progress,omitempty"` // from 0 to 1, if it is known and more pages follow
+	Progress   float64         `json:"progress,omitempty"` // how much of the report is done, from 0 to 1; 0 if unknown, or on the last page
 }
 
-// A UsageInterval is a time in which allowed checks may be missing from a report.
+// A UsageInterval is a gap: a time span in which allowed checks may be missing from a usage report.
 type UsageInterval struct {
 	Reason     usage.Reason `json:"reason"`
 	From       time.Time    `json:"from"`
-	To         *time.Time   `json:"to"` // nil if it has not ended
+	To         *time.Time   `json:"to"` // nil if the gap has not ended
 	Partitions int          `json:"partitions"`
 	Node       string       `json:"node,omitempty"`
 
-	ID          string    `json:"id,omitempty"` // of a gap that lasts, and would make the report incomplete
+	ID          string    `json:"id,omitempty"` // set for a lasting gap, which makes the report incomplete unless an operator accepts it
 	Accepted    bool      `json:"accepted,omitempty"`
 	AcceptedAt  time.Time `json:"accepted_at,omitzero"`
-	AcceptedBy  string    `json:"accepted_by,omitempty"`  // name of the token
-	AcceptedFor string    `json:"accepted_for,omitempty"` // the operator's reason
+	AcceptedBy  string    `json:"accepted_by,omitempty"`  // the name of the token that accepted the gap
+	AcceptedFor string    `json:"accepted_for,omitempty"` // the operator's reason for accepting the gap
 }
 
 func intervalsOf(all []usage.Interval) []UsageInterval {
@@ -69,7 +69,7 @@ func intervalsOf(all []usage.Interval) []UsageInterval {
 	return shown
 }
 
-// intervalOf rounds outwards to whole seconds.
+// intervalOf converts a gap to the form of the API. It rounds the start down and the end up to whole seconds.
 func intervalOf(in usage.Interval) UsageInterval {
 	second := func(t int64) time.Time { return time.Unix(0, t).Truncate(time.Second).UTC() }
 	shown := UsageInterval{Reason: in.Reason, From: second(in.From), Partitions: in.Partitions, Node: in.Node, ID: in.ID}
@@ -89,14 +89,15 @@ type KeyUsage struct {
 	Used        int64  `json:"used"`
 	PeriodStart string `json:"period_start"`
 	PeriodEnd   string `json:"period_end"`
-	Plan        string `json:"plan"` // the last that applied in the period
-	// Quota is what applied last, with a grant, or -1 for unlimited. After a fall within the period, it is at least the usage that
-	// the former quota has covered. It is 0 if an older release owns the key. With the parameter above, it is the quota that
-	// applies now.
+	Plan        string `json:"plan"` // the last plan that applied in the period
+	// Quota is the last quota that applied in the period, including a grant, or -1 for unlimited. If the quota was
+	// lowered during the period, it is at least the usage that the former quota had covered. It is 0 if a node of an
+	// older release owns the key. With the query parameter "above", it is the quota that applies now.
 	Quota   int64 `json:"quota"`
-	Overage int64 `json:"overage"` // Used beyond the quota of its time
+	Overage int64 `json:"overage"` // the part of Used that exceeded the quota in force at the time
 }
 
+// usageHandler serves GET /v1/usage/{name}.
 type usageHandler struct {
 	lister UsageLister
 	limits *limits.Registry
@@ -113,7 +114,7 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	if key != "" { // the gaps stay those of all keys, so a report is never complete by mistake
+	if key != "" { // filter only the rows: keeping the gaps of all keys never marks a report complete by mistake
 		keys := recordedKeys(h.limits.Set(), q.Limit, key)
 		page.Rows = slices.DeleteFunc(page.Rows, func(row bucket.KeyUsage) bool { return !slices.Contains(keys, row.Key) })
 	}
@@ -124,10 +125,11 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	writeUsage(w, page.Rows, &status)
 }
 
-// writeUsage writes a page in pieces. After an error the connection is broken, so it cannot be reported to the client.
+// writeUsage streams the JSON of a page in chunks. A write error means that the connection is broken, so it cannot be
+// reported to the client.
 func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStatus) {
 	const piece = 32 << 10
-	times := map[int64]string{} // most rows share their period
+	times := map[int64]string{} // caches formatted times, since most rows have the same period
 	format := func(t int64) string {
 		if times[t] == "" {
 			times[t] = time.Unix(0, t).UTC().Format(time.RFC3339Nano)
@@ -154,7 +156,7 @@ func writeUsage(w http.ResponseWriter, rows []bucket.KeyUsage, status *UsageStat
 	_, _ = w.Write(status.AppendClosing(b))
 }
 
-// usageQuery also returns the key whose rows are wanted, or "" for all.
+// usageQuery parses the query of a usage request. The key is "" unless the caller wants only the rows of one key.
 func usageQuery(r *http.Request) (q usage.Query, key string, err error) {
 	params, err := readQuery(r, "period", "above", "key", "cursor")
 	if err != nil {
@@ -179,8 +181,8 @@ func usageQuery(r *http.Request) (q usage.Query, key string, err error) {
 	return q, key, nil
 }
 
-// This file writes and reads the rows of usage reports without encoding/json. That would take half the CPU time of an export,
-// and the command usually runs on the machine of a node.
+// The rows of usage reports are written and parsed without encoding/json. That package would take half the CPU time of
+// an export, and the CLI that parses the rows usually shares its machine with a node.
 
 const beforeKey, beforeUsed, beforeStart, beforeEnd = `{"key":`, `,"used":`, `,"period_start":`, `,"period_end":`
 
@@ -207,7 +209,8 @@ func (s *UsageStatus) AppendClosing(b []byte) []byte {
 	return append(append(append(b, "],"...), text[1:]...), '\n')
 }
 
-// Parse reads the JSON of a page, and reuses the memory of the rows.
+// Parse decodes the JSON of a page, and reuses the memory of p's rows. It has a fast path for the exact layout that a
+// node writes, and otherwise uses encoding/json.
 func (p *UsagePage) Parse(data []byte) error {
 	*p = UsagePage{Usage: p.Usage[:0]}
 	r := rowReader{rest: string(data), ok: true}
@@ -224,10 +227,10 @@ func (p *UsagePage) Parse(data []byte) error {
 		}
 	}
 	clear(p.Usage[:cap(p.Usage)])
-	return json.Unmarshal(data, p) // it is empty, or has escapes or another layout
+	return json.Unmarshal(data, p) // the page has no rows, or has escapes or another layout
 }
 
-// A rowReader reads what AppendJSON has written, as long as that has no escapes.
+// A rowReader parses the output of AppendJSON. It gives up at the first string with an escape.
 type rowReader struct {
 	rest string
 	ok   bool // all values so far were as expected
@@ -253,7 +256,8 @@ func (r *rowReader) number(before string) int64 {
 	return n
 }
 
-// A gapStore is a UsageLister that also knows the gaps of all reports.
+// A gapStore has the optional methods of Config.Usage that list and accept gaps: the times in which usage reports may
+// lack checks.
 type gapStore interface {
 	OpenGaps(ctx context.Context, await bool) []usage.OpenGap
 	Accept(ctx context.Context, id, by, reason string) (usage.Interval, error)
@@ -264,12 +268,12 @@ type GapList struct {
 	Gaps []OpenGap `json:"gaps"`
 }
 
-// An OpenGap makes the reports of some limits incomplete.
+// An OpenGap is a gap that makes the usage reports of some limits incomplete, and that no operator has accepted.
 type OpenGap struct {
 	UsageInterval
 	Limits  []string `json:"limits"`
-	Message string   `json:"message"` // what is in doubt
-	Remedy  string   `json:"remedy"`  // what would close it
+	Message string   `json:"message"` // describes which usage may be missing
+	Remedy  string   `json:"remedy"`  // what an operator can do to close the gap
 }
 
 type gapHandler struct {
@@ -296,6 +300,7 @@ func (h gapHandler) list(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, list)
 }
 
+// accept records that an operator accepts a gap, so that it no longer makes reports incomplete.
 func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
 	reason, err := readReason(w, r)
@@ -307,7 +312,8 @@ func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 		gap, err = h.gaps.Accept(r.Context(), id, h.author(r), reason)
 	}
 	shown := intervalOf(gap)
-	// An earlier acceptance stays as it is, so its record must not be contradicted. One that could not be saved is in force too.
+	// Audit only if the acceptance in force matches this request, since an earlier acceptance is never replaced. Audit
+	// even if err is set: an acceptance that could not be saved to disk is still in force.
 	if shown.Accepted && shown.AcceptedBy == h.author(r) && shown.AcceptedFor == strings.TrimSpace(reason) {
 		h.audit(r).GapAccepted(id, string(gap.Reason), gap.Node, shown.From, *shown.To, shown.AcceptedFor)
 	}
@@ -318,7 +324,7 @@ func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, shown)
 }
 
-// maxAcceptance bounds the body of an acceptance in bytes.
+// maxAcceptance is the maximum size in bytes of the body that accepts a gap.
 const maxAcceptance = 4 << 10
 
 func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
@@ -335,7 +341,7 @@ func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
 		return "", errNoReason
 	}
 	for field := range body {
-		if field != "reason" { // it may ask for a dry run, and an acceptance cannot be undone
+		if field != "reason" { // an ignored field might have requested a dry run, and an acceptance cannot be undone
 			return "", fmt.Errorf("unknown field %.64q: expected only reason", field)
 		}
 	}

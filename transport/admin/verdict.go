@@ -16,32 +16,35 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// A verdict says what the next check of a key would get, and how to change that. The commands and the page only print it.
+// A verdict says what the next check of a key would get, and how to change that. The node words it, and the CLI and the
+// admin page only print it.
 type verdict struct {
 	State keyStatus `json:"state"`
-	// Summary is a sentence without its full stop. If Until is set, it goes on with "until" and that time in the reader's zone.
+	// Summary is a sentence without its full stop. If Until is set, clients append "until" and that time in the
+	// reader's time zone.
 	Summary  string    `json:"summary"`
 	Until    time.Time `json:"until,omitzero"`
-	Commands []string  `json:"commands,omitempty"` // each begins with "tokenring" and the two words of the command
-	Effect   string    `json:"effect,omitempty"`   // of the commands, such as "To lift the ban"
+	Commands []string  `json:"commands,omitempty"` // CLI commands that change the state; each begins with "tokenring" and a two-word subcommand
+	Effect   string    `json:"effect,omitempty"`   // what the commands do, such as "To lift the ban"
 }
 
-// A standing is the state of a key in one word.
+// A keyStatus is the state of a key in one word.
 type keyStatus string
 
 const (
-	keyUnused       keyStatus = "unused" // only of all limits together
+	keyUnused       keyStatus = "unused" // no limit has state for the key; only in a lookup over all limits
 	keyAllowed      keyStatus = "allowed"
 	keyShadowDenied keyStatus = "shadow_denied"
 	keyNearQuota    keyStatus = "near_quota"
-	keyPartlyDenied keyStatus = "partly_denied" // only of all limits together
+	keyPartlyDenied keyStatus = "partly_denied" // denied for some costs or plans; only in a lookup over all limits
 	keyUnknown      keyStatus = "unknown"
 	keyExhausted    keyStatus = "exhausted"
 	keyLocked       keyStatus = "locked"
-	keyBlocked      keyStatus = "blocked" // by parameters that allow nothing
+	keyBlocked      keyStatus = "blocked" // the limit or the override allows nothing, as with burst 0
 	keyBanned       keyStatus = "banned"
 )
 
+// bySeverity lists all statuses, from the least severe to the most severe.
 var bySeverity = []keyStatus{
 	keyUnused, keyAllowed, keyShadowDenied, keyNearQuota, keyPartlyDenied, keyUnknown, keyExhausted, keyLocked, keyBlocked, keyBanned,
 }
@@ -50,7 +53,8 @@ func (s keyStatus) severity() int { return slices.Index(bySeverity, s) }
 
 func (s keyStatus) denies() bool { return s.severity() >= keyExhausted.severity() }
 
-// compare is positive if v is the graver verdict. Of two in the same state, that is the one which lasts longer.
+// compare returns a positive number if v is more severe than other. Of two verdicts with the same status, the one that
+// lasts longer is more severe.
 func (v *verdict) compare(other *verdict) int {
 	end := func(v *verdict) int64 {
 		if v.Until.IsZero() {
@@ -61,10 +65,10 @@ func (v *verdict) compare(other *verdict) int {
 	return cmp.Or(cmp.Compare(v.State.severity(), other.State.severity()), cmp.Compare(end(v), end(other)))
 }
 
-// nearPercent is the usage from which a key counts as near its quota.
+// nearPercent is the percentage of its quota that a key must have used to get the status keyNearQuota.
 const nearPercent = 80
 
-// A judge gives the verdict on a peek.
+// A verdictBuilder derives the verdict for a key from the response to a peek.
 type verdictBuilder struct {
 	*node.Answer
 	keyDetails
@@ -80,7 +84,7 @@ func verdictOf(set *limits.Set, a *node.Answer) *verdict {
 	return b.runnable(v)
 }
 
-// runnable drops the commands of a verdict if no command line can name the key.
+// runnable removes the commands from v if the key contains a NUL byte, which no command line can pass.
 func (b verdictBuilder) runnable(v *verdict) *verdict {
 	if strings.ContainsRune(b.Key, 0) {
 		v.Commands, v.Effect = nil, ""
@@ -121,12 +125,13 @@ func (b verdictBuilder) isNearQuota() bool {
 	return b.takesGrants() && !b.Shadow && b.usedPercent() >= nearPercent
 }
 
-// takesGrants is false for the quotas that Envoy rules are.
+// takesGrants reports whether the limit is a quota from the registry. An Envoy rule can also be a quota, but cannot
+// have grants.
 func (b verdictBuilder) takesGrants() bool {
 	return b.Kind == node.Quota && b.set.Resolve(b.Limit, "") != nil
 }
 
-// isNetworkOfKey reports whether the key of a ban or an override stands for more than this key.
+// isNetworkOfKey reports whether a ban or an override, given by its key, is for a network that contains the peeked key.
 func (b verdictBuilder) isNetworkOfKey(key string) bool {
 	return key != b.Key && strings.Contains(key, "/")
 }
@@ -136,14 +141,14 @@ func (b verdictBuilder) banned() *verdict {
 	key := b.Key
 	if b.Ban != nil {
 		key = b.Ban.Key
-		v.Until, _ = time.Parse(time.RFC3339, b.Ban.Expires) // zero if it has no end
+		v.Until, _ = time.Parse(time.RFC3339, b.Ban.Expires) // stays zero if there is no expiry
 	}
 	if b.isNetworkOfKey(key) {
 		v.Summary += " with the network " + key
 		v.Effect += " of the whole network"
 	}
 	v.Commands = []string{keyCommand("unban", b.Limit, key)}
-	if b.isBlockedByOverride() { // so neither the end of the ban nor the command would let the key go on
+	if b.isBlockedByOverride() { // the key would stay denied after the ban ends or is lifted
 		v.Summary, v.Until = v.Summary+", and blocked by an override", time.Time{}
 		v.Commands = append(v.Commands, b.blocked().Commands...)
 		v.Effect += ", and delete the override"
@@ -172,7 +177,7 @@ func (b verdictBuilder) blocked() *verdict {
 		v.Effect += " of the whole network"
 	}
 	command := fmt.Sprintf("tokenring limits rm %s --key %s", b.Limit, input.ShellWord(override.Key))
-	v.Until, _ = time.Parse(time.RFC3339, termsOf(override).Expires) // zero if it has no end
+	v.Until, _ = time.Parse(time.RFC3339, termsOf(override).Expires) // stays zero if there is no expiry
 	if !v.Until.IsZero() {
 		command += " --temporary"
 	}
@@ -182,7 +187,7 @@ func (b verdictBuilder) blocked() *verdict {
 
 func (b verdictBuilder) locked() *verdict {
 	v := &verdict{State: keyLocked, Summary: "Locked out of " + b.Limit, Until: timeAfter(b.LockedFor), Effect: "To end the lockout"}
-	if b.takesGrants() && b.Used >= b.Burst { // the next check would lock the key again
+	if b.takesGrants() && b.Used >= b.Burst { // without a grant, the next check would lock the key again
 		b.offerGrant(v, 1)
 		v.Effect += ", and end the lockout"
 	}
@@ -201,7 +206,7 @@ func (b verdictBuilder) exhausted() *verdict {
 		v.Summary, v.Effect = "Out of slots in "+b.Limit, "To release all its slots"
 	case wait < 0:
 		v.Summary += ", which never refills"
-	case b.Kind == node.Window: // a peek does not say when the oldest hit expires
+	case b.Kind == node.Window: // a peek does not show when the window's oldest hit expires, so wait is an upper bound
 		v.Summary, v.Until = v.Summary+", at most", timeAfter(wait)
 	default:
 		v.Until = timeAfter(wait)
@@ -209,20 +214,21 @@ func (b verdictBuilder) exhausted() *verdict {
 	if b.PlanUnknown {
 		v.Summary = "Unless its checks name a plan: " + strings.ToLower(v.Summary[:1]) + v.Summary[1:]
 	}
-	if b.takesGrants() { // a reset would erase billed usage
+	if b.takesGrants() { // offer a grant instead of a reset, which would erase billed usage
 		b.offerGrant(v, 1)
 	}
 	return v
 }
 
-// offerGrant proposes a grant that covers the key's overage, and a further tenth of its quota or at least a cost. The command replaces
-// the present grant, so it includes that amount, and lasts as long.
+// offerGrant sets the command of v to a grant. The amount covers the usage beyond the quota, plus a tenth of the quota
+// or the cost, whichever is larger. A new grant replaces the existing one, so it includes the existing amount and lasts
+// at least as long.
 func (b verdictBuilder) offerGrant(v *verdict, cost int64) {
 	var granted int64
 	var ends time.Time
 	if b.Grant != nil {
 		granted = b.Grant.Amount
-		ends, _ = time.Parse(time.RFC3339, b.Grant.Expires) // every grant has an end
+		ends, _ = time.Parse(time.RFC3339, b.Grant.Expires) // cannot fail, since every grant has an expiry
 	}
 	more := max((b.Burst-granted)/10, cost) + max(b.Used-b.Burst, 0)
 	verb := "grant"
@@ -234,16 +240,16 @@ func (b verdictBuilder) offerGrant(v *verdict, cost int64) {
 	v.Commands = []string{fmt.Sprint(keyCommand(verb, b.Limit, b.Key), " ", granted+more)}
 }
 
-// keyCommand returns the command line that applies a verb of tokenring key.
+// keyCommand returns the command line "tokenring key VERB LIMIT KEY", quoted for a shell.
 func keyCommand(verb, limit, key string) string {
-	if strings.HasPrefix(key, "-") { // it would be read as a flag
+	if strings.HasPrefix(key, "-") { // without --, the key would be parsed as a flag
 		verb += " --"
 	}
 	return fmt.Sprintf("tokenring key %s %s %s", verb, input.ShellWord(limit), input.ShellWord(key))
 }
 
-// resetTime returns when a bucket is full again, or zero for never and for a full one. The end of a period is exact, if the owner
-// has sent it.
+// resetTime returns when a bucket is full again. It is zero if the bucket is full, never refills, or its state is
+// unknown. For a quota it is the exact end of the period, if the owner has sent that.
 func resetTime(a *node.Answer) time.Time {
 	switch {
 	case a.Degraded:
@@ -255,24 +261,26 @@ func resetTime(a *node.Answer) time.Time {
 	return time.Time{}
 }
 
-// timeAfter returns the time after a duration, to the nearest second.
+// timeAfter returns the time d from now, rounded to a second.
 func timeAfter(d time.Duration) time.Time { return time.Now().Add(d).Round(time.Second).UTC() }
 
-// A peek judges a check that costs one token, with the plan that the bucket remembers. A customer whose checks cost more than is
-// left, or name a plan that allows nothing, would seem to be allowed. Only its denials show what its checks are like.
+// A peek shows what a check would get that costs one token, and has the plan that the bucket remembers. So a key can
+// seem allowed although its real checks are denied, because they cost more than is left or name a plan that allows
+// nothing. The key's recent denial events reveal those costs and plans.
 
-// The denials that a verdict considers.
+// A verdict considers only denials up to this age, and at most this many.
 const (
 	recentDenialAge  = time.Hour
 	maxRecentDenials = 20
 )
 
-// partialDenial returns the verdict on the latest recent denial of a key that would be repeated now, or nil.
+// partialDenial looks for a recent denial of the key whose check would still be denied now. It returns the verdict for
+// the latest one, or nil.
 func (h keyHandler) partialDenial(ctx context.Context, set *limits.Set, key string) *verdict {
 	if h.feed == nil {
 		return nil
 	}
-	page, _ := h.feed.Read(ctx, events.Query{ // the query is valid
+	page, _ := h.feed.Read(ctx, events.Query{ // Read fails only for an invalid query
 		Keys: recordedKeys(set, "", key), Types: []events.Type{events.Denied}, Since: time.Now().Add(-recentDenialAge),
 		Newest: true, Most: maxRecentDenials,
 	})
