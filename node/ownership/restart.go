@@ -12,7 +12,7 @@ import (
 //
 // For this, the nodes that were there before the stop should be there again. A node waits for them before it
 // claims anything, but not for ever. If one comes later, its replica may be newer than the one that the
-// holder went on from. So it sends that replica to the holder as a stash: see splits.go. A node of an older release
+// holder went on from. So it sends that replica to the holder as a stash: see merge.go. A node of an older release
 // does so only when the holder recalls it.
 
 // gathering is how long a node waits for nodes that were in the cluster when it stopped.
