@@ -37,7 +37,9 @@ func (m *Machine) mayClaim(i int) bool {
 
 // tendClaims claims partitions that have no holder, and goes on with earlier claims.
 func (m *Machine) tendClaims() {
-	if m.moved || m.owners == nil || m.paused || m.below || m.self.State != Active || m.gathers() {
+	hasPlacement := !m.moved && m.owners != nil
+	mayDecide := !m.paused && !m.below && m.self.State == Active
+	if !hasPlacement || !mayDecide || m.gathers() {
 		return
 	}
 	var vacant []int
@@ -78,7 +80,9 @@ func (m *Machine) tend(c *claim) {
 			continue
 		}
 		complete = false
-		if at, ok := c.asked[boot]; x.up && (!ok || m.now-at >= again) {
+		at, sent := c.asked[boot]
+		due := !sent || m.now-at >= again
+		if x.up && due {
 			c.asked[boot] = m.now
 			m.send(boot, Ask{Claim: c.number, Members: m.list(), Parts: m.claimParts(c)})
 		}
@@ -92,7 +96,10 @@ func (m *Machine) tend(c *claim) {
 // says itself that it is still joining and this node cannot reach it. It does not become active before this
 // node reaches it. If a wrong address or a firewall is in the way, that is never, so claims must not wait for
 // it.
-func (x *member) hasNothing() bool { return x.out || x.in && !x.up && x.State == Joining }
+func (x *member) hasNothing() bool {
+	unreachableJoiner := x.in && !x.up && x.State == Joining
+	return x.out || unreachableJoiner
+}
 
 func (m *Machine) claimParts(c *claim) []Holding {
 	var parts []Holding
@@ -144,7 +151,7 @@ func (m *Machine) decide(c *claim) {
 		case !ok || !m.isOut(p.last):
 			m.giveUp(i)
 		case at != 0:
-			p.kept = p.version != Version{}
+			p.kept = p.hasReplica()
 			m.retire(i)
 			p.fetch = at
 			fetches[at] = append(fetches[at], i)
@@ -165,7 +172,9 @@ func (m *Machine) tendFetches(c *claim) {
 		if p.claim != c {
 			continue
 		}
-		if x := m.members[p.fetch]; x == nil || !x.in || !x.up || m.now-max(c.fetched, x.exported) >= fetching {
+		x := m.members[p.fetch]
+		connected := x != nil && x.in && x.up
+		if !connected || m.now-max(c.fetched, x.exported) >= fetching {
 			m.giveUp(i)
 		}
 	}
@@ -195,10 +204,11 @@ func (m *Machine) Exporting(now time.Duration, from uint64) {
 func (m *Machine) win(i int) {
 	p := &m.parts[i]
 	x := m.members[p.last.Boot]
-	if x != nil && x.silent {
+	ownerMayBeRunning := x != nil && x.silent
+	if ownerMayBeRunning {
 		m.recalls[x.ID] = true
 	}
-	if x != nil && x.silent || len(m.missing()) > 0 {
+	if ownerMayBeRunning || len(m.missing()) > 0 {
 		m.emit(Snapshot{i, p.last})
 	}
 	if p.partial && p.last != (Epoch{}) {
@@ -235,10 +245,11 @@ func (m *Machine) asked(from *member, a Ask) {
 	answer := Answer{Claim: a.Claim, Members: m.list()}
 	for _, h := range a.Parts {
 		p := &m.parts[h.Partition]
-		yes := !p.role.holds() && !p.last.After(h.Epoch)
+		upToDate := !p.last.After(h.Epoch)
 		m.adopt(h.Partition, h.Epoch)
-		yes = yes && (p.last.Boot == from.Boot || m.isOut(p.last)) && (p.role != Claiming || from.Boot < m.self.Boot)
-		yes = yes && !m.overlooksOwner(h.Partition, a)
+		vacant := !p.role.holds() && (p.last.Boot == from.Boot || m.isOut(p.last))
+		hasPriority := p.role != Claiming || from.Boot < m.self.Boot
+		yes := upToDate && vacant && hasPriority && !m.overlooksOwner(h.Partition, a)
 		if yes && p.role == Claiming {
 			m.giveUp(h.Partition)
 		}
@@ -284,8 +295,9 @@ func (m *Machine) fetched(from *member, f Fetch) {
 
 // TakesFetched reports whether a claim waits for a replica from a boot.
 func (m *Machine) TakesFetched(from uint64, i int, claim uint64) bool {
-	x, p := m.members[from], &m.parts[i]
-	return x != nil && x.in && p.role == Claiming && p.claim != nil && p.claim.number == claim && p.fetch == from
+	p := &m.parts[i]
+	isCurrentClaim := p.role == Claiming && p.claim != nil && p.claim.number == claim
+	return m.Hears(from) && isCurrentClaim && p.fetch == from
 }
 
 // Fetched says that all of a replica that a claim waits for has arrived.

@@ -39,7 +39,8 @@ func (m *Machine) Drained() bool {
 // strands reports whether the end of this node would take usage of a partition with it that other nodes may lack.
 func (m *Machine) strands(i int) bool {
 	p := &m.parts[i]
-	return (p.role.holds() || p.hasStash() || p.kept) && !(m.below && m.secured(i))
+	hasUsage := p.role.holds() || p.hasStash() || p.kept
+	return hasUsage && !(m.below && m.secured(i))
 }
 
 // Goodbye returns the last message of a leaving node.
@@ -57,7 +58,8 @@ func (m *Machine) Goodbye() Goodbye {
 // more: those may still be running on the other side of a network partition.
 func (m *Machine) Stranded() (parts []int, silent []string) {
 	silent, side := m.sides()
-	if m.self.State < Leaving || m.AllStop() && len(silent) < side {
+	wholeClusterStops := m.AllStop() && len(silent) < side
+	if m.self.State < Leaving || wholeClusterStops {
 		return nil, nil
 	}
 	for i := range m.parts {

@@ -12,7 +12,7 @@ func (m *Machine) Replica(i int) (boot uint64, known bool) {
 	switch {
 	case p.role.holds():
 		return m.self.Boot, true
-	case p.backup == m.self.Boot && p.version != (Version{}):
+	case p.backup == m.self.Boot && p.hasReplica():
 		return m.self.Boot, true
 	case m.isOut(Epoch{Boot: p.backup}): // or it is this node, which has dropped its buckets
 		return 0, false
@@ -24,8 +24,8 @@ func (m *Machine) Replica(i int) (boot uint64, known bool) {
 
 // followOwner updates the boot of the replica, before the partition adopts a newer epoch.
 func (p *partition) followOwner(e Epoch) {
-	handedOver, replicaTookOver := e.Counter%2 == 1, e.Boot == p.backup
-	if e.Boot != p.last.Boot && (handedOver || replicaTookOver) {
+	replicaTookOver := e.Boot == p.backup
+	if e.Boot != p.last.Boot && (e.isHandover() || replicaTookOver) {
 		p.backup = p.last.Boot
 	}
 }

@@ -126,7 +126,9 @@ func (m *Machine) Ended(now time.Duration, boot uint64) []Effect {
 func (m *Machine) Acknowledged(now time.Duration, boot uint64, crowded bool) {
 	m.now = max(m.now, now)
 	if x := m.members[boot]; x != nil {
-		m.moved = m.moved || x.crowded != crowded && m.inOtherZone(boot)
+		if x.crowded != crowded && m.inOtherZone(boot) {
+			m.moved = true
+		}
 		x.hearsUntil, x.crowded = m.now+silence, crowded
 	}
 }
@@ -145,7 +147,9 @@ func (m *Machine) Gone(now time.Duration, boot uint64) []Effect {
 func (m *Machine) Peers() []Member {
 	var peers []Member
 	for _, boot := range m.order {
-		if x := m.members[boot]; x.State != Left && (!x.out || x.listed || !x.gone) {
+		x := m.members[boot]
+		hasEnded := x.out && x.gone && !x.listed
+		if x.State != Left && !hasEnded {
 			peers = append(peers, x.Member)
 		}
 	}
@@ -188,8 +192,13 @@ func (m *Machine) judge(x *member) {
 	if x.out {
 		return
 	}
-	cutOff := x.listed && !x.up && x.State >= Active && m.self.State >= Active // only gossip reaches it, even with relays
-	silent := x.dead && m.now-x.heard >= silence || (cutOff || !x.in && !x.listed) && m.now-x.heard >= ghost
+	bothJoined := x.State >= Active && m.self.State >= Active
+	cutOff := bothJoined && x.listed && !x.up // only gossip reaches it, even with relays
+	unlisted := !x.in && !x.listed
+	silentFor := m.now - x.heard
+	failed := x.dead && silentFor >= silence
+	unreachable := (cutOff || unlisted) && silentFor >= ghost
+	silent := failed || unreachable
 	if x.in && silent {
 		x.in = false
 		m.emit(Cut{x.Boot})
@@ -249,11 +258,14 @@ func (m *Machine) metAll() bool {
 // activate makes a joining node active once every member that is not out has said hello, and with that what
 // it holds, this node can forward checks to all that may hold something, and no other boot has its id.
 func (m *Machine) activate() {
-	if m.self.State != Joining || !m.cleared || m.paused || !m.metAll() || m.awaitsRoll() {
+	eligible := m.self.State == Joining && m.cleared && !m.paused
+	if !eligible || !m.metAll() || m.awaitsRoll() {
 		return
 	}
 	for _, x := range m.members {
-		if x.ID == m.self.ID && !x.out || !x.hasNothing() && !x.up {
+		hasOurID := x.ID == m.self.ID && !x.out
+		cannotForward := !x.hasNothing() && !x.up
+		if hasOurID || cannotForward {
 			return
 		}
 	}
@@ -292,7 +304,9 @@ const unheardAfter = 5 * time.Second
 // Unheard returns the ids of members that this node reaches, but that do not reach this node.
 func (m *Machine) Unheard() (ids []string) {
 	for _, boot := range m.order {
-		if x := m.members[boot]; x.up && !x.in && !x.out && m.now-x.heard > unheardAfter {
+		x := m.members[boot]
+		oneWay := x.up && !x.in && !x.out
+		if oneWay && m.now-x.heard > unheardAfter {
 			ids = append(ids, x.ID)
 		}
 	}
@@ -336,7 +350,9 @@ func (m *Machine) place() {
 			continue
 		}
 		// Two boots can have the same id until the earlier one is found to be out.
-		if other := m.members[m.placed[x.ID]]; m.placed[x.ID] == 0 || other != nil && !other.in && x.in {
+		other := m.members[m.placed[x.ID]]
+		replacesOther := other != nil && !other.in && x.in
+		if m.placed[x.ID] == 0 || replacesOther {
 			m.placed[x.ID] = boot
 		}
 	}

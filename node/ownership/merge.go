@@ -27,7 +27,7 @@ func (m *Machine) retain(p *partition) {
 // owner seems to have all of it: a failure may not be known yet, and this node's next snapshot may come before the
 // owner's.
 func (m *Machine) retire(i int) {
-	if p := &m.parts[i]; p.version != (Version{}) {
+	if p := &m.parts[i]; p.hasReplica() {
 		p.stashed, p.kept = p.stashed || p.kept, false
 		m.retain(p)
 		m.emit(Retire{i})
@@ -55,8 +55,13 @@ func (m *Machine) distrust(x *member) {
 		current := p.pass == p.last.Boot && !m.isOut(p.last)
 		// A leaving node has outdated replicas for its disk, and would have to deliver them all for nothing.
 		harmless := x.drained && m.self.State >= Leaving
-		p.kept = p.kept || p.version != (Version{}) && !current && !harmless
-		p.stashed = p.stashed || p.retained != 0 && (!x.drained || p.last.Boot == x.Boot)
+		if p.hasReplica() && !current && !harmless {
+			p.kept = true
+		}
+		deliveryMayBeLost := !x.drained || p.last.Boot == x.Boot
+		if p.retained != 0 && deliveryMayBeLost {
+			p.stashed = true
+		}
 	}
 }
 
@@ -68,7 +73,8 @@ const unclaimedFor = 3 * time.Second
 func (m *Machine) volunteer(i int) {
 	p := &m.parts[i]
 	isOverdue := m.now-max(m.distrusted, p.since) > unclaimedFor
-	if p.kept && p.role == None && isOverdue && !m.keepsAll() && m.usable(p.last.Boot) {
+	needsDelivery := p.kept && p.role == None && !m.keepsAll()
+	if needsDelivery && isOverdue && m.usable(p.last.Boot) {
 		m.stashKept(i)
 	}
 }
@@ -150,7 +156,7 @@ func (m *Machine) sendStash(i int) {
 func (m *Machine) Merged(i int) []Effect {
 	p := &m.parts[i]
 	p.deadline = 0
-	if p.role == Frozen && p.to == 0 {
+	if p.awaitsMerge() {
 		m.setRole(i, Holds, p.epoch, Resumed)
 		m.settle(i)
 	}
@@ -160,8 +166,9 @@ func (m *Machine) Merged(i int) []Effect {
 // TakesMerge reports whether a stash from a boot can be merged into a partition: this node holds it, and is
 // not handing it over.
 func (m *Machine) TakesMerge(from uint64, i int) bool {
-	x, p := m.members[from], &m.parts[i]
-	return x != nil && x.in && (p.role == Holds || p.role == Frozen && p.to == 0 || p.role == Paused && m.below)
+	p := &m.parts[i]
+	pausedBelowMin := p.role == Paused && m.below
+	return m.Hears(from) && (p.role == Holds || p.awaitsMerge() || pausedBelowMin)
 }
 
 // yield gives a partition up to a holder with a newer epoch, and stashes what was spent here.

@@ -26,6 +26,9 @@ func (e Epoch) After(f Epoch) bool { return e.Compare(f) > 0 }
 func (e Epoch) claimed(boot uint64) Epoch { return Epoch{(e.Counter | 1) + 1, boot} }
 func (e Epoch) handed(boot uint64) Epoch  { return Epoch{(e.Counter + 1) | 1, boot} }
 
+// isHandover reports whether the epoch began with a handover rather than a claim.
+func (e Epoch) isHandover() bool { return e.Counter%2 == 1 }
+
 func newest(e, f Epoch) Epoch {
 	if f.After(e) {
 		return f
@@ -70,6 +73,9 @@ type Version struct {
 	Epoch    Epoch  // of the holder that sent them
 	Seq      uint64 // number of the last change of that holder that has arrived
 }
+
+// ownerSeq is the Seq of buckets that an owner has kept from its own term. They include every change of that epoch.
+const ownerSeq = 1<<64 - 1
 
 // Compare orders versions: a complete replica has more than an incomplete one. Then the epoch counts, and
 // then the number of the last change.

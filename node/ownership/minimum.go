@@ -63,7 +63,8 @@ func (m *Machine) watchMinimum() {
 	if !m.hasMinimum() {
 		return
 	}
-	if n := len(m.placed); n >= m.healthy || !m.below && m.now-m.counted >= ghost {
+	lossIsPermanent := !m.below && m.now-m.counted >= ghost
+	if n := len(m.placed); n >= m.healthy || lossIsPermanent {
 		m.healthy, m.counted = n, m.now
 	}
 	switch {
@@ -100,7 +101,9 @@ func (m *Machine) callRoll() bool {
 	}
 	complete := true
 	for _, boot := range m.order {
-		if x := m.members[boot]; !x.hasNothing() && (x.confirmed != m.roll || !x.in || m.now-x.heard >= silence) {
+		x := m.members[boot]
+		confirmed := x.confirmed == m.roll && x.in && m.now-x.heard < silence
+		if !x.hasNothing() && !confirmed {
 			complete = false
 			if due {
 				m.called = m.now
@@ -126,14 +129,18 @@ func (m *Machine) answeredRoll(from *member, a Answer) {
 // overlooksOwner reports whether a claim comes from a node that does not reach the node that should own the partition.
 // Both may be claiming it, and neither would hear of the other while the link between them is broken.
 func (m *Machine) overlooksOwner(i int, a Ask) bool {
-	return m.hasMinimum() && m.owners != nil && m.owner(i) != 0 && m.isOut(m.parts[i].last) &&
-		!slices.ContainsFunc(a.Members, func(x Member) bool { return x.Boot == m.owner(i) })
+	isPlaced := m.owners != nil && m.owner(i) != 0
+	if !m.hasMinimum() || !isPlaced || !m.isOut(m.parts[i].last) {
+		return false
+	}
+	return !slices.ContainsFunc(a.Members, func(x Member) bool { return x.Boot == m.owner(i) })
 }
 
 // noteClaim offers a paused partition to the node that should own it, which has claimed it. Only a node above its own minimum
 // claims. While the minimum is lowered node by node, that node would otherwise never become ready.
 func (m *Machine) noteClaim(i int, from *member) {
-	if p := &m.parts[i]; m.below && p.role == Paused && m.owners != nil && m.owner(i) == from.Boot {
+	fromIntendedOwner := m.owners != nil && m.owner(i) == from.Boot
+	if p := &m.parts[i]; m.below && p.role == Paused && fromIntendedOwner {
 		p.claimant, p.claimEnds = from.Boot, m.now+silence
 		m.settle(i)
 	}
@@ -143,7 +150,8 @@ func (m *Machine) noteClaim(i int, from *member) {
 func (m *Machine) isClaimed(i int) bool {
 	p := &m.parts[i]
 	current := p.last == p.epoch && m.now >= p.deadline // no newer owner, and no stash is awaited
-	return p.role == Paused && current && m.self.State == Active && p.claimant == m.owner(i) && m.now < p.claimEnds
+	offerable := p.role == Paused && current && m.self.State == Active
+	return offerable && p.claimant == m.owner(i) && m.now < p.claimEnds
 }
 
 // awaitsRoll reports whether a joining node knows enough members to get above the minimum soon. If it became active
@@ -163,13 +171,20 @@ func (m *Machine) entrust(i int) {
 	if m.retreats() && p.role == Paused && p.last.After(p.epoch) {
 		m.yield(i, p.last)
 	}
-	if m.retreats() && !p.entrusted && p.role == None && m.isOut(p.last) && p.version != (Version{}) {
+	if m.retreats() && !p.entrusted && m.hasOrphanedReplica(p) {
 		p.entrusted, p.kept = true, true
 	}
-	handsOver := m.retreats() || m.self.State >= Leaving && len(m.placed) > 0
+	leavesOthersBehind := m.self.State >= Leaving && len(m.placed) > 0
+	handsOver := m.retreats() || leavesOthersBehind
 	if handsOver && p.kept && p.role == None {
 		m.retire(i)
 	}
+}
+
+// hasOrphanedReplica reports whether this node stores a replica of a partition whose owner is offline, and is not
+// claiming that partition.
+func (m *Machine) hasOrphanedReplica(p *partition) bool {
+	return p.role == None && p.hasReplica() && m.isOut(p.last)
 }
 
 // shelter adds the stash of a partition without an owner to the replica here, so that a claim finds it.
@@ -184,5 +199,6 @@ func (m *Machine) shelter(i int) {
 func (m *Machine) secured(i int) bool {
 	p := &m.parts[i]
 	at := p.replicaAt(m.owner(i))
-	return !p.hasStash() && (!p.role.holds() || p.role == Paused && at >= 0 && p.replicas[at].done)
+	replicated := p.role == Paused && at >= 0 && p.replicas[at].done
+	return !p.hasStash() && (!p.role.holds() || replicated)
 }

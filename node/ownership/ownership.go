@@ -104,6 +104,17 @@ type partition struct {
 	route  Route
 }
 
+// awaitsMerge reports whether the partition is frozen until the usage of another owner has been merged into it.
+func (p *partition) awaitsMerge() bool { return p.role == Frozen && p.to == 0 }
+
+// awaitsResponse reports whether the partition is frozen for a handover to this member in this epoch.
+func (p *partition) awaitsResponse(boot uint64, e Epoch) bool {
+	return p.role == Frozen && p.to == boot && p.next == e
+}
+
+// hasReplica reports whether this node stores a replica of the partition, complete or not.
+func (p *partition) hasReplica() bool { return p.version != Version{} }
+
 // Machine is the state of one node. Its methods are events, and each returns what has to be done. It must be
 // used by one goroutine at a time.
 type Machine struct {
@@ -219,7 +230,7 @@ func (m *Machine) Stopped(now time.Duration) []Effect {
 // pause stops the decisions or the claim of a partition. A handover still waits for its answer.
 func (m *Machine) pause(i int) {
 	switch p := &m.parts[i]; {
-	case p.role == Holds || p.role == Frozen && p.to == 0:
+	case p.role == Holds || p.awaitsMerge():
 		m.setRole(i, Paused, p.epoch, Halted)
 	case p.role == Claiming:
 		m.giveUp(i)
@@ -229,7 +240,11 @@ func (m *Machine) pause(i int) {
 // resume ends the pause after Stopped.
 func (m *Machine) resume() {
 	alone := !slices.ContainsFunc(m.order, func(boot uint64) bool { return m.members[boot].in })
-	if !m.paused || !m.metAll() || alone && m.now-m.halted < resuming || !m.below && !m.callRoll() {
+	awaitsPeers := alone && m.now-m.halted < resuming
+	if !m.paused || !m.metAll() || awaitsPeers {
+		return
+	}
+	if !m.below && !m.callRoll() {
 		return
 	}
 	m.paused = false
@@ -260,7 +275,9 @@ func (m *Machine) unpause() {
 // Busy reports whether this node waits for something that no event may announce, so that Tick should be called
 // as often as it says.
 func (m *Machine) Busy() bool {
-	return m.notReady != "" || m.self.State != Active || m.paused || m.below || m.frozen > 0 || len(m.claims) > 0
+	joiningOrLeaving := m.notReady != "" || m.self.State != Active
+	movesPartitions := m.frozen > 0 || len(m.claims) > 0
+	return joiningOrLeaving || m.paused || m.below || movesPartitions
 }
 
 // NotReady says why this node is not ready for checks, or "". A node that is ready stays so until it leaves.

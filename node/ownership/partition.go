@@ -48,7 +48,7 @@ func (m *Machine) release(i int, why Cause) {
 	p.since = m.now
 	m.adopt(i, next)
 	m.tell = m.tell || m.isOut(next) // no other node knows that this one gave it up
-	p.version, p.pass = Version{Complete: true, Epoch: held, Seq: 1<<64 - 1}, to
+	p.version, p.pass = Version{Complete: true, Epoch: held, Seq: ownerSeq}, to
 	p.kept = m.isOut(next)
 	// If the next holder has passed the partition on, it keeps the replica itself.
 	passed := m.hasNewerHolder(p, next)
@@ -64,7 +64,8 @@ func (m *Machine) release(i int, why Cause) {
 func (m *Machine) adopt(i int, e Epoch) {
 	if p := &m.parts[i]; e.After(p.last) {
 		// A claim that this node would have refused leaves the former owner deciding.
-		p.contested = p.contested || e.Counter%2 == 0 && e.Boot != p.last.Boot && !m.isOut(p.last)
+		claimedFromLiveOwner := !e.isHandover() && e.Boot != p.last.Boot && !m.isOut(p.last)
+		p.contested = p.contested || claimedFromLiveOwner
 		p.followOwner(e)
 		p.last = e
 	}
@@ -110,7 +111,7 @@ func (m *Machine) settle(i int) {
 		}
 		m.keepReplicas(i)
 		m.offer(i)
-	case p.role == Frozen && p.to == 0:
+	case p.awaitsMerge():
 		if m.now >= p.deadline {
 			m.setRole(i, Holds, p.epoch, Resumed)
 		}
@@ -222,7 +223,9 @@ func (m *Machine) dropOthers(i int, heir uint64) {
 func (m *Machine) dropAt(boot uint64) {
 	byReplica := map[uint64][]Holding{}
 	for i := range m.parts {
-		if p := &m.parts[i]; p.role.holds() && p.to == 0 && p.dropped && p.replicaAt(boot) < 0 && m.mayDrop(boot, p.spared) {
+		p := &m.parts[i]
+		sentDrop := p.role.holds() && p.to == 0 && p.dropped
+		if sentDrop && p.replicaAt(boot) < 0 && m.mayDrop(boot, p.spared) {
 			byReplica[p.spared] = append(byReplica[p.spared], Holding{i, p.epoch})
 		}
 	}
@@ -254,7 +257,8 @@ func (m *Machine) offer(i int) {
 	p := &m.parts[i]
 	to := m.owner(i)
 	at := p.replicaAt(to)
-	if x := m.members[to]; x == nil || !x.in || at < 0 || !p.replicas[at].done || m.now < p.after || m.paused {
+	receiverIsReady := m.Hears(to) && at >= 0 && p.replicas[at].done
+	if !receiverIsReady || m.now < p.after || m.paused {
 		return
 	}
 	if m.frozen >= maxFrozen {
@@ -277,7 +281,8 @@ func (m *Machine) offerQueued() {
 	}
 	m.queued = false
 	for i := range m.parts {
-		if m.parts[i].role == Holds && m.owner(i) != m.self.Boot || m.isClaimed(i) {
+		misplaced := m.parts[i].role == Holds && m.owner(i) != m.self.Boot
+		if misplaced || m.isClaimed(i) {
 			m.offer(i)
 			if m.queued {
 				return
@@ -322,7 +327,8 @@ func (m *Machine) routeTo(i int) {
 
 // Wanted says that a check needs a partition that should be held here and is not. It is then claimed at once.
 func (m *Machine) Wanted(i int) []Effect {
-	if p := &m.parts[i]; p.role == None && !p.wanted && m.owners != nil && m.owner(i) == m.self.Boot {
+	placedHere := m.owners != nil && m.owner(i) == m.self.Boot
+	if p := &m.parts[i]; p.role == None && !p.wanted && placedHere {
 		p.wanted = true
 		m.tendClaims()
 	}

@@ -24,7 +24,7 @@ func (m *Machine) Hear(now time.Duration, from uint64, message Message) []Effect
 		m.handed(x, msg)
 	case Accepted:
 		for _, h := range msg.Parts {
-			if p := &m.parts[h.Partition]; p.role == Frozen && p.to == from && p.next == h.Epoch {
+			if m.parts[h.Partition].awaitsResponse(from, h.Epoch) {
 				m.release(h.Partition, Given)
 				m.settle(h.Partition)
 			}
@@ -79,7 +79,9 @@ func (m *Machine) greeted(from uint64, h Hello) {
 	for i, e := range h.Last[:min(len(h.Last), len(m.parts))] {
 		m.adopt(i, e)
 	}
-	m.rejoined = m.rejoined || m.self.State == Joining && len(h.Held) > 0
+	if m.self.State == Joining && len(h.Held) > 0 {
+		m.rejoined = true
+	}
 	m.announced(x, h.Held)
 	for i := range m.parts {
 		// The old stream may have lost this handover or its answer, so it is offered again.
@@ -106,7 +108,9 @@ func (m *Machine) announced(x *member, held []Holding) {
 			m.giveUp(i)
 		case !p.role.holds() && p.last.After(h.Epoch):
 			p.contested = true
-			m.tell = m.tell || m.isOut(p.last) && m.usable(x.Boot)
+			if m.isOut(p.last) && m.usable(x.Boot) {
+				m.tell = true
+			}
 		}
 		m.adopt(i, h.Epoch)
 		m.settle(i)
@@ -167,7 +171,8 @@ func (m *Machine) takes(x *member, part Holding, from Epoch) bool {
 	case m.below && x.State < Leaving: // the sender can go on deciding
 		return false
 	}
-	return m.self.State < Leaving && !m.paused && p.version.Complete && p.version.Epoch == from
+	hasAllBuckets := p.version.Complete && p.version.Epoch == from
+	return m.self.State < Leaving && !m.paused && hasAllBuckets
 }
 
 // refused takes the answer of a node that does not take a partition. This node decides for it again, unless
@@ -175,7 +180,7 @@ func (m *Machine) takes(x *member, part Holding, from Epoch) bool {
 func (m *Machine) refused(from uint64, r Refused) {
 	for _, h := range r.Parts {
 		p := &m.parts[h.Partition]
-		if p.role == Frozen && p.to == from && p.next == h.Epoch {
+		if p.awaitsResponse(from, h.Epoch) {
 			if m.hasNewerHolder(p, p.epoch) {
 				m.yield(h.Partition, p.last)
 				continue
@@ -214,7 +219,7 @@ func (m *Machine) dropCopies(x *member, d Drop) {
 			p.keep = false
 			continue
 		}
-		if p.version != (Version{}) {
+		if p.hasReplica() {
 			m.emit(Forget{h.Partition})
 		}
 		p.version = Version{}

@@ -43,7 +43,7 @@ func (m *Machine) worth(p *partition, v Version, at uint64) Version {
 	if yielded && !v.Epoch.After(p.version.Epoch) {
 		return Version{}
 	}
-	ownersSnapshot := v.Seq == 1<<64-1 && v.Epoch.Boot != at
+	ownersSnapshot := v.Seq == ownerSeq && v.Epoch.Boot != at
 	if ownersSnapshot && (m.rejoined || m.members[v.Epoch.Boot] != nil) {
 		v.Seq = 0
 	}
@@ -54,8 +54,10 @@ func (m *Machine) worth(p *partition, v Version, at uint64) Version {
 // come from a snapshot, which is older than the owner's log. So with Config.MinNodes the new owner waits for both.
 func (m *Machine) unfetchedLog(i int) uint64 {
 	p := &m.parts[i]
+	ownersDisk := Version{Complete: true, Epoch: p.last, Seq: ownerSeq}
 	for _, boot := range m.order {
-		if m.hasMinimum() && boot != p.fetch && m.usable(boot) && p.claim.answers[boot][i].Copy == (Version{true, p.last, 1<<64 - 1}) {
+		isCandidate := m.hasMinimum() && boot != p.fetch && m.usable(boot)
+		if isCandidate && p.claim.answers[boot][i].Copy == ownersDisk {
 			return boot
 		}
 	}
@@ -78,7 +80,7 @@ func (m *Machine) Gathered() bool { return len(m.absent) == 0 }
 func (m *Machine) Keep(i int) Kept {
 	p := &m.parts[i]
 	if p.role.holds() {
-		return Kept{newest(p.last, p.epoch), Version{Complete: true, Epoch: p.epoch, Seq: 1<<64 - 1}}
+		return Kept{newest(p.last, p.epoch), Version{Complete: true, Epoch: p.epoch, Seq: ownerSeq}}
 	}
 	return Kept{p.last, m.copyOf(p)}
 }
@@ -92,7 +94,9 @@ func (m *Machine) Companions() []string {
 	}
 	ids := append([]string{m.self.ID}, m.awaited...) // one that is still missing may come after the next stop
 	for _, boot := range m.order {
-		if x := m.members[boot]; (x.State < Left && !x.out || held[boot]) && !slices.Contains(ids, x.ID) {
+		x := m.members[boot]
+		present := x.State < Left && !x.out
+		if (present || held[boot]) && !slices.Contains(ids, x.ID) {
 			ids = append(ids, x.ID)
 		}
 	}
@@ -161,7 +165,8 @@ func (m *Machine) MayBeReplaced() bool {
 		x := m.members[boot]
 		return x.up && x.out && x.State == Active
 	}
-	return m.paused && !m.below || slices.ContainsFunc(m.order, isReturning)
+	recovering := m.paused && !m.below
+	return recovering || slices.ContainsFunc(m.order, isReturning)
 }
 
 // Custody says for what of a partition this node answers.
@@ -176,7 +181,7 @@ type Custody struct {
 func (m *Machine) Custody(i int) Custody {
 	p := &m.parts[i]
 	c := Custody{Owned: p.role.holds(), Stash: p.hasStash(), Kept: p.kept}
-	if !c.Owned && p.version != (Version{}) {
+	if !c.Owned && p.hasReplica() {
 		c.Owner = p.last.Boot
 	}
 	return c

@@ -23,7 +23,7 @@ type Place struct {
 // Place returns what this node knows of a partition.
 func (m *Machine) Place(i int) Place {
 	p := &m.parts[i]
-	place := Place{Role: p.role, Epoch: p.last, Copy: p.version != (Version{}), Complete: p.version.Complete}
+	place := Place{Role: p.role, Epoch: p.last, Copy: p.hasReplica(), Complete: p.version.Complete}
 	place.Holder, place.WithoutZoneCopy = m.idOf(m.holder(i)), m.lacksZoneCopy(p)
 	place.Unmerged = p.hasStash() || p.kept
 	if m.owners != nil {

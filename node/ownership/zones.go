@@ -151,7 +151,7 @@ func (m *Machine) roomiest(ids []string, room map[uint64]int) uint64 {
 // lacksZoneCopy reports whether this node has a zone, and owns a partition without a complete replica in another one.
 // Below the minimum no node takes over from a lost owner, so the node with its replica counts the partition.
 func (m *Machine) lacksZoneCopy(p *partition) bool {
-	if m.below && p.role == None && p.version != (Version{}) && m.isOut(p.last) {
+	if m.below && m.hasOrphanedReplica(p) {
 		return m.config.Zone != ""
 	}
 	for _, r := range p.replicas {
