@@ -23,7 +23,7 @@ func TestHolderAfterNextIsHeardFirst(t *testing.T) {
 		m.Up(now, x.Boot)
 		m.Hear(now, x.Boot, Hello{Members: []Member{b, c}, Last: make([]Epoch, 1)})
 	}
-	m.Tick(now + 2*vacancy)
+	m.Tick(now + 2*claimDelay)
 	for _, x := range []Member{b, c} {
 		m.Hear(now, x.Boot, Answer{Claim: 1, Parts: []Verdict{{Yes: true}}})
 	}
@@ -46,7 +46,7 @@ func TestHolderAfterNextIsHeardFirst(t *testing.T) {
 		t.Fatalf("the node is %v and offered %v, want a handover", m.Place(0).Role, next)
 	}
 
-	effects = m.Hear(now, c.Boot, Announce{Held: []Holding{{0, next.handed(c.Boot)}}})
+	effects = m.Hear(now, c.Boot, Announce{Held: []Holding{{0, next.afterHandover(c.Boot)}}})
 	if stashes(effects) || m.Place(0).Role != Frozen {
 		t.Errorf("hearing of the third holder, the node became %v: %v", m.Place(0).Role, effects)
 	}

@@ -7,50 +7,50 @@ import (
 
 // A claim asks all other nodes whether this node may hold some partitions.
 type claim struct {
-	number  uint64
-	parts   []int
-	asked   map[uint64]time.Duration   // by boot, when
-	answers map[uint64]map[int]Verdict // by boot and partition
-	decided bool
-	fetched time.Duration // when it was decided, and the replicas were asked for
+	number    uint64
+	parts     []int
+	sentAt    map[uint64]time.Duration   // by boot, when
+	verdicts  map[uint64]map[int]Verdict // by boot and partition
+	decided   bool
+	decidedAt time.Duration // when it was decided, and the replicas were asked for
 }
 
 // vacant reports whether this node should claim a partition. After a while it claims one even if the last
 // known holder is there. That one may have handed over to a node that is out, and the answers will tell.
-func (m *Machine) vacant(i int) bool {
+func (m *Machine) shouldClaim(i int) bool {
 	p := &m.parts[i]
-	if p.role != None || !m.mayClaim(i) || m.now < p.after {
+	if p.role != None || !m.mayClaim(i) || m.now < p.retryAt {
 		return false
 	}
-	if m.isOut(p.last) && m.owner(i) == m.self.Boot {
-		return p.wanted || m.now-p.since >= vacancy
+	if m.isOwnerOffline(p.latest) && m.intendedOwner(i) == m.self.Boot {
+		return p.wanted || m.now-p.waitingSince >= claimDelay
 	}
-	return m.now-p.since >= doubt
+	return m.now-p.waitingSince >= liveOwnerClaimDelay
 }
 
 // mayClaim reports whether this node may claim a partition: placement gives it to this node, or this node is
 // the last known holder. It is that without holding anything if the handover to it was lost. The other nodes
 // then believe that it holds the partition, and let no other node claim it.
 func (m *Machine) mayClaim(i int) bool {
-	return m.owner(i) == m.self.Boot || m.parts[i].last.Boot == m.self.Boot
+	return m.intendedOwner(i) == m.self.Boot || m.parts[i].latest.Boot == m.self.Boot
 }
 
 // tendClaims claims partitions that have no holder, and goes on with earlier claims.
-func (m *Machine) tendClaims() {
-	hasPlacement := !m.moved && m.owners != nil
-	mayDecide := !m.paused && !m.below && m.self.State == Active
-	if !hasPlacement || !mayDecide || m.gathers() {
+func (m *Machine) advanceClaims() {
+	hasPlacement := !m.placementStale && m.intendedOwners != nil
+	mayDecide := !m.stalled && !m.belowMin && m.self.State == Active
+	if !hasPlacement || !mayDecide || m.awaitsNodes() {
 		return
 	}
 	var vacant []int
 	for i := range m.parts {
-		if m.vacant(i) {
+		if m.shouldClaim(i) {
 			vacant = append(vacant, i)
 		}
 	}
 	if len(vacant) > 0 {
-		m.claimed++
-		c := &claim{number: m.claimed, parts: vacant, asked: map[uint64]time.Duration{}, answers: map[uint64]map[int]Verdict{}}
+		m.lastClaimNumber++
+		c := &claim{number: m.lastClaimNumber, parts: vacant, sentAt: map[uint64]time.Duration{}, verdicts: map[uint64]map[int]Verdict{}}
 		m.claims = append(m.claims, c)
 		for _, i := range vacant {
 			p := &m.parts[i]
@@ -60,7 +60,7 @@ func (m *Machine) tendClaims() {
 		}
 	}
 	for _, c := range m.claims {
-		m.tend(c)
+		m.advanceClaim(c)
 	}
 	m.claims = slices.DeleteFunc(m.claims, func(c *claim) bool {
 		return !slices.ContainsFunc(c.parts, func(i int) bool { return m.parts[i].claim == c })
@@ -68,27 +68,27 @@ func (m *Machine) tendClaims() {
 }
 
 // tend asks the members that have not answered a claim, and decides it once all have.
-func (m *Machine) tend(c *claim) {
+func (m *Machine) advanceClaim(c *claim) {
 	if c.decided {
-		m.tendFetches(c)
+		m.checkFetches(c)
 		return
 	}
 	complete := true
-	for _, boot := range m.order {
+	for _, boot := range m.sortedBoots {
 		x := m.members[boot]
-		if x.hasNothing() || c.answers[boot] != nil {
+		if x.ownsNothing() || c.verdicts[boot] != nil {
 			continue
 		}
 		complete = false
-		at, sent := c.asked[boot]
-		due := !sent || m.now-at >= again
-		if x.up && due {
-			c.asked[boot] = m.now
-			m.send(boot, Ask{Claim: c.number, Members: m.list(), Parts: m.claimParts(c)})
+		at, sent := c.sentAt[boot]
+		due := !sent || m.now-at >= resendInterval
+		if x.outbound && due {
+			c.sentAt[boot] = m.now
+			m.send(boot, Ask{Claim: c.number, Members: m.memberList(), Parts: m.claimParts(c)})
 		}
 	}
 	if complete {
-		m.decide(c)
+		m.concludeClaim(c)
 	}
 }
 
@@ -96,86 +96,86 @@ func (m *Machine) tend(c *claim) {
 // says itself that it is still joining and this node cannot reach it. It does not become active before this
 // node reaches it. If a wrong address or a firewall is in the way, that is never, so claims must not wait for
 // it.
-func (x *member) hasNothing() bool {
-	unreachableJoiner := x.in && !x.up && x.State == Joining
-	return x.out || unreachableJoiner
+func (x *member) ownsNothing() bool {
+	unreachableJoiner := x.inbound && !x.outbound && x.State == Joining
+	return x.offline || unreachableJoiner
 }
 
 func (m *Machine) claimParts(c *claim) []Holding {
 	var parts []Holding
 	for _, i := range c.parts {
 		if p := &m.parts[i]; p.claim == c {
-			parts = append(parts, Holding{i, p.last})
+			parts = append(parts, Holding{i, p.latest})
 		}
 	}
 	return parts
 }
 
 // askAgain repeats all questions to a boot, since its stream is new.
-func (m *Machine) askAgain(boot uint64) {
+func (m *Machine) resendClaims(boot uint64) {
 	for _, c := range m.claims {
-		delete(c.asked, boot)
+		delete(c.sentAt, boot)
 	}
 }
 
 // decide ends a claim that all members have answered. For each partition, this node becomes the holder,
 // fetches a better replica first, or gives up.
-func (m *Machine) decide(c *claim) {
-	c.decided, c.fetched = true, m.now
+func (m *Machine) concludeClaim(c *claim) {
+	c.decided, c.decidedAt = true, m.now
 	fetches := map[uint64][]int{}
 	for _, i := range c.parts {
 		p := &m.parts[i]
 		if p.claim != c {
 			continue
 		}
-		last := p.last
-		best := m.worth(p, m.copyOf(p), m.self.Boot)
-		at := uint64(0)
-		ok := m.mayClaim(i)
-		for _, boot := range m.order {
-			v, answered := c.answers[boot][i]
-			if m.members[boot].hasNothing() {
+		latest := p.latest
+		best := m.rankReplica(p, m.replicaVersion(p), m.self.Boot)
+		bestNode := uint64(0)
+		granted := m.mayClaim(i)
+		for _, boot := range m.sortedBoots {
+			v, responded := c.verdicts[boot][i]
+			if m.members[boot].ownsNothing() {
 				continue
 			}
-			ok = ok && answered && v.Yes
-			if v.Last.After(last) {
-				last, ok = v.Last, false
+			granted = granted && responded && v.Yes
+			if v.Last.After(latest) {
+				latest, granted = v.Last, false
 			}
-			if worth := m.worth(p, v.Copy, boot); worth.Compare(best) > 0 {
-				best, at = worth, boot
+			if rank := m.rankReplica(p, v.Copy, boot); rank.Compare(best) > 0 {
+				best, bestNode = rank, boot
 			}
 		}
-		m.adopt(i, last)
-		p.partial = !best.Complete
+		m.observeEpoch(i, latest)
+		p.noCompleteReplica = !best.Complete
 		switch {
-		case !ok || !m.isOut(p.last):
-			m.giveUp(i)
-		case at != 0:
-			p.kept = p.hasReplica()
-			m.retire(i)
-			p.fetch = at
-			fetches[at] = append(fetches[at], i)
+		case !granted || !m.isOwnerOffline(p.latest):
+			m.abortClaim(i)
+		case bestNode != 0:
+			p.mayBeAhead = p.hasReplica()
+			m.retireReplica(i)
+			p.fetchFrom = bestNode
+			fetches[bestNode] = append(fetches[bestNode], i)
 		default:
-			m.win(i)
+			m.completeClaim(i)
 		}
 	}
-	for _, boot := range sorted(fetches) {
+	for _, boot := range sortedKeys(fetches) {
 		m.send(boot, Fetch{Claim: c.number, Parts: fetches[boot]})
 	}
 }
 
 // tendFetches gives up partitions whose replica cannot arrive, or whose source has stopped exporting. A deadline for the
 // whole fetch would start it again and again on a slow link.
-func (m *Machine) tendFetches(c *claim) {
+func (m *Machine) checkFetches(c *claim) {
 	for _, i := range c.parts {
 		p := &m.parts[i]
 		if p.claim != c {
 			continue
 		}
-		x := m.members[p.fetch]
-		connected := x != nil && x.in && x.up
-		if !connected || m.now-max(c.fetched, x.exported) >= fetching {
-			m.giveUp(i)
+		x := m.members[p.fetchFrom]
+		connected := x != nil && x.inbound && x.outbound
+		if !connected || m.now-max(c.decidedAt, x.lastExportAt) >= fetchTimeout {
+			m.abortClaim(i)
 		}
 	}
 }
@@ -184,8 +184,8 @@ func (m *Machine) tendFetches(c *claim) {
 // a stream.
 func (m *Machine) abandonFetches(boot uint64) {
 	for i := range m.parts {
-		if m.parts[i].fetch == boot {
-			m.giveUp(i)
+		if m.parts[i].fetchFrom == boot {
+			m.abortClaim(i)
 		}
 	}
 }
@@ -195,76 +195,76 @@ func (m *Machine) abandonFetches(boot uint64) {
 func (m *Machine) Exporting(now time.Duration, from uint64) {
 	m.now = max(m.now, now)
 	if x := m.members[from]; x != nil {
-		x.heard, x.exported = m.now, m.now
+		x.lastSeen, x.lastExportAt = m.now, m.now
 	}
 }
 
 // win makes this node the holder of a partition that it has claimed. If the last holder may have gone on
 // deciding, or a missing node may have kept a newer replica, this is where histories fork: see docs/internals/merging.md.
-func (m *Machine) win(i int) {
+func (m *Machine) completeClaim(i int) {
 	p := &m.parts[i]
-	x := m.members[p.last.Boot]
-	ownerMayBeRunning := x != nil && x.silent
+	x := m.members[p.latest.Boot]
+	ownerMayBeRunning := x != nil && x.timedOut
 	if ownerMayBeRunning {
 		m.recalls[x.ID] = true
 	}
-	if ownerMayBeRunning || len(m.missing()) > 0 {
-		m.emit(Snapshot{i, p.last})
+	if ownerMayBeRunning || len(m.missingNodes()) > 0 {
+		m.emit(Snapshot{i, p.latest})
 	}
-	if p.partial && p.last != (Epoch{}) {
-		m.emit(Lose{p.last.Boot})
+	if p.noCompleteReplica && p.latest != (Epoch{}) {
+		m.emit(Lose{p.latest.Boot})
 	}
-	p.stashed = p.stashed || p.retained != 0
-	logged := m.unfetchedLog(i)
-	m.hold(i, p.last.claimed(m.self.Boot), Claimed)
-	if logged != 0 {
-		m.send(logged, Fetch{Claim: Recall, Parts: []int{i}})
+	p.stashPending = p.stashPending || p.stashExpiry != 0
+	logNode := m.unfetchedLog(i)
+	m.becomeOwner(i, p.latest.afterClaim(m.self.Boot), Claimed)
+	if logNode != 0 {
+		m.send(logNode, Fetch{Claim: Recall, Parts: []int{i}})
 		m.setRole(i, Frozen, p.epoch, Offered)
-		p.deadline = m.now + merging
+		p.mergeDeadline = m.now + mergeTimeout
 	}
-	m.settle(i)
+	m.reconcile(i)
 }
 
 // giveUp ends the claim of a partition. It is tried again after a moment, which is random so that two nodes
 // do not claim in step.
-func (m *Machine) giveUp(i int) {
+func (m *Machine) abortClaim(i int) {
 	p := &m.parts[i]
 	p.role = None
 	p.claim = nil
-	p.fetch = 0
-	if !m.isOut(p.last) {
-		p.since = m.now
+	p.fetchFrom = 0
+	if !m.isOwnerOffline(p.latest) {
+		p.waitingSince = m.now
 	}
-	p.after = m.now + retry + time.Duration(m.config.Rand.Int64N(int64(retry)))
-	m.routeTo(i)
+	p.retryAt = m.now + claimBackoff + time.Duration(m.config.Rand.Int64N(int64(claimBackoff)))
+	m.updateRoute(i)
 }
 
 // asked answers the claim of another node. Of two nodes that claim the same partition, the one with the
 // smaller boot goes first.
-func (m *Machine) asked(from *member, a Ask) {
-	answer := Answer{Claim: a.Claim, Members: m.list()}
+func (m *Machine) handleClaim(from *member, a Ask) {
+	response := Answer{Claim: a.Claim, Members: m.memberList()}
 	for _, h := range a.Parts {
 		p := &m.parts[h.Partition]
-		upToDate := !p.last.After(h.Epoch)
-		m.adopt(h.Partition, h.Epoch)
-		vacant := !p.role.holds() && (p.last.Boot == from.Boot || m.isOut(p.last))
+		upToDate := !p.latest.After(h.Epoch)
+		m.observeEpoch(h.Partition, h.Epoch)
+		vacant := !p.role.owns() && (p.latest.Boot == from.Boot || m.isOwnerOffline(p.latest))
 		hasPriority := p.role != Claiming || from.Boot < m.self.Boot
 		yes := upToDate && vacant && hasPriority && !m.overlooksOwner(h.Partition, a)
 		if yes && p.role == Claiming {
-			m.giveUp(h.Partition)
+			m.abortClaim(h.Partition)
 		}
 		if yes && p.hasStash() {
-			m.shelter(h.Partition)
+			m.mergeStashIntoReplica(h.Partition)
 		}
-		answer.Parts = append(answer.Parts, Verdict{Partition: h.Partition, Yes: yes, Last: p.last, Copy: m.copyOf(p)})
-		m.noteClaim(h.Partition, from)
+		response.Parts = append(response.Parts, Verdict{Partition: h.Partition, Yes: yes, Last: p.latest, Copy: m.replicaVersion(p)})
+		m.offerToClaimant(h.Partition, from)
 	}
-	m.send(from.Boot, answer)
+	m.send(from.Boot, response)
 }
 
-func (m *Machine) answered(from *member, a Answer) {
-	if a.Claim == m.roll {
-		m.answeredRoll(from, a)
+func (m *Machine) handleClaimResponse(from *member, a Answer) {
+	if a.Claim == m.confirmRound {
+		m.handleConfirmation(from, a)
 		return
 	}
 	at := slices.IndexFunc(m.claims, func(c *claim) bool { return c.number == a.Claim && !c.decided })
@@ -275,20 +275,20 @@ func (m *Machine) answered(from *member, a Answer) {
 	for _, v := range a.Parts {
 		verdicts[v.Partition] = v
 	}
-	m.claims[at].answers[from.Boot] = verdicts
-	from.answered = m.now
-	m.tendClaims()
+	m.claims[at].verdicts[from.Boot] = verdicts
+	from.lastVerdictAt = m.now
+	m.advanceClaims()
 }
 
 // fetched sends the replicas that the claim of another node needs.
-func (m *Machine) fetched(from *member, f Fetch) {
+func (m *Machine) handleFetch(from *member, f Fetch) {
 	if f.Claim == Recall {
-		m.recalled(f.Parts)
+		m.handleRecall(f.Parts)
 		return
 	}
 	for _, i := range f.Parts {
-		if p := &m.parts[i]; !p.role.holds() {
-			m.emit(Export{To: from.Boot, Partition: i, Epoch: p.version.Epoch, Seq: m.copyOf(p).Seq, Number: f.Claim})
+		if p := &m.parts[i]; !p.role.owns() {
+			m.emit(Export{To: from.Boot, Partition: i, Epoch: p.version.Epoch, Seq: m.replicaVersion(p).Seq, Number: f.Claim})
 		}
 	}
 }
@@ -297,13 +297,13 @@ func (m *Machine) fetched(from *member, f Fetch) {
 func (m *Machine) TakesFetched(from uint64, i int, claim uint64) bool {
 	p := &m.parts[i]
 	isCurrentClaim := p.role == Claiming && p.claim != nil && p.claim.number == claim
-	return m.Hears(from) && isCurrentClaim && p.fetch == from
+	return m.Hears(from) && isCurrentClaim && p.fetchFrom == from
 }
 
 // Fetched says that all of a replica that a claim waits for has arrived.
 func (m *Machine) Fetched(from uint64, i int, claim uint64) []Effect {
 	if m.TakesFetched(from, i, claim) {
-		m.win(i)
+		m.completeClaim(i)
 	}
 	return m.finish()
 }

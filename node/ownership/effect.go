@@ -17,7 +17,7 @@ func (r Role) String() string {
 }
 
 // holds reports whether no other node may hold the partition.
-func (r Role) holds() bool { return r >= Holds }
+func (r Role) owns() bool { return r >= Holds }
 
 // Cause says why a role has changed, for logs and metrics.
 type Cause uint8

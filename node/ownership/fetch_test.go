@@ -104,7 +104,7 @@ func TestFetchIsRepeated(t *testing.T) {
 		fault func(*lone)
 		wait  time.Duration
 	}{
-		"without progress":               {func(*lone) {}, fetching},
+		"without progress":               {func(*lone) {}, fetchTimeout},
 		"after the outgoing stream ends": {func(l *lone) { l.Down(l.clock, nodeB.Boot); l.greet(nodeB, Epoch{}) }, 200 * time.Millisecond},
 		"after the incoming stream ends": {func(l *lone) { l.Ended(l.clock, nodeB.Boot); l.greet(nodeB, Epoch{}) }, 200 * time.Millisecond},
 	} {

@@ -24,7 +24,7 @@ func TestCopyAfterALateAnswer(t *testing.T) {
 	if !m.TakesCopy(b.Boot, 0, held, 1, true, true) {
 		t.Fatal("the replica is not taken")
 	}
-	offer := Handover{Parts: []Holding{{0, held.handed(1)}}, From: []Epoch{held}}
+	offer := Handover{Parts: []Holding{{0, held.afterHandover(1)}}, From: []Epoch{held}}
 	if m.Hear(0, b.Boot, offer); m.Place(0).Role != Holds {
 		t.Fatalf("the node is %v, want %v", m.Place(0).Role, Holds)
 	}
@@ -53,7 +53,7 @@ func TestThirdHolderDuringAHandover(t *testing.T) {
 			}
 			note(m.Gossip(now, View{Addr: "a:1", Cleared: true}))
 			for m.Place(0).Role != Holds && now < time.Minute {
-				now += vacancy
+				now += claimDelay
 				note(m.Tick(now))
 			}
 			held := m.parts[0].epoch
@@ -62,10 +62,10 @@ func TestThirdHolderDuringAHandover(t *testing.T) {
 			note(m.Up(now, next))
 			note(m.Hear(now, next, Hello{Members: []Member{b}, Last: []Epoch{{}}}))
 			note(m.Copied(0, next))
-			if p := &m.parts[0]; p.role != Frozen || p.to != next {
+			if p := &m.parts[0]; p.role != Frozen || p.nextOwner != next {
 				t.Fatalf("the partition is %v, want a handover", p.role)
 			}
-			offer := Holding{0, m.parts[0].next}
+			offer := Holding{0, m.parts[0].nextEpoch}
 
 			c, rival := Member{ID: "aa", Boot: third, State: Active}, Epoch{held.Counter, third}
 			note(m.Gossip(now, View{Addr: "a:1", Members: []Listed{{Member: b}, {Member: c}}, Cleared: true}))
@@ -97,7 +97,7 @@ func TestHolderThatNeverHeardOfIt(t *testing.T) {
 	m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: b}}, Cleared: true})
 	m.Up(0, b.Boot)
 	m.Hear(0, b.Boot, Hello{Members: []Member{b}, Last: []Epoch{lost}})
-	for now := time.Duration(0); now < time.Minute && m.Place(0).Role != Holds; now += vacancy {
+	for now := time.Duration(0); now < time.Minute && m.Place(0).Role != Holds; now += claimDelay {
 		m.Hear(now, b.Boot, Beat{})
 		for _, e := range m.Tick(now) {
 			if s, ok := e.(Send); ok {

@@ -9,11 +9,11 @@ func (m *Machine) Leave(now time.Duration) []Effect {
 		m.self.State = Leaving
 		for i := range m.parts {
 			if m.parts[i].role == Claiming {
-				m.giveUp(i) // otherwise no other node could claim it
+				m.abortClaim(i) // otherwise no other node could claim it
 			}
 		}
-		m.moved = true
-		m.broadcast(Announce{Members: m.list()})
+		m.placementStale = true
+		m.broadcast(Announce{Members: m.memberList()})
 	}
 	return m.finish()
 }
@@ -28,8 +28,8 @@ func (m *Machine) Drained() bool {
 		return !m.joinersExist()
 	}
 	for i := range m.parts {
-		replicaNeeded := m.parts[i].keep && !(m.below && m.secured(i))
-		if m.strands(i) || replicaNeeded {
+		replicaNeeded := m.parts[i].awaitsDrop && !(m.belowMin && m.isSafeElsewhere(i))
+		if m.hasStrandedUsage(i) || replicaNeeded {
 			return false
 		}
 	}
@@ -37,16 +37,16 @@ func (m *Machine) Drained() bool {
 }
 
 // strands reports whether the end of this node would take usage of a partition with it that other nodes may lack.
-func (m *Machine) strands(i int) bool {
+func (m *Machine) hasStrandedUsage(i int) bool {
 	p := &m.parts[i]
-	hasUsage := p.role.holds() || p.hasStash() || p.kept
-	return hasUsage && !(m.below && m.secured(i))
+	hasUsage := p.role.owns() || p.hasStash() || p.mayBeAhead
+	return hasUsage && !(m.belowMin && m.isSafeElsewhere(i))
 }
 
 // Goodbye returns the last message of a leaving node.
 func (m *Machine) Goodbye() Goodbye {
 	for i := range m.parts {
-		if p := &m.parts[i]; p.role.holds() || p.hasStash() {
+		if p := &m.parts[i]; p.role.owns() || p.hasStash() {
 			return Goodbye{Unfinished: true}
 		}
 	}
@@ -57,13 +57,13 @@ func (m *Machine) Goodbye() Goodbye {
 // members that it has lost. It returns nothing if the whole cluster stops, unless the node has lost half of the members or
 // more: those may still be running on the other side of a network partition.
 func (m *Machine) Stranded() (parts []int, silent []string) {
-	silent, side := m.sides()
+	silent, side := m.networkSides()
 	wholeClusterStops := m.AllStop() && len(silent) < side
 	if m.self.State < Leaving || wholeClusterStops {
 		return nil, nil
 	}
 	for i := range m.parts {
-		if m.strands(i) {
+		if m.hasStrandedUsage(i) {
 			parts = append(parts, i)
 		}
 	}
@@ -78,7 +78,7 @@ func (m *Machine) AllStop() bool {
 // joinersExist reports whether a node is about to become active.
 func (m *Machine) joinersExist() bool {
 	for _, x := range m.members {
-		if x.State == Joining && !x.out {
+		if x.State == Joining && !x.offline {
 			return true
 		}
 	}
@@ -87,25 +87,25 @@ func (m *Machine) joinersExist() bool {
 
 // sides returns the ids of the active members that are out, and may still be running. It also returns the size of this node's
 // side: itself, and the members that it has heard after the last message from any of those.
-func (m *Machine) sides() (silent []string, side int) {
-	last := map[string]*member{} // by id, the boot that was heard last
+func (m *Machine) networkSides() (lostIDs []string, ownSide int) {
+	newestByID := map[string]*member{} // by id, the boot that was heard last
 	for _, x := range m.members {
-		if x.ID != m.self.ID && (last[x.ID] == nil || x.heard > last[x.ID].heard) {
-			last[x.ID] = x
+		if x.ID != m.self.ID && (newestByID[x.ID] == nil || x.lastSeen > newestByID[x.ID].lastSeen) {
+			newestByID[x.ID] = x
 		}
 	}
-	var since time.Duration
-	for _, id := range sorted(last) {
+	var lastContact time.Duration
+	for _, id := range sortedKeys(newestByID) {
 		// A member whose port refuses connections counts too, since a firewall may be refusing them.
-		if x := last[id]; x.out && x.State == Active {
-			silent, since = append(silent, id), max(since, x.heard)
+		if x := newestByID[id]; x.offline && x.State == Active {
+			lostIDs, lastContact = append(lostIDs, id), max(lastContact, x.lastSeen)
 		}
 	}
-	side = 1
-	for _, x := range last {
-		if x.heard > since {
-			side++
+	ownSide = 1
+	for _, x := range newestByID {
+		if x.lastSeen > lastContact {
+			ownSide++
 		}
 	}
-	return silent, side
+	return lostIDs, ownSide
 }

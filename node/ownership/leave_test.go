@@ -18,19 +18,19 @@ func TestLeavingNodeGivesUpClaims(t *testing.T) {
 	m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: b}}, Cleared: true})
 	m.Up(0, b.Boot)
 	m.Hear(0, b.Boot, Hello{Members: []Member{b}, Last: make([]Epoch, 1)})
-	m.Tick(2 * vacancy)
+	m.Tick(2 * claimDelay)
 	ask := Ask{Claim: 1, Parts: []Holding{{0, Epoch{}}}}
-	if got := m.Place(0).Role; got != Claiming || verdict(m.Hear(2*vacancy, b.Boot, ask)) {
+	if got := m.Place(0).Role; got != Claiming || verdict(m.Hear(2*claimDelay, b.Boot, ask)) {
 		t.Fatalf("the node is %v, want %v, and no consent", got, Claiming)
 	}
-	m.Leave(2 * vacancy)
-	if got := m.Place(0).Role; got != None || !verdict(m.Hear(2*vacancy, b.Boot, ask)) {
+	m.Leave(2 * claimDelay)
+	if got := m.Place(0).Role; got != None || !verdict(m.Hear(2*claimDelay, b.Boot, ask)) {
 		t.Errorf("leaving, the node is %v, want %v, and consent", got, None)
 	}
-	if effects := m.Hear(3*vacancy, b.Boot, Answer{Claim: 1, Parts: []Verdict{{Yes: true}}}); m.Place(0).Role != None {
+	if effects := m.Hear(3*claimDelay, b.Boot, Answer{Claim: 1, Parts: []Verdict{{Yes: true}}}); m.Place(0).Role != None {
 		t.Errorf("after a late answer the node is %v: %v", m.Place(0).Role, effects)
 	}
-	for now := 3 * vacancy; now < 3*time.Second; now += vacancy {
+	for now := 3 * claimDelay; now < 3*time.Second; now += claimDelay {
 		m.Tick(now)
 	}
 	if got := m.Place(0).Role; got != None {
@@ -78,8 +78,8 @@ func TestGoodbyeOfTheLastNode(t *testing.T) {
 	if m.Goodbye().Unfinished {
 		t.Error("a node that holds nothing is unfinished")
 	}
-	m.Tick(2 * vacancy)
-	if m.Leave(2 * vacancy); !m.Drained() || !m.Goodbye().Unfinished {
+	m.Tick(2 * claimDelay)
+	if m.Leave(2 * claimDelay); !m.Drained() || !m.Goodbye().Unfinished {
 		t.Errorf("the last node is drained: %t, with %+v; want it drained and unfinished", m.Drained(), m.Goodbye())
 	}
 }
@@ -162,7 +162,7 @@ func TestAKeptReplicaIsDeliveredUnasked(t *testing.T) {
 	m.Gossip(0, View{Addr: "a:1", Members: []Listed{{Member: nodeB}}, Cleared: true})
 	m.Up(0, nodeB.Boot)
 	m.Hear(0, nodeB.Boot, Hello{Members: []Member{nodeB}, Last: []Epoch{{Counter: 4, Boot: nodeB.Boot}}})
-	for now := time.Duration(0); now < 2*unclaimedFor; now += beat {
+	for now := time.Duration(0); now < 2*unrequestedTimeout; now += heartbeatInterval {
 		m.Hear(now, nodeB.Boot, Beat{})
 		for _, e := range m.Tick(now) {
 			if export, ok := e.(Export); ok && export.Merge && export.To == nodeB.Boot {

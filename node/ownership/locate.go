@@ -10,23 +10,23 @@ package ownership
 func (m *Machine) Replica(i int) (boot uint64, known bool) {
 	p := &m.parts[i]
 	switch {
-	case p.role.holds():
+	case p.role.owns():
 		return m.self.Boot, true
-	case p.backup == m.self.Boot && p.hasReplica():
+	case p.replicaBoot == m.self.Boot && p.hasReplica():
 		return m.self.Boot, true
-	case m.isOut(Epoch{Boot: p.backup}): // or it is this node, which has dropped its buckets
+	case m.isOwnerOffline(Epoch{Boot: p.replicaBoot}): // or it is this node, which has dropped its buckets
 		return 0, false
-	case p.backup == p.last.Boot:
+	case p.replicaBoot == p.latest.Boot:
 		return 0, true
 	}
-	return p.backup, true
+	return p.replicaBoot, true
 }
 
 // followOwner updates the boot of the replica, before the partition adopts a newer epoch.
-func (p *partition) followOwner(e Epoch) {
-	replicaTookOver := e.Boot == p.backup
-	if e.Boot != p.last.Boot && (e.isHandover() || replicaTookOver) {
-		p.backup = p.last.Boot
+func (p *partition) trackReplicaNode(e Epoch) {
+	replicaTookOver := e.Boot == p.replicaBoot
+	if e.Boot != p.latest.Boot && (e.isHandover() || replicaTookOver) {
+		p.replicaBoot = p.latest.Boot
 	}
 }
 

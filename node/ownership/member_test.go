@@ -20,16 +20,16 @@ func TestUnlistedMemberIsOutWithItsStream(t *testing.T) {
 	for now := time.Duration(0); now < ended; now += time.Second {
 		m.Tick(now)
 	}
-	if m.members[b.Boot].out || !m.Hears(b.Boot) {
+	if m.members[b.Boot].offline || !m.Hears(b.Boot) {
 		t.Fatal("a member whose stream is open is out")
 	}
 	m.Hear(ended, b.Boot, Beat{})
 	m.Ended(ended, b.Boot)
-	m.Tick(ended + ghost - time.Millisecond)
-	if m.members[b.Boot].out {
-		t.Errorf("out after %v, want %v", ghost-time.Millisecond, ghost)
+	m.Tick(ended + unreachableTimeout - time.Millisecond)
+	if m.members[b.Boot].offline {
+		t.Errorf("out after %v, want %v", unreachableTimeout-time.Millisecond, unreachableTimeout)
 	}
-	if m.Tick(ended + ghost); !m.members[b.Boot].out {
-		t.Errorf("not out %v after its stream has ended", ghost)
+	if m.Tick(ended + unreachableTimeout); !m.members[b.Boot].offline {
+		t.Errorf("not out %v after its stream has ended", unreachableTimeout)
 	}
 }

@@ -23,8 +23,8 @@ func (e Epoch) After(f Epoch) bool { return e.Compare(f) > 0 }
 // claimed and handed return the epoch that follows by a claim or a handover. Claims have even counters and
 // handovers odd ones, so a node that claims a partition while it is being handed over to it does not come to
 // hold it in the same epoch.
-func (e Epoch) claimed(boot uint64) Epoch { return Epoch{(e.Counter | 1) + 1, boot} }
-func (e Epoch) handed(boot uint64) Epoch  { return Epoch{(e.Counter + 1) | 1, boot} }
+func (e Epoch) afterClaim(boot uint64) Epoch    { return Epoch{(e.Counter | 1) + 1, boot} }
+func (e Epoch) afterHandover(boot uint64) Epoch { return Epoch{(e.Counter + 1) | 1, boot} }
 
 // isHandover reports whether the epoch began with a handover rather than a claim.
 func (e Epoch) isHandover() bool { return e.Counter%2 == 1 }

@@ -34,7 +34,7 @@ func TestMinorityPausesAfterASecond(t *testing.T) {
 	l := deciding(t)
 	l.run(2*time.Second, Version{}, nodeB)
 	l.expect(t, "with one other node", Holds, false)
-	l.run(silence-100*time.Millisecond, Version{})
+	l.run(silenceTimeout-100*time.Millisecond, Version{})
 	l.expect(t, "after a short silence", Holds, false)
 	l.run(200*time.Millisecond, Version{})
 	l.expect(t, "after a second", Paused, true)
@@ -126,7 +126,7 @@ func TestResumingOwnerFetchesWhatTheMajorityHasLeft(t *testing.T) {
 		if got := len(l.run(time.Second, c.replica, nodeB)); got != c.fetches {
 			t.Errorf("%s: %d fetches, want %d", name, got, c.fetches)
 		}
-		if !l.parts[0].partial {
+		if !l.parts[0].noCompleteReplica {
 			t.Errorf("%s: the usage of the dead owner does not count as lost", name)
 		}
 	}
@@ -173,7 +173,7 @@ func TestPausedPartitionIsOfferedOnlyToItsClaimant(t *testing.T) {
 	}{
 		"a claim":                  {[]Holding{{0, held}}, 0, 1},
 		"a roll call":              {nil, 0, 0},
-		"an expired claim":         {[]Holding{{0, held}}, 2 * silence, 0},
+		"an expired claim":         {[]Holding{{0, held}}, 2 * silenceTimeout, 0},
 		"a claim of a newer epoch": {[]Holding{{0, Epoch{4, nodeC.Boot}}}, 0, 0},
 	} {
 		l := newLone(3, nodeB, nodeC)
@@ -191,7 +191,7 @@ func TestPausedPartitionIsOfferedOnlyToItsClaimant(t *testing.T) {
 			t.Errorf("%s: the partition is offered to %v, want %d offers", name, got, c.offers)
 		}
 		if c.offers > 0 {
-			l.Hear(l.clock, nodeB.Boot, Refused{[]Holding{{0, held.handed(nodeB.Boot)}}})
+			l.Hear(l.clock, nodeB.Boot, Refused{[]Holding{{0, held.afterHandover(nodeB.Boot)}}})
 			l.expect(t, "after a refusal", Paused, true)
 		}
 	}

@@ -21,15 +21,15 @@ func TestReadyBesideAnOwnerThatWithholds(t *testing.T) {
 		l.Gossip(0, View{Addr: "a:1", Cleared: true, Members: []Listed{{Member: nodeB}}})
 		l.greet(nodeB, held)
 		l.TakesCopy(nodeB.Boot, 0, held, 1, true, c.copied)
-		if l.run(withholding-time.Second, Version{}, nodeB); l.NotReady() == "" {
+		if l.run(withheldAfter-time.Second, Version{}, nodeB); l.NotReady() == "" {
 			t.Errorf("%s: the node has not waited for a handover", name)
 		}
 		if c.answers {
-			l.run(withholding, Version{}, nodeB)
+			l.run(withheldAfter, Version{}, nodeB)
 		} else {
-			l.run(withholding, Version{})
+			l.run(withheldAfter, Version{})
 		}
-		if ready := l.NotReady() == ""; ready != c.ready || l.Place(0).Role.holds() {
+		if ready := l.NotReady() == ""; ready != c.ready || l.Place(0).Role.owns() {
 			t.Errorf("%s: ready is %t with the role %v, want %t without the partition", name, ready, l.Place(0).Role, c.ready)
 		}
 	}

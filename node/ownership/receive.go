@@ -6,44 +6,44 @@ import "time"
 func (m *Machine) Hear(now time.Duration, from uint64, message Message) []Effect {
 	m.now = max(m.now, now)
 	if h, ok := message.(Hello); ok {
-		m.greeted(from, h)
+		m.handleHello(from, h)
 		return m.finish()
 	}
 	x := m.members[from]
-	if x == nil || !x.in {
+	if x == nil || !x.inbound {
 		return m.finish()
 	}
-	x.heard = m.now
+	x.lastSeen = m.now
 	switch msg := message.(type) {
 	case Announce:
-		m.learnAll(msg.Members)
-		m.announced(x, msg.Held)
+		m.learnMembers(msg.Members)
+		m.handleAnnounce(x, msg.Held)
 	case Handover:
-		m.learnAll(msg.Members)
-		x.progressed = m.now
-		m.handed(x, msg)
+		m.learnMembers(msg.Members)
+		x.lastProgressAt = m.now
+		m.handleHandover(x, msg)
 	case Accepted:
 		for _, h := range msg.Parts {
 			if m.parts[h.Partition].awaitsResponse(from, h.Epoch) {
-				m.release(h.Partition, Given)
-				m.settle(h.Partition)
+				m.finishHandover(h.Partition, Given)
+				m.reconcile(h.Partition)
 			}
 		}
 	case Refused:
-		m.refused(from, msg)
+		m.handleRefused(from, msg)
 	case Ask:
-		m.learnAll(msg.Members)
-		m.asked(x, msg)
+		m.learnMembers(msg.Members)
+		m.handleClaim(x, msg)
 	case Answer:
-		m.learnAll(msg.Members)
-		m.answered(x, msg)
+		m.learnMembers(msg.Members)
+		m.handleClaimResponse(x, msg)
 	case Fetch:
-		m.fetched(x, msg)
+		m.handleFetch(x, msg)
 	case Drop:
-		m.dropCopies(x, msg)
+		m.handleDrop(x, msg)
 	case Goodbye:
 		x.State, x.drained = Left, !msg.Unfinished
-		m.moved = true
+		m.placementStale = true
 	}
 	return m.finish()
 }
@@ -51,95 +51,95 @@ func (m *Machine) Hear(now time.Duration, from uint64, message Message) []Effect
 // Hears reports whether what a boot sends counts.
 func (m *Machine) Hears(boot uint64) bool {
 	x := m.members[boot]
-	return x != nil && x.in
+	return x != nil && x.inbound
 }
 
-func (m *Machine) learnAll(members []Member) {
+func (m *Machine) learnMembers(members []Member) {
 	for _, named := range members {
-		m.learn(named)
+		m.learnMember(named)
 	}
 }
 
 // greeted takes the Hello of a new stream, which has all that its sender knows.
-func (m *Machine) greeted(from uint64, h Hello) {
-	m.learnAll(h.Members)
+func (m *Machine) handleHello(from uint64, h Hello) {
+	m.learnMembers(h.Members)
 	x := m.members[from]
 	if x == nil || x.State == Left {
 		return
 	}
-	if x.out {
+	if x.offline {
 		m.emit(Dial{})
 	}
-	x.in = true
+	x.inbound = true
 	x.gone = false
-	x.out = false
-	x.silent = false
-	x.heard = m.now
-	m.moved = true
+	x.offline = false
+	x.timedOut = false
+	x.lastSeen = m.now
+	m.placementStale = true
 	for i, e := range h.Last[:min(len(h.Last), len(m.parts))] {
-		m.adopt(i, e)
+		m.observeEpoch(i, e)
 	}
 	if m.self.State == Joining && len(h.Held) > 0 {
 		m.rejoined = true
 	}
-	m.announced(x, h.Held)
+	m.handleAnnounce(x, h.Held)
 	for i := range m.parts {
 		// The old stream may have lost this handover or its answer, so it is offered again.
-		if p := &m.parts[i]; p.role == Frozen && p.to == from {
+		if p := &m.parts[i]; p.role == Frozen && p.nextOwner == from {
 			p.offered = false
 		}
 	}
-	m.askAgain(from)
+	m.resendClaims(from)
 }
 
 // announced takes note of what another node holds.
-func (m *Machine) announced(x *member, held []Holding) {
-	for _, h := range held {
+func (m *Machine) handleAnnounce(x *member, owned []Holding) {
+	for _, h := range owned {
 		i, p := h.Partition, &m.parts[h.Partition]
 		switch {
-		case p.role == Frozen && p.to != 0 && h.Epoch.After(p.epoch):
+		case p.role == Frozen && p.nextOwner != 0 && h.Epoch.After(p.epoch):
 			// The next holder may have taken the partition, and have passed it on. Then it has what was spent
 			// here, and needs no stash. The answer to the handover will tell.
-		case p.role.holds() && h.Epoch.After(p.epoch):
-			m.yield(i, h.Epoch)
-		case p.role.holds() && p.epoch.After(h.Epoch):
-			m.prevail(i, x)
-		case p.role == Claiming && !p.last.After(h.Epoch):
-			m.giveUp(i)
-		case !p.role.holds() && p.last.After(h.Epoch):
+		case p.role.owns() && h.Epoch.After(p.epoch):
+			m.stepDown(i, h.Epoch)
+		case p.role.owns() && p.epoch.After(h.Epoch):
+			m.assertOwnership(i, x)
+		case p.role == Claiming && !p.latest.After(h.Epoch):
+			m.abortClaim(i)
+		case !p.role.owns() && p.latest.After(h.Epoch):
 			p.contested = true
-			if m.isOut(p.last) && m.usable(x.Boot) {
-				m.tell = true
+			if m.isOwnerOffline(p.latest) && m.canSendTo(x.Boot) {
+				m.helloPending = true
 			}
 		}
-		m.adopt(i, h.Epoch)
-		m.settle(i)
+		m.observeEpoch(i, h.Epoch)
+		m.reconcile(i)
 	}
 }
 
 // handed answers a handover: it takes each partition, or refuses it.
-func (m *Machine) handed(x *member, h Handover) {
+func (m *Machine) handleHandover(x *member, h Handover) {
 	for n, part := range h.Parts {
 		i := part.Partition
 		switch {
-		case m.takes(x, part, h.From[n]):
-			m.hold(i, part.Epoch, Received)
-			if m.below {
+		case m.acceptsHandover(x, part, h.From[n]):
+			m.becomeOwner(i, part.Epoch, Received)
+			if m.belowMin {
 				m.pause(i)
 			}
-			x.taken[i] = part.Epoch
+			x.accepted[i] = part.Epoch
 			m.accepts[x.Boot] = append(m.accepts[x.Boot], part)
-			if m.config.Replicas > 0 && m.usable(x.Boot) {
+			if m.config.Replicas > 0 && m.canSendTo(x.Boot) {
 				m.startReplica(i, 0, x.Boot, false)
 			}
-			m.settle(i)
-		case !part.Epoch.After(x.taken[i]):
+			m.reconcile(i)
+		case !part.Epoch.After(x.accepted[i]):
 			m.accepts[x.Boot] = append(m.accepts[x.Boot], part)
-			m.replicateAnew(i, x.Boot)
+			m.restartReplica(i, x.Boot)
 		default:
 			x.refused[i] = part.Epoch
-			if p := &m.parts[i]; p.role.holds() && p.epoch.After(h.From[n]) {
-				m.send(x.Boot, Announce{Members: m.list(), Held: []Holding{{i, p.epoch}}})
+			if p := &m.parts[i]; p.role.owns() && p.epoch.After(h.From[n]) {
+				m.send(x.Boot, Announce{Members: m.memberList(), Held: []Holding{{i, p.epoch}}})
 			}
 			m.refuses[x.Boot] = append(m.refuses[x.Boot], part)
 		}
@@ -148,84 +148,84 @@ func (m *Machine) handed(x *member, h Handover) {
 
 // replicateAnew starts the replica at a former holder anew. That node has only heard by now that its handover
 // was accepted. Before, it took no changes for a replica, and did not obey when it was told to drop it.
-func (m *Machine) replicateAnew(i int, former uint64) {
+func (m *Machine) restartReplica(i int, former uint64) {
 	p := &m.parts[i]
 	if at := p.replicaAt(former); at >= 0 {
 		m.stopReplica(i, at)
 	}
-	p.dropped = false
-	m.settle(i)
+	p.dropSent = false
+	m.reconcile(i)
 }
 
 // takes reports whether this node becomes the holder by a handover. One that was answered before is not taken
 // again; handed repeats the answer.
-func (m *Machine) takes(x *member, part Holding, from Epoch) bool {
+func (m *Machine) acceptsHandover(x *member, part Holding, from Epoch) bool {
 	i, p := part.Partition, &m.parts[part.Partition]
 	switch {
-	case !part.Epoch.After(x.taken[i]), !part.Epoch.After(x.refused[i]):
+	case !part.Epoch.After(x.accepted[i]), !part.Epoch.After(x.refused[i]):
 		return false
-	case part.Epoch.Counter <= p.last.Counter, p.last.After(from):
+	case part.Epoch.Counter <= p.latest.Counter, p.latest.After(from):
 		// This node knows a newer epoch, so TakesCopy has ignored the sender's last changes. The sender learns of that
 		// epoch from its owner, or from a claim if that owner is out.
 		return false
-	case m.below && x.State < Leaving: // the sender can go on deciding
+	case m.belowMin && x.State < Leaving: // the sender can go on deciding
 		return false
 	}
 	hasAllBuckets := p.version.Complete && p.version.Epoch == from
-	return m.self.State < Leaving && !m.paused && hasAllBuckets
+	return m.self.State < Leaving && !m.stalled && hasAllBuckets
 }
 
 // refused takes the answer of a node that does not take a partition. This node decides for it again, unless
 // it has heard of a newer holder.
-func (m *Machine) refused(from uint64, r Refused) {
+func (m *Machine) handleRefused(from uint64, r Refused) {
 	for _, h := range r.Parts {
 		p := &m.parts[h.Partition]
 		if p.awaitsResponse(from, h.Epoch) {
-			if m.hasNewerHolder(p, p.epoch) {
-				m.yield(h.Partition, p.last)
+			if m.hasNewerOwner(p, p.epoch) {
+				m.stepDown(h.Partition, p.latest)
 				continue
 			}
 			role := Holds
-			if m.paused || m.below {
+			if m.stalled || m.belowMin {
 				role = Paused
 			}
 			m.setRole(h.Partition, role, p.epoch, Resumed)
-			p.after = m.now + again
+			p.retryAt = m.now + resendInterval
 			// It may have refused because its replica lacks something. If it is leaving too, that replica may be the last one.
 			if at := p.replicaAt(from); at >= 0 && m.members[from].State < Leaving {
 				m.stopReplica(h.Partition, at)
 			}
-			m.settle(h.Partition)
+			m.reconcile(h.Partition)
 		}
 	}
 }
 
 // dropCopies drops replicas, since the holder of their partitions has said so.
-func (m *Machine) dropCopies(x *member, d Drop) {
-	m.announced(x, d.Parts)
+func (m *Machine) handleDrop(x *member, d Drop) {
+	m.handleAnnounce(x, d.Parts)
 	for _, h := range d.Parts {
 		p := &m.parts[h.Partition]
-		if p.role.holds() || p.version.Epoch.After(h.Epoch) {
+		if p.role.owns() || p.version.Epoch.After(h.Epoch) {
 			continue
 		}
-		if p.last == h.Epoch {
-			p.backup = d.Replica
+		if p.latest == h.Epoch {
+			p.replicaBoot = d.Replica
 		}
-		if p.kept || !m.keepsAll() {
-			m.retire(h.Partition)
+		if p.mayBeAhead || !m.retainsReplicas() {
+			m.retireReplica(h.Partition)
 			m.sendStash(h.Partition)
 		}
-		if m.keepsAll() {
-			p.keep = false
+		if m.retainsReplicas() {
+			p.awaitsDrop = false
 			continue
 		}
 		if p.hasReplica() {
 			m.emit(Forget{h.Partition})
 		}
 		p.version = Version{}
-		p.pass = 0
-		p.inOrder = false
-		p.keep = false
-		p.kept = false
+		p.source = 0
+		p.journaled = false
+		p.awaitsDrop = false
+		p.mayBeAhead = false
 	}
 }

@@ -16,7 +16,7 @@ import (
 // does so only when the holder recalls it.
 
 // gathering is how long a node waits for nodes that were in the cluster when it stopped.
-const gathering = 10 * time.Second
+const restartWait = 10 * time.Second
 
 // Kept is what a node has kept of a partition.
 type Kept struct {
@@ -27,9 +27,9 @@ type Kept struct {
 // Restore gives the machine what this node has kept of a partition. It comes before all events.
 func (m *Machine) Restore(i int, k Kept) {
 	p := &m.parts[i]
-	p.last = k.Last
+	p.latest = k.Last
 	p.version = k.Version
-	p.kept = k.Version != Version{}
+	p.mayBeAhead = k.Version != Version{}
 }
 
 // worth returns how a claim ranks the replica that a boot has. The snapshot of a former owner beats the snapshots of its
@@ -38,12 +38,12 @@ func (m *Machine) Restore(i int, k Kept) {
 //
 // If this node has yielded the partition to a newer owner, its own buckets are in its stash, which it merges after any claim.
 // Only a replica of a later epoch can add usage to them, so only such a replica has a rank, even if it is incomplete.
-func (m *Machine) worth(p *partition, v Version, at uint64) Version {
-	yielded := p.version.Epoch.Boot == m.self.Boot && p.version.Seq == 0
-	if yielded && !v.Epoch.After(p.version.Epoch) {
+func (m *Machine) rankReplica(p *partition, v Version, boot uint64) Version {
+	steppedDown := p.version.Epoch.Boot == m.self.Boot && p.version.Seq == 0
+	if steppedDown && !v.Epoch.After(p.version.Epoch) {
 		return Version{}
 	}
-	ownersSnapshot := v.Seq == ownerSeq && v.Epoch.Boot != at
+	ownersSnapshot := v.Seq == ownerSeq && v.Epoch.Boot != boot
 	if ownersSnapshot && (m.rejoined || m.members[v.Epoch.Boot] != nil) {
 		v.Seq = 0
 	}
@@ -54,10 +54,10 @@ func (m *Machine) worth(p *partition, v Version, at uint64) Version {
 // come from a snapshot, which is older than the owner's log. So with Config.MinNodes the new owner waits for both.
 func (m *Machine) unfetchedLog(i int) uint64 {
 	p := &m.parts[i]
-	ownersDisk := Version{Complete: true, Epoch: p.last, Seq: ownerSeq}
-	for _, boot := range m.order {
-		isCandidate := m.hasMinimum() && boot != p.fetch && m.usable(boot)
-		if isCandidate && p.claim.answers[boot][i].Copy == ownersDisk {
+	ownersDisk := Version{Complete: true, Epoch: p.latest, Seq: ownerSeq}
+	for _, boot := range m.sortedBoots {
+		isCandidate := m.hasMinimum() && boot != p.fetchFrom && m.canSendTo(boot)
+		if isCandidate && p.claim.verdicts[boot][i].Copy == ownersDisk {
 			return boot
 		}
 	}
@@ -67,36 +67,36 @@ func (m *Machine) unfetchedLog(i int) uint64 {
 // Await names the nodes that were in the cluster when this node stopped. It comes before all events.
 func (m *Machine) Await(ids []string) {
 	m.awaited = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == m.self.ID })
-	m.absent = slices.Clone(m.awaited)
+	m.neverReturned = slices.Clone(m.awaited)
 	for _, id := range m.awaited {
 		m.recalls[id] = true
 	}
 }
 
 // Gathered reports whether all nodes of Await have come back, and so merge what they have kept.
-func (m *Machine) Gathered() bool { return len(m.absent) == 0 }
+func (m *Machine) Gathered() bool { return len(m.neverReturned) == 0 }
 
 // Keep returns what this node should keep of a partition.
 func (m *Machine) Keep(i int) Kept {
 	p := &m.parts[i]
-	if p.role.holds() {
-		return Kept{newest(p.last, p.epoch), Version{Complete: true, Epoch: p.epoch, Seq: ownerSeq}}
+	if p.role.owns() {
+		return Kept{newest(p.latest, p.epoch), Version{Complete: true, Epoch: p.epoch, Seq: ownerSeq}}
 	}
-	return Kept{p.last, m.copyOf(p)}
+	return Kept{p.latest, m.replicaVersion(p)}
 }
 
 // Companions returns the ids of the nodes that may have what this one lacks: all members that have not left,
 // and those that have left while they were the last holder of a partition, as when all nodes leave at once.
 func (m *Machine) Companions() []string {
-	held := map[uint64]bool{}
+	wasOwner := map[uint64]bool{}
 	for i := range m.parts {
-		held[m.parts[i].last.Boot] = true
+		wasOwner[m.parts[i].latest.Boot] = true
 	}
 	ids := append([]string{m.self.ID}, m.awaited...) // one that is still missing may come after the next stop
-	for _, boot := range m.order {
+	for _, boot := range m.sortedBoots {
 		x := m.members[boot]
-		present := x.State < Left && !x.out
-		if (present || held[boot]) && !slices.Contains(ids, x.ID) {
+		present := x.State < Left && !x.offline
+		if (present || wasOwner[boot]) && !slices.Contains(ids, x.ID) {
 			ids = append(ids, x.ID)
 		}
 	}
@@ -105,17 +105,17 @@ func (m *Machine) Companions() []string {
 
 // missing returns the awaited nodes that are not there yet: claims ask only nodes with streams in both
 // directions. After a while they are not expected any more.
-func (m *Machine) missing() (ids []string) {
-	if len(m.awaited) > 0 && m.gathered == 0 {
-		m.gathered = m.now + gathering
+func (m *Machine) missingNodes() (ids []string) {
+	if len(m.awaited) > 0 && m.awaitDeadline == 0 {
+		m.awaitDeadline = m.now + restartWait
 	}
-	if m.now >= m.gathered+remembered {
+	if m.now >= m.awaitDeadline+memberRetention {
 		m.awaited = nil
 	}
 	m.awaited = slices.DeleteFunc(m.awaited, func(id string) bool {
-		return slices.ContainsFunc(m.order, func(boot uint64) bool {
+		return slices.ContainsFunc(m.sortedBoots, func(boot uint64) bool {
 			x := m.members[boot]
-			return x.ID == id && x.in && x.up
+			return x.ID == id && x.inbound && x.outbound
 		})
 	})
 	return m.awaited
@@ -123,21 +123,23 @@ func (m *Machine) missing() (ids []string) {
 
 // gathers reports whether claims have to wait for awaited nodes. In a cluster that has kept running, they are not part of
 // a full restart, and the other nodes do not wait for them either.
-func (m *Machine) gathers() bool { return len(m.missing()) > 0 && m.now < m.gathered && !m.rejoined }
+func (m *Machine) awaitsNodes() bool {
+	return len(m.missingNodes()) > 0 && m.now < m.awaitDeadline && !m.rejoined
+}
 
 // gathersFor says which nodes this node waits for, or "".
-func (m *Machine) gathersFor() string {
-	if !m.gathers() {
+func (m *Machine) nodeWaitReason() string {
+	if !m.awaitsNodes() {
 		return ""
 	}
-	return "waiting up to " + gathering.String() + " for nodes that were in the cluster before it stopped: " + strings.Join(m.missing(), ", ")
+	return "waiting up to " + restartWait.String() + " for nodes that were in the cluster before it stopped: " + strings.Join(m.missingNodes(), ", ")
 }
 
 // recall recalls replicas from a node whose stream is new, if its histories may have gone on without this
 // node: it was missing when this node claimed partitions, or had fallen silent. This comes before the node is
 // told to drop its replicas.
-func (m *Machine) recall(x *member) {
-	m.absent = slices.DeleteFunc(m.absent, func(id string) bool { return id == x.ID })
+func (m *Machine) recallReplicas(x *member) {
+	m.neverReturned = slices.DeleteFunc(m.neverReturned, func(id string) bool { return id == x.ID })
 	if m.recalls[x.ID] {
 		delete(m.recalls, x.ID)
 		m.emit(RecallFrom{x.Boot})
@@ -145,28 +147,28 @@ func (m *Machine) recall(x *member) {
 }
 
 // recalled puts kept replicas into the stash, since a holder has gone on from older ones.
-func (m *Machine) recalled(parts []int) {
+func (m *Machine) handleRecall(parts []int) {
 	for _, i := range parts {
-		if p := &m.parts[i]; p.kept && !p.role.holds() {
-			m.stashKept(i)
-			m.settle(i)
+		if p := &m.parts[i]; p.mayBeAhead && !p.role.owns() {
+			m.stashForOwner(i)
+			m.reconcile(i)
 		}
 	}
 }
 
 // keepsAll reports whether replicas stay although no node needs them, since this node keeps them on disk and is
 // about to end.
-func (m *Machine) keepsAll() bool { return m.config.Keeps && m.self.State >= Leaving }
+func (m *Machine) retainsReplicas() bool { return m.config.Keeps && m.self.State >= Leaving }
 
 // MayBeReplaced reports whether this node is back from a stall or a network partition, and has yet to hear whether others have taken
 // its partitions over. What it has decided before may then be missing there.
 func (m *Machine) MayBeReplaced() bool {
 	isReturning := func(boot uint64) bool {
 		x := m.members[boot]
-		return x.up && x.out && x.State == Active
+		return x.outbound && x.offline && x.State == Active
 	}
-	recovering := m.paused && !m.below
-	return recovering || slices.ContainsFunc(m.order, isReturning)
+	recovering := m.stalled && !m.belowMin
+	return recovering || slices.ContainsFunc(m.sortedBoots, isReturning)
 }
 
 // Custody says for what of a partition this node answers.
@@ -180,9 +182,9 @@ type Custody struct {
 // Custody returns that of a partition.
 func (m *Machine) Custody(i int) Custody {
 	p := &m.parts[i]
-	c := Custody{Owned: p.role.holds(), Stash: p.hasStash(), Kept: p.kept}
+	c := Custody{Owned: p.role.owns(), Stash: p.hasStash(), Kept: p.mayBeAhead}
 	if !c.Owned && p.hasReplica() {
-		c.Owner = p.last.Boot
+		c.Owner = p.latest.Boot
 	}
 	return c
 }

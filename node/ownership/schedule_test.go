@@ -239,12 +239,12 @@ func (s *simulation) settled() string {
 		switch {
 		case holder == nil:
 			return fmt.Sprintf("partition %d has no holder", i)
-		case holder.machine.owners == nil || holder.machine.owner(i) != holder.Boot:
+		case holder.machine.intendedOwners == nil || holder.machine.intendedOwner(i) != holder.Boot:
 			return fmt.Sprintf("partition %d is held by %d instead of its owner", i, holder.Boot)
 		}
-		if heir := holder.machine.heir(i); heir != 0 {
+		if heir := holder.machine.replicaNode(i); heir != 0 {
 			at := holder.machine.parts[i].replicaAt(heir)
-			if at < 0 || !holder.machine.parts[i].replicas[at].done || holder.stores[i].replicas[at].news {
+			if at < 0 || !holder.machine.parts[i].replicas[at].complete || holder.stores[i].replicas[at].news {
 				return fmt.Sprintf("partition %d has no complete replica at %d", i, heir)
 			}
 		}
@@ -346,7 +346,7 @@ func TestSchedules(t *testing.T) {
 
 // misplacesReplica says which node does not know where the owner of a partition keeps its replica, or returns "".
 func (s *simulation) misplacesReplica(i int, owner *simNode) string {
-	want := owner.machine.heir(i)
+	want := owner.machine.replicaNode(i)
 	if owner.machine.config.Replicas == 0 {
 		want = 0
 	}

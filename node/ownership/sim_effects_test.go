@@ -32,7 +32,7 @@ func (s *simulation) do(n *simNode, effects []Effect) {
 			s.push(n.Boot, e.To, c)
 		case Stash:
 			held := n.machine.parts[e.Partition].version.Epoch
-			if by := s.taken[Holding{e.Partition, held}]; by != 0 && n.machine.usable(by) {
+			if by := s.taken[Holding{e.Partition, held}]; by != 0 && n.machine.canSendTo(by) {
 				s.fail("%d stashes what %d has taken over with partition %d", n.Boot, by, e.Partition)
 			}
 			n.stores[e.Partition].addStash(n.stores[e.Partition].spent)
@@ -69,7 +69,7 @@ func (s *simulation) setRole(n *simNode, e SetRole) {
 	if e.Role != Holds {
 		return
 	}
-	if n.machine.below && e.Cause != Received { // which is paused at once
+	if n.machine.belowMin && e.Cause != Received { // which is paused at once
 		s.fail("boot %d decides for partition %d below the minimum", n.Boot, e.Partition)
 	}
 	s.purses++
@@ -106,7 +106,7 @@ func (s *simulation) setRole(n *simNode, e SetRole) {
 // meet reports whether two nodes have heard each other's hello.
 func (s *simulation) meet(a, b *simNode) bool {
 	x, y := a.machine.members[b.Boot], b.machine.members[a.Boot]
-	return x != nil && y != nil && x.in && y.in
+	return x != nil && y != nil && x.inbound && y.inbound
 }
 
 func (s *simulation) mustHave(n *simNode, i int, want spending) {

@@ -250,7 +250,7 @@ func (s *simulation) gossip(n *simNode) {
 		}
 		if contact != nil {
 			listed = nil
-			for _, other := range contact.machine.list() {
+			for _, other := range contact.machine.memberList() {
 				if other.Boot != n.Boot {
 					listed = append(listed, Listed{Member: other})
 				}
@@ -289,8 +289,8 @@ func (s *simulation) contact(n *simNode) *simNode {
 // listedAt returns what gossip has told a node so far.
 func (s *simulation) listedAt(n *simNode) []Listed {
 	var listed []Listed
-	for _, boot := range n.machine.order {
-		if x := n.machine.members[boot]; x.listed {
+	for _, boot := range n.machine.sortedBoots {
+		if x := n.machine.members[boot]; x.gossipAlive {
 			listed = append(listed, Listed{Member: x.Member, Zone: x.zone})
 		}
 	}

@@ -23,14 +23,14 @@ type Place struct {
 // Place returns what this node knows of a partition.
 func (m *Machine) Place(i int) Place {
 	p := &m.parts[i]
-	place := Place{Role: p.role, Epoch: p.last, Copy: p.hasReplica(), Complete: p.version.Complete}
-	place.Holder, place.WithoutZoneCopy = m.idOf(m.holder(i)), m.lacksZoneCopy(p)
-	place.Unmerged = p.hasStash() || p.kept
-	if m.owners != nil {
-		place.Owner = m.idOf(m.owners[i])
+	place := Place{Role: p.role, Epoch: p.latest, Copy: p.hasReplica(), Complete: p.version.Complete}
+	place.Holder, place.WithoutZoneCopy = m.idOf(m.currentOwner(i)), m.lacksZoneReplica(p)
+	place.Unmerged = p.hasStash() || p.mayBeAhead
+	if m.intendedOwners != nil {
+		place.Owner = m.idOf(m.intendedOwners[i])
 	}
-	if p.role.holds() {
-		place.Heir, place.Copied = m.idOf(m.heir(i)), m.copied(i)
+	if p.role.owns() {
+		place.Heir, place.Copied = m.idOf(m.replicaNode(i)), m.hasCompleteReplica(i)
 	}
 	return place
 }
@@ -48,43 +48,43 @@ type Counts struct {
 // Counts returns what this node knows of all partitions together.
 func (m *Machine) Counts() Counts {
 	c := Counts{Holders: map[string]int{}}
-	held := map[uint64]int{}
+	byOwner := map[uint64]int{}
 	for i := range m.parts {
 		p := &m.parts[i]
 		c.Roles[p.role]++
-		held[m.holder(i)]++
-		if m.lacksZoneCopy(p) {
+		byOwner[m.currentOwner(i)]++
+		if m.lacksZoneReplica(p) {
 			c.WithoutZoneCopy++
 		}
-		if p.role.holds() && m.copied(i) {
+		if p.role.owns() && m.hasCompleteReplica(i) {
 			c.Copied++
-		} else if !p.role.holds() && p.version.Complete {
+		} else if !p.role.owns() && p.version.Complete {
 			c.Copies++
 		}
 	}
-	for boot, n := range held {
+	for boot, n := range byOwner {
 		c.Holders[m.idOf(boot)] += n
 	}
 	return c
 }
 
 // holder returns the boot that holds a partition, as far as this node knows, or 0 if that is out.
-func (m *Machine) holder(i int) uint64 {
+func (m *Machine) currentOwner(i int) uint64 {
 	p := &m.parts[i]
-	if p.role.holds() {
+	if p.role.owns() {
 		return m.self.Boot
 	}
-	if p.last.Boot == m.self.Boot || m.isOut(p.last) {
+	if p.latest.Boot == m.self.Boot || m.isOwnerOffline(p.latest) {
 		return 0
 	}
-	return p.last.Boot
+	return p.latest.Boot
 }
 
 // copied reports whether the heir of a partition that this node holds has a complete replica.
-func (m *Machine) copied(i int) bool {
-	heir, p := m.heir(i), &m.parts[i]
-	at := p.replicaAt(heir)
-	return heir != 0 && at >= 0 && p.replicas[at].done
+func (m *Machine) hasCompleteReplica(i int) bool {
+	node, p := m.replicaNode(i), &m.parts[i]
+	at := p.replicaAt(node)
+	return node != 0 && at >= 0 && p.replicas[at].complete
 }
 
 func (m *Machine) idOf(boot uint64) string {

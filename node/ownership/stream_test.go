@@ -81,7 +81,7 @@ func (s *simulation) deliver(l *simLink) {
 // noteTaken notes which partitions of a handover the receiver has taken, and from which epochs.
 func (s *simulation) noteTaken(n *simNode, from uint64, h Handover) {
 	for at, part := range h.Parts {
-		if n.machine.members[from].taken[part.Partition] == part.Epoch {
+		if n.machine.members[from].accepted[part.Partition] == part.Epoch {
 			s.taken[Holding{part.Partition, h.From[at]}] = n.Boot
 		}
 	}

@@ -13,7 +13,7 @@ import "strings"
 //
 //   - No node receives more than mostShare times the average number of replicas. Each owner keeps to its part of that.
 //   - A node of a smaller zone that is short of memory receives only the replicas that it would get without zones.
-const mostShare = 2
+const maxReplicaShare = 2
 
 // Zones counts nodes by their zone. "" counts those without one.
 type Zones map[string]int
@@ -83,17 +83,17 @@ func (m *Machine) inOtherZone(boot uint64) bool {
 }
 
 // spreadHeirs moves the heirs of this node's partitions to other zones.
-func (m *Machine) spreadHeirs() {
+func (m *Machine) spreadReplicas() {
 	if m.config.Zone == "" || m.config.Replicas == 0 || m.self.State != Active {
 		return
 	}
 	remote, room := m.roomInOtherZones()
 	var exposed []int
-	for i, owner := range m.owners {
+	for i, owner := range m.intendedOwners {
 		switch {
 		case owner != m.self.Boot:
-		case m.inOtherZone(m.heirs[i]):
-			room[m.heirs[i]]--
+		case m.inOtherZone(m.replicaNodes[i]):
+			room[m.replicaNodes[i]]--
 		default:
 			exposed = append(exposed, i)
 		}
@@ -108,7 +108,7 @@ func (m *Machine) spreadHeirs() {
 			to = m.roomiest(remote, room)
 		}
 		if room[to] > 0 {
-			m.heirs[i] = to
+			m.replicaNodes[i] = to
 			room[to]--
 		}
 	}
@@ -118,21 +118,21 @@ func (m *Machine) spreadHeirs() {
 // at each.
 func (m *Machine) roomInOtherZones() (ids []string, room map[uint64]int) {
 	owned := 0
-	for _, owner := range m.owners {
+	for _, owner := range m.intendedOwners {
 		if owner == m.self.Boot {
 			owned++
 		}
 	}
 	zones, room := m.zones, map[uint64]int{}
-	for _, id := range sorted(m.placed) {
+	for _, id := range sortedKeys(m.placed) {
 		boot := m.placed[id]
 		if !m.inOtherZone(boot) {
 			continue
 		}
 		ids = append(ids, id)
-		if x := m.members[boot]; !x.crowded || zones[x.zone] >= zones[m.config.Zone] {
+		if x := m.members[boot]; !x.lowMemory || zones[x.zone] >= zones[m.config.Zone] {
 			senders := len(m.placed) - zones[x.zone]
-			room[boot] = (mostShare*owned + senders - 1) / senders
+			room[boot] = (maxReplicaShare*owned + senders - 1) / senders
 		}
 	}
 	return ids, room
@@ -150,14 +150,14 @@ func (m *Machine) roomiest(ids []string, room map[uint64]int) uint64 {
 
 // lacksZoneCopy reports whether this node has a zone, and owns a partition without a complete replica in another one.
 // Below the minimum no node takes over from a lost owner, so the node with its replica counts the partition.
-func (m *Machine) lacksZoneCopy(p *partition) bool {
-	if m.below && m.hasOrphanedReplica(p) {
+func (m *Machine) lacksZoneReplica(p *partition) bool {
+	if m.belowMin && m.hasOrphanedReplica(p) {
 		return m.config.Zone != ""
 	}
 	for _, r := range p.replicas {
-		if r.done && m.inOtherZone(r.boot) {
+		if r.complete && m.inOtherZone(r.boot) {
 			return false
 		}
 	}
-	return m.config.Zone != "" && p.role.holds()
+	return m.config.Zone != "" && p.role.owns()
 }

@@ -47,15 +47,15 @@ func layOut(zones string, crowded bool) layout {
 		})
 		// Another node can name a member before gossip tells its zone.
 		for _, x := range all {
-			m.learn(x.Member)
+			m.learnMember(x.Member)
 		}
 		m.Tick(0)
 		m.Gossip(0, View{Members: all})
 		m.Acknowledged(0, uint64(len(all)), crowded)
 		m.Tick(0)
-		l.owners = m.owners
-		for i, owner := range m.owners {
-			if heir := m.heirs[i]; owner == self.Boot {
+		l.owners = m.intendedOwners
+		for i, owner := range m.intendedOwners {
+			if heir := m.replicaNodes[i]; owner == self.Boot {
 				l.heirs[i] = heir
 				l.replicas[heir]++
 				if l.zones[heir-1] == l.zones[owner-1] {
