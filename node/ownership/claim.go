@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// A claim asks all other nodes whether this node may hold some partitions.
+// A claim is this node's request to all other members for their consent to own some partitions.
 type claim struct {
 	number    uint64
 	parts     []int
-	sentAt    map[uint64]time.Duration   // by boot, when
-	verdicts  map[uint64]map[int]Verdict // by boot and partition
+	sentAt    map[uint64]time.Duration   // when the request was last sent, by boot ID
+	verdicts  map[uint64]map[int]Verdict // the votes received, by boot ID and partition
 	decided   bool
-	decidedAt time.Duration // when it was decided, and the replicas were asked for
+	decidedAt time.Duration // when all votes were in, and the fetch of replicas began
 }
 
-// vacant reports whether this node should claim a partition. After a while it claims one even if the last
-// known holder is there. That one may have handed over to a node that is out, and the answers will tell.
+// shouldClaim reports whether this node should claim a partition now. After liveOwnerClaimDelay it does so even if the
+// last known owner is online: that owner may have handed the partition over to a node that is now offline, which the
+// responses will reveal.
 func (m *Machine) shouldClaim(i int) bool {
 	p := &m.parts[i]
 	if p.role != None || !m.mayClaim(i) || m.now < p.retryAt {
@@ -28,14 +29,14 @@ func (m *Machine) shouldClaim(i int) bool {
 	return m.now-p.waitingSince >= liveOwnerClaimDelay
 }
 
-// mayClaim reports whether this node may claim a partition: placement gives it to this node, or this node is
-// the last known holder. It is that without holding anything if the handover to it was lost. The other nodes
-// then believe that it holds the partition, and let no other node claim it.
+// mayClaim reports whether this node is entitled to claim a partition: it is the intended owner, or the last known
+// owner. It can be the last known owner without owning the partition if a handover to it was lost. The other nodes then
+// believe that it is the owner, and reject claims from anyone else.
 func (m *Machine) mayClaim(i int) bool {
 	return m.intendedOwner(i) == m.self.Boot || m.parts[i].latest.Boot == m.self.Boot
 }
 
-// tendClaims claims partitions that have no holder, and goes on with earlier claims.
+// advanceClaims starts a claim for the partitions that need an owner, and advances the claims in progress.
 func (m *Machine) advanceClaims() {
 	hasPlacement := !m.placementStale && m.intendedOwners != nil
 	mayDecide := !m.stalled && !m.belowMin && m.self.State == Active
@@ -67,7 +68,7 @@ func (m *Machine) advanceClaims() {
 	})
 }
 
-// tend asks the members that have not answered a claim, and decides it once all have.
+// advanceClaim sends a claim to the members that have not voted on it, and concludes it once all have.
 func (m *Machine) advanceClaim(c *claim) {
 	if c.decided {
 		m.checkFetches(c)
@@ -92,10 +93,10 @@ func (m *Machine) advanceClaim(c *claim) {
 	}
 }
 
-// hasNothing reports whether a claim needs no answer from a member, since it holds nothing: it is out, or it
-// says itself that it is still joining and this node cannot reach it. It does not become active before this
-// node reaches it. If a wrong address or a firewall is in the way, that is never, so claims must not wait for
-// it.
+// ownsNothing reports whether a member cannot own a partition, so that a claim needs no vote from it. That is true if
+// it is offline, or if it reports that it is still joining and this node has no stream to it. A joining member cannot
+// become active before this node reaches it. With a wrong address or a firewall that never happens, so claims must not
+// wait for it.
 func (x *member) ownsNothing() bool {
 	unreachableJoiner := x.inbound && !x.outbound && x.State == Joining
 	return x.offline || unreachableJoiner
@@ -111,15 +112,15 @@ func (m *Machine) claimParts(c *claim) []Holding {
 	return parts
 }
 
-// askAgain repeats all questions to a boot, since its stream is new.
+// resendClaims schedules all open claims to be sent to a member again, because it has a new stream.
 func (m *Machine) resendClaims(boot uint64) {
 	for _, c := range m.claims {
 		delete(c.sentAt, boot)
 	}
 }
 
-// decide ends a claim that all members have answered. For each partition, this node becomes the holder,
-// fetches a better replica first, or gives up.
+// concludeClaim evaluates a claim on which all members have voted. For each partition, this node becomes the owner,
+// first fetches a better replica from another node, or aborts the claim.
 func (m *Machine) concludeClaim(c *claim) {
 	c.decided, c.decidedAt = true, m.now
 	fetches := map[uint64][]int{}
@@ -164,8 +165,9 @@ func (m *Machine) concludeClaim(c *claim) {
 	}
 }
 
-// tendFetches gives up partitions whose replica cannot arrive, or whose source has stopped exporting. A deadline for the
-// whole fetch would start it again and again on a slow link.
+// checkFetches aborts the claim of partitions whose replica will not arrive: its source is disconnected, or has sent
+// nothing for fetchTimeout. The timeout applies to each chunk, since a deadline for the whole fetch would restart it
+// forever on a slow link.
 func (m *Machine) checkFetches(c *claim) {
 	for _, i := range c.parts {
 		p := &m.parts[i]
@@ -180,8 +182,8 @@ func (m *Machine) checkFetches(c *claim) {
 	}
 }
 
-// abandonFetches gives up the partitions that wait for a boot, since the request or the replica may have been lost with
-// a stream.
+// abandonFetches aborts the claim of partitions that wait for a replica from a member whose stream has ended. The
+// request or the replica may have been lost with that stream.
 func (m *Machine) abandonFetches(boot uint64) {
 	for i := range m.parts {
 		if m.parts[i].fetchFrom == boot {
@@ -190,8 +192,8 @@ func (m *Machine) abandonFetches(boot uint64) {
 	}
 }
 
-// Exporting says that a part of a fetched replica or of a stash has come from a boot. Both share one queue there, so any
-// of them is progress for the claims that wait for it.
+// Exporting records that a chunk of a fetched replica, or of a stash to merge, has arrived from a member. The member
+// sends both through one queue, so either counts as progress for the claims that wait for its replicas.
 func (m *Machine) Exporting(now time.Duration, from uint64) {
 	m.now = max(m.now, now)
 	if x := m.members[from]; x != nil {
@@ -199,8 +201,9 @@ func (m *Machine) Exporting(now time.Duration, from uint64) {
 	}
 }
 
-// win makes this node the holder of a partition that it has claimed. If the last holder may have gone on
-// deciding, or a missing node may have kept a newer replica, this is where histories fork: see docs/internals/merging.md.
+// completeClaim makes this node the owner of a partition that it has claimed. The partition's history may fork here: if
+// the last owner may still be deciding checks, or if a node that has yet to restart may have a newer replica on disk.
+// Their usage is merged later: see docs/internals/merging.md.
 func (m *Machine) completeClaim(i int) {
 	p := &m.parts[i]
 	x := m.members[p.latest.Boot]
@@ -225,8 +228,8 @@ func (m *Machine) completeClaim(i int) {
 	m.reconcile(i)
 }
 
-// giveUp ends the claim of a partition. It is tried again after a moment, which is random so that two nodes
-// do not claim in step.
+// abortClaim ends the claim of a partition without success. It is retried after a short random delay, so that two nodes
+// do not keep colliding.
 func (m *Machine) abortClaim(i int) {
 	p := &m.parts[i]
 	p.role = None
@@ -239,8 +242,8 @@ func (m *Machine) abortClaim(i int) {
 	m.updateRoute(i)
 }
 
-// asked answers the claim of another node. Of two nodes that claim the same partition, the one with the
-// smaller boot goes first.
+// handleClaim votes on another node's claim. If this node is claiming the same partition, the node with the smaller
+// boot ID has priority.
 func (m *Machine) handleClaim(from *member, a Ask) {
 	response := Answer{Claim: a.Claim, Members: m.memberList()}
 	for _, h := range a.Parts {
@@ -280,7 +283,7 @@ func (m *Machine) handleClaimResponse(from *member, a Answer) {
 	m.advanceClaims()
 }
 
-// fetched sends the replicas that the claim of another node needs.
+// handleFetch sends the replicas that another node has requested for its claim.
 func (m *Machine) handleFetch(from *member, f Fetch) {
 	if f.Claim == Recall {
 		m.handleRecall(f.Parts)
@@ -293,14 +296,14 @@ func (m *Machine) handleFetch(from *member, f Fetch) {
 	}
 }
 
-// TakesFetched reports whether a claim waits for a replica from a boot.
+// TakesFetched reports whether the claim with this number is waiting for the replica of partition i from a member.
 func (m *Machine) TakesFetched(from uint64, i int, claim uint64) bool {
 	p := &m.parts[i]
 	isCurrentClaim := p.role == Claiming && p.claim != nil && p.claim.number == claim
 	return m.Hears(from) && isCurrentClaim && p.fetchFrom == from
 }
 
-// Fetched says that all of a replica that a claim waits for has arrived.
+// Fetched records that a replica for which a claim was waiting has arrived in full. This node then owns the partition.
 func (m *Machine) Fetched(from uint64, i int, claim uint64) []Effect {
 	if m.TakesFetched(from, i, claim) {
 		m.completeClaim(i)

@@ -1,50 +1,50 @@
 package ownership
 
-// Role is what this node does for a partition.
+// Role is this node's relation to one partition.
 type Role uint8
 
-// The roles. Only a node that Holds decides.
+// The roles. A node decides checks for a partition only in the role Holds.
 const (
-	None     Role = iota // another node decides, or none
-	Claiming             // has asked all other nodes whether it may hold the partition
-	Holds                // decides
-	Frozen               // decided a moment ago, and is handing over or waits for what another holder has spent
-	Paused               // decided before this process stood still or fell below Config.MinNodes
+	None     Role = iota // another node is the owner, or there is no owner
+	Claiming             // this node has requested all other members' consent to own the partition
+	Holds                // this node is the owner, and decides checks
+	Frozen               // this node is the owner, but is handing over or waiting to merge another owner's usage
+	Paused               // this node was the owner when it stalled or fell below Config.MinNodes
 )
 
 func (r Role) String() string {
 	return [...]string{"none", "claiming", "holding", "frozen", "paused"}[r]
 }
 
-// holds reports whether no other node may hold the partition.
+// owns reports whether this node is the owner in this role, even if it decides no checks at the moment.
 func (r Role) owns() bool { return r >= Holds }
 
 // Cause says why a role has changed, for logs and metrics.
 type Cause uint8
 
-// The causes.
+// The causes of a role change.
 const (
-	Claimed  Cause = iota + 1 // no node held the partition, or its holder is out
-	Received                  // by a handover
-	Resumed                   // after a refusal, a merge or a pause
-	Offered                   // to the next holder
-	Given                     // the next holder has accepted it
-	Yielded                   // to a holder in a newer epoch
-	Halted                    // this process stood still or fell below Config.MinNodes
+	Claimed  Cause = iota + 1 // the partition had no owner, or its owner is offline
+	Received                  // this node has accepted a handover
+	Resumed                   // this node decides again after a refused handover, a merge or a pause
+	Offered                   // this node has frozen the partition for a handover or a merge
+	Given                     // the next owner has accepted the handover
+	Yielded                   // this node has stepped down for an owner with a newer epoch
+	Halted                    // this process has stalled or fallen below Config.MinNodes
 )
 
-// An Effect is something that has to be done after an event. Effects are carried out in their order.
+// An Effect is an action that the caller has to carry out after an event. Effects must be carried out in order.
 type Effect interface{ effect() }
 
-// Send sends a message to a boot, if a stream to it is open. Before a Handover, the last changes of its
-// partitions are sent.
+// Send sends a message to the member with the boot ID To, if a stream to it is open. Before a Handover, the caller must
+// send the last changes of its partitions.
 type Send struct {
 	To      uint64
 	Message Message
 }
 
-// SetRole changes what the buckets of a partition do: they decide (Holds), wait (Frozen, Paused) or are a
-// replica (None). There is none for Claiming, which changes nothing for them.
+// SetRole changes how the buckets of a partition are used: they decide checks (Holds), make checks wait (Frozen,
+// Paused), or are a replica (None). It is not emitted for Claiming, which does not affect the buckets.
 type SetRole struct {
 	Partition int
 	Role      Role
@@ -52,12 +52,12 @@ type SetRole struct {
 	Cause     Cause
 }
 
-// Forget drops the replica of a partition that this node keeps.
+// Forget drops this node's replica of a partition.
 type Forget struct{ Partition int }
 
-// StartReplica keeps a replica of a held partition up to date at another node. Index is 0 or 1, since a
-// partition can have two replicas at a time. Whole says that the node has nothing yet, so everything is sent
-// to it first; once the node has dealt with that, Copied is called. Otherwise the node has everything.
+// StartReplica starts replicating an owned partition to another node. Index is 0 or 1, since a partition can have two
+// replicas at a time. If Whole is true, the caller first sends all buckets, and calls Copied once the node has applied
+// them. Otherwise the node already has all buckets, and needs only later changes.
 type StartReplica struct {
 	Partition, Index int
 	To               uint64
@@ -65,69 +65,69 @@ type StartReplica struct {
 	Whole            bool
 }
 
-// StopReplica sends no more changes to a replica.
+// StopReplica stops sending changes to a replica.
 type StopReplica struct {
 	Partition, Index int
 	To               uint64
 }
 
-// Stash puts what this node has spent of a partition into a stash, for the holder to merge. docs/internals/merging.md
-// explains stashes.
+// Stash copies this node's buckets of a partition into the stash, a separate store from which they are sent to the
+// owner for merging. See docs/internals/merging.md.
 type Stash struct{ Partition int }
 
-// Retire puts a replica into the stash before it is dropped or replaced. Unlike after Stash, the owner probably has
-// all of it.
+// Retire copies a replica into the stash (the store of buckets set aside for merging) before the replica is dropped or
+// replaced. It is a precaution: unlike with Stash, the owner probably has all of that usage already.
 type Retire struct{ Partition int }
 
-// MergeStash merges the stash into the partition here.
+// MergeStash merges the stashed buckets of a partition into this node's own buckets.
 type MergeStash struct{ Partition int }
 
-// Unstash drops the stash, since the owner has had the time to replicate and save it.
+// Unstash drops the stashed buckets of a partition, since the owner has had time to replicate and save them.
 type Unstash struct{ Partition int }
 
-// Export sends the replica of a partition to a node that claims it. With Merge, it sends the stash to the
-// holder, and Delivered is called once the holder has dealt with it.
+// Export sends this node's replica of a partition to a node that claims it. If Merge is true, it sends the stashed
+// buckets to the owner instead, and the caller calls Delivered once the owner has processed them.
 type Export struct {
 	To        uint64
 	Partition int
 	Epoch     Epoch
 	Seq       uint64
-	Number    uint64 // of the claim, or for Delivered
+	Number    uint64 // number of the claim; with Merge, the number to pass to Delivered
 	Merge     bool
 }
 
-// Snapshot says that the history of a partition forks, so that RecallFrom has to name it. The holder has
-// fallen silent, and may have gone on deciding.
+// Snapshot reports that the history of a partition may have forked: this node has claimed it from an owner that stopped
+// responding and may still be deciding checks. The caller records the partition for RecallFrom.
 type Snapshot struct {
 	Partition int
-	Silent    Epoch // in which that holder holds it
+	Silent    Epoch // the epoch of the unresponsive owner
 }
 
-// Lose says that this node has taken a partition over without a complete replica. What is missing is merged if the former
-// owner, this boot, comes back.
+// Lose reports that this node has taken over a partition without a complete replica. Owner is the boot ID of the former
+// owner. If that node comes back, the missing usage is merged.
 type Lose struct{ Owner uint64 }
 
-// RecallFrom recalls kept replicas from a boot whose stream is new, for the partitions whose history has a
-// fork. Only nodes of older releases wait for that.
+// RecallFrom requests the replicas of forked partitions (see Snapshot) from a member that has just been connected. Only
+// nodes of older releases wait for this request; newer ones send such replicas on their own.
 type RecallFrom struct{ Boot uint64 }
 
-// Route sends checks of a partition to a boot. 0 is no node.
+// Route directs the checks of a partition to the member with the boot ID To. 0 means no node.
 type Route struct {
 	Partition int
 	To        uint64
 	Epoch     Epoch
 }
 
-// Dial says that the members which Peers returns have changed.
+// Dial reports that the result of Machine.Peers has changed, so that streams have to be opened or closed.
 type Dial struct{}
 
-// Cut ends the stream from a boot. What still arrives on it does not count.
+// Cut closes the inbound stream from a member. Anything that still arrives on it must be ignored.
 type Cut struct{ From uint64 }
 
-// Reset ends all streams, since this process stood still.
+// Reset closes all streams, because this process has stalled.
 type Reset struct{}
 
-// Activate tells the cluster that this node is active.
+// Activate announces to the cluster that this node is active.
 type Activate struct{}
 
 func (Send) effect()         {}

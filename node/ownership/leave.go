@@ -2,14 +2,15 @@ package ownership
 
 import "time"
 
-// Leave makes this node hand over everything that it holds. Drained tells when that is done.
+// Leave starts a graceful shutdown, in which this node hands over all its partitions. Drained reports when that is
+// done.
 func (m *Machine) Leave(now time.Duration) []Effect {
 	m.now = max(m.now, now)
 	if m.self.State < Leaving {
 		m.self.State = Leaving
 		for i := range m.parts {
 			if m.parts[i].role == Claiming {
-				m.abortClaim(i) // otherwise no other node could claim it
+				m.abortClaim(i) // an open claim would block the claims of other nodes
 			}
 		}
 		m.placementStale = true
@@ -18,8 +19,8 @@ func (m *Machine) Leave(now time.Duration) []Effect {
 	return m.finish()
 }
 
-// Drained reports whether a leaving node may end: it holds nothing that another node could take, keeps no
-// replica that another node still needs, and has no stash to send.
+// Drained reports whether a leaving node may exit: it owns no partition that another node could take, has no replica
+// that another node still needs, and has no buckets left to send for merging.
 func (m *Machine) Drained() bool {
 	if m.self.State < Leaving {
 		return false
@@ -36,7 +37,8 @@ func (m *Machine) Drained() bool {
 	return true
 }
 
-// strands reports whether the end of this node would take usage of a partition with it that other nodes may lack.
+// hasStrandedUsage reports whether this node has usage of a partition that other nodes may lack, and that would be lost
+// if it exited now.
 func (m *Machine) hasStrandedUsage(i int) bool {
 	p := &m.parts[i]
 	hasUsage := p.role.owns() || p.hasStash() || p.mayBeAhead
@@ -53,9 +55,9 @@ func (m *Machine) Goodbye() Goodbye {
 	return Goodbye{}
 }
 
-// Stranded returns the partitions of which a leaving node has usage that the rest of the cluster lacks, and the ids of the
-// members that it has lost. It returns nothing if the whole cluster stops, unless the node has lost half of the members or
-// more: those may still be running on the other side of a network partition.
+// Stranded returns the partitions for which a leaving node has usage that the rest of the cluster lacks, and the ids of
+// the members with which it has lost contact. It returns nothing if the whole cluster is shutting down, unless the node
+// has lost half of the members or more: those may still be running on the other side of a network partition.
 func (m *Machine) Stranded() (parts []int, silent []string) {
 	silent, side := m.networkSides()
 	wholeClusterStops := m.AllStop() && len(silent) < side
@@ -70,7 +72,7 @@ func (m *Machine) Stranded() (parts []int, silent []string) {
 	return parts, silent
 }
 
-// AllStop reports whether this node is leaving, and no member stays that it could hand over to.
+// AllStop reports whether this node is leaving, and no member remains to which it could hand its partitions over.
 func (m *Machine) AllStop() bool {
 	return m.self.State >= Leaving && len(m.placed) == 0 && !m.joinersExist()
 }
@@ -85,10 +87,11 @@ func (m *Machine) joinersExist() bool {
 	return false
 }
 
-// sides returns the ids of the active members that are out, and may still be running. It also returns the size of this node's
-// side: itself, and the members that it has heard after the last message from any of those.
+// networkSides splits the cluster as a network partition would. lostIDs are the active members that are offline and may
+// still be running. ownSide counts this node, and the members that have sent it a message since the last message from
+// any lost member.
 func (m *Machine) networkSides() (lostIDs []string, ownSide int) {
-	newestByID := map[string]*member{} // by id, the boot that was heard last
+	newestByID := map[string]*member{} // the most recently seen incarnation of each node
 	for _, x := range m.members {
 		if x.ID != m.self.ID && (newestByID[x.ID] == nil || x.lastSeen > newestByID[x.ID].lastSeen) {
 			newestByID[x.ID] = x

@@ -1,12 +1,14 @@
 package ownership
 
-// A node whose owner is late asks the replica whether a key is exhausted, so it has to know where that is. With zones, only the
-// owner can tell. It names the replica in the Drop that it sends anyway, once that replica is complete. Between a change of owner
-// and the next Drop, the best buckets beside the owner's are with the former owner, or with its replica.
+// When the owner does not respond to a check in time, the forwarding node queries the replica whether the key is
+// exhausted. So every node has to know where each replica is. With zones only the owner knows that, so it names the
+// replica's node in the Drop that it sends anyway once the replica is complete. Between a change of owner and the next
+// Drop, the best buckets apart from the owner's are on the former owner, or on the former owner's replica.
 
-// Replica returns the boot whose buckets of a partition are the most recent after those of a working owner, or 0 if the
-// partition has no replica. That is this node itself while it owns the partition, even if it does not decide. Known is false
-// if the node with the replica is out, or if the owner is of a release that does not name it.
+// Replica returns the boot ID of the member to query if the owner of a partition does not respond: the one with the
+// next most recent buckets, or 0 if the partition has no replica. While this node owns the partition, even frozen or
+// paused, it returns this node. known is false if the node with the replica is offline, or if the owner runs a release
+// that does not name it.
 func (m *Machine) Replica(i int) (boot uint64, known bool) {
 	p := &m.parts[i]
 	switch {
@@ -14,7 +16,7 @@ func (m *Machine) Replica(i int) (boot uint64, known bool) {
 		return m.self.Boot, true
 	case p.replicaBoot == m.self.Boot && p.hasReplica():
 		return m.self.Boot, true
-	case m.isOwnerOffline(Epoch{Boot: p.replicaBoot}): // or it is this node, which has dropped its buckets
+	case m.isOwnerOffline(Epoch{Boot: p.replicaBoot}): // also true for this node, if it has dropped its replica
 		return 0, false
 	case p.replicaBoot == p.latest.Boot:
 		return 0, true
@@ -22,7 +24,8 @@ func (m *Machine) Replica(i int) (boot uint64, known bool) {
 	return p.replicaBoot, true
 }
 
-// followOwner updates the boot of the replica, before the partition adopts a newer epoch.
+// trackReplicaNode updates replicaBoot just before the partition moves to the newer epoch e. After a handover, or if
+// the replica's node has taken over, the former owner has the next best buckets.
 func (p *partition) trackReplicaNode(e Epoch) {
 	replicaTookOver := e.Boot == p.replicaBoot
 	if e.Boot != p.latest.Boot && (e.isHandover() || replicaTookOver) {
@@ -30,7 +33,8 @@ func (p *partition) trackReplicaNode(e Epoch) {
 	}
 }
 
-// dropFor returns the Drop for partitions whose replica a boot keeps. With boot 0 they have none.
+// dropFor returns the Drop message for partitions whose replica is on the given member. A boot of 0 means that they
+// have no replica.
 func (m *Machine) dropFor(boot uint64, parts []Holding) Drop {
 	if boot == 0 {
 		boot = m.self.Boot

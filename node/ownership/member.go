@@ -6,50 +6,50 @@ import (
 	"time"
 )
 
-// A member is another run of a node, as far as this node knows.
+// A member is this node's state for one incarnation of another node.
 type member struct {
 	Member
-	lastSeen    time.Duration // when it last said anything, or was first heard of
-	journalSeq  uint64        // number of the last change that the replicas in order from it have
-	inbound     bool          // its stream to this node is open, and the hello has arrived
+	lastSeen    time.Duration // when its last message arrived, or when this node first learned of it
+	journalSeq  uint64        // sequence number of the last change applied from its journal
+	inbound     bool          // its stream to this node is open, and its Hello has arrived
 	outbound    bool          // this node's stream to it is open
-	gossipAlive bool          // gossip says that it is alive
-	gossipDead  bool          // gossip says that it is dead
-	gone        bool          // its peer port refuses connections, or another boot answers there
-	offline     bool          // it holds nothing any more, as far as this node can tell
-	timedOut    bool          // it is out only because it was silent, so it may have gone on deciding
+	gossipAlive bool          // gossip lists it as alive
+	gossipDead  bool          // gossip has listed it as alive before, and no longer does
+	gone        bool          // its peer port refuses connections, or another incarnation responds there
+	offline     bool          // this node considers it failed or departed, so it owns nothing: see checkOffline
+	timedOut    bool          // it is offline only because of a timeout, so it may still be deciding checks
 
-	drained bool // its goodbye says that it has handed everything over
+	drained bool // its Goodbye said that it had handed everything over
 
-	zone           string        // "" if it has none, or gossip has not listed it yet
-	lowMemory      bool          // it is short of memory for more replicas
-	lastExportAt   time.Duration // when the last part of a fetched replica or of a stash came from it
-	ackValidUntil  time.Duration // its last acknowledgement counts for the minimum until then
-	confirmedRound uint64        // the last roll call in which it had no objection
+	zone           string        // the member's zone; "" if it has none, or gossip has not listed it yet
+	lowMemory      bool          // it has too little memory for more replicas
+	lastExportAt   time.Duration // when it last sent a chunk of a fetched replica or of buckets to merge
+	ackValidUntil  time.Duration // its last acknowledgement counts towards Config.MinNodes until then
+	confirmedRound uint64        // the last round of confirmMinNodes that it has confirmed
 
-	// For isWithheld:
-	lastProgressAt time.Duration // when it last completed a replica here, or offered a handover
-	lastVerdictAt  time.Duration // when it last answered a claim of this node
+	// isWithheld compares these times to detect an owner that will never hand a partition over.
+	lastProgressAt time.Duration // when it last completed a replica on this node, or offered a handover
+	lastVerdictAt  time.Duration // when it last voted on a claim of this node
 
-	// By partition, the epoch of the newest handover from it that this node accepted, and that it refused.
+	// By partition, the epochs of the newest handovers from this member that this node has accepted and refused.
 	accepted, refused map[int]Epoch
 }
 
-// Listed is what gossip says of a member.
+// Listed is a member as gossip reports it.
 type Listed struct {
 	Member
-	Dead bool   // gone without a goodbye
-	Zone string // "" if it has none
+	Dead bool   // it has disappeared without leaving gracefully
+	Zone string // the member's zone, or ""
 }
 
-// A View is what gossip knows of the cluster.
+// A View is the cluster as gossip reports it.
 type View struct {
-	Addr    string // of this node's peer port
+	Addr    string // address of this node's peer port
 	Members []Listed
 	Cleared bool // gossip knows of no reason why this node should not become active
 }
 
-// Gossip takes the newest view that gossip has of the cluster.
+// Gossip updates the members from the latest view of the cluster.
 func (m *Machine) Gossip(now time.Duration, v View) []Effect {
 	m.now = max(m.now, now)
 	m.self.Addr, m.mayActivate = v.Addr, v.Cleared
@@ -75,7 +75,7 @@ func (m *Machine) Gossip(now time.Duration, v View) []Effect {
 	return m.finish()
 }
 
-// Up says that the stream to a boot is open. Its first message is a Hello.
+// Up records that the outbound stream to a member has opened, and sends a Hello on it.
 func (m *Machine) Up(now time.Duration, boot uint64) []Effect {
 	m.now = max(m.now, now)
 	x := m.members[boot]
@@ -91,7 +91,7 @@ func (m *Machine) Up(now time.Duration, boot uint64) []Effect {
 	return m.finish()
 }
 
-// Down says that the stream to a boot has ended.
+// Down records that the outbound stream to a member has closed.
 func (m *Machine) Down(now time.Duration, boot uint64) []Effect {
 	m.now = max(m.now, now)
 	if x := m.members[boot]; x != nil && x.outbound {
@@ -109,7 +109,7 @@ func (m *Machine) Down(now time.Duration, boot uint64) []Effect {
 	return m.finish()
 }
 
-// Ended says that the stream from a boot has ended, and that Hear was given everything that arrived on it.
+// Ended records that the inbound stream from a member has closed. All of its messages must have been passed to Hear.
 func (m *Machine) Ended(now time.Duration, boot uint64) []Effect {
 	m.now = max(m.now, now)
 	if x := m.members[boot]; x != nil {
@@ -121,8 +121,8 @@ func (m *Machine) Ended(now time.Duration, boot uint64) []Effect {
 	return m.finish()
 }
 
-// Acknowledged says that a boot has acknowledged a message of this node, and whether it is short of memory for more
-// replicas. The next event acts on that.
+// Acknowledged records that a member has acknowledged a message from this node. crowded is true if the member has too
+// little memory for more replicas. Any resulting effects are returned by the next event.
 func (m *Machine) Acknowledged(now time.Duration, boot uint64, crowded bool) {
 	m.now = max(m.now, now)
 	if x := m.members[boot]; x != nil {
@@ -133,7 +133,7 @@ func (m *Machine) Acknowledged(now time.Duration, boot uint64, crowded bool) {
 	}
 }
 
-// Gone says that the peer port of a boot refuses connections, or that another boot answers there.
+// Gone records that a member's peer port refuses connections, or that another incarnation responds there.
 func (m *Machine) Gone(now time.Duration, boot uint64) []Effect {
 	m.now = max(m.now, now)
 	if x := m.members[boot]; x != nil {
@@ -156,10 +156,10 @@ func (m *Machine) Peers() []Member {
 	return peers
 }
 
-// Nodes returns the number of nodes that partitions are placed on.
+// Nodes returns the number of active nodes over which partitions are distributed.
 func (m *Machine) Nodes() int { return len(m.placed) }
 
-// learn takes note of a member that gossip or another node has named.
+// learnMember adds or updates a member that gossip or another node has named.
 func (m *Machine) learnMember(named Member) {
 	if named.Boot == m.self.Boot || named.Boot == 0 {
 		return
@@ -187,7 +187,8 @@ func (m *Machine) learnMember(named Member) {
 	}
 }
 
-// judge decides whether a member is out.
+// checkOffline marks a member as offline if it has failed, left or become unreachable. The package comment lists the
+// rules.
 func (m *Machine) checkOffline(x *member) {
 	if x.offline {
 		return
@@ -206,13 +207,13 @@ func (m *Machine) checkOffline(x *member) {
 	if !x.inbound && (x.gone || x.State == Left || timedOut) {
 		x.offline, x.timedOut = true, !x.gone && x.State != Left
 		m.handleOffline(x)
-		m.confirmRound = 0 // those who have answered may still reach it
+		m.confirmRound = 0 // members that have confirmed MinNodes may still reach this member, so start over
 		m.placementStale = true
 		m.emit(Dial{})
 	}
 }
 
-// forget drops members that have been out for so long that no other node names them any more.
+// pruneMembers removes members that have been offline for so long that no other node names them any more.
 func (m *Machine) pruneMembers() {
 	for i := len(m.sortedBoots) - 1; i >= 0; i-- {
 		x := m.members[m.sortedBoots[i]]
@@ -224,8 +225,9 @@ func (m *Machine) pruneMembers() {
 	}
 }
 
-// isOut reports whether the holder of an epoch is out, and so holds nothing any more. A member that is not
-// known is out, since each message that names an epoch also names the members that its sender knows.
+// isOwnerOffline reports whether the owner in an epoch is offline, and so no longer owns anything. An unknown member
+// counts as offline, since every message that names an epoch also lists the members that its sender knows. The result
+// is also true for this node's own epochs: only the role says whether this node owns a partition.
 func (m *Machine) isOwnerOffline(e Epoch) bool {
 	if e.Boot == m.self.Boot {
 		return true
@@ -234,18 +236,18 @@ func (m *Machine) isOwnerOffline(e Epoch) bool {
 	return x == nil || x.offline
 }
 
-// hasNewerHolder reports whether this node knows of an epoch after e whose holder is not out.
+// hasNewerOwner reports whether this node knows of an epoch after e whose owner is another node that is online.
 func (m *Machine) hasNewerOwner(p *partition, e Epoch) bool {
 	return p.latest.After(e) && !m.isOwnerOffline(p.latest)
 }
 
-// usable reports whether a boot can be sent something and is expected to deal with it.
+// canSendTo reports whether a member is online, and the stream to it is open.
 func (m *Machine) canSendTo(boot uint64) bool {
 	x := m.members[boot]
 	return x != nil && !x.offline && x.outbound
 }
 
-// metAll reports whether every member that is not out has said hello.
+// allSentHello reports whether every member that is not offline has sent its Hello.
 func (m *Machine) allSentHello() bool {
 	for _, x := range m.members {
 		if !x.offline && !x.inbound {
@@ -255,8 +257,9 @@ func (m *Machine) allSentHello() bool {
 	return true
 }
 
-// activate makes a joining node active once every member that is not out has said hello, and with that what
-// it holds, this node can forward checks to all that may hold something, and no other boot has its id.
+// activate makes a joining node active once three conditions hold: every online member has sent its Hello, which lists
+// its partitions; this node has a stream for forwarding checks to every possible owner; and no other online incarnation
+// has this node's id.
 func (m *Machine) activate() {
 	eligible := m.self.State == Joining && m.mayActivate && !m.stalled
 	if !eligible || !m.allSentHello() || m.awaitsConfirmation() {
@@ -275,7 +278,7 @@ func (m *Machine) activate() {
 	m.broadcast(Announce{Members: m.memberList()})
 }
 
-// joinsWith says what a joining node waits for.
+// joinWaitReason returns a readiness message that says what a joining node is waiting for.
 func (m *Machine) joinWaitReason() string {
 	if !m.mayActivate {
 		return "joining the cluster"
@@ -297,11 +300,11 @@ func (m *Machine) joinWaitReason() string {
 	return "joining the cluster"
 }
 
-// unheardAfter is how long a member that this node reaches may be silent. After that, something seems to
-// block its connections to this node.
+// oneWayTimeout is how long a member that this node can reach may take to connect back. After that, something is
+// probably blocking its connections to this node.
 const oneWayTimeout = 5 * time.Second
 
-// Unheard returns the ids of members that this node reaches, but that do not reach this node.
+// Unheard returns the ids of the members that this node can reach, but that do not connect back to it.
 func (m *Machine) Unheard() (ids []string) {
 	for _, boot := range m.sortedBoots {
 		x := m.members[boot]
@@ -313,7 +316,7 @@ func (m *Machine) Unheard() (ids []string) {
 	return ids
 }
 
-// list returns this node and all members that are not out.
+// memberList returns this node, followed by all members that are not offline.
 func (m *Machine) memberList() []Member {
 	list := []Member{m.self}
 	for _, boot := range m.sortedBoots {
@@ -324,20 +327,20 @@ func (m *Machine) memberList() []Member {
 	return list
 }
 
-// hello returns all that this node knows.
+// hello builds the Hello message from this node's view of members and partitions.
 func (m *Machine) hello() Hello {
 	h := Hello{Members: m.memberList(), Last: make([]Epoch, len(m.parts))}
 	for i := range m.parts {
 		p := &m.parts[i]
 		h.Last[i] = p.latest
-		if p.role.owns() && p.nextOwner == 0 { // what is being handed over is not decided here any more
+		if p.role.owns() && p.nextOwner == 0 { // leave out partitions that are being handed over
 			h.Held = append(h.Held, Holding{i, p.epoch})
 		}
 	}
 	return h
 }
 
-// place computes placement for the nodes that are active now.
+// computePlacement computes the intended owners and the replica nodes from the members that are active now.
 func (m *Machine) computePlacement() {
 	m.placementStale = false
 	clear(m.placed)
@@ -349,7 +352,7 @@ func (m *Machine) computePlacement() {
 		if x.State != Active || x.offline {
 			continue
 		}
-		// Two boots can have the same id until the earlier one is found to be out.
+		// Two incarnations can have the same id until the earlier one is found to be offline. Prefer the connected one.
 		other := m.members[m.placed[x.ID]]
 		replacesOther := other != nil && !other.inbound && x.inbound
 		if m.placed[x.ID] == 0 || replacesOther {
@@ -368,7 +371,7 @@ func (m *Machine) computePlacement() {
 	}
 }
 
-// boots turns ids into boots.
+// boots maps node ids to the boot IDs of the active members, or to 0 for an id that has none.
 func (m *Machine) boots(ids []string) []uint64 {
 	boots := make([]uint64, len(ids))
 	for i, id := range ids {
@@ -377,7 +380,7 @@ func (m *Machine) boots(ids []string) []uint64 {
 	return boots
 }
 
-// owner returns the boot that should hold a partition, and heir the one that should keep its replica: see
-// zones.go. 0 is no node.
+// intendedOwner returns the boot ID of the member that should own a partition. replicaNode returns that of the member
+// that should store the replica if this node is the owner: see zones.go. 0 means no node.
 func (m *Machine) intendedOwner(i int) uint64 { return m.intendedOwners[i] }
 func (m *Machine) replicaNode(i int) uint64   { return m.replicaNodes[i] }

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// Two nodes can hold the same partition after a split. The one with the newest epoch stays the holder. The
-// other one gives the partition up, and puts what it has spent into a stash, which it sends to the holder to
-// be merged. docs/internals/merging.md explains what is merged.
+// After a network partition, two nodes can own the same partition. The one with the newer epoch stays the owner. The
+// other steps down and copies its buckets into a stash, a separate store from which they are sent to the owner for
+// merging. docs/internals/merging.md has the merge rules.
 //
-// A merge is idempotent, so a node sends every bucket that the owner might lack. A replica from
-// disk, or from a node that is out, goes to the owner before it is dropped or replaced. A stash stays after its delivery
-// until the owner has had the time to replicate and save it, and is sent again if a node fails meanwhile.
+// Merging is idempotent, so a node sends every bucket that the owner might lack. That includes a replica from disk or
+// from an offline node, before it is dropped or replaced. A delivered stash is kept until the owner has had time to
+// replicate and save it, and is sent again if a node fails meanwhile.
 
-// replicating is how long an owner may need to pass a merged stash on to its replica.
+// replicationGrace is how long an owner may need to pass merged buckets on to its replica.
 const replicationGrace = 2 * time.Second
 
 func (m *Machine) extendStashExpiry(p *partition) {
@@ -23,9 +23,9 @@ func (m *Machine) extendStashExpiry(p *partition) {
 	}
 }
 
-// retire sets the replica of a partition aside, since it is about to be dropped or replaced. It does so even if the
-// owner seems to have all of it: a failure may not be known yet, and this node's next snapshot may come before the
-// owner's.
+// retireReplica copies the local replica of a partition into the stash, because it is about to be dropped or replaced.
+// It does so even if the owner seems to have all of that usage: the owner may have failed unnoticed, and this node may
+// write its next snapshot before the owner does.
 func (m *Machine) retireReplica(i int) {
 	if p := &m.parts[i]; p.hasReplica() {
 		p.stashPending, p.mayBeAhead = p.stashPending || p.mayBeAhead, false
@@ -34,7 +34,8 @@ func (m *Machine) retireReplica(i int) {
 	}
 }
 
-// Replacing says that a boot begins to send all buckets of a partition in an epoch. It comes before TakesCopy.
+// Replacing records that a member is beginning to send all buckets of a partition in an epoch, which will replace the
+// local replica. It must be called before TakesCopy.
 func (m *Machine) Replacing(from uint64, i int, e Epoch) []Effect {
 	if p := &m.parts[i]; m.TakesBase(from, i, e) && (p.mayBeAhead || p.version.Epoch != e) {
 		m.retireReplica(i)
@@ -44,16 +45,20 @@ func (m *Machine) Replacing(from uint64, i int, e Epoch) []Effect {
 	return nil
 }
 
-// distrust notes what may have been lost with a member that is out.
+// handleOffline finds usage that may have been lost with a member that has gone offline. It marks the replicas that may
+// now be ahead of their owner, and schedules recently delivered stashes to be sent again.
 func (m *Machine) handleOffline(x *member) {
 	m.lastOfflineAt = m.now
 	for i := range m.parts {
 		p := &m.parts[i]
 		if p.contested && p.latest.Boot == x.Boot {
-			p.contested, m.helloPending = false, true // the other owner has to go on in a newer epoch, or replicas ignore it
+			// The contesting owner must learn of the newest epoch and move past it, or replicas would ignore its
+			// changes.
+			p.contested, m.helloPending = false, true
 		}
 		current := p.source == p.latest.Boot && !m.isOwnerOffline(p.latest)
-		// A leaving node has outdated replicas for its disk, and would have to deliver them all for nothing.
+		// A leaving node keeps outdated replicas only to save them to disk. If the member has handed everything over,
+		// delivering them all would be wasted work.
 		harmless := x.drained && m.self.State >= Leaving
 		if p.hasReplica() && !current && !harmless {
 			p.mayBeAhead = true
@@ -65,11 +70,13 @@ func (m *Machine) handleOffline(x *member) {
 	}
 }
 
-// unclaimedFor is how long after a failure a kept replica waits for its holder to replace it or have it dropped.
+// unrequestedTimeout is how long after a failure a replica that may be ahead of its owner waits for the owner to
+// replace or drop it. After that, stashUnrequested sends it.
 const unrequestedTimeout = 3 * time.Second
 
-// volunteer stashes a kept replica that its holder has not asked for. The holder may have sent its Drop before this node saw a
-// failure, and would then never get that usage.
+// stashUnrequested queues a replica for merging if it may be ahead of its owner, and the owner has neither replaced nor
+// dropped it in time. The owner may have sent its Drop before this node noticed a failure, and would otherwise never
+// get that usage.
 func (m *Machine) stashUnrequested(i int) {
 	p := &m.parts[i]
 	isOverdue := m.now-max(m.lastOfflineAt, p.waitingSince) > unrequestedTimeout
@@ -79,13 +86,14 @@ func (m *Machine) stashUnrequested(i int) {
 	}
 }
 
-// stashKept copies a kept replica to the stash.
+// stashForOwner copies a replica that may be ahead of its owner into the stash, to be sent to the owner for merging.
 func (m *Machine) stashForOwner(i int) {
 	m.parts[i].mayBeAhead, m.parts[i].stashPending = false, true
 	m.emit(Stash{i})
 }
 
-// expireStash drops a stash that was delivered, once all members have outlived the retention or are out.
+// expireStash drops a delivered stash once its retention has ended. It first waits until every online member has sent a
+// message after that time, which proves that none has failed with the merged usage.
 func (m *Machine) expireStash(i int) {
 	p := &m.parts[i]
 	if p.stashExpiry == 0 || m.now < p.stashExpiry || p.hasStash() {
@@ -101,17 +109,17 @@ func (m *Machine) expireStash(i int) {
 	}
 }
 
-// hasStash reports whether this node has a stash that the holder may not have merged yet.
+// hasStash reports whether this node has set buckets aside that the owner may not have merged yet.
 func (p *partition) hasStash() bool { return p.stashPending || p.stashSentTo != 0 }
 
-// HasStash reports the same for a partition by its number.
+// HasStash reports whether this node has set buckets of a partition aside that the owner may not have merged yet.
 func (m *Machine) HasStash(i int) bool { return m.parts[i].hasStash() }
 
-// resendStash makes the part that is on its way be sent again, since it may not have arrived.
+// resendStash schedules a stash that is in flight to be sent again, since it may have been lost.
 func (p *partition) resendStash() { p.stashPending, p.stashSentTo = p.hasStash(), 0 }
 
-// Stashed says that another node has sent its stash here. It was added to the stash of this node, since this
-// node does not hold the partition.
+// Stashed records that another node has sent buckets for merging, and that the caller has added them to this node's
+// stash because this node does not own the partition. They are passed on to the owner.
 func (m *Machine) Stashed(i int) []Effect {
 	m.parts[i].stashPending = true
 	m.mergeStashIntoReplica(i)
@@ -119,7 +127,7 @@ func (m *Machine) Stashed(i int) []Effect {
 	return m.finish()
 }
 
-// Delivered says that the receiver has dealt with a stash that was exported with this number.
+// Delivered records that the receiver has processed the buckets of the Export with Merge and this Number.
 func (m *Machine) Delivered(i int, number uint64) []Effect {
 	if p := &m.parts[i]; p.stashSentTo != 0 && p.stashNumber == number {
 		p.stashSentTo = 0
@@ -129,12 +137,12 @@ func (m *Machine) Delivered(i int, number uint64) []Effect {
 	return m.finish()
 }
 
-// sendStash sends the stash to the holder, or merges it here if that is this node by now.
+// sendStash sends the stashed buckets of a partition to its owner, or merges them locally if this node is the owner.
 func (m *Machine) sendStash(i int) {
 	p := &m.parts[i]
 	to := p.latest.Boot
 	if x := m.members[to]; m.belowMin && x != nil && x.State >= Leaving {
-		to = 0 // it may have given the partition up, and would send the stash back
+		to = 0 // a leaving owner may have given the partition up, and would send the stash back
 	}
 	if m.leavingBelowMin() && !m.canSendTo(to) {
 		to = m.intendedOwner(i)
@@ -152,7 +160,8 @@ func (m *Machine) sendStash(i int) {
 	}
 }
 
-// Merged says that all of another holder's stash was merged here, so this node can decide again.
+// Merged records that all buckets from another owner have been merged into a partition, so this node can resume
+// deciding its checks.
 func (m *Machine) Merged(i int) []Effect {
 	p := &m.parts[i]
 	p.mergeDeadline = 0
@@ -163,15 +172,16 @@ func (m *Machine) Merged(i int) []Effect {
 	return m.finish()
 }
 
-// TakesMerge reports whether a stash from a boot can be merged into a partition: this node holds it, and is
-// not handing it over.
+// TakesMerge reports whether buckets from a member can be merged into a partition now: this node owns the partition,
+// and is not handing it over.
 func (m *Machine) TakesMerge(from uint64, i int) bool {
 	p := &m.parts[i]
 	pausedBelowMin := p.role == Paused && m.belowMin
 	return m.Hears(from) && (p.role == Holds || p.awaitsMerge() || pausedBelowMin)
 }
 
-// yield gives a partition up to a holder with a newer epoch, and stashes what was spent here.
+// stepDown gives up a partition in favour of an owner with a newer epoch. This node's buckets go into the stash, so
+// that the new owner merges their usage.
 func (m *Machine) stepDown(i int, to Epoch) {
 	p := &m.parts[i]
 	ownEpoch := p.epoch
@@ -185,8 +195,8 @@ func (m *Machine) stepDown(i int, to Epoch) {
 	m.emit(Stash{i})
 }
 
-// prevail tells a holder with an older epoch that this node has a newer one. This node then decides nothing
-// for a moment, until it has merged what the other one has spent.
+// assertOwnership informs a member that owns a partition in an older epoch that this node has a newer one. This node
+// then freezes the partition for up to mergeTimeout, until it has merged that member's usage.
 func (m *Machine) assertOwnership(i int, x *member) {
 	p := &m.parts[i]
 	m.send(x.Boot, Announce{Members: m.memberList(), Held: []Holding{{i, p.epoch}}})
@@ -194,12 +204,12 @@ func (m *Machine) assertOwnership(i int, x *member) {
 		m.setRole(i, Frozen, p.epoch, Offered)
 		p.mergeDeadline = m.now + mergeTimeout
 	} else if p.role == Paused && m.belowMin {
-		p.mergeDeadline = m.now + mergeTimeout // for unpause
+		p.mergeDeadline = m.now + mergeTimeout // unpause keeps the partition frozen until then
 	}
 }
 
-// TakesBase reports whether a boot that holds a partition in an epoch may replace the replica here, or hand
-// the partition over to this node.
+// TakesBase reports whether a member that owns a partition in epoch e may replace the local replica, or hand the
+// partition over to this node.
 func (m *Machine) TakesBase(from uint64, i int, e Epoch) bool {
 	p := &m.parts[i]
 	return m.Hears(from) && !p.role.owns() && !p.latest.After(e)

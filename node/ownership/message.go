@@ -5,14 +5,14 @@ import (
 	"fmt"
 )
 
-// An Epoch numbers one time of holding a partition. Boot is that of the holder. The zero Epoch means that no
-// node has held the partition.
+// An Epoch identifies one ownership term of a partition. Boot is the boot ID of the owner. The zero Epoch means that
+// the partition has never had an owner.
 type Epoch struct {
 	Counter uint64
 	Boot    uint64
 }
 
-// Compare orders epochs: by counter, then by boot.
+// Compare orders epochs by counter, then by boot ID.
 func (e Epoch) Compare(f Epoch) int {
 	return cmp.Or(cmp.Compare(e.Counter, f.Counter), cmp.Compare(e.Boot, f.Boot))
 }
@@ -20,9 +20,8 @@ func (e Epoch) Compare(f Epoch) int {
 // After reports whether e is newer than f.
 func (e Epoch) After(f Epoch) bool { return e.Compare(f) > 0 }
 
-// claimed and handed return the epoch that follows by a claim or a handover. Claims have even counters and
-// handovers odd ones, so a node that claims a partition while it is being handed over to it does not come to
-// hold it in the same epoch.
+// afterClaim and afterHandover return the next epoch for a new owner. Claims have even counters and handovers odd ones,
+// so a node that claims a partition while it is being handed over to it cannot get the same epoch both ways.
 func (e Epoch) afterClaim(boot uint64) Epoch    { return Epoch{(e.Counter | 1) + 1, boot} }
 func (e Epoch) afterHandover(boot uint64) Epoch { return Epoch{(e.Counter + 1) | 1, boot} }
 
@@ -38,47 +37,47 @@ func newest(e, f Epoch) Epoch {
 
 func (e Epoch) String() string { return fmt.Sprintf("%d/%x", e.Counter, e.Boot) }
 
-// State is how far a member has come. It never goes back.
+// State is the stage of a member's life cycle. It only moves forward.
 type State uint8
 
 // The states of a member.
 const (
-	Joining State = iota // no partition is placed on it yet
-	Active               // partitions are placed on it
-	Leaving              // hands over what it holds, and takes nothing
-	Left                 // has said goodbye
+	Joining State = iota // gets no partitions yet
+	Active               // gets partitions
+	Leaving              // hands its partitions over, and accepts no new ones
+	Left                 // has sent Goodbye
 )
 
 func (s State) String() string {
 	return [...]string{"joining", "active", "leaving", "left"}[min(s, Left)]
 }
 
-// A Member is one run of a node.
+// A Member is one incarnation of a node: a restarted node is a new Member with the same ID.
 type Member struct {
-	Boot  uint64 // random number of the run, never 0
-	ID    string // stable name, by which partitions are placed
-	Addr  string // host:port of its peer port
+	Boot  uint64 // boot ID: a random number that identifies the incarnation, never 0
+	ID    string // stable node name, on which placement is based
+	Addr  string // host:port on which the node accepts connections from peers
 	State State
 }
 
-// A Holding says that a partition is, or was, held in an epoch.
+// A Holding pairs a partition with an epoch in which it is, or was, owned.
 type Holding struct {
 	Partition int
 	Epoch     Epoch
 }
 
-// Version says how much a replica has: a newer one has more. The zero Version means that there is no replica.
+// Version describes how up to date a replica is. The zero Version means that there is no replica.
 type Version struct {
 	Complete bool   // all buckets of the partition have arrived
-	Epoch    Epoch  // of the holder that sent them
-	Seq      uint64 // number of the last change of that holder that has arrived
+	Epoch    Epoch  // epoch of the owner that sent the buckets
+	Seq      uint64 // sequence number of the last change received from that owner
 }
 
 // ownerSeq is the Seq of buckets that an owner has kept from its own term. They include every change of that epoch.
 const ownerSeq = 1<<64 - 1
 
-// Compare orders versions: a complete replica has more than an incomplete one. Then the epoch counts, and
-// then the number of the last change.
+// Compare orders versions from worst to best. A complete replica beats an incomplete one. Ties are broken by epoch,
+// then by sequence number.
 func (v Version) Compare(w Version) int {
 	if v.Complete != w.Complete {
 		if v.Complete {
@@ -89,84 +88,86 @@ func (v Version) Compare(w Version) int {
 	return cmp.Or(v.Epoch.Compare(w.Epoch), cmp.Compare(v.Seq, w.Seq))
 }
 
-// Message is what one node tells another. Messages arrive in order. If the stream between the nodes ends, the
-// last ones may not arrive.
+// Message is what one node sends to another. Messages arrive in order, but the last ones may be lost if the stream
+// between the nodes ends.
 type Message interface{ message() }
 
-// Hello is the first message on every stream: all that the sender knows.
+// Hello is the first message on every stream. It has the sender's whole view of members and partitions.
 type Hello struct {
-	Members []Member  // the sender first, then the members that are not out for it
-	Held    []Holding // what the sender holds
-	Last    []Epoch   // by partition, the newest epoch that the sender has heard of
+	Members []Member  // the sender first, then the members that it does not consider offline
+	Held    []Holding // the partitions that the sender owns
+	Last    []Epoch   // by partition, the newest epoch that the sender knows of
 }
 
-// Announce says what the sender has come to hold, and how the states of members have changed.
+// Announce reports partitions that the sender now owns, and the current states of the members.
 type Announce struct {
 	Members []Member
 	Held    []Holding
 }
 
-// Beat says that the sender is alive.
+// Beat is a heartbeat.
 type Beat struct{}
 
-// Goodbye says that the sender ends.
+// Goodbye is the last message of a node that shuts down.
 type Goodbye struct {
-	// Unfinished says that it has not handed everything over: no node could take it, or time ran out. Older releases
-	// neither set nor read it.
+	// Unfinished is true if the sender has not handed everything over, because no node could take it or time ran out.
+	// Older releases neither set nor read it.
 	Unfinished bool
 }
 
-// Handover makes the receiver the holder of partitions, in the given epochs, whose Boot is that of the
-// receiver. It has received all their buckets before. From are the epochs in which the sender held them.
+// Handover offers the receiver ownership of partitions, whose buckets it has already received. Parts has the new
+// epochs, whose Boot is the receiver's. From has, in the same order, the epochs in which the sender owned them.
 type Handover struct {
 	Members []Member
 	Parts   []Holding
 	From    []Epoch
 }
 
-// Accepted answers a Handover: the receiver has taken the partitions in these epochs, or in newer ones.
+// Accepted is a response to a Handover: the receiver has taken over the partitions, in these epochs or newer ones.
 type Accepted struct{ Parts []Holding }
 
-// Refused answers a Handover: the receiver does not take the partitions in these epochs.
+// Refused is a response to a Handover: the receiver does not take over the partitions in these epochs.
 type Refused struct{ Parts []Holding }
 
-// Ask is a claim: may the sender hold these partitions? The epochs are the newest that it knows of them.
+// Ask is the request of a claim: may the sender own these partitions? Each comes with the newest epoch that the sender
+// knows for it.
 type Ask struct {
-	Claim   uint64 // number of the claim, given back in the answer
+	Claim   uint64 // number of the claim, echoed in the Answer
 	Members []Member
 	Parts   []Holding
 }
 
-// Answer answers an Ask.
+// Answer is the response to an Ask.
 type Answer struct {
 	Claim   uint64
 	Members []Member
 	Parts   []Verdict
 }
 
-// A Verdict is the answer about one partition.
+// A Verdict is a member's vote on the claim of one partition.
 type Verdict struct {
 	Partition int
 	Yes       bool
-	Last      Epoch   // newest epoch that the answering node has heard of
-	Copy      Version // of the replica that the answering node keeps
+	Last      Epoch   // the newest epoch that the voter knows of
+	Copy      Version // version of the voter's replica
 }
 
-// Recall is the Claim of a Fetch for replicas that the receiver has kept from an earlier run. It sends them
-// as a stash, since the sender holds the partitions already.
+// Recall is a special value of Fetch.Claim. It requests replicas that the receiver has restored from disk or kept from
+// a failed owner. The sender already owns the partitions, so the receiver sends them as a stash, to be merged.
 const Recall = 0
 
-// Fetch asks the receiver for its replicas of partitions.
+// Fetch requests the receiver's replicas of some partitions.
 type Fetch struct {
 	Claim uint64
 	Parts []int
 }
 
-// Drop tells the receiver to drop its replicas of these partitions, unless they are from newer epochs:
-// another node has a complete one.
+// Drop instructs the receiver to drop its replicas of these partitions, because another node has a complete one.
+// Replicas from newer epochs are kept.
 type Drop struct {
 	Parts []Holding
-	// Replica is the boot of that node, or of the sender if there is none. It is 0 from an older release.
+	// Replica is the boot ID of the node with the complete replica, or of the sender if the partitions have no replica.
+	// Older releases send 0.
 	Replica uint64
 }
 

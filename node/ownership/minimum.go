@@ -5,29 +5,30 @@ import (
 	"time"
 )
 
-// With Config.MinNodes above half of the cluster, only one side of a network partition goes on deciding. This is no
-// consensus: a node needs up to a second to notice that it is in the minority, and nothing is agreed on disk.
+// If Config.MinNodes is more than half of the cluster, only one side of a network partition keeps deciding checks. This
+// is not a consensus protocol: a node needs up to a second to notice that it is in the minority, and no agreement is
+// stored on disk.
 //
-// A node below the minimum pauses its partitions, claims none, and offers only those that a deciding node claims. So a
-// minority makes no new epochs, and its stale buckets cannot outbid those of the majority. Its replicas are still kept up to
-// date.
+// A node below the minimum pauses its partitions, claims none, and hands over only those that a node above its own
+// minimum claims. So a minority creates no new epochs, and its stale buckets cannot win against those of the majority.
+// It still keeps its replicas up to date.
 //
-// Reaching enough members is not sufficient to resume, since a network can heal link by link. The node first holds a roll
-// call: it sends each member an Ask without partitions, which every release answers. A member's Answer arrives after its
-// announcements of newer owners, and lists the members that it reaches. If one of those is out here, that one may own a
-// partition, so the node stays paused.
+// Reaching enough members is not sufficient to resume, since a network can heal link by link. The node first runs a
+// confirmation round: it sends each member an Ask without partitions, to which every release responds. A member's
+// Answer arrives after its announcements of newer owners, and lists the members that it reaches. If this node considers
+// one of those offline, that member may own a partition without this node's knowledge, so the node stays paused.
 //
-// Nodes join and leave below the minimum too, or ordered starts and full stops would hang. A leaving node then hands
-// nothing over. It completes a replica of each of its partitions at the next owner, and sends that node the replicas
-// whose owner is out as a stash.
+// Nodes must be able to join and leave below the minimum, or starting nodes one by one and shutting down the whole
+// cluster would hang. A node that leaves below the minimum hands nothing over. It completes a replica of each of its
+// partitions on the next owner. Replicas whose owner is offline go to that node too, for merging.
 
-// minimum is what a Machine knows for Config.MinNodes.
+// minimum is the state with which a Machine enforces Config.MinNodes.
 type minimum struct {
-	belowMin      bool          // this node decides nothing
-	confirmRound  uint64        // number of the Ask of the current roll call, or 0
-	confirmSentAt time.Duration // when that was last sent
-	healthySize   int           // the number of nodes before any that were lost just now
-	healthyAt     time.Duration // when there were that many
+	belowMin      bool          // this node is below the minimum, and decides no checks
+	confirmRound  uint64        // Ask.Claim of the current confirmation round, or 0 if there is none
+	confirmSentAt time.Duration // when that Ask was last sent
+	healthySize   int           // the cluster size, including nodes that were lost only just now
+	healthyAt     time.Duration // when the cluster last had that size
 }
 
 // BelowMinNodes reports whether this node has stopped deciding because of Config.MinNodes. It then also returns the size
@@ -45,7 +46,7 @@ func (m *Machine) Reached() int {
 	return m.countMembers(func(x *member) bool { return m.now < x.ackValidUntil && m.now-x.lastSeen < silenceTimeout })
 }
 
-// countMembers counts this node, and the members that match and are not out.
+// countMembers counts this node, and the online members that match.
 func (m *Machine) countMembers(matches func(*member) bool) int {
 	n := 1
 	for _, x := range m.members {
@@ -58,7 +59,8 @@ func (m *Machine) countMembers(matches func(*member) bool) int {
 
 func (m *Machine) hasMinimum() bool { return m.config.MinNodes > 1 }
 
-// watchMinimum pauses this node when it falls below the minimum, and resumes it after a roll call.
+// enforceMinNodes pauses this node when it reaches fewer than Config.MinNodes members, and resumes it once
+// confirmMinNodes succeeds.
 func (m *Machine) enforceMinNodes() {
 	if !m.hasMinimum() {
 		return
@@ -73,7 +75,7 @@ func (m *Machine) enforceMinNodes() {
 			m.belowMin = false
 			m.unpause()
 		}
-	case m.stalled && m.now-m.stalledAt < silenceTimeout: // its streams are being opened again
+	case m.stalled && m.now-m.stalledAt < silenceTimeout: // after a stall, give the streams time to reopen
 	case m.stalled || m.Reached() < m.config.MinNodes:
 		m.belowMin = true
 		m.confirmRound = 0
@@ -84,8 +86,8 @@ func (m *Machine) enforceMinNodes() {
 	}
 }
 
-// callRoll reports whether this node may decide again as far as the minimum is concerned. It asks the members that have
-// not confirmed that yet.
+// confirmMinNodes reports whether Config.MinNodes allows this node to resume: it reaches enough members, and all of
+// them have confirmed the current round. It sends a request to each member that has not.
 func (m *Machine) confirmMinNodes() bool {
 	if !m.hasMinimum() {
 		return true
@@ -114,7 +116,8 @@ func (m *Machine) confirmMinNodes() bool {
 	return complete
 }
 
-// answeredRoll takes an answer to the roll call.
+// handleConfirmation handles a member's response in a round of confirmMinNodes. The response does not count if the
+// member reaches a possible owner that this node considers offline.
 func (m *Machine) handleConfirmation(from *member, a Answer) {
 	offlineHere := func(named Member) bool {
 		x := m.members[named.Boot]
@@ -126,8 +129,9 @@ func (m *Machine) handleConfirmation(from *member, a Answer) {
 	}
 }
 
-// overlooksOwner reports whether a claim comes from a node that does not reach the node that should own the partition.
-// Both may be claiming it, and neither would hear of the other while the link between them is broken.
+// overlooksOwner reports whether, with Config.MinNodes, a claim comes from a node that does not reach the partition's
+// intended owner. Both may be claiming the partition, and neither would learn of the other while the link between them
+// is broken.
 func (m *Machine) overlooksOwner(i int, a Ask) bool {
 	isPlaced := m.intendedOwners != nil && m.intendedOwner(i) != 0
 	if !m.hasMinimum() || !isPlaced || !m.isOwnerOffline(m.parts[i].latest) {
@@ -136,8 +140,9 @@ func (m *Machine) overlooksOwner(i int, a Ask) bool {
 	return !slices.ContainsFunc(a.Members, func(x Member) bool { return x.Boot == m.intendedOwner(i) })
 }
 
-// noteClaim offers a paused partition to the node that should own it, which has claimed it. Only a node above its own minimum
-// claims. While the minimum is lowered node by node, that node would otherwise never become ready.
+// offerToClaimant allows the handover of a partition that is paused below the minimum, if its intended owner has
+// claimed it. A node claims only while it is above its own minimum, so it can decide checks. Without this, that node
+// would never become ready while the minimum is being lowered node by node.
 func (m *Machine) offerToClaimant(i int, from *member) {
 	fromIntendedOwner := m.intendedOwners != nil && m.intendedOwner(i) == from.Boot
 	if p := &m.parts[i]; m.belowMin && p.role == Paused && fromIntendedOwner {
@@ -146,26 +151,29 @@ func (m *Machine) offerToClaimant(i int, from *member) {
 	}
 }
 
-// isClaimed reports whether a paused partition may be offered, since its next owner has just claimed it.
+// isClaimed reports whether a paused partition may be handed over, because its intended owner has just claimed it.
 func (m *Machine) isClaimed(i int) bool {
 	p := &m.parts[i]
-	current := p.latest == p.epoch && m.now >= p.mergeDeadline // no newer owner, and no stash is awaited
+	current := p.latest == p.epoch && m.now >= p.mergeDeadline // there is no newer owner, and no merge is pending
 	offerable := p.role == Paused && current && m.self.State == Active
 	return offerable && p.claimant == m.intendedOwner(i) && m.now < p.claimExpiry
 }
 
-// awaitsRoll reports whether a joining node knows enough members to get above the minimum soon. If it became active
-// before, it would refuse its partitions and report ready without them.
+// awaitsConfirmation reports whether a joining node is below the minimum, but knows enough members to get above it
+// soon. If it became active before that, it would refuse its partitions and report ready without them.
 func (m *Machine) awaitsConfirmation() bool {
 	return m.belowMin && m.countMembers(func(*member) bool { return true }) >= m.config.MinNodes
 }
 
-// retreats reports whether this node is leaving below the minimum.
+// leavingBelowMin reports whether this node is leaving while it is below Config.MinNodes.
 func (m *Machine) leavingBelowMin() bool { return m.belowMin && m.self.State >= Leaving }
 
-// entrust stashes a replica of a retreating node that may be the last one, since its owner is out.
-// It also gives up a paused partition that has a newer epoch, since other nodes ignore replicas of an older one.
-// Any leaving node stashes a replica that may have more than its owner, unless the whole cluster stops.
+// stashBeforeLeaving sets buckets of a leaving node aside in the stash, from which they are sent to another node:
+//
+//   - Below the minimum, a paused partition that has a newer epoch. Replicating it would not help, since other nodes
+//     ignore replicas of an older epoch.
+//   - Below the minimum, a replica whose owner is offline, since it may be the last one.
+//   - A replica that may have more usage than its owner, unless the whole cluster is shutting down.
 func (m *Machine) stashBeforeLeaving(i int) {
 	p := &m.parts[i]
 	if m.leavingBelowMin() && p.role == Paused && p.latest.After(p.epoch) {
@@ -187,7 +195,8 @@ func (m *Machine) hasOrphanedReplica(p *partition) bool {
 	return p.role == None && p.hasReplica() && m.isOwnerOffline(p.latest)
 }
 
-// shelter adds the stash of a partition without an owner to the replica here, so that a claim finds it.
+// mergeStashIntoReplica merges the stashed buckets of a partition without an owner into the local replica, so that a
+// claim finds their usage. It applies only with Config.MinNodes, and only if the local replica is incomplete.
 func (m *Machine) mergeStashIntoReplica(i int) {
 	if p := &m.parts[i]; m.hasMinimum() && p.role == None && m.isOwnerOffline(p.latest) && !p.version.Complete {
 		p.version, p.mayBeAhead = Version{Epoch: p.latest, Seq: max(p.version.Seq, 1)}, true
@@ -195,7 +204,8 @@ func (m *Machine) mergeStashIntoReplica(i int) {
 	}
 }
 
-// secured reports whether other nodes have all that a retreating node has of a partition.
+// isSafeElsewhere reports whether other nodes have all the usage of a partition that this node has, so that it may
+// leave below the minimum without a handover.
 func (m *Machine) isSafeElsewhere(i int) bool {
 	p := &m.parts[i]
 	at := p.replicaAt(m.intendedOwner(i))

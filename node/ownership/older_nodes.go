@@ -2,13 +2,14 @@ package ownership
 
 import "time"
 
-// withholding is how long an owner may answer claims without a step towards a handover. One that decides offers a partition as
-// soon as its replica is complete.
+// withheldAfter is how long an owner may keep voting on this node's claims without progress towards a handover, before
+// isWithheld gives up on it. An owner that is not paused offers a partition as soon as the replica is complete.
 const withheldAfter = 5 * time.Second
 
-// isWithheld reports whether the owner of a partition has completed the replica here, and will not hand it over. A node of v0.4.0
-// or older does that below its minimum, until it is replaced. A rollout replaces it only once this node is ready, so readiness
-// cannot wait for the partition. This node has all its buckets, and answers for them as every other node does.
+// isWithheld reports whether the owner of a partition has completed the replica on this node, but will not hand the
+// partition over. A node of v0.4.0 or older behaves like that while it is below its MinNodes, until it is replaced. A
+// rolling upgrade replaces it only once this node is ready, so readiness must not wait for the partition. That is safe:
+// this node has all the partition's buckets, and serves its checks as every other node does.
 func (m *Machine) isWithheld(i int) bool {
 	p := &m.parts[i]
 	x := m.members[p.latest.Boot]

@@ -7,100 +7,116 @@ import (
 	"time"
 )
 
-// How long this node waits, on the clock of the events.
+// Timeouts and intervals. They are measured by the times that the caller passes with events.
 const (
-	silenceTimeout      = time.Second            // until a member that gossip calls dead and that says nothing is out
-	unreachableTimeout  = 3 * time.Second        // until a member without a stream is out: see judge
-	heartbeatInterval   = 250 * time.Millisecond // between two heartbeats
-	claimDelay          = 50 * time.Millisecond  // until it claims a partition that has no holder and that no check needs
-	liveOwnerClaimDelay = time.Second            // until it claims a partition whose last known holder is there
-	claimBackoff        = 20 * time.Millisecond  // until it tries a failed claim again, or up to twice as long
-	resendInterval      = 100 * time.Millisecond // until it repeats an unanswered question or a refused handover
-	fetchTimeout        = 10 * time.Second       // at most, for the next part of the replicas that a claim needs
-	resumeDelay         = 250 * time.Millisecond // until it decides again after it stood still, if it hears no other node
-	mergeTimeout        = time.Second            // at most, for what another holder has spent
-	memberRetention     = 10 * time.Minute       // until it forgets a member that is out
+	// silenceTimeout is how long a member may send nothing before it no longer counts as reachable. If gossip also
+	// reports it dead, it is then offline.
+	silenceTimeout = time.Second
+	// unreachableTimeout is how long a member without a stream may send nothing before it is offline: see checkOffline.
+	unreachableTimeout = 3 * time.Second
+	// heartbeatInterval is the time between two Beat messages.
+	heartbeatInterval = 250 * time.Millisecond
+	// claimDelay is how long this node waits before it claims a partition without an owner, unless a check needs it.
+	claimDelay = 50 * time.Millisecond
+	// liveOwnerClaimDelay is how long this node waits before it claims a partition whose last known owner is online.
+	liveOwnerClaimDelay = time.Second
+	// claimBackoff is the least time before a failed claim is retried. Jitter makes it up to twice as long.
+	claimBackoff = 20 * time.Millisecond
+	// resendInterval is the time before this node repeats a request that got no response, or a refused handover.
+	resendInterval = 100 * time.Millisecond
+	// fetchTimeout is the longest that a claim waits for the next chunk of the replicas that it fetches.
+	fetchTimeout = 10 * time.Second
+	// resumeDelay is how long this node stays paused after a stall if no other node connects to it.
+	resumeDelay = 250 * time.Millisecond
+	// mergeTimeout is the longest that a partition stays frozen while it waits for the usage of another owner.
+	mergeTimeout = time.Second
+	// memberRetention is how long this node remembers an offline member.
+	memberRetention = 10 * time.Minute
 )
 
-// sweep is how many ticks it takes to look at every partition.
+// sweepTicks is the number of ticks over which reconcileSome visits every partition once.
 const sweepTicks = 5
 
-// maxFrozen is how many partitions are handed over at once. In the stream, each waits for those before it,
-// and it decides nothing meanwhile.
+// maxFrozen limits how many partitions are handed over at once. Each handover queues behind the earlier ones in the
+// stream, and its partition decides no checks while it waits.
 const maxFrozen = 8
 
-// Config says what a Machine works on.
+// Config configures a Machine.
 type Config struct {
-	Self       Member // State is Joining
+	Self       Member // this node; its State must be Joining
 	Partitions int
-	Replicas   int // of each partition: 0 or 1
-	// Place places all partitions on nodes with the given ids. By partition, it returns the id of the node
-	// that should hold it, and of the one that should if the node "without" were not there. "" is no node.
+	Replicas   int // replicas per partition: 0 or 1
+	// Place computes the placement for the nodes with the given ids. Both results are indexed by partition: owners has
+	// the id of the intended owner, and heirs has the id of the node that would be the owner if the node named by
+	// without were missing. "" means no node.
 	Place func(ids []string, without string) (owners, heirs []string)
-	// Keeps says that the node keeps its buckets on disk. It then drops none while it leaves.
+	// Keeps is true if the node saves its buckets to disk. It then drops no replicas while it leaves.
 	Keeps bool
 	Rand  *rand.Rand
-	// Retain is how long another node may need to save what it has received. A stash stays for so long after its
-	// delivery.
+	// Retain is how long another node may need to save what it has received to disk. With Keeps, a stash (buckets sent
+	// to the owner for merging) is kept that much longer after its delivery.
 	Retain time.Duration
 
-	Zone string // of this node, or ""
-	// PlaceOutside returns the owners of Place for the nodes outside this zone. It is needed with Zone, and is a function
-	// of its own since a placer is fast only while its nodes change little.
+	Zone string // this node's zone, or ""
+	// PlaceOutside returns the intended owners, like Place, for the nodes outside this node's zone. It is required if
+	// Zone is set. It is a separate function because a placer is fast only while its set of nodes changes little
+	// between calls.
 	PlaceOutside func(ids []string) []string
-	MinNodes     int // below this many members, itself included, the node decides nothing; 0 for no minimum
+	// MinNodes is the number of reachable members, including this node, below which it decides no checks. 0 means no
+	// minimum.
+	MinNodes int
 }
 
-// A replica is a copy of a partition's buckets that another node keeps and the holder keeps up to date.
+// A replica is the owner's record of another node to which it replicates a partition's buckets.
 type replica struct {
-	boot     uint64 // of the node that keeps it, 0 if there is no replica
-	complete bool   // it is complete
+	boot     uint64 // boot ID of the node that stores the replica, or 0 if this entry is unused
+	complete bool   // that node has received all buckets
 }
 
-// A partition is what this node knows of one partition.
+// A partition is this node's state for one partition. Other members are referred to by boot ID, with 0 for none.
 type partition struct {
 	role   Role
-	epoch  Epoch // in which this node holds it
-	latest Epoch // the newest that this node has heard of
+	epoch  Epoch // the epoch in which this node owns the partition
+	latest Epoch // the newest epoch that this node knows of
 
-	// While the role is Frozen:
-	nextOwner     uint64        // the next holder, or 0 if this node waits for what another holder has spent
-	nextEpoch     Epoch         // of the next holder; each offer has a newer one
-	offered       bool          // the handover was sent
-	mergeDeadline time.Duration // of that wait
+	// Used while the role is Frozen:
+	nextOwner     uint64        // receiver of the handover, or 0 while this node waits to merge another owner's usage
+	nextEpoch     Epoch         // the epoch offered to nextOwner; each offer has a newer one
+	offered       bool          // the Handover message was sent on the current stream
+	mergeDeadline time.Duration // when to stop waiting for the other owner's usage
 
-	// While this node holds the partition:
+	// Used while this node owns the partition:
 	replicas   [2]replica
-	dropSent   bool   // the other nodes were told to drop their replicas,
-	dropExempt uint64 // except for this boot
+	dropSent   bool   // Drop was sent to the other nodes
+	dropExempt uint64 // the member that was left out of that Drop because it stores the replica
 
-	// While the role is Paused below the minimum: see noteClaim.
-	claimant    uint64        // the boot that has claimed it last
-	claimExpiry time.Duration // that claim counts until then
+	// Used while the role is Paused because of Config.MinNodes: see offerToClaimant.
+	claimant    uint64        // the member that claimed the partition last
+	claimExpiry time.Duration // when that claim expires
 
-	// While another node holds it:
-	replicaBoot uint64  // the boot that keeps the replica, or 0 if that is not known: see locate.go
-	version     Version // of the replica that this node keeps
-	source      uint64  // the boot from which that replica takes changes
-	journaled   bool    // it is kept in order, so copyOf tells its version
-	awaitsDrop  bool    // this node was the holder, and keeps the replica until it is told to drop it
-	mayBeAhead  bool    // the replica may have what the owner lacks: it is from disk, or from a node that is out
+	// Used while another node owns the partition:
+	replicaBoot uint64  // the member that stores the replica, or 0 if unknown: see locate.go
+	version     Version // version of the local replica, or zero if there is none
+	source      uint64  // the member from which the local replica accepts changes
+	journaled   bool    // the local replica follows its source's journal, so replicaVersion has its version
+	awaitsDrop  bool    // this node is the former owner, and keeps its replica until it receives Drop
+	mayBeAhead  bool    // the local replica is from disk or an offline node, so may have usage the owner lacks
 
-	contested         bool // another node may decide in an older epoch, and not know of the newest
-	noCompleteReplica bool // no node has a complete replica for the claim of this node
-	stashedOnLeave    bool // this node is leaving, and has put the replica into the stash: see entrust
+	contested         bool // another node may still be deciding checks in an older epoch, unaware of the newest
+	noCompleteReplica bool // this node's claim found no complete replica on any node
+	stashedOnLeave    bool // this node is leaving, and has stashed the replica: see stashBeforeLeaving
 
-	// What this node has spent beside another holder: see docs/internals/merging.md.
-	stashPending bool          // the stash has something to send
-	stashSentTo  uint64        // the boot to which a part of the stash is on its way, or 0
-	stashNumber  uint64        // number of that part
-	stashExpiry  time.Duration // the stash stays at least until then; 0 if there is none
+	// The state of the stash, which holds buckets that the owner has to merge: see merge.go.
+	stashPending bool          // the stash has buckets that must be sent
+	stashSentTo  uint64        // the member to which the stash is in flight, or 0
+	stashNumber  uint64        // sequence number of that transfer, which Delivered must match
+	stashExpiry  time.Duration // the stash is kept at least until then; 0 if none is being retained
 
-	waitingSince time.Duration // when this node gave the partition up, or was placed to hold it
-	retryAt      time.Duration // no claim and no offer before this time
-	wanted       bool          // a check needs a holder
+	waitingSince time.Duration // when this node gave the partition up, or became its intended owner
+	retryAt      time.Duration // no claim or handover starts before this time
+	wanted       bool          // a check is waiting for the partition to get an owner
 	claim        *claim
-	fetchFrom    uint64 // the boot whose replica the claim waits for
+	fetchFrom    uint64 // the member whose replica the claim is waiting for
 	route        Route
 }
 
@@ -115,49 +131,50 @@ func (p *partition) awaitsResponse(boot uint64, e Epoch) bool {
 // hasReplica reports whether this node stores a replica of the partition, complete or not.
 func (p *partition) hasReplica() bool { return p.version != Version{} }
 
-// Machine is the state of one node. Its methods are events, and each returns what has to be done. It must be
-// used by one goroutine at a time.
+// Machine is the ownership state of one node. Its methods report events, and return the effects that the caller has to
+// carry out. It is not safe for concurrent use.
 type Machine struct {
 	config        Config
 	self          Member
-	mayActivate   bool // gossip lets this node become active
+	mayActivate   bool // gossip allows this node to become active
 	now           time.Duration
-	stalled       bool          // this process stood still, and has not heard from all members since
-	stalledAt     time.Duration // when it found that out
+	stalled       bool          // this process has stalled, and not all members have reconnected since
+	stalledAt     time.Duration // when the stall was detected
 	lastHeartbeat time.Duration // when the last heartbeat was sent
 	minimum
 
-	members        map[uint64]*member // by boot
-	sortedBoots    []uint64           // the boots of members, sorted
-	placed         map[string]uint64  // boots that partitions are placed on, by id
-	zones          Zones              // of placed
-	intendedOwners []uint64           // by partition, the boot that should hold it, or 0
-	replicaNodes   []uint64           // by partition, the boot that should keep the replica if this node holds it, or 0
-	placementStale bool               // placement has to be computed anew
-	sweepCursor    int                // the partition that settleSome looked at last
-	lastOfflineAt  time.Duration      // when a member was last found to be out
-	awaited        []string           // ids of nodes that were in the cluster when this node stopped
-	neverReturned  []string           // those of them that have never come back
-	awaitDeadline  time.Duration      // until then, claims wait for them
-	rejoined       bool               // other nodes held partitions when this one joined
-	recalls        map[string]bool    // by id, the nodes whose kept replicas may be newer: see recall
+	members        map[uint64]*member // by boot ID
+	sortedBoots    []uint64           // the keys of members, for a deterministic order
+	placed         map[string]uint64  // boot IDs of the active members that get partitions, by node id
+	zones          Zones              // number of placed members in each zone
+	intendedOwners []uint64           // by partition, the boot ID of the intended owner, or 0
+	replicaNodes   []uint64           // by partition, where the replica goes if this node is the owner, or 0
+	placementStale bool               // placement has to be recomputed
+	sweepCursor    int                // the partition that reconcileSome visited last
+	lastOfflineAt  time.Duration      // when a member last went offline
+	awaited        []string           // ids of nodes from before this node's restart that it still expects
+	neverReturned  []string           // ids of nodes from before the restart that it has not reached since
+	awaitDeadline  time.Duration      // claims wait for the awaited nodes until then
+	rejoined       bool               // other nodes already owned partitions when this node joined
+	recalls        map[string]bool    // ids of nodes whose replicas may be newer: see recallReplicas
 
 	parts           []partition
-	frozen          int  // partitions that are being handed over
-	handoverQueued  bool // others wait until fewer than maxFrozen are
-	handoverEnded   bool // a handover has ended, so one that waits may begin
+	frozen          int  // number of handovers in progress
+	handoverQueued  bool // more handovers are waiting because maxFrozen was reached
+	handoverEnded   bool // a handover has ended, so a waiting one may start
 	claims          []*claim
-	lastClaimNumber uint64 // number of the last claim
+	lastClaimNumber uint64 // number of the last claim or MinNodes confirmation round
 	notReady        string
 
-	// What finish returns, or first makes into one message for many partitions:
+	// The output of the current event. finish batches the entries for many partitions into one message each, and
+	// returns the effects.
 	effects       []Effect
-	helloPending  bool                 // send a hello to all members
-	announcements []Holding            // announce these
-	offers        map[uint64]*Handover // by receiver
-	drops         map[uint64][]Holding // by the boot that keeps its replica
-	accepts       map[uint64][]Holding // by the sender of the handover
-	refuses       map[uint64][]Holding // by the sender of the handover
+	helloPending  bool                 // broadcast a Hello
+	announcements []Holding            // newly owned partitions, to broadcast in an Announce
+	offers        map[uint64]*Handover // handovers to send, by receiver
+	drops         map[uint64][]Holding // Drops to send, by the member that is exempt because it stores the replica
+	accepts       map[uint64][]Holding // accepted handovers, by their sender
+	refuses       map[uint64][]Holding // refused handovers, by their sender
 }
 
 // New returns a machine that knows no other node.
@@ -176,8 +193,8 @@ func New(c Config) *Machine {
 	return m
 }
 
-// Tick lets time pass. It should be called about every 20 ms, or 100 ms while the machine is not Busy and
-// nothing has happened for some seconds.
+// Tick advances the machine's time. Call it about every 20 ms. Every 100 ms is enough while the machine is not Busy and
+// no event has occurred for some seconds.
 func (m *Machine) Tick(now time.Duration) []Effect {
 	m.now = max(m.now, now)
 	for _, boot := range m.sortedBoots {
@@ -195,14 +212,14 @@ func (m *Machine) Tick(now time.Duration) []Effect {
 	return m.finish()
 }
 
-// Sole reports whether all other members are out. No node can then take over during a stall of this process, so Stopped need
-// not be called.
+// Sole reports whether all other members are offline. No node can then take over during a stall of this process, so
+// Stopped need not be called.
 func (m *Machine) Sole() bool {
 	return !slices.ContainsFunc(m.sortedBoots, func(boot uint64) bool { return !m.members[boot].offline })
 }
 
-// Stopped says that this process stood still for so long that other nodes may have taken over. It decides
-// nothing until every member that is not out has said hello again.
+// Stopped reports to the machine that this process has stalled for so long that other nodes may have taken over its
+// partitions. The node decides no checks until every member that is not offline has sent a new Hello.
 func (m *Machine) Stopped(now time.Duration) []Effect {
 	m.now = max(m.now, now)
 	m.stalled = true
@@ -227,7 +244,8 @@ func (m *Machine) Stopped(now time.Duration) []Effect {
 	return m.finish()
 }
 
-// pause stops the decisions or the claim of a partition. A handover still waits for its answer.
+// pause stops deciding checks for a partition, or aborts its claim. A handover in progress still waits for its
+// response.
 func (m *Machine) pause(i int) {
 	switch p := &m.parts[i]; {
 	case p.role == Holds || p.awaitsMerge():
@@ -237,7 +255,7 @@ func (m *Machine) pause(i int) {
 	}
 }
 
-// resume ends the pause after Stopped.
+// resume ends the pause that Stopped began, once all members have reconnected and Config.MinNodes is confirmed.
 func (m *Machine) resume() {
 	isolated := !slices.ContainsFunc(m.sortedBoots, func(boot uint64) bool { return m.members[boot].inbound })
 	awaitsPeers := isolated && m.now-m.stalledAt < resumeDelay
@@ -251,8 +269,8 @@ func (m *Machine) resume() {
 	m.unpause()
 }
 
-// unpause lets this node decide again, but not for partitions that have a newer holder. It does nothing while there is
-// another reason for the pause.
+// unpause resumes the paused partitions, and gives up those that have a newer owner by now. It leaves them paused while
+// this node is still stalled or below Config.MinNodes.
 func (m *Machine) unpause() {
 	m.placementStale = true
 	if m.stalled || m.belowMin {
@@ -262,7 +280,8 @@ func (m *Machine) unpause() {
 		switch p := &m.parts[i]; {
 		case p.role != Paused:
 		case m.hasNewerOwner(p, p.epoch), m.hasMinimum() && p.latest.After(p.epoch):
-			// If the newer owner is out, a claim finds its replica, which has the usage of the majority.
+			// With MinNodes, step down even if the newer owner is offline: a claim then finds that owner's replica,
+			// which has the usage of the majority.
 			m.stepDown(i, p.latest)
 		case m.now < p.mergeDeadline:
 			m.setRole(i, Frozen, p.epoch, Offered)
@@ -272,15 +291,15 @@ func (m *Machine) unpause() {
 	}
 }
 
-// Busy reports whether this node waits for something that no event may announce, so that Tick should be called
-// as often as it says.
+// Busy reports whether the machine is waiting for something that may depend only on time, so that Tick should be called
+// at its shorter interval.
 func (m *Machine) Busy() bool {
 	joiningOrLeaving := m.notReady != "" || m.self.State != Active
 	movesPartitions := m.frozen > 0 || len(m.claims) > 0
 	return joiningOrLeaving || m.stalled || m.belowMin || movesPartitions
 }
 
-// NotReady says why this node is not ready for checks, or "". A node that is ready stays so until it leaves.
+// NotReady returns why this node is not ready for checks, or "" if it is. A ready node stays ready until it leaves.
 func (m *Machine) NotReady() string { return m.notReady }
 
 func (m *Machine) checkReady() {
@@ -288,7 +307,7 @@ func (m *Machine) checkReady() {
 	case m.self.State >= Leaving:
 		m.notReady = "leaving the cluster"
 	case m.self.State == Active && m.belowMin:
-		m.notReady = "" // the next node of an ordered start waits for this one
+		m.notReady = "" // if nodes start one by one, the next starts only once this one is ready
 	case m.self.State == Active && m.notReady != "":
 		m.notReady = m.partitionWaitReason()
 	case m.self.State == Joining:
@@ -304,8 +323,8 @@ func (m *Machine) send(to uint64, message Message) {
 	}
 }
 
-// broadcast sends a message to all members to which a stream is open. Others learn the same from the hello
-// when theirs opens.
+// broadcast sends a message to every online member to which a stream is open. The other members get the same
+// information from the Hello when their stream opens.
 func (m *Machine) broadcast(message Message) {
 	for _, boot := range m.sortedBoots {
 		if !m.members[boot].offline {
@@ -314,7 +333,7 @@ func (m *Machine) broadcast(message Message) {
 	}
 }
 
-// finish works out what follows from an event, and returns all effects.
+// finish ends every event: it updates placement and partitions as needed, and returns the accumulated effects.
 func (m *Machine) finish() []Effect {
 	m.enforceMinNodes()
 	for m.activate(); m.placementStale; m.activate() {
@@ -333,7 +352,7 @@ func (m *Machine) finish() []Effect {
 	return effects
 }
 
-// flush sends the messages that were gathered for many partitions.
+// flush sends the messages that were batched across partitions during the event.
 func (m *Machine) flush() {
 	for _, to := range sortedKeys(m.accepts) {
 		m.send(to, Accepted{m.accepts[to]})

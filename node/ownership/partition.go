@@ -2,7 +2,7 @@ package ownership
 
 import "fmt"
 
-// setRole changes the role of this node for a partition, and resets what belonged to the role before.
+// setRole changes this node's role for a partition, and clears the state that belonged to the previous role.
 func (m *Machine) setRole(i int, r Role, e Epoch, why Cause) {
 	p := &m.parts[i]
 	if p.role == Frozen && p.nextOwner != 0 {
@@ -26,17 +26,17 @@ func (m *Machine) setRole(i int, r Role, e Epoch, why Cause) {
 	m.emit(SetRole{i, r, e, why})
 }
 
-// hold makes this node the holder of a partition, in a new epoch.
+// becomeOwner makes this node the owner of a partition in a new epoch, and queues the announcement.
 func (m *Machine) becomeOwner(i int, e Epoch, why Cause) {
 	p := &m.parts[i]
 	m.setRole(i, Holds, e, why)
 	p.latest, p.dropSent = e, false
-	p.replicaBoot = m.self.Boot // for the time after this term
+	p.replicaBoot = m.self.Boot // when another node takes over, this node has the next best buckets
 	m.announcements = append(m.announcements, Holding{i, e})
 }
 
-// release turns the buckets of a partition that was handed over into a replica. The next holder has them, or
-// it is out and this node has the best replica.
+// finishHandover ends this node's ownership of a frozen partition, and turns its buckets into a replica. Either the
+// next owner has accepted the partition, or the next owner is offline and this node has the best replica.
 func (m *Machine) finishHandover(i int, why Cause) {
 	p := &m.parts[i]
 	next := p.nextEpoch
@@ -47,10 +47,10 @@ func (m *Machine) finishHandover(i int, why Cause) {
 	m.setRole(i, None, Epoch{}, why)
 	p.waitingSince = m.now
 	m.observeEpoch(i, next)
-	m.helloPending = m.helloPending || m.isOwnerOffline(next) // no other node knows that this one gave it up
+	m.helloPending = m.helloPending || m.isOwnerOffline(next) // otherwise no node would learn that this node gave it up
 	p.version, p.source = Version{Complete: true, Epoch: ownEpoch, Seq: ownerSeq}, to
 	p.mayBeAhead = m.isOwnerOffline(next)
-	// If the next holder has passed the partition on, it keeps the replica itself.
+	// If the next owner has already passed the partition on, that node keeps the replica, and this one is not needed.
 	passedOn := m.hasNewerOwner(p, next)
 	p.awaitsDrop = !passedOn && (m.config.Replicas > 0 || m.isOwnerOffline(next))
 	if !p.awaitsDrop && !m.retainsReplicas() {
@@ -60,10 +60,11 @@ func (m *Machine) finishHandover(i int, why Cause) {
 	}
 }
 
-// adopt notes an epoch that this node has heard of.
+// observeEpoch records an epoch of a partition, if it is newer than the latest known one.
 func (m *Machine) observeEpoch(i int, e Epoch) {
 	if p := &m.parts[i]; e.After(p.latest) {
-		// A claim that this node would have refused leaves the former owner deciding.
+		// This node would have refused a claim against an owner that is online. That owner may still be deciding
+		// checks.
 		claimedFromLiveOwner := !e.isHandover() && e.Boot != p.latest.Boot && !m.isOwnerOffline(p.latest)
 		p.contested = p.contested || claimedFromLiveOwner
 		p.trackReplicaNode(e)
@@ -71,7 +72,7 @@ func (m *Machine) observeEpoch(i int, e Epoch) {
 	}
 }
 
-// settleAll brings every partition closer to where it should be, as far as that is possible now.
+// reconcileAll calls reconcile for every partition.
 func (m *Machine) reconcileAll() {
 	if m.placementStale || m.intendedOwners == nil {
 		return // finish computes placement first, and then calls this again
@@ -81,8 +82,8 @@ func (m *Machine) reconcileAll() {
 	}
 }
 
-// settleSome does the same for some partitions, in turn. A change that only time brings can wait for a few
-// ticks.
+// reconcileSome reconciles the next few partitions, round robin. Steps that depend only on time can wait for a few
+// ticks, so a tick need not visit all partitions.
 func (m *Machine) reconcileSome() {
 	for range (len(m.parts) + sweepTicks - 1) / sweepTicks {
 		m.sweepCursor = (m.sweepCursor + 1) % len(m.parts)
@@ -90,7 +91,8 @@ func (m *Machine) reconcileSome() {
 	}
 }
 
-// settle takes the next steps that are possible now for one partition.
+// reconcile moves one partition towards its intended state: it takes whichever steps of replication, handover, merging
+// and routing are possible now.
 func (m *Machine) reconcile(i int) {
 	if m.placementStale || m.intendedOwners == nil {
 		return
@@ -116,9 +118,9 @@ func (m *Machine) reconcile(i int) {
 			m.setRole(i, Holds, p.epoch, Resumed)
 		}
 	case p.role == Frozen && m.isOwnerOffline(p.nextEpoch) && m.hasNewerOwner(p, p.epoch):
-		m.stepDown(i, p.latest) // the next holder is out, and never said that it took the partition
+		m.stepDown(i, p.latest) // the next owner went offline without responding, and a third node owns it
 	case p.role == Frozen && m.isOwnerOffline(p.nextEpoch):
-		m.finishHandover(i, Yielded) // the next owner has not accepted it
+		m.finishHandover(i, Yielded) // the next owner went offline without responding
 	case p.role == Frozen && !m.stalled:
 		m.maintainReplicas(i)
 		m.sendHandover(i)
@@ -135,8 +137,8 @@ func (m *Machine) reconcile(i int) {
 	m.updateRoute(i)
 }
 
-// keepReplicas keeps a replica at the node that should hold the partition, or at the heir if that is this
-// node. The previous replica stays until the new one is complete.
+// maintainReplicas replicates an owned partition to the right node: to the next owner if the partition has to move, or
+// else to its replica node. The previous replica is kept until the new one is complete.
 func (m *Machine) maintainReplicas(i int) {
 	p := &m.parts[i]
 	placedHere := m.intendedOwner(i) == m.self.Boot
@@ -174,7 +176,7 @@ func (m *Machine) maintainReplicas(i int) {
 	}
 }
 
-// replicaAt returns the index of the replica that a boot keeps, or -1. Boot 0 finds an unused one.
+// replicaAt returns the index in p.replicas of the replica on a member, or -1. A boot of 0 finds an unused entry.
 func (p *partition) replicaAt(boot uint64) int {
 	for index, r := range p.replicas {
 		if r.boot == boot {
@@ -184,7 +186,8 @@ func (p *partition) replicaAt(boot uint64) int {
 	return -1
 }
 
-// spareReplica returns the index of the replica that is needed least.
+// spareReplica returns the index in p.replicas to use for a new replica: an unused entry, or else preferably an
+// incomplete one.
 func (p *partition) spareReplica() int {
 	for index, r := range p.replicas {
 		if r.boot == 0 {
@@ -211,7 +214,8 @@ func (m *Machine) stopReplica(i, index int) {
 	}
 }
 
-// dropOthers tells all nodes but the heir to drop their replicas, once.
+// dropOtherReplicas queues a Drop of the partition for all members except the exempt one, which stores the replica. It
+// does nothing if that Drop was already sent.
 func (m *Machine) dropOtherReplicas(i int, exempt uint64) {
 	if p := &m.parts[i]; !p.dropSent || p.dropExempt != exempt {
 		p.dropSent, p.dropExempt = true, exempt
@@ -219,7 +223,7 @@ func (m *Machine) dropOtherReplicas(i int, exempt uint64) {
 	}
 }
 
-// dropAt repeats that to a boot whose stream is new, so it may not have heard it.
+// resendDrops repeats earlier Drop messages to a member whose stream has just opened, since it may have missed them.
 func (m *Machine) resendDrops(boot uint64) {
 	byReplica := map[uint64][]Holding{}
 	for i := range m.parts {
@@ -234,8 +238,9 @@ func (m *Machine) resendDrops(boot uint64) {
 	}
 }
 
-// mayDrop reports whether a boot is told to drop a replica, because another boot keeps one, or none does. A replica that has
-// stopped following this node may still be the only one: after a stall, or while all other members seem to be out.
+// mayDrop reports whether a member may be sent a Drop, given that exempt stores the replica, or that no member does if
+// exempt is 0. In that case active members keep their replicas, unless replication is off. After a stall, or while all
+// other members seem offline, a replica that no longer follows this node may still be the only one.
 func (m *Machine) mayDrop(boot, exempt uint64) bool {
 	if exempt == 0 && m.config.Replicas > 0 {
 		return m.members[boot].State != Active
@@ -243,7 +248,7 @@ func (m *Machine) mayDrop(boot, exempt uint64) bool {
 	return boot != exempt
 }
 
-// Copied says that a boot has received all buckets of a partition, so its replica is complete.
+// Copied records that a member has received all buckets of a partition, so its replica is complete.
 func (m *Machine) Copied(i int, boot uint64) []Effect {
 	if at := m.parts[i].replicaAt(boot); at >= 0 {
 		m.parts[i].replicas[at].complete = true
@@ -252,7 +257,8 @@ func (m *Machine) Copied(i int, boot uint64) []Effect {
 	return m.finish()
 }
 
-// offer freezes a partition that another node should hold, once that node has a complete replica.
+// offer starts the handover of a partition to its intended owner, once that node has a complete replica. It freezes the
+// partition, or queues it if maxFrozen handovers are in progress.
 func (m *Machine) offer(i int) {
 	p := &m.parts[i]
 	to := m.intendedOwner(i)
@@ -273,7 +279,7 @@ func (m *Machine) offer(i int) {
 	m.sendHandover(i)
 }
 
-// offerQueued does so for partitions that had to wait since too many were being handed over.
+// offerQueued starts the handovers that had to wait because maxFrozen was reached.
 func (m *Machine) offerQueued() {
 	m.handoverEnded = false
 	if !m.handoverQueued || m.placementStale || m.intendedOwners == nil {
@@ -291,8 +297,8 @@ func (m *Machine) offerQueued() {
 	}
 }
 
-// handOver sends the handover of a frozen partition. It does so once on each stream, since the one before may
-// not have arrived.
+// sendHandover queues the Handover message for a frozen partition. It is sent once per stream, since a message on an
+// earlier stream may have been lost.
 func (m *Machine) sendHandover(i int) {
 	p := &m.parts[i]
 	if at := p.replicaAt(p.nextOwner); p.offered || at < 0 || !p.replicas[at].complete {
@@ -308,8 +314,8 @@ func (m *Machine) sendHandover(i int) {
 	h.From = append(h.From, p.epoch)
 }
 
-// routeTo says where checks of a partition go: to the holder, or to the node that should hold it if no holder
-// is known.
+// updateRoute emits a Route if the destination of a partition's checks has changed. They go to the owner, or to the
+// intended owner if no online owner is known.
 func (m *Machine) updateRoute(i int) {
 	p := &m.parts[i]
 	r := Route{Partition: i, To: m.intendedOwner(i), Epoch: p.latest}
@@ -325,7 +331,8 @@ func (m *Machine) updateRoute(i int) {
 	}
 }
 
-// Wanted says that a check needs a partition that should be held here and is not. It is then claimed at once.
+// Wanted records that a check is waiting for a partition that this node should own but does not. The claim then skips
+// its usual delay.
 func (m *Machine) Wanted(i int) []Effect {
 	placedHere := m.intendedOwners != nil && m.intendedOwner(i) == m.self.Boot
 	if p := &m.parts[i]; p.role == None && !p.wanted && placedHere {
@@ -335,7 +342,7 @@ func (m *Machine) Wanted(i int) []Effect {
 	return m.finish()
 }
 
-// Learn says that another node has named the holder of a partition, by its epoch.
+// Learn records an epoch of a partition, and so its owner, that another node has reported.
 func (m *Machine) Learn(i int, e Epoch) []Effect {
 	if e.After(m.parts[i].latest) && !m.parts[i].role.owns() {
 		m.observeEpoch(i, e)
@@ -344,9 +351,9 @@ func (m *Machine) Learn(i int, e Epoch) []Effect {
 	return m.finish()
 }
 
-// TakesCopy reports whether buckets that a holder has sent go into the replica here, and notes its new
-// version. start says that the holder begins to send all buckets. end says that the replica then has every
-// change up to number seq.
+// TakesCopy reports whether buckets that an owner has sent should be applied to the local replica, and if so updates
+// the replica's version. start is true if the owner is beginning a transfer of all buckets. end is true if the replica
+// then has every change up to the sequence number seq.
 func (m *Machine) TakesCopy(from uint64, i int, e Epoch, seq uint64, start, end bool) bool {
 	x, p := m.members[from], &m.parts[i]
 	if x == nil || !x.inbound || p.role.owns() || p.latest.After(e) {
@@ -373,21 +380,23 @@ func (m *Machine) TakesCopy(from uint64, i int, e Epoch, seq uint64, start, end 
 	return true
 }
 
-// A replica can be kept in order: see package bucket. It is then up to date with whatever its holder has told
-// this node last, so that nothing need be noted for each partition that changes.
+// A replica can follow its owner's journal, a single stream of changes for many partitions (package bucket calls such a
+// replica "in order"). Its version is then the last sequence number of that journal, so the machine needs no update for
+// each partition that changes.
 
-// InOrder says that this node has put a replica in order, after TakesCopy has agreed to it.
+// InOrder records that the local replica of a partition now follows its owner's journal of changes. TakesCopy must have
+// accepted the replica first.
 func (m *Machine) InOrder(i int) { m.parts[i].journaled = true }
 
-// Told says that the replicas in order from a boot have every change up to number seq.
+// Told records that all local replicas that follow a member's journal have every change up to the sequence number seq.
 func (m *Machine) Told(from, seq uint64) {
 	if x := m.members[from]; x != nil {
 		x.lastSeen, x.journalSeq = m.now, seq
 	}
 }
 
-// Broken says that a replica from a boot has got out of order. It lacks changes until the boot begins to send
-// all buckets again.
+// Broken records that a local replica has missed a change from a member's journal. It is incomplete until that member
+// sends all buckets again.
 func (m *Machine) Broken(from uint64, i int) {
 	if p := &m.parts[i]; p.journaled && p.source == from {
 		m.stopJournal(i)
@@ -395,13 +404,14 @@ func (m *Machine) Broken(from uint64, i int) {
 	}
 }
 
-// outOfOrder fixes the version of a replica. What Told reports from now on does not count for it.
+// stopJournal detaches the local replica from its owner's journal. The replica keeps its current version, which later
+// calls of Told no longer advance.
 func (m *Machine) stopJournal(i int) {
 	p := &m.parts[i]
 	p.version, p.journaled = m.replicaVersion(p), false
 }
 
-// allOutOfOrder says so for all replicas from a boot, since its stream has ended.
+// stopJournals calls stopJournal for all replicas that follow a member's journal, because its stream has ended.
 func (m *Machine) stopJournals(boot uint64) {
 	for i := range m.parts {
 		if p := &m.parts[i]; p.journaled && p.source == boot {
@@ -410,7 +420,7 @@ func (m *Machine) stopJournals(boot uint64) {
 	}
 }
 
-// copyOf returns the version of the replica that this node keeps.
+// replicaVersion returns the version of the local replica, including the changes that it has got from a journal.
 func (m *Machine) replicaVersion(p *partition) Version {
 	v := p.version
 	if x := m.members[p.source]; p.journaled && x != nil && v.Complete {
@@ -419,7 +429,8 @@ func (m *Machine) replicaVersion(p *partition) Version {
 	return v
 }
 
-// waitsFor says how many partitions an active node still has to come to hold before it is ready, or "".
+// partitionWaitReason returns a readiness message that says how many partitions an active node has yet to take over, or
+// "" if it has them all.
 func (m *Machine) partitionWaitReason() string {
 	missing, placed := 0, 0
 	for i := range m.parts {

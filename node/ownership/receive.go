@@ -2,7 +2,7 @@ package ownership
 
 import "time"
 
-// Hear takes a message from a boot. None counts before its Hello.
+// Hear handles a message from the member with the boot ID from. Messages before that member's Hello are ignored.
 func (m *Machine) Hear(now time.Duration, from uint64, message Message) []Effect {
 	m.now = max(m.now, now)
 	if h, ok := message.(Hello); ok {
@@ -48,7 +48,7 @@ func (m *Machine) Hear(now time.Duration, from uint64, message Message) []Effect
 	return m.finish()
 }
 
-// Hears reports whether what a boot sends counts.
+// Hears reports whether this node accepts messages from a member: its stream is open, and its Hello has arrived.
 func (m *Machine) Hears(boot uint64) bool {
 	x := m.members[boot]
 	return x != nil && x.inbound
@@ -60,7 +60,7 @@ func (m *Machine) learnMembers(members []Member) {
 	}
 }
 
-// greeted takes the Hello of a new stream, which has all that its sender knows.
+// handleHello handles the first message of a new stream, which has the sender's view of members and partitions.
 func (m *Machine) handleHello(from uint64, h Hello) {
 	m.learnMembers(h.Members)
 	x := m.members[from]
@@ -84,7 +84,7 @@ func (m *Machine) handleHello(from uint64, h Hello) {
 	}
 	m.handleAnnounce(x, h.Held)
 	for i := range m.parts {
-		// The old stream may have lost this handover or its answer, so it is offered again.
+		// The handover or its response may have been lost with the old stream, so offer it again.
 		if p := &m.parts[i]; p.role == Frozen && p.nextOwner == from {
 			p.offered = false
 		}
@@ -92,14 +92,14 @@ func (m *Machine) handleHello(from uint64, h Hello) {
 	m.resendClaims(from)
 }
 
-// announced takes note of what another node holds.
+// handleAnnounce records which partitions another member owns, and resolves conflicts with this node's own roles.
 func (m *Machine) handleAnnounce(x *member, owned []Holding) {
 	for _, h := range owned {
 		i, p := h.Partition, &m.parts[h.Partition]
 		switch {
 		case p.role == Frozen && p.nextOwner != 0 && h.Epoch.After(p.epoch):
-			// The next holder may have taken the partition, and have passed it on. Then it has what was spent
-			// here, and needs no stash. The answer to the handover will tell.
+			// The next owner may have accepted the partition and passed it on. It then already has this node's usage,
+			// so there is nothing to merge. Wait for its response to the handover.
 		case p.role.owns() && h.Epoch.After(p.epoch):
 			m.stepDown(i, h.Epoch)
 		case p.role.owns() && p.epoch.After(h.Epoch):
@@ -117,7 +117,8 @@ func (m *Machine) handleAnnounce(x *member, owned []Holding) {
 	}
 }
 
-// handed answers a handover: it takes each partition, or refuses it.
+// handleHandover accepts or refuses each partition of a handover. An offer that arrives again gets the same response as
+// before.
 func (m *Machine) handleHandover(x *member, h Handover) {
 	for n, part := range h.Parts {
 		i := part.Partition
@@ -146,8 +147,8 @@ func (m *Machine) handleHandover(x *member, h Handover) {
 	}
 }
 
-// replicateAnew starts the replica at a former holder anew. That node has only heard by now that its handover
-// was accepted. Before, it took no changes for a replica, and did not obey when it was told to drop it.
+// restartReplica replicates a partition to its former owner from scratch. That node learns only now that its handover
+// was accepted. Until then it ignored both replicated changes and Drop messages for the partition.
 func (m *Machine) restartReplica(i int, former uint64) {
 	p := &m.parts[i]
 	if at := p.replicaAt(former); at >= 0 {
@@ -157,26 +158,26 @@ func (m *Machine) restartReplica(i int, former uint64) {
 	m.reconcile(i)
 }
 
-// takes reports whether this node becomes the holder by a handover. One that was answered before is not taken
-// again; handed repeats the answer.
+// acceptsHandover reports whether this node takes over a partition that a member offers. It returns false for an offer
+// that it has already responded to; handleHandover then repeats the response.
 func (m *Machine) acceptsHandover(x *member, part Holding, from Epoch) bool {
 	i, p := part.Partition, &m.parts[part.Partition]
 	switch {
 	case !part.Epoch.After(x.accepted[i]), !part.Epoch.After(x.refused[i]):
 		return false
 	case part.Epoch.Counter <= p.latest.Counter, p.latest.After(from):
-		// This node knows a newer epoch, so TakesCopy has ignored the sender's last changes. The sender learns of that
-		// epoch from its owner, or from a claim if that owner is out.
+		// This node knows a newer epoch, so TakesCopy has ignored the sender's last changes. The sender will learn of
+		// that epoch from its owner, or from a claim if that owner is offline.
 		return false
-	case m.belowMin && x.State < Leaving: // the sender can go on deciding
+	case m.belowMin && x.State < Leaving: // this node could not decide checks, and the sender still can
 		return false
 	}
 	hasAllBuckets := p.version.Complete && p.version.Epoch == from
 	return m.self.State < Leaving && !m.stalled && hasAllBuckets
 }
 
-// refused takes the answer of a node that does not take a partition. This node decides for it again, unless
-// it has heard of a newer holder.
+// handleRefused handles the refusal of a handover. This node resumes deciding checks for the partition, unless it has
+// learned of a newer owner.
 func (m *Machine) handleRefused(from uint64, r Refused) {
 	for _, h := range r.Parts {
 		p := &m.parts[h.Partition]
@@ -191,7 +192,8 @@ func (m *Machine) handleRefused(from uint64, r Refused) {
 			}
 			m.setRole(h.Partition, role, p.epoch, Resumed)
 			p.retryAt = m.now + resendInterval
-			// It may have refused because its replica lacks something. If it is leaving too, that replica may be the last one.
+			// The receiver may have refused because its replica is missing changes, so rebuild that replica. Keep it if
+			// the receiver is leaving too, since it may be the last one.
 			if at := p.replicaAt(from); at >= 0 && m.members[from].State < Leaving {
 				m.stopReplica(h.Partition, at)
 			}
@@ -200,7 +202,7 @@ func (m *Machine) handleRefused(from uint64, r Refused) {
 	}
 }
 
-// dropCopies drops replicas, since the holder of their partitions has said so.
+// handleDrop drops the local replicas of partitions at their owner's request.
 func (m *Machine) handleDrop(x *member, d Drop) {
 	m.handleAnnounce(x, d.Parts)
 	for _, h := range d.Parts {

@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// A node can keep its buckets on disk. After a start it has them as replicas of all partitions, with the epochs
-// that it knew. Claims compare replicas anyway, so after a stop of all nodes each partition goes on from the
-// newest one that any node has kept.
+// A node can save its buckets to disk. After a restart it treats them as replicas, with the epochs that it knew. A
+// claim always picks the best replica, so after a full cluster restart each partition continues from the newest state
+// that any node has saved.
 //
-// For this, the nodes that were there before the stop should be there again. A node waits for them before it
-// claims anything, but not for ever. If one comes later, its replica may be newer than the one that the
-// holder went on from. So it sends that replica to the holder as a stash: see merge.go. A node of an older release
-// does so only when the holder recalls it.
+// That works best if all nodes from before the restart are back, so a node waits up to restartWait for them before it
+// claims anything. A node that comes later may have a newer replica than the one that the owner started from. It sends
+// that replica to the owner for merging: see merge.go. A node of an older release does so only when the owner requests
+// it with Recall.
 
-// gathering is how long a node waits for nodes that were in the cluster when it stopped.
+// restartWait is how long a restarted node waits for the nodes that were in the cluster when it stopped.
 const restartWait = 10 * time.Second
 
-// Kept is what a node has kept of a partition.
+// Kept is the ownership state of a partition that a node saves to disk.
 type Kept struct {
-	Last    Epoch   // the newest that it had heard of
-	Version Version // of its buckets; the zero Version if it has none
+	Last    Epoch   // the newest epoch that the node knew of
+	Version Version // version of the saved buckets, or zero if there are none
 }
 
-// Restore gives the machine what this node has kept of a partition. It comes before all events.
+// Restore loads the saved state of a partition. It must be called before any event.
 func (m *Machine) Restore(i int, k Kept) {
 	p := &m.parts[i]
 	p.latest = k.Last
@@ -32,12 +32,12 @@ func (m *Machine) Restore(i int, k Kept) {
 	p.mayBeAhead = k.Version != Version{}
 }
 
-// worth returns how a claim ranks the replica that a boot has. The snapshot of a former owner beats the snapshots of its
-// replicas. But if the cluster has kept running, a replica has followed that owner until it ended, and the snapshot can be
-// much older.
+// rankReplica returns the version by which a claim ranks a member's replica. Normally the former owner's snapshot on
+// disk beats the snapshots of its replicas. But if the cluster has kept running, a live replica has followed that owner
+// until it stopped, and the owner's snapshot can be much older, so it ranks last within its epoch.
 //
-// If this node has yielded the partition to a newer owner, its own buckets are in its stash, which it merges after any claim.
-// Only a replica of a later epoch can add usage to them, so only such a replica has a rank, even if it is incomplete.
+// If this node has stepped down for a newer owner, it has set its own buckets aside, and merges them after any claim.
+// Only a replica of a later epoch can add usage to them, so only such a replica gets a rank, even if it is incomplete.
 func (m *Machine) rankReplica(p *partition, v Version, boot uint64) Version {
 	steppedDown := p.version.Epoch.Boot == m.self.Boot && p.version.Seq == 0
 	if steppedDown && !v.Epoch.After(p.version.Epoch) {
@@ -50,8 +50,9 @@ func (m *Machine) rankReplica(p *partition, v Version, boot uint64) Version {
 	return v
 }
 
-// unfetchedLog returns the boot that has the last owner's disk, if a claim has preferred a replica to it, or 0. That replica may
-// come from a snapshot, which is older than the owner's log. So with Config.MinNodes the new owner waits for both.
+// unfetchedLog returns the member that has restarted from the last owner's disk, if the claim has preferred another
+// replica to it, or else 0. The preferred replica may come from a snapshot that is older than the owner's log of
+// changes. So with Config.MinNodes, the new owner waits for both. Without it, the result is always 0.
 func (m *Machine) unfetchedLog(i int) uint64 {
 	p := &m.parts[i]
 	ownersDisk := Version{Complete: true, Epoch: p.latest, Seq: ownerSeq}
@@ -64,7 +65,8 @@ func (m *Machine) unfetchedLog(i int) uint64 {
 	return 0
 }
 
-// Await names the nodes that were in the cluster when this node stopped. It comes before all events.
+// Await sets the ids of the nodes that were in the cluster when this node stopped, so that claims wait for them. It
+// must be called before any event.
 func (m *Machine) Await(ids []string) {
 	m.awaited = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == m.self.ID })
 	m.neverReturned = slices.Clone(m.awaited)
@@ -73,10 +75,10 @@ func (m *Machine) Await(ids []string) {
 	}
 }
 
-// Gathered reports whether all nodes of Await have come back, and so merge what they have kept.
+// Gathered reports whether all nodes passed to Await have come back, so that the usage on their disks gets merged.
 func (m *Machine) Gathered() bool { return len(m.neverReturned) == 0 }
 
-// Keep returns what this node should keep of a partition.
+// Keep returns the ownership state of a partition to save to disk.
 func (m *Machine) Keep(i int) Kept {
 	p := &m.parts[i]
 	if p.role.owns() {
@@ -85,14 +87,15 @@ func (m *Machine) Keep(i int) Kept {
 	return Kept{p.latest, m.replicaVersion(p)}
 }
 
-// Companions returns the ids of the nodes that may have what this one lacks: all members that have not left,
-// and those that have left while they were the last holder of a partition, as when all nodes leave at once.
+// Companions returns the ids to pass to Await after a restart: the nodes that may have usage which this node lacks.
+// These are the members that are online, and those that were the last owner of a partition even if they have left, as
+// happens when all nodes shut down at once.
 func (m *Machine) Companions() []string {
 	wasOwner := map[uint64]bool{}
 	for i := range m.parts {
 		wasOwner[m.parts[i].latest.Boot] = true
 	}
-	ids := append([]string{m.self.ID}, m.awaited...) // one that is still missing may come after the next stop
+	ids := append([]string{m.self.ID}, m.awaited...) // a node that is still missing may return after the next restart
 	for _, boot := range m.sortedBoots {
 		x := m.members[boot]
 		present := x.State < Left && !x.offline
@@ -103,8 +106,9 @@ func (m *Machine) Companions() []string {
 	return ids
 }
 
-// missing returns the awaited nodes that are not there yet: claims ask only nodes with streams in both
-// directions. After a while they are not expected any more.
+// missingNodes returns the ids passed to Await whose nodes are not back yet. A node is back once it has streams in both
+// directions, since only then can it vote on claims. The first call starts the restartWait, and after a further
+// memberRetention the nodes are no longer expected.
 func (m *Machine) missingNodes() (ids []string) {
 	if len(m.awaited) > 0 && m.awaitDeadline == 0 {
 		m.awaitDeadline = m.now + restartWait
@@ -121,13 +125,14 @@ func (m *Machine) missingNodes() (ids []string) {
 	return m.awaited
 }
 
-// gathers reports whether claims have to wait for awaited nodes. In a cluster that has kept running, they are not part of
-// a full restart, and the other nodes do not wait for them either.
+// awaitsNodes reports whether claims have to wait for nodes from before the restart. They do not if this node has
+// rejoined a running cluster: that is no full cluster restart, and the other members do not wait for those nodes
+// either.
 func (m *Machine) awaitsNodes() bool {
 	return len(m.missingNodes()) > 0 && m.now < m.awaitDeadline && !m.rejoined
 }
 
-// gathersFor says which nodes this node waits for, or "".
+// nodeWaitReason returns a readiness message that names the nodes for which claims are waiting, or "".
 func (m *Machine) nodeWaitReason() string {
 	if !m.awaitsNodes() {
 		return ""
@@ -135,9 +140,9 @@ func (m *Machine) nodeWaitReason() string {
 	return "waiting up to " + restartWait.String() + " for nodes that were in the cluster before it stopped: " + strings.Join(m.missingNodes(), ", ")
 }
 
-// recall recalls replicas from a node whose stream is new, if its histories may have gone on without this
-// node: it was missing when this node claimed partitions, or had fallen silent. This comes before the node is
-// told to drop its replicas.
+// recallReplicas requests the replicas of a newly connected member if they may have diverged from this node's buckets:
+// the member was missing or unresponsive when this node claimed partitions. It must run before the member is sent a
+// Drop for those replicas.
 func (m *Machine) recallReplicas(x *member) {
 	m.neverReturned = slices.DeleteFunc(m.neverReturned, func(id string) bool { return id == x.ID })
 	if m.recalls[x.ID] {
@@ -146,7 +151,8 @@ func (m *Machine) recallReplicas(x *member) {
 	}
 }
 
-// recalled puts kept replicas into the stash, since a holder has gone on from older ones.
+// handleRecall queues the local replicas of these partitions for merging at their owner, which has continued from older
+// state.
 func (m *Machine) handleRecall(parts []int) {
 	for _, i := range parts {
 		if p := &m.parts[i]; p.mayBeAhead && !p.role.owns() {
@@ -156,12 +162,12 @@ func (m *Machine) handleRecall(parts []int) {
 	}
 }
 
-// keepsAll reports whether replicas stay although no node needs them, since this node keeps them on disk and is
-// about to end.
+// retainsReplicas reports whether this node keeps replicas that no other node needs, because it is shutting down and
+// will save them to disk.
 func (m *Machine) retainsReplicas() bool { return m.config.Keeps && m.self.State >= Leaving }
 
-// MayBeReplaced reports whether this node is back from a stall or a network partition, and has yet to hear whether others have taken
-// its partitions over. What it has decided before may then be missing there.
+// MayBeReplaced reports whether this node is recovering from a stall or a network partition, and does not know yet
+// whether other nodes have taken over its partitions. Such new owners would lack the usage that this node has allowed.
 func (m *Machine) MayBeReplaced() bool {
 	isReturning := func(boot uint64) bool {
 		x := m.members[boot]
@@ -171,15 +177,15 @@ func (m *Machine) MayBeReplaced() bool {
 	return recovering || slices.ContainsFunc(m.sortedBoots, isReturning)
 }
 
-// Custody says for what of a partition this node answers.
+// Custody describes which usage of a partition this node is responsible for.
 type Custody struct {
 	Owned bool
-	Stash bool   // it has yet to be delivered
-	Kept  bool   // the replica may have what the owner lacks
-	Owner uint64 // boot of the owner, if this node has a replica
+	Stash bool   // this node has set buckets aside that the owner has yet to receive
+	Kept  bool   // the local replica may have usage that the owner lacks
+	Owner uint64 // boot ID of the owner if this node has a replica, or else 0
 }
 
-// Custody returns that of a partition.
+// Custody returns which usage of a partition this node is responsible for.
 func (m *Machine) Custody(i int) Custody {
 	p := &m.parts[i]
 	c := Custody{Owned: p.role.owns(), Stash: p.hasStash(), Kept: p.mayBeAhead}

@@ -1,26 +1,26 @@
 package ownership
 
-// A Place is what a node knows of one partition.
+// A Place is this node's view of one partition.
 type Place struct {
 	Role     Role
-	Epoch    Epoch  // newest heard of
-	Owner    string // id of the node that should hold it
-	Holder   string // id of the newest holder that this node has heard of, or "" if that is out
-	Heir     string // of a partition that this node holds
-	Copied   bool   // the heir has a complete replica
-	Copy     bool   // this node keeps a replica,
-	Complete bool   // which is complete
+	Epoch    Epoch  // the newest known epoch
+	Owner    string // id of the intended owner
+	Holder   string // id of the latest known owner, or "" if that node is offline
+	Heir     string // id of the node that should store the replica; set only on the owner
+	Copied   bool   // the node named by Heir has a complete replica
+	Copy     bool   // this node stores a replica
+	Complete bool   // this node's replica is complete
 
-	// WithoutZoneCopy says that this node has a zone and holds the partition, and no other zone has a complete replica.
-	// Below the minimum, it is also set for a replica whose owner is out.
+	// WithoutZoneCopy is true if this node has a zone and owns the partition, and no other zone has a complete replica.
+	// Below Config.MinNodes, it is also true for a replica whose owner is offline.
 	WithoutZoneCopy bool
 
-	// Unmerged says that this node may have usage that the owner lacks: a stash that is not delivered, or a replica from
-	// disk or from a failed node, which will become one.
+	// Unmerged is true if this node may have usage that the owner lacks: buckets that it has yet to deliver for
+	// merging, or a replica from disk or from a failed node, which it will deliver later.
 	Unmerged bool
 }
 
-// Place returns what this node knows of a partition.
+// Place returns this node's view of a partition.
 func (m *Machine) Place(i int) Place {
 	p := &m.parts[i]
 	place := Place{Role: p.role, Epoch: p.latest, Copy: p.hasReplica(), Complete: p.version.Complete}
@@ -35,17 +35,17 @@ func (m *Machine) Place(i int) Place {
 	return place
 }
 
-// Counts are what a node knows of all partitions together.
+// Counts summarizes this node's view of all partitions.
 type Counts struct {
-	Roles   [Paused + 1]int // partitions by the role of this node
-	Copied  int             // held here, and the heir has a complete replica
-	Copies  int             // held by other nodes, and this node has a complete replica
-	Holders map[string]int  // partitions by the id of their newest holder, or "" if that is out
+	Roles   [Paused + 1]int // number of partitions in each role
+	Copied  int             // partitions that this node owns and that have a complete replica
+	Copies  int             // partitions of other owners of which this node has a complete replica
+	Holders map[string]int  // number of partitions by the id of their owner; "" for offline owners
 
-	WithoutZoneCopy int // see Place
+	WithoutZoneCopy int // number of partitions for which Place.WithoutZoneCopy is true
 }
 
-// Counts returns what this node knows of all partitions together.
+// Counts returns a summary of this node's view of all partitions.
 func (m *Machine) Counts() Counts {
 	c := Counts{Holders: map[string]int{}}
 	byOwner := map[uint64]int{}
@@ -68,7 +68,7 @@ func (m *Machine) Counts() Counts {
 	return c
 }
 
-// holder returns the boot that holds a partition, as far as this node knows, or 0 if that is out.
+// currentOwner returns the boot ID of a partition's owner as far as this node knows, or 0 if that node is offline.
 func (m *Machine) currentOwner(i int) uint64 {
 	p := &m.parts[i]
 	if p.role.owns() {
@@ -80,7 +80,7 @@ func (m *Machine) currentOwner(i int) uint64 {
 	return p.latest.Boot
 }
 
-// copied reports whether the heir of a partition that this node holds has a complete replica.
+// hasCompleteReplica reports whether a partition that this node owns has a complete replica on its replica node.
 func (m *Machine) hasCompleteReplica(i int) bool {
 	node, p := m.replicaNode(i), &m.parts[i]
 	at := p.replicaAt(node)

@@ -2,23 +2,26 @@ package ownership
 
 import "strings"
 
-// Zones leave placement alone, and change only the heir. The owner alone chooses its heir, and a claim fetches the best
-// replica from any node. So nodes need not agree on zones, and older releases need not know them.
+// Zones do not affect which node owns a partition, only where its replica goes. The owner chooses that node by itself,
+// and a claim fetches the best replica from any node. So nodes need not agree on zones, and older releases need not
+// know about them.
 //
-// An heir in another zone stays. Otherwise the replica goes to the node that would own the partition if the whole zone
-// were lost, so that such a failover fetches little.
+// If the usual replica node is already in another zone, it is used. Otherwise the replica goes to the node that would
+// own the partition if the owner's whole zone were lost, so that such a failover has little to fetch.
 //
-// The nodes of a small zone would receive the replicas of all others. Two rules keep them from evicting what they
-// would have kept without zones, and a replica that finds no room stays with the heir in its own zone:
+// The nodes of a small zone would receive the replicas of all other nodes. Two rules keep them from evicting buckets
+// that they would have kept without zones. A replica for which no other zone has room stays on its usual node.
 //
-//   - No node receives more than mostShare times the average number of replicas. Each owner keeps to its part of that.
-//   - A node of a smaller zone that is short of memory receives only the replicas that it would get without zones.
+//   - No node receives more than maxReplicaShare times the average number of replicas. Each owner enforces its part of
+//     that limit.
+//   - A node in a smaller zone that is low on memory receives only the replicas that it would get without zones.
 const maxReplicaShare = 2
 
-// Zones counts nodes by their zone. "" counts those without one.
+// Zones maps each zone to its number of nodes. The key "" counts nodes without a zone.
 type Zones map[string]int
 
-// Uneven reports whether the nodes of some zone are asked for more than 1.5 times the average number of replicas.
+// Uneven reports whether the zones differ so much in size that the nodes of one would have to store more than 1.5 times
+// the average number of replicas.
 func (z Zones) Uneven() bool {
 	named := 0
 	for zone, n := range z {
@@ -49,10 +52,10 @@ func (z Zones) Ambiguous() bool {
 	return len(folded) < len(z)
 }
 
-// Zones counts the nodes that partitions are placed on. The caller must not change the result.
+// Zones returns the number of active nodes in each zone. The caller must not modify the result.
 func (m *Machine) Zones() Zones { return m.zones }
 
-// InSmallZone reports whether another zone has more nodes than that of this node, which then gets extra replicas.
+// InSmallZone reports whether another zone has more nodes than this node's zone. This node then gets extra replicas.
 func (m *Machine) InSmallZone() bool {
 	for zone, n := range m.zones {
 		if zone != "" && m.config.Zone != "" && n > m.zones[m.config.Zone] {
@@ -76,13 +79,13 @@ func (m *Machine) zoneOf(boot uint64) string {
 	return m.config.Zone
 }
 
-// inOtherZone reports whether a boot is known to be in another zone than this node.
+// inOtherZone reports whether a member is known to be in a different zone from this node.
 func (m *Machine) inOtherZone(boot uint64) bool {
 	zone := m.zoneOf(boot)
 	return m.config.Zone != "" && zone != "" && zone != m.config.Zone
 }
 
-// spreadHeirs moves the heirs of this node's partitions to other zones.
+// spreadReplicas assigns the replicas of this node's partitions to nodes in other zones, as far as those have room.
 func (m *Machine) spreadReplicas() {
 	if m.config.Zone == "" || m.config.Replicas == 0 || m.self.State != Active {
 		return
@@ -114,8 +117,8 @@ func (m *Machine) spreadReplicas() {
 	}
 }
 
-// roomInOtherZones returns the sorted ids of the nodes in other zones, and by boot how many replicas this node may keep
-// at each.
+// roomInOtherZones returns the sorted ids of the nodes in other zones, and, by boot ID, how many replicas this node may
+// put on each of them.
 func (m *Machine) roomInOtherZones() (ids []string, room map[uint64]int) {
 	owned := 0
 	for _, owner := range m.intendedOwners {
@@ -148,8 +151,9 @@ func (m *Machine) roomiest(ids []string, room map[uint64]int) uint64 {
 	return best
 }
 
-// lacksZoneCopy reports whether this node has a zone, and owns a partition without a complete replica in another one.
-// Below the minimum no node takes over from a lost owner, so the node with its replica counts the partition.
+// lacksZoneReplica reports whether this node has a zone, and owns a partition that has no complete replica in another
+// zone. Below Config.MinNodes no node takes over from an offline owner, so the node with the replica reports the
+// partition instead.
 func (m *Machine) lacksZoneReplica(p *partition) bool {
 	if m.belowMin && m.hasOrphanedReplica(p) {
 		return m.config.Zone != ""
