@@ -28,6 +28,12 @@ func (l Lease) compareStamps(other Lease) int {
 	return cmp.Or(cmp.Compare(l.Stamp, other.Stamp), cmp.Compare(l.Writer, other.Writer), l.compare(other))
 }
 
+// compareReleases orders two tombstones of one lease by expiry. The stamps break a tie, so that the order of a merge does
+// not decide which one is kept.
+func (l Lease) compareReleases(other Lease) int {
+	return cmp.Or(cmp.Compare(l.Until, other.Until), l.compareStamps(other))
+}
+
 // ByID indexes the leases.
 func (all Leases) ByID() map[LeaseID]Lease {
 	found := make(map[LeaseID]Lease, len(all))
@@ -64,5 +70,5 @@ func (g *Ledger) joinLeases(other *Ledger) {
 		return
 	}
 	held := other.survivors(g.Held).union(g.survivors(other.Held), Lease.compareStamps)
-	g.Held, g.Released = held[max(0, len(held)-MaxLeases):], g.Released.union(other.Released, Lease.compare)
+	g.Held, g.Released = held[max(0, len(held)-MaxLeases):], g.Released.union(other.Released, Lease.compareReleases)
 }
