@@ -19,16 +19,20 @@ func (s Span) Overlaps(month Span) bool {
 // Follows reports whether s is the period after another. An edit of the time zone can leave some hours between them.
 func (s Span) Follows(previous Span) bool {
 	shorter, longer := min(s.End-s.Begin, previous.End-previous.Begin), max(s.End-s.Begin, previous.End-previous.Begin)
-	return s.Begin <= previous.End || longer/3 < shorter && s.Begin-previous.End <= min(zoneShift, shorter-int64(2*time.Hour))
+	similarLength := longer/3 < shorter
+	smallGap := s.Begin-previous.End <= min(zoneShift, shorter-int64(2*time.Hour))
+	return s.Begin <= previous.End || (similarLength && smallGap)
 }
 
 // Matches reports whether two periods are the same day, week, month or year, each in its own time zone.
 func (s Span) Matches(o Span) bool {
 	const hour = int64(time.Hour)
 	shorter, longer := min(s.End-s.Begin, o.End-o.Begin), max(s.End-s.Begin, o.End-o.Begin)
-	alike := shorter >= 23*hour && longer-shorter <= 2*hour || shorter >= shortestMonth && longer < 2*LongestMonth
-	most := min(shorter/2, zoneShift)
-	return alike && -most <= o.End-s.End && o.End-s.End < most
+	sameLength := shorter >= 23*hour && longer-shorter <= 2*hour // apart from daylight saving time
+	bothMonths := shorter >= shortestMonth && longer < 2*LongestMonth
+	maxShift := min(shorter/2, zoneShift)
+	endTogether := -maxShift <= o.End-s.End && o.End-s.End < maxShift
+	return (sameLength || bothMonths) && endTogether
 }
 
 // Counterpart returns the period that matches one of another time zone.
@@ -40,7 +44,9 @@ func (p Period) Counterpart(s Span) (_ Span, ok bool) {
 // Following returns the period in which a time lies, for a bucket whose previous period is known.
 func (p Period) Following(previous Span, t int64) Span {
 	s := p.At(t)
-	if p.day != 0 && previous.Overlaps(s) || previous.End < s.End && previous.Matches(s) {
+	dayChanged := p.day != 0 && previous.Overlaps(s)
+	zoneChanged := previous.End < s.End && previous.Matches(s)
+	if dayChanged || zoneChanged {
 		s = p.Around(s.End)
 	}
 	return p.Joined(previous, s)
@@ -48,7 +54,8 @@ func (p Period) Following(previous Span, t int64) Span {
 
 // Joined lets a period begin where the previous one has ended, if only a change of the billing day lies between them.
 func (p Period) Joined(previous, s Span) Span {
-	if p.day != 0 && previous.End < s.Begin && previous.End > s.Begin-LongestMonth && previous.Overlaps(p.find(s.Begin-1)) {
+	gapUnderAMonth := previous.End < s.Begin && previous.End > s.Begin-LongestMonth
+	if p.day != 0 && gapUnderAMonth && previous.Overlaps(p.find(s.Begin-1)) {
 		s.Begin = previous.End
 	}
 	return s

@@ -8,15 +8,15 @@ import (
 // A Clock is the wall clock, which periods, locks and tombstones follow. It may be wrong or be set back, so a Clock corrects it
 // and remembers how far periods have come. Its methods may be called concurrently.
 type Clock struct {
-	wall   func() time.Time
-	ahead  atomic.Int64            // how far wall is ahead of the corrected time, in nanoseconds
-	held   atomic.Int64            // after Set, the corrected time at made; otherwise 0
-	latest atomic.Int64            // see Latest
-	fell   atomic.Pointer[setback] // nil until the time has been behind latest
+	wall    func() time.Time
+	ahead   atomic.Int64            // how far wall is ahead of the corrected time, in nanoseconds
+	setTime atomic.Int64            // after Set, the corrected time at made; otherwise 0
+	latest  atomic.Int64            // see Latest
+	setback atomic.Pointer[setback] // nil until the time has been behind latest
 
-	made   time.Time    // for its monotonic reading
-	origin atomic.Int64 // the steady time at made, in Unix nanoseconds
-	synced atomic.Int64 // when CatchUp last ran, in nanoseconds since made
+	created time.Time    // for its monotonic reading
+	origin  atomic.Int64 // the steady time at made, in Unix nanoseconds
+	synced  atomic.Int64 // when CatchUp last ran, in nanoseconds since made
 }
 
 // A setback is the most by which the time has been behind one value of Latest.
@@ -24,7 +24,7 @@ type setback struct{ latest, by int64 }
 
 // NewClock returns a clock that reads the time from a function: time.Now, or that of a test.
 func NewClock(wall func() time.Time) *Clock {
-	c := &Clock{wall: wall, made: time.Now()}
+	c := &Clock{wall: wall, created: time.Now()}
 	c.origin.Store(c.UnixNano())
 	return c
 }
@@ -38,11 +38,11 @@ func (c *Clock) Now() time.Time { return time.Unix(0, c.UnixNano()) }
 // Correct says how far the time of this machine is ahead of the correct one. The clock then follows that of the machine.
 func (c *Clock) Correct(ahead time.Duration) {
 	c.ahead.Store(int64(ahead))
-	c.held.Store(0)
+	c.setTime.Store(0)
 }
 
 // Set gives the correct time. The clock then runs by the monotonic clock, and ignores jumps of the machine's.
-func (c *Clock) Set(now time.Time) { c.held.Store(now.UnixNano() - int64(time.Since(c.made))) }
+func (c *Clock) Set(now time.Time) { c.setTime.Store(now.UnixNano() - int64(time.Since(c.created))) }
 
 // Rewind drops Latest if it lies in the future.
 func (c *Clock) Rewind() {
@@ -78,14 +78,14 @@ func (c *Clock) Forget() bool {
 	known := c.latest.Load()
 	back := known - c.UnixNano()
 	if back > c.fallenBehind(known) {
-		c.fell.Store(&setback{known, back})
+		c.setback.Store(&setback{known, back})
 	}
 	return back > int64(MaxLag) && c.latest.CompareAndSwap(known, 0)
 }
 
 // fallenBehind returns the most by which Forget has found the time behind a value of Latest.
 func (c *Clock) fallenBehind(latest int64) int64 {
-	if s := c.fell.Load(); s != nil && s.latest == latest {
+	if s := c.setback.Load(); s != nil && s.latest == latest {
 		return s.by
 	}
 	return 0
@@ -94,29 +94,31 @@ func (c *Clock) fallenBehind(latest int64) int64 {
 // Stopped returns a clock that keeps showing the current time.
 func (c *Clock) Stopped() *Clock {
 	now := c.Now()
-	still := NewClock(func() time.Time { return now })
-	still.latest.Store(c.latest.Load())
-	still.fell.Store(c.fell.Load())
-	still.origin.Store(c.Steady())
-	return still
+	stopped := NewClock(func() time.Time { return now })
+	stopped.latest.Store(c.latest.Load())
+	stopped.setback.Store(c.setback.Load())
+	stopped.origin.Store(c.Steady())
+	return stopped
 }
 
 // UnixNano is Now in Unix nanoseconds.
 func (c *Clock) UnixNano() int64 {
-	if held := c.held.Load(); held != 0 {
-		return held + int64(time.Since(c.made))
+	if held := c.setTime.Load(); held != 0 {
+		return held + int64(time.Since(c.created))
 	}
 	return c.wall().UnixNano() - c.ahead.Load()
 }
 
 // Steady returns the time by which tombstones expire, in Unix nanoseconds. It does not follow a jump forward at once, since
 // the copies that a tombstone guards against age by monotonic clocks.
-func (c *Clock) Steady() int64 { return min(c.UnixNano(), c.origin.Load()+int64(time.Since(c.made))) }
+func (c *Clock) Steady() int64 {
+	return min(c.UnixNano(), c.origin.Load()+int64(time.Since(c.created)))
+}
 
 // CatchUp lets the steady time gain on the corrected time, at twice the real speed. It lags by at most MaxLag.
 // Calls may overlap: one then overwrites the gain of another.
 func (c *Clock) CatchUp() {
-	mono := int64(time.Since(c.made))
+	mono := int64(time.Since(c.created))
 	actual, elapsed := c.UnixNano()-mono, mono-c.synced.Swap(mono)
 	c.origin.Store(min(actual, max(c.origin.Load()+elapsed, actual-int64(MaxLag))))
 }

@@ -68,7 +68,8 @@ func zoneNamed(name string) (*time.Location, error) {
 	}
 	// Local means something else on each machine, and other names must not lead to other files.
 	loc, err := time.LoadLocation(name)
-	if err != nil || name == "" || name == "Local" || strings.ContainsAny(name, ". \x00") {
+	forbidden := name == "" || name == "Local" || strings.ContainsAny(name, ". \x00")
+	if err != nil || forbidden {
 		return nil, fmt.Errorf("%w %q: expected %s", ErrZone, name, suggestZone(name))
 	}
 	zones.Store(name, loc)
@@ -82,7 +83,9 @@ func suggestZone(name string) string {
 		words[i] = strings.ToUpper(word[:1]) + word[1:]
 	}
 	for _, other := range []string{strings.ToUpper(name), strings.Join(words, "/"), strings.Replace(strings.Join(words, "_"), "_", "/", 1)} {
-		if _, err := time.LoadLocation(other); err == nil && other != "" && other != name && other != "Local" && !strings.Contains(other, ".") {
+		_, err := time.LoadLocation(other)
+		forbidden := other == "" || other == "Local" || strings.Contains(other, ".")
+		if err == nil && !forbidden && other != name {
 			return other
 		}
 	}

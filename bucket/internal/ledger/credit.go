@@ -31,7 +31,7 @@ func (g *Ledger) redeemed(s *share) int64 {
 // AddCredit records the part of a refund that has found no usage.
 func (g *Ledger) AddCredit(w Writer, units, now int64) {
 	g.Write(w, 0, now)
-	s := g.of(w)
+	s := g.shareOf(w)
 	if s.credit.refunded <= g.ResetAt {
 		s.credit = credit{}
 	}
@@ -46,7 +46,7 @@ func (g *Ledger) raise(w Writer, deficit int64) {
 	if g.Sum() >= deficit {
 		return
 	}
-	spent := &g.of(w).spent.units
+	spent := &g.shareOf(w).spent.units
 	low, high := *spent, Add(*spent, MaxDeficit)
 	for high-low > 1 {
 		*spent = low + (high-low)/2
@@ -65,7 +65,7 @@ func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	if g.Sum() <= deficit {
 		return
 	}
-	spent := &g.of(w).spent.units
+	spent := &g.shareOf(w).spent.units
 	*spent = Add(*spent, -MaxDeficit/2)
 	g.raise(w, deficit)
 }
@@ -75,9 +75,9 @@ func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
 	if most <= 0 { // as for the repeat of a refund
 		return 0
 	}
-	own, before := g.of(w).writer, g.Sum()
+	own, before := g.shareOf(w).writer, g.Sum()
 	for _, was := range slices.Backward(slices.Clone(g.shares)) {
-		s := g.of(was.writer)
+		s := g.shareOf(was.writer)
 		units := min(most-(before-g.Sum()), s.credit.units-g.redeemed(s))
 		switch {
 		case units <= 0 || s.credit.refunded <= max(after, g.ResetAt):

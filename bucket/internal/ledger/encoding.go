@@ -52,14 +52,14 @@ func (g *Ledger) Encode() Text {
 // Head returns the first fields without decoding the rest.
 func (s Text) Head() (shares, reset, keep int64) {
 	r := Reader{Rest: s}
-	return r.Within(0, MaxShares), r.Time(), r.Time()
+	return r.head()
 }
 
 // SharesBefore counts the shares of the writers that began before w, without allocating.
 func (s Text) SharesBefore(w Writer) (n int) {
 	const otherFields = 8
 	r := Reader{Rest: s}
-	shares, _, _ := r.Within(0, MaxShares), r.Time(), r.Time()
+	shares, _, _ := r.head()
 	for ; n < int(shares) && Writer(r.Time()) < w&^TagMask; n++ {
 		for range otherFields {
 			r.Time()
@@ -71,7 +71,7 @@ func (s Text) SharesBefore(w Writer) (n int) {
 // HasCredit reports whether a share has a credit from after the last reset, without allocating.
 func (s Text) HasCredit() bool {
 	r := Reader{Rest: s}
-	shares, reset, _ := r.Within(0, MaxShares), r.Time(), r.Time()
+	shares, reset, _ := r.head()
 	for range shares {
 		if c := r.share().credit; c.units > 0 && c.refunded > reset {
 			return true
@@ -90,7 +90,8 @@ func (s Text) Decode() (g Ledger, ok bool) {
 	g.ResetAt, g.KeepUntil = r.Time(), r.Time()
 	for i := range g.shares {
 		g.shares[i] = r.share()
-		r.Bad = r.Bad || i > 0 && g.shares[i].writer <= g.shares[i-1].writer
+		unsorted := i > 0 && g.shares[i].writer <= g.shares[i-1].writer
+		r.Bad = r.Bad || unsorted
 	}
 	g.Held, g.Released = r.leases(), r.leases()
 	if r.Bad {
@@ -120,6 +121,10 @@ func (r *Reader) Within(least, most int64) int64 {
 func (r *Reader) Time() int64  { return r.Within(math.MinInt64, math.MaxInt64) }
 func (r *Reader) tally() tally { return tally{r.Time(), r.units()} }
 func (r *Reader) units() int64 { return r.Within(-MaxDeficit, MaxDeficit) }
+
+func (r *Reader) head() (shares, reset, keep int64) {
+	return r.Within(0, MaxShares), r.Time(), r.Time()
+}
 
 func (r *Reader) share() share {
 	return share{writer: Writer(r.Time()), last: r.Time(), spent: r.tally(), cleared: r.tally(), credit: credit{r.tally(), r.units()}}

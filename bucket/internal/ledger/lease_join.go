@@ -60,7 +60,9 @@ func (g *Ledger) survivors(others Leases) Leases {
 	return slices.DeleteFunc(slices.Clone(others), func(l Lease) bool {
 		i, known := g.find(l.Writer)
 		seen := known && l.Stamp <= g.shares[i].last
-		return released[l.ID] || g.ResetAt != 0 && l.Stamp <= g.ResetAt || seen && held[l.ID].Stamp == 0
+		wasReset := g.ResetAt != 0 && l.Stamp <= g.ResetAt
+		removed := seen && held[l.ID].Stamp == 0
+		return released[l.ID] || wasReset || removed
 	})
 }
 

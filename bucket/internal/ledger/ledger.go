@@ -84,16 +84,16 @@ func (g *Ledger) find(w Writer) (int, bool) {
 }
 
 // floor returns the collective writer, or 0.
-func (g *Ledger) floor() Writer {
-	if len(g.shares) > 0 && g.shares[0].writer.collective() {
+func (g *Ledger) aggregateWriter() Writer {
+	if len(g.shares) > 0 && g.shares[0].writer.isAggregate() {
 		return g.shares[0].writer
 	}
 	return 0
 }
 
 // of returns the share of a writer, and adds it if it is missing.
-func (g *Ledger) of(w Writer) *share {
-	i, found := g.find(max(w, g.floor()))
+func (g *Ledger) shareOf(w Writer) *share {
+	i, found := g.find(max(w, g.aggregateWriter()))
 	if !found {
 		g.shares = slices.Insert(g.shares, i, share{writer: w})
 	}
@@ -102,7 +102,7 @@ func (g *Ledger) of(w Writer) *share {
 
 // Write adds units to the share of a writer at a time, which is 0 if it is not known.
 func (g *Ledger) Write(w Writer, units, at int64) {
-	s := g.of(w)
+	s := g.shareOf(w)
 	if s.last <= g.ResetAt {
 		s.cleared = s.spent
 	}
@@ -137,7 +137,7 @@ func (g *Ledger) Revoke(w Writer, units, now int64) {
 			s.spent, units = tally{max(now, s.spent.refunded+1), s.spent.units - part}, units-part
 		}
 	}
-	from(g.of(w))
+	from(g.shareOf(w))
 	for i := range slices.Backward(g.shares) {
 		from(&g.shares[i])
 	}
@@ -163,22 +163,22 @@ func (g *Ledger) Expire() {
 
 // fold replaces the shares up to a collective writer with one. It reports whether a single writer was among them. With
 // dated, that share has the time of their last refund, so that it wins against a larger one from before the refund.
-func (g *Ledger) fold(floor Writer, dated bool) (blurred bool) {
-	n, folded := g.find(floor)
+func (g *Ledger) fold(aggregate Writer, dated bool) (hadSingleWriter bool) {
+	n, folded := g.find(aggregate)
 	if n == 0 || folded {
 		return false
 	}
-	all := share{writer: floor}
+	all := share{writer: aggregate}
 	for i := range n {
 		s := &g.shares[i]
 		all.spent.units, all.last = Add(Add(all.spent.units, g.value(s)), -g.redeemed(s)), max(all.last, s.last)
 		if dated {
 			all.spent.refunded = max(all.spent.refunded, s.spent.refunded, s.credit.refunded)
 		}
-		blurred = blurred || !s.writer.collective()
+		hadSingleWriter = hadSingleWriter || !s.writer.isAggregate()
 	}
 	g.shares = slices.Replace(g.shares, 0, n, all)
-	return blurred
+	return hadSingleWriter
 }
 
 // Compact replaces the shares of the writers that began before w with one, except for the newest few. That share is dated now, so
@@ -214,8 +214,8 @@ func (g *Ledger) Bound() {
 }
 
 // datedAt reports whether the ledger has a share of this collective writer that knows of a refund.
-func (g *Ledger) datedAt(floor Writer) bool {
-	return floor != 0 && g.floor() == floor && g.shares[0].refunded()
+func (g *Ledger) datedAt(aggregate Writer) bool {
+	return aggregate != 0 && g.aggregateWriter() == aggregate && g.shares[0].refunded()
 }
 
 // Join merges another ledger of the same limit into g. It reports whether the common part of both was known. If
@@ -224,11 +224,11 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 	g.ResetAt, g.KeepUntil = max(g.ResetAt, other.ResetAt), max(g.KeepUntil, other.KeepUntil)
 	other.ResetAt = g.ResetAt
 	g.joinLeases(&other)
-	floor := max(g.floor(), other.floor())
-	dated := g.datedAt(floor) || other.datedAt(floor) // false for usage from an older release, which takes the maximum
-	mine, theirs := g.fold(floor, dated), other.fold(floor, dated)
+	aggregate := max(g.aggregateWriter(), other.aggregateWriter())
+	dated := g.datedAt(aggregate) || other.datedAt(aggregate) // false for usage from an older release, which takes the maximum
+	mine, theirs := g.fold(aggregate, dated), other.fold(aggregate, dated)
 	for _, o := range other.shares {
-		s := g.of(o.writer)
+		s := g.shareOf(o.writer)
 		if s.last == 0 {
 			*s = o
 		}
@@ -236,7 +236,8 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 			s.credit = o.credit
 		}
 		// Writers that went on after their shares were compacted elsewhere have the better sum.
-		if o.writer.collective() && cmp.Compare(o.last, s.last)*cmp.Compare(o.spent.units, s.spent.units) > 0 {
+		laterIsLarger := cmp.Compare(o.last, s.last)*cmp.Compare(o.spent.units, s.spent.units) > 0
+		if o.writer.isAggregate() && laterIsLarger {
 			o.spent = tally{max(o.spent.refunded, s.spent.refunded), max(o.spent.units, s.spent.units)}
 		}
 		s.spent = s.spent.later(o.spent)
@@ -264,7 +265,7 @@ func (g *Ledger) OnlyTakesOf(w Writer) bool {
 // Include gives a writer a share, if there is room.
 func (g *Ledger) Include(w Writer) {
 	if len(g.shares) < MaxShares {
-		g.of(w)
+		g.shareOf(w)
 	}
 }
 
@@ -287,4 +288,4 @@ func (g *Ledger) LastWrite(w Writer) int64 {
 }
 
 // SetLastWrite sets what LastWrite returns.
-func (g *Ledger) SetLastWrite(w Writer, t int64) { g.of(w).last = t }
+func (g *Ledger) SetLastWrite(w Writer, t int64) { g.shareOf(w).last = t }

@@ -14,5 +14,6 @@ func WritersUntil(t time.Time) Writer { return Writer(t.UnixNano()) | TagMask }
 // Supersedes reports whether a bucket of another writer has to be ignored. An owner of an older release has had
 // that bucket since, and has left no record of its refunds, resets and releases.
 func (w Writer) Supersedes(other Writer) bool {
-	return w&Upgraded != 0 && other != 0 && (other.collective() || other.began() < w.began())
+	predatesW := other.isAggregate() || other.began() < w.began()
+	return w&Upgraded != 0 && other != 0 && predatesW
 }

@@ -13,7 +13,7 @@ const (
 	RandomBits        = Upgraded - 1
 )
 
-func (w Writer) collective() bool { return w&TagMask == TagMask }
+func (w Writer) isAggregate() bool { return w&TagMask == TagMask }
 
 // began returns the Unix time of the claim in nanoseconds, rounded down by up to 17 ms.
 func (w Writer) began() int64 { return int64(w &^ TagMask) }
