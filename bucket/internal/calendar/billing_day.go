@@ -2,21 +2,23 @@ package calendar
 
 import "time"
 
-// This file says where a period begins and ends after its billing day or its time zone has changed.
+// This file determines where a quota's period begins and ends after its billing day or its time zone has changed.
 
-// Months differ in length, and an edit of the time zone shifts them by less than zoneShift.
+// Bounds on the length of a month. A change of the time zone shifts a period by less than zoneShift.
 const (
 	shortestMonth = int64(27 * 24 * time.Hour)
 	LongestMonth  = int64(32 * 24 * time.Hour)
 	zoneShift     = int64(22 * time.Hour)
 )
 
-// Overlaps reports whether s is a billing period that ends within a month of another billing day.
+// Overlaps reports whether s is a monthly period that ends inside month, as happens if the two have different billing
+// days. An end that only a change of the time zone has shifted does not count.
 func (s Span) Overlaps(month Span) bool {
 	return s.End-s.Begin >= shortestMonth && s.End-month.Begin > zoneShift && s.End < month.End
 }
 
-// Follows reports whether s is the period after another. An edit of the time zone can leave some hours between them.
+// Follows reports whether no whole period lies between previous and s. A change of the time zone can leave a gap of
+// some hours between them.
 func (s Span) Follows(previous Span) bool {
 	shorter, longer := min(s.End-s.Begin, previous.End-previous.Begin), max(s.End-s.Begin, previous.End-previous.Begin)
 	similarLength := longer/3 < shorter
@@ -35,13 +37,16 @@ func (s Span) Matches(o Span) bool {
 	return (sameLength || bothMonths) && endTogether
 }
 
-// Counterpart returns the period that matches one of another time zone.
+// Counterpart returns the period of p that is the same day, week, month or year as s, which is from another time zone.
+// ok is false if there is none.
 func (p Period) Counterpart(s Span) (_ Span, ok bool) {
 	o := p.Around(s.End - min((s.End-s.Begin)/2, zoneShift) - 1)
 	return o, s.Matches(o)
 }
 
-// Following returns the period in which a time lies, for a bucket whose previous period is known.
+// Following returns the period for the time t, for a bucket whose previous period is known. If the billing day or the
+// time zone has changed, the previous period may already cover part of the one that contains t. The result is then the
+// next period, so that the bucket does not get the same quota twice.
 func (p Period) Following(previous Span, t int64) Span {
 	s := p.At(t)
 	dayChanged := p.day != 0 && previous.Overlaps(s)
@@ -52,7 +57,7 @@ func (p Period) Following(previous Span, t int64) Span {
 	return p.Joined(previous, s)
 }
 
-// Joined lets a period begin where the previous one has ended, if only a change of the billing day lies between them.
+// Joined extends s back to the end of previous, if the gap between them is only due to a change of the billing day.
 func (p Period) Joined(previous, s Span) Span {
 	gapUnderAMonth := previous.End < s.Begin && previous.End > s.Begin-LongestMonth
 	if p.day != 0 && gapUnderAMonth && previous.Overlaps(p.find(s.Begin-1)) {

@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// A Clock is the wall clock, which periods, locks and tombstones follow. It may be wrong or be set back, so a Clock corrects it
-// and remembers how far periods have come. Its methods may be called concurrently.
+// A Clock is the wall clock that quota periods, lockouts and tombstones follow. The machine's clock may be wrong or be
+// set back, so a Clock applies a correction, and remembers the start of the latest period. It is safe for concurrent
+// use.
 type Clock struct {
 	wall    func() time.Time
 	ahead   atomic.Int64            // how far wall is ahead of the corrected time, in nanoseconds
-	setTime atomic.Int64            // after Set, the corrected time at made; otherwise 0
+	setTime atomic.Int64            // after Set, the corrected time when the Clock was created; otherwise 0
 	latest  atomic.Int64            // see Latest
-	setback atomic.Pointer[setback] // nil until the time has been behind latest
+	setback atomic.Pointer[setback] // nil until the corrected time has been behind latest
 
-	created time.Time    // for its monotonic reading
-	origin  atomic.Int64 // the steady time at made, in Unix nanoseconds
-	synced  atomic.Int64 // when CatchUp last ran, in nanoseconds since made
+	created time.Time    // the base for monotonic time
+	origin  atomic.Int64 // what Steady would have returned at created, in Unix nanoseconds
+	synced  atomic.Int64 // when CatchUp last ran, in nanoseconds since created
 }
 
-// A setback is the most by which the time has been behind one value of Latest.
+// A setback records the furthest that the corrected time has been behind one value of Latest.
 type setback struct{ latest, by int64 }
 
 // NewClock returns a clock that reads the time from a function: time.Now, or that of a test.
@@ -35,29 +36,30 @@ func (c *Clock) Machine() time.Time { return c.wall() }
 // Now returns the corrected time.
 func (c *Clock) Now() time.Time { return time.Unix(0, c.UnixNano()) }
 
-// Correct says how far the time of this machine is ahead of the correct one. The clock then follows that of the machine.
+// Correct sets how far this machine's clock is ahead of the correct time. From then on, the Clock follows the machine's
+// clock with that offset.
 func (c *Clock) Correct(ahead time.Duration) {
 	c.ahead.Store(int64(ahead))
 	c.setTime.Store(0)
 }
 
-// Set gives the correct time. The clock then runs by the monotonic clock, and ignores jumps of the machine's.
+// Set sets the correct time. From then on, the Clock advances with the monotonic clock, and ignores jumps of the
+// machine's wall clock.
 func (c *Clock) Set(now time.Time) { c.setTime.Store(now.UnixNano() - int64(time.Since(c.created))) }
 
-// Rewind drops Latest if it lies in the future.
+// Rewind resets Latest to zero if it lies in the future.
 func (c *Clock) Rewind() {
 	if known := c.latest.Load(); known > c.UnixNano() {
 		c.latest.CompareAndSwap(known, 0)
 	}
 }
 
-// Latest returns the latest start of a period that was opened, in Unix nanoseconds. Another node that takes over
-// the buckets of this one needs it, in case its time is behind: a period that was over must not
-// begin again.
+// Latest returns the latest start of any quota period that a bucket has begun, in Unix nanoseconds. A node that takes
+// over this node's buckets needs it in case its own clock is behind: a period that has ended must not begin again.
 func (c *Clock) Latest() int64 { return c.latest.Load() }
 
-// Observe records the Latest of another node, or of an earlier run. One that came from a wrong clock is
-// ignored.
+// Observe raises Latest to the start of a period, which may come from another node or from before a restart. A value
+// more than MaxLag in the future is ignored, since it came from a wrong clock.
 func (c *Clock) Observe(latest int64) {
 	if latest > c.latest.Load() && latest-c.UnixNano() > int64(MaxLag) {
 		return
@@ -69,11 +71,12 @@ func (c *Clock) Observe(latest int64) {
 	}
 }
 
-// MaxLag is how far the time may be behind Latest and still not go back. If it is further behind, the later
-// time came from a clock that was wrong.
+// MaxLag is the furthest that the corrected time may be behind Latest while quotas still treat Latest as the current
+// time. If it is further behind, Latest is taken to have come from a wrong clock.
 const MaxLag = 24 * time.Hour
 
-// Forget drops Latest if it came from a wrong clock, and reports whether it has. It also records for In how far the time has gone back.
+// Forget resets Latest to zero if it is more than MaxLag in the future, and reports whether it did so. It also records
+// how far the time has gone back, which In needs.
 func (c *Clock) Forget() bool {
 	known := c.latest.Load()
 	back := known - c.UnixNano()
@@ -83,7 +86,7 @@ func (c *Clock) Forget() bool {
 	return back > int64(MaxLag) && c.latest.CompareAndSwap(known, 0)
 }
 
-// fallenBehind returns the most by which Forget has found the time behind a value of Latest.
+// fallenBehind returns the furthest that Forget has seen the corrected time behind this value of Latest.
 func (c *Clock) fallenBehind(latest int64) int64 {
 	if s := c.setback.Load(); s != nil && s.latest == latest {
 		return s.by
@@ -91,7 +94,7 @@ func (c *Clock) fallenBehind(latest int64) int64 {
 	return 0
 }
 
-// Stopped returns a clock that keeps showing the current time.
+// Stopped returns a copy of the clock that is frozen at the current time.
 func (c *Clock) Stopped() *Clock {
 	now := c.Now()
 	stopped := NewClock(func() time.Time { return now })
@@ -109,26 +112,27 @@ func (c *Clock) UnixNano() int64 {
 	return c.wall().UnixNano() - c.ahead.Load()
 }
 
-// Steady returns the time by which tombstones expire, in Unix nanoseconds. It does not follow a jump forward at once, since
-// the copies that a tombstone guards against age by monotonic clocks.
+// Steady returns the time by which tombstones expire, in Unix nanoseconds. If the wall clock jumps forward, Steady
+// follows only gradually, since the stale copies that a tombstone guards against expire by monotonic clocks.
 func (c *Clock) Steady() int64 {
 	return min(c.UnixNano(), c.origin.Load()+int64(time.Since(c.created)))
 }
 
-// CatchUp lets the steady time gain on the corrected time, at twice the real speed. It lags by at most MaxLag.
-// Calls may overlap: one then overwrites the gain of another.
+// CatchUp moves Steady towards the corrected time after a jump forward, so that Steady runs at twice the real speed and
+// lags by at most MaxLag. Concurrent calls are safe, but one may overwrite the progress of another.
 func (c *Clock) CatchUp() {
 	mono := int64(time.Since(c.created))
 	actual, elapsed := c.UnixNano()-mono, mono-c.synced.Swap(mono)
 	c.origin.Store(min(actual, max(c.origin.Load()+elapsed, actual-int64(MaxLag))))
 }
 
-// In returns the time for quotas with this period, in Unix nanoseconds. It does not go back by less
-// than a period, since users would get that period twice. If it goes back further, it does so at once:
-// otherwise nothing would refill until the time has caught up. It then skips no period when it comes near Latest again.
+// In returns the current time for quotas with this period, in Unix nanoseconds. If the clock is set back by up to one
+// period, and at most MaxLag, the result stays at Latest, so that users do not get a period twice. If the clock is set
+// back further, the result follows it at once, since otherwise nothing would refill until the clock had caught up. It
+// then keeps following the clock as that nears Latest again, so that no period is skipped.
 func (c *Clock) In(p Period) int64 { return c.InAt(p, c.UnixNano()) }
 
-// InAt is In for a caller that has just read UnixNano, so that a check reads the wall clock once less.
+// InAt is like In, but takes the result of UnixNano from the caller, which saves a check one read of the wall clock.
 func (c *Clock) InAt(p Period, now int64) int64 {
 	latest := c.latest.Load()
 	if latest > now && max(latest-now, c.fallenBehind(latest)) <= int64(min(p.Length(), MaxLag)) {
@@ -137,7 +141,7 @@ func (c *Clock) InAt(p Period, now int64) int64 {
 	return now
 }
 
-// A Moment is when something happens to a bucket.
+// A Moment is the time of an operation on a bucket: a monotonic reading, and the wall clock to read if it is needed.
 type Moment struct {
 	Mono  int64 // nanoseconds since the store was made; never goes back
 	Clock *Clock

@@ -18,10 +18,10 @@ import (
 // A Period is how often a quota refills. Periods follow each other without a gap. They can be
 // compared with ==.
 type Period struct {
-	every time.Duration // counted from 1970-01-01 UTC; 0 if the calendar counts
+	every time.Duration // fixed length, counted from 1970-01-01 UTC; 0 for calendar periods
 	unit  string        // one of calendarUnits
-	zone  string        // name of the time zone whose calendar counts
-	day   uint8         // see OnDay
+	zone  string        // name of the time zone of a calendar period
+	day   uint8         // billing day of a monthly period, or 0: see OnDay
 }
 
 // calendarUnits are the periods whose length depends on the calendar.
@@ -59,14 +59,14 @@ func InZone(unit, zone string) (Period, error) {
 	return Period{unit: unit, zone: zone}, nil
 }
 
-// zones has the time zones that were used, by name.
+// zones caches the loaded time zones by name.
 var zones sync.Map
 
 func zoneNamed(name string) (*time.Location, error) {
 	if known, ok := zones.Load(name); ok {
 		return known.(*time.Location), nil
 	}
-	// Local means something else on each machine, and other names must not lead to other files.
+	// "Local" differs from machine to machine, and a name must not be a path to some other file.
 	loc, err := time.LoadLocation(name)
 	forbidden := name == "" || name == "Local" || strings.ContainsAny(name, ". \x00")
 	if err != nil || forbidden {
@@ -76,7 +76,7 @@ func zoneNamed(name string) (*time.Location, error) {
 	return loc, nil
 }
 
-// suggestZone returns the name of a time zone that may have been meant by a wrong one, or examples.
+// suggestZone returns the time zone that a misspelled name probably means, or else a text with examples.
 func suggestZone(name string) string {
 	words := strings.FieldsFunc(strings.ToLower(name), func(r rune) bool { return r == '/' || r == '_' || r == ' ' })
 	for i, word := range words {
@@ -118,8 +118,8 @@ type Span struct{ Begin, End int64 }
 // Has reports whether a time lies in the period.
 func (s Span) Has(t int64) bool { return s.Begin <= t && t < s.End }
 
-// spans has the last span that was requested, by calendar Period. To find one takes ten times as long as a
-// decision, and nearly all checks need the current one.
+// spans caches the last requested Span of each calendar Period. Computing one takes ten times as long as deciding a
+// check, and nearly all checks need the current one.
 var spans sync.Map
 
 // At returns the period in which a time lies, given in Unix nanoseconds.
@@ -141,7 +141,7 @@ func (p Period) At(t int64) Span {
 	return s
 }
 
-// Around is At for calendar periods, without updating the cache.
+// Around is like At, but does not update the cache. Use it for times outside the current period.
 func (p Period) Around(t int64) Span {
 	if p.every > 0 {
 		return p.At(t)
@@ -173,7 +173,7 @@ func (p Period) find(t int64) Span {
 	}
 	for s := (Span{Begin: dayBegins(date, loc)}); ; s.Begin = s.End {
 		date = p.after(date)
-		// The period may be over although clocks show its last day: if they were set back over midnight, that
+		// The period may be over although local time shows its last day: if clocks are set back across midnight, that
 		// day comes again.
 		s.End = dayBegins(date, loc)
 		if t < s.End {
@@ -210,12 +210,13 @@ func dayBegins(date time.Time, loc *time.Location) int64 {
 	if date.Year() > lastYear {
 		return math.MaxInt64
 	}
-	t := date.Add(-26 * time.Hour).In(loc) // no clock shows the date yet
+	t := date.Add(-26 * time.Hour).In(loc) // early enough that no time zone has reached the date
 	for {
 		_, offset := t.Zone()
-		_, end := t.ZoneBounds() // until then the offset holds
+		_, end := t.ZoneBounds() // the offset is valid until end
 		if !end.IsZero() && !end.After(t) {
-			end = t.Add(time.Hour) // after 2037, on the last day of a leap year, the library names the moment itself
+			// After 2037, on the last day of a leap year, ZoneBounds returns an end that is not after t.
+			end = t.Add(time.Hour)
 		}
 		at := date.Add(-time.Duration(offset) * time.Second)
 		if at.Before(t) {
@@ -228,10 +229,10 @@ func dayBegins(date time.Time, loc *time.Location) int64 {
 	}
 }
 
-// Length returns how long the longest of these periods is, or a little more.
+// Length returns an upper bound for the length of one of these periods.
 func (p Period) Length() time.Duration {
 	const day = 24 * time.Hour
-	switch p.unit { // clocks may be set back meanwhile
+	switch p.unit { // the bounds allow for clocks being set back, as at the end of daylight saving time
 	case "day":
 		return day + 2*time.Hour
 	case "week":
@@ -253,7 +254,8 @@ var ErrLimit = errors.New("limit cannot be represented")
 // maxRuleShift is the most by which an update of time zone data moves a midnight.
 const maxRuleShift = int64(3 * time.Hour)
 
-// Align returns the boundary that an end stands for, which may have been computed with other time zone data.
+// Align corrects the end of a period that may have been computed with another version of the time zone data. It returns
+// the boundary of p within maxRuleShift of end, or end itself if there is none.
 func (p Period) Align(end int64) int64 {
 	if p.every > 0 || end <= 0 || end == math.MaxInt64 {
 		return end

@@ -6,16 +6,19 @@ import (
 	"time"
 )
 
-// A PeriodID names a period by a time in its first millisecond, in Unix nanoseconds. So of the current periods of several
-// quotas, the greatest id names them all. The low bits have the length of the period, since the quota may have another
-// one when the id comes back. Zero names none.
+// A PeriodID identifies a period by a time within its first millisecond, in Unix nanoseconds. So among the current
+// periods of several quotas, the greatest id is a time that lies in all of them. The low bits encode the period's
+// length, since the quota may have been given another period by the time a client sends the id back. Zero means no
+// period.
 type PeriodID int64
 
 const (
-	// The length is a count of one of lengthUnits, rounded up. The largest one stands for any longer period.
+	// lengthMask selects the bits that encode the length: a count of one of lengthUnits, rounded up. All ones stands
+	// for a period that is too long for that.
 	lengthMask = 1<<19 - 1
 	maxUnits   = lengthMask / int64(len(lengthUnits))
-	// earliestID is before the time of any working clock. So a cut id or a word is no period.
+	// earliestID is earlier than the time of any working clock. Smaller ids are invalid, so that a truncated id or an
+	// ordinary word does not parse as a period.
 	earliestID = int64(10 * 365 * 24 * time.Hour)
 )
 

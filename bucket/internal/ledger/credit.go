@@ -2,15 +2,15 @@ package ledger
 
 import "slices"
 
-// A credit is what a writer could not refund of a quota, because the bucket had less usage. The tokens may have been
-// taken under another writer whose copy has yet to arrive, or a node may still owe them. So the credit offsets such usage,
-// and nothing else.
+// A credit is the part of a quota refund that exceeded the bucket's known usage. The tokens may have been taken under
+// another writer whose copy has not been merged yet, or their charge may still be on its way from another node. The
+// credit cancels such usage when it arrives, and no other usage.
 type credit struct {
 	tally
-	seen int64 // usage of the other writers that it does not offset
+	seen int64 // the other writers' usage that was already known, which the credit does not cancel
 }
 
-// others returns the usage of the other writers that had begun when a share got its credit.
+// others returns the usage of the other writers that already existed when the given share got its credit.
 func (g *Ledger) others(of *share) (units int64) {
 	for i := range g.shares {
 		if s := &g.shares[i]; s != of && s.writer.began() < of.credit.refunded {
@@ -20,7 +20,7 @@ func (g *Ledger) others(of *share) (units int64) {
 	return units
 }
 
-// redeemed returns how much usage the credit of a share offsets.
+// redeemed returns how much of the other writers' usage the credit of a share cancels.
 func (g *Ledger) redeemed(s *share) int64 {
 	if s.credit.refunded <= g.ResetAt {
 		return 0
@@ -28,7 +28,7 @@ func (g *Ledger) redeemed(s *share) int64 {
 	return max(min(Add(g.others(s), -s.credit.seen), s.credit.units), 0)
 }
 
-// AddCredit records the part of a refund that has found no usage.
+// AddCredit records, for the writer w, the part of a refund that exceeded the bucket's usage.
 func (g *Ledger) AddCredit(w Writer, units, now int64) {
 	g.Write(w, 0, now)
 	s := g.shareOf(w)
@@ -40,8 +40,8 @@ func (g *Ledger) AddCredit(w Writer, units, now int64) {
 	s.credit.seen = Add(g.others(s), -redeemed)
 }
 
-// raise raises the share of w until the shares add up to a deficit. What is left of a credit after a merge would
-// otherwise offset the takes that follow.
+// raise increases the share of w until Sum reaches deficit. After a merge, an unused credit could otherwise cancel new
+// takes. Credits make Sum non-linear, so raise finds the amount by binary search.
 func (g *Ledger) raise(w Writer, deficit int64) {
 	if g.Sum() >= deficit {
 		return
@@ -59,7 +59,8 @@ func (g *Ledger) raise(w Writer, deficit int64) {
 	*spent = high
 }
 
-// Refund lowers the share of w by so many units, and by what raise has added to them, so that the shares add up to a deficit.
+// Refund lowers the share of w by units. If raise had added more to cancel out a credit, Refund removes that too, so
+// that Sum equals deficit, the bucket's usage after the refund.
 func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	g.Write(w, -units, now)
 	if g.Sum() <= deficit {
@@ -70,9 +71,10 @@ func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	g.raise(w, deficit)
 }
 
-// Redeem refunds up to so many units that w has just written, from the credits that date from after a time. It returns how many.
+// Redeem applies unused credits to a late charge that w has just written, because its refund has arrived first. It
+// uses only credits recorded after the given time, and returns the units refunded, which do not exceed most.
 func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
-	if most <= 0 { // as for the repeat of a refund
+	if most <= 0 { // for example, when a refund is retried
 		return 0
 	}
 	own, before := g.shareOf(w).writer, g.Sum()
@@ -85,8 +87,8 @@ func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
 			s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
 			g.Write(w, -units, now)
 		case w.began() >= s.credit.refunded:
-			// Only its writer may change a credit, or two sides of a network partition could both use it up. So the units move to
-			// a writer that is old enough to be offset by it.
+			// Only its own writer may change a credit, or both sides of a network partition could use it up. So move
+			// the units to an alias of w that is old enough for the credit to cancel them.
 			earlier := w.alias(s.writer)
 			g.Write(w, -units, now)
 			g.Write(earlier, units, now)

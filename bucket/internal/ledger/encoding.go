@@ -17,7 +17,7 @@ import (
 // All numbers are signed varints, and all times are Unix nanoseconds.
 type Text string
 
-// Valid reports whether the text can have come from a store.
+// Valid reports whether the text is a well-formed ledger.
 func (s Text) Valid() bool {
 	_, ok := s.Decode()
 	return ok
@@ -49,7 +49,7 @@ func (g *Ledger) Encode() Text {
 	return Text(b)
 }
 
-// Head returns the first fields without decoding the rest.
+// Head returns the number of shares, ResetAt and KeepUntil, without decoding the rest.
 func (s Text) Head() (shares, reset, keep int64) {
 	r := Reader{Rest: s}
 	return r.head()
@@ -100,13 +100,13 @@ func (s Text) Decode() (g Ledger, ok bool) {
 	return g, true
 }
 
-// A Reader reads varints. It returns zeros from the first invalid field on.
+// A Reader reads varints from Rest. At the first invalid field it sets Bad, and from then on returns zeros.
 type Reader struct {
 	Rest Text
 	Bad  bool
 }
 
-// Within reads a number in a range.
+// Within reads a number, which is invalid unless it is between least and most, inclusive.
 func (r *Reader) Within(least, most int64) int64 {
 	n, size := binary.Varint([]byte(r.Rest[:min(len(r.Rest), binary.MaxVarintLen64)]))
 	if size <= 0 || n < least || n > most {
@@ -117,7 +117,7 @@ func (r *Reader) Within(least, most int64) int64 {
 	return n
 }
 
-// Time reads any number.
+// Time reads a timestamp, or any other number that needs no range check.
 func (r *Reader) Time() int64  { return r.Within(math.MinInt64, math.MaxInt64) }
 func (r *Reader) tally() tally { return tally{r.Time(), r.units()} }
 func (r *Reader) units() int64 { return r.Within(-MaxDeficit, MaxDeficit) }

@@ -12,15 +12,16 @@ import (
 // MaxLeases is the most leases that a bucket can have.
 const MaxLeases = 10_000
 
-// A LeaseID names the slots that one check has taken. The node that receives the check draws it at random: so a check that
-// is sent twice takes one slot, and nobody else can guess it.
+// A LeaseID identifies the slots that one check has taken. The node that receives the check chooses it at random, so a
+// check that is forwarded twice takes only one slot, and no other client can guess the id.
 type LeaseID [16]byte
 
 // A Lease is one taken slot, or one hit of a window.
 type Lease struct {
 	ID    LeaseID
-	Until int64 // when it expires, on the monotonic clock; Unix time for a released one
-	// Who acquired or renewed it last, and when: see lease_join.go. Both are 0 from older releases.
+	Until int64 // expiry on the monotonic clock; for a released lease, the Unix time until which it stays listed
+	// Writer and Stamp identify the last acquire or renewal: see lease_join.go. Both are 0 for leases from older
+	// releases.
 	Writer Writer
 	Stamp  int64
 }
@@ -30,7 +31,7 @@ func (l Lease) compare(other Lease) int {
 	return cmp.Or(cmp.Compare(l.Until, other.Until), slices.Compare(l.ID[:], other.ID[:]))
 }
 
-// Leases are those of one bucket, sorted by expiry.
+// Leases is the list of one bucket's leases, sorted by expiry.
 type Leases []Lease
 
 // Find returns the position of a lease, or -1.
@@ -38,7 +39,7 @@ func (all Leases) Find(id LeaseID) int {
 	return slices.IndexFunc(all, func(l Lease) bool { return l.ID == id })
 }
 
-// With returns the leases with one more, or with a later end of one that is there. They may share memory.
+// With adds a lease, or replaces the one with the same id. The result may share memory with the receiver.
 func (all Leases) With(l Lease) Leases { return all.Without(l.ID).Insert(l) }
 
 // Insert adds a lease whose id is not in the list yet.
@@ -73,7 +74,7 @@ type LeaseText string
 
 const leaseBytes = len(LeaseID{}) + 8
 
-// Valid reports whether the text can have come from a store.
+// Valid reports whether the text has a whole number of leases, and at most MaxLeases.
 func (s LeaseText) Valid() bool { return len(s)%leaseBytes == 0 && len(s) <= MaxLeases*leaseBytes }
 
 // Len returns how many leases there are.
@@ -113,7 +114,7 @@ func (all Leases) IDs() map[LeaseID]bool {
 	return ids
 }
 
-// LeasesOf returns leases with these ends, or those that expire last if there are too many.
+// LeasesOf builds a sorted list from expiry times by id. Beyond MaxLeases, it keeps the leases that expire last.
 func LeasesOf(ends map[LeaseID]int64) Leases {
 	all := make(Leases, 0, len(ends))
 	for id, until := range ends {

@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// Leases merge as an observed-remove set. Each acquire or renewal stamps its lease, and the ledger has the last stamp
-// of each writer. A copy that has seen a stamp and lacks its lease knows that the lease has ended, at no cost for each
-// release. That does not cover a lease that was acquired or renewed on the other side of a network partition, so a
-// bucket also lists some released leases by id.
+// Leases merge as an observed-remove set. Each acquire or renewal stamps its lease with a time, and the ledger has the
+// last stamp of each writer. A copy that has seen a stamp but does not have its lease knows that the lease has ended,
+// so most releases need no record. That does not cover a lease that was acquired or renewed on the other side of a
+// network partition, so a bucket also lists some released leases by id, as tombstones.
 
-// Trim shortens a list of released leases in place. The newest go, which another side of a network partition is least likely
-// to have. The last entry stays, since it says how long the bucket is needed.
+// Trim shortens a list of released leases in place, to the given length. It drops those with the newest stamps,
+// which the other side of a network partition is least likely to hold. The entry that expires last stays, since it
+// determines how long the bucket must be kept.
 func (all Leases) Trim(most int) Leases {
 	if last := len(all) - 1; last == most {
 		all = all.Without(slices.MaxFunc(all[:last], Lease.compareStamps).ID)
@@ -43,7 +44,7 @@ func (all Leases) ByID() map[LeaseID]Lease {
 	return found
 }
 
-// union returns each lease of both once, in the version that is greater by compare.
+// union merges two lists. Of two leases with the same id, it keeps the one that is greater by compare.
 func (all Leases) union(others Leases, compare func(a, b Lease) int) Leases {
 	found := all.ByID()
 	for _, l := range others {
@@ -66,7 +67,8 @@ func (g *Ledger) survivors(others Leases) Leases {
 	})
 }
 
-// joinLeases merges the leases of another ledger into g, before their shares are merged.
+// joinLeases merges the leases of another ledger into g. It must run before the shares are merged, since they record
+// which stamps each side has seen.
 func (g *Ledger) joinLeases(other *Ledger) {
 	if len(g.Held)+len(other.Held)+len(other.Released) == 0 {
 		return

@@ -15,34 +15,35 @@ import (
 	"slices"
 )
 
-// MaxDeficit bounds what any bucket lacks, in units.
+// MaxDeficit bounds the deficit of any bucket: its capacity minus its current level, in units.
 const MaxDeficit = 1 << 62
 
-// MaxShares bounds the ledger of a bucket. A key gains a share with each failover or full restart after which it
-// is used.
+// MaxShares bounds the number of per-writer counters (shares) in a ledger. A bucket gains one with each failover or
+// full cluster restart after which it is used.
 const MaxShares = 32
 
 // A Ledger says which writer has used how much of a bucket. All of its times are Unix nanoseconds.
 type Ledger struct {
-	shares    []share // sorted by writer; only the first can be collective
+	shares    []share // sorted by writer; only the first can be an aggregate of several writers
 	ResetAt   int64   // time of the last reset, or 0
-	KeepUntil int64   // until then an older copy could undo a refund or reset; quotas go by their period instead
+	KeepUntil int64   // keep the bucket until then, or an older copy could undo a refund or reset; quotas use their period
 
-	Held, Released Leases // of a concurrency limit or a window
+	Held, Released Leases // the current leases and the tombstones of a concurrency limit or a window
 }
 
-// A share is what one writer has used.
+// A share is the usage counter of one writer.
 type share struct {
 	writer  Writer
-	spent   tally // only the writer changes it, unless the limit is a rate that refills
-	cleared tally // the value of spent that a reset has seen
+	spent   tally // net usage; only the writer changes it, except for the refill and refunds of a rate
+	cleared tally // the value of spent at the last reset, which no longer counts
 	credit  credit
 	last    int64 // time of the last write; for a rate, of the first one since the last reset
 }
 
 func (s *share) refunded() bool { return s.spent.refunded != 0 || s.credit.refunded != 0 }
 
-// A tally is a net amount. It only grows between two refunds, so two tallies of one writer show which is later.
+// A tally is a net amount. It only grows between two refunds, so comparing the refund time and then the units shows
+// which of two tallies of one writer is later.
 type tally struct {
 	refunded int64 // time of the last refund, or 0
 	units    int64 // negative if the writer has refunded what others took
@@ -55,7 +56,7 @@ func (t tally) later(u tally) tally {
 	return t
 }
 
-// Add returns a+b, bounded by MaxDeficit in both directions. Both are within that bound.
+// Add returns a+b, clamped to ±MaxDeficit. Both arguments must be within that range.
 func Add(a, b int64) int64 {
 	if a > 0 && b > MaxDeficit-a {
 		return MaxDeficit
@@ -63,7 +64,8 @@ func Add(a, b int64) int64 {
 	return max(a+b, -MaxDeficit)
 }
 
-// value returns how many units of a share count. A reset also voids the earlier shares that it has not seen.
+// value returns how many units of a share count as usage. A share that was last written before the last reset counts as
+// zero, even if the copy that was reset never had it.
 func (g *Ledger) value(s *share) int64 {
 	if s.last <= g.ResetAt {
 		return 0
@@ -71,7 +73,7 @@ func (g *Ledger) value(s *share) int64 {
 	return Add(s.spent.units, -s.cleared.units)
 }
 
-// Sum is negative if two sides of a network partition have refunded the same tokens.
+// Sum returns the total usage. It is negative if both sides of a network partition have refunded the same tokens.
 func (g *Ledger) Sum() (units int64) {
 	for i := range g.shares {
 		units = Add(Add(units, g.value(&g.shares[i])), -g.redeemed(&g.shares[i]))
@@ -83,7 +85,7 @@ func (g *Ledger) find(w Writer) (int, bool) {
 	return slices.BinarySearchFunc(g.shares, w, func(s share, w Writer) int { return cmp.Compare(s.writer, w) })
 }
 
-// floor returns the collective writer, or 0.
+// aggregateWriter returns the writer of the aggregate share, which sums up the oldest writers, or 0 if there is none.
 func (g *Ledger) aggregateWriter() Writer {
 	if len(g.shares) > 0 && g.shares[0].writer.isAggregate() {
 		return g.shares[0].writer
@@ -91,7 +93,8 @@ func (g *Ledger) aggregateWriter() Writer {
 	return 0
 }
 
-// of returns the share of a writer, and adds it if it is missing.
+// shareOf returns the share of a writer, and adds it if it is missing. A writer that the aggregate share covers gets
+// that share.
 func (g *Ledger) shareOf(w Writer) *share {
 	i, found := g.find(max(w, g.aggregateWriter()))
 	if !found {
@@ -100,7 +103,7 @@ func (g *Ledger) shareOf(w Writer) *share {
 	return &g.shares[i]
 }
 
-// Write adds units to the share of a writer at a time, which is 0 if it is not known.
+// Write adds units to the share of a writer; negative units are a refund. at is the time of the write, or 0 if unknown.
 func (g *Ledger) Write(w Writer, units, at int64) {
 	s := g.shareOf(w)
 	if s.last <= g.ResetAt {
@@ -113,9 +116,9 @@ func (g *Ledger) Write(w Writer, units, at int64) {
 	}
 }
 
-// Reach makes the shares add up to the deficit of their bucket. An increase is usage of the writer w, at the given
-// time. A decrease is refill, which all copies take from the oldest writer first: so no share of an old copy is
-// larger than that of a newer one.
+// Reach adjusts the shares so that they add up to deficit, the bucket's current usage. An increase is recorded as usage
+// of the writer w at the given time. A decrease is the refill of a rate. Every copy subtracts that from the oldest
+// writer first, so once both have refilled, no share of an old copy is larger than that of a newer one.
 func (g *Ledger) Reach(deficit int64, w Writer, at int64) {
 	excess := Add(g.Sum(), -deficit)
 	if excess < 0 && deficit > 0 {
@@ -129,8 +132,9 @@ func (g *Ledger) Reach(deficit int64, w Writer, at int64) {
 	}
 }
 
-// Revoke records the refund of a rate that refills: from the share of w, then from the newest writer back. A negative
-// share would not do here, since it would stop the refill of the others in a copy that is full.
+// Revoke records a refund to a rate that refills. It subtracts the units from the share of w, and the rest from the
+// other shares, newest first. It makes no share negative, since that would stop the other shares from refilling in a
+// copy whose bucket is full.
 func (g *Ledger) Revoke(w Writer, units, now int64) {
 	from := func(s *share) {
 		if part := min(units, g.value(s)); part > 0 {
@@ -143,7 +147,7 @@ func (g *Ledger) Revoke(w Writer, units, now int64) {
 	}
 }
 
-// Reset records a reset.
+// Reset records that the bucket was reset, which cancels all usage so far.
 func (g *Ledger) Reset(now int64) {
 	g.ResetAt = max(now, g.ResetAt)
 	for i := range g.shares {
@@ -161,8 +165,9 @@ func (g *Ledger) Expire() {
 	g.ResetAt, g.KeepUntil = 0, 0
 }
 
-// fold replaces the shares up to a collective writer with one. It reports whether a single writer was among them. With
-// dated, that share has the time of their last refund, so that it wins against a larger one from before the refund.
+// fold replaces the shares of all writers up to aggregate with one aggregate share. It reports whether any of them
+// belonged to a single writer. If dated is true, the new share gets the time of their last refund, so that in a merge
+// it wins against a larger share from before that refund.
 func (g *Ledger) fold(aggregate Writer, dated bool) (hadSingleWriter bool) {
 	n, folded := g.find(aggregate)
 	if n == 0 || folded {
@@ -181,8 +186,9 @@ func (g *Ledger) fold(aggregate Writer, dated bool) (hadSingleWriter bool) {
 	return hadSingleWriter
 }
 
-// Compact replaces the shares of the writers that began before w with one, except for the newest few. That share is dated now, so
-// it wins against the same writers in any older copy. Compact reports whether the ledger is shorter.
+// Compact replaces the shares of the writers that began before w with one aggregate share, except for the newest spare
+// of them. The aggregate is marked as if refunded now, so that in a merge it wins against the same writers in any older
+// copy. Compact reports whether it has shortened the ledger.
 func (g *Ledger) Compact(w Writer, spare int, now int64) bool {
 	n, _ := g.find(w &^ TagMask)
 	n -= spare
@@ -194,7 +200,7 @@ func (g *Ledger) Compact(w Writer, spare int, now int64) bool {
 	return true
 }
 
-// Extract moves the shares of the writers that began in a half-open interval into a ledger of their own.
+// Extract moves the shares of the writers that began in the interval [from, to) into a new ledger.
 func (g *Ledger) Extract(from, to int64) (part Ledger) {
 	i, _ := g.find(Writer(from))
 	j, _ := g.find(Writer(to))
@@ -206,26 +212,28 @@ func (g *Ledger) Extract(from, to int64) (part Ledger) {
 // IsEmpty reports whether the ledger has no share.
 func (g *Ledger) IsEmpty() bool { return len(g.shares) == 0 }
 
-// Bound folds the oldest shares if there are more than MaxShares.
+// Bound enforces MaxShares, by replacing the oldest shares with one aggregate share.
 func (g *Ledger) Bound() {
 	if over := len(g.shares) - MaxShares; over > 0 {
 		g.fold(g.shares[over].writer|TagMask, true)
 	}
 }
 
-// datedAt reports whether the ledger has a share of this collective writer that knows of a refund.
+// datedAt reports whether the ledger has an aggregate share with exactly this writer, and that share records a refund.
 func (g *Ledger) datedAt(aggregate Writer) bool {
 	return aggregate != 0 && g.aggregateWriter() == aggregate && g.shares[0].refunded()
 }
 
-// Join merges another ledger of the same limit into g. It reports whether the common part of both was known. If
-// not, the amount with the later refund counts, or else the larger one.
+// Join merges another ledger of the same limit into g, and may modify the shares of other. exact is false if single
+// writers had to be compared with an aggregate share, so that their overlap was unknown. The amount with the later
+// refund then counts, or else the larger one.
 func (g *Ledger) Join(other Ledger) (exact bool) {
 	g.ResetAt, g.KeepUntil = max(g.ResetAt, other.ResetAt), max(g.KeepUntil, other.KeepUntil)
 	other.ResetAt = g.ResetAt
 	g.joinLeases(&other)
 	aggregate := max(g.aggregateWriter(), other.aggregateWriter())
-	dated := g.datedAt(aggregate) || other.datedAt(aggregate) // false for usage from an older release, which takes the maximum
+	// dated is false for usage from an older release, for which the larger amount always counts.
+	dated := g.datedAt(aggregate) || other.datedAt(aggregate)
 	mine, theirs := g.fold(aggregate, dated), other.fold(aggregate, dated)
 	for _, o := range other.shares {
 		s := g.shareOf(o.writer)
@@ -235,7 +243,7 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 		if o.credit.refunded > s.credit.refunded {
 			s.credit = o.credit
 		}
-		// Writers that went on after their shares were compacted elsewhere have the better sum.
+		// If writers kept writing after their shares were aggregated elsewhere, their later and larger sum wins.
 		laterIsLarger := cmp.Compare(o.last, s.last)*cmp.Compare(o.spent.units, s.spent.units) > 0
 		if o.writer.isAggregate() && laterIsLarger {
 			o.spent = tally{max(o.spent.refunded, s.spent.refunded), max(o.spent.units, s.spent.units)}
@@ -247,7 +255,7 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 	return !mine && !theirs
 }
 
-// Scale converts all amounts with a function, which gets none below zero. Credits are dropped.
+// Scale converts all amounts to other units. convert is called only with amounts of zero or more. Credits are dropped.
 func (g *Ledger) Scale(convert func(units int64) int64) {
 	for i := range g.shares {
 		g.shares[i].credit = credit{}
@@ -262,7 +270,7 @@ func (g *Ledger) OnlyTakesOf(w Writer) bool {
 	return g.ResetAt == 0 && !slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != w || s.refunded() })
 }
 
-// Include gives a writer a share, if there is room.
+// Include adds an empty share for a writer, unless the ledger is full.
 func (g *Ledger) Include(w Writer) {
 	if len(g.shares) < MaxShares {
 		g.shareOf(w)
@@ -287,5 +295,5 @@ func (g *Ledger) LastWrite(w Writer) int64 {
 	return 0
 }
 
-// SetLastWrite sets what LastWrite returns.
+// SetLastWrite sets the time of a writer's last write, and adds its share if that is missing.
 func (g *Ledger) SetLastWrite(w Writer, t int64) { g.shareOf(w).last = t }

@@ -2,17 +2,18 @@ package ledger
 
 import "time"
 
-// This file serves only buckets and owners of releases that record no writers.
+// This file supports buckets and owners from older releases, which do not record writers.
 
-// Upgraded is a bit of a writer's tag: its line continues that of such an owner.
+// Upgraded is a flag in a writer's tag. It marks a writer that has received its partition from an owner of an older
+// release.
 const Upgraded Writer = 1 << 22
 
-// WritersUntil returns a writer that stands for all that began until t. It labels usage of unknown origin, which
-// [Ledger.Join] compares with theirs instead of adding it.
+// WritersUntil returns an aggregate writer, which stands for all writers that began until t. It labels usage of unknown
+// origin. [Ledger.Join] compares that usage with the usage of those writers instead of adding the two.
 func WritersUntil(t time.Time) Writer { return Writer(t.UnixNano()) | TagMask }
 
-// Supersedes reports whether a bucket of another writer has to be ignored. An owner of an older release has had
-// that bucket since, and has left no record of its refunds, resets and releases.
+// Supersedes reports whether a copy of a bucket from the writer other must be ignored by w. That is so if an owner of
+// an older release had the bucket between the two, since it left no record of its refunds, resets and releases.
 func (w Writer) Supersedes(other Writer) bool {
 	predatesW := other.isAggregate() || other.began() < w.began()
 	return w&Upgraded != 0 && other != 0 && predatesW
