@@ -73,7 +73,7 @@ type history struct {
 	writers int               // how many there have been
 	used    int64             // takes minus refunds
 	leases  []LeaseID         // all that were acquired
-	expiry  map[LeaseID]int64 // of the leases that were not released
+	expiry  map[LeaseID]int64 // of the leases that were neither released nor reset
 }
 
 // forHistories checks a property for random histories of each scenario. The flag -rapid.checks sets their number.
@@ -174,6 +174,7 @@ func (h *history) reset(n *node) {
 	n.Reset(h.clock(n))
 	n.KeepUntil = max(n.KeepUntil, h.clock(n)+shortHold)
 	n.Held = nil
+	clear(h.expiry)
 }
 
 func (h *history) take(n *node) {

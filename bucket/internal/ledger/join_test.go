@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/tokenring/tokenring/test/property"
 )
 
 // Join is commutative and idempotent for all ledgers. It is associative unless a copy has discarded information:
@@ -127,10 +129,11 @@ func TestFullLedgerKeepsTheLargerUsage(t *testing.T) {
 	})
 }
 
-// A lease lasts until its latest renewal expires. A release ends it, at least while its tombstone is kept.
+// A lease lasts until its latest renewal expires. A reset ends it, and so does a release while its tombstone is kept.
 func TestLiveLeasesSurvive(t *testing.T) {
 	scenarios := []scenario{
 		{name: "with tombstones", hold: shortHold, steps: []string{"acquire", "renew", "release"}},
+		{name: "resets", hold: shortHold, steps: []string{"acquire", "reset"}},
 		{name: "without tombstones", hold: shortHold, steps: []string{"acquire", "renew", "release", "drop tombstones"}},
 	}
 	forHistories(t, scenarios, func(t *rapid.T, h *history) {
@@ -142,7 +145,7 @@ func TestLiveLeasesSurvive(t *testing.T) {
 				t.Fatalf("the lease %x is held until %d, want %d", id, l.Until, until)
 			}
 			if !unreleased && isHeld && !slices.Contains(h.steps, "drop tombstones") {
-				t.Fatalf("the lease %x is held after its release", id)
+				t.Fatalf("the lease %x is held after its release or a reset", id)
 			}
 		}
 	})
@@ -169,6 +172,21 @@ func written(g Ledger, w Writer, units, ticks int64) Ledger {
 	g = clone(g)
 	g.Write(w, units, ticks*tick)
 	return g
+}
+
+// A refund that has found no usage cancels the takes of an earlier writer once they arrive, and no more than those.
+func TestRefundThatOvertakesItsTake(t *testing.T) {
+	property.Check(t, func(t *rapid.T) {
+		taken, refunded := rapid.Int64Range(1, 9).Draw(t, "taken"), rapid.Int64Range(1, 9).Draw(t, "refunded")
+		takes := written(Ledger{}, writerAt(1), taken, 1)
+		beforeRefund := written(Ledger{}, writerAt(2), 0, 2)
+		afterRefund := clone(beforeRefund)
+		afterRefund.AddCredit(writerAt(2), refunded, 3*tick)
+		g := join(Ledger{}, rapid.Permutation([]Ledger{takes, beforeRefund, afterRefund}).Draw(t, "order")...)
+		if want := max(taken-refunded, 0); g.Sum() != want {
+			t.Fatalf("the usage is %d, want %d", g.Sum(), want)
+		}
+	})
 }
 
 // An aggregate is compared with the sum of the writers that it stands for, so the result depends on how many of them have
