@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -138,28 +139,6 @@ func (l *limit) changedPeriod(key string, r *Rule) (changed bool) {
 	return changed
 }
 
-// parts returns the temporary and the permanent part of an override at a time, or nil.
-func (t *Terms) parts(now time.Time) (temporary, permanent *Terms) {
-	x := t.Extras.Terms()
-	if x.Expires == "" {
-		return nil, t
-	}
-	if !t.Expired(now) {
-		temporary = new(*t)
-		x.Then, x.Boosts = "", ""
-		temporary.Extras = extrasOf(x)
-	}
-	return temporary, t.following()
-}
-
-// sameNumbers reports whether two overrides differ at most in their expiry.
-func sameNumbers(a, b Terms) bool {
-	x, y := a.Extras.Terms(), b.Extras.Terms()
-	x.Expires, y.Expires = "", ""
-	a.Extras, b.Extras = extrasOf(x), extrasOf(y)
-	return a == b
-}
-
 // Values of Entry.Origin before an edit is stamped.
 const (
 	backToFile  = "back to file" // the entry is that of the limits file
@@ -280,4 +259,200 @@ func (l *limit) graceOf(t *Terms) time.Duration {
 	default:
 		return 2 * fill // the deepest debt
 	}
+}
+
+// Callers see one override for each key, as it is at present: its first boost, with the permanent override in then.
+
+// Entries returns all limits that are not deleted, sorted by name, each followed by its overrides, sorted by
+// key.
+func (s *Set) Entries() iter.Seq[*Entry] { return s.each(s.EntriesOf) }
+
+// EntriesOf returns a limit and its overrides, or nothing if it is not defined.
+func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
+	return func(yield func(*Entry) bool) {
+		var unattached []*Entry // boosts without an override below, sorted
+		if boosts := s.Layers(name, boost); boosts != nil {
+			l, attached := s.limits[name], map[*Entry]bool{}
+			for key, o := range l.overrides.all {
+				if _, e := l.boostsOf(key); e != nil && l.counts(&o.entry) {
+					attached[e] = true
+				}
+			}
+			unattached = slices.DeleteFunc(boosts, func(e *Entry) bool { return attached[e] })
+		}
+		show := func(id ID, stored *Entry) bool {
+			e := s.view(id, stored)
+			return e == nil || yield(e)
+		}
+		for e := range s.storedOf(name) {
+			for ; len(unattached) > 0 && unattached[0].Key < e.Key; unattached = unattached[1:] {
+				if !show(unattached[0].ID, nil) {
+					return
+				}
+			}
+			if !show(e.ID, e) {
+				return
+			}
+		}
+		for _, e := range unattached {
+			if !show(e.ID, nil) {
+				return
+			}
+		}
+	}
+}
+
+// Find returns the limit or override with this ID, or nil if there is none.
+func (s *Set) Find(id ID) *Entry { return s.view(id, s.stored(id)) }
+
+// viewer is finder for what Find returns.
+func (s *Set) viewer() func(ID) *Entry {
+	find := s.finder()
+	return func(id ID) *Entry { return s.view(id, find(id)) }
+}
+
+// view returns what callers see of an ID with this stored entry, which may be nil.
+func (s *Set) view(id ID, stored *Entry) *Entry {
+	l := s.limits[id.Limit]
+	if id.Key == "" || l == nil || l.rule == nil || l.layers == nil && (stored == nil || stored.Extras == Extras{}) {
+		return stored
+	}
+	boosts, top := l.boostsOf(id.Key)
+	var temporary, permanent *Terms
+	if stored != nil {
+		temporary, permanent = stored.parts(s.Now())
+	}
+	switch {
+	case len(boosts) > 0:
+	case stored == nil || stored.Origin != FromCommand:
+		return stored // an expired one stays as long as it is in its file
+	default:
+		return stored.unexpired(s.Now())
+	}
+	e := *top
+	if stored != nil {
+		if stored.Version > e.Version {
+			e = *stored
+		}
+		e.ID = stored.ID
+	}
+	if temporary != nil && temporary.Extras.Terms().expiry() > boosts[len(boosts)-1].Extras.Terms().expiry() {
+		boosts = append(boosts, *temporary)
+	}
+	x := boosts[0].Extras.Terms()
+	x.Boosts = formatBoosts(boosts[1:])
+	if permanent != nil {
+		then, _ := json.Marshal(permanent.spec()) // cannot fail for this type
+		x.Then = string(then)
+	}
+	e.Terms = boosts[0]
+	e.Extras = extrasOf(x)
+	return &e
+}
+
+// unexpired returns an entry, or after its expiry what follows it, or nil.
+func (e *Entry) unexpired(now time.Time) *Entry {
+	if !e.Expired(now) {
+		return e
+	}
+	then := e.following()
+	if then == nil {
+		return nil
+	}
+	next := *e
+	next.Terms = *then
+	return &next
+}
+
+// Resumed returns the longer temporary overrides that apply, in this order, between the expiry of an override and its then.
+func (t *Terms) Resumed() []Terms { return t.Extras.Terms().boosts(0) }
+
+// asWritten returns the terms without those that are resumed, which no file or command names.
+func (t Terms) asWritten() Terms {
+	if x := t.Extras.Terms(); x.Boosts != "" {
+		x.Boosts = ""
+		t.Extras = extrasOf(x)
+	}
+	return t
+}
+
+// Expire forgets the layers that have ended, and gives each key whose stored override has expired what follows that. Checks
+// depend on it only if the clock of this machine is wrong. Call it every few seconds.
+func (r *Registry) Expire() {
+	r.followClock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.set.Now().UnixNano()
+	var next *Set
+	var edits []Entry
+	for name, l := range r.set.limits {
+		ofLayers := l.layers != nil && l.layers.due <= now
+		ofOverrides := l.expires != 0 && l.expires <= now && r.sharesLayers()
+		if !ofLayers && !ofOverrides {
+			continue
+		}
+		if next == nil {
+			next = r.set.With(nil)
+		}
+		l = l.clone()
+		next.limits[name] = l
+		if ofLayers {
+			l.rebuildLayers(next.onFailure, func(y *layer) bool { return y.kept <= now })
+			l.layers.settle()
+		}
+		if ofOverrides {
+			edits = append(edits, l.successors(r.file.finder())...)
+		}
+	}
+	if next != nil {
+		r.publish(next)
+	}
+	if len(edits) > 0 {
+		r.adopt(r.set.concealed(edits)) // every node makes the same edits, so none is sent
+	}
+}
+
+func (l *limit) noteExpiry(e *Entry) {
+	if e.Origin == FromCommand && e.Extras != (Extras{}) {
+		if at := e.Extras.Terms().expiry(); at != 0 {
+			l.expires = min(cmp.Or(l.expires, at), at)
+		}
+	}
+}
+
+// successors returns the edits that replace the expired overrides which commands have stored beside older nodes. Their versions
+// are just above, so they yield to any command that this node has not received yet.
+func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
+	l.expires = 0
+	for _, o := range l.overrides.all {
+		e := o.entry
+		if l.superseded[e.Key] {
+			continue
+		}
+		if e.Origin != FromCommand || !e.Expired(l.clock.now()) {
+			l.noteExpiry(&e)
+			continue
+		}
+		e.Time, e.Version = e.Extras.Terms().expiry()/int64(time.Second), e.Version+1
+		switch then, file := e.following(), inFile(e.ID); {
+		case l.accepts(file) && (then == nil || *then == file.Terms):
+			e.Terms, e.Origin = file.Terms, FromFile
+		case then != nil:
+			e.Terms = *then
+		default:
+			e.Terms, e.Origin = Terms{Deleted: true}, FromFile
+		}
+		edits = append(edits, e)
+	}
+	return edits
+}
+
+// succeedsEarly reports whether an edit is the successor of an override that is still in force, from a node whose clock is ahead.
+// This node makes the same edit when the time has come.
+func (e *Entry) succeedsEarly(old *Entry, now time.Time) bool {
+	if e.Version != old.Version+1 {
+		return false
+	}
+	expiry := old.Extras.Terms().expiry()
+	return e.Time == expiry/int64(time.Second) && expiry > now.UnixNano()
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -205,4 +206,153 @@ func (r *Registry) command(by string, scope ID, entries func(now *Set) ([]Entry,
 		}
 		return entries(now)
 	})
+}
+
+// PatchOverride changes those fields of an override that the body names, as Spec.Amend describes. It creates the override if there
+// is none, and deletes it if no field is left. null removes a field.
+func (r *Registry) PatchOverride(by string, id ID, body []byte) error {
+	p := r.newParser()
+	var patch Spec
+	var removed, named []string
+	if root := p.body(body); root != nil {
+		removed = cutNulls(root, FieldNames(InOverride))
+		f := p.fields(root, "", FieldNames(InOverride))
+		patch, _ = p.spec(f, "")
+		named = slices.DeleteFunc(FieldNames(InOverride), func(name string) bool { return f[name] == nil && !slices.Contains(removed, name) })
+	}
+	patch, err := patch.Canonical()
+	if err = errors.Join(p.bodyError(), err); err != nil {
+		return err
+	}
+	if len(named) == 0 {
+		return fmt.Errorf("the body names no field: expected some of %s", strings.Join(FieldNames(InOverride), ", "))
+	}
+	return r.putOverride(by, id, func(p *parser, now *Set) (*yaml.Node, error) {
+		var current Spec
+		if e := now.viewer()(id); e != nil {
+			current = e.fields()
+		}
+		next, err := current.Amend(named, func(s Spec) (Spec, error) { return s.patched(&patch, named), nil })
+		switch {
+		case err != nil:
+			return nil, err
+		case next != Spec{}:
+			return p.body([]byte(next.text())), nil
+		case patch.Expires != nil || patch.Then != nil:
+			return nil, errors.New("the override would change nothing: expected " + orList(thenFields))
+		case current != Spec{}:
+			p.entries = deletions(now, now.Locate(id))
+		}
+		return nil, nil
+	})
+}
+
+// cutNulls removes those of some members from a mapping whose value is null, and returns their names.
+func cutNulls(n *yaml.Node, names []string) (cut []string) {
+	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); {
+		if name := n.Content[i].Value; n.Content[i+1].ShortTag() == "!!null" && slices.Contains(names, name) {
+			cut, n.Content = append(cut, name), slices.Delete(n.Content, i, i+2)
+		} else {
+			i += 2
+		}
+	}
+	return cut
+}
+
+// deletions returns the edits that delete a limit with its overrides, or one override with its aliases.
+func deletions(now *Set, id ID) []Entry {
+	e := Entry{ID: id, Terms: Terms{Deleted: true}}
+	if id == (ID{Limit: DefaultName}) {
+		e.Terms, e.Origin = builtIn, FromNobody
+	}
+	entries := []Entry{e}
+	l := now.limits[id.Limit]
+	if l == nil {
+		return entries
+	}
+	keys, usual := l.aliasesOf(id.Key), CanonicalValue(l.entry.Identify, id.Key)
+	if id.Key == "" {
+		keys = slices.Collect(l.overrides.keys)
+	} else if usual != id.Key {
+		entries = append(entries, Entry{ID: ID{id.Limit, usual}, Terms: Terms{Deleted: true}}) // see limit.newest
+	}
+	for _, key := range keys {
+		if key != id.Key && key != usual && !l.overrides.get(key).entry.Deleted {
+			entries = append(entries, Entry{ID: ID{id.Limit, key}, Terms: Terms{Deleted: true}})
+		}
+	}
+	return entries
+}
+
+// missing returns the edits that delete all present entries which are among from but not in the set to.
+func missing(from iter.Seq[*Entry], to, now *Set) []Entry {
+	var entries []Entry
+	find := to.finder()
+	for e := range from {
+		gone := find(e.ID) == nil
+		withLimit := e.Key != "" && to.stored(ID{Limit: e.Limit}) == nil
+		if gone && !withLimit {
+			entries = append(entries, deletions(now, e.ID)...)
+		}
+	}
+	return entries
+}
+
+// applying returns the edits that give the set now the entries of the set wanted, and with prune no others.
+func applying(wanted, now *Set, prune bool) (entries []Entry) {
+	for e := range wanted.allStored() {
+		switch old, is := now.Find(e.ID), e.unexpired(now.Now()); {
+		case old != nil && old.Terms == e.Terms:
+		case is == nil && old != nil:
+			entries = append(entries, deletions(now, e.ID)...)
+		case is != nil && (e.Origin != FromNobody || prune) && (old == nil || old.asWritten() != is.Terms):
+			entries = append(entries, *is)
+		}
+	}
+	if prune {
+		entries = slices.Concat(entries, missing(now.Entries(), wanted, now), unwantedDormant(now, wanted))
+	}
+	return entries
+}
+
+// leftovers returns the edits that delete old overrides of a limit that is made again after a command deleted it.
+// Another node may have made such an override at the moment of the deletion. It was not visible since, and
+// must not come back.
+func leftovers(now *Set, made []Entry) []Entry {
+	wanted := map[ID]bool{}
+	for i := range made {
+		wanted[made[i].ID] = true
+	}
+	var entries []Entry
+	for _, e := range made {
+		l := now.limits[e.Limit]
+		if e.Key != "" || e.Deleted || l == nil || !l.isRemoved() {
+			continue
+		}
+		for key, o := range l.overrides.all {
+			if id := (ID{e.Limit, key}); !o.entry.Deleted && !wanted[id] {
+				entries = append(entries, Entry{ID: id, Terms: Terms{Deleted: true}})
+			}
+		}
+	}
+	return entries
+}
+
+// unwantedDormant returns the edits that delete the dormant overrides which are not in the set wanted.
+func unwantedDormant(now, wanted *Set) (entries []Entry) {
+	find := wanted.finder()
+	for name := range now.Dormant() {
+		if whole := (ID{Limit: name}); find(whole) == nil {
+			if now.stored(whole) == nil { // a limit in force is deleted with all its overrides anyway
+				entries = append(entries, deletions(now, whole)...)
+			}
+			continue
+		}
+		for _, e := range now.dormant(name) {
+			if find(e.ID) == nil {
+				entries = append(entries, deletions(now, e.ID)...)
+			}
+		}
+	}
+	return entries
 }

@@ -3,13 +3,27 @@ package limits
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"hash/fnv"
 	"slices"
+	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
 )
+
+// These names have a meaning of their own.
+const (
+	DefaultName = "default" // the limit of a check that names none
+	InlineName  = "inline"  // stands for limits that checks bring along
+	UnknownName = "unknown" // stands for limits that are not defined
+)
+
+// reserved names cannot be given to a limit. Metrics and logs use them for limits without a name.
+var reserved = []string{InlineName, UnknownName}
 
 // An ID names a limit, or its override for one key.
 type ID struct {
@@ -44,6 +58,112 @@ type Terms struct {
 
 // builtIn is the limit default, unless a file or a command defines it.
 var builtIn = Terms{Rate: "1/s", Burst: 10}
+
+// defaultHold is how long a check holds its place at most, unless the limit says otherwise.
+const defaultHold = time.Minute
+
+// limit returns the limit for buckets that follow these terms. Of are the terms of the limit that they belong to:
+// overrides have its time zone, and its hold.
+func (t *Terms) limit(of *Terms) (bucket.Limit, error) {
+	switch {
+	case t.Unlimited || t.Deleted:
+		return bucket.Limit{}, nil
+	case t.Quota != "":
+		count, period, _, err := parseQuota(t.Quota, of.Timezone)
+		if err != nil {
+			return bucket.Limit{}, err
+		}
+		return bucket.NewQuota(count, period)
+	case t.Concurrent != 0:
+		hold, err := defaultHold, error(nil)
+		if of.Hold != "" {
+			hold, err = time.ParseDuration(of.Hold)
+		}
+		if err != nil {
+			return bucket.Limit{}, fmt.Errorf("hold %s: %s", quote(of.Hold), holdsAllowed)
+		}
+		return bucket.NewConcurrent(t.Concurrent, hold)
+	case t.Window != "":
+		return parseWindow(t.Window)
+	case t.Rate == "" && t.Burst == 0:
+		return bucket.NewLimit(0, 0, 0)
+	}
+	return Inline(t.Rate, &t.Burst)
+}
+
+// withOptions returns a limit with those options of the terms that apply to it.
+func (t *Terms) withOptions(l bucket.Limit) bucket.Limit {
+	o, _ := t.Extras.Terms().options() // entries are validated when they are read
+	l, _ = l.WithOptions(o.For(l))
+	return l
+}
+
+// kindOf returns the field that says how much is allowed, or "" if the terms fit any other kind.
+func (t *Terms) kindOf() string {
+	switch {
+	case t.Quota != "":
+		return "quota"
+	case t.Concurrent != 0:
+		return "concurrent"
+	case t.Window != "":
+		return "window"
+	case t.Rate != "":
+		return "rate"
+	}
+	return ""
+}
+
+// nouns are the kinds for messages.
+var nouns = map[string]string{"rate": "rate", "quota": "quota", "window": "window", "concurrent": "number of concurrent checks"}
+
+// fits reports whether an override with these terms can belong to a limit with others.
+func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) }
+
+func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
+
+// String returns how much the terms allow, for logs and people.
+func (t *Terms) String() string {
+	switch {
+	case t.Deleted:
+		return "deleted"
+	case t.Unlimited:
+		return "unlimited"
+	case t.Extras.Terms().Plan != "":
+		return "plan " + t.Extras.Terms().Plan
+	case t.inherits():
+		return "as the limit"
+	case t.Quota != "":
+		return strings.TrimSpace("quota " + t.Quota + " " + t.Timezone)
+	case t.Concurrent != 0:
+		return fmt.Sprintf("concurrent %d, hold %s", t.Concurrent, cmp.Or(t.Hold, shortDuration(defaultHold)))
+	case t.Window != "":
+		return "window " + t.Window
+	case t.Rate == "":
+		return "burst 0"
+	}
+	return fmt.Sprintf("%s, burst %d", t.Rate, t.Burst)
+}
+
+func (t *Terms) parameters() string {
+	if t.Rate != "" && !t.Unlimited {
+		return "rate " + t.String()
+	}
+	return t.String()
+}
+
+// predicate continues "the limit" in an error about an option.
+func (t *Terms) predicate() string {
+	switch kind := t.kindOf(); {
+	case t.Unlimited:
+		return "is unlimited"
+	case kind == "":
+		return "denies everything"
+	case t.Rate == "0":
+		return "never refills"
+	default:
+		return "has a " + nouns[kind]
+	}
+}
 
 // Origins of entries.
 const (
@@ -120,4 +240,76 @@ func (e *Entry) validate() error {
 		return fmt.Errorf("version %d is out of range", e.Version)
 	}
 	return cmp.Or(err, policy, e.validateExtras())
+}
+
+// validateExtras checks the extras of an edit that another node has sent.
+func (e *Entry) validateExtras() error {
+	if e.Extras == (Extras{}) {
+		return nil
+	}
+	x := e.Extras.Terms()
+	_, err := x.options()
+	if err == nil {
+		_, err = e.readCatalog()
+	}
+	if err == nil && x.Layer != "" {
+		err = e.validateLayer()
+	}
+	switch {
+	case err != nil:
+	case x.Layer == "" && (x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0):
+		return errors.New("an edit mixes the fields of layers and overrides")
+	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt != "":
+		return errors.New("an edit mixes the fields of limits and overrides")
+	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
+		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))
+	case x.Plan != "" && !ValidName(x.Plan):
+		return fmt.Errorf("plan: %s is not a name: %s", quote(x.Plan), nameAllowed)
+	case x.AnchorDay < 0 || x.AnchorDay > bucket.MaxAnchorDay:
+		return fmt.Errorf("anchor_day: %d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
+	case x.Expires != "":
+		_, err = ParseExpires(x.Expires)
+	}
+	if err != nil || x.Then == "" {
+		return err
+	}
+	then := Entry{ID: e.ID}
+	if then.Terms, err = readThen(x.Then); err != nil {
+		return err
+	}
+	return then.validateExtras()
+}
+
+// isRemoval reports whether an edit deletes its ID, or returns the limit default to the built-in terms.
+func (e *Entry) isRemoval() bool { return e.Deleted || e.Origin == FromNobody }
+
+// hash returns the part of an entry in Digest: 0 if it is not an edit but was read at the start.
+func (e *Entry) hash() uint64 {
+	if e.Version == 0 {
+		return 0
+	}
+	h := fnv.New64a()
+	h.Write([]byte(e.text()))
+	return h.Sum64()
+}
+
+// Describe returns all settings of a limit or an override, for logs.
+func (e *Entry) Describe() string {
+	if e.layer() != "" {
+		return e.describeLayer()
+	}
+	parts := []string{e.Terms.String()}
+	if e.OnFailure != "" {
+		parts = append(parts, "on_failure "+e.OnFailure)
+	}
+	if e.Identify != "" {
+		parts = append(parts, "identify header:"+e.Identify)
+	}
+	if e.Secret {
+		parts = append(parts, "secret")
+	}
+	if e.Shadow {
+		parts = append(parts, "shadow")
+	}
+	return strings.Join(append(parts, e.Extras.Terms().describe()...), ", ")
 }

@@ -10,15 +10,6 @@ import (
 	"unique"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/input"
-)
-
-// AnchorDaysAllowed ends an error about a billing day.
-const AnchorDaysAllowed = "expected a day of the month from 1 to 31"
-
-const (
-	planFromAllowed = "expected header:Name"
-	keepAllowed     = "expected a duration such as 7d or 1 month, of at most 36500d"
 )
 
 // ExtraTerms are the terms for plans, billing, expiry, reservations and lockouts.
@@ -136,105 +127,83 @@ func (x ExtraTerms) describe() (parts []string) {
 	return parts
 }
 
-// validateExtras checks the extras of an edit that another node has sent.
-func (e *Entry) validateExtras() error {
-	if e.Extras == (Extras{}) {
-		return nil
+func (x ExtraTerms) options() (o bucket.Options, err error) {
+	if x.MaxWait != "" {
+		o.MaxWait, err = parseMaxWait(x.MaxWait)
 	}
-	x := e.Extras.Terms()
-	_, err := x.options()
-	if err == nil {
-		_, err = e.readCatalog()
+	if x.Lockout != "" && err == nil {
+		o.Lockout, err = parseLockout(x.Lockout)
 	}
-	if err == nil && x.Layer != "" {
-		err = e.validateLayer()
-	}
-	switch {
-	case err != nil:
-	case x.Layer == "" && (x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0):
-		return errors.New("an edit mixes the fields of layers and overrides")
-	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt != "":
-		return errors.New("an edit mixes the fields of limits and overrides")
-	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
-		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))
-	case x.Plan != "" && !ValidName(x.Plan):
-		return fmt.Errorf("plan: %s is not a name: %s", quote(x.Plan), nameAllowed)
-	case x.AnchorDay < 0 || x.AnchorDay > bucket.MaxAnchorDay:
-		return fmt.Errorf("anchor_day: %d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
-	case x.Expires != "":
-		_, err = ParseExpires(x.Expires)
-	}
-	if err != nil || x.Then == "" {
-		return err
-	}
-	then := Entry{ID: e.ID}
-	if then.Terms, err = readThen(x.Then); err != nil {
-		return err
-	}
-	return then.validateExtras()
+	return o, err
 }
 
-func storePlanFrom(s *Spec, x *ExtraTerms, of *Terms) error {
-	var ok bool
-	switch x.PlanFrom, ok = parseHeaderSource(*s.PlanFrom); {
-	case !ok:
-		return fmt.Errorf("%s is not a header: %s", quote(*s.PlanFrom), planFromAllowed)
-	case s.Plans == nil:
-		return errors.New("has no plan to choose from: expected plans too")
-	case x.PlanFrom == of.Identify:
-		return errors.New("is the header of identify, so clients would choose their own plan: expected one that the gateway sets")
+// A key has one override. So that a temporary boost or ban does not end its plan, an override that expires can name the
+// terms that follow it.
+
+const thenAllowed = "expected the fields of the override that follows, such as {plan: pro}"
+
+var thenFields = append(FieldNames(InPlan), "plan", "anchor_day")
+
+// readThen returns the terms in ExtraTerms.Then.
+func readThen(text string) (t Terms, err error) {
+	var s Spec
+	if err := json.Unmarshal([]byte(text), &s); err != nil || s == (Spec{}) {
+		return Terms{}, errors.New("then: " + thenAllowed)
+	}
+	x := ExtraTerms{Inherits: s.Amount == Amount{}}
+	if !x.Inherits {
+		if t, err = s.terms(); err != nil {
+			return Terms{}, fmt.Errorf("then: %w", err)
+		}
+	}
+	if s.Plan != nil {
+		x.Plan = *s.Plan
+	}
+	if s.AnchorDay != nil {
+		x.AnchorDay = *s.AnchorDay
+	}
+	t.Extras = extrasOf(x)
+	return t, nil
+}
+
+// following returns the terms that follow an override, or nil.
+func (t *Terms) following() *Terms {
+	if text := t.Extras.Terms().Then; text != "" {
+		then, _ := readThen(text) // entries are validated when they are read
+		return &then
 	}
 	return nil
 }
 
-func storePlan(s *Spec, x *ExtraTerms, _ *Terms) error {
-	x.Plan = *s.Plan
-	switch {
-	case !ValidName(x.Plan):
-		return fmt.Errorf("%s is not a name: expected one of the limit's plans", quote(x.Plan))
-	case !x.Inherits:
-		return errors.New("excludes rate, burst, quota, concurrent, window and unlimited: expected a plan or numbers")
+// inForce returns the terms of an override that apply at a time under a limit, or nil if there are none.
+func (t *Terms) inForce(at time.Time, of *Terms) *Terms {
+	if !t.Expired(at) {
+		return t
+	}
+	if then := t.following(); then != nil && then.fits(of) {
+		return then
 	}
 	return nil
 }
 
-func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
-	l, _ := of.limit(of)
-	x.AnchorDay = *s.AnchorDay
-	switch {
-	case x.AnchorDay < 1 || x.AnchorDay > bucket.MaxAnchorDay:
-		return fmt.Errorf("%d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
-	case !l.Monthly():
-		return errors.New("only applies to a monthly quota: expected a limit with a quota such as 1000/month")
+// parts returns the temporary and the permanent part of an override at a time, or nil.
+func (t *Terms) parts(now time.Time) (temporary, permanent *Terms) {
+	x := t.Extras.Terms()
+	if x.Expires == "" {
+		return nil, t
 	}
-	return nil
+	if !t.Expired(now) {
+		temporary = new(*t)
+		x.Then, x.Boosts = "", ""
+		temporary.Extras = extrasOf(x)
+	}
+	return temporary, t.following()
 }
 
-func storeKeepUsage(s *Spec, x *ExtraTerms, of *Terms) error {
-	keep, err := parseKeep(*s.KeepUsage)
-	x.KeepUsage = keepText(keep)
-	if of.Quota == "" {
-		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month")
-	}
-	return err
-}
-
-func keepText(keep time.Duration) string {
-	if day := 24 * time.Hour; keep%day == 0 {
-		return fmt.Sprintf("%dd", keep/day)
-	}
-	return shortDuration(keep)
-}
-
-func parseKeep(s string) (time.Duration, error) {
-	keep, err := parseHold(s) // it has the same spellings and bounds
-	if err != nil {
-		return 0, fmt.Errorf("%s is not a valid duration: %s", quote(s), keepAllowed)
-	}
-	return keep, nil
-}
-
-func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) (err error) {
-	x.Expires, err = canonicalExpires(*s.Expires)
-	return err
+// sameNumbers reports whether two overrides differ at most in their expiry.
+func sameNumbers(a, b Terms) bool {
+	x, y := a.Extras.Terms(), b.Extras.Terms()
+	x.Expires, y.Expires = "", ""
+	a.Extras, b.Extras = extrasOf(x), extrasOf(y)
+	return a == b
 }

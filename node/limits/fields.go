@@ -1,9 +1,13 @@
 package limits
 
 import (
+	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // A Scope is a set of the contexts in which a field is valid.
@@ -220,4 +224,110 @@ func (f *Field) Flag() string { return strings.ReplaceAll(f.Name, "_", "-") }
 func orList(words []string) string {
 	last := len(words) - 1
 	return strings.Join(words[:last], ", ") + " or " + words[last]
+}
+
+// AnchorDaysAllowed ends an error about a billing day.
+const AnchorDaysAllowed = "expected a day of the month from 1 to 31"
+
+const (
+	planFromAllowed = "expected header:Name"
+	keepAllowed     = "expected a duration such as 7d or 1 month, of at most 36500d"
+)
+
+func storeMaxWait(s *Spec, x *ExtraTerms, of *Terms) error {
+	d, err := parseMaxWait(*s.MaxWait)
+	x.MaxWait = shortDuration(d)
+	if err == nil && !of.canHave(bucket.Options{MaxWait: d}) {
+		return fmt.Errorf("only applies to a rate, whose tokens come back one by one, and the limit %s: "+
+			"expected a rate such as 50/s, or no max_wait", of.predicate())
+	}
+	return err
+}
+
+func storeLockout(s *Spec, x *ExtraTerms, of *Terms) error {
+	d, err := parseLockout(*s.Lockout)
+	x.Lockout = longDuration(d)
+	if err == nil && !of.canHave(bucket.Options{Lockout: d}) {
+		return fmt.Errorf("only applies to tokens that a key can use up, and the limit %s: "+
+			"expected a rate, a quota or a window, or no lockout", of.predicate())
+	}
+	return err
+}
+
+// canHave reports whether a limit can have these options. A rate keeps them while a burst of 0 denies everything.
+func (t Terms) canHave(o bucket.Options) bool {
+	if t.Rate != "" {
+		t.Burst = max(t.Burst, 1)
+	}
+	l, _ := t.limit(&t)
+	return o.For(l) == o
+}
+
+// storePlans stores the plans in one spelling, so that equal plans have equal terms.
+func storePlans(s *Spec, x *ExtraTerms, of *Terms) error {
+	plans, err := planTerms(*s.Plans, of)
+	specs := map[string]Spec{}
+	for name, t := range plans {
+		specs[name] = t.spec()
+	}
+	x.Plans = FormatPlans(specs)
+	return err
+}
+
+func storePlanFrom(s *Spec, x *ExtraTerms, of *Terms) error {
+	var ok bool
+	switch x.PlanFrom, ok = parseHeaderSource(*s.PlanFrom); {
+	case !ok:
+		return fmt.Errorf("%s is not a header: %s", quote(*s.PlanFrom), planFromAllowed)
+	case s.Plans == nil:
+		return errors.New("has no plan to choose from: expected plans too")
+	case x.PlanFrom == of.Identify:
+		return errors.New("is the header of identify, so clients would choose their own plan: expected one that the gateway sets")
+	}
+	return nil
+}
+
+func storePlan(s *Spec, x *ExtraTerms, _ *Terms) error {
+	x.Plan = *s.Plan
+	switch {
+	case !ValidName(x.Plan):
+		return fmt.Errorf("%s is not a name: expected one of the limit's plans", quote(x.Plan))
+	case !x.Inherits:
+		return errors.New("excludes rate, burst, quota, concurrent, window and unlimited: expected a plan or numbers")
+	}
+	return nil
+}
+
+func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
+	l, _ := of.limit(of)
+	x.AnchorDay = *s.AnchorDay
+	switch {
+	case x.AnchorDay < 1 || x.AnchorDay > bucket.MaxAnchorDay:
+		return fmt.Errorf("%d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
+	case !l.Monthly():
+		return errors.New("only applies to a monthly quota: expected a limit with a quota such as 1000/month")
+	}
+	return nil
+}
+
+func storeKeepUsage(s *Spec, x *ExtraTerms, of *Terms) error {
+	keep, err := parseKeep(*s.KeepUsage)
+	x.KeepUsage = keepText(keep)
+	if of.Quota == "" {
+		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month")
+	}
+	return err
+}
+
+func storeNotifyAt(s *Spec, x *ExtraTerms, of *Terms) (err error) {
+	if blocks := of.kindOf() == "" && !of.Unlimited; of.Quota == "" && !blocks { // a block keeps them for the quota that follows it
+		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month, or no notify_at")
+	}
+	x.NotifyAt, err = canonicalNotifyAt(*s.NotifyAt)
+	return err
+}
+
+func storeExpires(s *Spec, x *ExtraTerms, _ *Terms) (err error) {
+	x.Expires, err = canonicalExpires(*s.Expires)
+	return err
 }

@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // This file reads the plans of a limit. choice.go applies them.
@@ -46,75 +47,6 @@ type planError struct {
 }
 
 func (e *planError) Error() string { return fmt.Sprintf("plan %q: %v", e.plan, e.err) }
-
-// plans returns the plans at n as they were written, or nil if there are none.
-func (p *parser) plans(n *yaml.Node, path string) *string {
-	plans := map[string]Spec{}
-	p.collectPlans(n, path, plans, map[*yaml.Node]bool{})
-	if len(plans) == 0 {
-		return nil
-	}
-	return new(FormatPlans(plans))
-}
-
-// collectPlans adds the plans of a mapping that are not there yet, and then those of the mappings that are merged into it.
-func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, done map[*yaml.Node]bool) {
-	n = follow(n)
-	switch {
-	case done[n] || !p.spend(n, 1+len(n.Content)/2):
-		return
-	case n.Kind != yaml.MappingNode:
-		p.fault(n, path, "%sis not a mapping: %s", shown(n), plansAllowed)
-		return
-	case len(n.Content)/2 > maxPlans+1:
-		p.fault(n, path, "has %d plans: expected at most %d", len(n.Content)/2, maxPlans)
-		return
-	}
-	done[n] = true
-	var merged []*yaml.Node
-	own := map[string]bool{}
-	for pair := range slices.Chunk(n.Content, 2) {
-		key, value := follow(pair[0]), follow(pair[1])
-		switch _, known := plans[key.Value]; {
-		case key.ShortTag() == "!!merge" && value.Kind == yaml.SequenceNode:
-			merged = append(merged, p.list(value, path)...)
-		case key.ShortTag() == "!!merge":
-			merged = append(merged, value)
-		case key.Kind != yaml.ScalarNode || !ValidName(key.Value):
-			p.fault(key, path, "%sis not the name of a plan: %s", shown(key), nameAllowed)
-		case own[key.Value]:
-			p.fault(key, path, "%q is given twice", key.Value)
-		case !known:
-			path := path + "." + key.Value
-			plans[key.Value], _ = p.spec(p.fields(value, path, FieldNames(InPlan)), path)
-		}
-		own[key.Value] = true
-	}
-	for _, m := range merged {
-		p.collectPlans(m, path, plans, done)
-	}
-}
-
-// planNode returns the name of a plan in the mapping n, for its line.
-func planNode(n *yaml.Node, name string) *yaml.Node {
-	for pair := range slices.Chunk(n.Content, 2) {
-		if follow(pair[0]).Value == name {
-			return pair[0]
-		}
-	}
-	return n
-}
-
-// storePlans stores the plans in one spelling, so that equal plans have equal terms.
-func storePlans(s *Spec, x *ExtraTerms, of *Terms) error {
-	plans, err := planTerms(*s.Plans, of)
-	specs := map[string]Spec{}
-	for name, t := range plans {
-		specs[name] = t.spec()
-	}
-	x.Plans = FormatPlans(specs)
-	return err
-}
 
 // planTerms returns the terms of each plan of a limit.
 func planTerms(text string, of *Terms) (map[string]Terms, error) {
@@ -169,4 +101,104 @@ func (t *Terms) sharesPeriodOf(of *Terms) *fieldError {
 	}
 	return &fieldError{"quota", fmt.Errorf("%s has another period than the limit's %s: expected the same, "+
 		"since a key keeps its usage when its quota changes", quote(t.Quota), quote(of.Quota))}
+}
+
+// sharesLengthOf returns an error if a plan is a window with another length than its limit. Callers can name another plan
+// in each check, and one check with the shorter length would erase hits that the longer one counts.
+func (t *Terms) sharesLengthOf(of *Terms) *fieldError {
+	if t.Window == "" {
+		return nil
+	}
+	own, _ := t.limit(of)
+	if base, _ := of.limit(of); own.FillTime() == base.FillTime() {
+		return nil
+	}
+	return &fieldError{"window", fmt.Errorf("%s has another length than the limit's %s: expected the same, "+
+		"since a key keeps its hits when its plan changes", quote(t.Window), quote(of.Window))}
+}
+
+// This file finds the rule for a check from the limit, the override, and the plan and billing day that the caller names.
+
+// A catalog has what the Extras of a limit offer to all its keys. It never changes. The nil catalog offers nothing.
+type catalog struct {
+	plans    map[string]tier
+	planFrom string
+	notifyAt []int
+	billing  bucket.Billing
+	base     bucket.Limit // the limit's own numbers
+}
+
+// A tier has the numbers of a plan.
+type tier struct {
+	name      string
+	limit     bucket.Limit
+	unlimited bool
+	text      string // see Set.Parameters
+}
+
+// catalog returns the catalog of a limit that has been validated.
+func (t *Terms) catalog() *catalog {
+	c, _ := t.readCatalog()
+	return c
+}
+
+func (t *Terms) readCatalog() (*catalog, error) {
+	x := t.Extras.Terms()
+	if x.Plans == "" && x.KeepUsage == "" && x.AnchorDay == 0 && x.NotifyAt == "" {
+		return nil, nil
+	}
+	c := &catalog{plans: map[string]tier{}, planFrom: x.PlanFrom, billing: bucket.Billing{AnchorDay: int(x.AnchorDay)}}
+	plans, err := planTerms(x.Plans, t)
+	if err == nil && x.KeepUsage != "" {
+		c.billing.Keep, err = parseKeep(x.KeepUsage)
+	}
+	if err == nil && x.NotifyAt != "" {
+		c.notifyAt, err = parseNotifyAt(x.NotifyAt)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.base, _ = t.limit(t)
+	c.base = billed(t.withOptions(c.base), c.billing)
+	for name, plan := range plans {
+		l, _ := plan.limit(t)
+		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited, plan.parameters()}
+	}
+	return c, nil
+}
+
+// billed returns a limit with as much of the billing as applies to it. After a file has changed the period of a limit,
+// an override may still have the old one.
+func billed(l bucket.Limit, b bucket.Billing) bucket.Limit {
+	if !l.Monthly() {
+		b.AnchorDay = 0
+	}
+	if with, err := l.WithBilling(b); err == nil {
+		return with
+	}
+	return l // it is no quota
+}
+
+func (c *catalog) has(plan string) bool { return c != nil && c.plans[plan].name != "" }
+
+func (c *catalog) anchored() bool { return c != nil && c.billing.AnchorDay != 0 }
+
+// admit returns an error if an override names what its limit does not offer. Of are the terms of that limit.
+func (c *catalog) admit(t, of *Terms) *fieldError {
+	if c != nil { // released versions accept any period, but have no catalogs
+		if wrong := t.sharesPeriodOf(of); wrong != nil {
+			return wrong
+		}
+	}
+	switch x := t.Extras.Terms(); {
+	case x.AnchorDay != 0 && !c.anchored():
+		return &fieldError{"anchor_day", errors.New("the limit has no billing days: give it an anchor_day too, as their default")}
+	case x.Plan == "" || c.has(x.Plan):
+		return nil
+	case c == nil || len(c.plans) == 0:
+		return &fieldError{"plan", fmt.Errorf("%q is not defined: the limit has no plans", x.Plan)}
+	default:
+		names := strings.Join(slices.Sorted(maps.Keys(c.plans)), ", ")
+		return &fieldError{"plan", fmt.Errorf("%q is not defined: expected one of %s", x.Plan, names)}
+	}
 }

@@ -1,15 +1,21 @@
 package limits
 
 import (
+	"bytes"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/testseed"
 )
 
@@ -395,6 +401,254 @@ func BenchmarkManyOverrides(b *testing.B) {
 		for b.Loop() {
 			must(b, n.PutOverride("", ID{"api", "user:77"}, []byte(`{"burst":5}`)))
 			n.told = nil
+		}
+	})
+}
+
+func mustPut(t *testing.T, r *Registry, body string) *Rule {
+	t.Helper()
+	if err := r.PutLimit("", "api", []byte(body)); err != nil {
+		t.Fatal(err)
+	}
+	return r.Set().Resolve("api", "")
+}
+
+func TestNewestEditWinsAfterASplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		busy, later := NewRegistry(RegistryConfig{}), NewRegistry(RegistryConfig{})
+		for range 100 {
+			mustPut(t, busy, "rate: 1/s")
+		}
+		time.Sleep(time.Second)
+		mustPut(t, later, "rate: 99/s")
+		if got := busy.Set().With(slices.Collect(later.Set().edits())).Find(ID{Limit: "api"}); got.Rate != "99/s" {
+			t.Errorf("%+v is in force, want 99/s", got)
+		}
+	})
+}
+
+// A bucket adopts only a rule with a higher version, so the winner of two simultaneous edits needs one.
+func TestSimultaneousEditsHaveDifferentVersions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := NewRegistry(RegistryConfig{Node: "node-1"}), NewRegistry(RegistryConfig{Node: "node-2"})
+		for range 2000 {
+			time.Sleep(time.Second)
+			if va, vb := mustPut(t, a, "rate: 1/s").Version, mustPut(t, b, "rate: 2/s").Version; va == vb {
+				t.Fatalf("both edits have the version %d", va)
+			}
+		}
+	})
+}
+
+func TestRuleIsDatedByItsPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRegistry(RegistryConfig{})
+		first := mustPut(t, r, "quota: 5/day").Since
+		time.Sleep(time.Hour)
+		number, period := mustPut(t, r, "quota: 9/day").Since, mustPut(t, r, "quota: 9/hour").Since
+		if number != first || period != time.Now().UnixNano() {
+			t.Errorf("since %d, then %d for another number and %d for another period", first, number, period)
+		}
+	})
+}
+
+// An override with another number must not bring back what an idle key had used before the period was shortened.
+func TestOverrideIsDatedByItsPeriod(t *testing.T) {
+	for override, key := range map[string]string{"vip": "vip", "10.0.0.0/8": "10.1.2.3"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := NewRegistry(RegistryConfig{})
+			first := mustPut(t, r, "quota: 5/hour").Since
+			put := func(body string) int64 {
+				time.Sleep(3 * time.Hour)
+				must(t, r.PutOverride("", ID{"api", override}, []byte(body)))
+				return r.Set().Resolve("api", key).Since
+			}
+			if added, raised := put("quota: 7/hour"), put("quota: 9/hour"); added != first || raised != first {
+				t.Errorf("%s: since %d and %d, want %d", override, added, raised, first)
+			}
+			if got := put("quota: 9/1m"); got != time.Now().UnixNano() {
+				t.Errorf("%s: since %d for another period, want the time of that edit", override, got)
+			}
+		})
+	}
+}
+
+func TestClonesOfATableStayApart(t *testing.T) {
+	tables, models := []overrideTable{{}}, []map[string]*override{{}}
+	for i := range 40 {
+		table, model := tables[i].clone(), maps.Clone(models[i])
+		for j := range 100 {
+			key := fmt.Sprint((i*100 + j) * 7 % 1500)
+			if model[key] = new(override); (i+j)%4 == 0 {
+				delete(model, key)
+			}
+			table.set(key, model[key])
+		}
+		table.settle()
+		tables, models = append(tables, table), append(models, model)
+	}
+	for i, table := range tables {
+		if !maps.Equal(maps.Collect(table.all), models[i]) || table.get("7") != models[i]["7"] || len(table.recent) > mostRecent {
+			t.Errorf("version %d differs from its model", i)
+		}
+	}
+}
+
+func TestAWindowKeepsTheTimeOfItsLastLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRegistry(RegistryConfig{})
+		first := mustPut(t, r, "window: 5/1h").Since
+		time.Sleep(time.Minute)
+		if number, length := mustPut(t, r, "window: 6/1h").Since, mustPut(t, r, "window: 6/2h").Since; number != first || length <= first {
+			t.Errorf("since %d, then %d after another number and %d after another length", first, number, length)
+		}
+	})
+}
+
+// An edit that copied the table or rebuilt the rules of 5000 deleted overrides would take hundreds of kilobytes.
+func TestDeletedOverridesCostAnEditNothing(t *testing.T) {
+	var overrides strings.Builder
+	for i := range 5000 {
+		fmt.Fprintf(&overrides, "{key: k%d, burst: 0}, ", i)
+	}
+	r := NewRegistry(RegistryConfig{Read: parse(t, "limits: [{name: api, rate: 1/s, overrides: ["+overrides.String()+"{key: 192.0.2.0/24, burst: 0}]}]")})
+	must(t, r.Apply("", []byte("limits: [{name: api, rate: 1/s}]"), true))
+	alloc.Within(t, 64<<10, "an edit", func() { must(t, r.PutOverride("", ID{"api", "vip"}, []byte(`{"burst":5}`))) })
+}
+
+func TestDeletingManyLimitsIsLinear(t *testing.T) {
+	const limits = 5000
+	var file strings.Builder
+	for i := range limits {
+		fmt.Fprintf(&file, "- {name: l%d, rate: 1/s}\n", i)
+	}
+	set := parse(t, "limits:\n"+file.String())
+	alloc.Within(t, limits*(12<<10), "pruning", func() {
+		must(t, NewRegistry(RegistryConfig{Read: set}).Apply("", []byte("limits: []"), true))
+	})
+}
+
+func TestEditsAreDatedByTheCorrectedClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		corrected := time.Now().Add(-400 * day)
+		r := NewRegistry(RegistryConfig{Node: "a", Now: func() time.Time { return corrected }})
+		must(t, r.PutLimit("", "api", []byte("quota: 9/day")))
+		rule := r.Set().Resolve("api", "")
+		if rule.Since != corrected.UnixNano() || time.UnixMicro(int64(rule.Version)).Sub(corrected).Abs() > time.Second {
+			t.Errorf("an edit at %v has the rule %+v", corrected, rule)
+		}
+	})
+}
+
+func TestLayersExpireByTheCorrectedClock(t *testing.T) {
+	for _, ahead := range []time.Duration{400 * 24 * time.Hour, -400 * 24 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			corrected := func() time.Time { return time.Now().Add(-ahead) }
+			newRegistry := func(id string) *Registry {
+				return NewRegistry(RegistryConfig{Node: id, Read: parse(t, customersFile), Now: corrected})
+			}
+			editor, other := newRegistry("a"), newRegistry("b")
+			until := corrected().Add(time.Hour)
+			for kind, key := range map[string]string{Ban: "banned", Grant: "granted"} {
+				_, err := editor.PutLayer("", kind, ID{"api", key}, 5, until)
+				must(t, err)
+			}
+			must(t, editor.PatchOverride("", ID{"api", "filed"}, fmt.Appendf(nil, `{"quota":"7/month","expires":%q}`, until.Format(time.RFC3339))))
+			other.Expire()
+			(&testNode{Registry: other}).hear(t, &testNode{told: editor.Messages()})
+			for _, want := range []map[string]int64{{"banned": -1, "granted": 1005, "filed": 7}, {"banned": 1000, "granted": 1000, "filed": 5000}} {
+				time.Sleep(59 * time.Minute)
+				for _, r := range []*Registry{editor, other} {
+					wantQuotas(t, r, fmt.Sprint(ahead, " ahead"), want)
+					r.Expire()
+					wantQuotas(t, r, fmt.Sprint(ahead, " ahead, after Expire"), want)
+				}
+			}
+		})
+	}
+}
+
+func TestUnbanSurvivesAClockThatIsSetBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ahead time.Duration
+		r := NewRegistry(RegistryConfig{Node: "a", Read: parse(t, customersFile), Now: func() time.Time { return time.Now().Add(-ahead) }})
+		ban(t, r, "k", 0)
+		unban(t, r, "k")
+		ahead = time.Hour
+		r.Expire()
+		wantQuotas(t, r, "an hour earlier", map[string]int64{"k": 1000})
+	})
+}
+
+// Beside older nodes, a temporary override is stored as it was written, and each node replaces it after its expiry.
+func TestClockThatIsAheadEndsNoOverrideOfOthers(t *testing.T) {
+	var stored, ended [][]byte
+	merge := func(t *testing.T, r *Registry, messages [][]byte) {
+		(&testNode{Registry: r}).hear(t, &testNode{told: messages})
+	}
+	synctest.Test(t, func(t *testing.T) {
+		upgraded := false
+		ahead := NewRegistry(RegistryConfig{Node: "a", Read: parse(t, customersFile), Older: func(version int) []string {
+			if upgraded || version < protocol.Layers {
+				return nil
+			}
+			return []string{"old"}
+		}})
+		boostBy(t, ahead, "k", 7, time.Hour)
+		stored = ahead.Messages()
+		upgraded = true
+		time.Sleep(2 * time.Hour)
+		ahead.Expire()
+		ended = ahead.Messages()
+	})
+	synctest.Test(t, func(t *testing.T) { // its time begins anew
+		healthy := newNode(t, "b", customersFile).Registry
+		merge(t, healthy, stored)
+		merge(t, healthy, ended)
+		wantQuotas(t, healthy, "before the expiry", map[string]int64{"k": 7})
+		time.Sleep(time.Hour)
+		merge(t, healthy, ended)
+		if got := healthy.Messages(); string(got[0]) != string(ended[0]) {
+			t.Errorf("after the expiry, the nodes have %s and %s", got, ended)
+		}
+	})
+}
+
+// A changed file that has lost limits is reported at each node that had them. A command that deletes a limit
+// is meant to.
+func TestDeletedLimitsAreReported(t *testing.T) {
+	const all = "limits: [{name: api, rate: 1/s}, {name: web, rate: 1/s}, {name: old, rate: 1/s}]"
+	var log, otherLog, lateLog bytes.Buffer
+	n, other, late := newNode(t, "a", all), newNode(t, "b", all), newNode(t, "c", "limits: []")
+	for out, node := range map[*bytes.Buffer]*testNode{&log: n, &otherLog: other, &lateLog: late} {
+		node.config.Logger = slog.New(slog.NewTextHandler(out, nil))
+	}
+	must(t, n.Delete("", ID{Limit: "old"}))
+	if strings.Contains(log.String(), "WARN") {
+		t.Errorf("a command is warned of:\n%s", &log)
+	}
+	n.Reload(parse(t, "limits: []"))
+	other.hear(t, n)
+	late.hear(t, n)
+	for name, out := range map[string]*bytes.Buffer{"the node": &log, "another node": &otherLog} {
+		if !strings.Contains(out.String(), "level=WARN") || !strings.Contains(out.String(), "deleted=api,web\n") {
+			t.Errorf("%s does not name the deleted limits:\n%s", name, out)
+		}
+	}
+	if strings.Contains(lateLog.String(), "WARN") {
+		t.Errorf("a node that never had the limits warns:\n%s", &lateLog)
+	}
+}
+
+func TestEditInTheSecondOfTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the clock stands still
+		author := newNode(t, "a", oneLimit)
+		must(t, author.PutLimit("", "api", []byte(`{"rate":"5/m"}`)))
+		var log strings.Builder
+		_, err := NewRegistry(RegistryConfig{Read: parse(t, oneLimit), Logger: slog.New(slog.NewTextHandler(&log, nil))}).Merge(author.told[0])
+		if err != nil || !strings.Contains(log.String(), "edits count more than the limits file") {
+			t.Errorf("%v, logged %s", err, &log)
 		}
 	})
 }

@@ -1,9 +1,15 @@
 package limits
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // Reload makes edits of all changes in the limits file since it was read last. Entries that have not changed
@@ -163,5 +169,233 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 	return edits, spared
 }
 
-// isRemoval reports whether an edit deletes its ID, or returns the limit default to the built-in terms.
-func (e *Entry) isRemoval() bool { return e.Deleted || e.Origin == FromNobody }
+// differences returns a change for each limit and override that differs between two limits files. The set now has
+// the present limits: a deletion includes the overrides that were added to them since. fileEdits decides which count.
+func differences(from, to, now *Set) []Entry {
+	changes, find := missing(from.allStored(), to, now), from.finder()
+	for e := range to.allStored() {
+		if old := find(e.ID); old == nil || old.Terms != e.Terms {
+			changes = append(changes, *e)
+		}
+	}
+	return now.concealed(changes)
+}
+
+// Entry.Earlier lists the terms that limits files have had for an ID. By it a reload tells a file that is restored or
+// rolled back from one that is edited. The list travels and is journaled with the entry, so nodes that join or restart
+// know it without having seen those files.
+
+const (
+	mostEarlier      = 8 // fingerprints in it
+	fingerprintBytes = 8
+)
+
+func (t *Terms) sum() uint32 {
+	text, _ := json.Marshal(t) // cannot fail for this type
+	return uint32(xxhash.Sum64(text))
+}
+
+func (t *Terms) fingerprint() string { return fmt.Sprintf("%0*x", fingerprintBytes, t.sum()) }
+
+// lists reports whether a value of Entry.Earlier has these terms.
+func lists(earlier string, t *Terms) bool {
+	if earlier == "" {
+		return false
+	}
+	fingerprint := t.fingerprint()
+	for part := range slices.Chunk([]byte(earlier), fingerprintBytes) {
+		if string(part) == fingerprint {
+			return true
+		}
+	}
+	return false
+}
+
+// withFileTerms adds the terms of an entry to a value of Entry.Earlier if a file has defined them. The entry may be nil.
+func withFileTerms(earlier string, e *Entry) string {
+	if e == nil || e.Origin != FromFile || e.Deleted || lists(earlier, &e.Terms) {
+		return earlier
+	}
+	earlier += e.fingerprint()
+	return earlier[max(0, len(earlier)-mostEarlier*fingerprintBytes):]
+}
+
+// history returns Entry.Earlier for an edit that replaces e, which may be nil.
+func (e *Entry) history() string {
+	if e == nil {
+		return ""
+	}
+	return withFileTerms(e.Earlier, e)
+}
+
+// historyOf returns Entry.Earlier for a command that sets this ID.
+func (s *Set) historyOf(id ID) string {
+	if l := s.limits[id.Limit]; l != nil && id.Key != "" {
+		if newestFirst := l.aliasesOf(id.Key); newestFirst != nil {
+			id.Key = newestFirst[0]
+		}
+	}
+	return s.written(id).history()
+}
+
+// A value that the limits file has never had replaces that of a command. It may be a typing mistake or a half-written
+// entry, though. So the edit keeps the command's terms in Entry.Displaced, after a fingerprint of what the file had
+// before, and they apply again if the file returns to that.
+
+const (
+	mostDisplaced = 2048 // bytes
+	// settling is how soon a further change of the file counts as part of the same mistake.
+	settling = time.Minute
+)
+
+// displacedBy returns Entry.Displaced for a file's edit that replaces e. The file had the entry was; both may be nil.
+func (e *Entry) displacedBy(was *Entry) string {
+	switch {
+	case e == nil || e.Deleted && e.Origin == FromCommand:
+		return ""
+	case e.Origin == FromCommand:
+		before := Terms{Deleted: true}
+		if was != nil {
+			before = was.Terms
+		}
+		terms, _ := json.Marshal(e.Terms) // cannot fail for this type
+		if text := before.fingerprint() + string(terms); len(text) <= mostDisplaced {
+			return text
+		}
+	case time.Since(time.Unix(e.Time, 0)) < settling:
+		return e.Displaced
+	}
+	return ""
+}
+
+// restoredBy returns the command's entry that e has displaced, if the file returns to these terms. e may be nil.
+func (e *Entry) restoredBy(file *Terms, now func() time.Time) (command Entry, ok bool) {
+	if e == nil || e.Displaced == "" {
+		return Entry{}, false
+	}
+	command = Entry{ID: e.ID, Origin: FromCommand, Version: e.Version + 1, Node: e.Node, Time: now().Unix()}
+	terms, ok := strings.CutPrefix(e.Displaced, file.fingerprint())
+	return command, ok && json.Unmarshal([]byte(terms), &command.Terms) == nil && command.validate() == nil
+}
+
+// keepCommands turns a file's edit of a limit into one of only the fields and plans that have changed in the file, so that the others
+// keep what commands have set. Was is the file's entry before, and present the one in force. If the two do not go together, the
+// edit stays as it is. The caller holds the lock.
+func (r *Registry) keepCommands(e, was, present *Entry) {
+	terms, err := r.rebased(e, was, present)
+	if err != nil || terms == e.Terms {
+		return
+	}
+	// It stays the command's entry. Nodes that read the same file later find its terms among the earlier ones, and change nothing.
+	e.Earlier = withFileTerms(e.Earlier, e)
+	e.Terms = terms
+	e.Origin = FromCommand
+	e.Node = r.config.Node
+	e.Time = r.Now().Unix()
+	e.Version = present.Version + 1 + uint64(uint8(e.sum()))
+}
+
+// inEffect reports whether a limit has all that a file's edit changes, as after keepCommands on another node.
+func (r *Registry) inEffect(e, was, present *Entry) bool {
+	if e.Key != "" || was == nil || e.isRemoval() || present.Deleted {
+		return false
+	}
+	terms, err := r.rebased(e, was, present)
+	return err == nil && terms == present.Terms
+}
+
+// rebased returns the present terms of a limit with the changes between two files.
+func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
+	from := was.fields()
+	to := e.fields()
+	s := present.fields()
+	changed := func(f *Field) bool { return f.Of(&from).String() != f.Of(&to).String() }
+	amount := false // its fields depend on each other
+	for f := range Fields(InPlan) {
+		amount = amount || changed(f)
+	}
+	for f := range Fields(InLimit) {
+		otherKind := f.Kind != "" && e.kindOf() != present.kindOf()
+		if f.Name != "plans" && changed(f) || amount && (f.Scope&InPlan != 0 || otherKind) {
+			f.Of(&s).Set(f.Of(&to))
+		}
+	}
+	s.Plans = rebasePlans(was, e, present)
+	return r.termsOf(e.Limit, s)
+}
+
+// rebasePlans returns the present plans with the changes between two files.
+func rebasePlans(from, to, present *Entry) *string {
+	plansOf := func(e *Entry) map[string]Spec {
+		plans, _ := ParsePlans(e.Extras.Terms().Plans) // entries are validated when they are read
+		return plans
+	}
+	before := plansOf(from)
+	after := plansOf(to)
+	plans := plansOf(present)
+	maps.DeleteFunc(plans, func(name string, _ Spec) bool { return before[name] != Spec{} && after[name] == Spec{} })
+	for name, plan := range after {
+		if plan.text() != before[name].text() {
+			plans[name] = plan
+		}
+	}
+	if len(plans) == 0 {
+		return nil
+	}
+	return new(FormatPlans(plans))
+}
+
+// If a never edited entry leaves the limits file while its node is stopped, there is no edit that could carry its terms
+// in Entry.Earlier. The node remembers it in the journal of the file instead, in a record that older releases skip.
+type vanished struct {
+	Hashes []uint64 `json:"vanished"` // see hashOf; the oldest first
+}
+
+const mostVanished = 100_000
+
+// hashOf returns a hash of the ID and the terms of an entry in a file. It is the same for all aliases of a key.
+func hashOf(file *Set, e *Entry) uint64 {
+	return xxhash.Sum64String(e.Limit + " " + e.fingerprint() + file.limits[e.Limit].identity(e.Key))
+}
+
+// add remembers the entries that are in the file from but not in the file to.
+func (v *vanished) add(from, to *Set) {
+	find, known := to.finder(), v.tester(from)
+	for e := range from.allStored() {
+		if find(e.ID) == nil && !known(e) {
+			v.Hashes = append(v.Hashes, hashOf(from, e))
+		}
+	}
+	v.Hashes = v.Hashes[max(0, len(v.Hashes)-mostVanished):]
+}
+
+// tester returns a function that reports whether an entry of a file had vanished with the same terms.
+func (v *vanished) tester(file *Set) func(*Entry) bool {
+	sorted := slices.Sorted(slices.Values(v.Hashes))
+	return func(e *Entry) bool {
+		if len(sorted) == 0 {
+			return false
+		}
+		_, found := slices.BinarySearch(sorted, hashOf(file, e))
+		return found
+	}
+}
+
+func (v *vanished) records() [][]byte {
+	if len(v.Hashes) == 0 {
+		return nil
+	}
+	data, _ := json.Marshal(v) // cannot fail for this type
+	return [][]byte{data}
+}
+
+// read adopts a record of a journal if it is one that records has returned.
+func (v *vanished) read(record []byte) error {
+	if !bytes.HasPrefix(record, []byte(`{"vanished":`)) {
+		return nil
+	}
+	if err := json.Unmarshal(record, v); err != nil {
+		return fmt.Errorf("read vanished entries: %w", err)
+	}
+	return nil
+}

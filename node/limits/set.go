@@ -1,73 +1,13 @@
-// Package limits has the limits of a node. It reads them from a limits file and from commands, finds the rule
-// for each check, and keeps the limits the same on all nodes of a running cluster.
-//
-//	limits file ── Parse ──> Set ──> Registry ── OnChange ──> Node.SetLimits
-//	file changed ── Reload ──┐         │  ^
-//	command ── PutLimit ... ─┴─ edits ─┘  └── Merge ── messages of other nodes
-//	                             └── Tell ──> all other nodes
-//
-// A Set has all limits at one moment and never changes. An edit makes a new Set, which shares everything that
-// is the same with the one before. Checks read the present Set through an atomic pointer.
-//
-// # How nodes agree
-//
-// Each limit is an Entry with a version, and so is each override of a limit for one key. Of two entries for
-// the same limit or override, the one with the higher version counts. So nodes that have got the same edits
-// have the same limits, whatever the order, and no node has to coordinate them. A deletion is an Entry too,
-// and it is kept: a node that joins later may still have the limit in its file.
-//
-// Entries that a node reads from its file at its start have version 0 and are not sent to others. So every
-// edit overrides them. While a new file is deployed node by node, each node uses its own file.
-//
-// A limits file may be truncated, misspelled or rolled back, so its changes never delete what a command has made:
-// see fileEdits. Overrides whose limit is gone are dormant until it returns.
-//
-// Bans, grants and boosts are entries of their own, so that none overwrites another: see layers.go. An edit that reads what it
-// changes would still race with another node's, so commands take turns: see RegistryConfig.Turn. That was chosen over
-// forwarding them to a leader, since validation, the journal and the audit log stay on the node that got the command.
-//
-// Every edit passes the rules in gate.go, wherever it comes from.
-//
-// # New fields
-//
-// A field is a row of the table in fields.go, with a member of Spec for what was written and one of Terms for what is
-// stored, or of ExtraTerms if few entries use the field. The row adds the field to the limits file, the admin API, inline
-// checks over HTTP and the flags of limits set.
-//
-// Nodes of different releases exchange edits. An older node drops fields that it does not know, and passes on
-// the rest. So a new field of Terms needs a tag such as `since:"5"`, with the version of the protocol between
-// nodes that introduces it. A command that uses the field is refused until all members speak this version,
-// and the error names those that do not. While a limit in force has the field, older nodes cannot join. Each Rule
-// states its version, so a limit from a file is not decided beside them either.
-//
-// An older program may still read the field from a journal after a rollback. Released programs take an entry
-// without a known amount for a burst of 0, so a new kind of limit must also store a fallback in fields that they
-// know. TestOlderReadersAllowSomething needs a row for each new field. This program skips an entry that has unknown
-// fields and no known amount.
-//
-// A new field of Entry, which no rule depends on, is written under the same condition, and stands last. A node of an
-// older release may have dropped it from a copy that it sends back. Of two copies that differ in this alone,
-// the shorter one wins on all nodes, so they still agree.
 package limits
 
 import (
+	"cmp"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
-	"unicode/utf8"
-
-	"github.com/tokenring/tokenring/bucket"
+	"time"
 )
-
-// These names have a meaning of their own.
-const (
-	DefaultName = "default" // the limit of a check that names none
-	InlineName  = "inline"  // stands for limits that checks bring along
-	UnknownName = "unknown" // stands for limits that are not defined
-)
-
-// reserved names cannot be given to a limit. Metrics and logs use them for limits without a name.
-var reserved = []string{InlineName, UnknownName}
 
 // A Set has all limits of a node. It never changes, so it can be read without a lock.
 type Set struct {
@@ -360,24 +300,169 @@ func (s *Set) stored(id ID) *Entry {
 	return e
 }
 
-// ValidKey reports whether a limit can have a bucket for the key s.
-func ValidKey(s string) bool { return s != "" && len(s) <= bucket.MaxKeyBytes && utf8.ValidString(s) }
+// A clock gives the time by which layers and temporary overrides expire: that of the machine, plus this correction. It is part of each
+// Set, since RegistryConfig.Now is too slow for checks.
+type clock time.Duration
 
-// MaxNameBytes is the length of the longest name.
-const MaxNameBytes = 64
+func (c clock) now() time.Time { return time.Now().Add(time.Duration(c)) }
 
-// ValidName reports whether s can be the name of a limit, a node or a cluster:
-// [A-Za-z0-9][A-Za-z0-9._-]{0,63}.
-func ValidName(s string) bool {
-	if s == "" || len(s) > MaxNameBytes {
-		return false
+// Now returns the time by which bans, grants and temporary overrides expire. It follows Registry.Now with each command and each Registry.Expire.
+func (s *Set) Now() time.Time { return s.clock.now() }
+
+func (s *Set) withClock(c clock) *Set {
+	next := s.With(nil)
+	next.clock = c
+	for name, l := range s.limits {
+		l = l.clone()
+		l.clock = c
+		l.rebuildLayers(s.onFailure, func(*layer) bool { return false })
+		l.layers.settle()
+		next.limits[name] = l
 	}
-	for i := range len(s) {
-		c := s[i]
-		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !letter && (i == 0 || c != '.' && c != '_' && c != '-') {
-			return false
+	return next
+}
+
+// This file tells people what applies to a key. Keys are those that Rule.Key has returned.
+
+// OverrideOf returns the override that applies to a key now, or nil. Its key may be a network.
+func (s *Set) OverrideOf(name, key string) *Entry {
+	key = s.Override(name, key)
+	if key == "" {
+		return nil
+	}
+	if e := s.Find(ID{name, key}); e != nil {
+		return e.unexpired(s.Now())
+	}
+	return nil
+}
+
+// Parameters returns the numbers that apply to a check of a key, as they were written, or "" if the limit is not defined. The plan is
+// the one that the check names.
+func (s *Set) Parameters(name, key, plan string) string {
+	rule := s.Resolve(name, key)
+	if rule == nil {
+		return ""
+	}
+	l, override := s.limits[name], s.OverrideOf(name, key)
+	chosen, choice := rule.Choose(plan, 0)
+	text := l.entry.parameters()
+	switch {
+	case choice.Plan != "":
+		text = l.catalog.plans[choice.Plan].text
+	case override != nil && !override.inherits():
+		text = override.parameters() + ", by an override"
+	case rule.HasPlans() && choice.Unknown:
+		text += ", since the plan " + quote(cmp.Or(rule.options.plan, plan)) + " is not defined"
+	case rule.HasPlans():
+		text += ", without a plan"
+	}
+	if rule.granted() > 0 && chosen.Limit.IsQuota() && !chosen.Unlimited {
+		text += fmt.Sprint(", plus a grant of ", rule.granted())
+	}
+	return text
+}
+
+// An override is dormant while its limit is missing or has another kind. It applies again when the limit returns, and
+// only a command deletes it.
+
+// isDormant reports whether an override of the limit is dormant.
+func (l *limit) isDormant(e *Entry) bool {
+	return !e.Deleted && !l.superseded[e.Key] && !l.isRemoved() && (l.rule == nil || !l.counts(e))
+}
+
+// isRemoved reports whether a command has deleted the limit. Overrides that it still has are leftovers.
+func (l *limit) isRemoved() bool { return l.entry.Deleted && l.entry.Origin == FromCommand }
+
+// dormant returns the dormant overrides of a limit, sorted by key.
+func (s *Set) dormant(name string) (all []*Entry) {
+	l := s.limits[name]
+	if l == nil {
+		return nil
+	}
+	for _, o := range l.overrides.all {
+		if l.isDormant(&o.entry) {
+			all = append(all, &o.entry)
 		}
 	}
-	return true
+	slices.SortFunc(all, byID)
+	return all
+}
+
+// Dormant returns the sorted names of the limits that have dormant overrides, each with their number. An override is
+// dormant while its limit is missing from the limits file or has another kind.
+func (s *Set) Dormant() iter.Seq2[string, int] {
+	return func(yield func(string, int) bool) {
+		for _, name := range slices.Sorted(maps.Keys(s.limits)) {
+			if n := len(s.dormant(name)); n > 0 && !yield(name, n) {
+				return
+			}
+		}
+	}
+}
+
+// locateDormant returns the ID to delete if an operator names a dormant override, or a limit that has some.
+func (s *Set) locateDormant(id ID) (ID, bool) {
+	l := s.limits[id.Limit]
+	for _, e := range s.dormant(id.Limit) {
+		if id.Key == "" {
+			return id, true
+		}
+		if l.identity(e.Key) == l.identity(id.Key) {
+			return e.ID, true
+		}
+	}
+	return id, false
+}
+
+// A table has the overrides or the layers of a limit by key, with deleted ones. Each edit works on a clone, which copies only
+// the recent changes. The zero value is an empty table.
+type table[T any] struct {
+	settled map[string]*T // shared with clones, and never changed
+	recent  map[string]*T // nil stands for a key that was removed
+}
+
+type overrideTable = table[override]
+
+// mostRecent is how many changes a table collects before it copies all values.
+const mostRecent = 512
+
+func (t table[T]) clone() table[T] { return table[T]{t.settled, maps.Clone(t.recent)} }
+
+func (t table[T]) get(key string) *T {
+	if o, ok := t.recent[key]; ok {
+		return o
+	}
+	return t.settled[key]
+}
+
+// set stores a value, or removes the key if o is nil.
+func (t *table[T]) set(key string, o *T) {
+	if t.recent == nil {
+		t.recent = map[string]*T{}
+	}
+	t.recent[key] = o
+}
+
+// settle ends an edit.
+func (t *table[T]) settle() {
+	if len(t.recent) > mostRecent {
+		*t = table[T]{settled: maps.Collect(t.all)}
+	}
+}
+
+func (t table[T]) all(yield func(string, *T) bool) {
+	for key, o := range t.recent {
+		if o != nil && !yield(key, o) {
+			return
+		}
+	}
+	for key, o := range t.settled {
+		if _, changed := t.recent[key]; !changed && !yield(key, o) {
+			return
+		}
+	}
+}
+
+func (t table[T]) keys(yield func(string) bool) {
+	t.all(func(key string, _ *T) bool { return yield(key) })
 }

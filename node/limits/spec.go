@@ -3,8 +3,13 @@ package limits
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
 )
 
 // A Spec has the fields of a limit or an override as they were written, before validation. Fields that were left out
@@ -139,4 +144,303 @@ func (s *Spec) UnmarshalJSON(data []byte) error {
 		}
 	}
 	return nil
+}
+
+// An Amount says how much is allowed, as somebody has written it: in a limit, in an override, or in a check that
+// brings its limit along. Fields that were left out are nil.
+type Amount struct {
+	Rate       *string // see ParseRate
+	Burst      *int64  // tokens
+	Quota      *string // such as 10000/day
+	Timezone   *string // of the periods of the quota
+	Concurrent *int64  // places
+	Hold       *string // how long a place is held at most
+	Unlimited  bool
+	Window     *string // such as 5/15m
+}
+
+// Limit returns the limit with this amount, which must not be unlimited. The error names the invalid field.
+func (a Amount) Limit() (bucket.Limit, error) {
+	if a.Rate != nil && a == (Amount{Rate: a.Rate, Burst: a.Burst}) {
+		return Inline(*a.Rate, a.Burst) // parses the rate once
+	}
+	t, err := a.terms()
+	if err != nil {
+		return bucket.Limit{}, err
+	}
+	return t.limit(&t)
+}
+
+// terms returns the terms with this amount. The error is a *fieldError if one field is wrong.
+func (a Amount) terms() (Terms, error) {
+	var given []string // of those that exclude each other
+	for _, f := range []struct {
+		name string
+		is   bool
+	}{{"unlimited", a.Unlimited}, {"window", a.Window != nil}, {"concurrent", a.Concurrent != nil}, {"quota", a.Quota != nil},
+		{"rate", a.Rate != nil}, {"burst", a.Burst != nil && a.Rate == nil}} {
+		if f.is {
+			given = append(given, f.name)
+		}
+	}
+	switch {
+	case len(given) > 1 && a.Unlimited && (given[1] == "rate" || given[1] == "burst"):
+		return Terms{}, &fieldError{"unlimited", errors.New("goes with neither rate nor burst")}
+	case len(given) > 1:
+		return Terms{}, &fieldError{given[0], fmt.Errorf("does not go with %s: expected one of the two", given[1])}
+	case a.Timezone != nil && a.Quota == nil:
+		return Terms{}, &fieldError{"timezone", errors.New("only applies to a quota")}
+	case a.Hold != nil && a.Concurrent == nil:
+		return Terms{}, &fieldError{"hold", errors.New("only applies to a concurrency limit")}
+	case a.Unlimited:
+		return Terms{Unlimited: true}, nil
+	case a.Quota != nil:
+		return quotaTerms(*a.Quota, a.Timezone)
+	case a.Concurrent != nil:
+		return placesTerms(*a.Concurrent, a.Hold)
+	case a.Window != nil:
+		window, err := canonicalWindow(*a.Window)
+		if err != nil {
+			return Terms{}, &fieldError{"window", err}
+		}
+		return Terms{Window: window}, nil
+	case a.Rate != nil:
+		l, err := Inline(*a.Rate, a.Burst)
+		if err != nil {
+			return Terms{}, err
+		}
+		rate, err := canonicalRate(*a.Rate)
+		return Terms{Rate: rate, Burst: l.Burst()}, err
+	case a.Burst != nil && *a.Burst == 0:
+		return Terms{}, nil
+	}
+	return Terms{}, &fieldError{"rate", errors.New("is missing: " + ratesAllowed)}
+}
+
+// completeBy gives the amount of an override or a plan the rate of its limit, if it only has a burst.
+func (a *Amount) completeBy(of *Terms) error {
+	switch kind := of.kindOf(); {
+	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil || a.Window != nil:
+	case of.Rate != "" && !a.Unlimited:
+		a.Rate = new(of.Rate)
+	case a.Burst != nil && *a.Burst > 0 && kind != "":
+		return fmt.Errorf("goes with a rate, and the limit has a %s: expected %s", nouns[kind], kind)
+	}
+	return nil
+}
+
+func quotaTerms(quota string, timezone *string) (Terms, error) {
+	t := Terms{Quota: quota}
+	if timezone != nil {
+		t.Timezone = *timezone
+		if t.Timezone == "" {
+			return Terms{}, &fieldError{"timezone", errors.New("is empty: expected a name such as Europe/Berlin, or no timezone for UTC")}
+		}
+	}
+	count, _, text, err := parseQuota(quota, t.Timezone)
+	switch {
+	case errors.Is(err, bucket.ErrZone):
+		return Terms{}, &fieldError{"timezone", err}
+	case err != nil:
+		return Terms{}, &fieldError{"quota", err}
+	}
+	t.Quota = fmt.Sprint(count, "/", text)
+	if t.Timezone == time.UTC.String() {
+		t.Timezone = ""
+	}
+	return t, nil
+}
+
+func placesTerms(places int64, hold *string) (Terms, error) {
+	t := Terms{Concurrent: places}
+	if places < 1 || places > bucket.MaxPlaces {
+		return Terms{}, &fieldError{"concurrent", fmt.Errorf("%d is out of range: %s", places, placesAllowed)}
+	}
+	if hold != nil {
+		d, err := parseHold(*hold)
+		if err != nil {
+			return Terms{}, &fieldError{"hold", err}
+		}
+		if d != defaultHold {
+			t.Hold = shortDuration(d)
+		}
+	}
+	return t, nil
+}
+
+// Inline returns the limit that a check has brought along. Without a burst it has as many tokens as the rate
+// names. A rate of 0 needs a burst. The error names the invalid field.
+func Inline(rate string, burst *int64) (bucket.Limit, error) {
+	tokens, per, err := ParseRate(rate)
+	if err != nil {
+		return bucket.Limit{}, &fieldError{"rate", err}
+	}
+	field := "burst"
+	if burst == nil {
+		if tokens == 0 {
+			return bucket.Limit{}, &fieldError{"burst", errors.New("is needed with a rate of 0")}
+		}
+		field, burst = "rate", &tokens
+	}
+	if *burst < 0 {
+		return bucket.Limit{}, &fieldError{"burst", fmt.Errorf("%d is not a burst: %s", *burst, burstAllowed)}
+	}
+	l, err := bucket.NewLimit(tokens, per, *burst)
+	if err != nil {
+		return bucket.Limit{}, &fieldError{field, err}
+	}
+	return l, nil
+}
+
+// A fieldError says which field of a limit is invalid. The caller knows where the field was written and adds
+// the place.
+type fieldError struct {
+	field string
+	err   error
+}
+
+func (e *fieldError) Error() string { return e.field + ": " + e.err.Error() }
+func (e *fieldError) Unwrap() error { return e.err }
+
+// Amend returns an override after an edit that names some of its fields. apply makes that edit to one set of fields, and Amend
+// chooses the set:
+//
+//   - A plan or a billing day without an expiry belongs to the permanent override, also while a temporary one hides that.
+//   - Other fields belong to the override that applies now. If they come with an expiry, a permanent one returns after it.
+//
+// The result is empty if nothing is left. Its Then is the JSON null if the edit has removed the permanent override.
+func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error) {
+	var permanent Spec
+	if s.Then != nil {
+		if err := json.Unmarshal([]byte(*s.Then), &permanent); err != nil {
+			return Spec{}, fmt.Errorf("then: %w", err)
+		}
+	}
+	if s.Expires != nil && !slices.ContainsFunc(named, func(name string) bool { return name != "plan" && name != "anchor_day" }) {
+		below, err := apply(permanent)
+		if endsTrial := s.Plan != nil && permanent.Plan == nil && below.Plan == nil && slices.Contains(named, "plan"); err != nil || !endsTrial {
+			if slices.Contains(named, "anchor_day") && s.hasNumbers() {
+				s.AnchorDay = below.AnchorDay
+			}
+			return s.followedBy(below), err
+		}
+	}
+	next, err := apply(s)
+	switch {
+	case err != nil:
+	case slices.Contains(named, "then"):
+		if next.Then == nil && next.Expires != nil {
+			next.Then = new(null)
+		}
+	case s.Expires != nil && !next.hasNumbers() && (s.hasNumbers() || next.AnchorDay == nil):
+		if slices.Contains(named, "anchor_day") {
+			permanent.AnchorDay = next.AnchorDay
+		}
+		if slices.Contains(named, "plan") && s.Plan == nil {
+			permanent.Plan = nil
+		}
+		next = permanent
+	case next.Expires == nil:
+		next.Then = nil
+	case len(named) == 1:
+	case s.Expires == nil && s != Spec{}:
+		next = next.followedBy(s)
+	case s.outlasts(next):
+		next = s
+	}
+	if next == (Spec{Expires: next.Expires, Then: next.Then}) {
+		return Spec{}, err
+	}
+	return next, err
+}
+
+const null = "null"
+
+func (s Spec) hasNumbers() bool { return s.Amount != Amount{} || s.Plan != nil }
+
+func (s Spec) followedBy(then Spec) Spec {
+	if then != (Spec{}) {
+		s.Then = new(then.text())
+	} else if s.Then != nil {
+		s.Then = new(null)
+	}
+	return s
+}
+
+func (s Spec) text() string {
+	text, _ := s.MarshalJSON() // cannot fail
+	return string(text)
+}
+
+// outlasts reports whether a temporary override is the same as another, and expires later.
+func (s Spec) outlasts(other Spec) bool {
+	if s.Expires == nil {
+		return false
+	}
+	own, _ := ParseExpires(*s.Expires)
+	at, err := ParseExpires(*other.Expires)
+	other.Expires = s.Expires
+	return err == nil && at.Before(own) && other.text() == s.text()
+}
+
+// patched returns an override with the named fields of a patch. A plan and parameters replace each other, and so do the kinds.
+func (s Spec) patched(patch *Spec, named []string) Spec {
+	switch {
+	case patch.Rate != nil || patch.Burst != nil:
+		s.Amount, s.Plan = Amount{Rate: s.Rate, Burst: s.Burst}, nil
+	case patch.hasNumbers():
+		s.Amount, s.Plan = Amount{}, nil
+	}
+	for f := range Fields(InOverride) {
+		if slices.Contains(named, f.Name) {
+			f.Of(&s).Set(f.Of(patch))
+		}
+	}
+	return s
+}
+
+// spec returns the fields of a plan, or those of an override that can follow another.
+func (t *Terms) spec() (s Spec) {
+	x := t.Extras.Terms()
+	s.Unlimited = t.Unlimited
+	switch {
+	case x.Plan != "":
+		s.Plan = &x.Plan
+	case x.Inherits || t.Unlimited:
+	case t.Quota != "":
+		s.Quota = &t.Quota
+	case t.Concurrent != 0:
+		s.Concurrent = &t.Concurrent
+	case t.Window != "":
+		s.Window = &t.Window
+	case t.Rate != "":
+		s.Rate, s.Burst = &t.Rate, &t.Burst
+	default:
+		s.Burst = &t.Burst
+	}
+	if x.AnchorDay != 0 {
+		s.AnchorDay = &x.AnchorDay
+	}
+	return s
+}
+
+// fields returns all fields of a limit or an override.
+func (t *Terms) fields() Spec {
+	s, x := t.spec(), t.Extras.Terms()
+	s.Secret, s.Shadow = t.Secret, t.Shadow
+	for to, text := range map[**string]string{
+		&s.Timezone: t.Timezone, &s.Hold: t.Hold, &s.OnFailure: t.OnFailure, &s.MaxWait: x.MaxWait, &s.Lockout: x.Lockout,
+		&s.Plans: x.Plans, &s.KeepUsage: x.KeepUsage, &s.NotifyAt: x.NotifyAt, &s.Expires: x.Expires, &s.Then: x.Then,
+	} {
+		if text != "" {
+			*to = &text
+		}
+	}
+	if t.Identify != "" {
+		s.Identify = new("header:" + t.Identify)
+	}
+	if x.PlanFrom != "" {
+		s.PlanFrom = new("header:" + x.PlanFrom)
+	}
+	return s
 }

@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/tokenring/tokenring/bucket"
 )
 
 // Every edit passes this gate, so that none takes a plan from the customers who have it, or hands out a quota twice. A command or a
@@ -207,87 +204,5 @@ func (r *Registry) holdBackFor(offers []Entry) {
 	})
 	if err != nil {
 		r.config.Logger.Error("the limits file of this node demotes customers: run tokenring limits apply with a file that has their plans", "error", err)
-	}
-}
-
-// EditWarnings returns what keys lose if a limit with the fields before gets these.
-func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
-	if before.Plans != nil && !s.Unlimited {
-		was, _ := ParsePlans(*before.Plans) // both have been validated
-		is, _ := ParsePlans(*cmp.Or(s.Plans, new("")))
-		maps.DeleteFunc(was, func(name string, _ Spec) bool { _, stays := is[name]; return stays })
-		if len(was) > 0 {
-			all = append(all, Fault{Field: "plans", Message: "checks that still name " + strings.Join(slices.Sorted(maps.Keys(was)), " or ") +
-				" now get the limit's own numbers: if callers do, put the plan back until they have stopped"})
-		}
-	}
-	if before.Quota == nil {
-		return all
-	}
-	switch billed := before.KeepUsage != nil; {
-	case !billed:
-	case s.Quota == nil:
-		all = append(all, Fault{Field: "quota", Message: "the limit no longer counts usage for invoices, and reports of this period will be incomplete: " +
-			"if that is a mistake, set " + *before.Quota + " and keep_usage again at once"})
-	case s.KeepUsage == nil:
-		all = append(all, Fault{Field: "keep_usage", Message: "the usage of the previous period is being discarded: if that is a mistake, set it again at once"})
-	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m is easily typed for 1000/month
-		all = append(all, Fault{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + *before.Quota + " again at once"})
-	}
-	if s.endsPeriodOf(before, time.Now()) {
-		all = append(all, Fault{Field: "timezone", Message: "is already in the next period, so the current one ends with this edit: keys get their " +
-			"quota again early, and its usage replaces that of the previous period in reports. To avoid that, change the zone while both have the same date"})
-	}
-	switch {
-	case before.Secret && !s.Secret:
-		all = append(all, Fault{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"})
-	case s.Secret && !before.Secret:
-		all = append(all, Fault{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
-			"so far: to export that, turn secret off for a moment"})
-	}
-	return all
-}
-
-// endsPeriodOf reports whether the time zone of s has left the period that some key is in under the fields before. Only a quota
-// with billing keeps its periods apart: any other carries its usage over.
-func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
-	from, to := before.billedQuota(), s.billedQuota()
-	if !from.IsQuota() || !to.IsQuota() || periodLength(*before.Quota) != periodLength(*s.Quota) {
-		return false
-	}
-	ends := func(from, to bucket.Limit) bool {
-		begin, end := from.Period(now)
-		_, end = to.Period(begin.Add(end.Sub(begin) / 2))
-		return !end.After(now)
-	}
-	if before.AnchorDay == nil || s.AnchorDay == nil {
-		return ends(from, to)
-	}
-	for day := 1; day <= bucket.MaxAnchorDay; day++ { // callers may name any
-		if b := (bucket.Billing{AnchorDay: day}); ends(billed(from, b), billed(to, b)) {
-			return true
-		}
-	}
-	return false
-}
-
-// billedQuota returns the quota of a limit with keep_usage or anchor_day, without these. For any other limit it is zero.
-func (s *Spec) billedQuota() bucket.Limit {
-	if s.Quota == nil || s.KeepUsage == nil && s.AnchorDay == nil {
-		return bucket.Limit{}
-	}
-	t := Terms{Quota: *s.Quota, Timezone: *cmp.Or(s.Timezone, new(""))}
-	l, _ := t.limit(&t) // it has been validated
-	return l
-}
-
-// warnOfLosses logs the EditWarnings of new entries.
-func (r *Registry) warnOfLosses(before *Set, entries []Entry) {
-	for i := range entries {
-		if e := &entries[i]; e.Key == "" && e.Node == r.config.Node {
-			if was, is := before.stored(e.ID), r.set.stored(e.ID); was != nil && is != nil && was.Terms != is.Terms {
-				logWarnings(r.config.Logger.With("limit", e.Limit), new(is.fields()).EditWarnings(new(was.fields())))
-			}
-		}
 	}
 }

@@ -1,11 +1,13 @@
 package limits
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -196,6 +198,191 @@ func TestShortDurations(t *testing.T) {
 	} {
 		if got := shortDuration(d); got != want {
 			t.Errorf("%v is written as %s, want %s", d, got, want)
+		}
+	}
+}
+
+func TestSpellingsOfWindows(t *testing.T) {
+	for written, want := range map[string]string{
+		"5/15m": "5/15m", "5/minute": "5/1m", "5 per 15 minutes": "5/15m", " 1k / Hour": "1000/1h", "5r/s": "5/1s", "5/900s": "5/15m",
+		"5/day": "5/24h", "5/week": "5/7d", "100/30 days": "100/30d", "5/1.5d": "5/36h", "1/500ms": "1/500ms",
+	} {
+		s, err := Spec{Amount: Amount{Window: &written}}.Canonical()
+		if err != nil || *s.Window != want {
+			t.Fatalf("%q is %+v, %v, expected %s", written, s, err, want)
+		}
+		l, err := Amount{Window: &written}.Limit()
+		if again, _ := s.Limit(); err != nil || !l.IsWindow() || again != l {
+			t.Errorf("%q is %v, %v, and %s is %v", written, l, err, want, again)
+		}
+	}
+}
+
+func TestSenselessCombinationsAreRefused(t *testing.T) {
+	for fields, want := range map[string]string{
+		"window: 100/month":            `window: "100/month" cannot slide, since a month has no fixed length: expected days, such as 100/30d, or quota: 100/month`,
+		"window: 100/y":                "100/365d, or quota: 100/year",
+		"window: 0/1m":                 "allows nothing",
+		"window: 1001/1m":              "expected at most 1000",
+		"window: 5":                    "the period is missing",
+		"window: 5/1us":                "a window lasts from 1ms",
+		"window: 5/m, rate: 5/m":       "window: does not go with rate",
+		"window: 5/m, burst: 5":        "window: does not go with burst",
+		"window: 5/m, quota: 5/m":      "window: does not go with quota",
+		"window: 5/m, unlimited: true": "unlimited: does not go with window",
+		"window: 5/d, timezone: UTC":   "timezone: only applies to a quota",
+		"window: 5/m, hold: 1m":        "hold: only applies to a concurrency limit",
+		"window: 5/m, keep_usage: 1d":  "keep_usage: only applies to a quota",
+		"window: 5/30d, anchor_day: 1": "anchor_day: only applies to a monthly quota",
+
+		"window: 5/m, plans: {pro: {window: 9/h}}":                  `plans.pro.window: "9/1h" has another length than the limit's "5/1m"`,
+		"window: 5/m, plans: {pro: {rate: 9/m}}":                    "plans.pro.rate: is another kind than the limit's: expected window or unlimited",
+		"rate: 5/m, plans: {pro: {window: 9/m}}":                    "plans.pro.window: is another kind",
+		"window: 5/m, overrides: [{key: k, quota: 9/m}]":            "the limit has a window",
+		"window: 5/m, overrides: [{key: k, burst: 9}]":              "burst: goes with a rate, and the limit has a window",
+		"window: 5/m, overrides: [{key: k, burst: 0, lockout: 1m}]": `"lockout" is not a field`,
+		"rate: 5/m, plans: {pro: {rate: 9/m, max_wait: 1s}}":        `"max_wait" is not a field`,
+
+		"window: 5/m, max_wait: 1s":       "max_wait: only applies to a rate, whose tokens come back one by one, and the limit has a window",
+		"quota: 5/m, max_wait: 1s":        "the limit has a quota",
+		"concurrent: 5, max_wait: 1s":     "max_wait: only applies to a rate",
+		"rate: 0, burst: 5, max_wait: 1s": "the limit never refills",
+		"unlimited: true, max_wait: 1s":   "the limit is unlimited",
+		"rate: 5/s, max_wait: 25h":        "from 1ms to 24h",
+		"rate: 5/s, max_wait: 500":        `max_wait: "500" has no unit`,
+		"rate: 5/s, max_wait: 0s":         "or remove the field",
+		"rate: 5/s, max_wait: [1s]":       "max_wait: is not a duration",
+		"concurrent: 5, lockout: 1m":      "lockout: only applies to tokens that a key can use up",
+		"unlimited: true, lockout: 1m":    "the limit is unlimited",
+		"burst: 0, lockout: 1m":           "the limit denies everything",
+		"rate: 5/s, lockout: 0":           "or remove the field",
+		"rate: 5/s, lockout: -1m":         "lockout: \"-1m\" is not a valid duration",
+		"rate: 5/s, lockout: 1 moon":      "is not a valid duration",
+	} {
+		_, err := Parse([]byte("limits:\n- {name: ok, rate: 1/s}\n- {name: a, "+fields+"}"), Allow)
+		if file, ok := errors.AsType[*FileError](err); !ok || len(file.Faults) != 1 || file.Faults[0].Line != 3 || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, expected %q on line 3", fields, err, want)
+		}
+		if err := NewRegistry(RegistryConfig{}).PutLimit("", "a", []byte("{"+fields+"}")); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s in a command: %v, expected %q", fields, err, want)
+		}
+	}
+}
+
+const waitsAndLocks = `limits:
+- name: login
+  window: 5/15m
+  lockout: 30m
+  plans: {pro: {window: 20/900s}, staff: {unlimited: true}}
+  overrides:
+  - {key: own, window: 50/1h}
+  - {key: paying, plan: pro}
+  - {key: banned, burst: 0, expires: 2000-01-02, then: {window: 2/day}}
+- name: vendor
+  rate: 50/s
+  max_wait: 5s
+  lockout: 1s
+  plans: {pro: {rate: 500/s}}
+  overrides: [{key: own, burst: 1}, {key: once, rate: 0, burst: 3}]
+- {name: paused, rate: 50/s, burst: 0, max_wait: 5s, lockout: 1m, overrides: [{key: own, burst: 2}]}
+- {name: monthly, quota: 9/month, anchor_day: 3, lockout: 1h, plans: {pro: {quota: 90/month}}}
+- {name: open, unlimited: true, overrides: [{key: own, window: 997/90d}]}
+`
+
+// The node that has read the limits, another that has received them and a later run all have the same rules.
+func TestOptionsReachOverridesAndPlans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // it is 2000-01-01
+		journals := disk()
+		first := start(t, "a", "limits: []", journals)
+		must(t, first.Apply("", []byte(waitsAndLocks), false))
+		other := start(t, "b", "limits: []", disk())
+		exchange(t, first, other)
+		all := []*Registry{first, other, start(t, "a", "limits: []", journals)}
+		expect := func(limit, key, plan, want string) {
+			t.Helper()
+			for i, r := range all {
+				rule, _ := r.Set().Resolve(limit, key).Choose(plan, 0)
+				l := rule.Limit
+				if got := fmt.Sprintf("%d %q %v", l.Burst(), l.Kind(), l.Options()); got != want || rule.Needs != protocol.Windows {
+					t.Errorf("registry %d: %s for %s, plan %q is %s and needs %d, expected %s", i, limit, key, plan, got, rule.Needs, want)
+				}
+			}
+		}
+		expect("login", "k", "", `5 "window 15m0s" {0s 30m0s}`)
+		expect("login", "k", "pro", `20 "window 15m0s" {0s 30m0s}`)
+		expect("login", "paying", "", `20 "window 15m0s" {0s 30m0s}`)
+		expect("login", "own", "pro", `50 "window 1h0m0s" {0s 30m0s}`)
+		expect("login", "banned", "", `0 "" {0s 0s}`)
+		expect("vendor", "k", "", `50 "" {5s 1s}`)
+		expect("vendor", "k", "pro", `500 "" {5s 1s}`)
+		expect("vendor", "own", "", `1 "" {5s 1s}`)
+		expect("vendor", "once", "", `3 "" {0s 1s}`)
+		expect("paused", "k", "", `0 "" {0s 0s}`)
+		expect("paused", "own", "", `2 "" {5s 1m0s}`)
+		expect("open", "own", "", `997 "window 2160h0m0s" {0s 0s}`)
+		time.Sleep(24 * time.Hour)
+		expect("login", "banned", "", `2 "window 24h0m0s" {0s 30m0s}`)
+		for i, r := range all {
+			if billed, _ := r.Set().Resolve("monthly", "k").Choose("pro", 17); billed.Limit.Options().Lockout != time.Hour {
+				t.Errorf("registry %d: a billing day leaves the options %v", i, billed.Limit.Options())
+			}
+			if changes, err := r.Preview([]byte(waitsAndLocks), true); len(changes) > 0 || err != nil || r.Digest() != first.Digest() {
+				t.Errorf("registry %d differs from the file or from the first: %+v, %v", i, changes, err)
+			}
+		}
+	})
+}
+
+func TestWindowsAndOptionsWaitForOlderNodes(t *testing.T) {
+	for _, fields := range []string{
+		"window: 5/m", "rate: 5/m, max_wait: 1s", "quota: 5/m, lockout: 1m", "unlimited: true, overrides: [{key: k, window: 5/m}]",
+	} {
+		r := NewRegistry(RegistryConfig{Node: "a", Older: func(version int) []string {
+			if version > protocol.Quotas {
+				return []string{"old-1", "old-2"}
+			}
+			return nil
+		}})
+		file := "limits: [{name: a, " + fields + "}]"
+		_, previewed := r.Preview([]byte(file), false)
+		for _, err := range []error{r.PutLimit("", "a", []byte("{"+fields+"}")), r.Apply("", []byte(file), false), previewed} {
+			if err == nil || !strings.Contains(err.Error(), "upgrade old-1, old-2 first") {
+				t.Errorf("%s: %v", fields, err)
+			}
+		}
+		if r.Reload(parse(t, file)); r.Set().Find(ID{Limit: "a"}) != nil || parse(t, file).Needs() != protocol.Windows {
+			t.Errorf("%s is reloaded, or its file needs version %d", fields, parse(t, file).Needs())
+		}
+	}
+	if l, _ := (Amount{Window: new("5/m")}).Limit(); KindNeeds(l) != protocol.Windows {
+		t.Errorf("an inline window needs version %d", KindNeeds(l))
+	}
+}
+
+// A release without windows keeps an edit with its version, but only with the fields that it knows.
+func TestWindowReturnsAfterARollback(t *testing.T) {
+	a, b := newNode(t, "a", "limits: []"), newNode(t, "b", "limits: []")
+	must(t, a.PutLimit("", "login", []byte(`{"window":"5/15m","lockout":"1h"}`)))
+	stripped := bytes.Replace(a.told[0], []byte(`,"window":"5/15m","extras":{"lockout":"1h"}`), nil, 1)
+	_, err := b.Merge(stripped)
+	if must(t, err); b.Set().Find(ID{Limit: "login"}).Describe() != "quota 5/15m" {
+		t.Errorf("an older release has %s", stripped)
+	}
+	exchange(t, a.Registry, b.Registry)
+	for _, n := range []*testNode{a, b} {
+		if got := n.Set().Find(ID{Limit: "login"}).Describe(); got != "window 5/15m, lockout 1h" {
+			t.Errorf("after the upgrade, a node has %s", got)
+		}
+	}
+}
+
+func TestInvalidWindowsAndOptionsOfPeers(t *testing.T) {
+	for _, fields := range []string{
+		`"window":"5000/1m","quota":"5/1m"`, `"rate":"1/s","burst":1,"extras":{"max_wait":"48h"}`, `"key":"k","window":"5/1m","extras":{"lockout":"1m"}`,
+		`"window":"5/1m","extras":{"plans":"{\"pro\":{\"window\":\"5/1h\"}}"}`,
+	} {
+		if _, err := newNode(t, "a", "limits: []").Merge([]byte(`{"edits":[{"limit":"a","version":9,` + fields + `}]}`)); err == nil {
+			t.Errorf("%s is adopted", fields)
 		}
 	}
 }

@@ -2,7 +2,9 @@ package limits
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -145,4 +147,143 @@ func hasInvisible(key string) bool {
 		before = r
 	}
 	return false
+}
+
+// This file says why an accepted edit may not do what its author expects. The admin API returns these warnings, and commands print them.
+
+var bareDigest = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+// LayerWarnings returns why the Ban or the Grant of a key may not do what its author expects.
+func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
+	l := s.limits[id.Limit]
+	if l == nil || l.rule == nil {
+		return nil
+	}
+	if doubt := KeyWarning(id.Key); doubt != "" {
+		all = append(all, "the key "+doubt)
+	}
+	if l.entry.Secret && bareDigest.MatchString(id.Key) {
+		all = append(all, "the key was taken for a credential: if it is a digest, write "+bucket.DigestPrefix+" before it")
+	}
+	if _, ok := addressesOf(id.Key); ok && l.entry.Identify != "" {
+		all = append(all, "at gateways, an address is the key only of requests without the header "+l.entry.Identify+
+			": to cover all requests, use a limit without identify")
+	}
+	switch r, _ := s.Resolve(id.Limit, l.rule.Key(id.Key)).Choose("", 0); {
+	case kind != Grant:
+	case r.Layer(Ban) != nil:
+		all = append(all, "the key is banned, so the grant has no effect until it is unbanned")
+	case r.Unlimited:
+		all = append(all, "the key is unlimited, so the grant has no effect for now")
+	case r.Limit.Burst() == 0:
+		all = append(all, "the key is blocked by burst 0, so the grant has no effect for now")
+	}
+	return all
+}
+
+// KeyWarning is the function of that name for an override of the limit with these fields.
+func (s *Spec) KeyWarning(key string) string {
+	if doubt := KeyWarning(key); doubt != "" || s.Identify == nil {
+		return doubt
+	}
+	header := strings.TrimPrefix(*s.Identify, "header:")
+	if token, hadScheme := bareToken(header, key); token != "" && !hadScheme {
+		return "has no scheme, so at gateways it holds only for requests with nothing else in " + header + ": for a token, write Bearer before it"
+	}
+	return ""
+}
+
+// WarningsOf returns why a change that has led to this set may not do what its author expects. Typed is the key of an override as
+// the author has written it, or "" if only the stored one is known.
+func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
+	l := s.limits[c.Limit]
+	if c.After == nil || l == nil || l.rule == nil {
+		return nil
+	}
+	limit := l.entry.fields()
+	if c.Key == "" {
+		all = limit.Warnings(nil)
+		if c.Before != nil {
+			all = append(all, limit.EditWarnings(new(c.Before.fields()))...)
+		}
+		return all
+	}
+	if doubt := limit.KeyWarning(cmp.Or(typed, c.After.Key)); doubt != "" {
+		all = append(all, Fault{Field: "key", Message: doubt})
+	}
+	if s.Resolve(c.Limit, l.rule.Key(c.After.Key)).Layer(Ban) != nil {
+		all = append(all, Fault{Field: "key", Message: "stays banned, so the override has no effect until it is unbanned"})
+	}
+	return append(all, new(c.After.fields()).Warnings(&limit)...)
+}
+
+// EditWarnings returns what keys lose if a limit with the fields before gets these.
+func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
+	if before.Plans != nil && !s.Unlimited {
+		was, _ := ParsePlans(*before.Plans) // both have been validated
+		is, _ := ParsePlans(*cmp.Or(s.Plans, new("")))
+		maps.DeleteFunc(was, func(name string, _ Spec) bool { _, stays := is[name]; return stays })
+		if len(was) > 0 {
+			all = append(all, Fault{Field: "plans", Message: "checks that still name " + strings.Join(slices.Sorted(maps.Keys(was)), " or ") +
+				" now get the limit's own numbers: if callers do, put the plan back until they have stopped"})
+		}
+	}
+	if before.Quota == nil {
+		return all
+	}
+	switch billed := before.KeepUsage != nil; {
+	case !billed:
+	case s.Quota == nil:
+		all = append(all, Fault{Field: "quota", Message: "the limit no longer counts usage for invoices, and reports of this period will be incomplete: " +
+			"if that is a mistake, set " + *before.Quota + " and keep_usage again at once"})
+	case s.KeepUsage == nil:
+		all = append(all, Fault{Field: "keep_usage", Message: "the usage of the previous period is being discarded: if that is a mistake, set it again at once"})
+	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m is easily typed for 1000/month
+		all = append(all, Fault{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + *before.Quota + " again at once"})
+	}
+	if s.endsPeriodOf(before, time.Now()) {
+		all = append(all, Fault{Field: "timezone", Message: "is already in the next period, so the current one ends with this edit: keys get their " +
+			"quota again early, and its usage replaces that of the previous period in reports. To avoid that, change the zone while both have the same date"})
+	}
+	switch {
+	case before.Secret && !s.Secret:
+		all = append(all, Fault{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"})
+	case s.Secret && !before.Secret:
+		all = append(all, Fault{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
+			"so far: to export that, turn secret off for a moment"})
+	}
+	return all
+}
+
+// endsPeriodOf reports whether the time zone of s has left the period that some key is in under the fields before. Only a quota
+// with billing keeps its periods apart: any other carries its usage over.
+func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
+	from, to := before.billedQuota(), s.billedQuota()
+	if !from.IsQuota() || !to.IsQuota() || periodLength(*before.Quota) != periodLength(*s.Quota) {
+		return false
+	}
+	ends := func(from, to bucket.Limit) bool {
+		begin, end := from.Period(now)
+		_, end = to.Period(begin.Add(end.Sub(begin) / 2))
+		return !end.After(now)
+	}
+	if before.AnchorDay == nil || s.AnchorDay == nil {
+		return ends(from, to)
+	}
+	for day := 1; day <= bucket.MaxAnchorDay; day++ { // callers may name any
+		if b := (bucket.Billing{AnchorDay: day}); ends(billed(from, b), billed(to, b)) {
+			return true
+		}
+	}
+	return false
+}
+
+// billedQuota returns the quota of a limit with keep_usage or anchor_day, without these. For any other limit it is zero.
+func (s *Spec) billedQuota() bucket.Limit {
+	if s.Quota == nil || s.KeepUsage == nil && s.AnchorDay == nil {
+		return bucket.Limit{}
+	}
+	t := Terms{Quota: *s.Quota, Timezone: *cmp.Or(s.Timezone, new(""))}
+	l, _ := t.limit(&t) // it has been validated
+	return l
 }

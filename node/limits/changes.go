@@ -1,0 +1,199 @@
+package limits
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sort"
+	"time"
+)
+
+// A Change is the difference that a command makes to one limit or override.
+type Change struct {
+	ID
+	Before, After *Entry // nil if the entry is created, or deleted
+	Dormant       bool   // Before is a dormant override
+}
+
+// Preview returns the changes that Apply would make now, sorted by ID, or the error that it would return. Dormant
+// overrides that would apply again are among them. It changes nothing.
+func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
+	wanted, err := r.parse(file)
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	now := r.set
+	edits, err := r.prepare(FromCommand, "", applying(wanted, now, prune))
+	r.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	next, compared := now.With(edits), map[string]bool{}
+	findNext := next.viewer()
+	var changes []Change
+	for i := range edits {
+		if name := edits[i].Limit; !compared[name] {
+			compared[name] = true
+			changes = append(changes, changesOf(name, now, next, findNext)...)
+		}
+	}
+	sort.Slice(changes, func(i, j int) bool {
+		a, b := &changes[i], &changes[j]
+		return byID(cmp.Or(a.After, a.Before), cmp.Or(b.After, b.Before)) < 0
+	})
+	return changes, nil
+}
+
+// changesOf compares a limit and its overrides in two sets. A key that only becomes a digest is no change.
+func changesOf(name string, now, next *Set, findNext func(ID) *Entry) (changes []Change) {
+	existed := map[ID]bool{}
+	for before := range now.EntriesOf(name) {
+		after := findNext(before.ID)
+		existed[cmp.Or(after, before).ID] = true
+		if after == nil || after.Terms != before.Terms {
+			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after})
+		}
+	}
+	for _, before := range now.dormant(name) {
+		after, l := findNext(before.ID), next.limits[name]
+		stays := next.written(ID{name, l.entry.overrideKey(before.Key)})
+		if after != nil && !existed[after.ID] || after == nil && (stays == nil || !l.isDormant(stays)) {
+			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after, Dormant: true})
+			existed[cmp.Or(after, before).ID] = true
+		}
+	}
+	for after := range next.EntriesOf(name) {
+		if !existed[after.ID] {
+			changes = append(changes, Change{ID: after.ID, After: after})
+		}
+	}
+	return changes
+}
+
+// Observed returns a view of the registry that passes the changes of each edit made through it to observe, sorted by
+// ID. Their keys are as LoggedKey returns them. observe is called without a lock, before other nodes get
+// the edit.
+func (r *Registry) Observed(observe func([]Change)) *Registry {
+	view := *r
+	view.observe = observe
+	return &view
+}
+
+// changesBy returns the changes of edits that have turned one set into another. Unlike changesOf, it does not visit
+// other overrides, of which there may be a million.
+func changesBy(edits []Entry, before, after *Set) (changes []Change) {
+	findBefore := before.viewer()
+	findAfter := after.viewer()
+	seen := map[ID]bool{}
+	for i := range edits {
+		e := &edits[i]
+		c, l := Change{ID: e.ID}, before.limits[e.Limit]
+		if kind := e.layer(); kind == Ban || kind == Grant {
+			if old := l.layerOf(kind, e.Key); old != nil && old.ends > before.Now().UnixNano() {
+				c.Before = &old.entry
+			}
+			if !e.Deleted {
+				c.After = e
+			}
+		} else {
+			c.Before, c.After = findBefore(e.ID), findAfter(e.ID)
+			if old := before.written(e.ID); c.Before == nil && e.Key != "" && old != nil && l.isDormant(old) {
+				c.Before, c.Dormant = old, true
+			}
+			// A key may have several edits: for its boosts, and to delete other spellings.
+			shown := cmp.Or(c.Before, c.After)
+			if shown == nil || seen[shown.ID] || c.Before != nil && c.After != nil && *c.Before == *c.After {
+				continue
+			}
+			seen[shown.ID] = true
+		}
+		if c.Before == nil && c.After == nil {
+			continue
+		}
+		c.Key = after.LoggedKey(c.Limit, before.LoggedKey(c.Limit, c.Key)) // the same edit may change the limit
+		if c.Dormant && l.rule == nil {
+			c.Key = storedKey("", true, c.Key) // the limit is gone, and may have had credentials as keys
+		}
+		changes = append(changes, c)
+	}
+	sort.Slice(changes, func(i, j int) bool {
+		a, b := &changes[i], &changes[j]
+		return byID(&Entry{ID: a.ID}, &Entry{ID: b.ID}) < 0
+	})
+	return changes
+}
+
+// Dropped describes each setting that a change removes, rather than giving it another value.
+func (c *Change) Dropped() (all []string) {
+	switch {
+	case c.Before == nil:
+		return nil
+	case c.Before.layer() != "":
+		if c.After == nil || c.After.cutsShort(c.Before) {
+			all = []string{c.Before.Describe()}
+		}
+		return all
+	case c.After == nil:
+		return []string{c.Before.Describe()}
+	case c.Key == "":
+		return droppedFields(&c.Before.Terms, &c.After.Terms)
+	}
+	now := time.Now()
+	temporary, permanent := c.Before.parts(now)
+	first, then := c.After.parts(now)
+	stay := c.After.Resumed()
+	if first != nil {
+		stay = append(stay, *first)
+	}
+	before := c.Before.Resumed()
+	if temporary != nil && (then == nil || first != nil || !sameNumbers(*temporary, *then)) { // it may have become permanent
+		before = append([]Terms{*temporary}, before...)
+	}
+	for _, t := range before {
+		ends := t.Extras.Terms().expiry()
+		if !slices.ContainsFunc(stay, func(next Terms) bool {
+			at := next.Extras.Terms().expiry()
+			return at == ends || at > ends && sameNumbers(t, next)
+		}) {
+			all = append(all, (&Entry{Terms: t}).Describe())
+		}
+	}
+	switch {
+	case permanent == nil:
+	case then == nil:
+		all = append(all, (&Entry{Terms: *permanent}).Describe())
+	default:
+		all = append(all, droppedFields(permanent, then)...)
+	}
+	return all
+}
+
+// cutsShort reports whether a grant has fewer tokens than the one that it replaces, or ends more than a minute earlier.
+func (e *Entry) cutsShort(before *Entry) bool {
+	is, was := e.Extras.Terms(), before.Extras.Terms()
+	return is.Grant < was.Grant || cmp.Or(is.expiry(), forever) < cmp.Or(was.expiry(), forever)-int64(time.Minute)
+}
+
+func droppedFields(before, after *Terms) (all []string) {
+	was, is := before.fields(), after.fields()
+	for f := range Fields(InLimit | InOverride) {
+		switch v := f.Of(&was); {
+		case !v.Given():
+		case f.Name == "plans":
+			old, _ := ParsePlans(*was.Plans) // entries are validated when they are read
+			kept, _ := ParsePlans(after.Extras.Terms().Plans)
+			for _, name := range slices.Sorted(maps.Keys(old)) {
+				if _, ok := kept[name]; !ok {
+					all = append(all, "plan "+name)
+				}
+			}
+		case f.Of(&is).Given():
+		case v.Switch != nil:
+			all = append(all, f.Name)
+		default:
+			all = append(all, f.Name+" "+v.String())
+		}
+	}
+	return all
+}

@@ -1,0 +1,311 @@
+package limits
+
+import (
+	"cmp"
+	"net/textproto"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// Key returns the key under which a bucket of the rule is forwarded, stored and shown. It is idempotent, so
+// commands and trusted callers may name a secret key by its digest. IP addresses and networks are no credentials
+// and stay readable, so that overrides for networks apply to clients without the header.
+func (r *Rule) Key(key string) string {
+	if r.Identify == "" && !r.Secret {
+		return key
+	}
+	return storedKey(r.Identify, r.Secret, key)
+}
+
+func storedKey(header string, secret bool, key string) string {
+	key = CanonicalValue(header, key)
+	if !secret || bucket.IsDigest(key) {
+		return key
+	}
+	if _, isAddress := addressesOf(key); isAddress {
+		return key
+	}
+	return bucket.Digest(key)
+}
+
+// schemes has the usual spellings of authentication schemes, so that buckets of earlier releases keep their keys.
+// Any other scheme is capitalized like a header name.
+var schemes = []string{"Bearer", "Basic", "ApiKey", "OAuth", "DPoP", "JWT", "HMAC", "NTLM", "SSWS", "AWS", "AWS4-HMAC-SHA256"}
+
+// hasSchemes reports whether the values of a header begin with an authentication scheme.
+func hasSchemes(header string) bool {
+	return header == "Authorization" || header == "Proxy-Authorization"
+}
+
+const blanks = " \t"
+
+// CanonicalValue returns one spelling for all equivalent values of a header with this canonical name. In
+// Authorization, the scheme is case-insensitive and any number of spaces may follow it.
+func CanonicalValue(header, value string) string {
+	if !hasSchemes(header) {
+		return value
+	}
+	value = cmp.Or(strings.Trim(value, blanks), value)
+	end := strings.IndexAny(value, blanks)
+	if end <= 0 {
+		return value
+	}
+	scheme, rest := value[:end], strings.TrimLeft(value[end:], blanks)
+	if at := slices.IndexFunc(schemes, func(s string) bool { return strings.EqualFold(s, scheme) }); at >= 0 {
+		scheme = schemes[at]
+	} else {
+		scheme = textproto.CanonicalMIMEHeaderKey(scheme)
+	}
+	if scheme == value[:end] && value[end:len(value)-len(rest)] == " " {
+		return value
+	}
+	return scheme + " " + rest
+}
+
+var credentialHeader = regexp.MustCompile(`(?i)authorization|(^|-)auth$|(api|access|app|auth|subscription)[-_]?key|token|secret|password|cookie|session|jwt`)
+
+// secretAdvice returns a warning if the keys of a limit are probably readable credentials, or "".
+func (t *Terms) secretAdvice() string {
+	if t.Secret || !credentialHeader.MatchString(t.Identify) {
+		return ""
+	}
+	return t.Identify + " usually holds a credential, which operators can then read in top, leases and stored state: add secret: true"
+}
+
+// LoggedKey returns the form in which a key may be logged. That is its digest if the limit is secret, and also if it
+// identifies clients by a header that usually holds a credential: logs have more readers than the admin port.
+func (s *Set) LoggedKey(limit, key string) string { return s.limits[limit].loggedKey(key) }
+
+func (l *limit) loggedKey(key string) string {
+	if l == nil || key == "" || !l.entry.Secret && !credentialHeader.MatchString(l.entry.Identify) {
+		return key
+	}
+	return storedKey(l.entry.Identify, true, key)
+}
+
+// The overrides of a secret limit are stored under digests. When a limit becomes secret, each node renames its
+// overrides itself and keeps their versions. Edits could not do that: the deletion of the old key would spread the
+// credential and keep it for ever.
+
+// overrideKey returns the key under which a limit with these terms stores an override.
+func (t *Terms) overrideKey(key string) string {
+	if !t.Secret || key == "" {
+		return key
+	}
+	return storedKey(t.Identify, true, key)
+}
+
+// conceal replaces each group of aliases with one override under its digest. That gets the highest version of the
+// group, so that no member changes it by arriving again.
+func (l *limit) conceal() {
+	for digest, keys := range l.aliases {
+		e := *l.newest(keys)
+		for _, key := range keys {
+			e.Version = max(e.Version, l.overrides.get(key).entry.Version)
+			l.account(l.overrides.get(key), -1)
+			l.overrides.set(key, nil)
+		}
+		e.Key = digest
+		l.put(&e)
+	}
+	l.aliases, l.superseded = nil, nil
+}
+
+// concealed returns entries with the keys that they will have in s.With(entries), to be sent and journaled,
+// and each ID once. Entries of version 0 are about to become edits.
+func (s *Set) concealed(entries []Entry) []Entry {
+	secret, aliased := map[string]*Entry{}, false
+	for i := range entries {
+		if l := s.limits[entries[i].Limit]; l != nil && l.entry.Secret {
+			secret[l.entry.Limit] = &l.entry
+		} else if l != nil && entries[i].Deleted && (l.aliases != nil || l.isAlias(entries[i].Key)) {
+			aliased = true // the deletion of one alias includes others, which may be listed too
+		}
+	}
+	for i := range entries {
+		e := &entries[i]
+		switch old := s.written(ID{Limit: e.Limit}); {
+		case e.Key != "" || old != nil && e.Version > 0 && !e.replaces(old):
+		case e.Secret:
+			secret[e.Limit] = e
+		default:
+			delete(secret, e.Limit)
+		}
+	}
+	if len(secret) == 0 && !aliased {
+		return entries
+	}
+	all, positions := make([]Entry, 0, len(entries)), map[slot]int{}
+	for _, e := range entries {
+		if of := secret[e.Limit]; of != nil {
+			e.Key = of.overrideKey(e.Key)
+		}
+		if at, again := positions[e.slot()]; !again {
+			positions[e.slot()], all = len(all), append(all, e)
+		} else if old := &all[at]; e.Version > old.Version || e.Version == old.Version && old.Deleted {
+			all[at] = e
+		}
+	}
+	return all
+}
+
+// becomesSecret reports whether an entry makes a limit of s secret.
+func (s *Set) becomesSecret(e Entry) bool {
+	l := s.limits[e.Limit]
+	return e.Secret && l != nil && !l.entry.Secret
+}
+
+// exposes reports whether an entry has a readable key of a limit that is secret in s.
+func (s *Set) exposes(e Entry) bool {
+	l := s.limits[e.Limit]
+	return l != nil && l.entry.overrideKey(e.Key) != e.Key
+}
+
+// Several keys can stand for one client: the spellings of an Authorization value, and the digest from a time when
+// the limit was secret. Their overrides are aliases, of which only the newest is in force. A limit that is not
+// secret keeps all of them, since older nodes take them for separate overrides.
+
+// identity returns what all aliases of a key have in common.
+func (l *limit) identity(key string) string { return storedKey(l.entry.Identify, true, key) }
+
+// isAlias reports whether a key differs in form from those that checks of the limit have.
+func (l *limit) isAlias(key string) bool {
+	return storedKey(l.entry.Identify, l.entry.Secret, key) != key || !l.entry.Secret && bucket.IsDigest(key)
+}
+
+// aliasesOf returns the keys of all overrides for the same client as a key. It is nil if none of them is an alias.
+func (l *limit) aliasesOf(key string) []string {
+	if l.aliases == nil {
+		return nil
+	}
+	return l.aliases[l.identity(key)]
+}
+
+// indexAliases builds l.aliases and l.superseded from all overrides.
+func (l *limit) indexAliases() {
+	l.aliases, l.superseded = nil, nil
+	for key := range l.overrides.all {
+		if l.isAlias(key) {
+			if l.aliases == nil {
+				l.aliases, l.superseded = map[string][]string{}, map[string]bool{}
+			}
+			l.aliases[l.identity(key)] = []string{}
+		}
+	}
+	l.forms.aliases = l.aliases != nil
+	for key := range l.overrides.all {
+		if keys := l.aliasesOf(key); keys != nil {
+			l.aliases[l.identity(key)] = append(keys, key)
+		}
+	}
+	for _, keys := range l.aliases {
+		winner := l.newest(keys)
+		for _, key := range keys {
+			l.superseded[key] = key != winner.Key
+		}
+	}
+}
+
+// newest sorts aliases, the newest first, and returns the entry that decides for them. The deletion of one spelling
+// leaves the other spellings in force, as it did in the releases that kept them apart. Only that of the usual
+// spelling also covers limits files, since the node that deletes does not know how others spell the key.
+func (l *limit) newest(keys []string) *Entry {
+	entry := func(key string) *Entry { return &l.overrides.get(key).entry }
+	slices.SortFunc(keys, func(a, b string) int {
+		return cmp.Or(cmp.Compare(entry(b).Version, entry(a).Version), strings.Compare(a, b))
+	})
+	for _, key := range keys {
+		replaced := func(by string) bool {
+			overridesFile := entry(key).Version == 0 && CanonicalValue(l.entry.Identify, by) == by
+			return entry(by).Version > entry(key).Version && (overridesFile || bucket.IsDigest(by) != bucket.IsDigest(key))
+		}
+		if !entry(key).Deleted && !slices.ContainsFunc(keys, replaced) {
+			return entry(key)
+		}
+	}
+	return entry(keys[0])
+}
+
+// finder returns a function like Find that also finds an override by an alias. It is not safe for concurrent use.
+func (s *Set) finder() func(ID) *Entry {
+	byIdentity := map[*limit]map[string]*Entry{} // built when a digest is sought among readable keys
+	return func(id ID) *Entry {
+		l := s.limits[id.Limit]
+		if e := s.stored(id); e != nil || id.Key == "" || l == nil || l.rule == nil {
+			return e
+		}
+		for _, key := range append([]string{l.rule.Key(id.Key)}, l.aliasesOf(id.Key)...) {
+			if e := s.stored(ID{id.Limit, key}); e != nil {
+				return e
+			}
+		}
+		if l.entry.Secret || !bucket.IsDigest(id.Key) {
+			return nil
+		}
+		if byIdentity[l] == nil {
+			byIdentity[l] = map[string]*Entry{}
+			for key, o := range l.overrides.all {
+				if l.counts(&o.entry) {
+					byIdentity[l][l.identity(key)] = &o.entry
+				}
+			}
+		}
+		return byIdentity[l][id.Key]
+	}
+}
+
+// tracker returns a function that finds what an edit of an ID would replace, also a dormant override or a deletion, and
+// the highest version among its aliases. A deleted limit has no header by which keys are spelled, so that comes from
+// the first of the files that has the limit. The function is not safe for concurrent use.
+func (s *Set) tracker(files ...*Set) func(ID) (present *Entry, highest uint64) {
+	type client struct {
+		entry   *Entry
+		rank    int // 1 if the entry is neither deleted nor superseded
+		highest uint64
+	}
+	byIdentity := map[*limit]map[string]client{}
+	return func(id ID) (*Entry, uint64) {
+		l := s.limits[id.Limit]
+		if l == nil {
+			return nil, 0
+		} else if id.Key == "" {
+			return s.written(id), l.entry.Version
+		}
+		speller := l
+		if at := slices.IndexFunc(files, func(f *Set) bool { return f.limits[id.Limit] != nil }); at >= 0 {
+			speller = files[at].limits[id.Limit]
+		}
+		if byIdentity[l] == nil {
+			byIdentity[l] = map[string]client{}
+			for key, o := range l.overrides.all {
+				identity, rank := speller.identity(key), 0
+				if !o.entry.Deleted && !l.superseded[key] {
+					rank = 1
+				}
+				c := byIdentity[l][identity]
+				if c.entry == nil || cmp.Or(cmp.Compare(rank, c.rank), cmp.Compare(o.entry.Version, c.entry.Version)) > 0 {
+					c.entry, c.rank = &o.entry, rank
+				}
+				c.highest = max(c.highest, o.entry.Version)
+				byIdentity[l][identity] = c
+			}
+		}
+		c := byIdentity[l][speller.identity(id.Key)]
+		return c.entry, c.highest
+	}
+}
+
+// Locate returns the ID of the limit or override that an operator means, who may name a key in any spelling or by
+// its digest.
+func (s *Set) Locate(id ID) ID {
+	if e := cmp.Or(s.finder()(id), s.Find(id)); e != nil {
+		return e.ID
+	}
+	if l := s.limits[id.Limit]; l != nil {
+		id.Key = l.entry.overrideKey(id.Key)
+	}
+	return id
+}
