@@ -18,8 +18,8 @@ import (
 //
 // Beside older nodes, and from a limits file, such an override is stored as it was written.
 
-// mostBoosts bounds those of one key.
-const mostBoosts = 8
+// maxBoosts bounds those of one key.
+const maxBoosts = 8
 
 // A boostRule is a boost for checks.
 type boostRule struct {
@@ -32,8 +32,8 @@ func readBoosts(id ID, text string) (all []Terms, err error) {
 	if text == "" {
 		return nil, nil
 	}
-	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) == 0 || len(all) > mostBoosts {
-		return nil, fmt.Errorf("boosts: expected a list of 1 to %d overrides", mostBoosts)
+	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) == 0 || len(all) > maxBoosts {
+		return nil, fmt.Errorf("boosts: expected a list of 1 to %d overrides", maxBoosts)
 	}
 	for _, t := range all {
 		if x := t.Extras.Terms(); t.Deleted || x.Expires == "" || x.Layer+x.Boosts+x.Then != "" {
@@ -147,10 +147,10 @@ const (
 
 // layerEdits returns the edits of a command as they are stored. An override stands for the whole view of its key, so it replaces
 // the boosts too, and a deleted limit takes its layers along. The caller holds the lock.
-func (r *Registry) layerEdits(made []Entry) []Entry {
+func (r *Registry) layerEdits(proposed []Entry) []Entry {
 	var edits []Entry
-	find := r.set.finder()
-	inFile := r.file.finder()
+	find := r.set.aliasFinder()
+	inFile := r.file.aliasFinder()
 	layered := r.sharesLayers()
 	now := r.set.Now()
 	removed := map[*layer]bool{}
@@ -159,9 +159,9 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 			edits, removed[y] = append(edits, l.removals([]*layer{y})...), true
 		}
 	}
-	for _, e := range made {
+	for _, e := range proposed {
 		l := r.set.limits[e.Limit]
-		temporary, _ := e.parts(now)
+		temporary, _ := e.split(now)
 		switch {
 		case e.layer() != "":
 		case e.Key == "" && e.isRemoval() && l != nil:
@@ -178,7 +178,7 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 			for _, y := range boosts {
 				remove(l, y)
 			}
-			if below := cmp.Or(find(e.ID), r.set.written(e.ID), &Entry{Terms: Terms{Deleted: true}}); boosts != nil && below.Terms == e.Terms {
+			if below := cmp.Or(find(e.ID), r.set.lastWritten(e.ID), &Entry{Terms: Terms{Deleted: true}}); boosts != nil && below.Terms == e.Terms {
 				continue // it only ends the boosts, and a limits file stays in charge
 			}
 		}
@@ -190,21 +190,21 @@ func (r *Registry) layerEdits(made []Entry) []Entry {
 // boostEdits returns the edits that give a key the temporary override e. Below is its stored override, and inFile that of the
 // limits file. These two and l may be nil.
 func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entry) {
-	first, wanted := e.parts(now)
+	first, wanted := e.split(now)
 	before, stored := l.boostsOf(e.Key)
 	var temporary, permanent *Terms
 	if below != nil {
-		temporary, permanent = below.parts(now)
+		temporary, permanent = below.split(now)
 	}
 	ofFile := below != nil && below.Origin == FromFile
 	// Without then, the key returns to the limits file, unless the edit only gives its override an expiry.
-	if e.Origin == withoutThen || inFile != nil && sameNumbers(*first, inFile.Terms) || permanent != nil && sameNumbers(*first, *permanent) {
+	if e.Origin == withoutThen || inFile != nil && sameExceptExpiry(*first, inFile.Terms) || permanent != nil && sameExceptExpiry(*first, *permanent) {
 		inFile = nil
 	} else if wanted == nil && ofFile {
 		wanted = permanent
 	}
 	stays := wanted == permanent || wanted != nil && permanent != nil && *wanted == *permanent
-	stays = stays && (temporary == nil || ofFile && !sameNumbers(*temporary, *first))
+	stays = stays && (temporary == nil || ofFile && !sameExceptExpiry(*temporary, *first))
 	if !stays {
 		edits = append(edits, l.overrideBelow(e, wanted, inFile))
 		if temporary != nil {
@@ -213,19 +213,19 @@ func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entr
 	}
 	all := []Terms{*first}
 	for i, t := range before {
-		if t.Extras.Terms().expiry() > all[len(all)-1].Extras.Terms().expiry() && (i > 0 || !sameNumbers(t, *first)) {
+		if t.Extras.Terms().expiry() > all[len(all)-1].Extras.Terms().expiry() && (i > 0 || !sameExceptExpiry(t, *first)) {
 			all = append(all, t)
 		}
 	}
-	if len(all) > mostBoosts {
-		all = slices.Delete(all, 1, len(all)-mostBoosts+1) // the longest stay
+	if len(all) > maxBoosts {
+		all = slices.Delete(all, 1, len(all)-maxBoosts+1) // the longest stay
 	}
 	x := ExtraTerms{Layer: boost, Boosts: formatBoosts(all), Expires: all[len(all)-1].Extras.Terms().Expires}
 	id := e.ID
 	if stored != nil {
 		id = stored.ID // it may be a digest
 	}
-	return append(edits, l.layerEdit(id, x, false, l.graceOf(&all[len(all)-1])))
+	return append(edits, l.layerEdit(id, x, false, l.retentionOf(&all[len(all)-1])))
 }
 
 // overrideBelow returns the edit of the override that is to follow e. Without terms, that is the one of the file, if any.
@@ -241,11 +241,11 @@ func (l *limit) overrideBelow(e *Entry, wanted *Terms, inFile *Entry) Entry {
 
 // accepts reports whether an override, which may be nil, is valid for the limit as it is now.
 func (l *limit) accepts(e *Entry) bool {
-	return e != nil && e.fits(&l.entry.Terms) && l.catalog.admit(&e.Terms, &l.entry.Terms) == nil
+	return e != nil && e.fits(&l.entry.Terms) && l.catalog.checkOverride(&e.Terms, &l.entry.Terms) == nil
 }
 
-// graceOf returns how long after its end a boost is remembered. Until its buckets are full, they need the time of that end.
-func (l *limit) graceOf(t *Terms) time.Duration {
+// retentionOf returns how long after its end a boost is remembered. Until its buckets are full, they need the time of that end.
+func (l *limit) retentionOf(t *Terms) time.Duration {
 	const longest = 31 * 24 * time.Hour
 	if l == nil || l.rule == nil {
 		return longest
@@ -274,7 +274,7 @@ func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 		if boosts := s.Layers(name, boost); boosts != nil {
 			l, attached := s.limits[name], map[*Entry]bool{}
 			for key, o := range l.overrides.all {
-				if _, e := l.boostsOf(key); e != nil && l.counts(&o.entry) {
+				if _, e := l.boostsOf(key); e != nil && l.isActive(&o.entry) {
 					attached[e] = true
 				}
 			}
@@ -305,9 +305,9 @@ func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 // Find returns the limit or override with this ID, or nil if there is none.
 func (s *Set) Find(id ID) *Entry { return s.view(id, s.stored(id)) }
 
-// viewer is finder for what Find returns.
-func (s *Set) viewer() func(ID) *Entry {
-	find := s.finder()
+// viewFinder is finder for what Find returns.
+func (s *Set) viewFinder() func(ID) *Entry {
+	find := s.aliasFinder()
 	return func(id ID) *Entry { return s.view(id, find(id)) }
 }
 
@@ -320,7 +320,7 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 	boosts, top := l.boostsOf(id.Key)
 	var temporary, permanent *Terms
 	if stored != nil {
-		temporary, permanent = stored.parts(s.Now())
+		temporary, permanent = stored.split(s.Now())
 	}
 	switch {
 	case len(boosts) > 0:
@@ -355,7 +355,7 @@ func (e *Entry) unexpired(now time.Time) *Entry {
 	if !e.Expired(now) {
 		return e
 	}
-	then := e.following()
+	then := e.thenTerms()
 	if then == nil {
 		return nil
 	}
@@ -379,7 +379,7 @@ func (t Terms) asWritten() Terms {
 // Expire forgets the layers that have ended, and gives each key whose stored override has expired what follows that. Checks
 // depend on it only if the clock of this machine is wrong. Call it every few seconds.
 func (r *Registry) Expire() {
-	r.followClock()
+	r.syncClock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.set.Now().UnixNano()
@@ -397,22 +397,22 @@ func (r *Registry) Expire() {
 		l = l.clone()
 		next.limits[name] = l
 		if ofLayers {
-			l.rebuildLayers(next.onFailure, func(y *layer) bool { return y.kept <= now })
-			l.layers.settle()
+			l.rebuildLayers(next.onFailure, func(y *layer) bool { return y.keptUntil <= now })
+			l.layers.compact()
 		}
 		if ofOverrides {
-			edits = append(edits, l.successors(r.file.finder())...)
+			edits = append(edits, l.successors(r.file.aliasFinder())...)
 		}
 	}
 	if next != nil {
 		r.publish(next)
 	}
 	if len(edits) > 0 {
-		r.adopt(r.set.concealed(edits)) // every node makes the same edits, so none is sent
+		r.install(r.set.withStoredKeys(edits)) // every node makes the same edits, so none is sent
 	}
 }
 
-func (l *limit) noteExpiry(e *Entry) {
+func (l *limit) trackExpiry(e *Entry) {
 	if e.Origin == FromCommand && e.Extras != (Extras{}) {
 		if at := e.Extras.Terms().expiry(); at != 0 {
 			l.expires = min(cmp.Or(l.expires, at), at)
@@ -430,11 +430,11 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 			continue
 		}
 		if e.Origin != FromCommand || !e.Expired(l.clock.now()) {
-			l.noteExpiry(&e)
+			l.trackExpiry(&e)
 			continue
 		}
 		e.Time, e.Version = e.Extras.Terms().expiry()/int64(time.Second), e.Version+1
-		switch then, file := e.following(), inFile(e.ID); {
+		switch then, file := e.thenTerms(), inFile(e.ID); {
 		case l.accepts(file) && (then == nil || *then == file.Terms):
 			e.Terms, e.Origin = file.Terms, FromFile
 		case then != nil:
@@ -447,9 +447,9 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 	return edits
 }
 
-// succeedsEarly reports whether an edit is the successor of an override that is still in force, from a node whose clock is ahead.
+// isEarlySuccessor reports whether an edit is the successor of an override that is still in force, from a node whose clock is ahead.
 // This node makes the same edit when the time has come.
-func (e *Entry) succeedsEarly(old *Entry, now time.Time) bool {
+func (e *Entry) isEarlySuccessor(old *Entry, now time.Time) bool {
 	if e.Version != old.Version+1 {
 		return false
 	}

@@ -23,19 +23,19 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 		return nil, err
 	}
 	r.mu.Lock()
-	now := r.set
-	edits, err := r.prepare(FromCommand, "", applying(wanted, now, prune))
+	current := r.set
+	edits, err := r.prepare(FromCommand, "", editsToApply(wanted, current, prune))
 	r.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	next, compared := now.With(edits), map[string]bool{}
-	findNext := next.viewer()
+	next, compared := current.With(edits), map[string]bool{}
+	findNext := next.viewFinder()
 	var changes []Change
 	for i := range edits {
 		if name := edits[i].Limit; !compared[name] {
 			compared[name] = true
-			changes = append(changes, changesOf(name, now, next, findNext)...)
+			changes = append(changes, changesOf(name, current, next, findNext)...)
 		}
 	}
 	sort.Slice(changes, func(i, j int) bool {
@@ -46,18 +46,18 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 }
 
 // changesOf compares a limit and its overrides in two sets. A key that only becomes a digest is no change.
-func changesOf(name string, now, next *Set, findNext func(ID) *Entry) (changes []Change) {
+func changesOf(name string, current, next *Set, findNext func(ID) *Entry) (changes []Change) {
 	existed := map[ID]bool{}
-	for before := range now.EntriesOf(name) {
+	for before := range current.EntriesOf(name) {
 		after := findNext(before.ID)
 		existed[cmp.Or(after, before).ID] = true
 		if after == nil || after.Terms != before.Terms {
 			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after})
 		}
 	}
-	for _, before := range now.dormant(name) {
+	for _, before := range current.dormant(name) {
 		after, l := findNext(before.ID), next.limits[name]
-		stays := next.written(ID{name, l.entry.overrideKey(before.Key)})
+		stays := next.lastWritten(ID{name, l.entry.overrideKey(before.Key)})
 		if after != nil && !existed[after.ID] || after == nil && (stays == nil || !l.isDormant(stays)) {
 			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after, Dormant: true})
 			existed[cmp.Or(after, before).ID] = true
@@ -83,14 +83,14 @@ func (r *Registry) Observed(observe func([]Change)) *Registry {
 // changesBy returns the changes of edits that have turned one set into another. Unlike changesOf, it does not visit
 // other overrides, of which there may be a million.
 func changesBy(edits []Entry, before, after *Set) (changes []Change) {
-	findBefore := before.viewer()
-	findAfter := after.viewer()
+	findBefore := before.viewFinder()
+	findAfter := after.viewFinder()
 	seen := map[ID]bool{}
 	for i := range edits {
 		e := &edits[i]
 		c, l := Change{ID: e.ID}, before.limits[e.Limit]
 		if kind := e.layer(); kind == Ban || kind == Grant {
-			if old := l.layerOf(kind, e.Key); old != nil && old.ends > before.Now().UnixNano() {
+			if old := l.layerOf(kind, e.Key); old != nil && old.endsAt > before.Now().UnixNano() {
 				c.Before = &old.entry
 			}
 			if !e.Deleted {
@@ -98,7 +98,7 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 			}
 		} else {
 			c.Before, c.After = findBefore(e.ID), findAfter(e.ID)
-			if old := before.written(e.ID); c.Before == nil && e.Key != "" && old != nil && l.isDormant(old) {
+			if old := before.lastWritten(e.ID); c.Before == nil && e.Key != "" && old != nil && l.isDormant(old) {
 				c.Before, c.Dormant = old, true
 			}
 			// A key may have several edits: for its boosts, and to delete other spellings.
@@ -140,21 +140,21 @@ func (c *Change) Dropped() (all []string) {
 		return droppedFields(&c.Before.Terms, &c.After.Terms)
 	}
 	now := time.Now()
-	temporary, permanent := c.Before.parts(now)
-	first, then := c.After.parts(now)
+	temporary, permanent := c.Before.split(now)
+	first, then := c.After.split(now)
 	stay := c.After.Resumed()
 	if first != nil {
 		stay = append(stay, *first)
 	}
 	before := c.Before.Resumed()
-	if temporary != nil && (then == nil || first != nil || !sameNumbers(*temporary, *then)) { // it may have become permanent
+	if temporary != nil && (then == nil || first != nil || !sameExceptExpiry(*temporary, *then)) { // it may have become permanent
 		before = append([]Terms{*temporary}, before...)
 	}
 	for _, t := range before {
 		ends := t.Extras.Terms().expiry()
 		if !slices.ContainsFunc(stay, func(next Terms) bool {
 			at := next.Extras.Terms().expiry()
-			return at == ends || at > ends && sameNumbers(t, next)
+			return at == ends || at > ends && sameExceptExpiry(t, next)
 		}) {
 			all = append(all, (&Entry{Terms: t}).Describe())
 		}

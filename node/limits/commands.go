@@ -56,25 +56,25 @@ func (r *Registry) PutOverride(by string, id ID, body []byte) error {
 }
 
 // putOverride is PutOverride for a body that may depend on the present limits. Without a root, the parser's entries are the edits.
-func (r *Registry) putOverride(by string, id ID, body func(p *parser, now *Set) (root *yaml.Node, err error)) error {
+func (r *Registry) putOverride(by string, id ID, body func(p *parser, current *Set) (root *yaml.Node, err error)) error {
 	if !ValidKey(id.Key) {
 		return fmt.Errorf("%s is not a key: expected 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
 	}
 	p := r.newParser()
-	err := r.command(by, id, func(now *Set) ([]Entry, error) {
-		of := now.stored(ID{Limit: id.Limit})
-		if of == nil {
+	err := r.command(by, id, func(current *Set) ([]Entry, error) {
+		parent := current.stored(ID{Limit: id.Limit})
+		if parent == nil {
 			return nil, &NotDefinedError{ID{Limit: id.Limit}}
 		}
-		if root, err := body(p, now); err != nil {
+		if root, err := body(p, current); err != nil {
 			return nil, err
 		} else if root != nil {
-			p.bodyOverride(root, of, of.overrideKey(id.Key))
+			p.bodyOverride(root, parent, parent.overrideKey(id.Key))
 		}
-		if doubt := new(of.fields()).KeyWarning(id.Key); doubt != "" {
-			p.warnings = append(p.warnings, Fault{Field: "key", Message: doubt})
+		if warning := new(parent.fields()).KeyWarning(id.Key); warning != "" {
+			p.warnings = append(p.warnings, Fault{Field: "key", Message: warning})
 		}
-		if len(p.entries) > 0 && p.entries[0].Expired(now.Now()) {
+		if len(p.entries) > 0 && p.entries[0].Expired(current.Now()) {
 			return nil, fmt.Errorf("expires: %s has passed: expected a time in the future", p.entries[0].Extras.Terms().Expires)
 		}
 		return p.entries, p.bodyError()
@@ -88,7 +88,7 @@ func (r *Registry) putOverride(by string, id ID, body func(p *parser, now *Set) 
 // newParser returns a parser for the text of a command.
 func (r *Registry) newParser() *parser {
 	p := newParser(r.config.OnFailure, r.config.Keep)
-	p.ofCommand = true
+	p.fromCommand = true
 	p.now = r.Now()
 	return p
 }
@@ -99,19 +99,19 @@ func (p *parser) body(data []byte) *yaml.Node {
 		p.faults = append(p.faults, Fault{Line: 1, Message: `the body is empty: expected JSON such as {"rate":"10/s","burst":20}`})
 		return nil
 	}
-	p.byProgram = json.Valid(data)
+	p.isJSON = json.Valid(data)
 	return p.document(data)
 }
 
 // bodyOverride reads a request body with one override. The request has named its key.
-func (p *parser) bodyOverride(root *yaml.Node, of *Entry, key string) {
+func (p *parser) bodyOverride(root *yaml.Node, parent *Entry, key string) {
 	last := cutNulls(root, []string{"then"}) != nil
 	f := p.fields(root, "", overrideFields)
-	if other, ok := p.text(f["key"], "key"); ok && of.overrideKey(other) != key {
-		p.fault(f["key"], "key", "%s is another key: expected %s, or no key", quote(of.overrideKey(other)), quote(key))
+	if other, ok := p.text(f["key"], "key"); ok && parent.overrideKey(other) != key {
+		p.fault(f["key"], "key", "%s is another key: expected %s, or no key", quote(parent.overrideKey(other)), quote(key))
 	}
 	if f != nil {
-		p.overrideOf(root, f, "", of, key)
+		p.overrideOf(root, f, "", parent, key)
 	}
 	if last && len(p.entries) > 0 {
 		p.entries[0].Origin = withoutThen
@@ -145,7 +145,7 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 	if err != nil {
 		return err
 	}
-	err = r.command(by, ID{}, func(now *Set) ([]Entry, error) { return applying(wanted, now, prune), nil })
+	err = r.command(by, ID{}, func(current *Set) ([]Entry, error) { return editsToApply(wanted, current, prune), nil })
 	if err == nil {
 		logWarnings(r.config.Logger, wanted.warnings)
 	}
@@ -155,20 +155,20 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 // parse reads a limits file that came with a command.
 func (r *Registry) parse(file []byte) (*Set, error) {
 	p := r.newParser()
-	p.byProgram = json.Valid(file)
+	p.isJSON = json.Valid(file)
 	return p.set(file)
 }
 
 // Delete removes an override, or a limit with all its overrides, also dormant ones. The limit default becomes the
 // built-in one.
 func (r *Registry) Delete(by string, id ID) error {
-	return r.command(by, id, func(now *Set) ([]Entry, error) {
-		id := now.Locate(id)
-		if now.stored(id) != nil || now.Find(id) != nil {
-			return deletions(now, id), nil
+	return r.command(by, id, func(current *Set) ([]Entry, error) {
+		id := current.Locate(id)
+		if current.stored(id) != nil || current.Find(id) != nil {
+			return deletions(current, id), nil
 		}
-		if id, ok := now.locateDormant(id); ok {
-			return deletions(now, id), nil
+		if id, ok := current.locateDormant(id); ok {
+			return deletions(current, id), nil
 		}
 		return nil, &NotDefinedError{id}
 	})
@@ -183,7 +183,7 @@ func (r *Registry) If(precondition func(*Set) error) *Registry {
 }
 
 // command is edit for an operator, in its turn. The scope is as for RegistryConfig.Turn.
-func (r *Registry) command(by string, scope ID, entries func(now *Set) ([]Entry, error)) error {
+func (r *Registry) command(by string, scope ID, entries func(current *Set) ([]Entry, error)) error {
 	if l := r.Set().limits[scope.Limit]; l != nil && scope.Key != "" {
 		scope.Key = l.layerKey(scope.Key)
 	}
@@ -192,19 +192,19 @@ func (r *Registry) command(by string, scope ID, entries func(now *Set) ([]Entry,
 		return err
 	}
 	defer end()
-	r.followClock()
+	r.syncClock()
 	for _, message := range latest {
 		if _, err := r.Merge(message); err != nil {
 			return err
 		}
 	}
-	return r.edit(FromCommand, by, func(now *Set) ([]Entry, error) {
+	return r.edit(FromCommand, by, func(current *Set) ([]Entry, error) {
 		if r.precondition != nil {
-			if err := r.precondition(now); err != nil {
+			if err := r.precondition(current); err != nil {
 				return nil, err
 			}
 		}
-		return entries(now)
+		return entries(current)
 	})
 }
 
@@ -229,7 +229,7 @@ func (r *Registry) PatchOverride(by string, id ID, body []byte) error {
 	}
 	return r.putOverride(by, id, func(p *parser, now *Set) (*yaml.Node, error) {
 		var current Spec
-		if e := now.viewer()(id); e != nil {
+		if e := now.viewFinder()(id); e != nil {
 			current = e.fields()
 		}
 		next, err := current.Amend(named, func(s Spec) (Spec, error) { return s.patched(&patch, named), nil })
@@ -260,13 +260,13 @@ func cutNulls(n *yaml.Node, names []string) (cut []string) {
 }
 
 // deletions returns the edits that delete a limit with its overrides, or one override with its aliases.
-func deletions(now *Set, id ID) []Entry {
+func deletions(current *Set, id ID) []Entry {
 	e := Entry{ID: id, Terms: Terms{Deleted: true}}
 	if id == (ID{Limit: DefaultName}) {
 		e.Terms, e.Origin = builtIn, FromNobody
 	}
 	entries := []Entry{e}
-	l := now.limits[id.Limit]
+	l := current.limits[id.Limit]
 	if l == nil {
 		return entries
 	}
@@ -284,48 +284,48 @@ func deletions(now *Set, id ID) []Entry {
 	return entries
 }
 
-// missing returns the edits that delete all present entries which are among from but not in the set to.
-func missing(from iter.Seq[*Entry], to, now *Set) []Entry {
+// deletionsOfMissing returns the edits that delete all present entries which are among from but not in the set to.
+func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 	var entries []Entry
-	find := to.finder()
+	find := to.aliasFinder()
 	for e := range from {
 		gone := find(e.ID) == nil
 		withLimit := e.Key != "" && to.stored(ID{Limit: e.Limit}) == nil
 		if gone && !withLimit {
-			entries = append(entries, deletions(now, e.ID)...)
+			entries = append(entries, deletions(current, e.ID)...)
 		}
 	}
 	return entries
 }
 
-// applying returns the edits that give the set now the entries of the set wanted, and with prune no others.
-func applying(wanted, now *Set, prune bool) (entries []Entry) {
+// editsToApply returns the edits that give the set now the entries of the set wanted, and with prune no others.
+func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
-		switch old, is := now.Find(e.ID), e.unexpired(now.Now()); {
+		switch old, is := current.Find(e.ID), e.unexpired(current.Now()); {
 		case old != nil && old.Terms == e.Terms:
 		case is == nil && old != nil:
-			entries = append(entries, deletions(now, e.ID)...)
+			entries = append(entries, deletions(current, e.ID)...)
 		case is != nil && (e.Origin != FromNobody || prune) && (old == nil || old.asWritten() != is.Terms):
 			entries = append(entries, *is)
 		}
 	}
 	if prune {
-		entries = slices.Concat(entries, missing(now.Entries(), wanted, now), unwantedDormant(now, wanted))
+		entries = slices.Concat(entries, deletionsOfMissing(current.Entries(), wanted, current), unwantedDormant(current, wanted))
 	}
 	return entries
 }
 
-// leftovers returns the edits that delete old overrides of a limit that is made again after a command deleted it.
+// leftoverDeletions returns the edits that delete old overrides of a limit that is made again after a command deleted it.
 // Another node may have made such an override at the moment of the deletion. It was not visible since, and
 // must not come back.
-func leftovers(now *Set, made []Entry) []Entry {
+func leftoverDeletions(current *Set, proposed []Entry) []Entry {
 	wanted := map[ID]bool{}
-	for i := range made {
-		wanted[made[i].ID] = true
+	for i := range proposed {
+		wanted[proposed[i].ID] = true
 	}
 	var entries []Entry
-	for _, e := range made {
-		l := now.limits[e.Limit]
+	for _, e := range proposed {
+		l := current.limits[e.Limit]
 		if e.Key != "" || e.Deleted || l == nil || !l.isRemoved() {
 			continue
 		}
@@ -339,18 +339,18 @@ func leftovers(now *Set, made []Entry) []Entry {
 }
 
 // unwantedDormant returns the edits that delete the dormant overrides which are not in the set wanted.
-func unwantedDormant(now, wanted *Set) (entries []Entry) {
-	find := wanted.finder()
-	for name := range now.Dormant() {
+func unwantedDormant(current, wanted *Set) (entries []Entry) {
+	find := wanted.aliasFinder()
+	for name := range current.Dormant() {
 		if whole := (ID{Limit: name}); find(whole) == nil {
-			if now.stored(whole) == nil { // a limit in force is deleted with all its overrides anyway
-				entries = append(entries, deletions(now, whole)...)
+			if current.stored(whole) == nil { // a limit in force is deleted with all its overrides anyway
+				entries = append(entries, deletions(current, whole)...)
 			}
 			continue
 		}
-		for _, e := range now.dormant(name) {
+		for _, e := range current.dormant(name) {
 			if find(e.ID) == nil {
-				entries = append(entries, deletions(now, e.ID)...)
+				entries = append(entries, deletions(current, e.ID)...)
 			}
 		}
 	}

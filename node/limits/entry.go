@@ -62,25 +62,25 @@ var builtIn = Terms{Rate: "1/s", Burst: 10}
 // defaultHold is how long a check holds its place at most, unless the limit says otherwise.
 const defaultHold = time.Minute
 
-// limit returns the limit for buckets that follow these terms. Of are the terms of the limit that they belong to:
+// parseLimit returns the limit for buckets that follow these terms. Of are the terms of the limit that they belong to:
 // overrides have its time zone, and its hold.
-func (t *Terms) limit(of *Terms) (bucket.Limit, error) {
+func (t *Terms) parseLimit(parent *Terms) (bucket.Limit, error) {
 	switch {
 	case t.Unlimited || t.Deleted:
 		return bucket.Limit{}, nil
 	case t.Quota != "":
-		count, period, _, err := parseQuota(t.Quota, of.Timezone)
+		count, period, _, err := parseQuota(t.Quota, parent.Timezone)
 		if err != nil {
 			return bucket.Limit{}, err
 		}
 		return bucket.NewQuota(count, period)
 	case t.Concurrent != 0:
 		hold, err := defaultHold, error(nil)
-		if of.Hold != "" {
-			hold, err = time.ParseDuration(of.Hold)
+		if parent.Hold != "" {
+			hold, err = time.ParseDuration(parent.Hold)
 		}
 		if err != nil {
-			return bucket.Limit{}, fmt.Errorf("hold %s: %s", quote(of.Hold), holdsAllowed)
+			return bucket.Limit{}, fmt.Errorf("hold %s: %s", quote(parent.Hold), holdsAllowed)
 		}
 		return bucket.NewConcurrent(t.Concurrent, hold)
 	case t.Window != "":
@@ -113,11 +113,11 @@ func (t *Terms) kindOf() string {
 	return ""
 }
 
-// nouns are the kinds for messages.
-var nouns = map[string]string{"rate": "rate", "quota": "quota", "window": "window", "concurrent": "number of concurrent checks"}
+// kindNouns are the kinds for messages.
+var kindNouns = map[string]string{"rate": "rate", "quota": "quota", "window": "window", "concurrent": "number of concurrent checks"}
 
 // fits reports whether an override with these terms can belong to a limit with others.
-func (t *Terms) fits(of *Terms) bool { return kindsFit(t.kindOf(), of.kindOf()) }
+func (t *Terms) fits(parent *Terms) bool { return kindsFit(t.kindOf(), parent.kindOf()) }
 
 func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
@@ -151,8 +151,8 @@ func (t *Terms) parameters() string {
 	return t.String()
 }
 
-// predicate continues "the limit" in an error about an option.
-func (t *Terms) predicate() string {
+// describeKind continues "the limit" in an error about an option.
+func (t *Terms) describeKind() string {
 	switch kind := t.kindOf(); {
 	case t.Unlimited:
 		return "is unlimited"
@@ -161,7 +161,7 @@ func (t *Terms) predicate() string {
 	case t.Rate == "0":
 		return "never refills"
 	default:
-		return "has a " + nouns[kind]
+		return "has a " + kindNouns[kind]
 	}
 }
 
@@ -191,7 +191,7 @@ type Entry struct {
 
 func byID(a, b *Entry) int { return cmp.Or(cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) }
 
-const mostBy = 64 // bytes of Entry.By
+const maxByBytes = 64 // bytes of Entry.By
 
 // replaces reports whether e counts instead of old. Two nodes may have drawn the same version for edits at
 // the same moment. All nodes must then choose the same edit.
@@ -202,11 +202,11 @@ func (e *Entry) replaces(old *Entry) bool {
 	if e.Deleted != old.Deleted && bucket.IsDigest(e.Key) {
 		return old.Deleted // one edit has replaced the override for a digest with one for its key, or the reverse
 	}
-	return e.text() > old.text()
+	return e.encoded() > old.encoded()
 }
 
-// text returns all fields of an entry as text, to compare and to hash it.
-func (e *Entry) text() string {
+// encoded returns all fields of an entry as text, to compare and to hash it.
+func (e *Entry) encoded() string {
 	text, _ := json.Marshal(e) // cannot fail for this type
 	return string(text)
 }
@@ -216,7 +216,7 @@ const maxVersion = 1<<53 - 1
 
 // validate checks an edit that another node has sent.
 func (e *Entry) validate() error {
-	_, err := e.limit(&e.Terms)
+	_, err := e.parseLimit(&e.Terms)
 	policy := error(nil)
 	if e.OnFailure != "" {
 		_, policy = ParsePolicy(e.OnFailure)
@@ -232,10 +232,10 @@ func (e *Entry) validate() error {
 		return fmt.Errorf("%s does not identify a client: expected the name of a header", quote(e.Identify))
 	case e.Node != "" && !ValidName(e.Node):
 		return fmt.Errorf("%s is not the id of a node: %s", quote(e.Node), nameAllowed)
-	case len(e.By) > mostBy || !utf8.ValidString(e.By):
-		return fmt.Errorf("the name of who made an edit is not valid: expected at most %d bytes of UTF-8", mostBy)
-	case len(e.Earlier) > mostEarlier*fingerprintBytes, len(e.Displaced) > mostDisplaced:
-		return fmt.Errorf("the list of earlier terms is too long: expected at most %d bytes", mostEarlier*fingerprintBytes)
+	case len(e.By) > maxByBytes || !utf8.ValidString(e.By):
+		return fmt.Errorf("the name of who made an edit is not valid: expected at most %d bytes of UTF-8", maxByBytes)
+	case len(e.Earlier) > maxEarlier*fingerprintBytes, len(e.Displaced) > maxDisplacedBytes:
+		return fmt.Errorf("the list of earlier terms is too long: expected at most %d bytes", maxEarlier*fingerprintBytes)
 	case e.Version == 0 || e.Version > maxVersion:
 		return fmt.Errorf("version %d is out of range", e.Version)
 	}
@@ -289,7 +289,7 @@ func (e *Entry) hash() uint64 {
 		return 0
 	}
 	h := fnv.New64a()
-	h.Write([]byte(e.text()))
+	h.Write([]byte(e.encoded()))
 	return h.Sum64()
 }
 

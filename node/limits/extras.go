@@ -166,8 +166,8 @@ func readThen(text string) (t Terms, err error) {
 	return t, nil
 }
 
-// following returns the terms that follow an override, or nil.
-func (t *Terms) following() *Terms {
+// thenTerms returns the terms that follow an override, or nil.
+func (t *Terms) thenTerms() *Terms {
 	if text := t.Extras.Terms().Then; text != "" {
 		then, _ := readThen(text) // entries are validated when they are read
 		return &then
@@ -175,19 +175,19 @@ func (t *Terms) following() *Terms {
 	return nil
 }
 
-// inForce returns the terms of an override that apply at a time under a limit, or nil if there are none.
-func (t *Terms) inForce(at time.Time, of *Terms) *Terms {
+// activeAt returns the terms of an override that apply at a time under a limit, or nil if there are none.
+func (t *Terms) activeAt(at time.Time, parent *Terms) *Terms {
 	if !t.Expired(at) {
 		return t
 	}
-	if then := t.following(); then != nil && then.fits(of) {
+	if then := t.thenTerms(); then != nil && then.fits(parent) {
 		return then
 	}
 	return nil
 }
 
-// parts returns the temporary and the permanent part of an override at a time, or nil.
-func (t *Terms) parts(now time.Time) (temporary, permanent *Terms) {
+// split returns the temporary and the permanent part of an override at a time, or nil.
+func (t *Terms) split(now time.Time) (temporary, permanent *Terms) {
 	x := t.Extras.Terms()
 	if x.Expires == "" {
 		return nil, t
@@ -197,11 +197,11 @@ func (t *Terms) parts(now time.Time) (temporary, permanent *Terms) {
 		x.Then, x.Boosts = "", ""
 		temporary.Extras = extrasOf(x)
 	}
-	return temporary, t.following()
+	return temporary, t.thenTerms()
 }
 
-// sameNumbers reports whether two overrides differ at most in their expiry.
-func sameNumbers(a, b Terms) bool {
+// sameExceptExpiry reports whether two overrides differ at most in their expiry.
+func sameExceptExpiry(a, b Terms) bool {
 	x, y := a.Extras.Terms(), b.Extras.Terms()
 	x.Expires, y.Expires = "", ""
 	a.Extras, b.Extras = extrasOf(x), extrasOf(y)

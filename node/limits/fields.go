@@ -73,7 +73,7 @@ var fieldTable = [...]Field{
 		Name: "concurrent", Kind: "concurrent", Scope: everywhere,
 		Of:    func(s *Spec) Value { return Value{Number: &s.Concurrent} },
 		Usage: "concurrency limit: the number of `slots` per key",
-		noun:  "a number of slots", Allowed: placesAllowed,
+		noun:  "a number of slots", Allowed: slotsAllowed,
 	},
 	{
 		Name: "hold", Kind: "concurrent", Scope: InLimit | InCheck,
@@ -234,22 +234,22 @@ const (
 	keepAllowed     = "expected a duration such as 7d or 1 month, of at most 36500d"
 )
 
-func storeMaxWait(s *Spec, x *ExtraTerms, of *Terms) error {
+func storeMaxWait(s *Spec, x *ExtraTerms, parent *Terms) error {
 	d, err := parseMaxWait(*s.MaxWait)
 	x.MaxWait = shortDuration(d)
-	if err == nil && !of.canHave(bucket.Options{MaxWait: d}) {
+	if err == nil && !parent.canHave(bucket.Options{MaxWait: d}) {
 		return fmt.Errorf("only applies to a rate, whose tokens come back one by one, and the limit %s: "+
-			"expected a rate such as 50/s, or no max_wait", of.predicate())
+			"expected a rate such as 50/s, or no max_wait", parent.describeKind())
 	}
 	return err
 }
 
-func storeLockout(s *Spec, x *ExtraTerms, of *Terms) error {
+func storeLockout(s *Spec, x *ExtraTerms, parent *Terms) error {
 	d, err := parseLockout(*s.Lockout)
 	x.Lockout = longDuration(d)
-	if err == nil && !of.canHave(bucket.Options{Lockout: d}) {
+	if err == nil && !parent.canHave(bucket.Options{Lockout: d}) {
 		return fmt.Errorf("only applies to tokens that a key can use up, and the limit %s: "+
-			"expected a rate, a quota or a window, or no lockout", of.predicate())
+			"expected a rate, a quota or a window, or no lockout", parent.describeKind())
 	}
 	return err
 }
@@ -259,13 +259,13 @@ func (t Terms) canHave(o bucket.Options) bool {
 	if t.Rate != "" {
 		t.Burst = max(t.Burst, 1)
 	}
-	l, _ := t.limit(&t)
+	l, _ := t.parseLimit(&t)
 	return o.For(l) == o
 }
 
 // storePlans stores the plans in one spelling, so that equal plans have equal terms.
-func storePlans(s *Spec, x *ExtraTerms, of *Terms) error {
-	plans, err := planTerms(*s.Plans, of)
+func storePlans(s *Spec, x *ExtraTerms, parent *Terms) error {
+	plans, err := planTerms(*s.Plans, parent)
 	specs := map[string]Spec{}
 	for name, t := range plans {
 		specs[name] = t.spec()
@@ -274,14 +274,14 @@ func storePlans(s *Spec, x *ExtraTerms, of *Terms) error {
 	return err
 }
 
-func storePlanFrom(s *Spec, x *ExtraTerms, of *Terms) error {
+func storePlanFrom(s *Spec, x *ExtraTerms, parent *Terms) error {
 	var ok bool
 	switch x.PlanFrom, ok = parseHeaderSource(*s.PlanFrom); {
 	case !ok:
 		return fmt.Errorf("%s is not a header: %s", quote(*s.PlanFrom), planFromAllowed)
 	case s.Plans == nil:
 		return errors.New("has no plan to choose from: expected plans too")
-	case x.PlanFrom == of.Identify:
+	case x.PlanFrom == parent.Identify:
 		return errors.New("is the header of identify, so clients would choose their own plan: expected one that the gateway sets")
 	}
 	return nil
@@ -298,8 +298,8 @@ func storePlan(s *Spec, x *ExtraTerms, _ *Terms) error {
 	return nil
 }
 
-func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
-	l, _ := of.limit(of)
+func storeAnchorDay(s *Spec, x *ExtraTerms, parent *Terms) error {
+	l, _ := parent.parseLimit(parent)
 	x.AnchorDay = *s.AnchorDay
 	switch {
 	case x.AnchorDay < 1 || x.AnchorDay > bucket.MaxAnchorDay:
@@ -310,17 +310,17 @@ func storeAnchorDay(s *Spec, x *ExtraTerms, of *Terms) error {
 	return nil
 }
 
-func storeKeepUsage(s *Spec, x *ExtraTerms, of *Terms) error {
+func storeKeepUsage(s *Spec, x *ExtraTerms, parent *Terms) error {
 	keep, err := parseKeep(*s.KeepUsage)
 	x.KeepUsage = keepText(keep)
-	if of.Quota == "" {
+	if parent.Quota == "" {
 		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month")
 	}
 	return err
 }
 
-func storeNotifyAt(s *Spec, x *ExtraTerms, of *Terms) (err error) {
-	if blocks := of.kindOf() == "" && !of.Unlimited; of.Quota == "" && !blocks { // a block keeps them for the quota that follows it
+func storeNotifyAt(s *Spec, x *ExtraTerms, parent *Terms) (err error) {
+	if blocks := parent.kindOf() == "" && !parent.Unlimited; parent.Quota == "" && !blocks { // a block keeps them for the quota that follows it
 		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month, or no notify_at")
 	}
 	x.NotifyAt, err = canonicalNotifyAt(*s.NotifyAt)

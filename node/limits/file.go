@@ -33,7 +33,7 @@ var (
 // own rate names, or the burst of its limit if it has no rate either. An override may be unlimited, and an
 // override of an unlimited limit may have a rate.
 func Parse(data []byte, onFailure Policy) (*Set, error) {
-	return ParseFor(data, onFailure, keepEvery)
+	return ParseFor(data, onFailure, acceptAll)
 }
 
 // ParseFor is Parse for a node that cannot apply every rule. For such a rule keep returns an error.
@@ -41,25 +41,25 @@ func ParseFor(data []byte, onFailure Policy, keep func(*Rule) error) (*Set, erro
 	return newParser(onFailure, keep).set(data)
 }
 
-func keepEvery(*Rule) error { return nil }
+func acceptAll(*Rule) error { return nil }
 
 type parser struct {
 	walker
-	onFailure Policy
-	keep      func(*Rule) error
-	now       time.Time // by which overrides have expired
-	entries   []Entry
-	lines     map[string]int // line of each limit by its name
-	warnings  []Fault
-	byProgram bool // a program wrote the text, so that 20.000 in it is 20; people may mean 20000
-	ofCommand bool // the text came with a command, for which warnOfCredentials gives the advice on secret
+	onFailure   Policy
+	accept      func(*Rule) error
+	now         time.Time // by which overrides have expired
+	entries     []Entry
+	lines       map[string]int // line of each limit by its name
+	warnings    []Fault
+	isJSON      bool // a program wrote the text, so that 20.000 in it is 20; people may mean 20000
+	fromCommand bool // the text came with a command, for which warnOfCredentials gives the advice on secret
 
-	catalogued Terms // the limit that catalog belongs to
-	catalog    *catalog
+	catalogTerms Terms // the limit that catalog belongs to
+	catalog      *catalog
 }
 
 func newParser(onFailure Policy, keep func(*Rule) error) *parser {
-	return &parser{onFailure: onFailure, keep: keep, now: time.Now(), lines: map[string]int{}}
+	return &parser{onFailure: onFailure, accept: keep, now: time.Now(), lines: map[string]int{}}
 }
 
 // set returns the limits in a limits file.
@@ -78,10 +78,10 @@ func (p *parser) set(data []byte) (*Set, error) {
 
 // document returns the root of the only YAML document in the file, or nil if there is none.
 func (p *parser) document(data []byte) *yaml.Node {
-	p.allow(len(data))
+	p.setNodeLimit(len(data))
 	root, err := input.Document(data)
-	if wrong, ok := errors.AsType[*input.LineError](err); ok {
-		p.faults = append(p.faults, Fault{Line: wrong.Line, Message: wrong.Message})
+	if invalid, ok := errors.AsType[*input.LineError](err); ok {
+		p.faults = append(p.faults, Fault{Line: invalid.Line, Message: invalid.Message})
 	} else if root == nil {
 		p.faults = append(p.faults, Fault{Line: 1, Message: "the file is empty: expected limits and a list"})
 	}
@@ -116,7 +116,7 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 	ok = ok && p.terms(n, f, path, &s, &e)
 	p.options(f, path, &s, &e)
 	ok = ok && p.extras(f, path, &s, &e, &e)
-	if advice := e.secretAdvice(); advice != "" && f["secret"] == nil && !p.ofCommand {
+	if advice := e.secretAdvice(); advice != "" && f["secret"] == nil && !p.fromCommand {
 		p.warn(f["identify"], path+".identify", advice)
 	}
 	ok = ok && p.verify(n, f, path, &e, &e)
@@ -164,12 +164,12 @@ type overrideKeys struct {
 	clients   map[netip.Prefix]int // line of the first override for these addresses
 }
 
-func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKeys) {
+func (p *parser) override(n *yaml.Node, path string, parent *Entry, keys overrideKeys) {
 	f := p.fields(n, path, overrideFields)
 	if f == nil {
 		return
 	}
-	key := of.overrideKey(p.key(n, f["key"], path+".key"))
+	key := parent.overrideKey(p.key(n, f["key"], path+".key"))
 	if keys.given[key] && key != "" {
 		p.fault(f["key"], path+".key", "is given twice in this limit")
 	} else if clients, ok := clientsOf(key); ok {
@@ -180,7 +180,7 @@ func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKey
 			keys.clients[clients] = f["key"].Line
 		}
 	}
-	spelled := CanonicalValue(of.Identify, key)
+	spelled := CanonicalValue(parent.Identify, key)
 	if keys.respelled[spelled] || spelled != key && keys.given[spelled] {
 		p.warn(f["key"], path+".key", "is another spelling of an earlier key, and only one of the two applies: remove one")
 	}
@@ -188,19 +188,19 @@ func (p *parser) override(n *yaml.Node, path string, of *Entry, keys overrideKey
 	if spelled != key {
 		keys.respelled[spelled] = true
 	}
-	p.overrideOf(n, f, path, of, key)
+	p.overrideOf(n, f, path, parent, key)
 }
 
 // overrideOf reads the terms of an override for a key that is known.
-func (p *parser) overrideOf(n *yaml.Node, f fields, path string, of *Entry, key string) {
-	if e, ok := p.overrideTerms(n, f, path, of); ok {
+func (p *parser) overrideOf(n *yaml.Node, f fields, path string, parent *Entry, key string) {
+	if e, ok := p.overrideTerms(n, f, path, parent); ok {
 		e.Key = key
 		p.entries = append(p.entries, e)
 	}
 }
 
 // overrideTerms returns an override without its key, and reports whether it has terms. They may still have faults.
-func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, of *Entry) (e Entry, ok bool) {
+func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, parent *Entry) (e Entry, ok bool) {
 	a, ok := p.spec(f, path)
 	if !ok {
 		return e, false
@@ -209,16 +209,16 @@ func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, of *Entry) (
 		p.fault(n, path, "changes nothing: expected %s", orList(thenFields))
 		return e, false
 	}
-	e = Entry{ID: ID{Limit: of.Limit}, Origin: FromFile}
+	e = Entry{ID: ID{Limit: parent.Limit}, Origin: FromFile}
 	if a.Amount != (Amount{}) {
-		if err := a.completeBy(&of.Terms); err != nil {
+		if err := a.inheritRate(&parent.Terms); err != nil {
 			p.fault(f["burst"], path+".burst", "%v", err)
 			return e, false
 		}
 		ok = p.terms(n, f, path, &a, &e)
 	}
-	if ok && p.extras(f, path, &a, &e, of) {
-		p.verify(n, f, path, &e, of)
+	if ok && p.extras(f, path, &a, &e, parent) {
+		p.verify(n, f, path, &e, parent)
 	}
 	return e, true
 }
@@ -238,8 +238,8 @@ func (p *parser) key(n, value *yaml.Node, path string) string {
 		p.fault(value, path, "is not a key: expected 1 to %d bytes of UTF-8", bucket.MaxKeyBytes)
 		return ""
 	}
-	if doubt := KeyWarning(value.Value); doubt != "" {
-		p.warn(value, path, doubt)
+	if warning := KeyWarning(value.Value); warning != "" {
+		p.warn(value, path, warning)
 	} else if value.ShortTag() == "!!float" && printedAsFloat.MatchString(value.Value) {
 		p.warn(value, path, "looks like an ID that a program has written as a floating-point number, and matches only this exact text: "+
 			"write the ID as clients send it, in quotes")
@@ -250,8 +250,8 @@ func (p *parser) key(n, value *yaml.Node, path string) string {
 // printedAsFloat matches whole numbers such as 12345.0 and 1.2345678e+07.
 var printedAsFloat = regexp.MustCompile(`\.0$|[eE]\+[0-9]+$`)
 
-func (p *parser) warn(n *yaml.Node, path, doubt string) {
-	p.warnings = append(p.warnings, Fault{n.Line, strings.TrimPrefix(path, "."), doubt})
+func (p *parser) warn(n *yaml.Node, path, warning string) {
+	p.warnings = append(p.warnings, Fault{n.Line, strings.TrimPrefix(path, "."), warning})
 }
 
 // spec reads the fields of the table, and reports whether those of the amount have the right types.
@@ -265,7 +265,7 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 		before, path := len(p.faults), path+"."+field.Name
 		switch v := field.Of(&s); {
 		case v.Switch != nil:
-			*v.Switch = p.truth(n, path)
+			*v.Switch = p.boolean(n, path)
 		case v.Number != nil:
 			*v.Number = p.count(n, path, field)
 		case field.isCollection() && isNull(n): // its last entry may be commented out
@@ -294,14 +294,14 @@ func (p *parser) count(n *yaml.Node, path string, field *Field) *int64 {
 	count, err := ParseNumber(n.Value)
 	unclear, thousands := errors.AsType[*input.ThousandsError](err)
 	hasExponent := n.ShortTag() == "!!float" && strings.ContainsAny(n.Value, "eE") // as in 1e+06
-	if whole, ok := input.Whole(n.Value); ok && whole >= 0 && (hasExponent || thousands && p.byProgram) {
+	if whole, ok := input.Whole(n.Value); ok && whole >= 0 && (hasExponent || thousands && p.isJSON) {
 		return &whole
 	}
 	switch {
 	case thousands:
 		p.fault(n, path, "%v", unclear)
 	case n.Kind != yaml.ScalarNode || err != nil || count < 0:
-		p.fault(n, path, "%sis not %s: %s", shown(n), field.noun, field.Allowed)
+		p.fault(n, path, "%sis not %s: %s", quotedValue(n), field.noun, field.Allowed)
 	}
 	return &count
 }
@@ -328,18 +328,18 @@ func (p *parser) options(f fields, path string, s *Spec, e *Entry) {
 }
 
 // extras adds the fields of ExtraTerms to e, and reports whether they are valid. Of is as for verify.
-func (p *parser) extras(f fields, path string, s *Spec, e, of *Entry) bool {
-	x, before := ExtraTerms{Inherits: e != of && s.Amount == Amount{}}, len(p.faults)
+func (p *parser) extras(f fields, path string, s *Spec, e, parent *Entry) bool {
+	x, before := ExtraTerms{Inherits: e != parent && s.Amount == Amount{}}, len(p.faults)
 	for field := range Fields(InLimit | InOverride) {
 		if field.extra == nil || !field.Of(s).Given() {
 			continue
 		}
 		n, path := f[field.Name], path+"."+field.Name
-		err := field.extra(s, &x, &of.Terms)
-		if wrong, ok := errors.AsType[*planError](err); ok {
-			n = planNode(n, wrong.plan)
-			path = path + "." + wrong.plan
-			err = wrong.err
+		err := field.extra(s, &x, &parent.Terms)
+		if invalid, ok := errors.AsType[*planError](err); ok {
+			n = planNode(n, invalid.plan)
+			path = path + "." + invalid.plan
+			err = invalid.err
 			if fe, ok := errors.AsType[*fieldError](err); ok {
 				path, err = path+"."+fe.field, fe.err
 			}
@@ -347,39 +347,39 @@ func (p *parser) extras(f fields, path string, s *Spec, e, of *Entry) bool {
 		p.check(err, n, path)
 	}
 	if s.Then != nil {
-		x.Then = p.thenOf(f, path+".then", of)
+		x.Then = p.thenOf(f, path+".then", parent)
 	}
 	if len(p.faults) > before {
 		return false
 	}
 	e.Extras = extrasOf(x)
-	if e != of && !e.Expired(p.now) { // an expired override may outlive its plan
-		if wrong := p.catalogOf(of).admit(&e.Terms, &of.Terms); wrong != nil {
-			p.fault(f[wrong.field], path+"."+wrong.field, "%v", wrong.err)
+	if e != parent && !e.Expired(p.now) { // an expired override may outlive its plan
+		if invalid := p.catalogOf(parent).checkOverride(&e.Terms, &parent.Terms); invalid != nil {
+			p.fault(f[invalid.field], path+"."+invalid.field, "%v", invalid.err)
 		}
 	}
 	return len(p.faults) == before
 }
 
 // catalogOf is Terms.catalog, which it calls once for all overrides of a limit.
-func (p *parser) catalogOf(of *Entry) *catalog {
-	if p.catalogued != of.Terms {
-		p.catalogued, p.catalog = of.Terms, of.catalog()
+func (p *parser) catalogOf(parent *Entry) *catalog {
+	if p.catalogTerms != parent.Terms {
+		p.catalogTerms, p.catalog = parent.Terms, parent.catalog()
 	}
 	return p.catalog
 }
 
 // verify reports whether this node can apply the entry e, and warns of fields without an effect. Of is the entry of
 // the limit: e itself, unless e is an override.
-func (p *parser) verify(n *yaml.Node, f fields, path string, e, of *Entry) bool {
+func (p *parser) verify(n *yaml.Node, f fields, path string, e, parent *Entry) bool {
 	var err error
-	if e.fits(&of.Terms) {
-		err = p.keep(e.ruleFor(of, p.catalogOf(of), p.onFailure))
+	if e.fits(&parent.Terms) {
+		err = p.accept(e.ruleFor(parent, p.catalogOf(parent), p.onFailure))
 	} else {
-		err = fmt.Errorf("the limit has a %s: expected an override with one too, or unlimited", nouns[of.kindOf()])
+		err = fmt.Errorf("the limit has a %s: expected an override with one too, or unlimited", kindNouns[parent.kindOf()])
 	}
 	p.check(err, n, path)
-	for _, w := range e.warnings(of, p.now) {
+	for _, w := range e.warnings(parent, p.now) {
 		p.warn(cmp.Or(f[w.Field], n), path+"."+w.Field, w.Message)
 	}
 	return err == nil
@@ -397,12 +397,12 @@ func (p *parser) plans(n *yaml.Node, path string) *string {
 
 // collectPlans adds the plans of a mapping that are not there yet, and then those of the mappings that are merged into it.
 func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, done map[*yaml.Node]bool) {
-	n = follow(n)
+	n = resolveAlias(n)
 	switch {
 	case done[n] || !p.spend(n, 1+len(n.Content)/2):
 		return
 	case n.Kind != yaml.MappingNode:
-		p.fault(n, path, "%sis not a mapping: %s", shown(n), plansAllowed)
+		p.fault(n, path, "%sis not a mapping: %s", quotedValue(n), plansAllowed)
 		return
 	case len(n.Content)/2 > maxPlans+1:
 		p.fault(n, path, "has %d plans: expected at most %d", len(n.Content)/2, maxPlans)
@@ -412,14 +412,14 @@ func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, 
 	var merged []*yaml.Node
 	own := map[string]bool{}
 	for pair := range slices.Chunk(n.Content, 2) {
-		key, value := follow(pair[0]), follow(pair[1])
+		key, value := resolveAlias(pair[0]), resolveAlias(pair[1])
 		switch _, known := plans[key.Value]; {
 		case key.ShortTag() == "!!merge" && value.Kind == yaml.SequenceNode:
 			merged = append(merged, p.list(value, path)...)
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
 		case key.Kind != yaml.ScalarNode || !ValidName(key.Value):
-			p.fault(key, path, "%sis not the name of a plan: %s", shown(key), nameAllowed)
+			p.fault(key, path, "%sis not the name of a plan: %s", quotedValue(key), nameAllowed)
 		case own[key.Value]:
 			p.fault(key, path, "%q is given twice", key.Value)
 		case !known:
@@ -436,7 +436,7 @@ func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, 
 // planNode returns the name of a plan in the mapping n, for its line.
 func planNode(n *yaml.Node, name string) *yaml.Node {
 	for pair := range slices.Chunk(n.Content, 2) {
-		if follow(pair[0]).Value == name {
+		if resolveAlias(pair[0]).Value == name {
 			return pair[0]
 		}
 	}
@@ -450,9 +450,9 @@ func (p *parser) percentages(n *yaml.Node, path string) *string {
 	}
 	var items []string
 	for _, item := range p.list(n, path) {
-		item = follow(item)
+		item = resolveAlias(item)
 		if item.Kind != yaml.ScalarNode || strings.Contains(item.Value, ",") {
-			p.fault(item, path, "%sis not a percentage: %s", shown(item), notifyAllowed)
+			p.fault(item, path, "%sis not a percentage: %s", quotedValue(item), notifyAllowed)
 		}
 		items = append(items, item.Value)
 	}
@@ -470,12 +470,12 @@ func (p *parser) then(n *yaml.Node, path string) *string {
 }
 
 // thenOf validates the field then of an override, and returns it in its canonical form.
-func (p *parser) thenOf(f fields, path string, of *Entry) string {
+func (p *parser) thenOf(f fields, path string, parent *Entry) string {
 	if f["expires"] == nil {
 		p.fault(f["then"], path, "only applies after an expiry: expected expires too")
 		return ""
 	}
-	e, _ := p.overrideTerms(f["then"], p.fields(f["then"], path, thenFields), path, of)
+	e, _ := p.overrideTerms(f["then"], p.fields(f["then"], path, thenFields), path, parent)
 	text, _ := json.Marshal(e.spec()) // cannot fail for this type
 	return string(text)
 }
@@ -533,10 +533,10 @@ type walker struct {
 	left   int // how many more nodes may be read
 }
 
-// allow bounds how many nodes of a document may be read: each one once, and some again through aliases.
+// setNodeLimit bounds how many nodes of a document may be read: each one once, and some again through aliases.
 // Without a bound, a file of some kilobytes could take gigabytes, with an alias for a long list in each of
 // many limits.
-func (w *walker) allow(bytes int) { w.left = 100_000 + bytes/2 }
+func (w *walker) setNodeLimit(bytes int) { w.left = 100_000 + bytes/2 }
 
 // spend reports whether that many more nodes may be read. If not, it adds one fault, at n. It also ends the
 // reading after maxFaults, since each fault takes a hundred times the memory of the part that is wrong.
@@ -573,12 +573,12 @@ type fields map[string]*yaml.Node
 
 // fields returns the known fields of the mapping n, or nil if it is not a mapping or is too long to be read.
 func (w *walker) fields(n *yaml.Node, path string, known []string) fields {
-	n = follow(n)
+	n = resolveAlias(n)
 	if !w.spend(n, 1) {
 		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		value := shown(n)
+		value := quotedValue(n)
 		if path == "" {
 			value = "" // a file that holds a single word may be a token or a key
 		}
@@ -610,7 +610,7 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 	own, outer := map[string]bool{}, maps.Clone(f)
 	var merged []*yaml.Node
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, value := follow(n.Content[i]), follow(n.Content[i+1])
+		key, value := resolveAlias(n.Content[i]), resolveAlias(n.Content[i+1])
 		switch {
 		case key.ShortTag() == "!!merge" && value.Kind == yaml.SequenceNode:
 			if w.spend(value, len(value.Content)) {
@@ -622,20 +622,20 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 		case path == "" && key.Value == schemaField:
 			f[schemaField] = value
 		case key.Kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0 && cutAtComma.MatchString(key.Value):
-			w.fault(n.Content[i], path, "%sis not a field: a comma ends a value inside { }, so put a number such as 10,000 in quotes", shown(key))
+			w.fault(n.Content[i], path, "%sis not a field: a comma ends a value inside { }, so put a number such as 10,000 in quotes", quotedValue(key))
 		case key.Kind != yaml.ScalarNode || !slices.Contains(known, key.Value):
-			w.fault(n.Content[i], path, "%sis not a field: expected %s", shown(key), strings.Join(known, ", "))
+			w.fault(n.Content[i], path, "%sis not a field: expected %s", quotedValue(key), strings.Join(known, ", "))
 		case own[key.Value]:
 			w.fault(n.Content[i], path, "%q is given twice", key.Value)
 		default:
 			own[key.Value] = true
-			if f[key.Value] == nil && !outer.overrule(key.Value) {
+			if f[key.Value] == nil && !outer.excludes(key.Value) {
 				f[key.Value] = value
 			}
 		}
 	}
 	for _, m := range merged {
-		m = follow(m)
+		m = resolveAlias(m)
 		if m.Kind != yaml.MappingNode {
 			w.fault(m, path, "<< is not a mapping: expected one, or a list of them")
 			continue
@@ -644,9 +644,9 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 	}
 }
 
-// overrule reports whether a merged field does not count because of the mapping's own fields. For example, a
+// excludes reports whether a merged field does not count because of the mapping's own fields. For example, a
 // limit with `unlimited: true` does not take over the rate of a mapping that is merged into it.
-func (f fields) overrule(merged string) bool {
+func (f fields) excludes(merged string) bool {
 	switch merged {
 	case "unlimited":
 		return f["rate"] != nil || f["burst"] != nil
@@ -662,7 +662,7 @@ func (w *walker) list(n *yaml.Node, field string) []*yaml.Node {
 		return nil
 	}
 	if n.Kind != yaml.SequenceNode {
-		w.fault(n, field, "%sis not a list: expected - before each entry, or [] for none", shown(n))
+		w.fault(n, field, "%sis not a list: expected - before each entry, or [] for none", quotedValue(n))
 		return nil
 	}
 	if !w.spend(n, len(n.Content)) {
@@ -699,15 +699,15 @@ func (w *walker) text(n *yaml.Node, field string) (string, bool) {
 	case isText(n):
 		return n.Value, true
 	case n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null":
-		w.fault(n, field, "%sis not a string: put it in quotes", shown(n))
+		w.fault(n, field, "%sis not a string: put it in quotes", quotedValue(n))
 	default:
-		w.fault(n, field, "%sis not a string", shown(n))
+		w.fault(n, field, "%sis not a string", quotedValue(n))
 	}
 	return "", false
 }
 
-// truth returns the boolean at n, or false if n is nil.
-func (w *walker) truth(n *yaml.Node, field string) (is bool) {
+// boolean returns the boolean at n, or false if n is nil.
+func (w *walker) boolean(n *yaml.Node, field string) (is bool) {
 	if n == nil {
 		return false
 	}
@@ -715,20 +715,20 @@ func (w *walker) truth(n *yaml.Node, field string) (is bool) {
 		return n.Value == "true" // templates may write it in quotes
 	}
 	if n.ShortTag() == "!!null" || n.Decode(&is) != nil {
-		w.fault(n, field, "%sis not a boolean: expected true or false", shown(n))
+		w.fault(n, field, "%sis not a boolean: expected true or false", quotedValue(n))
 	}
 	return is
 }
 
-func follow(n *yaml.Node) *yaml.Node {
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
 	}
 	return n
 }
 
-// shown returns the value of n as the beginning of a message, or "" if n is a list or a mapping.
-func shown(n *yaml.Node) string {
+// quotedValue returns the value of n as the beginning of a message, or "" if n is a list or a mapping.
+func quotedValue(n *yaml.Node) string {
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		return ""

@@ -17,7 +17,7 @@ func mergeBytes(n int) int { return 110*n + 256<<10 }
 func known(r *Registry) string {
 	var all []string
 	for e := range r.Set().edits() {
-		all = append(all, e.text())
+		all = append(all, e.encoded())
 	}
 	slices.Sort(all)
 	return fmt.Sprintf("%x %d %s", r.Digest(), r.version, all)

@@ -12,28 +12,28 @@ import (
 // reload that fails is refused. A node cannot refuse to start, since only a running one can mend the overrides. So it holds back
 // the limits that fail.
 
-// admit returns an error if edits must not be made. If they come from a file, overrides may become dormant.
-func (s *Set) admit(made []Entry, origin string) error {
-	replaced, limits := s.replacedBy(made), map[string]*Terms{}
-	for i := range made {
-		if e, l := &made[i], s.limits[made[i].Limit]; e.Key == "" && !e.Deleted {
+// checkEdits returns an error if edits must not be made. If they come from a file, overrides may become dormant.
+func (s *Set) checkEdits(proposed []Entry, origin string) error {
+	replaced, limits := s.replacedBy(proposed), map[string]*Terms{}
+	for i := range proposed {
+		if e, l := &proposed[i], s.limits[proposed[i].Limit]; e.Key == "" && !e.Deleted {
 			limits[e.Limit] = &e.Terms
 			if l == nil {
 				continue
 			}
-			if err := l.strands(&l.entry.Terms, &e.Terms, replaced, origin); err != nil {
+			if err := l.checkDependents(&l.entry.Terms, &e.Terms, replaced, origin); err != nil {
 				return err
 			}
 		}
 	}
-	for i := range made {
-		e, of := &made[i], limits[made[i].Limit]
-		if l := s.limits[e.Limit]; of == nil && l != nil {
-			of = &l.entry.Terms
+	for i := range proposed {
+		e, parent := &proposed[i], limits[proposed[i].Limit]
+		if l := s.limits[e.Limit]; parent == nil && l != nil {
+			parent = &l.entry.Terms
 		}
-		if old := s.stored(e.ID); e.Quota != "" && of != nil && (old == nil || old.Terms != e.Terms) {
-			if wrong := e.refills(of, s.Now()); wrong != nil {
-				return fmt.Errorf("an override of limit %q: %w", e.Limit, wrong)
+		if old := s.stored(e.ID); e.Quota != "" && parent != nil && (old == nil || old.Terms != e.Terms) {
+			if invalid := e.checkTemporaryPeriod(parent, s.Now()); invalid != nil {
+				return fmt.Errorf("an override of limit %q: %w", e.Limit, invalid)
 			}
 		}
 	}
@@ -41,19 +41,19 @@ func (s *Set) admit(made []Entry, origin string) error {
 }
 
 // replacedBy returns the overrides that edits replace. A command's override stands for the boosts of its key too.
-func (s *Set) replacedBy(made []Entry) map[ID]bool {
-	replaced, find := map[ID]bool{}, s.finder()
-	for i := range made {
-		replaced[made[i].ID] = true // find misses a dormant override
-		if e := find(made[i].ID); e != nil {
+func (s *Set) replacedBy(proposed []Entry) map[ID]bool {
+	replaced, find := map[ID]bool{}, s.aliasFinder()
+	for i := range proposed {
+		replaced[proposed[i].ID] = true // find misses a dormant override
+		if e := find(proposed[i].ID); e != nil {
 			replaced[e.ID] = true
 		}
 	}
 	return replaced
 }
 
-// strands returns an error if a change of the limit leaves an override without its kind, plan, billing day or period.
-func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) error {
+// checkDependents returns an error if a change of the limit leaves an override without its kind, plan, billing day or period.
+func (l *limit) checkDependents(from, to *Terms, replaced map[ID]bool, origin string) error {
 	if *from == *to {
 		return nil
 	}
@@ -62,9 +62,9 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 		switch {
 		case t == nil || !t.fits(from):
 		case t.fits(to):
-			if wrong := next.admit(t, to); wrong != nil && was.admit(t, from) == nil {
+			if invalid := next.checkOverride(t, to); invalid != nil && was.checkOverride(t, from) == nil {
 				return fmt.Errorf("limit %q has overrides that would no longer be valid, such as that of %s, so change those first: %w",
-					l.entry.Limit, quote(l.loggedKey(key)), wrong)
+					l.entry.Limit, quote(l.loggedKey(key)), invalid)
 			}
 		case origin == FromCommand:
 			which := "overrides"
@@ -72,13 +72,13 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 				which = "dormant overrides"
 			}
 			return fmt.Errorf("limit %q has %s with a %s, and would have a %s: delete them first, or apply a limits file that "+
-				"changes both, with --prune if it lacks them", l.entry.Limit, which, nouns[t.kindOf()], nouns[to.kindOf()])
+				"changes both, with --prune if it lacks them", l.entry.Limit, which, kindNouns[t.kindOf()], kindNouns[to.kindOf()])
 		}
 		return nil
 	}
 	for _, o := range l.overrides.all {
 		if e := &o.entry; !e.Deleted && !l.superseded[e.Key] && !replaced[e.ID] && !l.isRemoved() {
-			temporary, permanent := e.parts(l.clock.now())
+			temporary, permanent := e.split(l.clock.now())
 			if err := cmp.Or(check(e.Key, temporary), check(e.Key, permanent)); err != nil {
 				return err
 			}
@@ -97,12 +97,12 @@ func (l *limit) strands(from, to *Terms, replaced map[ID]bool, origin string) er
 	return nil
 }
 
-// refills returns an error if a temporary override has a shorter period than the quota that follows it. All usage would end with
+// checkTemporaryPeriod returns an error if a temporary override has a shorter period than the quota that follows it. All usage would end with
 // its first period.
-func (t *Terms) refills(of *Terms, now time.Time) *fieldError {
-	temporary, then := t.parts(now)
+func (t *Terms) checkTemporaryPeriod(parent *Terms, now time.Time) *fieldError {
+	temporary, then := t.split(now)
 	if then == nil || then.Quota == "" {
-		then = of
+		then = parent
 	}
 	if temporary == nil || !isShorter(t.Quota, then.Quota) {
 		return nil
@@ -127,10 +127,10 @@ func periodLength(quota string) time.Duration {
 	return cmp.Or(map[string]time.Duration{"month": 31 * day, "year": 366 * day}[r.name], r.length)
 }
 
-// holdBack returns the terms that a limit gets at a start, if it had others before. It reports whether these are not those of the
+// safeStartupTerms returns the terms that a limit gets at a start, if it had others before. It reports whether these are not those of the
 // file. They have its new plans, which its overrides may name. The caller holds the lock.
-func (r *Registry) holdBack(name string, before, file *Terms, replaced map[ID]bool) (Terms, bool) {
-	err := r.set.limits[name].strands(before, file, replaced, FromFile)
+func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced map[ID]bool) (Terms, bool) {
+	err := r.set.limits[name].checkDependents(before, file, replaced, FromFile)
 	if err == nil {
 		return *file, false
 	}
@@ -161,9 +161,9 @@ func (r *Registry) termsOf(name string, s Spec) (Terms, error) {
 	return p.entries[0].Terms, nil
 }
 
-// offers returns the limits that this node has only from its file, and that edits may depend on. A node that starts without a
+// baselines returns the limits that this node has only from its file, and that edits may depend on. A node that starts without a
 // journal learns from them what its own file changes.
-func (s *Set) offers() (all []Entry) {
+func (s *Set) baselines() (all []Entry) {
 	for _, l := range s.limits {
 		if l.entry.Version == 0 && l.catalog != nil && (l.digest != 0 || l.layers != nil) {
 			e := l.entry
@@ -174,30 +174,30 @@ func (s *Set) offers() (all []Entry) {
 	return all
 }
 
-// catchingUp is for how long after its start a node compares its file with the offers of others.
-const catchingUp = time.Minute
+// catchUpWindow is for how long after its start a node compares its file with the offers of others.
+const catchUpWindow = time.Minute
 
-// holdBackFor passes this node's limits file through the gate again, now that it has edits of the cluster. It compares the file with
+// recheckFile passes this node's limits file through the gate again, now that it has edits of the cluster. It compares the file with
 // the offers of another node, and with the limits of this node's last run.
-func (r *Registry) holdBackFor(offers []Entry) {
-	if time.Since(time.Unix(r.started, 0)) > catchingUp {
+func (r *Registry) recheckFile(baselines []Entry) {
+	if time.Since(time.Unix(r.started, 0)) > catchUpWindow {
 		return
 	}
 	r.mu.Lock()
-	earlier := slices.Concat(offers, r.replaced)
+	earlier := slices.Concat(baselines, r.previousLimits)
 	r.mu.Unlock()
 	if len(earlier) == 0 {
 		return
 	}
-	err := r.edit(FromFile, "", func(now *Set) (edits []Entry, _ error) {
+	err := r.edit(FromFile, "", func(current *Set) (edits []Entry, _ error) {
 		for i, was := range earlier {
-			own := now.stored(was.ID)
-			if own == nil || i < len(offers) && own.Version != 0 || i >= len(offers) && own.Node != r.config.Node {
+			own := current.stored(was.ID)
+			if own == nil || i < len(baselines) && own.Version != 0 || i >= len(baselines) && own.Node != r.config.Node {
 				continue
 			}
-			if terms, held := r.holdBack(own.Limit, &was.Terms, &own.Terms, nil); held && terms != own.Terms {
+			if terms, held := r.safeStartupTerms(own.Limit, &was.Terms, &own.Terms, nil); held && terms != own.Terms {
 				// The low version yields to every later edit.
-				edits = append(edits, Entry{ID: own.ID, Terms: terms, Earlier: own.Earlier, Version: own.Version + 1 + uint64(uint8(terms.sum()))})
+				edits = append(edits, Entry{ID: own.ID, Terms: terms, Earlier: own.Earlier, Version: own.Version + 1 + uint64(uint8(terms.checksum()))})
 			}
 		}
 		return edits, nil

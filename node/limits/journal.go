@@ -41,13 +41,13 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 		return fmt.Errorf("read limits file of the last run: %w", err)
 	}
 	if len(edits) > 0 {
-		r.adopt(edits)
+		r.install(edits)
 	}
 	r.journals = j
 	r.onError = onError
-	r.compacted = j.Edits.Size()
-	r.unwritten = slices.ContainsFunc(edits, r.set.exposes)
-	r.keepAll()
+	r.compactedSize = j.Edits.Size()
+	r.needsRewrite = slices.ContainsFunc(edits, r.set.hasPlaintextKey)
+	r.rewriteJournal()
 	defer func() {
 		for name, overrides := range r.set.Dormant() {
 			r.reportDormant(name, overrides)
@@ -58,9 +58,9 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 		if slices.EqualFunc(slices.Collect(old.allStored()), slices.Collect(r.file.allStored()), sameTerms) {
 			return nil
 		}
-		r.adoptFile(old)
+		r.installFileChanges(old)
 	}
-	return r.keepFile()
+	return r.saveFile()
 }
 
 func sameTerms(a, b *Entry) bool { return a.ID == b.ID && a.Terms == b.Terms }
@@ -74,7 +74,7 @@ func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	var all []Entry
 	for _, data := range records {
 		m, err := r.readMessage(data)
-		if err := cmp.Or(err, r.vanished.read(data)); err != nil {
+		if err := cmp.Or(err, r.removed.read(data)); err != nil {
 			return nil, err
 		}
 		r.set = r.set.withHidden(m.Hidden)
@@ -83,11 +83,11 @@ func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	return all, nil
 }
 
-// adoptFile makes edits of the changes in the limits file since the last run, as Reload does. They count more than
+// installFileChanges makes edits of the changes in the limits file since the last run, as Reload does. They count more than
 // the edits that this node knew then, and less than each edit that others have made since: those have a higher version.
-func (r *Registry) adoptFile(before *Set) {
+func (r *Registry) installFileChanges(before *Set) {
 	edits, spared := r.fileEdits(before, differences(before, r.file, r.set))
-	r.vanished.add(before, r.file)
+	r.removed.add(before, r.file)
 	r.warnOfSpared(spared)
 	replaced := r.set.replacedBy(edits)
 	for i := range edits {
@@ -96,74 +96,74 @@ func (r *Registry) adoptFile(before *Set) {
 			was = before.stored(e.ID)
 		}
 		if e.Key == "" && !e.Deleted && was != nil {
-			e.Terms, _ = r.holdBack(e.Limit, &was.Terms, &e.Terms, replaced)
-			r.replaced = append(r.replaced, *was)
+			e.Terms, _ = r.safeStartupTerms(e.Limit, &was.Terms, &e.Terms, replaced)
+			r.previousLimits = append(r.previousLimits, *was)
 		}
 	}
-	r.set = r.set.withHidden(r.replaced)
-	edits = r.set.concealed(edits)
+	r.set = r.set.withHidden(r.previousLimits)
+	edits = r.set.withStoredKeys(edits)
 	if len(edits) > 0 {
 		r.stamp(edits, FromFile, "", r.version+1)
-		r.adopt(edits)
+		r.install(edits)
 	}
 }
 
-// keepFile writes the limits file as it was read last. The caller holds the lock.
-func (r *Registry) keepFile() error {
+// saveFile writes the limits file as it was read last. The caller holds the lock.
+func (r *Registry) saveFile() error {
 	if r.journals.File == nil {
 		return nil
 	}
-	if err := r.journals.File.Replace(append(r.file.records(), r.vanished.records()...)); err != nil {
+	if err := r.journals.File.Replace(append(r.file.records(), r.removed.records()...)); err != nil {
 		return fmt.Errorf("write limits file of this run: %w", err)
 	}
 	return nil
 }
 
-// keep writes edits to the journal. The caller holds the lock.
-func (r *Registry) keep(entries []Entry) {
+// appendToJournal writes edits to the journal. The caller holds the lock.
+func (r *Registry) appendToJournal(entries []Entry) {
 	j := r.journals.Edits
 	if j == nil {
 		return
 	}
-	if !r.unwritten {
+	if !r.needsRewrite {
 		if err := j.Append(r.set.messages(slices.Values(entries))...); err != nil {
-			r.unwritten, r.unsaved = true, err
+			r.needsRewrite, r.saveErr = true, err
 			r.onError(fmt.Errorf("write edits of limits: %w", err))
 			return
 		}
-		r.unwritten = j.Size() > max(minCompact, 4*r.compacted)
+		r.needsRewrite = j.Size() > max(minCompact, 4*r.compactedSize)
 	}
-	r.keepAll()
+	r.rewriteJournal()
 }
 
-// keepAll writes the journal of edits anew if it lacks some, or has grown too much. The caller holds the lock.
-func (r *Registry) keepAll() {
-	if !r.unwritten || r.journals.Edits == nil {
+// rewriteJournal writes the journal of edits anew if it lacks some, or has grown too much. The caller holds the lock.
+func (r *Registry) rewriteJournal() {
+	if !r.needsRewrite || r.journals.Edits == nil {
 		return
 	}
 	if err := r.journals.Edits.Replace(r.set.messages(r.set.edits())); err != nil {
-		r.unsaved = err
+		r.saveErr = err
 		r.onError(fmt.Errorf("write all edits of limits: %w", err))
 		return
 	}
-	r.unwritten = false
-	r.unsaved = nil
-	r.compacted = r.journals.Edits.Size()
+	r.needsRewrite = false
+	r.saveErr = nil
+	r.compactedSize = r.journals.Edits.Size()
 }
 
 // Flush tries again to write edits that could not be written before.
 func (r *Registry) Flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.keepAll()
+	r.rewriteJournal()
 }
 
 // Save is Flush, and returns an error if an edit is still not on disk.
 func (r *Registry) Save() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.keepAll()
-	return r.unsaved
+	r.rewriteJournal()
+	return r.saveErr
 }
 
 // FileRecords returns the limits file that was taken over last, as records for [FromRecords]. saved reports whether that file

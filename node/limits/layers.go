@@ -37,21 +37,21 @@ func (t *Terms) layer() string {
 	return t.Extras.terms.Value().Layer
 }
 
-// A slot is what entries compete for.
-type slot struct {
+// A entryKey is what entries compete for.
+type entryKey struct {
 	ID
 	layer string
 }
 
-func (e *Entry) slot() slot { return slot{e.ID, e.layer()} }
+func (e *Entry) entryKey() entryKey { return entryKey{e.ID, e.layer()} }
 
 // A layer is an entry, prepared for checks. Its times are Unix nanoseconds.
 type layer struct {
-	entry      Entry
-	hash       uint64
-	ends, kept int64       // until when it applies, and is remembered
-	live       bool        // it had not ended when it was stored
-	boosts     []boostRule // in the order in which they apply
+	entry             Entry
+	hash              uint64
+	endsAt, keptUntil int64       // until when it applies, and is remembered
+	live              bool        // it had not ended when it was stored
+	boosts            []boostRule // in the order in which they apply
 }
 
 // A layerTable has the layers of one kind, by layerKey.
@@ -81,9 +81,9 @@ func (all *layers) clone() *layers {
 	return &next
 }
 
-func (all *layers) settle() {
+func (all *layers) compact() {
 	for i := 0; all != nil && i < len(all.of); i++ {
-		all.of[i].settle()
+		all.of[i].compact()
 	}
 }
 
@@ -108,9 +108,9 @@ func (all *layers) store(y *layer) {
 	}
 	t.set(key, y)
 	t.forms.add(key)
-	all.digest, all.due = all.digest^y.hash, min(all.due, y.kept)
+	all.digest, all.due = all.digest^y.hash, min(all.due, y.keptUntil)
 	if y.live {
-		all.live, all.due = all.live+1, min(all.due, y.ends)
+		all.live, all.due = all.live+1, min(all.due, y.endsAt)
 	}
 }
 
@@ -135,7 +135,7 @@ func (l *limit) ownLayers(kind, key string) (all []*layer) {
 		return nil
 	}
 	for _, key := range slices.Compact([]string{l.layerKey(key), l.identity(l.layerKey(key))}) {
-		if y := l.layerOf(kind, key); y != nil && y.ends > l.clock.now().UnixNano() {
+		if y := l.layerOf(kind, key); y != nil && y.endsAt > l.clock.now().UnixNano() {
 			all = append(all, y)
 		}
 	}
@@ -149,11 +149,11 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 		return
 	}
 	x := e.Extras.Terms()
-	y := &layer{entry: e, hash: e.hash(), ends: cmp.Or(x.expiry(), forever), kept: x.keptUntil()}
+	y := &layer{entry: e, hash: e.hash(), endsAt: cmp.Or(x.expiry(), forever), keptUntil: x.keptUntil()}
 	if e.Deleted {
-		y.ends = 0 // a deleted layer has ended, even if this node's clock is behind the time of the deletion
+		y.endsAt = 0 // a deleted layer has ended, even if this node's clock is behind the time of the deletion
 	}
-	y.live, y.boosts = y.ends > l.clock.now().UnixNano(), l.boostRules(&e, onFailure)
+	y.live, y.boosts = y.endsAt > l.clock.now().UnixNano(), l.boostRules(&e, onFailure)
 	if l.layers == nil {
 		l.layers = &layers{due: forever}
 	}
@@ -168,7 +168,7 @@ func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
 	for y := range old.all {
 		switch {
 		case forget != nil && forget(y):
-		case forget == nil && (y.entry.layer() == boost || l.layerKey(y.entry.Key) != y.entry.Key), y.live != (y.ends > now):
+		case forget == nil && (y.entry.layer() == boost || l.layerKey(y.entry.Key) != y.entry.Key), y.live != (y.endsAt > now):
 			l.putLayer(y.entry, onFailure)
 		case l.layers == nil:
 			l.layers = &layers{due: forever}
@@ -183,7 +183,7 @@ func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
 
 // matching yields the layers that cover the key of a check, the most specific first. One may come twice.
 func (l *limit) matching(t *layerTable, key string, yield func(*layer) bool) {
-	if t.settled == nil && t.recent == nil {
+	if t.base == nil && t.recent == nil {
 		return
 	}
 	if t.forms.onlyExact() {
@@ -222,14 +222,14 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	}
 	var ban *layer
 	l.matching(l.layers.table(Ban), key, func(y *layer) bool {
-		if y.ends > now && (ban == nil || y.ends > ban.ends) {
+		if y.endsAt > now && (ban == nil || y.endsAt > ban.endsAt) {
 			ban, own.ban = y, &y.entry
 		}
 		return true
 	})
 	l.matching(l.layers.table(Grant), key, func(y *layer) bool {
 		own.Planned = own.Planned || r.Limit.IsQuota()
-		if y.ends > now {
+		if y.endsAt > now {
 			own.grant = &y.entry
 		}
 		return own.grant == nil
@@ -241,7 +241,7 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 func (s *Set) Layers(name, kind string) (all []*Entry) {
 	if l, now := s.limits[name], s.Now().UnixNano(); l != nil && l.layers != nil && slices.Contains(layerKinds[:], kind) {
 		for _, y := range l.layers.table(kind).all {
-			if y.ends > now {
+			if y.endsAt > now {
 				all = append(all, &y.entry)
 			}
 		}
@@ -299,11 +299,11 @@ func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Tim
 	}
 	err = r.editLayers(by, kind, id, func(l *limit) (edits []Entry, _ error) {
 		if kind == Grant && l.entry.Quota == "" {
-			return nil, fmt.Errorf("a grant adds to a quota, and limit %q %s: expected a quota, or a temporary override", id.Limit, l.entry.predicate())
+			return nil, fmt.Errorf("a grant adds to a quota, and limit %q %s: expected a quota, or a temporary override", id.Limit, l.entry.describeKind())
 		}
 		for i, key := range l.layerKeys(id.Key) {
-			inForce, made := l.setLayer(ID{id.Limit, key}, x)
-			edits = append(edits, made...)
+			inForce, proposed := l.setLayer(ID{id.Limit, key}, x)
+			edits = append(edits, proposed...)
 			if i == 0 {
 				result = inForce
 			}
@@ -316,7 +316,7 @@ func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Tim
 // setLayer returns the edits that give one key a ban or a grant, and the entry that is in force afterwards.
 func (l *limit) setLayer(id ID, x ExtraTerms) (inForce Entry, edits []Entry) {
 	own, ends := l.ownLayers(x.Layer, id.Key), cmp.Or(x.expiry(), forever)
-	if at := slices.IndexFunc(own, func(y *layer) bool { return y.ends >= ends }); at >= 0 && x.Layer == Ban {
+	if at := slices.IndexFunc(own, func(y *layer) bool { return y.endsAt >= ends }); at >= 0 && x.Layer == Ban {
 		return own[at].entry, nil
 	}
 	inForce = l.layerEdit(id, x, false, 0)
@@ -327,7 +327,7 @@ func (l *limit) setLayer(id ID, x ExtraTerms) (inForce Entry, edits []Entry) {
 // DeleteLayer removes the Ban or the Grant that was set for a key or a network, and reports whether there was one.
 func (r *Registry) DeleteLayer(by, kind string, id ID) (found bool, err error) {
 	err = r.editLayers(by, kind, id, func(l *limit) ([]Entry, error) {
-		own := l.layersToLift(kind, id.Key)
+		own := l.layersToDelete(kind, id.Key)
 		found = len(own) > 0
 		return l.removals(own), nil
 	})
@@ -341,8 +341,8 @@ func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]En
 	if !ValidKey(id.Key) {
 		return fmt.Errorf("%s is not a key: expected 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
 	}
-	return r.command(by, id, func(now *Set) ([]Entry, error) {
-		l := now.limits[id.Limit]
+	return r.command(by, id, func(current *Set) ([]Entry, error) {
+		l := current.limits[id.Limit]
 		if l == nil || l.rule == nil {
 			return nil, &NotDefinedError{ID{Limit: id.Limit}}
 		}
@@ -352,13 +352,13 @@ func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]En
 
 // layerEdit returns the edit that sets or deletes a layer. It is remembered for a grace after its expiry, and for as long as the
 // one that it replaces, which a node that has missed the edit may still have.
-func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, grace time.Duration) Entry {
+func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, retention time.Duration) Entry {
 	kept := int64(forever)
 	if x.Expires != "" {
-		kept = x.expiry() + int64(grace)
+		kept = x.expiry() + int64(retention)
 	}
 	if old := l.layerOf(x.Layer, id.Key); old != nil {
-		kept = max(kept, old.kept)
+		kept = max(kept, old.keptUntil)
 	}
 	if kept != forever {
 		x.KeptUntil = (kept-1)/int64(time.Second) + 1
@@ -408,7 +408,7 @@ func bareToken(header, key string) (token string, hadScheme bool) {
 		return "", false
 	}
 	token, hadScheme = strings.CutPrefix(CanonicalValue(header, key), bearer)
-	if _, isAddress := countedAddresses(token); isAddress || bucket.IsDigest(token) || strings.ContainsAny(token, blanks) {
+	if _, isAddress := addressesOfCheck(token); isAddress || bucket.IsDigest(token) || strings.ContainsAny(token, blanks) {
 		return "", false
 	}
 	return token, hadScheme
@@ -434,9 +434,9 @@ func (l *limit) layerKeys(key string) []string {
 	}
 }
 
-// layersToLift returns the layers in force that commands for a key have set. A digest does not lead to the other key of its token, but
+// layersToDelete returns the layers in force that commands for a key have set. A digest does not lead to the other key of its token, but
 // only the edits of one command share a version.
-func (l *limit) layersToLift(kind, key string) (all []*layer) {
+func (l *limit) layersToDelete(kind, key string) (all []*layer) {
 	for _, key := range l.layerKeys(key) {
 		all = append(all, l.ownLayers(kind, key)...)
 	}

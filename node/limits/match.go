@@ -59,7 +59,7 @@ type keyForms struct {
 func (f *keyForms) add(key string) {
 	f.aliases = f.aliases || bucket.IsDigest(key)
 	f.plain = f.plain || isPlainAddress(key)
-	if p, ok := countedAddresses(key); ok && p.Addr().Is4() && p.IsSingleIP() && !isPlainAddress(key) {
+	if p, ok := addressesOfCheck(key); ok && p.Addr().Is4() && p.IsSingleIP() && !isPlainAddress(key) {
 		f.respelled = true
 	}
 	p, ok := networkOf(key)
@@ -112,7 +112,7 @@ func (f *keyForms) around(key string, yield func(subject) bool) {
 	if !seeksPlain && !f.hasNetworks() {
 		return
 	}
-	p, ok := countedAddresses(key)
+	p, ok := addressesOfCheck(key)
 	if !ok {
 		return
 	}
@@ -165,9 +165,9 @@ func clientsOf(key string) (netip.Prefix, bool) {
 	return p.Masked(), ok
 }
 
-// countedAddresses is addressesOf for the key of a check, whose IPv6 address may have a zone. What is set for such a key holds for it
+// addressesOfCheck is addressesOf for the key of a check, whose IPv6 address may have a zone. What is set for such a key holds for it
 // alone, since the same address is another client on another link.
-func countedAddresses(key string) (netip.Prefix, bool) {
+func addressesOfCheck(key string) (netip.Prefix, bool) {
 	address, zone, _ := strings.Cut(key, "%")
 	if zone != "" && strings.Contains(address, ":") && !strings.Contains(address, "/") {
 		key = address

@@ -68,32 +68,32 @@ func (s *Set) needs(editsOnly bool) int {
 	return version
 }
 
-// A demand describes overrides that need a newer protocol than protocol.Rates. A limit counts its overrides by
+// A requirement describes overrides that need a newer protocol than protocol.Rates. A limit counts its overrides by
 // demand, so that an edit does not have to visit a million of them.
-type demand struct {
+type requirement struct {
 	version int
 	kind    string // see Terms.kindOf
 	edit    bool
 }
 
-// countDemand adds n to the count for an override.
-func (l *limit) countDemand(e *Entry, n int) {
-	if d := (demand{e.needs(), e.kindOf(), e.Version > 0}); d.version > protocol.Rates {
-		if l.demands == nil {
-			l.demands = map[demand]int{}
+// countRequirement adds n to the count for an override.
+func (l *limit) countRequirement(e *Entry, n int) {
+	if d := (requirement{e.needs(), e.kindOf(), e.Version > 0}); d.version > protocol.Rates {
+		if l.requirements == nil {
+			l.requirements = map[requirement]int{}
 		}
-		l.demands[d] += n
-		if l.demands[d] == 0 {
-			delete(l.demands, d)
+		l.requirements[d] += n
+		if l.requirements[d] == 0 {
+			delete(l.requirements, d)
 		}
 	}
 }
 
 // overridesNeed returns the highest version among the overrides that are in force if the limit has these terms.
-func (l *limit) overridesNeed(of *Terms, editsOnly bool) int {
+func (l *limit) overridesNeed(parent *Terms, editsOnly bool) int {
 	version := protocol.Rates
-	for d := range l.demands {
-		if (d.edit || !editsOnly) && kindsFit(d.kind, of.kindOf()) {
+	for d := range l.requirements {
+		if (d.edit || !editsOnly) && kindsFit(d.kind, parent.kindOf()) {
 			version = max(version, d.version)
 		}
 	}
@@ -161,10 +161,10 @@ func (e layersError) Error() string {
 	return "bans and grants cannot be used before all nodes understand them: upgrade " + strings.Join(e.Nodes, ", ") + " first"
 }
 
-// understood returns an error if some members do not understand one of the entries. There may be a million
+// checkMembersSupport returns an error if some members do not understand one of the entries. There may be a million
 // entries, so it looks at the members once, for the entry that needs the highest version. The caller holds
 // the lock.
-func (r *Registry) understood(entries []Entry) error {
+func (r *Registry) checkMembersSupport(entries []Entry) error {
 	version, newest := 0, new(Entry)
 	for i := range entries {
 		e := &entries[i]
@@ -221,9 +221,9 @@ func (t *Terms) dropFallback() {
 	}
 }
 
-// laterKinds returns a function that reports whether an entry, decoded from this JSON, has its amount only in
+// unknownKindDetector returns a function that reports whether an entry, decoded from this JSON, has its amount only in
 // fields of a later release. Without them it would read as a burst of 0, which denies everything.
-func laterKinds() func(e *Entry, text []byte) bool {
+func unknownKindDetector() func(e *Entry, text []byte) bool {
 	var in bytes.Buffer
 	strict := json.NewDecoder(&in) // shared, since a message may have a million entries
 	strict.DisallowUnknownFields()
@@ -239,8 +239,8 @@ func laterKinds() func(e *Entry, text []byte) bool {
 // Portable returns a limits file with the same meaning in the spellings that older nodes parse, such as 100/m for
 // 100/minute. A file that needs no change is returned as it is, and so is one with malformed fields.
 func Portable(file []byte) []byte {
-	w := rewriter{parser: newParser(Allow, keepEvery), out: []byte(`{"limits":[`), line: 1}
-	w.byProgram = json.Valid(file)
+	w := rewriter{parser: newParser(Allow, acceptAll), out: []byte(`{"limits":[`), line: 1}
+	w.isJSON = json.Valid(file)
 	root := w.document(file)
 	if root == nil {
 		return file

@@ -178,7 +178,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 					fields.Field(unknown).SetZero()
 				}
 			}
-			if l, err := old.limit(&old); err != nil || l.Burst() == 0 && !old.Unlimited && !old.Deleted {
+			if l, err := old.parseLimit(&old); err != nil || l.Burst() == 0 && !old.Unlimited && !old.Deleted {
 				t.Errorf("an older node reads %+v as %+v: %v", e, old, err)
 			}
 		}

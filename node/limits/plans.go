@@ -49,19 +49,19 @@ type planError struct {
 func (e *planError) Error() string { return fmt.Sprintf("plan %q: %v", e.plan, e.err) }
 
 // planTerms returns the terms of each plan of a limit.
-func planTerms(text string, of *Terms) (map[string]Terms, error) {
+func planTerms(text string, parent *Terms) (map[string]Terms, error) {
 	specs, err := ParsePlans(text)
 	switch {
 	case err != nil || len(specs) == 0:
 		return nil, err
 	case len(specs) > maxPlans:
 		return nil, fmt.Errorf("has %d plans: expected at most %d", len(specs), maxPlans)
-	case of.kindOf() == "":
+	case parent.kindOf() == "":
 		return nil, errors.New("need a limit with a rate, a quota, a window or concurrent: give it the numbers for keys without a plan")
 	}
 	plans := map[string]Terms{}
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
-		if plans[name], err = specs[name].asPlanOf(of); err != nil {
+		if plans[name], err = specs[name].asPlanOf(parent); err != nil {
 			return nil, &planError{name, err}
 		}
 	}
@@ -69,67 +69,67 @@ func planTerms(text string, of *Terms) (map[string]Terms, error) {
 }
 
 // asPlanOf returns the terms of a plan, which must be able to share a bucket with its limit.
-func (a Amount) asPlanOf(of *Terms) (Terms, error) {
+func (a Amount) asPlanOf(parent *Terms) (Terms, error) {
 	if a == (Amount{}) {
-		return Terms{}, fmt.Errorf("has no numbers: expected %s or unlimited", of.kindOf())
+		return Terms{}, fmt.Errorf("has no numbers: expected %s or unlimited", parent.kindOf())
 	}
-	if err := a.completeBy(of); err != nil {
+	if err := a.inheritRate(parent); err != nil {
 		return Terms{}, &fieldError{"burst", err}
 	}
 	t, err := a.terms()
 	if err != nil {
 		return Terms{}, err
 	}
-	if !t.fits(of) {
-		return Terms{}, &fieldError{t.kindOf(), fmt.Errorf("is another kind than the limit's: expected %s or unlimited", of.kindOf())}
+	if !t.fits(parent) {
+		return Terms{}, &fieldError{t.kindOf(), fmt.Errorf("is another kind than the limit's: expected %s or unlimited", parent.kindOf())}
 	}
-	if wrong := cmp.Or(t.sharesPeriodOf(of), t.sharesLengthOf(of)); wrong != nil {
-		return Terms{}, wrong
+	if invalid := cmp.Or(t.sharesPeriodOf(parent), t.sharesLengthOf(parent)); invalid != nil {
+		return Terms{}, invalid
 	}
 	return t, nil
 }
 
 // sharesPeriodOf returns an error if a plan or an override is a quota with another period than its limit. A key's usage
 // would end with the shorter of the two.
-func (t *Terms) sharesPeriodOf(of *Terms) *fieldError {
-	if t.Quota == "" || of.Quota == "" {
+func (t *Terms) sharesPeriodOf(parent *Terms) *fieldError {
+	if t.Quota == "" || parent.Quota == "" {
 		return nil
 	}
-	own, _ := t.limit(of)
-	if base, _ := of.limit(of); own.Kind() == base.Kind() {
+	own, _ := t.parseLimit(parent)
+	if base, _ := parent.parseLimit(parent); own.Kind() == base.Kind() {
 		return nil
 	}
 	return &fieldError{"quota", fmt.Errorf("%s has another period than the limit's %s: expected the same, "+
-		"since a key keeps its usage when its quota changes", quote(t.Quota), quote(of.Quota))}
+		"since a key keeps its usage when its quota changes", quote(t.Quota), quote(parent.Quota))}
 }
 
 // sharesLengthOf returns an error if a plan is a window with another length than its limit. Callers can name another plan
 // in each check, and one check with the shorter length would erase hits that the longer one counts.
-func (t *Terms) sharesLengthOf(of *Terms) *fieldError {
+func (t *Terms) sharesLengthOf(parent *Terms) *fieldError {
 	if t.Window == "" {
 		return nil
 	}
-	own, _ := t.limit(of)
-	if base, _ := of.limit(of); own.FillTime() == base.FillTime() {
+	own, _ := t.parseLimit(parent)
+	if base, _ := parent.parseLimit(parent); own.FillTime() == base.FillTime() {
 		return nil
 	}
 	return &fieldError{"window", fmt.Errorf("%s has another length than the limit's %s: expected the same, "+
-		"since a key keeps its hits when its plan changes", quote(t.Window), quote(of.Window))}
+		"since a key keeps its hits when its plan changes", quote(t.Window), quote(parent.Window))}
 }
 
 // This file finds the rule for a check from the limit, the override, and the plan and billing day that the caller names.
 
 // A catalog has what the Extras of a limit offer to all its keys. It never changes. The nil catalog offers nothing.
 type catalog struct {
-	plans    map[string]tier
+	plans    map[string]planLimit
 	planFrom string
 	notifyAt []int
 	billing  bucket.Billing
 	base     bucket.Limit // the limit's own numbers
 }
 
-// A tier has the numbers of a plan.
-type tier struct {
+// A planLimit has the numbers of a plan.
+type planLimit struct {
 	name      string
 	limit     bucket.Limit
 	unlimited bool
@@ -147,7 +147,7 @@ func (t *Terms) readCatalog() (*catalog, error) {
 	if x.Plans == "" && x.KeepUsage == "" && x.AnchorDay == 0 && x.NotifyAt == "" {
 		return nil, nil
 	}
-	c := &catalog{plans: map[string]tier{}, planFrom: x.PlanFrom, billing: bucket.Billing{AnchorDay: int(x.AnchorDay)}}
+	c := &catalog{plans: map[string]planLimit{}, planFrom: x.PlanFrom, billing: bucket.Billing{AnchorDay: int(x.AnchorDay)}}
 	plans, err := planTerms(x.Plans, t)
 	if err == nil && x.KeepUsage != "" {
 		c.billing.Keep, err = parseKeep(x.KeepUsage)
@@ -158,18 +158,18 @@ func (t *Terms) readCatalog() (*catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.base, _ = t.limit(t)
-	c.base = billed(t.withOptions(c.base), c.billing)
+	c.base, _ = t.parseLimit(t)
+	c.base = withBilling(t.withOptions(c.base), c.billing)
 	for name, plan := range plans {
-		l, _ := plan.limit(t)
-		c.plans[name] = tier{name, billed(t.withOptions(l), c.billing), plan.Unlimited, plan.parameters()}
+		l, _ := plan.parseLimit(t)
+		c.plans[name] = planLimit{name, withBilling(t.withOptions(l), c.billing), plan.Unlimited, plan.parameters()}
 	}
 	return c, nil
 }
 
-// billed returns a limit with as much of the billing as applies to it. After a file has changed the period of a limit,
+// withBilling returns a limit with as much of the billing as applies to it. After a file has changed the period of a limit,
 // an override may still have the old one.
-func billed(l bucket.Limit, b bucket.Billing) bucket.Limit {
+func withBilling(l bucket.Limit, b bucket.Billing) bucket.Limit {
 	if !l.Monthly() {
 		b.AnchorDay = 0
 	}
@@ -183,11 +183,11 @@ func (c *catalog) has(plan string) bool { return c != nil && c.plans[plan].name 
 
 func (c *catalog) anchored() bool { return c != nil && c.billing.AnchorDay != 0 }
 
-// admit returns an error if an override names what its limit does not offer. Of are the terms of that limit.
-func (c *catalog) admit(t, of *Terms) *fieldError {
+// checkOverride returns an error if an override names what its limit does not offer. Of are the terms of that limit.
+func (c *catalog) checkOverride(t, parent *Terms) *fieldError {
 	if c != nil { // released versions accept any period, but have no catalogs
-		if wrong := t.sharesPeriodOf(of); wrong != nil {
-			return wrong
+		if invalid := t.sharesPeriodOf(parent); invalid != nil {
+			return invalid
 		}
 	}
 	switch x := t.Extras.Terms(); {

@@ -53,22 +53,22 @@ type Registry struct {
 type registryState struct {
 	config RegistryConfig
 
-	mu      sync.Mutex     // guards the fields down to onError; not held while other nodes are told
-	set     *Set           // the limits with all edits
-	file    *Set           // the limits file as it was read last
-	heard   map[ID][]Terms // edits that other nodes have made from their files, and this node not yet from its own
-	version uint64         // highest version of all entries
-	needs   int            // version of the protocol that all members must speak to understand the edits
+	mu            sync.Mutex     // guards the fields down to onError; not held while other nodes are told
+	set           *Set           // the limits with all edits
+	file          *Set           // the limits file as it was read last
+	peerFileEdits map[ID][]Terms // edits that other nodes have made from their files, and this node not yet from its own
+	version       uint64         // highest version of all entries
+	needs         int            // version of the protocol that all members must speak to understand the edits
 
 	provisional provisional
 
-	journals  Journals    // none without Restore
-	compacted int64       // size of the journal of edits when it was last written anew
-	replaced  []Entry     // limits as they were before the limits file changed between two runs
-	vanished  vanished    // entries that left the limits file between two runs
-	unwritten bool        // it has to be written anew
-	unsaved   error       // why the journal lacks edits, or nil
-	onError   func(error) // see Restore
+	journals       Journals       // none without Restore
+	compactedSize  int64          // size of the journal of edits when it was last written anew
+	previousLimits []Entry        // limits as they were before the limits file changed between two runs
+	removed        removedEntries // entries that left the limits file between two runs
+	needsRewrite   bool           // it has to be written anew
+	saveErr        error          // why the journal lacks edits, or nil
+	onError        func(error)    // see Restore
 
 	fileDigest atomic.Pointer[fileDigest] // the last result of FileDigest
 
@@ -78,7 +78,7 @@ type registryState struct {
 // NewRegistry returns a registry that begins with the limits in c.Read.
 func NewRegistry(c RegistryConfig) *Registry {
 	if c.Keep == nil {
-		c.Keep = keepEvery
+		c.Keep = acceptAll
 	}
 	if c.OnChange == nil {
 		c.OnChange = func(*Set) {}
@@ -101,7 +101,7 @@ func NewRegistry(c RegistryConfig) *Registry {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Read = cmp.Or(c.Read, Default(c.OnFailure))
 	return &Registry{registryState: &registryState{
-		config: c, set: c.Read, file: c.Read, heard: map[ID][]Terms{}, needs: protocol.Rates, started: time.Now().Unix(),
+		config: c, set: c.Read, file: c.Read, peerFileEdits: map[ID][]Terms{}, needs: protocol.Rates, started: time.Now().Unix(),
 	}}
 }
 
@@ -116,71 +116,71 @@ func (r *Registry) Set() *Set {
 func (r *Registry) Now() time.Time { return r.config.Now() }
 
 // edit makes edits of the entries that a function returns, and sends them to all other nodes.
-func (r *Registry) edit(origin, by string, entries func(now *Set) ([]Entry, error)) error {
-	made, before, after, err := r.record(origin, by, entries)
+func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, error)) error {
+	proposed, before, after, err := r.record(origin, by, entries)
 	if err != nil {
 		return err
 	}
-	if r.observe != nil && len(made) > 0 {
-		r.observe(changesBy(made, before, after))
+	if r.observe != nil && len(proposed) > 0 {
+		r.observe(changesBy(proposed, before, after))
 	}
-	if len(made) > 0 {
-		r.config.Tell(after.messages(slices.Values(made)))
+	if len(proposed) > 0 {
+		r.config.Tell(after.messages(slices.Values(proposed)))
 	}
 	return nil
 }
 
-func (r *Registry) record(origin, by string, entries func(now *Set) ([]Entry, error)) (made []Entry, before, after *Set, err error) {
+func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry, error)) (proposed []Entry, before, after *Set, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before = r.set
 	isolated := r.Isolated()
-	made, err = entries(r.set)
+	proposed, err = entries(r.set)
 	if err == nil {
-		made, err = r.prepare(origin, by, made)
+		proposed, err = r.prepare(origin, by, proposed)
 	}
-	if len(made) == 0 || err != nil {
+	if len(proposed) == 0 || err != nil {
 		return nil, nil, nil, err
 	}
 	if isolated {
-		r.noteProvisional(made)
+		r.recordUndo(proposed)
 	}
-	r.adopt(made)
-	return made, before, r.set, nil
+	r.install(proposed)
+	return proposed, before, r.set, nil
 }
 
 // prepare validates entries against the present limits and members, and returns them as edits. It changes nothing.
 // The caller holds the lock.
-func (r *Registry) prepare(origin, by string, made []Entry) ([]Entry, error) {
-	made = append(made, leftovers(r.set, made)...)
-	if err := cmp.Or(r.understood(made), r.set.admit(made, origin)); err != nil || len(made) == 0 {
+func (r *Registry) prepare(origin, by string, proposed []Entry) ([]Entry, error) {
+	proposed = append(proposed, leftoverDeletions(r.set, proposed)...)
+	if err := cmp.Or(r.checkMembersSupport(proposed), r.set.checkEdits(proposed, origin)); err != nil || len(proposed) == 0 {
 		return nil, err
 	}
 	if origin == FromCommand {
-		made = r.layerEdits(made)
+		proposed = r.layerEdits(proposed)
 	}
-	version, err := r.next()
+	version, err := r.nextVersion()
 	if err != nil {
 		return nil, err
 	}
-	made = r.set.concealed(made)
-	r.stamp(made, origin, by, version)
+	proposed = r.set.withStoredKeys(proposed)
+	r.stamp(proposed, origin, by, version)
 	if origin == FromCommand {
-		err = r.refuseProvisionalPeriods(made)
+		err = r.refuseProvisionalPeriods(proposed)
 	}
-	return made, err
+	return proposed, err
 }
 
 // stamp writes into new edits who made them and when. Those without a version get this one. The caller holds the lock.
-func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
-	by = input.Cut(strings.ToValidUTF8(by, ""), mostBy)
+func (r *Registry) stamp(proposed []Entry, origin, by string, version uint64) {
+	by = input.Cut(strings.ToValidUTF8(by, ""), maxByBytes)
 	if len(r.config.Older(protocol.EditAuthors)) > 0 {
 		by = ""
 	}
 	now := r.Now().Unix()
 	withEarlier := len(r.config.Older(protocol.EditHistory)) == 0
-	for i := range made {
-		e := &made[i]
+	for i := range proposed {
+		e := &proposed[i]
 		if !withEarlier || e.layer() != "" {
 			e.Earlier, e.Displaced = "", ""
 		} else if origin == FromCommand && (e.Key != "" || !e.isRemoval()) {
@@ -205,9 +205,9 @@ func (r *Registry) stamp(made []Entry, origin, by string, version uint64) {
 // their edits different versions, and a bucket can tell which rule is the newer one.
 const nodeMask = 1<<12 - 1
 
-// next returns a version that is higher than all that this node knows. It is the Unix time in microseconds, rounded up
+// nextVersion returns a version that is higher than all that this node knows. It is the Unix time in microseconds, rounded up
 // to 4 ms, so that of two edits on the sides of a network partition the newer one wins.
-func (r *Registry) next() (uint64, error) {
+func (r *Registry) nextVersion() (uint64, error) {
 	now := min(max(r.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
 	version := (max(r.version, uint64(now)) | nodeMask) + 1 + xxhash.Sum64String(r.config.Node)&nodeMask
 	if r.Isolated() {
@@ -219,21 +219,21 @@ func (r *Registry) next() (uint64, error) {
 	return version, nil
 }
 
-// adopt adds entries to the set if they are newer. The caller holds the lock.
-func (r *Registry) adopt(entries []Entry) {
+// install adds entries to the set if they are newer. The caller holds the lock.
+func (r *Registry) install(entries []Entry) {
 	for i := range entries {
 		r.version = max(r.version, entries[i].Version)
 	}
 	r.warnOfDeletions(entries)
 	before := r.set
 	r.publish(r.set.With(entries))
-	r.unwritten = r.unwritten || slices.ContainsFunc(entries, before.becomesSecret) // the journal has its readable keys
+	r.needsRewrite = r.needsRewrite || slices.ContainsFunc(entries, before.becomesSecret) // the journal has its readable keys
 	r.warnOfDormant(before, entries)
 	r.warnOfCredentials(before, entries)
 	r.warnOfFileEdits(before, entries)
-	r.warnOfLosses(before, entries)
-	r.report(entries)
-	r.keep(entries)
+	r.logEditWarnings(before, entries)
+	r.logChange(entries)
+	r.appendToJournal(entries)
 }
 
 // publish puts a set in force. The caller holds the lock.
@@ -246,30 +246,30 @@ func (r *Registry) publish(s *Set) {
 	r.config.OnChange(s)
 }
 
-// leastCorrection is above the noise of reading two clocks.
-const leastCorrection = time.Second
+// minCorrection is above the noise of reading two clocks.
+const minCorrection = time.Second
 
-// followClock gives the limits the time of the cluster.
-func (r *Registry) followClock() {
+// syncClock gives the limits the time of the cluster.
+func (r *Registry) syncClock() {
 	before := time.Now()
 	correct := r.Now()
 	after := time.Now()
-	if after.Sub(before) > leastCorrection/2 { // the process has stalled in between
+	if after.Sub(before) > minCorrection/2 { // the process has stalled in between
 		return
 	}
 	correction := correct.Sub(after)
-	if correction.Abs() < leastCorrection {
+	if correction.Abs() < minCorrection {
 		correction = 0
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if (correction - time.Duration(r.set.clock)).Abs() >= leastCorrection {
+	if (correction - time.Duration(r.set.clock)).Abs() >= minCorrection {
 		r.publish(r.set.withClock(clock(correction)))
 	}
 }
 
-// report logs which limits have changed, and at which node. It leaves out keys, which may be secret.
-func (r *Registry) report(entries []Entry) {
+// logChange logs which limits have changed, and at which node. It leaves out keys, which may be secret.
+func (r *Registry) logChange(entries []Entry) {
 	names, overrides := summarize(entries)
 	about := []any{"limits", names, "overrides", overrides, "origin", entries[0].Origin, "by", entries[0].Node}
 	if by := entries[0].By; by != "" {
@@ -358,7 +358,7 @@ func (r *Registry) warnOfSpared(changes []Entry) {
 func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	var displacing []Entry
 	for _, e := range entries {
-		old := before.written(e.ID)
+		old := before.lastWritten(e.ID)
 		if e.Origin != FromFile && e.Displaced == "" || e.Deleted || old == nil || old.Deleted {
 			continue
 		}
@@ -378,7 +378,7 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 // warnOfCredentials logs commands that make credentials readable. Files have their own warnings.
 func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 	for _, e := range entries {
-		if e.Key != "" || e.Origin != FromCommand || r.set.written(e.ID).Version != e.Version {
+		if e.Key != "" || e.Origin != FromCommand || r.set.lastWritten(e.ID).Version != e.Version {
 			continue
 		}
 		if old, advice := before.stored(e.ID), e.secretAdvice(); advice != "" && (old == nil || old.secretAdvice() != advice) {
@@ -393,7 +393,7 @@ func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 func (r *Registry) warnOfFile(newer []Entry) {
 	var overruled []Entry
 	for _, e := range newer {
-		old := r.set.written(e.ID)
+		old := r.set.lastWritten(e.ID)
 		if e.layer() == "" && old != nil && old.Version == 0 && old.Origin == FromFile && old.Terms != e.Terms && e.Time <= r.started {
 			overruled = append(overruled, e)
 		}
@@ -420,8 +420,8 @@ func summarize(entries []Entry) (names string, overrides int) {
 	return strings.Join(limits, ","), overrides
 }
 
-// warnOfLosses logs the EditWarnings of new entries.
-func (r *Registry) warnOfLosses(before *Set, entries []Entry) {
+// logEditWarnings logs the EditWarnings of new entries.
+func (r *Registry) logEditWarnings(before *Set, entries []Entry) {
 	for i := range entries {
 		if e := &entries[i]; e.Key == "" && e.Node == r.config.Node {
 			if was, is := before.stored(e.ID), r.set.stored(e.ID); was != nil && is != nil && was.Terms != is.Terms {

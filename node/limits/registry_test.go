@@ -175,7 +175,7 @@ func TestReload(t *testing.T) {
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
-		if e := n.Set().written(ID{"api", "u"}); e != nil && e.Deleted {
+		if e := n.Set().lastWritten(ID{"api", "u"}); e != nil && e.Deleted {
 			t.Errorf("%s: the override of a command is deleted", c.name)
 		}
 	}
@@ -484,11 +484,11 @@ func TestClonesOfATableStayApart(t *testing.T) {
 			}
 			table.set(key, model[key])
 		}
-		table.settle()
+		table.compact()
 		tables, models = append(tables, table), append(models, model)
 	}
 	for i, table := range tables {
-		if !maps.Equal(maps.Collect(table.all), models[i]) || table.get("7") != models[i]["7"] || len(table.recent) > mostRecent {
+		if !maps.Equal(maps.Collect(table.all), models[i]) || table.get("7") != models[i]["7"] || len(table.recent) > maxRecent {
 			t.Errorf("version %d differs from its model", i)
 		}
 	}

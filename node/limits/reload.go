@@ -28,12 +28,12 @@ func (r *Registry) Reload(file *Set) {
 func (r *Registry) TryReload(file *Set) error {
 	var before *Set
 	var spared []Entry
-	var heard map[ID][]Terms
-	err := r.edit(FromFile, "", func(now *Set) (edits []Entry, _ error) {
+	var peerEdits map[ID][]Terms
+	err := r.edit(FromFile, "", func(current *Set) (edits []Entry, _ error) {
 		before = r.file
 		r.file = file
-		heard = maps.Clone(r.heard)
-		edits, spared = r.fileEdits(before, slices.DeleteFunc(differences(before, file, now), r.wasHeard))
+		peerEdits = maps.Clone(r.peerFileEdits)
+		edits, spared = r.fileEdits(before, slices.DeleteFunc(differences(before, file, current), r.consumePeerEdit))
 		return edits, nil
 	})
 	r.mu.Lock()
@@ -41,12 +41,12 @@ func (r *Registry) TryReload(file *Set) error {
 	if err != nil {
 		// The next change of the file is compared with the last one that was taken over.
 		r.file = before
-		maps.Copy(heard, r.heard)
-		r.heard = heard
+		maps.Copy(peerEdits, r.peerFileEdits)
+		r.peerFileEdits = peerEdits
 		return fmt.Errorf("%w. Once this is mended, change the file again or run tokenring limits apply", err)
 	}
 	r.warnOfSpared(spared)
-	if err := r.keepFile(); err != nil {
+	if err := r.saveFile(); err != nil {
 		r.onError(err)
 	}
 	return nil
@@ -62,7 +62,7 @@ func (r *Registry) FileDigest() uint32 {
 	}
 	next := &fileDigest{of: file}
 	for e := range file.allStored() { // without the lock, since there may be a million
-		next.sum += uint32(hashOf(file, e))
+		next.sum += uint32(fileEntryHash(file, e))
 	}
 	r.fileDigest.Store(next)
 	return next.sum
@@ -85,16 +85,16 @@ func (r *Registry) undoOwnRemovals(merged []Entry) {
 	if len(own) == 0 {
 		return
 	}
-	err := r.edit(FromFile, "", func(now *Set) (edits []Entry, _ error) {
-		inFile := r.file.finder()
+	err := r.edit(FromFile, "", func(current *Set) (edits []Entry, _ error) {
+		inFile := r.file.aliasFinder()
 		for _, e := range own {
-			is, present := inFile(e.ID), now.written(e.ID)
+			is, present := inFile(e.ID), current.lastWritten(e.ID)
 			if is != nil && is.Origin == FromFile && present != nil && *present == e {
 				edits = append(edits, *is)
-				delete(r.heard, e.ID)
+				delete(r.peerFileEdits, e.ID)
 			}
 		}
-		edits, _ = r.fileEdits(r.file, now.concealed(edits))
+		edits, _ = r.fileEdits(r.file, current.withStoredKeys(edits))
 		return edits, nil
 	})
 	if err != nil {
@@ -102,14 +102,14 @@ func (r *Registry) undoOwnRemovals(merged []Entry) {
 	}
 }
 
-// wasHeard reports whether another node has made an edit of this change in its file, and forgets the edits up to that
+// consumePeerEdit reports whether another node has made an edit of this change in its file, and forgets the edits up to that
 // one. The caller holds the lock.
-func (r *Registry) wasHeard(change Entry) bool {
-	heard := r.heard[change.ID]
-	delete(r.heard, change.ID)
-	at := slices.Index(heard, change.Terms)
-	if at >= 0 && at+1 < len(heard) {
-		r.heard[change.ID] = heard[at+1:]
+func (r *Registry) consumePeerEdit(change Entry) bool {
+	peerEdits := r.peerFileEdits[change.ID]
+	delete(r.peerFileEdits, change.ID)
+	at := slices.Index(peerEdits, change.Terms)
+	if at >= 0 && at+1 < len(peerEdits) {
+		r.peerFileEdits[change.ID] = peerEdits[at+1:]
 	}
 	return at >= 0
 }
@@ -120,17 +120,17 @@ func (r *Registry) wasHeard(change Entry) bool {
 // A removal or a return to earlier terms may be an accident. Its edit gets a version just above the entry that it
 // replaces, so that it also yields to a command that this node has not received yet. Other changes have no version yet.
 func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry) {
-	inFile := from.finder()
-	inForce := r.set.finder()
-	present := r.set.tracker(r.file, from)
-	hadVanished, annotated := r.vanished.tester(r.file), map[ID]bool{}
+	inFile := from.aliasFinder()
+	inForce := r.set.aliasFinder()
+	present := r.set.replacedFinder(r.file, from)
+	wasRemoved, annotated := r.removed.matcher(r.file), map[ID]bool{}
 	for _, e := range changes {
 		old, highest := present(e.ID)
 		was, is := inFile(e.ID), inForce(e.ID)
 		if highest > 0 { // otherwise old is from one of the two files
 			e.Earlier = old.history()
 		}
-		accidental := e.isRemoval() || lists(e.Earlier, &e.Terms) || hadVanished(&e)
+		accidental := e.isRemoval() || historyContains(e.Earlier, &e.Terms) || wasRemoved(&e)
 		e.Earlier = withFileTerms(e.Earlier, was)
 		byCommand := old != nil && old.Origin == FromCommand
 		restored, restores := old.restoredBy(&e.Terms, r.Now)
@@ -142,7 +142,7 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 			edits, spared = append(edits, restored), append(spared, e)
 		// A limit that a command has deleted may return, since nothing is limited without it. An override may not.
 		case byCommand && (!old.Deleted || e.Key != "" && !e.Deleted) && !r.set.limits[e.Limit].isRemoved() && (accidental || old.Terms == e.Terms):
-			if old.Terms != e.Terms && (was != nil || !e.Deleted) && !r.inEffect(&e, was, old) {
+			if old.Terms != e.Terms && (was != nil || !e.Deleted) && !r.alreadyRebased(&e, was, old) {
 				spared = append(spared, e)
 			}
 			if e.Earlier != old.Earlier && !annotated[old.ID] {
@@ -157,11 +157,11 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 		case is != nil && is.Terms == e.Terms && is.Version > 0:
 		default:
 			if accidental && !byCommand {
-				e.Version = highest + 1 + uint64(uint8(e.sum())) // differs for different edits: see nodeMask
+				e.Version = highest + 1 + uint64(uint8(e.checksum())) // differs for different edits: see nodeMask
 			}
 			e.Displaced = old.displacedBy(was)
 			if byCommand && was != nil && e.Key == "" && !old.Deleted && !e.isRemoval() {
-				r.keepCommands(&e, was, old)
+				r.rebaseOnCommand(&e, was, old)
 			}
 			edits = append(edits, e)
 		}
@@ -171,14 +171,14 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 
 // differences returns a change for each limit and override that differs between two limits files. The set now has
 // the present limits: a deletion includes the overrides that were added to them since. fileEdits decides which count.
-func differences(from, to, now *Set) []Entry {
-	changes, find := missing(from.allStored(), to, now), from.finder()
+func differences(from, to, current *Set) []Entry {
+	changes, find := deletionsOfMissing(from.allStored(), to, current), from.aliasFinder()
 	for e := range to.allStored() {
 		if old := find(e.ID); old == nil || old.Terms != e.Terms {
 			changes = append(changes, *e)
 		}
 	}
-	return now.concealed(changes)
+	return current.withStoredKeys(changes)
 }
 
 // Entry.Earlier lists the terms that limits files have had for an ID. By it a reload tells a file that is restored or
@@ -186,19 +186,19 @@ func differences(from, to, now *Set) []Entry {
 // know it without having seen those files.
 
 const (
-	mostEarlier      = 8 // fingerprints in it
+	maxEarlier       = 8 // fingerprints in it
 	fingerprintBytes = 8
 )
 
-func (t *Terms) sum() uint32 {
+func (t *Terms) checksum() uint32 {
 	text, _ := json.Marshal(t) // cannot fail for this type
 	return uint32(xxhash.Sum64(text))
 }
 
-func (t *Terms) fingerprint() string { return fmt.Sprintf("%0*x", fingerprintBytes, t.sum()) }
+func (t *Terms) fingerprint() string { return fmt.Sprintf("%0*x", fingerprintBytes, t.checksum()) }
 
-// lists reports whether a value of Entry.Earlier has these terms.
-func lists(earlier string, t *Terms) bool {
+// historyContains reports whether a value of Entry.Earlier has these terms.
+func historyContains(earlier string, t *Terms) bool {
 	if earlier == "" {
 		return false
 	}
@@ -213,11 +213,11 @@ func lists(earlier string, t *Terms) bool {
 
 // withFileTerms adds the terms of an entry to a value of Entry.Earlier if a file has defined them. The entry may be nil.
 func withFileTerms(earlier string, e *Entry) string {
-	if e == nil || e.Origin != FromFile || e.Deleted || lists(earlier, &e.Terms) {
+	if e == nil || e.Origin != FromFile || e.Deleted || historyContains(earlier, &e.Terms) {
 		return earlier
 	}
 	earlier += e.fingerprint()
-	return earlier[max(0, len(earlier)-mostEarlier*fingerprintBytes):]
+	return earlier[max(0, len(earlier)-maxEarlier*fingerprintBytes):]
 }
 
 // history returns Entry.Earlier for an edit that replaces e, which may be nil.
@@ -235,7 +235,7 @@ func (s *Set) historyOf(id ID) string {
 			id.Key = newestFirst[0]
 		}
 	}
-	return s.written(id).history()
+	return s.lastWritten(id).history()
 }
 
 // A value that the limits file has never had replaces that of a command. It may be a typing mistake or a half-written
@@ -243,9 +243,9 @@ func (s *Set) historyOf(id ID) string {
 // before, and they apply again if the file returns to that.
 
 const (
-	mostDisplaced = 2048 // bytes
+	maxDisplacedBytes = 2048 // bytes
 	// settling is how soon a further change of the file counts as part of the same mistake.
-	settling = time.Minute
+	typoWindow = time.Minute
 )
 
 // displacedBy returns Entry.Displaced for a file's edit that replaces e. The file had the entry was; both may be nil.
@@ -259,10 +259,10 @@ func (e *Entry) displacedBy(was *Entry) string {
 			before = was.Terms
 		}
 		terms, _ := json.Marshal(e.Terms) // cannot fail for this type
-		if text := before.fingerprint() + string(terms); len(text) <= mostDisplaced {
+		if text := before.fingerprint() + string(terms); len(text) <= maxDisplacedBytes {
 			return text
 		}
-	case time.Since(time.Unix(e.Time, 0)) < settling:
+	case time.Since(time.Unix(e.Time, 0)) < typoWindow:
 		return e.Displaced
 	}
 	return ""
@@ -278,10 +278,10 @@ func (e *Entry) restoredBy(file *Terms, now func() time.Time) (command Entry, ok
 	return command, ok && json.Unmarshal([]byte(terms), &command.Terms) == nil && command.validate() == nil
 }
 
-// keepCommands turns a file's edit of a limit into one of only the fields and plans that have changed in the file, so that the others
+// rebaseOnCommand turns a file's edit of a limit into one of only the fields and plans that have changed in the file, so that the others
 // keep what commands have set. Was is the file's entry before, and present the one in force. If the two do not go together, the
 // edit stays as it is. The caller holds the lock.
-func (r *Registry) keepCommands(e, was, present *Entry) {
+func (r *Registry) rebaseOnCommand(e, was, present *Entry) {
 	terms, err := r.rebased(e, was, present)
 	if err != nil || terms == e.Terms {
 		return
@@ -292,11 +292,11 @@ func (r *Registry) keepCommands(e, was, present *Entry) {
 	e.Origin = FromCommand
 	e.Node = r.config.Node
 	e.Time = r.Now().Unix()
-	e.Version = present.Version + 1 + uint64(uint8(e.sum()))
+	e.Version = present.Version + 1 + uint64(uint8(e.checksum()))
 }
 
-// inEffect reports whether a limit has all that a file's edit changes, as after keepCommands on another node.
-func (r *Registry) inEffect(e, was, present *Entry) bool {
+// alreadyRebased reports whether a limit has all that a file's edit changes, as after rebaseOnCommand on another node.
+func (r *Registry) alreadyRebased(e, was, present *Entry) bool {
 	if e.Key != "" || was == nil || e.isRemoval() || present.Deleted {
 		return false
 	}
@@ -347,41 +347,41 @@ func rebasePlans(from, to, present *Entry) *string {
 
 // If a never edited entry leaves the limits file while its node is stopped, there is no edit that could carry its terms
 // in Entry.Earlier. The node remembers it in the journal of the file instead, in a record that older releases skip.
-type vanished struct {
-	Hashes []uint64 `json:"vanished"` // see hashOf; the oldest first
+type removedEntries struct {
+	Hashes []uint64 `json:"vanished"` // see fileEntryHash; the oldest first
 }
 
-const mostVanished = 100_000
+const maxRemovedEntries = 100_000
 
-// hashOf returns a hash of the ID and the terms of an entry in a file. It is the same for all aliases of a key.
-func hashOf(file *Set, e *Entry) uint64 {
+// fileEntryHash returns a hash of the ID and the terms of an entry in a file. It is the same for all aliases of a key.
+func fileEntryHash(file *Set, e *Entry) uint64 {
 	return xxhash.Sum64String(e.Limit + " " + e.fingerprint() + file.limits[e.Limit].identity(e.Key))
 }
 
 // add remembers the entries that are in the file from but not in the file to.
-func (v *vanished) add(from, to *Set) {
-	find, known := to.finder(), v.tester(from)
+func (v *removedEntries) add(from, to *Set) {
+	find, known := to.aliasFinder(), v.matcher(from)
 	for e := range from.allStored() {
 		if find(e.ID) == nil && !known(e) {
-			v.Hashes = append(v.Hashes, hashOf(from, e))
+			v.Hashes = append(v.Hashes, fileEntryHash(from, e))
 		}
 	}
-	v.Hashes = v.Hashes[max(0, len(v.Hashes)-mostVanished):]
+	v.Hashes = v.Hashes[max(0, len(v.Hashes)-maxRemovedEntries):]
 }
 
-// tester returns a function that reports whether an entry of a file had vanished with the same terms.
-func (v *vanished) tester(file *Set) func(*Entry) bool {
+// matcher returns a function that reports whether an entry of a file had vanished with the same terms.
+func (v *removedEntries) matcher(file *Set) func(*Entry) bool {
 	sorted := slices.Sorted(slices.Values(v.Hashes))
 	return func(e *Entry) bool {
 		if len(sorted) == 0 {
 			return false
 		}
-		_, found := slices.BinarySearch(sorted, hashOf(file, e))
+		_, found := slices.BinarySearch(sorted, fileEntryHash(file, e))
 		return found
 	}
 }
 
-func (v *vanished) records() [][]byte {
+func (v *removedEntries) records() [][]byte {
 	if len(v.Hashes) == 0 {
 		return nil
 	}
@@ -390,7 +390,7 @@ func (v *vanished) records() [][]byte {
 }
 
 // read adopts a record of a journal if it is one that records has returned.
-func (v *vanished) read(record []byte) error {
+func (v *removedEntries) read(record []byte) error {
 	if !bytes.HasPrefix(record, []byte(`{"vanished":`)) {
 		return nil
 	}

@@ -40,7 +40,7 @@ func TestCommandsOutliveABadFile(t *testing.T) {
 		},
 		"all restart from compacted journals": func(t *testing.T, nodes []*Registry, disks []Journals, file string) []*Registry {
 			for i, n := range nodes {
-				n.unwritten = true
+				n.needsRewrite = true
 				n.Flush()
 				nodes[i] = start(t, n.config.Node, file, disks[i])
 			}
@@ -114,7 +114,7 @@ func TestWhenAFileReplacesACommand(t *testing.T) {
 		"1 rm 0 1":                    1,
 		"1 rm set 0 1":                99,
 		"1 2 3 4 5 6 7 8 set 1":       99,
-		"1 2 3 4 5 6 7 8 9 set 1":     1, // only mostEarlier values are kept
+		"1 2 3 4 5 6 7 8 9 set 1":     1, // only maxEarlier values are kept
 		"1 2 1 2 1 2 1 2 1 2 3 set 1": 99,
 	} {
 		for _, restarts := range []bool{false, true} {

@@ -76,9 +76,9 @@ func (r *Rule) keepSince(before *Rule) {
 type options struct {
 	catalog *catalog
 	// What an override has decided, so that callers cannot.
-	ownNumbers bool
-	plan       string
-	anchorDay  int
+	ownParameters bool
+	plan          string
+	anchorDay     int
 
 	expires int64 // Unix nanoseconds, or 0
 	then    *Rule // applies from then on
@@ -93,27 +93,27 @@ func (r *Rule) addOptions(c *catalog, own *ExtraTerms) {
 	}
 	o := &options{catalog: c}
 	if own != nil {
-		o.ownNumbers = !own.Inherits
+		o.ownParameters = !own.Inherits
 		o.plan = own.Plan
 		o.anchorDay = int(own.AnchorDay)
 		o.expires = own.expiry()
 	}
 	r.options, r.Planned = o, o.expires != 0 || c != nil && (len(c.plans) > 0 || c.anchored())
 	if c != nil {
-		r.setNumbers(tier{limit: billed(r.Limit, c.billing), unlimited: r.Unlimited})
+		r.setParameters(planLimit{limit: withBilling(r.Limit, c.billing), unlimited: r.Unlimited})
 	}
 }
 
-// setNumbers gives a rule with a catalog the numbers of a tier. An unlimited one counts its usage in the limit's own quota.
-func (r *Rule) setNumbers(t tier) {
+// setParameters gives a rule with a catalog the numbers of a tier. An unlimited one counts its usage in the limit's own quota.
+func (r *Rule) setParameters(t planLimit) {
 	r.Limit, r.Unlimited = t.limit, t.unlimited
 	if t.unlimited && r.options.catalog.base.IsQuota() {
 		r.Limit = r.options.catalog.base
 	}
 }
 
-// meter sets Metered, once the rule has its numbers.
-func (r *Rule) meter() { r.Metered = r.Limit.IsQuota() && (r.Unlimited || r.Shadow) }
+// setMetered sets Metered, once the rule has its numbers.
+func (r *Rule) setMetered() { r.Metered = r.Limit.IsQuota() && (r.Unlimited || r.Shadow) }
 
 func (r *Rule) expires() int64 {
 	if r.options == nil {
@@ -140,7 +140,7 @@ type Choice struct {
 func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 	chosen, c := *r, r.catalog()
 	if o := r.options; o != nil {
-		if o.ownNumbers || o.plan != "" {
+		if o.ownParameters || o.plan != "" {
 			plan = o.plan
 		}
 		if o.anchorDay != 0 {
@@ -149,12 +149,12 @@ func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 	}
 	if c.has(plan) {
 		t := c.plans[plan]
-		chosen.setNumbers(t)
-		chosen.meter()
+		chosen.setParameters(t)
+		chosen.setMetered()
 		as.Plan = t.name // the caller's text may be part of a whole request
 	}
 	if c.anchored() && anchorDay != 0 {
-		chosen.Limit = billed(chosen.Limit, bucket.Billing{AnchorDay: anchorDay, Keep: c.billing.Keep})
+		chosen.Limit = withBilling(chosen.Limit, bucket.Billing{AnchorDay: anchorDay, Keep: c.billing.Keep})
 	}
 	if !chosen.Unlimited {
 		chosen.Limit = chosen.Limit.Plus(r.granted())
@@ -182,7 +182,7 @@ func (r *Rule) Apply(t *bucket.Take, as Choice) {
 		return
 	}
 	t.Tier = bucket.Tier{
-		Plan: as.Plan, Grant: r.granted(), Override: r.options.ownNumbers, Unlimited: r.Unlimited,
+		Plan: as.Plan, Grant: r.granted(), Override: r.options.ownParameters, Unlimited: r.Unlimited,
 		KeepsDay: r.Anchored() && r.options.anchorDay == 0 && t.AnchorDay == 0,
 	}
 }
@@ -252,13 +252,13 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 	// An expiry keeps the version, or an override that a later limits file prolongs would have the lower one.
 	first := l.ruleAfter(0, covering, before.onFailure)
 	first.Version, first.Since = version, since
-	first.keepSince(before.withoutLayers(l.entry.Limit, key))
+	first.keepSince(before.resolveWithoutLayers(l.entry.Limit, key))
 	for r := first; r.expires() != 0; r = r.options.then {
 		next := l.ruleAfter(r.expires(), covering, before.onFailure)
 		next.Version, next.Since, next.Planned, r.options.then = version, max(since, r.expires()), true, next
 		next.keepSince(r)
 		if r.expires() <= l.clock.now().UnixNano() {
-			next.keepSince(before.withoutLayers(l.entry.Limit, key))
+			next.keepSince(before.resolveWithoutLayers(l.entry.Limit, key))
 		}
 	}
 	return *first
@@ -268,7 +268,7 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rule {
 	terms := &l.entry.Terms
 	for _, o := range covering {
-		if own := o.entry.inForce(time.Unix(0, at), &l.entry.Terms); own != nil && l.counts(&o.entry) {
+		if own := o.entry.activeAt(time.Unix(0, at), &l.entry.Terms); own != nil && l.isActive(&o.entry) {
 			terms = own
 			break
 		}
@@ -277,28 +277,28 @@ func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rul
 }
 
 // ruleFor returns the rule with these terms. Of is the entry of the limit that they belong to, and c its catalog.
-func (t *Terms) ruleFor(of *Entry, c *catalog, onFailure Policy) *Rule {
-	numbers := t
+func (t *Terms) ruleFor(parent *Entry, c *catalog, onFailure Policy) *Rule {
+	parameters := t
 	if t.inherits() {
-		numbers = &of.Terms
+		parameters = &parent.Terms
 	}
 	// There is no error: entries are validated when they are read.
-	amount, _ := numbers.limit(&of.Terms)
+	amount, _ := parameters.parseLimit(&parent.Terms)
 	r := &Rule{
-		Name: of.Limit, Limit: of.withOptions(amount), Version: of.Version, Unlimited: numbers.Unlimited,
-		OnFailure: onFailure, Identify: of.Identify, Shadow: of.Shadow, Secret: of.Secret, Since: of.Time * int64(time.Second),
+		Name: parent.Limit, Limit: parent.withOptions(amount), Version: parent.Version, Unlimited: parameters.Unlimited,
+		OnFailure: onFailure, Identify: parent.Identify, Shadow: parent.Shadow, Secret: parent.Secret, Since: parent.Time * int64(time.Second),
 	}
-	if version := max(t.ownerNeeds(), of.ownerNeeds()); version > protocol.Rates {
+	if version := max(t.ownerNeeds(), parent.ownerNeeds()); version > protocol.Rates {
 		r.Needs = uint8(version)
 	}
-	if of.OnFailure != "" {
-		r.OnFailure, _ = ParsePolicy(of.OnFailure)
+	if parent.OnFailure != "" {
+		r.OnFailure, _ = ParsePolicy(parent.OnFailure)
 	}
-	if t == &of.Terms {
+	if t == &parent.Terms {
 		r.addOptions(c, nil)
 	} else {
 		r.addOptions(c, new(t.Extras.Terms()))
 	}
-	r.meter()
+	r.setMetered()
 	return r
 }

@@ -98,9 +98,9 @@ func (t *Terms) overrideKey(key string) string {
 	return storedKey(t.Identify, true, key)
 }
 
-// conceal replaces each group of aliases with one override under its digest. That gets the highest version of the
+// hashKeys replaces each group of aliases with one override under its digest. That gets the highest version of the
 // group, so that no member changes it by arriving again.
-func (l *limit) conceal() {
+func (l *limit) hashKeys() {
 	for digest, keys := range l.aliases {
 		e := *l.newest(keys)
 		for _, key := range keys {
@@ -114,9 +114,9 @@ func (l *limit) conceal() {
 	l.aliases, l.superseded = nil, nil
 }
 
-// concealed returns entries with the keys that they will have in s.With(entries), to be sent and journaled,
+// withStoredKeys returns entries with the keys that they will have in s.With(entries), to be sent and journaled,
 // and each ID once. Entries of version 0 are about to become edits.
-func (s *Set) concealed(entries []Entry) []Entry {
+func (s *Set) withStoredKeys(entries []Entry) []Entry {
 	secret, aliased := map[string]*Entry{}, false
 	for i := range entries {
 		if l := s.limits[entries[i].Limit]; l != nil && l.entry.Secret {
@@ -127,7 +127,7 @@ func (s *Set) concealed(entries []Entry) []Entry {
 	}
 	for i := range entries {
 		e := &entries[i]
-		switch old := s.written(ID{Limit: e.Limit}); {
+		switch old := s.lastWritten(ID{Limit: e.Limit}); {
 		case e.Key != "" || old != nil && e.Version > 0 && !e.replaces(old):
 		case e.Secret:
 			secret[e.Limit] = e
@@ -138,13 +138,13 @@ func (s *Set) concealed(entries []Entry) []Entry {
 	if len(secret) == 0 && !aliased {
 		return entries
 	}
-	all, positions := make([]Entry, 0, len(entries)), map[slot]int{}
+	all, positions := make([]Entry, 0, len(entries)), map[entryKey]int{}
 	for _, e := range entries {
-		if of := secret[e.Limit]; of != nil {
-			e.Key = of.overrideKey(e.Key)
+		if parent := secret[e.Limit]; parent != nil {
+			e.Key = parent.overrideKey(e.Key)
 		}
-		if at, again := positions[e.slot()]; !again {
-			positions[e.slot()], all = len(all), append(all, e)
+		if at, again := positions[e.entryKey()]; !again {
+			positions[e.entryKey()], all = len(all), append(all, e)
 		} else if old := &all[at]; e.Version > old.Version || e.Version == old.Version && old.Deleted {
 			all[at] = e
 		}
@@ -158,8 +158,8 @@ func (s *Set) becomesSecret(e Entry) bool {
 	return e.Secret && l != nil && !l.entry.Secret
 }
 
-// exposes reports whether an entry has a readable key of a limit that is secret in s.
-func (s *Set) exposes(e Entry) bool {
+// hasPlaintextKey reports whether an entry has a readable key of a limit that is secret in s.
+func (s *Set) hasPlaintextKey(e Entry) bool {
 	l := s.limits[e.Limit]
 	return l != nil && l.entry.overrideKey(e.Key) != e.Key
 }
@@ -229,8 +229,8 @@ func (l *limit) newest(keys []string) *Entry {
 	return entry(keys[0])
 }
 
-// finder returns a function like Find that also finds an override by an alias. It is not safe for concurrent use.
-func (s *Set) finder() func(ID) *Entry {
+// aliasFinder returns a function like Find that also finds an override by an alias. It is not safe for concurrent use.
+func (s *Set) aliasFinder() func(ID) *Entry {
 	byIdentity := map[*limit]map[string]*Entry{} // built when a digest is sought among readable keys
 	return func(id ID) *Entry {
 		l := s.limits[id.Limit]
@@ -248,7 +248,7 @@ func (s *Set) finder() func(ID) *Entry {
 		if byIdentity[l] == nil {
 			byIdentity[l] = map[string]*Entry{}
 			for key, o := range l.overrides.all {
-				if l.counts(&o.entry) {
+				if l.isActive(&o.entry) {
 					byIdentity[l][l.identity(key)] = &o.entry
 				}
 			}
@@ -257,10 +257,10 @@ func (s *Set) finder() func(ID) *Entry {
 	}
 }
 
-// tracker returns a function that finds what an edit of an ID would replace, also a dormant override or a deletion, and
+// replacedFinder returns a function that finds what an edit of an ID would replace, also a dormant override or a deletion, and
 // the highest version among its aliases. A deleted limit has no header by which keys are spelled, so that comes from
 // the first of the files that has the limit. The function is not safe for concurrent use.
-func (s *Set) tracker(files ...*Set) func(ID) (present *Entry, highest uint64) {
+func (s *Set) replacedFinder(files ...*Set) func(ID) (present *Entry, highest uint64) {
 	type client struct {
 		entry   *Entry
 		rank    int // 1 if the entry is neither deleted nor superseded
@@ -272,16 +272,16 @@ func (s *Set) tracker(files ...*Set) func(ID) (present *Entry, highest uint64) {
 		if l == nil {
 			return nil, 0
 		} else if id.Key == "" {
-			return s.written(id), l.entry.Version
+			return s.lastWritten(id), l.entry.Version
 		}
-		speller := l
+		keyFormat := l
 		if at := slices.IndexFunc(files, func(f *Set) bool { return f.limits[id.Limit] != nil }); at >= 0 {
-			speller = files[at].limits[id.Limit]
+			keyFormat = files[at].limits[id.Limit]
 		}
 		if byIdentity[l] == nil {
 			byIdentity[l] = map[string]client{}
 			for key, o := range l.overrides.all {
-				identity, rank := speller.identity(key), 0
+				identity, rank := keyFormat.identity(key), 0
 				if !o.entry.Deleted && !l.superseded[key] {
 					rank = 1
 				}
@@ -293,7 +293,7 @@ func (s *Set) tracker(files ...*Set) func(ID) (present *Entry, highest uint64) {
 				byIdentity[l][identity] = c
 			}
 		}
-		c := byIdentity[l][speller.identity(id.Key)]
+		c := byIdentity[l][keyFormat.identity(id.Key)]
 		return c.entry, c.highest
 	}
 }
@@ -301,7 +301,7 @@ func (s *Set) tracker(files ...*Set) func(ID) (present *Entry, highest uint64) {
 // Locate returns the ID of the limit or override that an operator means, who may name a key in any spelling or by
 // its digest.
 func (s *Set) Locate(id ID) ID {
-	if e := cmp.Or(s.finder()(id), s.Find(id)); e != nil {
+	if e := cmp.Or(s.aliasFinder()(id), s.Find(id)); e != nil {
 		return e.ID
 	}
 	if l := s.limits[id.Limit]; l != nil {

@@ -21,20 +21,20 @@ type Set struct {
 
 // A limit has everything that was written under one name.
 type limit struct {
-	entry      Entry
-	clock      clock    // that of its set
-	rule       *Rule    // nil if the limit is deleted or was never defined
-	catalog    *catalog // nil if the limit has no Extras
-	unhidden   *Entry   // see noteUnhidden; may be nil
-	overrides  overrideTable
-	layers     *layers  // nil if there are none
-	expires    int64    // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
-	forms      keyForms // of the keys of overrides
-	networks   networks
-	aliases    map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
-	superseded map[string]bool     // keys of aliases that are not in force
-	demands    map[demand]int      // number of overrides with each
-	digest     uint64              // of all entries but layers; see Registry.Digest
+	entry           Entry
+	clock           clock    // that of its set
+	rule            *Rule    // nil if the limit is deleted or was never defined
+	catalog         *catalog // nil if the limit has no Extras
+	lastWithBuckets *Entry   // see trackLastWithBuckets; may be nil
+	overrides       overrideTable
+	layers          *layers  // nil if there are none
+	expires         int64    // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
+	forms           keyForms // of the keys of overrides
+	networks        networks
+	aliases         map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
+	superseded      map[string]bool     // keys of aliases that are not in force
+	requirements    map[requirement]int // number of overrides with each
+	digest          uint64              // of all entries but layers; see Registry.Digest
 }
 
 type override struct {
@@ -94,14 +94,14 @@ func (l *limit) clone() *limit {
 	next := *l
 	next.overrides = l.overrides.clone()
 	next.layers = l.layers.clone()
-	next.demands = maps.Clone(l.demands)
+	next.requirements = maps.Clone(l.requirements)
 	return &next
 }
 
 // put stores an entry and returns true if it is newer than the present one. The caller then calls build.
 func (l *limit) put(e *Entry) bool {
 	if e.Key == "" {
-		l.noteUnhidden(e)
+		l.trackLastWithBuckets(e)
 		if l.entry.Limit != "" && !e.replaces(&l.entry) {
 			return false
 		}
@@ -119,14 +119,14 @@ func (l *limit) put(e *Entry) bool {
 	l.overrides.set(e.Key, o)
 	l.forms.add(e.Key)
 	l.account(o, +1)
-	l.noteExpiry(e)
+	l.trackExpiry(e)
 	return true
 }
 
 // account adds an override to the sums of the limit if n is +1, and removes it if n is -1.
 func (l *limit) account(o *override, n int) {
 	l.digest ^= o.hash
-	l.countDemand(&o.entry, n)
+	l.countRequirement(&o.entry, n)
 }
 
 // build makes the rules for the changed keys, or for all keys if the limit itself has changed. Before is the set
@@ -140,11 +140,11 @@ func (l *limit) build(before *Set, changed []string) {
 		}
 		l.rebuildLayers(before.onFailure, nil)
 	}
-	l.layers.settle()
+	l.layers.compact()
 	if slices.ContainsFunc(changed, func(key string) bool { return key == "" || l.isAlias(key) || l.aliasesOf(key) != nil }) {
 		l.indexAliases()
 		if l.entry.Secret {
-			l.conceal()
+			l.hashKeys()
 		}
 		changed = slices.Collect(l.overrides.keys)
 	}
@@ -158,7 +158,7 @@ func (l *limit) build(before *Set, changed []string) {
 		o.rule = l.ruleOf(key, before)
 		l.overrides.set(key, &o)
 	}
-	l.overrides.settle()
+	l.overrides.compact()
 	if ofNetworks {
 		for p, same := range l.networks {
 			same.rule = l.ruleOf(p.String(), before)
@@ -166,9 +166,9 @@ func (l *limit) build(before *Set, changed []string) {
 	}
 }
 
-// counts reports whether an override of the limit is in force. It is not if it was deleted, if it has a newer
+// isActive reports whether an override of the limit is in force. It is not if it was deleted, if it has a newer
 // alias, or if the limit has got another kind since.
-func (l *limit) counts(e *Entry) bool {
+func (l *limit) isActive(e *Entry) bool {
 	return !e.Deleted && !l.superseded[e.Key] && e.fits(&l.entry.Terms)
 }
 
@@ -187,7 +187,7 @@ func (s *Set) Override(name, key string) string {
 // storedOverride is Override without boosts.
 func (l *limit) storedOverride(key string) string {
 	for _, o := range l.covering(key) {
-		if l.counts(&o.entry) && o.entry.inForce(l.clock.now(), &l.entry.Terms) != nil {
+		if l.isActive(&o.entry) && o.entry.activeAt(l.clock.now(), &l.entry.Terms) != nil {
 			return o.entry.Key
 		}
 	}
@@ -202,20 +202,20 @@ func (s *Set) Resolve(name, key string) *Rule {
 		return nil
 	}
 	if l.layers != nil {
-		return l.withLayers(l.present(key), key)
+		return l.withLayers(l.currentRule(key), key)
 	}
-	return l.present(key)
+	return l.currentRule(key)
 }
 
-// withoutLayers is Resolve for the limit and its overrides.
-func (s *Set) withoutLayers(name, key string) *Rule {
+// resolveWithoutLayers is Resolve for the limit and its overrides.
+func (s *Set) resolveWithoutLayers(name, key string) *Rule {
 	if l := s.limits[name]; l != nil && l.rule != nil {
-		return l.present(key)
+		return l.currentRule(key)
 	}
 	return nil
 }
 
-func (l *limit) present(key string) *Rule {
+func (l *limit) currentRule(key string) *Rule {
 	r := l.find(key)
 	for r.expires() != 0 && r.expires() <= l.clock.now().UnixNano() {
 		r = r.options.then
@@ -248,7 +248,7 @@ func (s *Set) storedOf(name string) iter.Seq[*Entry] {
 			return
 		}
 		for _, key := range slices.Sorted(l.overrides.keys) {
-			if e := &l.overrides.get(key).entry; l.counts(e) && !yield(e) {
+			if e := &l.overrides.get(key).entry; l.isActive(e) && !yield(e) {
 				return
 			}
 		}
@@ -266,16 +266,16 @@ func (s *Set) edits() iter.Seq[Entry] {
 	}
 }
 
-// replaced returns the entry that an edit competes with, or nil.
-func (s *Set) replaced(e *Entry) *Entry {
+// competitor returns the entry that an edit competes with, or nil.
+func (s *Set) competitor(e *Entry) *Entry {
 	if kind := e.layer(); kind != "" {
 		return s.limits[e.Limit].layerEntry(kind, e.Key)
 	}
-	return s.written(e.ID)
+	return s.lastWritten(e.ID)
 }
 
-// written returns the newest entry with this ID, which may be a deletion, or nil if there never was one.
-func (s *Set) written(id ID) *Entry {
+// lastWritten returns the newest entry with this ID, which may be a deletion, or nil if there never was one.
+func (s *Set) lastWritten(id ID) *Entry {
 	l := s.limits[id.Limit]
 	switch {
 	case l == nil:
@@ -293,8 +293,8 @@ func (s *Set) written(id ID) *Entry {
 
 // stored is Find for what allStored returns.
 func (s *Set) stored(id ID) *Entry {
-	e, l := s.written(id), s.limits[id.Limit]
-	if e == nil || l.rule == nil || !l.counts(e) {
+	e, l := s.lastWritten(id), s.limits[id.Limit]
+	if e == nil || l.rule == nil || !l.isActive(e) {
 		return nil
 	}
 	return e
@@ -316,7 +316,7 @@ func (s *Set) withClock(c clock) *Set {
 		l = l.clone()
 		l.clock = c
 		l.rebuildLayers(s.onFailure, func(*layer) bool { return false })
-		l.layers.settle()
+		l.layers.compact()
 		next.limits[name] = l
 	}
 	return next
@@ -367,7 +367,7 @@ func (s *Set) Parameters(name, key, plan string) string {
 
 // isDormant reports whether an override of the limit is dormant.
 func (l *limit) isDormant(e *Entry) bool {
-	return !e.Deleted && !l.superseded[e.Key] && !l.isRemoved() && (l.rule == nil || !l.counts(e))
+	return !e.Deleted && !l.superseded[e.Key] && !l.isRemoved() && (l.rule == nil || !l.isActive(e))
 }
 
 // isRemoved reports whether a command has deleted the limit. Overrides that it still has are leftovers.
@@ -417,22 +417,22 @@ func (s *Set) locateDormant(id ID) (ID, bool) {
 // A table has the overrides or the layers of a limit by key, with deleted ones. Each edit works on a clone, which copies only
 // the recent changes. The zero value is an empty table.
 type table[T any] struct {
-	settled map[string]*T // shared with clones, and never changed
-	recent  map[string]*T // nil stands for a key that was removed
+	base   map[string]*T // shared with clones, and never changed
+	recent map[string]*T // nil stands for a key that was removed
 }
 
 type overrideTable = table[override]
 
-// mostRecent is how many changes a table collects before it copies all values.
-const mostRecent = 512
+// maxRecent is how many changes a table collects before it copies all values.
+const maxRecent = 512
 
-func (t table[T]) clone() table[T] { return table[T]{t.settled, maps.Clone(t.recent)} }
+func (t table[T]) clone() table[T] { return table[T]{t.base, maps.Clone(t.recent)} }
 
 func (t table[T]) get(key string) *T {
 	if o, ok := t.recent[key]; ok {
 		return o
 	}
-	return t.settled[key]
+	return t.base[key]
 }
 
 // set stores a value, or removes the key if o is nil.
@@ -443,10 +443,10 @@ func (t *table[T]) set(key string, o *T) {
 	t.recent[key] = o
 }
 
-// settle ends an edit.
-func (t *table[T]) settle() {
-	if len(t.recent) > mostRecent {
-		*t = table[T]{settled: maps.Collect(t.all)}
+// compact ends an edit.
+func (t *table[T]) compact() {
+	if len(t.recent) > maxRecent {
+		*t = table[T]{base: maps.Collect(t.all)}
 	}
 }
 
@@ -456,7 +456,7 @@ func (t table[T]) all(yield func(string, *T) bool) {
 			return
 		}
 	}
-	for key, o := range t.settled {
+	for key, o := range t.base {
 		if _, changed := t.recent[key]; !changed && !yield(key, o) {
 			return
 		}

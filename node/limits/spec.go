@@ -168,7 +168,7 @@ func (a Amount) Limit() (bucket.Limit, error) {
 	if err != nil {
 		return bucket.Limit{}, err
 	}
-	return t.limit(&t)
+	return t.parseLimit(&t)
 }
 
 // terms returns the terms with this amount. The error is a *fieldError if one field is wrong.
@@ -197,7 +197,7 @@ func (a Amount) terms() (Terms, error) {
 	case a.Quota != nil:
 		return quotaTerms(*a.Quota, a.Timezone)
 	case a.Concurrent != nil:
-		return placesTerms(*a.Concurrent, a.Hold)
+		return concurrencyTerms(*a.Concurrent, a.Hold)
 	case a.Window != nil:
 		window, err := canonicalWindow(*a.Window)
 		if err != nil {
@@ -217,14 +217,14 @@ func (a Amount) terms() (Terms, error) {
 	return Terms{}, &fieldError{"rate", errors.New("is missing: " + ratesAllowed)}
 }
 
-// completeBy gives the amount of an override or a plan the rate of its limit, if it only has a burst.
-func (a *Amount) completeBy(of *Terms) error {
-	switch kind := of.kindOf(); {
+// inheritRate gives the amount of an override or a plan the rate of its limit, if it only has a burst.
+func (a *Amount) inheritRate(parent *Terms) error {
+	switch kind := parent.kindOf(); {
 	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil || a.Window != nil:
-	case of.Rate != "" && !a.Unlimited:
-		a.Rate = new(of.Rate)
+	case parent.Rate != "" && !a.Unlimited:
+		a.Rate = new(parent.Rate)
 	case a.Burst != nil && *a.Burst > 0 && kind != "":
-		return fmt.Errorf("goes with a rate, and the limit has a %s: expected %s", nouns[kind], kind)
+		return fmt.Errorf("goes with a rate, and the limit has a %s: expected %s", kindNouns[kind], kind)
 	}
 	return nil
 }
@@ -251,10 +251,10 @@ func quotaTerms(quota string, timezone *string) (Terms, error) {
 	return t, nil
 }
 
-func placesTerms(places int64, hold *string) (Terms, error) {
-	t := Terms{Concurrent: places}
-	if places < 1 || places > bucket.MaxPlaces {
-		return Terms{}, &fieldError{"concurrent", fmt.Errorf("%d is out of range: %s", places, placesAllowed)}
+func concurrencyTerms(slots int64, hold *string) (Terms, error) {
+	t := Terms{Concurrent: slots}
+	if slots < 1 || slots > bucket.MaxPlaces {
+		return Terms{}, &fieldError{"concurrent", fmt.Errorf("%d is out of range: %s", slots, slotsAllowed)}
 	}
 	if hold != nil {
 		d, err := parseHold(*hold)
@@ -319,7 +319,7 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 	if s.Expires != nil && !slices.ContainsFunc(named, func(name string) bool { return name != "plan" && name != "anchor_day" }) {
 		below, err := apply(permanent)
 		if endsTrial := s.Plan != nil && permanent.Plan == nil && below.Plan == nil && slices.Contains(named, "plan"); err != nil || !endsTrial {
-			if slices.Contains(named, "anchor_day") && s.hasNumbers() {
+			if slices.Contains(named, "anchor_day") && s.hasParameters() {
 				s.AnchorDay = below.AnchorDay
 			}
 			return s.followedBy(below), err
@@ -332,7 +332,7 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 		if next.Then == nil && next.Expires != nil {
 			next.Then = new(null)
 		}
-	case s.Expires != nil && !next.hasNumbers() && (s.hasNumbers() || next.AnchorDay == nil):
+	case s.Expires != nil && !next.hasParameters() && (s.hasParameters() || next.AnchorDay == nil):
 		if slices.Contains(named, "anchor_day") {
 			permanent.AnchorDay = next.AnchorDay
 		}
@@ -345,7 +345,7 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 	case len(named) == 1:
 	case s.Expires == nil && s != Spec{}:
 		next = next.followedBy(s)
-	case s.outlasts(next):
+	case s.outlives(next):
 		next = s
 	}
 	if next == (Spec{Expires: next.Expires, Then: next.Then}) {
@@ -356,7 +356,7 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 
 const null = "null"
 
-func (s Spec) hasNumbers() bool { return s.Amount != Amount{} || s.Plan != nil }
+func (s Spec) hasParameters() bool { return s.Amount != Amount{} || s.Plan != nil }
 
 func (s Spec) followedBy(then Spec) Spec {
 	if then != (Spec{}) {
@@ -372,8 +372,8 @@ func (s Spec) text() string {
 	return string(text)
 }
 
-// outlasts reports whether a temporary override is the same as another, and expires later.
-func (s Spec) outlasts(other Spec) bool {
+// outlives reports whether a temporary override is the same as another, and expires later.
+func (s Spec) outlives(other Spec) bool {
 	if s.Expires == nil {
 		return false
 	}
@@ -388,7 +388,7 @@ func (s Spec) patched(patch *Spec, named []string) Spec {
 	switch {
 	case patch.Rate != nil || patch.Burst != nil:
 		s.Amount, s.Plan = Amount{Rate: s.Rate, Burst: s.Burst}, nil
-	case patch.hasNumbers():
+	case patch.hasParameters():
 		s.Amount, s.Plan = Amount{}, nil
 	}
 	for f := range Fields(InOverride) {

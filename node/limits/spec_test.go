@@ -56,7 +56,7 @@ func TestQuotasAndPlacesInAFile(t *testing.T) {
 		}
 		// What is shown can be written into a file again.
 		again := Terms{Quota: e.Quota, Timezone: e.Timezone, Concurrent: e.Concurrent, Hold: e.Hold}
-		if l, err := again.limit(&again); err != nil || l != want.limit {
+		if l, err := again.parseLimit(&again); err != nil || l != want.limit {
 			t.Errorf("%s: read again it is %+v, %v", text, l, err)
 		}
 	}

@@ -20,16 +20,16 @@ import (
 // changes.
 const maxMessageBytes = 3 << 20
 
-// maxHeard is how many edits of one limit from other nodes' files are remembered until this node's file
+// maxPeerFileEdits is how many edits of one limit from other nodes' files are remembered until this node's file
 // changes too.
-const maxHeard = 8
+const maxPeerFileEdits = 8
 
 // A message brings edits to other nodes, in JSON. Older releases skip its other members, also in a journal after a rollback.
 type message struct {
-	Edits  []Entry `json:"edits"`
-	Layers []Entry `json:"layers,omitempty"` // encode moves them here
-	Offers []Entry `json:"offers,omitempty"` // see Set.offers
-	Hidden []Entry `json:"hidden,omitempty"` // see hidden.go
+	Edits     []Entry `json:"edits"`
+	Layers    []Entry `json:"layers,omitempty"` // encode moves them here
+	Baselines []Entry `json:"offers,omitempty"` // see Set.offers
+	Hidden    []Entry `json:"hidden,omitempty"` // see hidden.go
 }
 
 // encode returns a message with edits of this set.
@@ -100,9 +100,9 @@ func (r *Registry) sharesLayers() bool { return len(r.config.Older(protocol.Laye
 // EditsOf returns a message with the edits of a limit, and those of one of its keys if the ID has one.
 func (r *Registry) EditsOf(id ID) []byte {
 	set := r.Set()
-	all := []*Entry{set.written(ID{Limit: id.Limit})}
+	all := []*Entry{set.lastWritten(ID{Limit: id.Limit})}
 	if id.Key != "" {
-		all = append(all, set.written(id))
+		all = append(all, set.lastWritten(id))
 		for _, kind := range layerKinds {
 			all = append(all, set.limits[id.Limit].layerEntry(kind, id.Key))
 		}
@@ -126,7 +126,7 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 	newer := r.merge(m)
 	r.undoOwnRemovals(newer)
 	r.undoProvisional(newer)
-	r.holdBackFor(m.Offers)
+	r.recheckFile(m.Baselines)
 	return len(newer) > 0, nil
 }
 
@@ -134,10 +134,10 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 func (r *Registry) merge(m message) []Entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := r.set.concealed(m.Edits)
+	all := r.set.withStoredKeys(m.Edits)
 	newer := all[:0]
 	for i := range all {
-		if r.set.lacks(&all[i]) {
+		if r.set.isNewer(&all[i]) {
 			newer = append(newer, all[i])
 		}
 	}
@@ -151,8 +151,8 @@ func (r *Registry) merge(m message) []Entry {
 		}
 		// If default is removed from a file, the edit has the built-in limit, and its origin is FromNobody.
 		if e.Origin != FromCommand {
-			heard := append(r.heard[e.ID], e.Terms)
-			r.heard[e.ID] = heard[max(0, len(heard)-maxHeard):]
+			peerEdits := append(r.peerFileEdits[e.ID], e.Terms)
+			r.peerFileEdits[e.ID] = peerEdits[max(0, len(peerEdits)-maxPeerFileEdits):]
 		}
 		if err := r.config.Keep(e.ruleFor(e, e.catalog(), r.config.OnFailure)); err != nil && !e.Deleted {
 			r.config.Logger.Warn("this node cannot apply a limit as other nodes do, so its callers may get different answers: "+
@@ -162,14 +162,14 @@ func (r *Registry) merge(m message) []Entry {
 	r.warnOfFile(newer)
 	r.warnOfOverruled(newer)
 	r.set = r.set.withHidden(m.Hidden)
-	r.adopt(newer)
+	r.install(newer)
 	return newer
 }
 
-// lacks reports whether an edit of another node is news.
-func (s *Set) lacks(e *Entry) bool {
-	if old := s.replaced(e); old != nil {
-		return e.replaces(old) && !e.succeedsEarly(old, s.Now())
+// isNewer reports whether an edit of another node is news.
+func (s *Set) isNewer(e *Entry) bool {
+	if old := s.competitor(e); old != nil {
+		return e.replaces(old) && !e.isEarlySuccessor(old, s.Now())
 	}
 	return e.Extras.Terms().keptUntil() > s.Now().UnixNano() // otherwise this node has forgotten it already
 }
@@ -178,16 +178,16 @@ func (s *Set) lacks(e *Entry) bool {
 // port can send messages. One with six million empty edits would take gigabytes.
 func (r *Registry) readMessage(data []byte) (m message, err error) {
 	var skipped []Entry
-	ofLaterKind, d := laterKinds(), json.NewDecoder(bytes.NewReader(data))
-	seen := map[*[]Entry]map[slot]bool{&m.Edits: {}, &m.Offers: {}, &m.Hidden: {}}
-	err = enclosed(d, '{', '}', func() error {
+	ofLaterKind, d := unknownKindDetector(), json.NewDecoder(bytes.NewReader(data))
+	seen := map[*[]Entry]map[entryKey]bool{&m.Edits: {}, &m.Baselines: {}, &m.Hidden: {}}
+	err = readEach(d, '{', '}', func() error {
 		name, err := d.Token()
-		list := map[json.Token]*[]Entry{"edits": &m.Edits, "layers": &m.Edits, "offers": &m.Offers, "hidden": &m.Hidden}[name]
+		list := map[json.Token]*[]Entry{"edits": &m.Edits, "layers": &m.Edits, "offers": &m.Baselines, "hidden": &m.Hidden}[name]
 		if err != nil || list == nil {
 			var other json.RawMessage // a field that only newer releases know
 			return cmp.Or(err, d.Decode(&other))
 		}
-		return enclosed(d, '[', ']', func() error {
+		return readEach(d, '[', ']', func() error {
 			var e Entry
 			begin := d.InputOffset()
 			err := d.Decode(&e)
@@ -195,10 +195,10 @@ func (r *Registry) readMessage(data []byte) (m message, err error) {
 			if err := cmp.Or(err, e.validate()); err != nil {
 				return err
 			}
-			if seen[list][e.slot()] {
+			if seen[list][e.entryKey()] {
 				return fmt.Errorf("two edits of limit %q for one key", e.Limit)
 			}
-			seen[list][e.slot()] = true
+			seen[list][e.entryKey()] = true
 			if ofLaterKind(&e, data[begin:d.InputOffset()]) {
 				skipped = append(skipped, e)
 			} else {
@@ -218,8 +218,8 @@ func (r *Registry) readMessage(data []byte) (m message, err error) {
 	return m, err
 }
 
-// enclosed reads a JSON object or list. It calls item for each element, and item has to read the element.
-func enclosed(d *json.Decoder, first, last json.Delim, item func() error) error {
+// readEach reads a JSON object or list. It calls item for each element, and item has to read the element.
+func readEach(d *json.Decoder, first, last json.Delim, item func() error) error {
 	if t, err := d.Token(); err != nil || t != first {
 		return cmp.Or(err, fmt.Errorf("expected %v, not %v", first, t))
 	}
@@ -299,7 +299,7 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	if len(edits) == 0 {
 		return nil, next
 	}
-	return set.encode(message{Edits: edits, Offers: set.offers()}), next
+	return set.encode(message{Edits: edits, Baselines: set.baselines()}), next
 }
 
 // A limit that denies or allows everything has no buckets, but charges, refunds and releases must still reach those that it had.
@@ -318,22 +318,22 @@ func (s *Set) Hidden(name string) *Rule {
 }
 
 func (s *Set) hiddenEntry(name string) *Entry {
-	if e := s.stored(ID{Limit: name}); e == nil || !e.hides() {
+	if e := s.stored(ID{Limit: name}); e == nil || !e.hasNoBuckets() {
 		return nil
 	}
-	if e := s.limits[name].unhidden; e != nil && !e.Deleted {
+	if e := s.limits[name].lastWithBuckets; e != nil && !e.Deleted {
 		return e
 	}
 	return nil
 }
 
-// hides reports whether a limit with these terms denies or allows everything.
-func (t *Terms) hides() bool { return !t.Deleted && t.kindOf() == "" }
+// hasNoBuckets reports whether a limit with these terms denies or allows everything.
+func (t *Terms) hasNoBuckets() bool { return !t.Deleted && t.kindOf() == "" }
 
-// noteUnhidden keeps the newest entry of the limit itself that has buckets, or is a deletion.
-func (l *limit) noteUnhidden(e *Entry) {
-	if e.Key == "" && !e.hides() && (l.unhidden == nil || e.replaces(l.unhidden)) {
-		l.unhidden = new(*e)
+// trackLastWithBuckets keeps the newest entry of the limit itself that has buckets, or is a deletion.
+func (l *limit) trackLastWithBuckets(e *Entry) {
+	if e.Key == "" && !e.hasNoBuckets() && (l.lastWithBuckets == nil || e.replaces(l.lastWithBuckets)) {
+		l.lastWithBuckets = new(*e)
 	}
 }
 
@@ -347,7 +347,7 @@ func (s *Set) withHidden(entries []Entry) *Set {
 	for i := range entries {
 		l := next.limits[entries[i].Limit].clone()
 		l.clock = s.clock
-		l.noteUnhidden(&entries[i])
+		l.trackLastWithBuckets(&entries[i])
 		next.limits[entries[i].Limit] = l
 	}
 	return &next
@@ -380,8 +380,8 @@ type provisional struct {
 	// undo has the entries that reverse the edits of a limit, by its name. The first is that of the limit itself.
 	undo map[string][]Entry
 	// created has the names of the limits that the node did not know before.
-	created map[string]bool
-	met     time.Time // when the first edits of other nodes arrived afterwards
+	created    map[string]bool
+	firstMerge time.Time // when the first edits of other nodes arrived afterwards
 }
 
 // Isolated reports whether edits are provisional now: see RegistryConfig.Isolated.
@@ -398,13 +398,13 @@ func (r *Registry) provisionalVersion(now int64) uint64 {
 
 // refuseProvisionalPeriods returns an error if the node is isolated, and entries give another period to a quota that it has not
 // created itself. The caller holds the lock.
-func (r *Registry) refuseProvisionalPeriods(made []Entry) error {
+func (r *Registry) refuseProvisionalPeriods(proposed []Entry) error {
 	if !r.Isolated() {
 		return nil
 	}
-	after := r.set.With(made)
-	for i := range made {
-		e := &made[i]
+	after := r.set.With(proposed)
+	for i := range proposed {
+		e := &proposed[i]
 		was, is := r.set.Resolve(e.Limit, e.Key), after.Resolve(e.Limit, e.Key)
 		if was == nil || is == nil || r.provisional.created[e.Limit] {
 			continue
@@ -417,8 +417,8 @@ func (r *Registry) refuseProvisionalPeriods(made []Entry) error {
 	return nil
 }
 
-// noteProvisional prepares to undo provisional edits, before they are adopted. The caller holds the lock.
-func (r *Registry) noteProvisional(made []Entry) {
+// recordUndo prepares to undo provisional edits, before they are adopted. The caller holds the lock.
+func (r *Registry) recordUndo(proposed []Entry) {
 	p := &r.provisional
 	if p.undo == nil {
 		p.undo, p.created = map[string][]Entry{}, map[string]bool{}
@@ -429,8 +429,8 @@ func (r *Registry) noteProvisional(made []Entry) {
 		return undo
 	}
 	edited := map[string]bool{}
-	for i := range made {
-		e := &made[i]
+	for i := range proposed {
+		e := &proposed[i]
 		p.newest = max(p.newest, e.Version)
 		if e.Key != "" {
 			continue
@@ -443,9 +443,9 @@ func (r *Registry) noteProvisional(made []Entry) {
 		}
 		edited[e.Limit] = p.undo[e.Limit] != nil
 	}
-	for i := range made {
-		if e := &made[i]; e.Key != "" && edited[e.Limit] {
-			if old := r.set.replaced(e); old != nil {
+	for i := range proposed {
+		if e := &proposed[i]; e.Key != "" && edited[e.Limit] {
+			if old := r.set.competitor(e); old != nil {
 				p.undo[e.Limit] = append(p.undo[e.Limit], reverse(e, old))
 			}
 		}
@@ -459,7 +459,7 @@ func (r *Registry) warnOfOverruled(newer []Entry) {
 	}
 	var overruled []Entry
 	for i := range newer {
-		old := r.set.replaced(&newer[i])
+		old := r.set.competitor(&newer[i])
 		isProvisional := old != nil && old.Node == r.config.Node && old.Time >= r.started && old.Version <= r.provisional.newest
 		if isProvisional && newer[i].Time <= old.Time && newer[i].Terms != old.Terms {
 			overruled = append(overruled, *old)
@@ -487,10 +487,10 @@ func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 	if len(p.undo) == 0 || len(merged) == 0 {
 		return nil
 	}
-	if p.met.IsZero() {
-		p.met = time.Now()
+	if p.firstMerge.IsZero() {
+		p.firstMerge = time.Now()
 	}
-	if time.Since(p.met) > catchingUp { // or each later edit would cost a look at all overrides of its limit
+	if time.Since(p.firstMerge) > catchUpWindow { // or each later edit would cost a look at all overrides of its limit
 		p.undo = nil
 	}
 	hasKeys := map[string]bool{}
@@ -502,7 +502,7 @@ func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 		if !hasKeys[name] || l.entry.Version+1 != undo[0].Version {
 			continue
 		}
-		if l.isRemoved() || l.strands(&undo[0].Terms, &l.entry.Terms, nil, l.entry.Origin) != nil {
+		if l.isRemoved() || l.checkDependents(&undo[0].Terms, &l.entry.Terms, nil, l.entry.Origin) != nil {
 			r.config.Logger.Warn("an edit that this node accepted while it was isolated is undone, since keys of the cluster depend on "+
 				"what it removed: repeat it", "limit", name)
 			entries = append(entries, undo...)

@@ -40,7 +40,7 @@ func (n *isolatedNode) join(t *testing.T, cluster *testNode) {
 	}
 }
 
-// inForce returns all limits, overrides, bans and grants.
+// activeAt returns all limits, overrides, bans and grants.
 func inForce(s *Set) string {
 	var lines []string
 	for _, e := range slices.Concat(slices.Collect(s.Entries()), s.Layers("api", Ban), s.Layers("api", Grant)) {

@@ -50,7 +50,7 @@ func parseRatio(s, allowed string) (r ratio, err error) {
 	}
 	r.countText, r.periodText = strings.TrimSpace(count), strings.TrimSpace(per)
 	count = r.countText
-	if !digits(count) {
+	if !isDigits(count) {
 		count = requestWord.ReplaceAllString(count, "")
 	}
 	if r.count, err = parseCount(count); err != nil {
@@ -64,7 +64,7 @@ func separatorError(s, allowed string) error {
 	switch _, err := parseCount(s); {
 	case err == nil:
 		return fmt.Errorf("the period is missing: expected a slash and a unit, such as %.32s/minute", s)
-	case s != "" && digits(s[:1]):
+	case s != "" && isDigits(s[:1]):
 		return errors.New(`the separator is missing: expected "/" between count and period, such as 100/minute`)
 	}
 	return errors.New(allowed)
@@ -93,10 +93,10 @@ func ParseNumber(s string) (int64, error) {
 
 // parseCount parses a whole number such as 10000, 10_000, 10,000, 10k or 1.5M.
 func parseCount(s string) (int64, error) {
-	if !digits(s) && groupedCount.MatchString(s) {
+	if !isDigits(s) && groupedCount.MatchString(s) {
 		s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return !unicode.IsDigit(r) }), "")
 	}
-	if digits(s) {
+	if isDigits(s) {
 		n, err := strconv.ParseInt(s, 10, 64)
 		if err != nil {
 			return 0, errTooLarge
@@ -206,7 +206,7 @@ func parsePeriod(s string) (period, error) {
 	switch {
 	case s == "":
 		return period{}, errors.New("the period is missing: " + unitsAllowed)
-	case digits(s):
+	case isDigits(s):
 		return period{}, fmt.Errorf("the period %s has no unit: write %.20[2]ss for seconds or %.20[2]sm for minutes", quote(s), s)
 	case err != nil && isMultiple.MatchString(s):
 		return period{}, fmt.Errorf("the period %s is too long", quote(s))
@@ -267,7 +267,7 @@ func canonicalRate(s string) (string, error) {
 		return "0", nil
 	}
 	count, per := r.countText, r.periodText
-	if !digits(count) {
+	if !isDigits(count) {
 		count = strconv.FormatInt(r.count, 10)
 	}
 	_, plainErr := time.ParseDuration(per)
@@ -283,7 +283,7 @@ func canonicalRate(s string) (string, error) {
 	return count + "/" + per, nil
 }
 
-func digits(s string) bool {
+func isDigits(s string) bool {
 	for i := range len(s) {
 		if s[i] < '0' || s[i] > '9' {
 			return false
@@ -304,7 +304,7 @@ func quote(s string) string {
 // Errors about a quota or a concurrent limit end with these texts.
 const (
 	quotasAllowed = "expected a quota such as 10000/day, with second, minute, hour, day, week, month, year or a duration such as 15m"
-	placesAllowed = "expected a whole number from 1 to 10000"
+	slotsAllowed  = "expected a whole number from 1 to 10000"
 	holdsAllowed  = "expected a duration such as 60s, from 1ms to 36500d"
 )
 
@@ -376,7 +376,7 @@ const (
 // parseHold parses the hold of a concurrency limit, such as 60s or "10 minutes".
 func parseHold(s string) (time.Duration, error) {
 	d, err := input.Duration(s)
-	if text := strings.TrimSpace(s); err != nil && digits(text) {
+	if text := strings.TrimSpace(s); err != nil && isDigits(text) {
 		return 0, fmt.Errorf("%s has no unit: write %.20ss for seconds", quote(s), text)
 	}
 	if err == nil {
@@ -407,7 +407,7 @@ func parseOption(s string, most time.Duration, allowed string) (time.Duration, e
 	}
 	d, err := parseHold(s)
 	switch {
-	case err != nil && digits(s):
+	case err != nil && isDigits(s):
 		return 0, fmt.Errorf("%s has no unit: %s", quote(s), allowed)
 	case err != nil || d > most:
 		return 0, fmt.Errorf("%s is not a valid duration: %s", quote(s), allowed)
@@ -518,8 +518,8 @@ func parseSpelledTime(s string) (time.Time, error) {
 		layout, text = time.RFC3339, found[1]+"T"+found[2]+cmp.Or(found[3], ":00")+offset
 	}
 	at, err := time.Parse(layout, text)
-	if wrong, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(wrong.Message, "out of range") {
-		return time.Time{}, fmt.Errorf("%s is not a time%s", quote(s), wrong.Message)
+	if invalid, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(invalid.Message, "out of range") {
+		return time.Time{}, fmt.Errorf("%s is not a time%s", quote(s), invalid.Message)
 	} else if err != nil {
 		return time.Time{}, fmt.Errorf("%s is not a time: %s", quote(s), expiresAllowed)
 	}
@@ -534,9 +534,9 @@ func canonicalExpires(s string) (string, error) {
 // This file reads notify_at, the thresholds of a quota. They apply to all its overrides and plans.
 
 const (
-	mostThresholds = 10  // of one limit
-	mostPercent    = 500 // charges and shadow mode count beyond the quota
-	notifyAllowed  = "expected up to 10 whole percentages from 1 to 500, such as [80, 100]"
+	maxThresholds = 10  // of one limit
+	maxPercent    = 500 // charges and shadow mode count beyond the quota
+	notifyAllowed = "expected up to 10 whole percentages from 1 to 500, such as [80, 100]"
 )
 
 // parseNotifyAt returns the distinct percentages of a list in ascending order. Brackets and percent signs are optional.
@@ -551,14 +551,14 @@ func parseNotifyAt(s string) (all []int, err error) {
 	for item := range strings.SplitSeq(list, ",") {
 		item = strings.TrimSpace(item)
 		whole, err := input.Int(strings.TrimSpace(strings.TrimSuffix(item, "%")))
-		if err != nil || whole < 1 || whole > mostPercent {
+		if err != nil || whole < 1 || whole > maxPercent {
 			return nil, fmt.Errorf("%s is not a valid percentage: %s", quote(item), notifyAllowed)
 		}
 		percent := int(whole)
 		if at, found := slices.BinarySearch(all, percent); !found {
 			all = slices.Insert(all, at, percent)
 		}
-		if len(all) > mostThresholds {
+		if len(all) > maxThresholds {
 			return nil, errors.New("has too many percentages: " + notifyAllowed)
 		}
 	}

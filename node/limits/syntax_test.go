@@ -135,7 +135,7 @@ func FuzzCanonical(f *testing.F) {
 	released := func(text, units string) bool {
 		count, per, _ := strings.Cut(text, "/")
 		_, err := time.ParseDuration(per)
-		return text == "0" || digits(count) && (err == nil || regexp.MustCompile("^("+units+")$").MatchString(per))
+		return text == "0" || isDigits(count) && (err == nil || regexp.MustCompile("^("+units+")$").MatchString(per))
 	}
 	f.Fuzz(func(t *testing.T, typed string) {
 		for units, s := range map[string]Spec{

@@ -34,14 +34,14 @@ func (s *Spec) Warnings(of *Spec) (all []Fault) {
 }
 
 // warnings is Spec.Warnings for an entry. Of is the entry of the limit: e itself, unless e is an override.
-func (e *Entry) warnings(of *Entry, now time.Time) []Fault {
-	if e.Expired(now) && e.following() == nil {
+func (e *Entry) warnings(parent *Entry, now time.Time) []Fault {
+	if e.Expired(now) && e.thenTerms() == nil {
 		return []Fault{{Field: "expires", Message: "has passed, so the override no longer applies: remove it"}}
 	}
-	if wrong := e.refills(&of.Terms, now); wrong != nil {
-		return []Fault{{Field: wrong.field, Message: wrong.err.Error()}}
+	if invalid := e.checkTemporaryPeriod(&parent.Terms, now); invalid != nil {
+		return []Fault{{Field: invalid.field, Message: invalid.err.Error()}}
 	}
-	return append(zoneWarnings(e.Quota, of.Timezone, e != of), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
+	return append(zoneWarnings(e.Quota, parent.Timezone, e != parent), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
 }
 
 // keepWarnings returns a warning if keep_usage promises more than is kept, or probably has minutes in place of months.
@@ -49,7 +49,7 @@ func keepWarnings(quota, keepUsage string) []Fault {
 	if keepUsage == "" {
 		return nil
 	}
-	keep, wrong := parseKeep(keepUsage)
+	keep, invalid := parseKeep(keepUsage)
 	if length := periodLength(quota); length > 0 && keep-length > length/2 {
 		advice := "Export each period in time"
 		if count, _, _ := strings.Cut(quota, "/"); length == time.Minute && keep >= 24*time.Hour {
@@ -58,7 +58,7 @@ func keepWarnings(quota, keepUsage string) []Fault {
 		return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " promises more than is kept: only the previous period of " + quote(quota) +
 			" can be read, until the next one ends. " + advice}}
 	}
-	if r, err := parseRatio(quota, quotasAllowed); err != nil || wrong != nil || !r.followsCalendar() || keep >= time.Hour {
+	if r, err := parseRatio(quota, quotasAllowed); err != nil || invalid != nil || !r.followsCalendar() || keep >= time.Hour {
 		return nil
 	}
 	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: m is a minute, so for a month write 1 month"}}
@@ -87,9 +87,9 @@ func zoneWarnings(quota, zone string, isOverride bool) []Fault {
 // wildcard matches a * that is not inside a word.
 var wildcard = regexp.MustCompile(`(^|[^\pL\pN])\*|\*($|[^\pL\pN])`)
 
-// nearlyAddress matches keys that look like an IP address, or like several. If addressesOf cannot read such a
+// addressLike matches keys that look like an IP address, or like several. If addressesOf cannot read such a
 // key, it has a mistake.
-var nearlyAddress = regexp.MustCompile(`^(` +
+var addressLike = regexp.MustCompile(`^(` +
 	`(\d+\.\d+\.\d+\.(\d+|\*)?|[0-9a-fA-F:]*::[0-9a-fA-F:]*)([/\\ ,;%-].*)?` + // with a network, a zone or more addresses
 	`|(\d+(\.\d*)+|[0-9a-fA-F]{1,4}(:[0-9a-fA-F]{0,4})+)/\d{1,3}` + // a network with too few or too many parts
 	`|\d+\.\d+\.\d+\.\d+:\d{1,5}` + // with a port
@@ -97,8 +97,8 @@ var nearlyAddress = regexp.MustCompile(`^(` +
 	`|\d{1,3},\d{1,3},\d{1,3},\d{1,3}(/\d+)?` + // with commas for dots
 	`)$`)
 
-// unfilled matches what templates replace, such as ${KEY}, {{ .Key }}, <key> and $KEY.
-var unfilled = regexp.MustCompile(`\$\{.*\}|\{\{.*\}\}|<[A-Za-z][A-Za-z0-9 _-]*>|^\$[A-Z][A-Z0-9_]*$`)
+// placeholder matches what templates replace, such as ${KEY}, {{ .Key }}, <key> and $KEY.
+var placeholder = regexp.MustCompile(`\$\{.*\}|\{\{.*\}\}|<[A-Za-z][A-Za-z0-9 _-]*>|^\$[A-Z][A-Z0-9_]*$`)
 
 // Quotes that word processors put around a text. One inside a key may be an apostrophe.
 const openingQuotes, closingQuotes = "“”„‟‘’‚‛«»", "“”„‟«»"
@@ -121,7 +121,7 @@ func KeyWarning(key string) string {
 		return "has a character that cannot be seen, " + alone + "clients whose keys have it too: type the key anew"
 	case strings.IndexAny(key, openingQuotes) == 0, strings.TrimRight(key, closingQuotes) != key:
 		return "has typographic quotes, " + alone + `clients whose keys have them too: write the key in plain quotes, "..."`
-	case nearlyAddress.MatchString(key):
+	case addressLike.MatchString(key):
 		return "looks like an IP address but is not one, " + alone + "a client with exactly this key: " +
 			"write one address without a port, or a network such as 10.20.0.0/16"
 	case strings.HasPrefix(strings.ToLower(key), bucket.DigestPrefix) && !bucket.IsDigest(key):
@@ -129,7 +129,7 @@ func KeyWarning(key string) string {
 	case strings.Contains(key, "*") && wildcard.MatchString(key):
 		return "contains *, but keys have no wildcards, so it matches only this exact key: " +
 			"name each key, or define a separate limit for the group"
-	case unfilled.MatchString(key):
+	case placeholder.MatchString(key):
 		return "looks like a placeholder, " + alone + "a client with exactly this key: write the key in its place"
 	}
 	return ""
@@ -159,8 +159,8 @@ func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
 	if l == nil || l.rule == nil {
 		return nil
 	}
-	if doubt := KeyWarning(id.Key); doubt != "" {
-		all = append(all, "the key "+doubt)
+	if warning := KeyWarning(id.Key); warning != "" {
+		all = append(all, "the key "+warning)
 	}
 	if l.entry.Secret && bareDigest.MatchString(id.Key) {
 		all = append(all, "the key was taken for a credential: if it is a digest, write "+bucket.DigestPrefix+" before it")
@@ -183,8 +183,8 @@ func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
 
 // KeyWarning is the function of that name for an override of the limit with these fields.
 func (s *Spec) KeyWarning(key string) string {
-	if doubt := KeyWarning(key); doubt != "" || s.Identify == nil {
-		return doubt
+	if warning := KeyWarning(key); warning != "" || s.Identify == nil {
+		return warning
 	}
 	header := strings.TrimPrefix(*s.Identify, "header:")
 	if token, hadScheme := bareToken(header, key); token != "" && !hadScheme {
@@ -208,8 +208,8 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 		}
 		return all
 	}
-	if doubt := limit.KeyWarning(cmp.Or(typed, c.After.Key)); doubt != "" {
-		all = append(all, Fault{Field: "key", Message: doubt})
+	if warning := limit.KeyWarning(cmp.Or(typed, c.After.Key)); warning != "" {
+		all = append(all, Fault{Field: "key", Message: warning})
 	}
 	if s.Resolve(c.Limit, l.rule.Key(c.After.Key)).Layer(Ban) != nil {
 		all = append(all, Fault{Field: "key", Message: "stays banned, so the override has no effect until it is unbanned"})
@@ -271,7 +271,7 @@ func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
 		return ends(from, to)
 	}
 	for day := 1; day <= bucket.MaxAnchorDay; day++ { // callers may name any
-		if b := (bucket.Billing{AnchorDay: day}); ends(billed(from, b), billed(to, b)) {
+		if b := (bucket.Billing{AnchorDay: day}); ends(withBilling(from, b), withBilling(to, b)) {
 			return true
 		}
 	}
@@ -284,6 +284,6 @@ func (s *Spec) billedQuota() bucket.Limit {
 		return bucket.Limit{}
 	}
 	t := Terms{Quota: *s.Quota, Timezone: *cmp.Or(s.Timezone, new(""))}
-	l, _ := t.limit(&t) // it has been validated
+	l, _ := t.parseLimit(&t) // it has been validated
 	return l
 }
