@@ -27,31 +27,24 @@ type boostRule struct {
 	rule    *Rule // nil if the limit has got another kind
 }
 
-// readBoosts parses ExtraTerms.Boosts.
-func readBoosts(id ID, text string) (all []Terms, err error) {
+// validateBoosts validates the text of ExtraTerms.Boosts: a JSON list of temporary overrides for the key in id.
+func validateBoosts(id ID, text string) error {
 	if text == "" {
-		return nil, nil
+		return nil
 	}
+	var all []Terms
 	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) == 0 || len(all) > maxBoosts {
-		return nil, fmt.Errorf("boosts: expected a list of 1 to %d overrides", maxBoosts)
+		return fmt.Errorf("boosts: expected a list of 1 to %d overrides", maxBoosts)
 	}
 	for _, t := range all {
 		if x := t.Extras.Terms(); t.Deleted || x.Expires == "" || x.Layer+x.Boosts+x.Then != "" {
-			return nil, errors.New("boosts: expected overrides that expire")
+			return errors.New("boosts: expected overrides that expire")
 		}
 		if err := (&Entry{ID: id, Terms: t, Version: 1}).validate(); err != nil {
-			return nil, fmt.Errorf("boosts: %w", err)
+			return fmt.Errorf("boosts: %w", err)
 		}
 	}
-	return all, nil
-}
-
-// boosts returns those that have not expired by a Unix time in nanoseconds.
-func (x ExtraTerms) boosts(at int64) (all []Terms) {
-	if x.Boosts != "" {
-		_ = json.Unmarshal([]byte(x.Boosts), &all) // entries are validated when they are read
-	}
-	return slices.DeleteFunc(all, func(t Terms) bool { return t.Expired(time.Unix(0, at)) })
+	return nil
 }
 
 func formatBoosts(all []Terms) string {
@@ -65,15 +58,15 @@ func formatBoosts(all []Terms) string {
 // boostsOf returns the boosts in force that were set for a key, and their layer.
 func (l *limit) boostsOf(key string) ([]Terms, *Entry) {
 	for _, y := range l.ownLayers(boost, key) {
-		all := y.entry.Extras.Terms().boosts(l.clock.now().UnixNano())
+		all := y.entry.Extras.boosts(l.clock.now().UnixNano())
 		return slices.DeleteFunc(all, func(t Terms) bool { return !t.fits(&l.entry.Terms) }), &y.entry
 	}
 	return nil, nil
 }
 
 func (l *limit) boostRules(e *Entry, onFailure Policy) (rules []boostRule) {
-	for _, t := range e.Extras.Terms().boosts(0) {
-		b := boostRule{expires: t.Extras.Terms().expiry()}
+	for _, t := range e.Extras.boosts(0) {
+		b := boostRule{expires: t.Extras.expiry()}
 		if l.rule != nil && t.fits(&l.entry.Terms) {
 			b.rule = t.ruleFor(&l.entry, l.catalog, onFailure)
 		}
@@ -213,7 +206,7 @@ func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entr
 	}
 	all := []Terms{*first}
 	for i, t := range before {
-		if t.Extras.Terms().expiry() > all[len(all)-1].Extras.Terms().expiry() && (i > 0 || !sameExceptExpiry(t, *first)) {
+		if t.Extras.expiry() > all[len(all)-1].Extras.expiry() && (i > 0 || !sameExceptExpiry(t, *first)) {
 			all = append(all, t)
 		}
 	}
@@ -336,7 +329,7 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 		}
 		e.ID = stored.ID
 	}
-	if temporary != nil && temporary.Extras.Terms().expiry() > boosts[len(boosts)-1].Extras.Terms().expiry() {
+	if temporary != nil && temporary.Extras.expiry() > boosts[len(boosts)-1].Extras.expiry() {
 		boosts = append(boosts, *temporary)
 	}
 	x := boosts[0].Extras.Terms()
@@ -365,7 +358,7 @@ func (e *Entry) unexpired(now time.Time) *Entry {
 }
 
 // Resumed returns the longer temporary overrides that apply, in this order, between the expiry of an override and its then.
-func (t *Terms) Resumed() []Terms { return t.Extras.Terms().boosts(0) }
+func (t *Terms) Resumed() []Terms { return t.Extras.boosts(0) }
 
 // asWritten returns the terms without those that are resumed, which no file or command names.
 func (t Terms) asWritten() Terms {
@@ -414,7 +407,7 @@ func (r *Registry) Expire() {
 
 func (l *limit) trackExpiry(e *Entry) {
 	if e.Origin == FromCommand && e.Extras != (Extras{}) {
-		if at := e.Extras.Terms().expiry(); at != 0 {
+		if at := e.Extras.expiry(); at != 0 {
 			l.expires = min(cmp.Or(l.expires, at), at)
 		}
 	}
@@ -433,7 +426,7 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 			l.trackExpiry(&e)
 			continue
 		}
-		e.Time, e.Version = e.Extras.Terms().expiry()/int64(time.Second), e.Version+1
+		e.Time, e.Version = e.Extras.expiry()/int64(time.Second), e.Version+1
 		switch then, file := e.thenTerms(), inFile(e.ID); {
 		case l.accepts(file) && (then == nil || *then == file.Terms):
 			e.Terms, e.Origin = file.Terms, FromFile
@@ -453,6 +446,6 @@ func (e *Entry) isEarlySuccessor(old *Entry, now time.Time) bool {
 	if e.Version != old.Version+1 {
 		return false
 	}
-	expiry := old.Extras.Terms().expiry()
+	expiry := old.Extras.expiry()
 	return e.Time == expiry/int64(time.Second) && expiry > now.UnixNano()
 }

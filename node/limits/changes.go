@@ -151,9 +151,9 @@ func (c *Change) Dropped() (all []string) {
 		before = append([]Terms{*temporary}, before...)
 	}
 	for _, t := range before {
-		ends := t.Extras.Terms().expiry()
+		ends := t.Extras.expiry()
 		if !slices.ContainsFunc(stay, func(next Terms) bool {
-			at := next.Extras.Terms().expiry()
+			at := next.Extras.expiry()
 			return at == ends || at > ends && sameExceptExpiry(t, next)
 		}) {
 			all = append(all, (&Entry{Terms: t}).Describe())
@@ -171,8 +171,9 @@ func (c *Change) Dropped() (all []string) {
 
 // cutsShort reports whether a grant has fewer tokens than the one that it replaces, or ends more than a minute earlier.
 func (e *Entry) cutsShort(before *Entry) bool {
-	is, was := e.Extras.Terms(), before.Extras.Terms()
-	return is.Grant < was.Grant || cmp.Or(is.expiry(), forever) < cmp.Or(was.expiry(), forever)-int64(time.Minute)
+	fewerTokens := e.Extras.fields().grant < before.Extras.fields().grant
+	endsEarlier := cmp.Or(e.Extras.expiry(), forever) < cmp.Or(before.Extras.expiry(), forever)-int64(time.Minute)
+	return fewerTokens || endsEarlier
 }
 
 func droppedFields(before, after *Terms) (all []string) {
@@ -181,8 +182,7 @@ func droppedFields(before, after *Terms) (all []string) {
 		switch v := f.Of(&was); {
 		case !v.Given():
 		case f.Name == "plans":
-			old, _ := ParsePlans(*was.Plans) // entries are validated when they are read
-			kept, _ := ParsePlans(after.Extras.Terms().Plans)
+			old, kept := before.Extras.plans(), after.Extras.plans()
 			for _, name := range slices.Sorted(maps.Keys(old)) {
 				if _, ok := kept[name]; !ok {
 					all = append(all, "plan "+name)

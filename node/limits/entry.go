@@ -91,10 +91,19 @@ func (t *Terms) parseLimit(parent *Terms) (bucket.Limit, error) {
 	return Inline(t.Rate, &t.Burst)
 }
 
+// bucketLimit is parseLimit for terms that have been validated. It returns the zero limit for invalid terms. Checks do
+// not call it: they use the result that is stored in their Rule.
+func (t *Terms) bucketLimit(parent *Terms) bucket.Limit {
+	l, err := t.parseLimit(parent)
+	if err != nil {
+		return bucket.Limit{}
+	}
+	return l
+}
+
 // withOptions returns a limit with those options of the terms that apply to it.
 func (t *Terms) withOptions(l bucket.Limit) bucket.Limit {
-	o, _ := t.Extras.Terms().options() // entries are validated when they are read
-	l, _ = l.WithOptions(o.For(l))
+	l, _ = l.WithOptions(t.Extras.options().For(l)) // For leaves only options that l accepts
 	return l
 }
 
@@ -242,42 +251,43 @@ func (e *Entry) validate() error {
 	return cmp.Or(err, policy, e.validateExtras())
 }
 
-// validateExtras checks the extras of an edit that another node has sent.
+// validateExtras validates the Extras of an entry from another node or a journal.
 func (e *Entry) validateExtras() error {
 	if e.Extras == (Extras{}) {
 		return nil
 	}
-	x := e.Extras.Terms()
-	_, err := x.options()
-	if err == nil {
-		_, err = e.readCatalog()
-	}
-	if err == nil && x.Layer != "" {
-		err = e.validateLayer()
-	}
-	switch {
-	case err != nil:
-	case x.Layer == "" && (x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0):
-		return errors.New("an edit mixes the fields of layers and overrides")
-	case e.Key == "" && (x.Plan+x.Expires+x.Then != "" || x.Inherits), e.Key != "" && x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt != "":
-		return errors.New("an edit mixes the fields of limits and overrides")
-	case x.PlanFrom != "" && input.HeaderName(x.PlanFrom) != nil:
-		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.PlanFrom))
-	case x.Plan != "" && !ValidName(x.Plan):
-		return fmt.Errorf("plan: %s is not a name: %s", quote(x.Plan), nameAllowed)
-	case x.AnchorDay < 0 || x.AnchorDay > bucket.MaxAnchorDay:
-		return fmt.Errorf("anchor_day: %d is out of range: %s", x.AnchorDay, AnchorDaysAllowed)
-	case x.Expires != "":
-		_, err = ParseExpires(x.Expires)
-	}
-	if err != nil || x.Then == "" {
+	x := e.Extras.fields()
+	if err := cmp.Or(x.maxWait.Err(), x.lockout.Err()); err != nil {
 		return err
 	}
-	then := Entry{ID: e.ID}
-	if then.Terms, err = readThen(x.Then); err != nil {
+	if _, err := e.validateCatalog(); err != nil {
 		return err
 	}
+	if x.layer != "" {
+		if err := e.validateLayer(); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(e.validateScope(), x.validateValues()); err != nil || x.then == nil {
+		return err
+	}
+	then := Entry{ID: e.ID, Terms: x.then.Value()}
 	return then.validateExtras()
+}
+
+// validateScope returns an error if an entry has extra fields that belong to another type of entry.
+func (e *Entry) validateScope() error {
+	x := e.Extras.Terms()
+	hasLayerFields := x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0
+	hasOverrideFields := x.Plan+x.Expires+x.Then != "" || x.Inherits
+	hasLimitFields := x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt != ""
+	switch {
+	case x.Layer == "" && hasLayerFields:
+		return errors.New("an edit mixes the fields of layers and overrides")
+	case e.Key == "" && hasOverrideFields, e.Key != "" && hasLimitFields:
+		return errors.New("an edit mixes the fields of limits and overrides")
+	}
+	return nil
 }
 
 // isRemoval reports whether an edit deletes its ID, or returns the limit default to the built-in terms.
@@ -311,5 +321,5 @@ func (e *Entry) Describe() string {
 	if e.Shadow {
 		parts = append(parts, "shadow")
 	}
-	return strings.Join(append(parts, e.Extras.Terms().describe()...), ", ")
+	return strings.Join(append(parts, e.Extras.describe()...), ", ")
 }

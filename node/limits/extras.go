@@ -5,11 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 	"unique"
+	"weak"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/input"
 )
 
 // ExtraTerms are the terms for plans, billing, expiry, reservations and lockouts.
@@ -37,22 +42,115 @@ type ExtraTerms struct {
 	KeptUntil int64  `json:"kept_until,omitempty"` // Unix seconds at which the layer can be forgotten; 0 for never
 }
 
-// Extras holds ExtraTerms in one word, since a million overrides may have none. It can be compared with ==.
-type Extras struct{ terms unique.Handle[ExtraTerms] }
+// Extras holds ExtraTerms in a single pointer, so that overrides without any, of which there may be a million, stay
+// small. It can be compared with ==.
+type Extras struct{ handle unique.Handle[parsedExtras] }
 
+// parsedExtras is ExtraTerms with its text fields parsed. Readers use the accessors of Extras, which return no errors,
+// since Entry.validate or the file parser has already rejected invalid text. The original text is kept too, because
+// nodes hash it and must pass it on unchanged.
+type parsedExtras struct {
+	plans     *parsed[map[string]Spec]
+	keepUsage *parsed[time.Duration]
+	maxWait   *parsed[time.Duration]
+	lockout   *parsed[time.Duration]
+	notifyAt  *parsed[[]int]
+	then      *parsed[Terms]
+
+	// Expiry times differ from key to key, so they are stored inline instead of in a shared value.
+	expires      string
+	expiresNanos int64 // Unix nanoseconds, or 0 if expires is empty
+	badExpires   bool  // expires is not a valid time
+
+	inherits              bool
+	planFrom, plan, layer string
+	anchorDay             int64
+	grant                 int64
+	keptUntil             int64
+
+	// boosts stays JSON, since a parsed copy would make each temporary override much larger. Checks never decode it:
+	// they use the rules in layer.boosts.
+	boosts string
+}
+
+// validateValues validates plan_from, plan, anchor_day, expires and then, none of which depends on other fields.
+func (x *parsedExtras) validateValues() error {
+	switch {
+	case x.planFrom != "" && input.HeaderName(x.planFrom) != nil:
+		return fmt.Errorf("plan_from: %s is not the name of a header", quote(x.planFrom))
+	case x.plan != "" && !ValidName(x.plan):
+		return fmt.Errorf("plan: %s is not a name: %s", quote(x.plan), nameAllowed)
+	case x.anchorDay < 0 || x.anchorDay > bucket.MaxAnchorDay:
+		return fmt.Errorf("anchor_day: %d is out of range: %s", x.anchorDay, AnchorDaysAllowed)
+	case x.badExpires:
+		_, err := ParseExpires(x.expires)
+		return err
+	}
+	return x.then.Err()
+}
+
+// extrasOf parses and interns x. All Extras are created here, whether they come from a file, a command, another node
+// or a journal. A parse error is kept with its field, for Entry.validate to report.
 func extrasOf(x ExtraTerms) Extras {
 	if x == (ExtraTerms{}) {
 		return Extras{}
 	}
-	return Extras{unique.Make(x)}
+	p := parsedExtras{
+		plans:     parsePlansOnce(x.Plans),
+		keepUsage: parseOnce("keep_usage", x.KeepUsage, parseKeep),
+		maxWait:   parseOnce("max_wait", x.MaxWait, parseMaxWait),
+		lockout:   parseOnce("lockout", x.Lockout, parseLockout),
+		notifyAt:  parseOnce("notify_at", x.NotifyAt, parseNotifyAt),
+		then:      parseOnce("then", x.Then, readThen),
+		expires:   x.Expires,
+		inherits:  x.Inherits,
+		planFrom:  x.PlanFrom,
+		plan:      x.Plan,
+		layer:     x.Layer,
+		anchorDay: x.AnchorDay,
+		grant:     x.Grant,
+		keptUntil: x.KeptUntil,
+		boosts:    x.Boosts,
+	}
+	if x.Expires != "" {
+		at, err := ParseExpires(x.Expires)
+		p.expiresNanos = at.UnixNano()
+		p.badExpires = err != nil
+	}
+	return Extras{unique.Make(p)}
 }
 
-// Terms returns what e holds.
+// fields returns the parsed fields, which are all zero for the zero Extras.
+func (e Extras) fields() parsedExtras {
+	if e == (Extras{}) {
+		return parsedExtras{}
+	}
+	return e.handle.Value()
+}
+
+// Terms returns the fields in the text form in which they are stored and sent.
 func (e Extras) Terms() ExtraTerms {
 	if e == (Extras{}) {
 		return ExtraTerms{}
 	}
-	return e.terms.Value()
+	p := e.handle.Value()
+	return ExtraTerms{
+		Plans:     p.plans.Text(),
+		PlanFrom:  p.planFrom,
+		KeepUsage: p.keepUsage.Text(),
+		MaxWait:   p.maxWait.Text(),
+		Lockout:   p.lockout.Text(),
+		NotifyAt:  p.notifyAt.Text(),
+		AnchorDay: p.anchorDay,
+		Plan:      p.plan,
+		Expires:   p.expires,
+		Then:      p.then.Text(),
+		Inherits:  p.inherits,
+		Layer:     p.layer,
+		Grant:     p.grant,
+		Boosts:    p.boosts,
+		KeptUntil: p.keptUntil,
+	}
 }
 
 // MarshalJSON writes the terms.
@@ -66,35 +164,67 @@ func (e *Extras) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-func (t *Terms) inherits() bool { return t.Extras.Terms().Inherits }
+// plans returns the plans of a limit by name, or nil. The map is shared, so the caller must not modify it.
+func (e Extras) plans() map[string]Spec { return e.fields().plans.Value() }
+
+// copyOfPlans is like plans, but returns a non-nil map that the caller may modify.
+func (e Extras) copyOfPlans() map[string]Spec {
+	plans := map[string]Spec{}
+	maps.Copy(plans, e.plans())
+	return plans
+}
+
+// options returns the max_wait and the lockout of a limit.
+func (e Extras) options() bucket.Options {
+	p := e.fields()
+	if p.maxWait.Err() != nil {
+		return bucket.Options{}
+	}
+	return bucket.Options{MaxWait: p.maxWait.Value(), Lockout: p.lockout.Value()}
+}
+
+// expiry returns when an override, a ban or a grant expires, in Unix nanoseconds, or 0 if it never does.
+func (e Extras) expiry() int64 { return e.fields().expiresNanos }
+
+// keptUntil returns when nodes may discard an expired ban, grant or temporary override, in Unix nanoseconds.
+func (e Extras) keptUntil() int64 {
+	seconds := e.fields().keptUntil
+	if seconds == 0 {
+		return forever
+	}
+	return seconds * int64(time.Second)
+}
+
+// boosts returns the temporary overrides in ExtraTerms.Boosts that have not expired by the given Unix time in
+// nanoseconds. The caller may modify the slice.
+func (e Extras) boosts(at int64) (all []Terms) {
+	if text := e.fields().boosts; text != "" {
+		_ = json.Unmarshal([]byte(text), &all) // validateBoosts has accepted the text; see parsedExtras.boosts
+	}
+	return slices.DeleteFunc(all, func(t Terms) bool { return t.Expired(time.Unix(0, at)) })
+}
+
+func (t *Terms) inherits() bool { return t.Extras.fields().inherits }
 
 // Expired reports whether an override has stopped applying by a time.
 func (t *Terms) Expired(now time.Time) bool {
-	at := t.Extras.Terms().expiry()
+	at := t.Extras.expiry()
 	return at != 0 && at <= now.UnixNano()
 }
 
 // Expiry returns when an override or a layer stops applying, or the zero time.
 func (t *Terms) Expiry() (at time.Time) {
-	if nanos := t.Extras.Terms().expiry(); nanos != 0 {
+	if nanos := t.Extras.expiry(); nanos != 0 {
 		at = time.Unix(0, nanos)
 	}
 	return at
 }
 
-// expiry returns Expires in Unix nanoseconds, or 0.
-func (x ExtraTerms) expiry() int64 {
-	if x.Expires == "" {
-		return 0
-	}
-	at, _ := ParseExpires(x.Expires) // entries are validated when they are read
-	return at.UnixNano()
-}
-
-func (x ExtraTerms) describe() (parts []string) {
-	plans, _ := ParsePlans(x.Plans)
+// describe returns one phrase for each field that is set, for Entry.Describe.
+func (e Extras) describe() (parts []string) {
+	x, plans := e.Terms(), e.plans()
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
-		t, _ := plans[name].terms()
+		t, _ := plans[name].terms() // planTerms has validated each plan
 		parts = append(parts, fmt.Sprintf("plan %s (%v)", name, &t))
 	}
 	if x.PlanFrom != "" {
@@ -118,23 +248,13 @@ func (x ExtraTerms) describe() (parts []string) {
 	if x.Expires != "" {
 		parts = append(parts, "expires "+x.Expires)
 	}
-	for _, t := range x.boosts(0) {
+	for _, t := range e.boosts(0) {
 		parts = append(parts, "resumes ("+(&Entry{Terms: t}).Describe()+")")
 	}
 	if x.Then != "" {
 		parts = append(parts, "then "+x.Then)
 	}
 	return parts
-}
-
-func (x ExtraTerms) options() (o bucket.Options, err error) {
-	if x.MaxWait != "" {
-		o.MaxWait, err = parseMaxWait(x.MaxWait)
-	}
-	if x.Lockout != "" && err == nil {
-		o.Lockout, err = parseLockout(x.Lockout)
-	}
-	return o, err
 }
 
 // A key has one override. So that a temporary boost or ban does not end its plan, an override that expires can name the
@@ -166,11 +286,10 @@ func readThen(text string) (t Terms, err error) {
 	return t, nil
 }
 
-// thenTerms returns the terms that follow an override, or nil.
+// thenTerms returns the override that takes effect when this one expires, or nil. The caller must not modify it.
 func (t *Terms) thenTerms() *Terms {
-	if text := t.Extras.Terms().Then; text != "" {
-		then, _ := readThen(text) // entries are validated when they are read
-		return &then
+	if then := t.Extras.fields().then; then != nil {
+		return &then.value
 	}
 	return nil
 }
@@ -207,3 +326,75 @@ func sameExceptExpiry(a, b Terms) bool {
 	a.Extras, b.Extras = extrasOf(x), extrasOf(y)
 	return a == b
 }
+
+// A parsed is the text of a field together with the result of parsing it. It is immutable. A nil *parsed stands for an
+// empty field.
+type parsed[T any] struct {
+	text  string
+	value T
+	err   error
+}
+
+// Text returns the original text.
+func (p *parsed[T]) Text() string {
+	if p == nil {
+		return ""
+	}
+	return p.text
+}
+
+// Value returns the parsed value, or the zero value if the field is empty or invalid.
+func (p *parsed[T]) Value() (value T) {
+	if p == nil {
+		return value
+	}
+	return p.value
+}
+
+// Err returns the parse error, or nil if the field is valid or empty.
+func (p *parsed[T]) Err() error {
+	if p == nil {
+		return nil
+	}
+	return p.err
+}
+
+// parsedTexts maps a fieldText to a weak pointer to its parsed value. An entry is removed when nothing uses the value.
+var parsedTexts sync.Map
+
+type fieldText struct{ field, text string }
+
+// parseOnce parses the text of a field, or returns the earlier result if that is still in use. Equal texts therefore
+// have equal pointers, which keeps Extras comparable with == although parsed values include maps and slices. All calls
+// for one field must pass the same parse function.
+func parseOnce[T any](field, text string, parse func(string) (T, error)) *parsed[T] {
+	if text == "" {
+		return nil
+	}
+	for {
+		stored, found := parsedTexts.Load(fieldText{field, text})
+		if found {
+			if p := stored.(weak.Pointer[parsed[T]]).Value(); p != nil {
+				return p
+			}
+			parsedTexts.CompareAndDelete(fieldText{field, text}, stored) // collected, but its cleanup has not run yet
+		}
+		p := &parsed[T]{text: strings.Clone(text)} // the text may be a slice of a large message
+		p.value, p.err = parse(p.text)
+		entry := parsedEntry{fieldText{field, p.text}, weak.Make(p)}
+		_, lostRace := parsedTexts.LoadOrStore(entry.key, entry.pointer)
+		if !lostRace {
+			runtime.AddCleanup(p, parsedEntry.remove, entry)
+			return p
+		}
+	}
+}
+
+// A parsedEntry is an entry of parsedTexts.
+type parsedEntry struct {
+	key     fieldText
+	pointer any // a weak.Pointer
+}
+
+// remove deletes the entry, unless the text has been parsed again in the meantime.
+func (e parsedEntry) remove() { parsedTexts.CompareAndDelete(e.key, e.pointer) }

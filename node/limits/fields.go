@@ -259,13 +259,13 @@ func (t Terms) canHave(o bucket.Options) bool {
 	if t.Rate != "" {
 		t.Burst = max(t.Burst, 1)
 	}
-	l, _ := t.parseLimit(&t)
+	l := t.bucketLimit(&t)
 	return o.For(l) == o
 }
 
 // storePlans stores the plans in one spelling, so that equal plans have equal terms.
 func storePlans(s *Spec, x *ExtraTerms, parent *Terms) error {
-	plans, err := planTerms(*s.Plans, parent)
+	plans, err := planTerms(parsePlansOnce(*s.Plans), parent)
 	specs := map[string]Spec{}
 	for name, t := range plans {
 		specs[name] = t.spec()
@@ -299,7 +299,7 @@ func storePlan(s *Spec, x *ExtraTerms, _ *Terms) error {
 }
 
 func storeAnchorDay(s *Spec, x *ExtraTerms, parent *Terms) error {
-	l, _ := parent.parseLimit(parent)
+	l := parent.bucketLimit(parent)
 	x.AnchorDay = *s.AnchorDay
 	switch {
 	case x.AnchorDay < 1 || x.AnchorDay > bucket.MaxAnchorDay:

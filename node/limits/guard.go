@@ -88,7 +88,7 @@ func (l *limit) checkDependents(from, to *Terms, replaced map[ID]bool, origin st
 		if origin == FromCommand && replaced[y.entry.ID] {
 			continue
 		}
-		for _, t := range y.entry.Extras.Terms().boosts(l.clock.now().UnixNano()) {
+		for _, t := range y.entry.Extras.boosts(l.clock.now().UnixNano()) {
 			if err := check(y.entry.Key, &t); err != nil {
 				return err
 			}
@@ -137,9 +137,8 @@ func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced m
 	r.config.Logger.Error("a limit stays as it was before this node started, since its limits file would demote customers: "+
 		"change their overrides, then run tokenring limits apply", "limit", name, "error", err)
 	s := before.fields()
-	plans, _ := ParsePlans(file.Extras.Terms().Plans) // entries are validated when they are read
-	old, _ := ParsePlans(before.Extras.Terms().Plans)
-	maps.Copy(plans, old)
+	plans := file.Extras.copyOfPlans()
+	maps.Copy(plans, before.Extras.plans())
 	if len(plans) > 0 {
 		s.Plans = new(FormatPlans(plans))
 	}

@@ -34,7 +34,7 @@ func (t *Terms) layer() string {
 	if t.Extras == (Extras{}) {
 		return ""
 	}
-	return t.Extras.terms.Value().Layer
+	return t.Extras.handle.Value().layer
 }
 
 // A entryKey is what entries compete for.
@@ -148,8 +148,7 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 	if old := l.layerEntry(e.layer(), e.Key); old != nil && !e.replaces(old) {
 		return
 	}
-	x := e.Extras.Terms()
-	y := &layer{entry: e, hash: e.hash(), endsAt: cmp.Or(x.expiry(), forever), keptUntil: x.keptUntil()}
+	y := &layer{entry: e, hash: e.hash(), endsAt: cmp.Or(e.Extras.expiry(), forever), keptUntil: e.Extras.keptUntil()}
 	if e.Deleted {
 		y.endsAt = 0 // a deleted layer has ended, even if this node's clock is behind the time of the deletion
 	}
@@ -250,14 +249,6 @@ func (s *Set) Layers(name, kind string) (all []*Entry) {
 	return all
 }
 
-// keptUntil returns KeptUntil in Unix nanoseconds.
-func (x ExtraTerms) keptUntil() int64 {
-	if x.KeptUntil == 0 {
-		return forever
-	}
-	return x.KeptUntil * int64(time.Second)
-}
-
 // validateLayer checks a layer that another node has sent.
 func (e *Entry) validateLayer() error {
 	x := e.Extras.Terms()
@@ -272,8 +263,7 @@ func (e *Entry) validateLayer() error {
 	if (x.Boosts != "") != (x.Layer == boost && !e.Deleted) {
 		return errors.New("boosts: expected them only in a boost, and there always")
 	}
-	_, err := readBoosts(e.ID, x.Boosts)
-	return err
+	return validateBoosts(e.ID, x.Boosts)
 }
 
 // MaxGrant is the most tokens that a key can be granted. Redis can still count a quota with it.
@@ -315,7 +305,7 @@ func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Tim
 
 // setLayer returns the edits that give one key a ban or a grant, and the entry that is in force afterwards.
 func (l *limit) setLayer(id ID, x ExtraTerms) (inForce Entry, edits []Entry) {
-	own, ends := l.ownLayers(x.Layer, id.Key), cmp.Or(x.expiry(), forever)
+	own, ends := l.ownLayers(x.Layer, id.Key), cmp.Or(extrasOf(x).expiry(), forever)
 	if at := slices.IndexFunc(own, func(y *layer) bool { return y.endsAt >= ends }); at >= 0 && x.Layer == Ban {
 		return own[at].entry, nil
 	}
@@ -355,7 +345,7 @@ func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]En
 func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, retention time.Duration) Entry {
 	kept := int64(forever)
 	if x.Expires != "" {
-		kept = x.expiry() + int64(retention)
+		kept = extrasOf(x).expiry() + int64(retention)
 	}
 	if old := l.layerOf(x.Layer, id.Key); old != nil {
 		kept = max(kept, old.keptUntil)
@@ -386,7 +376,7 @@ func (e *Entry) describeLayer() string {
 	case e.Deleted:
 		return text + " deleted"
 	case x.Layer == boost:
-		first := x.boosts(0)[0]
+		first := e.Extras.boosts(0)[0]
 		return (&Entry{Terms: first}).Describe()
 	case x.Layer == Grant:
 		text = fmt.Sprint("grant of ", x.Grant)

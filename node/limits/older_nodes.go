@@ -208,7 +208,8 @@ func (r *Registry) sendable(edits iter.Seq[Entry]) iter.Seq[Entry] {
 func (t *Terms) addFallback() {
 	t.Deleted = t.Deleted || t.inherits()
 	if t.Window != "" {
-		l, _ := parseWindow(t.Window) // entries are validated when they are read
+		window := Terms{Window: t.Window}
+		l := window.bucketLimit(&window)
 		t.Quota = fmt.Sprint(l.Burst(), "/", shortDuration(l.FillTime()))
 	}
 }

@@ -31,6 +31,11 @@ func ParsePlans(text string) (map[string]Spec, error) {
 	return plans, nil
 }
 
+// parsePlansOnce is ParsePlans with a shared result, which the caller must not modify. See parseOnce.
+func parsePlansOnce(text string) *parsed[map[string]Spec] {
+	return parseOnce("plans", text, ParsePlans)
+}
+
 // FormatPlans returns the text that ParsePlans reads.
 func FormatPlans(plans map[string]Spec) string {
 	if len(plans) == 0 {
@@ -49,8 +54,8 @@ type planError struct {
 func (e *planError) Error() string { return fmt.Sprintf("plan %q: %v", e.plan, e.err) }
 
 // planTerms returns the terms of each plan of a limit.
-func planTerms(text string, parent *Terms) (map[string]Terms, error) {
-	specs, err := ParsePlans(text)
+func planTerms(written *parsed[map[string]Spec], parent *Terms) (map[string]Terms, error) {
+	specs, err := written.Value(), written.Err()
 	switch {
 	case err != nil || len(specs) == 0:
 		return nil, err
@@ -95,8 +100,8 @@ func (t *Terms) sharesPeriodOf(parent *Terms) *fieldError {
 	if t.Quota == "" || parent.Quota == "" {
 		return nil
 	}
-	own, _ := t.parseLimit(parent)
-	if base, _ := parent.parseLimit(parent); own.Kind() == base.Kind() {
+	own := t.bucketLimit(parent)
+	if base := parent.bucketLimit(parent); own.Kind() == base.Kind() {
 		return nil
 	}
 	return &fieldError{"quota", fmt.Errorf("%s has another period than the limit's %s: expected the same, "+
@@ -109,8 +114,8 @@ func (t *Terms) sharesLengthOf(parent *Terms) *fieldError {
 	if t.Window == "" {
 		return nil
 	}
-	own, _ := t.parseLimit(parent)
-	if base, _ := parent.parseLimit(parent); own.FillTime() == base.FillTime() {
+	own := t.bucketLimit(parent)
+	if base := parent.bucketLimit(parent); own.FillTime() == base.FillTime() {
 		return nil
 	}
 	return &fieldError{"window", fmt.Errorf("%s has another length than the limit's %s: expected the same, "+
@@ -136,35 +141,36 @@ type planLimit struct {
 	text      string // see Set.Parameters
 }
 
-// catalog returns the catalog of a limit that has been validated.
+// catalog builds the catalog of a limit. It returns nil if the limit has no plans, billing or thresholds, or if one of
+// these is invalid.
 func (t *Terms) catalog() *catalog {
-	c, _ := t.readCatalog()
+	x := t.Extras.fields()
+	if x.plans == nil && x.keepUsage == nil && x.anchorDay == 0 && x.notifyAt == nil {
+		return nil
+	}
+	plans, err := t.validateCatalog()
+	if err != nil {
+		return nil
+	}
+	c := &catalog{
+		plans:    map[string]planLimit{},
+		planFrom: x.planFrom,
+		notifyAt: x.notifyAt.Value(),
+		billing:  bucket.Billing{AnchorDay: int(x.anchorDay), Keep: x.keepUsage.Value()},
+	}
+	c.base = withBilling(t.withOptions(t.bucketLimit(t)), c.billing)
+	for name, plan := range plans {
+		l := withBilling(t.withOptions(plan.bucketLimit(t)), c.billing)
+		c.plans[name] = planLimit{name, l, plan.Unlimited, plan.parameters()}
+	}
 	return c
 }
 
-func (t *Terms) readCatalog() (*catalog, error) {
-	x := t.Extras.Terms()
-	if x.Plans == "" && x.KeepUsage == "" && x.AnchorDay == 0 && x.NotifyAt == "" {
-		return nil, nil
-	}
-	c := &catalog{plans: map[string]planLimit{}, planFrom: x.PlanFrom, billing: bucket.Billing{AnchorDay: int(x.AnchorDay)}}
-	plans, err := planTerms(x.Plans, t)
-	if err == nil && x.KeepUsage != "" {
-		c.billing.Keep, err = parseKeep(x.KeepUsage)
-	}
-	if err == nil && x.NotifyAt != "" {
-		c.notifyAt, err = parseNotifyAt(x.NotifyAt)
-	}
-	if err != nil {
-		return nil, err
-	}
-	c.base, _ = t.parseLimit(t)
-	c.base = withBilling(t.withOptions(c.base), c.billing)
-	for name, plan := range plans {
-		l, _ := plan.parseLimit(t)
-		c.plans[name] = planLimit{name, withBilling(t.withOptions(l), c.billing), plan.Unlimited, plan.parameters()}
-	}
-	return c, nil
+// validateCatalog validates the plans, keep_usage and notify_at of a limit, and returns the terms of each plan.
+func (t *Terms) validateCatalog() (map[string]Terms, error) {
+	x := t.Extras.fields()
+	plans, err := planTerms(x.plans, t)
+	return plans, cmp.Or(err, x.keepUsage.Err(), x.notifyAt.Err())
 }
 
 // withBilling returns a limit with as much of the billing as applies to it. After a file has changed the period of a limit,

@@ -326,13 +326,8 @@ func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 
 // rebasePlans returns the present plans with the changes between two files.
 func rebasePlans(from, to, present *Entry) *string {
-	plansOf := func(e *Entry) map[string]Spec {
-		plans, _ := ParsePlans(e.Extras.Terms().Plans) // entries are validated when they are read
-		return plans
-	}
-	before := plansOf(from)
-	after := plansOf(to)
-	plans := plansOf(present)
+	before, after := from.Extras.plans(), to.Extras.plans()
+	plans := present.Extras.copyOfPlans()
 	maps.DeleteFunc(plans, func(name string, _ Spec) bool { return before[name] != Spec{} && after[name] == Spec{} })
 	for name, plan := range after {
 		if plan.text() != before[name].text() {

@@ -86,19 +86,23 @@ type options struct {
 	ban, grant *Entry // of the key, or nil
 }
 
-// addOptions completes a rule that has the numbers of its limit or override. Own is nil for a limit.
-func (r *Rule) addOptions(c *catalog, own *ExtraTerms) {
-	if c == nil && (own == nil || *own == ExtraTerms{}) {
+// addOptions adds plans, billing and expiry to a rule whose parameters are already set. override has the extras of the
+// override that the rule is for, and is nil for the rule of the limit itself.
+func (r *Rule) addOptions(c *catalog, override *Extras) {
+	hasExtras := override != nil && *override != Extras{}
+	if c == nil && !hasExtras {
 		return
 	}
 	o := &options{catalog: c}
-	if own != nil {
-		o.ownParameters = !own.Inherits
-		o.plan = own.Plan
-		o.anchorDay = int(own.AnchorDay)
-		o.expires = own.expiry()
+	if override != nil {
+		x := override.fields()
+		o.ownParameters = !x.inherits
+		o.plan = x.plan
+		o.anchorDay = int(x.anchorDay)
+		o.expires = x.expiresNanos
 	}
-	r.options, r.Planned = o, o.expires != 0 || c != nil && (len(c.plans) > 0 || c.anchored())
+	r.options = o
+	r.Planned = o.expires != 0 || r.HasPlans() || c.anchored()
 	if c != nil {
 		r.setParameters(planLimit{limit: withBilling(r.Limit, c.billing), unlimited: r.Unlimited})
 	}
@@ -165,7 +169,7 @@ func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 
 func (r *Rule) granted() int64 {
 	if e := r.Layer(Grant); e != nil {
-		return e.Extras.terms.Value().Grant
+		return e.Extras.handle.Value().grant
 	}
 	return 0
 }
@@ -282,8 +286,7 @@ func (t *Terms) ruleFor(parent *Entry, c *catalog, onFailure Policy) *Rule {
 	if t.inherits() {
 		parameters = &parent.Terms
 	}
-	// There is no error: entries are validated when they are read.
-	amount, _ := parameters.parseLimit(&parent.Terms)
+	amount := parameters.bucketLimit(&parent.Terms)
 	r := &Rule{
 		Name: parent.Limit, Limit: parent.withOptions(amount), Version: parent.Version, Unlimited: parameters.Unlimited,
 		OnFailure: onFailure, Identify: parent.Identify, Shadow: parent.Shadow, Secret: parent.Secret, Since: parent.Time * int64(time.Second),
@@ -292,12 +295,12 @@ func (t *Terms) ruleFor(parent *Entry, c *catalog, onFailure Policy) *Rule {
 		r.Needs = uint8(version)
 	}
 	if parent.OnFailure != "" {
-		r.OnFailure, _ = ParsePolicy(parent.OnFailure)
+		r.OnFailure, _ = ParsePolicy(parent.OnFailure) // validated with the entry
 	}
 	if t == &parent.Terms {
 		r.addOptions(c, nil)
 	} else {
-		r.addOptions(c, new(t.Extras.Terms()))
+		r.addOptions(c, &t.Extras)
 	}
 	r.setMetered()
 	return r

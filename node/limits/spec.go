@@ -377,7 +377,10 @@ func (s Spec) outlives(other Spec) bool {
 	if s.Expires == nil {
 		return false
 	}
-	own, _ := ParseExpires(*s.Expires)
+	own, err := ParseExpires(*s.Expires)
+	if err != nil {
+		return false
+	}
 	at, err := ParseExpires(*other.Expires)
 	other.Expires = s.Expires
 	return err == nil && at.Before(own) && other.text() == s.text()

@@ -171,7 +171,7 @@ func (s *Set) isNewer(e *Entry) bool {
 	if old := s.competitor(e); old != nil {
 		return e.replaces(old) && !e.isEarlySuccessor(old, s.Now())
 	}
-	return e.Extras.Terms().keptUntil() > s.Now().UnixNano() // otherwise this node has forgotten it already
+	return e.Extras.keptUntil() > s.Now().UnixNano() // otherwise this node has forgotten it already
 }
 
 // readMessage reads a message up to the first invalid edit, and leaves the layers among the edits. Anyone who reaches the gossip

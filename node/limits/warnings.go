@@ -220,8 +220,8 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 // EditWarnings returns what keys lose if a limit with the fields before gets these.
 func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 	if before.Plans != nil && !s.Unlimited {
-		was, _ := ParsePlans(*before.Plans) // both have been validated
-		is, _ := ParsePlans(*cmp.Or(s.Plans, new("")))
+		was := maps.Clone(parsePlansOnce(*before.Plans).Value())
+		is := parsePlansOnce(*cmp.Or(s.Plans, new(""))).Value()
 		maps.DeleteFunc(was, func(name string, _ Spec) bool { _, stays := is[name]; return stays })
 		if len(was) > 0 {
 			all = append(all, Fault{Field: "plans", Message: "checks that still name " + strings.Join(slices.Sorted(maps.Keys(was)), " or ") +
@@ -284,6 +284,5 @@ func (s *Spec) billedQuota() bucket.Limit {
 		return bucket.Limit{}
 	}
 	t := Terms{Quota: *s.Quota, Timezone: *cmp.Or(s.Timezone, new(""))}
-	l, _ := t.parseLimit(&t) // it has been validated
-	return l
+	return t.bucketLimit(&t)
 }

@@ -1,0 +1,84 @@
+package limits
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+	"unsafe"
+)
+
+// setNonZero gives a field of Terms or ExtraTerms some value.
+func setNonZero(t *testing.T, field reflect.Value, text string) {
+	t.Helper()
+	switch field.Interface().(type) {
+	case string:
+		field.SetString(text)
+	case int64:
+		field.SetInt(int64(len(text)))
+	case bool:
+		field.SetBool(true)
+	case Extras:
+		field.Set(reflect.ValueOf(extrasOf(ExtraTerms{AnchorDay: 1})))
+	default:
+		t.Fatalf("no value for the type %v", field.Type())
+	}
+}
+
+// Nodes hash the text, so each field must come back as it was written, even if it is invalid.
+func TestExtrasKeepEveryField(t *testing.T) {
+	for field := range reflect.TypeFor[ExtraTerms]().Fields() {
+		var x ExtraTerms
+		setNonZero(t, reflect.ValueOf(&x).Elem().FieldByIndex(field.Index), " "+field.Name)
+		if got := extrasOf(x).Terms(); got != x {
+			t.Errorf("%s: %+v comes back as %+v", field.Name, x, got)
+		}
+	}
+}
+
+func TestEqualExtrasCompareEqual(t *testing.T) {
+	for round := range 50 {
+		text := fmt.Sprintf(`{"plans":"{\"pro\":{\"quota\":\"%d/month\"}}","notify_at":"[80]","lockout":"invalid"}`, 1+round%2)
+		var all [4]Extras
+		var wg sync.WaitGroup
+		for i := range all {
+			wg.Go(func() {
+				if err := json.Unmarshal([]byte(text), &all[i]); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		runtime.GC()
+		for _, e := range all {
+			if e != extrasOf(all[0].Terms()) {
+				t.Fatalf("round %d: two Extras from %s differ", round, text)
+			}
+		}
+	}
+}
+
+func TestTextIsParsedOnceAndThenForgotten(t *testing.T) {
+	calls := 0
+	parse := func(text string) (int, error) { calls++; return len(text), nil }
+	first, second := parseOnce(t.Name(), "abc", parse), parseOnce(t.Name(), "abc", parse)
+	if first != second || first.Value() != 3 || calls != 1 {
+		t.Errorf("%d calls have returned %+v and %+v", calls, first, second)
+	}
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); runtime.GC() {
+		if _, found := parsedTexts.Load(fieldText{t.Name(), "abc"}); !found {
+			return
+		}
+	}
+	t.Error("the text is kept although nothing uses it")
+}
+
+// Each key with its own expiry has its own parsedExtras.
+func TestParsedExtrasAreNoLargerThanTheirText(t *testing.T) {
+	if size, text := unsafe.Sizeof(parsedExtras{}), unsafe.Sizeof(ExtraTerms{}); size > text {
+		t.Errorf("the parsed form takes %d bytes, and the text form %d", size, text)
+	}
+}
