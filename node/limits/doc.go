@@ -35,8 +35,8 @@
 // checks over HTTP and the flags of limits set.
 //
 // Nodes of different releases exchange edits. An older node drops fields that it does not know, and passes on
-// the rest. So a new field of Terms needs a tag such as `since:"5"`, with the version of the protocol between
-// nodes that introduces it. A command that uses the field is refused until all members speak this version,
+// the rest. So a new field of Terms needs a case in Terms.ownerNeeds, with the constant of package protocol
+// that introduces it. A command that uses the field is refused until all members speak this version,
 // and the error names those that do not. While a limit in force has the field, older nodes cannot join. Each Rule
 // states its version, so a limit from a file is not decided beside them either.
 //

@@ -40,20 +40,20 @@ type Terms struct {
 	Burst     int64  `json:"burst,omitempty"`     // tokens
 
 	// In place of rate and burst:
-	Quota      string `json:"quota,omitempty" since:"4"`      // such as 10000/day
-	Concurrent int64  `json:"concurrent,omitempty" since:"4"` // checks at the same time
-	Window     string `json:"window,omitempty" since:"5"`     // such as 5/15m
+	Quota      string `json:"quota,omitempty"`      // such as 10000/day
+	Concurrent int64  `json:"concurrent,omitempty"` // checks at the same time
+	Window     string `json:"window,omitempty"`     // such as 5/15m
 
 	// The fields below are for limits only, not for overrides.
 
 	OnFailure string `json:"on_failure,omitempty"` // "" for the policy of the node that is asked
 	Identify  string `json:"identify,omitempty"`   // canonical name of the header that tells clients apart; "" for their IP
 	Shadow    bool   `json:"shadow,omitempty"`
-	Secret    bool   `json:"secret,omitempty" since:"5"`   // keys are credentials, and are replaced with digests
-	Timezone  string `json:"timezone,omitempty" since:"4"` // of a quota; "" for UTC
-	Hold      string `json:"hold,omitempty" since:"4"`     // of a concurrent limit, such as 10m; "" for a minute
+	Secret    bool   `json:"secret,omitempty"`   // keys are credentials, and are replaced with digests
+	Timezone  string `json:"timezone,omitempty"` // of a quota; "" for UTC
+	Hold      string `json:"hold,omitempty"`     // of a concurrent limit, such as 10m; "" for a minute
 
-	Extras Extras `json:"extras,omitzero" since:"5"` // of limits and overrides
+	Extras Extras `json:"extras,omitzero"` // of limits and overrides
 }
 
 // builtIn is the limit default, unless a file or a command defines it.

@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -21,10 +19,6 @@ const WindowsSince = protocol.Windows
 
 // LayersSince is the first version of the peer protocol that knows layers.
 const LayersSince = protocol.Layers
-
-// newFields are the fields of Terms that older nodes do not know: the index of each field, and the version of
-// the protocol that introduces it.
-var newFields = fieldsSince(reflect.TypeFor[Terms]())
 
 // KindsSince is the first version that knows quotas and concurrent limits.
 const KindsSince = protocol.Quotas
@@ -111,32 +105,21 @@ func (t *Terms) needs() int {
 	return t.ownerNeeds()
 }
 
-// ownerNeeds returns the version that an owner must speak to decide by these terms.
-func (t *Terms) ownerNeeds() int { return needs(t, newFields) }
-
-// fieldsSince reads the tags of a struct type, such as `since:"5"`.
-func fieldsSince(t reflect.Type) map[int]int {
-	versions := map[int]int{}
-	for i := range t.NumField() {
-		if tag := t.Field(i).Tag.Get("since"); tag != "" {
-			version, err := strconv.Atoi(tag)
-			if err != nil {
-				panic(fmt.Sprintf("tag since of %s.%s: %v", t, t.Field(i).Name, err))
-			}
-			versions[i] = version
-		}
-	}
-	return versions
-}
-
-// needs returns the version of the protocol that a node must speak to understand the terms. Terms is a
-// pointer.
-func needs(terms any, newer map[int]int) int {
+// ownerNeeds returns the protocol version that the owner of a key must support to decide checks with these terms. Each
+// field of Terms that the first release lacks needs a case here, which TestEachTermHasAVersion enforces.
+func (t *Terms) ownerNeeds() int {
 	version := protocol.Rates
-	for field, since := range newer {
-		if !reflect.ValueOf(terms).Elem().Field(field).IsZero() {
-			version = max(version, since)
-		}
+	if t.Quota != "" || t.Timezone != "" || t.Concurrent != 0 || t.Hold != "" {
+		version = max(version, protocol.Quotas)
+	}
+	if t.Window != "" {
+		version = max(version, protocol.Windows)
+	}
+	if t.Secret {
+		version = max(version, protocol.SecretLimits)
+	}
+	if t.Extras != (Extras{}) {
+		version = max(version, protocol.LimitOptions)
 	}
 	return version
 }

@@ -13,19 +13,32 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-func TestNeeds(t *testing.T) {
-	type terms struct {
-		Old    string
-		Newer  string `since:"5"`
-		Newest int    `since:"7"`
-	}
-	newer := fieldsSince(reflect.TypeFor[terms]())
-	for _, c := range []struct {
-		terms terms
-		want  int
-	}{{terms{Old: "x"}, protocol.Rates}, {terms{Newer: "x"}, 5}, {terms{Newer: "x", Newest: 1}, 7}} {
-		if got := needs(&c.terms, newer); got != c.want {
-			t.Errorf("%+v needs version %d, want %d", c.terms, got, c.want)
+// termVersions has the protocol version that introduced each field of Terms.
+var termVersions = map[string]int{
+	"Deleted": protocol.Rates, "Unlimited": protocol.Rates, "Rate": protocol.Rates, "Burst": protocol.Rates,
+	"OnFailure": protocol.Rates, "Identify": protocol.Rates, "Shadow": protocol.Rates,
+	"Quota": protocol.Quotas, "Timezone": protocol.Quotas, "Concurrent": protocol.Quotas, "Hold": protocol.Quotas,
+	"Window": protocol.Windows, "Secret": protocol.SecretLimits, "Extras": protocol.LimitOptions,
+}
+
+func TestEachTermHasAVersion(t *testing.T) {
+	var all Terms
+	highest := protocol.Rates
+	for field := range reflect.TypeFor[Terms]().Fields() {
+		want, decided := termVersions[field.Name]
+		if !decided {
+			t.Errorf("Terms.%s has no protocol version: add it to Terms.ownerNeeds and to termVersions", field.Name)
+			continue
+		}
+		var one Terms
+		setNonZero(t, reflect.ValueOf(&one).Elem().FieldByIndex(field.Index), "x")
+		if got := one.ownerNeeds(); got != want {
+			t.Errorf("Terms.%s needs version %d, want %d", field.Name, got, want)
+		}
+		setNonZero(t, reflect.ValueOf(&all).Elem().FieldByIndex(field.Index), "x")
+		highest = max(highest, want)
+		if got := all.ownerNeeds(); got != highest {
+			t.Errorf("the fields up to %s need version %d, want %d", field.Name, got, highest)
 		}
 	}
 }
@@ -158,8 +171,7 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 		"Extras": `{name: a, quota: 5/month, plans: {pro: {quota: 9/month}}, anchor_day: 1, keep_usage: 7d, overrides: [
 			{key: k, plan: pro}, {key: j, anchor_day: 17}, {key: i, quota: 7/month, expires: 2200-01-01}]}`,
 	}
-	for field, since := range newFields {
-		name := reflect.TypeFor[Terms]().Field(field).Name
+	for name, since := range termVersions {
 		if since <= protocol.Quotas {
 			continue
 		}
@@ -172,10 +184,10 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 		for _, e := range stored.Edits {
 			old := e.Terms
 			fields := reflect.ValueOf(&old).Elem()
-			used = used || !fields.Field(field).IsZero()
-			for unknown, since := range newFields {
+			used = used || !fields.FieldByName(name).IsZero()
+			for unknown, since := range termVersions {
 				if since > protocol.Quotas {
-					fields.Field(unknown).SetZero()
+					fields.FieldByName(unknown).SetZero()
 				}
 			}
 			if l, err := old.parseLimit(&old); err != nil || l.Burst() == 0 && !old.Unlimited && !old.Deleted {
