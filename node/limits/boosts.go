@@ -149,7 +149,8 @@ func (r *Registry) layerEdits(proposed []Entry) []Entry {
 	removed := map[*layer]bool{}
 	remove := func(l *limit, y *layer) {
 		if !removed[y] {
-			edits, removed[y] = append(edits, l.removals([]*layer{y})...), true
+			removed[y] = true
+			edits = append(edits, l.removals([]*layer{y})...)
 		}
 	}
 	for _, e := range proposed {
@@ -171,7 +172,8 @@ func (r *Registry) layerEdits(proposed []Entry) []Entry {
 			for _, y := range boosts {
 				remove(l, y)
 			}
-			if below := cmp.Or(find(e.ID), r.set.lastWritten(e.ID), &Entry{Terms: Terms{Deleted: true}}); boosts != nil && below.Terms == e.Terms {
+			below := cmp.Or(find(e.ID), r.set.lastWritten(e.ID), &Entry{Terms: Terms{Deleted: true}})
+			if boosts != nil && below.Terms == e.Terms {
 				continue // it only ends the boosts, and a limits file stays in charge
 			}
 		}
@@ -180,45 +182,84 @@ func (r *Registry) layerEdits(proposed []Entry) []Entry {
 	return edits
 }
 
-// boostEdits returns the edits that give a key the temporary override e. Below is its stored override, and inFile that of the
-// limits file. These two and l may be nil.
+// boostEdits returns the edits that give a key the temporary override e: one for the key's boost layer, and one for the
+// stored override below that layer if it must change. below is the key's current stored override, and inFile its
+// override in the limits file. Both may be nil, and so may l.
 func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entry) {
-	first, wanted := e.split(now)
-	before, stored := l.boostsOf(e.Key)
-	var temporary, permanent *Terms
-	if below != nil {
-		temporary, permanent = below.split(now)
-	}
-	ofFile := below != nil && below.Origin == FromFile
-	// Without then, the key returns to the limits file, unless the edit only gives its override an expiry.
-	if e.Origin == withoutThen || inFile != nil && sameExceptExpiry(*first, inFile.Terms) || permanent != nil && sameExceptExpiry(*first, *permanent) {
-		inFile = nil
-	} else if wanted == nil && ofFile {
-		wanted = permanent
-	}
-	stays := wanted == permanent || wanted != nil && permanent != nil && *wanted == *permanent
-	stays = stays && (temporary == nil || ofFile && !sameExceptExpiry(*temporary, *first))
-	if !stays {
-		edits = append(edits, l.overrideBelow(e, wanted, inFile))
-		if temporary != nil {
-			before = append(before, *temporary)
+	added, _ := e.split(now)
+	existing, stored := l.boostsOf(e.Key)
+	if edit, changes := l.editBelowBoost(e, below, inFile, now); changes {
+		edits = append(edits, edit)
+		// If the replaced override is itself temporary, it continues as a boost.
+		if temporary, _ := below.splitIfAny(now); temporary != nil {
+			existing = append(existing, *temporary)
 		}
 	}
-	all := []Terms{*first}
-	for i, t := range before {
-		if t.Extras.expiry() > all[len(all)-1].Extras.expiry() && (i > 0 || !sameExceptExpiry(t, *first)) {
+	all := stackBoosts(*added, existing)
+	last := &all[len(all)-1]
+	x := ExtraTerms{Layer: boost, Boosts: formatBoosts(all), Expires: last.Extras.Terms().Expires}
+	id := e.ID
+	if stored != nil {
+		id = stored.ID // the existing layer may be stored under the key's digest
+	}
+	return append(edits, l.layerEdit(id, x, false, l.retentionOf(last)))
+}
+
+// splitIfAny is Terms.split for an entry that may be nil.
+func (e *Entry) splitIfAny(now time.Time) (temporary, permanent *Terms) {
+	if e == nil {
+		return nil, nil
+	}
+	return e.split(now)
+}
+
+// editBelowBoost returns the edit that stores the override which applies after the temporary override e has expired. It
+// reports false if the stored override is already the right one. The arguments are those of boostEdits.
+func (l *limit) editBelowBoost(e, below, inFile *Entry, now time.Time) (edit Entry, changes bool) {
+	added, wanted := e.split(now)
+	temporary, permanent := below.splitIfAny(now)
+	belowIsFromFile := below != nil && below.Origin == FromFile
+
+	// If e has no then, the key returns to its override in the limits file, unless e only adds an expiry to an existing
+	// override.
+	expiresFileOverride := inFile != nil && sameExceptExpiry(*added, inFile.Terms)
+	expiresPermanent := permanent != nil && sameExceptExpiry(*added, *permanent)
+	if e.Origin == withoutThen || expiresFileOverride || expiresPermanent {
+		inFile = nil
+	} else if wanted == nil && belowIsFromFile {
+		wanted = permanent
+	}
+
+	permanentStays := equalOrBothNil(wanted, permanent)
+	temporaryStays := temporary == nil || (belowIsFromFile && !sameExceptExpiry(*temporary, *added))
+	if permanentStays && temporaryStays {
+		return Entry{}, false
+	}
+	return l.overrideBelow(e, wanted, inFile), true
+}
+
+func equalOrBothNil(a, b *Terms) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return *a == *b
+}
+
+// stackBoosts returns a key's temporary overrides in the order in which they apply: the added one, followed by the
+// existing ones that expire later and so resume after it.
+func stackBoosts(added Terms, existing []Terms) []Terms {
+	all := []Terms{added}
+	for i, t := range existing {
+		expiresLater := t.Extras.expiry() > all[len(all)-1].Extras.expiry()
+		isShortened := i == 0 && sameExceptExpiry(t, added) // added is the current boost with another expiry
+		if expiresLater && !isShortened {
 			all = append(all, t)
 		}
 	}
 	if len(all) > maxBoosts {
-		all = slices.Delete(all, 1, len(all)-maxBoosts+1) // the longest stay
+		all = slices.Delete(all, 1, len(all)-maxBoosts+1) // keep the added one and those that last longest
 	}
-	x := ExtraTerms{Layer: boost, Boosts: formatBoosts(all), Expires: all[len(all)-1].Extras.Terms().Expires}
-	id := e.ID
-	if stored != nil {
-		id = stored.ID // it may be a digest
-	}
-	return append(edits, l.layerEdit(id, x, false, l.retentionOf(&all[len(all)-1])))
+	return all
 }
 
 // overrideBelow returns the edit of the override that is to follow e. Without terms, that is the one of the file, if any.
@@ -307,7 +348,11 @@ func (s *Set) viewFinder() func(ID) *Entry {
 // view returns what callers see of an ID with this stored entry, which may be nil.
 func (s *Set) view(id ID, stored *Entry) *Entry {
 	l := s.limits[id.Limit]
-	if id.Key == "" || l == nil || l.rule == nil || l.layers == nil && (stored == nil || stored.Extras == Extras{}) {
+	if id.Key == "" || l == nil || l.rule == nil {
+		return stored
+	}
+	mayExpire := stored != nil && stored.Extras != Extras{}
+	if l.layers == nil && !mayExpire {
 		return stored
 	}
 	boosts, top := l.boostsOf(id.Key)
@@ -426,7 +471,8 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 			l.trackExpiry(&e)
 			continue
 		}
-		e.Time, e.Version = e.Extras.expiry()/int64(time.Second), e.Version+1
+		e.Time = e.Extras.expiry() / int64(time.Second)
+		e.Version++
 		switch then, file := e.thenTerms(), inFile(e.ID); {
 		case l.accepts(file) && (then == nil || *then == file.Terms):
 			e.Terms, e.Origin = file.Terms, FromFile

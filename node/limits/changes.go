@@ -58,7 +58,9 @@ func changesOf(name string, current, next *Set, findNext func(ID) *Entry) (chang
 	for _, before := range current.dormant(name) {
 		after, l := findNext(before.ID), next.limits[name]
 		stays := next.lastWritten(ID{name, l.entry.overrideKey(before.Key)})
-		if after != nil && !existed[after.ID] || after == nil && (stays == nil || !l.isDormant(stays)) {
+		reactivated := after != nil && !existed[after.ID]
+		deleted := after == nil && (stays == nil || !l.isDormant(stays))
+		if reactivated || deleted {
 			changes = append(changes, Change{ID: cmp.Or(after, before).ID, Before: before, After: after, Dormant: true})
 			existed[cmp.Or(after, before).ID] = true
 		}
@@ -103,7 +105,8 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 			}
 			// A key may have several edits: for its boosts, and to delete other spellings.
 			shown := cmp.Or(c.Before, c.After)
-			if shown == nil || seen[shown.ID] || c.Before != nil && c.After != nil && *c.Before == *c.After {
+			unchanged := c.Before != nil && c.After != nil && *c.Before == *c.After
+			if shown == nil || seen[shown.ID] || unchanged {
 				continue
 			}
 			seen[shown.ID] = true
@@ -147,14 +150,15 @@ func (c *Change) Dropped() (all []string) {
 		stay = append(stay, *first)
 	}
 	before := c.Before.Resumed()
-	if temporary != nil && (then == nil || first != nil || !sameExceptExpiry(*temporary, *then)) { // it may have become permanent
+	becamePermanent := temporary != nil && first == nil && then != nil && sameExceptExpiry(*temporary, *then)
+	if temporary != nil && !becamePermanent {
 		before = append([]Terms{*temporary}, before...)
 	}
 	for _, t := range before {
 		ends := t.Extras.expiry()
 		if !slices.ContainsFunc(stay, func(next Terms) bool {
 			at := next.Extras.expiry()
-			return at == ends || at > ends && sameExceptExpiry(t, next)
+			return at == ends || (at > ends && sameExceptExpiry(t, next))
 		}) {
 			all = append(all, (&Entry{Terms: t}).Describe())
 		}

@@ -221,7 +221,7 @@ func (r *Registry) PatchOverride(by string, id ID, body []byte) error {
 		named = slices.DeleteFunc(FieldNames(InOverride), func(name string) bool { return f[name] == nil && !slices.Contains(removed, name) })
 	}
 	patch, err := patch.Canonical()
-	if err = errors.Join(p.bodyError(), err); err != nil {
+	if err := errors.Join(p.bodyError(), err); err != nil {
 		return err
 	}
 	if len(named) == 0 {
@@ -301,11 +301,13 @@ func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 // editsToApply returns the edits that give the set now the entries of the set wanted, and with prune no others.
 func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
-		switch old, is := current.Find(e.ID), e.unexpired(current.Now()); {
+		old, is := current.Find(e.ID), e.unexpired(current.Now())
+		isWanted := e.Origin != FromNobody || prune // the built-in default replaces a defined one only with prune
+		switch {
 		case old != nil && old.Terms == e.Terms:
 		case is == nil && old != nil:
 			entries = append(entries, deletions(current, e.ID)...)
-		case is != nil && (e.Origin != FromNobody || prune) && (old == nil || old.asWritten() != is.Terms):
+		case is != nil && isWanted && (old == nil || old.asWritten() != is.Terms):
 			entries = append(entries, *is)
 		}
 	}

@@ -272,7 +272,8 @@ func readThen(text string) (t Terms, err error) {
 	}
 	x := ExtraTerms{Inherits: s.Amount == Amount{}}
 	if !x.Inherits {
-		if t, err = s.terms(); err != nil {
+		t, err = s.terms()
+		if err != nil {
 			return Terms{}, fmt.Errorf("then: %w", err)
 		}
 	}

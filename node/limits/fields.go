@@ -275,8 +275,9 @@ func storePlans(s *Spec, x *ExtraTerms, parent *Terms) error {
 }
 
 func storePlanFrom(s *Spec, x *ExtraTerms, parent *Terms) error {
-	var ok bool
-	switch x.PlanFrom, ok = parseHeaderSource(*s.PlanFrom); {
+	header, ok := parseHeaderSource(*s.PlanFrom)
+	x.PlanFrom = header
+	switch {
 	case !ok:
 		return fmt.Errorf("%s is not a header: %s", quote(*s.PlanFrom), planFromAllowed)
 	case s.Plans == nil:
@@ -320,7 +321,9 @@ func storeKeepUsage(s *Spec, x *ExtraTerms, parent *Terms) error {
 }
 
 func storeNotifyAt(s *Spec, x *ExtraTerms, parent *Terms) (err error) {
-	if blocks := parent.kindOf() == "" && !parent.Unlimited; parent.Quota == "" && !blocks { // a block keeps them for the quota that follows it
+	// A limit that is blocked with burst 0 may keep its thresholds, for when it gets its quota back.
+	blocked := parent.kindOf() == "" && !parent.Unlimited
+	if parent.Quota == "" && !blocked {
 		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month, or no notify_at")
 	}
 	x.NotifyAt, err = canonicalNotifyAt(*s.NotifyAt)

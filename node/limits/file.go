@@ -181,7 +181,8 @@ func (p *parser) override(n *yaml.Node, path string, parent *Entry, keys overrid
 		}
 	}
 	spelled := CanonicalValue(parent.Identify, key)
-	if keys.respelled[spelled] || spelled != key && keys.given[spelled] {
+	respellsEarlierKey := spelled != key && keys.given[spelled]
+	if keys.respelled[spelled] || respellsEarlierKey {
 		p.warn(f["key"], path+".key", "is another spelling of an earlier key, and only one of the two applies: remove one")
 	}
 	keys.given[key] = true
@@ -205,7 +206,7 @@ func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, parent *Entr
 	if !ok {
 		return e, false
 	}
-	if a == (Spec{Expires: a.Expires, Then: a.Then}) {
+	if a.isEmptyOverride() {
 		p.fault(n, path, "changes nothing: expected %s", orList(thenFields))
 		return e, false
 	}
@@ -294,7 +295,8 @@ func (p *parser) count(n *yaml.Node, path string, field *Field) *int64 {
 	count, err := ParseNumber(n.Value)
 	unclear, thousands := errors.AsType[*input.ThousandsError](err)
 	hasExponent := n.ShortTag() == "!!float" && strings.ContainsAny(n.Value, "eE") // as in 1e+06
-	if whole, ok := input.Whole(n.Value); ok && whole >= 0 && (hasExponent || thousands && p.isJSON) {
+	writtenAsFloat := hasExponent || (thousands && p.isJSON)
+	if whole, ok := input.Whole(n.Value); ok && whole >= 0 && writtenAsFloat {
 		return &whole
 	}
 	switch {

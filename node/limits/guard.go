@@ -31,7 +31,9 @@ func (s *Set) checkEdits(proposed []Entry, origin string) error {
 		if l := s.limits[e.Limit]; parent == nil && l != nil {
 			parent = &l.entry.Terms
 		}
-		if old := s.stored(e.ID); e.Quota != "" && parent != nil && (old == nil || old.Terms != e.Terms) {
+		old := s.stored(e.ID)
+		changed := old == nil || old.Terms != e.Terms
+		if e.Quota != "" && parent != nil && changed {
 			if invalid := e.checkTemporaryPeriod(parent, s.Now()); invalid != nil {
 				return fmt.Errorf("an override of limit %q: %w", e.Limit, invalid)
 			}
@@ -77,7 +79,9 @@ func (l *limit) checkDependents(from, to *Terms, replaced map[ID]bool, origin st
 		return nil
 	}
 	for _, o := range l.overrides.all {
-		if e := &o.entry; !e.Deleted && !l.superseded[e.Key] && !replaced[e.ID] && !l.isRemoved() {
+		e := &o.entry
+		exists := !e.Deleted && !l.superseded[e.Key] && !l.isRemoved()
+		if exists && !replaced[e.ID] {
 			temporary, permanent := e.split(l.clock.now())
 			if err := cmp.Or(check(e.Key, temporary), check(e.Key, permanent)); err != nil {
 				return err
@@ -191,7 +195,16 @@ func (r *Registry) recheckFile(baselines []Entry) {
 	err := r.edit(FromFile, "", func(current *Set) (edits []Entry, _ error) {
 		for i, was := range earlier {
 			own := current.stored(was.ID)
-			if own == nil || i < len(baselines) && own.Version != 0 || i >= len(baselines) && own.Node != r.config.Node {
+			if own == nil {
+				continue
+			}
+			// A peer's baseline is compared with an entry that was read at startup, and a limit of the last run with the
+			// edit that this node has made from its changed file.
+			fromOwnFile := own.Version == 0
+			if i >= len(baselines) {
+				fromOwnFile = own.Node == r.config.Node
+			}
+			if !fromOwnFile {
 				continue
 			}
 			if terms, held := r.safeStartupTerms(own.Limit, &was.Terms, &own.Terms, nil); held && terms != own.Terms {

@@ -108,9 +108,11 @@ func (all *layers) store(y *layer) {
 	}
 	t.set(key, y)
 	t.forms.add(key)
-	all.digest, all.due = all.digest^y.hash, min(all.due, y.keptUntil)
+	all.digest ^= y.hash
+	all.due = min(all.due, y.keptUntil)
 	if y.live {
-		all.live, all.due = all.live+1, min(all.due, y.endsAt)
+		all.live++
+		all.due = min(all.due, y.endsAt)
 	}
 }
 
@@ -152,7 +154,8 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 	if e.Deleted {
 		y.endsAt = 0 // a deleted layer has ended, even if this node's clock is behind the time of the deletion
 	}
-	y.live, y.boosts = y.endsAt > l.clock.now().UnixNano(), l.boostRules(&e, onFailure)
+	y.live = y.endsAt > l.clock.now().UnixNano()
+	y.boosts = l.boostRules(&e, onFailure)
 	if l.layers == nil {
 		l.layers = &layers{due: forever}
 	}
@@ -165,9 +168,11 @@ func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
 	old, now := l.layers, l.clock.now().UnixNano()
 	l.layers = nil
 	for y := range old.all {
+		dependsOnLimit := forget == nil && (y.entry.layer() == boost || l.layerKey(y.entry.Key) != y.entry.Key)
+		livenessChanged := y.live != (y.endsAt > now)
 		switch {
 		case forget != nil && forget(y):
-		case forget == nil && (y.entry.layer() == boost || l.layerKey(y.entry.Key) != y.entry.Key), y.live != (y.endsAt > now):
+		case dependsOnLimit || livenessChanged:
 			l.putLayer(y.entry, onFailure)
 		case l.layers == nil:
 			l.layers = &layers{due: forever}
@@ -207,10 +212,11 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	if found == [len(found)]bool{} {
 		return r
 	}
-	own, now := new(struct {
+	own := new(struct { // one allocation for both
 		Rule
 		options
-	}), l.clock.now().UnixNano()
+	})
+	now := l.clock.now().UnixNano()
 	own.Rule = l.boosted(r, key, now)
 	if own.Rule.options != nil {
 		own.options = *own.Rule.options
@@ -238,7 +244,9 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 
 // Layers returns the bans or the grants of a limit that are in force, sorted by key.
 func (s *Set) Layers(name, kind string) (all []*Entry) {
-	if l, now := s.limits[name], s.Now().UnixNano(); l != nil && l.layers != nil && slices.Contains(layerKinds[:], kind) {
+	l := s.limits[name]
+	now := s.Now().UnixNano()
+	if l != nil && l.layers != nil && slices.Contains(layerKinds[:], kind) {
 		for _, y := range l.layers.table(kind).all {
 			if y.endsAt > now {
 				all = append(all, &y.entry)

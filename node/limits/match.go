@@ -59,7 +59,9 @@ type keyForms struct {
 func (f *keyForms) add(key string) {
 	f.aliases = f.aliases || bucket.IsDigest(key)
 	f.plain = f.plain || isPlainAddress(key)
-	if p, ok := addressesOfCheck(key); ok && p.Addr().Is4() && p.IsSingleIP() && !isPlainAddress(key) {
+	addresses, isAddress := addressesOfCheck(key)
+	isSingleIPv4 := isAddress && addresses.Addr().Is4() && addresses.IsSingleIP()
+	if isSingleIPv4 && !isPlainAddress(key) {
 		f.respelled = true
 	}
 	p, ok := networkOf(key)
@@ -254,7 +256,7 @@ func networksIn(overrides overrideTable) networks {
 // coversOthers reports whether the override with this key may be part of the rule of another one.
 func (l *limit) coversOthers(key string) bool {
 	_, isNetwork := networkOf(key)
-	return isNetwork || l.forms.respelled && isPlainAddress(key)
+	return isNetwork || (l.forms.respelled && isPlainAddress(key))
 }
 
 // find returns the rule for a key before any override has expired. That of each subject includes all less specific ones.

@@ -66,7 +66,8 @@ func planTerms(written *parsed[map[string]Spec], parent *Terms) (map[string]Term
 	}
 	plans := map[string]Terms{}
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
-		if plans[name], err = specs[name].asPlanOf(parent); err != nil {
+		plans[name], err = specs[name].asPlanOf(parent)
+		if err != nil {
 			return nil, &planError{name, err}
 		}
 	}

@@ -319,7 +319,9 @@ func (r *Registry) warnOfDormant(before *Set, entries []Entry) {
 			continue
 		}
 		was, is := before.stored(e.ID), r.set.stored(e.ID)
-		if was == nil && is == nil || was != nil && is != nil && was.kindOf() == is.kindOf() {
+		staysUndefined := was == nil && is == nil
+		keepsKind := was != nil && is != nil && was.kindOf() == is.kindOf()
+		if staysUndefined || keepsKind {
 			continue
 		}
 		if overrides := len(r.set.dormant(e.Limit)); overrides > 0 {
@@ -359,7 +361,9 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	var displacing []Entry
 	for _, e := range entries {
 		old := before.lastWritten(e.ID)
-		if e.Origin != FromFile && e.Displaced == "" || e.Deleted || old == nil || old.Deleted {
+		causedByFile := e.Origin == FromFile || e.Displaced != ""
+		modifies := !e.Deleted && old != nil && !old.Deleted
+		if !causedByFile || !modifies {
 			continue
 		}
 		if old.Origin == FromCommand && old.Terms != e.Terms {
@@ -394,7 +398,9 @@ func (r *Registry) warnOfFile(newer []Entry) {
 	var overruled []Entry
 	for _, e := range newer {
 		old := r.set.lastWritten(e.ID)
-		if e.layer() == "" && old != nil && old.Version == 0 && old.Origin == FromFile && old.Terms != e.Terms && e.Time <= r.started {
+		readAtStartup := old != nil && old.Version == 0 && old.Origin == FromFile
+		predatesStartup := e.Time <= r.started
+		if e.layer() == "" && readAtStartup && predatesStartup && old.Terms != e.Terms {
 			overruled = append(overruled, e)
 		}
 	}

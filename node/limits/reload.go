@@ -114,59 +114,131 @@ func (r *Registry) consumePeerEdit(change Entry) bool {
 	return at >= 0
 }
 
-// fileEdits decides which of the differences between the limits file from and the present one become edits. It also
-// returns those that were dropped to spare a command's entry. The caller holds the lock.
-//
-// A removal or a return to earlier terms may be an accident. Its edit gets a version just above the entry that it
-// replaces, so that it also yields to a command that this node has not received yet. Other changes have no version yet.
+// fileEdits decides which of the changes between the limits file from and the current one become edits. It also returns
+// the changes that were dropped so that a command's entry stays in force. The caller holds the lock.
 func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry) {
-	inFile := from.aliasFinder()
+	inPreviousFile := from.aliasFinder()
 	inForce := r.set.aliasFinder()
-	present := r.set.replacedFinder(r.file, from)
-	wasRemoved, annotated := r.removed.matcher(r.file), map[ID]bool{}
-	for _, e := range changes {
-		old, highest := present(e.ID)
-		was, is := inFile(e.ID), inForce(e.ID)
-		if highest > 0 { // otherwise old is from one of the two files
-			e.Earlier = old.history()
+	replacedBy := r.set.replacedFinder(r.file, from)
+	wasRemoved := r.removed.matcher(r.file)
+	plan := reloadPlan{registry: r, reissued: map[ID]bool{}}
+	for _, change := range changes {
+		c := fileChange{edit: change, previous: inPreviousFile(change.ID)}
+		c.old, c.highest = replacedBy(change.ID)
+		if c.highest > 0 { // otherwise old comes from one of the two files, and has no history
+			c.edit.Earlier = c.old.history()
 		}
-		accidental := e.isRemoval() || historyContains(e.Earlier, &e.Terms) || wasRemoved(&e)
-		e.Earlier = withFileTerms(e.Earlier, was)
-		byCommand := old != nil && old.Origin == FromCommand
-		restored, restores := old.restoredBy(&e.Terms, r.Now)
+		c.accidental = c.edit.isRemoval() || historyContains(c.edit.Earlier, &c.edit.Terms) || wasRemoved(&c.edit)
+		c.edit.Earlier = withFileTerms(c.edit.Earlier, c.previous)
+
+		command, restores := c.old.restoredBy(&c.edit.Terms, r.Now)
 		switch {
-		case restores && annotated[old.ID]: // the deletion of another alias
 		case restores:
-			annotated[old.ID] = true
-			restored.Earlier, restored.Version = e.Earlier, max(restored.Version, highest+1)
-			edits, spared = append(edits, restored), append(spared, e)
-		// A limit that a command has deleted may return, since nothing is limited without it. An override may not.
-		case byCommand && (!old.Deleted || e.Key != "" && !e.Deleted) && !r.set.limits[e.Limit].isRemoved() && (accidental || old.Terms == e.Terms):
-			if old.Terms != e.Terms && (was != nil || !e.Deleted) && !r.alreadyRebased(&e, was, old) {
-				spared = append(spared, e)
-			}
-			if e.Earlier != old.Earlier && !annotated[old.ID] {
-				// The command was made at a node with another file, or by an older release.
-				same := *old
-				same.Earlier = e.Earlier
-				same.Version = old.Version + 1
-				annotated[old.ID] = true
-				edits = append(edits, same)
-			}
-		case e.Deleted && (old == nil || old.Deleted || byCommand):
-		case is != nil && is.Terms == e.Terms && is.Version > 0:
+			plan.restoreCommand(&c, command)
+		case c.yieldsToCommand(r.set):
+			plan.keepCommand(&c)
+		case c.deletesNothing(), c.isAlreadyApplied(inForce(change.ID)):
+			// No edit is needed.
 		default:
-			if accidental && !byCommand {
-				e.Version = highest + 1 + uint64(uint8(e.checksum())) // differs for different edits: see nodeMask
-			}
-			e.Displaced = old.displacedBy(was)
-			if byCommand && was != nil && e.Key == "" && !old.Deleted && !e.isRemoval() {
-				r.rebaseOnCommand(&e, was, old)
-			}
-			edits = append(edits, e)
+			plan.apply(&c)
 		}
 	}
-	return edits, spared
+	return plan.edits, plan.spared
+}
+
+// A fileChange is one difference between two limits files, with the context that fileEdits needs to judge it.
+type fileChange struct {
+	edit     Entry  // the entry in the new file, or a deletion
+	previous *Entry // the entry in the previous file, or nil
+	old      *Entry // the entry in the registry that the edit would replace, or nil
+	highest  uint64 // the highest version of old and its aliases
+	// accidental is set if the change removes the entry or returns to earlier terms, as a truncated or rolled-back file
+	// would.
+	accidental bool
+}
+
+// replacesCommand reports whether the change would replace an entry that a command has set or deleted.
+func (c *fileChange) replacesCommand() bool { return c.old != nil && c.old.Origin == FromCommand }
+
+// yieldsToCommand reports whether a command's entry stays in force, because the change may be an accident or has the
+// same terms.
+func (c *fileChange) yieldsToCommand(current *Set) bool {
+	if !c.replacesCommand() || current.limits[c.edit.Limit].isRemoved() {
+		return false
+	}
+	// A file may bring back a limit that a command has deleted, since nothing is limited without it. A command's
+	// deletion of an override is protected like any other command.
+	recreatesOverride := c.edit.Key != "" && !c.edit.Deleted
+	if c.old.Deleted && !recreatesOverride {
+		return false
+	}
+	return c.accidental || c.old.Terms == c.edit.Terms
+}
+
+// deletesNothing reports whether the change deletes an entry that does not exist, or that belongs to a command.
+func (c *fileChange) deletesNothing() bool {
+	return c.edit.Deleted && (c.old == nil || c.old.Deleted || c.replacesCommand())
+}
+
+// isAlreadyApplied reports whether the entry in force, which may be nil, is an edit with the terms of the change.
+func (c *fileChange) isAlreadyApplied(inForce *Entry) bool {
+	return inForce != nil && inForce.Terms == c.edit.Terms && inForce.Version > 0
+}
+
+// A reloadPlan collects the results of fileEdits.
+type reloadPlan struct {
+	registry      *Registry
+	edits, spared []Entry
+	// reissued has the IDs of the commands' entries that are already among the edits. Several changes lead to the same
+	// entry if its key has aliases.
+	reissued map[ID]bool
+}
+
+// restoreCommand brings back a command's entry that an earlier change of the file replaced, now that the file has been
+// rolled back.
+func (p *reloadPlan) restoreCommand(c *fileChange, command Entry) {
+	if p.reissued[c.old.ID] {
+		return
+	}
+	p.reissued[c.old.ID] = true
+	command.Earlier = c.edit.Earlier
+	command.Version = max(command.Version, c.highest+1)
+	p.edits = append(p.edits, command)
+	p.spared = append(p.spared, c.edit)
+}
+
+// keepCommand drops a change in favor of a command's entry.
+func (p *reloadPlan) keepCommand(c *fileChange) {
+	differs := c.old.Terms != c.edit.Terms
+	concernsFile := c.previous != nil || !c.edit.Deleted // false for an override that no file has had
+	if differs && concernsFile && !p.registry.alreadyRebased(&c.edit, c.previous, c.old) {
+		p.spared = append(p.spared, c.edit)
+	}
+	if c.edit.Earlier == c.old.Earlier || p.reissued[c.old.ID] {
+		return
+	}
+	// The command's history lacks this node's previous file, because the command ran on a node with another file or an
+	// older release. Reissue its entry with the complete history.
+	p.reissued[c.old.ID] = true
+	command := *c.old
+	command.Earlier = c.edit.Earlier
+	command.Version++
+	p.edits = append(p.edits, command)
+}
+
+// apply turns a change into an edit. One that may be an accident gets a version just above the entry that it replaces,
+// so that it loses to a command that this node has not received yet. Registry.stamp assigns the other versions.
+func (p *reloadPlan) apply(c *fileChange) {
+	e := &c.edit
+	if c.accidental && !c.replacesCommand() {
+		e.Version = c.highest + 1 + uint64(uint8(e.checksum())) // different edits need different versions: see nodeMask
+	}
+	e.Displaced = c.old.displacedBy(c.previous)
+	modifiesLimit := e.Key == "" && c.previous != nil && !e.isRemoval()
+	if modifiesLimit && c.replacesCommand() && !c.old.Deleted {
+		p.registry.rebaseOnCommand(e, c.previous, c.old)
+	}
+	p.edits = append(p.edits, *e)
 }
 
 // differences returns a change for each limit and override that differs between two limits files. The set now has
@@ -251,7 +323,7 @@ const (
 // displacedBy returns Entry.Displaced for a file's edit that replaces e. The file had the entry was; both may be nil.
 func (e *Entry) displacedBy(was *Entry) string {
 	switch {
-	case e == nil || e.Deleted && e.Origin == FromCommand:
+	case e == nil || (e.Deleted && e.Origin == FromCommand):
 		return ""
 	case e.Origin == FromCommand:
 		before := Terms{Deleted: true}
@@ -316,7 +388,9 @@ func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	}
 	for f := range Fields(InLimit) {
 		otherKind := f.Kind != "" && e.kindOf() != present.kindOf()
-		if f.Name != "plans" && changed(f) || amount && (f.Scope&InPlan != 0 || otherKind) {
+		changedItself := f.Name != "plans" && changed(f)
+		followsAmount := amount && (f.Scope&InPlan != 0 || otherKind)
+		if changedItself || followsAmount {
 			f.Of(&s).Set(f.Of(&to))
 		}
 	}

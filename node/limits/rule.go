@@ -208,7 +208,11 @@ func (r *Rule) PlanFrom() string {
 // Limits returns all numbers that buckets can get from the rule: its own and those of each plan.
 func (r *Rule) Limits() iter.Seq[bucket.Limit] {
 	return func(yield func(bucket.Limit) bool) {
-		if (!r.Unlimited || r.Metered) && !yield(r.Limit) || r.catalog() == nil {
+		hasBuckets := !r.Unlimited || r.Metered
+		if hasBuckets && !yield(r.Limit) {
+			return
+		}
+		if r.catalog() == nil {
 			return
 		}
 		for _, t := range r.catalog().plans {
@@ -259,7 +263,10 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 	first.keepSince(before.resolveWithoutLayers(l.entry.Limit, key))
 	for r := first; r.expires() != 0; r = r.options.then {
 		next := l.ruleAfter(r.expires(), covering, before.onFailure)
-		next.Version, next.Since, next.Planned, r.options.then = version, max(since, r.expires()), true, next
+		next.Version = version
+		next.Since = max(since, r.expires())
+		next.Planned = true
+		r.options.then = next
 		next.keepSince(r)
 		if r.expires() <= l.clock.now().UnixNano() {
 			next.keepSince(before.resolveWithoutLayers(l.entry.Limit, key))

@@ -80,7 +80,11 @@ func (t *Terms) secretAdvice() string {
 func (s *Set) LoggedKey(limit, key string) string { return s.limits[limit].loggedKey(key) }
 
 func (l *limit) loggedKey(key string) string {
-	if l == nil || key == "" || !l.entry.Secret && !credentialHeader.MatchString(l.entry.Identify) {
+	if l == nil || key == "" {
+		return key
+	}
+	isCredential := l.entry.Secret || credentialHeader.MatchString(l.entry.Identify)
+	if !isCredential {
 		return key
 	}
 	return storedKey(l.entry.Identify, true, key)
@@ -114,42 +118,74 @@ func (l *limit) hashKeys() {
 	l.aliases, l.superseded = nil, nil
 }
 
-// withStoredKeys returns entries with the keys that they will have in s.With(entries), to be sent and journaled,
-// and each ID once. Entries of version 0 are about to become edits.
+// withStoredKeys returns entries with the keys that they will have in s.With(entries), and without duplicates. It is
+// applied before edits are sent or journaled, so that these never contain the plaintext keys of a secret limit.
 func (s *Set) withStoredKeys(entries []Entry) []Entry {
-	secret, aliased := map[string]*Entry{}, false
+	secret := s.secretLimitsAfter(entries)
+	if len(secret) == 0 && !s.deletesAlias(entries) {
+		return entries
+	}
+	all := make([]Entry, 0, len(entries))
+	positions := map[entryKey]int{}
+	for _, e := range entries {
+		if parent := secret[e.Limit]; parent != nil {
+			e.Key = parent.overrideKey(e.Key)
+		}
+		at, duplicate := positions[e.entryKey()]
+		if !duplicate {
+			positions[e.entryKey()] = len(all)
+			all = append(all, e)
+			continue
+		}
+		replacesDeletion := e.Version == all[at].Version && all[at].Deleted
+		if e.Version > all[at].Version || replacesDeletion {
+			all[at] = e
+		}
+	}
+	return all
+}
+
+// secretLimitsAfter returns, by name, the limits that entries refer to and that are secret once entries are applied.
+func (s *Set) secretLimitsAfter(entries []Entry) map[string]*Entry {
+	secret := map[string]*Entry{}
 	for i := range entries {
 		if l := s.limits[entries[i].Limit]; l != nil && l.entry.Secret {
 			secret[l.entry.Limit] = &l.entry
-		} else if l != nil && entries[i].Deleted && (l.aliases != nil || l.isAlias(entries[i].Key)) {
-			aliased = true // the deletion of one alias includes others, which may be listed too
 		}
 	}
 	for i := range entries {
 		e := &entries[i]
-		switch old := s.lastWritten(ID{Limit: e.Limit}); {
-		case e.Key != "" || old != nil && e.Version > 0 && !e.replaces(old):
+		if e.Key != "" {
+			continue
+		}
+		// An entry with version 0 is a new edit that has yet to get its version, so it is never outdated.
+		old := s.lastWritten(e.ID)
+		outdated := old != nil && e.Version > 0 && !e.replaces(old)
+		switch {
+		case outdated:
 		case e.Secret:
 			secret[e.Limit] = e
 		default:
 			delete(secret, e.Limit)
 		}
 	}
-	if len(secret) == 0 && !aliased {
-		return entries
-	}
-	all, positions := make([]Entry, 0, len(entries)), map[entryKey]int{}
-	for _, e := range entries {
-		if parent := secret[e.Limit]; parent != nil {
-			e.Key = parent.overrideKey(e.Key)
+	return secret
+}
+
+// deletesAlias reports whether entries may delete a key that has aliases. The deletion of one alias also deletes the
+// others, so entries may then contain duplicates.
+func (s *Set) deletesAlias(entries []Entry) bool {
+	for i := range entries {
+		e := &entries[i]
+		l := s.limits[e.Limit]
+		if l == nil || l.entry.Secret || !e.Deleted {
+			continue
 		}
-		if at, again := positions[e.entryKey()]; !again {
-			positions[e.entryKey()], all = len(all), append(all, e)
-		} else if old := &all[at]; e.Version > old.Version || e.Version == old.Version && old.Deleted {
-			all[at] = e
+		if l.aliases != nil || l.isAlias(e.Key) {
+			return true
 		}
 	}
-	return all
+	return false
 }
 
 // becomesSecret reports whether an entry makes a limit of s secret.
@@ -173,7 +209,7 @@ func (l *limit) identity(key string) string { return storedKey(l.entry.Identify,
 
 // isAlias reports whether a key differs in form from those that checks of the limit have.
 func (l *limit) isAlias(key string) bool {
-	return storedKey(l.entry.Identify, l.entry.Secret, key) != key || !l.entry.Secret && bucket.IsDigest(key)
+	return storedKey(l.entry.Identify, l.entry.Secret, key) != key || (!l.entry.Secret && bucket.IsDigest(key))
 }
 
 // aliasesOf returns the keys of all overrides for the same client as a key. It is nil if none of them is an alias.
@@ -234,7 +270,9 @@ func (s *Set) aliasFinder() func(ID) *Entry {
 	byIdentity := map[*limit]map[string]*Entry{} // built when a digest is sought among readable keys
 	return func(id ID) *Entry {
 		l := s.limits[id.Limit]
-		if e := s.stored(id); e != nil || id.Key == "" || l == nil || l.rule == nil {
+		e := s.stored(id)
+		mayHaveAliases := id.Key != "" && l != nil && l.rule != nil
+		if e != nil || !mayHaveAliases {
 			return e
 		}
 		for _, key := range append([]string{l.rule.Key(id.Key)}, l.aliasesOf(id.Key)...) {

@@ -105,7 +105,8 @@ func (l *limit) put(e *Entry) bool {
 		if l.entry.Limit != "" && !e.replaces(&l.entry) {
 			return false
 		}
-		l.entry, l.digest = *e, l.digest^l.entry.hash()^e.hash()
+		l.digest ^= l.entry.hash() ^ e.hash()
+		l.entry = *e
 		return true
 	}
 	old := l.overrides.get(e.Key)

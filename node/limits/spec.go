@@ -43,7 +43,10 @@ type Value struct {
 
 // Given reports whether the field has a value. A switch that is off has none.
 func (v Value) Given() bool {
-	return v.Text != nil && *v.Text != nil || v.Number != nil && *v.Number != nil || v.Switch != nil && *v.Switch
+	hasText := v.Text != nil && *v.Text != nil
+	hasNumber := v.Number != nil && *v.Number != nil
+	isOn := v.Switch != nil && *v.Switch
+	return hasText || hasNumber || isOn
 }
 
 // Set copies the same field of another Spec.
@@ -133,7 +136,9 @@ func (s *Spec) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	for f := range Fields(InLimit | InOverride) {
-		if raw, v := members[f.Name], f.Of(s); v.JSON && len(raw) > 0 && (raw[0] == '{' || raw[0] == '[') {
+		raw, v := members[f.Name], f.Of(s)
+		isObjectOrList := len(raw) > 0 && (raw[0] == '{' || raw[0] == '[')
+		if v.JSON && isObjectOrList {
 			var text bytes.Buffer
 			_ = json.Compact(&text, raw) // cannot fail, since it has been parsed
 			*v.Text = new(text.String())
@@ -302,13 +307,13 @@ type fieldError struct {
 func (e *fieldError) Error() string { return e.field + ": " + e.err.Error() }
 func (e *fieldError) Unwrap() error { return e.err }
 
-// Amend returns an override after an edit that names some of its fields. apply makes that edit to one set of fields, and Amend
-// chooses the set:
+// Amend returns an override after a partial update of the named fields. An override with an expiry has two sets of
+// fields: its own temporary ones, and the permanent ones in Then. apply updates one set, and Amend chooses which:
 //
-//   - A plan or a billing day without an expiry belongs to the permanent override, also while a temporary one hides that.
-//   - Other fields belong to the override that applies now. If they come with an expiry, a permanent one returns after it.
+//   - An update of only plan or anchor_day goes to the permanent override, even while a temporary one is in force.
+//   - Other updates go to the override that applies now. If they add an expiry, the permanent one returns after it.
 //
-// The result is empty if nothing is left. Its Then is the JSON null if the edit has removed the permanent override.
+// The result is empty if no field is left. Its Then is the JSON null if the update has removed the permanent override.
 func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error) {
 	var permanent Spec
 	if s.Then != nil {
@@ -316,43 +321,62 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 			return Spec{}, fmt.Errorf("then: %w", err)
 		}
 	}
-	if s.Expires != nil && !slices.ContainsFunc(named, func(name string) bool { return name != "plan" && name != "anchor_day" }) {
-		below, err := apply(permanent)
-		if endsTrial := s.Plan != nil && permanent.Plan == nil && below.Plan == nil && slices.Contains(named, "plan"); err != nil || !endsTrial {
+	if s.Expires != nil && onlyPermanentFields(named) {
+		amended, err := apply(permanent)
+		// Removing a plan that only the temporary override has ends a trial, so that update goes to the temporary one.
+		endsTrial := slices.Contains(named, "plan") && s.Plan != nil && permanent.Plan == nil && amended.Plan == nil
+		if err != nil || !endsTrial {
 			if slices.Contains(named, "anchor_day") && s.hasParameters() {
-				s.AnchorDay = below.AnchorDay
+				s.AnchorDay = amended.AnchorDay
 			}
-			return s.followedBy(below), err
+			return s.followedBy(amended), err
 		}
 	}
 	next, err := apply(s)
+	if err == nil {
+		next = s.reconcileExpiry(next, permanent, named)
+	}
+	if next.isEmptyOverride() {
+		return Spec{}, err
+	}
+	return next, err
+}
+
+// onlyPermanentFields reports whether an update names no fields other than plan and anchor_day.
+func onlyPermanentFields(named []string) bool {
+	return !slices.ContainsFunc(named, func(name string) bool { return name != "plan" && name != "anchor_day" })
+}
+
+// reconcileExpiry decides what follows next, which is the override s after an update of the named fields. permanent has
+// the fields in s.Then.
+func (s Spec) reconcileExpiry(next, permanent Spec, named []string) Spec {
+	endsTemporary := s.Expires != nil && !next.hasParameters() && (s.hasParameters() || next.AnchorDay == nil)
 	switch {
-	case err != nil:
 	case slices.Contains(named, "then"):
 		if next.Then == nil && next.Expires != nil {
 			next.Then = new(null)
 		}
-	case s.Expires != nil && !next.hasParameters() && (s.hasParameters() || next.AnchorDay == nil):
+	case endsTemporary:
 		if slices.Contains(named, "anchor_day") {
 			permanent.AnchorDay = next.AnchorDay
 		}
 		if slices.Contains(named, "plan") && s.Plan == nil {
 			permanent.Plan = nil
 		}
-		next = permanent
-	case next.Expires == nil:
+		return permanent
+	case next.Expires == nil: // the override is permanent, so nothing follows it
 		next.Then = nil
-	case len(named) == 1:
-	case s.Expires == nil && s != Spec{}:
-		next = next.followedBy(s)
-	case s.outlives(next):
-		next = s
+	case len(named) == 1: // a single field, such as expires, modifies the override in place
+	case s.Expires == nil && s != Spec{}: // a permanent override returns after the new temporary one
+		return next.followedBy(s)
+	case s.outlives(next): // repeating a temporary override does not shorten it
+		return s
 	}
-	if next == (Spec{Expires: next.Expires, Then: next.Then}) {
-		return Spec{}, err
-	}
-	return next, err
+	return next
 }
+
+// isEmptyOverride reports whether an override has no fields other than expires and then, so that it changes nothing.
+func (s Spec) isEmptyOverride() bool { return s == Spec{Expires: s.Expires, Then: s.Then} }
 
 const null = "null"
 

@@ -280,7 +280,9 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	ours := set.shardDigests(layered)
 	var differing [shards][]*Entry
 	for hash, e := range set.hashedEdits(layered) {
-		if shard := shardOf(hash); shard >= from && (len(theirs) != shards || theirs[shard] != ours[shard]) {
+		shard := shardOf(hash)
+		differs := len(theirs) != shards || theirs[shard] != ours[shard]
+		if shard >= from && differs {
 			differing[shard] = append(differing[shard], e)
 		}
 	}
@@ -292,7 +294,8 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 			break
 		}
 		for _, e := range entries {
-			edits, size = append(edits, *e), size+e.size()
+			edits = append(edits, *e)
+			size += e.size()
 		}
 	}
 	edits = slices.Collect(r.sendable(slices.Values(edits)))
@@ -425,7 +428,9 @@ func (r *Registry) recordUndo(proposed []Entry) {
 	}
 	reverse := func(e, old *Entry) Entry {
 		undo := *old
-		undo.Version, undo.Node, undo.Time = e.Version+1, r.config.Node, e.Time
+		undo.Version = e.Version + 1
+		undo.Node = r.config.Node
+		undo.Time = e.Time
 		return undo
 	}
 	edited := map[string]bool{}
@@ -495,7 +500,9 @@ func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 	}
 	hasKeys := map[string]bool{}
 	for i := range merged {
-		hasKeys[merged[i].Limit] = hasKeys[merged[i].Limit] || merged[i].Key != "" && !merged[i].Deleted
+		if e := &merged[i]; e.Key != "" && !e.Deleted {
+			hasKeys[e.Limit] = true
+		}
 	}
 	for name, undo := range p.undo {
 		l := r.set.limits[name]

@@ -53,7 +53,8 @@ func parseRatio(s, allowed string) (r ratio, err error) {
 	if !isDigits(count) {
 		count = requestWord.ReplaceAllString(count, "")
 	}
-	if r.count, err = parseCount(count); err != nil {
+	r.count, err = parseCount(count)
+	if err != nil {
 		return r, err
 	}
 	r.period, err = parsePeriod(r.periodText)
@@ -402,7 +403,7 @@ func ParseLifetime(s string) (time.Duration, error) {
 
 // parseOption parses max_wait or lockout, which have the spellings of a hold.
 func parseOption(s string, most time.Duration, allowed string) (time.Duration, error) {
-	if d, err := input.Duration(s); s == "0" || err == nil && d == 0 {
+	if d, err := input.Duration(s); s == "0" || (err == nil && d == 0) {
 		return 0, fmt.Errorf("%s would have no effect: %s, or remove the field", quote(s), allowed)
 	}
 	d, err := parseHold(s)
@@ -620,8 +621,9 @@ func ValidName(s string) bool {
 	}
 	for i := range len(s) {
 		c := s[i]
-		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !letter && (i == 0 || c != '.' && c != '_' && c != '-') {
+		alphanumeric := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
+		punctuation := c == '.' || c == '_' || c == '-'
+		if !alphanumeric && (i == 0 || !punctuation) {
 			return false
 		}
 	}

@@ -58,7 +58,10 @@ func keepWarnings(quota, keepUsage string) []Fault {
 		return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " promises more than is kept: only the previous period of " + quote(quota) +
 			" can be read, until the next one ends. " + advice}}
 	}
-	if r, err := parseRatio(quota, quotasAllowed); err != nil || invalid != nil || !r.followsCalendar() || keep >= time.Hour {
+	r, err := parseRatio(quota, quotasAllowed)
+	calendarPeriod := err == nil && r.followsCalendar()
+	shortRetention := invalid == nil && keep < time.Hour
+	if !calendarPeriod || !shortRetention {
 		return nil
 	}
 	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: m is a minute, so for a month write 1 month"}}
@@ -141,7 +144,9 @@ func hasInvisible(key string) bool {
 	before := 'a'
 	for _, r := range key {
 		joiner := r == '\u200c' || r == '\u200d'
-		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) && (!joiner || before < unicode.MaxASCII) {
+		joinsNonASCII := joiner && before >= unicode.MaxASCII
+		zeroWidth := unicode.Is(unicode.Cf, r) && !joinsNonASCII
+		if unicode.IsControl(r) || zeroWidth {
 			return true
 		}
 		before = r
@@ -280,7 +285,7 @@ func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
 
 // billedQuota returns the quota of a limit with keep_usage or anchor_day, without these. For any other limit it is zero.
 func (s *Spec) billedQuota() bucket.Limit {
-	if s.Quota == nil || s.KeepUsage == nil && s.AnchorDay == nil {
+	if s.Quota == nil || (s.KeepUsage == nil && s.AnchorDay == nil) {
 		return bucket.Limit{}
 	}
 	t := Terms{Quota: *s.Quota, Timezone: *cmp.Or(s.Timezone, new(""))}
