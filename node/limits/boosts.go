@@ -12,19 +12,21 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// A command's temporary override is a boost, whether it raises the limit or lowers it. All boosts of a key are one layer, above
-// the override that it has from a file or a command. That override is not touched, so it can be edited meanwhile, and a limits file
-// stays in charge of it. view.go shows both as the one override with expires and then that the released API has.
+// This file implements temporary overrides. One that a command sets is called a boost, whether it raises or lowers the
+// limit. All boosts of a key are stored in one layer (see layers.go) on top of the key's permanent override. The
+// permanent override is not touched, so a command or the limits file can still change it while the boost lasts.
+// Set.view presents both as the single override with expires and then that the released API has.
 //
-// Beside older nodes, and from a limits file, such an override is stored as it was written.
+// A temporary override is stored as an ordinary override instead if it comes from a limits file, or if some member is
+// too old to support layers.
 
-// maxBoosts bounds those of one key.
+// maxBoosts is the maximum number of temporary overrides that one key can have at a time.
 const maxBoosts = 8
 
-// A boostRule is a boost for checks.
+// A boostRule is a boost (temporary override) converted to the Rule that checks use.
 type boostRule struct {
 	expires int64 // Unix nanoseconds
-	rule    *Rule // nil if the limit has got another kind
+	rule    *Rule // nil if the limit has since changed its kind, such as from rate to quota
 }
 
 // validateBoosts validates the text of ExtraTerms.Boosts: a JSON list of temporary overrides for the key in id.
@@ -47,6 +49,7 @@ func validateBoosts(id ID, text string) error {
 	return nil
 }
 
+// formatBoosts encodes temporary overrides for ExtraTerms.Boosts.
 func formatBoosts(all []Terms) string {
 	if len(all) == 0 {
 		return ""
@@ -55,7 +58,8 @@ func formatBoosts(all []Terms) string {
 	return string(text)
 }
 
-// boostsOf returns the boosts in force that were set for a key, and their layer.
+// boostsOf returns the unexpired boosts (temporary overrides) that were set for exactly this key, and the entry that
+// stores them.
 func (l *limit) boostsOf(key string) ([]Terms, *Entry) {
 	for _, y := range l.ownLayers(boost, key) {
 		all := y.entry.Extras.boosts(l.clock.now().UnixNano())
@@ -64,6 +68,7 @@ func (l *limit) boostsOf(key string) ([]Terms, *Entry) {
 	return nil, nil
 }
 
+// boostRules builds a rule for each temporary override that the entry e stores, including expired ones.
 func (l *limit) boostRules(e *Entry, onFailure Policy) (rules []boostRule) {
 	for _, t := range e.Extras.boosts(0) {
 		b := boostRule{expires: t.Extras.expiry()}
@@ -75,7 +80,9 @@ func (l *limit) boostRules(e *Entry, onFailure Policy) (rules []boostRule) {
 	return rules
 }
 
-// boostFor returns the boost that applies to the key of a check, if any. Changed is when one last began or ended, or 0.
+// boostFor returns the rule of the boost (temporary override) that applies to a key at the time now, and the layer that
+// stores it, or nils. A boost for a network yields to a more specific override. changed is when a boost of the key last
+// began or ended, or 0. Times are Unix nanoseconds.
 func (l *limit) boostFor(key string, now int64) (from *layer, rule *Rule, changed int64) {
 	if l.layers == nil {
 		return nil, nil, 0
@@ -104,7 +111,8 @@ func (l *limit) boostFor(key string, now int64) (from *layer, rule *Rule, change
 	return from, rule, changed
 }
 
-// boosted returns the rule of a key by its boost, or by one that has just ended.
+// boosted returns the rule of a key with its boost (temporary override) applied. below is the key's rule without
+// boosts. If a boost has ended, the result is below with the time of that end in Since.
 func (l *limit) boosted(below *Rule, key string, now int64) Rule {
 	r := *below
 	_, own, changed := l.boostFor(key, now)
@@ -121,7 +129,8 @@ func (l *limit) boosted(below *Rule, key string, now int64) Rule {
 	return r
 }
 
-// changedPeriod reports whether a boost of a key has had other periods than its rule, or another length.
+// changedPeriod reports whether any temporary override of a key, even an expired one, has a different quota period or
+// window length than the rule r.
 func (l *limit) changedPeriod(key string, r *Rule) (changed bool) {
 	l.matching(l.layers.table(boost), key, func(y *layer) bool {
 		changed = slices.ContainsFunc(y.boosts, func(b boostRule) bool {
@@ -132,14 +141,15 @@ func (l *limit) changedPeriod(key string, r *Rule) (changed bool) {
 	return changed
 }
 
-// Values of Entry.Origin before an edit is stamped.
+// Markers that a new edit carries in Entry.Origin until Registry.stamp replaces them with its real origin.
 const (
-	backToFile  = "back to file" // the entry is that of the limits file
-	withoutThen = "without then" // nothing is to follow this temporary override, not even the file's
+	backToFile  = "back to file" // the edit restores the override from the limits file
+	withoutThen = "without then" // no override follows this temporary one, not even that of the limits file
 )
 
-// layerEdits returns the edits of a command as they are stored. An override stands for the whole view of its key, so it replaces
-// the boosts too, and a deleted limit takes its layers along. The caller holds the lock.
+// layerEdits converts the edits of a command to the form in which they are stored. A temporary override becomes a boost
+// layer. A permanent override also removes the key's boosts, since users see both as one override. Deleting a limit
+// also deletes its bans, grants and boosts. The caller holds the lock.
 func (r *Registry) layerEdits(proposed []Entry) []Entry {
 	var edits []Entry
 	find := r.set.aliasFinder()
@@ -174,7 +184,9 @@ func (r *Registry) layerEdits(proposed []Entry) []Entry {
 			}
 			below := cmp.Or(find(e.ID), r.set.lastWritten(e.ID), &Entry{Terms: Terms{Deleted: true}})
 			if boosts != nil && below.Terms == e.Terms {
-				continue // it only ends the boosts, and a limits file stays in charge
+				// The command only ends the boosts. Leave the stored override untouched, so that the limits file can
+				// still change it.
+				continue
 			}
 		}
 		edits = append(edits, e)
@@ -262,7 +274,9 @@ func stackBoosts(added Terms, existing []Terms) []Terms {
 	return all
 }
 
-// overrideBelow returns the edit of the override that is to follow e. Without terms, that is the one of the file, if any.
+// overrideBelow returns the edit that stores the override which applies after the temporary override e expires. That is
+// wanted if it is not nil, or else the file's override inFile if it is permanent and still valid. Otherwise the edit
+// deletes the override.
 func (l *limit) overrideBelow(e *Entry, wanted *Terms, inFile *Entry) Entry {
 	switch {
 	case wanted != nil:
@@ -278,7 +292,8 @@ func (l *limit) accepts(e *Entry) bool {
 	return e != nil && e.fits(&l.entry.Terms) && l.catalog.checkOverride(&e.Terms, &l.entry.Terms) == nil
 }
 
-// retentionOf returns how long after its end a boost is remembered. Until its buckets are full, they need the time of that end.
+// retentionOf returns how long the temporary override t must be kept after it has expired. Buckets need its expiry time
+// to refill correctly until they are full again.
 func (l *limit) retentionOf(t *Terms) time.Duration {
 	const longest = 31 * 24 * time.Hour
 	if l == nil || l.rule == nil {
@@ -291,11 +306,12 @@ func (l *limit) retentionOf(t *Terms) time.Duration {
 	case fill == bucket.Never || fill > longest/2:
 		return longest
 	default:
-		return 2 * fill // the deepest debt
+		return 2 * fill // the time to refill a bucket from its largest possible debt
 	}
 }
 
-// Callers see one override for each key, as it is at present: its first boost, with the permanent override in then.
+// The functions below hide boosts from callers, who see one override per key: the temporary override that currently
+// applies, with the permanent one in its field then.
 
 // Entries returns all limits that are not deleted, sorted by name, each followed by its overrides, sorted by
 // key.
@@ -304,7 +320,7 @@ func (s *Set) Entries() iter.Seq[*Entry] { return s.each(s.EntriesOf) }
 // EntriesOf returns a limit and its overrides, or nothing if it is not defined.
 func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 	return func(yield func(*Entry) bool) {
-		var unattached []*Entry // boosts without an override below, sorted
+		var unattached []*Entry // temporary overrides of keys that have no stored override, sorted by key
 		if boosts := s.Layers(name, boost); boosts != nil {
 			l, attached := s.limits[name], map[*Entry]bool{}
 			for key, o := range l.overrides.all {
@@ -339,13 +355,14 @@ func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 // Find returns the limit or override with this ID, or nil if there is none.
 func (s *Set) Find(id ID) *Entry { return s.view(id, s.stored(id)) }
 
-// viewFinder is finder for what Find returns.
+// viewFinder returns a function like Find that also finds an override by another form of its key (see aliasFinder).
 func (s *Set) viewFinder() func(ID) *Entry {
 	find := s.aliasFinder()
 	return func(id ID) *Entry { return s.view(id, find(id)) }
 }
 
-// view returns what callers see of an ID with this stored entry, which may be nil.
+// view returns the entry that callers see for an ID: the stored entry, which may be nil, combined with the key's
+// temporary overrides.
 func (s *Set) view(id ID, stored *Entry) *Entry {
 	l := s.limits[id.Limit]
 	if id.Key == "" || l == nil || l.rule == nil {
@@ -363,7 +380,7 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 	switch {
 	case len(boosts) > 0:
 	case stored == nil || stored.Origin != FromCommand:
-		return stored // an expired one stays as long as it is in its file
+		return stored // an expired override stays visible as long as it is in the limits file
 	default:
 		return stored.unexpired(s.Now())
 	}
@@ -388,7 +405,8 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 	return &e
 }
 
-// unexpired returns an entry, or after its expiry what follows it, or nil.
+// unexpired returns e if it has not expired. Otherwise it returns the override in its field then, or nil if there is
+// none.
 func (e *Entry) unexpired(now time.Time) *Entry {
 	if !e.Expired(now) {
 		return e
@@ -402,10 +420,12 @@ func (e *Entry) unexpired(now time.Time) *Entry {
 	return &next
 }
 
-// Resumed returns the longer temporary overrides that apply, in this order, between the expiry of an override and its then.
+// Resumed returns the earlier temporary overrides that resume when this one expires, because they last longer. They
+// apply in the order of the slice, and the override in the field then applies after them.
 func (t *Terms) Resumed() []Terms { return t.Extras.boosts(0) }
 
-// asWritten returns the terms without those that are resumed, which no file or command names.
+// asWritten returns the terms without the list that Resumed returns. No file or command contains that list, so it must
+// not count when terms are compared with one.
 func (t Terms) asWritten() Terms {
 	if x := t.Extras.Terms(); x.Boosts != "" {
 		x.Boosts = ""
@@ -414,8 +434,9 @@ func (t Terms) asWritten() Terms {
 	return t
 }
 
-// Expire forgets the layers that have ended, and gives each key whose stored override has expired what follows that. Checks
-// depend on it only if the clock of this machine is wrong. Call it every few seconds.
+// Expire discards expired bans, grants and temporary overrides. If a command has stored a temporary override in the
+// form for older nodes, Expire replaces it with the override that follows it. Checks notice an expiry without this
+// call, unless this machine's clock is wrong. Call it every few seconds.
 func (r *Registry) Expire() {
 	r.syncClock()
 	r.mu.Lock()
@@ -446,10 +467,12 @@ func (r *Registry) Expire() {
 		r.publish(next)
 	}
 	if len(edits) > 0 {
-		r.install(r.set.withStoredKeys(edits)) // every node makes the same edits, so none is sent
+		r.install(r.set.withStoredKeys(edits)) // every node derives the same edits by itself, so they are not sent
 	}
 }
 
+// trackExpiry lowers l.expires to the expiry of an override from a command, so that Registry.Expire knows when it has
+// work.
 func (l *limit) trackExpiry(e *Entry) {
 	if e.Origin == FromCommand && e.Extras != (Extras{}) {
 		if at := e.Extras.expiry(); at != 0 {
@@ -458,8 +481,9 @@ func (l *limit) trackExpiry(e *Entry) {
 	}
 }
 
-// successors returns the edits that replace the expired overrides which commands have stored beside older nodes. Their versions
-// are just above, so they yield to any command that this node has not received yet.
+// successors returns the edits that replace expired overrides with whatever follows them. It handles the overrides that
+// commands stored with an expiry because older nodes did not support boosts. Each edit has the next higher version, so
+// it loses to any command that this node has not received yet.
 func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 	l.expires = 0
 	for _, o := range l.overrides.all {
@@ -486,8 +510,9 @@ func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 	return edits
 }
 
-// isEarlySuccessor reports whether an edit is the successor of an override that is still in force, from a node whose clock is ahead.
-// This node makes the same edit when the time has come.
+// isEarlySuccessor reports whether e replaces the temporary override old as expired, although old is still in force
+// here. Such an edit comes from a node whose clock is ahead. It is ignored, since this node makes the same edit when
+// old expires.
 func (e *Entry) isEarlySuccessor(old *Entry, now time.Time) bool {
 	if e.Version != old.Version+1 {
 		return false

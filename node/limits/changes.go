@@ -11,12 +11,12 @@ import (
 // A Change is the difference that a command makes to one limit or override.
 type Change struct {
 	ID
-	Before, After *Entry // nil if the entry is created, or deleted
-	Dormant       bool   // Before is a dormant override
+	Before, After *Entry // Before is nil if the entry is created, and After if it is deleted
+	Dormant       bool   // Before is an override whose limit was missing or had another kind
 }
 
-// Preview returns the changes that Apply would make now, sorted by ID, or the error that it would return. Dormant
-// overrides that would apply again are among them. It changes nothing.
+// Preview is a dry run of Apply. It returns the changes that Apply would make now, sorted by ID, or the error that it
+// would return. The changes include dormant overrides (see [Set.Dormant]) that would apply again.
 func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 	wanted, err := r.parse(file)
 	if err != nil {
@@ -45,7 +45,8 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 	return changes, nil
 }
 
-// changesOf compares a limit and its overrides in two sets. A key that only becomes a digest is no change.
+// changesOf compares a limit and its overrides in two sets. Replacing a key with its digest, as happens when the limit
+// becomes secret, does not count as a change.
 func changesOf(name string, current, next *Set, findNext func(ID) *Entry) (changes []Change) {
 	existed := map[ID]bool{}
 	for before := range current.EntriesOf(name) {
@@ -73,17 +74,17 @@ func changesOf(name string, current, next *Set, findNext func(ID) *Entry) (chang
 	return changes
 }
 
-// Observed returns a view of the registry that passes the changes of each edit made through it to observe, sorted by
-// ID. Their keys are as LoggedKey returns them. observe is called without a lock, before other nodes get
-// the edit.
+// Observed returns a view of the registry that calls observe with the changes of each edit made through that view,
+// sorted by ID. Their keys are safe to log (see [Set.LoggedKey]). observe is called without a lock, before the edit is
+// sent to other nodes.
 func (r *Registry) Observed(observe func([]Change)) *Registry {
 	view := *r
 	view.observe = observe
 	return &view
 }
 
-// changesBy returns the changes of edits that have turned one set into another. Unlike changesOf, it does not visit
-// other overrides, of which there may be a million.
+// changesBy returns the changes that edits made when they turned the set before into the set after. Unlike changesOf,
+// it visits only the edited overrides, since a limit may have a million.
 func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 	findBefore := before.viewFinder()
 	findAfter := after.viewFinder()
@@ -103,7 +104,8 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 			if old := before.lastWritten(e.ID); c.Before == nil && e.Key != "" && old != nil && l.isDormant(old) {
 				c.Before, c.Dormant = old, true
 			}
-			// A key may have several edits: for its boosts, and to delete other spellings.
+			// Report each key once. One command may make several edits for it: one for its temporary overrides, and
+			// deletions of other spellings of the key.
 			shown := cmp.Or(c.Before, c.After)
 			unchanged := c.Before != nil && c.After != nil && *c.Before == *c.After
 			if shown == nil || seen[shown.ID] || unchanged {
@@ -114,9 +116,10 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 		if c.Before == nil && c.After == nil {
 			continue
 		}
-		c.Key = after.LoggedKey(c.Limit, before.LoggedKey(c.Limit, c.Key)) // the same edit may change the limit
+		// Hash the key if either set requires it, since the same command may turn secret on or off.
+		c.Key = after.LoggedKey(c.Limit, before.LoggedKey(c.Limit, c.Key))
 		if c.Dormant && l.rule == nil {
-			c.Key = storedKey("", true, c.Key) // the limit is gone, and may have had credentials as keys
+			c.Key = storedKey("", true, c.Key) // the limit no longer exists, and its keys may have been credentials
 		}
 		changes = append(changes, c)
 	}
@@ -127,7 +130,7 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 	return changes
 }
 
-// Dropped describes each setting that a change removes, rather than giving it another value.
+// Dropped describes each setting that the change removes, as opposed to those that it gives another value.
 func (c *Change) Dropped() (all []string) {
 	switch {
 	case c.Before == nil:
@@ -173,13 +176,15 @@ func (c *Change) Dropped() (all []string) {
 	return all
 }
 
-// cutsShort reports whether a grant has fewer tokens than the one that it replaces, or ends more than a minute earlier.
+// cutsShort reports whether the grant e has fewer tokens than the one that it replaces, or expires more than a minute
+// earlier.
 func (e *Entry) cutsShort(before *Entry) bool {
 	fewerTokens := e.Extras.fields().grant < before.Extras.fields().grant
 	endsEarlier := cmp.Or(e.Extras.expiry(), forever) < cmp.Or(before.Extras.expiry(), forever)-int64(time.Minute)
 	return fewerTokens || endsEarlier
 }
 
+// droppedFields describes the fields and plans that before has and after lacks.
 func droppedFields(before, after *Terms) (all []string) {
 	was, is := before.fields(), after.fields()
 	for f := range Fields(InLimit | InOverride) {

@@ -24,8 +24,8 @@ func (e *NotDefinedError) Error() string {
 	return fmt.Sprintf("limit %q has no override for the key %s", e.Limit, quote(e.Key))
 }
 
-// PutLimit creates or replaces a limit. The body has the fields of the limits file, in JSON or YAML.
-// Overrides that the body does not name stay. Edits carry the name of who made them, unless by is "".
+// PutLimit creates or replaces a limit. The body has the fields of the limits file, in JSON or YAML. Overrides that the
+// body does not name are kept. by is recorded as the author of the edit, and may be "".
 func (r *Registry) PutLimit(by, name string, body []byte) error {
 	if !ValidName(name) || slices.Contains(reserved, name) {
 		return fmt.Errorf("%s cannot name a limit: %s, and neither inline nor unknown", quote(name), nameAllowed)
@@ -48,14 +48,15 @@ func (r *Registry) PutLimit(by, name string, body []byte) error {
 // takes missing fields from the limit.
 func (r *Registry) PutOverride(by string, id ID, body []byte) error {
 	read := r.newParser()
-	root := read.body(body) // before the lock is taken, since a long body takes time
+	root := read.body(body) // parse before taking the lock, since a long body takes time
 	return r.putOverride(by, id, func(p *parser, _ *Set) (*yaml.Node, error) {
 		*p = *read
 		return root, nil
 	})
 }
 
-// putOverride is PutOverride for a body that may depend on the present limits. Without a root, the parser's entries are the edits.
+// putOverride implements PutOverride and PatchOverride. The function body runs under the lock, so it can depend on the
+// current limits. It returns the YAML of the override, or nil if it has put the edits into p.entries itself.
 func (r *Registry) putOverride(by string, id ID, body func(p *parser, current *Set) (root *yaml.Node, err error)) error {
 	if !ValidKey(id.Key) {
 		return fmt.Errorf("%s is not a key: expected 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
@@ -93,7 +94,8 @@ func (r *Registry) newParser() *parser {
 	return p
 }
 
-// body returns the root of a request body that has one limit or override, or nil.
+// body parses a request body that contains one limit or override. It returns the root node, or nil after recording a
+// fault.
 func (p *parser) body(data []byte) *yaml.Node {
 	if len(bytes.TrimSpace(data)) == 0 {
 		p.faults = append(p.faults, Fault{Line: 1, Message: `the body is empty: expected JSON such as {"rate":"10/s","burst":20}`})
@@ -103,7 +105,8 @@ func (p *parser) body(data []byte) *yaml.Node {
 	return p.document(data)
 }
 
-// bodyOverride reads a request body with one override. The request has named its key.
+// bodyOverride reads an override from a request body. The request names the key separately, so a key in the body must
+// match it.
 func (p *parser) bodyOverride(root *yaml.Node, parent *Entry, key string) {
 	last := cutNulls(root, []string{"then"}) != nil
 	f := p.fields(root, "", overrideFields)
@@ -118,7 +121,7 @@ func (p *parser) bodyOverride(root *yaml.Node, parent *Entry, key string) {
 	}
 }
 
-// bodyError returns all faults of a request body as one error. It leaves out their lines, since a body is
+// bodyError joins all faults of a request body into one error, or returns nil. It omits line numbers, since a body is
 // short.
 func (p *parser) bodyError() error {
 	var faults []string
@@ -138,8 +141,9 @@ func (p *parser) bodyError() error {
 	return errors.New(strings.Join(faults, "; "))
 }
 
-// Apply makes an edit of each entry in a limits file that differs from the present one. Other limits and
-// overrides stay, or are deleted if prune is set, also dormant ones. If the file has a fault, nothing changes.
+// Apply makes the limits match a limits file: each limit or override in the file that differs from the current one
+// becomes an edit. Those that the file lacks are kept, unless prune is set, which deletes them along with dormant
+// overrides (see [Set.Dormant]). If the file is invalid, nothing changes.
 func (r *Registry) Apply(by string, file []byte, prune bool) error {
 	wanted, err := r.parse(file)
 	if err != nil {
@@ -159,8 +163,8 @@ func (r *Registry) parse(file []byte) (*Set, error) {
 	return p.set(file)
 }
 
-// Delete removes an override, or a limit with all its overrides, also dormant ones. The limit default becomes the
-// built-in one.
+// Delete removes an override, or a limit with all its overrides, including dormant ones (see [Set.Dormant]). Deleting
+// the limit named default resets it to the built-in parameters.
 func (r *Registry) Delete(by string, id ID) error {
 	return r.command(by, id, func(current *Set) ([]Entry, error) {
 		id := current.Locate(id)
@@ -174,15 +178,16 @@ func (r *Registry) Delete(by string, id ID) error {
 	})
 }
 
-// If returns a view of the registry whose commands fail with the error of a precondition, unless that is nil. It is called with the
-// limits that the command would change, and must not call the registry.
+// If returns a view of the registry whose commands first call precondition with the current limits, and fail with its
+// error if it returns one. precondition runs under the registry's lock, so it must not call the registry.
 func (r *Registry) If(precondition func(*Set) error) *Registry {
 	view := *r
 	view.precondition = precondition
 	return &view
 }
 
-// command is edit for an operator, in its turn. The scope is as for RegistryConfig.Turn.
+// command runs an operator's edit while it holds the cluster-wide lock for scope (see RegistryConfig.Turn). It first
+// merges the latest edits of that scope from other nodes, so that entries sees current data.
 func (r *Registry) command(by string, scope ID, entries func(current *Set) ([]Entry, error)) error {
 	if l := r.Set().limits[scope.Limit]; l != nil && scope.Key != "" {
 		scope.Key = l.layerKey(scope.Key)
@@ -208,8 +213,8 @@ func (r *Registry) command(by string, scope ID, entries func(current *Set) ([]En
 	})
 }
 
-// PatchOverride changes those fields of an override that the body names, as Spec.Amend describes. It creates the override if there
-// is none, and deletes it if no field is left. null removes a field.
+// PatchOverride changes only the fields of an override that the body names, as [Spec.Amend] describes. A null value
+// removes a field. The override is created if it does not exist, and deleted if no field is left.
 func (r *Registry) PatchOverride(by string, id ID, body []byte) error {
 	p := r.newParser()
 	var patch Spec
@@ -247,7 +252,8 @@ func (r *Registry) PatchOverride(by string, id ID, body []byte) error {
 	})
 }
 
-// cutNulls removes those of some members from a mapping whose value is null, and returns their names.
+// cutNulls removes the fields from the YAML mapping n that are listed in names and have the value null. It returns the
+// names of the removed fields.
 func cutNulls(n *yaml.Node, names []string) (cut []string) {
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); {
 		if name := n.Content[i].Value; n.Content[i+1].ShortTag() == "!!null" && slices.Contains(names, name) {
@@ -259,7 +265,7 @@ func cutNulls(n *yaml.Node, names []string) (cut []string) {
 	return cut
 }
 
-// deletions returns the edits that delete a limit with its overrides, or one override with its aliases.
+// deletions returns the edits that delete a limit with all its overrides, or one override under all forms of its key.
 func deletions(current *Set, id ID) []Entry {
 	e := Entry{ID: id, Terms: Terms{Deleted: true}}
 	if id == (ID{Limit: DefaultName}) {
@@ -274,7 +280,8 @@ func deletions(current *Set, id ID) []Entry {
 	if id.Key == "" {
 		keys = slices.Collect(l.overrides.keys)
 	} else if usual != id.Key {
-		entries = append(entries, Entry{ID: ID{id.Limit, usual}, Terms: Terms{Deleted: true}}) // see limit.newest
+		// Also delete the canonical spelling, since only that deletion overrides other nodes' files (see limit.newest).
+		entries = append(entries, Entry{ID: ID{id.Limit, usual}, Terms: Terms{Deleted: true}})
 	}
 	for _, key := range keys {
 		if key != id.Key && key != usual && !l.overrides.get(key).entry.Deleted {
@@ -284,7 +291,7 @@ func deletions(current *Set, id ID) []Entry {
 	return entries
 }
 
-// deletionsOfMissing returns the edits that delete all present entries which are among from but not in the set to.
+// deletionsOfMissing returns the edits that delete each entry of from that the set to lacks.
 func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 	var entries []Entry
 	find := to.aliasFinder()
@@ -298,7 +305,8 @@ func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 	return entries
 }
 
-// editsToApply returns the edits that give the set now the entries of the set wanted, and with prune no others.
+// editsToApply returns the edits that make the set current contain the entries of the set wanted. With prune, they also
+// delete all other entries.
 func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
 		old, is := current.Find(e.ID), e.unexpired(current.Now())
@@ -317,9 +325,9 @@ func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	return entries
 }
 
-// leftoverDeletions returns the edits that delete old overrides of a limit that is made again after a command deleted it.
-// Another node may have made such an override at the moment of the deletion. It was not visible since, and
-// must not come back.
+// leftoverDeletions returns the edits that delete stale overrides when a limit is created again after a command deleted
+// it. Another node may have added an override concurrently with that deletion. The override has been invisible since,
+// and must not reappear.
 func leftoverDeletions(current *Set, proposed []Entry) []Entry {
 	wanted := map[ID]bool{}
 	for i := range proposed {
@@ -340,12 +348,13 @@ func leftoverDeletions(current *Set, proposed []Entry) []Entry {
 	return entries
 }
 
-// unwantedDormant returns the edits that delete the dormant overrides which are not in the set wanted.
+// unwantedDormant returns the edits that delete the dormant overrides (those whose limit is missing or has another
+// kind) that the set wanted lacks.
 func unwantedDormant(current, wanted *Set) (entries []Entry) {
 	find := wanted.aliasFinder()
 	for name := range current.Dormant() {
 		if whole := (ID{Limit: name}); find(whole) == nil {
-			if current.stored(whole) == nil { // a limit in force is deleted with all its overrides anyway
+			if current.stored(whole) == nil { // if the limit exists, pruning it already deletes all its overrides
 				entries = append(entries, deletions(current, whole)...)
 			}
 			continue

@@ -15,11 +15,11 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-// These names have a meaning of their own.
+// Limit names with a special meaning.
 const (
-	DefaultName = "default" // the limit of a check that names none
-	InlineName  = "inline"  // stands for limits that checks bring along
-	UnknownName = "unknown" // stands for limits that are not defined
+	DefaultName = "default" // the limit that applies to a check that names no limit
+	InlineName  = "inline"  // the label for limits that a check defines inline
+	UnknownName = "unknown" // the label for limits that a check names but that are not defined
 )
 
 // reserved names cannot be given to a limit. Metrics and logs use them for limits without a name.
@@ -31,39 +31,42 @@ type ID struct {
 	Key   string `json:"key,omitempty"` // "" for the limit itself
 }
 
-// Terms are the settings of a limit or an override, as its author wrote them. They can be compared with ==.
-// Booleans are paired to save padding. Nodes of all releases hash the JSON, so fields that occur together keep their order.
+// Terms are the parameters and settings of a limit or an override, in the form in which they are stored. They can be
+// compared with ==.
+//
+// Booleans are adjacent to save padding. Nodes of all releases hash the JSON encoding, so fields that can be set
+// together must keep their order.
 type Terms struct {
 	Deleted   bool   `json:"deleted,omitempty"`   // the limit or override was deleted; all other fields are empty
 	Unlimited bool   `json:"unlimited,omitempty"` // every check is allowed
 	Rate      string `json:"rate,omitempty"`      // see ParseRate; "" if unlimited or if the burst is 0
-	Burst     int64  `json:"burst,omitempty"`     // tokens
+	Burst     int64  `json:"burst,omitempty"`     // bucket capacity in tokens
 
-	// In place of rate and burst:
+	// Other kinds of limit set one of these fields instead of Rate and Burst.
 	Quota      string `json:"quota,omitempty"`      // such as 10000/day
-	Concurrent int64  `json:"concurrent,omitempty"` // checks at the same time
+	Concurrent int64  `json:"concurrent,omitempty"` // number of slots of a concurrency limit
 	Window     string `json:"window,omitempty"`     // such as 5/15m
 
 	// The fields below are for limits only, not for overrides.
 
-	OnFailure string `json:"on_failure,omitempty"` // "" for the policy of the node that is asked
-	Identify  string `json:"identify,omitempty"`   // canonical name of the header that tells clients apart; "" for their IP
+	OnFailure string `json:"on_failure,omitempty"` // failure policy; "" for the default of the node that gets the check
+	Identify  string `json:"identify,omitempty"`   // canonical name of the header with the client's key; "" to use its IP address
 	Shadow    bool   `json:"shadow,omitempty"`
 	Secret    bool   `json:"secret,omitempty"`   // keys are credentials, and are replaced with digests
-	Timezone  string `json:"timezone,omitempty"` // of a quota; "" for UTC
-	Hold      string `json:"hold,omitempty"`     // of a concurrent limit, such as 10m; "" for a minute
+	Timezone  string `json:"timezone,omitempty"` // time zone of a quota's periods; "" for UTC
+	Hold      string `json:"hold,omitempty"`     // time after which an unreleased slot expires, such as 10m; "" for a minute
 
-	Extras Extras `json:"extras,omitzero"` // of limits and overrides
+	Extras Extras `json:"extras,omitzero"` // rarely used fields, for both limits and overrides
 }
 
-// builtIn is the limit default, unless a file or a command defines it.
+// builtIn has the parameters of the limit named default, unless a file or a command defines that limit.
 var builtIn = Terms{Rate: "1/s", Burst: 10}
 
-// defaultHold is how long a check holds its place at most, unless the limit says otherwise.
+// defaultHold is the time after which an unreleased slot of a concurrency limit expires, unless the limit sets hold.
 const defaultHold = time.Minute
 
-// parseLimit returns the limit for buckets that follow these terms. Of are the terms of the limit that they belong to:
-// overrides have its time zone, and its hold.
+// parseLimit converts the terms to the bucket.Limit that buckets enforce. parent has the terms of the enclosing limit,
+// from which an override or a plan inherits the time zone and the hold. For a limit, parent is t itself.
 func (t *Terms) parseLimit(parent *Terms) (bucket.Limit, error) {
 	switch {
 	case t.Unlimited || t.Deleted:
@@ -101,13 +104,14 @@ func (t *Terms) bucketLimit(parent *Terms) bucket.Limit {
 	return l
 }
 
-// withOptions returns a limit with those options of the terms that apply to it.
+// withOptions returns l with the max_wait and lockout of the terms, as far as its kind of limit supports them.
 func (t *Terms) withOptions(l bucket.Limit) bucket.Limit {
-	l, _ = l.WithOptions(t.Extras.options().For(l)) // For leaves only options that l accepts
+	l, _ = l.WithOptions(t.Extras.options().For(l)) // cannot fail, since For drops the options that l does not support
 	return l
 }
 
-// kindOf returns the field that says how much is allowed, or "" if the terms fit any other kind.
+// kindOf returns the kind of limit: "rate", "quota", "window" or "concurrent". It returns "" for terms without a kind,
+// such as unlimited or a plain burst of 0, which are compatible with every kind.
 func (t *Terms) kindOf() string {
 	switch {
 	case t.Quota != "":
@@ -122,15 +126,16 @@ func (t *Terms) kindOf() string {
 	return ""
 }
 
-// kindNouns are the kinds for messages.
+// kindNouns maps each result of Terms.kindOf to its wording in error messages.
 var kindNouns = map[string]string{"rate": "rate", "quota": "quota", "window": "window", "concurrent": "number of concurrent checks"}
 
-// fits reports whether an override with these terms can belong to a limit with others.
+// fits reports whether an override with these terms is of a kind that is compatible with its limit, whose terms are
+// parent.
 func (t *Terms) fits(parent *Terms) bool { return kindsFit(t.kindOf(), parent.kindOf()) }
 
 func kindsFit(a, b string) bool { return a == b || a == "" || b == "" }
 
-// String returns how much the terms allow, for logs and people.
+// String describes the parameters for logs and messages, such as "10/s, burst 20".
 func (t *Terms) String() string {
 	switch {
 	case t.Deleted:
@@ -153,6 +158,7 @@ func (t *Terms) String() string {
 	return fmt.Sprintf("%s, burst %d", t.Rate, t.Burst)
 }
 
+// parameters is like String, but also names the kind of a rate, as in "rate 10/s, burst 20".
 func (t *Terms) parameters() string {
 	if t.Rate != "" && !t.Unlimited {
 		return "rate " + t.String()
@@ -160,7 +166,7 @@ func (t *Terms) parameters() string {
 	return t.String()
 }
 
-// describeKind continues "the limit" in an error about an option.
+// describeKind returns a phrase such as "is unlimited" or "has a quota", which follows "the limit" in an error message.
 func (t *Terms) describeKind() string {
 	switch kind := t.kindOf(); {
 	case t.Unlimited:
@@ -174,56 +180,61 @@ func (t *Terms) describeKind() string {
 	}
 }
 
-// Origins of entries.
+// The values of Entry.Origin, which says where an entry was defined.
 const (
 	FromNobody  = "built-in"
 	FromFile    = "file"
 	FromCommand = "command"
 )
 
-// An Entry is a limit or an override, and where it comes from. A deleted one is kept as an Entry too.
+// An Entry is a limit or an override together with its version and origin. A deletion is stored as an Entry too (a
+// tombstone).
 type Entry struct {
 	ID
 	Terms
-	// Version decides between two entries with the same ID: the higher one counts. It is 0 for entries that a
-	// node has read from its own file at its start.
+	// Version orders entries with the same ID: the higher one wins. It is 0 for entries that a node has read from its
+	// own limits file at startup.
 	Version uint64 `json:"version,omitempty"`
 	Origin  string `json:"origin,omitempty"`
 	Node    string `json:"node,omitempty"` // id of the node that made the edit
-	Time    int64  `json:"time,omitempty"` // of the edit, in Unix seconds by RegistryConfig.Now of that node; see Rule.Since
-	By      string `json:"by,omitempty"`   // name of the token of who made it, if there was one; only informs
-	// Earlier has fingerprints of the terms that limits files had for this ID before, the oldest first.
+	Time    int64  `json:"time,omitempty"` // when the edit was made, in Unix seconds by that node's RegistryConfig.Now; see Rule.Since
+	By      string `json:"by,omitempty"`   // name of the access token that made the edit, if any; informational only
+	// Earlier has fingerprints of the terms that earlier limits files had for this ID, oldest first. They reveal when a
+	// file is rolled back.
 	Earlier string `json:"earlier,omitempty"`
-	// Displaced has the terms of a command that this edit of a file has replaced: see displacedBy.
+	// Displaced is set if this edit came from a limits file and replaced a command's entry. It has the command's terms,
+	// so that they can be restored if the file is rolled back.
 	Displaced string `json:"displaced,omitempty"`
 }
 
 func byID(a, b *Entry) int { return cmp.Or(cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) }
 
-const maxByBytes = 64 // bytes of Entry.By
+const maxByBytes = 64 // maximum length of Entry.By
 
-// replaces reports whether e counts instead of old. Two nodes may have drawn the same version for edits at
-// the same moment. All nodes must then choose the same edit.
+// replaces reports whether e wins over old. The higher version wins. Concurrent edits on two nodes may have the same
+// version, so ties are broken by content, which makes all nodes choose the same edit.
 func (e *Entry) replaces(old *Entry) bool {
-	if e.Version != old.Version || *e == *old { // most entries arrive repeatedly, so they skip the slow comparison
+	if e.Version != old.Version || *e == *old { // fast path: most entries that arrive are already known
 		return e.Version > old.Version
 	}
 	if e.Deleted != old.Deleted && bucket.IsDigest(e.Key) {
-		return old.Deleted // one edit has replaced the override for a digest with one for its key, or the reverse
+		// One command has moved the override from a digest to the plaintext key, or the reverse. Its deletion must
+		// lose.
+		return old.Deleted
 	}
 	return e.encoded() > old.encoded()
 }
 
-// encoded returns all fields of an entry as text, to compare and to hash it.
+// encoded returns the JSON encoding of an entry, which is used to compare and to hash entries.
 func (e *Entry) encoded() string {
 	text, _ := json.Marshal(e) // cannot fail for this type
 	return string(text)
 }
 
-// maxVersion is the highest whole number that every JSON reader keeps exactly.
+// maxVersion is the highest version of an entry: the largest integer that every JSON parser represents exactly.
 const maxVersion = 1<<53 - 1
 
-// validate checks an edit that another node has sent.
+// validate returns an error if an entry from another node or a journal is invalid.
 func (e *Entry) validate() error {
 	_, err := e.parseLimit(&e.Terms)
 	policy := error(nil)
@@ -290,10 +301,12 @@ func (e *Entry) validateScope() error {
 	return nil
 }
 
-// isRemoval reports whether an edit deletes its ID, or returns the limit default to the built-in terms.
+// isRemoval reports whether an edit deletes a limit or an override, or resets the limit named default to its built-in
+// parameters.
 func (e *Entry) isRemoval() bool { return e.Deleted || e.Origin == FromNobody }
 
-// hash returns the part of an entry in Digest: 0 if it is not an edit but was read at the start.
+// hash returns the entry's contribution to Registry.Digest. It is 0 for an entry that was only read from this node's
+// file at startup, since those are not replicated.
 func (e *Entry) hash() uint64 {
 	if e.Version == 0 {
 		return 0

@@ -17,11 +17,11 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-// ExtraTerms are the terms for plans, billing, expiry, reservations and lockouts.
+// ExtraTerms are the less common fields of an entry: plans, billing, expiry, reservations, lockouts, bans and grants.
 type ExtraTerms struct {
-	// Of limits:
-	Plans     string `json:"plans,omitempty"`     // see ParsePlans
-	PlanFrom  string `json:"plan_from,omitempty"` // canonical name of a header
+	// Fields of limits.
+	Plans     string `json:"plans,omitempty"`     // a JSON object; see ParsePlans
+	PlanFrom  string `json:"plan_from,omitempty"` // canonical name of the header in which gateways send the plan
 	KeepUsage string `json:"keep_usage,omitempty"`
 	MaxWait   string `json:"max_wait,omitempty"`
 	Lockout   string `json:"lockout,omitempty"`
@@ -29,17 +29,17 @@ type ExtraTerms struct {
 
 	AnchorDay int64 `json:"anchor_day,omitempty"`
 
-	// Of overrides:
+	// Fields of overrides. AnchorDay is valid for both limits and overrides.
 	Plan     string `json:"plan,omitempty"`
 	Expires  string `json:"expires,omitempty"`  // RFC 3339, in UTC
-	Then     string `json:"then,omitempty"`     // see Spec.Then
-	Inherits bool   `json:"inherits,omitempty"` // the override has no numbers of its own
+	Then     string `json:"then,omitempty"`     // the override that applies after the expiry, as a JSON object
+	Inherits bool   `json:"inherits,omitempty"` // the override has no parameters of its own, and uses those of its limit or plan
 
-	// Of layers, which have Expires too:
-	Layer     string `json:"layer,omitempty"`      // Ban, Grant or a boost
-	Grant     int64  `json:"grant,omitempty"`      // tokens
-	Boosts    string `json:"boosts,omitempty"`     // a JSON list of Terms; in an override, see Terms.Resumed
-	KeptUntil int64  `json:"kept_until,omitempty"` // Unix seconds at which the layer can be forgotten; 0 for never
+	// Fields of bans, grants and temporary overrides (layers), which also use Expires.
+	Layer     string `json:"layer,omitempty"`      // Ban, Grant, or "boost" for temporary overrides
+	Grant     int64  `json:"grant,omitempty"`      // tokens that a grant adds to the quota
+	Boosts    string `json:"boosts,omitempty"`     // temporary overrides as a JSON list of Terms; see also Terms.Resumed
+	KeptUntil int64  `json:"kept_until,omitempty"` // Unix seconds at which nodes may discard the entry; 0 for never
 }
 
 // Extras holds ExtraTerms in a single pointer, so that overrides without any, of which there may be a million, stay
@@ -153,10 +153,10 @@ func (e Extras) Terms() ExtraTerms {
 	}
 }
 
-// MarshalJSON writes the terms.
+// MarshalJSON encodes the fields as ExtraTerms.
 func (e Extras) MarshalJSON() ([]byte, error) { return json.Marshal(e.Terms()) }
 
-// UnmarshalJSON reads the terms.
+// UnmarshalJSON decodes ExtraTerms.
 func (e *Extras) UnmarshalJSON(data []byte) error {
 	var x ExtraTerms
 	err := json.Unmarshal(data, &x)
@@ -199,20 +199,21 @@ func (e Extras) keptUntil() int64 {
 // nanoseconds. The caller may modify the slice.
 func (e Extras) boosts(at int64) (all []Terms) {
 	if text := e.fields().boosts; text != "" {
-		_ = json.Unmarshal([]byte(text), &all) // validateBoosts has accepted the text; see parsedExtras.boosts
+		_ = json.Unmarshal([]byte(text), &all) // cannot fail, since validateBoosts has accepted the text
 	}
 	return slices.DeleteFunc(all, func(t Terms) bool { return t.Expired(time.Unix(0, at)) })
 }
 
+// inherits reports whether an override has no parameters of its own, and uses those of its limit or plan.
 func (t *Terms) inherits() bool { return t.Extras.fields().inherits }
 
-// Expired reports whether an override has stopped applying by a time.
+// Expired reports whether an override, a ban or a grant has expired by the time now.
 func (t *Terms) Expired(now time.Time) bool {
 	at := t.Extras.expiry()
 	return at != 0 && at <= now.UnixNano()
 }
 
-// Expiry returns when an override or a layer stops applying, or the zero time.
+// Expiry returns when an override, a ban or a grant expires, or the zero time if it never does.
 func (t *Terms) Expiry() (at time.Time) {
 	if nanos := t.Extras.expiry(); nanos != 0 {
 		at = time.Unix(0, nanos)
@@ -257,14 +258,14 @@ func (e Extras) describe() (parts []string) {
 	return parts
 }
 
-// A key has one override. So that a temporary boost or ban does not end its plan, an override that expires can name the
-// terms that follow it.
-
+// thenAllowed ends an error about the field then. A key has only one override, so a temporary one names in then the
+// override that applies after it expires. Otherwise a temporary change would end the key's plan.
 const thenAllowed = "expected the fields of the override that follows, such as {plan: pro}"
 
+// thenFields are the fields that are valid inside then.
 var thenFields = append(FieldNames(InPlan), "plan", "anchor_day")
 
-// readThen returns the terms in ExtraTerms.Then.
+// readThen parses the JSON in ExtraTerms.Then, which has the override that applies after a temporary one expires.
 func readThen(text string) (t Terms, err error) {
 	var s Spec
 	if err := json.Unmarshal([]byte(text), &s); err != nil || s == (Spec{}) {
@@ -295,7 +296,8 @@ func (t *Terms) thenTerms() *Terms {
 	return nil
 }
 
-// activeAt returns the terms of an override that apply at a time under a limit, or nil if there are none.
+// activeAt returns the terms of an override that apply at a given time: its own until it expires, and afterwards those
+// in its field then, if their kind fits the limit parent. It returns nil if none apply.
 func (t *Terms) activeAt(at time.Time, parent *Terms) *Terms {
 	if !t.Expired(at) {
 		return t
@@ -306,7 +308,8 @@ func (t *Terms) activeAt(at time.Time, parent *Terms) *Terms {
 	return nil
 }
 
-// split returns the temporary and the permanent part of an override at a time, or nil.
+// split returns the temporary and the permanent part of an override. temporary is nil if the override has no expiry or
+// has expired. permanent is nil if it has an expiry and no field then.
 func (t *Terms) split(now time.Time) (temporary, permanent *Terms) {
 	x := t.Extras.Terms()
 	if x.Expires == "" {

@@ -23,23 +23,27 @@ const (
 // A Field describes one setting of a limit. The limits file, the admin API, inline checks over HTTP and the flags of
 // limits set all take their fields from one table, which callers must not modify.
 type Field struct {
-	Name  string // in YAML and JSON
+	Name  string // the field's name in YAML and JSON
 	Scope Scope
-	// Kind is the name of the field that selects the kind of limit to which this one belongs. Fields of different kinds
-	// exclude each other. It is "" for a field that is valid with every kind.
+	// Kind is the kind of limit that the field belongs to: burst belongs to "rate", and timezone to "quota". Fields of
+	// different kinds exclude each other. Kind is "" for a field that is valid with every kind.
 	Kind string
 	Of   func(*Spec) Value
 
-	Usage       string   // of the flag; a word in backquotes names its value
-	Allowed     string   // ends an error about the value
+	Usage       string   // help text of the flag; a word in backquotes names its value
+	Allowed     string   // describes the valid values at the end of an error message
 	Choices     []string // all valid values, if there are few
-	Unset       string   // a further choice of the flag, which removes the field
-	Completions []string // what shells offer if there are no Choices
+	Unset       string   // an additional flag value that removes the field
+	Completions []string // shell completions, used if there are no Choices
 
-	noun      string                                 // for errors, such as "a rate"
-	canonical func(string) (string, error)           // returns the spelling that older nodes parse; nil if there is only one
-	store     func(*Spec, *Terms) error              // for a field without a Kind; Amount.terms stores the others
-	extra     func(*Spec, *ExtraTerms, *Terms) error // in place of store; it gets the valid terms of the limit
+	// noun names the type of the value in errors, such as "a rate".
+	noun string
+	// canonical converts a value to the spelling that older nodes parse. It is nil if there is only one spelling.
+	canonical func(string) (string, error)
+	// store validates a field without a Kind and copies it to Terms. Amount.terms handles the fields with a Kind.
+	store func(*Spec, *Terms) error
+	// extra replaces store for a field of ExtraTerms. Its last argument has the validated terms of the limit.
+	extra func(*Spec, *ExtraTerms, *Terms) error
 }
 
 const everywhere = InLimit | InOverride | InCheck | InPlan
@@ -214,7 +218,8 @@ func FieldNames(in Scope) (names []string) {
 	return slices.Clip(names)
 }
 
-// isCollection reports whether the field has any number of entries, so that none is the same as no field.
+// isCollection reports whether the field is a list or a mapping, for which an empty value means the same as an absent
+// field.
 func (f *Field) isCollection() bool { return f.Name == "plans" || f.Name == "notify_at" }
 
 // Flag returns the name of the field's flag, without the leading dashes.
@@ -226,7 +231,7 @@ func orList(words []string) string {
 	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
 
-// AnchorDaysAllowed ends an error about a billing day.
+// AnchorDaysAllowed describes the valid billing days, for the end of an error message.
 const AnchorDaysAllowed = "expected a day of the month from 1 to 31"
 
 const (
@@ -254,7 +259,8 @@ func storeLockout(s *Spec, x *ExtraTerms, parent *Terms) error {
 	return err
 }
 
-// canHave reports whether a limit can have these options. A rate keeps them while a burst of 0 denies everything.
+// canHave reports whether a limit with these terms supports the options o. A rate with a burst of 0 is treated like any
+// other rate, so that it can keep its options while it is blocked.
 func (t Terms) canHave(o bucket.Options) bool {
 	if t.Rate != "" {
 		t.Burst = max(t.Burst, 1)
@@ -263,7 +269,7 @@ func (t Terms) canHave(o bucket.Options) bool {
 	return o.For(l) == o
 }
 
-// storePlans stores the plans in one spelling, so that equal plans have equal terms.
+// storePlans validates the plans and stores them in canonical form, so that equivalent plans give equal Terms.
 func storePlans(s *Spec, x *ExtraTerms, parent *Terms) error {
 	plans, err := planTerms(parsePlansOnce(*s.Plans), parent)
 	specs := map[string]Spec{}

@@ -25,36 +25,38 @@ var (
 	overrideFields = slices.Concat([]string{"key"}, FieldNames(InOverride))
 )
 
-// Parse reads a limits file in YAML or JSON. A limit without a failure policy gets onFailure. The limit
-// default is added if the file does not have it. All rules have version 0, the lowest. The error is a
-// *FileError with all faults of the file.
+// Parse reads a limits file in YAML or JSON. onFailure is the failure policy of limits that set none. The limit named
+// default is added if the file lacks it. All rules have version 0, the lowest. The error is a [*FileError] that lists
+// all faults of the file.
 //
-// An override without a rate has the rate of its limit. An override without a burst has as many tokens as its
-// own rate names, or the burst of its limit if it has no rate either. An override may be unlimited, and an
-// override of an unlimited limit may have a rate.
+// An override without a rate inherits the rate of its limit. An override without a burst gets the token count of its
+// own rate, or the burst of its limit if it has no rate either. An override may be unlimited, and an override of an
+// unlimited limit may have a rate.
 func Parse(data []byte, onFailure Policy) (*Set, error) {
 	return ParseFor(data, onFailure, acceptAll)
 }
 
-// ParseFor is Parse for a node that cannot apply every rule. For such a rule keep returns an error.
+// ParseFor is Parse for a node that cannot enforce every rule. keep is called with each rule, and an error from it is
+// reported as a fault of the file.
 func ParseFor(data []byte, onFailure Policy, keep func(*Rule) error) (*Set, error) {
 	return newParser(onFailure, keep).set(data)
 }
 
 func acceptAll(*Rule) error { return nil }
 
+// A parser converts the YAML or JSON of a limits file or a request body to entries, and collects faults and warnings.
 type parser struct {
 	walker
 	onFailure   Policy
 	accept      func(*Rule) error
-	now         time.Time // by which overrides have expired
+	now         time.Time // the time against which expiries are compared
 	entries     []Entry
 	lines       map[string]int // line of each limit by its name
 	warnings    []Fault
-	isJSON      bool // a program wrote the text, so that 20.000 in it is 20; people may mean 20000
-	fromCommand bool // the text came with a command, for which warnOfCredentials gives the advice on secret
+	isJSON      bool // a program probably wrote the text, so 20.000 means 20; a person might mean 20000
+	fromCommand bool // the text is from a command, so warnOfCredentials recommends secret instead of the parser
 
-	catalogTerms Terms // the limit that catalog belongs to
+	catalogTerms Terms // the terms from which catalog was built; see catalogOf
 	catalog      *catalog
 }
 
@@ -62,7 +64,7 @@ func newParser(onFailure Policy, keep func(*Rule) error) *parser {
 	return &parser{onFailure: onFailure, accept: keep, now: time.Now(), lines: map[string]int{}}
 }
 
-// set returns the limits in a limits file.
+// set parses a whole limits file.
 func (p *parser) set(data []byte) (*Set, error) {
 	if root := p.document(data); root != nil {
 		p.file(root)
@@ -94,13 +96,14 @@ func (p *parser) file(root *yaml.Node) {
 	if f != nil && list == nil {
 		p.fault(root, "limits", "is missing: expected a list, [] for none")
 	}
-	// Null is refused here: a file that is cut off after its first line would delete all limits.
+	// A null list is an error. Otherwise a file that is truncated after its first line would delete all limits.
 	for i, n := range p.list(list, "limits") {
 		p.limit(n, fmt.Sprintf("limits[%d]", i), "")
 	}
 }
 
-// limit reads a limit and its overrides. The name is empty, unless the request has named the limit.
+// limit reads a limit and its overrides. name is the name from the request, or "" in a file, where the limit has a name
+// field.
 func (p *parser) limit(n *yaml.Node, path, name string) {
 	f := p.fields(n, path, limitFields)
 	if f == nil {
@@ -157,11 +160,11 @@ func (p *parser) name(n, value *yaml.Node, path string) string {
 	return name
 }
 
-// overrideKeys are the keys of one limit that were read so far.
+// overrideKeys tracks the override keys of one limit that have been read so far, to detect duplicates.
 type overrideKeys struct {
 	given     map[string]bool
-	respelled map[string]bool      // canonical spellings of those that were given in another one
-	clients   map[netip.Prefix]int // line of the first override for these addresses
+	respelled map[string]bool      // canonical form of each key that was written in a non-canonical one
+	clients   map[netip.Prefix]int // line of the first override for each network
 }
 
 func (p *parser) override(n *yaml.Node, path string, parent *Entry, keys overrideKeys) {
@@ -192,7 +195,7 @@ func (p *parser) override(n *yaml.Node, path string, parent *Entry, keys overrid
 	p.overrideOf(n, f, path, parent, key)
 }
 
-// overrideOf reads the terms of an override for a key that is known.
+// overrideOf reads the fields of an override whose key the caller has already determined, and adds it to p.entries.
 func (p *parser) overrideOf(n *yaml.Node, f fields, path string, parent *Entry, key string) {
 	if e, ok := p.overrideTerms(n, f, path, parent); ok {
 		e.Key = key
@@ -200,7 +203,8 @@ func (p *parser) overrideOf(n *yaml.Node, f fields, path string, parent *Entry, 
 	}
 }
 
-// overrideTerms returns an override without its key, and reports whether it has terms. They may still have faults.
+// overrideTerms reads all fields of an override except its key. ok is false if no entry could be built. Even if it is
+// true, faults may have been recorded.
 func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, parent *Entry) (e Entry, ok bool) {
 	a, ok := p.spec(f, path)
 	if !ok {
@@ -248,14 +252,15 @@ func (p *parser) key(n, value *yaml.Node, path string) string {
 	return value.Value
 }
 
-// printedAsFloat matches whole numbers such as 12345.0 and 1.2345678e+07.
+// printedAsFloat matches integers that were formatted as floating-point numbers, such as 12345.0 and 1.2345678e+07.
 var printedAsFloat = regexp.MustCompile(`\.0$|[eE]\+[0-9]+$`)
 
 func (p *parser) warn(n *yaml.Node, path, warning string) {
 	p.warnings = append(p.warnings, Fault{n.Line, strings.TrimPrefix(path, "."), warning})
 }
 
-// spec reads the fields of the table, and reports whether those of the amount have the right types.
+// spec reads the fields that fieldTable defines. ok is false if a value has the wrong type, except for fields with a
+// store function, which the remaining validation does not depend on.
 func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 	ok = true
 	for field := range Fields(InLimit | InOverride) {
@@ -269,7 +274,7 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 			*v.Switch = p.boolean(n, path)
 		case v.Number != nil:
 			*v.Number = p.count(n, path, field)
-		case field.isCollection() && isNull(n): // its last entry may be commented out
+		case field.isCollection() && isNull(n): // null counts as empty, since all its entries may be commented out
 		case field.Name == "plans":
 			*v.Text = p.plans(n, path)
 		case field.Name == "notify_at" && n.Kind == yaml.SequenceNode:
@@ -283,14 +288,15 @@ func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 		case n.Kind != yaml.ScalarNode, field.Kind == "" && n.ShortTag() == "!!null":
 			p.fault(n, path, "is not %s: %s", field.noun, field.Allowed)
 		default:
-			*v.Text = &n.Value // also if it is a number to YAML, as 0 is
+			*v.Text = &n.Value // use the text even if YAML sees a number, as in rate: 0
 		}
 		ok = ok && (field.store != nil || len(p.faults) == before)
 	}
 	return s, ok
 }
 
-// count reads the text of a value, with or without quotes: to YAML 010 is 8, but the user means 10.
+// count parses an integer field from its text, quoted or not. It bypasses YAML's number parsing, which reads 010 as 8
+// although the user means 10.
 func (p *parser) count(n *yaml.Node, path string, field *Field) *int64 {
 	count, err := ParseNumber(n.Value)
 	unclear, thousands := errors.AsType[*input.ThousandsError](err)
@@ -308,7 +314,7 @@ func (p *parser) count(n *yaml.Node, path string, field *Field) *int64 {
 	return &count
 }
 
-// terms sets the terms of e to the amount in s, and reports whether that is valid.
+// terms validates the parameters in s (rate, quota and so on), stores them in e, and reports whether they are valid.
 func (p *parser) terms(n *yaml.Node, f fields, path string, s *Spec, e *Entry) bool {
 	var err error
 	e.Terms, err = s.terms()
@@ -320,7 +326,7 @@ func (p *parser) terms(n *yaml.Node, f fields, path string, s *Spec, e *Entry) b
 	return err == nil
 }
 
-// options adds the fields that belong to no kind to the terms of e.
+// options validates the fields that every kind of limit has, such as on_failure and identify, and stores them in e.
 func (p *parser) options(f fields, path string, s *Spec, e *Entry) {
 	for field := range Fields(InLimit | InOverride) {
 		if field.store != nil && field.Of(s).Given() {
@@ -329,7 +335,8 @@ func (p *parser) options(f fields, path string, s *Spec, e *Entry) {
 	}
 }
 
-// extras adds the fields of ExtraTerms to e, and reports whether they are valid. Of is as for verify.
+// extras stores the fields of ExtraTerms in e, and reports whether they are valid. parent is the entry of the limit,
+// which is e itself unless e is an override.
 func (p *parser) extras(f fields, path string, s *Spec, e, parent *Entry) bool {
 	x, before := ExtraTerms{Inherits: e != parent && s.Amount == Amount{}}, len(p.faults)
 	for field := range Fields(InLimit | InOverride) {
@@ -355,7 +362,7 @@ func (p *parser) extras(f fields, path string, s *Spec, e, parent *Entry) bool {
 		return false
 	}
 	e.Extras = extrasOf(x)
-	if e != parent && !e.Expired(p.now) { // an expired override may outlive its plan
+	if e != parent && !e.Expired(p.now) { // an expired override may name a plan that no longer exists
 		if invalid := p.catalogOf(parent).checkOverride(&e.Terms, &parent.Terms); invalid != nil {
 			p.fault(f[invalid.field], path+"."+invalid.field, "%v", invalid.err)
 		}
@@ -363,7 +370,7 @@ func (p *parser) extras(f fields, path string, s *Spec, e, parent *Entry) bool {
 	return len(p.faults) == before
 }
 
-// catalogOf is Terms.catalog, which it calls once for all overrides of a limit.
+// catalogOf returns parent.catalog(), cached so that it is built only once for all overrides of a limit.
 func (p *parser) catalogOf(parent *Entry) *catalog {
 	if p.catalogTerms != parent.Terms {
 		p.catalogTerms, p.catalog = parent.Terms, parent.catalog()
@@ -371,8 +378,8 @@ func (p *parser) catalogOf(parent *Entry) *catalog {
 	return p.catalog
 }
 
-// verify reports whether this node can apply the entry e, and warns of fields without an effect. Of is the entry of
-// the limit: e itself, unless e is an override.
+// verify reports whether this node can enforce the entry e, and warns about fields that have no effect. parent is the
+// entry of the limit, which is e itself unless e is an override.
 func (p *parser) verify(n *yaml.Node, f fields, path string, e, parent *Entry) bool {
 	var err error
 	if e.fits(&parent.Terms) {
@@ -387,7 +394,7 @@ func (p *parser) verify(n *yaml.Node, f fields, path string, e, parent *Entry) b
 	return err == nil
 }
 
-// plans returns the plans at n as they were written, or nil if there are none.
+// plans returns the YAML mapping of plans at n as JSON for Spec.Plans, or nil if it is empty.
 func (p *parser) plans(n *yaml.Node, path string) *string {
 	plans := map[string]Spec{}
 	p.collectPlans(n, path, plans, map[*yaml.Node]bool{})
@@ -397,7 +404,8 @@ func (p *parser) plans(n *yaml.Node, path string) *string {
 	return new(FormatPlans(plans))
 }
 
-// collectPlans adds the plans of a mapping that are not there yet, and then those of the mappings that are merged into it.
+// collectPlans adds the plans of the YAML mapping n to plans, followed by those of the mappings that n merges with <<.
+// The first definition of a name wins.
 func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, done map[*yaml.Node]bool) {
 	n = resolveAlias(n)
 	switch {
@@ -435,7 +443,8 @@ func (p *parser) collectPlans(n *yaml.Node, path string, plans map[string]Spec, 
 	}
 }
 
-// planNode returns the name of a plan in the mapping n, for its line.
+// planNode returns the YAML node of a plan's name in the mapping n, so that an error can cite its line. It falls back
+// to n.
 func planNode(n *yaml.Node, name string) *yaml.Node {
 	for pair := range slices.Chunk(n.Content, 2) {
 		if resolveAlias(pair[0]).Value == name {
@@ -461,7 +470,7 @@ func (p *parser) percentages(n *yaml.Node, path string) *string {
 	return new("[" + strings.Join(items, ",") + "]")
 }
 
-// then returns the terms that follow an override as they were written.
+// then returns the YAML mapping at n, the override that applies after an expiry, as JSON for Spec.Then.
 func (p *parser) then(n *yaml.Node, path string) *string {
 	if f := p.fields(n, path, thenFields); f != nil {
 		s, _ := p.spec(f, path)
@@ -471,7 +480,8 @@ func (p *parser) then(n *yaml.Node, path string) *string {
 	return nil
 }
 
-// thenOf validates the field then of an override, and returns it in its canonical form.
+// thenOf validates an override's field then, which has the override that applies after the expiry, and returns it as
+// canonical JSON.
 func (p *parser) thenOf(f fields, path string, parent *Entry) string {
 	if f["expires"] == nil {
 		p.fault(f["then"], path, "only applies after an expiry: expected expires too")
@@ -482,9 +492,11 @@ func (p *parser) thenOf(f fields, path string, parent *Entry) string {
 	return string(text)
 }
 
+// misplaced matches the fault messages that quote input of an unexpected shape, which may be a credential.
 var misplaced = regexp.MustCompile(`^".* (is not a (mapping|field|list):)`)
 
-// redact removes quoted input from the faults from this position on, where it may be a misplaced credential.
+// redact removes the quoted input from p.faults[from:]. In a secret limit, text in the wrong place may be a credential,
+// and faults are logged.
 func (p *parser) redact(from int) {
 	for i := from; i < len(p.faults); i++ {
 		p.faults[i].Message = misplaced.ReplaceAllString(p.faults[i].Message, "the text here $1")
@@ -493,7 +505,7 @@ func (p *parser) redact(from int) {
 
 // A Fault is one thing that is wrong in a limits file.
 type Fault struct {
-	Line    int    `json:"line"`            // from 1 on; 0 if the limits come from no file
+	Line    int    `json:"line"`            // starts at 1; 0 if the limits do not come from a file
 	Field   string `json:"field,omitempty"` // such as limits[1].rate; "" for the whole file
 	Message string `json:"message"`
 }
@@ -505,8 +517,8 @@ type FileError struct {
 }
 
 const (
-	maxShownFaults = 20   // faults in the text of an error
-	maxFaults      = 1000 // faults after which the rest of a file is not read
+	maxShownFaults = 20   // maximum number of faults in the text of an error
+	maxFaults      = 1000 // parsing stops after this many faults
 )
 
 func (e *FileError) Error() string {
@@ -535,13 +547,14 @@ type walker struct {
 	left   int // how many more nodes may be read
 }
 
-// setNodeLimit bounds how many nodes of a document may be read: each one once, and some again through aliases.
-// Without a bound, a file of some kilobytes could take gigabytes, with an alias for a long list in each of
-// many limits.
+// setNodeLimit bounds how many YAML nodes may be visited in a document of the given size: each node once, plus some
+// repeats through aliases. Without a bound, a file of a few kilobytes could take gigabytes, by using an alias for a
+// long list in each of many limits.
 func (w *walker) setNodeLimit(bytes int) { w.left = 100_000 + bytes/2 }
 
-// spend reports whether that many more nodes may be read. If not, it adds one fault, at n. It also ends the
-// reading after maxFaults, since each fault takes a hundred times the memory of the part that is wrong.
+// spend counts amount nodes against the limit of setNodeLimit, and reports whether parsing may continue. The first time
+// that it may not, spend records a fault at n. It also stops after maxFaults faults, since each takes a hundred times
+// the memory of the input that caused it.
 func (w *walker) spend(n *yaml.Node, amount int) bool {
 	if w.left < 0 {
 		return false
@@ -570,7 +583,7 @@ func (w *walker) check(err error, n *yaml.Node, field string) {
 	}
 }
 
-// fields are the values of a mapping by their names. Aliases are replaced by what they stand for.
+// fields maps the field names of a YAML mapping to their values, with aliases resolved.
 type fields map[string]*yaml.Node
 
 // fields returns the known fields of the mapping n, or nil if it is not a mapping or is too long to be read.
@@ -582,7 +595,7 @@ func (w *walker) fields(n *yaml.Node, path string, known []string) fields {
 	if n.Kind != yaml.MappingNode {
 		value := quotedValue(n)
 		if path == "" {
-			value = "" // a file that holds a single word may be a token or a key
+			value = "" // do not quote it: a file with a single word may be a credential passed by mistake
 		}
 		w.fault(n, path, "%sis not a mapping: expected %s", value, strings.Join(known, ", "))
 		return nil
@@ -598,12 +611,13 @@ func (w *walker) fields(n *yaml.Node, path string, known []string) fields {
 // schemaField tells editors where the JSON Schema of a file is. It has no effect here.
 const schemaField = "$schema"
 
-// cutAtComma matches what YAML takes for the next field in {quota: 10,000/day}.
+// cutAtComma matches the remainder of a number that YAML has split at a comma: in {quota: 10,000/day}, it takes 000/day
+// for the next field.
 var cutAtComma = regexp.MustCompile(`^[0-9]{3}( ?/|$)`)
 
-// collect adds the fields of the mapping n to f, unless f has them already. Fields of n itself come before
-// those of mappings that are merged into n. Each mapping is read only once: a second time adds nothing, and a
-// mapping may even be merged into itself.
+// collect adds the fields of the YAML mapping n to f, unless f has them already. The fields of n itself take precedence
+// over those of mappings that it merges with <<. Each mapping is read only once, since a second pass adds nothing and a
+// mapping may even merge itself.
 func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, done map[*yaml.Node]bool) {
 	if done[n] || !w.spend(n, len(n.Content)/2) {
 		return
@@ -620,7 +634,8 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 			}
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
-		case key.Kind == yaml.ScalarNode && strings.HasPrefix(key.Value, "x-"): // for parts that are merged elsewhere, as in Compose
+		// Ignore x- fields, which hold anchors for use elsewhere, as in Docker Compose.
+		case key.Kind == yaml.ScalarNode && strings.HasPrefix(key.Value, "x-"):
 		case path == "" && key.Value == schemaField:
 			f[schemaField] = value
 		case key.Kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0 && cutAtComma.MatchString(key.Value):
@@ -646,8 +661,8 @@ func (w *walker) collect(n *yaml.Node, path string, known []string, f fields, do
 	}
 }
 
-// excludes reports whether a merged field does not count because of the mapping's own fields. For example, a
-// limit with `unlimited: true` does not take over the rate of a mapping that is merged into it.
+// excludes reports whether the mapping's own fields rule out a field that it would get through a YAML merge (<<). For
+// example, a limit with `unlimited: true` does not inherit the rate of a merged mapping.
 func (f fields) excludes(merged string) bool {
 	switch merged {
 	case "unlimited":
@@ -673,7 +688,7 @@ func (w *walker) list(n *yaml.Node, field string) []*yaml.Node {
 	return n.Content
 }
 
-// optionalList is list for a field that may be null, as when its last entry is commented out.
+// optionalList is like list, but also accepts null, which results when all entries are commented out.
 func (w *walker) optionalList(n *yaml.Node, field string) []*yaml.Node {
 	if isNull(n) {
 		return nil
@@ -683,8 +698,8 @@ func (w *walker) optionalList(n *yaml.Node, field string) []*yaml.Node {
 
 func isNull(n *yaml.Node) bool { return n != nil && n.ShortTag() == "!!null" }
 
-// isText reports whether n is a scalar that stands for its text. That of 007 is "007", although to YAML it is the number 7.
-// A tag such as !env asks for another value.
+// isText reports whether n is a scalar whose source text can be used as a string. For 007 that is "007", although YAML
+// sees the number 7. It is false for custom tags such as !env, whose author expects a substitution.
 func isText(n *yaml.Node) bool {
 	switch n.ShortTag() {
 	case "!!str", "!!int", "!!float", "!!bool", "!!timestamp":
@@ -693,7 +708,8 @@ func isText(n *yaml.Node) bool {
 	return false
 }
 
-// text returns the text at n as it was written, and reports whether there is one. It is no fault if n is nil.
+// text returns the source text of the scalar n, and reports whether there is one. A nil n is an absent field, which is
+// not a fault.
 func (w *walker) text(n *yaml.Node, field string) (string, bool) {
 	switch {
 	case n == nil:
@@ -714,7 +730,7 @@ func (w *walker) boolean(n *yaml.Node, field string) (is bool) {
 		return false
 	}
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" && (n.Value == "true" || n.Value == "false") {
-		return n.Value == "true" // templates may write it in quotes
+		return n.Value == "true" // templates may quote the boolean
 	}
 	if n.ShortTag() == "!!null" || n.Decode(&is) != nil {
 		w.fault(n, field, "%sis not a boolean: expected true or false", quotedValue(n))
@@ -722,6 +738,7 @@ func (w *walker) boolean(n *yaml.Node, field string) (is bool) {
 	return is
 }
 
+// resolveAlias returns the node that a YAML alias refers to, or n itself if it is not an alias.
 func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
@@ -729,7 +746,8 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// quotedValue returns the value of n as the beginning of a message, or "" if n is a list or a mapping.
+// quotedValue returns the value of n in quotes and followed by a space, to begin an error message. It returns "" for a
+// list or a mapping.
 func quotedValue(n *yaml.Node) string {
 	switch {
 	case n.Kind != yaml.ScalarNode:

@@ -8,11 +8,13 @@ import (
 	"time"
 )
 
-// Every edit passes this gate, so that none takes a plan from the customers who have it, or hands out a quota twice. A command or a
-// reload that fails is refused. A node cannot refuse to start, since only a running one can mend the overrides. So it holds back
-// the limits that fail.
+// This file has the safety checks that every edit must pass, so that no edit removes a plan that customers still have,
+// or lets a key use its quota twice. A command or a reload that fails them is rejected. A node does not refuse to
+// start, because the overrides can only be fixed on a running node. Instead it keeps the previous terms of the limits
+// that fail.
 
-// checkEdits returns an error if edits must not be made. If they come from a file, overrides may become dormant.
+// checkEdits returns an error if the proposed edits would invalidate existing overrides, or would reset a key's quota
+// early. An edit from a file may change the kind of a limit that has overrides, which then become dormant (inactive).
 func (s *Set) checkEdits(proposed []Entry, origin string) error {
 	replaced, limits := s.replacedBy(proposed), map[string]*Terms{}
 	for i := range proposed {
@@ -42,11 +44,12 @@ func (s *Set) checkEdits(proposed []Entry, origin string) error {
 	return nil
 }
 
-// replacedBy returns the overrides that edits replace. A command's override stands for the boosts of its key too.
+// replacedBy returns the IDs of the overrides that the proposed edits replace, both as written and as currently stored.
+// For a command, an ID also covers the key's temporary overrides.
 func (s *Set) replacedBy(proposed []Entry) map[ID]bool {
 	replaced, find := map[ID]bool{}, s.aliasFinder()
 	for i := range proposed {
-		replaced[proposed[i].ID] = true // find misses a dormant override
+		replaced[proposed[i].ID] = true // find does not return overrides whose limit is missing or has another kind
 		if e := find(proposed[i].ID); e != nil {
 			replaced[e.ID] = true
 		}
@@ -54,7 +57,9 @@ func (s *Set) replacedBy(proposed []Entry) map[ID]bool {
 	return replaced
 }
 
-// checkDependents returns an error if a change of the limit leaves an override without its kind, plan, billing day or period.
+// checkDependents returns an error if changing the limit's terms from from to to would invalidate an override, because
+// its kind, plan, billing day or period no longer matches. It skips the overrides in replaced, which the same edits
+// rewrite.
 func (l *limit) checkDependents(from, to *Terms, replaced map[ID]bool, origin string) error {
 	if *from == *to {
 		return nil
@@ -101,8 +106,8 @@ func (l *limit) checkDependents(from, to *Terms, replaced map[ID]bool, origin st
 	return nil
 }
 
-// checkTemporaryPeriod returns an error if a temporary override has a shorter period than the quota that follows it. All usage would end with
-// its first period.
+// checkTemporaryPeriod returns an error if a temporary override has a shorter quota period than the quota that applies
+// after it. The key's recorded usage would be reset at the end of the first short period.
 func (t *Terms) checkTemporaryPeriod(parent *Terms, now time.Time) *fieldError {
 	temporary, then := t.split(now)
 	if then == nil || then.Quota == "" {
@@ -115,13 +120,14 @@ func (t *Terms) checkTemporaryPeriod(parent *Terms, now time.Time) *fieldError {
 		"expected the same period, or a second limit to slow the key down", quote(t.Quota), quote(then.Quota))}
 }
 
-// isShorter reports whether one quota has shorter periods than another, beyond what months differ by.
+// isShorter reports whether quota has a shorter period than other. It tolerates small differences, such as that between
+// 30 days and a month.
 func isShorter(quota, other string) bool {
 	a, b := periodLength(quota), periodLength(other)
 	return a > 0 && a+a/8 < b
 }
 
-// periodLength returns about how long the periods of a quota are, or 0 if it is invalid.
+// periodLength returns the approximate length of the period of a quota such as 1000/month, or 0 if the text is invalid.
 func periodLength(quota string) time.Duration {
 	const day = 24 * time.Hour
 	r, err := parseRatio(quota, quotasAllowed)
@@ -131,8 +137,9 @@ func periodLength(quota string) time.Duration {
 	return cmp.Or(map[string]time.Duration{"month": 31 * day, "year": 366 * day}[r.name], r.length)
 }
 
-// safeStartupTerms returns the terms that a limit gets at a start, if it had others before. It reports whether these are not those of the
-// file. They have its new plans, which its overrides may name. The caller holds the lock.
+// safeStartupTerms returns the terms that a limit gets at startup when the limits file has changed it from before to
+// file. Normally these are the file's terms. If those would invalidate overrides, it returns the previous terms and
+// true. It then adds the file's new plans, since the file's overrides may name them. The caller holds the lock.
 func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced map[ID]bool) (Terms, bool) {
 	err := r.set.limits[name].checkDependents(before, file, replaced, FromFile)
 	if err == nil {
@@ -152,7 +159,7 @@ func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced m
 	return *before, true
 }
 
-// termsOf validates the fields of a limit.
+// termsOf validates the fields of a limit, as for a command, and returns them as Terms.
 func (r *Registry) termsOf(name string, s Spec) (Terms, error) {
 	p := r.newParser()
 	if root := p.body([]byte(s.text())); root != nil {
@@ -164,24 +171,27 @@ func (r *Registry) termsOf(name string, s Spec) (Terms, error) {
 	return p.entries[0].Terms, nil
 }
 
-// baselines returns the limits that this node has only from its file, and that edits may depend on. A node that starts without a
-// journal learns from them what its own file changes.
+// baselines returns the limits with plans, billing or thresholds that this node has only from its file, and whose keys
+// have edits. They are sent to a node that catches up. If that node has started without a journal, only they show what
+// its own file changes (see Registry.recheckFile).
 func (s *Set) baselines() (all []Entry) {
 	for _, l := range s.limits {
 		if l.entry.Version == 0 && l.catalog != nil && (l.digest != 0 || l.layers != nil) {
 			e := l.entry
-			e.Version = 1 // an edit has to have one
+			e.Version = 1 // the receiver rejects entries with version 0
 			all = append(all, e)
 		}
 	}
 	return all
 }
 
-// catchUpWindow is for how long after its start a node compares its file with the offers of others.
+// catchUpWindow is how long a node is considered to be catching up with its cluster. During that time it checks its own
+// limits file and its provisional edits against the edits that arrive.
 const catchUpWindow = time.Minute
 
-// recheckFile passes this node's limits file through the gate again, now that it has edits of the cluster. It compares the file with
-// the offers of another node, and with the limits of this node's last run.
+// recheckFile repeats the safety checks for this node's limits file shortly after startup, now that edits have arrived
+// from the cluster. It compares the file with another node's limits (baselines) and with those of this node's last run,
+// and restores the previous terms of a limit if the file would invalidate overrides.
 func (r *Registry) recheckFile(baselines []Entry) {
 	if time.Since(time.Unix(r.started, 0)) > catchUpWindow {
 		return
@@ -208,7 +218,7 @@ func (r *Registry) recheckFile(baselines []Entry) {
 				continue
 			}
 			if terms, held := r.safeStartupTerms(own.Limit, &was.Terms, &own.Terms, nil); held && terms != own.Terms {
-				// The low version yields to every later edit.
+				// The version is only slightly above the current one, so that any later edit wins.
 				edits = append(edits, Entry{ID: own.ID, Terms: terms, Earlier: own.Earlier, Version: own.Version + 1 + uint64(uint8(terms.checksum()))})
 			}
 		}

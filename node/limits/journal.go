@@ -8,27 +8,26 @@ import (
 	"slices"
 )
 
-// A node that keeps its state on disk writes two journals. One has all edits, each before the command that
-// made it is answered. The other has the limits file as it was read last. So a limits file that was changed
-// while the node was stopped counts as one that was changed while it ran: its changes become edits.
+// A node with a data directory writes two journals. One has all edits, each written before its command returns. The
+// other has the limits file as it was last read. With that, changes made to the file while the node was stopped become
+// edits, just like changes made while it runs.
 
 // A Journal keeps records on disk.
 type Journal interface {
 	Read() ([][]byte, error)
-	Append(records ...[]byte) error // on disk when it returns
-	Replace(records [][]byte) error // all of them, or nothing changes
+	Append(records ...[]byte) error // the records are on disk when it returns
+	Replace(records [][]byte) error // replaces all records atomically
 	Size() int64                    // in bytes
 }
 
-// Journals are the two journals of one node.
+// Journals are the two journals of a node: Edits has all edits, and File has the limits file as it was last read.
 type Journals struct{ Edits, File Journal }
 
-// minCompact is the size in bytes from which the journal of edits may be written anew, without the edits that
-// do not count any more.
+// minCompact is the size in bytes above which the journal of edits may be compacted, which drops superseded edits.
 const minCompact = 1 << 20
 
-// Restore adopts what the journals have from an earlier run, and from then on writes to them. Call it before
-// the node starts. If a later edit cannot be written, it counts all the same, and onError gets the reason.
+// Restore loads the edits of earlier runs from the journals, and from then on writes new edits to them. Call it before
+// the node starts. If a later edit cannot be written, it still takes effect, and onError is called with the reason.
 func (r *Registry) Restore(j Journals, onError func(error)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,7 +64,8 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 
 func sameTerms(a, b *Entry) bool { return a.ID == b.ID && a.Terms == b.Terms }
 
-// readJournal returns the entries in a journal, and adopts the hidden and vanished ones. The caller holds the lock.
+// readJournal returns the edits in a journal. As a side effect it loads the journal's other data into the registry: the
+// entries for Set.Hidden, and the hashes of entries that were removed from the limits file. The caller holds the lock.
 func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	records, err := j.Read()
 	if err != nil {
@@ -83,8 +83,9 @@ func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	return all, nil
 }
 
-// installFileChanges makes edits of the changes in the limits file since the last run, as Reload does. They count more than
-// the edits that this node knew then, and less than each edit that others have made since: those have a higher version.
+// installFileChanges turns the changes in the limits file since the last run into edits, as Reload does. Their version
+// is just above the highest one in the journal. So they win over the edits that this node knew, and lose to any edit
+// that other nodes have made since.
 func (r *Registry) installFileChanges(before *Set) {
 	edits, spared := r.fileEdits(before, differences(before, r.file, r.set))
 	r.removed.add(before, r.file)
@@ -108,7 +109,7 @@ func (r *Registry) installFileChanges(before *Set) {
 	}
 }
 
-// saveFile writes the limits file as it was read last. The caller holds the lock.
+// saveFile writes the most recently read limits file to its journal. The caller holds the lock.
 func (r *Registry) saveFile() error {
 	if r.journals.File == nil {
 		return nil
@@ -136,7 +137,8 @@ func (r *Registry) appendToJournal(entries []Entry) {
 	r.rewriteJournal()
 }
 
-// rewriteJournal writes the journal of edits anew if it lacks some, or has grown too much. The caller holds the lock.
+// rewriteJournal replaces the journal of edits with the current edits if needsRewrite is set, as after a failed write
+// or when the journal has grown too large. The caller holds the lock.
 func (r *Registry) rewriteJournal() {
 	if !r.needsRewrite || r.journals.Edits == nil {
 		return
@@ -151,14 +153,14 @@ func (r *Registry) rewriteJournal() {
 	r.compactedSize = r.journals.Edits.Size()
 }
 
-// Flush tries again to write edits that could not be written before.
+// Flush retries writing the edits that could not be written to the journal earlier.
 func (r *Registry) Flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rewriteJournal()
 }
 
-// Save is Flush, and returns an error if an edit is still not on disk.
+// Save is like Flush, but returns an error if an edit is still not on disk.
 func (r *Registry) Save() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,8 +168,8 @@ func (r *Registry) Save() error {
 	return r.saveErr
 }
 
-// FileRecords returns the limits file that was taken over last, as records for [FromRecords]. saved reports whether that file
-// has itself come from records.
+// FileRecords returns the most recently accepted limits file as records for [FromRecords]. saved reports whether that
+// file was itself restored from records.
 func (r *Registry) FileRecords() (records [][]byte, saved bool) {
 	r.mu.Lock()
 	file := r.file
@@ -175,13 +177,14 @@ func (r *Registry) FileRecords() (records [][]byte, saved bool) {
 	return file.records(), file.saved
 }
 
-// records returns the entries of a limits file as messages. If there are several, each has their number in the field parts, which
-// only FromRecords reads: a log drops a damaged record, and the others would pass for a file with fewer limits.
+// records encodes the entries of a limits file as messages. If there are several messages, each has their total number
+// in the JSON field parts, which only FromRecords reads. A log drops a damaged record, and without the count the
+// remaining ones would look like a file with fewer limits.
 func (s *Set) records() [][]byte {
 	records := s.messages(func(yield func(Entry) bool) {
 		for e := range s.allStored() {
 			kept := *e
-			kept.Version = 1 // an edit has to have one; it does not count
+			kept.Version = 1 // readMessage rejects version 0, and fileOf resets it
 			if !yield(kept) {
 				return
 			}
@@ -213,8 +216,9 @@ func checkParts(records [][]byte) error {
 	return nil
 }
 
-// FromRecords returns the limits file in the records of Journals.File or [Registry.FileRecords]. keep is as for [ParseFor]. It
-// returns an error if the file defines no limit, since a node without a file leaves the same records.
+// FromRecords rebuilds a limits file from the records of Journals.File or [Registry.FileRecords]. keep is as for
+// [ParseFor]. It returns an error if the records define no limit, since a node that had no file writes the same records
+// as one with an empty file.
 func FromRecords(records [][]byte, onFailure Policy, keep func(*Rule) error) (*Set, error) {
 	if err := checkParts(records); err != nil {
 		return nil, fmt.Errorf("read a saved limits file: %w", err)
@@ -243,13 +247,13 @@ func FromRecords(records [][]byte, onFailure Policy, keep func(*Rule) error) (*S
 	return set, nil
 }
 
-// ruleOfStored returns the rule of a limit or an override.
+// ruleOfStored builds the rule of a single limit or override, ignoring other overrides that match the same key.
 func (s *Set) ruleOfStored(e *Entry) *Rule {
 	l := s.limits[e.Limit]
 	return e.ruleFor(&l.entry, l.catalog, s.onFailure)
 }
 
-// fileOf returns the limits file with the entries of some records.
+// fileOf builds the Set of a limits file from entries that were read from records. It resets their versions to 0.
 func fileOf(entries []Entry, onFailure Policy) *Set {
 	for i := range entries {
 		entries[i].Version = 0

@@ -12,24 +12,27 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// A key can have a ban, a grant and a boost beside its override. These layers are entries of their own, so each is set, merged and
-// removed without the others, and a limits file knows nothing of them.
+// This file implements layers. A layer is a ban, a grant or a boost (temporary override) that a key has in addition to
+// its override. Each layer is a separate entry, so it is set, replicated and removed independently of the others. A
+// limits file never contains layers.
 //
-// Unlike overrides, they are applied when a check is resolved, and leave the version of its rule alone. So a layer can be
-// forgotten once it has expired, and everything that it has replaced too. Each node does that by itself: see Registry.Expire.
+// Unlike overrides, layers are applied when a check is resolved, and do not change the version of the rule. So a layer
+// needs no permanent tombstone: each node discards it once it has expired, and so has every entry that it replaced. See
+// Registry.Expire.
 
-// The values of ExtraTerms.Layer.
+// The kinds of layer, which are the values of ExtraTerms.Layer.
 const (
-	Ban   = "ban"   // denies every take
+	Ban   = "ban"   // denies every check that takes tokens
 	Grant = "grant" // adds tokens to a quota
 	boost = "boost" // temporary overrides: see boosts.go
 )
 
 var layerKinds = [...]string{Ban, Grant, boost}
 
+// forever is the expiry time, in Unix nanoseconds, of something that never expires.
 const forever = math.MaxInt64
 
-// layer returns the kind of a layer, or "" for a limit or an override.
+// layer returns Ban, Grant or boost if the terms are those of such a layer, and "" for a limit or an override.
 func (t *Terms) layer() string {
 	if t.Extras == (Extras{}) {
 		return ""
@@ -37,7 +40,7 @@ func (t *Terms) layer() string {
 	return t.Extras.handle.Value().layer
 }
 
-// A entryKey is what entries compete for.
+// An entryKey identifies what an entry sets. Of two entries with the same entryKey, only the newer one is kept.
 type entryKey struct {
 	ID
 	layer string
@@ -45,27 +48,28 @@ type entryKey struct {
 
 func (e *Entry) entryKey() entryKey { return entryKey{e.ID, e.layer()} }
 
-// A layer is an entry, prepared for checks. Its times are Unix nanoseconds.
+// A layer is a ban, a grant or the temporary overrides of one key, prepared for use in checks. Times are Unix
+// nanoseconds.
 type layer struct {
 	entry             Entry
 	hash              uint64
-	endsAt, keptUntil int64       // until when it applies, and is remembered
-	live              bool        // it had not ended when it was stored
-	boosts            []boostRule // in the order in which they apply
+	endsAt, keptUntil int64       // when it expires, and when it may be discarded
+	live              bool        // it had not expired when it was stored
+	boosts            []boostRule // the temporary overrides, in the order in which they apply
 }
 
-// A layerTable has the layers of one kind, by layerKey.
+// A layerTable has a limit's bans, or its grants, or its temporary overrides, indexed by limit.layerKey.
 type layerTable struct {
 	table[layer]
 	forms keyForms
 }
 
-// layers are those of one limit.
+// layers has all bans, grants and temporary overrides of one limit.
 type layers struct {
 	of     [len(layerKinds)]layerTable
-	digest uint64 // see Registry.Digest
+	digest uint64 // XOR of the hashes of all entries; see Registry.Digest
 	live   int
-	due    int64 // when one ends or can be forgotten, at the earliest
+	due    int64 // the earliest time at which an entry expires or may be discarded, in Unix nanoseconds
 }
 
 func (all *layers) table(kind string) *layerTable { return &all.of[slices.Index(layerKinds[:], kind)] }
@@ -97,7 +101,7 @@ func (all *layers) all(yield func(*layer) bool) {
 	}
 }
 
-// store adds a layer, and replaces the one of its slot.
+// store adds a ban, grant or temporary override, replacing the one of the same kind and key, and updates the totals.
 func (all *layers) store(y *layer) {
 	t, key := all.table(y.entry.layer()), y.entry.Key
 	if old := t.get(key); old != nil {
@@ -116,7 +120,8 @@ func (all *layers) store(y *layer) {
 	}
 }
 
-// layerOf returns the layer that was set for exactly this key, also if it has ended. l may be nil.
+// layerOf returns the ban, grant or boost (depending on kind) that was set for exactly this key, even if it has
+// expired. It returns nil if there is none, or if l is nil.
 func (l *limit) layerOf(kind, key string) *layer {
 	if l == nil || l.layers == nil {
 		return nil
@@ -131,7 +136,8 @@ func (l *limit) layerEntry(kind, key string) *Entry {
 	return nil
 }
 
-// ownLayers returns those in force that were set for this key, or for its digest while the limit was secret.
+// ownLayers returns the unexpired bans, grants or boosts (depending on kind) that were set for this key, or for its
+// digest while the limit was secret. It ignores those of enclosing networks.
 func (l *limit) ownLayers(kind, key string) (all []*layer) {
 	if l == nil || l.layers == nil {
 		return nil
@@ -144,7 +150,7 @@ func (l *limit) ownLayers(kind, key string) (all []*layer) {
 	return all
 }
 
-// putLayer stores an entry if it is newer than the present one.
+// putLayer stores the entry of a ban, a grant or a temporary override, unless a newer one is already stored.
 func (l *limit) putLayer(e Entry, onFailure Policy) {
 	e.Key = l.layerKey(e.Key)
 	if old := l.layerEntry(e.layer(), e.Key); old != nil && !e.replaces(old) {
@@ -152,7 +158,7 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 	}
 	y := &layer{entry: e, hash: e.hash(), endsAt: cmp.Or(e.Extras.expiry(), forever), keptUntil: e.Extras.keptUntil()}
 	if e.Deleted {
-		y.endsAt = 0 // a deleted layer has ended, even if this node's clock is behind the time of the deletion
+		y.endsAt = 0 // a deletion takes effect at once, even if this node's clock is behind
 	}
 	y.live = y.endsAt > l.clock.now().UnixNano()
 	y.boosts = l.boostRules(&e, onFailure)
@@ -162,8 +168,8 @@ func (l *limit) putLayer(e Entry, onFailure Policy) {
 	l.layers.store(y)
 }
 
-// rebuildLayers stores all layers anew, for an edit of the limit or because time has passed. It drops those that forget selects,
-// unless that is nil.
+// rebuildLayers stores all bans, grants and temporary overrides of the limit again. After an edit of the limit, forget
+// is nil, and what depends on the limit is recomputed. When time has passed, forget selects the entries to discard.
 func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
 	old, now := l.layers, l.clock.now().UnixNano()
 	l.layers = nil
@@ -185,7 +191,8 @@ func (l *limit) rebuildLayers(onFailure Policy, forget func(*layer) bool) {
 	}
 }
 
-// matching yields the layers that cover the key of a check, the most specific first. One may come twice.
+// matching calls yield for each entry of t that covers the key of a check, the most specific first. The same entry may
+// be yielded twice.
 func (l *limit) matching(t *layerTable, key string, yield func(*layer) bool) {
 	if t.base == nil && t.recent == nil {
 		return
@@ -203,7 +210,8 @@ func (l *limit) matching(t *layerTable, key string, yield func(*layer) bool) {
 	}
 }
 
-// withLayers returns the rule of a key, given that of its limit and overrides. It allocates only if the key has layers.
+// withLayers applies a key's ban, grant and temporary overrides to r, its rule from the limit and the overrides. It
+// allocates only if the key has one of these.
 func (l *limit) withLayers(r *Rule, key string) *Rule {
 	var found [len(layerKinds)]bool
 	for i := range found {
@@ -212,7 +220,7 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	if found == [len(found)]bool{} {
 		return r
 	}
-	own := new(struct { // one allocation for both
+	own := new(struct { // a single allocation for the rule and its options
 		Rule
 		options
 	})
@@ -223,7 +231,7 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	}
 	own.Rule.options = &own.options
 	if own.anchorDay == 0 && r.options != nil {
-		own.anchorDay = r.options.anchorDay // a boost does not move the billing day
+		own.anchorDay = r.options.anchorDay // a temporary override keeps the key's billing day
 	}
 	var ban *layer
 	l.matching(l.layers.table(Ban), key, func(y *layer) bool {
@@ -242,7 +250,7 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	return &own.Rule
 }
 
-// Layers returns the bans or the grants of a limit that are in force, sorted by key.
+// Layers returns the unexpired bans or grants of a limit, sorted by key. kind is Ban or Grant.
 func (s *Set) Layers(name, kind string) (all []*Entry) {
 	l := s.limits[name]
 	now := s.Now().UnixNano()
@@ -257,7 +265,7 @@ func (s *Set) Layers(name, kind string) (all []*Entry) {
 	return all
 }
 
-// validateLayer checks a layer that another node has sent.
+// validateLayer validates the entry of a ban, a grant or a temporary override from another node or a journal.
 func (e *Entry) validateLayer() error {
 	x := e.Extras.Terms()
 	switch {
@@ -274,11 +282,12 @@ func (e *Entry) validateLayer() error {
 	return validateBoosts(e.ID, x.Boosts)
 }
 
-// MaxGrant is the most tokens that a key can be granted. Redis can still count a quota with it.
+// MaxGrant is the maximum number of tokens in a grant. It is small enough for Redis to still count the enlarged quota.
 const MaxGrant = 1_000_000_000_000_000
 
-// PutLayer sets the Ban or the Grant of a key or a network until a time, or for ever if that is zero. Tokens are those of a grant.
-// A ban that lasts longer stays as it is. The result is the entry that is in force afterwards.
+// PutLayer bans a key or a network, or grants it extra tokens. kind is Ban or Grant, and tokens is ignored for a ban.
+// The ban or grant lasts until the given time, or forever if that is zero. An existing ban that lasts longer is kept.
+// The result is the entry that is in force afterwards.
 func (r *Registry) PutLayer(by, kind string, id ID, tokens int64, until time.Time) (result Entry, err error) {
 	x := ExtraTerms{Layer: kind}
 	if !until.IsZero() {
@@ -332,6 +341,7 @@ func (r *Registry) DeleteLayer(by, kind string, id ID) (found bool, err error) {
 	return found, err
 }
 
+// editLayers validates the arguments of PutLayer and DeleteLayer, and runs edits as a command on the limit of id.
 func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]Entry, error)) error {
 	if kind != Ban && kind != Grant {
 		return fmt.Errorf("%s is not a layer: expected %s or %s", quote(kind), Ban, Grant)
@@ -348,8 +358,9 @@ func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]En
 	})
 }
 
-// layerEdit returns the edit that sets or deletes a layer. It is remembered for a grace after its expiry, and for as long as the
-// one that it replaces, which a node that has missed the edit may still have.
+// layerEdit returns the edit that sets or deletes a ban, a grant or a temporary override. Nodes keep the entry for
+// retention after its expiry, and at least as long as the entry that it replaces, since a node that has missed this
+// edit may still have that one.
 func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, retention time.Duration) Entry {
 	kept := int64(forever)
 	if x.Expires != "" {
@@ -367,7 +378,7 @@ func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, retention time.Dura
 	return Entry{ID: id, Terms: Terms{Deleted: deleted, Extras: extrasOf(x)}}
 }
 
-// removals returns the edits that delete layers.
+// removals returns the edits that delete the given bans, grants or temporary overrides.
 func (l *limit) removals(all []*layer) (edits []Entry) {
 	for _, y := range all {
 		now := l.clock.now().UTC().Format(time.RFC3339Nano)
@@ -376,7 +387,7 @@ func (l *limit) removals(all []*layer) (edits []Entry) {
 	return edits
 }
 
-// describeLayer is Entry.Describe for a layer.
+// describeLayer implements Entry.Describe for a ban, a grant or a temporary override.
 func (e *Entry) describeLayer() string {
 	x := e.Extras.Terms()
 	text := x.Layer
@@ -395,12 +406,13 @@ func (e *Entry) describeLayer() string {
 	return text
 }
 
-// A leaked token is usually known without the Bearer before it, and many services accept it both ways. The two are different keys,
-// and their digests do not show that they belong together. So a command that bans or grants to one stores a layer for each.
-
+// bearer is the scheme that precedes a token in an Authorization header. A leaked token is usually known without it,
+// and many services accept both forms. The two forms are different keys with unrelated digests, so a ban or a grant of
+// either form is stored under both.
 const bearer = "Bearer "
 
-// bareToken returns a key without its Bearer, and whether it had one. The token is "" if the key is something else.
+// bareToken strips the Bearer scheme from a key that is a value of the given header, and reports whether the key had
+// it. token is "" if the header has no schemes, or if the key is an address, a digest or uses another scheme.
 func bareToken(header, key string) (token string, hadScheme bool) {
 	if !hasSchemes(header) {
 		return "", false
@@ -412,7 +424,8 @@ func bareToken(header, key string) (token string, hadScheme bool) {
 	return token, hadScheme
 }
 
-// LayerKeys returns the keys under which a Ban or a Grant of an ID is stored, its own first. It is nil if the limit is not defined.
+// LayerKeys returns the keys under which a ban or a grant of id is stored: the key itself, and for a bearer token also
+// its form with or without "Bearer ". It returns nil if the limit is not defined.
 func (s *Set) LayerKeys(id ID) []string {
 	if l := s.limits[id.Limit]; l != nil && l.rule != nil {
 		return l.layerKeys(id.Key)
@@ -432,8 +445,9 @@ func (l *limit) layerKeys(key string) []string {
 	}
 }
 
-// layersToDelete returns the layers in force that commands for a key have set. A digest does not lead to the other key of its token, but
-// only the edits of one command share a version.
+// layersToDelete returns the active bans or grants of a key, including those for the other form of a bearer token (with
+// or without the scheme). If the key is a digest, the other form cannot be computed. It is found by its version and
+// node instead, which only the edits of one command share.
 func (l *limit) layersToDelete(kind, key string) (all []*layer) {
 	for _, key := range l.layerKeys(key) {
 		all = append(all, l.ownLayers(kind, key)...)

@@ -10,32 +10,36 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file decides what applies to the key of a check. Overrides, boosts, grants and bans all ask limit.subjects, and differ only in
-// how they store what it names: an override keeps the spelling in which it was written, and a layer has that of layerKey.
+// This file matches the key of a check against overrides, temporary overrides, grants and bans. All of them use
+// limit.subjects, and differ only in how their keys are stored: an override keeps the spelling in which it was written,
+// and the others use limit.layerKey.
 //
-// A client that is known by its IP address has the address as its key, with IPv6 the /64 network of the address. What was set for a
-// network holds for each address in it, and what was set for an IPv6 address holds for the /64 of that address.
+// A client that is identified by its IP address has the address as its key, or for IPv6 the /64 network of the address.
+// What is set for a network applies to each address in it, and what is set for an IPv6 address applies to its whole
+// /64.
 
-// clientBits is how many bits of an IPv6 address identify a client.
+// clientBits is the length of the IPv6 prefix that identifies one client.
 const clientBits = 64
 
-// A subject is something for which an override or a layer can be set.
+// A subject is something for which an override, a ban or a grant can be set: a key, a group of equivalent keys, or a
+// network.
 type subject struct {
 	kind      subjectKind
-	key       string       // of an exactKey or an aliasGroup
-	addresses netip.Prefix // of a network or a plainAddress
+	key       string       // set if kind is exactKey or aliasGroup
+	addresses netip.Prefix // set if kind is network or plainAddress
 }
 
 type subjectKind uint8
 
 const (
-	exactKey     subjectKind = iota // the key as the check has it
-	aliasGroup                      // all keys with one digest: see aliases.go
-	network                         // all spellings of a network, also those of one IPv4 address except the plain one
-	plainAddress                    // an IPv4 address in its plain spelling, which the check does not have
+	exactKey     subjectKind = iota // the key exactly as the check has sent it
+	aliasGroup                      // all forms of one credential, identified by their digest: see secret.go
+	network                         // a network in any spelling, including one IPv4 address written like 10.0.0.1/32
+	plainAddress                    // an IPv4 address written like 10.0.0.1, when the check spells it differently
 )
 
-// lookup returns what a table has under the usual spelling of a subject, or nil. It does not allocate.
+// lookup returns the value that the table stores under the canonical spelling of a subject, or nil. It does not
+// allocate.
 func (t table[T]) lookup(s subject) *T {
 	var text [len("ffff:ffff:ffff:ffff::/64")]byte
 	switch s.kind {
@@ -47,15 +51,18 @@ func (t table[T]) lookup(s subject) *T {
 	return t.get(s.key)
 }
 
-// keyForms says which forms the keys of a table have, so that a check looks for no others.
+// keyForms records which forms of key occur in a table, so that a check can skip the lookups for all other forms.
 type keyForms struct {
-	lengths   *[2][]int // of networks, for IPv4 and IPv6; the longest first; nil without any, and never changed in place
-	plain     bool      // there is an IPv4 address in its plain spelling
-	respelled bool      // there is one in another spelling
-	aliases   bool      // there is a digest, or another alias
+	// lengths has the prefix lengths of the networks, for IPv4 and for IPv6, longest first. It is nil if there are no
+	// networks. It is shared between copies, so it is replaced instead of modified.
+	lengths   *[2][]int
+	plain     bool // some key is a plain IPv4 address, such as 10.0.0.1
+	respelled bool // some key is a single IPv4 address in another spelling, such as 10.0.0.1/32
+	aliases   bool // some key is a digest, or a non-canonical spelling of a credential
 }
 
-// add notes the form of a key. Only the limit can tell which other spellings of a header are aliases.
+// add records the form of a key. It detects digests, but not non-canonical spellings of a credential: those depend on
+// the limit's header, so limit.indexAliases detects them.
 func (f *keyForms) add(key string) {
 	f.aliases = f.aliases || bucket.IsDigest(key)
 	f.plain = f.plain || isPlainAddress(key)
@@ -91,16 +98,18 @@ func (f *keyForms) lengthsFor(p netip.Prefix) []int {
 
 func (f *keyForms) hasNetworks() bool { return f.lengths != nil }
 
-// onlyExact reports whether each key has no subject but itself. Most tables are like that, and their checks skip the search.
+// onlyExact reports whether an exact lookup of the key is enough, because the table has no addresses, networks or
+// digests. That is true for most tables, and lets checks skip the slower search.
 func (f *keyForms) onlyExact() bool { return !f.aliases && !f.plain && !f.hasNetworks() }
 
-// subjects yields what covers the key of a check in a table with these forms, the most specific first.
+// subjects yields everything that may cover the key of a check, the most specific first: the key, its other forms, and
+// the networks that contain it. It skips the forms that do not occur according to f.
 func (l *limit) subjects(f *keyForms, key string) iter.Seq[subject] {
 	return func(yield func(subject) bool) {
 		if !yield(subject{kind: exactKey, key: key}) {
 			return
 		}
-		// A secret limit stores and checks only digests.
+		// A secret limit needs no such lookup, since its stored keys and those of its checks are all digests.
 		if f.aliases && !l.entry.Secret && !yield(subject{kind: aliasGroup, key: l.identity(key)}) {
 			return
 		}
@@ -108,7 +117,8 @@ func (l *limit) subjects(f *keyForms, key string) iter.Seq[subject] {
 	}
 }
 
-// around yields the addresses and networks that contain the addresses of a key, the smallest first.
+// around yields the addresses and networks that contain the address or network in key, the smallest first. It yields
+// only prefix lengths that occur in the table.
 func (f *keyForms) around(key string, yield func(subject) bool) {
 	seeksPlain := f.plain && hasNetworkSyntax(key)
 	if !seeksPlain && !f.hasNetworks() {
@@ -129,7 +139,8 @@ func (f *keyForms) around(key string, yield func(subject) bool) {
 		return true
 	}
 	if seeksPlain && p.Addr().Is4() && p.IsSingleIP() {
-		// The plain spelling comes last of its kind, so that a key keeps an override that was written as the key is.
+		// Among the spellings of one address the plain one comes last, so that an override spelled like the check's key
+		// wins.
 		if !yieldFrom(p.Bits()) || !yield(subject{kind: plainAddress, addresses: p}) {
 			return
 		}
@@ -137,19 +148,21 @@ func (f *keyForms) around(key string, yield func(subject) bool) {
 	yieldFrom(0)
 }
 
-// hasNetworkSyntax reports whether a key has what every spelling of an address or a network has, except that of a plain IPv4 address.
+// hasNetworkSyntax reports whether a key contains a colon or a slash. Every spelling of an IP address or a network
+// does, except a plain IPv4 address.
 func hasNetworkSyntax(key string) bool {
 	return strings.IndexByte(key, ':') >= 0 || strings.IndexByte(key, '/') >= 0
 }
 
-// isPlainAddress reports whether a key is an IPv4 address as a client of a gateway has it.
+// isPlainAddress reports whether a key is a plain IPv4 address such as 10.0.0.1, the form that gateways use as a
+// client's key.
 func isPlainAddress(key string) bool {
 	_, ok := addressesOf(key)
 	return ok && !hasNetworkSyntax(key)
 }
 
-// networkOf returns the network that an override with this key holds for. It reports false if the key is not an address or a
-// network, or if it is a plain IPv4 address.
+// networkOf returns the network that an override with this key applies to. It reports false if the key is a plain IPv4
+// address, or is neither an address nor a network.
 func networkOf(key string) (netip.Prefix, bool) {
 	if !hasNetworkSyntax(key) {
 		return netip.Prefix{}, false
@@ -157,8 +170,8 @@ func networkOf(key string) (netip.Prefix, bool) {
 	return clientsOf(key)
 }
 
-// clientsOf returns the network of all clients that an override with this key holds for. It is the same for
-// all ways to write a network. It reports false if the key is not an address or a network.
+// clientsOf returns the network of all clients that an override with this key applies to, which is the same for every
+// spelling. An IPv6 address is widened to its /64. It reports false if the key is neither an address nor a network.
 func clientsOf(key string) (netip.Prefix, bool) {
 	p, ok := addressesOf(key)
 	if ok && p.Addr().Is6() {
@@ -167,8 +180,9 @@ func clientsOf(key string) (netip.Prefix, bool) {
 	return p.Masked(), ok
 }
 
-// addressesOfCheck is addressesOf for the key of a check, whose IPv6 address may have a zone. What is set for such a key holds for it
-// alone, since the same address is another client on another link.
+// addressesOfCheck is like addressesOf, but also accepts an IPv6 address with a zone, such as fe80::1%eth0, which the
+// key of a check may be. An override for such a key matches only that exact key, since the same address on another link
+// is another client.
 func addressesOfCheck(key string) (netip.Prefix, bool) {
 	address, zone, _ := strings.Cut(key, "%")
 	if zone != "" && strings.Contains(address, ":") && !strings.Contains(address, "/") {
@@ -194,7 +208,8 @@ func addressesOf(key string) (netip.Prefix, bool) {
 	return p, err == nil
 }
 
-// mayBeAddress saves the time to make an error, since most keys are not addresses.
+// mayBeAddress is a cheap filter that rejects most keys that are not IP addresses. It avoids the cost of the error that
+// parsing them would create.
 func mayBeAddress(key string) bool {
 	separators := 0
 	for i := range len(key) {
@@ -209,8 +224,8 @@ func mayBeAddress(key string) bool {
 	return separators >= len("::")
 }
 
-// layerKey returns the one spelling under which the limit stores the layers of a key or a network. Nodes compare their layers with
-// it, so it must stay as released.
+// layerKey returns the canonical form of a key or a network, under which the limit stores its bans, grants and
+// temporary overrides. Nodes compare their entries by this form, so it must not change between releases.
 func (l *limit) layerKey(key string) string {
 	p, ok := networkOf(key)
 	switch {
@@ -222,18 +237,18 @@ func (l *limit) layerKey(key string) string {
 	return p.String()
 }
 
-// This file finds the overrides of the subjects that match.go names. A network can be written in several ways, such as
-// 10.20.0.7/16, and each way is an override of its own.
+// The rest of this file finds the overrides for the subjects of a key. A network has several spellings, such as
+// 10.20.0.0/16 and 10.20.0.7/16, and each spelling is stored as a separate override.
 
-// networks are those overrides of a limit that have a network as their key. They never change.
+// networks indexes the overrides of a limit whose keys are networks. It is immutable once it has been built.
 type networks map[netip.Prefix]*networkOverrides
 
 type networkOverrides struct {
-	keys []string // the newest edit first
-	rule Rule     // of an address that has nothing more specific
+	keys []string // all spellings of the network that have an override, the newest edit first
+	rule Rule     // the rule for addresses in the network that have no more specific override
 }
 
-// networksIn returns the overrides for networks, without their rules.
+// networksIn builds the index of the overrides whose keys are networks. The caller fills in the rules.
 func networksIn(overrides overrideTable) networks {
 	all := networks{}
 	for key := range overrides.all {
@@ -245,7 +260,7 @@ func networksIn(overrides overrideTable) networks {
 		}
 	}
 	for _, same := range all {
-		// Two addresses in one /64 stand for the same client: the newer override counts.
+		// Several keys may mean the same network, such as two IPv6 addresses in one /64. The newest override wins.
 		slices.SortFunc(same.keys, func(a, b string) int {
 			return cmp.Or(cmp.Compare(overrides.get(b).entry.Version, overrides.get(a).entry.Version), strings.Compare(a, b))
 		})
@@ -253,13 +268,15 @@ func networksIn(overrides overrideTable) networks {
 	return all
 }
 
-// coversOthers reports whether the override with this key may be part of the rule of another one.
+// coversOthers reports whether the override with this key may also match other keys, so that editing it requires
+// rebuilding their rules.
 func (l *limit) coversOthers(key string) bool {
 	_, isNetwork := networkOf(key)
 	return isNetwork || (l.forms.respelled && isPlainAddress(key))
 }
 
-// find returns the rule for a key before any override has expired. That of each subject includes all less specific ones.
+// find returns the rule of the most specific override that matches a key, or else the limit's rule. It ignores expiry,
+// which currentRule handles. The first match is enough, since each rule was built from all less specific overrides too.
 func (l *limit) find(key string) *Rule {
 	if o := l.overrides.get(key); o != nil {
 		return &o.rule
@@ -270,7 +287,8 @@ func (l *limit) find(key string) *Rule {
 	return l.findAround(key)
 }
 
-// findAround is find for a key without an override of its own.
+// findAround is the slow path of find, for a key without an exact override. It tries the key's other forms, then its
+// networks.
 func (l *limit) findAround(key string) *Rule {
 	for s := range l.subjects(&l.forms, key) {
 		switch s.kind {
@@ -291,9 +309,12 @@ func (l *limit) findAround(key string) *Rule {
 	return l.rule
 }
 
-// covering returns all overrides that match a key, each once. The first one that is not deleted counts.
+// covering returns all overrides that match a key, each once and the most specific first. The first one that is not
+// deleted applies.
 func (l *limit) covering(key string) (all []*override) {
-	_, isNetwork := networkOf(key) // its own override then ranks among the other spellings
+	// If the key is a network, its exact override gets no priority: it is ranked by age with the network's other
+	// spellings.
+	_, isNetwork := networkOf(key)
 	for s := range l.subjects(&l.forms, key) {
 		switch {
 		case s.kind == aliasGroup:

@@ -14,16 +14,19 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// WindowsSince is the first version of the peer protocol that knows sliding windows.
+// This file has what is needed to run beside nodes of other releases: the protocol version that each entry needs,
+// fallbacks for older readers, and the spellings that older nodes parse.
+
+// WindowsSince is the first version of the peer protocol that supports sliding windows.
 const WindowsSince = protocol.Windows
 
-// LayersSince is the first version of the peer protocol that knows layers.
+// LayersSince is the first version of the peer protocol that supports layers: bans, grants and temporary overrides.
 const LayersSince = protocol.Layers
 
-// KindsSince is the first version that knows quotas and concurrent limits.
+// KindsSince is the first version of the peer protocol that supports quotas and concurrency limits.
 const KindsSince = protocol.Quotas
 
-// SecretSince is the first version that knows secret limits.
+// SecretSince is the first version of the peer protocol that supports secret limits.
 const SecretSince = protocol.SecretLimits
 
 // KindNeeds returns the protocol version that introduces the kind of an inline limit.
@@ -37,11 +40,11 @@ func KindNeeds(l bucket.Limit) uint8 {
 	return protocol.Rates
 }
 
-// Needs returns the version of the protocol that all members must speak to decide these limits.
+// Needs returns the version of the peer protocol that all members must support to enforce these limits.
 func (s *Set) Needs() int { return s.needs(false) }
 
-// needs returns the highest version that an entry in force needs. editsOnly leaves out the entries that are only
-// in this node's file, since they are never sent.
+// needs returns the highest protocol version that any active entry requires. editsOnly skips the entries that are only
+// in this node's file, since they are never sent to other nodes.
 func (s *Set) needs(editsOnly bool) int {
 	version := protocol.Rates
 	for _, l := range s.limits {
@@ -62,15 +65,15 @@ func (s *Set) needs(editsOnly bool) int {
 	return version
 }
 
-// A requirement describes overrides that need a newer protocol than protocol.Rates. A limit counts its overrides by
-// demand, so that an edit does not have to visit a million of them.
+// A requirement is a class of overrides that need a newer protocol version than protocol.Rates. A limit counts its
+// overrides per class, so that an edit can find the required version without visiting a million overrides.
 type requirement struct {
 	version int
 	kind    string // see Terms.kindOf
 	edit    bool
 }
 
-// countRequirement adds n to the count for an override.
+// countRequirement adds n, which is +1 or -1, to the number of overrides with the same protocol requirement as e.
 func (l *limit) countRequirement(e *Entry, n int) {
 	if d := (requirement{e.needs(), e.kindOf(), e.Version > 0}); d.version > protocol.Rates {
 		if l.requirements == nil {
@@ -83,7 +86,8 @@ func (l *limit) countRequirement(e *Entry, n int) {
 	}
 }
 
-// overridesNeed returns the highest version among the overrides that are in force if the limit has these terms.
+// overridesNeed returns the highest protocol version required by the overrides that would be active if the limit had
+// the terms parent.
 func (l *limit) overridesNeed(parent *Terms, editsOnly bool) int {
 	version := protocol.Rates
 	for d := range l.requirements {
@@ -94,7 +98,7 @@ func (l *limit) overridesNeed(parent *Terms, editsOnly bool) int {
 	return version
 }
 
-// needs returns the version that a node must speak to keep and to pass on an edit with these terms.
+// needs returns the protocol version that a node must support to store and forward an edit with these terms.
 func (t *Terms) needs() int {
 	switch {
 	case t.layer() != "":
@@ -127,7 +131,7 @@ func (t *Terms) ownerNeeds() int {
 // An OlderNodesError says that a limit cannot be used yet, since some nodes are too old to understand it.
 type OlderNodesError struct {
 	Limit string
-	Nodes []string // their ids
+	Nodes []string // ids of the nodes that must be upgraded
 }
 
 func (e *OlderNodesError) Error() string {
@@ -135,7 +139,8 @@ func (e *OlderNodesError) Error() string {
 		e.Limit, strings.Join(e.Nodes, ", "))
 }
 
-// A layersError is the OlderNodesError for a ban or a grant, whose limit can be used.
+// A layersError is an OlderNodesError with the wording for a ban or a grant: the limit itself can be used, only these
+// cannot.
 type layersError struct{ *OlderNodesError }
 
 func (e layersError) Unwrap() error { return e.OlderNodesError }
@@ -144,8 +149,8 @@ func (e layersError) Error() string {
 	return "bans and grants cannot be used before all nodes understand them: upgrade " + strings.Join(e.Nodes, ", ") + " first"
 }
 
-// checkMembersSupport returns an error if some members do not understand one of the entries. There may be a million
-// entries, so it looks at the members once, for the entry that needs the highest version. The caller holds
+// checkMembersSupport returns an error if some member is too old for one of the entries. There may be a million
+// entries, so it queries the members only once, for the highest protocol version that any entry needs. The caller holds
 // the lock.
 func (r *Registry) checkMembersSupport(entries []Entry) error {
 	version, newest := 0, new(Entry)
@@ -153,7 +158,7 @@ func (r *Registry) checkMembersSupport(entries []Entry) error {
 		e := &entries[i]
 		v := e.needs()
 		if l := r.set.limits[e.Limit]; l != nil && e.Key == "" && !e.Deleted {
-			v = max(v, l.overridesNeed(&e.Terms, true)) // the edit may bring overrides back into force
+			v = max(v, l.overridesNeed(&e.Terms, true)) // a change of the limit's kind may reactivate overrides
 		}
 		if v > version {
 			version, newest = v, e
@@ -168,8 +173,8 @@ func (r *Registry) checkMembersSupport(entries []Entry) error {
 	return nil
 }
 
-// sendable returns the edits that all members understand. A quota override that is not in force does not keep
-// older nodes out, and they would read it as a burst of 0.
+// sendable filters out the edits that some member is too old for. Such edits can exist because an inactive override,
+// such as a quota under a rate limit, does not stop older nodes from joining. They would misread it as a burst of 0.
 func (r *Registry) sendable(edits iter.Seq[Entry]) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		understood := map[int]bool{protocol.Rates: true}
@@ -185,9 +190,10 @@ func (r *Registry) sendable(edits iter.Seq[Entry]) iter.Seq[Entry] {
 	}
 }
 
-// addFallback prepares terms for a journal or a message. After a rollback, an older release would read a window, or an
-// override without numbers, as a burst of 0. It gets a quota with the window's numbers, since a rate cannot represent all
-// of them, or a deleted override.
+// addFallback adds fields for older releases before the terms are written to a journal or a message. After a downgrade,
+// such a release would read a window, or an override without parameters, as a burst of 0 and deny everything. So a
+// window also gets a quota with the same count and length (a rate cannot represent every window), and an override
+// without parameters is marked as deleted.
 func (t *Terms) addFallback() {
 	t.Deleted = t.Deleted || t.inherits()
 	if t.Window != "" {
@@ -205,11 +211,12 @@ func (t *Terms) dropFallback() {
 	}
 }
 
-// unknownKindDetector returns a function that reports whether an entry, decoded from this JSON, has its amount only in
-// fields of a later release. Without them it would read as a burst of 0, which denies everything.
+// unknownKindDetector returns a function that reports whether an entry, decoded from the JSON in text, is a kind of
+// limit from a later release: it has unknown fields and no known parameters. Such an entry would read as a burst of 0,
+// which denies everything.
 func unknownKindDetector() func(e *Entry, text []byte) bool {
 	var in bytes.Buffer
-	strict := json.NewDecoder(&in) // shared, since a message may have a million entries
+	strict := json.NewDecoder(&in) // reused for all entries, since a message may have a million
 	strict.DisallowUnknownFields()
 	return func(e *Entry, text []byte) bool {
 		if e.Deleted || e.Unlimited || e.layer() != "" || e.inherits() || e.kindOf() != "" {
@@ -220,8 +227,8 @@ func unknownKindDetector() func(e *Entry, text []byte) bool {
 	}
 }
 
-// Portable returns a limits file with the same meaning in the spellings that older nodes parse, such as 100/m for
-// 100/minute. A file that needs no change is returned as it is, and so is one with malformed fields.
+// Portable rewrites a limits file to the equivalent spellings that older nodes parse, such as 100/m for 100/minute. It
+// returns the file unchanged if it needs no rewriting, or if it has malformed fields.
 func Portable(file []byte) []byte {
 	w := rewriter{parser: newParser(Allow, acceptAll), out: []byte(`{"limits":[`), line: 1}
 	w.isJSON = json.Valid(file)
@@ -247,16 +254,17 @@ func Portable(file []byte) []byte {
 	return append(w.out, "]}\n"...)
 }
 
-// A rewriter writes a limits file as JSON. Each entry stays on its line, so that a node's errors fit the original.
+// A rewriter writes a limits file as JSON. It keeps each entry on its original line, so that the line numbers in a
+// node's errors match the user's file.
 type rewriter struct {
 	*parser
 	out       []byte
-	line      int // the last one in out
+	line      int // number of the line of out that is being written
 	respelled bool
 }
 
-// open writes the limit or override at n without its closing brace, and returns its fields. id names the field that
-// identifies it.
+// open writes the limit or override at n without its closing brace, and returns its fields. id is the name of its
+// identifying field: "name" or "key".
 func (w *rewriter) open(n *yaml.Node, id string, known []string) fields {
 	f := w.fields(n, "", known)
 	name, named := w.text(f[id], id)
@@ -282,12 +290,13 @@ func (w *rewriter) open(n *yaml.Node, id string, known []string) fields {
 	return f
 }
 
-// olderNodesMayRefuse reports whether the field at n is written in a form that not all releases with that field parse.
+// olderNodesMayRefuse reports whether the value at n is spelled in a way that some older release rejects, although that
+// release knows the field.
 func olderNodesMayRefuse(field *Field, n *yaml.Node, written, canonical *Spec) bool {
 	switch v := field.Of(canonical); {
 	case v.Switch != nil:
 		return false
-	case !v.Given(): // an empty collection
+	case !v.Given(): // an empty list or mapping
 		return true
 	case field.Name == "notify_at":
 		return strings.Contains(*written.NotifyAt, ".")
@@ -298,8 +307,8 @@ func olderNodesMayRefuse(field *Field, n *yaml.Node, written, canonical *Spec) b
 	}
 }
 
-// hasFloat reports whether there is a floating-point number at n or below. It takes an alias for one, since following
-// aliases could take for ever.
+// hasFloat reports whether n or a node below it is a floating-point number. It conservatively returns true for a YAML
+// alias, since following aliases could take forever.
 func hasFloat(n *yaml.Node) bool {
 	return n.Kind == yaml.AliasNode || n.ShortTag() == "!!float" || slices.ContainsFunc(n.Content, hasFloat)
 }

@@ -12,14 +12,16 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file reads the plans of a limit. choice.go applies them.
+// This file validates the plans of a limit, and builds its catalog. A plan is a named set of parameters, such as free
+// or pro, that a check or an override selects. Rule.Choose applies it.
 
 const (
 	maxPlans     = 100
 	plansAllowed = "expected a mapping of names to parameters, such as {pro: {quota: 100000/month}}"
 )
 
-// ParsePlans reads Spec.Plans or ExtraTerms.Plans: a JSON object with the fields of each plan by its name, or "" for none.
+// ParsePlans parses Spec.Plans or ExtraTerms.Plans: a JSON object that maps each plan's name to its fields, or "" for
+// no plans.
 func ParsePlans(text string) (map[string]Spec, error) {
 	plans := map[string]Spec{}
 	if text == "" {
@@ -53,7 +55,7 @@ type planError struct {
 
 func (e *planError) Error() string { return fmt.Sprintf("plan %q: %v", e.plan, e.err) }
 
-// planTerms returns the terms of each plan of a limit.
+// planTerms validates the plans of a limit against its terms parent, and returns the terms of each plan by name.
 func planTerms(written *parsed[map[string]Spec], parent *Terms) (map[string]Terms, error) {
 	specs, err := written.Value(), written.Err()
 	switch {
@@ -74,7 +76,8 @@ func planTerms(written *parsed[map[string]Spec], parent *Terms) (map[string]Term
 	return plans, nil
 }
 
-// asPlanOf returns the terms of a plan, which must be able to share a bucket with its limit.
+// asPlanOf returns the terms of a plan with this amount. A key keeps its bucket when its plan changes, so the plan must
+// have the same kind and period as its limit, parent.
 func (a Amount) asPlanOf(parent *Terms) (Terms, error) {
 	if a == (Amount{}) {
 		return Terms{}, fmt.Errorf("has no numbers: expected %s or unlimited", parent.kindOf())
@@ -96,7 +99,7 @@ func (a Amount) asPlanOf(parent *Terms) (Terms, error) {
 }
 
 // sharesPeriodOf returns an error if a plan or an override is a quota with another period than its limit. A key's usage
-// would end with the shorter of the two.
+// would be reset at the end of the shorter period.
 func (t *Terms) sharesPeriodOf(parent *Terms) *fieldError {
 	if t.Quota == "" || parent.Quota == "" {
 		return nil
@@ -109,8 +112,9 @@ func (t *Terms) sharesPeriodOf(parent *Terms) *fieldError {
 		"since a key keeps its usage when its quota changes", quote(t.Quota), quote(parent.Quota))}
 }
 
-// sharesLengthOf returns an error if a plan is a window with another length than its limit. Callers can name another plan
-// in each check, and one check with the shorter length would erase hits that the longer one counts.
+// sharesLengthOf returns an error if a plan is a window with another length than its limit. Callers can name a
+// different plan in each check, and a single check with the shorter window would erase hits that the longer one still
+// counts.
 func (t *Terms) sharesLengthOf(parent *Terms) *fieldError {
 	if t.Window == "" {
 		return nil
@@ -123,23 +127,22 @@ func (t *Terms) sharesLengthOf(parent *Terms) *fieldError {
 		"since a key keeps its hits when its plan changes", quote(t.Window), quote(parent.Window))}
 }
 
-// This file finds the rule for a check from the limit, the override, and the plan and billing day that the caller names.
-
-// A catalog has what the Extras of a limit offer to all its keys. It never changes. The nil catalog offers nothing.
+// A catalog has the settings that a limit shares with all its keys: plans, billing and usage thresholds. It is
+// immutable. A nil catalog has none of these.
 type catalog struct {
 	plans    map[string]planLimit
 	planFrom string
 	notifyAt []int
 	billing  bucket.Billing
-	base     bucket.Limit // the limit's own numbers
+	base     bucket.Limit // the limit's own parameters, without a plan
 }
 
-// A planLimit has the numbers of a plan.
+// A planLimit has the parameters of one plan, prepared for use in checks.
 type planLimit struct {
 	name      string
 	limit     bucket.Limit
 	unlimited bool
-	text      string // see Set.Parameters
+	text      string // the parameters as Set.Parameters describes them
 }
 
 // catalog builds the catalog of a limit. It returns nil if the limit has no plans, billing or thresholds, or if one of
@@ -174,8 +177,8 @@ func (t *Terms) validateCatalog() (map[string]Terms, error) {
 	return plans, cmp.Or(err, x.keepUsage.Err(), x.notifyAt.Err())
 }
 
-// withBilling returns a limit with as much of the billing as applies to it. After a file has changed the period of a limit,
-// an override may still have the old one.
+// withBilling returns l with the billing settings that apply to it: the billing day only if it is a monthly quota, and
+// none if it is not a quota. An override may still have the old period after a file has changed that of its limit.
 func withBilling(l bucket.Limit, b bucket.Billing) bucket.Limit {
 	if !l.Monthly() {
 		b.AnchorDay = 0
@@ -183,16 +186,17 @@ func withBilling(l bucket.Limit, b bucket.Billing) bucket.Limit {
 	if with, err := l.WithBilling(b); err == nil {
 		return with
 	}
-	return l // it is no quota
+	return l // l is not a quota
 }
 
 func (c *catalog) has(plan string) bool { return c != nil && c.plans[plan].name != "" }
 
 func (c *catalog) anchored() bool { return c != nil && c.billing.AnchorDay != 0 }
 
-// checkOverride returns an error if an override names what its limit does not offer. Of are the terms of that limit.
+// checkOverride returns an error if the override t names a plan or a billing day that its limit does not offer, or has
+// another quota period. parent has the terms of that limit.
 func (c *catalog) checkOverride(t, parent *Terms) *fieldError {
-	if c != nil { // released versions accept any period, but have no catalogs
+	if c != nil { // without a catalog any period stays valid, since earlier releases accepted that
 		if invalid := t.sharesPeriodOf(parent); invalid != nil {
 			return invalid
 		}

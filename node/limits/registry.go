@@ -16,61 +16,65 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// RegistryConfig says how a Registry is built. Functions may be nil.
+// RegistryConfig configures a Registry. Each function may be nil.
 type RegistryConfig struct {
-	Node      string // id of this node, which its edits carry
-	Read      *Set   // the limits that the node has read at its start
+	Node      string // id of this node, which is recorded in its edits
+	Read      *Set   // the limits that the node has read at startup
 	OnFailure Policy // failure policy of limits without their own
 	Keep      func(*Rule) error
-	// OnChange gets each new set, one call after another. It must not call the registry.
+	// OnChange is called with each new set, never concurrently. It must not call the registry.
 	OnChange func(*Set)
 	// Tell sends messages to all other nodes, which pass them to Merge. It may block.
 	Tell func(messages [][]byte)
-	// Older returns the ids of members that do not speak a version of the protocol between nodes. Require
-	// refuses such nodes if they want to join later. It gets a lower version when the edits in force need less.
+	// Older returns the ids of the members that do not support the given version of the peer protocol. Require sets the
+	// minimum version for nodes that join later. It is called with a lower version when the active edits need less.
 	Older   func(version int) []string
 	Require func(version int)
-	// Turn waits until no other command in the cluster edits this override, or anything of this limit if the key is "", or
-	// anything at all if the limit is "" too. That lasts until end is called. It returns messages for Merge with the last such edits.
+	// Turn acquires a cluster-wide lock for a command, which is held until end is called. The lock covers one override,
+	// or a whole limit if the ID's key is "", or all limits if its limit is "" too. Turn returns messages for Merge
+	// with the latest edits in that scope.
 	Turn func(ID) (messages [][]byte, end func(), err error)
-	// Isolated reports whether this node has yet to reach its cluster. Its edits then yield to those that it has not seen. It must not
-	// call the registry.
+	// Isolated reports whether this node has yet to reach its cluster. Its edits are then provisional: they lose to
+	// edits of the cluster that it has not seen. Isolated must not call the registry.
 	Isolated func() bool
-	// Now returns the time by which edits are dated and expire: that of the cluster, if the clock of this machine is wrong.
+	// Now returns the time that is used to date edits and to expire them. If this machine's clock is wrong, it should
+	// be the cluster's time.
 	Now    func() time.Time
 	Logger *slog.Logger
 }
 
-// A Registry has the limits of a running cluster, as far as this node has heard of edits. Its methods may be
-// called concurrently.
+// A Registry holds this node's copy of the cluster's limits. It applies commands and file reloads, and merges the edits
+// of other nodes. It is safe for concurrent use.
 type Registry struct {
 	*registryState
 	observe      func([]Change)   // may be nil; see Observed
 	precondition func(*Set) error // may be nil; see If
 }
 
-// registryState is what all views of a registry share.
+// registryState is the state that a Registry shares with the views that Observed and If return.
 type registryState struct {
 	config RegistryConfig
 
-	mu            sync.Mutex     // guards the fields down to onError; not held while other nodes are told
-	set           *Set           // the limits with all edits
-	file          *Set           // the limits file as it was read last
-	peerFileEdits map[ID][]Terms // edits that other nodes have made from their files, and this node not yet from its own
-	version       uint64         // highest version of all entries
-	needs         int            // version of the protocol that all members must speak to understand the edits
+	mu   sync.Mutex // guards the fields down to onError; not held while sending to other nodes
+	set  *Set       // the limits with all edits
+	file *Set       // the limits file as it was read last
+	// peerFileEdits has the edits that other nodes have made from their files, and that this node's file does not have
+	// yet.
+	peerFileEdits map[ID][]Terms
+	version       uint64 // highest version of all entries
+	needs         int    // protocol version that all members must support to understand the edits
 
 	provisional provisional
 
-	journals       Journals       // none without Restore
-	compactedSize  int64          // size of the journal of edits when it was last written anew
+	journals       Journals       // zero until Restore is called
+	compactedSize  int64          // size of the journal of edits after its last rewrite
 	previousLimits []Entry        // limits as they were before the limits file changed between two runs
-	removed        removedEntries // entries that left the limits file between two runs
-	needsRewrite   bool           // it has to be written anew
-	saveErr        error          // why the journal lacks edits, or nil
-	onError        func(error)    // see Restore
+	removed        removedEntries // entries that were removed from the limits file between two runs
+	needsRewrite   bool           // the journal of edits must be rewritten instead of appended to
+	saveErr        error          // the write error because of which the journal lacks edits, or nil
+	onError        func(error)    // is called when writing a journal fails; see Restore
 
-	fileDigest atomic.Pointer[fileDigest] // the last result of FileDigest
+	fileDigest atomic.Pointer[fileDigest] // caches the last result of FileDigest
 
 	started int64 // when this node started, in Unix seconds
 }
@@ -105,17 +109,17 @@ func NewRegistry(c RegistryConfig) *Registry {
 	}}
 }
 
-// Set returns the present limits.
+// Set returns the current limits.
 func (r *Registry) Set() *Set {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.set
 }
 
-// Now returns the time by which edits are dated.
+// Now returns the time that is used to date edits. See RegistryConfig.Now.
 func (r *Registry) Now() time.Time { return r.config.Now() }
 
-// edit makes edits of the entries that a function returns, and sends them to all other nodes.
+// edit calls entries with the current limits, applies the result as edits, and sends those to all other nodes.
 func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, error)) error {
 	proposed, before, after, err := r.record(origin, by, entries)
 	if err != nil {
@@ -130,6 +134,7 @@ func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, 
 	return nil
 }
 
+// record is the part of edit that runs under the lock. It returns the edits, and the limits before and after them.
 func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry, error)) (proposed []Entry, before, after *Set, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,8 +154,8 @@ func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry
 	return proposed, before, r.set, nil
 }
 
-// prepare validates entries against the present limits and members, and returns them as edits. It changes nothing.
-// The caller holds the lock.
+// prepare validates the proposed entries against the current limits and members, and returns them as versioned edits.
+// It does not change the registry. The caller holds the lock.
 func (r *Registry) prepare(origin, by string, proposed []Entry) ([]Entry, error) {
 	proposed = append(proposed, leftoverDeletions(r.set, proposed)...)
 	if err := cmp.Or(r.checkMembersSupport(proposed), r.set.checkEdits(proposed, origin)); err != nil || len(proposed) == 0 {
@@ -171,7 +176,8 @@ func (r *Registry) prepare(origin, by string, proposed []Entry) ([]Entry, error)
 	return proposed, err
 }
 
-// stamp writes into new edits who made them and when. Those without a version get this one. The caller holds the lock.
+// stamp fills in the origin, author, node, time and history of new edits. Edits that have no version yet get the given
+// one. The caller holds the lock.
 func (r *Registry) stamp(proposed []Entry, origin, by string, version uint64) {
 	by = input.Cut(strings.ToValidUTF8(by, ""), maxByBytes)
 	if len(r.config.Older(protocol.EditAuthors)) > 0 {
@@ -187,7 +193,7 @@ func (r *Registry) stamp(proposed []Entry, origin, by string, version uint64) {
 			e.Earlier = r.set.historyOf(e.ID)
 		}
 		if origin == FromFile && e.Origin == FromCommand {
-			continue // fileEdits has added to its history, or restored it
+			continue // fileEdits has reissued a command's entry, which keeps its author and time
 		}
 		e.Version = cmp.Or(e.Version, version)
 		e.Node = r.config.Node
@@ -201,14 +207,14 @@ func (r *Registry) stamp(proposed []Entry, origin, by string, version uint64) {
 	}
 }
 
-// nodeMask has the low bits of a version, which are a hash of the node's id. So nodes that edit at the same moment give
-// their edits different versions, and a bucket can tell which rule is the newer one.
+// nodeMask selects the low bits of a version, which are a hash of the node's id. So concurrent edits on different nodes
+// get different versions, which a bucket needs to decide which of two rules is newer.
 const nodeMask = 1<<12 - 1
 
-// nextVersion returns a version that is higher than all that this node knows. It is the Unix time in microseconds, rounded up
-// to 4 ms, so that of two edits on the sides of a network partition the newer one wins.
+// nextVersion returns a version that is higher than all that this node knows. Versions are based on the Unix time in
+// microseconds, rounded up to 4 ms, so that the later of two edits wins after a network partition.
 func (r *Registry) nextVersion() (uint64, error) {
-	now := min(max(r.Now().UnixMicro(), 0), maxVersion/2) // a wrong clock must not use the versions up
+	now := min(max(r.Now().UnixMicro(), 0), maxVersion/2) // a clock far in the future must not exhaust the versions
 	version := (max(r.version, uint64(now)) | nodeMask) + 1 + xxhash.Sum64String(r.config.Node)&nodeMask
 	if r.Isolated() {
 		version = r.provisionalVersion(now)
@@ -219,7 +225,8 @@ func (r *Registry) nextVersion() (uint64, error) {
 	return version, nil
 }
 
-// install adds entries to the set if they are newer. The caller holds the lock.
+// install applies the entries that are newer than the current ones, logs the change, and writes it to the journal. The
+// caller holds the lock.
 func (r *Registry) install(entries []Entry) {
 	for i := range entries {
 		r.version = max(r.version, entries[i].Version)
@@ -227,7 +234,8 @@ func (r *Registry) install(entries []Entry) {
 	r.warnOfDeletions(entries)
 	before := r.set
 	r.publish(r.set.With(entries))
-	r.needsRewrite = r.needsRewrite || slices.ContainsFunc(entries, before.becomesSecret) // the journal has its readable keys
+	// When a limit becomes secret, the journal must be rewritten to remove its plaintext keys.
+	r.needsRewrite = r.needsRewrite || slices.ContainsFunc(entries, before.becomesSecret)
 	r.warnOfDormant(before, entries)
 	r.warnOfCredentials(before, entries)
 	r.warnOfFileEdits(before, entries)
@@ -236,7 +244,8 @@ func (r *Registry) install(entries []Entry) {
 	r.appendToJournal(entries)
 }
 
-// publish puts a set in force. The caller holds the lock.
+// publish makes s the current set, and passes it and the protocol version that it needs to the callbacks. The caller
+// holds the lock.
 func (r *Registry) publish(s *Set) {
 	r.set = s
 	if version := s.needs(true); version != r.needs {
@@ -246,15 +255,16 @@ func (r *Registry) publish(s *Set) {
 	r.config.OnChange(s)
 }
 
-// minCorrection is above the noise of reading two clocks.
+// minCorrection is the smallest clock offset that is corrected. Smaller ones may be measurement noise.
 const minCorrection = time.Second
 
-// syncClock gives the limits the time of the cluster.
+// syncClock measures the offset between this machine's clock and the cluster's time, and publishes a set with the new
+// offset if it has changed.
 func (r *Registry) syncClock() {
 	before := time.Now()
 	correct := r.Now()
 	after := time.Now()
-	if after.Sub(before) > minCorrection/2 { // the process has stalled in between
+	if after.Sub(before) > minCorrection/2 { // the process stalled between the readings, so the offset is unreliable
 		return
 	}
 	correction := correct.Sub(after)
@@ -285,7 +295,8 @@ func (r *Registry) logChange(entries []Entry) {
 	r.config.Logger.Info("limits changed", about...)
 }
 
-// logWarnings logs the parts of a command that are valid, but probably a mistake. The messages quote no secret key.
+// logWarnings logs the warnings about a command: settings that are valid, but probably a mistake. The messages contain
+// no secret key.
 func logWarnings(log *slog.Logger, warnings []Fault) {
 	for i, w := range warnings {
 		if i == maxShownFaults {
@@ -296,8 +307,8 @@ func logWarnings(log *slog.Logger, warnings []Fault) {
 	}
 }
 
-// warnOfDeletions logs which limits are about to be deleted since they are gone from a limits file. A limit
-// may be missing there by mistake, and gateways let requests for an unknown limit through.
+// warnOfDeletions logs the limits that are about to be deleted because a limits file no longer has them. That may be a
+// mistake, and gateways allow all requests for an unknown limit.
 func (r *Registry) warnOfDeletions(entries []Entry) {
 	var names []string
 	for _, e := range entries {
@@ -312,7 +323,8 @@ func (r *Registry) warnOfDeletions(entries []Entry) {
 	}
 }
 
-// warnOfDormant logs if overrides have become dormant, since their limit is gone or has got another kind.
+// warnOfDormant logs a warning if overrides have become dormant (inactive), because their limit was removed or has
+// changed its kind.
 func (r *Registry) warnOfDormant(before *Set, entries []Entry) {
 	for _, e := range entries {
 		if e.Key != "" {
@@ -335,7 +347,7 @@ func (r *Registry) reportDormant(name string, overrides int) {
 		"To delete them, use tokenring limits rm or limits apply --prune", "limit", name, "overrides", overrides)
 }
 
-// warnOfSpared logs changes of the limits file that were not made, since commands have set the same entries.
+// warnOfSpared logs the changes of the limits file that were ignored because commands have set the same entries.
 func (r *Registry) warnOfSpared(changes []Entry) {
 	var removed, returned []Entry
 	for _, e := range changes {
@@ -355,8 +367,8 @@ func (r *Registry) warnOfSpared(changes []Entry) {
 	}
 }
 
-// warnOfFileEdits logs changes of a limits file that undo a command, or make credentials readable. A half-written file can
-// do both.
+// warnOfFileEdits logs the changes of a limits file that replace a command's entry, or that turn secret off and so
+// expose credentials. A half-written file can do both.
 func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	var displacing []Entry
 	for _, e := range entries {
@@ -379,7 +391,8 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	}
 }
 
-// warnOfCredentials logs commands that make credentials readable. Files have their own warnings.
+// warnOfCredentials logs a warning if a command leaves a limit that identifies clients by a credential header without
+// secret. For files, the parser gives this warning.
 func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 	for _, e := range entries {
 		if e.Key != "" || e.Origin != FromCommand || r.set.lastWritten(e.ID).Version != e.Version {
@@ -391,9 +404,9 @@ func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 	}
 }
 
-// warnOfFile logs if edits from before the start of this node override the limits file that it read then. A
-// user who deploys a new file by replacing processes expects the file to count. Times are whole seconds, so the
-// second of the start counts as before it.
+// warnOfFile logs a message if edits that were made before this node started override the limits file that it read at
+// startup. A user who deploys a new file by replacing processes expects that file to apply. Times are whole seconds, so
+// an edit in the second of the start counts as earlier.
 func (r *Registry) warnOfFile(newer []Entry) {
 	var overruled []Entry
 	for _, e := range newer {
@@ -426,7 +439,7 @@ func summarize(entries []Entry) (names string, overrides int) {
 	return strings.Join(limits, ","), overrides
 }
 
-// logEditWarnings logs the EditWarnings of new entries.
+// logEditWarnings logs the results of Spec.EditWarnings for the limits that this node has just edited.
 func (r *Registry) logEditWarnings(before *Set, entries []Entry) {
 	for i := range entries {
 		if e := &entries[i]; e.Key == "" && e.Node == r.config.Node {

@@ -12,19 +12,19 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Reload makes edits of all changes in the limits file since it was read last. Entries that have not changed
-// in the file stay as they are, since a command may have edited them. What a command has made is never deleted, and
-// is replaced only by terms that the file has not had before.
+// Reload applies a new version of the limits file: each change since the file was last read becomes an edit. Entries
+// that have not changed in the file are left untouched, since a command may have edited them. An entry that a command
+// has set is never deleted, and is replaced only by terms that the file has not had before.
 //
-// Each node reads its own file, and some see a change a minute later than others. If another node has already
-// made an edit of the same change, this one does not repeat it: a command may have come after that edit.
+// Each node reads its own file, and some see a change a minute later than others. If another node has already made an
+// edit for the same change, this node does not repeat it, since a command may have followed that edit.
 func (r *Registry) Reload(file *Set) {
 	if err := r.TryReload(file); err != nil {
 		r.config.Logger.Error("the changed limits file is not taken over", "error", err)
 	}
 }
 
-// TryReload is Reload, but returns why the file is refused. Nothing has changed then.
+// TryReload is like Reload, but returns the error instead of logging it. If the file is rejected, nothing changes.
 func (r *Registry) TryReload(file *Set) error {
 	var before *Set
 	var spared []Entry
@@ -39,7 +39,7 @@ func (r *Registry) TryReload(file *Set) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
-		// The next change of the file is compared with the last one that was taken over.
+		// Undo the bookkeeping, so that the next version of the file is compared with the last accepted one.
 		r.file = before
 		maps.Copy(peerEdits, r.peerFileEdits)
 		r.peerFileEdits = peerEdits
@@ -52,7 +52,8 @@ func (r *Registry) TryReload(file *Set) error {
 	return nil
 }
 
-// FileDigest returns a number that is the same on two nodes if the limits files that they have taken over mean the same.
+// FileDigest returns a hash of the most recently accepted limits file. It is the same on two nodes if their files have
+// the same meaning, regardless of formatting.
 func (r *Registry) FileDigest() uint32 {
 	r.mu.Lock()
 	file := r.file
@@ -61,7 +62,7 @@ func (r *Registry) FileDigest() uint32 {
 		return known.sum
 	}
 	next := &fileDigest{of: file}
-	for e := range file.allStored() { // without the lock, since there may be a million
+	for e := range file.allStored() { // runs without the lock, since there may be a million entries
 		next.sum += uint32(fileEntryHash(file, e))
 	}
 	r.fileDigest.Store(next)
@@ -73,8 +74,9 @@ type fileDigest struct {
 	sum uint32
 }
 
-// undoOwnRemovals brings back the entries that an earlier run of this node has deleted because its limits file lacked
-// them, if the file has them now. Without a journal, only this shows that a bad file was repaired during the stop.
+// undoOwnRemovals restores the entries that an earlier run of this node deleted because its limits file lacked them, if
+// the file has them again. For a node without a journal, receiving its own old deletions is the only sign that a broken
+// file was repaired while it was stopped.
 func (r *Registry) undoOwnRemovals(merged []Entry) {
 	var own []Entry
 	for _, e := range merged {
@@ -102,8 +104,8 @@ func (r *Registry) undoOwnRemovals(merged []Entry) {
 	}
 }
 
-// consumePeerEdit reports whether another node has made an edit of this change in its file, and forgets the edits up to that
-// one. The caller holds the lock.
+// consumePeerEdit reports whether another node has already made an edit for this change from its own file. It removes
+// that edit and the older ones from peerFileEdits, or all edits of the ID if none matches. The caller holds the lock.
 func (r *Registry) consumePeerEdit(change Entry) bool {
 	peerEdits := r.peerFileEdits[change.ID]
 	delete(r.peerFileEdits, change.ID)
@@ -241,8 +243,9 @@ func (p *reloadPlan) apply(c *fileChange) {
 	p.edits = append(p.edits, *e)
 }
 
-// differences returns a change for each limit and override that differs between two limits files. The set now has
-// the present limits: a deletion includes the overrides that were added to them since. fileEdits decides which count.
+// differences returns an entry for each limit and override that differs between the limits files from and to. The
+// deletion of a limit also covers the overrides that were added to it at runtime, which are taken from current.
+// fileEdits decides which of these changes are applied.
 func differences(from, to, current *Set) []Entry {
 	changes, find := deletionsOfMissing(from.allStored(), to, current), from.aliasFinder()
 	for e := range to.allStored() {
@@ -253,23 +256,25 @@ func differences(from, to, current *Set) []Entry {
 	return current.withStoredKeys(changes)
 }
 
-// Entry.Earlier lists the terms that limits files have had for an ID. By it a reload tells a file that is restored or
-// rolled back from one that is edited. The list travels and is journaled with the entry, so nodes that join or restart
-// know it without having seen those files.
+// The functions below maintain Entry.Earlier, the history of the terms that limits files have had for an ID. A reload
+// uses it to distinguish a file that was rolled back from one that was edited. The history is replicated and journaled
+// with the entry, so nodes that join or restart know it without having seen those files.
 
 const (
-	maxEarlier       = 8 // fingerprints in it
+	maxEarlier       = 8 // maximum number of fingerprints in Entry.Earlier
 	fingerprintBytes = 8
 )
 
+// checksum returns a hash of the terms that is the same on all nodes.
 func (t *Terms) checksum() uint32 {
 	text, _ := json.Marshal(t) // cannot fail for this type
 	return uint32(xxhash.Sum64(text))
 }
 
+// fingerprint returns the checksum as fixed-width hex, the form that Entry.Earlier and Entry.Displaced store.
 func (t *Terms) fingerprint() string { return fmt.Sprintf("%0*x", fingerprintBytes, t.checksum()) }
 
-// historyContains reports whether a value of Entry.Earlier has these terms.
+// historyContains reports whether earlier, a value of Entry.Earlier, contains the fingerprint of t.
 func historyContains(earlier string, t *Terms) bool {
 	if earlier == "" {
 		return false
@@ -283,7 +288,8 @@ func historyContains(earlier string, t *Terms) bool {
 	return false
 }
 
-// withFileTerms adds the terms of an entry to a value of Entry.Earlier if a file has defined them. The entry may be nil.
+// withFileTerms appends the fingerprint of e to earlier, a value of Entry.Earlier, if e came from a limits file. It
+// drops the oldest fingerprints beyond maxEarlier. e may be nil.
 func withFileTerms(earlier string, e *Entry) string {
 	if e == nil || e.Origin != FromFile || e.Deleted || historyContains(earlier, &e.Terms) {
 		return earlier
@@ -292,7 +298,8 @@ func withFileTerms(earlier string, e *Entry) string {
 	return earlier[max(0, len(earlier)-maxEarlier*fingerprintBytes):]
 }
 
-// history returns Entry.Earlier for an edit that replaces e, which may be nil.
+// history returns the value of Entry.Earlier for an edit that replaces e: the history of e, plus e itself if it came
+// from a limits file. e may be nil.
 func (e *Entry) history() string {
 	if e == nil {
 		return ""
@@ -300,7 +307,7 @@ func (e *Entry) history() string {
 	return withFileTerms(e.Earlier, e)
 }
 
-// historyOf returns Entry.Earlier for a command that sets this ID.
+// historyOf returns the value of Entry.Earlier (the terms that limits files have had) for a command that sets this ID.
 func (s *Set) historyOf(id ID) string {
 	if l := s.limits[id.Limit]; l != nil && id.Key != "" {
 		if newestFirst := l.aliasesOf(id.Key); newestFirst != nil {
@@ -310,17 +317,20 @@ func (s *Set) historyOf(id ID) string {
 	return s.lastWritten(id).history()
 }
 
-// A value that the limits file has never had replaces that of a command. It may be a typing mistake or a half-written
-// entry, though. So the edit keeps the command's terms in Entry.Displaced, after a fingerprint of what the file had
-// before, and they apply again if the file returns to that.
+// The functions below maintain Entry.Displaced. A value that the limits file has never had replaces the value that a
+// command has set. But it may be a typo or a half-written entry. So the edit stores a fingerprint of the file's
+// previous value, followed by the command's terms, and those terms apply again if the file returns to that previous
+// value.
 
 const (
-	maxDisplacedBytes = 2048 // bytes
-	// settling is how soon a further change of the file counts as part of the same mistake.
+	maxDisplacedBytes = 2048 // maximum length of Entry.Displaced
+	// typoWindow is the time within which another change of the file counts as part of the same mistake, so that the
+	// command's terms can still be restored afterwards.
 	typoWindow = time.Minute
 )
 
-// displacedBy returns Entry.Displaced for a file's edit that replaces e. The file had the entry was; both may be nil.
+// displacedBy returns the value of Entry.Displaced for an edit from the limits file that replaces e: the command's
+// terms to restore if the file is rolled back to was, its previous entry. e and was may be nil.
 func (e *Entry) displacedBy(was *Entry) string {
 	switch {
 	case e == nil || (e.Deleted && e.Origin == FromCommand):
@@ -340,7 +350,8 @@ func (e *Entry) displacedBy(was *Entry) string {
 	return ""
 }
 
-// restoredBy returns the command's entry that e has displaced, if the file returns to these terms. e may be nil.
+// restoredBy returns the command's entry that the file edit e replaced, if the limits file has now been rolled back to
+// the terms that it had before e. file has the file's new terms. e may be nil.
 func (e *Entry) restoredBy(file *Terms, now func() time.Time) (command Entry, ok bool) {
 	if e == nil || e.Displaced == "" {
 		return Entry{}, false
@@ -350,15 +361,17 @@ func (e *Entry) restoredBy(file *Terms, now func() time.Time) (command Entry, ok
 	return command, ok && json.Unmarshal([]byte(terms), &command.Terms) == nil && command.validate() == nil
 }
 
-// rebaseOnCommand turns a file's edit of a limit into one of only the fields and plans that have changed in the file, so that the others
-// keep what commands have set. Was is the file's entry before, and present the one in force. If the two do not go together, the
-// edit stays as it is. The caller holds the lock.
+// rebaseOnCommand performs a three-way merge for a limit that both the file and a command have changed. It rewrites the
+// file's edit e to change only the fields and plans that differ from was, the file's previous entry. The others keep
+// their values in present, the command's entry. If the result would be invalid, e stays as it is. The caller holds the
+// lock.
 func (r *Registry) rebaseOnCommand(e, was, present *Entry) {
 	terms, err := r.rebased(e, was, present)
 	if err != nil || terms == e.Terms {
 		return
 	}
-	// It stays the command's entry. Nodes that read the same file later find its terms among the earlier ones, and change nothing.
+	// The merged entry still counts as a command's. Nodes that read the same file later find the file's terms in its
+	// history, and change nothing.
 	e.Earlier = withFileTerms(e.Earlier, e)
 	e.Terms = terms
 	e.Origin = FromCommand
@@ -367,7 +380,8 @@ func (r *Registry) rebaseOnCommand(e, was, present *Entry) {
 	e.Version = present.Version + 1 + uint64(uint8(e.checksum()))
 }
 
-// alreadyRebased reports whether a limit has all that a file's edit changes, as after rebaseOnCommand on another node.
+// alreadyRebased reports whether the limit present already contains everything that the file changes from was to e, as
+// it does after another node has run rebaseOnCommand.
 func (r *Registry) alreadyRebased(e, was, present *Entry) bool {
 	if e.Key != "" || was == nil || e.isRemoval() || present.Deleted {
 		return false
@@ -376,13 +390,13 @@ func (r *Registry) alreadyRebased(e, was, present *Entry) bool {
 	return err == nil && terms == present.Terms
 }
 
-// rebased returns the present terms of a limit with the changes between two files.
+// rebased returns the terms of the limit present with the changes applied that the file has made from was to e.
 func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	from := was.fields()
 	to := e.fields()
 	s := present.fields()
 	changed := func(f *Field) bool { return f.Of(&from).String() != f.Of(&to).String() }
-	amount := false // its fields depend on each other
+	amount := false // whether a parameter such as rate or burst has changed; they are replaced as a group
 	for f := range Fields(InPlan) {
 		amount = amount || changed(f)
 	}
@@ -398,7 +412,8 @@ func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	return r.termsOf(e.Limit, s)
 }
 
-// rebasePlans returns the present plans with the changes between two files.
+// rebasePlans returns the plans of present as JSON, with the changes applied that the file has made between from and
+// to. It returns nil if no plan is left.
 func rebasePlans(from, to, present *Entry) *string {
 	before, after := from.Extras.plans(), to.Extras.plans()
 	plans := present.Extras.copyOfPlans()
@@ -414,15 +429,17 @@ func rebasePlans(from, to, present *Entry) *string {
 	return new(FormatPlans(plans))
 }
 
-// If a never edited entry leaves the limits file while its node is stopped, there is no edit that could carry its terms
-// in Entry.Earlier. The node remembers it in the journal of the file instead, in a record that older releases skip.
+// removedEntries remembers the entries that were removed from the limits file while the node was stopped, so that their
+// return is recognized as a rollback. If such an entry was never edited, no edit exists that could record it in
+// Entry.Earlier. So it is stored in the file's journal, in a record that older releases skip.
 type removedEntries struct {
-	Hashes []uint64 `json:"vanished"` // see fileEntryHash; the oldest first
+	Hashes []uint64 `json:"vanished"` // results of fileEntryHash, oldest first
 }
 
 const maxRemovedEntries = 100_000
 
-// fileEntryHash returns a hash of the ID and the terms of an entry in a file. It is the same for all aliases of a key.
+// fileEntryHash returns a hash of the ID and the terms of an entry in a limits file. It is the same for all spellings
+// of a key, and for its digest.
 func fileEntryHash(file *Set, e *Entry) uint64 {
 	return xxhash.Sum64String(e.Limit + " " + e.fingerprint() + file.limits[e.Limit].identity(e.Key))
 }
@@ -438,7 +455,7 @@ func (v *removedEntries) add(from, to *Set) {
 	v.Hashes = v.Hashes[max(0, len(v.Hashes)-maxRemovedEntries):]
 }
 
-// matcher returns a function that reports whether an entry of a file had vanished with the same terms.
+// matcher returns a function that reports whether an entry of file was removed earlier, and had the same terms then.
 func (v *removedEntries) matcher(file *Set) func(*Entry) bool {
 	sorted := slices.Sorted(slices.Values(v.Hashes))
 	return func(e *Entry) bool {
@@ -458,7 +475,7 @@ func (v *removedEntries) records() [][]byte {
 	return [][]byte{data}
 }
 
-// read adopts a record of a journal if it is one that records has returned.
+// read loads the hashes from a journal record that the method records has written. It ignores all other records.
 func (v *removedEntries) read(record []byte) error {
 	if !bytes.HasPrefix(record, []byte(`{"vanished":`)) {
 		return nil

@@ -11,11 +11,11 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// A Policy says how a check is answered if no node can decide it in time.
+// A Policy is a failure policy: it decides a check if the key's owner does not respond in time.
 type Policy uint8
 
 const (
-	Allow Policy = iota // allow the check; the default
+	Allow Policy = iota // allow the check (fail open); the default
 	Deny                // deny the check
 	Local               // decide from a bucket with this node's share of the limit
 	Redis               // decide from a bucket of the same limit and key in Redis
@@ -39,51 +39,57 @@ func (p Policy) String() string {
 	return fmt.Sprintf("policy %d", uint8(p))
 }
 
-// A Rule is what decides a check: a limit as it holds for one key. Rules are shared and never change.
+// A Rule has everything that is needed to decide a check: a limit as it applies to one key, after overrides. Rules are
+// shared and immutable.
 type Rule struct {
 	Name      string
 	Limit     bucket.Limit
 	Version   uint64 // higher for a newer rule of the same key
 	Unlimited bool   // every check is allowed, and Limit has no meaning unless the rule is Metered
 	OnFailure Policy
-	Shadow    bool // checks that Limit denies are counted, but allowed
+	Shadow    bool // shadow mode: checks that Limit would deny are counted, but allowed
 	Secret    bool // keys are credentials: see Key
-	// Needs is the version of the peer protocol that all members must speak to decide the rule; 0 for any.
+	// Needs is the version of the peer protocol that all members must support to enforce the rule, or 0 if any version
+	// does.
 	Needs uint8
-	// Planned says that the rule of a key can change without an edit: see [bucket.Take].
+	// Planned is set if the parameters for a key can change without an edit, for example through a plan or an expiry.
+	// See [bucket.Take].
 	Planned bool
-	// Metered says that the rule denies nothing, and that its quota counts all usage nevertheless.
+	// Metered is set if the rule denies nothing, because it is unlimited or in shadow mode, but its quota still counts
+	// all usage.
 	Metered bool
-	// Identify is the canonical name of the header by which gateways tell clients apart, or "" for their IP
+	// Identify is the canonical name of the header from which gateways take a client's key, or "" if they use its IP
 	// address.
 	Identify string
-	// Since is the time of the last edit in Unix nanoseconds, or 0 for a file that was read at the start. Edits that
-	// keep the period of a quota do not count.
+	// Since is the time of the last edit in Unix nanoseconds, or 0 for a file that was read at startup. Edits that keep
+	// the period of a quota do not update it.
 	Since int64
 
-	options *options // nil if the rule has no Extras
+	options *options // nil if the rule has no plans, billing, expiry, ban or grant
 }
 
-// keepSince carries the time of the last edit over if a quota keeps its period or a window its length. Otherwise each
-// edit would bring back what idle keys had used under an earlier period, or drop hits by an earlier length.
+// keepSince copies Since from the previous rule if a quota keeps its period, or a window its length. Buckets treat
+// Since as the time at which the period changed. If each edit updated it, idle keys would be charged again for usage
+// under an earlier period, or lose hits according to an earlier window length.
 func (r *Rule) keepSince(before *Rule) {
 	if before != nil && (r.Limit.IsQuota() || r.Limit.IsWindow()) && before.Limit.Kind() == r.Limit.Kind() {
 		r.Since = before.Since
 	}
 }
 
-// options are what a Rule has beyond its numbers.
+// options has the rarely used parts of a Rule: plans, billing, expiry, and the key's ban and grant.
 type options struct {
 	catalog *catalog
-	// What an override has decided, so that callers cannot.
+	// The next three fields are set by the key's override. They take precedence over the plan and the billing day that
+	// a check names.
 	ownParameters bool
 	plan          string
 	anchorDay     int
 
-	expires int64 // Unix nanoseconds, or 0
-	then    *Rule // applies from then on
+	expires int64 // when the rule expires, in Unix nanoseconds; 0 for never
+	then    *Rule // the rule that applies after the expiry
 
-	ban, grant *Entry // of the key, or nil
+	ban, grant *Entry // the key's active ban and grant, or nil
 }
 
 // addOptions adds plans, billing and expiry to a rule whose parameters are already set. override has the extras of the
@@ -108,7 +114,8 @@ func (r *Rule) addOptions(c *catalog, override *Extras) {
 	}
 }
 
-// setParameters gives a rule with a catalog the numbers of a tier. An unlimited one counts its usage in the limit's own quota.
+// setParameters sets the rule's parameters to those of a plan. The rule must have a catalog. For an unlimited plan, the
+// limit's own quota is kept, so that usage is still counted.
 func (r *Rule) setParameters(t planLimit) {
 	r.Limit, r.Unlimited = t.limit, t.unlimited
 	if t.unlimited && r.options.catalog.base.IsQuota() {
@@ -116,7 +123,7 @@ func (r *Rule) setParameters(t planLimit) {
 	}
 }
 
-// setMetered sets Metered, once the rule has its numbers.
+// setMetered computes Metered. Call it after the rule's parameters are set.
 func (r *Rule) setMetered() { r.Metered = r.Limit.IsQuota() && (r.Unlimited || r.Shadow) }
 
 func (r *Rule) expires() int64 {
@@ -133,14 +140,15 @@ func (r *Rule) catalog() *catalog {
 	return r.options.catalog
 }
 
-// A Choice says which plan a check has got.
+// A Choice says which plan Rule.Choose has selected for a check.
 type Choice struct {
-	Plan    string // "" for the numbers of the limit or of an override
+	Plan    string // "" if the parameters of the limit or of an override apply instead of a plan
 	Unknown bool   // the caller or the override has named a plan that the limit lacks
 }
 
-// Choose returns the rule for a check that names a plan and a billing day, which may be "" and 0. An override wins over both.
-// It need only be called if the rule is Planned, or to learn that a plan is unknown.
+// Choose returns the rule for a check that names a plan and a billing day, which may be "" and 0. The key's override
+// takes precedence over both. Callers can skip Choose unless the rule is Planned, or they need to know whether the plan
+// is unknown.
 func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 	chosen, c := *r, r.catalog()
 	if o := r.options; o != nil {
@@ -155,7 +163,7 @@ func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 		t := c.plans[plan]
 		chosen.setParameters(t)
 		chosen.setMetered()
-		as.Plan = t.name // the caller's text may be part of a whole request
+		as.Plan = t.name // not plan itself, which may be a substring that keeps a whole request in memory
 	}
 	if c.anchored() && anchorDay != 0 {
 		chosen.Limit = withBilling(chosen.Limit, bucket.Billing{AnchorDay: anchorDay, Keep: c.billing.Keep})
@@ -167,6 +175,7 @@ func (r *Rule) Choose(plan string, anchorDay int) (chosen Rule, as Choice) {
 	return chosen, as
 }
 
+// granted returns the tokens that the key's grant adds to its quota, or 0.
 func (r *Rule) granted() int64 {
 	if e := r.Layer(Grant); e != nil {
 		return e.Extras.handle.Value().grant
@@ -174,7 +183,8 @@ func (r *Rule) granted() int64 {
 	return 0
 }
 
-// Apply gives a take the limit of a rule that Choose has returned with this choice, or of one that needs no choice.
+// Apply copies the rule's parameters into the request t for a bucket. r and as are the results of Choose, or a rule
+// that needs no choice and the zero Choice.
 func (r *Rule) Apply(t *bucket.Take, as Choice) {
 	t.Limit = r.Limit
 	t.Version = r.Version
@@ -197,7 +207,7 @@ func (r *Rule) HasPlans() bool { return r.catalog() != nil && len(r.catalog().pl
 // Anchored reports whether the limit of the rule has billing days.
 func (r *Rule) Anchored() bool { return r.catalog().anchored() }
 
-// PlanFrom returns the canonical name of the header in which gateways name the plan, or "".
+// PlanFrom returns the canonical name of the header in which gateways send the plan, or "".
 func (r *Rule) PlanFrom() string {
 	if c := r.catalog(); c != nil {
 		return c.planFrom
@@ -205,7 +215,7 @@ func (r *Rule) PlanFrom() string {
 	return ""
 }
 
-// Limits returns all numbers that buckets can get from the rule: its own and those of each plan.
+// Limits yields every set of parameters that a bucket can get from the rule: its own and those of each plan.
 func (r *Rule) Limits() iter.Seq[bucket.Limit] {
 	return func(yield func(bucket.Limit) bool) {
 		hasBuckets := !r.Unlimited || r.Metered
@@ -231,7 +241,8 @@ func (r *Rule) NotifyAt() []int {
 	return nil
 }
 
-// Layer returns the Ban or the Grant that applies to the key of the rule, or nil. Its key may be a network.
+// Layer returns the ban or the grant that applies to the rule's key, or nil. kind is Ban or Grant. The entry's key may
+// be a network that contains the rule's key.
 func (r *Rule) Layer(kind string) *Entry {
 	switch {
 	case r.options == nil:
@@ -242,9 +253,8 @@ func (r *Rule) Layer(kind string) *Entry {
 	return r.options.grant
 }
 
-// This file builds the rule of a key from its limit and the overrides that match it.
-
-// ruleOf returns the rule for a key, by the limit and all overrides that match the key.
+// ruleOf builds the rule for a key from the limit and all overrides that match the key. If an override expires, the
+// rule links to the one that follows it. before is the set that is being replaced.
 func (l *limit) ruleOf(key string, before *Set) Rule {
 	version, since := l.entry.Version, l.entry.Time*int64(time.Second)
 	if l.rule != nil {
@@ -257,7 +267,8 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 		version += o.entry.Version
 		since = max(since, o.entry.Time*int64(time.Second))
 	}
-	// An expiry keeps the version, or an override that a later limits file prolongs would have the lower one.
+	// The rules before and after an expiry have the same version. If an expiry raised it, an override that a later
+	// limits file extends would have the lower version, and buckets would ignore it.
 	first := l.ruleAfter(0, covering, before.onFailure)
 	first.Version, first.Since = version, since
 	first.keepSince(before.resolveWithoutLayers(l.entry.Limit, key))
@@ -275,7 +286,8 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 	return *first
 }
 
-// ruleAfter returns the rule by the first of the overrides that is in force after a Unix time in nanoseconds.
+// ruleAfter builds the rule from the first override in covering that is active at the given Unix time in nanoseconds,
+// or from the limit if none is.
 func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rule {
 	terms := &l.entry.Terms
 	for _, o := range covering {
@@ -287,7 +299,7 @@ func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rul
 	return terms.ruleFor(&l.entry, l.catalog, onFailure)
 }
 
-// ruleFor returns the rule with these terms. Of is the entry of the limit that they belong to, and c its catalog.
+// ruleFor builds the rule for the terms of a limit or an override. parent is the entry of the limit, and c its catalog.
 func (t *Terms) ruleFor(parent *Entry, c *catalog, onFailure Policy) *Rule {
 	parameters := t
 	if t.inherits() {
@@ -302,7 +314,7 @@ func (t *Terms) ruleFor(parent *Entry, c *catalog, onFailure Policy) *Rule {
 		r.Needs = uint8(version)
 	}
 	if parent.OnFailure != "" {
-		r.OnFailure, _ = ParsePolicy(parent.OnFailure) // validated with the entry
+		r.OnFailure, _ = ParsePolicy(parent.OnFailure) // cannot fail, since the entry has been validated
 	}
 	if t == &parent.Terms {
 		r.addOptions(c, nil)

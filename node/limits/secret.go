@@ -10,9 +10,10 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Key returns the key under which a bucket of the rule is forwarded, stored and shown. It is idempotent, so
-// commands and trusted callers may name a secret key by its digest. IP addresses and networks are no credentials
-// and stay readable, so that overrides for networks apply to clients without the header.
+// Key returns the form of a key under which its bucket is forwarded, stored and shown: its canonical spelling, or its
+// digest if the limit is secret. Key is idempotent, so commands and trusted callers may name a secret key by its
+// digest. IP addresses and networks are not credentials and are never hashed, so that overrides for networks apply to
+// clients that send no header.
 func (r *Rule) Key(key string) string {
 	if r.Identify == "" && !r.Secret {
 		return key
@@ -20,6 +21,7 @@ func (r *Rule) Key(key string) string {
 	return storedKey(r.Identify, r.Secret, key)
 }
 
+// storedKey implements Rule.Key for a limit that identifies clients by header, and that may be secret.
 func storedKey(header string, secret bool, key string) string {
 	key = CanonicalValue(header, key)
 	if !secret || bucket.IsDigest(key) {
@@ -31,8 +33,8 @@ func storedKey(header string, secret bool, key string) string {
 	return bucket.Digest(key)
 }
 
-// schemes has the usual spellings of authentication schemes, so that buckets of earlier releases keep their keys.
-// Any other scheme is capitalized like a header name.
+// schemes has the conventional spellings of authentication schemes. Normalizing to these keeps the keys of buckets from
+// earlier releases unchanged. Any other scheme is capitalized like a header name.
 var schemes = []string{"Bearer", "Basic", "ApiKey", "OAuth", "DPoP", "JWT", "HMAC", "NTLM", "SSWS", "AWS", "AWS4-HMAC-SHA256"}
 
 // hasSchemes reports whether the values of a header begin with an authentication scheme.
@@ -42,8 +44,9 @@ func hasSchemes(header string) bool {
 
 const blanks = " \t"
 
-// CanonicalValue returns one spelling for all equivalent values of a header with this canonical name. In
-// Authorization, the scheme is case-insensitive and any number of spaces may follow it.
+// CanonicalValue normalizes the value of a header, so that equivalent values give the same key. header is the canonical
+// header name. In Authorization and Proxy-Authorization, the scheme is case-insensitive and any number of spaces may
+// follow it. Other values are returned unchanged.
 func CanonicalValue(header, value string) string {
 	if !hasSchemes(header) {
 		return value
@@ -65,9 +68,11 @@ func CanonicalValue(header, value string) string {
 	return scheme + " " + rest
 }
 
+// credentialHeader matches the names of headers that usually carry a credential.
 var credentialHeader = regexp.MustCompile(`(?i)authorization|(^|-)auth$|(api|access|app|auth|subscription)[-_]?key|token|secret|password|cookie|session|jwt`)
 
-// secretAdvice returns a warning if the keys of a limit are probably readable credentials, or "".
+// secretAdvice returns a warning if a limit is not secret although its keys are probably credentials. Otherwise it
+// returns "".
 func (t *Terms) secretAdvice() string {
 	if t.Secret || !credentialHeader.MatchString(t.Identify) {
 		return ""
@@ -90,9 +95,9 @@ func (l *limit) loggedKey(key string) string {
 	return storedKey(l.entry.Identify, true, key)
 }
 
-// The overrides of a secret limit are stored under digests. When a limit becomes secret, each node renames its
-// overrides itself and keeps their versions. Edits could not do that: the deletion of the old key would spread the
-// credential and keep it for ever.
+// The overrides of a secret limit are stored under the digests of their keys. When a limit becomes secret, each node
+// renames its own overrides and keeps their versions. This cannot be done with edits, because the tombstone for the old
+// key would replicate the credential and keep it forever.
 
 // overrideKey returns the key under which a limit with these terms stores an override.
 func (t *Terms) overrideKey(key string) string {
@@ -102,8 +107,9 @@ func (t *Terms) overrideKey(key string) string {
 	return storedKey(t.Identify, true, key)
 }
 
-// hashKeys replaces each group of aliases with one override under its digest. That gets the highest version of the
-// group, so that no member changes it by arriving again.
+// hashKeys moves the overrides of a limit that has become secret to the digests of their keys. Overrides for several
+// forms of one key are merged into one. It gets the highest version among them, so that receiving one of them again has
+// no effect.
 func (l *limit) hashKeys() {
 	for digest, keys := range l.aliases {
 		e := *l.newest(keys)
@@ -188,31 +194,34 @@ func (s *Set) deletesAlias(entries []Entry) bool {
 	return false
 }
 
-// becomesSecret reports whether an entry makes a limit of s secret.
+// becomesSecret reports whether the entry e turns secret on for a limit that is not secret in s.
 func (s *Set) becomesSecret(e Entry) bool {
 	l := s.limits[e.Limit]
 	return e.Secret && l != nil && !l.entry.Secret
 }
 
-// hasPlaintextKey reports whether an entry has a readable key of a limit that is secret in s.
+// hasPlaintextKey reports whether the entry e has an unhashed key although its limit is secret in s.
 func (s *Set) hasPlaintextKey(e Entry) bool {
 	l := s.limits[e.Limit]
 	return l != nil && l.entry.overrideKey(e.Key) != e.Key
 }
 
-// Several keys can stand for one client: the spellings of an Authorization value, and the digest from a time when
-// the limit was secret. Their overrides are aliases, of which only the newest is in force. A limit that is not
-// secret keeps all of them, since older nodes take them for separate overrides.
+// The rest of this file handles aliases. Several keys can stand for one client: different spellings of an Authorization
+// value, and its digest from a time when the limit was secret. The overrides for such keys are aliases of each other,
+// and only the newest one applies. A limit that is not secret stores all of them, since older nodes treat them as
+// separate overrides.
 
-// identity returns what all aliases of a key have in common.
+// identity returns the digest of a key's canonical spelling, which is the same for all forms (aliases) of that key.
 func (l *limit) identity(key string) string { return storedKey(l.entry.Identify, true, key) }
 
-// isAlias reports whether a key differs in form from those that checks of the limit have.
+// isAlias reports whether a key differs from the form that Rule.Key gives to checks: it has a non-canonical spelling,
+// is unhashed in a secret limit, or is a digest in a limit that is not secret.
 func (l *limit) isAlias(key string) bool {
 	return storedKey(l.entry.Identify, l.entry.Secret, key) != key || (!l.entry.Secret && bucket.IsDigest(key))
 }
 
-// aliasesOf returns the keys of all overrides for the same client as a key. It is nil if none of them is an alias.
+// aliasesOf returns the keys of all overrides for the same client as key, such as other spellings or its digest. It
+// returns nil if none of them is an alias (see isAlias).
 func (l *limit) aliasesOf(key string) []string {
 	if l.aliases == nil {
 		return nil
@@ -220,7 +229,8 @@ func (l *limit) aliasesOf(key string) []string {
 	return l.aliases[l.identity(key)]
 }
 
-// indexAliases builds l.aliases and l.superseded from all overrides.
+// indexAliases groups the overrides whose keys stand for the same client into l.aliases, and marks all but the winner
+// of each group in l.superseded.
 func (l *limit) indexAliases() {
 	l.aliases, l.superseded = nil, nil
 	for key := range l.overrides.all {
@@ -245,9 +255,12 @@ func (l *limit) indexAliases() {
 	}
 }
 
-// newest sorts aliases, the newest first, and returns the entry that decides for them. The deletion of one spelling
-// leaves the other spellings in force, as it did in the releases that kept them apart. Only that of the usual
-// spelling also covers limits files, since the node that deletes does not know how others spell the key.
+// newest sorts keys, which all stand for one client, by the version of their overrides, newest first. It returns the
+// override that wins.
+//
+// Deleting one spelling leaves the other spellings active, as in the releases that treated them as separate keys. Only
+// a deletion of the canonical spelling also overrides spellings from limits files, since the deleting node does not
+// know how other nodes' files spell the key.
 func (l *limit) newest(keys []string) *Entry {
 	entry := func(key string) *Entry { return &l.overrides.get(key).entry }
 	slices.SortFunc(keys, func(a, b string) int {
@@ -265,9 +278,10 @@ func (l *limit) newest(keys []string) *Entry {
 	return entry(keys[0])
 }
 
-// aliasFinder returns a function like Find that also finds an override by an alias. It is not safe for concurrent use.
+// aliasFinder returns a function that looks up a stored entry, and that also finds an override by another spelling of
+// its key or by its digest. The function is not safe for concurrent use.
 func (s *Set) aliasFinder() func(ID) *Entry {
-	byIdentity := map[*limit]map[string]*Entry{} // built when a digest is sought among readable keys
+	byIdentity := map[*limit]map[string]*Entry{} // built on demand, to look up a digest among plaintext keys
 	return func(id ID) *Entry {
 		l := s.limits[id.Limit]
 		e := s.stored(id)
@@ -295,9 +309,10 @@ func (s *Set) aliasFinder() func(ID) *Entry {
 	}
 }
 
-// replacedFinder returns a function that finds what an edit of an ID would replace, also a dormant override or a deletion, and
-// the highest version among its aliases. A deleted limit has no header by which keys are spelled, so that comes from
-// the first of the files that has the limit. The function is not safe for concurrent use.
+// replacedFinder returns a function that finds the entry that an edit of an ID would replace, even an inactive override
+// or a tombstone, and the highest version among all forms of its key. Keys are normalized by the limit's header. A
+// deleted limit has none, so the header is taken from the first of files that has the limit. The function is not safe
+// for concurrent use.
 func (s *Set) replacedFinder(files ...*Set) func(ID) (present *Entry, highest uint64) {
 	type client struct {
 		entry   *Entry
@@ -336,8 +351,8 @@ func (s *Set) replacedFinder(files ...*Set) func(ID) (present *Entry, highest ui
 	}
 }
 
-// Locate returns the ID of the limit or override that an operator means, who may name a key in any spelling or by
-// its digest.
+// Locate returns the stored ID of the limit or override that id refers to. An operator may name a key in any spelling,
+// or by its digest.
 func (s *Set) Locate(id ID) ID {
 	if e := cmp.Or(s.aliasFinder()(id), s.Find(id)); e != nil {
 		return e.ID

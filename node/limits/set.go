@@ -9,42 +9,44 @@ import (
 	"time"
 )
 
-// A Set has all limits of a node. It never changes, so it can be read without a lock.
+// A Set has all limits of a node, with their overrides. It is immutable, so it can be read without a lock.
 type Set struct {
 	onFailure Policy
 	clock     clock
-	limits    map[string]*limit // with deleted ones, since their versions still count
-	names     []string          // of all limits that are not deleted, sorted
+	limits    map[string]*limit // by name; includes deleted limits, whose versions are still needed to order edits
+	names     []string          // sorted names of the limits that are not deleted
 	warnings  []Fault
-	saved     bool // FromRecords has made it, so a newer file may exist
+	saved     bool // the set was restored by FromRecords, so a newer limits file may exist
 }
 
-// A limit has everything that was written under one name.
+// A limit has everything that is stored under one limit name: its definition, overrides, bans and grants, and their
+// indexes.
 type limit struct {
 	entry           Entry
-	clock           clock    // that of its set
+	clock           clock    // copy of Set.clock
 	rule            *Rule    // nil if the limit is deleted or was never defined
-	catalog         *catalog // nil if the limit has no Extras
-	lastWithBuckets *Entry   // see trackLastWithBuckets; may be nil
+	catalog         *catalog // plans, billing and thresholds; nil if the limit has none
+	lastWithBuckets *Entry   // the last definition that was neither unlimited nor blocked, or nil; see Set.Hidden
 	overrides       overrideTable
-	layers          *layers  // nil if there are none
-	expires         int64    // no override of a command expires earlier, in Unix nanoseconds; 0 if none does
-	forms           keyForms // of the keys of overrides
+	layers          *layers  // bans, grants and temporary overrides; nil if there are none
+	expires         int64    // lower bound for the next expiry of a command's override, in Unix nanoseconds; 0 if none
+	forms           keyForms // which forms of key, such as networks, occur among the overrides
 	networks        networks
-	aliases         map[string][]string // keys of overrides, by the digest that they stand for; nil if there are none
-	superseded      map[string]bool     // keys of aliases that are not in force
-	requirements    map[requirement]int // number of overrides with each
-	digest          uint64              // of all entries but layers; see Registry.Digest
+	aliases         map[string][]string // keys of overrides for the same client, by its digest; nil if there are none
+	superseded      map[string]bool     // true for the keys in aliases that lose to another key of the same client
+	requirements    map[requirement]int // number of overrides for each protocol requirement
+	digest          uint64              // XOR of the hashes of the limit and its overrides; see Registry.Digest
 }
 
+// An override is the stored entry for one key, with the rule that was built from it.
 type override struct {
 	entry Entry
-	hash  uint64 // of the entry
-	rule  Rule   // if the override is deleted, that of the limit with a higher version
+	hash  uint64 // cached result of entry.hash
+	rule  Rule   // for a deleted override, the rule that applies without it, with a higher version
 }
 
-// Default returns the limits of a node without a limits file: only the limit default, with a burst of 10 and
-// a rate of 1/s.
+// Default returns the limits of a node without a limits file: only the limit named default, with a rate of 1/s and a
+// burst of 10.
 func Default(onFailure Policy) *Set { return newSet(nil, onFailure) }
 
 func newSet(entries []Entry, onFailure Policy) *Set {
@@ -57,8 +59,8 @@ func newSet(entries []Entry, onFailure Policy) *Set {
 // Warnings returns parts of the limits file that are valid, but probably a mistake.
 func (s *Set) Warnings() []Fault { return s.warnings }
 
-// With returns a new set with those of the entries that are newer than the present ones. Both sets share
-// everything that does not change.
+// With returns a new set that also has the given entries, except those that are older than the ones in s. Both sets
+// share everything that does not change.
 func (s *Set) With(entries []Entry) *Set {
 	next := &Set{onFailure: s.onFailure, clock: s.clock, limits: maps.Clone(s.limits)}
 	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
@@ -98,7 +100,8 @@ func (l *limit) clone() *limit {
 	return &next
 }
 
-// put stores an entry and returns true if it is newer than the present one. The caller then calls build.
+// put stores the entry of the limit or of an override if it is newer than the current one, and reports whether it was.
+// The caller must then call build.
 func (l *limit) put(e *Entry) bool {
 	if e.Key == "" {
 		l.trackLastWithBuckets(e)
@@ -124,14 +127,14 @@ func (l *limit) put(e *Entry) bool {
 	return true
 }
 
-// account adds an override to the sums of the limit if n is +1, and removes it if n is -1.
+// account adds an override to the limit's digest and protocol requirements if n is +1, and removes it if n is -1.
 func (l *limit) account(o *override, n int) {
 	l.digest ^= o.hash
 	l.countRequirement(&o.entry, n)
 }
 
-// build makes the rules for the changed keys, or for all keys if the limit itself has changed. Before is the set
-// without these changes.
+// build rebuilds the rules and indexes for the changed keys, or for all keys if changed contains "", which stands for
+// the limit itself. before is the set without these changes.
 func (l *limit) build(before *Set, changed []string) {
 	if slices.Contains(changed, "") {
 		l.rule, l.catalog = nil, l.entry.catalog()
@@ -152,7 +155,7 @@ func (l *limit) build(before *Set, changed []string) {
 	ofNetworks := slices.ContainsFunc(changed, l.coversOthers)
 	if ofNetworks {
 		l.networks = networksIn(l.overrides)
-		changed = slices.Collect(l.overrides.keys) // a changed network may contain any of them
+		changed = slices.Collect(l.overrides.keys) // rebuild all overrides, since a changed network may contain any of them
 	}
 	for _, key := range changed {
 		o := *l.overrides.get(key)
@@ -167,13 +170,14 @@ func (l *limit) build(before *Set, changed []string) {
 	}
 }
 
-// isActive reports whether an override of the limit is in force. It is not if it was deleted, if it has a newer
-// alias, or if the limit has got another kind since.
+// isActive reports whether an override of the limit applies, ignoring its expiry. It does not if it was deleted, if
+// another form of its key has a newer override, or if the limit has since changed its kind.
 func (l *limit) isActive(e *Entry) bool {
 	return !e.Deleted && !l.superseded[e.Key] && e.fits(&l.entry.Terms)
 }
 
-// Override returns the key of the override that counts for a key, or "" if there is none.
+// Override returns the key of the override that applies to a key in the named limit, or "" if there is none. The result
+// may be a network that contains the key.
 func (s *Set) Override(name, key string) string {
 	l := s.limits[name]
 	if l == nil {
@@ -185,7 +189,7 @@ func (s *Set) Override(name, key string) string {
 	return l.storedOverride(key)
 }
 
-// storedOverride is Override without boosts.
+// storedOverride is like Set.Override, but ignores boosts (the temporary overrides that commands set).
 func (l *limit) storedOverride(key string) string {
 	for _, o := range l.covering(key) {
 		if l.isActive(&o.entry) && o.entry.activeAt(l.clock.now(), &l.entry.Terms) != nil {
@@ -195,8 +199,8 @@ func (l *limit) storedOverride(key string) string {
 	return ""
 }
 
-// Resolve returns the rule for a key in the limit with this name, or nil if there is no such limit. The key is
-// one that Rule.Key has returned.
+// Resolve returns the rule for a key in the named limit, or nil if there is no such limit. If the limit identifies
+// clients by a header or is secret, the key must have been normalized with [Rule.Key].
 func (s *Set) Resolve(name, key string) *Rule {
 	l := s.limits[name]
 	if l == nil || l.rule == nil {
@@ -208,7 +212,7 @@ func (s *Set) Resolve(name, key string) *Rule {
 	return l.currentRule(key)
 }
 
-// resolveWithoutLayers is Resolve for the limit and its overrides.
+// resolveWithoutLayers is like Resolve, but ignores bans, grants and boosts (temporary overrides).
 func (s *Set) resolveWithoutLayers(name, key string) *Rule {
 	if l := s.limits[name]; l != nil && l.rule != nil {
 		return l.currentRule(key)
@@ -216,6 +220,7 @@ func (s *Set) resolveWithoutLayers(name, key string) *Rule {
 	return nil
 }
 
+// currentRule returns the rule for a key from the limit and its overrides, skipping those that have expired.
 func (l *limit) currentRule(key string) *Rule {
 	r := l.find(key)
 	for r.expires() != 0 && r.expires() <= l.clock.now().UnixNano() {
@@ -224,9 +229,11 @@ func (l *limit) currentRule(key string) *Rule {
 	return r
 }
 
+// Names yields the names of all limits that are not deleted, in sorted order.
 func (s *Set) Names() iter.Seq[string] { return slices.Values(s.names) }
 
-// allStored is Entries as they are stored: without boosts, and with expired overrides.
+// allStored yields the limits and overrides in the order of Entries, but as they are stored: it includes expired
+// overrides, and leaves out boosts (the temporary overrides that commands set).
 func (s *Set) allStored() iter.Seq[*Entry] { return s.each(s.storedOf) }
 
 func (s *Set) each(entriesOf func(name string) iter.Seq[*Entry]) iter.Seq[*Entry] {
@@ -241,7 +248,7 @@ func (s *Set) each(entriesOf func(name string) iter.Seq[*Entry]) iter.Seq[*Entry
 	}
 }
 
-// storedOf is allStored for one limit.
+// storedOf yields the stored entry of one limit, followed by its active overrides sorted by key.
 func (s *Set) storedOf(name string) iter.Seq[*Entry] {
 	return func(yield func(*Entry) bool) {
 		l := s.limits[name]
@@ -256,7 +263,8 @@ func (s *Set) storedOf(name string) iter.Seq[*Entry] {
 	}
 }
 
-// edits returns all entries that do not stand only in this node's own limits file, in no order.
+// edits yields all replicated entries, in no particular order. It skips those that only come from this node's own
+// limits file.
 func (s *Set) edits() iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		for _, e := range s.hashedEdits(true) {
@@ -267,7 +275,7 @@ func (s *Set) edits() iter.Seq[Entry] {
 	}
 }
 
-// competitor returns the entry that an edit competes with, or nil.
+// competitor returns the stored entry that the edit e would replace if it is newer, or nil.
 func (s *Set) competitor(e *Entry) *Entry {
 	if kind := e.layer(); kind != "" {
 		return s.limits[e.Limit].layerEntry(kind, e.Key)
@@ -292,7 +300,8 @@ func (s *Set) lastWritten(id ID) *Entry {
 	return &l.entry
 }
 
-// stored is Find for what allStored returns.
+// stored returns the stored limit or active override with this ID, or nil. Unlike Find, it ignores expiry and boosts
+// (temporary overrides).
 func (s *Set) stored(id ID) *Entry {
 	e, l := s.lastWritten(id), s.limits[id.Limit]
 	if e == nil || l.rule == nil || !l.isActive(e) {
@@ -301,15 +310,17 @@ func (s *Set) stored(id ID) *Entry {
 	return e
 }
 
-// A clock gives the time by which layers and temporary overrides expire: that of the machine, plus this correction. It is part of each
-// Set, since RegistryConfig.Now is too slow for checks.
+// A clock is the offset from this machine's time to the cluster's time, by which bans, grants and temporary overrides
+// expire. Each Set stores the offset, since calling RegistryConfig.Now would be too slow for checks.
 type clock time.Duration
 
 func (c clock) now() time.Time { return time.Now().Add(time.Duration(c)) }
 
-// Now returns the time by which bans, grants and temporary overrides expire. It follows Registry.Now with each command and each Registry.Expire.
+// Now returns the time by which bans, grants and temporary overrides expire. It is synchronized with [Registry.Now] on
+// each command and each call of [Registry.Expire].
 func (s *Set) Now() time.Time { return s.clock.now() }
 
+// withClock returns a copy of the set that uses another clock offset.
 func (s *Set) withClock(c clock) *Set {
 	next := s.With(nil)
 	next.clock = c
@@ -323,9 +334,8 @@ func (s *Set) withClock(c clock) *Set {
 	return next
 }
 
-// This file tells people what applies to a key. Keys are those that Rule.Key has returned.
-
-// OverrideOf returns the override that applies to a key now, or nil. Its key may be a network.
+// OverrideOf returns the override that currently applies to a key, or nil. The override's key may be a network that
+// contains the key. key is a result of [Rule.Key].
 func (s *Set) OverrideOf(name, key string) *Entry {
 	key = s.Override(name, key)
 	if key == "" {
@@ -337,8 +347,9 @@ func (s *Set) OverrideOf(name, key string) *Entry {
 	return nil
 }
 
-// Parameters returns the numbers that apply to a check of a key, as they were written, or "" if the limit is not defined. The plan is
-// the one that the check names.
+// Parameters describes for a user which parameters apply to a check of a key and why, such as "quota 100/day, by an
+// override". key is a result of [Rule.Key], and plan is the plan that the check names. It returns "" if the limit is
+// not defined.
 func (s *Set) Parameters(name, key, plan string) string {
 	rule := s.Resolve(name, key)
 	if rule == nil {
@@ -363,18 +374,18 @@ func (s *Set) Parameters(name, key, plan string) string {
 	return text
 }
 
-// An override is dormant while its limit is missing or has another kind. It applies again when the limit returns, and
-// only a command deletes it.
-
-// isDormant reports whether an override of the limit is dormant.
+// isDormant reports whether an override is dormant: stored but inactive, because its limit is missing from the limits
+// file or has another kind. It applies again when the limit returns, and only a command deletes it.
 func (l *limit) isDormant(e *Entry) bool {
 	return !e.Deleted && !l.superseded[e.Key] && !l.isRemoved() && (l.rule == nil || !l.isActive(e))
 }
 
-// isRemoved reports whether a command has deleted the limit. Overrides that it still has are leftovers.
+// isRemoved reports whether a command has deleted the limit. Any overrides that it still has are stale, and never apply
+// again (see leftoverDeletions).
 func (l *limit) isRemoved() bool { return l.entry.Deleted && l.entry.Origin == FromCommand }
 
-// dormant returns the dormant overrides of a limit, sorted by key.
+// dormant returns the overrides of a limit that are inactive because the limit is missing or has another kind, sorted
+// by key.
 func (s *Set) dormant(name string) (all []*Entry) {
 	l := s.limits[name]
 	if l == nil {
@@ -389,8 +400,8 @@ func (s *Set) dormant(name string) (all []*Entry) {
 	return all
 }
 
-// Dormant returns the sorted names of the limits that have dormant overrides, each with their number. An override is
-// dormant while its limit is missing from the limits file or has another kind.
+// Dormant yields the name of each limit that has dormant overrides, in sorted order, with the number of these. An
+// override is dormant (stored but inactive) while its limit is missing from the limits file or has another kind.
 func (s *Set) Dormant() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		for _, name := range slices.Sorted(maps.Keys(s.limits)) {
@@ -401,7 +412,8 @@ func (s *Set) Dormant() iter.Seq2[string, int] {
 	}
 }
 
-// locateDormant returns the ID to delete if an operator names a dormant override, or a limit that has some.
+// locateDormant returns the ID to delete if id names a dormant (inactive) override, or a missing limit that still has
+// such overrides.
 func (s *Set) locateDormant(id ID) (ID, bool) {
 	l := s.limits[id.Limit]
 	for _, e := range s.dormant(id.Limit) {
@@ -415,16 +427,16 @@ func (s *Set) locateDormant(id ID) (ID, bool) {
 	return id, false
 }
 
-// A table has the overrides or the layers of a limit by key, with deleted ones. Each edit works on a clone, which copies only
-// the recent changes. The zero value is an empty table.
+// A table is a copy-on-write map from keys to the overrides, bans or grants of a limit, including tombstones. Each edit
+// works on a clone, which copies only the recent changes. The zero value is an empty table.
 type table[T any] struct {
-	base   map[string]*T // shared with clones, and never changed
-	recent map[string]*T // nil stands for a key that was removed
+	base   map[string]*T // shared with clones, and never modified
+	recent map[string]*T // changes on top of base; a nil value marks a removed key
 }
 
 type overrideTable = table[override]
 
-// maxRecent is how many changes a table collects before it copies all values.
+// maxRecent is how many changes a table collects before compact merges them into a new base map.
 const maxRecent = 512
 
 func (t table[T]) clone() table[T] { return table[T]{t.base, maps.Clone(t.recent)} }
@@ -444,7 +456,7 @@ func (t *table[T]) set(key string, o *T) {
 	t.recent[key] = o
 }
 
-// compact ends an edit.
+// compact merges the recent changes into a new base map if there are too many. It is called at the end of each edit.
 func (t *table[T]) compact() {
 	if len(t.recent) > maxRecent {
 		*t = table[T]{base: maps.Collect(t.all)}

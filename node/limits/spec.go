@@ -23,14 +23,14 @@ type Spec struct {
 	MaxWait   *string
 	Lockout   *string
 
-	Plans     *string // see ParsePlans
+	Plans     *string // a JSON object; see ParsePlans
 	PlanFrom  *string
 	KeepUsage *string
 	NotifyAt  *string // percentages, separated by commas or as a JSON list
 	AnchorDay *int64
 	Plan      *string
 	Expires   *string
-	Then      *string // a JSON object with the fields of the override that follows
+	Then      *string // the override that applies after Expires, as a JSON object
 }
 
 // A Value points to one field of a Spec. Exactly one of the pointers is set, which gives the type of the field.
@@ -41,7 +41,7 @@ type Value struct {
 	JSON   bool // the text is a JSON object or list
 }
 
-// Given reports whether the field has a value. A switch that is off has none.
+// Given reports whether the field has a value. A boolean that is false counts as absent.
 func (v Value) Given() bool {
 	hasText := v.Text != nil && *v.Text != nil
 	hasNumber := v.Number != nil && *v.Number != nil
@@ -49,7 +49,7 @@ func (v Value) Given() bool {
 	return hasText || hasNumber || isOn
 }
 
-// Set copies the same field of another Spec.
+// Set copies the value of from, which must point to the same field of another Spec.
 func (v Value) Set(from Value) {
 	switch {
 	case v.Text != nil:
@@ -84,7 +84,7 @@ func (v Value) String() string {
 	return "true"
 }
 
-// target returns the pointer that is set, for package json.
+// target returns whichever pointer is set, as an argument for json.Marshal or json.Unmarshal.
 func (v Value) target() any {
 	switch {
 	case v.Text != nil:
@@ -112,7 +112,7 @@ func (s Spec) Canonical() (Spec, error) {
 // MarshalJSON returns an object with the fields that have a value.
 func (s Spec) MarshalJSON() ([]byte, error) { return append(s.appendMembers([]byte("{")), '}'), nil }
 
-// appendMembers continues a JSON object with the fields that have a value.
+// appendMembers appends the fields that have a value to b, which ends inside an open JSON object.
 func (s *Spec) appendMembers(b []byte) []byte {
 	for f := range Fields(InLimit | InOverride) {
 		if v := f.Of(s); v.Given() {
@@ -151,23 +151,24 @@ func (s *Spec) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// An Amount says how much is allowed, as somebody has written it: in a limit, in an override, or in a check that
-// brings its limit along. Fields that were left out are nil.
+// An Amount has the parameters that say how much is allowed, as a user has written them in a limit, an override, a plan
+// or the inline limit of a check. Fields that were left out are nil.
 type Amount struct {
 	Rate       *string // see ParseRate
-	Burst      *int64  // tokens
+	Burst      *int64  // bucket capacity in tokens
 	Quota      *string // such as 10000/day
-	Timezone   *string // of the periods of the quota
-	Concurrent *int64  // places
-	Hold       *string // how long a place is held at most
+	Timezone   *string // time zone in which the quota's periods begin
+	Concurrent *int64  // number of slots of a concurrency limit
+	Hold       *string // time after which an unreleased slot expires
 	Unlimited  bool
 	Window     *string // such as 5/15m
 }
 
-// Limit returns the limit with this amount, which must not be unlimited. The error names the invalid field.
+// Limit validates the amount, which must not be unlimited, and converts it to a bucket.Limit. The error names the
+// invalid field.
 func (a Amount) Limit() (bucket.Limit, error) {
 	if a.Rate != nil && a == (Amount{Rate: a.Rate, Burst: a.Burst}) {
-		return Inline(*a.Rate, a.Burst) // parses the rate once
+		return Inline(*a.Rate, a.Burst) // fast path that parses the rate only once
 	}
 	t, err := a.terms()
 	if err != nil {
@@ -176,9 +177,10 @@ func (a Amount) Limit() (bucket.Limit, error) {
 	return t.parseLimit(&t)
 }
 
-// terms returns the terms with this amount. The error is a *fieldError if one field is wrong.
+// terms validates the amount and returns it as Terms in canonical form. The error is a *fieldError if a single field is
+// wrong.
 func (a Amount) terms() (Terms, error) {
-	var given []string // of those that exclude each other
+	var given []string // names of the mutually exclusive fields that are set
 	for _, f := range []struct {
 		name string
 		is   bool
@@ -222,7 +224,8 @@ func (a Amount) terms() (Terms, error) {
 	return Terms{}, &fieldError{"rate", errors.New("is missing: " + ratesAllowed)}
 }
 
-// inheritRate gives the amount of an override or a plan the rate of its limit, if it only has a burst.
+// inheritRate copies the rate of the limit parent into the amount of an override or a plan that only has a burst. It
+// returns an error if that burst is positive and the limit is of another kind than a rate.
 func (a *Amount) inheritRate(parent *Terms) error {
 	switch kind := parent.kindOf(); {
 	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil || a.Window != nil:
@@ -273,8 +276,8 @@ func concurrencyTerms(slots int64, hold *string) (Terms, error) {
 	return t, nil
 }
 
-// Inline returns the limit that a check has brought along. Without a burst it has as many tokens as the rate
-// names. A rate of 0 needs a burst. The error names the invalid field.
+// Inline returns the limit for a rate and a burst that a check defines inline. A nil burst defaults to the token count
+// of the rate, so a rate of 0 needs a burst. The error names the invalid field.
 func Inline(rate string, burst *int64) (bucket.Limit, error) {
 	tokens, per, err := ParseRate(rate)
 	if err != nil {
@@ -297,8 +300,7 @@ func Inline(rate string, burst *int64) (bucket.Limit, error) {
 	return l, nil
 }
 
-// A fieldError says which field of a limit is invalid. The caller knows where the field was written and adds
-// the place.
+// A fieldError says which field of a limit is invalid. The caller adds the location, such as a line in a file.
 type fieldError struct {
 	field string
 	err   error
@@ -380,8 +382,11 @@ func (s Spec) isEmptyOverride() bool { return s == Spec{Expires: s.Expires, Then
 
 const null = "null"
 
+// hasParameters reports whether an override sets how much is allowed, directly or through a plan.
 func (s Spec) hasParameters() bool { return s.Amount != Amount{} || s.Plan != nil }
 
+// followedBy returns s with then as the override that applies after its expiry. An empty then sets an existing Then to
+// null.
 func (s Spec) followedBy(then Spec) Spec {
 	if then != (Spec{}) {
 		s.Then = new(then.text())
@@ -396,7 +401,7 @@ func (s Spec) text() string {
 	return string(text)
 }
 
-// outlives reports whether a temporary override is the same as another, and expires later.
+// outlives reports whether the temporary override s is the same as other, except that it expires later.
 func (s Spec) outlives(other Spec) bool {
 	if s.Expires == nil {
 		return false
@@ -410,7 +415,8 @@ func (s Spec) outlives(other Spec) bool {
 	return err == nil && at.Before(own) && other.text() == s.text()
 }
 
-// patched returns an override with the named fields of a patch. A plan and parameters replace each other, and so do the kinds.
+// patched returns the override s with the named fields taken from patch. Setting a plan clears the parameters and vice
+// versa, and parameters of one kind clear those of another.
 func (s Spec) patched(patch *Spec, named []string) Spec {
 	switch {
 	case patch.Rate != nil || patch.Burst != nil:
@@ -426,7 +432,8 @@ func (s Spec) patched(patch *Spec, named []string) Spec {
 	return s
 }
 
-// spec returns the fields of a plan, or those of an override that can follow another.
+// spec converts the terms back to a Spec with only the parameters, the plan and the billing day. That is all that a
+// plan or the field then can contain.
 func (t *Terms) spec() (s Spec) {
 	x := t.Extras.Terms()
 	s.Unlimited = t.Unlimited
@@ -451,7 +458,7 @@ func (t *Terms) spec() (s Spec) {
 	return s
 }
 
-// fields returns all fields of a limit or an override.
+// fields converts the terms back to a Spec with all fields of the limit or override.
 func (t *Terms) fields() Spec {
 	s, x := t.spec(), t.Extras.Terms()
 	s.Secret, s.Shadow = t.Secret, t.Shadow

@@ -15,24 +15,25 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// maxMessageBytes is about the size of a message. Other nodes accept 20 MB, which is enough even if all keys
-// have to be escaped. Messages are not smaller, since each one makes the receiver copy the limits that it
-// changes.
+// maxMessageBytes is the approximate size at which edits are split into another message. Other nodes accept 20 MB,
+// which is enough even if all keys need escaping. Messages are this large because each one makes the receiver copy the
+// limits that it changes.
 const maxMessageBytes = 3 << 20
 
-// maxPeerFileEdits is how many edits of one limit from other nodes' files are remembered until this node's file
-// changes too.
+// maxPeerFileEdits is how many edits from other nodes' limits files are remembered for each ID, until this node's own
+// file has the same change.
 const maxPeerFileEdits = 8
 
-// A message brings edits to other nodes, in JSON. Older releases skip its other members, also in a journal after a rollback.
+// A message carries edits to other nodes or into a journal, as JSON. Older releases read only Edits and skip the other
+// fields, also in a journal after a downgrade.
 type message struct {
 	Edits     []Entry `json:"edits"`
-	Layers    []Entry `json:"layers,omitempty"` // encode moves them here
-	Baselines []Entry `json:"offers,omitempty"` // see Set.offers
-	Hidden    []Entry `json:"hidden,omitempty"` // see hidden.go
+	Layers    []Entry `json:"layers,omitempty"` // bans, grants and temporary overrides, which encode moves out of Edits
+	Baselines []Entry `json:"offers,omitempty"` // limits from the sender's file; see Set.baselines
+	Hidden    []Entry `json:"hidden,omitempty"` // earlier definitions of blocked or unlimited limits; see Set.Hidden
 }
 
-// encode returns a message with edits of this set.
+// encode returns the JSON of a message whose edits come from this set, in the form that older releases can read safely.
 func (s *Set) encode(m message) []byte {
 	m.Hidden = s.hiddenBy(m.Edits)
 	m.Edits = slices.DeleteFunc(m.Edits, func(e Entry) bool {
@@ -54,6 +55,7 @@ func (e *Entry) size() int {
 	return len(e.Key) + len(e.Earlier) + len(e.Displaced) + 2*len(x.Plans) + 2*len(x.Boosts) + 150
 }
 
+// messages encodes entries as messages of about maxMessageBytes each.
 func (s *Set) messages(entries iter.Seq[Entry]) [][]byte {
 	var all [][]byte
 	var m message
@@ -81,8 +83,8 @@ func (r *Registry) Messages() [][]byte {
 	return set.messages(r.sendable(set.edits()))
 }
 
-// Digest returns a number that is the same on two nodes if they know the same edits, and hardly ever
-// otherwise.
+// Digest returns a hash of all edits that this node has. Two nodes compare digests to find out whether they need to
+// synchronize.
 func (r *Registry) Digest() uint64 {
 	digest, layered := uint64(0), r.sharesLayers()
 	for _, l := range r.Set().limits {
@@ -94,10 +96,12 @@ func (r *Registry) Digest() uint64 {
 	return digest
 }
 
-// sharesLayers reports whether all members know layers. Otherwise deleted ones must not count as a difference.
+// sharesLayers reports whether all members support layers (bans, grants and temporary overrides). If not, layers are
+// left out of digests, or their tombstones would make the digests of older nodes differ permanently.
 func (r *Registry) sharesLayers() bool { return len(r.config.Older(protocol.Layers)) == 0 }
 
-// EditsOf returns a message with the edits of a limit, and those of one of its keys if the ID has one.
+// EditsOf returns a message with the current edit of a limit. If the ID has a key, the message also has that key's
+// override, ban, grant and temporary overrides.
 func (r *Registry) EditsOf(id ID) []byte {
 	set := r.Set()
 	all := []*Entry{set.lastWritten(ID{Limit: id.Limit})}
@@ -116,7 +120,7 @@ func (r *Registry) EditsOf(id ID) []byte {
 	return set.encode(m)
 }
 
-// Merge adopts those edits from another node that are newer than the ones here, and reports whether there
+// Merge applies the edits in a message from another node that are newer than this node's, and reports whether there
 // were any. If one edit in the message is invalid, nothing changes.
 func (r *Registry) Merge(data []byte) (news bool, err error) {
 	m, err := r.readMessage(data)
@@ -130,7 +134,7 @@ func (r *Registry) Merge(data []byte) (news bool, err error) {
 	return len(newer) > 0, nil
 }
 
-// merge adopts and returns the edits of a message that are newer than the ones here.
+// merge applies and returns the edits of a message that are newer than this node's.
 func (r *Registry) merge(m message) []Entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,7 +153,7 @@ func (r *Registry) merge(m message) []Entry {
 		if e.layer() != "" {
 			continue
 		}
-		// If default is removed from a file, the edit has the built-in limit, and its origin is FromNobody.
+		// This also covers FromNobody: removing the limit named default from a file gives an edit with that origin.
 		if e.Origin != FromCommand {
 			peerEdits := append(r.peerFileEdits[e.ID], e.Terms)
 			r.peerFileEdits[e.ID] = peerEdits[max(0, len(peerEdits)-maxPeerFileEdits):]
@@ -166,16 +170,17 @@ func (r *Registry) merge(m message) []Entry {
 	return newer
 }
 
-// isNewer reports whether an edit of another node is news.
+// isNewer reports whether an edit from another node should replace what the set has for it.
 func (s *Set) isNewer(e *Entry) bool {
 	if old := s.competitor(e); old != nil {
 		return e.replaces(old) && !e.isEarlySuccessor(old, s.Now())
 	}
-	return e.Extras.keptUntil() > s.Now().UnixNano() // otherwise this node has forgotten it already
+	return e.Extras.keptUntil() > s.Now().UnixNano() // do not bring back a ban or grant that is old enough to be discarded
 }
 
-// readMessage reads a message up to the first invalid edit, and leaves the layers among the edits. Anyone who reaches the gossip
-// port can send messages. One with six million empty edits would take gigabytes.
+// readMessage decodes and validates a message, and returns its layers (bans, grants and temporary overrides) in
+// m.Edits. It streams the entries and stops at the first invalid one: anyone who reaches the gossip port can send
+// messages, and decoding six million empty edits at once would take gigabytes.
 func (r *Registry) readMessage(data []byte) (m message, err error) {
 	var skipped []Entry
 	ofLaterKind, d := unknownKindDetector(), json.NewDecoder(bytes.NewReader(data))
@@ -203,7 +208,8 @@ func (r *Registry) readMessage(data []byte) (m message, err error) {
 				skipped = append(skipped, e)
 			} else {
 				if len(*list) == cap(*list) {
-					*list = append(make([]Entry, 0, 2*len(*list)), *list...) // append alone would leave more garbage
+					// Double the capacity. The smaller growth steps of append would allocate more in total.
+					*list = append(make([]Entry, 0, 2*len(*list)), *list...)
 				}
 				*list = append(*list, e)
 			}
@@ -218,7 +224,8 @@ func (r *Registry) readMessage(data []byte) (m message, err error) {
 	return m, err
 }
 
-// readEach reads a JSON object or list. It calls item for each element, and item has to read the element.
+// readEach reads a JSON object or array between the delimiters first and last. It calls item once per element, and item
+// must consume that element from d.
 func readEach(d *json.Decoder, first, last json.Delim, item func() error) error {
 	if t, err := d.Token(); err != nil || t != first {
 		return cmp.Or(err, fmt.Errorf("expected %v, not %v", first, t))
@@ -234,11 +241,12 @@ func readEach(d *json.Decoder, first, last json.Delim, item func() error) error 
 	return nil
 }
 
-// Edits are divided into shards by their hash. A node that catches up sends a digest of each shard, and gets only the
-// shards that differ, a page at a time.
+// shards is the number of groups into which edits are divided by their hash. A node that catches up sends a digest of
+// each shard, and receives only the shards that differ, one page at a time.
 const shards = 256
 
-// hashedEdits returns what edits does, each entry after its hash. It can leave out the layers.
+// hashedEdits yields all replicated entries with their hashes. It includes bans, grants and temporary overrides only if
+// layered is set.
 func (s *Set) hashedEdits(layered bool) iter.Seq2[uint64, *Entry] {
 	return func(yield func(uint64, *Entry) bool) {
 		for _, l := range s.limits {
@@ -269,12 +277,13 @@ func (s *Set) shardDigests(layered bool) []uint64 {
 	return digests
 }
 
-// ShardDigests returns a digest of each shard of the edits, for Page at another node.
+// ShardDigests returns a digest of each shard of the edits. A node that catches up sends them to another node, which
+// passes them to Page.
 func (r *Registry) ShardDigests() []uint64 { return r.Set().shardDigests(r.sharesLayers()) }
 
-// Page returns a message with the edits of the shards that differ from another node's digests, or nil if there are
-// none. It begins at the shard from, and takes whole shards up to the size of a message. next is where the following
-// page begins, or 0 after the last one.
+// Page returns a message with the edits of the shards whose digests differ from theirs, or nil if there are none. It
+// starts at the shard from, and adds whole shards until the message is full. next is the value of from for the
+// following page, or 0 after the last one.
 func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	set, layered := r.Set(), r.sharesLayers()
 	ours := set.shardDigests(layered)
@@ -305,13 +314,15 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	return set.encode(message{Edits: edits, Baselines: set.baselines()}), next
 }
 
-// A limit that denies or allows everything has no buckets, but charges, refunds and releases must still reach those that it had.
-// So its last entry with buckets accompanies its edit in messages and journals, for nodes that start or join meanwhile.
+// The functions below keep hidden entries. A limit that denies or allows everything has no buckets, but charges,
+// refunds and releases must still reach the buckets that it had before. So its last definition with buckets, the hidden
+// entry, accompanies its edit in messages and journals, for nodes that start or join in the meantime.
 //
-// That entry cannot be a field of the edit: older releases take an edit with an unknown field and no amount for a later kind of
-// limit, and skip it.
+// The hidden entry cannot be a field of the edit. Older releases take an edit with an unknown field and no parameters
+// for a kind of limit from a later release, and skip it.
 
-// Hidden returns the last rule with buckets of a limit that an edit has closed or made unlimited, or nil.
+// Hidden returns the rule that a limit had before an edit blocked it or made it unlimited, or nil if there is none.
+// Charges, refunds and releases use it to reach the buckets from that time.
 func (s *Set) Hidden(name string) *Rule {
 	e := s.hiddenEntry(name)
 	if e == nil {
@@ -330,17 +341,18 @@ func (s *Set) hiddenEntry(name string) *Entry {
 	return nil
 }
 
-// hasNoBuckets reports whether a limit with these terms denies or allows everything.
+// hasNoBuckets reports whether a limit with these terms denies or allows everything, so that it needs no buckets.
 func (t *Terms) hasNoBuckets() bool { return !t.Deleted && t.kindOf() == "" }
 
-// trackLastWithBuckets keeps the newest entry of the limit itself that has buckets, or is a deletion.
+// trackLastWithBuckets updates l.lastWithBuckets, the newest entry of the limit itself that is neither blocked nor
+// unlimited. A deletion counts too, so that a deleted definition is not used again.
 func (l *limit) trackLastWithBuckets(e *Entry) {
 	if e.Key == "" && !e.hasNoBuckets() && (l.lastWithBuckets == nil || e.replaces(l.lastWithBuckets)) {
 		l.lastWithBuckets = new(*e)
 	}
 }
 
-// withHidden returns the set with the hidden entries of a message.
+// withHidden returns a copy of the set that also knows the given earlier definitions of limits, for use by Set.Hidden.
 func (s *Set) withHidden(entries []Entry) *Set {
 	if len(entries) == 0 {
 		return s
@@ -356,51 +368,61 @@ func (s *Set) withHidden(entries []Entry) *Set {
 	return &next
 }
 
-// hiddenBy returns the entries that accompany edits.
+// hiddenBy returns the last definition with buckets of each limit in edits that is now blocked or unlimited. They are
+// sent along with the edits.
 func (s *Set) hiddenBy(edits []Entry) (all []Entry) {
 	for i := range edits {
 		if edits[i].Key != "" {
 			continue
 		}
 		if e := s.hiddenEntry(edits[i].Limit); e != nil {
-			all = append(all, Entry{ID: e.ID, Terms: e.Terms, Time: e.Time, Version: max(e.Version, 1)}) // an edit has to have one
+			// The version is at least 1, since the receiver rejects version 0.
+			all = append(all, Entry{ID: e.ID, Terms: e.Terms, Time: e.Time, Version: max(e.Version, 1)})
 		}
 	}
 	return all
 }
 
-// An isolated node cannot tell whether it is the first of a new cluster, or has restarted without reaching one that has edits.
-// Refusing edits would stop the former, and usual ones would erase what the latter has never seen. So its edits are provisional. They
-// apply at once, and stay unless the cluster turns out to have something that they would destroy:
+// The rest of this file handles the edits of an isolated node, one that has not reached any other node since it
+// started. It cannot know whether it is the first node of a new cluster, or has restarted and cannot reach a cluster
+// that has edits. Refusing edits would block the first case, and ordinary edits would overwrite unseen ones in the
+// second. So its edits are provisional. They apply at once, and stay unless they would destroy something that the
+// cluster has:
 //
-//   - Their versions are just above those that the node knows, so each unseen edit of the same entry wins.
+//   - Their versions are just above those that the node knows, so any unseen edit of the same entry wins.
 //   - An edit of a limit is undone if unseen overrides, bans or grants depend on what it has removed.
-//   - A command cannot change the period of a quota that the cluster may have too. The usage that this ends would not return.
+//   - A command cannot change the period of a quota that the cluster may have too, since the usage that this resets
+//     could not be restored.
 
-// provisional is what a registry remembers of its provisional edits.
+// provisional tracks the edits that a node has made while it was isolated from its cluster, so that they can be undone.
 type provisional struct {
-	newest uint64 // version of the last one; 0 if there is none
-	// undo has the entries that reverse the edits of a limit, by its name. The first is that of the limit itself.
+	newest uint64 // version of the latest provisional edit; 0 if there is none
+	// undo has, by limit name, the entries that revert the provisional edits. The first entry of each list is for the
+	// limit itself, and the others are for its keys.
 	undo map[string][]Entry
-	// created has the names of the limits that the node did not know before.
+	// created has the names of the limits that provisional edits have created.
 	created    map[string]bool
-	firstMerge time.Time // when the first edits of other nodes arrived afterwards
+	firstMerge time.Time // when edits from another node first arrived after a provisional edit
 }
 
-// Isolated reports whether edits are provisional now: see RegistryConfig.Isolated.
+// Isolated reports whether this node has yet to reach its cluster, which makes its edits provisional. See
+// RegistryConfig.Isolated.
 func (r *Registry) Isolated() bool { return r.config.Isolated != nil && r.config.Isolated() }
 
-// provisionalVersion is next for an isolated node, given the Unix time in microseconds. The caller holds the lock.
+// provisionalVersion returns the version for an edit on an isolated node, which is low enough to lose to the cluster's
+// edits. now is the Unix time in microseconds. The caller holds the lock.
 func (r *Registry) provisionalVersion(now int64) uint64 {
-	// The cluster may have kept provisional edits of an earlier time, which must win too. So the floor falls as time passes, by
-	// about a thousand edits a second, and is below all versions that a clock has given since 1988.
+	// The cluster may have kept provisional edits from an earlier time, and those must win too. So the lowest version
+	// decreases as time passes, by enough for about a thousand edits per second. It is below every clock-based version
+	// since 1988.
 	floor := uint64(maxVersion/2-now) / 8
-	// The step leaves room for an undo, and differs between nodes for the reason that nodeMask gives.
+	// Adding at least 2 leaves a free version for an undo. The hash gives concurrent edits on different nodes different
+	// versions.
 	return max(r.version, floor) + 2 + uint64(uint8(xxhash.Sum64String(r.config.Node)))
 }
 
-// refuseProvisionalPeriods returns an error if the node is isolated, and entries give another period to a quota that it has not
-// created itself. The caller holds the lock.
+// refuseProvisionalPeriods returns an error if the node is isolated and the edits change the period of a quota that it
+// has not created itself. That could erase usage in the cluster that it has not reached. The caller holds the lock.
 func (r *Registry) refuseProvisionalPeriods(proposed []Entry) error {
 	if !r.Isolated() {
 		return nil
@@ -420,7 +442,8 @@ func (r *Registry) refuseProvisionalPeriods(proposed []Entry) error {
 	return nil
 }
 
-// recordUndo prepares to undo provisional edits, before they are adopted. The caller holds the lock.
+// recordUndo stores the entries that would revert the edits of an isolated node. Call it before the edits are
+// installed. The caller holds the lock.
 func (r *Registry) recordUndo(proposed []Entry) {
 	p := &r.provisional
 	if p.undo == nil {
@@ -457,7 +480,8 @@ func (r *Registry) recordUndo(proposed []Entry) {
 	}
 }
 
-// warnOfOverruled logs the provisional edits that earlier ones of the cluster are about to replace. The caller holds the lock.
+// warnOfOverruled logs the edits that this node made while it was isolated, and that are about to be replaced by
+// earlier edits from the cluster. The caller holds the lock.
 func (r *Registry) warnOfOverruled(newer []Entry) {
 	if r.provisional.newest == 0 {
 		return
@@ -477,14 +501,16 @@ func (r *Registry) warnOfOverruled(newer []Entry) {
 	}
 }
 
-// undoProvisional reverses the provisional edits of limits that merged entries depend on, in the whole cluster.
+// undoProvisional reverts the edits of limits that this node made while it was isolated, if the entries just merged
+// from the cluster depend on what they removed. It sends the reverting edits to all nodes.
 func (r *Registry) undoProvisional(merged []Entry) {
 	if undone := r.merge(message{Edits: r.takeUndo(merged)}); len(undone) > 0 {
 		r.config.Tell(r.Set().messages(slices.Values(undone)))
 	}
 }
 
-// takeUndo returns the entries for undoProvisional, each once.
+// takeUndo returns the reverting entries that undoProvisional must apply now, and removes them from r.provisional so
+// that each is applied only once.
 func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -495,7 +521,7 @@ func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 	if p.firstMerge.IsZero() {
 		p.firstMerge = time.Now()
 	}
-	if time.Since(p.firstMerge) > catchUpWindow { // or each later edit would cost a look at all overrides of its limit
+	if time.Since(p.firstMerge) > catchUpWindow { // give up, or every later merge would have to scan all overrides of these limits
 		p.undo = nil
 	}
 	hasKeys := map[string]bool{}

@@ -20,14 +20,15 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-// This file parses the parts that rates and quotas share: a count, a separator and a period, as in "10k / Day".
-// Only the canonical forms in rate.go and amount.go are stored or sent, since older nodes parse nothing else.
+// This file parses the values of fields: rates, quotas, windows, durations, times, thresholds, headers and names. Users
+// may write them in many ways, such as "10k / Day". Only the canonical forms are stored or sent, since older nodes
+// parse nothing else.
 
-// A ratio is a count per period.
+// A ratio is a count per period, such as 100/minute. Rates, quotas and windows share this syntax.
 type ratio struct {
 	count int64
 	period
-	countText, periodText string // as written
+	countText, periodText string // the two parts as the user has written them
 }
 
 var (
@@ -35,7 +36,8 @@ var (
 	requestWord = regexp.MustCompile(`(?i)\s*(r|reqs?|requests?)$`) // nginx writes 10r/s
 )
 
-// parseRatio parses a rate or a quota. The error names the invalid part. It ends with allowed if no part is recognized.
+// parseRatio parses a count per period, such as 100/minute. The error names the invalid part. If no part is recognized,
+// the error is the text allowed, which describes the valid forms.
 func parseRatio(s, allowed string) (r ratio, err error) {
 	count, per, found := strings.Cut(s, "/")
 	if !found {
@@ -72,7 +74,8 @@ func separatorError(s, allowed string) error {
 }
 
 var (
-	// A comma, an apostrophe or a space separates thousands only in front of three digits.
+	// groupedCount matches counts with digit separators. A comma, an apostrophe or a space must be followed by exactly
+	// three digits.
 	groupedCount = regexp.MustCompile(`^([0-9]+(_[0-9]+)+|[1-9][0-9]{0,2}((,[0-9]{3})+|(['’\p{Zs}][0-9]{3})+))$`)
 	scaledCount  = regexp.MustCompile(`^([0-9]{1,32}(?:\.[0-9]{1,32})?) ?([kKmM]?)$`)
 	multipliers  = map[string]int64{"": 1, "k": 1e3, "K": 1e3, "M": 1e6}
@@ -130,9 +133,9 @@ func parseCount(s string) (int64, error) {
 	return n.Num().Int64(), nil
 }
 
-// namedPeriods are the units by the length that input.Duration gives them.
+// namedPeriods maps the length that input.Duration returns for one unit, such as 31 days for a month, to that unit.
 var namedPeriods = map[time.Duration]period{
-	time.Millisecond:     {"", "", time.Millisecond}, // no release parses it without a number
+	time.Millisecond:     {"", "", time.Millisecond}, // unnamed, since nodes parse only 1ms and not a bare ms
 	time.Second:          {"second", "s", time.Second},
 	time.Minute:          {"minute", "m", time.Minute},
 	time.Hour:            {"hour", "h", time.Hour},
@@ -149,10 +152,11 @@ func unitNamed(word string) (period, bool) {
 	return p, known
 }
 
-// A period is one named unit, or a duration. A quota tells them apart: "day" follows the calendar, and 24h does not.
+// A period is either a named unit or a duration. The difference matters for quotas: "day" follows the calendar, and 24h
+// does not.
 type period struct {
-	name, symbol string        // of the unit, as a canonical quota and a canonical rate have it; "" for a duration
-	length       time.Duration // 0 for a month or a year
+	name, symbol string        // the unit in a canonical quota ("minute") and rate ("m"); "" for a duration
+	length       time.Duration // 0 for a month or a year, whose length varies
 }
 
 // followsCalendar reports whether a quota with this period depends on a time zone.
@@ -224,7 +228,7 @@ func fixedPeriod(s string, length time.Duration) (period, error) {
 	return period{length: length}, nil
 }
 
-// Errors about a rate or a burst end with these texts.
+// These texts describe the valid rates and bursts at the end of error messages.
 const (
 	ratesAllowed = "expected N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never"
 	burstAllowed = "expected a whole number of tokens, 0 or more"
@@ -254,11 +258,11 @@ func parseRate(s string) (ratio, error) {
 	return ratio{}, fmt.Errorf("%s is not a rate: %w", quote(s), err)
 }
 
-// compactDuration matches the durations that v0.2.0 parses.
+// compactDuration matches the durations that release v0.2.0 parses, such as 1d12h.
 var compactDuration = regexp.MustCompile(`^([0-9.]+([nuµμm]?s|[mhdw]))+$`)
 
-// canonicalRate returns a rate in a form that all releases parse. Parts that they parse already stay as written, so
-// that nodes of all releases derive the same terms from one file.
+// canonicalRate returns a rate in a form that all releases parse. A count or a period that they already parse keeps its
+// spelling, so that nodes of all releases derive the same Terms from one file.
 func canonicalRate(s string) (string, error) {
 	r, err := parseRate(s)
 	if err != nil {
@@ -274,7 +278,7 @@ func canonicalRate(s string) (string, error) {
 	_, plainErr := time.ParseDuration(per)
 	switch compact := compactDuration.MatchString(per); {
 	case plainErr == nil:
-	case compact && r.length%time.Hour != 0: // v0.2.0 stores 1d5m as 24h5m0s, and 1d as 24h
+	case compact && r.length%time.Hour != 0: // match v0.2.0, which stores 1d5m as 24h5m0s but 1d as 24h
 		per = r.length.String()
 	case !compact && r.symbol != "":
 		per = r.symbol
@@ -302,14 +306,14 @@ func quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// Errors about a quota or a concurrent limit end with these texts.
+// These texts describe the valid quotas, slots and holds at the end of error messages.
 const (
 	quotasAllowed = "expected a quota such as 10000/day, with second, minute, hour, day, week, month, year or a duration such as 15m"
 	slotsAllowed  = "expected a whole number from 1 to 10000"
 	holdsAllowed  = "expected a duration such as 60s, from 1ms to 36500d"
 )
 
-// parseQuota reads a quota such as 10000/day. The text is the period in its canonical form.
+// parseQuota parses a quota such as 10000/day. The result text is the canonical spelling of its period.
 func parseQuota(s, timezone string) (count int64, p bucket.Period, text string, err error) {
 	r, err := parseRatio(s, quotasAllowed)
 	switch {
@@ -339,7 +343,7 @@ func canonicalQuota(s string) (string, error) {
 
 const windowsAllowed = "expected hits per duration such as 5/15m, with 1 to 1000 hits"
 
-// usualDays are the lengths to suggest for units of the calendar.
+// usualDays has the window lengths that an error suggests instead of a month or a year, which have no fixed length.
 var usualDays = map[string]string{"month": "30d", "year": "365d"}
 
 // parseWindow parses a sliding window such as 5/15m. It has the spellings of a rate, so a day is 24 hours.
@@ -367,14 +371,14 @@ func canonicalWindow(s string) (string, error) {
 	return fmt.Sprint(l.Burst(), "/", longDuration(l.FillTime())), nil
 }
 
-// This file reads max_wait and lockout. They belong to a limit, and apply to all its overrides and plans.
-
+// These texts describe the valid values of max_wait and lockout at the end of error messages.
 const (
 	maxWaitAllowed = "expected a duration such as 5s, from 1ms to 24h"
 	lockoutAllowed = "expected a duration such as 15m, from 1ms to 36500d"
 )
 
-// parseHold parses the hold of a concurrency limit, such as 60s or "10 minutes".
+// parseHold parses the hold of a concurrency limit, the time after which an unreleased slot expires, such as 60s or "10
+// minutes".
 func parseHold(s string) (time.Duration, error) {
 	d, err := input.Duration(s)
 	if text := strings.TrimSpace(s); err != nil && isDigits(text) {
@@ -389,7 +393,7 @@ func parseHold(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// ParseLifetime parses for how long a ban, a grant or a temporary override lasts, such as 7d or "7 days".
+// ParseLifetime parses the duration of a ban, a grant or a temporary override, such as 7d or "7 days".
 func ParseLifetime(s string) (time.Duration, error) {
 	const longest = 100 * 365 * 24 * time.Hour
 	if timeOfDay.MatchString(s) {
@@ -401,7 +405,8 @@ func ParseLifetime(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("%s is not a valid duration: expected one such as 30m, 24h or 7d, of at most 36500d", quote(s))
 }
 
-// parseOption parses max_wait or lockout, which have the spellings of a hold.
+// parseOption parses the duration in max_wait or lockout, which must be positive and not above most. allowed ends each
+// error message.
 func parseOption(s string, most time.Duration, allowed string) (time.Duration, error) {
 	if d, err := input.Duration(s); s == "0" || (err == nil && d == 0) {
 		return 0, fmt.Errorf("%s would have no effect: %s, or remove the field", quote(s), allowed)
@@ -425,7 +430,7 @@ func parseLockout(s string) (time.Duration, error) {
 }
 
 func parseKeep(s string) (time.Duration, error) {
-	keep, err := parseHold(s) // it has the same spellings and bounds
+	keep, err := parseHold(s) // keep_usage has the same syntax and bounds as hold
 	if err != nil {
 		return 0, fmt.Errorf("%s is not a valid duration: %s", quote(s), keepAllowed)
 	}
@@ -439,7 +444,7 @@ func keepText(keep time.Duration) string {
 	return shortDuration(keep)
 }
 
-// shortDuration writes 15m0s as 15m.
+// shortDuration formats a duration without trailing zero units: 15m instead of 15m0s.
 func shortDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -451,7 +456,7 @@ func shortDuration(d time.Duration) string {
 	return s
 }
 
-// longDuration is shortDuration, but writes several whole days as such: 720h as 30d.
+// longDuration is like shortDuration, but formats two or more whole days in days: 30d instead of 720h.
 func longDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d > day && d%day == 0 {
@@ -462,28 +467,32 @@ func longDuration(d time.Duration) string {
 
 const expiresAllowed = "expected a time with its zone such as 2027-03-01T00:00:00Z, or a date for 00:00 UTC"
 
-// The years of an expiry are those that Unix nanoseconds can hold.
+// An expiry must lie in these years, so that it fits into an int64 of Unix nanoseconds.
 const firstYear, lastYear = 1971, 2261
 
-// spelledTime matches a date and a time of day in upper case, then an offset, the abbreviation of a zone, or both.
+// spelledTime matches an upper-cased date and time of day, optionally followed by a UTC offset, a zone abbreviation, or
+// both.
 var spelledTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?(?:(?:UTC|GMT)?([+-])(\d\d?)(?::?(\d\d))?)? ?([A-Z]{1,5})?$`)
 
-// withMonthName matches the forms of date, of HTTP and of JavaScript: the time of day and its zone, amid or after the date.
+// withMonthName matches times with a month name, as the date command, HTTP and JavaScript print them. Its groups are
+// the date, the time of day with its zone, and the year if that comes last.
 var withMonthName = regexp.MustCompile(`^([A-Z]{3},? .*) (\d\d:\d\d:\d\d \S+)( \d{4})?(?: \(.*\))?$`)
 
 var timeOfDay = regexp.MustCompile(`^\s*\d\d?:\d\d(:\d\d)?\s*$`)
 
-// zoneOffsets has the abbreviations that mean one offset everywhere. CST, IST and PST, for example, do not.
+// zoneOffsets has the time zone abbreviations that are accepted as unambiguous. CST, IST and PST, for example, are not,
+// since each stands for several offsets.
 var zoneOffsets = map[string]string{
 	"Z": "Z", "UTC": "Z", "GMT": "Z", "WET": "Z", "WEST": "+01:00", "BST": "+01:00", "CET": "+01:00", "CEST": "+02:00", "EET": "+02:00",
 	"EEST": "+03:00", "MSK": "+03:00", "JST": "+09:00", "KST": "+09:00", "AEST": "+10:00", "AEDT": "+11:00", "NZST": "+12:00",
 	"NZDT": "+13:00", "EST": "-05:00", "EDT": "-04:00", "MST": "-07:00", "MDT": "-06:00", "PDT": "-07:00",
 }
 
-// ParseExpires reads the field expires: a date, or a time with its zone as in RFC 3339 or as PostgreSQL, Python, Go, JavaScript, date
-// and the commands print it. The result does not depend on the zone of this machine.
+// ParseExpires parses the field expires: a date, or a time with its zone. It accepts RFC 3339 and the formats that
+// PostgreSQL, Python, Go, JavaScript, the date command and the tokenring commands print. The result does not depend on
+// this machine's time zone.
 func ParseExpires(s string) (time.Time, error) {
-	at, err := time.Parse(time.RFC3339, s) // what nodes store
+	at, err := time.Parse(time.RFC3339, s) // fast path for the form that nodes store
 	if err != nil {
 		at, err = parseSpelledTime(s)
 	}
@@ -532,11 +541,11 @@ func canonicalExpires(s string) (string, error) {
 	return at.UTC().Format(time.RFC3339Nano), err
 }
 
-// This file reads notify_at, the thresholds of a quota. They apply to all its overrides and plans.
-
+// Bounds of notify_at, the percentages of a quota at which a key's usage causes an event. The percentages apply to all
+// overrides and plans of the limit.
 const (
-	maxThresholds = 10  // of one limit
-	maxPercent    = 500 // charges and shadow mode count beyond the quota
+	maxThresholds = 10  // per limit
+	maxPercent    = 500 // usage can exceed the quota through charges and in shadow mode
 	notifyAllowed = "expected up to 10 whole percentages from 1 to 500, such as [80, 100]"
 )
 
@@ -572,11 +581,10 @@ func canonicalNotifyAt(s string) (string, error) {
 	return string(text), err
 }
 
-// This file reads identify and plan_from, which name a header of the requests of gateways.
-
 const identifyAllowed = "expected ip or header:Name"
 
-// parseIdentify returns the canonical name of the header that tells clients apart, or "" for their IP address.
+// parseIdentify parses the field identify. It returns the canonical name of the header that has a client's key, or ""
+// if the key is its IP address.
 func parseIdentify(s string) (string, error) {
 	header, ok := parseHeaderSource(s)
 	if !ok && !strings.EqualFold(strings.TrimSpace(s), "ip") {
@@ -595,7 +603,8 @@ func parseHeaderSource(s string) (header string, ok bool) {
 	return textproto.CanonicalMIMEHeaderKey(header), true
 }
 
-// canonicalSource returns identify or plan_from as older nodes parse it. It leaves an invalid text to the field's own validation.
+// canonicalSource normalizes the value of identify or plan_from to "ip" or "header:Name", as older nodes expect. It
+// returns an invalid value unchanged, so that the field's own validation reports it.
 func canonicalSource(s string) (string, error) {
 	switch header, err := parseIdentify(s); {
 	case err != nil:
@@ -607,7 +616,7 @@ func canonicalSource(s string) (string, error) {
 	}
 }
 
-// ValidKey reports whether a limit can have a bucket for the key s.
+// ValidKey reports whether s can be the key of a bucket: non-empty UTF-8 of at most bucket.MaxKeyBytes bytes.
 func ValidKey(s string) bool { return s != "" && len(s) <= bucket.MaxKeyBytes && utf8.ValidString(s) }
 
 // MaxNameBytes is the length of the longest name.

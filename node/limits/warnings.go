@@ -13,12 +13,12 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-// This file finds what is valid in a limit, but probably has no effect or not the intended one. Releases have accepted
-// it, so it gets a warning and no error. Nearly any text can be the id of a user, so each rule for the keys of
-// overrides matches only what hardly anybody chooses as an id.
+// This file produces warnings for settings that are valid, but probably have no effect or not the intended one. They
+// cannot be errors, since earlier releases accepted them. Nearly any text can be a user id, so the warnings about keys
+// match only forms that hardly anybody would choose as one.
 
-// Warnings returns the fields of a limit or an override that probably lack the intended effect. For an override, of
-// is its limit. Otherwise it is nil.
+// Warnings returns a warning for each field of a limit or an override that probably lacks the intended effect. For an
+// override, the argument is its limit. For a limit it is nil.
 func (s *Spec) Warnings(of *Spec) (all []Fault) {
 	if zone := cmp.Or(of, s).Timezone; s.Quota != nil && zone != nil {
 		all = zoneWarnings(*s.Quota, *zone, of != nil)
@@ -33,7 +33,8 @@ func (s *Spec) Warnings(of *Spec) (all []Fault) {
 	return all
 }
 
-// warnings is Spec.Warnings for an entry. Of is the entry of the limit: e itself, unless e is an override.
+// warnings is like Spec.Warnings for a parsed entry. parent is the entry of the limit, which is e itself unless e is an
+// override.
 func (e *Entry) warnings(parent *Entry, now time.Time) []Fault {
 	if e.Expired(now) && e.thenTerms() == nil {
 		return []Fault{{Field: "expires", Message: "has passed, so the override no longer applies: remove it"}}
@@ -44,7 +45,8 @@ func (e *Entry) warnings(parent *Entry, now time.Time) []Fault {
 	return append(zoneWarnings(e.Quota, parent.Timezone, e != parent), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
 }
 
-// keepWarnings returns a warning if keep_usage promises more than is kept, or probably has minutes in place of months.
+// keepWarnings returns a warning if keep_usage is much longer than the one period for which usage is kept, or if it is
+// so short that its author probably took m for months instead of minutes.
 func keepWarnings(quota, keepUsage string) []Fault {
 	if keepUsage == "" {
 		return nil
@@ -67,7 +69,8 @@ func keepWarnings(quota, keepUsage string) []Fault {
 	return []Fault{{Field: "keep_usage", Message: quote(keepUsage) + " leaves less than an hour to export a period: m is a minute, so for a month write 1 month"}}
 }
 
-// zoneWarnings returns the warnings for a quota and the time zone of its limit.
+// zoneWarnings warns if a limit's time zone has no effect on a quota, or is "localtime", which may differ between
+// nodes.
 func zoneWarnings(quota, zone string, isOverride bool) []Fault {
 	if quota == "" || zone == "" {
 		return nil
@@ -90,20 +93,21 @@ func zoneWarnings(quota, zone string, isOverride bool) []Fault {
 // wildcard matches a * that is not inside a word.
 var wildcard = regexp.MustCompile(`(^|[^\pL\pN])\*|\*($|[^\pL\pN])`)
 
-// addressLike matches keys that look like an IP address, or like several. If addressesOf cannot read such a
-// key, it has a mistake.
+// addressLike matches keys that look like one or more IP addresses. Such a key is probably mistyped if addressesOf
+// cannot parse it.
 var addressLike = regexp.MustCompile(`^(` +
-	`(\d+\.\d+\.\d+\.(\d+|\*)?|[0-9a-fA-F:]*::[0-9a-fA-F:]*)([/\\ ,;%-].*)?` + // with a network, a zone or more addresses
+	`(\d+\.\d+\.\d+\.(\d+|\*)?|[0-9a-fA-F:]*::[0-9a-fA-F:]*)([/\\ ,;%-].*)?` + // an address, possibly with a prefix length, a zone or more addresses
 	`|(\d+(\.\d*)+|[0-9a-fA-F]{1,4}(:[0-9a-fA-F]{0,4})+)/\d{1,3}` + // a network with too few or too many parts
-	`|\d+\.\d+\.\d+\.\d+:\d{1,5}` + // with a port
-	`|\[[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*(%\w+)?\](:\d{1,5})?` + // in brackets
-	`|\d{1,3},\d{1,3},\d{1,3},\d{1,3}(/\d+)?` + // with commas for dots
+	`|\d+\.\d+\.\d+\.\d+:\d{1,5}` + // an IPv4 address with a port
+	`|\[[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*(%\w+)?\](:\d{1,5})?` + // an IPv6 address in brackets
+	`|\d{1,3},\d{1,3},\d{1,3},\d{1,3}(/\d+)?` + // an IPv4 address with commas instead of dots
 	`)$`)
 
-// placeholder matches what templates replace, such as ${KEY}, {{ .Key }}, <key> and $KEY.
+// placeholder matches template variables that were not substituted, such as ${KEY}, {{ .Key }}, <key> and $KEY.
 var placeholder = regexp.MustCompile(`\$\{.*\}|\{\{.*\}\}|<[A-Za-z][A-Za-z0-9 _-]*>|^\$[A-Z][A-Z0-9_]*$`)
 
-// Quotes that word processors put around a text. One inside a key may be an apostrophe.
+// Typographic quotes, as word processors insert them. closingQuotes omits the single quotes, since those may be
+// apostrophes.
 const openingQuotes, closingQuotes = "“”„‟‘’‚‛«»", "“”„‟«»"
 
 // KeyWarning says why the key of an override probably matches no client, or more than was meant. It returns
@@ -116,7 +120,7 @@ func KeyWarning(key string) string {
 	}
 	p, ok := addressesOf(key)
 	switch {
-	case ok && (p.Addr().Is4() || p.Bits() < clientBits): // a longer prefix of IPv6 stands for one client anyway
+	case ok && (p.Addr().Is4() || p.Bits() < clientBits): // an IPv6 prefix of /64 or longer is a single client, and needs no warning
 		return input.NetworkWarning(p)
 	case ok:
 		return ""
@@ -138,8 +142,8 @@ func KeyWarning(key string) string {
 	return ""
 }
 
-// hasInvisible reports whether a key has control characters or others without a width. Some scripts and emoji
-// need joiners between their characters, but ASCII does not.
+// hasInvisible reports whether a key contains control characters or zero-width characters. It tolerates a zero-width
+// joiner or non-joiner after a non-ASCII character, since some scripts and emoji need them.
 func hasInvisible(key string) bool {
 	before := 'a'
 	for _, r := range key {
@@ -154,11 +158,14 @@ func hasInvisible(key string) bool {
 	return false
 }
 
-// This file says why an accepted edit may not do what its author expects. The admin API returns these warnings, and commands print them.
+// The functions below explain why an accepted edit may not do what its author expects. The admin API returns these
+// warnings, and the CLI prints them.
 
+// bareDigest matches a SHA-256 digest that lacks its sha256: prefix.
 var bareDigest = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// LayerWarnings returns why the Ban or the Grant of a key may not do what its author expects.
+// LayerWarnings returns the reasons why a ban or a grant of a key may not do what its author expects. kind is Ban or
+// Grant.
 func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
 	l := s.limits[id.Limit]
 	if l == nil || l.rule == nil {
@@ -186,7 +193,8 @@ func (s *Set) LayerWarnings(kind string, id ID) (all []string) {
 	return all
 }
 
-// KeyWarning is the function of that name for an override of the limit with these fields.
+// KeyWarning is like the function [KeyWarning] for an override of the limit s. It also warns about a token without its
+// Bearer scheme.
 func (s *Spec) KeyWarning(key string) string {
 	if warning := KeyWarning(key); warning != "" || s.Identify == nil {
 		return warning
@@ -198,8 +206,8 @@ func (s *Spec) KeyWarning(key string) string {
 	return ""
 }
 
-// WarningsOf returns why a change that has led to this set may not do what its author expects. Typed is the key of an override as
-// the author has written it, or "" if only the stored one is known.
+// WarningsOf returns the reasons why the change c, which has produced this set, may not do what its author expects.
+// typed is the override's key as the author has written it, or "" if only the stored key is known.
 func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 	l := s.limits[c.Limit]
 	if c.After == nil || l == nil || l.rule == nil {
@@ -222,7 +230,8 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 	return append(all, new(c.After.fields()).Warnings(&limit)...)
 }
 
-// EditWarnings returns what keys lose if a limit with the fields before gets these.
+// EditWarnings warns about what keys lose, such as plans or recorded usage, when a limit changes from the fields before
+// to s.
 func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 	if before.Plans != nil && !s.Unlimited {
 		was := maps.Clone(parsePlansOnce(*before.Plans).Value())
@@ -243,7 +252,7 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 			"if that is a mistake, set " + *before.Quota + " and keep_usage again at once"})
 	case s.KeepUsage == nil:
 		all = append(all, Fault{Field: "keep_usage", Message: "the usage of the previous period is being discarded: if that is a mistake, set it again at once"})
-	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m is easily typed for 1000/month
+	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m (minute) is easily typed instead of 1000/month
 		all = append(all, Fault{Field: "quota", Message: "the usage so far now ends with the new period: if that is a mistake, set " + *before.Quota + " again at once"})
 	}
 	if s.endsPeriodOf(before, time.Now()) {
@@ -260,8 +269,9 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 	return all
 }
 
-// endsPeriodOf reports whether the time zone of s has left the period that some key is in under the fields before. Only a quota
-// with billing keeps its periods apart: any other carries its usage over.
+// endsPeriodOf reports whether changing a quota's time zone from that of before to that of s ends the current period of
+// some key, because the new zone is already in the next period. This only matters for a quota with billing, which keeps
+// its periods apart. Any other quota carries its usage over.
 func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
 	from, to := before.billedQuota(), s.billedQuota()
 	if !from.IsQuota() || !to.IsQuota() || periodLength(*before.Quota) != periodLength(*s.Quota) {
@@ -275,7 +285,7 @@ func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
 	if before.AnchorDay == nil || s.AnchorDay == nil {
 		return ends(from, to)
 	}
-	for day := 1; day <= bucket.MaxAnchorDay; day++ { // callers may name any
+	for day := 1; day <= bucket.MaxAnchorDay; day++ { // a check may name any billing day
 		if b := (bucket.Billing{AnchorDay: day}); ends(withBilling(from, b), withBilling(to, b)) {
 			return true
 		}
@@ -283,7 +293,8 @@ func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
 	return false
 }
 
-// billedQuota returns the quota of a limit with keep_usage or anchor_day, without these. For any other limit it is zero.
+// billedQuota returns the plain quota of a limit that has billing (keep_usage or anchor_day), without those settings.
+// For any other limit it returns the zero value.
 func (s *Spec) billedQuota() bucket.Limit {
 	if s.Quota == nil || (s.KeepUsage == nil && s.AnchorDay == nil) {
 		return bucket.Limit{}
