@@ -339,7 +339,8 @@ func (s *Set) replacedFinder(files ...*Set) func(ID) (present *Entry, highest ui
 					rank = 1
 				}
 				c := byIdentity[l][identity]
-				if c.entry == nil || cmp.Or(cmp.Compare(rank, c.rank), cmp.Compare(o.entry.Version, c.entry.Version)) > 0 {
+				// The key breaks ties, so that all nodes choose the same entry whatever the order of the table.
+				if c.entry == nil || cmp.Or(cmp.Compare(rank, c.rank), cmp.Compare(o.entry.Version, c.entry.Version), cmp.Compare(c.entry.Key, key)) > 0 {
 					c.entry, c.rank = &o.entry, rank
 				}
 				c.highest = max(c.highest, o.entry.Version)

@@ -195,3 +195,14 @@ func TestMistakesWithCredentials(t *testing.T) {
 		}
 	}
 }
+
+// Two spellings become one client when a file adds the header. Every node must take the same one for the entry that an edit replaces.
+func TestReplacedSpellingIsTheSameOnEveryNode(t *testing.T) {
+	next := parse(t, "limits: [{name: api, rate: 1/s, identify: 'header:Authorization'}]")
+	for range 100 {
+		current := parse(t, "limits: [{name: api, rate: 1/s, overrides: [{key: 'bearer  t', rate: 2/s}, {key: 'Bearer t', rate: 3/s}, {key: 'BEARER t', rate: 4/s}]}]")
+		if replaced, _ := current.replacedFinder(next)(ID{"api", "Bearer t"}); replaced.Key != "BEARER t" {
+			t.Fatalf("the edit replaces %q, want the first spelling in byte order", replaced.Key)
+		}
+	}
+}
