@@ -138,8 +138,18 @@ func (p *parser) bodyError() error {
 	if faults == nil {
 		return nil
 	}
-	return errors.New(strings.Join(faults, "; "))
+	return &invalidBodyError{text: strings.Join(faults, "; "), faults: &FileError{Faults: p.faults}}
 }
+
+// An invalidBodyError lists the faults of a request body in one line. It wraps a FileError, so that the admin port can
+// name the faulty fields.
+type invalidBodyError struct {
+	text   string
+	faults *FileError
+}
+
+func (e *invalidBodyError) Error() string { return e.text }
+func (e *invalidBodyError) Unwrap() error { return e.faults }
 
 // Apply makes the limits match a limits file: each limit or override in the file that differs from the current one
 // becomes an edit. Those that the file lacks are kept, unless prune is set, which deletes them along with dormant

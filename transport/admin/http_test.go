@@ -88,6 +88,8 @@ func TestErrorsNameTheirFields(t *testing.T) {
 		{"PUT", "/v1/limits", `{"limits":[{"name":"a","rate":"fast"}]}`, []string{"limits[0].rate"}, nil},
 		{"PUT", "/v1/limits", `{"limits":[{"name":"a","rate":"1/s","brust":2}],"more":1}`, nil, []string{"more", "limits[0].brust"}},
 		{"POST", "/v1/limits/diff", `{"limits":[{"name":"a","quota":"1/day","max_wait":"1s"}]}`, []string{"limits[0].max_wait"}, nil},
+		{"PUT", "/v1/limits/a", `{"quota":"1/day","max_wait":"1s"}`, []string{"max_wait"}, nil},
+		{"PUT", "/v1/limits/a", `{"rate":"1/s","brust":2}`, nil, []string{"brust"}},
 		{"GET", "/v1/usage/a?colour=red", "", nil, []string{"colour"}},
 	} {
 		w := httptest.NewRecorder()

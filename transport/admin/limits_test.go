@@ -66,7 +66,7 @@ func TestLimitsAndKeys(t *testing.T) {
 		{"PUT", "/v1/limits", "limits:\n- name: new\n  rate: 1/s\n", 200, `{"limits":[` + builtIn + `,{"name":"new","rate":"1/s","burst":1,edited}]}`},
 		{"PUT", "/v1/limits?prune=true", `{"limits":[]}`, 200, `{"limits":[` + builtIn + `],"dropped":["new: 1/s, burst 1"]}`},
 
-		{"PUT", "/v1/limits/api", `{"rate":"fast"}`, 400, `{"error":{"code":"invalid_argument","message":"rate: \"fast\" is not a rate: expected N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never"}}`},
+		{"PUT", "/v1/limits/api", `{"rate":"fast"}`, 400, `{"error":{"code":"invalid_argument","message":"rate: \"fast\" is not a rate: expected N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never","reason":"invalid_fields","fields":["rate"]}}`},
 		{"PUT", "/v1/limits?prun=true", `{"limits":[]}`, 400,
 			`{"error":{"code":"invalid_argument","message":"\"prun\" is not a parameter: expected prune=true or prune=false"}}`},
 		{"PUT", "/v1/limits?prune=yes", `{"limits":[]}`, 400, `{"error":{"code":"invalid_argument","message":"prune: \"yes\" is not a boolean: expected true or false"}}`},
