@@ -1,0 +1,319 @@
+// Package redisgaps tracks the gaps in usage reports when the buckets are stored in Redis. A gap is a time span in which
+// allowed checks of a billed quota (one with keep_usage) may be missing from the report.
+//
+// While Redis is unreachable, a node answers checks by their failure policy and owes their usage to Redis. If the node
+// stops before it has written that usage, the usage is lost. So each node publishes a status that says what it owes.
+// The statuses and the known gaps form the register, a CRDT that is stored as one record in Redis. A node owes usage
+// exactly when it cannot write that record, so it then sends the register to the other members, which store it on its
+// behalf.
+package redisgaps
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/replication"
+	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+const (
+	syncInterval    = time.Second            // how often a node syncs its register with Redis
+	minRedisTimeout = time.Second            // lower bound for the timeout of one sync with Redis
+	peerTimeout     = 500 * time.Millisecond // timeout for exchanging the register with the other members
+	pendingInterval = 200 * time.Millisecond // how often a usage report polls while usage is still being written
+)
+
+// Redis stores the register. redisstore.Store implements it.
+type Redis interface {
+	// SwapGaps replaces the stored record with next if it equals old. With an empty next it only reads. It returns the
+	// record as it is afterwards, and the time on the Redis server.
+	SwapGaps(ctx context.Context, old, next []byte) (stored []byte, now time.Time, err error)
+}
+
+// Config describes the node for which a Tracker works.
+type Config struct {
+	ID           string
+	Incarnation  uint64
+	Redis        Redis
+	RedisTimeout time.Duration      // timeout for one sync with Redis; values below a second count as a second
+	Cluster      *survey.Cluster    // sends requests to the other members
+	Limits       func() *limits.Set // returns the current limits
+	// Unbilled returns the usage of billed quotas that this node still owes to Redis, or has dropped.
+	Unbilled func() []bucket.Omission
+}
+
+// A Tracker keeps one node's copy of the register in sync with Redis and the other members.
+type Tracker struct {
+	config Config
+	topic  *survey.Topic[json.RawMessage, response]
+
+	cancel  context.CancelFunc // stops the sync loop; nil before Start
+	running sync.WaitGroup
+
+	mu            sync.Mutex // guards the fields below
+	register      *replication.SharedGaps
+	stored        []byte // the record in Redis as of the last complete sync
+	storedVersion uint64 // the version of the register that is completely contained in stored
+	active        bool   // this process has had a billed quota, so it publishes its status
+}
+
+// A response is what a member returns when it receives the register of another node.
+type response struct {
+	Incarnation uint64          `json:"boot"`
+	Register    json.RawMessage `json:"register"`
+}
+
+// New returns a Tracker that responds to the other members through c.Cluster. Call it before the peer port is served.
+func New(c Config) *Tracker {
+	t := &Tracker{config: c, register: replication.NewSharedGaps(c.ID, c.Incarnation)}
+	t.topic = survey.Register(c.Cluster, "gaps", peerTimeout, t.serve)
+	return t
+}
+
+// Start syncs the register in the background, until Stop.
+func (t *Tracker) Start() {
+	ctx, cancel := context.WithCancel(context.Background())
+	t.cancel = cancel
+	t.running.Go(func() { t.syncLoop(ctx) })
+}
+
+// Stop publishes the final status of this node to the other members and Redis. Call it after the node's last attempt
+// to write the usage that it owes. It does nothing if Start was not called.
+func (t *Tracker) Stop(ctx context.Context) {
+	if t.cancel == nil {
+		return
+	}
+	t.cancel()
+	t.running.Wait()
+	t.mu.Lock()
+	t.register.Stop()
+	t.mu.Unlock()
+	active, _ := t.updateStatus(true)
+	if active {
+		t.syncWithMembers(ctx)
+		_, _ = t.syncWithRedis(ctx) // if this write fails, the other members store the status later
+	}
+}
+
+// Gaps returns the gaps in the usage report of a limit. It is a [usage.GapSource].
+//
+// With s.Await it queries Redis and the other members, and waits briefly for usage that is still being written.
+// Otherwise it uses only the local register, and ignores usage that has been owed for just a moment.
+func (t *Tracker) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
+	began := time.Now()
+	if !s.Await {
+		return t.knownGaps(s.Limit, began.Add(-replication.GapPatience))
+	}
+	isPending := func(gap usage.Interval) bool { return gap.Reason == usage.Pending }
+	for {
+		gaps := t.queryGaps(ctx, s.Limit, began)
+		if !slices.ContainsFunc(gaps, isPending) || time.Since(began) >= replication.GapPatience {
+			return gaps
+		}
+		select {
+		case <-ctx.Done():
+			return gaps
+		case <-time.After(pendingInterval):
+		}
+	}
+}
+
+// Accept records that an operator accepts a gap, so that it no longer makes reports incomplete. It returns once the
+// acceptance has been sent to the other members and stored in Redis.
+func (t *Tracker) Accept(ctx context.Context, id string, a usage.Acceptance) (usage.Interval, error) {
+	// Sync first, because the gap may be known only to the node that listed it. If Redis is down, the second sync
+	// below reports the error.
+	_, _ = t.syncWithRedis(ctx)
+	t.mu.Lock()
+	gap, err := t.register.Accept(id, a.By, a.Reason)
+	t.mu.Unlock()
+	if err != nil {
+		return gap, err
+	}
+	t.syncWithMembers(ctx)
+	if _, err := t.syncWithRedis(ctx); err != nil {
+		return gap, fmt.Errorf("%w: %w", usage.ErrNotSaved, err)
+	}
+	return gap, nil
+}
+
+// knownGaps returns the gaps of a limit according to the local register. Usage that a running node began to owe after
+// owedBy is left out.
+func (t *Tracker) knownGaps(limit string, owedBy time.Time) []usage.Interval {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.register.Gaps(limit, owedBy)
+}
+
+// queryGaps syncs the register and returns the gaps of a limit, or of all limits if limit is "". For a billed quota, a
+// member that does not respond and an unreadable Redis count as gaps too.
+func (t *Tracker) queryGaps(ctx context.Context, limit string, owedBy time.Time) []usage.Interval {
+	isBilled := slices.ContainsFunc(t.billedQuotas(), func(name string) bool { return limit == "" || name == limit })
+	var unresponsive []members.Member
+	if isBilled {
+		unresponsive = t.syncWithMembers(ctx)
+	}
+	wasRead, _ := t.syncWithRedis(ctx) // a report only needs to read the record, so a failed write does not matter
+	gaps := t.knownGaps(limit, owedBy)
+	for _, m := range unresponsive {
+		gaps = append(gaps, usage.Unheard(m.ID))
+	}
+	if isBilled && !wasRead {
+		gaps = append(gaps, usage.Interval{Reason: usage.Unreachable, To: time.Now().UnixNano()})
+	}
+	return gaps
+}
+
+// syncLoop publishes the status of this node to Redis until ctx is done. While the node owes usage or Redis fails, it
+// also sends the status to the other members.
+func (t *Tracker) syncLoop(ctx context.Context) {
+	tick := time.NewTicker(syncInterval)
+	defer tick.Stop()
+	redisFailing, everWritten := false, false
+	for ctx.Err() == nil {
+		active, owing := t.updateStatus(redisFailing)
+		if active {
+			if owing || redisFailing {
+				t.syncWithMembers(ctx)
+			}
+			_, err := t.syncWithRedis(ctx)
+			redisFailing = err != nil
+			if !everWritten && ctx.Err() == nil {
+				t.recordFirstWrite(redisFailing)
+				everWritten = !redisFailing
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		}
+	}
+}
+
+// billedQuotas returns the names of the quotas with keep_usage.
+func (t *Tracker) billedQuotas() (names []string) {
+	set := t.config.Limits()
+	for name := range set.Names() {
+		if rule := set.Resolve(name, ""); rule != nil && rule.Limit.Billing().Keep > 0 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// updateStatus enters the usage that this node owes into the local register. With force, it renews the node's status
+// even if nothing is owed. Until the node has had a billed quota, it does nothing, and active is false. owing is true
+// if the node owes usage, or did so in its previous status.
+func (t *Tracker) updateStatus(force bool) (active, owing bool) {
+	hasBilled := len(t.billedQuotas()) > 0
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	unbilled := t.config.Unbilled() // read under the lock, so that a newer status never contains older data
+	t.active = t.active || hasBilled || len(unbilled) > 0
+	if !t.active {
+		return false, false
+	}
+	return true, t.register.Update(unbilled, force)
+}
+
+// recordFirstWrite passes the result of an attempt to write this process's first status to the register. If Redis was
+// down when the node restarted, the previous process may have owed usage without being able to record that.
+func (t *Tracker) recordFirstWrite(failed bool) {
+	billed := t.billedQuotas()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if failed {
+		t.register.BeginBlind()
+	} else {
+		t.register.Succeed(billed)
+	}
+}
+
+// serve merges the register of another member, and responds with this node's register.
+func (t *Tracker) serve(theirs json.RawMessage) response {
+	t.updateStatus(true)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_ = t.register.Merge(theirs) // the sender could do nothing about an error, and still needs this node's register
+	return response{t.config.Incarnation, t.register.Encode()}
+}
+
+// syncWithMembers exchanges the register with all other members. It returns the live members that have published a
+// status before, but have not responded this time.
+func (t *Tracker) syncWithMembers(ctx context.Context) (unresponsive []members.Member) {
+	t.mu.Lock()
+	own := t.register.Encode()
+	t.mu.Unlock()
+	result := t.topic.Ask(ctx, own)
+	view := t.config.Cluster.Members()
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	responded := map[uint64]bool{}
+	for _, r := range result.Replies {
+		err := t.register.Merge(r.Reply.Register)
+		responded[r.Reply.Incarnation] = err == nil
+	}
+	for _, m := range view {
+		if m.State != members.Dead && !responded[m.Boot] && t.register.Runs(m.Boot) {
+			unresponsive = append(unresponsive, m)
+		}
+	}
+	return unresponsive
+}
+
+// syncWithRedis reads the record in Redis, merges it into the register, and writes the result back with
+// compare-and-swap until the record lacks nothing. wasRead can be true despite an error, if only a write has failed.
+func (t *Tracker) syncWithRedis(ctx context.Context) (wasRead bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, max(minRedisTimeout, t.config.RedisTimeout))
+	defer cancel()
+	t.mu.Lock()
+	stored := t.stored
+	t.mu.Unlock()
+	var next []byte // nil in the first round, which only reads
+	for {
+		sent := time.Now()
+		var redisTime time.Time
+		stored, redisTime, err = t.config.Redis.SwapGaps(ctx, stored, next)
+		if err != nil {
+			return wasRead, err
+		}
+		next, err = t.mergeRecord(stored, redisTime, sent)
+		if err != nil {
+			return false, err
+		}
+		if next == nil {
+			return true, nil
+		}
+		wasRead = true
+	}
+}
+
+// mergeRecord merges a record from Redis into the register. It returns the record that should replace it, or nil if
+// Redis is up to date. redisTime and sent, the local time of the request, give the offset of the Redis server's clock.
+func (t *Tracker) mergeRecord(stored []byte, redisTime, sent time.Time) (next []byte, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.register.SetClock(redisTime, sent, time.Now())
+	if bytes.Equal(stored, t.stored) && t.storedVersion == uint64(t.register.Version()) {
+		return nil, nil
+	}
+	if err := t.register.Merge(stored); err != nil {
+		return nil, err
+	}
+	next = t.register.Amend(stored)
+	if next == nil {
+		t.stored = stored
+		t.storedVersion = uint64(t.register.Version())
+	}
+	return next, nil
+}
