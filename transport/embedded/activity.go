@@ -1,13 +1,8 @@
 package embedded
 
 import (
-	"errors"
-	"fmt"
-	"time"
-
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
-	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/internal/events"
@@ -16,47 +11,56 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/traffic"
 )
 
-// longestEvents bounds Config.Events.
-const longestEvents = 30 * 24 * time.Hour
-
-// activity is the node.Observer: what the node records of its checks for operators.
+// activity groups what a node records for operators. It implements [node.Observer], and passes the results of checks
+// on to the event feed and the traffic sample.
 type activity struct {
-	survey  *survey.Cluster
-	events  *events.Log
-	traffic *traffic.Sampler
-	setups  *survey.Topic[struct{}, checkup.Setup]
-	file    *datadir.Log // of the events; nil without Config.Data
+	events     *events.Log        // the feed of denials, lockouts and reached quota thresholds
+	traffic    *traffic.Sampler   // the sample of checks on which `tokenring limits suggest` is based
+	handshakes *handshake.Monitor // records failed TLS handshakes
 
-	handshakes *handshake.Monitor
+	survey *survey.Cluster                        // sends requests to all members, to collect what each has recorded
+	setups *survey.Topic[struct{}, checkup.Setup] // collects the members' settings for `tokenring doctor`
 }
 
-// activityBytes returns the part of MaxMemory for the events, or for the sample of traffic.
-func activityBytes(maxMemory, most int64) int64 {
-	if maxMemory == 0 {
-		return most
-	}
-	return min(max(maxMemory, MinMemory)/32, most)
-}
-
-func (n *Node) newActivity(boot uint64) *activity {
-	c, cluster := &n.config, survey.New(n.config.ID, boot, n.pool)
-	config := events.Config{
-		Node: c.ID, Boot: boot, Retention: c.Events, Bytes: activityBytes(c.MaxMemory, events.MaxBytes), Cluster: cluster,
-		Limits: func() *limits.Set { return n.node.Limits() }, Logger: c.Audit, Metrics: c.Registry,
+func (n *Node) newActivity(incarnation uint64) *activity {
+	c := &n.config
+	cluster := survey.New(c.ID, incarnation, n.pool)
+	eventsConfig := events.Config{
+		Node:      c.ID,
+		Boot:      incarnation,
+		Retention: c.Events,
+		Bytes:     activityBytes(c.MaxMemory, events.MaxBytes),
+		Cluster:   cluster,
+		Limits:    func() *limits.Set { return n.core.Limits() },
+		Logger:    c.Audit,
+		Metrics:   c.Registry,
 	}
 	if c.NoEvents {
-		config.Retention = 0
+		eventsConfig.Retention = 0
 	}
 	for _, name := range c.LogEvents {
-		config.Logged = append(config.Logged, events.Type(name))
+		eventsConfig.Logged = append(eventsConfig.Logged, events.Type(name))
 	}
-	sampler := traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster, n.parameters)
-	setups := survey.Register(cluster, "setup", setupTimeout, func(struct{}) checkup.Setup { return n.setup() })
-	return &activity{survey: cluster, events: events.New(config), traffic: sampler, setups: setups, handshakes: handshake.New(c.Registry, n.log)}
+	return &activity{
+		survey:     cluster,
+		traffic:    traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster, n.parametersOf),
+		setups:     survey.Register(cluster, "setup", setupTimeout, func(struct{}) checkup.Setup { return reports{n}.setup() }),
+		events:     events.New(eventsConfig),
+		handshakes: handshake.New(c.Registry, n.log),
+	}
 }
 
-// parameters returns the parameters of a limit or an Envoy rule, without overrides. They are zero for others, such as inline limits.
-func (n *Node) parameters(limit string) bucket.Limit {
+// activityBytes returns how much of Config.MaxMemory the event feed or the traffic sample may each use, up to a ceiling.
+func activityBytes(maxMemory, ceiling int64) int64 {
+	if maxMemory == 0 {
+		return ceiling
+	}
+	return min(max(maxMemory, MinMemory)/32, ceiling)
+}
+
+// parametersOf returns the parameters of a named limit or an Envoy rule, ignoring overrides. For any other name, such as
+// that of an inline limit, it returns the zero value.
+func (n *Node) parametersOf(limit string) bucket.Limit {
 	if rule := n.limits.Set().Resolve(limit, ""); rule != nil {
 		return rule.Limit
 	}
@@ -86,44 +90,4 @@ func (a *activity) Reached(limit, key, plan string, percent int, quota int64, us
 func (a *activity) setMaxMemory(bytes int64) {
 	a.events.SetBytes(activityBytes(bytes, events.MaxBytes))
 	a.traffic.SetBytes(activityBytes(bytes, traffic.MaxBytes))
-}
-
-// restoreEvents takes over the events of the last run. A node that cannot read them still starts.
-func (n *Node) restoreEvents(ranBefore bool) (err error) {
-	if n.activity.file, err = n.config.Data.Log("events"); err != nil || !ranBefore && n.activity.file.Size() == 0 {
-		return err
-	}
-	records, err := n.activity.file.Read()
-	if err = errors.Join(err, n.activity.events.Restore(records)); err != nil {
-		n.log.Warn("the events in --data cannot be read, so the feed lacks them", "error", err)
-	}
-	return nil
-}
-
-// saveEarlierEvents writes what a crash of this run should leave.
-func (n *Node) saveEarlierEvents() {
-	if err := n.activity.file.Replace(n.activity.events.Running()); err != nil {
-		n.notWritten(err)
-	}
-}
-
-// saveEvents writes the events after the node's last response.
-func (n *Node) saveEvents() error {
-	if err := n.activity.file.Replace(n.activity.events.Save()); err != nil {
-		return fmt.Errorf("keep the events: %w", err)
-	}
-	return nil
-}
-
-func (p *problems) events(c *Config) {
-	if !c.NoEvents {
-		inRange(p, fatal, "Events", c.Events, time.Second, longestEvents, "one such as 24h or 7d, from 1s to 30d, or 0 for no events")
-	}
-	for _, name := range c.LogEvents {
-		if kind, err := events.ParseType(name); err != nil {
-			p.add(fatal, "LogEvents", fmt.Sprintf("%.40q is not a type of event", name), "some of denied, locked and threshold")
-		} else if kind == events.Denied && c.NoEvents {
-			p.add(fatal, "LogEvents", "denials cannot be folded while events are off", "only locked and threshold")
-		}
-	}
 }

@@ -27,12 +27,12 @@ func BenchmarkActivity(b *testing.B) {
 		for _, distinct := range []int{1, 100_000, len(keys)} {
 			for _, observed := range []bool{false, true} {
 				b.Run(fmt.Sprintf("%s/keys=%d/observed=%t", limit, distinct, observed), func(b *testing.B) {
-					n := &Node{config: Config{ID: "a", Logger: slog.New(slog.DiscardHandler)}.completed()}
+					n := &Node{config: Config{ID: "a", Logger: slog.New(slog.DiscardHandler)}.withRequiredDefaults()}
 					core := node.Config{ID: "a", Boot: 1, Limits: set, Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))}
 					if n.activity = n.newActivity(1); observed {
 						core.Observer = n.activity
 					}
-					n.node = node.New(core)
+					n.core = node.New(core)
 					ctx, stop := context.WithCancel(b.Context())
 					defer stop()
 					go n.activity.traffic.Run(ctx)
@@ -41,7 +41,7 @@ func BenchmarkActivity(b *testing.B) {
 						for i := range checks {
 							checks[i] = node.Check{Limit: limit, Key: keys[(done+i)%distinct], Cost: 1}
 						}
-						n.node.Check(ctx, 0, checks, answers)
+						n.core.Check(ctx, 0, checks, answers)
 					}
 				})
 			}

@@ -6,8 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"net/netip"
-	"sync/atomic"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -17,167 +16,164 @@ import (
 	"github.com/tokenring/tokenring/node/refusals"
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/transport/admin"
-	"github.com/tokenring/tokenring/transport/connlimit"
-	"github.com/tokenring/tokenring/transport/envoy"
-	"github.com/tokenring/tokenring/transport/fairqueue"
-	"github.com/tokenring/tokenring/transport/grpcapi"
-	"github.com/tokenring/tokenring/transport/httpapi"
-	"github.com/tokenring/tokenring/transport/identity"
-	"github.com/tokenring/tokenring/transport/internal/handshake"
-	"github.com/tokenring/tokenring/transport/internal/nonblock"
+	"github.com/tokenring/tokenring/transport/embedded/internal/addressbook"
+	"github.com/tokenring/tokenring/transport/embedded/internal/capacity"
+	"github.com/tokenring/tokenring/transport/embedded/internal/edits"
+	"github.com/tokenring/tokenring/transport/embedded/internal/health"
+	"github.com/tokenring/tokenring/transport/embedded/internal/limitsfile"
+	"github.com/tokenring/tokenring/transport/embedded/internal/persist"
+	"github.com/tokenring/tokenring/transport/embedded/internal/versiongate"
+	"github.com/tokenring/tokenring/transport/embedded/internal/volatile"
 	"github.com/tokenring/tokenring/transport/peer"
 	"github.com/tokenring/tokenring/transport/resp"
 )
 
-// A decider knows which node decides for which key. Gossip tells it which nodes there are.
-type decider interface {
-	admin.Ring
-	SetView(members.View)
-	NotReady() string
-	Unheard() []string
-	Start()
-	Leave(context.Context) error
-	Goodbye(context.Context) error
-	closer
-}
-
-// New builds a node. Nothing of it runs before Start. If New fails, the caller has to close the ports.
+// New builds a node without starting it: call [Node.Start] next. If New fails, the caller must close Config.Ports.
 //
-// ID and Ports.Peer are required. Other zero values stand for those of DefaultConfig, except that Cluster, Replicas,
-// TrustedProxies and TrustedCallers count as they are. New returns a [*ConfigError] for settings with which no node
-// can work, and logs a warning for the others that Validate refuses.
+// Config.ID and Config.Ports.Peer are required. Other zero values mean the defaults, except in Cluster, Replicas,
+// TrustedProxies and TrustedCallers, which New uses as they are. New returns a [*ConfigError] for settings with which
+// the node cannot work, and logs a warning for other settings that [Config.Validate] rejects.
 func New(c Config) (n *Node, err error) {
-	c = c.completed()
-	found := c.problems(tcpAddr(c.Ports.Admin))
+	c = c.withRequiredDefaults()
+	found := c.findProblems(tcpAddr(c.Ports.Admin))
 	if c.Ports.Peer == nil {
 		found.add(fatal, "Ports.Peer", "it is nil", "a TCP listener for other nodes")
 	}
-	if err := found.from(fatal); err != nil {
+	if err := found.atLeast(fatal); err != nil {
 		return nil, err
 	}
-	c.warn(found)
+	c.logWarnings(found)
 	if c.Replicas != 0 {
 		c.Replicas = 1
 	}
-	// The parts register their metrics with MustRegister, and a registry cannot list the names that are taken.
-	if conflict := panicOf(func() { n, err = assemble(c) }); conflict != nil {
+	// The parts register their metrics with MustRegister, which panics if a name is taken. A registry cannot list its
+	// names, so the conflict cannot be detected in advance.
+	conflict := panicOf(func() { n, err = assemble(c) })
+	if conflict != nil {
 		return nil, &ConfigError{Field: "Registry", Problem: "build the node with it: " + conflict.Error(), Want: wantRegistry}
 	}
 	return n, err
 }
 
+// assemble builds and connects the parts of a node. Many parts depend on each other. Where one needs a part that is
+// built later, it gets a closure that reads the field of Node when it is called.
 func assemble(c Config) (*Node, error) {
-	n := &Node{config: c, events: &report.Events{}, recorder: report.New(c.Registry), stop: func() {}, viewChanged: make(chan struct{}, 1)}
-	n.stopWriting = func() {}
-	n.log = slog.New(n.events.Handler(c.Logger.Handler()))
-	n.volatile = n.newVolatile()
-	boot := 1 + rand.Uint64N(1<<63)
+	n := &Node{config: c, recentLogs: &report.Events{}, recorder: report.New(c.Registry), stopTasks: func() {}}
+	n.log = slog.New(n.recentLogs.Handler(c.Logger.Handler()))
+	incarnation := 1 + rand.Uint64N(1<<63) // distinguishes this run of the node from others with the same ID
 	refused := refusals.New(c.Registry, n.log)
+
 	n.buckets = bucket.New(bucket.Config{
 		Shards:   ring.Partitions,
 		MaxKeys:  c.MaxKeys,
-		MaxBytes: stateBytes(c.MaxMemory),
+		MaxBytes: storeBytes(c.MaxMemory),
 		Elastic:  true,
 		IdleTTL:  c.IdleTTL,
 		Passive:  true,
 		MaxGap:   replication.MaxGap,
 	})
-	registerProcess(c.Registry, c.Version, n.buckets)
-	if err := n.connectRedis(); err != nil {
+	registerProcessMetrics(c.Registry, c.Version, n.buckets)
+	backend, parts, err := newBackend(n, incarnation)
+	if err != nil {
 		return nil, err
 	}
-	nodeTLS := tlsBetweenNodes(&c)
-	pool := peer.PoolConfig{ID: c.ID, Boot: boot, TLS: nodeTLS, AcceptPlain: c.AcceptPlain, Refused: refused, Timeout: c.ForwardTimeout}
-	peers := peer.ServerConfig{ID: c.ID, Boot: boot, TLS: nodeTLS, AcceptPlain: c.AcceptPlain, Refused: refused}
-	core := n.coreConfig(boot)
-	if c.Backend == BackendRedis {
-		core.Store, core.Redis = core.Redis, nil
-		n.cluster.decider = &sharedStore{onState: n.onState}
-	} else {
-		k := n.newKeeper(boot)
-		core.Holders = k
-		pool.Teller = teller{k, n}
-		peers.Hearer = k
-		n.cluster.decider = k
-		n.keeper = k
-	}
-	n.cluster.members, n.cluster.unreadyAlone = func() *members.Members { return n.members }, c.UnreadyAlone
-	n.cluster.belowMinNodes = new(atomic.Bool)
+	n.backend = backend
+	n.volatile = parts.volatile
 
-	n.pool = peer.NewPool(pool)
-	n.activity = n.newActivity(boot)
-	core.Peers, core.Observer = n.pool, n.activity
-	n.node = node.New(core)
+	peerTLS := c.peerTLS()
+	n.pool = peer.NewPool(peer.PoolConfig{
+		ID:          c.ID,
+		Boot:        incarnation,
+		Teller:      parts.replicationSender,
+		TLS:         peerTLS,
+		AcceptPlain: c.AcceptPlain,
+		Refused:     refused,
+		Timeout:     c.ForwardTimeout,
+	})
+	n.activity = n.newActivity(incarnation)
+	n.core = n.newCore(incarnation, parts)
 	n.limits = n.newLimits()
-	peers.Decider = n.node
-	peers.Origin = func() members.Origin { return n.members.Origin() }
-	peers.Reached = func() { n.members.Reached() }
-	peers.Report = reports{n}.Report
-	peers.Turn = n.grantTurn
-	peers.Query = n.activity.survey.Serve
-	n.usage, peers.Usage = n.newUsage(boot)
-	n.peers = peer.NewServer(peers)
-	n.cluster.mesh = peer.EnableRelay(n.pool, n.peers, n.log)
+	var usageReader peer.UsageReader
+	n.usage, usageReader = backend.newUsageLister(usage.Config{Limits: n.limits.Set, Now: n.buckets.Clock().Now})
+	n.peerServer = peer.NewServer(peer.ServerConfig{
+		ID:          c.ID,
+		Boot:        incarnation,
+		Decider:     n.core,
+		Hearer:      parts.replicationReceiver,
+		TLS:         peerTLS,
+		AcceptPlain: c.AcceptPlain,
+		Refused:     refused,
+		Origin:      func() members.Origin { return n.members.Origin() },
+		Reached:     func() { n.members.Reached() },
+		Report:      reports{n}.Report,
+		Usage:       usageReader,
+		Query:       n.activity.survey.Serve,
+		Turn: func(ctx context.Context, scope limits.ID) ([]byte, func(), error) {
+			return n.edits.GrantTurn(ctx, scope)
+		},
+	})
+	n.mesh = peer.EnableRelay(n.pool, n.peerServer, n.log)
+
 	if c.Data != nil {
-		var err error
-		if n.addresses, err = openAddressBook(c.Data); err != nil {
+		n.addresses, err = addressbook.Open(c.Data)
+		if err != nil {
 			return nil, dataError(err)
 		}
 	}
-	n.members = n.newMembers(boot, refused)
-	n.versions = &versionGate{members: n.members, log: n.log, needed: c.Limits.Needs()}
-	registerMembership(c.Registry, n.members, n.cluster.mesh.BrokenLinks)
-	c.Registry.MustRegister(slowCollector(n.cluster.mesh.SlowMembers))
-	registerGaps(c.Registry, n.usage)
-	n.files = newFileWatch(c.Registry, n.log)
-	n.buildServers()
-	n.capacity = n.newCapacity()
-	if err := n.restore(); err != nil {
-		return nil, dataError(err)
+	n.members = n.newMembers(incarnation, refused)
+	n.edits = edits.New(n.members, n.pool, n.limits)
+	n.versionGate = versiongate.New(n.members, c.Limits.Needs(), n.log)
+	n.health = health.New(health.Config{
+		Backend: backend, Members: n.members, Links: n.mesh, EnvoyNotReady: n.envoyNotReady, UnreadyAlone: c.UnreadyAlone,
+	})
+	n.health.RegisterMetrics(c.Registry)
+	registerGapMetric(c.Registry, n.usage)
+	n.fileServer = limitsfile.NewServer(n.activity.survey, n.limits)
+	n.fileDrift = limitsfile.NewDriftDetector(c.Registry, n.log)
+
+	n.buildServers(parts)
+	n.capacity = capacity.New(capacity.Config{
+		Store: n.buckets, MaxMemory: c.MaxMemory, LimitName: n.evictedLimitName, Metrics: c.Registry, Logger: n.log,
+	})
+
+	if c.Data != nil {
+		n.disk = persist.New(persist.Config{
+			Dir:              c.Data,
+			SnapshotInterval: c.Snapshot,
+			Buckets:          parts.persistence,
+			Limits:           n.limits,
+			Events:           n.activity.events,
+			Metrics:          c.Registry,
+			Logger:           n.log,
+		})
+		if err := n.disk.Restore(); err != nil {
+			return nil, dataError(err)
+		}
 	}
 	return n, nil
 }
 
-func (n *Node) coreConfig(boot uint64) node.Config {
+// newCore builds the part that resolves, routes and decides checks.
+func (n *Node) newCore(incarnation uint64, parts backendParts) *node.Node {
 	c := &n.config
-	core := node.Config{
+	return node.New(node.Config{
 		ID:           c.ID,
-		Boot:         boot,
-		Store:        node.Memory(n.buckets),
+		Boot:         incarnation,
+		Store:        parts.store,
+		Holders:      parts.owners,
+		Peers:        n.pool,
+		Redis:        parts.redisFallback,
+		Observer:     n.activity,
 		Budget:       c.ForwardTimeout,
 		Limits:       c.Limits,
 		InlinePolicy: c.OnFailure,
 		MaxKeys:      c.MaxKeys,
-		MaxBytes:     localBytes(c.MaxMemory),
+		MaxBytes:     localPolicyBytes(c.MaxMemory),
 		Clock:        n.buckets.Clock(),
 		Metrics:      c.Registry,
 		Logger:       n.log,
-	}
-	if n.redis != nil {
-		core.Redis = node.Guard(n.redis, c.ForwardTimeout)
-	}
-	return core
-}
-
-func (n *Node) newKeeper(boot uint64) *replication.Keeper {
-	c := &n.config
-	return replication.New(replication.Config{
-		ID:       c.ID,
-		Boot:     boot,
-		Replicas: c.Replicas,
-		Zone:     c.Zone,
-		MinNodes: c.MinNodes,
-		Keeps:    c.Data != nil,
-		Snapshot: c.Snapshot,
-		Disk:     c.Data,
-		Limits:   func() *limits.Set { return n.node.Limits() },
-		Unbilled: func() []bucket.Omission { return n.node.Unbilled() },
-		Buckets:  n.buckets,
-		OnState:  n.onState,
-		Metrics:  c.Registry,
-		Logger:   n.log,
 	})
 }
 
@@ -191,19 +187,19 @@ func (n *Node) newLimits() *limits.Registry {
 		OnChange:  n.onLimits,
 		Tell:      func(messages [][]byte) { n.members.Tell(messages) },
 		Older:     func(version int) []string { return n.members.Older(version) },
-		Require:   func(version int) { n.versions.setEdits(version) },
-		Turn:      n.takeTurn,
-		Isolated:  n.isIsolated,
+		Require:   func(version int) { n.versionGate.RequireForEdits(version) },
+		Turn:      func(scope limits.ID) ([][]byte, func(), error) { return n.edits.TakeTurn(scope) },
+		Isolated:  func() bool { return n.edits.Isolated() },
 		Now:       n.editTime,
 		Logger:    n.log,
 	})
 }
 
-func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
+func (n *Node) newMembers(incarnation uint64, refused *refusals.Log) *members.Members {
 	c := &n.config
 	config := members.Config{
 		ID:          c.ID,
-		Boot:        boot,
+		Boot:        incarnation,
 		Cluster:     c.Cluster,
 		Fingerprint: ring.Fingerprint(),
 		Bind:        c.Gossip,
@@ -212,9 +208,9 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		RESP:        addrOf(c.Ports.RESP),
 		Zone:        c.Zone,
 		Seeds:       c.Join,
-		Remembered:  n.addresses.members(),
+		Remembered:  n.addresses.Members(),
 		Prober:      n.pool,
-		Relay:       n.cluster.mesh,
+		Relay:       n.mesh,
 		Shared:      n.limits,
 		Keyring:     c.Keyring,
 		Proven:      c.PeerCerts != nil,
@@ -225,138 +221,111 @@ func (n *Node) newMembers(boot uint64, refused *refusals.Log) *members.Members {
 		Logger:      n.log,
 	}
 	if c.RESPPlacement == PlacementSlot {
-		config.BySlot, config.RESPAdvertise = true, c.RESPAdvertise
+		config.BySlot = true
+		config.RESPAdvertise = c.RESPAdvertise
 	}
 	return members.New(config)
 }
 
-func tlsBetweenNodes(c *Config) *tls.Config {
+// peerTLS returns the TLS settings for connections between nodes, or nil for plain text.
+func (c *Config) peerTLS() *tls.Config {
 	if c.PeerCerts == nil {
 		return nil
 	}
 	return c.PeerCerts.Between()
 }
 
-func tlsForClients(c *Config) *tls.Config {
-	if c.ClientCerts == nil {
-		return nil
+// storeBytes returns how much of Config.MaxMemory the bucket store may use, or 0 for no limit. The rest is left for the
+// garbage collector, for requests, and for changes that are queued for replication.
+func storeBytes(maxMemory int64) int64 {
+	if maxMemory == 0 {
+		return 0
 	}
-	return handshake.NotingNames(c.ClientCerts.ForClients())
+	return max((maxMemory-MinMemory)/5*3, max(maxMemory, MinMemory)/8)
 }
 
-// buildServers builds the servers for clients and operators.
-func (n *Node) buildServers() {
-	c := &n.config
-	who, secured := c.resolver(c.Registry, n.log), tlsForClients(c)
-	overGRPC := secured
-	if c.PlainHTTP {
-		secured = nil
-	}
-	queue := fairqueue.ForBatches(c.Registry)
-	isEnvoy := func(peer netip.Addr) bool { return n.envoy != nil && n.envoy.Expects(peer) }
-	clientPorts := []*net.Listener{&c.Ports.HTTP, &c.Ports.GRPC, &c.Ports.RESP}
-	for _, port := range clientPorts {
-		*port = nonblock.Listen(*port)
-	}
-	conns, streams := c.Ports.limitConns(c.MaxConns, who, isEnvoy, c.Registry, n.log)
-	for i, port := range []handshake.Port{{Name: "http", TLS: secured}, {Name: "grpc", TLS: overGRPC}, {Name: "resp", TLS: secured}} {
-		*clientPorts[i] = n.forClients(n.holdUntilInformed(*clientPorts[i]), port, who)
-	}
-	c.Ports.Admin = n.activity.handshakes.Listen(c.Ports.Admin, handshake.Port{Name: "admin", TLS: secured, PlainOnLoopback: true})
-	n.buildEnvoy(who, queue, conns)
-	http := httpapi.Config{
-		Limiter:       n.node,
-		Leases:        n.node,
-		Identity:      who,
-		Queue:         queue,
-		Identify:      n.node.Identify,
-		MissingHeader: n.reportMissingHeader(),
-		PlanFrom:      n.node.PlanFrom,
-		Reserves:      n.node.Reserves,
-		Defined:       func(limit string) bool { return n.node.Limits().Resolve(limit, "") != nil },
-		MaxSleepers:   min(c.MaxSleepers, max(1, c.MaxConns/2)), // each holds a connection
-		Metrics:       c.Registry,
-		Ready:         n.cluster.NotReady,
-		Warning:       reports{n}.Warning,
-		TLS:           secured,
-		IdleTimeout:   c.KeepAlive,
-		Logger:        n.log,
-	}
-	grpc := grpcapi.Config{
-		Node:        c.ID,
-		Limiter:     n.node,
-		Leases:      n.node,
-		Identity:    who,
-		Queue:       queue,
-		Streams:     streams,
-		CallTimeout: 5*time.Second + 2*c.ForwardTimeout,
-		TLS:         overGRPC,
-		MaxAge:      c.MaxConnAge,
-		MaxAgeGrace: c.MaxAgeGrace,
-		Logger:      n.log,
-	}
-	operators := admin.Config{
-		Metrics:     c.Registry,
-		Cluster:     n.members,
-		ClusterName: c.Cluster,
-		Redis:       c.Backend == BackendRedis,
-		Ring:        n.cluster,
-		Connections: n.pool,
-		Limits:      n.limits,
-		Limiter:     n.node,
-		Keyring:     n.members,
-		Reports:     reports{n},
-		Usage:       n.usage,
-		Events:      n.activity.events,
-		Traffic:     n.activity.traffic,
-		Counts:      n.node.Counts,
-		Tokens:      c.Tokens,
-		Audit:       c.Audit,
-	}
-	http.TracerProvider, grpc.TracerProvider = c.TracerProvider, c.TracerProvider
-	if n.envoy != nil {
-		http.Envoy, operators.Envoy = n.envoy, n.envoy
-		grpc.Guest = &grpcapi.Guest{Name: envoy.Name, Health: "ratelimit", Register: n.envoy.Register, Decode: envoy.Decode}
-	}
-	n.http, n.grpc = httpapi.New(http), grpcapi.New(grpc)
-	redis := resp.Config{
-		Limiter: n.node, Leases: n.node, Identity: who, Queue: queue, TLS: secured, IdleTimeout: c.KeepAlive, Logger: n.log,
-		Audit: c.Audit, ID: c.ID, Advertise: c.RESPAdvertise, Others: func() []resp.Node { return respNodes(n.members.View()) },
-	}
-	if c.RESPPlacement == PlacementSlot {
-		redis.Owners = n.owners
-	}
-	n.resp = resp.New(redis)
-	n.admin = admin.NewServer(admin.Handler(operators), secured, n.log)
-	if c.Ports.Metrics != nil {
-		n.metrics = admin.NewServer(admin.MetricsOnly(c.Registry, c.MetricsPath), secured, n.log)
-	}
+// localPolicyBytes returns how much of Config.MaxMemory the buckets of the failure policy "local" may use.
+func localPolicyBytes(maxMemory int64) int64 { return storeBytes(maxMemory) / 16 }
+
+// onLimits passes a new set of limits to the parts that depend on it.
+func (n *Node) onLimits(set *limits.Set) {
+	n.core.SetLimits(set)
+	n.activity.events.FollowLimits()
+	n.backend.OnLimits(set)
+	n.versionGate.SetNeeded(set.Needs())
+	n.volatile.WarnAbout(volatile.LimitsOf(set))
 }
 
-// buildEnvoy builds Envoy's rate limit service, if it is on. conns is nil without a gRPC port.
-func (n *Node) buildEnvoy(who *identity.Resolver, queue *fairqueue.Queue, conns *connlimit.Limiter) {
-	if n.config.Envoy == nil {
-		return
+// onView passes a new member list from gossip to the parts that depend on it.
+func (n *Node) onView(v members.View) {
+	n.edits.SetView(v)
+	n.core.SetProtocol(n.members.Protocol())
+	n.pool.SetMembers(v)
+	n.backend.SetView(v)
+	n.activity.survey.SetView(v)
+	n.addresses.Notify()
+	n.updateGRPCHealth()
+}
+
+// onState passes a new state of the backend to the parts that depend on it. The state says whether this node is active,
+// and which other nodes it should be connected to.
+func (n *Node) onState(s replication.State) {
+	if s.Active {
+		if n.redis != nil {
+			n.redis.Informed()
+		}
+		n.members.Activate()
 	}
-	c := *n.config.Envoy
-	c.Limiter = n.node
-	c.Identity = who
-	c.Queue = queue
-	c.Metrics = n.config.Registry
-	c.Logger = n.log
-	c.TracerProvider = n.config.TracerProvider
-	if conns != nil {
-		c.OnAdmit = conns.Vouch
+	var peers []node.Peer
+	for _, m := range s.Peers {
+		// A node that started isolated (a "guest") opens no connection until another node has connected to it. Otherwise
+		// the others could learn that it owns partitions, but be unable to forward checks to it.
+		if m.Addr != "" && !n.members.Guest() {
+			peers = append(peers, node.Peer{ID: m.ID, Boot: m.Boot, Addr: m.Addr})
+		}
 	}
-	c.OnRules = func() {
-		n.grpc.SetReady(n.cluster.NotReady() == "")
-		n.volatile.warnOf(n.envoy.Limits())
+	// The pool is updated first, so that it is already connecting to a new node when the first check is routed there.
+	n.pool.SetPeers(peers)
+	n.core.SetPeers(peers, s.Nodes)
+	n.core.SetBelowMinNodes(s.BelowMinNodes, s.HealthyNodes)
+	n.health.SetBelowMinNodes(s.BelowMinNodes)
+	n.buckets.ExpectReplicas(n.config.Replicas > 0 && s.Nodes > 1)
+	n.capacity.SetNodes(s.Nodes)
+	n.updateGRPCHealth()
+}
+
+// updateGRPCHealth makes the gRPC health service report whether the node is ready.
+func (n *Node) updateGRPCHealth() { n.grpc.SetReady(n.Ready() == "") }
+
+// envoyNotReady returns why Envoy's rate limit service is not ready, or "" if it is ready or disabled.
+func (n *Node) envoyNotReady() string {
+	if n.envoy == nil {
+		return ""
 	}
-	if !who.Anonymous() {
-		n.log.Warn("with anonymous: false, an Envoy needs a token with the permission key, a client certificate, or an address "+
-			"in an explicitly set --envoy-callers: other Envoys are refused and fail open", "envoy-callers", c.Callers)
+	return n.envoy.NotReady()
+}
+
+// editTime returns the current time for dating and expiring limit edits. That is the cluster's corrected clock, once the
+// node is ready. Before then it is the system clock, because the corrected one may still show a time restored from disk.
+func (n *Node) editTime() time.Time {
+	if n.Ready() != "" {
+		return time.Now()
 	}
-	n.envoy = envoy.New(c)
-	n.buckets.Divide(n.envoy.Twins)
-	n.cluster.envoy = n.envoy
+	return n.buckets.Clock().Now()
+}
+
+// evictedLimitName returns the name under which operators know the limit of some evicted buckets. The store uses
+// internal names for inline limits, for the Redis command CL.THROTTLE and for Envoy rules.
+func (n *Node) evictedLimitName(l bucket.Loss) (name string, ok bool) {
+	switch {
+	case limits.ValidName(l.Name):
+		return l.Name, true
+	case strings.HasPrefix(l.Name, node.InlineLimit+" "):
+		return node.InlineLimit, true
+	case resp.IsDatabase(l.Name):
+		return "CL.THROTTLE", true
+	case n.envoy != nil && l.Name != "":
+		return n.envoy.RuleOf(l.Key), true
+	}
+	return "", false
 }

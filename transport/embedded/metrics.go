@@ -8,18 +8,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// registerProcess registers the metrics of the process and of its buckets.
-func registerProcess(r prometheus.Registerer, version string, buckets *bucket.Store) {
+// registerProcessMetrics registers the metrics of the process and of its bucket store.
+func registerProcessMetrics(r prometheus.Registerer, version string, buckets *bucket.Store) {
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "tokenring_build_info", Help: "Always 1. The labels are the versions of Tokenring and of Go.",
 		ConstLabels: prometheus.Labels{"version": version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
-	dropped := func(kind string, read func(bucket.Stats) uint64) prometheus.Collector {
+	evictions := func(kind string, read func(bucket.Stats) uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name:        "tokenring_evictions_total",
 			Help:        "Evicted buckets, by kind: full (harmless), lossy (usage was lost) or stash (redundant unless another node fails).",
@@ -34,9 +33,9 @@ func registerProcess(r prometheus.Registerer, version string, buckets *bucket.St
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "tokenring_copies", Help: "Buckets in the replicas that this node keeps for other nodes.",
 		}, func() float64 { return float64(buckets.Stats().Copies) }),
-		dropped("full", func(s bucket.Stats) uint64 { return s.Full }),
-		dropped("stash", func(s bucket.Stats) uint64 { return s.Spares }),
-		dropped("lossy", func(s bucket.Stats) uint64 { return s.Lossy }),
+		evictions("full", func(s bucket.Stats) uint64 { return s.Full }),
+		evictions("stash", func(s bucket.Stats) uint64 { return s.Spares }),
+		evictions("lossy", func(s bucket.Stats) uint64 { return s.Lossy }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "tokenring_dropped_tombstones_total",
 			Help: "Refunds, resets and releases whose record was dropped for lack of room, so that an old snapshot can undo them.",
@@ -44,29 +43,8 @@ func registerProcess(r prometheus.Registerer, version string, buckets *bucket.St
 	)
 }
 
-// registerMembership registers metrics that tell how well this node is connected with its cluster.
-func registerMembership(r prometheus.Registerer, m *members.Members, links linkCollector) {
-	gauge := func(name, help string, read func() int) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(read()) })
-	}
-	alone := func() int {
-		if m.Alone() {
-			return 1
-		}
-		return 0
-	}
-	r.MustRegister(
-		gauge("tokenring_alone",
-			"1 while this node has reached none of its seeds, and so does not share limits.", alone),
-		gauge("tokenring_members_unreached",
-			"Members that do not respond at the address that they advertise. The log names them.",
-			func() int { return len(m.Unreached()) + relayedPeers(links()) }),
-		links,
-		gauge("tokenring_members_over_tcp", "Members that respond only over TCP, as if a firewall blocked UDP.", m.OverTCP),
-	)
-}
-
-func registerGaps(r prometheus.Registerer, reports *usage.Lister) {
+// registerGapMetric registers the number of open gaps: time spans in which a usage report may lack allowed checks.
+func registerGapMetric(r prometheus.Registerer, reports *usage.Lister) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tokenring_usage_gaps", Help: "Gaps that make a usage report incomplete, and that nobody has accepted.",
 	}, func() float64 { return float64(len(reports.OpenGaps(context.Background(), false))) }))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
 	"net/netip"
@@ -19,19 +20,20 @@ import (
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/transport/admin"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/events"
 )
 
 // A ConfigError says what is wrong with one field of a Config.
 type ConfigError struct {
-	Field   string // such as MaxKeys or Ports.Admin
-	Problem string
-	Want    string // what is allowed; "" if Problem says it
+	Field   string // the name of the field, such as "MaxKeys" or "Ports.Admin"
+	Problem string // what is wrong with its value
+	Want    string // which values are valid, or "" if Problem already says so
 
 	severity severity
-	cause    error // may be nil
+	cause    error // the underlying error, if there is one
 }
 
-// Message returns the error without the field.
+// Message returns the text of the error without the name of the field.
 func (e *ConfigError) Message() string {
 	if e.Want == "" {
 		return e.Problem
@@ -39,60 +41,90 @@ func (e *ConfigError) Message() string {
 	return e.Problem + ": expected " + e.Want
 }
 
+// Error returns the name of the field, followed by Message.
 func (e *ConfigError) Error() string { return e.Field + ": " + e.Message() }
+
+// Unwrap returns the underlying error, or nil.
 func (e *ConfigError) Unwrap() error { return e.cause }
 
-// A severity says which entry points refuse a setting. The others log a warning, because programs that started
-// with an earlier release must still start.
+// dataError reports that the data directory cannot be used.
+func dataError(err error) error { return &ConfigError{Field: "Data", Problem: err.Error(), cause: err} }
+
+// A severity says which functions reject a wrong setting. The others only log a warning, because a program that
+// started with that setting in an earlier release must still start.
 type severity int
 
 const (
-	tolerated severity = iota // refused by Validate and tokenring serve
-	invalid                   // also by Run
-	fatal                     // also by New, since the node could not work
+	tolerated severity = iota // only Validate and tokenring serve reject the setting
+	invalid                   // Run rejects it too
+	fatal                     // New rejects it too, because the node could not work
 )
 
-// Validate returns a [*ConfigError] for each setting that tokenring serve would refuse. Zero values stand for the
+// Validate returns a [*ConfigError] for each setting that `tokenring serve` would reject. Zero values mean the
 // defaults, as in Run. New and Run tolerate some of these settings, and log a warning.
 func (c *Config) Validate() error {
-	full := c.withDefaults()
+	full := c.withAllDefaults()
 	return full.ValidateExactly(tcpAddr(c.Ports.Admin))
 }
 
-// ValidateExactly is Validate for settings that began as DefaultConfig, so zero values count as they are. Ports
-// need not be open yet: adminAddr is the listen address of the admin port, or "".
+// ValidateExactly is like Validate, but does not replace zero values with defaults. Use it for a Config that is based on
+// [DefaultConfig]. The ports need not be open yet: adminAddr is the listen address of the admin port, or "" for none.
 func (c *Config) ValidateExactly(adminAddr string) error {
-	return c.problems(adminAddr).from(tolerated)
+	return c.findProblems(adminAddr).atLeast(tolerated)
 }
 
-// tcpAddr returns the address of a TCP listener, and "" for any other one or for nil.
+// CheckRule returns an error if a node with these settings cannot enforce a rule, because the rule needs a Redis that
+// is not configured, or a feature that is not supported in Redis.
+func (c *Config) CheckRule(r *limits.Rule) error {
+	storedInRedis := c.Backend == BackendRedis
+	fallsBackToRedis := r.OnFailure == limits.Redis
+	switch {
+	case fallsBackToRedis && storedInRedis:
+		return errors.New("on_failure: redis cannot be the fallback of --backend redis: expected allow, deny or local")
+	case fallsBackToRedis && c.RedisURL == "":
+		return errors.New("on_failure: redis needs --redis-url")
+	case !fallsBackToRedis && !storedInRedis:
+		return nil
+	}
+	for l := range r.Limits() {
+		if err := redisstore.Supports(l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tcpAddr returns the address of a TCP listener, or "" if l is nil or another kind of listener.
 func tcpAddr(l net.Listener) string {
-	// A nil pointer in the interface panics, and New must not.
+	// Addr panics if l holds a typed nil pointer, and New must return an error instead.
 	if l == nil || panicOf(func() { _ = l.Addr().(*net.TCPAddr).Port }) != nil {
 		return ""
 	}
 	return l.Addr().String()
 }
 
+// problems collects the wrong settings of a Config.
 type problems []*ConfigError
 
-func (c *Config) problems(adminAddr string) problems {
+// findProblems applies all validation rules. adminAddr is the listen address of the admin port, or "" for none.
+func (c *Config) findProblems(adminAddr string) problems {
 	var p problems
-	p.parts(c)
+	p.checkObjects(c)
 	if len(p) > 0 {
-		return p // the other rules use these parts
+		return p // the remaining rules would panic on these objects
 	}
-	p.names(c)
-	p.addresses(c)
-	p.numbers(c)
-	p.events(c)
-	p.backend(c)
-	p.security(c, adminAddr)
+	p.checkNames(c)
+	p.checkAddresses(c)
+	p.checkNumbers(c)
+	p.checkEvents(c)
+	p.checkBackend(c)
+	p.checkRules(c)
+	p.checkSecurity(c, adminAddr)
 	return p
 }
 
-// from returns the problems of at least this severity as one error, or nil.
-func (p problems) from(least severity) error {
+// atLeast joins the problems of the given severity or higher into one error. It returns nil if there are none.
+func (p problems) atLeast(least severity) error {
 	var all []error
 	for _, e := range p {
 		if e.severity >= least {
@@ -106,7 +138,7 @@ func (p *problems) add(s severity, field, problem, want string) {
 	*p = append(*p, &ConfigError{Field: field, Problem: problem, Want: want, severity: s})
 }
 
-// panicOf returns the panic of f as an error, or nil.
+// panicOf calls f and returns its panic as an error, or nil if it does not panic.
 func panicOf(f func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -117,12 +149,13 @@ func panicOf(f func()) (err error) {
 	return nil
 }
 
-// parts finds values that would panic later, mostly because they do not come from their constructor.
-func (p *problems) parts(c *Config) {
-	constructed(p, "Logger", c.Logger, "slog.New")
-	constructed(p, "Audit", c.Audit, "slog.New")
-	constructed(p, "Keyring", c.Keyring, "members.ParseKeyring")
-	constructed(p, "Data", c.Data, "datadir.Open")
+// checkObjects finds objects in the Config that would cause a panic later, mostly because they were not created by
+// their constructor.
+func (p *problems) checkObjects(c *Config) {
+	checkConstructed(p, "Logger", c.Logger, "slog.New")
+	checkConstructed(p, "Audit", c.Audit, "slog.New")
+	checkConstructed(p, "Keyring", c.Keyring, "members.ParseKeyring")
+	checkConstructed(p, "Data", c.Data, "datadir.Open")
 	for _, part := range []struct {
 		field, want string
 		set         bool
@@ -134,7 +167,7 @@ func (p *problems) parts(c *Config) {
 		{"MetricsPath", "a path such as /metrics", c.Ports.Metrics != nil, func() { admin.MetricsOnly(c.Registry, c.MetricsPath) }},
 		{"Ports.Peer", "a TCP listener", c.Ports.Peer != nil, func() { _ = c.Ports.Peer.Addr().(*net.TCPAddr).Port }},
 		{"Ports.RESP", "an open listener", c.Ports.RESP != nil, func() { addrOf(c.Ports.RESP) }},
-		{"Registry", wantRegistry, c.Registry != nil, func() { p.registry(c) }},
+		{"Registry", wantRegistry, c.Registry != nil, func() { p.checkRegistry(c) }},
 	} {
 		if part.set && panicOf(part.use) != nil {
 			p.add(fatal, part.field, "it cannot be used", part.want)
@@ -142,7 +175,8 @@ func (p *problems) parts(c *Config) {
 	}
 }
 
-func constructed[T any](p *problems, field string, v *T, constructor string) {
+// checkConstructed adds a problem if v points to a zero value instead of a result of its constructor.
+func checkConstructed[T any](p *problems, field string, v *T, constructor string) {
 	if v != nil && reflect.ValueOf(v).Elem().IsZero() {
 		p.add(fatal, field, "it is empty", "one from "+constructor)
 	}
@@ -150,8 +184,9 @@ func constructed[T any](p *problems, field string, v *T, constructor string) {
 
 const wantRegistry = "one from prometheus.NewRegistry for each node"
 
-// registry refuses the registry of another node, and the default one of Prometheus.
-func (p *problems) registry(c *Config) {
+// checkRegistry rejects a registry that already has the Go collector, such as the registry of another node or the
+// default registry of Prometheus.
+func (p *problems) checkRegistry(c *Config) {
 	process := collectors.NewGoCollector()
 	if c.Registry.Register(process) != nil {
 		p.add(fatal, "Registry", "it has metrics of the process already", wantRegistry)
@@ -160,7 +195,7 @@ func (p *problems) registry(c *Config) {
 	c.Registry.Unregister(process)
 }
 
-func (p *problems) names(c *Config) {
+func (p *problems) checkNames(c *Config) {
 	const name = limits.NamesAllowed
 	switch {
 	case c.ID == "":
@@ -181,7 +216,7 @@ func (p *problems) names(c *Config) {
 	}
 }
 
-func (p *problems) addresses(c *Config) {
+func (p *problems) checkAddresses(c *Config) {
 	if _, port, _ := net.SplitHostPort(c.Gossip); !input.ValidPort(port, 0) {
 		p.add(invalid, "Gossip", fmt.Sprintf("%q is not an address", c.Gossip), "host:port or :port, port 0 to 65535")
 	}
@@ -196,7 +231,7 @@ func (p *problems) addresses(c *Config) {
 		p.add(s, "Join", fmt.Sprintf("%q is not a seed", seed), "host:port, port 1 to 65535")
 	}
 	const host = "an IP address or a name that others can reach, without a port"
-	ip, _ := netip.ParseAddr(c.Advertise) // the zero value for a name
+	ip, _ := netip.ParseAddr(c.Advertise) // a host name leaves ip zero
 	if _, _, err := net.SplitHostPort(c.Advertise); err == nil {
 		p.add(invalid, "Advertise", fmt.Sprintf("%q has a port", c.Advertise), host)
 	} else if c.Advertise != "" && (!input.ValidHost(c.Advertise) || ip.IsUnspecified()) {
@@ -207,37 +242,54 @@ func (p *problems) addresses(c *Config) {
 	}
 }
 
-func (p *problems) numbers(c *Config) {
+func (p *problems) checkNumbers(c *Config) {
 	const count, positive = "1 to 2147483647", "one such as 100ms, 5s or 1h, above 0"
-	inRange(p, tolerated, "Replicas", c.Replicas, 0, 1, "0 to 1")
-	inRange(p, fatal, "MinNodes", c.MinNodes, 0, ring.MaxMembers, fmt.Sprintf("1 to %d, or 0 for no minimum", ring.MaxMembers))
-	inRange(p, fatal, "MaxKeys", c.MaxKeys, 1, math.MaxInt32, count)
+	checkRange(p, tolerated, "Replicas", c.Replicas, 0, 1, "0 to 1")
+	checkRange(p, fatal, "MinNodes", c.MinNodes, 0, ring.MaxMembers, fmt.Sprintf("1 to %d, or 0 for no minimum", ring.MaxMembers))
+	checkRange(p, fatal, "MaxKeys", c.MaxKeys, 1, math.MaxInt32, count)
 	if c.MaxMemory != 0 {
-		inRange(p, fatal, "MaxMemory", c.MaxMemory, MinMemory, math.MaxInt64, "a number with up to two decimals and a unit, such as 512MiB or 1.5GiB, at least 64MiB; or 0 for no bound")
+		checkRange(p, fatal, "MaxMemory", c.MaxMemory, MinMemory, math.MaxInt64, "a number with up to two decimals and a unit, such as 512MiB or 1.5GiB, at least 64MiB; or 0 for no bound")
 	}
-	inRange(p, invalid, "MaxConns", c.MaxConns, 1, math.MaxInt32, count)
-	inRange(p, fatal, "MaxSleepers", c.MaxSleepers, 1, math.MaxInt32, count)
-	inRange(p, invalid, "ForwardTimeout", c.ForwardTimeout, 1, time.Minute, positive+", at most 1m0s")
-	inRange(p, invalid, "IdleTTL", c.IdleTTL, 1, math.MaxInt64, positive)
-	inRange(p, invalid, "KeepAlive", c.KeepAlive, 1, math.MaxInt64, positive)
-	negative := invalid
+	checkRange(p, invalid, "MaxConns", c.MaxConns, 1, math.MaxInt32, count)
+	checkRange(p, fatal, "MaxSleepers", c.MaxSleepers, 1, math.MaxInt32, count)
+	checkRange(p, invalid, "ForwardTimeout", c.ForwardTimeout, 1, time.Minute, positive+", at most 1m0s")
+	checkRange(p, invalid, "IdleTTL", c.IdleTTL, 1, math.MaxInt64, positive)
+	checkRange(p, invalid, "KeepAlive", c.KeepAlive, 1, math.MaxInt64, positive)
+	ifNegative := invalid
 	if c.Data != nil {
-		negative = fatal
+		ifNegative = fatal
 	}
-	inRange(p, negative, "Snapshot", c.Snapshot, time.Second, math.MaxInt64, "one such as 30s or 5m, at least 1s")
+	checkRange(p, ifNegative, "Snapshot", c.Snapshot, time.Second, math.MaxInt64, "one such as 30s or 5m, at least 1s")
 }
 
-// inRange adds a problem if v is not from least to most. negative is its severity if v is below 0.
-func inRange[T int | int64 | time.Duration](p *problems, negative severity, field string, v, least, most T, want string) {
+// maxEventRetention is the highest valid Config.Events.
+const maxEventRetention = 30 * 24 * time.Hour
+
+func (p *problems) checkEvents(c *Config) {
+	if !c.NoEvents {
+		checkRange(p, fatal, "Events", c.Events, time.Second, maxEventRetention, "one such as 24h or 7d, from 1s to 30d, or 0 for no events")
+	}
+	for _, name := range c.LogEvents {
+		if kind, err := events.ParseType(name); err != nil {
+			p.add(fatal, "LogEvents", fmt.Sprintf("%.40q is not a type of event", name), "some of denied, locked and threshold")
+		} else if kind == events.Denied && c.NoEvents {
+			p.add(fatal, "LogEvents", "denials cannot be folded while events are off", "only locked and threshold")
+		}
+	}
+}
+
+// checkRange adds a problem if v is outside the range from least to most, inclusive. The problem has the severity
+// ifNegative if v is below 0, and the lowest severity otherwise.
+func checkRange[T int | int64 | time.Duration](p *problems, ifNegative severity, field string, v, least, most T, want string) {
 	switch {
 	case v < 0:
-		p.add(negative, field, fmt.Sprintf("%v is below 0", v), want)
+		p.add(ifNegative, field, fmt.Sprintf("%v is below 0", v), want)
 	case v < least || v > most:
 		p.add(tolerated, field, fmt.Sprintf("%v is out of range", v), want)
 	}
 }
 
-func (p *problems) backend(c *Config) {
+func (p *problems) checkBackend(c *Config) {
 	switch {
 	case c.Backend != BackendCluster && c.Backend != BackendRedis:
 		p.add(invalid, "Backend", fmt.Sprintf("%q is unknown", c.Backend), BackendCluster+" or "+BackendRedis)
@@ -257,7 +309,7 @@ func (p *problems) backend(c *Config) {
 		p.add(fatal, "RESPPlacement", fmt.Sprintf("%q is unknown", c.RESPPlacement), PlacementHash+" or "+PlacementSlot)
 	}
 	if c.RedisURL != "" {
-		// A new store does not connect. Its errors do not repeat the URL, which may have a password.
+		// Creating a store parses the URL without connecting. Its errors omit the URL, which may contain a password.
 		store, err := redisstore.New(redisstore.Config{URL: c.RedisURL})
 		if err == nil {
 			err = store.Close(context.Background())
@@ -266,26 +318,30 @@ func (p *problems) backend(c *Config) {
 			p.add(fatal, "RedisURL", err.Error(), "")
 		}
 	}
+}
+
+// checkRules checks that the backend supports the failure policy and the limits.
+func (p *problems) checkRules(c *Config) {
 	if _, err := limits.ParsePolicy(c.OnFailure.String()); err != nil {
 		p.add(tolerated, "OnFailure", err.Error(), "")
 	} else if err := c.CheckRule(&limits.Rule{OnFailure: c.OnFailure, Unlimited: true}); err != nil {
-		p.add(invalid, "OnFailure", asFields.Replace(err.Error()), "")
+		p.add(invalid, "OnFailure", flagsToFields.Replace(err.Error()), "")
 	}
 	if c.Limits == nil {
 		return
 	}
 	for e := range c.Limits.Entries() {
 		if err := c.CheckRule(c.Limits.Resolve(e.Limit, e.Key)); err != nil {
-			p.add(invalid, "Limits", e.Limit+": "+asFields.Replace(err.Error()), "")
+			p.add(invalid, "Limits", e.Limit+": "+flagsToFields.Replace(err.Error()), "")
 			return
 		}
 	}
 }
 
-// asFields translates the errors of CheckRule, which are written for operators.
-var asFields = strings.NewReplacer("--redis-url", "RedisURL", "--backend", "Backend")
+// flagsToFields rewrites the errors of CheckRule, which name command-line flags, so that they name Config fields.
+var flagsToFields = strings.NewReplacer("--redis-url", "RedisURL", "--backend", "Backend")
 
-func (p *problems) security(c *Config, adminAddr string) {
+func (p *problems) checkSecurity(c *Config, adminAddr string) {
 	switch {
 	case c.Keyring != nil && c.PeerCerts == nil:
 		p.add(tolerated, "Keyring", "it does not protect the peer port", "PeerCerts too")
@@ -296,5 +352,63 @@ func (p *problems) security(c *Config, adminAddr string) {
 	}
 	if input.Exposed(adminAddr) && (c.Tokens == nil || !c.Tokens.Grant(identity.MayRead)) {
 		p.add(tolerated, "Ports.Admin", "other machines can reach this port", "Tokens with an admin or read token, or an address on 127.0.0.1")
+	}
+}
+
+// logWarnings logs the settings that Validate rejects but New tolerates, and valid settings that are insecure or
+// probably a mistake.
+func (c *Config) logWarnings(found problems) {
+	log := c.Logger
+	for _, p := range found {
+		log.Warn("the node starts with a setting that tokenring serve refuses", "error", p)
+		if p.Field == "Ports.Admin" {
+			log.Warn("the admin port refuses other machines, since no token has the admin or read permission")
+		}
+	}
+	if c.anyHostCanJoin() {
+		log.Warn("any machine that reaches the gossip and peer ports can join this cluster: " +
+			"keep them in a network of their own, or use --gossip-keys and --peer-cert")
+	}
+	adminLacksTLS := c.ClientCerts == nil || c.PlainHTTP
+	if input.Exposed(tcpAddr(c.Ports.Admin)) && c.Tokens != nil && adminLacksTLS {
+		log.Warn("the tokens and keys that operators send to the admin port can be read on the network: " +
+			"use --tls-cert and --tls-key")
+	}
+	if c.Zone != "" && c.Backend == BackendCluster && c.Replicas == 0 {
+		log.Warn("--zone protects no bucket with --replicas 0")
+	}
+	if c.Backend == BackendRedis && len(c.Join) == 0 {
+		log.Warn("Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events: " +
+			"set --join, unless this is the only node")
+	}
+	for _, p := range c.TrustedProxies {
+		if matchesEveryAddress(p) {
+			log.Warn("everybody is a trusted proxy, so each client can claim another address and evade its limit: "+
+				"name only the addresses of your proxies", "trusted-proxies", p)
+		}
+	}
+}
+
+// anyHostCanJoin reports whether other hosts can reach the gossip or peer port and join without authentication.
+func (c *Config) anyHostCanJoin() bool {
+	return c.Keyring == nil && (input.Exposed(c.Gossip) || input.Exposed(tcpAddr(c.Ports.Peer)))
+}
+
+// matchesEveryAddress reports whether p is 0.0.0.0/0 or ::/0.
+func matchesEveryAddress(p netip.Prefix) bool { return p.Bits() == 0 }
+
+// warnAboutAcceptPlain warns every hour, until ctx is done, that nodes without keys can join. Config.AcceptPlain is
+// meant to be set only while a cluster is being switched to encryption.
+func warnAboutAcceptPlain(ctx context.Context, log *slog.Logger) {
+	hourly := time.NewTicker(time.Hour)
+	defer hourly.Stop()
+	for {
+		log.Warn("nodes without keys and certificates can join this cluster: " +
+			"restart this node without --accept-plain once all nodes have them")
+		select {
+		case <-ctx.Done():
+			return
+		case <-hourly.C:
+		}
 	}
 }

@@ -1,11 +1,14 @@
 package embedded_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -171,5 +174,107 @@ func TestRunErrors(t *testing.T) {
 			conn.Close()
 			t.Errorf("%s: the port is still open", want)
 		}
+	}
+}
+
+// firstStatus starts a node that has a check waiting at its port, and returns the status of the response.
+func firstStatus(t *testing.T, seed string) int {
+	t.Helper()
+	c := quietConfig("new")
+	c.Join = []string{seed}
+	c.Ports.HTTP = listen()
+	conn, err := net.Dial("tcp", c.Ports.HTTP.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "GET /v1/authorize/default HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+	n, err := embedded.Run(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Stop(context.Background())
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	return response.StatusCode
+}
+
+func quietConfig(id string) embedded.Config {
+	return embedded.Config{
+		ID: id, Gossip: "127.0.0.1:0", Ports: embedded.Ports{Peer: listen()}, ForwardTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
+	}
+}
+
+func TestFirstCheckOfAJoiningNodeKnowsTheBans(t *testing.T) {
+	seed, err := embedded.Run(t.Context(), quietConfig("seed"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer seed.Stop(context.Background())
+	if _, err := seed.Limits().PutLayer("", limits.Ban, limits.ID{Limit: limits.DefaultName, Key: "127.0.0.1"}, 0, time.Time{}); err != nil {
+		t.Fatal(err)
+	}
+	if status := firstStatus(t, seed.GossipAddr()); status != http.StatusTooManyRequests {
+		t.Errorf("a banned client gets the status %d", status)
+	}
+}
+
+// A load balancer diverts only new connections, so a leaving node ends the open ones with its responses.
+func TestLeavingNodeEndsConnections(t *testing.T) {
+	t.Parallel()
+	ports := embedded.Ports{Peer: listen(), HTTP: listen(), Admin: listen()}
+	n := succeed(embedded.Run(t.Context(), embedded.Config{ID: "a", Gossip: "127.0.0.1:0", Ports: ports, Logger: slog.New(slog.DiscardHandler)}))
+	defer n.Close(t.Context())
+	paths := map[net.Listener]string{ports.HTTP: "/v1/check", ports.Admin: "/v1/limits"}
+	dial := func(port net.Listener) net.Conn {
+		c := succeed(net.Dial("tcp", port.Addr().String()))
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	ends := func(c net.Conn, path string) bool {
+		succeed(io.WriteString(c, "GET "+path+" HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"))
+		r := succeed(http.ReadResponse(bufio.NewReader(c), nil))
+		defer r.Body.Close()
+		if body := succeed(io.ReadAll(r.Body)); r.StatusCode != http.StatusOK {
+			t.Errorf("%s: status %d, %s", path, r.StatusCode, body)
+		}
+		return r.Close
+	}
+	open := map[net.Listener]net.Conn{}
+	for port, path := range paths {
+		open[port] = dial(port)
+		if ends(open[port], path) {
+			t.Errorf("%s: a running node ends the connection", path)
+		}
+	}
+	n.Leave(t.Context())
+	for port, path := range paths {
+		if old, fresh := ends(open[port], path), ends(dial(port), path); !old || !fresh {
+			t.Errorf("%s: a leaving node ends an old connection: %t, and a new one: %t", path, old, fresh)
+		}
+	}
+}
+
+// An error of Stop becomes an exit status, which a supervisor takes for a crash.
+func TestAnOpenScrapeDoesNotFailTheStop(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	port := listen()
+	n, err := embedded.Run(t.Context(), embedded.Config{
+		ID: "a", Gossip: "127.0.0.1:0", Ports: embedded.Ports{Peer: listen(), Metrics: port}, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	scraper := succeed(net.Dial("tcp", port.Addr().String()))
+	defer scraper.Close()
+	// The response starts before the server waits for the rest of the body, which never comes.
+	succeed(io.WriteString(scraper, "GET /metrics HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 20\r\n\r\n"))
+	defer succeed(http.ReadResponse(bufio.NewReader(scraper), nil)).Body.Close()
+	if err := n.Stop(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
