@@ -14,17 +14,18 @@ import (
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
-// A service limits its clients by itself. With more replicas, Join names them, and they share each limit.
+// This service rate-limits its HTTP clients with an embedded node. To run several instances that share each limit, list
+// them in Config.Join.
 func Example() {
 	set, err := limits.Parse([]byte("limits: [{name: api, rate: 1/h, burst: 2}]"), limits.Allow)
 	if err != nil {
 		log.Fatal(err)
 	}
 	n, err := embedded.Run(context.Background(), embedded.Config{
-		ID:     "replica-1",
+		ID:     "instance-1",
 		Limits: set,
 		Logger: slog.New(slog.DiscardHandler),
-		// In a test, any free ports of this machine. A service leaves both out.
+		// These two settings pick free ports for the example. A real service omits them, and gets ports 7946 and 7947.
 		Gossip: "127.0.0.1:0",
 		Ports:  embedded.Ports{Peer: listen()},
 	})
