@@ -27,7 +27,7 @@ local function coveredNow(held, quota, isBilled, used)
   return covered(held and alwaysRecorded and recorded or math.max(quota, recorded), used)
 end
 
--- As Cell.running.
+-- As Cell.isCurrentTier.
 local function isRunning(lastStop, stop) return lastStop == stop or lastStop > now end
 
 -- Records the tier of the period that ends at stop, and returns it.

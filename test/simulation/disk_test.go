@@ -119,7 +119,7 @@ func (c *cluster) repeat(p *process, w *write, every time.Duration, f func() err
 	synctest.Wait()
 }
 
-// keepWriting does what package embedded does with its timers.
+// keepWriting does what package transport/embedded/internal/persist does with its timers.
 func (c *cluster) keepWriting(p *process) {
 	c.repeat(p, &p.log, replication.SaveEvery, func() error {
 		_, err := p.keeper.SaveChanges()

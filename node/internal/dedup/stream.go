@@ -1,5 +1,5 @@
 // Package dedup lets an operation that is sent twice count once. The sender numbers it with a [Stream], and the receiver keeps
-// [Receipts]. node/once.go has the protocol.
+// [Receipts]. node/dedup.go has the protocol.
 package dedup
 
 import (
