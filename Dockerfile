@@ -10,8 +10,10 @@ WORKDIR /src
 # A separate layer, so that modules are downloaded again only when they change.
 COPY go.mod go.sum ./
 RUN go mod download
-# The largest dependencies take most of a build, so they are compiled in a layer too. The flags must be those below.
-RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace,nethttpomithttp2 github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
+# The Makefile explains these flags.
+ARG FLAGS="-trimpath -tags=grpcnotrace,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/miekg/...=-l"
+# The largest dependencies take most of a build, so they are compiled in a layer too.
+RUN CGO_ENABLED=0 go build $FLAGS github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
     github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3 github.com/prometheus/client_golang/prometheus/promhttp \
     go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc
 
@@ -19,7 +21,7 @@ RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace,nethttpomithttp2 github.c
 ARG VERSION
 COPY . .
 # The tags leave out unused code, as the Makefile explains.
-RUN CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace,nethttpomithttp2 -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+RUN CGO_ENABLED=0 go build $FLAGS -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
     -o /out/tokenring ./cmd/tokenring && \
     mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && ln -s /tokenring /out/bin/tokenring && \
     cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES

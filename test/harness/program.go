@@ -62,7 +62,9 @@ func build(name string, flag func(dir string) (string, error)) (string, error) {
 
 // compile builds the program from a source tree.
 func compile(source, path string, flags ...string) error {
-	build := exec.Command("go", append(append([]string{"build", "-tags=grpcnotrace,nethttpomithttp2", "-ldflags=-s -w", "-o", path}, flags...), "./cmd/tokenring")...)
+	args := []string{"build", "-o", path, "-ldflags=-s -w", "-tags=grpcnotrace,nethttpomithttp2",
+		"-gcflags=github.com/hashicorp/...=-l", "-gcflags=github.com/miekg/...=-l"} // as in the Makefile
+	build := exec.Command("go", append(append(args, flags...), "./cmd/tokenring")...)
 	build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0") // as in a release, which runs without a C library
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build tokenring: %w\n%s", err, out)
