@@ -118,7 +118,7 @@ func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits
 		for _, c := range all {
 			changed(c)
 		}
-	}).If(func(*limits.Set) error { return rejectPreconditions(r) })
+	}).If(unlessAbandoned(r, func(*limits.Set) error { return rejectPreconditions(r) }))
 }
 
 // putBanOrGrant sets a ban or a grant: kind is limits.Ban or limits.Grant. By default, a grant lasts until the key's

@@ -195,7 +195,8 @@ func respondError(w http.ResponseWriter, err error) {
 		status, code = http.StatusRequestEntityTooLarge, "body_too_large"
 	case errors.Is(err, errChanged):
 		status, code = http.StatusPreconditionFailed, "precondition_failed"
-	case errors.Is(err, errUnreachable), errors.Is(err, members.ErrMissing), errors.Is(err, turns.ErrBusy), errors.Is(err, usage.ErrNotSaved):
+	case errors.Is(err, errUnreachable), errors.Is(err, errAbandoned), errors.Is(err, members.ErrMissing),
+		errors.Is(err, turns.ErrBusy), errors.Is(err, usage.ErrNotSaved):
 		status, code = http.StatusServiceUnavailable, "unavailable"
 	}
 	body := errorBody(code, err.Error())

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -40,7 +41,7 @@ type editResult struct {
 // editor returns a view of the registry through which a request edits id. An edit through it first checks the request's
 // If-Match and If-None-Match headers, and afterwards writes the audit log and fills in result.
 func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult) *limits.Registry {
-	return h.registry.If(precondition(r, id)).Observed(func(changes []limits.Change) {
+	return h.registry.If(unlessAbandoned(r, precondition(r, id))).Observed(func(changes []limits.Change) {
 		h.audit(r).Edited(changes)
 		result.changes = len(changes)
 		result.Warnings = append(editWarnings(h.registry.Set(), id, changes), isolationWarnings(h.registry)...)
@@ -451,14 +452,32 @@ func tagOf(set *limits.Set, id limits.ID) string {
 	return etagOf(slices.Values([]*limits.Entry{set.Find(set.Locate(id))}))
 }
 
+// abandonAfter is how long an edit must have waited before a closed connection cancels it. Tools such as nc close their
+// half of the connection right after the request, and still expect the edit.
+const abandonAfter = 5 * time.Second
+
+var errAbandoned = errors.New("nothing was changed, since the connection was closed while the edit waited for other nodes")
+
+// unlessAbandoned extends the precondition of an edit, so that it also fails if the caller has given up. An edit can
+// wait a minute for the cluster-wide lock, and would otherwise take effect long after its command was interrupted.
+func unlessAbandoned(r *http.Request, check func(*limits.Set) error) func(*limits.Set) error {
+	received := time.Now()
+	return func(set *limits.Set) error {
+		if r.Context().Err() != nil && time.Since(received) >= abandonAfter {
+			return errAbandoned
+		}
+		return check(set)
+	}
+}
+
 // precondition returns a function that checks a request's If-Match and If-None-Match headers against the current
-// limits. It returns nil if the request has neither header.
+// limits.
 func precondition(r *http.Request, id limits.ID) func(*limits.Set) error {
 	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
-	if match == nil && noneMatch == nil {
-		return nil
-	}
 	return func(set *limits.Set) error {
+		if match == nil && noneMatch == nil {
+			return nil
+		}
 		tag := tagOf(set, id)
 		failsIfMatch := match != nil && !listsTag(match, tag)
 		failsIfNoneMatch := listsTag(noneMatch, tag)

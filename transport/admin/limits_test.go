@@ -176,3 +176,37 @@ func TestUndecodableStoredFieldIsLogged(t *testing.T) {
 		t.Errorf("invalid text logs %q", logged.String())
 	}
 }
+
+// An edit whose caller has given up while it waited for its turn changes nothing.
+func TestAbandonedEditIsDropped(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		wait            time.Duration
+		closed, applied bool
+	}{
+		{"patient caller", time.Minute, false, true},
+		{"half-closed connection", 0, true, true},
+		{"interrupted caller", time.Minute, true, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				registry := limits.NewRegistry(limits.RegistryConfig{Turn: func(limits.ID) ([][]byte, func(), error) {
+					time.Sleep(c.wait)
+					return nil, func() {}, nil
+				}})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				if c.closed {
+					cancel()
+				}
+				w := httptest.NewRecorder()
+				r := httptest.NewRequestWithContext(ctx, "PUT", here+"/v1/limits/api", strings.NewReader(`{"rate":"1/s"}`))
+				Handler(Config{Metrics: prometheus.NewRegistry(), Limits: registry}).ServeHTTP(w, r)
+				exists := registry.Set().Resolve("api", "") != nil
+				if exists != c.applied || (w.Code == http.StatusOK) != c.applied {
+					t.Errorf("the limit exists: %v, want %v; the response is %d %s", exists, c.applied, w.Code, w.Body)
+				}
+			})
+		})
+	}
+}
