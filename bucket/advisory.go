@@ -7,12 +7,12 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// When the owner's response to a take is late, the node sends an advisory dry run to the replica, to learn whether the
-// key is exhausted. The late take may itself have used the last tokens, and must not be denied for that. So a replica
-// records when its nearly exhausted buckets last changed: see Outcome.Unchanged.
+// When the owner's response to a check is late, the node asks the replica whether the key is exhausted, with a
+// read-only dry run (Take.Advisory). The late check may itself have used the last tokens, and must not be denied for
+// that. So a replica records when its nearly exhausted buckets last changed: see Outcome.Unchanged.
 
-// takeAdvisory decides an advisory dry run. It works on a clone of the bucket, since even a peek may adopt a limit or
-// begin a period.
+// takeAdvisory decides a dry run that even a replica may answer (Take.Advisory). It works on a clone of the bucket,
+// since a peek could otherwise switch it to a newer limit or begin a new quota period.
 func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	hash := s.hash(t.Key)
 	sh := &s.shards[t.Partition]
@@ -41,13 +41,13 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	return o
 }
 
-// inDebt reports whether the bucket is below zero tokens, which a take like the dry run cannot have caused. It may
-// change the bucket.
+// inDebt reports whether the bucket is below zero tokens, and a real check with the parameters of dryRun cannot have
+// caused that. It may change the bucket.
 func inDebt(cell *algo.Cell, dryRun Take, now calendar.Moment) bool {
 	if dryRun.MaxWait > 0 || dryRun.Limit.Concurrent() {
-		return false // a reservation can cause a debt, and a concurrency limit has none
+		return false // reserving future tokens can itself go below zero, and a concurrency limit never does
 	}
-	dryRun.DryCost, dryRun.Charge = 0, true // a charge of zero is denied exactly if the bucket is in debt
+	dryRun.DryCost, dryRun.Charge = 0, true // a charge of zero is denied exactly if the bucket is below zero
 	r, _ := cell.Apply(dryRun.request(), now)
 	return !r.Allowed
 }

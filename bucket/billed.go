@@ -21,12 +21,12 @@ import (
 //
 // Unbilled limits keep a part of the store, however many keys are billed.
 
-// ErrFull says that the store has no room for a new key of a quota with Billing.Keep. Take has then decided and charged
-// nothing.
+// ErrFull says that the store has no room for a new key of a quota whose usage is kept for invoices (Billing.Keep).
+// [Store.Take] has then decided and charged nothing.
 var ErrFull = errors.New("the owner has no room for another billed key")
 
-// A billedPart is the number and the memory of some billed buckets (quotas with Billing.Keep). Growth is the additional
-// memory that they will need when their periods end.
+// A billedPart is the number and the memory of some buckets whose usage is kept for invoices (Billing.Keep). Growth is
+// the additional memory that they will need when their periods end.
 type billedPart struct{ keys, bytes, growth int64 }
 
 func (p billedPart) plus(q billedPart, sign int64) billedPart {
@@ -41,19 +41,20 @@ func (t *billedTotals) add(p billedPart, sign int64) {
 	t.growth.Add(sign * p.growth)
 }
 
-// keyBound returns the number of owned buckets at which a new key evicts another. It is MaxKeys, or more if billed
-// buckets would otherwise leave less than a fifth of MaxKeys to other limits.
+// keyBound returns the number of owned buckets at which a new key evicts another. It is MaxKeys, or more if the buckets
+// that are kept for invoices would otherwise leave less than a fifth of MaxKeys to other limits.
 func (s *Store) keyBound() int64 {
 	return max(s.maxKeys, s.budget.billed.keys.Load()+max(s.maxKeys/5, 1))
 }
 
-// hasEvictableBytes reports whether unbilled buckets use more than their guaranteed memory, a twentieth of newKeyBound.
+// hasEvictableBytes reports whether the owned buckets that are not kept for invoices use more than their guaranteed
+// memory, a twentieth of newKeyBound.
 func (m *budget) hasEvictableBytes() bool {
 	return m.owned.Load()-m.billed.bytes.Load() > m.newKeyBound()/20
 }
 
-// billedLoad returns how full the store is, counting all buckets and counting only billed ones. A load of 1 means that
-// it has reached its bound for keys or for bytes.
+// billedLoad returns how full the store is, counting all buckets and counting only those kept for invoices. A load of 1
+// means that it has reached its bound for keys or for bytes.
 func (s *Store) billedLoad() (all, billed float64) {
 	m := s.budget
 	all = float64(s.keys.Load()-s.borrowed.Load()) / float64(s.maxKeys)
@@ -67,15 +68,16 @@ func (s *Store) billedLoad() (all, billed float64) {
 	return all, billed
 }
 
-// admitBilled reserves room for a new billed bucket, and reports whether there is any. The caller holds no lock.
+// admitBilled reserves room for a new bucket whose usage is kept for invoices (Billing.Keep), and reports whether there
+// is any. The caller holds no lock.
 func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.maxKeys, 0))) // expiry or a handover may have made room
 	load, billed := s.billedLoad()
-	othersSmall := billed > 0.8 // unbilled limits have no more than their guaranteed fifth
+	othersSmall := billed > 0.8 // limits that are not invoiced have at most their guaranteed fifth of the store
 	if othersSmall {
 		load = billed
 	}
-	tookOver := billed > 1.2 // only a transfer from another node takes billed buckets this far beyond the bounds
+	tookOver := billed > 1.2 // only buckets received from another node can exceed the bounds by this much
 	switch {
 	case load < 1:
 		if s.keys.Load() < s.maxKeys {
@@ -95,14 +97,14 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 	return true
 }
 
-// billedMayBorrow reports whether a new billed key may exceed MaxKeys. Billed keys may exceed it by a tenth, as long as
-// there is memory for new keys.
+// billedMayBorrow reports whether a new key of an invoiced quota may exceed MaxKeys. Such keys may exceed it by a
+// tenth, as long as there is memory for new keys.
 func (s *Store) billedMayBorrow() bool {
 	return s.mayBorrow() && s.borrowedByBilled.Load() < s.maxKeys/10 && !s.budget.reached(100)
 }
 
-// evictForBilled makes room for a new billed bucket by evicting buckets whose loss matters little. It reports whether
-// it found enough.
+// evictForBilled makes room for a new key of an invoiced quota by evicting buckets whose loss matters little. It
+// reports whether it found enough.
 func (s *Store) evictForBilled(t *Take) bool {
 	needed := int64(1)
 	if s.budget.reached(100) {
@@ -121,19 +123,19 @@ func (s *Store) evictForBilled(t *Take) bool {
 	return true
 }
 
-// refusedKeys counts how often recent billed keys were refused, to find those that keep calling. A slot has the hash of
-// one key and its count. A colliding key decrements the count, and takes the slot only at zero. So a key that keeps
-// calling survives a flood of random keys.
+// refusedKeys counts how often new keys of invoiced quotas were refused for lack of room, to find those that keep
+// calling. A slot has the hash of one key and its count. A colliding key decrements the count, and takes the slot only
+// at zero. So a key that keeps calling survives a flood of random keys.
 type refusedKeys struct {
 	mu    sync.Mutex // guards slots
 	slots []struct{ hash, calls uint32 }
 }
 
-// isRepeatCaller counts a refused take, and reports whether its key has called often enough to be admitted into the
-// reserve above the bounds. Used is the occupied fraction of that reserve: the higher it is, the more calls a key
-// needs.
+// isRepeatCaller counts a check whose new key found no room, and reports whether the key has called often enough to be
+// admitted into the reserve, a tenth above the store's bounds. Used is the occupied fraction of that reserve: the
+// higher it is, the more calls a key needs.
 func (c *refusedKeys) isRepeatCaller(hash uint32, t *Take, used float64) bool {
-	if used >= 1 || t.Age > 0 { // a node's retries of a late operation are not calls of the client
+	if used >= 1 || t.Age > 0 { // a node's late delivery of a queued operation is not a call by the client
 		return false
 	}
 	c.mu.Lock()
@@ -153,21 +155,22 @@ func (c *refusedKeys) isRepeatCaller(hash uint32, t *Take, used float64) bool {
 	return false
 }
 
-// AllowCompaction lets the sweep compact the ledgers of quotas, which gain one usage counter with each failover. The
-// counters of former owners are summed into one, except for the latest spare of them. A spare of -1 forbids compaction.
-// It is exact only if no other node still has unmerged usage for the summed counters. The result is the time of the
-// last compaction in Unix nanoseconds, or 0.
+// AllowCompaction lets the background sweep shorten the lists of usage counters that quotas keep for merging (see
+// [Ledger]), which grow by one with each failover. The counters of former owners are summed into one, except for the
+// newest few: spare is their number, and -1 forbids compaction. It is exact only if no other node still has unmerged
+// usage for the summed counters. The result is the time of the last compaction in Unix nanoseconds, or 0.
 func (s *Store) AllowCompaction(spare int) (last int64) {
 	s.keptWriters.Store(int64(spare))
 	return s.lastCompaction.Load()
 }
 
-// compactionDelay is how long a partition is not compacted after a failover, since the last call of AllowCompaction may
-// not reflect the failure yet.
+// compactionDelay is how long after a failover the usage counters of a partition's former owners are not summed up,
+// since the last call of AllowCompaction may not reflect the failure yet.
 const compactionDelay = 5 * time.Second
 
-// compact sums up old usage counters in the ledger of the bucket at position i. It reports whether the ledger is still
-// long. That happens if merges have added counters that are newer than the owner's own.
+// compact sums up the usage counters of former owners in the bucket at position i, and keeps the newest spare ones
+// apart. It reports whether there are still many. That happens if merges have added counters that are newer than the
+// owner's own.
 func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) (long bool) {
 	sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change {
 		c := b.Compact(sh.writer, spare, now)

@@ -40,21 +40,23 @@
 //
 // # Replication
 //
-// On each node, a partition is owned ("held" in exported names), frozen, or a replica ("copy"). Only an owned partition
-// decides checks, and its role is read under the same lock as the bucket. The owner tracks the unsent changes for up to
-// two replicas on other nodes. So it keeps deciding while its buckets are handed over:
+// On each node, a partition is owned ("held" in exported names), frozen (paused, as for a handover), or a replica
+// ("copy"). Only an owned partition decides checks, and its role is read under the same lock as the bucket. The owner
+// tracks the unsent changes for up to two replicas on other nodes. So it keeps deciding while its buckets are handed
+// over:
 //
 //	owner: Track ── Changes, repeatedly ──> replica: Begin, Install ..., Complete
 //	owner: Freeze ── Changes, the last ──> replica: Install, Hold      owner: Release
 //
-// One of the replicas can be ordered: it keeps its buckets at the same positions as the owner. Its changes are then
-// sent as positions and levels instead of keys, which costs much less: see [Journal].
+// One of the replicas can be ordered: it keeps its buckets at the same slice positions as the owner. Its changes are
+// then sent as positions and token counts instead of keys, which costs much less: see [Journal].
 //
 // # Eviction
 //
-// A new key never evicts the usage of a billed quota, which is one with Billing.Keep: see billed.go. Keys of other
-// limits are never refused for lack of room. At MaxKeys, or at four fifths of MaxBytes, a new key evicts from the first
-// of these groups that a sample of the store contains. The growing limits are those that get most of the new keys.
+// A new key never evicts the usage of a billed quota, which is one whose usage is kept for invoices (Billing.Keep): see
+// billed.go. Keys of other limits are never refused for lack of room. At MaxKeys, or at four fifths of MaxBytes, a new
+// key evicts from the first of these groups that a sample of the store contains. The growing limits are those that get
+// most of the new keys.
 //
 //  1. Full buckets, then tombstones.
 //  2. Barely used buckets of another limit that has filled the store, until the growing limits have nearly as many.

@@ -8,15 +8,15 @@ import (
 // A budget counts the memory of a store and its stash (buckets set aside for merging) against Config.MaxBytes.
 //
 // New keys may fill four fifths of it. The rest is headroom for what other nodes can send at any time: a second replica
-// during a rebalance, or a stash.
+// during a rebalance, or buckets to merge after a network partition.
 type budget struct {
 	max                      atomic.Int64 // Config.MaxBytes; 0 for no bound
 	owned, replicas, stashed atomic.Int64
-	spare                    atomic.Int64          // the part of stashed that is only a backup, and need not be delivered
+	spare                    atomic.Int64          // the part of stashed that is only a backup, and need not be sent to an owner
 	stash                    atomic.Pointer[Store] // the store that NewStash returned last
 	replicated               atomic.Bool           // see ExpectReplicas
 	surplus                  atomic.Bool           // see ExpectSurplus
-	billed                   billedTotals          // totals of the owned buckets of billed quotas
+	billed                   billedTotals          // totals of the owned buckets that are kept for invoices
 }
 
 func newBudget(bytes int64) *budget {
@@ -36,7 +36,7 @@ func (m *budget) newKeyBound() int64 { return m.max.Load() / 5 * 4 }
 
 func (m *budget) total() int64 { return m.owned.Load() + m.replicas.Load() + m.stashed.Load() }
 
-// needed returns the bytes in use without the backups in the stash, which can be dropped at any time.
+// needed returns the bytes in use, less the optional backups (m.spare), which can be dropped at any time.
 func (m *budget) needed() int64 { return m.total() - m.spare.Load() }
 
 func (m *budget) exceeded() bool {
@@ -52,8 +52,8 @@ func (s *Store) ExpectReplicas(expected bool) { s.budget.replicated.Store(expect
 // elsewhere when this store runs out of room. New keys then evict no owned bucket because of that surplus.
 func (s *Store) ExpectSurplus(expected bool) { s.budget.surplus.Store(expected) }
 
-// withReplicas returns the bytes of the owned buckets, of the growth reserved for billed ones, and of the replicas that
-// are present or expected.
+// withReplicas returns the bytes of the owned buckets, of the replicas that are present or expected, and those reserved
+// for invoiced quotas to keep their usage when their periods end.
 func (m *budget) withReplicas() int64 {
 	owned, copies := m.owned.Load()+m.billed.growth.Load(), m.replicas.Load()
 	if m.surplus.Load() {
@@ -78,8 +78,8 @@ func (m *budget) reached(percent int64) bool {
 // hasSpare reports whether that many bytes leave a tenth of the budget free.
 func (m *budget) hasSpare(bytes int64) bool { return m.max.Load() == 0 || bytes < m.max.Load()/10*9 }
 
-// hasStashRoom reports whether the stash may grow. The budget must have room, and the undelivered part of the stash
-// must fit into the fifth of MaxBytes that its receivers keep free for transfers.
+// hasStashRoom reports whether more buckets may be set aside for their owners to merge. The budget must have room, and
+// those still to be sent must fit into the fifth of MaxBytes that their receivers keep free for transfers.
 func (m *budget) hasStashRoom() bool {
 	most := m.max.Load()
 	undelivered := m.stashed.Load() - m.spare.Load()
@@ -99,11 +99,11 @@ func (m *budget) backlog(parts int) int64 {
 type shardAccount struct {
 	store *Store
 	footprint
-	// marked says of a replica that eviction has dropped usage since its last full transfer began. Of a partition in a
-	// stash, it says that it has yet to be delivered to its owner.
+	// marked has two meanings. On a replica: eviction has dropped usage since its last full transfer began. In a stash
+	// (buckets set aside for merging): the partition has yet to be sent to its owner.
 	marked   bool
-	diverged bool           // in a stash: the partition has usage that no other node has (see KeepsUsage)
-	recent   *recentChanges // on a replica: the last changes, for advisory dry runs; nil until the first
+	diverged bool           // the buckets set aside here have usage that no other node has: see KeepsUsage
+	recent   *recentChanges // on a replica: the last changes, for Outcome.Unchanged; nil until the first
 }
 
 // Estimated sizes on the heap, including the average unused space of slices, hash tables and allocator size classes.
@@ -115,7 +115,7 @@ const (
 // size returns the bytes that the bucket at position i takes.
 func (s *shard) size(i int) int64 { return entryBytes + s.entries[i].HeapBytes() }
 
-// A footprint is the memory of one or more buckets, and how much of it belongs to billed quotas.
+// A footprint is the memory of one or more buckets, and how much of it belongs to quotas that are kept for invoices.
 type footprint struct {
 	bytes  int64
 	billed billedPart

@@ -47,7 +47,7 @@ func (s *Store) InUse() (n int) {
 	return n
 }
 
-// Bytes returns how much memory owned buckets, replicas and the stash (see NewStash) use together.
+// Bytes returns the total memory of owned buckets, replicas, and buckets set aside for merging (see NewStash).
 func (s *Store) Bytes() int64 { return s.budget.total() }
 
 // A Loss counts the buckets of one limit that were evicted although they had usage. Buckets of replicas do not count:
@@ -123,8 +123,8 @@ func (s *Store) BudgetUsed() float64 {
 	return float64(m.owned.Load()+m.replicas.Load()) / float64(m.max.Load())
 }
 
-// setMarked sets whether a replica is incomplete or, in a stash, whether a partition has yet to be delivered to its
-// owner. The caller holds the partition's lock.
+// setMarked sets whether a replica has lost usage through eviction or, in a stash (buckets set aside for merging),
+// whether a partition has yet to be sent to its owner. The caller holds the partition's lock.
 func (s *Store) setMarked(partition int, is bool) {
 	word, bit := &s.marked[partition/64], uint64(1)<<(partition%64)
 	a := s.shards[partition].account

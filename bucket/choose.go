@@ -19,7 +19,7 @@ type chooser struct {
 	store    *Store
 	poolSize int // most victims to pick from the sample
 	// overloaded says that transfers from other nodes have taken the store above MaxKeys. New keys should then evict
-	// only full buckets and those on probation (created while the store was nearly full).
+	// only full buckets and those that were created while the store was nearly full.
 	overloaded bool
 }
 
@@ -40,7 +40,7 @@ func (v *victimPool) choose(s *Store, r role, req evictionRequest) {
 	c := chooser{v, s, most, s.overloaded()}
 	free := countIf(v.sample, c.free)
 	s.hasFreeBuckets.Store(free > len(v.sample)/10)
-	worthASample := max(min(int(s.keys.Load()/sampleSize), poolShare), 1) // with fewer victims, sampling would be too frequent
+	worthASample := max(min(int(s.keys.Load()/sampleSize), poolShare), 1) // fewer victims per sample would need too many samples
 	if free >= worthASample {
 		v.fill(v.sample, free, c.free)
 		return
@@ -52,7 +52,7 @@ func (v *victimPool) choose(s *Store, r role, req evictionRequest) {
 func (v *victimPool) takeSample(s *Store, r role, req evictionRequest) {
 	v.sample = v.sample[:0]
 	s.sample(r, sampleSize, req.byBytes, func(b sampled) {
-		// A key whose takes evicted its own bucket would never be limited. Only a very large bucket may evict itself.
+		// A key whose checks evicted its own bucket would never be limited. Only a very large bucket may evict itself.
 		isRequester := req.exceptHash != nil && b.hash == *req.exceptHash
 		if !isRequester || b.weight > heavyBytes {
 			v.sample = append(v.sample, b)
@@ -67,21 +67,22 @@ func (v *victimPool) takeSample(s *Store, r role, req evictionRequest) {
 
 func anyBucket(*sampled) bool { return true }
 
-// free reports whether evicting the bucket loses nothing. An overloaded store keeps its tombstones.
+// free reports whether evicting the bucket loses no usage. Tombstones do not qualify while transfers from other nodes
+// have taken the store above MaxKeys.
 func (c chooser) free(b *sampled) bool { return b.rank == rankFull || (b.free() && !c.overloaded) }
 
-// expendable reports whether new keys of a growing limit may evict this bucket of the same limit.
+// expendable reports whether the bucket may be evicted to make room for new keys of its own limit.
 func (c chooser) expendable(b *sampled) bool {
 	return b.onProbation() || (b.rank < rankExhausted && !c.overloaded)
 }
 
-// pick fills the pool with eligible buckets and those without usage, and reports whether it found any.
+// pick fills the pool of victims with eligible buckets and those without usage, and reports whether it found any.
 func (c chooser) pick(eligible func(*sampled) bool) bool {
 	return c.fill(c.sample, c.poolSize, func(b *sampled) bool { return b.free() || eligible(b) })
 }
 
-// chooseUsed fills the pool if the sample has too few buckets without usage. It tries one group of victims after the
-// other, and stops at the first that the sample has.
+// chooseUsed picks buckets to evict if the sample has too few without usage. It tries the kinds of victims in the order
+// that the package comment lists, and stops at the first kind that the sample has.
 func (c chooser) chooseUsed(req evictionRequest) {
 	g := c.arrivals.measureGrowth(c.sample, c.expendable)
 	dominant := c.history.update(g)
@@ -113,8 +114,9 @@ func (c chooser) chooseUsed(req evictionRequest) {
 	}
 }
 
-// pickFromDominant picks barely used buckets of the limit that has filled the store, if there is one. Its buckets on
-// probation go last: they are how later samples recognize that limit, after another one has been growing in between.
+// pickFromDominant picks barely used buckets of the limit that has filled the store, if there is one. Those created
+// while the store was nearly full go last, because later samples recognize that limit by them, even after another limit
+// has been getting most new keys.
 func (c chooser) pickFromDominant(dominant *classShare) bool {
 	if dominant == nil {
 		return false
@@ -124,12 +126,13 @@ func (c chooser) pickFromDominant(dominant *classShare) bool {
 	return c.pickFromOthers(established) || c.pickFromOthers(barelyUsed)
 }
 
-// pickFloodLeftovers picks buckets that an earlier flood has left in a class that no longer gets most of the new keys.
+// pickFloodLeftovers picks buckets left by an earlier flood of new keys, in a limit that no longer gets most new keys.
 func (c chooser) pickFloodLeftovers(g *growth) bool {
 	return c.pickFromOthers(func(b *sampled) bool { return !g.leads(b) && b.leftByFlood() })
 }
 
-// pickLastResort fills the pool if the growing classes have too few buckets to evict their own, and may not borrow.
+// pickLastResort picks victims if the limits that get most new keys have too few buckets to evict their own, and the
+// store may not exceed its bounds.
 func (c chooser) pickLastResort(g *growth, req evictionRequest) {
 	leasesNeedBytes := req.byBytes && req.class != nil && req.class.limit.HasLeases()
 	if leasesNeedBytes && c.pickHeavy(req.class) {
@@ -141,8 +144,8 @@ func (c chooser) pickLastResort(g *growth, req evictionRequest) {
 	}
 }
 
-// pickFromOthers is pick for buckets of limits that are not growing. It picks nothing if the store is overloaded, or if
-// no eligible bucket has usage.
+// pickFromOthers is pick for buckets of limits that get few of the new keys. It picks nothing if transfers have taken
+// the store above MaxKeys, or if no eligible bucket has usage.
 func (c chooser) pickFromOthers(eligible func(*sampled) bool) bool {
 	if c.overloaded {
 		return false
@@ -151,8 +154,8 @@ func (c chooser) pickFromOthers(eligible func(*sampled) bool) bool {
 	return used > 0 && c.pick(eligible)
 }
 
-// pickFromPayers makes growing limits evict their own buckets: it fills the pool from the less used half of them. It
-// reports whether it found any.
+// pickFromPayers makes the limits in p, which get many new keys, evict their own buckets: it picks victims from the
+// less used half of those buckets. It reports whether it found any.
 func (c chooser) pickFromPayers(p payers) bool {
 	if len(p.classes) == 0 {
 		return false
@@ -190,9 +193,9 @@ func (c chooser) pickSurplus(g *growth) bool {
 	}
 	doubled := s.keys.Load() > 2*s.maxKeys || s.budget.reached(200)
 	tripled := s.keys.Load() > 3*s.maxKeys || s.budget.reached(300)
-	// The flooded limit's newest buckets (those on probation) may fill a tenth of the bound. While they exceed that,
-	// they are evicted, or a merge that brings evicted buckets back would keep adding to them. Otherwise the limit's
-	// older buckets are.
+	// The flooded limit's newest buckets, created while the store was nearly full, may fill a tenth of the bound. Above
+	// that tenth they are the victims, or merges that bring evicted buckets back would keep adding to them. Within it,
+	// the limit's older buckets are.
 	sampledNewest := countIf(all, func(b *sampled) bool { return g.leads(b) && b.onProbation() })
 	newest := int64(sampledNewest) * s.keys.Load() / int64(max(len(all), 1))
 	evictsNewest := newest > tenth
@@ -204,9 +207,8 @@ func (c chooser) pickSurplus(g *growth) bool {
 	return c.surplus
 }
 
-// pickHeavy fills the pool with the large buckets of one class, if they use at least a twentieth of the owned memory.
-// It scans the whole store: a few buckets with thousands of leases can use that much, and still be missed by every
-// sample.
+// pickHeavy picks the large buckets of one limit as victims, if they use at least a twentieth of the owned memory. It
+// scans the whole store: a few buckets with thousands of leases can use that much, and still be missed by every sample.
 func (c chooser) pickHeavy(of *class) bool {
 	s := c.store
 	var own []sampled

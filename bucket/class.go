@@ -39,7 +39,7 @@ func (c class) family() class {
 	return class{name: word, part: Parts + 1}
 }
 
-// among reports whether the class or its family is in a list.
+// among reports whether the list has this limit, or the entry that stands for all similarly named ones: see family.
 func (c *class) among(all []class) bool {
 	return slices.Contains(all, *c) || slices.Contains(all, c.family())
 }
@@ -52,7 +52,8 @@ type Divider func(name string, l Limit) func(key string) int
 // Divide lets eviction distinguish limits that differ only in their keys, such as Envoy rules with the same parameters.
 func (s *Store) Divide(d Divider) { s.divider.Store(&d) }
 
-// partFunc returns a function that computes the partBits of a key, or nil if the Divider does not divide this limit.
+// partFunc returns a function that says, as partBits, which of several limits with this name and these parameters a key
+// belongs to. It returns nil if there is only one such limit: see Divider.
 func (s *Store) partFunc(name string, l Limit) func(key string) uint8 {
 	if d := s.divider.Load(); d != nil {
 		if number := (*d)(name, l); number != nil {
@@ -62,8 +63,8 @@ func (s *Store) partFunc(name string, l Limit) func(key string) uint8 {
 	return nil
 }
 
-// classOf returns the eviction class of a take. It computes the part only if the store is nearly full, since only
-// eviction needs it.
+// classOf identifies the limit of t for eviction. It tells limits with equal name and parameters apart (class.part)
+// only if the store is nearly full, since only eviction needs that.
 func (s *Store) classOf(t *Take) class {
 	c := class{name: t.Name, limit: t.Limit}
 	if s.crowded() {

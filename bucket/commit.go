@@ -5,8 +5,8 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// apply applies a take to the bucket at position i, and returns by how many bytes the bucket has grown. A plain rate
-// takes a fast path. The caller holds the lock.
+// apply applies the operation t to the bucket at position i, and returns by how many bytes the bucket has grown. A
+// token bucket without options takes a fast path. The caller holds the lock.
 func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
 	b := &s.entries[i]
 	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
@@ -19,7 +19,8 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 	return 0
 }
 
-// levelChange is never modified. It saves the fast path from building a Change for each take.
+// levelChange says that only a bucket's token count has changed. It is never modified, and saves the fast path from
+// building a Change for each check.
 var levelChange = algo.Change{Scope: algo.LevelChanged}
 
 // applyRequest is the general path of apply, for every kind of limit and operation.

@@ -36,7 +36,8 @@ func (s *Store) Snapshot(partition int) *Base {
 	return base
 }
 
-// Based returns the buckets of a base, refilled up to now, for sending to another store. A nil base has none.
+// Based returns the buckets of a merge's common ancestor, refilled up to now, for sending to another store. A nil base
+// has none.
 func (s *Store) Based(b *Base) []State {
 	if b == nil {
 		return nil
@@ -50,7 +51,8 @@ func (s *Store) Based(b *Base) []State {
 	return states
 }
 
-// Rebase adds buckets to a base and returns it. They refill from now on. A nil base counts as empty.
+// Rebase adds buckets to the common ancestor for a Merge, and returns it. They refill from now on. A nil base counts as
+// empty.
 func (s *Store) Rebase(b *Base, states []State) *Base {
 	if b == nil {
 		b = &Base{make(map[bucketID]algo.Fork, len(states))}
@@ -78,8 +80,8 @@ func (s *Store) Fade(partition int, b *Base) int {
 	return len(b.buckets)
 }
 
-// Shared records in each state how much of its usage the base has too: the shared deficit in Common, or the shared
-// leases in Forked.
+// Shared records in each state how much of its usage the common ancestor (base) has too: the used tokens in Common, or
+// the leases in Forked.
 func (s *Store) Shared(states []State, base *Base) {
 	now := s.now()
 	for i := range states {

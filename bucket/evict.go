@@ -44,7 +44,7 @@ func (s *Store) mayBorrow() bool {
 	return s.elastic && s.borrowed.Load() < s.maxKeys/5 && s.budget.hasSpare(s.budget.owned.Load())
 }
 
-// reserveForNewKey reserves room for a new key of a class, and evicts a bucket if necessary. It returns the flags of
+// reserveForNewKey reserves room for a new key of a limit, and evicts a bucket if necessary. It returns the flags of
 // the new bucket, and how many bytes it has freed.
 func (s *Store) reserveForNewKey(of *class) (flags uint8, freed int64) {
 	flags = of.part << partShift
@@ -73,7 +73,7 @@ func (s *Store) reserveForTransfer(r role) {
 }
 
 // reserveOrEvict reserves room for one bucket in a shard with role r. At the bound for keys, it evicts a bucket and
-// reuses its room. Of is the class of the new key, or nil for a transfer.
+// reuses its room. Of is the limit of the new key, or nil for a bucket from another store.
 func (s *Store) reserveOrEvict(r role, of *class) eviction {
 	places := s.keyCount(r)
 	for {
@@ -104,8 +104,8 @@ func (s *Store) reserveOrEvict(r role, of *class) eviction {
 	}
 }
 
-// evictForGrowth evicts as many bytes as a take has added, if the memory that new keys may fill is used up. The caller
-// holds no lock.
+// evictForGrowth evicts as many bytes as the operation t has added, if the memory that new keys may fill is used up.
+// The caller holds no lock.
 func (s *Store) evictForGrowth(t *Take, bytes int64) {
 	for bytes > 0 && s.budget.reached(100) && s.budget.hasEvictableBytes() {
 		e := s.evict(roleOwner, evictionRequest{class: new(s.classOf(t)), exceptHash: new(s.hash(t.Key)), byBytes: true})
@@ -128,7 +128,7 @@ func (s *Store) evictForGrowth(t *Take, bytes int64) {
 
 // enforceBudget evicts until the store and its stash (buckets set aside for merging) fit into MaxBytes. Owned buckets
 // go last, since other nodes also have most of the rest. Replicas, which their owners can send again, go before a small
-// stash that has yet to be delivered. The caller holds no lock.
+// stash that still has to be sent to its owners. The caller holds no lock.
 func (s *Store) enforceBudget() {
 	for m := s.budget; m.exceeded(); {
 		main := cmp.Or(s.parent, s)
@@ -140,7 +140,7 @@ func (s *Store) enforceBudget() {
 		case stashed > 0 && stash.evictOne(roleReplica):
 		case main.evictOne(roleOwner):
 		default:
-			return // only frozen partitions are left, and they must not change
+			return // only partitions that are paused, as for a handover, are left, and those must not change
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (s *Store) evict(r role, req evictionRequest) eviction {
 	if r == roleReplica {
 		req.class = nil
 	} else {
-		r = roleOwner // frozen partitions must not change
+		r = roleOwner // never evict from roleFrozen: such a partition may be in a handover, and must not change
 	}
 	victim, e := s.poolFor(r, req).next(s, r, req)
 	if e.result != evicted {
@@ -179,13 +179,13 @@ func (s *Store) evict(r role, req evictionRequest) eviction {
 		return eviction{result: staleVictim}
 	}
 	b := &sh.entries[i]
-	// Only enforceBudget may evict billed usage, but the pool can still have victims that were chosen for it.
+	// Only enforceBudget may evict usage that is kept for invoices, but victims chosen for it can still be in the pool.
 	protected := r == roleOwner && !req.allowBilled && b.Rule.Value().KeepsUsage() && !victim.free()
 	if b.usedSince(&victim, now) || protected {
 		return eviction{result: staleVictim}
 	}
 	if s.parent != nil {
-		sh.writer = 0 // a stash needs a new writer after an eviction: see Record
+		sh.writer = 0 // the bucket's usage counter restarts from zero, so it needs a new id: see Record
 	}
 	e.bytes = sh.size(i)
 	lostUsage := s.recordEviction(int(victim.shard), b, now)
@@ -214,7 +214,7 @@ func (s *shard) stillHas(victim *sampled, r role) bool {
 	return b.hash == victim.hash && b.Rule == victim.rule
 }
 
-// usedSince reports whether checks have raised the bucket's rank since it was sampled.
+// usedSince reports whether checks since the sample was taken have made the bucket a worse choice for eviction.
 func (b *entry) usedSince(sample *sampled, now calendar.Moment) bool {
 	if b.Level == sample.level && !b.Locked(now) {
 		return false

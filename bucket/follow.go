@@ -8,11 +8,12 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file has the replica's side of ordered replication, which identifies buckets by position. journal.go explains
-// it, and has the owner's side.
+// This file has the replica's side of ordered replication, which identifies a bucket by its index in the partition
+// instead of its key. journal.go explains it, and has the owner's side.
 
-// Arrange replaces all buckets of a replica with states, at the same positions as on the owner. From then on, Follow
-// accepts journal steps from this sender. Arrange returns false if the partition is not a replica.
+// Arrange replaces all buckets of a replica with states, in the same order as on the owner. From then on, Follow
+// accepts changes from this sender that name a bucket by its index. Arrange returns false if the partition is not a
+// replica.
 func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 	defer s.enforceBudget()
 	sh := &s.shards[partition]
@@ -54,8 +55,9 @@ func (s *Store) Arrange(partition int, sender uint64, states []State) bool {
 	return true
 }
 
-// Follow applies the steps of an owner's Journal to the ordered replicas. It returns the partitions for which the owner
-// has ended the journal, and those whose replicas are out of sync, so that the sender has to send their buckets again.
+// Follow applies changes from an owner's [Journal] to the replicas that Arrange has set up. It returns the partitions
+// for which the owner has ended the journal, and those whose replicas are out of sync, so that the sender has to send
+// their buckets again.
 func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 	now := s.now()
 	put := steps.Put
@@ -91,7 +93,8 @@ func (s *Store) Follow(sender uint64, steps *Steps) (ended, lost []int) {
 	return ended, lost
 }
 
-// applyStep applies one journal step to a replica. It returns false if the replica is out of sync with the sender.
+// applyStep applies one change from the owner's journal to a replica. It returns false if the replica is out of sync
+// with the sender.
 func (s *Store) applyStep(sh *shard, sender uint64, t *Step, put *State, l ledger.Lease, now calendar.Moment) bool {
 	if t.Kind() == Put {
 		return s.applyPut(sh, sender, t, put, now)

@@ -53,25 +53,26 @@ func (a *arrivals) top() []growingClass {
 type growingClass struct {
 	class
 	arrivals   int
-	expendable int64 // total weight of its sampled buckets that its own new keys may evict
+	expendable int64 // bytes or number of its sampled buckets that its own new keys may evict
 }
 
-// A classShare is the total weight (bytes or number) of one limit's buckets in a sample, and that of those on
-// probation.
+// A classShare is the total weight (bytes or number) of one limit's buckets in a sample. Probation is the weight of
+// those that were created while the store was nearly full.
 type classShare struct {
 	class
 	weight, probation int64
-	// position is the limit's index in growth.top, or len(top) if it is not growing. probationPosition is the index for
-	// its buckets on probation, which also count as part of a growing family of limits (see class.family).
+	// position is the limit's index in growth.top, or len(top) if it has no recent new keys. probationPosition is the
+	// same for its buckets created while the store was nearly full, which also count for the entry of all similarly
+	// named limits (see class.family).
 	position, probationPosition uint8
 }
 
 // growth is the result of comparing the latest new keys with a sample of the store.
 type growth struct {
 	top          []growingClass
-	leaders      int   // the leaders, top[:leaders], together got more than half of the new keys
+	leaders      int   // the limits in top[:leaders] together got more than half of the new keys
 	totalWeight  int64 // weight of all sampled buckets: their bytes, or their number
-	leaderWeight int64 // weight of the sampled buckets that belong to the leaders
+	leaderWeight int64 // weight of the sampled buckets of the limits in top[:leaders]
 	shares       map[class]*classShare
 }
 
@@ -133,18 +134,19 @@ func (g *growth) shareOf(c class) *classShare {
 func (g *growth) leads(b *sampled) bool { return int(b.position) < g.leaders }
 
 // A sampleHistory carries conclusions from one eviction sample to the next. A limit's share of a sample is off by some
-// percent, so the thresholds keep well clear of the four fifths of the store that are guaranteed to other limits (I11).
+// percent, so the thresholds keep well clear of the four fifths of the store that a flood of new keys must leave to
+// other limits.
 type sampleHistory struct {
-	// dominant is the limit that has filled the store. It is recognized by its many buckets on probation or, after a
-	// restart has cleared those flags, by its size.
+	// dominant is the limit that has filled the store. It is recognized by its many buckets that were created while the
+	// store was nearly full or, after a restart has lost that information, by its size.
 	dominant class
-	// borrowing says that the growing limits fell below a tenth of the store, and have not reached 15 % since. Until
-	// they do, their new keys may exceed the bounds.
+	// borrowing says that the limits that get most new keys fell below a tenth of the store, and have not reached 15 %
+	// since. Until they do, their new keys may exceed the store's bounds.
 	borrowing bool
 }
 
 // update records a new sample. It returns the share of the limit that has filled the store, if that is clearly larger
-// than the share of the growing limits, and otherwise nil.
+// than the share of the limits that get most new keys, and otherwise nil.
 func (c *sampleHistory) update(g *growth) (dominant *classShare) {
 	belowTenth := 10*g.leaderWeight < g.totalWeight
 	belowTarget := 100*g.leaderWeight < 15*g.totalWeight
@@ -169,17 +171,17 @@ func (c *sampleHistory) update(g *growth) (dominant *classShare) {
 	return dominant
 }
 
-// payers are growing limits that are large enough to make room for their new keys by evicting their own buckets.
+// payers are limits that get many new keys, and are large enough to make room for them by evicting their own buckets.
 type payers struct {
 	classes   []class
-	positions uint64 // bit i is set if growth.top[i] is a payer
+	positions uint64 // bit i is set if growth.top[i] is one of these limits
 	large     bool
 }
 
 func (p *payers) has(b *sampled) bool { return p.positions>>b.position&1 != 0 }
 
-// payers returns those of the n fastest growing limits whose expendable buckets weigh at least least. It returns none
-// if together they have less than a twentieth of the sample.
+// payers returns those of the n limits with the most new keys whose evictable buckets reach the weight least (in bytes
+// or buckets). It returns none if together they have less than a twentieth of the sample.
 func (g *growth) payers(n int, least int64) (p payers) {
 	sum := int64(0)
 	for i, c := range g.top[:n] {
@@ -196,8 +198,8 @@ func (g *growth) payers(n int, least int64) (p payers) {
 	return p
 }
 
-// ablePayers returns those of the n fastest growing limits whose expendable buckets make up a twentieth of the sample
-// each.
+// ablePayers returns those of the n limits with the most new keys whose evictable buckets make up a twentieth of the
+// sample each.
 func (g *growth) ablePayers(n int) payers {
 	return g.payers(n, (g.totalWeight+minimumShare-1)/minimumShare)
 }

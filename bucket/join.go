@@ -77,8 +77,9 @@ func (s *Store) JoinInto(partition int, to *Store) (inexact int) {
 	return to.Join(partition, states)
 }
 
-// cloneInto is a fast path of JoinInto that copies the buckets into an empty partition of a stash, and reports whether
-// that was possible. It matters because thousands of partitions may be stashed at once.
+// cloneInto is a fast path of JoinInto that copies the buckets into an empty partition of a stash (a store for buckets
+// that await merging), and reports whether that was possible. It matters because thousands of partitions may be set
+// aside at once.
 func (s *Store) cloneInto(partition int, stash *Store) bool {
 	from, to := &s.shards[partition], &stash.shards[partition]
 	from.mu.Lock()

@@ -10,10 +10,10 @@ import (
 )
 
 // Replicating a change by key needs two lookups, one on the owner and one on the replica, which costs more than the
-// decision did. So a replica can be ordered: its buckets get the same positions as on the owner. From then on the owner
-// appends each change to a journal, as a position and a level, and the replica inserts and removes buckets exactly as
-// the owner does. Every step depends on those before it, so a replica that misses one is out of sync, and has to be
-// sent its buckets by key again.
+// decision did. So a replica can be ordered: its buckets get the same slice positions as on the owner. From then on the
+// owner appends each change to a journal, as a position and a token count, and the replica inserts and removes buckets
+// exactly as the owner does. Every such step depends on those before it, so a replica that misses one is out of sync,
+// and has to be sent its buckets by key again.
 
 // A Journal queues the changes for the ordered replicas on one other node. An ordered replica keeps its buckets at the
 // same positions as the owner, so a change names a position instead of a key.
@@ -33,74 +33,73 @@ const journalParts = 16
 type journalPart struct {
 	mu    sync.Mutex // guards what follows; it may be taken while a shard is locked
 	steps []Step
-	put   []putBucket    // the buckets of the steps of kind Put
-	lease []ledger.Lease // the leases of the steps of kind Leased
+	put   []putBucket    // one bucket for each element of steps with the kind Put
+	lease []ledger.Lease // one lease for each element of steps with the kind Leased
 	bytes int64          // estimated memory of put
-	since int64          // monotonic time of the oldest step
-	ended []int          // partitions that have left ordered replication because this part was full
+	since int64          // monotonic time of the oldest change in steps
+	ended []int          // partitions that stopped using the journal because this part was full
 }
 
-// A putBucket is a snapshot of a bucket, taken when its Put step was added to the journal.
+// A putBucket is a snapshot of a whole bucket, taken when it was added to the journal for a replica.
 type putBucket struct {
 	entry // only its rule and its key are used
 	state algo.State
 }
 
-// putBytes is the approximate memory of a putBucket and of the State that Read makes of it, without key, leases and
-// ledger.
+// putBytes is the approximate memory of a putBucket and of the State that Read makes of it, without their strings.
 const putBytes = 368
 
-// maxSteps is how many unread steps a part of a journal can hold. Another change of a bucket's level overwrites its
-// earlier step, so a part fills up only if the journal is not read for a long time.
+// maxSteps is how many unread changes a part of a journal can hold. A new token count of a bucket overwrites its
+// earlier one, so a part fills up only if the journal is not read for a long time.
 const maxSteps = math.MaxUint16
 
-// A Step is one entry of a Journal: a change to the bucket at some position of a partition.
+// A Step is one entry of a Journal: a change to a bucket, which it names by its index in the partition.
 type Step struct {
 	Partition uint16
-	layout    uint16 // shard.layout at the time; while that is unchanged, Position means the same bucket
-	packed    uint32 // the kind in the highest three bits, and the position in the rest
+	layout    uint16 // shard.layout when the change was made; while that is unchanged, no bucket has moved
+	packed    uint32 // the StepKind in the highest three bits, and the bucket's index in the rest
 	Deficit   int64  // the bucket's State.Deficit; in a Leased step, the nanoseconds until the lease expires
 }
 
-// StepKind says what a step does with the bucket at its position.
+// StepKind says what an entry of a [Journal] does to its bucket on the replica.
 type StepKind uint8
 
-// The kinds of steps.
+// The kinds of changes in a [Journal].
 const (
-	Leveled StepKind = iota // only the bucket's deficit has changed
+	Leveled StepKind = iota // only the bucket's token count has changed
 	Put                     // the whole bucket is replaced, or is appended if it is new
-	Removed                 // the bucket is dropped, and the last bucket takes its position
-	Ended                   // the journal has no further steps for this partition
+	Removed                 // the bucket is dropped, and the partition's last bucket moves into the gap
+	Ended                   // the journal has no further changes for this partition
 	Leased                  // a lease was acquired or renewed, or released if Deficit is 0
 )
 
 const kindShift = 29
 
-// MaxPosition is the highest position that a step can have.
+// MaxPosition is the highest index of a bucket within its partition that a [Step] can encode.
 const MaxPosition = 1<<kindShift - 1
 
-// NewStep returns a journal step for the bucket at a position of a partition.
+// NewStep returns a [Journal] entry for a change to a bucket. Position is the bucket's index in its partition.
 func NewStep(partition, position int, kind StepKind, deficit int64) Step {
 	return Step{Partition: uint16(partition), packed: uint32(position) | uint32(kind)<<kindShift, Deficit: deficit}
 }
 
-// Position returns the position of the step's bucket within its partition.
+// Position returns the index of the changed bucket within its partition.
 func (s Step) Position() int { return int(s.packed & MaxPosition) }
 
-// Kind says what the step does.
+// Kind says what the change does to its bucket.
 func (s Step) Kind() StepKind { return StepKind(s.packed >> kindShift) }
 
 // Steps are a batch of changes from a Journal, the oldest first.
 type Steps struct {
 	All    []Step
-	Put    []State   // the buckets of the steps of kind Put, in their order; their deficits are in the steps
-	Leased []LeaseID // the leases of the steps of kind Leased, in their order
+	Put    []State   // one bucket for each Step of kind Put, in order; its Deficit is in the Step
+	Leased []LeaseID // one lease for each Step of kind Leased, in order
 	Seq    uint64    // the owner's time up to which all changes are included: see Changes.Seq
-	Stamps []int64   // the merge timestamp of each lease in Leased; empty if an older release sent the steps
+	Stamps []int64   // for merges, when each lease in Leased was written; empty from an older release
 }
 
-// Read moves all steps of the journal to into, whose memory it reuses. It returns the age of the oldest step, and the
-// partitions that have left ordered replication because the journal was full.
+// Read moves all changes in the journal to into, whose memory it reuses. It returns the age of the oldest, and the
+// partitions that have stopped using the journal because it was full.
 func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 	now := j.store.now().Mono
 	into.All = into.All[:0]
@@ -135,9 +134,9 @@ func (j *Journal) Read(into *Steps) (since time.Duration, ended []int) {
 	return since, ended
 }
 
-// Order switches the replica in a replication slot to ordered replication. It appends all buckets of the partition to
-// into, in the order that the replica must keep. They bring the replica up to date with Changes.Seq, and later changes
-// go into the journal.
+// Order makes one replica (slot: see [Slots]) get its changes by bucket index instead of by key. It appends all buckets
+// of the partition to into, in the order that the replica must keep. They bring the replica up to date with
+// Changes.Seq, and later changes go into the journal.
 func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -167,7 +166,7 @@ func (s *Store) Order(partition, slot int, j *Journal, into []State) Changes {
 	return c
 }
 
-// journalChange adds the journal steps for a change of the bucket at position i.
+// journalChange adds a change of the bucket at position i to the replica's journal.
 func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 	switch {
 	case i >= s.journaled:
@@ -176,7 +175,7 @@ func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 		s.journalStep(i, Leveled, now)
 	case c.Scope == algo.LeasesChanged:
 		for l := range c.Leases {
-			if s.journal != nil { // the previous step may have found the journal full, and detached it
+			if s.journal != nil { // the previous iteration may have found the journal full, and detached it
 				s.appendStep(i, Leased, max(l.Until-now, 0), l, now)
 			}
 		}
@@ -185,7 +184,7 @@ func (s *shard) journalChange(i int, c *algo.Change, now int64) {
 	}
 }
 
-// journalRemoval adds the journal step for the removal of the bucket at position i. Call it before the removal.
+// journalRemoval adds the removal of the bucket at position i to the replica's journal. Call it before the removal.
 func (s *shard) journalRemoval(i int, now int64) {
 	s.journalNew(len(s.entries)-1, now)
 	if s.journal != nil {
@@ -195,21 +194,21 @@ func (s *shard) journalRemoval(i int, now int64) {
 	}
 }
 
-// journalNew adds a Put step for each bucket up to position last that the ordered replica does not have yet.
+// journalNew adds to the journal each bucket in entries[:last+1] that the replica does not have yet.
 func (s *shard) journalNew(last int, now int64) {
 	for ; s.journal != nil && s.journaled <= last; s.journaled++ {
 		s.journalStep(s.journaled, Put, now)
 	}
 }
 
-// journalStep adds a step about the bucket at position i to the journal.
+// journalStep adds a change of this kind to the journal, with the current token count of the bucket at position i.
 func (s *shard) journalStep(i int, kind StepKind, now int64) {
 	b := &s.entries[i]
 	s.appendStep(i, kind, b.Deficit(), ledger.Lease{}, now)
 }
 
-// appendStep adds a step to the journal, or overwrites the deficit in the bucket's previous step. If the journal is
-// full, the partition leaves ordered replication. The lease l matters only for the kind Leased.
+// appendStep adds a change to the journal, or overwrites the token count in the bucket's previous change. If the
+// journal is full, the partition stops using it. The lease l matters only for the kind Leased.
 func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, now int64) {
 	b := &s.entries[i]
 	p := &s.journal.parts[s.partition%journalParts]
@@ -224,7 +223,7 @@ func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, 
 			return
 		}
 	}
-	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // steps keep the memory of evicted keys alive
+	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // p.put keeps evicted keys in memory
 		p.steps = append(p.steps, NewStep(int(s.partition), 0, Ended, 0))
 		p.ended = append(p.ended, int(s.partition))
 		s.stopJournal()

@@ -103,7 +103,7 @@ func (l Limit) Period(t time.Time) (begin, end time.Time) { return algo.Limit(l)
 // PeriodAt returns the id of the quota's period that contains t.
 func (l Limit) PeriodAt(t time.Time) PeriodID { return PeriodID(algo.Limit(l).PeriodAt(t)) }
 
-// Monthly reports whether the limit is a quota that can have a billing day.
+// Monthly reports whether the limit is a monthly quota, whose periods can begin on a chosen day: see Billing.AnchorDay.
 func (l Limit) Monthly() bool { return algo.Limit(l).Monthly() }
 
 // Billing has the options of a quota whose usage is invoiced. It is not part of [Limit.Kind], so older releases read
@@ -124,8 +124,8 @@ func (l Limit) WithBilling(b Billing) (Limit, error) {
 // Options say how a limit treats checks that find too few tokens. They are not part of [Limit.Kind], so older releases read
 // such a bucket without them.
 type Options struct {
-	MaxWait time.Duration // for a rate: how far ahead a take may reserve tokens
-	Lockout time.Duration // how long all takes of a key are denied after its first denial
+	MaxWait time.Duration // for a rate: how far ahead a check may reserve tokens
+	Lockout time.Duration // how long all checks of a key are denied after its first denial
 }
 
 // For returns o without the options that the limit l does not support.
@@ -139,5 +139,5 @@ func (l Limit) WithOptions(o Options) (Limit, error) {
 	return limitOrError(algo.Limit(l).WithOptions(algo.Options(o)))
 }
 
-// WithoutLockout returns the limit without Options.Lockout, so that denials do not lock the key out.
+// WithoutLockout returns the limit without Options.Lockout, so that a denial does not block the key's later checks.
 func (l Limit) WithoutLockout() Limit { return Limit(algo.Limit(l).WithoutLockout()) }

@@ -13,8 +13,8 @@ type Omission struct {
 	Name     string // name of the limit, or "" if any limit may be affected
 	Reason   string // the reason that usage reports show, such as "evicted" or "full"
 	From, To int64  // Unix nanoseconds
-	InDoubt  bool   // the operations were sent but got no response, so they may have been counted
-	Receiver uint64 // if InDoubt: the incarnation of the node that they were sent to, or 0 for a shared store
+	InDoubt  bool   // the usage was sent to its owner without a response, so it may have been counted
+	Receiver uint64 // if InDoubt: the incarnation of the node that it was sent to, or 0 for a shared store
 }
 
 // An omissionID groups omissions: those with the same id are merged into one interval.

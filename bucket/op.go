@@ -2,8 +2,8 @@ package bucket
 
 import "github.com/tokenring/tokenring/bucket/internal/algo"
 
-// An Op is what a take does to its bucket. The released Go API and the peer protocol carry it in the fields
-// Cost, Charge and Lease. [OpOf] decodes them.
+// An Op is what a [Take] does to its bucket. The released Go API and the peer protocol carry it in the fields Cost,
+// Charge and Lease. [OpOf] decodes them.
 type Op uint8
 
 // The operations.
@@ -11,12 +11,12 @@ const (
 	OpTake    = Op(algo.OpTake)    // takes tokens if the bucket has enough
 	OpPeek    = Op(algo.OpPeek)    // reads the bucket; with a DryCost, it is a dry run of a take
 	OpRefund  = Op(algo.OpRefund)  // returns tokens to the bucket
-	OpCharge  = Op(algo.OpCharge)  // takes tokens that were already spent, and may leave a debt
+	OpCharge  = Op(algo.OpCharge)  // takes tokens that were already spent, even if the bucket goes below zero
 	OpReset   = Op(algo.OpReset)   // fills the bucket, or releases all of its slots
 	OpAcquire = Op(algo.OpAcquire) // takes a slot under a new lease
 	OpRenew   = Op(algo.OpRenew)   // extends a lease
 	OpRelease = Op(algo.OpRelease) // ends a lease
-	OpUnlock  = Op(algo.OpUnlock)  // ends a lockout
+	OpUnlock  = Op(algo.OpUnlock)  // ends a lockout, in which all checks of a key are denied
 )
 
 // A Permission is what a client needs for an operation.
@@ -54,8 +54,8 @@ func Ops() (all []Op) {
 	return all
 }
 
-// OpOf returns the operation that the fields of a take encode. A lease takes precedence, so a take with a lease is
-// never a refund.
+// OpOf returns the operation that these fields of a [Take] encode. A lease takes precedence, so a negative cost with a
+// lease is never a refund.
 func OpOf(cost int64, charge bool, lease LeaseID) Op {
 	leased := lease != LeaseID{}
 	switch {
@@ -79,7 +79,7 @@ func OpOf(cost int64, charge bool, lease LeaseID) Op {
 	return OpTake
 }
 
-// Op returns the operation of the take.
+// Op returns the operation that the fields Cost, Charge and Lease encode.
 func (t *Take) Op() Op { return OpOf(t.Cost, t.Charge, t.Lease) }
 
 func (op Op) String() string { return opRules[op].name }
@@ -105,8 +105,8 @@ func (op Op) MayOwe() bool { return opRules[op].owe }
 // since it has to be counted. Nor may an acquire, since a slot can become free at any moment.
 func (op Op) MayUseCache() bool { return opRules[op].cached }
 
-// Consumes reports whether the operation uses tokens or a slot. Only such operations are denied by a failure
-// policy, or by a recent denial while the owner is slow.
+// Consumes reports whether the operation uses tokens or a concurrency slot. Only such operations are denied by a
+// failure policy, or because the key was denied recently and its owner is slow to respond.
 func (op Op) Consumes() bool { return algo.Op(op).Consumes() }
 
 // Restores reports whether the operation frees tokens or slots, which invalidates cached denials.

@@ -20,7 +20,7 @@ const (
 // A prefetch holds the locks of the shards whose buckets are being read into the CPU cache.
 type prefetch struct {
 	shards [PrefetchSize]*shard
-	at     [PrefetchSize]uint32 // for each shard, the bucket's position; before readIndexes, it may be the key's hash
+	at     [PrefetchSize]uint32 // each bucket's index in its shard's entries; before readIndexes, maybe the key's hash
 	n      int
 }
 
@@ -32,8 +32,8 @@ func (p *prefetch) add(sh *shard, at uint32) {
 	}
 }
 
-// readIndexes replaces each hash with the position in the first index slot that a lookup would probe. That is usually
-// the bucket's position.
+// readIndexes replaces each hash with the bucket position in the first hash table slot that a lookup would probe. That
+// is usually the wanted bucket.
 func (p *prefetch) readIndexes() {
 	for i, sh := range p.shards[:p.n] {
 		if len(sh.index) > 0 {
@@ -77,7 +77,7 @@ func (s *Store) Prefetch(takes []Take) {
 	p.readEntries()
 }
 
-// prefetchSteps is Prefetch for the buckets that journal steps are about to change.
+// prefetchSteps is Prefetch for the buckets of a replica that changes from the owner are about to update.
 func (s *Store) prefetchSteps(steps []Step) {
 	if len(steps) < minPrefetch {
 		return

@@ -34,7 +34,7 @@ type KeyUsage struct {
 	// Quota is the last quota that applied in the period. If it was lowered, it is at least the usage that the higher
 	// quota had covered. It is -1 if unlimited, and 0 if the row comes from an older release.
 	Quota int64
-	Named string // the plan that the last take or charge named: see Customer.Named
+	Named string // the plan that the caller last asked for: see Customer.Named
 	// QuotaNow is the quota that applies to the key now. Stores leave it 0, since they do not know the limits.
 	QuotaNow int64
 }

@@ -20,7 +20,7 @@ type role uint8
 
 const (
 	roleOwner   role = iota
-	roleFrozen       // owned but paused; only merges change the buckets
+	roleFrozen       // owned, but deciding no checks, as during a handover; only merges change the buckets
 	roleReplica      // another node owns the partition; any buckets here are a replica
 )
 
@@ -56,7 +56,7 @@ func (s *Store) setRole(partition int, r role) {
 	s.byteCount(r).Add(sh.account.bytes)
 	if sh.role == roleReplica && r != roleReplica {
 		s.budget.billed.add(sh.account.billed, 1)
-		sh.markAllUnsaved() // so that the log on disk records this node as their owner
+		sh.markAllUnsaved() // so that the log on disk records this node as the owner of the buckets
 	} else if sh.role != roleReplica && r == roleReplica {
 		s.budget.billed.add(sh.account.billed, -1)
 	}

@@ -22,11 +22,11 @@ type rank uint16
 const (
 	rankFull      rank = 0
 	rankTombstone rank = 1
-	// Buckets with usage fall into three bands. Each has two ranks for each grade of usage (see grade). In the first band, the
-	// lower of the two is for buckets on probation: those created while the store was nearly full.
+	// Buckets with usage fall into three bands of ranks. Each band has two ranks for each degree of usage (see grade).
+	// In the first band, the lower of the two is for buckets created while the store was nearly full ("on probation").
 	rankUsed               rank = 2
-	rankProbationExhausted      = rankUsed + 2*grades               // on probation, and exhausted or with a lease
-	rankExhausted               = rankProbationExhausted + 2*grades // not on probation, and exhausted or with a lease
+	rankProbationExhausted      = rankUsed + 2*grades               // created in a nearly full store; exhausted or with a lease
+	rankExhausted               = rankProbationExhausted + 2*grades // any other bucket that is exhausted or has a lease
 	ranks                       = rankExhausted + 2*grades
 	rankProbationLocked         = rankExhausted - 1
 	rankLocked                  = ranks - 1
@@ -82,7 +82,7 @@ type sampled struct {
 	weight   int32 // its size in bytes if the eviction has to free memory, and otherwise 1
 	rank     rank
 	flags    uint8 // partBits, flagProbation and flagDisplacing
-	position uint8 // index of its limit in growth.top, or len(top) if the limit is not growing
+	position uint8 // index of its limit in growth.top, or len(top) if the limit has no recent new keys
 }
 
 // barelyUsed reports whether the bucket has at least three quarters of its tokens.
@@ -91,7 +91,8 @@ func (b *sampled) barelyUsed() bool { return b.rank <= rankUsed+2*grade(0.25)+1 
 // onProbation reports whether the bucket was created while the store was nearly full.
 func (b *sampled) onProbation() bool { return b.flags&flagProbation != 0 }
 
-// cheap reports whether losing the bucket matters little: it is barely used, or on probation and not locked out.
+// cheap reports whether losing the bucket matters little: it is barely used, or it was created while the store was
+// nearly full and its key is not locked out.
 func (b *sampled) cheap() bool {
 	return b.barelyUsed() || (b.onProbation() && b.rank < rankProbationLocked)
 }

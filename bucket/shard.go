@@ -18,8 +18,8 @@ const maxInlineKey = 24
 type entry struct {
 	algo.Cell
 	hash      uint32
-	tag       uint16 // on a replica, the full transfer that last included the bucket; on the owner, its last journal step
-	flags     uint8  // one dirty bit per replica that has yet to be sent a change; partBits, flagProbation, flagDisplacing
+	tag       uint16 // on a replica, shard.transfer when last received; on the owner, index of its last journal entry
+	flags     uint8  // a bit for each replica that lacks the last change; also partBits, flagProbation, flagDisplacing
 	keyLen    uint8  // length of inlineKey, or longKey; the highest bit is unsavedBit
 	inlineKey [maxInlineKey]byte
 }
@@ -79,15 +79,15 @@ type shard struct {
 
 	role     role
 	tracked  uint8  // where changes are sent: a combination of trackByKey, trackLog and trackJournal
-	transfer uint16 // on a replica, the number of the current full transfer: see Begin
+	transfer uint16 // on a replica, the tag of the buckets received since the last call of Begin
 
 	partition uint16 // number of this partition; set only while there is a journal
 	layout    uint16 // changes with each removal, since that moves a bucket to another position
 
-	journal   *Journal // collects the changes for the ordered replica, or nil: see Journal
+	journal   *Journal // changes for the replica that gets them by bucket index instead of by key; or nil
 	journaled int      // the journal's replica has been sent entries[:journaled]; later buckets are new to it
 	replicas  [Slots]*replicaTracker
-	sender    uint64 // on an ordered replica, the node whose journal it follows; otherwise 0
+	sender    uint64 // on a replica that gets changes by bucket index, the node that sends them; otherwise 0
 
 	writer  ledger.Writer // id under which this owner records usage for merges; 0 if it records none
 	account *shardAccount
@@ -96,9 +96,9 @@ type shard struct {
 
 // Bits of shard.tracked.
 const (
-	trackByKey   = 1<<Slots - 1 // one bit for each replication slot whose replica gets changes by key
+	trackByKey   = 1<<Slots - 1 // one bit for each of the two replicas, set if it gets changes by key
 	trackLog     = 1 << 6       // changes are marked for the log on disk: see TrackUnsaved
-	trackJournal = 1 << 7       // one replica gets changes by position, through the journal
+	trackJournal = 1 << 7       // one replica gets changes by bucket index, through the journal
 )
 
 // find returns the position of the bucket of this limit and key, or -1.

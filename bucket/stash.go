@@ -18,22 +18,22 @@ func (s *Store) NewStash() *Store {
 	return stash
 }
 
-// Undelivered sets whether a partition of a stash has yet to reach its owner. The other partitions of a stash are only
-// backups, and are dropped first at MaxBytes.
+// Undelivered sets whether a partition of a stash (buckets set aside for merging) has yet to be sent to its owner. The
+// other partitions of a stash are only backups, and are dropped first at MaxBytes.
 func (s *Store) Undelivered(partition int, is bool) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	s.setMarked(partition, is)
 	if !is {
-		sh.writer = 0 // a stash needs a new writer after a delivery: see Record
+		sh.writer = 0 // usage counters restart from zero once the owner has them, so they need a new id
 	}
 }
 
-// Record applies a charge, a refund or a release to a stash, for the owner to merge later, as if the stash were one
-// more side of a network partition. It marks the partition as undelivered, and returns false if the stash has no room.
-// After each delivery or eviction, usage is recorded under a new [Writer], since a writer's counters must never restart
-// from zero.
+// Record applies a charge, a refund or a release to a stash (see NewStash), where it waits for the owner to merge it,
+// as if the stash were one more side of a network partition. It flags the partition as yet to be sent to its owner, and
+// returns false if there is no room. After each delivery or eviction, usage is counted under a new id ([Writer]), since
+// the counters of one id must never restart from zero.
 func (s *Store) Record(t *Take) bool {
 	defer s.enforceBudget()
 	sh, hash := &s.shards[t.Partition], s.hash(t.Key)
@@ -57,8 +57,8 @@ func (s *Store) Record(t *Take) bool {
 	return true
 }
 
-// KeepsUsage records, until Forget, that a partition of a stash has usage that no other node has. While it is
-// undelivered, evictions from it count as lost usage.
+// KeepsUsage records, until Forget, that a partition of a stash (buckets set aside for merging) has usage that no other
+// node has. Until it has been sent to its owner, evictions from it count as lost usage.
 func (s *Store) KeepsUsage(partition int) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -66,10 +66,11 @@ func (s *Store) KeepsUsage(partition int) {
 	sh.account.diverged = true
 }
 
-// dropSpare empties one partition of a stash that is only a backup, and reports whether it found one.
+// dropSpare empties one partition of a stash (buckets set aside for merging) that is only a backup and need not be sent
+// to its owner. It reports whether it found one.
 func (s *Store) dropSpare() bool {
 	for range s.shards {
-		at := int(s.nextShard.Add(1) % uint64(len(s.shards))) // a stash is never swept, so nextShard is free for this
+		at := int(s.nextShard.Add(1) % uint64(len(s.shards))) // Sweep never runs on this store, so nextShard is free for this
 		sh := &s.shards[at]
 		sh.mu.Lock()
 		spare := len(sh.entries) > 0 && !sh.account.marked

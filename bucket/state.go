@@ -15,15 +15,15 @@ type State struct {
 	Key     string
 	Limit   Limit
 	Version uint64 // version of Limit
-	Deficit int64  // how far the bucket is below full, in units (fractions of a token); beyond its capacity, a debt
+	Deficit int64  // how far the bucket is below full, in fractions of a token; can exceed its capacity
 	Common  int64  // only for the deprecated Merge: the part of Deficit that the sender's Base has too
 	Gone    bool   // the bucket was dropped; only Name and Key are then set
 	End     int64  // for a quota: the end of its period, in Unix nanoseconds
 	Leases  Leases // taken slots of a concurrency limit, or hits of a window; Deficit is their number
 	Forked  Leases // only for the deprecated Merge: the leases that the sender's Base has
 
-	Writer  Writer // the writer to which all usage in Deficit belongs that Ledger does not list
-	Written int64  // Unix nanoseconds of Writer's last write to a quota or a concurrency limit
+	Writer  Writer // id of the owner that counted whatever usage in Deficit the Ledger does not list
+	Written int64  // Unix nanoseconds of that owner's last write to a quota or a concurrency limit
 	Ledger  Ledger
 	History History
 	Lock    Lock
@@ -56,7 +56,7 @@ func (st *State) rule() algo.Rule {
 	return algo.Rule{Limit: algo.Limit(st.Limit), Version: st.Version, Name: st.Name, Writer: ledger.Writer(st.Writer), Tiers: algo.Tiers(st.Tiers)}
 }
 
-// importState replaces the limit, the level and the leases of the bucket at position i with those of st.
+// importState replaces the limit, the token count and the leases of the bucket at position i with those of st.
 func (s *shard) importState(i int, st *State, now calendar.Moment) {
 	defer s.accountEntry(i, s.entries[i].footprint())
 	b := &s.entries[i]
@@ -67,7 +67,7 @@ func (s *shard) importState(i int, st *State, now calendar.Moment) {
 	s.markUnsaved(i)
 }
 
-// roomBytes is the approximate size of a bucket without leases or ledger in a message.
+// roomBytes is the approximate size in a message of a bucket without leases or records for merging.
 const roomBytes = 96
 
 // Room estimates the size of the state in a message. The unit is the size of one plain bucket without leases.
@@ -102,14 +102,15 @@ func (s Leases) Valid() bool { return ledger.LeaseText(s).Valid() }
 func (s Leases) Len() int { return ledger.LeaseText(s).Len() }
 
 // A Ledger is the encoded record that lets two versions of a bucket merge, similar to a CRDT: a usage counter for each
-// [Writer], and what was refunded, reset or released. It is empty if all usage belongs to State.Writer.
+// owner that has decided checks (see [Writer]), and what was refunded, reset or released. It is empty if all usage
+// belongs to State.Writer.
 type Ledger string
 
 // Valid reports whether the text can have come from a store.
 func (s Ledger) Valid() bool { return ledger.Text(s).Valid() }
 
-// A History is encoded usage beside a bucket's current level: the previous period of a quota, or what a rate had used
-// under a larger plan before a downgrade. Most buckets have none.
+// A History is encoded usage beside a bucket's current token count: the previous period of a quota, or what a rate had
+// used under a larger plan before a downgrade. Most buckets have none.
 type History string
 
 // Valid reports whether the text can have come from a bucket with this limit.
@@ -121,9 +122,9 @@ type Tiers string
 // Valid reports whether the text can have come from a store.
 func (s Tiers) Valid() bool { return algo.Tiers(s).Valid() }
 
-// A Lock is the lockout of a key: a time after a denial in which all its takes are denied. It is kept in the key's
-// bucket rather than in a second one, so that the two are always evicted and transferred together. Two versions merge
-// as a last-writer-wins register. The zero Lock means no lockout.
+// A Lock is the lockout of a key: a time after a denial in which all its checks are denied. It is kept in the key's
+// bucket rather than in a second one, so that the two are always evicted and transferred together. When two versions
+// merge, the later write wins. The zero Lock means no lockout.
 type Lock struct {
 	At     int64 // Unix nanoseconds of the denial that began the lockout, or of the reset that lifted it
 	Until  int64 // Unix nanoseconds of its end; if Lifted, the latest end that an older version may have

@@ -19,7 +19,7 @@ type Config struct {
 	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; default 1 h
 
 	// MaxBytes bounds the memory of all buckets with their keys and leases: those of owned partitions, of replicas, and
-	// of the stash (see NewStash). 0 means no bound.
+	// those set aside for merging (see NewStash). 0 means no bound.
 	MaxBytes int64
 	// Elastic lets the store exceed MaxKeys in two cases, instead of evicting: for buckets that another store
 	// transfers, and for new keys of a limit that has too small a share of the store.
@@ -54,34 +54,34 @@ type Store struct {
 	divider      atomic.Pointer[Divider]
 
 	elastic     bool
-	budget      *budget // memory accounting; a store shares it and losses with its stash
+	budget      *budget // memory accounting; this and losses are shared with the store that NewStash returns
 	losses      *losses
-	parent      *Store // the main store if this store is its stash (see NewStash); otherwise nil
+	parent      *Store // if NewStash created this store, the store that it belongs to; otherwise nil
 	victims     [3]victimPool
 	refusedKeys refusedKeys
-	marked      []atomic.Uint64 // one bit per partition: an incomplete replica or, in a stash, an undelivered partition
+	marked      []atomic.Uint64 // one bit per partition: a replica that lost usage, or buckets still to send to their owner
 	// hasFreeBuckets says that over a tenth of the last eviction sample had no usage. The store then only seems full.
 	hasFreeBuckets atomic.Bool
 
 	keptWriters    atomic.Int64 // the argument of AllowCompaction; -1 forbids compaction
 	lastCompaction atomic.Int64
 
-	keys             keyCounter // buckets of owned and frozen partitions
+	keys             keyCounter // buckets of owned partitions, including those being handed over
 	replicaKeys      keyCounter // buckets of replica partitions
 	borrowed         keyCounter // how many owned buckets were admitted above the bounds: see mayBorrow
-	borrowedByBilled keyCounter // billed buckets admitted above the bounds since the store last had room
-	frozenShards     keyCounter // number of frozen partitions
+	borrowedByBilled keyCounter // keys of invoiced quotas admitted above the bounds since the store last had room
+	frozenShards     keyCounter // number of partitions whose decisions Freeze has stopped
 	maxGap           int64
 	lastTick         atomic.Int64
 	ignoresStalls    atomic.Bool
-	// pending has a bit set for each replication slot and partition whose replica has changes waiting to be sent.
+	// pending has, for each of the two replicas, one bit per partition that is set while changes wait to be sent.
 	pending      [Slots][]atomic.Uint64
 	hasNewChange atomic.Bool   // a change was queued for a replica since AwaitChange last checked
 	hasWaiter    atomic.Bool   // a goroutine is waiting in AwaitChange
 	wakeup       chan struct{} // wakes that goroutine; buffers one signal
 
 	droppedFull       atomic.Uint64
-	droppedUsed       *atomic.Uint64 // see Stats.Lossy; a store shares this counter with its stash
+	droppedUsed       *atomic.Uint64 // see Stats.Lossy; shared with the store that NewStash returns
 	droppedTombstones atomic.Uint64  // see Stats.Tombstones
 	droppedSpares     atomic.Uint64  // see Stats.Spares
 	nextShard         atomic.Uint64  // the shard that the sweep visits next
@@ -224,10 +224,11 @@ func (s *Store) takeReserved(t *Take, hash uint32, flags uint8, freed int64, o *
 	return grown + sh.apply(i, t, now, o) - freed
 }
 
-// makeRoomAfter evicts buckets, if necessary, after a take has added bytes to the store. The caller holds no lock.
+// makeRoomAfter evicts buckets, if necessary, after the operation t has added bytes to the store. The caller holds no
+// lock.
 func (s *Store) makeRoomAfter(t *Take, o *Outcome, existed bool, grown int64) {
-	// An existing quota grows after a failover or at the end of a period, and a billed bucket has been through admitBilled.
-	// The budget has headroom for both, so they evict only if MaxBytes itself is exceeded.
+	// An existing quota grows after a failover or at the end of a period, and admitBilled has reserved room for one
+	// that is kept for invoices. The budget has headroom for both, so they evict only if MaxBytes itself is exceeded.
 	existingQuota := existed && t.Limit.IsQuota() && o.LockedFor == 0
 	if existingQuota || algo.Limit(t.Limit).KeepsUsage() {
 		s.enforceBudget()
@@ -289,8 +290,8 @@ type Stats struct {
 	// Tombstones counts refunds, resets and releases whose record was dropped for lack of room. A merge with an older
 	// version of their bucket can undo them.
 	Tombstones uint64
-	// Spares counts the buckets that were evicted from the stash (see NewStash) at MaxBytes, and that were kept there
-	// only as a backup in case another node fails. See KeepsUsage.
+	// Spares counts the buckets that were evicted at MaxBytes, and that had been set aside (see NewStash) only as a
+	// backup in case another node fails. See KeepsUsage.
 	Spares uint64
 }
 

@@ -12,7 +12,7 @@ import (
 // strayLimiter rate-limits the tombstones for strays, which are releases of unknown leases. Any client can make those
 // up, so they must not be able to fill the store.
 type strayLimiter struct {
-	refused atomic.Uint64 // releases that got no tombstone because of this limit
+	refused atomic.Uint64 // releases of unknown leases that got no tombstone because of this limit
 
 	mu   sync.Mutex // guards rate; it may be taken while a shard is locked
 	rate algo.Cell  // a token bucket with one token for each tombstone

@@ -33,7 +33,7 @@ func (s *Store) sweepShard(partition int) int {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.role != roleOwner {
-		return 0 // a frozen partition must not change, and a replica drops only what its owner drops
+		return 0 // a paused partition may be in a handover, and a replica drops only what its owner drops
 	}
 	now := s.now()
 	dropped := 0
@@ -70,19 +70,18 @@ func (s *Store) sweepShard(partition int) int {
 		dropped++
 	}
 	if long && spare == 0 {
-		sh.writer = s.writers.next(partition, s.clock) // a new writer lets the next sweep compact the counters of all others
+		sh.writer = s.writers.next(partition, s.clock) // a new id for this owner lets the next sweep sum up all existing counters
 	}
 	return dropped
 }
 
-// FollowEdits registers a function that fills in the current limit for the key of a take. It is called while a
-// partition is locked. A bucket normally adopts an edited limit only with its next take. Without this function, the
+// FollowEdits registers a function that fills in the current limit for the key of a Take. It is called while a
+// partition is locked. A bucket normally adopts an edited limit only with its next check. Without this function, the
 // sweep would expire an idle key's usage under the old limit, even if the new one has a longer period.
 func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current) }
 
 // followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction.
-// Unbilled caches the last rule that was found not to have become a billed quota, which saves the lookup for most
-// buckets.
+// Unbilled caches the last quota for which no edit has turned on Billing.Keep, which saves the lookup for most buckets.
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
 	b := &s.entries[i]
 	expires := b.ExpiresBy(now.Mono+int64(2*sweepRound), now)

@@ -14,7 +14,7 @@ const MaxCost = 1_000_000_000
 // Reset is the special Take.Cost that refills a bucket completely, however many tokens were used.
 const Reset = -1 << 62
 
-// Unlock is the special Take.Cost that ends a lockout, and leaves the usage as it is.
+// Unlock is the special Take.Cost that ends a lockout (see Options.Lockout), and leaves the usage as it is.
 const Unlock = Reset + 1
 
 // A Take is one operation on a bucket, as a store sees it. It carries the limit's parameters, because a store has no
@@ -29,8 +29,8 @@ type Take struct {
 	// Own says that Limit comes from this node's configuration, not from the node that forwarded the check. The bucket
 	// then adopts it even in place of a different limit with the same version.
 	Own bool
-	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied
-	// if the bucket then owes tokens.
+	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied if the
+	// bucket is then below zero.
 	Charge bool
 	// Replace decides the check by Limit, even if the bucket's limit has a newer version. Usage is kept: a quota keeps
 	// its used tokens, and a rate keeps the time until the bucket is full.
@@ -41,19 +41,20 @@ type Take struct {
 	// override that expires. The bucket adopts the limit, and keeps its usage.
 	Planned bool
 
-	// Held marks a take of a multi-limit check, which another limit may still deny. It also marks the follow-up that
-	// ends the uncertainty: a refund, or a charge of zero as confirmation. No lockout begins between the two.
+	// Held says that these tokens are part of a check of several limits, and are refunded if another limit denies it.
+	// It is also set on the follow-up: that refund, or a charge of zero as confirmation. Between the two, a denial does
+	// not lock the key out.
 	Held bool
-	// Locks lets a denied charge begin a lockout, as a denied take would. A quota in shadow mode (which counts but does
-	// not enforce) sends its takes as such charges.
+	// Locks lets a denied charge lock the key out (see Options.Lockout), as a denied check would. A quota in shadow
+	// mode, which counts but does not enforce, sends its checks as such charges.
 	Locks bool
 	// Recall makes a quota return the key's stored plan and billing day in Outcome.Customer.
 	Recall bool
 	// DropIfLate says that the sender denies the check if the response times out, so the take must not be applied after
 	// that.
 	DropIfLate bool
-	// Advisory lets a dry run read its bucket even if the partition is frozen or a replica. It changes nothing, and is
-	// allowed if the key has no bucket.
+	// Advisory lets a dry run read its bucket even on a replica, or while the partition is being handed over. It
+	// changes nothing, and is allowed if the key has no bucket.
 	Advisory bool
 	// Notices makes a quota return Outcome.Notice, the record of which usage thresholds were already reported.
 	Notices bool
@@ -64,7 +65,8 @@ type Take struct {
 	Plan      string
 	Tier      Tier
 
-	// Swap, if not nil, makes a peek with Notices also compare and swap the bucket's Notice.
+	// Swap, if not nil, makes a peek with Notices also compare and swap the bucket's record of which usage thresholds
+	// were already reported.
 	Swap *NoticeSwap
 
 	// DryCost turns a peek into a dry run: it gets the Allowed, RetryAfter and Wait of a take with this cost, but uses
@@ -77,15 +79,16 @@ type Take struct {
 	Period PeriodID // for a refund: the period in which the tokens were taken; 0 for the current one
 	ID     OpID     // lets the owner or Redis apply the take only once, however often it arrives
 
-	// Age is set for an owed operation: one that a node has already confirmed to its client, and delivers to the owner
-	// late. It is the time since that response, and otherwise 0. Later refunds and resets may have arrived first.
+	// Age is set for an operation that a node has already confirmed to its client, and delivers to the owner late. It
+	// is the time since that response, and otherwise 0. Later refunds and resets may have arrived first.
 	Age time.Duration
-	// Timeout is the forward timeout, and is set together with Age. Age does not include the time on the network, so
-	// the store allows this much for it.
+	// Timeout is the timeout for forwarding a check to its owner, and is set together with Age. Age does not include
+	// the time on the network, so the store allows this much for it.
 	Timeout time.Duration
-	// Applied is set when a retry is recognized: it is the cost that the earlier attempt has charged, and Cost is then
-	// 0. A refund that overtook an owed charge leaves a credit, against which up to Applied tokens are offset. So an
-	// owed charge has Applied only if all its earlier attempts were Outcome.Redeemable.
+	// Applied is set when a retry is recognized as a duplicate: it is the cost that the earlier attempt has charged,
+	// and Cost is then 0. If a refund has overtaken a late charge (see Age) and found no usage to cancel, it still
+	// cancels up to Applied tokens. So a late charge has Applied only if all its earlier attempts were
+	// Outcome.Redeemable.
 	Applied int64
 }
 
@@ -97,13 +100,13 @@ type Tier struct {
 	Override  bool   // the parameters come from an override for this key
 	Unlimited bool   // the quota counts usage, but does not limit it
 	KeepsDay  bool   // the billing day is only the limit's default, so a day stored in the bucket wins
-	StandIn   bool   // the limit is a placeholder to reach the bucket, as for a banned key; the tier is not stored
+	StandIn   bool   // Take.Limit only serves to reach the bucket, as for a banned key, so these fields are not stored
 }
 
 // A Customer is the plan and the billing day that the bucket of a quota has stored for its key.
 type Customer struct {
-	Plan      string // the plan that applied to the last take or charge
-	Named     string // the plan that the last take or charge named; it applies unless the key has an override
+	Plan      string // the plan that applied to the last check or charge
+	Named     string // the plan that the caller last asked for; it applies unless the key has an override
 	AnchorDay int    // the billing day that a caller named last, or 0
 	PeriodEnd int64  // Unix nanoseconds
 }
@@ -116,7 +119,8 @@ type Notice struct {
 	Swapped bool  // Take.Swap has set Value
 }
 
-// A NoticeSwap is a compare-and-swap: it sets Notice.Value to To if it equals From, and if Period has not ended.
+// A NoticeSwap is a compare-and-swap on a quota's record of reported usage thresholds: it sets Notice.Value to To if it
+// equals From, and if Period has not ended.
 type NoticeSwap struct {
 	From, To int64
 	Period   PeriodID
@@ -155,17 +159,17 @@ type Outcome struct {
 	Usage
 	Customer  *Customer // nil without Take.Recall
 	Notice    Notice
-	LockBegan bool // this take has started a lockout; owners that run older releases never set it
-	// Redeemable says that the quota has a credit, left by a refund that exceeded its usage, and that this take with an
-	// ID has used none of it. A late retry of the take may still be offset against the credit: see Take.Applied. Only
-	// the in-memory store sets it, since Redis recognizes retries by itself.
+	LockBegan bool // this check has locked the key out; owners that run older releases never set it
+	// Redeemable says that the quota has a credit, left by a refund that exceeded its usage, and that this operation,
+	// which has an ID, has used none of it. A late retry of the operation may still be offset against the credit: see
+	// Take.Applied. Only the in-memory store sets it, since Redis recognizes retries by itself.
 	Redeemable bool
 	// Exhausted can accompany Err. It says that the owner cannot decide at the moment, but knows that the bucket would
-	// deny the take.
+	// deny the check.
 	Exhausted bool
-	// Unchanged is set if a replica denies an advisory dry run, and is the time since the bucket last changed. It lets
-	// the sender judge whether its own take, whose response is late, used the last tokens. It is 0 if the key is locked
-	// out or in debt, or if the replica has no record of the last change.
+	// Unchanged is set if a replica denies a dry run (Take.Advisory), and is the time since the bucket last changed. It
+	// lets the sender judge whether its own check, to which the owner has not responded yet, used the last tokens. It
+	// is 0 if the key is locked out or below zero tokens, or if the replica has no record of the last change.
 	Unchanged time.Duration
 }
 

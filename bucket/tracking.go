@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Slots is how many replicas of a partition an owner can keep up to date at once. Each uses one replication slot, 0 or
-// 1.
+// Slots is how many replicas of a partition an owner can keep up to date at once. The parameter slot of Track and
+// related methods, 0 or 1, selects one of them.
 const Slots = 2
 
 // A replicaTracker records, on the owner, which buckets of a partition have yet to be sent to one replica. At first
@@ -30,12 +30,12 @@ type replicaTracker struct {
 	restart      bool  // removed has grown too large, so a full transfer will replace the replica
 }
 
-// A location is the position and the hash of a bucket. If a removal has moved the bucket, the hash still finds it in
-// the index.
+// A location is a bucket's index in shard.entries, and its hash. If a removal has moved the bucket, the hash still
+// finds it.
 type location struct{ hash, at uint32 }
 
-// Track starts to record which buckets the replica in a replication slot has yet to be sent. If whole is set, it needs
-// all of them. Otherwise it already has their current state.
+// Track starts to record which buckets have yet to be sent to a replica (slot is 0 or 1). If whole is set, it needs all
+// of them. Otherwise it already has their current state.
 func (s *Store) Track(partition, slot int, whole bool) {
 	sh := &s.shards[partition]
 	sh.mu.Lock()
@@ -72,14 +72,14 @@ func (s *shard) untrack(slot int) {
 	s.clearDirty(slot)
 }
 
-// clearDirty clears the dirty bit of one replication slot in all buckets.
+// clearDirty clears, in all buckets, the bit that says that a change has yet to be sent to this replica.
 func (s *shard) clearDirty(slot int) {
 	for i := range s.entries {
 		s.entries[i].flags &^= 1 << slot
 	}
 }
 
-// Pending yields the partitions that have unsent changes for the replica in a replication slot.
+// Pending yields the partitions that have unsent changes for their first or second replica (slot 0 or 1).
 func (s *Store) Pending(slot int) iter.Seq[int] { return partitionsIn(s.pending[slot]) }
 
 // partitionsIn yields the partitions whose bits are set, in ascending order.
@@ -106,8 +106,8 @@ type Changes struct {
 	Restart bool
 }
 
-// Changes appends to into up to most buckets that the replica in a replication slot has yet to be sent, and marks them
-// as sent. A bucket with many leases counts as several.
+// Changes appends to into up to most buckets that have yet to be sent to a replica (slot is 0 or 1), and marks them as
+// sent. A bucket with many leases counts as several.
 func (s *Store) Changes(partition, slot, most int, into []State) Changes {
 	sh := &s.shards[partition]
 	sh.mu.Lock()

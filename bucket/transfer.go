@@ -93,7 +93,7 @@ func (s *Store) Complete(partition int) bool {
 }
 
 // newTransferredEntry returns a new bucket with the key and the limit of a state from another store. The caller sets
-// its level. If memory is short, the bucket is on probation, so it is evicted early.
+// its token count. If memory is short, the bucket is flagged to be evicted early.
 func (s *Store) newTransferredEntry(hash uint32, st *State) entry {
 	b := newEntry(hash, st.rule(), st.Key)
 	if !s.budget.hasSpare(s.budget.needed()) {

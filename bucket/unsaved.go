@@ -2,12 +2,13 @@ package bucket
 
 import "math/bits"
 
-// Between snapshots, a log on disk records changes to long-lived buckets: billed quotas, and quotas, windows and
-// lockouts that last a day or longer. A change only sets two dirty bits. So a check never waits for the disk, and a
-// bucket that changes often is read only once for each write of the log.
+// Between snapshots, a log on disk records changes to long-lived buckets: quotas that are kept for invoices, and
+// quotas, windows and lockouts that last a day or longer. A change only sets two dirty bits. So a check never waits for
+// the disk, and a bucket that changes often is read only once for each write of the log.
 
-// TrackUnsaved makes the store record changes for Unsaved. That includes replicas: after an owner crashes, only they
-// have its last second of usage, and they learn of the crash too late to start saving then.
+// TrackUnsaved makes the store record which buckets have to be written to disk again: see Unsaved. That includes
+// replicas: after an owner crashes, only they have its last second of usage, and they learn of the crash too late to
+// start saving then.
 func (s *Store) TrackUnsaved() {
 	for i := range s.shards {
 		sh := &s.shards[i]

@@ -14,13 +14,13 @@ type evictionRequest struct {
 	noBorrow    bool    // the request must not be met by exceeding the bound
 	exceptHash  *uint32 // hash of the bucket whose growth needs the room, which is spared; or nil
 	cheapOnly   bool    // only buckets whose loss matters little may be evicted
-	allowBilled bool    // MaxBytes is exceeded, so billed usage may be evicted as a last resort
+	allowBilled bool    // MaxBytes is exceeded, so as a last resort even usage kept for invoices may be evicted
 	repayment   bool    // an extra eviction to get back to the bound, which is not worth a new sample
 }
 
 const (
-	// A growing limit evicts its own buckets once it has 1/minimumShare of the store to choose from. With less, its new
-	// keys would evict each other before their second request, and would not be limited at all.
+	// A limit that gets many new keys evicts its own buckets once it has 1/minimumShare of the store to choose from.
+	// With less, its new keys would evict each other before their second request, and would not be limited at all.
 	minimumShare = 20
 	// At most 1/poolShare of a sample is evicted, so each victim is among the least used buckets.
 	poolShare = 16
@@ -44,7 +44,7 @@ type victimPool struct {
 	history        sampleHistory
 	floodEvictions int64 // victims with usage since the store exceeded its bound, while floodClass got the most new keys
 	floodClass     class
-	otherArrivals  int       // consecutive new keys from limits other than the payers, while payersLead is set
+	otherArrivals  int       // consecutive new keys from limits that are not in choice.payers, while payersLead is set
 	sample         []sampled // the last sample; kept only to reuse its memory
 	choice
 }
@@ -52,12 +52,12 @@ type victimPool struct {
 // A choice is the eviction plan that was derived from one sample.
 type choice struct {
 	pool           []sampled // the victims; the last element is evicted first
-	payers         []class   // growing limits that evict their own buckets from this pool; nil if it serves all limits
-	payersAreLarge bool      // the payers have well above the minimum share of the store
-	payersLead     bool      // the payers get most of the new keys
+	payers         []class   // limits whose new keys evict their own buckets from this pool; nil if it serves all
+	payersAreLarge bool      // the limits in payers have well above 1/minimumShare of the store
+	payersLead     bool      // the limits in payers get most of the new keys
 	surplus        bool      // the store has to shrink, so each new key evicts two buckets
 	loans          int       // how many more new keys may be admitted above the bound, without an eviction
-	nothingCheap   bool      // the sample had no cheap victim, so do not sample again before it expires
+	nothingCheap   bool      // the sample had no bucket whose loss matters little; do not resample until it expires
 	expires        int64
 }
 
@@ -104,7 +104,7 @@ func (v *victimPool) next(s *Store, r role, req evictionRequest) (sampled, evict
 		victim := v.pop()
 		mayRepay := !req.byBytes && s.borrowed.Load() > 0 && v.secondIsCheap(&victim, pays)
 		return victim, eviction{repay: v.surplus || mayRepay}
-	case s.frozenShards.Load() > 0 || req.byBytes: // retrying is futile if the remaining buckets are frozen
+	case s.frozenShards.Load() > 0 || req.byBytes: // futile to retry if Freeze protects all other buckets
 		return sampled{}, eviction{result: notEvicted}
 	}
 	return sampled{}, eviction{result: staleVictim}
@@ -117,8 +117,8 @@ func (v *victimPool) drained(mayBorrow bool) bool {
 	return len(v.pool) == 0 && !v.nothingCheap && !onlyLends
 }
 
-// prefersLoan reports whether a new key should exceed the bounds rather than evict the next victim. Pays says that
-// the key's class is one of the payers, which evict their own buckets.
+// prefersLoan reports whether a new key should exceed the store's bounds rather than evict the next victim. Pays says
+// that the key's limit currently makes room by evicting its own buckets.
 func (v *victimPool) prefersLoan(pays bool) bool {
 	if v.loans <= 0 {
 		return false
@@ -130,7 +130,8 @@ func (v *victimPool) prefersLoan(pays bool) bool {
 	return !pays && !victim.free() && !victim.leftByFlood()
 }
 
-// lend counts a key that is admitted above the bounds. After the last loan, the next request takes a new sample.
+// lend counts a key that is admitted above the store's bounds. When the current sample allows no more of those, the
+// next request takes a new sample.
 func (v *victimPool) lend(s *Store) {
 	v.loans--
 	if v.loans == 0 {
@@ -158,8 +159,9 @@ func (v *victimPool) secondIsCheap(first *sampled, pays bool) bool {
 	return floodEvictsItself || nextIsFree
 }
 
-// fill replaces the pool with up to most eligible buckets of the lowest ranks, and reports whether it found any. It
-// picks none that is exhausted or has a lease, unless the others are too few to justify the cost of a sample.
+// fill replaces the pool of victims with up to most eligible buckets, those whose eviction loses least, and reports
+// whether it found any. It picks none that is exhausted or has a lease, unless the others are too few to justify the
+// cost of a sample.
 func (v *victimPool) fill(all []sampled, most int, eligible func(*sampled) bool) bool {
 	var counts [ranks]int32
 	for i := range all {
@@ -183,8 +185,8 @@ func (v *victimPool) fill(all []sampled, most int, eligible func(*sampled) bool)
 			v.pool = append(v.pool, *b)
 		}
 	}
-	// Within a rank, the highest position is evicted first. A removal moves the shard's last bucket, so this order
-	// keeps the positions of the remaining victims valid.
+	// Among equally ranked victims, the one with the highest index in its shard is evicted first. A removal moves the
+	// shard's last bucket, so this order keeps the indexes of the remaining victims valid.
 	slices.SortFunc(v.pool, func(a, b sampled) int { return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(a.at, b.at)) })
 	return len(v.pool) > 0
 }
