@@ -54,8 +54,8 @@ func advertiseAddr(ctx context.Context, host, bound string, seeds []string, reme
 	if err != nil {
 		return "", fmt.Errorf("resolve advertised host: %w", err)
 	}
-	// Many hosts resolve their own name to a loopback address, as Debian does with 127.0.1.1. Remote seeds could not
-	// reach that address, so ignore the name.
+	// Many hosts resolve their own name to a loopback address, as Debian does with 127.0.1.1. Seeds on other hosts
+	// could not reach that address, so ignore the name.
 	if ip.IsLoopback() && host != bound && lookUpSeeds(ctx, seeds).mayBeRemote() {
 		return advertiseAddr(ctx, "", bound, seeds, remembered...)
 	}
@@ -76,8 +76,8 @@ func lookUpHost(ctx context.Context, host string) (netip.Addr, error) {
 }
 
 // detectAddr guesses the address to advertise. It prefers the local address of the route to the seeds, then of the
-// route to a remembered member, then of the default route, then any interface address. It returns errNoAddress if the
-// seeds are unlikely to reach any address that the host has now.
+// route to a member known from before a restart, then of the default route, then any interface address. It returns
+// errNoAddress if the seeds are unlikely to reach any address that the host has now.
 func detectAddr(ctx context.Context, seeds []string, remembered []Member) (string, error) {
 	own := interfaceAddrs()
 	ip, found := sourceAddrForSeeds(ctx, seeds, len(own) > 1)
@@ -85,7 +85,7 @@ func detectAddr(ctx context.Context, seeds []string, remembered []Member) (strin
 		return ip.String(), nil
 	}
 	var others []string
-	if len(seeds) > 0 { // a node without seeds never contacts remembered members
+	if len(seeds) > 0 { // a node without seeds never contacts the members that it knew before a restart
 		for _, m := range remembered {
 			others = append(others, m.Gossip)
 		}

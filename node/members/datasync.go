@@ -19,8 +19,9 @@ import (
 )
 
 // Shared is data that is replicated to every node, such as limits and gossip keys. A node sends each update to all
-// other nodes at once. To repair missed updates, nodes compare digests in every push/pull. If the digests differ, they
-// send each other all their data, or only the differing parts if both implement [Paged]:
+// other nodes at once. To repair missed updates, nodes compare digests in every push/pull (memberlist's periodic state
+// exchange). If the digests differ, they send each other all their data, or only the differing parts if both implement
+// [Paged]:
 //
 //	update ─────> Tell ─────────────> one message to each member ──> Merge
 //	push/pull ──> digests differ? ──> Messages, sent to that node ──> Merge
@@ -47,12 +48,12 @@ type syncState struct {
 	Incarnation uint64 `json:"boot"`
 	Digest      uint64 `json:"digest"`
 
-	Paged      bool `json:"fetches,omitempty"`     // the sender supports paged transfers
-	CatchingUp bool `json:"catching_up,omitempty"` // the sender is joining, and may lack data
+	Paged      bool `json:"fetches,omitempty"`     // the sender can transfer its Shared data page by page: see [Paged]
+	CatchingUp bool `json:"catching_up,omitempty"` // the sender is joining, and may lack some of the Shared data
 }
 
-// An outgoing is a queued send. It is one of three things: all data for one member, one page for one member, or some
-// messages for all members.
+// An outgoing is a queued send. It is one of three things: all [Shared] data for one member, one page of it for one
+// member, or some updates for all members.
 type outgoing struct {
 	to       Member // the receiver's incarnation and gossip address; zero for a broadcast
 	kind     messageKind
@@ -70,14 +71,14 @@ const (
 	// kindUpdateAndForward is data that the receiver merges and, if any of it was new, forwards to all members. The
 	// sender may come from the other side of a network partition that has just healed.
 	kindUpdateAndForward
-	// Older nodes would mistake the next two kinds for updates, so they are only sent to nodes that set
-	// syncState.Paged.
+	// Older nodes would mistake the next two kinds for updates, so they are only sent to nodes that have announced
+	// support for [Paged] transfers.
 	kindPageRequest
 	kindPage
 )
 
-// maxForwardBytes is the size of the largest update that a receiver forwards to all members. Larger ones spread through
-// periodic push/pulls.
+// maxForwardBytes is the size of the largest update that a receiver forwards to all members. Larger ones spread more
+// slowly, when two nodes periodically compare their data.
 const maxForwardBytes = 256 << 10
 
 const envelopeHeaderBytes = 1 + 8 // the kind and the receiver's incarnation
@@ -102,17 +103,17 @@ type syncer struct {
 	*metaDelegate
 	members     *Members
 	paged       Paged         // nil if Config.Shared does not implement Paged
-	outbox      chan outgoing // when full, sends are dropped; the next push/pull makes up for them
-	sourceAdded chan struct{} // wakes fetchLoop after addSource
+	outbox      chan outgoing // when full, sends are dropped; the next periodic state exchange repairs that
+	sourceAdded chan struct{} // wakes fetchLoop when a member has been queued to fetch data from
 
 	mu             sync.Mutex      // guards what follows
 	sawOtherDigest bool            // a member has reported data that differs from this node's
 	synced         bool            // this node has completed its initial sync of the shared data
-	transfers      int             // number of running transfers that a joining node waits for
-	lastProgress   time.Time       // when a transfer last restarted the joining node's syncTimeout
-	retried        bool            // a failed transfer has already restarted syncTimeout once
-	pushing        map[uint64]bool // incarnations to which a transfer of all data is queued or running
-	sources        []fetchSource   // queue of members to fetch pages from
+	transfers      int             // running downloads of shared data, which delay becoming active
+	lastProgress   time.Time       // when a download last extended the wait for shared data (syncTimeout)
+	retried        bool            // a failed download has already extended that wait, which it may do once
+	pushing        map[uint64]bool // incarnations to which all shared data is being sent, or is queued
+	sources        []fetchSource   // queue of members to fetch differing shared data from
 	requestID      uint64          // id of the latest page request
 	response       chan page       // receives the page for requestID; nil once the page has arrived
 }
@@ -163,16 +164,17 @@ func (s *syncer) MergeRemoteState(data []byte, join bool) {
 	case s.paged == nil || !remote.Paged:
 		s.pushAll(Member{Boot: remote.Incarnation, Gossip: remote.Gossip}, join)
 	default:
-		// Do not fetch from a member that is still catching up, unless this node is too: the member would mostly send
-		// back what it has just received. It starts another push/pull if it has more data once it has caught up.
+		// Do not fetch from a member that is joining and may still lack data, unless this node is in the same state:
+		// the member would mostly send back what it has just received. It starts another push/pull if it has more data
+		// once it has caught up.
 		if catchingUp := s.isCatchingUp(); catchingUp || !remote.CatchingUp {
 			s.addSource(fetchSource{syncState: remote, needsPushPull: catchingUp})
 		}
 	}
 }
 
-// pushAll queues a transfer of all data to a member with which paged transfers are not possible, unless such a transfer
-// is already under way.
+// pushAll queues all Shared data for sending to a member, unless that is already under way. It is the fallback if
+// either node cannot transfer only the differing parts (see [Paged]).
 func (s *syncer) pushAll(to Member, join bool) {
 	out := outgoing{to: to}
 	if join {
@@ -209,7 +211,7 @@ func (s *syncer) NotifyMsg(data []byte) {
 		s.reportMalformed(s.receivePage(message))
 	case len(message) == 0:
 		s.markSynced()
-	case kind == kindUpdate: // not counted as a transfer, or a stream of edits would keep a joining node waiting
+	case kind == kindUpdate: // skips beginTransfer, or constant edits would keep a node from becoming active
 		s.merge(kind, message)
 	default:
 		result := transferUnchanged
@@ -241,7 +243,8 @@ func (s *syncer) reportMalformed(err error) {
 	}
 }
 
-// sendWorkers is the number of concurrent sends. Many nodes may join at once, and each of them waits for a transfer.
+// sendWorkers is the number of concurrent sends. Many nodes may join at once, and each of them waits for its copy of
+// the Shared data.
 const sendWorkers = 8
 
 func (s *syncer) sendLoop(ctx context.Context) {
@@ -262,7 +265,7 @@ func (s *syncer) send(out outgoing) {
 	case out.request != nil:
 		s.members.sendTo(out.to, out.kind, [][]byte{s.pageFor(out.request)})
 	default:
-		synced := s.isSynced() // read first, so that the flag never claims more than the data contains
+		synced := s.isSynced() // read before the data, or incomplete data could be marked as complete
 		messages := s.members.shared.Messages()
 		if synced {
 			messages = append(messages, nil)
@@ -276,7 +279,7 @@ func (s *syncer) send(out outgoing) {
 
 // Tell sends messages to all live members, which pass them to Shared.Merge. It returns when each member has processed
 // them, has failed, or has timed out after a few seconds. The result lists the gossip addresses of the members that
-// failed or timed out. They get the data after their next push/pull.
+// failed or timed out. They get the data after their next periodic state exchange.
 func (m *Members) Tell(messages [][]byte) (missing []string) {
 	var sends sync.WaitGroup
 	var mu sync.Mutex
@@ -345,8 +348,8 @@ type pageRequest struct {
 type page struct {
 	ID      uint64 `json:"id"`
 	Next    int    `json:"next"`
-	Synced  bool   `json:"informed"`          // the sender has all data of the cluster
-	Keyring []byte `json:"keyring,omitempty"` // the encoded keyring, which belongs to no shard
+	Synced  bool   `json:"informed"`          // the sender has all of the cluster's Shared data
+	Keyring []byte `json:"keyring,omitempty"` // the encoded gossip keys, which are not part of the paged data
 	message []byte
 }
 
@@ -358,7 +361,7 @@ const (
 // A fetchSource is a member to fetch from, because a push/pull showed that its data differs from this node's.
 type fetchSource struct {
 	syncState
-	needsPushPull bool // this node was catching up during that push/pull, so the member did not fetch from it
+	needsPushPull bool // the member skipped fetching from this node, which was joining, so must be prompted later
 }
 
 // addSource queues a member to fetch from, unless the queue is full. It replaces an earlier entry for the same member.
@@ -376,8 +379,8 @@ func (s *syncer) addSource(from fetchSource) {
 	}
 }
 
-// nextSource removes a member from the fetch queue and returns it. It prefers members that are not catching up
-// themselves.
+// nextSource removes a member from the fetch queue and returns it. It prefers members that are not still waiting for
+// the shared data themselves.
 func (s *syncer) nextSource() (fetchSource, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -430,7 +433,7 @@ func (s *syncer) drainSources(ctx context.Context) {
 	}
 }
 
-// fetch requests and merges all pages of one member.
+// fetch downloads, page by page, the parts of a member's Shared data that differ from this node's, and merges them.
 func (s *syncer) fetch(ctx context.Context, from fetchSource) error {
 	result := transferFailed
 	end := s.beginTransfer()
@@ -513,7 +516,7 @@ func (s *syncer) receiveRequest(data []byte) error {
 
 // pageFor builds the encoded page that responds to a request.
 func (s *syncer) pageFor(request *pageRequest) []byte {
-	// Read the flag before the data, so that it never claims more than the page contains.
+	// Compute Synced before reading the data, or a page built from incomplete data could be marked as complete.
 	p := page{ID: request.ID, Synced: !s.isCatchingUp()}
 	if keyring := s.members.config.Keyring; keyring != nil && request.From == 0 && s.members.encryptsFor(request.Gossip) {
 		p.Keyring = keyring.message()
@@ -527,8 +530,8 @@ func (s *syncer) pageFor(request *pageRequest) []byte {
 const syncTimeout = 3 * time.Second
 
 // isSynced reports whether this node need not wait for the shared data: it has received it, or the wait has timed out.
-// A node that became active without the data would enforce outdated limits. Only a joining node that has had a
-// push/pull with another node ever waits.
+// A node that became active without the data would enforce outdated limits. Only a joining node that has exchanged
+// member lists with another node ever waits.
 func (s *syncer) isSynced() bool {
 	firstPushPull := s.members.table.firstPushPullAt()
 	if s.members.shared == nil || s.members.table.state() != Joining || firstPushPull.IsZero() {
@@ -557,7 +560,7 @@ func (m *Members) AwaitsShared() bool {
 	return !seedsUnreachable && m.syncer.isCatchingUp()
 }
 
-// needsSource reports whether this node is waiting for the shared data while no transfer is running.
+// needsSource reports whether this node is waiting for the shared data, but is not receiving it from any member.
 func (s *syncer) needsSource() bool {
 	synced := s.isSynced()
 	s.mu.Lock()
@@ -565,7 +568,7 @@ func (s *syncer) needsSource() bool {
 	return !synced && s.transfers == 0
 }
 
-// markSynced records that this node has received all the data from a member that had all of it.
+// markSynced records that this node has received all the Shared data from a member that had all of it.
 func (s *syncer) markSynced() {
 	s.mu.Lock()
 	s.synced = true

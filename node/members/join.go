@@ -12,8 +12,8 @@ import (
 // and has authenticated its peers. If another running node has this node's id and takes precedence, it reports a fatal
 // error instead.
 func (m *Members) checkActivation(ctx context.Context) {
-	// Read this flag before the list of duplicate ids. A push/pull updates both under one lock, so if the flag is set,
-	// the list that is read afterwards is complete.
+	// Read whether the cluster has been found before reading which other nodes use this node's id. A member list from a
+	// peer updates both under one lock, so once the cluster is found, the second read misses none of them.
 	discovered := m.table.hasDiscovered()
 	self := m.table.selfMember()
 	waiting := false
@@ -53,7 +53,8 @@ func (m *Members) startIsolated() bool {
 }
 
 // markDiscovered records that the search for the cluster is complete, because no seed is left to contact. If this node
-// started isolated and knows no other node, it is the whole cluster and no longer counts as isolated.
+// started without reaching a seed and knows no other node, it is the whole cluster, so the flags that markIsolated set
+// are cleared.
 func (t *memberTable) markDiscovered() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,7 +75,8 @@ func (t *memberTable) hasDiscovered() bool {
 	return t.discovered
 }
 
-// markIsolated lets this node proceed without its seeds. It stays unconfirmed until another node connects to it.
+// markIsolated lets this node proceed without having reached a seed. It also sets Unconfirmed, so that the node gossips
+// its state as Joining until another node has proved it reachable by connecting to it.
 func (t *memberTable) markIsolated() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,9 +120,10 @@ func (t *memberTable) firstPushPullAt() time.Time {
 // reachesNoMember reports whether this node knows of other members but can reach none of them. A joining node must then
 // wait: if it became active beside them, callers would get each limit twice.
 //
-// Members that are still joining are ignored, since they decide no checks yet. There are three exceptions. An
-// unconfirmed member only reports itself as joining. A member that gossip has ever declared dead may be running where
-// this node cannot reach it. A member that advertises this node's own address will never learn of this node.
+// Members that are still joining are ignored, since they decide no checks yet. There are three exceptions. A member
+// that no peer has connected to yet (unconfirmed) may be active although it reports itself as joining. A member that
+// gossip has ever declared dead may be running where this node cannot reach it. A member that advertises this node's
+// own address will never learn of this node.
 //
 // The caller holds the lock.
 func (t *memberTable) reachesNoMember() bool {
@@ -142,14 +145,14 @@ func (t *memberTable) reachesNoMember() bool {
 	return unreachable
 }
 
-// A node that started isolated is active and owns every partition. If it later joins nodes that cannot connect to it,
-// they would wait forever for those partitions. Such a node is therefore "unconfirmed" until another node has connected
-// to it. It gossips its state as Joining, together with a flag that older releases ignore, and other nodes leave it out
-// of their View until it has responded to a probe.
+// A node that started without reaching a seed is active and owns every partition. If it later joins nodes that cannot
+// connect to it, they would wait forever for those partitions. Such a node is therefore "unconfirmed" until another
+// node has connected to it. It gossips its state as Joining, together with a flag that older releases ignore, and other
+// nodes leave it out of their View until it has responded to a probe.
 
-// markUnconfirmedIfNeverReached marks this node as unconfirmed if it is about to become active and knows of other
-// members, but none of them has ever connected to it. They may have been declared dead only because they stalled, and
-// may be unable to reach this node when they resume.
+// markUnconfirmedIfNeverReached makes this node keep gossiping its state as Joining if it is about to become active and
+// knows of other members, but none of them has ever connected to it. They may have been declared dead only because
+// their processes were suspended, and may be unable to reach this node when they resume.
 func (t *memberTable) markUnconfirmedIfNeverReached() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -175,7 +178,8 @@ func (t *memberTable) markInboundConn() (wasUnconfirmed bool) {
 	return wasUnconfirmed
 }
 
-// Guest reports whether this node is unconfirmed: it started isolated, and no other node has connected to it yet.
+// Guest reports whether it is still unproven that other nodes can reach this one: it started without reaching a seed,
+// or became active although no known member had connected to it, and no node has connected to it since.
 func (m *Members) Guest() bool { return m.table.isUnconfirmed() }
 
 func (t *memberTable) isUnconfirmed() bool {
@@ -193,8 +197,8 @@ func otherMustStop(other, self Member) bool {
 	return other.Boot > self.Boot
 }
 
-// beginRound and endRound enclose a round of push/pulls. endRound forgets the incarnations with this node's id that no
-// peer has listed during the round.
+// beginRound and endRound enclose a round of member list exchanges with other nodes. endRound forgets any other
+// incarnation with this node's id that was in none of the lists received, since it has stopped.
 func (t *memberTable) beginRound() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

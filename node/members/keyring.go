@@ -27,7 +27,7 @@ type Keyring struct {
 
 	mu           sync.Mutex // guards what follows, and the content of the ring
 	state        keyringState
-	reloadedKeys [][]byte // the keys from the last Reload of the key file, or nil
+	reloadedKeys [][]byte // the keys from the last Reload of the key file, which tryNextKey falls back on; or nil
 }
 
 // keyringState is the keyring in the form that nodes send to each other.

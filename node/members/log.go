@@ -52,7 +52,7 @@ func parseRefusal(line string) (from, what string, ok bool) {
 		return "", "", false
 	}
 	if strings.Contains(what, refusedText) {
-		return "", "", false // Members.run reports this as a refused member instead
+		return "", "", false // an incompatible node, which Members.run already reports
 	}
 	for _, own := range []string{"Failed to send", "Failed to forward", "Failed to push"} {
 		if strings.HasPrefix(what, own) && !strings.Contains(what, errForeign.Error()) {
@@ -118,7 +118,8 @@ func (d *logDedup) forget(subject string) bool {
 }
 
 // Memberlist probes members over UDP, and falls back to TCP. A firewall that blocks UDP therefore goes unnoticed: the
-// nodes find each other, but updates spread only through push/pulls. The rest of this file detects and reports that.
+// nodes find each other, but updates spread only through the periodic state exchanges over TCP. The rest of this file
+// detects and reports that.
 
 // udpBlockedAfter is the number of consecutive probes that must succeed only over TCP before UDP counts as blocked. A
 // single one proves nothing, since some packets are always lost.

@@ -25,7 +25,7 @@ type State uint8
 // The states of a member.
 const (
 	Joining State = iota + 1 // known to the other nodes, but not yet assigned any partitions
-	Active                   // takes part in the placement of partitions
+	Active                   // is assigned partitions to own
 	Leaving                  // shutting down, and no longer assigned any partitions
 	Dead                     // stopped responding without announcing that it leaves
 )
@@ -51,16 +51,16 @@ type Member struct {
 	// Protocol is the highest version of the peer protocol that both the member and this node support.
 	Protocol int
 	Plain    bool   // the member has neither gossip keys nor a certificate, so its traffic is not encrypted
-	RESP     string // the member's listen address for Redis clients, or ""
+	RESP     string // the member's listen address for Redis clients (RESP), or ""
 	Zone     string // the member's availability zone, or ""
 	// RESPAdvertise is the address that is advertised to Redis Cluster clients instead of RESP, or "".
 	RESPAdvertise string
 	// LimitsFile is a digest of the limits file that the member has loaded, or 0 if it is unknown.
 	LimitsFile uint32
-	// Cleared reports that this node meets the conditions for becoming active, which the package comment lists. It is
-	// never set for other members.
+	// Cleared reports that this node may become active: it has found its cluster, and meets the other conditions in the
+	// package comment. It is never set for other members.
 	Cleared bool
-	Alone   bool // this node is isolated: it has seeds, but has reached none since it started
+	Alone   bool // this node has seeds, but has reached none since it started
 }
 
 // A View is an immutable snapshot of the member list. This node comes first, then the others, sorted by ID and Boot.
@@ -74,20 +74,20 @@ type Config struct {
 	ID          string
 	Boot        uint64   // random number that identifies this incarnation (run) of the node
 	Cluster     string   // name of the cluster; nodes with a different name are refused
-	Fingerprint uint64   // identifies the placement function; nodes with a different one are refused
+	Fingerprint uint64   // identifies how keys are mapped to nodes; nodes with another value are refused
 	Bind        string   // host:port of the gossip port, TCP and UDP; port 0 picks a free port
 	Advertise   string   // host at which other nodes reach this one; detected if empty
-	PeerPort    int      // port of this node's peer listener
+	PeerPort    int      // port on which this node accepts checks and replication from other nodes
 	RESP        string   // listen address for Redis clients; "" if there is none
 	Zone        string   // availability zone; "" if there is none
 	Seeds       []string // host:port of nodes to join through; a DNS name stands for all its addresses
 	Remembered  []Member // the members before this node restarted, itself included; used as fallback seeds
 	Prober      Prober
-	Relay       Relay    // routes gossip around broken links; may be nil; ignored if Transport is set
+	Relay       Relay    // sends gossip via other members if a link is down; optional; unused with Transport
 	Shared      Shared   // data to replicate to every node, such as limits; may be nil
 	Keyring     *Keyring // encryption keys for gossip; nil turns encryption off
-	// BySlot makes this node place the keys of Redis clients by their Redis hash slot. Nodes with a different value are
-	// refused.
+	// BySlot makes this node assign the keys of Redis clients to partitions by their Redis Cluster hash slot. Nodes
+	// with a different value are refused.
 	BySlot        bool
 	RESPAdvertise string // see Member.RESPAdvertise
 	// Proven requires members to authenticate. A member is left out of the View until its peer port has responded to
@@ -107,7 +107,7 @@ type Config struct {
 }
 
 const (
-	seedTimeout   = 5 * time.Second        // a joining node starts isolated if no seed responds within this time
+	seedTimeout   = 5 * time.Second        // a joining node starts on its own if no seed responds within this time
 	deadRetention = time.Hour              // how long a dead member stays listed, and is contacted in case it is back
 	pollInterval  = 200 * time.Millisecond // how often to poll for changes that trigger no event
 
@@ -235,7 +235,7 @@ func (m *Members) memberlistConfig() *memberlist.Config {
 	c.SuspicionMaxTimeoutMult = 2
 	c.AwarenessMaxMultiplier = 2
 	c.GossipToTheDeadTime = gossipToDeadTime
-	c.PushPullInterval = 0 // antiEntropyLoop schedules the push/pulls instead
+	c.PushPullInterval = 0 // antiEntropyLoop schedules the periodic state exchanges instead
 	c.UDPBufferSize -= headerBytes
 	c.TCPTimeout = streamTimeout
 	// Compression would use half of the CPU time of a large cluster, and save only 10 kB/s at a thousand nodes.
@@ -269,7 +269,7 @@ func (m *Members) View() View {
 // State returns the state of this node.
 func (m *Members) State() State { return m.table.state() }
 
-// Alone reports whether this node is isolated: it has seeds, has reached none of them, and runs without them.
+// Alone reports whether this node has seeds, has reached none of them, and runs without them.
 func (m *Members) Alone() bool { return m.table.isIsolated() }
 
 // SeedFailures describes the last error of each seed that could not be reached.
@@ -283,7 +283,8 @@ func (m *Members) Gossip() string {
 	return net.JoinHostPort(m.host, strconv.Itoa(m.port))
 }
 
-// Activate announces to the other members that this node is active. Call it once the View shows this node as Cleared.
+// Activate announces to the other members that this node is active. Call it once [Member.Cleared] is set for this node
+// in the View.
 func (m *Members) Activate() {
 	if m.config.Reach {
 		m.table.markUnconfirmedIfNeverReached()

@@ -28,7 +28,7 @@ type meta struct {
 	MinProtocol int    `json:"v"`
 	MaxProtocol int    `json:"w"`
 	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; never set by protocol version 3
-	Unconfirmed bool   `json:"g,omitempty"` // started isolated, and no other node has connected to it since
+	Unconfirmed bool   `json:"g,omitempty"` // runs on its own until another node connects to it: see Members.Guest
 	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 	Zone        string `json:"z,omitempty"`
 	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
@@ -105,7 +105,7 @@ func (m meta) checkCompatible(other meta) *RefusedError {
 	return &RefusedError{ID: other.ID, Peer: other.Peer, Reason: reason}
 }
 
-// admit returns why a node cannot be in this cluster, or nil. It also stores the refusal for Members.run to report.
+// admit returns why a node cannot be in this cluster, or nil. It also stores that error for Members.run to report.
 func (t *memberTable) admit(n *memberlist.Node) error {
 	if t.hasSameMeta(n) {
 		return nil
@@ -149,8 +149,8 @@ func (t *memberTable) takeRefusal() (id string, err error) {
 	return id, t.refusal
 }
 
-// refusalIn returns the most recent refusal if it caused err, or nil. It compares the texts, because memberlist does
-// not wrap errors.
+// refusalIn returns the error with which this node last refused another node, if that caused err, or else nil. It
+// compares the texts, because memberlist does not wrap errors.
 func (t *memberTable) refusalIn(err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -165,7 +165,8 @@ func (t *memberTable) refusalIn(err error) error {
 // formed its own cluster by the time the real one finds it, and both clusters would stay ready. So the nodes of the
 // younger cluster exit even if they are active.
 
-// placementMismatch returns the reason for refusing a node with a different Config.BySlot.
+// placementMismatch returns the reason for refusing a node that maps Redis keys to partitions differently
+// (Config.BySlot).
 func (m meta) placementMismatch(other meta) string {
 	if other.MaxProtocol < protocol.SlotPlacement {
 		return "its release is too old for --resp-placement slot: upgrade all nodes first"
@@ -175,8 +176,9 @@ func (m meta) placementMismatch(other meta) string {
 		"To change it, stop all nodes before you start the first with the new value", name[other.BySlot], name[m.BySlot])
 }
 
-// baseProtocol returns the protocol version that this node requires of others, whatever features its limits use. Slot
-// placement raises it: older nodes do not know the BySlot field, so the version is what makes them refuse this node.
+// baseProtocol returns the protocol version that this node requires of others, whatever features its limits use.
+// Config.BySlot raises it: older nodes do not know the BySlot field, so the version is what makes them refuse this
+// node.
 func (m meta) baseProtocol() int {
 	if m.BySlot {
 		return protocol.SlotPlacement
@@ -193,7 +195,7 @@ func (t *memberTable) mustYieldTo(other meta) bool {
 	}
 	if other.Started == 0 {
 		// An older release does not report its start time. It must not stop a whole cluster, so only a node that has
-		// never had contact with another member yields to it.
+		// never had contact with another member exits in its favor.
 		return len(t.others) == 0 && t.firstPushPull.IsZero()
 	}
 	oldest := t.self.Started
@@ -203,13 +205,13 @@ func (t *memberTable) mustYieldTo(other meta) bool {
 		}
 	}
 	if other.Started == oldest {
-		return t.self.BySlot // on a tie, the side with slot placement stops
+		return t.self.BySlot // on a tie, the cluster that has Config.BySlot set exits
 	}
 	return other.Started < oldest
 }
 
-// fatalPlacementConflict returns the refusal that forces this node to exit even if it is active (see mustYieldTo), or
-// nil.
+// fatalPlacementConflict returns an error if this node must exit, even if it is active, because it has met an older
+// cluster of the same name with a different Config.BySlot (see mustYieldTo). Otherwise it returns nil.
 func (t *memberTable) fatalPlacementConflict() *RefusedError {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 // A Verdict is the result of probing a member's peer port.
 type Verdict uint8
 
-// The verdicts.
+// The results of probing a member's peer port.
 const (
 	Unknown  Verdict = iota // nothing responds, but connections are not refused either
 	Alive                   // the expected incarnation responds
@@ -31,8 +31,8 @@ const (
 	authRetryInterval = 5 * time.Second
 	// joinerProbeTimeout is how long a joining node waits for another joining node to respond to probes.
 	joinerProbeTimeout = time.Second
-	// unreachableAfter is how long a listed member may fail probes before it is reported as unreachable. The member may
-	// just have stopped, and gossip needs up to three seconds to notice that.
+	// unreachableAfter is how long a member that gossip lists may fail probes before it is reported as unreachable. The
+	// member may just have stopped, and gossip needs up to three seconds to notice that.
 	unreachableAfter = 4 * time.Second
 )
 
@@ -55,8 +55,8 @@ type probeState struct {
 	lastProbe     time.Time
 	verdict       Verdict
 	resident      Resident // the node that responded at the member's address, which may be a different one
-	// revived is set if the member was dead and counted as stopped, but then reappeared in gossip. It is evidently
-	// running although its peer port refuses connections, so markGone ignores it.
+	// revived is set if gossip had declared the member dead and its process seemed to have exited, but it then
+	// reappeared in gossip. It is evidently running although its peer port refuses connections, so markGone ignores it.
 	revived bool
 }
 
@@ -174,7 +174,7 @@ func (t *memberTable) recordProbe(incarnation uint64, resident Resident, v Verdi
 // connect to it. The rest of this file detects and reports such nodes.
 
 // relistWindow is the time within which an unreachable member reappears after gossip has declared it dead. It reappears
-// because its own outgoing push/pulls still work.
+// because it can still connect to other nodes and announce itself.
 const relistWindow = 2 * pushPullInterval
 
 // isListed reports whether the member is live, or was declared dead so recently that it may yet reappear.

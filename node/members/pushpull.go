@@ -15,10 +15,10 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A push/pull joins two nodes into one cluster unless their cluster names differ, and many operators keep the default
-// name. Addresses are also reused: moments after a node has stopped, its address may belong to a node of another
-// cluster, or to another program that uses memberlist. So a node remembers which member it last saw at each address,
-// and probes that member's peer port before a push/pull:
+// A push/pull (memberlist's exchange of member lists) joins two nodes into one cluster unless their cluster names
+// differ, and many operators keep the default name. Addresses are also reused: moments after a node has stopped, its
+// address may belong to a node of another cluster, or to another program that uses memberlist. So a node remembers
+// which member it last saw at each address, and probes that member's peer port before a push/pull:
 //
 //	no member was seen at the address ───────────────────────> push/pull
 //	otherwise, Probe ─┬─ the same incarnation responds ──────> push/pull
@@ -28,11 +28,11 @@ import (
 //
 // Memberlist's own periodic push/pull is turned off, since it would not probe first.
 
-// pushPullInterval is roughly the time between periodic push/pulls in a cluster of up to 32 nodes.
+// pushPullInterval is roughly the time between periodic exchanges of member lists in a cluster of up to 32 nodes.
 const pushPullInterval = 5 * time.Second
 
-// antiEntropyLoop periodically runs a push/pull with one member, to repair the effects of lost gossip packets. It also
-// rechecks the members' peer ports.
+// antiEntropyLoop periodically exchanges member lists (a push/pull) with one member, to repair the effects of lost
+// gossip packets. It also rechecks the members' peer ports.
 func (m *Members) antiEntropyLoop(ctx context.Context) {
 	for {
 		living := m.table.liveAddrs()
@@ -60,7 +60,7 @@ func (m *Members) recheckPeerPorts(ctx context.Context) {
 	}
 }
 
-// pushPullWithAny tries the live members in turn until one push/pull succeeds.
+// pushPullWithAny tries to exchange member lists with one live member after another, until it succeeds.
 func (m *Members) pushPullWithAny(ctx context.Context) {
 	for addr := range m.table.liveAddrs() {
 		if m.pushPull(ctx, addr) == nil || ctx.Err() != nil {
@@ -110,9 +110,9 @@ func (t *memberTable) joinAddress(addr string, successor uint64) string {
 	return addr
 }
 
-// checkAddress decides whether a push/pull with the node at addr is safe, and returns an error if it is not. If another
-// incarnation of this cluster has taken over the address of a known member, it returns that incarnation's number. It
-// returns 0 if the member is still there, or if no member was ever seen at addr.
+// checkAddress returns an error if exchanging member lists with the node at addr might merge this cluster with another.
+// If another incarnation of this cluster has taken over the address of a known member, it returns that incarnation's
+// number. It returns 0 if the member is still there, or if no member was ever seen at addr.
 func (m *Members) checkAddress(ctx context.Context, addr string) (uint64, error) {
 	last, living, known := m.table.lastMemberAt(addr)
 	if !known {
@@ -174,13 +174,13 @@ type Origin struct {
 }
 
 const (
-	maxOriginEntries = 32              // the most seeds, and the most remembered incarnations, in an Origin
+	maxOriginEntries = 32              // the longest that Origin.Seeds and Origin.Remembered may be
 	discoveryTime    = 2 * time.Second // a node whose seeds are reachable has found its cluster within this time
 )
 
 func hashAddr(addr string) uint64 { return xxhash.Sum64String(addr) }
 
-// Origin returns the Origin of this node.
+// Origin describes how this node searched for its cluster, so that other nodes can tell whether it belongs to theirs.
 func (m *Members) Origin() Origin {
 	seeds, looking := m.seeds.addrHashes()
 	if m.table.hasDiscovered() {
@@ -216,7 +216,7 @@ func (r Resident) checkSameCluster(addr string, ours map[uint64]bool) error {
 	o := r.Origin
 	switch {
 	case o == nil:
-		return nil // an older release reports no Origin, and itself accepts any node
+		return nil // an older release does not report its seeds, and itself accepts any node
 	case o.Founder:
 		return nil
 	case o.Looking > 0 && o.Looking < discoveryTime, len(o.Seeds) == 0: // Seeds is empty until DNS resolves them
@@ -228,8 +228,8 @@ func (r Resident) checkSameCluster(addr string, ours map[uint64]bool) error {
 }
 
 // recordPushPull processes the member list that another node has sent in a push/pull. It rejects the list of another
-// cluster, records other incarnations with this node's id, and marks discovery as complete. Gossip packets cannot
-// complete discovery, because they omit members that are suspected to be dead.
+// cluster, records other incarnations with this node's id, and records that this node has found its cluster. Gossip
+// packets do not suffice for that, because they omit members that are suspected to be dead.
 func (t *memberTable) recordPushPull(nodes []*memberlist.Node) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -326,7 +326,8 @@ type refusedNode struct {
 	at          time.Time
 }
 
-// refusalTTL is how long push/pulls with a node of another cluster are skipped after it was refused.
+// refusalTTL is how long this node does not exchange member lists with a node that it has found to belong to another
+// cluster.
 const refusalTTL = time.Minute
 
 // cacheRefusal records that the incarnation at addr belongs to another cluster.

@@ -28,8 +28,8 @@ const (
 	stallThreshold = time.Second
 )
 
-// rejoinLoop keeps contacting the seeds and lost members, since memberlist never retries a node that it has declared
-// dead.
+// rejoinLoop keeps contacting the seeds and the members that seem to have failed, since memberlist never retries a node
+// that it has declared dead.
 func (m *Members) rejoinLoop(ctx context.Context) {
 	wait := joinRetryInterval
 	for {
@@ -53,16 +53,16 @@ func (m *Members) rejoinLoop(ctx context.Context) {
 		case <-time.After(pause):
 		}
 		stalled := time.Since(begin) > pause+stallThreshold
-		// Catch up after a stall. Also try another member if this node is joining and still lacks the shared data: the
-		// nodes that it has contacted so far may have been joining too.
+		// After this process was suspended, fetch the gossip that it has missed. Also try another member if this node
+		// is joining and still lacks the shared data: the nodes that it has contacted so far may have been joining too.
 		if stalled || m.syncer.needsSource() {
 			m.pushPullWithAny(ctx)
 		}
 	}
 }
 
-// contactMissing runs one round of push/pulls with the seeds and lost members that are not currently live members. It
-// reports whether another incarnation with this node's id may still be running.
+// contactMissing tries once to exchange member lists with the seeds and failed members that are not currently live
+// members. It reports whether another incarnation with this node's id may still be running.
 func (m *Members) contactMissing(ctx context.Context) (hasDuplicates bool) {
 	targets, resolved := m.chooseTargets(ctx)
 	m.table.beginRound()
@@ -88,13 +88,13 @@ func (m *Members) contactMissing(ctx context.Context) (hasDuplicates bool) {
 }
 
 // chooseTargets returns the gossip addresses to contact in this round, and whether all seeds were resolved. If they
-// were and there is nobody to contact, it marks discovery as complete.
+// were and there is nobody to contact, it ends the search for the cluster.
 func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved bool) {
 	targets, resolved = m.missingAddrs(ctx)
 	joining := m.table.state() == Joining
 	if joining && (!m.table.hasDiscovered() || len(m.table.duplicateIncarnations()) > 0) {
-		// Also contact members that are known from gossip. Their member lists complete discovery, and show when another
-		// incarnation with this node's id is gone.
+		// Also contact members that are known from gossip. Receiving their member lists ends the search for the
+		// cluster, and shows when another incarnation with this node's id is gone.
 		known := slices.Collect(maps.Keys(m.table.liveAddrs()))
 		rand.Shuffle(len(known), func(i, j int) { known[i], known[j] = known[j], known[i] })
 		targets = append(targets, known[:min(fanout, len(known))]...)
@@ -102,7 +102,7 @@ func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved
 	switch {
 	case len(targets) == 0 && resolved:
 		// Every seed is a live member or this node itself. An active node needs this step too, because DNS may list the
-		// node only after it has started isolated.
+		// node only after it has given up waiting for its seeds.
 		m.table.markDiscovered()
 	case !joining:
 		targets = sampleTargets(targets, len(m.table.liveAddrs())+1)
@@ -110,7 +110,7 @@ func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved
 	return targets, resolved
 }
 
-// A roundResult summarizes one round of push/pulls with seeds and lost members.
+// A roundResult summarizes one round of push/pulls (member list exchanges) with seeds and failed members.
 type roundResult struct {
 	succeeded       int    // number of successful push/pulls
 	reachedSelf     int    // number of push/pulls that arrived at this node's own gossip port
@@ -182,8 +182,8 @@ func (m *Members) handlePushPullError(addr string, err error) {
 	}
 }
 
-// missingAddrs returns the gossip addresses of the seeds, fallback seeds and lost members at which no live member is
-// known. It also reports whether all seeds were resolved.
+// missingAddrs returns the gossip addresses to contact because no live member is known there: those of seeds, of failed
+// members and, if the seeds fail, of members from before a restart. It also reports whether all seeds were resolved.
 func (m *Members) missingAddrs(ctx context.Context) (addrs []string, resolved bool) {
 	wanted := m.table.lostAddrs()
 	living := m.table.liveAddrs()
@@ -209,7 +209,7 @@ func (m *Members) missingAddrs(ctx context.Context) (addrs []string, resolved bo
 }
 
 // inParallel calls f for 0 to n-1, up to fanout calls at a time, and waits for all of them. If seeds were contacted in
-// sequence, a few timeouts would use up seedTimeout, and the node would start isolated.
+// sequence, a few timeouts would use up seedTimeout, and the node would form a cluster of its own.
 func inParallel(n int, f func(i int)) {
 	var calls errgroup.Group
 	calls.SetLimit(fanout)
@@ -253,7 +253,7 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 // A seedList holds the configured seeds, their resolved addresses and the result of the last attempt to contact each.
 type seedList struct {
 	startedAt  time.Time
-	remembered []Member // Config.Remembered, the candidates for fallbacks
+	remembered []Member // the members known before a restart, which may be tried if the seeds fail
 
 	mu        sync.Mutex // guards what follows
 	seeds     []*seed    // Start removes any seed that is this node's own address
@@ -367,9 +367,10 @@ func (s *seedList) failures() string {
 // numbers are unique. The node at a fallback address is therefore accepted only if it is the remembered incarnation, or
 // if both nodes remember a common incarnation.
 
-// chooseFallbacks selects the remembered members to try in addition to the seeds, and returns their addresses. They are
-// tried if a seed has failed to resolve, or if this node has had no contact with any node yet and one of its seeds is a
-// remembered member. If no seed is, the operator may have moved this node to another cluster on purpose.
+// chooseFallbacks selects which remembered members (those known before a restart) to try in addition to the seeds, and
+// returns their addresses. They are tried if a seed has failed to resolve, or if this node has had no contact with any
+// node yet and one of its seeds is a remembered member. If no seed is, the operator may have moved this node to another
+// cluster on purpose.
 func (s *seedList) chooseFallbacks(unresolved, noContactYet bool) (addrs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -386,7 +387,7 @@ func (s *seedList) chooseFallbacks(unresolved, noContactYet bool) (addrs []strin
 	return addrs
 }
 
-// fallbackAt returns the remembered member at addr, if it is currently used as a fallback seed.
+// fallbackAt returns the member that had addr before this node restarted, if it is currently tried in place of a seed.
 func (s *seedList) fallbackAt(addr string) (Member, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -460,8 +461,8 @@ func Peek(ctx context.Context, c Config) ([]Member, error) {
 	return collector.result(errors.Join(errs...))
 }
 
-// A peekDelegate collects the members from the push/pulls of Peek. It keeps memberlist from adding any node to its
-// list, even this one.
+// A peekDelegate collects the members that the seeds list in response to [Peek]. It keeps memberlist from adding any
+// node to its list, even this one.
 type peekDelegate struct {
 	self        meta
 	encodedMeta []byte // this node's metadata; seeds do not respond without it (see senderSniffer)

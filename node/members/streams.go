@@ -24,12 +24,13 @@ const (
 	maxLargeStreams        = 4 // each uses up to 60 MB, counting the garbage from growing its buffer
 	maxLargeStreamsPerAddr = 2
 
-	// smallStreamBytes is how much of an encrypted stream is read before it counts as large and needs a slot. That is
-	// enough for a push/pull of two hundred nodes.
+	// smallStreamBytes is how much of an encrypted stream is read before it counts against maxLargeStreams. That is
+	// enough for the member list of two hundred nodes.
 	smallStreamBytes = 64 << 10
 )
 
-// streamTimeout is the deadline for transferring a stream, and also the longest wait for a large-stream slot.
+// streamTimeout is the deadline for transferring a stream, and also the longest that a large one waits while
+// maxLargeStreams are being read.
 const streamTimeout = 2 * time.Second
 
 var errTooManyLargeStreams = errors.New("too many long streams at once")
@@ -152,7 +153,7 @@ type limitedConn struct {
 	source    *addrStreams
 	release   func()
 	bytesRead int
-	hasSlot   bool // the stream is large, and holds a slot of both the limiter and its source
+	hasSlot   bool // the stream is large, and has acquired the largeSlots semaphores of limiter and source
 	senderSniffer
 }
 

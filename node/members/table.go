@@ -19,8 +19,8 @@ import (
 type entry struct {
 	Member
 	rawMeta     string    // the member's encoded metadata, as received
-	unconfirmed bool      // the member reports that it started isolated and no peer has connected to it yet
-	started     int64     // see meta.Started
+	unconfirmed bool      // the member reports that it runs on its own, and no peer has connected to it yet
+	started     int64     // the member's start time in Unix milliseconds, or 0 if unknown
 	diedAt      time.Time // when gossip last declared the member dead; kept if the member comes back
 	goneAt      time.Time // when its peer port last refused connections, or responded as another incarnation
 	// missedUDPPings counts the consecutive gossip probes to which the member responded over TCP but not over UDP.
@@ -32,8 +32,8 @@ type entry struct {
 // memberlist's lock, so the table's own lock must only be held briefly.
 type memberTable struct {
 	changed          chan struct{} // signals Members.run that the table has changed; buffers one signal
-	requireAuth      bool          // Config.Proven
-	requireReachable bool          // Config.Reach
+	requireAuth      bool          // members must authenticate (Config.Proven)
+	requireReachable bool          // becoming active requires reaching another member (Config.Reach)
 
 	mu                sync.Mutex // guards what follows
 	self              meta
@@ -42,19 +42,19 @@ type memberTable struct {
 	addrHistory       map[string]addrRecord // the member last seen at each gossip address
 	refusal           error                 // why the most recently refused node cannot be in this cluster
 	refusedID         string                // id of the refused node; takeRefusal clears it
-	placementConflict *RefusedError         // see fatalPlacementConflict
+	placementConflict *RefusedError         // this node must exit, since an older cluster has another Config.BySlot
 	discovered        bool                  // this node has found its cluster, or has stopped waiting for it
 	isolated          bool                  // this node has seeds, but has reached none since it started
-	firstPushPull     time.Time             // when the first push/pull succeeded; zero until then
+	firstPushPull     time.Time             // when another node's member list was first accepted; zero until then
 	mayActivate       bool                  // checkActivation has allowed this node to become active
 	hadInboundConn    bool                  // another node has connected to this node's peer port
-	keyMismatchAddr   string                // a node that had different gossip keys in the last round, or ""
+	keyMismatchAddr   string                // a node that had other gossip keys when last contacted, or ""
 
 	// duplicates holds the other incarnations with this node's id that peers have listed in push/pulls. It supplements
 	// others, because gossip does not inform a joining node of members that are suspected to be dead, and those may
 	// still be running.
 	duplicates      map[uint64]Member
-	roundDuplicates map[uint64]Member // the duplicates listed in the current round of push/pulls
+	roundDuplicates map[uint64]Member // the part of duplicates that peers have listed since beginRound
 }
 
 func (t *memberTable) init(self meta) {
@@ -152,8 +152,8 @@ func (t *memberTable) selfMemberLocked() Member {
 }
 
 // view builds the current View, and deletes members that have been dead for longer than deadRetention. A dead
-// incarnation is listed only if its id has no live one, and then only the one that died last. While this node is
-// unconfirmed (it started isolated, and no peer has connected to it yet), it lists only itself.
+// incarnation is listed only if its id has no live one, and then only the one that died last. While this node runs on
+// its own and waits for a first connection from a peer (see [Members.Guest]), it lists only itself.
 func (t *memberTable) view() View {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -168,7 +168,7 @@ func (t *memberTable) view() View {
 		case e.State == Dead && time.Since(e.diedAt) > deadRetention:
 			delete(t.others, name)
 		case !e.everResponded && (e.unconfirmed || t.requireAuth):
-			// The member is hidden until its peer port has responded to a probe.
+			// The member is left out of the View until its peer port has responded to a probe.
 		case e.State != Dead:
 			living[e.ID] = true
 			v = append(v, e.Member)
@@ -352,7 +352,8 @@ func (d *admissionDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	t := (*memberTable)(d)
 	var refusal error
 	id, _, _ := strings.Cut(t.name(), "@")
-	// Keep checking after a refusal, since any of the nodes may be one that forces this node to stop (see mustYieldTo).
+	// Keep checking after an incompatible node, since a later node may show that this one has to exit over a different
+	// Config.BySlot (see mustYieldTo).
 	for _, n := range nodes {
 		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter.
 		if !isLive(n) {
@@ -390,7 +391,7 @@ func memberlistName(id string, incarnation uint64) string {
 func incarnationIn(name string) uint64 {
 	incarnation, err := strconv.ParseUint(name[strings.LastIndexByte(name, '@')+1:], 16, 64)
 	if err != nil {
-		return 0 // for example syncReceiverName
+		return 0 // a placeholder name, such as syncReceiverName
 	}
 	return incarnation
 }

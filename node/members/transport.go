@@ -105,8 +105,8 @@ const syncReceiverName = "told"
 // in the receiver's buffers.
 //
 // A receiver that cannot decrypt the message closes the connection too, but sends an error first, and Write fails. A
-// close without any response is no proof of delivery, though: an overloaded receiver or a relay may drop the connection
-// silently. The next push/pull repairs such a loss.
+// close without any response is no proof of delivery, though: an overloaded receiver, or a member that forwards the
+// connection, may drop it silently. The next periodic state exchange repairs such a loss.
 type closeAckConn struct{ net.Conn }
 
 var errRejected = errors.New("the member rejected the message, probably because its gossip keys differ")
@@ -415,7 +415,7 @@ func (c *addressedConn) Read(buf []byte) (int, error) {
 	return n, err
 }
 
-// A Relay carries gossip to members whose gossip port this node cannot reach.
+// A Relay forwards gossip through other members to those whose gossip port this node cannot reach directly.
 type Relay interface {
 	// DialGossip connects to the gossip port of an incarnation (boot), directly or through other members.
 	DialGossip(ctx context.Context, boot uint64, addr string) (net.Conn, error)
@@ -424,12 +424,14 @@ type Relay interface {
 	RelayPacket(boot uint64, packet []byte) bool
 	// Gossip returns the packets and streams that other members have relayed to this node.
 	Gossip() (packets <-chan []byte, streams <-chan net.Conn)
-	// Rerouted returns a channel that receives a member's gossip address when RelayPacket starts relaying to it.
+	// Rerouted returns a channel that receives a member's gossip address when RelayPacket starts sending its packets
+	// through other members.
 	Rerouted() <-chan string
 }
 
-// pushPullWithRerouted runs a push/pull with each member as soon as its packets start being relayed. Earlier packets to
-// it were lost, so it may not know that it is suspected, and it must refute that before it is declared dead.
+// pushPullWithRerouted exchanges member lists with a member as soon as packets to it start going through other members.
+// Earlier packets to it were lost, so it may not know that it is suspected of having failed, and it must refute that
+// before it is declared dead.
 func (m *Members) pushPullWithRerouted(ctx context.Context) {
 	for {
 		select {
@@ -442,8 +444,8 @@ func (m *Members) pushPullWithRerouted(ctx context.Context) {
 	}
 }
 
-// relayTransport sends and receives gossip through a Relay as well as directly. It sits directly above the sockets, so
-// relayed gossip gets the same encryption, headers and stream limits as direct gossip.
+// relayTransport sends and receives gossip through other members (see [Relay]) as well as directly. It sits directly
+// above the sockets, so relayed gossip gets the same encryption, headers and stream limits as direct gossip.
 type relayTransport struct {
 	memberlist.NodeAwareTransport
 	relay    Relay
@@ -511,7 +513,7 @@ func (r *relayTransport) DialAddressTimeout(to memberlist.Address, timeout time.
 		last, _, _ := r.table.lastMemberAt(to.Addr)
 		incarnation = last.Boot
 	}
-	if incarnation == 0 { // a seed that is not a known member yet, so it cannot be reached through the relay
+	if incarnation == 0 { // an unknown seed: other members can forward only to a known incarnation, so dial directly
 		return r.NodeAwareTransport.DialAddressTimeout(to, timeout)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
