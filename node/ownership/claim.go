@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// A claim is this node's request to all other members for their consent to own some partitions.
+// A claim is how this node takes over partitions that have no running owner: it asks all other members to vote.
 type claim struct {
 	number    uint64
 	parts     []int
 	sentAt    map[uint64]time.Duration   // when the request was last sent, by boot ID
 	verdicts  map[uint64]map[int]Verdict // the votes received, by boot ID and partition
 	decided   bool
-	decidedAt time.Duration // when all votes were in, and the fetch of replicas began
+	decidedAt time.Duration // when all votes were in, and fetching newer replicas from other nodes began
 }
 
-// shouldClaim reports whether this node should claim a partition now. After liveOwnerClaimDelay it does so even if the
-// last known owner is online: that owner may have handed the partition over to a node that is now offline, which the
-// responses will reveal.
+// shouldClaim reports whether this node should now ask the other members to let it take over a partition. After
+// liveOwnerClaimDelay it does so even if the last known owner is running: that owner may have handed the partition over
+// to a node that has since failed, which the responses will reveal.
 func (m *Machine) shouldClaim(i int) bool {
 	p := &m.parts[i]
 	if p.role != None || !m.mayClaim(i) || m.now < p.retryAt {
@@ -29,14 +29,15 @@ func (m *Machine) shouldClaim(i int) bool {
 	return m.now-p.waitingSince >= liveOwnerClaimDelay
 }
 
-// mayClaim reports whether this node is entitled to claim a partition: it is the intended owner, or the last known
+// mayClaim reports whether this node is entitled to take over a partition: it is the intended owner, or the last known
 // owner. It can be the last known owner without owning the partition if a handover to it was lost. The other nodes then
-// believe that it is the owner, and reject claims from anyone else.
+// believe that it is the owner, and vote against a takeover by anyone else.
 func (m *Machine) mayClaim(i int) bool {
 	return m.intendedOwner(i) == m.self.Boot || m.parts[i].latest.Boot == m.self.Boot
 }
 
-// advanceClaims starts a claim for the partitions that need an owner, and advances the claims in progress.
+// advanceClaims starts a [claim], a vote on taking over the partitions that need an owner, and advances those in
+// progress.
 func (m *Machine) advanceClaims() {
 	hasPlacement := !m.placementStale && m.intendedOwners != nil
 	mayDecide := !m.stalled && !m.belowMin && m.self.State == Active
@@ -68,7 +69,8 @@ func (m *Machine) advanceClaims() {
 	})
 }
 
-// advanceClaim sends a claim to the members that have not voted on it, and concludes it once all have.
+// advanceClaim sends this node's request to take over partitions to the members that have not voted on it, and
+// evaluates the votes once all are in.
 func (m *Machine) advanceClaim(c *claim) {
 	if c.decided {
 		m.checkFetches(c)
@@ -93,10 +95,10 @@ func (m *Machine) advanceClaim(c *claim) {
 	}
 }
 
-// ownsNothing reports whether a member cannot own a partition, so that a claim needs no vote from it. That is true if
-// it is offline, or if it reports that it is still joining and this node has no stream to it. A joining member cannot
-// become active before this node reaches it. With a wrong address or a firewall that never happens, so claims must not
-// wait for it.
+// ownsNothing reports whether a member cannot own a partition, so that taking one over needs no vote from it. That is
+// true if it has failed or left, or if it reports that it is still joining and this node has no stream to it. A joining
+// member cannot become active before this node reaches it. With a wrong address or a firewall that never happens, so
+// votes must not wait for it.
 func (x *member) ownsNothing() bool {
 	unreachableJoiner := x.inbound && !x.outbound && x.State == Joining
 	return x.offline || unreachableJoiner
@@ -112,15 +114,16 @@ func (m *Machine) claimParts(c *claim) []Holding {
 	return parts
 }
 
-// resendClaims schedules all open claims to be sent to a member again, because it has a new stream.
+// resendClaims schedules all open requests to take over partitions to be sent to a member again, because it has
+// reconnected.
 func (m *Machine) resendClaims(boot uint64) {
 	for _, c := range m.claims {
 		delete(c.sentAt, boot)
 	}
 }
 
-// concludeClaim evaluates a claim on which all members have voted. For each partition, this node becomes the owner,
-// first fetches a better replica from another node, or aborts the claim.
+// concludeClaim evaluates a request to take over partitions once all members have voted on it. For each partition, this
+// node becomes the owner, first fetches a better replica from another node, or gives up for now.
 func (m *Machine) concludeClaim(c *claim) {
 	c.decided, c.decidedAt = true, m.now
 	fetches := map[uint64][]int{}
@@ -165,9 +168,9 @@ func (m *Machine) concludeClaim(c *claim) {
 	}
 }
 
-// checkFetches aborts the claim of partitions whose replica will not arrive: its source is disconnected, or has sent
-// nothing for fetchTimeout. The timeout applies to each chunk, since a deadline for the whole fetch would restart it
-// forever on a slow link.
+// checkFetches aborts the takeover of partitions whose replica will not arrive: the node sending it is disconnected, or
+// has sent nothing for fetchTimeout. The timeout applies to each chunk, since a deadline for the whole fetch would
+// restart it forever on a slow link.
 func (m *Machine) checkFetches(c *claim) {
 	for _, i := range c.parts {
 		p := &m.parts[i]
@@ -182,7 +185,7 @@ func (m *Machine) checkFetches(c *claim) {
 	}
 }
 
-// abandonFetches aborts the claim of partitions that wait for a replica from a member whose stream has ended. The
+// abandonFetches aborts the takeover of partitions that wait for a replica from a member whose stream has ended. The
 // request or the replica may have been lost with that stream.
 func (m *Machine) abandonFetches(boot uint64) {
 	for i := range m.parts {
@@ -192,8 +195,9 @@ func (m *Machine) abandonFetches(boot uint64) {
 	}
 }
 
-// Exporting records that a chunk of a fetched replica, or of a stash to merge, has arrived from a member. The member
-// sends both through one queue, so either counts as progress for the claims that wait for its replicas.
+// Exporting records that a chunk of buckets has arrived from a member: of a replica that this node has requested, or of
+// usage to merge. The member sends both through one queue, so either restarts the timeout of takeovers that wait for
+// its replicas.
 func (m *Machine) Exporting(now time.Duration, from uint64) {
 	m.now = max(m.now, now)
 	if x := m.members[from]; x != nil {
@@ -201,9 +205,9 @@ func (m *Machine) Exporting(now time.Duration, from uint64) {
 	}
 }
 
-// completeClaim makes this node the owner of a partition that it has claimed. The partition's history may fork here: if
-// the last owner may still be deciding checks, or if a node that has yet to restart may have a newer replica on disk.
-// Their usage is merged later: see docs/internals/merging.md.
+// completeClaim makes this node the owner of a partition after all members have agreed. The partition's buckets may
+// diverge from another node's here: if the last owner may still be deciding checks, or if a node that has yet to
+// restart may have a newer replica on disk. Their usage is merged later: see docs/internals/merging.md.
 func (m *Machine) completeClaim(i int) {
 	p := &m.parts[i]
 	x := m.members[p.latest.Boot]
@@ -228,8 +232,8 @@ func (m *Machine) completeClaim(i int) {
 	m.reconcile(i)
 }
 
-// abortClaim ends the claim of a partition without success. It is retried after a short random delay, so that two nodes
-// do not keep colliding.
+// abortClaim ends this node's attempt to take over a partition. It is retried after a short random delay, so that two
+// nodes do not keep colliding.
 func (m *Machine) abortClaim(i int) {
 	p := &m.parts[i]
 	p.role = None
@@ -242,8 +246,8 @@ func (m *Machine) abortClaim(i int) {
 	m.updateRoute(i)
 }
 
-// handleClaim votes on another node's claim. If this node is claiming the same partition, the node with the smaller
-// boot ID has priority.
+// handleClaim votes on another node's request to take over partitions. If this node wants the same partition, the node
+// with the smaller boot ID has priority.
 func (m *Machine) handleClaim(from *member, a Ask) {
 	response := Answer{Claim: a.Claim, Members: m.memberList()}
 	for _, h := range a.Parts {
@@ -283,7 +287,7 @@ func (m *Machine) handleClaimResponse(from *member, a Answer) {
 	m.advanceClaims()
 }
 
-// handleFetch sends the replicas that another node has requested for its claim.
+// handleFetch sends the replicas that another node has requested because it takes over their partitions.
 func (m *Machine) handleFetch(from *member, f Fetch) {
 	if f.Claim == Recall {
 		m.handleRecall(f.Parts)
@@ -296,14 +300,16 @@ func (m *Machine) handleFetch(from *member, f Fetch) {
 	}
 }
 
-// TakesFetched reports whether the claim with this number is waiting for the replica of partition i from a member.
+// TakesFetched reports whether the takeover attempt with the number claim is waiting for the replica of partition i
+// from a member.
 func (m *Machine) TakesFetched(from uint64, i int, claim uint64) bool {
 	p := &m.parts[i]
 	isCurrentClaim := p.role == Claiming && p.claim != nil && p.claim.number == claim
 	return m.Hears(from) && isCurrentClaim && p.fetchFrom == from
 }
 
-// Fetched records that a replica for which a claim was waiting has arrived in full. This node then owns the partition.
+// Fetched records that a replica that this node needed to take over a partition has arrived in full. This node then
+// owns the partition.
 func (m *Machine) Fetched(from uint64, i int, claim uint64) []Effect {
 	if m.TakesFetched(from, i, claim) {
 		m.completeClaim(i)

@@ -8,8 +8,8 @@ const (
 	None     Role = iota // another node is the owner, or there is no owner
 	Claiming             // this node has requested all other members' consent to own the partition
 	Holds                // this node is the owner, and decides checks
-	Frozen               // this node is the owner, but is handing over or waiting to merge another owner's usage
-	Paused               // this node was the owner when it stalled or fell below Config.MinNodes
+	Frozen               // this node is the owner, but checks wait for a handover, or a merge of another owner's usage
+	Paused               // this node was the owner, but checks wait: its process stalled, or it reaches too few nodes
 )
 
 func (r Role) String() string {
@@ -24,13 +24,13 @@ type Cause uint8
 
 // The causes of a role change.
 const (
-	Claimed  Cause = iota + 1 // the partition had no owner, or its owner is offline
+	Claimed  Cause = iota + 1 // this node has taken over a partition that had no owner, or whose owner failed or left
 	Received                  // this node has accepted a handover
-	Resumed                   // this node decides again after a refused handover, a merge or a pause
-	Offered                   // this node has frozen the partition for a handover or a merge
+	Resumed                   // this node decides checks again after a refused handover, a merge of usage or a stall
+	Offered                   // this node makes checks wait during a handover, or a merge of another owner's usage
 	Given                     // the next owner has accepted the handover
 	Yielded                   // this node has stepped down for an owner with a newer epoch
-	Halted                    // this process has stalled or fallen below Config.MinNodes
+	Halted                    // this process has stalled, or reaches fewer than Config.MinNodes nodes
 )
 
 // An Effect is an action that the caller has to carry out after an event. Effects must be carried out in order.
@@ -44,7 +44,8 @@ type Send struct {
 }
 
 // SetRole changes how the buckets of a partition are used: they decide checks (Holds), make checks wait (Frozen,
-// Paused), or are a replica (None). It is not emitted for Claiming, which does not affect the buckets.
+// Paused), or are a replica (None). It is not emitted for [Claiming], since a pending vote on ownership does not affect
+// the buckets.
 type SetRole struct {
 	Partition int
 	Role      Role
@@ -79,25 +80,28 @@ type Stash struct{ Partition int }
 // replaced. It is a precaution: unlike with Stash, the owner probably has all of that usage already.
 type Retire struct{ Partition int }
 
-// MergeStash merges the stashed buckets of a partition into this node's own buckets.
+// MergeStash merges the buckets of a partition that were set aside (see [Stash]) into this node's own buckets.
 type MergeStash struct{ Partition int }
 
-// Unstash drops the stashed buckets of a partition, since the owner has had time to replicate and save them.
+// Unstash drops the buckets of a partition that were set aside for the owner to merge (see [Stash]), since the owner
+// has had time to replicate and save them.
 type Unstash struct{ Partition int }
 
-// Export sends this node's replica of a partition to a node that claims it. If Merge is true, it sends the stashed
-// buckets to the owner instead, and the caller calls Delivered once the owner has processed them.
+// Export sends this node's replica of a partition to a node that is taking the partition over. If Merge is true, it
+// instead sends the owner the buckets set aside for merging (see [Stash]), and the caller calls Delivered once the
+// owner has processed them.
 type Export struct {
 	To        uint64
 	Partition int
 	Epoch     Epoch
 	Seq       uint64
-	Number    uint64 // number of the claim; with Merge, the number to pass to Delivered
+	Number    uint64 // the receiver's Fetch.Claim; with Merge, the number to pass to Delivered
 	Merge     bool
 }
 
-// Snapshot reports that the history of a partition may have forked: this node has claimed it from an owner that stopped
-// responding and may still be deciding checks. The caller records the partition for RecallFrom.
+// Snapshot reports that another node may have usage of a partition that this node lacks: this node has taken it over
+// from an owner that stopped responding and may still be deciding checks, or before all nodes were back from a restart.
+// The caller records the partition for [RecallFrom].
 type Snapshot struct {
 	Partition int
 	Silent    Epoch // the epoch of the unresponsive owner
@@ -107,8 +111,9 @@ type Snapshot struct {
 // owner. If that node comes back, the missing usage is merged.
 type Lose struct{ Owner uint64 }
 
-// RecallFrom requests the replicas of forked partitions (see Snapshot) from a member that has just been connected. Only
-// nodes of older releases wait for this request; newer ones send such replicas on their own.
+// RecallFrom asks a member that has just been connected for its replicas of the partitions that this node took over in
+// its absence (see [Snapshot]), to merge their usage. Only nodes of older releases wait for this request; newer ones
+// send such replicas on their own.
 type RecallFrom struct{ Boot uint64 }
 
 // Route directs the checks of a partition to the member with the boot ID To. 0 means no node.
@@ -124,7 +129,7 @@ type Dial struct{}
 // Cut closes the inbound stream from a member. Anything that still arrives on it must be ignored.
 type Cut struct{ From uint64 }
 
-// Reset closes all streams, because this process has stalled.
+// Reset closes all streams to and from other nodes, because this process has stalled and they may consider it failed.
 type Reset struct{}
 
 // Activate announces to the cluster that this node is active.

@@ -10,7 +10,7 @@ func (m *Machine) Leave(now time.Duration) []Effect {
 		m.self.State = Leaving
 		for i := range m.parts {
 			if m.parts[i].role == Claiming {
-				m.abortClaim(i) // an open claim would block the claims of other nodes
+				m.abortClaim(i) // a pending takeover by this node would block those of other nodes
 			}
 		}
 		m.placementStale = true
@@ -77,7 +77,7 @@ func (m *Machine) AllStop() bool {
 	return m.self.State >= Leaving && len(m.placed) == 0 && !m.joinersExist()
 }
 
-// joinersExist reports whether a node is about to become active.
+// joinersExist reports whether another node is joining, and so is about to become active.
 func (m *Machine) joinersExist() bool {
 	for _, x := range m.members {
 		if x.State == Joining && !x.offline {
@@ -87,9 +87,9 @@ func (m *Machine) joinersExist() bool {
 	return false
 }
 
-// networkSides splits the cluster as a network partition would. lostIDs are the active members that are offline and may
-// still be running. ownSide counts this node, and the members that have sent it a message since the last message from
-// any lost member.
+// networkSides estimates the two sides of a possible network partition. lostIDs are the active members that seem to
+// have failed, but may still be running. ownSide counts this node, and the members that have sent it a message since
+// the last message from any lost member.
 func (m *Machine) networkSides() (lostIDs []string, ownSide int) {
 	newestByID := map[string]*member{} // the most recently seen incarnation of each node
 	for _, x := range m.members {

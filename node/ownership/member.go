@@ -10,26 +10,26 @@ import (
 type member struct {
 	Member
 	lastSeen    time.Duration // when its last message arrived, or when this node first learned of it
-	journalSeq  uint64        // sequence number of the last change applied from its journal
+	journalSeq  uint64        // sequence number of the last bucket change replicated from it
 	inbound     bool          // its stream to this node is open, and its Hello has arrived
 	outbound    bool          // this node's stream to it is open
 	gossipAlive bool          // gossip lists it as alive
 	gossipDead  bool          // gossip has listed it as alive before, and no longer does
 	gone        bool          // its peer port refuses connections, or another incarnation responds there
 	offline     bool          // this node considers it failed or departed, so it owns nothing: see checkOffline
-	timedOut    bool          // it is offline only because of a timeout, so it may still be deciding checks
+	timedOut    bool          // it counts as failed only because of a timeout, so it may still be deciding checks
 
-	drained bool // its Goodbye said that it had handed everything over
+	drained bool // it has shut down after handing over all its partitions and usage
 
 	zone           string        // the member's zone; "" if it has none, or gossip has not listed it yet
 	lowMemory      bool          // it has too little memory for more replicas
 	lastExportAt   time.Duration // when it last sent a chunk of a fetched replica or of buckets to merge
-	ackValidUntil  time.Duration // its last acknowledgement counts towards Config.MinNodes until then
-	confirmedRound uint64        // the last round of confirmMinNodes that it has confirmed
+	ackValidUntil  time.Duration // until then it counts as receiving from this node, for Config.MinNodes
+	confirmedRound uint64        // the last round of confirmMinNodes in which it responded with a matching view
 
 	// isWithheld compares these times to detect an owner that will never hand a partition over.
 	lastProgressAt time.Duration // when it last completed a replica on this node, or offered a handover
-	lastVerdictAt  time.Duration // when it last voted on a claim of this node
+	lastVerdictAt  time.Duration // when it last voted on this node's request to take over partitions
 
 	// By partition, the epochs of the newest handovers from this member that this node has accepted and refused.
 	accepted, refused map[int]Epoch
@@ -207,13 +207,13 @@ func (m *Machine) checkOffline(x *member) {
 	if !x.inbound && (x.gone || x.State == Left || timedOut) {
 		x.offline, x.timedOut = true, !x.gone && x.State != Left
 		m.handleOffline(x)
-		m.confirmRound = 0 // members that have confirmed MinNodes may still reach this member, so start over
+		m.confirmRound = 0 // restart confirmMinNodes: those that have responded may still reach this member
 		m.placementStale = true
 		m.emit(Dial{})
 	}
 }
 
-// pruneMembers removes members that have been offline for so long that no other node names them any more.
+// pruneMembers removes members that failed or left so long ago that no other node names them any more.
 func (m *Machine) pruneMembers() {
 	for i := len(m.sortedBoots) - 1; i >= 0; i-- {
 		x := m.members[m.sortedBoots[i]]
@@ -225,9 +225,10 @@ func (m *Machine) pruneMembers() {
 	}
 }
 
-// isOwnerOffline reports whether the owner in an epoch is offline, and so no longer owns anything. An unknown member
-// counts as offline, since every message that names an epoch also lists the members that its sender knows. The result
-// is also true for this node's own epochs: only the role says whether this node owns a partition.
+// isOwnerOffline reports whether the owner in an epoch counts as failed or departed (offline), and so no longer owns
+// anything. An unknown member counts as offline, since every message that names an epoch also lists the members that
+// its sender knows. The result is also true for this node's own epochs: only the role says whether this node owns a
+// partition.
 func (m *Machine) isOwnerOffline(e Epoch) bool {
 	if e.Boot == m.self.Boot {
 		return true
@@ -236,18 +237,19 @@ func (m *Machine) isOwnerOffline(e Epoch) bool {
 	return x == nil || x.offline
 }
 
-// hasNewerOwner reports whether this node knows of an epoch after e whose owner is another node that is online.
+// hasNewerOwner reports whether this node knows of an epoch after e whose owner is another node that has not failed or
+// left.
 func (m *Machine) hasNewerOwner(p *partition, e Epoch) bool {
 	return p.latest.After(e) && !m.isOwnerOffline(p.latest)
 }
 
-// canSendTo reports whether a member is online, and the stream to it is open.
+// canSendTo reports whether a member has not failed or left, and the stream to it is open.
 func (m *Machine) canSendTo(boot uint64) bool {
 	x := m.members[boot]
 	return x != nil && !x.offline && x.outbound
 }
 
-// allSentHello reports whether every member that is not offline has sent its Hello.
+// allSentHello reports whether every member that has not failed or left has opened a stream and sent its [Hello].
 func (m *Machine) allSentHello() bool {
 	for _, x := range m.members {
 		if !x.offline && !x.inbound {
@@ -316,7 +318,7 @@ func (m *Machine) Unheard() (ids []string) {
 	return ids
 }
 
-// memberList returns this node, followed by all members that are not offline.
+// memberList returns this node, followed by all members that have not failed or left.
 func (m *Machine) memberList() []Member {
 	list := []Member{m.self}
 	for _, boot := range m.sortedBoots {

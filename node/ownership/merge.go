@@ -23,9 +23,9 @@ func (m *Machine) extendStashExpiry(p *partition) {
 	}
 }
 
-// retireReplica copies the local replica of a partition into the stash, because it is about to be dropped or replaced.
-// It does so even if the owner seems to have all of that usage: the owner may have failed unnoticed, and this node may
-// write its next snapshot before the owner does.
+// retireReplica sets a copy of the local replica of a partition aside (see [Retire]), because it is about to be dropped
+// or replaced. It does so even if the owner seems to have all of that usage: the owner may have failed unnoticed, and
+// this node may save its buckets to disk before the owner does.
 func (m *Machine) retireReplica(i int) {
 	if p := &m.parts[i]; p.hasReplica() {
 		p.stashPending, p.mayBeAhead = p.stashPending || p.mayBeAhead, false
@@ -45,20 +45,21 @@ func (m *Machine) Replacing(from uint64, i int, e Epoch) []Effect {
 	return nil
 }
 
-// handleOffline finds usage that may have been lost with a member that has gone offline. It marks the replicas that may
-// now be ahead of their owner, and schedules recently delivered stashes to be sent again.
+// handleOffline finds usage that may have been lost with a member that has failed or left. It marks the replicas that
+// may now have usage that their owner lacks. Buckets that were recently sent to an owner for merging are scheduled to
+// be sent again.
 func (m *Machine) handleOffline(x *member) {
 	m.lastOfflineAt = m.now
 	for i := range m.parts {
 		p := &m.parts[i]
 		if p.contested && p.latest.Boot == x.Boot {
-			// The contesting owner must learn of the newest epoch and move past it, or replicas would ignore its
-			// changes.
+			// The newest owner is gone, and an older one may still be deciding checks. That one must learn of the
+			// newest epoch and move past it, or replicas would ignore its changes.
 			p.contested, m.helloPending = false, true
 		}
 		current := p.source == p.latest.Boot && !m.isOwnerOffline(p.latest)
-		// A leaving node keeps outdated replicas only to save them to disk. If the member has handed everything over,
-		// delivering them all would be wasted work.
+		// A leaving node keeps outdated replicas only to save them to disk. If the departed member had handed
+		// everything over, no usage was lost, and sending those replicas to their owners would be wasted work.
 		harmless := x.drained && m.self.State >= Leaving
 		if p.hasReplica() && !current && !harmless {
 			p.mayBeAhead = true
@@ -70,13 +71,13 @@ func (m *Machine) handleOffline(x *member) {
 	}
 }
 
-// unrequestedTimeout is how long after a failure a replica that may be ahead of its owner waits for the owner to
-// replace or drop it. After that, stashUnrequested sends it.
+// unrequestedTimeout is how long after a failure a replica that may have usage that its owner lacks waits for the owner
+// to replace or drop it. After that, it is sent to the owner for merging.
 const unrequestedTimeout = 3 * time.Second
 
-// stashUnrequested queues a replica for merging if it may be ahead of its owner, and the owner has neither replaced nor
-// dropped it in time. The owner may have sent its Drop before this node noticed a failure, and would otherwise never
-// get that usage.
+// stashUnrequested queues a replica to be sent to the owner for merging if it may have usage that the owner lacks, and
+// the owner has neither replaced nor dropped it in time. The owner may have sent its Drop before this node noticed a
+// failure, and would otherwise never get that usage.
 func (m *Machine) stashUnrequested(i int) {
 	p := &m.parts[i]
 	isOverdue := m.now-max(m.lastOfflineAt, p.waitingSince) > unrequestedTimeout
@@ -86,14 +87,15 @@ func (m *Machine) stashUnrequested(i int) {
 	}
 }
 
-// stashForOwner copies a replica that may be ahead of its owner into the stash, to be sent to the owner for merging.
+// stashForOwner sets aside a copy of a replica that may have usage that the owner lacks, to be sent to it for merging.
 func (m *Machine) stashForOwner(i int) {
 	m.parts[i].mayBeAhead, m.parts[i].stashPending = false, true
 	m.emit(Stash{i})
 }
 
-// expireStash drops a delivered stash once its retention has ended. It first waits until every online member has sent a
-// message after that time, which proves that none has failed with the merged usage.
+// expireStash drops the buckets that were set aside and sent to the owner for merging, once their retention has ended.
+// It first waits until every running member has sent a message after that time, which proves that none has failed with
+// the merged usage.
 func (m *Machine) expireStash(i int) {
 	p := &m.parts[i]
 	if p.stashExpiry == 0 || m.now < p.stashExpiry || p.hasStash() {
@@ -115,11 +117,12 @@ func (p *partition) hasStash() bool { return p.stashPending || p.stashSentTo != 
 // HasStash reports whether this node has set buckets of a partition aside that the owner may not have merged yet.
 func (m *Machine) HasStash(i int) bool { return m.parts[i].hasStash() }
 
-// resendStash schedules a stash that is in flight to be sent again, since it may have been lost.
+// resendStash schedules buckets that are on their way to the owner for merging to be sent again, since they may have
+// been lost.
 func (p *partition) resendStash() { p.stashPending, p.stashSentTo = p.hasStash(), 0 }
 
-// Stashed records that another node has sent buckets for merging, and that the caller has added them to this node's
-// stash because this node does not own the partition. They are passed on to the owner.
+// Stashed records that another node has sent buckets for merging, and that the caller has set them aside (see [Stash])
+// because this node does not own the partition. They are passed on to the owner.
 func (m *Machine) Stashed(i int) []Effect {
 	m.parts[i].stashPending = true
 	m.mergeStashIntoReplica(i)
@@ -127,7 +130,8 @@ func (m *Machine) Stashed(i int) []Effect {
 	return m.finish()
 }
 
-// Delivered records that the receiver has processed the buckets of the Export with Merge and this Number.
+// Delivered records that another node has processed the buckets that this node sent it for merging. number is the
+// Number of that [Export].
 func (m *Machine) Delivered(i int, number uint64) []Effect {
 	if p := &m.parts[i]; p.stashSentTo != 0 && p.stashNumber == number {
 		p.stashSentTo = 0
@@ -137,12 +141,13 @@ func (m *Machine) Delivered(i int, number uint64) []Effect {
 	return m.finish()
 }
 
-// sendStash sends the stashed buckets of a partition to its owner, or merges them locally if this node is the owner.
+// sendStash sends the buckets that were set aside for merging (see [Stash]) to the partition's owner, or merges them
+// locally if this node is the owner.
 func (m *Machine) sendStash(i int) {
 	p := &m.parts[i]
 	to := p.latest.Boot
 	if x := m.members[to]; m.belowMin && x != nil && x.State >= Leaving {
-		to = 0 // a leaving owner may have given the partition up, and would send the stash back
+		to = 0 // a leaving owner may have given the partition up, and would send the buckets back
 	}
 	if m.leavingBelowMin() && !m.canSendTo(to) {
 		to = m.intendedOwner(i)
@@ -180,8 +185,8 @@ func (m *Machine) TakesMerge(from uint64, i int) bool {
 	return m.Hears(from) && (p.role == Holds || p.awaitsMerge() || pausedBelowMin)
 }
 
-// stepDown gives up a partition in favour of an owner with a newer epoch. This node's buckets go into the stash, so
-// that the new owner merges their usage.
+// stepDown gives up a partition in favour of an owner with a newer epoch. This node's buckets are set aside and sent to
+// the new owner, which merges their usage.
 func (m *Machine) stepDown(i int, to Epoch) {
 	p := &m.parts[i]
 	ownEpoch := p.epoch
@@ -196,7 +201,7 @@ func (m *Machine) stepDown(i int, to Epoch) {
 }
 
 // assertOwnership informs a member that owns a partition in an older epoch that this node has a newer one. This node
-// then freezes the partition for up to mergeTimeout, until it has merged that member's usage.
+// then makes the partition's checks wait for up to mergeTimeout, until it has merged that member's usage.
 func (m *Machine) assertOwnership(i int, x *member) {
 	p := &m.parts[i]
 	m.send(x.Boot, Announce{Members: m.memberList(), Held: []Holding{{i, p.epoch}}})
@@ -204,7 +209,7 @@ func (m *Machine) assertOwnership(i int, x *member) {
 		m.setRole(i, Frozen, p.epoch, Offered)
 		p.mergeDeadline = m.now + mergeTimeout
 	} else if p.role == Paused && m.belowMin {
-		p.mergeDeadline = m.now + mergeTimeout // unpause keeps the partition frozen until then
+		p.mergeDeadline = m.now + mergeTimeout // checks wait for that member's usage until then, even after unpause
 	}
 }
 

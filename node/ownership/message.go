@@ -20,12 +20,13 @@ func (e Epoch) Compare(f Epoch) int {
 // After reports whether e is newer than f.
 func (e Epoch) After(f Epoch) bool { return e.Compare(f) > 0 }
 
-// afterClaim and afterHandover return the next epoch for a new owner. Claims have even counters and handovers odd ones,
-// so a node that claims a partition while it is being handed over to it cannot get the same epoch both ways.
+// afterClaim and afterHandover return the next epoch for a new owner. Takeovers by vote (claims) have even counters and
+// handovers odd ones, so a node that takes over a partition while it is being handed over to it cannot get the same
+// epoch both ways.
 func (e Epoch) afterClaim(boot uint64) Epoch    { return Epoch{(e.Counter | 1) + 1, boot} }
 func (e Epoch) afterHandover(boot uint64) Epoch { return Epoch{(e.Counter + 1) | 1, boot} }
 
-// isHandover reports whether the epoch began with a handover rather than a claim.
+// isHandover reports whether the epoch began with a handover from the former owner, rather than a takeover by vote.
 func (e Epoch) isHandover() bool { return e.Counter%2 == 1 }
 
 func newest(e, f Epoch) Epoch {
@@ -45,7 +46,7 @@ const (
 	Joining State = iota // gets no partitions yet
 	Active               // gets partitions
 	Leaving              // hands its partitions over, and accepts no new ones
-	Left                 // has sent Goodbye
+	Left                 // has shut down, and announced that with a Goodbye message
 )
 
 func (s State) String() string {
@@ -73,7 +74,8 @@ type Version struct {
 	Seq      uint64 // sequence number of the last change received from that owner
 }
 
-// ownerSeq is the Seq of buckets that an owner has kept from its own term. They include every change of that epoch.
+// ownerSeq is the Version.Seq of buckets that a node has kept from when it was the owner. They include every change of
+// that epoch.
 const ownerSeq = 1<<64 - 1
 
 // Compare orders versions from worst to best. A complete replica beats an incomplete one. Ties are broken by epoch,
@@ -94,7 +96,7 @@ type Message interface{ message() }
 
 // Hello is the first message on every stream. It has the sender's whole view of members and partitions.
 type Hello struct {
-	Members []Member  // the sender first, then the members that it does not consider offline
+	Members []Member  // the sender first, then the members that it does not consider failed or departed
 	Held    []Holding // the partitions that the sender owns
 	Last    []Epoch   // by partition, the newest epoch that the sender knows of
 }
@@ -129,10 +131,10 @@ type Accepted struct{ Parts []Holding }
 // Refused is a response to a Handover: the receiver does not take over the partitions in these epochs.
 type Refused struct{ Parts []Holding }
 
-// Ask is the request of a claim: may the sender own these partitions? Each comes with the newest epoch that the sender
+// Ask requests a vote: may the sender take over these partitions? Each comes with the newest epoch that the sender
 // knows for it.
 type Ask struct {
-	Claim   uint64 // number of the claim, echoed in the Answer
+	Claim   uint64 // identifies the request; echoed in the Answer
 	Members []Member
 	Parts   []Holding
 }
@@ -144,7 +146,7 @@ type Answer struct {
 	Parts   []Verdict
 }
 
-// A Verdict is a member's vote on the claim of one partition.
+// A Verdict is a member's vote on whether another node may take over one partition.
 type Verdict struct {
 	Partition int
 	Yes       bool
@@ -153,7 +155,7 @@ type Verdict struct {
 }
 
 // Recall is a special value of Fetch.Claim. It requests replicas that the receiver has restored from disk or kept from
-// a failed owner. The sender already owns the partitions, so the receiver sends them as a stash, to be merged.
+// a failed owner. The sender already owns the partitions, so it merges the replicas into its buckets.
 const Recall = 0
 
 // Fetch requests the receiver's replicas of some partitions.

@@ -9,23 +9,23 @@ import (
 // is not a consensus protocol: a node needs up to a second to notice that it is in the minority, and no agreement is
 // stored on disk.
 //
-// A node below the minimum pauses its partitions, claims none, and hands over only those that a node above its own
-// minimum claims. So a minority creates no new epochs, and its stale buckets cannot win against those of the majority.
-// It still keeps its replicas up to date.
+// A node that reaches fewer members is "below the minimum". It stops deciding checks, takes over no partitions, and
+// hands over only those that a node above its own minimum asks for. So a minority creates no new epochs, and its stale
+// buckets cannot win against those of the majority. It still keeps its replicas up to date.
 //
 // Reaching enough members is not sufficient to resume, since a network can heal link by link. The node first runs a
 // confirmation round: it sends each member an Ask without partitions, to which every release responds. A member's
 // Answer arrives after its announcements of newer owners, and lists the members that it reaches. If this node considers
-// one of those offline, that member may own a partition without this node's knowledge, so the node stays paused.
+// one of those failed, that member may own a partition without this node's knowledge, so the node does not resume.
 //
 // Nodes must be able to join and leave below the minimum, or starting nodes one by one and shutting down the whole
 // cluster would hang. A node that leaves below the minimum hands nothing over. It completes a replica of each of its
-// partitions on the next owner. Replicas whose owner is offline go to that node too, for merging.
+// partitions on the next owner. Replicas whose owner has failed or left go to that node too, for merging.
 
 // minimum is the state with which a Machine enforces Config.MinNodes.
 type minimum struct {
-	belowMin      bool          // this node is below the minimum, and decides no checks
-	confirmRound  uint64        // Ask.Claim of the current confirmation round, or 0 if there is none
+	belowMin      bool          // this node decides no checks until it reaches MinNodes members and they confirm that
+	confirmRound  uint64        // number (Ask.Claim) of the current round of confirmMinNodes, or 0 if there is none
 	confirmSentAt time.Duration // when that Ask was last sent
 	healthySize   int           // the cluster size, including nodes that were lost only just now
 	healthyAt     time.Duration // when the cluster last had that size
@@ -46,7 +46,7 @@ func (m *Machine) Reached() int {
 	return m.countMembers(func(x *member) bool { return m.now < x.ackValidUntil && m.now-x.lastSeen < silenceTimeout })
 }
 
-// countMembers counts this node, and the online members that match.
+// countMembers counts this node, and the members that match and have not failed or left.
 func (m *Machine) countMembers(matches func(*member) bool) int {
 	n := 1
 	for _, x := range m.members {
@@ -59,8 +59,8 @@ func (m *Machine) countMembers(matches func(*member) bool) int {
 
 func (m *Machine) hasMinimum() bool { return m.config.MinNodes > 1 }
 
-// enforceMinNodes pauses this node when it reaches fewer than Config.MinNodes members, and resumes it once
-// confirmMinNodes succeeds.
+// enforceMinNodes stops this node from deciding checks when it reaches fewer than Config.MinNodes members, and lets it
+// resume once confirmMinNodes succeeds.
 func (m *Machine) enforceMinNodes() {
 	if !m.hasMinimum() {
 		return
@@ -86,8 +86,9 @@ func (m *Machine) enforceMinNodes() {
 	}
 }
 
-// confirmMinNodes reports whether Config.MinNodes allows this node to resume: it reaches enough members, and all of
-// them have confirmed the current round. It sends a request to each member that has not.
+// confirmMinNodes reports whether Config.MinNodes allows this node to resume deciding checks: it reaches enough
+// members, and each has confirmed, in the current round of requests, that it reaches no possible owner that this node
+// considers failed. It sends a request to each member that has not confirmed that.
 func (m *Machine) confirmMinNodes() bool {
 	if !m.hasMinimum() {
 		return true
@@ -117,7 +118,7 @@ func (m *Machine) confirmMinNodes() bool {
 }
 
 // handleConfirmation handles a member's response in a round of confirmMinNodes. The response does not count if the
-// member reaches a possible owner that this node considers offline.
+// member reaches a possible owner that this node considers failed.
 func (m *Machine) handleConfirmation(from *member, a Answer) {
 	offlineHere := func(named Member) bool {
 		x := m.members[named.Boot]
@@ -129,9 +130,9 @@ func (m *Machine) handleConfirmation(from *member, a Answer) {
 	}
 }
 
-// overlooksOwner reports whether, with Config.MinNodes, a claim comes from a node that does not reach the partition's
-// intended owner. Both may be claiming the partition, and neither would learn of the other while the link between them
-// is broken.
+// overlooksOwner reports whether, with Config.MinNodes, a request to take over a partition comes from a node that does
+// not reach the partition's intended owner. Both may be trying to take it over, and neither would learn of the other
+// while the link between them is broken.
 func (m *Machine) overlooksOwner(i int, a Ask) bool {
 	isPlaced := m.intendedOwners != nil && m.intendedOwner(i) != 0
 	if !m.hasMinimum() || !isPlaced || !m.isOwnerOffline(m.parts[i].latest) {
@@ -140,9 +141,9 @@ func (m *Machine) overlooksOwner(i int, a Ask) bool {
 	return !slices.ContainsFunc(a.Members, func(x Member) bool { return x.Boot == m.intendedOwner(i) })
 }
 
-// offerToClaimant allows the handover of a partition that is paused below the minimum, if its intended owner has
-// claimed it. A node claims only while it is above its own minimum, so it can decide checks. Without this, that node
-// would never become ready while the minimum is being lowered node by node.
+// offerToClaimant lets this node hand over a partition although it reaches fewer than Config.MinNodes members, if the
+// intended owner has asked to take it over. A node asks only while it meets its own MinNodes, so it can decide checks.
+// Without this, that node would never become ready while an operator lowers MinNodes node by node.
 func (m *Machine) offerToClaimant(i int, from *member) {
 	fromIntendedOwner := m.intendedOwners != nil && m.intendedOwner(i) == from.Boot
 	if p := &m.parts[i]; m.belowMin && p.role == Paused && fromIntendedOwner {
@@ -151,7 +152,8 @@ func (m *Machine) offerToClaimant(i int, from *member) {
 	}
 }
 
-// isClaimed reports whether a paused partition may be handed over, because its intended owner has just claimed it.
+// isClaimed reports whether a partition may be handed over although Config.MinNodes keeps this node from deciding
+// checks, because its intended owner has just asked for it.
 func (m *Machine) isClaimed(i int) bool {
 	p := &m.parts[i]
 	current := p.latest == p.epoch && m.now >= p.mergeDeadline // there is no newer owner, and no merge is pending
@@ -159,20 +161,22 @@ func (m *Machine) isClaimed(i int) bool {
 	return offerable && p.claimant == m.intendedOwner(i) && m.now < p.claimExpiry
 }
 
-// awaitsConfirmation reports whether a joining node is below the minimum, but knows enough members to get above it
-// soon. If it became active before that, it would refuse its partitions and report ready without them.
+// awaitsConfirmation reports whether Config.MinNodes still keeps a joining node from deciding checks, but the node
+// knows enough members for that to end soon. If it became active before that, it would refuse its partitions and report
+// ready without them.
 func (m *Machine) awaitsConfirmation() bool {
 	return m.belowMin && m.countMembers(func(*member) bool { return true }) >= m.config.MinNodes
 }
 
-// leavingBelowMin reports whether this node is leaving while it is below Config.MinNodes.
+// leavingBelowMin reports whether this node is leaving while Config.MinNodes keeps it from deciding checks.
 func (m *Machine) leavingBelowMin() bool { return m.belowMin && m.self.State >= Leaving }
 
-// stashBeforeLeaving sets buckets of a leaving node aside in the stash, from which they are sent to another node:
+// stashBeforeLeaving sets buckets of a leaving node aside (see [Stash]), so that they are sent to another node for
+// merging:
 //
-//   - Below the minimum, a paused partition that has a newer epoch. Replicating it would not help, since other nodes
+//   - Below Config.MinNodes, a partition that this node owns in an outdated epoch. Replicating it would not help: other nodes
 //     ignore replicas of an older epoch.
-//   - Below the minimum, a replica whose owner is offline, since it may be the last one.
+//   - Below Config.MinNodes, a replica whose owner has failed or left, since it may be the last one.
 //   - A replica that may have more usage than its owner, unless the whole cluster is shutting down.
 func (m *Machine) stashBeforeLeaving(i int) {
 	p := &m.parts[i]
@@ -189,14 +193,15 @@ func (m *Machine) stashBeforeLeaving(i int) {
 	}
 }
 
-// hasOrphanedReplica reports whether this node stores a replica of a partition whose owner is offline, and is not
-// claiming that partition.
+// hasOrphanedReplica reports whether this node stores a replica of a partition whose owner has failed or left, and is
+// not trying to take that partition over.
 func (m *Machine) hasOrphanedReplica(p *partition) bool {
 	return p.role == None && p.hasReplica() && m.isOwnerOffline(p.latest)
 }
 
-// mergeStashIntoReplica merges the stashed buckets of a partition without an owner into the local replica, so that a
-// claim finds their usage. It applies only with Config.MinNodes, and only if the local replica is incomplete.
+// mergeStashIntoReplica merges the buckets that were set aside for the owner into the local replica if the partition
+// has no owner, so that the node that takes it over finds their usage. It applies only with Config.MinNodes, and only
+// if the local replica is incomplete.
 func (m *Machine) mergeStashIntoReplica(i int) {
 	if p := &m.parts[i]; m.hasMinimum() && p.role == None && m.isOwnerOffline(p.latest) && !p.version.Complete {
 		p.version, p.mayBeAhead = Version{Epoch: p.latest, Seq: max(p.version.Seq, 1)}, true
@@ -204,8 +209,8 @@ func (m *Machine) mergeStashIntoReplica(i int) {
 	}
 }
 
-// isSafeElsewhere reports whether other nodes have all the usage of a partition that this node has, so that it may
-// leave below the minimum without a handover.
+// isSafeElsewhere reports whether other nodes have all the usage of a partition that this node has, so that it may exit
+// without a handover, which is not possible below Config.MinNodes.
 func (m *Machine) isSafeElsewhere(i int) bool {
 	p := &m.parts[i]
 	at := p.replicaAt(m.intendedOwner(i))

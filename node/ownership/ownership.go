@@ -10,27 +10,32 @@ import (
 // Timeouts and intervals. They are measured by the times that the caller passes with events.
 const (
 	// silenceTimeout is how long a member may send nothing before it no longer counts as reachable. If gossip also
-	// reports it dead, it is then offline.
+	// reports it dead, it is then considered failed.
 	silenceTimeout = time.Second
-	// unreachableTimeout is how long a member without a stream may send nothing before it is offline: see checkOffline.
+	// unreachableTimeout is how long a member without a stream may send nothing before it is considered failed: see
+	// checkOffline.
 	unreachableTimeout = 3 * time.Second
 	// heartbeatInterval is the time between two Beat messages.
 	heartbeatInterval = 250 * time.Millisecond
-	// claimDelay is how long this node waits before it claims a partition without an owner, unless a check needs it.
+	// claimDelay is how long this node waits before it asks to take over a partition without an owner, unless a check
+	// needs it.
 	claimDelay = 50 * time.Millisecond
-	// liveOwnerClaimDelay is how long this node waits before it claims a partition whose last known owner is online.
+	// liveOwnerClaimDelay is how long this node waits before it asks to take over a partition whose last known owner is
+	// still running.
 	liveOwnerClaimDelay = time.Second
-	// claimBackoff is the least time before a failed claim is retried. Jitter makes it up to twice as long.
+	// claimBackoff is the least time before a failed attempt to take over a partition is retried. Jitter makes it up to
+	// twice as long.
 	claimBackoff = 20 * time.Millisecond
 	// resendInterval is the time before this node repeats a request that got no response, or a refused handover.
 	resendInterval = 100 * time.Millisecond
-	// fetchTimeout is the longest that a claim waits for the next chunk of the replicas that it fetches.
+	// fetchTimeout is the longest that a node taking over partitions waits for the next chunk of their replicas.
 	fetchTimeout = 10 * time.Second
-	// resumeDelay is how long this node stays paused after a stall if no other node connects to it.
+	// resumeDelay is how long this node waits after a stall of its process before it decides checks again, if no other
+	// node connects to it.
 	resumeDelay = 250 * time.Millisecond
-	// mergeTimeout is the longest that a partition stays frozen while it waits for the usage of another owner.
+	// mergeTimeout is the longest that a partition's checks wait for another owner of the partition to send its usage.
 	mergeTimeout = time.Second
-	// memberRetention is how long this node remembers an offline member.
+	// memberRetention is how long this node remembers a member that has failed or left.
 	memberRetention = 10 * time.Minute
 )
 
@@ -46,21 +51,21 @@ type Config struct {
 	Self       Member // this node; its State must be Joining
 	Partitions int
 	Replicas   int // replicas per partition: 0 or 1
-	// Place computes the placement for the nodes with the given ids. Both results are indexed by partition: owners has
-	// the id of the intended owner, and heirs has the id of the node that would be the owner if the node named by
+	// Place distributes the partitions over the nodes with the given ids. Both results are indexed by partition: owners
+	// has the id of the intended owner, and heirs has the id of the node that would be the owner if the node named by
 	// without were missing. "" means no node.
 	Place func(ids []string, without string) (owners, heirs []string)
 	// Keeps is true if the node saves its buckets to disk. It then drops no replicas while it leaves.
 	Keeps bool
 	Rand  *rand.Rand
-	// Retain is how long another node may need to save what it has received to disk. With Keeps, a stash (buckets sent
-	// to the owner for merging) is kept that much longer after its delivery.
+	// Retain is how long another node may need to save what it has received to disk. With Keeps, buckets sent to an
+	// owner for merging are kept that much longer after their delivery.
 	Retain time.Duration
 
 	Zone string // this node's zone, or ""
 	// PlaceOutside returns the intended owners, like Place, for the nodes outside this node's zone. It is required if
-	// Zone is set. It is a separate function because a placer is fast only while its set of nodes changes little
-	// between calls.
+	// Zone is set. It is a separate function because the algorithm behind each is fast only while its set of nodes
+	// changes little between calls.
 	PlaceOutside func(ids []string) []string
 	// MinNodes is the number of reachable members, including this node, below which it decides no checks. 0 means no
 	// minimum.
@@ -79,7 +84,7 @@ type partition struct {
 	epoch  Epoch // the epoch in which this node owns the partition
 	latest Epoch // the newest epoch that this node knows of
 
-	// Used while the role is Frozen:
+	// Used while checks wait for a handover, or for a merge of another owner's usage (role Frozen):
 	nextOwner     uint64        // receiver of the handover, or 0 while this node waits to merge another owner's usage
 	nextEpoch     Epoch         // the epoch offered to nextOwner; each offer has a newer one
 	offered       bool          // the Handover message was sent on the current stream
@@ -87,43 +92,44 @@ type partition struct {
 
 	// Used while this node owns the partition:
 	replicas   [2]replica
-	dropSent   bool   // Drop was sent to the other nodes
+	dropSent   bool   // the other nodes were told to drop their outdated replicas
 	dropExempt uint64 // the member that was left out of that Drop because it stores the replica
 
-	// Used while the role is Paused because of Config.MinNodes: see offerToClaimant.
-	claimant    uint64        // the member that claimed the partition last
-	claimExpiry time.Duration // when that claim expires
+	// Used while this node owns the partition but decides no checks because of Config.MinNodes: see offerToClaimant.
+	claimant    uint64        // the member that last asked to take the partition over
+	claimExpiry time.Duration // when that request expires
 
 	// Used while another node owns the partition:
 	replicaBoot uint64  // the member that stores the replica, or 0 if unknown: see locate.go
 	version     Version // version of the local replica, or zero if there is none
 	source      uint64  // the member from which the local replica accepts changes
-	journaled   bool    // the local replica follows its source's journal, so replicaVersion has its version
-	awaitsDrop  bool    // this node is the former owner, and keeps its replica until it receives Drop
-	mayBeAhead  bool    // the local replica is from disk or an offline node, so may have usage the owner lacks
+	journaled   bool    // the replica follows source's stream of changes, so version lags: use replicaVersion
+	awaitsDrop  bool    // this node is the former owner, and keeps its replica until told to drop it
+	mayBeAhead  bool    // the local replica is from disk or a failed node, so may have usage the owner lacks
 
 	contested         bool // another node may still be deciding checks in an older epoch, unaware of the newest
-	noCompleteReplica bool // this node's claim found no complete replica on any node
-	stashedOnLeave    bool // this node is leaving, and has stashed the replica: see stashBeforeLeaving
+	noCompleteReplica bool // no node had a complete replica when this node asked to take over
+	stashedOnLeave    bool // this node is leaving, and has set the replica aside for another node to merge
 
-	// The state of the stash, which holds buckets that the owner has to merge: see merge.go.
-	stashPending bool          // the stash has buckets that must be sent
-	stashSentTo  uint64        // the member to which the stash is in flight, or 0
+	// The state of the stash: buckets set aside because they may have usage that the owner lacks. See merge.go.
+	stashPending bool          // buckets that were set aside have yet to be sent to the owner
+	stashSentTo  uint64        // the member to which those buckets are in flight, or 0
 	stashNumber  uint64        // sequence number of that transfer, which Delivered must match
-	stashExpiry  time.Duration // the stash is kept at least until then; 0 if none is being retained
+	stashExpiry  time.Duration // those buckets are kept at least until then; 0 if none are being retained
 
 	waitingSince time.Duration // when this node gave the partition up, or became its intended owner
-	retryAt      time.Duration // no claim or handover starts before this time
+	retryAt      time.Duration // no takeover or handover starts before this time
 	wanted       bool          // a check is waiting for the partition to get an owner
 	claim        *claim
-	fetchFrom    uint64 // the member whose replica the claim is waiting for
+	fetchFrom    uint64 // the member whose replica this node awaits in order to take the partition over
 	route        Route
 }
 
-// awaitsMerge reports whether the partition is frozen until the usage of another owner has been merged into it.
+// awaitsMerge reports whether the partition's checks wait until the usage of another owner has been merged into it.
 func (p *partition) awaitsMerge() bool { return p.role == Frozen && p.nextOwner == 0 }
 
-// awaitsResponse reports whether the partition is frozen for a handover to this member in this epoch.
+// awaitsResponse reports whether this node has offered the partition to this member in this epoch, and awaits the
+// response.
 func (p *partition) awaitsResponse(boot uint64, e Epoch) bool {
 	return p.role == Frozen && p.nextOwner == boot && p.nextEpoch == e
 }
@@ -146,15 +152,15 @@ type Machine struct {
 	members        map[uint64]*member // by boot ID
 	sortedBoots    []uint64           // the keys of members, for a deterministic order
 	placed         map[string]uint64  // boot IDs of the active members that get partitions, by node id
-	zones          Zones              // number of placed members in each zone
+	zones          Zones              // number of active members in each zone
 	intendedOwners []uint64           // by partition, the boot ID of the intended owner, or 0
 	replicaNodes   []uint64           // by partition, where the replica goes if this node is the owner, or 0
-	placementStale bool               // placement has to be recomputed
+	placementStale bool               // intendedOwners and replicaNodes have to be recomputed
 	sweepCursor    int                // the partition that reconcileSome visited last
-	lastOfflineAt  time.Duration      // when a member last went offline
+	lastOfflineAt  time.Duration      // when a member was last found to have failed or left
 	awaited        []string           // ids of nodes from before this node's restart that it still expects
 	neverReturned  []string           // ids of nodes from before the restart that it has not reached since
-	awaitDeadline  time.Duration      // claims wait for the awaited nodes until then
+	awaitDeadline  time.Duration      // until then, no partition is taken over while awaited nodes are missing
 	rejoined       bool               // other nodes already owned partitions when this node joined
 	recalls        map[string]bool    // ids of nodes whose replicas may be newer: see recallReplicas
 
@@ -163,7 +169,7 @@ type Machine struct {
 	handoverQueued  bool // more handovers are waiting because maxFrozen was reached
 	handoverEnded   bool // a handover has ended, so a waiting one may start
 	claims          []*claim
-	lastClaimNumber uint64 // number of the last claim or MinNodes confirmation round
+	lastClaimNumber uint64 // last number used in an Ask, for a takeover or for confirmMinNodes
 	notReady        string
 
 	// The output of the current event. finish batches the entries for many partitions into one message each, and
@@ -172,7 +178,7 @@ type Machine struct {
 	helloPending  bool                 // broadcast a Hello
 	announcements []Holding            // newly owned partitions, to broadcast in an Announce
 	offers        map[uint64]*Handover // handovers to send, by receiver
-	drops         map[uint64][]Holding // Drops to send, by the member that is exempt because it stores the replica
+	drops         map[uint64][]Holding // Drop messages to send, by the one member that keeps its replica
 	accepts       map[uint64][]Holding // accepted handovers, by their sender
 	refuses       map[uint64][]Holding // refused handovers, by their sender
 }
@@ -212,14 +218,15 @@ func (m *Machine) Tick(now time.Duration) []Effect {
 	return m.finish()
 }
 
-// Sole reports whether all other members are offline. No node can then take over during a stall of this process, so
-// Stopped need not be called.
+// Sole reports whether all other members have failed or left. No node can then take over during a stall of this
+// process, so Stopped need not be called.
 func (m *Machine) Sole() bool {
 	return !slices.ContainsFunc(m.sortedBoots, func(boot uint64) bool { return !m.members[boot].offline })
 }
 
 // Stopped reports to the machine that this process has stalled for so long that other nodes may have taken over its
-// partitions. The node decides no checks until every member that is not offline has sent a new Hello.
+// partitions. The node decides no checks until every member has reconnected and sent a new [Hello], or is found to have
+// failed.
 func (m *Machine) Stopped(now time.Duration) []Effect {
 	m.now = max(m.now, now)
 	m.stalled = true
@@ -244,8 +251,8 @@ func (m *Machine) Stopped(now time.Duration) []Effect {
 	return m.finish()
 }
 
-// pause stops deciding checks for a partition, or aborts its claim. A handover in progress still waits for its
-// response.
+// pause stops deciding checks for a partition, or aborts the attempt to take it over. A handover in progress still
+// waits for its response.
 func (m *Machine) pause(i int) {
 	switch p := &m.parts[i]; {
 	case p.role == Holds || p.awaitsMerge():
@@ -255,7 +262,8 @@ func (m *Machine) pause(i int) {
 	}
 }
 
-// resume ends the pause that Stopped began, once all members have reconnected and Config.MinNodes is confirmed.
+// resume lets this node decide checks again after a stall of its process (see Stopped), once all members have
+// reconnected and confirmMinNodes succeeds.
 func (m *Machine) resume() {
 	isolated := !slices.ContainsFunc(m.sortedBoots, func(boot uint64) bool { return m.members[boot].inbound })
 	awaitsPeers := isolated && m.now-m.stalledAt < resumeDelay
@@ -269,8 +277,8 @@ func (m *Machine) resume() {
 	m.unpause()
 }
 
-// unpause resumes the paused partitions, and gives up those that have a newer owner by now. It leaves them paused while
-// this node is still stalled or below Config.MinNodes.
+// unpause resumes deciding checks for the partitions that pause has stopped, and gives up those that have a newer owner
+// by now. It does neither while this node is still recovering from a stall, or is below Config.MinNodes.
 func (m *Machine) unpause() {
 	m.placementStale = true
 	if m.stalled || m.belowMin {
@@ -280,8 +288,8 @@ func (m *Machine) unpause() {
 		switch p := &m.parts[i]; {
 		case p.role != Paused:
 		case m.hasNewerOwner(p, p.epoch), m.hasMinimum() && p.latest.After(p.epoch):
-			// With MinNodes, step down even if the newer owner is offline: a claim then finds that owner's replica,
-			// which has the usage of the majority.
+			// With MinNodes, step down even if the newer owner has failed: the next owner then starts from that owner's
+			// replica, which has the usage counted on the majority side of the network partition.
 			m.stepDown(i, p.latest)
 		case m.now < p.mergeDeadline:
 			m.setRole(i, Frozen, p.epoch, Offered)
@@ -323,7 +331,7 @@ func (m *Machine) send(to uint64, message Message) {
 	}
 }
 
-// broadcast sends a message to every online member to which a stream is open. The other members get the same
+// broadcast sends a message to every running member to which a stream is open. The other members get the same
 // information from the Hello when their stream opens.
 func (m *Machine) broadcast(message Message) {
 	for _, boot := range m.sortedBoots {
@@ -333,7 +341,8 @@ func (m *Machine) broadcast(message Message) {
 	}
 }
 
-// finish ends every event: it updates placement and partitions as needed, and returns the accumulated effects.
+// finish is the last step in handling any event: it recomputes the intended owners and updates the partitions as
+// needed, and returns the accumulated effects.
 func (m *Machine) finish() []Effect {
 	m.enforceMinNodes()
 	for m.activate(); m.placementStale; m.activate() {

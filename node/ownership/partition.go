@@ -31,12 +31,13 @@ func (m *Machine) becomeOwner(i int, e Epoch, why Cause) {
 	p := &m.parts[i]
 	m.setRole(i, Holds, e, why)
 	p.latest, p.dropSent = e, false
-	p.replicaBoot = m.self.Boot // when another node takes over, this node has the next best buckets
+	p.replicaBoot = m.self.Boot // if another node takes over, this node's buckets will serve as the replica
 	m.announcements = append(m.announcements, Holding{i, e})
 }
 
-// finishHandover ends this node's ownership of a frozen partition, and turns its buckets into a replica. Either the
-// next owner has accepted the partition, or the next owner is offline and this node has the best replica.
+// finishHandover ends this node's ownership of a partition that it has offered to another node, and turns its buckets
+// into a replica. Either the next owner has accepted the partition, or the next owner has failed and this node has the
+// best replica.
 func (m *Machine) finishHandover(i int, why Cause) {
 	p := &m.parts[i]
 	next := p.nextEpoch
@@ -63,8 +64,8 @@ func (m *Machine) finishHandover(i int, why Cause) {
 // observeEpoch records an epoch of a partition, if it is newer than the latest known one.
 func (m *Machine) observeEpoch(i int, e Epoch) {
 	if p := &m.parts[i]; e.After(p.latest) {
-		// This node would have refused a claim against an owner that is online. That owner may still be deciding
-		// checks.
+		// This node would have voted against a takeover from an owner that it still considers running. That owner may
+		// still be deciding checks.
 		claimedFromLiveOwner := !e.isHandover() && e.Boot != p.latest.Boot && !m.isOwnerOffline(p.latest)
 		p.contested = p.contested || claimedFromLiveOwner
 		p.trackReplicaNode(e)
@@ -75,7 +76,7 @@ func (m *Machine) observeEpoch(i int, e Epoch) {
 // reconcileAll calls reconcile for every partition.
 func (m *Machine) reconcileAll() {
 	if m.placementStale || m.intendedOwners == nil {
-		return // finish computes placement first, and then calls this again
+		return // finish first recomputes the intended owners, and then calls this again
 	}
 	for i := range m.parts {
 		m.reconcile(i)
@@ -118,9 +119,9 @@ func (m *Machine) reconcile(i int) {
 			m.setRole(i, Holds, p.epoch, Resumed)
 		}
 	case p.role == Frozen && m.isOwnerOffline(p.nextEpoch) && m.hasNewerOwner(p, p.epoch):
-		m.stepDown(i, p.latest) // the next owner went offline without responding, and a third node owns it
+		m.stepDown(i, p.latest) // the next owner failed without responding, and a third node owns the partition
 	case p.role == Frozen && m.isOwnerOffline(p.nextEpoch):
-		m.finishHandover(i, Yielded) // the next owner went offline without responding
+		m.finishHandover(i, Yielded) // the next owner failed without responding to the handover
 	case p.role == Frozen && !m.stalled:
 		m.maintainReplicas(i)
 		m.sendHandover(i)
@@ -214,8 +215,8 @@ func (m *Machine) stopReplica(i, index int) {
 	}
 }
 
-// dropOtherReplicas queues a Drop of the partition for all members except the exempt one, which stores the replica. It
-// does nothing if that Drop was already sent.
+// dropOtherReplicas tells all members to drop their replicas of the partition, except the exempt one, which stores the
+// current replica. It does nothing if they have already been told.
 func (m *Machine) dropOtherReplicas(i int, exempt uint64) {
 	if p := &m.parts[i]; !p.dropSent || p.dropExempt != exempt {
 		p.dropSent, p.dropExempt = true, exempt
@@ -223,7 +224,8 @@ func (m *Machine) dropOtherReplicas(i int, exempt uint64) {
 	}
 }
 
-// resendDrops repeats earlier Drop messages to a member whose stream has just opened, since it may have missed them.
+// resendDrops repeats earlier instructions to drop replicas to a member whose stream has just opened, since it may have
+// missed them.
 func (m *Machine) resendDrops(boot uint64) {
 	byReplica := map[uint64][]Holding{}
 	for i := range m.parts {
@@ -238,9 +240,10 @@ func (m *Machine) resendDrops(boot uint64) {
 	}
 }
 
-// mayDrop reports whether a member may be sent a Drop, given that exempt stores the replica, or that no member does if
-// exempt is 0. In that case active members keep their replicas, unless replication is off. After a stall, or while all
-// other members seem offline, a replica that no longer follows this node may still be the only one.
+// mayDrop reports whether a member may be told to drop its replica, given that exempt stores the current one, or that
+// no member does if exempt is 0. In that case active members keep their replicas, unless replication is off. After a
+// stall of this process, or while all other members seem to have failed, a replica that this node no longer updates may
+// still be the only one.
 func (m *Machine) mayDrop(boot, exempt uint64) bool {
 	if exempt == 0 && m.config.Replicas > 0 {
 		return m.members[boot].State != Active
@@ -257,8 +260,8 @@ func (m *Machine) Copied(i int, boot uint64) []Effect {
 	return m.finish()
 }
 
-// offer starts the handover of a partition to its intended owner, once that node has a complete replica. It freezes the
-// partition, or queues it if maxFrozen handovers are in progress.
+// offer starts the handover of a partition to its intended owner, once that node has a complete replica. The
+// partition's checks then wait for the response. If maxFrozen handovers are in progress, this one is queued instead.
 func (m *Machine) offer(i int) {
 	p := &m.parts[i]
 	to := m.intendedOwner(i)
@@ -297,8 +300,8 @@ func (m *Machine) offerQueued() {
 	}
 }
 
-// sendHandover queues the Handover message for a frozen partition. It is sent once per stream, since a message on an
-// earlier stream may have been lost.
+// sendHandover queues the Handover message for a partition that is being handed over. It is sent once per stream, since
+// a message on an earlier stream may have been lost.
 func (m *Machine) sendHandover(i int) {
 	p := &m.parts[i]
 	if at := p.replicaAt(p.nextOwner); p.offered || at < 0 || !p.replicas[at].complete {
@@ -315,7 +318,7 @@ func (m *Machine) sendHandover(i int) {
 }
 
 // updateRoute emits a Route if the destination of a partition's checks has changed. They go to the owner, or to the
-// intended owner if no online owner is known.
+// intended owner if no running owner is known.
 func (m *Machine) updateRoute(i int) {
 	p := &m.parts[i]
 	r := Route{Partition: i, To: m.intendedOwner(i), Epoch: p.latest}
@@ -331,8 +334,8 @@ func (m *Machine) updateRoute(i int) {
 	}
 }
 
-// Wanted records that a check is waiting for a partition that this node should own but does not. The claim then skips
-// its usual delay.
+// Wanted records that a check is waiting for a partition that this node should own but does not. The node then asks to
+// take the partition over without the usual claimDelay.
 func (m *Machine) Wanted(i int) []Effect {
 	placedHere := m.intendedOwners != nil && m.intendedOwner(i) == m.self.Boot
 	if p := &m.parts[i]; p.role == None && !p.wanted && placedHere {
@@ -388,15 +391,16 @@ func (m *Machine) TakesCopy(from uint64, i int, e Epoch, seq uint64, start, end 
 // accepted the replica first.
 func (m *Machine) InOrder(i int) { m.parts[i].journaled = true }
 
-// Told records that all local replicas that follow a member's journal have every change up to the sequence number seq.
+// Told records that all local replicas that follow a member's journal (its stream of bucket changes) have every change
+// up to the sequence number seq.
 func (m *Machine) Told(from, seq uint64) {
 	if x := m.members[from]; x != nil {
 		x.lastSeen, x.journalSeq = m.now, seq
 	}
 }
 
-// Broken records that a local replica has missed a change from a member's journal. It is incomplete until that member
-// sends all buckets again.
+// Broken records that a local replica has missed one of the bucket changes that a member streams to it. It is
+// incomplete until that member sends all buckets again.
 func (m *Machine) Broken(from uint64, i int) {
 	if p := &m.parts[i]; p.journaled && p.source == from {
 		m.stopJournal(i)
@@ -404,14 +408,15 @@ func (m *Machine) Broken(from uint64, i int) {
 	}
 }
 
-// stopJournal detaches the local replica from its owner's journal. The replica keeps its current version, which later
-// calls of Told no longer advance.
+// stopJournal detaches the local replica from its owner's journal, the stream of bucket changes. The replica keeps its
+// current version, which later calls of Told no longer advance.
 func (m *Machine) stopJournal(i int) {
 	p := &m.parts[i]
 	p.version, p.journaled = m.replicaVersion(p), false
 }
 
-// stopJournals calls stopJournal for all replicas that follow a member's journal, because its stream has ended.
+// stopJournals calls stopJournal for all replicas that receive their changes from a member, because its stream has
+// ended.
 func (m *Machine) stopJournals(boot uint64) {
 	for i := range m.parts {
 		if p := &m.parts[i]; p.journaled && p.source == boot {
@@ -420,7 +425,8 @@ func (m *Machine) stopJournals(boot uint64) {
 	}
 }
 
-// replicaVersion returns the version of the local replica, including the changes that it has got from a journal.
+// replicaVersion returns the version of the local replica, including the changes that its owner has streamed since the
+// full transfer.
 func (m *Machine) replicaVersion(p *partition) Version {
 	v := p.version
 	if x := m.members[p.source]; p.journaled && x != nil && v.Complete {

@@ -167,7 +167,7 @@ func (m *Machine) acceptsHandover(x *member, part Holding, from Epoch) bool {
 		return false
 	case part.Epoch.Counter <= p.latest.Counter, p.latest.After(from):
 		// This node knows a newer epoch, so TakesCopy has ignored the sender's last changes. The sender will learn of
-		// that epoch from its owner, or from a claim if that owner is offline.
+		// that epoch from its owner or, if that owner has failed, in the vote on the next one.
 		return false
 	case m.belowMin && x.State < Leaving: // this node could not decide checks, and the sender still can
 		return false

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// A node can save its buckets to disk. After a restart it treats them as replicas, with the epochs that it knew. A
-// claim always picks the best replica, so after a full cluster restart each partition continues from the newest state
-// that any node has saved.
+// A node can save its buckets to disk. After a restart it treats them as replicas, with the epochs that it knew. A node
+// that takes over a partition always starts from the best replica, so after a full cluster restart each partition
+// continues from the newest state that any node has saved.
 //
 // That works best if all nodes from before the restart are back, so a node waits up to restartWait for them before it
-// claims anything. A node that comes later may have a newer replica than the one that the owner started from. It sends
-// that replica to the owner for merging: see merge.go. A node of an older release does so only when the owner requests
-// it with Recall.
+// takes over any partition. A node that comes later may have a newer replica than the one that the owner started from.
+// It sends that replica to the owner for merging: see merge.go. A node of an older release does so only when the owner
+// requests it with Recall.
 
 // restartWait is how long a restarted node waits for the nodes that were in the cluster when it stopped.
 const restartWait = 10 * time.Second
@@ -32,12 +32,14 @@ func (m *Machine) Restore(i int, k Kept) {
 	p.mayBeAhead = k.Version != Version{}
 }
 
-// rankReplica returns the version by which a claim ranks a member's replica. Normally the former owner's snapshot on
-// disk beats the snapshots of its replicas. But if the cluster has kept running, a live replica has followed that owner
-// until it stopped, and the owner's snapshot can be much older, so it ranks last within its epoch.
+// rankReplica returns the version by which a member's replica is ranked when this node takes over a partition. Normally
+// the former owner's snapshot on disk beats the snapshots of its replicas. But if the cluster has kept running, a live
+// replica has followed that owner until it stopped, and the owner's snapshot can be much older, so it ranks last within
+// its epoch.
 //
-// If this node has stepped down for a newer owner, it has set its own buckets aside, and merges them after any claim.
-// Only a replica of a later epoch can add usage to them, so only such a replica gets a rank, even if it is incomplete.
+// If this node has stepped down for a newer owner, it has set its own buckets aside, and merges them after any
+// takeover. Only a replica of a later epoch can add usage to them, so only such a replica gets a rank, even if it is
+// incomplete.
 func (m *Machine) rankReplica(p *partition, v Version, boot uint64) Version {
 	steppedDown := p.version.Epoch.Boot == m.self.Boot && p.version.Seq == 0
 	if steppedDown && !v.Epoch.After(p.version.Epoch) {
@@ -50,9 +52,9 @@ func (m *Machine) rankReplica(p *partition, v Version, boot uint64) Version {
 	return v
 }
 
-// unfetchedLog returns the member that has restarted from the last owner's disk, if the claim has preferred another
-// replica to it, or else 0. The preferred replica may come from a snapshot that is older than the owner's log of
-// changes. So with Config.MinNodes, the new owner waits for both. Without it, the result is always 0.
+// unfetchedLog returns the member that has restarted from the last owner's disk, if this node is taking the partition
+// over from a different replica, or else 0. The preferred replica may come from a snapshot that is older than the
+// owner's log of changes. So with Config.MinNodes, the new owner waits for both. Without it, the result is always 0.
 func (m *Machine) unfetchedLog(i int) uint64 {
 	p := &m.parts[i]
 	ownersDisk := Version{Complete: true, Epoch: p.latest, Seq: ownerSeq}
@@ -65,8 +67,8 @@ func (m *Machine) unfetchedLog(i int) uint64 {
 	return 0
 }
 
-// Await sets the ids of the nodes that were in the cluster when this node stopped, so that claims wait for them. It
-// must be called before any event.
+// Await sets the ids of the nodes that were in the cluster when this node stopped, so that it waits for them before it
+// takes over partitions. It must be called before any event.
 func (m *Machine) Await(ids []string) {
 	m.awaited = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == m.self.ID })
 	m.neverReturned = slices.Clone(m.awaited)
@@ -88,7 +90,7 @@ func (m *Machine) Keep(i int) Kept {
 }
 
 // Companions returns the ids to pass to Await after a restart: the nodes that may have usage which this node lacks.
-// These are the members that are online, and those that were the last owner of a partition even if they have left, as
+// These are the members that are running, and those that were the last owner of a partition even if they have left, as
 // happens when all nodes shut down at once.
 func (m *Machine) Companions() []string {
 	wasOwner := map[uint64]bool{}
@@ -107,8 +109,8 @@ func (m *Machine) Companions() []string {
 }
 
 // missingNodes returns the ids passed to Await whose nodes are not back yet. A node is back once it has streams in both
-// directions, since only then can it vote on claims. The first call starts the restartWait, and after a further
-// memberRetention the nodes are no longer expected.
+// directions, since only then can it vote on takeovers of partitions. The first call starts the restartWait, and after
+// a further memberRetention the nodes are no longer expected.
 func (m *Machine) missingNodes() (ids []string) {
 	if len(m.awaited) > 0 && m.awaitDeadline == 0 {
 		m.awaitDeadline = m.now + restartWait
@@ -125,14 +127,15 @@ func (m *Machine) missingNodes() (ids []string) {
 	return m.awaited
 }
 
-// awaitsNodes reports whether claims have to wait for nodes from before the restart. They do not if this node has
-// rejoined a running cluster: that is no full cluster restart, and the other members do not wait for those nodes
-// either.
+// awaitsNodes reports whether this node has to wait for nodes from before the restart before it takes over partitions.
+// It does not if it has rejoined a running cluster: that is no full cluster restart, and the other members do not wait
+// for those nodes either.
 func (m *Machine) awaitsNodes() bool {
 	return len(m.missingNodes()) > 0 && m.now < m.awaitDeadline && !m.rejoined
 }
 
-// nodeWaitReason returns a readiness message that names the nodes for which claims are waiting, or "".
+// nodeWaitReason returns a readiness message that names the nodes from before the restart that this node waits for, or
+// "".
 func (m *Machine) nodeWaitReason() string {
 	if !m.awaitsNodes() {
 		return ""
@@ -141,8 +144,8 @@ func (m *Machine) nodeWaitReason() string {
 }
 
 // recallReplicas requests the replicas of a newly connected member if they may have diverged from this node's buckets:
-// the member was missing or unresponsive when this node claimed partitions. It must run before the member is sent a
-// Drop for those replicas.
+// the member was missing or unresponsive when this node took over partitions. It must run before the member is told to
+// drop those replicas.
 func (m *Machine) recallReplicas(x *member) {
 	m.neverReturned = slices.DeleteFunc(m.neverReturned, func(id string) bool { return id == x.ID })
 	if m.recalls[x.ID] {
@@ -177,7 +180,8 @@ func (m *Machine) MayBeReplaced() bool {
 	return recovering || slices.ContainsFunc(m.sortedBoots, isReturning)
 }
 
-// Custody describes which usage of a partition this node is responsible for.
+// Custody describes what this node stores of a partition: as its owner, as a replica, or as usage that the owner may
+// lack.
 type Custody struct {
 	Owned bool
 	Stash bool   // this node has set buckets aside that the owner has yet to receive
@@ -185,7 +189,7 @@ type Custody struct {
 	Owner uint64 // boot ID of the owner if this node has a replica, or else 0
 }
 
-// Custody returns which usage of a partition this node is responsible for.
+// Custody returns whether this node owns a partition, stores its replica, or has usage of it that the owner may lack.
 func (m *Machine) Custody(i int) Custody {
 	p := &m.parts[i]
 	c := Custody{Owned: p.role.owns(), Stash: p.hasStash(), Kept: p.mayBeAhead}

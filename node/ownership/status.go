@@ -5,14 +5,14 @@ type Place struct {
 	Role     Role
 	Epoch    Epoch  // the newest known epoch
 	Owner    string // id of the intended owner
-	Holder   string // id of the latest known owner, or "" if that node is offline
+	Holder   string // id of the latest known owner, or "" if that node has failed or left
 	Heir     string // id of the node that should store the replica; set only on the owner
 	Copied   bool   // the node named by Heir has a complete replica
 	Copy     bool   // this node stores a replica
 	Complete bool   // this node's replica is complete
 
 	// WithoutZoneCopy is true if this node has a zone and owns the partition, and no other zone has a complete replica.
-	// Below Config.MinNodes, it is also true for a replica whose owner is offline.
+	// Below Config.MinNodes, it is also true for a replica whose owner has failed or left.
 	WithoutZoneCopy bool
 
 	// Unmerged is true if this node may have usage that the owner lacks: buckets that it has yet to deliver for
@@ -40,9 +40,9 @@ type Counts struct {
 	Roles   [Paused + 1]int // number of partitions in each role
 	Copied  int             // partitions that this node owns and that have a complete replica
 	Copies  int             // partitions of other owners of which this node has a complete replica
-	Holders map[string]int  // number of partitions by the id of their owner; "" for offline owners
+	Holders map[string]int  // number of partitions by the id of their owner; "" if it has failed or left
 
-	WithoutZoneCopy int // number of partitions for which Place.WithoutZoneCopy is true
+	WithoutZoneCopy int // partitions without a complete replica in another zone: see Place.WithoutZoneCopy
 }
 
 // Counts returns a summary of this node's view of all partitions.
@@ -68,7 +68,8 @@ func (m *Machine) Counts() Counts {
 	return c
 }
 
-// currentOwner returns the boot ID of a partition's owner as far as this node knows, or 0 if that node is offline.
+// currentOwner returns the boot ID of a partition's owner as far as this node knows, or 0 if that node has failed or
+// left.
 func (m *Machine) currentOwner(i int) uint64 {
 	p := &m.parts[i]
 	if p.role.owns() {

@@ -3,8 +3,8 @@ package ownership
 import "strings"
 
 // Zones do not affect which node owns a partition, only where its replica goes. The owner chooses that node by itself,
-// and a claim fetches the best replica from any node. So nodes need not agree on zones, and older releases need not
-// know about them.
+// and a node that takes over fetches the best replica from any node. So nodes need not agree on zones, and older
+// releases need not know about them.
 //
 // If the usual replica node is already in another zone, it is used. Otherwise the replica goes to the node that would
 // own the partition if the owner's whole zone were lost, so that such a failover has little to fetch.
@@ -152,7 +152,7 @@ func (m *Machine) roomiest(ids []string, room map[uint64]int) uint64 {
 }
 
 // lacksZoneReplica reports whether this node has a zone, and owns a partition that has no complete replica in another
-// zone. Below Config.MinNodes no node takes over from an offline owner, so the node with the replica reports the
+// zone. Below Config.MinNodes no node takes over from a failed owner, so the node with the replica reports the
 // partition instead.
 func (m *Machine) lacksZoneReplica(p *partition) bool {
 	if m.belowMin && m.hasOrphanedReplica(p) {
