@@ -16,12 +16,12 @@ type batch struct {
 	answers        []Answer
 	limits         *countedLimits   // the limits as they were when the call began
 	timeout        time.Duration    // longest wait for other nodes
-	peekPhase      bool             // the operations are the peeks that precede the takes of a multi-limit check
-	skipPeeks      bool             // with peekPhase: send no remote peeks, since a slow owner needs the caller's whole timeout for the takes
+	peekPhase      bool             // the batch only peeks, to see whether all limits of a multi-limit check have enough tokens
+	skipPeeks      bool             // with peekPhase: peek at no other node, since a slow owner needs the whole timeout for taking the tokens
 	purpose        fallback.Purpose // whether the operations are callers' checks, or follow-ups such as rollbacks
 	rules          []*limits.Rule   // the rule of each check; nil if its limit is not defined
 	scratchRules   []limits.Rule    // storage for the rules that newRule hands out
-	needsAdjusting bool             // adjustVerdicts must run, because of shadow mode, a metered rule, a ban or a hidden bucket
+	needsAdjusting bool             // some verdict may have to be overruled, as for a ban or a limit in shadow mode: see adjustVerdicts
 	groups         []group          // one for each node to call; elements beyond the length are kept for reuse
 }
 
@@ -92,15 +92,15 @@ type group struct {
 	routes          []ownership.Route // where each take was last sent
 	positions       []int             // the index of each take's check in the batch
 	decidedBy       map[int]string    // for each retried take, by index: the id of the node that got the last retry
-	mayOwe          bool              // with a shared store: even a plain take that times out may be sent again later
+	mayOwe          bool              // with Redis as the store: any take that times out may be resent later, so all need ids for deduplication
 	timeout         time.Duration     // the part of the batch's timeout that the owner gets
 	begin           time.Time         // when the first attempt started
 	routesChanged   <-chan struct{}   // is closed when ownership changes after begin
 	resentAfterLoss map[int]bool      // indexes of the takes that were sent again because their connection was lost
 
 	// The remaining fields serve to query the replicas if the owner is late: see replica.go.
-	batch    *batch // set by the first attempt; nil in groups of retries, owed operations or replica requests
-	tried    bool   // the first attempt has ended, so outs shows which takes are undecided
+	batch    *batch // the call that the checks belong to; nil if the group was built for retries or other internal requests
+	tried    bool   // the first request to the owner has ended, so outs shows which takes are undecided
 	alarmSet bool   // alarm is set, and must be stopped before the group is changed
 	alarm    alarms.Alarm[waitingGroup]
 	query    *replicaQuery // nil until the owner is late; the alarm writes it, so read it only while alarmSet is false
@@ -127,9 +127,9 @@ func (g *group) mergeRetry(retry *group, nodeID string) {
 		original, retried := &g.takes[i], &retry.takes[j]
 		g.outs[i] = retry.outs[j]
 		g.decidedBy[i] = nodeID
-		// A take that may have been applied at its first receiver keeps its id in two cases. If a second node has
-		// refused it, the route may return to the first, which needs the id. If a peek was sent in its place, its own
-		// outcome is still unknown.
+		// An operation that its first receiver may have applied must keep its deduplication id in two cases. If a second
+		// node has refused it, it may be sent to the first again, which needs the id. If the retry was only a peek, the
+		// outcome of the operation itself is still unknown.
 		sentElsewhere := original.Repeat && original.ID.To != retry.to
 		refusedElsewhere := sentElsewhere && retry.outs[j].Err != nil && !retried.Repeat
 		if !refusedElsewhere && retried.Op() != bucket.OpPeek {

@@ -26,11 +26,12 @@ type Check struct {
 	Bucket string
 	// Inline says that the check carries its limit in Rule, instead of naming a defined one.
 	Inline bool
-	Shadow bool // puts an inline limit with a Bucket into shadow mode, where it denies nothing
-	// Unenforced says that the caller ignores a denial. The answer is unchanged, but the metrics count a shadow denial.
+	Shadow bool // with Inline and Bucket: the limit denies nothing, and only reports what it would have denied
+	// Unenforced says that the caller ignores a denial. The answer is unchanged, but the metrics count the check as
+	// allowed, and as one that would have been denied.
 	Unenforced bool
-	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is
-	// denied if that leaves the bucket in debt.
+	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied if that
+	// overdraws the bucket.
 	Charge bool
 	// Joint links this check to the next one in the call, to form a multi-limit check. Either all of its parts are
 	// allowed, or nothing is taken for any of them, and they all get the same answer. The parts must have different
@@ -42,13 +43,14 @@ type Check struct {
 	// Itemized also gives each part its own answer, but unlike with Apart, the metrics count the parts as one check.
 	// [Verdict] returns their combined answer.
 	Itemized bool
-	// Literal says that an untrusted client has chosen Key. A secret limit then hashes the key even if it already looks
-	// like a digest, so that the digests that operators can see do not work as credentials.
+	// Literal says that an untrusted client has chosen Key. A secret limit (one that stores only digests of its keys)
+	// then hashes the key even if it already looks like a digest, so that the digests that operators can see do not work
+	// as credentials.
 	Literal bool
 	// Period restricts a refund to the quota period that an earlier answer has named. It is 0 for the current period.
 	Period bucket.PeriodID
-	// Plan and AnchorDay choose the plan and the billing day of a defined limit, unless the key's override chooses
-	// them. Both are optional.
+	// Plan (such as "free" or "pro") and AnchorDay (the day of the month on which a monthly quota resets) choose among
+	// the variants of a defined limit, unless the key's override chooses them. Both are optional.
 	Plan      string
 	AnchorDay int
 	// DryCost makes a check with Cost 0 a dry run. The answer has the verdict, RetryAfter and Wait that a check with
@@ -57,30 +59,31 @@ type Check struct {
 	// MaxWait lets a check of a single rate limit reserve tokens that refill within this time, capped by the limit's
 	// max_wait. The caller must then sleep for Answer.Wait.
 	MaxWait time.Duration
-	// Standby may turn a denial into a reservation before the answer is counted. It may be nil, and is ignored if the
-	// call has multi-limit checks.
+	// Standby may give a denied check the tokens that another caller has reserved and then abandoned. It may be nil, and
+	// is ignored if the call has multi-limit checks.
 	Standby Standby
 	// Recall marks an operator's check. It reaches the bucket even if the key is banned, and a quota fills in Answer.Customer.
 	Recall bool
 
-	held         bool           // another part of its multi-limit check may still roll this take back: see bucket.Take.Held
+	held         bool           // the tokens may yet be refunded, if another limit of the same check denies: see bucket.Take.Held
 	lease        bucket.LeaseID // the lease to acquire, renew or release, for a concurrency limit
-	keyFromLease bool           // Key is already the bucket's key, and is not hashed even if the limit has become secret since
-	// bypassCache sends a take to its owner even if the denial cache has a denial for it, which may be out of date.
+	keyFromLease bool           // Key comes from a lease, and is used as it is, even if the limit has begun to hash its keys since
+	// bypassCache sends the check to its owner even if this node has cached a denial for the key, which may be out of
+	// date.
 	bypassCache bool
-	// These two have the result of the peek that precedes the take in a multi-limit check: the owner had too few
-	// tokens, or did not respond.
+	// A multi-limit check peeks at its buckets before it takes tokens. These two record that the peek found too few
+	// tokens, or that the owner did not respond to it.
 	peekFoundTooFew, peekFailed bool
 }
 
-// Op returns the operation that the check requests. The node turns a take of a concurrency limit into an acquire.
+// Op returns the operation that the check requests. For a concurrency limit, the node later turns OpTake into OpAcquire.
 func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
 
 // Settles reports whether the check charges for a request that was already served, so that a denial blocks no request.
 // A charge with Check.Bucket does not count: it comes from Envoy, which may enforce the answer.
 func (c *Check) Settles() bool { return c.Charge && c.Bucket == "" }
 
-// wantsTokens reports whether a check requests tokens or a slot, or is a dry run of such a request.
+// wantsTokens reports whether a check requests tokens or a concurrency slot, or is a dry run of such a request.
 func (c *Check) wantsTokens() bool { return c.Cost > 0 || c.DryCost > 0 }
 
 // bucketKey returns the key of the check's bucket under a rule. For a secret limit that is a digest of Check.Key.
@@ -105,7 +108,7 @@ type Standby interface {
 // is invalid or its caller has given up.
 type Answer struct {
 	bucket.Decision
-	bucket.Usage                   // set for a quota, unless the answer is degraded
+	bucket.Usage                   // set for a quota, unless Degraded is true
 	Limit         string           // name of the limit, or InlineLimit or UnknownLimit
 	Key           string           // the bucket's key, which is a digest if the limit is secret
 	Plan          string           // the plan whose parameters were used, or ""
@@ -114,22 +117,22 @@ type Answer struct {
 	Lease         string           // the token that releases or renews the acquired slots of a concurrency limit: see Node.Release
 	BannedFor     time.Duration    // time until the key's ban ends, or bucket.Never; 0 if the key is not banned
 	Customer      *bucket.Customer // the key's plan and billing day, with Check.Recall; nil if the owner runs an older release
-	minDeniedCost int64            // for a degraded peek: the smallest cost that the bucket has denied recently, or 0
-	notice        *notice          // quota thresholds that may have to be reported once the answer is final
+	minDeniedCost int64            // for a peek that the owner did not answer: the smallest cost that was denied recently, or 0
+	notice        *notice          // usage alerts (such as 80 % of a quota) that may be due once the answer is final
 
 	// The one-byte fields are adjacent to avoid padding, since batches in flight hold many answers.
 	Kind         Kind             // the kind of the limit, such as Rate or Quota
 	Unlimited    bool             // the limit allows everything, so the numbers in Decision have no meaning
 	Degraded     bool             // the owner did not respond in time, so its replica or the failure policy has decided
 	ShadowDenied bool             // the limit would have denied the check, but is in shadow mode
-	Shadow       bool             // the limit is in shadow mode, so the client need not obey its numbers
+	Shadow       bool             // the limit is in shadow mode (counted but not enforced), so the client need not obey its numbers
 	HasLockout   bool             // the limit locks a key out for a while after a denial
-	undoPurpose  fallback.Purpose // for a degraded take: where its refund must go if it is rolled back
+	undoPurpose  fallback.Purpose // with Degraded: where the tokens were counted, and so where a rollback must refund them
 	unenforced   bool             // the caller ignores a denial: see Check.Unenforced
 	settles      bool             // the check charges for a request that was already served: see Check.Settles
 	metered      bool             // the quota has counted the tokens even if it had too few: see limits.Rule.Metered
 	unknownPlan  bool             // the caller or an override has named a plan that the limit lacks
-	decisive     bool             // this part of a multi-limit check provides the combined answer: see Verdict
+	decisive     bool             // of the limits in a multi-limit check, this one provides the combined answer: see Verdict
 
 	Err error
 }
@@ -163,7 +166,7 @@ const (
 	UnknownLimit = limits.UnknownName
 )
 
-// limitName returns the name of the limit that a check is for. All inline limits share one name.
+// limitName returns the name of the limit that a check is for. All limits that checks carry inline share one name.
 func limitName(c *Check) string {
 	switch {
 	case c.Inline:
@@ -181,8 +184,8 @@ func (e *UnknownLimitError) Error() string {
 	return fmt.Sprintf("limit %q is not defined", e.Name)
 }
 
-// An AnchorError says that a check has named a billing day that is out of range, or that none of its limits supports
-// billing days.
+// An AnchorError says that a check has named a billing day (Check.AnchorDay) that is out of range, or that none of its
+// limits is a monthly quota that supports billing days.
 type AnchorError struct{ Limit string }
 
 func (e *AnchorError) Error() string {
@@ -198,9 +201,9 @@ func (e *WaitError) Error() string {
 	return fmt.Sprintf("max_wait_ms: limit %q has no reservations: expected a single limit with a rate, whose tokens come back one by one", e.Limit)
 }
 
-// inlineName returns the name under which a store keeps the buckets of an inline limit. The name consists of the
-// limit's parameters, so different parameters get different buckets. It contains spaces, so it cannot collide with the
-// name of a defined limit.
+// inlineName returns the name under which a store keeps the buckets of a limit that a check carries inline. The name
+// consists of the limit's parameters, so different parameters get different buckets. It contains spaces, so it cannot
+// collide with the name of a defined limit.
 func inlineName(l bucket.Limit) string {
 	if kind := l.Kind(); kind != "" {
 		return fmt.Sprintf("%s %d %s", InlineLimit, l.Burst(), kind)

@@ -84,8 +84,8 @@ func (n *Node) decideBatch(
 }
 
 // resolveAndRoute prepares check i of a batch. It finds the rule that applies to the check, turns the check into a
-// take, and adds the take to the group of the node that owns its bucket. Checks that need no owner are answered at
-// once: invalid ones, those whose rule has no bucket, and those that the denial cache denies.
+// [bucket.Take], and queues that for the node that owns its bucket. Checks that need no owner are answered at once:
+// invalid ones, those whose rule allows or denies everything, and those for which a denial is cached.
 func (n *Node) resolveAndRoute(b *batch, i int) {
 	c, a := &b.checks[i], &b.answers[i]
 
@@ -214,13 +214,13 @@ func validateOptions(c *Check, rule *limits.Rule, kind Kind) error {
 	return nil
 }
 
-// bannedRule is the rule for takes and peeks of a banned key. Its burst of 0 denies without a bucket or an owner, so a
-// ban holds during any outage.
+// bannedRule is the rule for a banned key that requests tokens or peeks. Its burst of 0 denies without a bucket or an
+// owner, so a ban holds during any outage.
 var bannedRule = new(limits.Rule)
 
-// applyBan records in the answer to check i that its key is banned, and returns the rule that decides the check. Takes,
-// peeks and acquires get bannedRule. Other operations, such as charges and refunds for earlier requests, keep their
-// rule, and so do an operator's checks.
+// applyBan records in the answer to check i that its key is banned, and returns the rule that decides the check.
+// Requests for tokens or a concurrency slot, and peeks, get bannedRule. Other operations, such as charges and refunds
+// for earlier requests, keep their rule, and so do an operator's checks.
 func (b *batch) applyBan(i int, ban *limits.Entry) (*limits.Rule, error) {
 	c, a := &b.checks[i], &b.answers[i]
 	b.needsAdjusting = true
@@ -242,9 +242,9 @@ func (b *batch) applyBan(i int, ban *limits.Entry) (*limits.Rule, error) {
 	return bannedRule, err
 }
 
-// useHiddenRule handles check i if its rule has no bucket, because the key or the whole limit is blocked or unlimited.
-// The bucket from before that change may still exist, hidden by the rule, and some operations must reach it. For those
-// it returns the rule of that bucket and true. For all others it returns the given rule and false.
+// useHiddenRule handles check i if its rule needs no bucket, because the key or the whole limit was set to deny or allow
+// everything. The bucket from before that change may still exist, and operations such as refunds must reach it. For
+// those it returns the rule of that old bucket and true. For all others it returns the given rule and false.
 func (b *batch) useHiddenRule(i int, name string, rule *limits.Rule) (*limits.Rule, bool) {
 	c := &b.checks[i]
 	base := b.limits.ruleWithBuckets(name)
@@ -253,7 +253,7 @@ func (b *batch) useHiddenRule(i int, name string, rule *limits.Rule) (*limits.Ru
 	}
 	hidden := b.newRule()
 	*hidden, _ = base.Choose(c.Plan, c.AnchorDay)
-	if hidden.Limit.Burst() == 0 { // the plan has no bucket either, so use the limit's own parameters
+	if hidden.Limit.Burst() == 0 { // the client's plan allows or denies everything too, so use the limit's base parameters
 		*hidden, _ = base.Choose("", c.AnchorDay)
 	}
 	b.needsAdjusting = true
@@ -292,8 +292,8 @@ func answerWithoutBucket(a *Answer, c *Check, rule *limits.Rule) bool {
 	return true
 }
 
-// fillTake completes a take with the operation of its check and the parameters of its rule. isHidden says that the rule
-// comes from useHiddenRule.
+// fillTake completes a take with the operation of its check and the parameters of its rule. isHidden says that the key
+// is blocked or unlimited, and that rule describes the bucket that it had before: see useHiddenRule.
 func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limits.Choice, isHidden bool) {
 	t.Cost = c.Cost
 	t.DryCost = c.DryCost
@@ -335,8 +335,8 @@ func unlockCost(l bucket.Limit) int64 {
 	return bucket.Reset
 }
 
-// chargeIfMetered turns a take into a charge if its rule only counts usage and denies nothing. A charge is counted even
-// beyond the quota.
+// chargeIfMetered turns a request for tokens into a charge if its rule only counts usage and denies nothing. Unlike a
+// normal request, a charge is counted even beyond the quota.
 func chargeIfMetered(t *bucket.Take, r *limits.Rule) {
 	if r.Metered && t.Op() == bucket.OpTake {
 		t.Charge = true
@@ -344,7 +344,7 @@ func chargeIfMetered(t *bucket.Take, r *limits.Rule) {
 	}
 }
 
-// route adds the take of check i to the group of the node that owns its partition, unless the denial cache answers it.
+// route queues the operation of check i for the node that owns its partition, unless a cached denial answers the check.
 func (n *Node) route(b *batch, i int, t *bucket.Take, rule *limits.Rule) {
 	if !n.clusterSupports(rule, t) {
 		b.add(ownership.Route{To: noEligibleNode}, i, t)
@@ -394,8 +394,9 @@ func (n *Node) decideRouted(ctx context.Context, b *batch) {
 	}
 }
 
-// decideGroups decides the groups of a batch concurrently. The calling goroutine decides the local group, which
-// normally does not block, and then waits for one other node. Everything else that has to wait gets its own goroutine.
+// decideGroups decides the checks of a batch concurrently, in one group for each owner. The calling goroutine decides
+// this node's group, which normally does not block, and then waits for one other node. Everything else that has to wait
+// gets its own goroutine.
 func (n *Node) decideGroups(ctx context.Context, b *batch) {
 	if len(b.groups) == 1 {
 		n.decideGroup(ctx, b, &b.groups[0])
@@ -428,14 +429,14 @@ func (n *Node) decideGroups(ctx context.Context, b *batch) {
 	background.Wait()
 }
 
-// decideGroup gets an outcome for each take of a group, and writes the answers.
+// decideGroup decides the checks of a batch that have the same owner, and writes their answers.
 func (n *Node) decideGroup(ctx context.Context, b *batch, g *group) {
 	n.sendFirstAttempt(ctx, b, g)
 	n.finishGroup(ctx, b, g)
 }
 
-// finishGroup completes a group after its first attempt. It retries the takes that failed, writes the answers to the
-// decided ones, and falls back for the rest.
+// finishGroup completes the checks for one owner after the first request to it. It retries those that failed, writes the
+// answers to the decided ones, and leaves the rest to the replica and the failure policies.
 func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
 	n.retryUntilDecided(ctx, g)
 	took := time.Since(g.begin)
@@ -487,14 +488,15 @@ func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
 	}
 }
 
-// learnFromDecision passes the owner's decision on take i to the denial caches, the demand tracker and the Observer,
-// and checks it for quota thresholds. took is how long the decision took.
+// learnFromDecision passes the owner's decision on take i to the caches of denials, to the tracker of nearly empty
+// buckets and to the Observer. It also checks whether a quota has reached a threshold to report. took is how long the
+// decision took.
 func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time.Duration) {
 	t, o := &g.takes[i], &g.outs[i]
 	at := g.positions[i]
 	a := &b.answers[at]
-	// Local denials are cached too, since the partition may move to another node. Allowed local takes skip the cache,
-	// to keep the most common case fast.
+	// This node's own denials are cached too, since the partition may move to another node. Checks that it has allowed
+	// itself skip the cache, to keep the most common case fast.
 	isFastPath := path == pathLocal && a.Allowed && !t.Op().Restores()
 	if !isFastPath {
 		n.recentDenials.Add(t, o, g.begin.Add(took))
@@ -513,7 +515,7 @@ func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time
 func (n *Node) updateDenialCache(t *bucket.Take, o *bucket.Outcome, node string) {
 	switch op := t.Op(); {
 	case op.Restores():
-		n.floods.Forget(t) // earlier takes of the same call may have added denials since this take was routed
+		n.floods.Forget(t) // tokens came back, so drop any denial that an earlier check of the same call has just cached
 	case op.MayUseCache() && !o.Allowed:
 		n.floods.Add(t, o, node)
 	}
@@ -543,7 +545,7 @@ func (b *batch) adjustVerdicts() {
 		case r.Unlimited, isBlocked && !c.wantsTokens():
 			a.Decision = bucket.Decision{Allowed: true}
 			a.minDeniedCost = 0
-		case isBlocked && !r.Shadow: // denied even if the key's hidden bucket had enough tokens
+		case isBlocked && !r.Shadow: // denied even if the bucket from before the key was blocked has enough tokens
 			a.Decision = bucket.Decision{RetryAfter: bucket.Never}
 		case r.Shadow && !a.Allowed:
 			a.Allowed = true
@@ -556,8 +558,8 @@ func (b *batch) adjustVerdicts() {
 	}
 }
 
-// claimAbandonedReservations allows the denied checks for which their Standby has an abandoned reservation. It must run
-// before the answers are counted, so that these checks count as allowed.
+// claimAbandonedReservations allows the denied checks that can use tokens which another caller has reserved and then
+// abandoned: see [Standby]. It must run before the answers are counted, so that these checks count as allowed.
 func claimAbandonedReservations(checks []Check, answers []Answer) {
 	for i := range checks {
 		c, a := &checks[i], &answers[i]
@@ -583,8 +585,8 @@ func isOperatorLookup(checks []Check) bool {
 	return true
 }
 
-// observe samples the busiest keys and passes final answers to the Observer. It removes the threshold notices from the
-// answers and returns them. The caller must pass them to sendNotices.
+// observe samples the busiest keys and passes final answers to the Observer. It removes the pending quota alerts (such
+// as "80 % used") from the answers and returns them. The caller must pass them to sendNotices.
 func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) (notices []*notice) {
 	var counts *checkCounts
 	random := rand.Uint32()

@@ -20,8 +20,8 @@ import (
 //	has not applied it, and is no longer the owner  it refuses the id for good, and the operation goes to the new owner
 //	does not respond for a minute                   the operation is dropped and counted in a metric
 //
-// So ids need to be neither replicated nor saved. An operation on a billed quota is resent for up to a day, until its
-// receiver is known to have exited: see package gaps.
+// So ids need to be neither replicated nor saved. An operation on a quota that is used for billing (keep_usage) is
+// resent for up to a day, until its receiver is known to have exited: see package gaps.
 
 // markInDoubt sets Take.Repeat on the takes that may have been applied without a response, and clears it on those whose
 // outcome is known. sent is the time for OpID.Sent, which only Redis needs.
@@ -49,7 +49,7 @@ func retryFor(t *bucket.Take, owner uint64) bucket.Take {
 	switch {
 	case !t.Repeat || t.ID.To == owner:
 	case t.Op() == bucket.OpTake && kinds.RowOf(t.Limit).MayRepeat(t.Limit.Options().Lockout > 0):
-		fresh := *t // t keeps its id until the new owner may have applied the copy: see group.mergeRetry
+		fresh := *t // t keeps its deduplication id until the new owner may have applied this copy: see group.mergeRetry
 		fresh.ID, fresh.Repeat = bucket.OpID{}, false
 		return fresh
 	default:
@@ -71,9 +71,9 @@ func peekOf(t bucket.Take) bucket.Take {
 	return t
 }
 
-// fitsNewOwner reports whether the new owner has enough tokens for take i of a group, which its old owner may have
-// applied. The take's outcome is that of a peek at the new owner. All calls that were in flight during the failover see
-// the same tokens there, so the failure policy must limit them as well.
+// fitsNewOwner reports whether, after a failover, the new owner has enough tokens for take i. The old owner may have
+// applied the take, so the new one got only a peek, whose result is in g.outs[i]. All calls that were in flight during
+// the failover see the same tokens there, so the failure policy must limit them as well.
 func fitsNewOwner(b *batch, g *group, i int) bool {
 	t, peek := &g.takes[i], &g.outs[i]
 	left := peek.Remaining
@@ -95,8 +95,8 @@ func isBareReceipt(o *bucket.Outcome) bool {
 	return o.Allowed && o.Period == 0 && o.Remaining == 0 && o.ResetAfter == 0
 }
 
-// answerFromReceipt answers take i of a group whose outcome only confirms that it was applied. The key's usage is
-// unknown, so the answer is marked as degraded.
+// answerFromReceipt answers a resent quota operation whose receiver has only confirmed that it was applied earlier. The
+// key's usage is unknown, so Answer.Degraded is set.
 func (n *Node) answerFromReceipt(b *batch, g *group, i int) {
 	a := &b.answers[g.positions[i]]
 	a.Decision = g.outs[i].Decision

@@ -13,7 +13,8 @@ import (
 // degradedRetryAfter is the RetryAfter in the answer to a check that a failure policy has denied.
 const degradedRetryAfter = time.Second
 
-// An undecidedTake is a take for which no decision of its owner has arrived.
+// An undecidedTake is an operation on a bucket whose owner has given no decision, so that a failure policy must answer
+// it.
 type undecidedTake struct {
 	fallback.Case
 	take   *bucket.Take
@@ -68,8 +69,8 @@ func callerError(ctx context.Context, b *batch, o *bucket.Outcome) error {
 	return nil
 }
 
-// markDegraded marks the answer to take i of a group as degraded, and collects what package fallback needs to know
-// about the take.
+// markDegraded sets Answer.Degraded for take i of a group, which its owner has not decided, and collects the facts from
+// which package fallback chooses how to answer it.
 func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 	at := g.positions[i]
 	rule, a := b.rules[at], &b.answers[at]
@@ -93,7 +94,7 @@ func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 		Overloaded: o.Err == errTimeout,
 		Lasting:    n.isLastingFailure(o.Err),
 	}}
-	if u.FailedOver { // the outcome is that of a peek at the new owner
+	if u.FailedOver { // the old owner may have applied the take, so the new owner was only asked for a peek
 		a.Burst, a.Wait = o.Burst, o.Wait
 		u.Exhausted = !fitsNewOwner(b, g, i)
 		return u
@@ -134,8 +135,8 @@ func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 	n.writeVerdict(u, d, v, wait)
 }
 
-// takeFromShare decides a take by this node's share of its limit. If a shared store has refused the write, the take
-// must also fit into this node's share of the tokens that are left in that store's bucket.
+// takeFromShare decides a check by this node's share of its limit: the limit divided by the number of nodes. If Redis
+// responds but has refused the write, the cost must also fit into this node's share of the tokens left in Redis.
 func (n *Node) takeFromShare(u *undecidedTake) bucket.Decision {
 	refusal, refused := errors.AsType[refusedWrite](u.err)
 	if refused && !n.localShare.Fits(u.take, n.shareDivision(), refusal.TokensLeft()) {
@@ -171,7 +172,7 @@ func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline 
 }
 
 // writeVerdict writes the verdict of a failure policy into the answer, and records what has to be sent to the owner
-// later. It is the only function that creates new debts.
+// later. It is the only function that queues new operations for such late delivery.
 func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
 	a := u.answer
 	a.Allowed = v.Allowed
@@ -192,8 +193,8 @@ func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Ve
 	}
 }
 
-// isLastingFailure reports whether a failover would not end the failure of a take: this node or the owner reaches too
-// few members, the owner's store is full, or Redis refuses writes.
+// isLastingFailure reports whether a failure would outlast a failover: this node or the owner reaches fewer members than
+// the configured minimum, the owner's store is full, or Redis refuses writes.
 func (n *Node) isLastingFailure(err error) bool {
 	return n.peers.Load().healthy > 0 || err == ErrBelowMinNodes || err == bucket.ErrFull || isRefusedWrite(err)
 }

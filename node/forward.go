@@ -35,7 +35,7 @@ var (
 // release that is too old for them: see SetProtocol.
 const noEligibleNode = math.MaxUint64
 
-// sendFirstAttempt sends the takes of a group to its node for the first time. The timeout starts here.
+// sendFirstAttempt sends a group of checks to their owner for the first time. The timeout starts here.
 func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
 	g.begin = time.Now()
 	g.routesChanged = n.owners.Changed() // fetched before sending, so that no change during the request is missed
@@ -53,9 +53,9 @@ func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
 	g.tried = true
 }
 
-// ownerTimeout returns the part of a batch's timeout that the owner of a group gets. That is half if a take has the
-// failure policy "redis", which may need the other half, and otherwise all of it. It is 0 for the peeks of a
-// multi-limit check if an owner is slow, since the takes that follow would otherwise have too little time.
+// ownerTimeout returns the part of a batch's timeout that the owner of a group gets. That is half if a check has the
+// failure policy "redis", which may need the other half, and otherwise all of it. It is 0 for the peeks that begin a
+// multi-limit check if an owner is slow, since too little time would be left to take the tokens.
 func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 	if b.peekPhase && (b.skipPeeks || n.isSlow(g.to)) {
 		return 0
@@ -99,11 +99,11 @@ func (n *Node) send(ctx context.Context, timeout time.Duration, g *group) {
 }
 
 // takeFromOwnStore applies takes to this node's own store. If the store does not own a partition, it reports that to
-// Holders, so that this node claims the partition at once if it is the intended owner.
+// Holders, so that this node takes ownership at once if it is the intended owner.
 func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		if takes[i].Age > 0 {
-			takes[i].Timeout = n.config.Budget // stands for the sender's timeout, which is the same on all nodes
+			takes[i].Timeout = n.config.Budget // a late operation may have been in transit for the sender's timeout, which equals this node's
 		}
 	}
 	n.config.Store.Take(ctx, takes, outs)
@@ -117,7 +117,7 @@ func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs [
 // sendToSharedStore decides the takes of a group in the store that all nodes share, which is Redis.
 func (n *Node) sendToSharedStore(ctx context.Context, g *group) {
 	begin := time.Now()
-	n.storeIDs.Number(g.takes, g.to, g.mayOwe) // ids cost memory in Redis, so plain takes get one only if they may be resent
+	n.storeIDs.Number(g.takes, g.to, g.mayOwe) // deduplication ids cost memory in Redis, so only operations that may be resent get one
 	n.takeFromOwnStore(ctx, g.takes, g.outs)
 	markInDoubt(g.takes, g.outs, begin.UnixNano())
 }
@@ -170,7 +170,8 @@ func (n *Node) retryUntilDecided(callerCtx context.Context, g *group) {
 		routesChanged = latest
 		redialDue = false
 
-		// The replica query gets the caller's context, since after a stall of this process it may outlast the deadline.
+		// If the owner is slow, its replica is queried too. That query gets callerCtx instead of ctx, since it must be
+		// able to run past the deadline if this process has stalled.
 		n.setLateAlarm(callerCtx, g)
 		for i := range retries.groups {
 			n.send(ctx, g.timeout, &retries.groups[i])
@@ -333,8 +334,8 @@ type peerTable struct {
 	byIncarnation map[uint64]*peer
 	nodes         int // how many nodes share each limit under the failure policy "local", including this node
 	minNodesState     // the arguments of SetBelowMinNodes
-	// version increases with each snapshot. It serves as the version of this node's share of every limit, so that the
-	// buckets of the policy "local" adopt the new share when the number of nodes changes.
+	// version increases with each snapshot. The failure policy "local" divides each limit by the number of nodes, and
+	// its buckets adopt the new fraction when they see a higher version.
 	version uint64
 }
 
@@ -345,7 +346,7 @@ type peer struct {
 	breaker *breaker.Breaker
 	counts  forwardCounts
 	slow    atomic.Bool         // its last request took more than half of the timeout, or failed
-	dryRuns *semaphore.Weighted // limits the replica requests in flight to this node
+	dryRuns *semaphore.Weighted // bounds the dry runs in flight that ask this node, as a replica, for a verdict when an owner is slow
 }
 
 // SetPeers sets the other nodes, and how many nodes share the checks, including this node. Calls must not overlap.

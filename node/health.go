@@ -76,7 +76,8 @@ func (n *Node) isSlow(incarnation uint64) bool {
 	return p != nil && p.slow.Load()
 }
 
-// probe returns a take that changes nothing. It peeks at a bucket that cannot exist, since no limit can have this name.
+// probe returns a health check request that changes nothing. It peeks at a bucket that cannot exist, since no limit can
+// have this name.
 func probe() []bucket.Take {
 	limit, _ := bucket.NewLimit(0, 0, 1) // a limit that every store can represent
 	return []bucket.Take{{Name: "probe ", Key: "", Limit: limit}}

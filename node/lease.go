@@ -56,7 +56,7 @@ func parseLease(s string) (lease, error) {
 	}
 	copy(l.id[:], b)
 	if l.id == (bucket.LeaseID{}) {
-		return lease{}, ErrNoLease // without an id, a release would be a refund
+		return lease{}, ErrNoLease // a release has cost -1, which without a lease id would be treated as a refund of tokens
 	}
 	b = b[len(l.id):]
 	count, size := binary.Uvarint(b)
@@ -110,7 +110,8 @@ func newLeaseID() (id bucket.LeaseID) {
 	return id
 }
 
-// leaseFor returns the lease id for the take of a check, or an error if the operation does not fit the limit.
+// leaseFor returns the lease id to send with a check, which is a new one if the check acquires a slot of a concurrency
+// limit. It returns an error if the operation does not fit the kind of the limit.
 func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 	switch op := c.Op(); {
 	case c.DryCost > 1 && kinds.RowOf(r.Limit).Leases:
@@ -124,9 +125,9 @@ func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 	return c.lease, &CostError{r.Name}
 }
 
-// adaptToLimitKind turns a forwarded take into an acquire, or the reverse, if the owner's limit is of a different kind
-// than the sender's. That can happen while a new limits file is rolled out. Clients send the same request for both
-// operations, so the check should still be counted.
+// adaptToLimitKind turns a forwarded request for tokens into one for a concurrency slot, or the reverse, if the owner's
+// limit is of a different kind than the sender's. That can happen while a new limits file is rolled out. Clients send
+// the same request for both operations, so the check should still be counted.
 func adaptToLimitKind(t *bucket.Take) {
 	switch op := t.Op(); {
 	case op.Fits(t.Limit):

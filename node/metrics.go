@@ -113,7 +113,7 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 		}
 		if rule.Secret && before.Set != nil {
 			if old := before.Resolve(name, ""); old != nil && !old.Secret {
-				next.counts[name] = m.countsOf(name) // the limit has become secret: forget its top keys, which are not hashed
+				next.counts[name] = m.countsOf(name) // the limit has begun to hash its keys, so forget the top keys recorded in plain text
 				next.counts[name].secondary = before.counts[name].secondary
 			}
 		}
@@ -250,12 +250,12 @@ func (c forwardCounts) count(err error) {
 	}
 }
 
-// secondaryCounts counts the results of a limit in multi-limit checks in which another limit was decisive.
+// secondaryCounts counts the results of a limit in multi-limit checks whose combined answer came from another limit.
 // tokenring_checks_total counts such a check only under that other limit.
 type secondaryCounts struct{ allowed, denied, deniedByOther, failed atomic.Uint64 }
 
-// countSecondary counts a part of a multi-limit check that is not the decisive one. allowed is the verdict of the whole
-// check, and undone says that the check was rejected, so that no tokens stay taken.
+// countSecondary counts the answer of one limit in a multi-limit check whose combined answer came from another limit.
+// allowed is the verdict of the whole check, and undone says that the check was rejected, so that no tokens stay taken.
 func (l *countedLimits) countSecondary(a *Answer, allowed, undone bool) {
 	of := l.counts[a.Limit]
 	l.countUnknownPlan(a)

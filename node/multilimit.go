@@ -39,40 +39,41 @@ import (
 // Checks of the same bucket are in the same stage, so they stay in their order, and predictBalances works out what the
 // earlier ones leave for the later ones.
 //
-// A limit with a lockout must not lock a key out because of tokens that are refunded afterwards. So such takes are
-// marked as held (bucket.Take.Held), and are later refunded or confirmed. That costs an allowed check one more round
-// trip, unless the limit was in the last stage.
+// A limit with a lockout must not lock a key out because of tokens that are refunded afterwards. So its owner is told
+// that the tokens may still come back (bucket.Take.Held), and later gets a refund or a confirmation. That costs an
+// allowed check one more round trip, unless the limit was in the last stage.
 //
 // A quota with thresholds is taken from after all other limits, which costs one more round trip. Otherwise a check
 // could find a threshold reached by tokens that other checks are about to refund. Among several such quotas, one that
 // is nearly exhausted comes first.
 //
-// Refunds are sent to the current owner. If it cannot be reached, they are owed and sent later: see owed.go.
+// Refunds are sent to the current owner. If it cannot be reached, they are queued and sent later: see owed.go.
 
-// maxAttempts bounds the attempts of a multi-limit check that keeps losing races. It is denied after the last one. In
-// the races of the tests, each further attempt is needed by about a tenth as many checks as the one before.
+// maxAttempts bounds the attempts of a multi-limit check that keeps losing the race for the last tokens to concurrent
+// checks. It is denied after the last one. In the races of the tests, each further attempt is needed by about a tenth as
+// many checks as the one before.
 const maxAttempts = 12
 
 // A multiCheck is one multi-limit check: the checks of a call that Check.Joint links, which are called its parts. An
 // ordinary check in the same call is a multiCheck with one part.
 type multiCheck struct {
-	parts       []int // the indexes of its parts in the call
-	lacksTokens bool  // the peeks have found too few tokens for at least one part
-	rejected    bool  // a part was denied or has an error
+	parts       []int // the indexes of its checks in the call, one for each limit
+	lacksTokens bool  // the peeks have found too few tokens in at least one of its limits
+	rejected    bool  // one of its limits has denied it, or has returned an error
 }
 
 // A part is the state of one limit of a multiCheck during one attempt.
 type part struct {
-	stage         int         // when its take is sent; lower stages go first
-	demandSlot    demand.Slot // its bucket's entry in the demand tracker; 0 if it needs no bucket
+	stage         int         // the round of requests in which its tokens are taken; lower numbers go first
+	demandSlot    demand.Slot // where this node counts concurrent demand for its bucket; 0 if it needs no bucket
 	remote        bool        // its bucket is on another node, or in Redis
 	tokens        int64       // the tokens in its bucket, as found by a peek or presumed without one
 	peeked        bool        // all buckets were peeked at, and this one's owner has responded
 	lacksTokens   bool        // tokens is less than its cost
 	hasLockout    bool        // a denial locks its key out
-	hasThresholds bool        // its quota reports thresholds, which tokens that get refunded must not cross
-	decided       bool        // its take was sent and has an answer
-	taken         bool        // it has taken tokens, which are refunded if another part is denied
+	hasThresholds bool        // its quota sends usage alerts (such as at 80 %), which tokens that get refunded must not trigger
+	decided       bool        // its operation was sent and has an answer
+	taken         bool        // it has taken tokens, which are refunded if another limit denies the check
 }
 
 // A multiCall is the state of a call of Node.Check that has at least one multi-limit check. It is pooled.
@@ -86,8 +87,8 @@ type multiCall struct {
 	pending   []*multiCheck // the checks of the current attempt, in the order of the call
 	isRetry   bool          // the current attempt is not the first
 	parts     []part        // parallel to checks
-	stages    int           // the number of stages in the current attempt
-	notices   []*notice     // the threshold notices of the checks whose answers are final
+	stages    int           // how many rounds of requests the current attempt may need to take its tokens
+	notices   []*notice     // pending quota alerts (such as "80 % used") of the checks whose answers are final
 	// timeoutLeft is what remains of timeout. Only waiting for nodes that do not respond reduces it. If every round
 	// trip did, the last checks of a large call would go to the failure policies, and clients could use that to bypass
 	// limits.
@@ -101,7 +102,7 @@ type multiCall struct {
 
 var multiCallPool = sync.Pool{New: func() any { return new(multiCall) }}
 
-// decideMultiCall decides a call that has at least one multi-limit check. By default, all parts of such a check get the
+// decideMultiCall decides a call that has at least one multi-limit check. By default, all limits of such a check get the
 // same answer: that of the limit that has denied it, or else of the limit that is closest to denying it.
 func (n *Node) decideMultiCall(
 	ctx context.Context, set *countedLimits, timeout, callTimeout time.Duration, checks []Check, answers []Answer,
@@ -152,8 +153,8 @@ func (c *multiCall) split(checks []Check) {
 	}
 }
 
-// dropUnlessOffered removes a plan or a billing day from the parts whose limits do not offer one. If no limit of the
-// check offers one, all parts keep it, so that it is reported as unknown or invalid.
+// dropUnlessOffered applies to a multi-limit check that names a plan or a billing day. It clears that option for the
+// limits that do not offer it. If none of them does, all keep it, so that it is reported as unknown or invalid.
 func (c *multiCall) dropUnlessOffered(j *multiCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
 	offered := func(part int) bool {
 		r := c.limits.Resolve(limitName(&c.checks[part]), "")
@@ -179,7 +180,8 @@ func (c *multiCall) recycle() {
 // callTimeLeft returns how much of callTimeout remains.
 func (c *multiCall) callTimeLeft() time.Duration { return c.callTimeout - time.Since(c.begin) }
 
-// attemptUntilFinal decides the pending checks, and repeats those that have lost a race for as long as time allows.
+// attemptUntilFinal decides the pending checks. For as long as time allows, it repeats those that may have been denied
+// only because a concurrent check held tokens for a moment.
 func (c *multiCall) attemptUntilFinal(ctx context.Context) {
 	leftBefore := c.callTimeout
 	for attempts := 1; ; attempts++ {
@@ -239,8 +241,8 @@ const plentyOfTokens = math.MaxInt64 / 2
 type peekScope uint8
 
 const (
-	// peekNone is enough if all buckets are large and presumed to be far from empty: see package demand. They are
-	// unlikely to deny, and can spare the tokens that a denied check holds for a moment.
+	// peekNone skips all peeks. That is safe if all buckets are large and presumed to be far from empty: see package
+	// demand. They are unlikely to deny, and can spare the tokens that a denied check holds for a moment.
 	peekNone peekScope = iota
 	// peekLocal peeks only at this node's buckets. That is enough if only one remote bucket can deny. The take from
 	// that bucket comes first, so nothing has been taken if it denies.
@@ -249,7 +251,8 @@ const (
 	peekAll
 )
 
-// routePeeks adds a peek for each pending part to a batch, and resets the state of the previous attempt.
+// routePeeks adds to a batch one peek for each limit of each pending check, and resets the state of the previous
+// attempt.
 func (c *multiCall) routePeeks(b *batch) {
 	for _, j := range c.pending {
 		*j = multiCheck{parts: j.parts}
@@ -272,7 +275,7 @@ func (c *multiCall) routePeeks(b *batch) {
 	}
 }
 
-// routePeek routes part i as if its cost were 0, and then validates its real cost.
+// routePeek routes check i with a cost of 0, which makes it a peek, and then validates its real cost.
 func (c *multiCall) routePeek(b *batch, i int) {
 	check, a := &c.checks[i], &c.answers[i]
 	check.lease = bucket.LeaseID{} // the lease of an earlier attempt was released, so the owners would refuse its id
@@ -284,12 +287,12 @@ func (c *multiCall) routePeek(b *batch, i int) {
 	check.Cost, check.Charge = cost, charge
 
 	if a.Err == nil {
-		_, a.Err = leaseFor(check, b.rules[i]) // find an invalid cost before any other part takes tokens
+		_, a.Err = leaseFor(check, b.rules[i]) // find an invalid cost before any other limit of the check takes tokens
 	}
 }
 
-// addDemand adds the costs of the pending checks to the node's demand tracker if sign is 1, and subtracts them if it is
-// -1.
+// addDemand adds the costs of the pending checks to this node's count of the tokens that calls in flight want from each
+// bucket, if sign is 1. It subtracts them if sign is -1.
 func (c *multiCall) addDemand(sign int64) {
 	for _, j := range c.pending {
 		for _, i := range j.parts {
@@ -300,7 +303,8 @@ func (c *multiCall) addDemand(sign int64) {
 	}
 }
 
-// peekAsNeeded sends as few of the peeks in a batch as is safe, and returns the scope that it has used.
+// peekAsNeeded peeks at as few buckets as is safe before tokens are taken, and returns at which: none, this node's, or
+// all.
 func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
 	previous := c.linkSharedBuckets(b)
 	if !c.isRetry && previous == nil {
@@ -321,8 +325,8 @@ func (c *multiCall) peekAsNeeded(ctx context.Context, b *batch) peekScope {
 	return peekAll
 }
 
-// linkSharedBuckets finds the parts of different checks that use the same bucket. It maps the index of each such part
-// to that of the previous part with this bucket. It returns nil if no bucket is shared.
+// linkSharedBuckets finds the checks of a call that use the same bucket. It maps the index of each such check to that of
+// the previous one with this bucket. It returns nil if no bucket is shared.
 func (c *multiCall) linkSharedBuckets(b *batch) (previous map[int]int) {
 	if len(c.pending) == 1 {
 		return nil
@@ -343,8 +347,8 @@ func (c *multiCall) linkSharedBuckets(b *batch) (previous map[int]int) {
 	return previous
 }
 
-// presumeReserves reports whether all pending parts are plain takes from large buckets that are presumed to be far from
-// empty. It sets the tokens of each part to the reserve that package demand presumes for its bucket.
+// presumeReserves reports whether all pending checks only take tokens from large buckets that are presumed to be far
+// from empty, so that no peek is needed. For each bucket it records the number of tokens that package demand presumes.
 func (c *multiCall) presumeReserves(b *batch) bool {
 	for _, j := range c.pending {
 		for _, i := range j.parts {
@@ -392,7 +396,7 @@ func (c *multiCall) mayRace(j *multiCheck) bool {
 	return false
 }
 
-// remoteTakes counts the takes from buckets on other nodes or in Redis, among the pending checks with several parts.
+// remoteTakes counts the buckets on other nodes or in Redis from which the pending multi-limit checks want tokens.
 func (c *multiCall) remoteTakes() (count int) {
 	for _, j := range c.pending {
 		for _, i := range j.parts {
@@ -404,13 +408,14 @@ func (c *multiCall) remoteTakes() (count int) {
 	return count
 }
 
-// hasThresholds reports whether any part is for a quota with thresholds, which must be taken after the other parts.
+// hasThresholds reports whether the call involves a quota with usage alerts (such as at 80 %). Its tokens are taken
+// last, so that tokens which get refunded trigger no alert.
 func (c *multiCall) hasThresholds() bool {
 	return slices.ContainsFunc(c.parts, func(p part) bool { return p.hasThresholds })
 }
 
-// peek decides the peeks of a batch that are within scope, and records what they have found. It leaves half of the
-// timeout for the takes.
+// peek reads the buckets that scope selects, and records how many tokens they have. It leaves half of the timeout for
+// taking the tokens afterwards.
 func (c *multiCall) peek(ctx context.Context, b *batch, scope peekScope) {
 	begin := time.Now()
 	c.sendPeeks(ctx, b, scope)
@@ -429,7 +434,7 @@ func (c *multiCall) peek(ctx context.Context, b *batch, scope peekScope) {
 	}
 }
 
-// sendPeeks decides all groups of a batch for peekAll, and otherwise only the local group.
+// sendPeeks sends the peeks of a batch: to all owners for peekAll, and otherwise only to this node's store.
 func (c *multiCall) sendPeeks(ctx context.Context, b *batch, scope peekScope) {
 	n := c.node
 	hasDeadline := c.callTimeout != math.MaxInt64
@@ -448,7 +453,7 @@ func (c *multiCall) sendPeeks(ctx context.Context, b *batch, scope peekScope) {
 	b.adjustVerdicts()
 }
 
-// recordPeek stores what the peek of part i has found, in the part and in its check.
+// recordPeek stores what the peek for check i has found, in c.parts[i] and c.checks[i].
 func (c *multiCall) recordPeek(b *batch, i int, scope peekScope) {
 	check, a := &c.checks[i], &c.answers[i]
 	p := &c.parts[i]
@@ -479,14 +484,14 @@ func availableTokens(a *Answer) int64 {
 	return a.Remaining
 }
 
-// predictBalances simulates the call on the tokens that the peeks have found, and records how many each part will find
-// when it is decided. previous is the result of linkSharedBuckets.
+// predictBalances simulates the call on the tokens that the peeks have found, and records how many each check will find
+// in its buckets when it is decided. previous is the result of linkSharedBuckets.
 //
 // The checks of a call must be decided as if one came after another, although they are sent together. So each check has
 // to know what the earlier ones leave in its buckets. Otherwise a check that is certain to be denied would hold tokens
 // that a later check needs, and might refund them after a later refund has already filled the bucket.
 func (c *multiCall) predictBalances(b *batch, previous map[int]int) {
-	balance := make([]int64, len(c.parts)) // per part: the tokens in its bucket, first before and then after its check; negative in debt
+	balance := make([]int64, len(c.parts)) // by index in c.checks: the tokens in the bucket, first before and then after the check; negative if overdrawn
 	for _, j := range c.pending {
 		for _, i := range j.parts {
 			earlier, isShared := previous[i]
@@ -522,7 +527,8 @@ func peekedBalance(a *Answer) int64 {
 	return a.Remaining
 }
 
-// isEnforcedTake reports whether part i is a take that its bucket can deny, and its peek has succeeded.
+// isEnforcedTake reports whether check i requests tokens that its bucket can deny, and the peek at that bucket has
+// succeeded.
 func (c *multiCall) isEnforcedTake(b *batch, i int) bool {
 	a := &c.answers[i]
 	if a.Err != nil || a.Degraded {
@@ -531,9 +537,9 @@ func (c *multiCall) isEnforcedTake(b *batch, i int) bool {
 	return c.checks[i].Op() == bucket.OpTake && !b.rules[i].Shadow && !a.Unlimited
 }
 
-// canTakeAtOnce reports whether all parts can be taken in one round trip, without stages. That is so if no peek was
-// needed, or if the call is one check of plain takes whose peeks have all found enough tokens without a retry. A quota
-// with thresholds always needs stages.
+// canTakeAtOnce reports whether the tokens of all limits can be taken in one round trip, instead of in several ordered
+// ones. That is so if no peek was needed, or if the call is one ordinary multi-limit check whose peeks have all found
+// enough tokens without a retry. It is never so if a quota has usage alerts, since that must come last.
 func (c *multiCall) canTakeAtOnce(b *batch, peeked peekScope) bool {
 	if c.hasThresholds() {
 		return false
@@ -556,7 +562,8 @@ func (c *multiCall) canTakeAtOnce(b *batch, peeked peekScope) bool {
 	return !wasRetried
 }
 
-// takeAtOnce turns the peeks of a batch into takes and decides them. Reusing the batch saves routing them again.
+// takeAtOnce takes the tokens of all limits in one round trip. It reuses the batch of peeks with the real costs filled
+// in, which saves routing the checks again.
 func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
 	for _, g := range b.groups {
 		for at, i := range g.positions {
@@ -567,8 +574,8 @@ func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
 	c.take(ctx, b, c.positions, c.timeoutLeft)
 }
 
-// assignStages chooses the stage in which each pending part is taken, after the peeks. Usually all parts get the same
-// stage.
+// assignStages orders the limits of the pending checks into stages, after the peeks. A stage is one round of parallel
+// requests that take tokens. Usually all limits get the same stage.
 func (c *multiCall) assignStages(peeked peekScope) {
 	c.assignLeaseIDs()
 	var stages map[string]int
@@ -587,11 +594,11 @@ func (c *multiCall) assignStages(peeked peekScope) {
 			last = max(last, c.parts[i].stage)
 		}
 	}
-	// Limits with a lockout come after the others, so that their tokens are rarely held for a rollback. Quotas with
-	// thresholds come after those.
+	// Limits with a lockout come after the others, so that their tokens rarely have to be refunded. Quotas with usage
+	// alerts come after those, so that tokens which get refunded trigger no alert.
 	last = c.postpone(last, func(p *part) bool { return p.hasLockout && peeked == peekAll })
 	last = c.postpone(last, func(p *part) bool { return p.hasThresholds })
-	// Parts whose owner did not respond to the peek come last, since calling it again may use up the timeout.
+	// Limits whose owner did not respond to the peek come last, since calling it again may use up the timeout.
 	for _, j := range c.pending {
 		for _, i := range j.parts {
 			if c.answers[i].Degraded {
@@ -602,8 +609,8 @@ func (c *multiCall) assignStages(peeked peekScope) {
 	c.stages = last + 2
 }
 
-// assignLeaseIDs gives all parts of a check that acquire a slot the same lease id, so that one lease releases them all.
-// It rejects a check whose lease would be too long.
+// assignLeaseIDs gives all concurrency limits of a multi-limit check the same lease id, so that one lease releases all
+// their slots. It rejects a check whose lease would be too long.
 func (c *multiCall) assignLeaseIDs() {
 	for _, j := range c.pending {
 		var id bucket.LeaseID
@@ -627,8 +634,9 @@ func (c *multiCall) assignLeaseIDs() {
 	}
 }
 
-// stagesByLimit returns the stage of each limit by its stageKey, or nil if no check expects a race. In a check that
-// does, the limit with the fewest tokens gets an earlier stage than the others.
+// stagesByLimit returns, by stageKey, in which round of requests each limit's tokens are taken. If a check may compete
+// with others for the last tokens, its limit with the fewest tokens gets an earlier round than the rest. If no check
+// may, the result is nil.
 func (c *multiCall) stagesByLimit() map[string]int {
 	var racing []*multiCheck
 	for _, j := range c.pending {
@@ -671,9 +679,9 @@ func (c *multiCall) stagesByLimit() map[string]int {
 // take that follows it.
 const maxChecksInBetween = 1000
 
-// mayUndoThreshold reports whether a check has several quotas with thresholds, and one is nearly exhausted. That one
-// could deny the check after another has counted it and crossed a threshold. mayRace does not foresee this if the
-// competing checks are on other nodes.
+// mayUndoThreshold reports whether a check has several quotas with usage alerts, and one is nearly exhausted. That one
+// could deny the check after another quota has counted it and crossed an alert's threshold. mayRace does not foresee
+// this if the competing checks are on other nodes.
 func (c *multiCall) mayUndoThreshold(j *multiCheck) bool {
 	quotas, tight := 0, false
 	for _, i := range j.parts {
@@ -685,8 +693,8 @@ func (c *multiCall) mayUndoThreshold(j *multiCheck) bool {
 	return quotas > 1 && tight
 }
 
-// stageKey returns the name under which a check's limit is assigned a stage. Inline limits are told apart by their
-// bucket name.
+// stageKey returns the name that identifies a check's limit when the limits are put in order. Limits that checks carry
+// inline are told apart by their bucket name.
 func stageKey(c *Check) string {
 	if c.Inline {
 		return c.Bucket + " " + c.Limit
@@ -694,8 +702,8 @@ func stageKey(c *Check) string {
 	return limitName(c)
 }
 
-// postpone moves the parts that match moves into new stages after the last one, and keeps their relative order. It
-// returns the new last stage.
+// postpone delays the limits for which moves returns true until after the last round of requests (stage), and keeps
+// their relative order. It returns the number of the new last stage.
 func (c *multiCall) postpone(last int, moves func(*part) bool) int {
 	others := last + 1
 	for _, j := range c.pending {
@@ -709,7 +717,8 @@ func (c *multiCall) postpone(last int, moves func(*part) bool) int {
 	return last
 }
 
-// takeInStages decides the pending parts stage by stage, in the order that assignStages has chosen.
+// takeInStages takes the tokens of the pending checks in several rounds of requests, in the order that assignStages has
+// chosen.
 func (c *multiCall) takeInStages(ctx context.Context) {
 	// In the first pass, a check that seems to lack tokens takes only from the limits that lack them. If those allow it
 	// after all, the second pass takes from its other limits.
@@ -720,7 +729,8 @@ func (c *multiCall) takeInStages(ctx context.Context) {
 	}
 }
 
-// takeStage decides, in one batch, the undecided parts of a stage that shouldTake selects.
+// takeStage sends one round of requests: it takes tokens from the undecided limits that were assigned to this stage and
+// that shouldTake selects.
 func (c *multiCall) takeStage(ctx context.Context, stage int, isSecondPass bool) {
 	var positions []int
 	for _, j := range c.pending {
@@ -744,9 +754,9 @@ func (c *multiCall) takeStage(ctx context.Context, stage int, isSecondPass bool)
 	c.node.recycle(b)
 }
 
-// shouldTake reports whether a part is sent to its owner in this pass. A part that has a lockout and seems to lack
-// tokens is sent even if another limit has already denied the check. Otherwise the order of the limits would decide
-// whether the key gets locked out.
+// shouldTake reports whether the request for one limit of a multi-limit check is sent to its owner in this pass. If that
+// limit has a lockout and seems to lack tokens, it is sent even if another limit has already denied the check. Otherwise
+// the order of the limits would decide whether the key gets locked out.
 func (c *multiCall) shouldTake(j *multiCheck, p *part, isSecondPass bool) bool {
 	if j.rejected {
 		return p.hasLockout && p.lacksTokens && !c.hasError(j)
@@ -754,20 +764,20 @@ func (c *multiCall) shouldTake(j *multiCheck, p *part, isSecondPass bool) bool {
 	return isSecondPass || p.lacksTokens || !j.lacksTokens
 }
 
-// hasError reports whether any part of a check has failed with an error.
+// hasError reports whether any limit of a multi-limit check has failed with an error.
 func (c *multiCall) hasError(j *multiCheck) bool {
 	return slices.ContainsFunc(j.parts, func(i int) bool { return c.answers[i].Err != nil })
 }
 
-// mayRollBack reports whether the take of a part may have to be refunded, because another part has been denied or is
-// still undecided.
+// mayRollBack reports whether the tokens for one limit of a multi-limit check may have to be refunded, because another
+// of its limits has denied the check or is still undecided.
 func (c *multiCall) mayRollBack(j *multiCheck, part int) bool {
 	undecided := func(other int) bool { return other != part && !c.parts[other].decided }
 	return c.checks[part].Op() == bucket.OpTake && (j.rejected || slices.ContainsFunc(j.parts, undecided))
 }
 
-// stageTimeout returns the timeout for the takes of a stage. If a later stage has a remote bucket that no peek has
-// reached, this stage gets at most half of the timeout, so that a late owner leaves time for that bucket.
+// stageTimeout returns the timeout for one round of requests (a stage). If a later round has a remote bucket that no
+// peek has reached, this round gets at most half of the timeout, so that a slow owner leaves time for that bucket.
 func (c *multiCall) stageTimeout(stage int) time.Duration {
 	notPeeked := func(p part) bool { return p.stage > stage && p.remote && !p.peeked && !p.decided }
 	if slices.ContainsFunc(c.parts, notPeeked) {
@@ -776,7 +786,7 @@ func (c *multiCall) stageTimeout(stage int) time.Duration {
 	return c.timeoutLeft
 }
 
-// take decides a batch that holds the parts at the indexes in at, and records their results. If a node did not respond
+// take decides a batch that holds the checks at the indexes in at, and records their results. If a node did not respond
 // in time, the wait is deducted from the call's timeout.
 func (c *multiCall) take(ctx context.Context, b *batch, at []int, timeout time.Duration) {
 	left := c.callTimeLeft()
@@ -794,7 +804,7 @@ func (c *multiCall) deductWait(b *batch, waited time.Duration) {
 	c.timeoutLeft -= min(waited, b.timeout)
 }
 
-// recordResults calls recordResult for the parts at these positions, which must be in ascending order.
+// recordResults calls recordResult for these indexes into c.checks, which must be in ascending order.
 func (c *multiCall) recordResults(positions []int) {
 	for _, j := range c.pending {
 		lastPart := j.parts[len(j.parts)-1]
@@ -805,7 +815,8 @@ func (c *multiCall) recordResults(positions []int) {
 	}
 }
 
-// recordResult marks part i as decided, and records whether it has rejected its check or taken tokens.
+// recordResult marks check i, one limit of the multi-limit check j, as decided. It records whether that limit has
+// rejected j or taken tokens.
 func (c *multiCall) recordResult(j *multiCheck, i int) {
 	a, op := &c.answers[i], c.checks[i].Op()
 	c.parts[i].decided = true
@@ -814,9 +825,9 @@ func (c *multiCall) recordResult(j *multiCheck, i int) {
 	case a.Err != nil:
 		j.rejected = true
 	case op == bucket.OpCharge:
-		// The tokens were already spent, so a denied charge neither stops the other parts nor is rolled back.
+		// The tokens were already spent, so a denied charge neither stops the check's other limits nor is rolled back.
 	case op == bucket.OpPeek:
-		// A denied dry run does not stop the other parts, since their answers need numbers too.
+		// A denied dry run does not stop the check's other limits, since their answers must report remaining tokens too.
 	case !a.Allowed:
 		j.rejected = true
 	case op.Consumes() && bucketCounted:
@@ -825,8 +836,8 @@ func (c *multiCall) recordResult(j *multiCheck, i int) {
 }
 
 // rollBackOrConfirm ends an attempt. For denied checks it refunds the tokens that were taken, each to where it came
-// from: the owner, this node's share of the limit, or the fallback Redis. For allowed checks it confirms the takes that
-// were marked as held (see bucket.Take.Held).
+// from: the owner, this node's share of the limit, or the fallback Redis. For allowed checks it tells the owners that
+// were warned of a possible refund (bucket.Take.Held) that none will come.
 func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 	var byPurpose [fallback.UndoPolicy + 1][]Check
 	for _, j := range c.pending {
@@ -843,7 +854,7 @@ func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 				if a.Degraded {
 					purpose = a.undoPurpose
 				}
-			case followUp.held && !a.Degraded: // a charge of 0 confirms the held tokens
+			case followUp.held && !a.Degraded: // a charge of 0 tells the owner that the tokens will not be refunded
 				followUp.Charge = true
 				followUp.Cost = 0
 				followUp.Period = 0
@@ -865,8 +876,8 @@ func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 }
 
 // sendFollowUps applies operations that follow earlier checks: it refunds or confirms tokens, or releases or renews
-// leases. With the purpose Settlement they go to their owners, and are owed if they do not arrive in time. The other
-// purposes roll back the verdict of a failure policy, and call no owner.
+// leases. With the purpose Settlement they go to their owners, and are queued for later delivery if they do not arrive
+// in time. The other purposes roll back the verdict of a failure policy, and call no owner.
 func (n *Node) sendFollowUps(
 	ctx context.Context, set *countedLimits, timeout time.Duration, checks []Check, purpose fallback.Purpose,
 ) []Answer {
@@ -885,8 +896,8 @@ func (n *Node) sendFollowUps(
 	return answers
 }
 
-// finishCombined finalizes a check that counts as one. The part with the lowest rank is decisive: the check is counted
-// under its limit, and unless the check is Itemized, all parts get its answer.
+// finishCombined finalizes a multi-limit check that the metrics count as one check. It is counted under the limit with
+// the most restrictive answer (see rank), and unless the check is Itemized, all its limits get that answer.
 func (c *multiCall) finishCombined(j *multiCheck) {
 	answers, first := c.answers, j.parts[0]
 	decisive := slices.MinFunc(j.parts, func(a, b int) int { return rankOf(&answers[a]).compare(rankOf(&answers[b])) })
@@ -917,8 +928,8 @@ func (c *multiCall) finishCombined(j *multiCheck) {
 	}
 }
 
-// finishSeparately finalizes a check with Check.Apart: each part keeps the answer of its own limit, and counts as a
-// check.
+// finishSeparately finalizes a multi-limit check with Check.Apart: each limit keeps its own answer, and the metrics
+// count it as a separate check.
 func (c *multiCall) finishSeparately(j *multiCheck) {
 	for _, part := range j.parts {
 		c.adjustForRollback(j, part)
@@ -927,7 +938,8 @@ func (c *multiCall) finishSeparately(j *multiCheck) {
 	c.observe(j)
 }
 
-// observe passes the parts of a check to Node.observe and collects their notices, unless a part has an error.
+// observe passes the answers of a multi-limit check to Node.observe and collects their pending quota alerts, unless one
+// of the answers is an error.
 func (c *multiCall) observe(j *multiCheck) {
 	if c.hasError(j) {
 		return
@@ -937,9 +949,9 @@ func (c *multiCall) observe(j *multiCheck) {
 	c.notices = append(c.notices, notices...)
 }
 
-// adjustForRollback corrects the answer to part i if another limit has denied its check. Tokens that the part took have
-// been refunded, so its numbers must not include them. A part that was skipped, and whose peek found too few tokens,
-// becomes a denial.
+// adjustForRollback corrects the answer of one limit (index i) if another limit has denied their multi-limit check.
+// Tokens that it took have been refunded, so its numbers must not include them. If it was skipped, and its peek found
+// too few tokens, its answer becomes a denial.
 func (c *multiCall) adjustForRollback(j *multiCheck, i int) {
 	if !j.rejected {
 		return
@@ -974,9 +986,9 @@ func (j *multiCheck) combinedLease(answers []Answer) string {
 	return joinLeases(texts)
 }
 
-// A rank orders the answers to the parts of a multi-limit check. The lowest becomes the combined answer: an error, else
-// the denial with the longest wait, else a degraded answer, else a shadow denial, else the limit with the fewest tokens
-// left.
+// A rank orders the answers of the limits in a multi-limit check. The lowest becomes the combined answer: an error, else
+// the denial with the longest wait, else an answer given without the owner, else a denial in shadow mode, else the limit
+// with the fewest tokens left.
 type rank struct {
 	class    int
 	tiebreak int64

@@ -16,10 +16,10 @@
 // µs: a quarter of that is spent in the bucket, and a quarter in reading the clock.
 //
 // Partitions move between nodes, so a node may receive a check for a partition that it does not own. It then applies
-// nothing, and responds with the epoch (the number of the ownership term) of the owner that it knows. The sender
-// follows only an epoch that is newer than that of its own route, so a check never loops. At times no node can decide,
-// because the partition is being handed over, or its owner has died and no other node has claimed it yet. The check
-// then waits, within its timeout, for the next change of ownership.
+// nothing, and responds with the epoch (the number of the ownership term) of the owner that it knows. The sender follows
+// only an epoch that is newer than that of its own route, so a check never loops. At times no node can decide, because
+// the partition is being handed over, or its owner has died and no other node has taken over yet. The check then waits,
+// within its timeout, for the next change of ownership.
 //
 // An operation is applied only once, even if it is resent after a timeout or a lost connection: dedup.go has the
 // protocol and its one exception. An owner's response is valid even if the partition has moved to another node in the
@@ -37,7 +37,7 @@
 //	failure_policy.go  answering without an owner, as package internal/fallback decides
 //	health.go          circuit breakers, probes and slow peers
 //	dedup.go           deduplication of resent operations
-//	owed.go            delivering operations that were answered without their owner
+//	owed.go            late delivery of operations that were answered without their owner ("owed" operations)
 //	multilimit.go      checks of several limits that are allowed together or not at all
 //	lease.go           releasing and renewing the slots of concurrency limits
 //	thresholds.go      events for keys that reach a threshold of their quota
@@ -88,10 +88,10 @@ type Config struct {
 
 	Limits       *limits.Set   // the limits that apply until SetLimits is called; default: limits.Default
 	InlinePolicy limits.Policy // the failure policy for inline limits, which a check carries itself
-	Budget       time.Duration // timeout for the owner, including the fallback to Redis; default: 100 ms
-	MaxBytes     int64         // memory limit for the buckets of the policy "local", and again for owed operations; 0 for none
-	MaxKeys      int           // maximum number of buckets of the policy "local", and of keys with owed usage; default: 1 000 000
-	Clock        *bucket.Clock // wall clock for the buckets of the policy "local"; default: the machine's clock
+	Budget       time.Duration // how long a check may wait for its owner, including any fallback to Redis; default: 100 ms
+	MaxBytes     int64         // memory limit for the buckets of the failure policy "local", and again for usage queued for unreachable owners; 0 for none
+	MaxKeys      int           // maximum number of buckets of the failure policy "local", and of keys with usage queued for their owners; default: 1 000 000
+	Clock        *bucket.Clock // wall clock for the buckets of the failure policy "local"; default: the machine's clock
 	Metrics      prometheus.Registerer
 	Logger       *slog.Logger // not used: this package logs nothing
 }
@@ -99,25 +99,25 @@ type Config struct {
 // Node decides checks. Its methods may be called concurrently, except where they say otherwise.
 type Node struct {
 	config        Config
-	limitsMu      sync.Mutex // serializes the writers of limits; readers need no lock
+	limitsMu      sync.Mutex // serializes updates of the field limits; readers need no lock
 	limits        atomic.Pointer[countedLimits]
 	owners        Holders
 	replicas      replicaFinder // nil if Config.Holders cannot locate replicas
 	peers         atomic.Pointer[peerTable]
 	protocol      atomic.Int64      // highest version of the peer protocol that all members speak
-	localShare    *localshare.Share // decides for the failure policy "local"
+	localShare    *localshare.Share // enforces this node's fraction of each limit, for the failure policy "local"
 	shareBuckets  *bucket.Store     // holds the buckets of localShare
 	owed          *debts.Book       // operations that were answered here and have yet to reach their owners
-	settling      chan struct{}     // a semaphore of size 1, held while sendAllOwed or deposit runs
+	settling      chan struct{}     // a semaphore of size 1, so that only one goroutine at a time sends the operations in owed
 	receipts      *dedup.Receipts   // ids of the operations from other nodes that were applied here
-	storeIDs      *dedup.Stream     // issues the ids of operations that are sent to a shared store
+	storeIDs      *dedup.Stream     // issues the ids by which a shared store (Redis) recognizes resent operations
 	recentDenials *denials.Recent   // keeps recently denied keys denied when their owner times out
 	floods        *denials.Floods   // denies keys that are denied repeatedly, without a request to their owner
 	demand        *demand.Tracker   // estimates whether multi-limit checks compete for a bucket's last tokens
 	metrics       *metrics
 	batches       sync.Pool
 
-	lateOwnerAlarms *alarms.Clock[waitingGroup] // starts a replica query when an owner is late
+	lateOwnerAlarms *alarms.Clock[waitingGroup] // timers that query a partition's replica when its owner is slow to respond
 	thresholds      thresholdObserver           // nil if Config.Observer does not report quota thresholds
 	queuedNotices   noticeQueue
 
@@ -168,8 +168,8 @@ func New(c Config) *Node {
 	return n
 }
 
-// Start begins the background work: it sends owed operations to their owners, and probes nodes and stores that have
-// stopped responding.
+// Start begins the background work: it delivers the operations that were answered while their owners were unreachable,
+// and probes nodes and stores that have stopped responding.
 func (n *Node) Start() {
 	n.shareBuckets.Start()
 	n.every(settleInterval, n.settleOnce)
@@ -221,8 +221,8 @@ func (n *Node) SetMaxBytes(bytes int64) {
 	n.owed.SetMaxBytes(bytes)
 }
 
-// SetOthers replaces the extra names under which the metrics can count checks with an inline limit: see Check.Bucket.
-// No name may be that of a defined limit.
+// SetOthers replaces the extra values of the metrics label "limit", which are for checks that carry their own limit
+// parameters: see Check.Bucket. No name may be that of a defined limit.
 func (n *Node) SetOthers(names []string) {
 	n.limitsMu.Lock()
 	defer n.limitsMu.Unlock()
@@ -245,7 +245,8 @@ func (n *Node) Identify(limit string) string {
 	return ""
 }
 
-// PlanFrom returns the header from which gateways read the client's plan for a limit, or "" if there is none.
+// PlanFrom returns the HTTP header from which gateways read the client's plan (such as "free" or "pro") for a limit, or
+// "" if there is none.
 func (n *Node) PlanFrom(limit string) string {
 	if r := n.limits.Load().Resolve(limit, ""); r != nil {
 		return r.PlanFrom()
@@ -269,16 +270,16 @@ type countedLimits struct {
 	*limits.Set
 	extraNames []string                // the names passed to SetOthers
 	counts     map[string]*checkCounts // by limit name
-	// hidden has, for each limit that denies or allows everything, its last rule that used buckets. Refunds and charges
-	// still reach those buckets: see useHiddenRule.
+	// hidden has, for each limit that was changed to deny or allow everything, its last rule that used buckets. Those
+	// buckets still exist, and refunds and charges for earlier requests must reach them: see useHiddenRule.
 	hidden map[string]*limits.Rule
 
 	undefined    *topKeyTracker // the undefined limit names that checks use most; shared by all snapshots
 	unknownPlans *prometheus.CounterVec
 }
 
-// ruleWithBuckets returns the base rule of a limit, without per-key overrides. If that rule uses no buckets, it returns
-// the last one that did, or nil.
+// ruleWithBuckets returns the base rule of a limit, without per-key overrides. If that rule allows or denies everything,
+// and so uses no buckets, it returns the limit's last rule that did use them, or nil.
 func (l *countedLimits) ruleWithBuckets(name string) *limits.Rule {
 	if r := l.Resolve(name, ""); r != nil && r.Limit.Burst() > 0 {
 		return r
@@ -286,9 +287,9 @@ func (l *countedLimits) ruleWithBuckets(name string) *limits.Rule {
 	return l.hidden[name]
 }
 
-// hiddenRuleIn returns the last rule with buckets of a limit that has no buckets in the next set, or nil. It picks the
-// newer of two sources, since either can be missing: this node may never have seen the rule, and an edit made by an
-// older release does not carry it.
+// hiddenRuleIn is for a limit that allows or denies everything in the next set, and so needs no buckets there. It
+// returns the limit's last rule that did use buckets, or nil. That is the newer of the rule that this node has seen and
+// the one recorded in next. Either can be missing: this node may have missed an edit, and older releases record none.
 func (l *countedLimits) hiddenRuleIn(next *limits.Set, name string) *limits.Rule {
 	carried := next.Hidden(name)
 	if l.Set == nil {
@@ -319,8 +320,8 @@ func Memory(s *bucket.Store) Store { return memoryStore{s} }
 type memoryStore struct{ buckets *bucket.Store }
 
 func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-	// A partition may become available while this loop runs. Once it has refused one take, all its later takes in this
-	// call get the same error, so that the takes of a bucket are never applied out of order.
+	// A partition may become available while this loop runs. Once the store has refused one operation for a partition,
+	// the later ones in this call get the same error, so that a bucket's operations are never applied out of order.
 	var refused []int
 	for i := range takes {
 		if i%bucket.PrefetchSize == 0 {
@@ -346,8 +347,8 @@ type Holders interface {
 	// Missed reports that a check was sent to a node that does not own its partition. If that was another node, named
 	// is the epoch in its response. If it was this node, named is zero.
 	Missed(partition int, named ownership.Epoch)
-	// Changed returns a channel that is closed at the next change of a route, or of this node's role for a
-	// partition.
+	// Changed returns a channel that is closed at the next change of a partition's owner, or of this node's role for a
+	// partition (such as owner or replica).
 	Changed() <-chan struct{}
 }
 
@@ -366,7 +367,7 @@ func (sharedStoreOwners) Changed() <-chan struct{}    { return nil }
 type Observer interface {
 	// Answered receives checks with their final answers. Each part of a multi-limit check has the answer of its own limit.
 	Answered(checks []Check, answers []Answer)
-	// Decided receives the outcome of a take that has started a lockout of its key, or whose rule has thresholds. That
-	// includes owed operations, when they reach their owner.
+	// Decided receives the outcome of an operation that has started a lockout of its key, or whose quota reports usage
+	// thresholds. That includes operations that reach their owner late, after the client got its answer.
 	Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome)
 }

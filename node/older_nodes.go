@@ -33,7 +33,7 @@ func deriveUsage(l bucket.Limit, d *bucket.Decision, at time.Time) bucket.Usage 
 }
 
 // finishDryRun computes the verdict of a dry run if the owner runs an older release, which treats a dry run as a plain
-// peek. Such an owner has no windows, reservations or lockouts.
+// peek. Such an owner supports no sliding windows, reservations or lockouts, so the peek's numbers are enough.
 func (a *Answer) finishDryRun(cost int64) {
 	if !a.Allowed || a.Wait > 0 || cost <= a.Remaining {
 		return

@@ -17,19 +17,19 @@ import (
 // memory as debts, and the functions in this file send them. A debt is in doubt if it was sent without a response: see
 // dedup.go.
 
-// settleInterval is how often owed operations are sent.
+// settleInterval is how often this node tries to deliver the operations that it has answered without their owners.
 const settleInterval = 250 * time.Millisecond
 
-// settleOnce is one round of background work: it expires old deduplication receipts, sends the owed operations, and
-// retries queued threshold notices.
+// settleOnce is one round of background work: it forgets old deduplication ids, delivers the operations that were
+// answered without their owners, and retries pending quota alerts.
 func (n *Node) settleOnce() {
 	n.receipts.Age(settleInterval)
 	n.sendAllOwed(context.Background())
 	n.retryNotices(context.Background(), false)
 }
 
-// Settle sends the charges, refunds and releases that their owners have not confirmed, until none is left or ctx ends. It
-// returns how many are still owed. Call it after the last check, while other nodes can still be reached.
+// Settle sends the charges, refunds and releases that their owners have not confirmed, until none is left or ctx ends.
+// It returns how many are still unconfirmed. Call it after the last check, while other nodes can still be reached.
 func (n *Node) Settle(ctx context.Context) (left int) {
 	defer n.retryNotices(ctx, true)
 	for left = n.sendAllOwed(ctx); left > 0; left = n.sendAllOwed(ctx) {
@@ -48,7 +48,8 @@ func (n *Node) Settle(ctx context.Context) (left int) {
 	return 0
 }
 
-// beginSettling waits until no other goroutine is sending owed operations. It returns false if ctx ends first.
+// beginSettling takes the lock that lets one goroutine at a time send the operations queued in n.owed. It returns false
+// if ctx ends first.
 func (n *Node) beginSettling(ctx context.Context) bool {
 	select {
 	case n.settling <- struct{}{}:
@@ -60,7 +61,8 @@ func (n *Node) beginSettling(ctx context.Context) bool {
 
 func (n *Node) endSettling() { <-n.settling }
 
-// sendAllOwed makes one attempt to send every owed operation, and returns how many are still owed afterwards.
+// sendAllOwed makes one attempt to deliver every operation that this node has answered without its owner, and returns
+// how many are still queued afterwards.
 func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 	if !n.beginSettling(ctx) {
 		return n.owed.Len()
@@ -83,8 +85,8 @@ func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 			others = append(others, d)
 		}
 	}
-	// Refunds go last, and only to buckets whose other debts were delivered. A refund that overtook the usage that it
-	// refunds would have no effect.
+	// Refunds go last, and only to buckets for which no other operation is still queued. A refund that overtook the
+	// usage that it refunds would have no effect.
 	unpaid := n.sendDebts(ctx, others, nil)
 	n.sendDebts(ctx, refunds, unpaid)
 	n.owed.Done()
@@ -93,13 +95,13 @@ func (n *Node) sendAllOwed(ctx context.Context) (left int) {
 
 // A crashWitness is a [Holders] that knows which incarnations of other nodes have exited.
 type crashWitness interface {
-	// DoubtFor returns up to which age an operation on a billed quota should be resent to the node with this
-	// incarnation, if that node has not responded to it.
+	// DoubtFor returns up to which age an operation on a quota that is used for billing should be resent to the node
+	// with this incarnation, if that node has not responded to it.
 	DoubtFor(boot uint64) time.Duration
 }
 
-// shouldResend reports whether an operation in doubt is sent again, instead of being dropped. resendFor caches the
-// results of DoubtFor by receiver.
+// shouldResend reports whether an operation that was sent without a response is sent again, instead of being dropped.
+// resendFor caches, by receiver, up to which age operations are resent.
 func (n *Node) shouldResend(d *debts.Debt, resendFor map[uint64]time.Duration) bool {
 	if !n.receiversDeduplicate() {
 		return false
@@ -114,10 +116,10 @@ func (n *Node) shouldResend(d *debts.Debt, resendFor map[uint64]time.Duration) b
 	return time.Since(d.OwedAt) < resendFor[d.ID.To]
 }
 
-// sendDebts sends debts to their owners, except those of the blocked buckets, which stay owed. It returns the buckets
-// for which a debt could not be delivered and stays in memory.
+// sendDebts delivers debts (operations that were answered without their owner) to their owners. Those for the buckets in
+// blocked stay queued. It returns the buckets for which a delivery has failed and stays queued.
 func (n *Node) sendDebts(ctx context.Context, due []debts.Debt, blocked map[bucketID]bool) (unpaid map[bucketID]bool) {
-	sort.Slice(due, func(i, j int) bool { return due[i].ID.To > due[j].ID.To }) // debts in doubt have a receiver, and go first
+	sort.Slice(due, func(i, j int) bool { return due[i].ID.To > due[j].ID.To }) // operations that were sent before have an ID.To, and go first
 	chunkSize := n.debtsPerRequest(due)
 	groups := n.groupDebts(due, blocked)
 	unpaid = map[bucketID]bool{}
@@ -130,7 +132,7 @@ func (n *Node) sendDebts(ctx context.Context, due []debts.Debt, blocked map[buck
 	return unpaid
 }
 
-// debtsPerRequest returns how many debts are sent in one request.
+// debtsPerRequest returns how many of the operations that are queued for their owners are sent in one request.
 func (n *Node) debtsPerRequest(due []debts.Debt) int {
 	isSharedStore := n.config.Holders == nil
 	if isSharedStore && slices.ContainsFunc(due, func(d debts.Debt) bool { return d.Refused }) {
@@ -139,13 +141,13 @@ func (n *Node) debtsPerRequest(due []debts.Debt) int {
 	return 512
 }
 
-// groupDebts groups debts by the node to send them to. The positions of the groups are indexes into due. Debts of
-// blocked buckets stay owed, and so does the part of a debt that exceeds the cost of one operation.
+// groupDebts groups queued operations by the node to send them to. group.positions has their indexes in due. Operations
+// for the buckets in blocked go back into the queue, and so does any part of a cost beyond bucket.MaxCost.
 func (n *Node) groupDebts(due []debts.Debt, blocked map[bucketID]bool) []group {
 	var b batch
 	for i, d := range due {
 		switch {
-		case d.Repeat: // only its first receiver knows whether it was applied
+		case d.Repeat: // sent before without a response, so only that receiver knows whether it was applied
 			b.add(ownership.Route{To: d.ID.To}, i, &d.Take)
 		case blocked[bucketID{d.Name, d.Key}]:
 			n.owed.Add(d)
@@ -163,7 +165,8 @@ func (n *Node) groupDebts(due []debts.Debt, blocked map[bucketID]bool) []group {
 	return b.groups
 }
 
-// sendDebtGroup sends the debts of a group to its node in chunks. Debts that it does not send get an error as their outcome.
+// sendDebtGroup delivers the operations that are queued for one node, in chunks. Those that it does not send get an
+// error as their outcome.
 func (n *Node) sendDebtGroup(ctx context.Context, g *group, due []debts.Debt, chunkSize int) {
 	setErr(g.outs, ErrDown)
 	end := n.countSendable(ctx, g)
@@ -181,9 +184,9 @@ func (n *Node) sendDebtGroup(ctx context.Context, g *group, due []debts.Debt, ch
 	}
 }
 
-// countSendable returns how many leading debts of a group should be sent now. Debts that are already in doubt are
-// always sent. A debt that was never sent would stay in doubt forever if its owner died without a response, so such
-// debts are sent only after the owner has responded to a peek.
+// countSendable returns how many leading operations of those queued for one node should be sent now. Resends always go
+// out. The others go out only if the owner responds to a peek first: once sent to a node that dies without a response,
+// an operation may have been applied, and so can never be delivered to the next owner.
 func (n *Node) countSendable(ctx context.Context, g *group) int {
 	firstUnsent := slices.IndexFunc(g.takes, func(t bucket.Take) bool { return !t.Repeat })
 	if firstUnsent < 0 || n.pathTo(g.to) != pathForwarded {
@@ -198,14 +201,14 @@ func (n *Node) countSendable(ctx context.Context, g *group) int {
 	return len(g.takes)
 }
 
-// retryFullFor is how long a debt is retried while its owner has no room for the key. That is long enough for the key
-// of a customer who keeps calling to get a bucket, and short enough that the debts from a flood of new keys do not
-// crowd out others.
+// retryFullFor is how long the delivery of queued usage is retried while its owner's store has no room for the key. That
+// is long enough for the key of a customer who keeps calling to get a bucket, and short enough that a flood of new keys
+// does not crowd other usage out of the queue.
 const retryFullFor = 2 * time.Second
 
-// handleDebtOutcomes decides what becomes of each debt of a group after sendDebtGroup: it is done, dropped, saved by
-// the stasher, or stays owed. It adds the buckets of those that stay owed to unpaid, and returns the threshold notices
-// of the delivered ones.
+// handleDebtOutcomes decides what becomes of each queued operation after an attempt to deliver it: it is done, is
+// dropped, is handed to a [stasher] to be saved, or goes back into the queue. It adds the buckets of the last kind to
+// unpaid, and returns the quota alerts that the delivered operations may have triggered.
 func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketID]bool) (notices []*notice) {
 	stash, canStash := n.owners.(stasher)
 	var toStash []debts.Debt
@@ -240,16 +243,17 @@ func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketI
 	return notices
 }
 
-// A stasher is a [Holders] that saves owed operations, and delivers them once their owners are back. Stash returns the
-// indexes of those for which it has no room.
+// A stasher is a [Holders] that saves operations whose owners are unreachable, and delivers them once the owners are
+// back. Stash returns the indexes of those for which it has no room.
 type stasher interface {
 	Stash(takes []bucket.Take) (refused []int)
 }
 
-// stash hands debts to the stasher. Those for which it has no room stay owed in memory.
+// stash hands operations whose owners are unreachable to a [stasher], which saves them and delivers them later. Those
+// for which it has no room go back into this node's in-memory queue.
 func (n *Node) stash(to stasher, all []debts.Debt) {
 	var takes []bucket.Take
-	var debtOf []int // per take: the index of its debt in all
+	var debtOf []int // for each element of takes: the index in all of the operation that it is a part of
 	for i, d := range all {
 		for t := range d.Parts {
 			takes = append(takes, t)
@@ -263,15 +267,15 @@ func (n *Node) stash(to stasher, all []debts.Debt) {
 	}
 }
 
-// A depositor is a [Holders] that can hand owed operations to other nodes, which keep them for their owners after this
-// node has exited.
+// A depositor is a [Holders] that can hand operations which have yet to reach their owners to other nodes. Those keep
+// them for the owners after this node has exited.
 type depositor interface {
 	Deposit(ctx context.Context, takes []bucket.Take) error
 }
 
-// deposit hands the owed operations to the depositor, since their owners may stay paused until after this node has
-// exited. It returns how many operations were not handed over. That includes all that are in doubt, which only their
-// first receiver may get again.
+// deposit runs at shutdown, and hands the operations that have yet to reach their owners to other nodes. The owners may
+// reach too few members to accept them before this node exits. It returns how many were not handed over. That includes
+// all that were sent without a response, since only their first receiver can deduplicate them.
 func (n *Node) deposit(ctx context.Context, to depositor) (left int) {
 	if !n.beginSettling(ctx) {
 		return n.owed.Len()
@@ -304,12 +308,12 @@ func (n *Node) deposit(ctx context.Context, to depositor) (left int) {
 	return n.owed.Len()
 }
 
-// Orphaned returns how many owed operations were sent, without a response, to an owner that has been replaced since.
-// They may already have been applied, so no other node may apply them.
+// Orphaned returns how many of the operations that are queued for delivery were sent, without a response, to an owner
+// that has been replaced since. They may already have been applied, so no other node may apply them.
 func (n *Node) Orphaned() (operations int) {
 	return n.owed.Count(func(d debts.Debt) bool { return d.Repeat && d.ID.To != n.owners.Route(d.Partition).To })
 }
 
-// Unbilled returns the time ranges in which usage reports may lack operations on billed quotas, because this node has
-// dropped them or still owes them. The ranges of those that it still owes have no end.
+// Unbilled returns the time ranges in which usage reports for billing may be incomplete, because this node has dropped
+// operations or has yet to deliver them to their owners. The ranges of the latter have no end.
 func (n *Node) Unbilled() []bucket.Omission { return n.owed.Unbilled() }

@@ -33,8 +33,8 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 	}
 }
 
-// sameAdvisoryPrefix returns how many leading takes have the same value of Advisory. Advisory takes read a replica, and
-// are handled separately from the others.
+// sameAdvisoryPrefix returns how many leading takes have the same value of Advisory. That flag marks dry runs that read
+// this node's replica of a bucket, which are handled separately from normal operations.
 func sameAdvisoryPrefix(takes []bucket.Take) int {
 	for i := range takes {
 		if takes[i].Advisory != takes[0].Advisory {
@@ -66,8 +66,8 @@ func (n *Node) takeDeduplicated(ctx context.Context, takes []bucket.Take, outs [
 	return 1
 }
 
-// takeOwned decides the takes whose partitions this node owns. The others get a MovedError, or bucket.ErrFrozen if
-// their route already leads to this node.
+// takeOwned decides the takes whose partitions this node owns. The others get a MovedError, or bucket.ErrFrozen (try
+// again shortly) if their partition is routed to this node, but its store does not own it yet.
 func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	n.takeFromOwnStore(ctx, takes, outs)
 	for i := range outs {
@@ -103,7 +103,8 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	case r.Limit.Burst() == 0 || r.Version < t.Version:
 		// The take keeps the sender's limit.
 	case r.Unlimited && couldBeDeniedBy(r, t):
-		// The quota of an unlimited rule only counts usage. It must not deny the take.
+		// This node's rule makes the key unlimited, and has a quota only to count usage. Applying it could deny the
+		// check.
 	case r.Version == t.Version && disagreesOnSecret(r, t.Key):
 		t.Own = true // the two nodes hash keys differently, so only the sender could find the key's override
 	default:
@@ -123,9 +124,9 @@ func disagreesOnSecret(r *limits.Rule, key string) bool {
 	return r.Key(key) != key || (!r.Secret && bucket.IsDigest(key))
 }
 
-// Later decides takes for which Take has returned bucket.ErrFrozen. It waits until they can be decided or ctx ends, but
-// does not wait while this node reaches too few members. For takes that stay undecided, Outcome.Exhausted says whether
-// their bucket would have denied them.
+// Later decides takes for which Take has returned bucket.ErrFrozen, because their partition was unavailable, as during a
+// handover. It waits until they can be decided or ctx ends, but does not wait while this node reaches too few members.
+// For takes that stay undecided, Outcome.Exhausted says whether their bucket would have denied them.
 func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	defer n.markExhausted(ctx, takes, outs)
 	for i := range outs {

@@ -32,7 +32,8 @@ import (
 // maxDryRunsInFlight dry runs in flight to another, so a slower replica gets fewer of them.
 
 const (
-	// The maximum number of advisory dry runs in flight to one node: normally, and while its circuit breaker is open.
+	// The maximum number of dry runs in flight that ask one node for the verdict of its replicas: normally, and while
+	// its circuit breaker is open.
 	maxDryRunsInFlight  = 2048
 	maxDryRunsIfFailing = 256
 	// maxBroadcastPeers is the largest number of peers that are all queried when it is unknown which has the replica.
@@ -44,13 +45,14 @@ type replicaFinder interface {
 	Replica(partition int) (boot uint64, known bool)
 }
 
-// A waitingGroup is a group that waits for its owner's response. It is the argument of the alarm for a late owner.
+// A waitingGroup is a group of checks that waits for its owner's response. It is the argument of the timer that queries
+// the replicas if the owner is slow.
 type waitingGroup struct {
 	ctx   context.Context
 	group *group
 }
 
-// A replicaQuery gets the verdicts of the replicas on the undecided takes of one group.
+// A replicaQuery asks the replicas whether they would deny the checks that their owner has not decided in time.
 type replicaQuery struct {
 	requests   []replicaRequest // one for each take of the group
 	begin      time.Time        // when the group's first attempt started
@@ -63,7 +65,7 @@ type replicaQuery struct {
 	done   chan struct{}
 }
 
-// A replicaRequest is the advisory dry run for one take, with the replica's verdict.
+// A replicaRequest is the dry run that asks a replica whether it would deny one check, together with its verdict.
 type replicaRequest struct {
 	dryRun  bucket.Take    // the zero value if this take needs no verdict from a replica
 	sent    bool           // the original take was sent to the owner, which may have applied it
@@ -76,9 +78,9 @@ var (
 	errJustDenied = errors.New("the replica was not asked, since it has just denied the key")
 )
 
-// setLateAlarm arranges for a replica query to start if the owner of a group is late. The alarm reads the group from
-// another goroutine. So until stopLateAlarm, the caller must not change the group's takes, nor its outcomes once the
-// first attempt has ended.
+// setLateAlarm sets a timer that queries the replicas if the owner of a group of checks is slow to respond. The timer
+// reads the group from another goroutine. So until stopLateAlarm, the caller must not change g.takes, nor g.outs once
+// the first attempt has ended.
 func (n *Node) setLateAlarm(ctx context.Context, g *group) {
 	if !n.mayQueryReplicas(g) {
 		return
@@ -104,8 +106,8 @@ func (n *Node) stopLateAlarm(g *group) {
 	}
 }
 
-// startReplicaQuery starts the replica query of a group in the background. The alarm for a late owner calls it, so it
-// must not block.
+// startReplicaQuery asks the replicas, in the background, about a group of checks whose owner is slow. A timer calls it,
+// so it must not block.
 func (n *Node) startReplicaQuery(w waitingGroup) {
 	query := newReplicaQuery(w.group)
 	ctx, cancel := context.WithCancel(w.ctx)
@@ -117,8 +119,8 @@ func (n *Node) startReplicaQuery(w waitingGroup) {
 	}()
 }
 
-// awaitReplicas waits for the replica query of a group with undecided takes. If the owner failed before the alarm had
-// started a query, it runs one now.
+// awaitReplicas waits for the replicas' verdicts on the checks that their owner has not decided. If the owner failed
+// before the timer of setLateAlarm had started that query, it runs the query now.
 func (n *Node) awaitReplicas(ctx context.Context, g *group) {
 	if g.query != nil {
 		<-g.query.done
@@ -153,8 +155,8 @@ func newReplicaQuery(g *group) *replicaQuery {
 		if g.tried {
 			err = g.outs[i].Err
 		}
-		// For the peeks that begin a multi-limit check, use the cost of the take that would follow, since there may be
-		// no time left to send that take.
+		// A multi-limit check begins with peeks, which have no cost. Ask the replica about the check's real cost, since
+		// there may be no time left for a second request.
 		cost := max(t.Wanted(), g.batch.checks[at].Cost)
 		if cost <= 0 || !isOwnerFailure(err) || !needsReplica(g.batch.rules[at]) {
 			continue
@@ -179,7 +181,7 @@ func needsReplica(r *limits.Rule) bool {
 	return enforced && r.OnFailure != limits.Deny && !kindOf(r.Limit).row().Leases
 }
 
-// advisoryOf returns the advisory dry run that gets the verdict of a take with this cost.
+// advisoryOf returns a dry run of t with this cost, which a replica may answer from its copy of the bucket.
 func advisoryOf(t bucket.Take, cost int64) bucket.Take {
 	t = peekOf(t)
 	t.DryCost, t.Advisory = cost, true
@@ -213,8 +215,8 @@ func (n *Node) queryReplicas(ctx context.Context, query *replicaQuery) {
 }
 
 // queryReplicasThenOwner queries the replicas. If they are late or fail, it also sends the dry runs to the owner,
-// although its circuit breaker is open. The owner may have recovered, or may be paused only because the replica's node
-// has failed.
+// although its circuit breaker is open. The owner may have recovered. Or it may have stopped deciding only because it
+// cannot reach the replica's node, and can still answer dry runs.
 func (n *Node) queryReplicasThenOwner(ctx context.Context, query *replicaQuery, replicas *batch) {
 	headStart := query.timeout / 2
 	if slices.ContainsFunc(replicas.groups, func(g group) bool { return n.isSlow(g.to) }) {
@@ -333,7 +335,7 @@ func (n *Node) sendDryRunsToPeer(ctx context.Context, timeout time.Duration, g *
 }
 
 // deniedByReplica returns the cost that the replica has denied for take i of a group, or 0. It also records a new
-// verdict in the recent denials and in the metrics.
+// verdict in the cache of recent denials and in the metrics.
 func (n *Node) deniedByReplica(g *group, i int) (cost int64) {
 	if g.query == nil {
 		return 0
@@ -349,8 +351,8 @@ func (n *Node) deniedByReplica(g *group, i int) (cost int64) {
 	return q.dryRun.DryCost
 }
 
-// serveDryRuns responds to advisory dry runs from this node's copies of the buckets. Copies that are not a current
-// replica, such as those loaded from disk, give no verdict, since they may have missed a refund.
+// serveDryRuns answers, from this node's copies of the buckets, the dry runs that are sent when an owner is slow. Copies
+// that are not a current replica, such as those loaded from disk, give no verdict, since they may have missed a refund.
 func (n *Node) serveDryRuns(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		if partition := takes[i].Partition; n.hasReplica(partition) {
@@ -361,8 +363,9 @@ func (n *Node) serveDryRuns(ctx context.Context, takes []bucket.Take, outs []buc
 	}
 }
 
-// markExhausted sets Outcome.Exhausted for the takes that this node would deny if their partition were not paused. This
-// node may be paused while it waits for the member with the only replica, and no other node could deny them then.
+// markExhausted sets Outcome.Exhausted for the takes that this node cannot decide at the moment, but whose buckets here
+// would deny them. This node may have stopped deciding because it cannot reach the member with the only replica, and no
+// other node could deny them then.
 func (n *Node) markExhausted(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		t := &takes[i]

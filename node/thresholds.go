@@ -34,18 +34,19 @@ type thresholdObserver interface {
 	Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage)
 }
 
-// A notice is the pending work for a bucket whose mark (the last reported threshold) does not match its usage: swap the
-// mark at the owner, then report the thresholds that are due.
+// A notice is a pending quota alert. Each bucket stores a mark, which is the last usage threshold that was reported. If
+// the mark does not match the usage, the node updates it at the owner by compare-and-swap, and then reports the
+// thresholds that are due.
 type notice struct {
-	peek       bucket.Take // the operation that reads the bucket and swaps its mark
+	peek       bucket.Take // reads the bucket, and updates its record of the last reported threshold by compare-and-swap
 	plan       string
 	thresholds []int // the limit's thresholds, in percent
 	period     bucket.PeriodID
 	mark       thresholds.Mark    // the last threshold that was reported, as last seen in the bucket
 	levels     []thresholds.Level // the key's usage after each operation since then, in order; empty if a response was lost
 	begin      time.Time          // when the first of those operations started
-	unmarked   bool               // the owner stores no mark for the period, so there is nothing to swap
-	inDoubt    bool               // a swap was sent without a response, so it may have succeeded
+	unmarked   bool               // the owner keeps no record of reported thresholds for this period, so there is none to update
+	inDoubt    bool               // a compare-and-swap was sent without a response, so it may have succeeded
 }
 
 // A reachedThreshold is a threshold that has to be reported, with the key's usage when it reached it.
@@ -54,8 +55,8 @@ type reachedThreshold struct {
 	thresholds.Level
 }
 
-// noticeOf returns a notice if a decided take leaves thresholds to report, or requires a change of the bucket's mark.
-// Nearly always it returns nil.
+// noticeOf returns a pending quota alert if an operation leaves usage thresholds to report, or if the bucket's record of
+// the last reported threshold has to change, as after a refund. Nearly always it returns nil.
 func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome, begin time.Time) *notice {
 	if rule == nil || !changesLevel(t) || o.Period == 0 {
 		return nil
@@ -68,7 +69,7 @@ func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome,
 	if len(due) == 0 && next == mark {
 		return nil
 	}
-	if len(due) > 0 && t.Cost <= 0 { // a refund may omit the plan, so the quota in its outcome may be too low to report by
+	if len(due) > 0 && t.Cost <= 0 { // report nothing for a refund: it may omit the client's plan, and so see too small a quota
 		return nil
 	}
 	c := newNotice(rule, plan, t, begin)
@@ -84,7 +85,7 @@ func newNotice(rule *limits.Rule, plan string, t *bucket.Take, begin time.Time) 
 		Partition: t.Partition, Name: t.Name, Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Planned: t.Planned,
 		AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true,
 	}
-	// A notice may be queued for a minute. Clone the strings, since they may point into a large request and keep it in
+	// The result may be queued for a minute. Clone the strings, since they may point into a large request and keep it in
 	// memory.
 	peek.Key, peek.Plan = strings.Clone(t.Key), strings.Clone(t.Plan)
 	return &notice{peek: peek, plan: plan, thresholds: rule.NotifyAt(), begin: begin}
@@ -96,7 +97,8 @@ func changesLevel(t *bucket.Take) bool {
 }
 
 // queueThresholdPeeks queues a background peek for each undecided take that its owner may have applied, to find out
-// whether it has crossed a threshold. Only takes of billed quotas are resent, so no other response would show that.
+// whether it has crossed a usage threshold of its quota. Such a take is resent only if its quota is used for billing, so
+// otherwise no response would show that.
 func (n *Node) queueThresholdPeeks(b *batch, g *group, open []int) {
 	var all []*notice
 	for _, i := range open {
@@ -119,7 +121,7 @@ func levelAfter(t *bucket.Take, o *bucket.Outcome) thresholds.Level {
 	return l
 }
 
-// due returns the thresholds to report, and the mark that records them as reported.
+// due returns the usage thresholds to report, and the value to store in the bucket to record them as reported.
 func (c *notice) due() (all []reachedThreshold, mark thresholds.Mark) {
 	mark = c.mark
 	for _, level := range c.levels {
@@ -135,8 +137,9 @@ func (c *notice) due() (all []reachedThreshold, mark thresholds.Mark) {
 	return all, mark
 }
 
-// sendNotices swaps the marks and reports the thresholds for the notices of final answers. It waits for owners only
-// within what their checks have left of timeout. Notices without a response are queued for the background.
+// sendNotices handles the pending quota alerts of final answers: it records each reached threshold at the bucket's
+// owner, and then reports it. It waits for owners only within what the checks have left of timeout. Alerts without a
+// response are retried in the background.
 func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Duration) {
 	if len(all) == 0 {
 		return
@@ -144,7 +147,7 @@ func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Dura
 	deadline := all[0].begin.Add(timeout)
 	nextTimeout := func() time.Duration {
 		left := time.Until(deadline)
-		if left < n.config.Budget/2 { // too little time: the swap would often be sent and get no response
+		if left < n.config.Budget/2 { // too little time: the request would often be applied without its response arriving
 			return 0
 		}
 		return left
@@ -153,8 +156,8 @@ func (n *Node) sendNotices(ctx context.Context, all []*notice, timeout time.Dura
 	n.queuedNotices.add(unanswered)
 }
 
-// mergeNotices combines consecutive notices of the same bucket that have seen the same mark, so that one swap serves
-// them all.
+// mergeNotices combines consecutive quota alerts of the same bucket that have seen the same last reported threshold, so
+// that one request to the owner serves them all.
 func mergeNotices(all []*notice) (merged []*notice) {
 	last := map[bucketID]*notice{}
 	for _, c := range all {
@@ -174,18 +177,20 @@ func (c *notice) continuesWith(next *notice) bool {
 	return c.mark == next.mark && c.period == next.period && c.plan == next.plan && c.unmarked == next.unmarked
 }
 
-// maxSwapRounds bounds the round trips for a notice whose compare-and-swap keeps losing to other nodes.
+// maxSwapRounds bounds the round trips to record a quota threshold as reported, if the compare-and-swap keeps losing to
+// other nodes.
 const maxSwapRounds = 4
 
-// swapMarks sends the compare-and-swap of each notice to its owner, and reports the thresholds of those that succeed.
-// It returns the notices whose owners have not responded. nextTimeout returns the timeout for the next request.
+// swapMarks records the thresholds of pending quota alerts as reported, by a compare-and-swap at each bucket's owner,
+// and reports those whose swap succeeds. It returns the alerts whose owners have not responded. nextTimeout returns the
+// timeout for the next request.
 func (n *Node) swapMarks(ctx context.Context, open []*notice, nextTimeout func() time.Duration) (left []*notice) {
 	for range maxSwapRounds {
 		var b batch
 		for i, c := range open {
 			due, next := c.due()
 			switch {
-			case len(c.levels) == 0: // the usage is unknown, so the peek only reads it, without a swap
+			case len(c.levels) == 0: // the key's usage is unknown, so this request only reads it, and changes nothing
 			case c.unmarked || next == c.mark:
 				n.reportThresholds(c, due)
 				continue
@@ -219,21 +224,22 @@ func (n *Node) swapMarks(ctx context.Context, open []*notice, nextTimeout func()
 	return left
 }
 
-// handleSwapOutcome processes the owner's response to a notice's peek, and reports the thresholds if this node has won
-// the swap. It returns true if the notice needs another round, since another node may have set a lower mark, or a
-// refund may have changed the usage in between.
+// handleSwapOutcome processes the owner's response to the compare-and-swap of a bucket's last reported threshold, and
+// reports the new thresholds if this node has won. It returns true if another round is needed, since another node may
+// have recorded a lower threshold, or a refund may have changed the usage in between.
 func (n *Node) handleSwapOutcome(c *notice, o *bucket.Outcome) (again bool) {
-	if len(c.levels) == 0 { // the peek had no swap, and has only read the usage and the mark
+	if len(c.levels) == 0 { // the request has only read the usage and the last reported threshold
 		c.restart(o, false)
 		return o.Notice.Known
 	}
 	hasMark := o.Notice.Known && o.Period == c.period
 	if hasMark && o.Notice.Value == c.mark.Value() && !o.Notice.Swapped {
-		return false // the expected mark was there and was not swapped, so Redis refuses writes
+		return false // the compare-and-swap found the expected value and still failed, so Redis refuses writes
 	}
-	// Without a mark for the period, no node can win the swap. Only the check that has crossed a threshold reports it then.
+	// If the owner keeps no record of reported thresholds for this period, nodes cannot agree on who reports. Then only
+	// the check that has itself crossed a threshold reports it.
 	c.unmarked = !hasMark && !c.inDoubt
-	// If an earlier swap got no response, this node may have won it. A duplicate event is better than none.
+	// If an earlier compare-and-swap got no response, this node may have won it. A duplicate event is better than none.
 	won := o.Notice.Swapped || !hasMark || c.inDoubt
 	if won {
 		due, _ := c.due()
@@ -247,7 +253,8 @@ func (n *Node) handleSwapOutcome(c *notice, o *bucket.Outcome) (again bool) {
 	return true
 }
 
-// restart replaces the period, mark and usage of a notice with those that its peek has returned.
+// restart replaces the period, the last reported threshold and the usage in c with those that the owner has just
+// returned.
 func (c *notice) restart(o *bucket.Outcome, denied bool) {
 	c.period = o.Period
 	c.mark = thresholds.MarkOf(o.Notice.Value)
@@ -264,12 +271,13 @@ func (n *Node) reportThresholds(c *notice, due []reachedThreshold) {
 }
 
 const (
-	maxQueuedNotices   = 10_000 // notices that are queued because their owners have not responded
-	maxNoticesPerRetry = 512    // notices sent in one round, so that retries do not make a slow owner slower
+	maxQueuedNotices   = 10_000 // the most quota alerts that are queued because their owners have not responded
+	maxNoticesPerRetry = 512    // the most that are retried in one round, so that retries do not make a slow owner slower
 )
 
-// retryNotices sends queued notices again. Those that still get no response are queued again, unless they are too old
-// or last is set, as at shutdown. A dropped notice is still reported if its swap may have succeeded.
+// retryNotices retries the quota alerts whose owners have not responded. Those that still get no response are queued
+// again, unless they are too old or last is set, as at shutdown. An alert that is given up is still reported if its
+// owner may have recorded it as reported, since no other node would report it then.
 func (n *Node) retryNotices(ctx context.Context, last bool) {
 	most := maxNoticesPerRetry
 	if last {
@@ -290,8 +298,8 @@ func (n *Node) retryNotices(ctx context.Context, last bool) {
 	}))
 }
 
-// A noticeQueue holds the notices whose owners have not responded. One for each bucket is enough, since its swap also
-// reads the current usage.
+// A noticeQueue holds the pending quota alerts whose owners have not responded. One for each bucket is enough, since its
+// retry also reads the current usage.
 type noticeQueue struct {
 	mu  sync.Mutex // guards all
 	all map[bucketID]*notice
@@ -314,7 +322,7 @@ func (w *noticeQueue) add(more []*notice) {
 		case before != nil && before.continuesWith(c):
 			before.inDoubt = before.inDoubt || c.inDoubt
 			if at := slices.IndexFunc(c.levels, isDeniedLevel); at >= 0 && !slices.ContainsFunc(before.levels, isDeniedLevel) {
-				before.levels = append(before.levels, c.levels[at]) // keep the denial, since a later peek cannot show it
+				before.levels = append(before.levels, c.levels[at]) // remember that the quota has denied a check, since reading the usage later cannot show that
 			}
 		}
 	}
