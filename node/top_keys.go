@@ -120,7 +120,8 @@ func (t *topKeyTracker) addSample(key string, weight uint32) {
 	}
 }
 
-func (t *topKeyTracker) stage() {
+// rotate starts a new counting window, and drops the counts of the oldest one.
+func (t *topKeyTracker) rotate() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.previous = t.current
@@ -200,11 +201,11 @@ func (l *countedLimits) countUndefined(err error) {
 func (n *Node) rotateTopKeys() {
 	set := n.limits.Load()
 	for _, counts := range set.counts {
-		counts.top.stage()
-		counts.shadowTop.stage()
-		counts.busiest.stage()
+		counts.top.rotate()
+		counts.shadowTop.rotate()
+		counts.busiest.rotate()
 	}
-	set.undefined.stage()
+	set.undefined.rotate()
 }
 
 // MostDenied sorts keys, the most denied one first, and returns a prefix whose length is limited by most.

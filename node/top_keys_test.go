@@ -41,14 +41,14 @@ func TestTopDeniedForgets(t *testing.T) {
 	var top topKeyTracker
 	top.add("a")
 	top.add("a")
-	top.stage()
+	top.rotate()
 	top.add("a")
 	top.add("b")
 	if got, want := MostDenied(top.list("api", nil), 9), []DeniedKey{{"api", "a", 3}, {"api", "b", 1}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("in two turns: %v, want %v", got, want)
 	}
-	top.stage()
-	top.stage()
+	top.rotate()
+	top.rotate()
 	if got := top.list("api", nil); len(got) > 0 {
 		t.Errorf("after two more turns: %v, want none", got)
 	}
