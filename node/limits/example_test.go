@@ -8,7 +8,7 @@ import (
 )
 
 // A limits file gives one key more than the others.
-func ExampleParse() {
+func Example() {
 	set, err := limits.Parse([]byte(`
 limits:
   - name: api
