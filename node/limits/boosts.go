@@ -13,12 +13,12 @@ import (
 )
 
 // This file implements temporary overrides. One that a command sets is called a boost, whether it raises or lowers the
-// limit. All boosts of a key are stored in one layer (see layers.go) on top of the key's permanent override. The
-// permanent override is not touched, so a command or the limits file can still change it while the boost lasts.
-// Set.view presents both as the single override with expires and then that the released API has.
+// limit. All boosts of a key are stored in one separate entry (a layer: see layers.go) on top of the key's permanent
+// override. The permanent override is not touched, so a command or the limits file can still change it while the boost
+// lasts. Set.view presents both as a single override with the fields `expires` and `then`, as the released API does.
 //
 // A temporary override is stored as an ordinary override instead if it comes from a limits file, or if some member is
-// too old to support layers.
+// too old to support those separate entries.
 
 // maxBoosts is the maximum number of temporary overrides that one key can have at a time.
 const maxBoosts = 8
@@ -80,9 +80,9 @@ func (l *limit) boostRules(e *Entry, onFailure Policy) (rules []boostRule) {
 	return rules
 }
 
-// boostFor returns the rule of the boost (temporary override) that applies to a key at the time now, and the layer that
-// stores it, or nils. A boost for a network yields to a more specific override. changed is when a boost of the key last
-// began or ended, or 0. Times are Unix nanoseconds.
+// boostFor returns the rule of the boost (temporary override) that applies to a key at the time now, and the record
+// that stores it, or nils. A boost for a network yields to a more specific override. changed is when a boost of the key
+// last began or ended, or 0. Times are Unix nanoseconds.
 func (l *limit) boostFor(key string, now int64) (from *layer, rule *Rule, changed int64) {
 	if l.layers == nil {
 		return nil, nil, 0
@@ -144,12 +144,13 @@ func (l *limit) changedPeriod(key string, r *Rule) (changed bool) {
 // Markers that a new edit carries in Entry.Origin until Registry.stamp replaces them with its real origin.
 const (
 	backToFile  = "back to file" // the edit restores the override from the limits file
-	withoutThen = "without then" // no override follows this temporary one, not even that of the limits file
+	withoutThen = "without then" // after this temporary override the key has none, not even one from the limits file
 )
 
-// layerEdits converts the edits of a command to the form in which they are stored. A temporary override becomes a boost
-// layer. A permanent override also removes the key's boosts, since users see both as one override. Deleting a limit
-// also deletes its bans, grants and boosts. The caller holds the lock.
+// layerEdits converts the edits of a command to the form in which they are stored. A temporary override goes into an
+// entry of its own, beside the key's permanent one. A permanent override also removes the key's temporary ones, since
+// users see both as one override. Deleting a limit also deletes its bans, grants and temporary overrides. The caller
+// holds the lock.
 func (r *Registry) layerEdits(proposed []Entry) []Entry {
 	var edits []Entry
 	find := r.set.aliasFinder()
@@ -184,8 +185,8 @@ func (r *Registry) layerEdits(proposed []Entry) []Entry {
 			}
 			below := cmp.Or(find(e.ID), r.set.lastWritten(e.ID), &Entry{Terms: Terms{Deleted: true}})
 			if boosts != nil && below.Terms == e.Terms {
-				// The command only ends the boosts. Leave the stored override untouched, so that the limits file can
-				// still change it.
+				// The command only ends the key's temporary overrides. Leave its permanent override untouched, so that
+				// the limits file can still change it.
 				continue
 			}
 		}
@@ -194,15 +195,15 @@ func (r *Registry) layerEdits(proposed []Entry) []Entry {
 	return edits
 }
 
-// boostEdits returns the edits that give a key the temporary override e: one for the key's boost layer, and one for the
-// stored override below that layer if it must change. below is the key's current stored override, and inFile its
-// override in the limits file. Both may be nil, and so may l.
+// boostEdits returns the edits that give a key the temporary override e: one for the entry that lists the key's
+// temporary overrides, and one for its ordinary override if that must change. below is the key's current ordinary
+// override, and inFile its override in the limits file. Both may be nil, and so may l.
 func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entry) {
 	added, _ := e.split(now)
 	existing, stored := l.boostsOf(e.Key)
 	if edit, changes := l.editBelowBoost(e, below, inFile, now); changes {
 		edits = append(edits, edit)
-		// If the replaced override is itself temporary, it continues as a boost.
+		// If the replaced override is itself temporary, it joins the key's list of temporary overrides.
 		if temporary, _ := below.splitIfAny(now); temporary != nil {
 			existing = append(existing, *temporary)
 		}
@@ -212,7 +213,7 @@ func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entr
 	x := ExtraTerms{Layer: boost, Boosts: formatBoosts(all), Expires: last.Extras.Terms().Expires}
 	id := e.ID
 	if stored != nil {
-		id = stored.ID // the existing layer may be stored under the key's digest
+		id = stored.ID // the existing entry may be stored under the digest (hash) of the key
 	}
 	return append(edits, l.layerEdit(id, x, false, l.retentionOf(last)))
 }
@@ -232,8 +233,8 @@ func (l *limit) editBelowBoost(e, below, inFile *Entry, now time.Time) (edit Ent
 	temporary, permanent := below.splitIfAny(now)
 	belowIsFromFile := below != nil && below.Origin == FromFile
 
-	// If e has no then, the key returns to its override in the limits file, unless e only adds an expiry to an existing
-	// override.
+	// If e names no override to follow it (field `then`), the key returns to its override in the limits file, unless e
+	// only adds an expiry to an existing override.
 	expiresFileOverride := inFile != nil && sameExceptExpiry(*added, inFile.Terms)
 	expiresPermanent := permanent != nil && sameExceptExpiry(*added, *permanent)
 	if e.Origin == withoutThen || expiresFileOverride || expiresPermanent {
@@ -263,7 +264,7 @@ func stackBoosts(added Terms, existing []Terms) []Terms {
 	all := []Terms{added}
 	for i, t := range existing {
 		expiresLater := t.Extras.expiry() > all[len(all)-1].Extras.expiry()
-		isShortened := i == 0 && sameExceptExpiry(t, added) // added is the current boost with another expiry
+		isShortened := i == 0 && sameExceptExpiry(t, added) // added repeats the override in force, with another expiry
 		if expiresLater && !isShortened {
 			all = append(all, t)
 		}
@@ -306,12 +307,12 @@ func (l *limit) retentionOf(t *Terms) time.Duration {
 	case fill == bucket.Never || fill > longest/2:
 		return longest
 	default:
-		return 2 * fill // the time to refill a bucket from its largest possible debt
+		return 2 * fill // the time to refill a bucket from its lowest possible (negative) balance
 	}
 }
 
-// The functions below hide boosts from callers, who see one override per key: the temporary override that currently
-// applies, with the permanent one in its field then.
+// A key's temporary and permanent overrides are stored separately. The functions below show callers one override per
+// key: the temporary one that currently applies, with the permanent one in its field `then`.
 
 // Entries returns all limits that are not deleted, sorted by name, each followed by its overrides, sorted by
 // key.
@@ -355,7 +356,8 @@ func (s *Set) EntriesOf(name string) iter.Seq[*Entry] {
 // Find returns the limit or override with this ID, or nil if there is none.
 func (s *Set) Find(id ID) *Entry { return s.view(id, s.stored(id)) }
 
-// viewFinder returns a function like Find that also finds an override by another form of its key (see aliasFinder).
+// viewFinder returns a function like Find that also finds an override by another spelling of its key, or by the key's
+// digest.
 func (s *Set) viewFinder() func(ID) *Entry {
 	find := s.aliasFinder()
 	return func(id ID) *Entry { return s.view(id, find(id)) }
@@ -405,8 +407,8 @@ func (s *Set) view(id ID, stored *Entry) *Entry {
 	return &e
 }
 
-// unexpired returns e if it has not expired. Otherwise it returns the override in its field then, or nil if there is
-// none.
+// unexpired returns e if it has not expired. Otherwise it returns the override that follows it (field `then`), or nil
+// if there is none.
 func (e *Entry) unexpired(now time.Time) *Entry {
 	if !e.Expired(now) {
 		return e
@@ -421,11 +423,11 @@ func (e *Entry) unexpired(now time.Time) *Entry {
 }
 
 // Resumed returns the earlier temporary overrides that resume when this one expires, because they last longer. They
-// apply in the order of the slice, and the override in the field then applies after them.
+// apply in the order of the slice, and the permanent override (field `then`) applies after them.
 func (t *Terms) Resumed() []Terms { return t.Extras.boosts(0) }
 
-// asWritten returns the terms without the list that Resumed returns. No file or command contains that list, so it must
-// not count when terms are compared with one.
+// asWritten returns the terms without the list of earlier temporary overrides that resume later (see Resumed). No file
+// or command contains that list, so it must not count when terms are compared with one.
 func (t Terms) asWritten() Terms {
 	if x := t.Extras.Terms(); x.Boosts != "" {
 		x.Boosts = ""
@@ -434,9 +436,9 @@ func (t Terms) asWritten() Terms {
 	return t
 }
 
-// Expire discards expired bans, grants and temporary overrides. If a command has stored a temporary override in the
-// form for older nodes, Expire replaces it with the override that follows it. Checks notice an expiry without this
-// call, unless this machine's clock is wrong. Call it every few seconds.
+// Expire discards expired bans, grants and temporary overrides. If a command has stored a temporary override as an
+// ordinary one for the sake of older nodes, Expire replaces it with the override that follows it. Checks notice an
+// expiry without this call, unless this machine's clock is wrong. Call it every few seconds.
 func (r *Registry) Expire() {
 	r.syncClock()
 	r.mu.Lock()
@@ -482,8 +484,8 @@ func (l *limit) trackExpiry(e *Entry) {
 }
 
 // successors returns the edits that replace expired overrides with whatever follows them. It handles the overrides that
-// commands stored with an expiry because older nodes did not support boosts. Each edit has the next higher version, so
-// it loses to any command that this node has not received yet.
+// commands stored with an expiry because older nodes could not store temporary overrides separately. Each edit has the
+// next higher version, so it loses to any command that this node has not received yet.
 func (l *limit) successors(inFile func(ID) *Entry) (edits []Entry) {
 	l.expires = 0
 	for _, o := range l.overrides.all {

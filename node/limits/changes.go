@@ -12,11 +12,11 @@ import (
 type Change struct {
 	ID
 	Before, After *Entry // Before is nil if the entry is created, and After if it is deleted
-	Dormant       bool   // Before is an override whose limit was missing or had another kind
+	Dormant       bool   // Before is an override that was inactive: its limit was missing or had another kind
 }
 
 // Preview is a dry run of Apply. It returns the changes that Apply would make now, sorted by ID, or the error that it
-// would return. The changes include dormant overrides (see [Set.Dormant]) that would apply again.
+// would return. The changes include inactive overrides (see [Set.Dormant]) that would apply again.
 func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 	wanted, err := r.parse(file)
 	if err != nil {
@@ -46,7 +46,7 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 }
 
 // changesOf compares a limit and its overrides in two sets. Replacing a key with its digest, as happens when the limit
-// becomes secret, does not count as a change.
+// gets `secret: true`, does not count as a change.
 func changesOf(name string, current, next *Set, findNext func(ID) *Entry) (changes []Change) {
 	existed := map[ID]bool{}
 	for before := range current.EntriesOf(name) {
@@ -116,7 +116,8 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 		if c.Before == nil && c.After == nil {
 			continue
 		}
-		// Hash the key if either set requires it, since the same command may turn secret on or off.
+		// Hash the key if either set requires it, since the same command may turn the limit's `secret` option on or
+		// off.
 		c.Key = after.LoggedKey(c.Limit, before.LoggedKey(c.Limit, c.Key))
 		if c.Dormant && l.rule == nil {
 			c.Key = storedKey("", true, c.Key) // the limit no longer exists, and its keys may have been credentials
@@ -176,8 +177,8 @@ func (c *Change) Dropped() (all []string) {
 	return all
 }
 
-// cutsShort reports whether the grant e has fewer tokens than the one that it replaces, or expires more than a minute
-// earlier.
+// cutsShort reports whether the grant e (extra quota for a key) has fewer tokens than the one that it replaces, or
+// expires more than a minute earlier.
 func (e *Entry) cutsShort(before *Entry) bool {
 	fewerTokens := e.Extras.fields().grant < before.Extras.fields().grant
 	endsEarlier := cmp.Or(e.Extras.expiry(), forever) < cmp.Or(before.Extras.expiry(), forever)-int64(time.Minute)

@@ -94,8 +94,8 @@ func (r *Registry) newParser() *parser {
 	return p
 }
 
-// body parses a request body that contains one limit or override. It returns the root node, or nil after recording a
-// fault.
+// body parses a request body that contains one limit or override. It returns the root node, or nil after adding an
+// error to p.faults.
 func (p *parser) body(data []byte) *yaml.Node {
 	if len(bytes.TrimSpace(data)) == 0 {
 		p.faults = append(p.faults, Fault{Line: 1, Message: `the body is empty: expected JSON such as {"rate":"10/s","burst":20}`})
@@ -152,7 +152,7 @@ func (e *invalidBodyError) Error() string { return e.text }
 func (e *invalidBodyError) Unwrap() error { return e.faults }
 
 // Apply makes the limits match a limits file: each limit or override in the file that differs from the current one
-// becomes an edit. Those that the file lacks are kept, unless prune is set, which deletes them along with dormant
+// becomes an edit. Those that the file lacks are kept, unless prune is set, which deletes them along with inactive
 // overrides (see [Set.Dormant]). If the file is invalid, nothing changes.
 func (r *Registry) Apply(by string, file []byte, prune bool) error {
 	wanted, err := r.parse(file)
@@ -173,7 +173,7 @@ func (r *Registry) parse(file []byte) (*Set, error) {
 	return p.set(file)
 }
 
-// Delete removes an override, or a limit with all its overrides, including dormant ones (see [Set.Dormant]). Deleting
+// Delete removes an override, or a limit with all its overrides, including inactive ones (see [Set.Dormant]). Deleting
 // the limit named default resets it to the built-in parameters.
 func (r *Registry) Delete(by string, id ID) error {
 	return r.command(by, id, func(current *Set) ([]Entry, error) {
@@ -197,7 +197,7 @@ func (r *Registry) If(precondition func(*Set) error) *Registry {
 }
 
 // command runs an operator's edit while it holds the cluster-wide lock for scope (see RegistryConfig.Turn). It first
-// merges the latest edits of that scope from other nodes, so that entries sees current data.
+// merges the latest edits of that scope from other nodes, so that the callback entries sees current data.
 func (r *Registry) command(by string, scope ID, entries func(current *Set) ([]Entry, error)) error {
 	if l := r.Set().limits[scope.Limit]; l != nil && scope.Key != "" {
 		scope.Key = l.layerKey(scope.Key)
@@ -275,7 +275,8 @@ func cutNulls(n *yaml.Node, names []string) (cut []string) {
 	return cut
 }
 
-// deletions returns the edits that delete a limit with all its overrides, or one override under all forms of its key.
+// deletions returns the edits that delete a limit with all its overrides, or one override under all spellings and the
+// digest of its key.
 func deletions(current *Set, id ID) []Entry {
 	e := Entry{ID: id, Terms: Terms{Deleted: true}}
 	if id == (ID{Limit: DefaultName}) {
@@ -290,7 +291,8 @@ func deletions(current *Set, id ID) []Entry {
 	if id.Key == "" {
 		keys = slices.Collect(l.overrides.keys)
 	} else if usual != id.Key {
-		// Also delete the canonical spelling, since only that deletion overrides other nodes' files (see limit.newest).
+		// Also delete the key's canonical spelling. Other nodes' limits files may spell the key differently, and only
+		// this deletion applies to all their spellings (see limit.newest).
 		entries = append(entries, Entry{ID: ID{id.Limit, usual}, Terms: Terms{Deleted: true}})
 	}
 	for _, key := range keys {
@@ -320,7 +322,7 @@ func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
 		old, is := current.Find(e.ID), e.unexpired(current.Now())
-		isWanted := e.Origin != FromNobody || prune // the built-in default replaces a defined one only with prune
+		isWanted := e.Origin != FromNobody || prune // only prune resets the limit named default if the file lacks it
 		switch {
 		case old != nil && old.Terms == e.Terms:
 		case is == nil && old != nil:

@@ -34,7 +34,7 @@
 //	  rule.go         Rule: the parameters for one key
 //	  plans.go        plans and billing
 //	  secret.go       keys that are credentials: their spellings and digests
-//	  layers.go       bans and grants, and how all layers are stored
+//	  layers.go       bans and grants, and how they and temporary overrides are stored
 //	  boosts.go       temporary overrides, and their expiry
 //	Changing limits at runtime
 //	  registry.go     Registry: versions, installs and logs each edit
@@ -42,12 +42,13 @@
 //	  reload.go       edits from a changed limits file
 //	  guard.go        the safety checks that every edit must pass
 //	  changes.go      before-and-after views, for dry runs and the audit log
-//	  sync.go         replication of edits, and the edits of an isolated node
+//	  sync.go         replication of edits, and edits made before a node reaches its cluster
 //	  journal.go      persistence on disk
 //	  older_nodes.go  protocol versions, and compatibility with other releases
 //
-// A boost is a temporary override that a command has set. A layer is a ban, a grant or the boosts of a key. An override
-// is dormant while its limit is missing or has another kind.
+// A command is a change through the admin API or the CLI. A boost is a temporary override that a command has set. A
+// layer is a ban, a grant (extra tokens for a quota) or the boosts of a key. An override is dormant (stored but
+// inactive) while its limit is missing or has another kind, such as a quota instead of a rate.
 //
 // # How nodes agree
 //
@@ -68,11 +69,12 @@
 // overrides them. While a new file is deployed node by node, each node uses its own file.
 //
 // A limits file may be truncated, mistyped or rolled back, so its changes never delete what a command has set: see
-// Registry.fileEdits. Overrides whose limit is removed from the file stay dormant until it returns.
+// Registry.fileEdits. Overrides whose limit is removed from the file stay stored but inactive until it returns.
 //
-// Layers are separate entries, so that setting one never overwrites another. A read-modify-write edit could still race
-// with one on another node, so commands take a cluster-wide lock: see RegistryConfig.Turn. They are not forwarded to a
-// leader, so that validation, the journal and the audit log stay on the node that received the command.
+// A key's ban, grant and temporary overrides are separate entries, so that setting one never overwrites another. A
+// read-modify-write edit could still race with one on another node, so commands take a cluster-wide lock: see
+// RegistryConfig.Turn. They are not forwarded to a leader, so that validation, the journal and the audit log stay on
+// the node that received the command.
 //
 // # Adding a field
 //

@@ -18,8 +18,8 @@ import (
 // Limit names with a special meaning.
 const (
 	DefaultName = "default" // the limit that applies to a check that names no limit
-	InlineName  = "inline"  // the label for limits that a check defines inline
-	UnknownName = "unknown" // the label for limits that a check names but that are not defined
+	InlineName  = "inline"  // the label in metrics and logs for limits that a check defines inline
+	UnknownName = "unknown" // the label in metrics and logs for limits that a check names but that are not defined
 )
 
 // reserved names cannot be given to a limit. Metrics and logs use them for limits without a name.
@@ -66,7 +66,7 @@ var builtIn = Terms{Rate: "1/s", Burst: 10}
 const defaultHold = time.Minute
 
 // parseLimit converts the terms to the bucket.Limit that buckets enforce. parent has the terms of the enclosing limit,
-// from which an override or a plan inherits the time zone and the hold. For a limit, parent is t itself.
+// from which an override or a plan inherits the time zone and the slot timeout (Hold). For a limit, parent is t itself.
 func (t *Terms) parseLimit(parent *Terms) (bucket.Limit, error) {
 	switch {
 	case t.Unlimited || t.Deleted:
@@ -199,11 +199,11 @@ type Entry struct {
 	Node    string `json:"node,omitempty"` // id of the node that made the edit
 	Time    int64  `json:"time,omitempty"` // when the edit was made, in Unix seconds by that node's RegistryConfig.Now; see Rule.Since
 	By      string `json:"by,omitempty"`   // name of the access token that made the edit, if any; informational only
-	// Earlier has fingerprints of the terms that earlier limits files had for this ID, oldest first. They reveal when a
+	// Earlier has short hashes of the terms that earlier limits files had for this ID, oldest first. They reveal when a
 	// file is rolled back.
 	Earlier string `json:"earlier,omitempty"`
-	// Displaced is set if this edit came from a limits file and replaced a command's entry. It has the command's terms,
-	// so that they can be restored if the file is rolled back.
+	// Displaced is set if this edit came from a limits file and replaced what an operator's command had set. It has the
+	// command's settings, so that they can be restored if the file is rolled back.
 	Displaced string `json:"displaced,omitempty"`
 }
 
@@ -218,8 +218,8 @@ func (e *Entry) replaces(old *Entry) bool {
 		return e.Version > old.Version
 	}
 	if e.Deleted != old.Deleted && bucket.IsDigest(e.Key) {
-		// One command has moved the override from a digest to the plaintext key, or the reverse. Its deletion must
-		// lose.
+		// One command has set the override under the plaintext key and deleted it under the key's digest, or the
+		// reverse. If both edits end up under the digest, the deletion must lose.
 		return old.Deleted
 	}
 	return e.encoded() > old.encoded()
@@ -286,7 +286,8 @@ func (e *Entry) validateExtras() error {
 	return then.validateExtras()
 }
 
-// validateScope returns an error if an entry has extra fields that belong to another type of entry.
+// validateScope returns an error if an entry has Extras that belong to another type of entry, such as a limit with an
+// expiry or an override with plans.
 func (e *Entry) validateScope() error {
 	x := e.Extras.Terms()
 	hasLayerFields := x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0

@@ -35,7 +35,7 @@ type ExtraTerms struct {
 	Then     string `json:"then,omitempty"`     // the override that applies after the expiry, as a JSON object
 	Inherits bool   `json:"inherits,omitempty"` // the override has no parameters of its own, and uses those of its limit or plan
 
-	// Fields of bans, grants and temporary overrides (layers), which also use Expires.
+	// Fields of bans, grants (extra quota for a key) and temporary overrides, which also use Expires.
 	Layer     string `json:"layer,omitempty"`      // Ban, Grant, or "boost" for temporary overrides
 	Grant     int64  `json:"grant,omitempty"`      // tokens that a grant adds to the quota
 	Boosts    string `json:"boosts,omitempty"`     // temporary overrides as a JSON list of Terms; see also Terms.Resumed
@@ -73,7 +73,7 @@ type parsedExtras struct {
 	boosts string
 }
 
-// validateValues validates plan_from, plan, anchor_day, expires and then, none of which depends on other fields.
+// validateValues validates plan_from, plan, anchor_day, `expires` and `then`, none of which depends on other fields.
 func (x *parsedExtras) validateValues() error {
 	switch {
 	case x.planFrom != "" && input.HeaderName(x.planFrom) != nil:
@@ -258,11 +258,11 @@ func (e Extras) describe() (parts []string) {
 	return parts
 }
 
-// thenAllowed ends an error about the field then. A key has only one override, so a temporary one names in then the
+// thenAllowed ends an error about the field `then`. A key has only one override, so a temporary one names in `then` the
 // override that applies after it expires. Otherwise a temporary change would end the key's plan.
 const thenAllowed = "expected the fields of the override that follows, such as {plan: pro}"
 
-// thenFields are the fields that are valid inside then.
+// thenFields are the fields that are valid inside `then`, the override that follows a temporary one.
 var thenFields = append(FieldNames(InPlan), "plan", "anchor_day")
 
 // readThen parses the JSON in ExtraTerms.Then, which has the override that applies after a temporary one expires.
@@ -297,7 +297,7 @@ func (t *Terms) thenTerms() *Terms {
 }
 
 // activeAt returns the terms of an override that apply at a given time: its own until it expires, and afterwards those
-// in its field then, if their kind fits the limit parent. It returns nil if none apply.
+// of the override that follows it (field `then`), if their kind fits the limit parent. It returns nil if none apply.
 func (t *Terms) activeAt(at time.Time, parent *Terms) *Terms {
 	if !t.Expired(at) {
 		return t
@@ -309,7 +309,7 @@ func (t *Terms) activeAt(at time.Time, parent *Terms) *Terms {
 }
 
 // split returns the temporary and the permanent part of an override. temporary is nil if the override has no expiry or
-// has expired. permanent is nil if it has an expiry and no field then.
+// has expired. permanent is nil if it has an expiry and no override follows it. The caller must not modify either.
 func (t *Terms) split(now time.Time) (temporary, permanent *Terms) {
 	x := t.Extras.Terms()
 	if x.Expires == "" {
@@ -381,7 +381,7 @@ func parseOnce[T any](field, text string, parse func(string) (T, error)) *parsed
 			if p := stored.(weak.Pointer[parsed[T]]).Value(); p != nil {
 				return p
 			}
-			parsedTexts.CompareAndDelete(fieldText{field, text}, stored) // collected, but its cleanup has not run yet
+			parsedTexts.CompareAndDelete(fieldText{field, text}, stored) // the value was garbage-collected, but its cleanup has not run yet
 		}
 		p := &parsed[T]{text: strings.Clone(text)} // the text may be a slice of a large message
 		p.value, p.err = parse(p.text)

@@ -21,7 +21,7 @@ const (
 )
 
 // A Field describes one setting of a limit. The limits file, the admin API, inline checks over HTTP and the flags of
-// limits set all take their fields from one table, which callers must not modify.
+// "tokenring limits set" all take their fields from one table, which callers must not modify.
 type Field struct {
 	Name  string // the field's name in YAML and JSON
 	Scope Scope
@@ -42,7 +42,8 @@ type Field struct {
 	canonical func(string) (string, error)
 	// store validates a field without a Kind and copies it to Terms. Amount.terms handles the fields with a Kind.
 	store func(*Spec, *Terms) error
-	// extra replaces store for a field of ExtraTerms. Its last argument has the validated terms of the limit.
+	// extra validates a field and copies it to ExtraTerms, and is set instead of store. Its last argument has the
+	// validated terms of the limit.
 	extra func(*Spec, *ExtraTerms, *Terms) error
 }
 
@@ -327,7 +328,7 @@ func storeKeepUsage(s *Spec, x *ExtraTerms, parent *Terms) error {
 }
 
 func storeNotifyAt(s *Spec, x *ExtraTerms, parent *Terms) (err error) {
-	// A limit that is blocked with burst 0 may keep its thresholds, for when it gets its quota back.
+	// A limit that is blocked with burst 0 may keep its usage thresholds (notify_at), for when it gets its quota back.
 	blocked := parent.kindOf() == "" && !parent.Unlimited
 	if parent.Quota == "" && !blocked {
 		return errors.New("only applies to a quota: expected a limit with one, such as 1000/month, or no notify_at")

@@ -44,7 +44,8 @@ func ParseFor(data []byte, onFailure Policy, keep func(*Rule) error) (*Set, erro
 
 func acceptAll(*Rule) error { return nil }
 
-// A parser converts the YAML or JSON of a limits file or a request body to entries, and collects faults and warnings.
+// A parser converts the YAML or JSON of a limits file or a request body to entries, and collects errors (faults) and
+// warnings.
 type parser struct {
 	walker
 	onFailure   Policy
@@ -53,10 +54,10 @@ type parser struct {
 	entries     []Entry
 	lines       map[string]int // line of each limit by its name
 	warnings    []Fault
-	isJSON      bool // a program probably wrote the text, so 20.000 means 20; a person might mean 20000
-	fromCommand bool // the text is from a command, so warnOfCredentials recommends secret instead of the parser
+	isJSON      bool // JSON is probably generated, so 20.000 means 20; in YAML a person might mean 20000
+	fromCommand bool // the text is from the admin API: Registry.warnOfCredentials, not the parser, advises `secret: true`
 
-	catalogTerms Terms // the terms from which catalog was built; see catalogOf
+	catalogTerms Terms // the limit whose plans and billing settings are cached in catalog; see catalogOf
 	catalog      *catalog
 }
 
@@ -129,7 +130,7 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 		defer p.redact(len(p.faults))
 	}
 	for i, o := range p.optionalList(f["overrides"], path+".overrides") {
-		// If the limit has a fault, its overrides cannot be checked.
+		// If the limit is invalid, its overrides cannot be validated against it.
 		if ok {
 			p.override(o, fmt.Sprintf("%s.overrides[%d]", path, i), &e, keys)
 		}
@@ -259,8 +260,8 @@ func (p *parser) warn(n *yaml.Node, path, warning string) {
 	p.warnings = append(p.warnings, Fault{n.Line, strings.TrimPrefix(path, "."), warning})
 }
 
-// spec reads the fields that fieldTable defines. ok is false if a value has the wrong type, except for fields with a
-// store function, which the remaining validation does not depend on.
+// spec reads the fields that fieldTable defines. ok is false if a value has the wrong type. Fields with a Field.store,
+// such as on_failure, do not affect ok, since the remaining validation does not depend on them.
 func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 	ok = true
 	for field := range Fields(InLimit | InOverride) {
@@ -370,7 +371,8 @@ func (p *parser) extras(f fields, path string, s *Spec, e, parent *Entry) bool {
 	return len(p.faults) == before
 }
 
-// catalogOf returns parent.catalog(), cached so that it is built only once for all overrides of a limit.
+// catalogOf returns the plans, billing and usage thresholds of the limit parent, cached so that they are built only
+// once for all its overrides.
 func (p *parser) catalogOf(parent *Entry) *catalog {
 	if p.catalogTerms != parent.Terms {
 		p.catalogTerms, p.catalog = parent.Terms, parent.catalog()
@@ -480,7 +482,7 @@ func (p *parser) then(n *yaml.Node, path string) *string {
 	return nil
 }
 
-// thenOf validates an override's field then, which has the override that applies after the expiry, and returns it as
+// thenOf validates an override's field `then`, which has the override that applies after the expiry, and returns it as
 // canonical JSON.
 func (p *parser) thenOf(f fields, path string, parent *Entry) string {
 	if f["expires"] == nil {
@@ -495,8 +497,8 @@ func (p *parser) thenOf(f fields, path string, parent *Entry) string {
 // misplaced matches the fault messages that quote input of an unexpected shape, which may be a credential.
 var misplaced = regexp.MustCompile(`^".* (is not a (mapping|field|list):)`)
 
-// redact removes the quoted input from p.faults[from:]. In a secret limit, text in the wrong place may be a credential,
-// and faults are logged.
+// redact removes the quoted input from p.faults[from:]. If a limit's keys are credentials (`secret: true`), text in the
+// wrong place may be one, and parse errors are logged.
 func (p *parser) redact(from int) {
 	for i := from; i < len(p.faults); i++ {
 		p.faults[i].Message = misplaced.ReplaceAllString(p.faults[i].Message, "the text here $1")
@@ -544,12 +546,12 @@ func (e *FileError) Error() string {
 // A walker reads YAML nodes. Decoding them into structs would be shorter, but only nodes know their lines.
 type walker struct {
 	faults []Fault
-	left   int // how many more nodes may be read
+	left   int // how many more YAML nodes may be read; see setNodeLimit
 }
 
 // setNodeLimit bounds how many YAML nodes may be visited in a document of the given size: each node once, plus some
-// repeats through aliases. Without a bound, a file of a few kilobytes could take gigabytes, by using an alias for a
-// long list in each of many limits.
+// repeats through YAML aliases. Without a bound, a file of a few kilobytes could take gigabytes, by using an alias for
+// a long list in each of many limits.
 func (w *walker) setNodeLimit(bytes int) { w.left = 100_000 + bytes/2 }
 
 // spend counts amount nodes against the limit of setNodeLimit, and reports whether parsing may continue. The first time
@@ -576,14 +578,14 @@ func (w *walker) fault(n *yaml.Node, field, format string, args ...any) {
 	w.faults = append(w.faults, Fault{Line: n.Line, Field: strings.TrimPrefix(field, "."), Message: fmt.Sprintf(format, args...)})
 }
 
-// check adds a fault at n if err is not nil.
+// check records a parse error at the YAML node n if err is not nil.
 func (w *walker) check(err error, n *yaml.Node, field string) {
 	if err != nil {
 		w.fault(n, field, "%v", err)
 	}
 }
 
-// fields maps the field names of a YAML mapping to their values, with aliases resolved.
+// fields maps the field names of a YAML mapping to their values, with YAML aliases resolved.
 type fields map[string]*yaml.Node
 
 // fields returns the known fields of the mapping n, or nil if it is not a mapping or is too long to be read.

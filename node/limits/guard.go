@@ -14,7 +14,7 @@ import (
 // that fail.
 
 // checkEdits returns an error if the proposed edits would invalidate existing overrides, or would reset a key's quota
-// early. An edit from a file may change the kind of a limit that has overrides, which then become dormant (inactive).
+// early. An edit from a file may change the kind of a limit that has overrides, which then stay stored but inactive.
 func (s *Set) checkEdits(proposed []Entry, origin string) error {
 	replaced, limits := s.replacedBy(proposed), map[string]*Terms{}
 	for i := range proposed {
@@ -171,9 +171,10 @@ func (r *Registry) termsOf(name string, s Spec) (Terms, error) {
 	return p.entries[0].Terms, nil
 }
 
-// baselines returns the limits with plans, billing or thresholds that this node has only from its file, and whose keys
-// have edits. They are sent to a node that catches up. If that node has started without a journal, only they show what
-// its own file changes (see Registry.recheckFile).
+// baselines returns the limits that this node has only from its limits file, if they have plans, billing or usage
+// thresholds and some of their keys were edited at runtime. They are sent to a node that catches up, so that it can
+// check whether its own file would invalidate those edits. Without a journal, it has nothing else to compare its file
+// with (see Registry.recheckFile).
 func (s *Set) baselines() (all []Entry) {
 	for _, l := range s.limits {
 		if l.entry.Version == 0 && l.catalog != nil && (l.digest != 0 || l.layers != nil) {
@@ -185,13 +186,13 @@ func (s *Set) baselines() (all []Entry) {
 	return all
 }
 
-// catchUpWindow is how long a node is considered to be catching up with its cluster. During that time it checks its own
-// limits file and its provisional edits against the edits that arrive.
+// catchUpWindow is how long a node is considered to be catching up with its cluster. During that time it checks the
+// edits that arrive against its own limits file, and against the edits that it made before it reached the cluster.
 const catchUpWindow = time.Minute
 
 // recheckFile repeats the safety checks for this node's limits file shortly after startup, now that edits have arrived
-// from the cluster. It compares the file with another node's limits (baselines) and with those of this node's last run,
-// and restores the previous terms of a limit if the file would invalidate overrides.
+// from the cluster. It compares the file with the limits in another node's file (baselines) and with those of this
+// node's last run, and restores the previous terms of a limit if the file would invalidate overrides.
 func (r *Registry) recheckFile(baselines []Entry) {
 	if time.Since(time.Unix(r.started, 0)) > catchUpWindow {
 		return
@@ -208,8 +209,8 @@ func (r *Registry) recheckFile(baselines []Entry) {
 			if own == nil {
 				continue
 			}
-			// A peer's baseline is compared with an entry that was read at startup, and a limit of the last run with the
-			// edit that this node has made from its changed file.
+			// Check only limits that come from this node's own file. If was is from a peer's file, own must be unedited
+			// since startup. If was is from the last run, own must be an edit that this node has made.
 			fromOwnFile := own.Version == 0
 			if i >= len(baselines) {
 				fromOwnFile = own.Node == r.config.Node
@@ -218,7 +219,8 @@ func (r *Registry) recheckFile(baselines []Entry) {
 				continue
 			}
 			if terms, held := r.safeStartupTerms(own.Limit, &was.Terms, &own.Terms, nil); held && terms != own.Terms {
-				// The version is only slightly above the current one, so that any later edit wins.
+				// Restore the previous settings with a version only slightly above the current one, so that any later
+				// edit wins.
 				edits = append(edits, Entry{ID: own.ID, Terms: terms, Earlier: own.Earlier, Version: own.Version + 1 + uint64(uint8(terms.checksum()))})
 			}
 		}

@@ -23,7 +23,8 @@ type Journal interface {
 // Journals are the two journals of a node: Edits has all edits, and File has the limits file as it was last read.
 type Journals struct{ Edits, File Journal }
 
-// minCompact is the size in bytes above which the journal of edits may be compacted, which drops superseded edits.
+// minCompact is the size in bytes above which the journal of edits may be compacted, which drops edits that newer ones
+// have replaced.
 const minCompact = 1 << 20
 
 // Restore loads the edits of earlier runs from the journals, and from then on writes new edits to them. Call it before
@@ -65,7 +66,8 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 func sameTerms(a, b *Entry) bool { return a.ID == b.ID && a.Terms == b.Terms }
 
 // readJournal returns the edits in a journal. As a side effect it loads the journal's other data into the registry: the
-// entries for Set.Hidden, and the hashes of entries that were removed from the limits file. The caller holds the lock.
+// earlier definitions of limits that are now blocked or unlimited (see Set.Hidden), and the hashes of entries that were
+// removed from the limits file. The caller holds the lock.
 func (r *Registry) readJournal(j Journal) ([]Entry, error) {
 	records, err := j.Read()
 	if err != nil {
@@ -178,13 +180,13 @@ func (r *Registry) FileRecords() (records [][]byte, saved bool) {
 }
 
 // records encodes the entries of a limits file as messages. If there are several messages, each has their total number
-// in the JSON field parts, which only FromRecords reads. A log drops a damaged record, and without the count the
+// in the JSON field parts, which only FromRecords reads. A journal drops a damaged record, and without the count the
 // remaining ones would look like a file with fewer limits.
 func (s *Set) records() [][]byte {
 	records := s.messages(func(yield func(Entry) bool) {
 		for e := range s.allStored() {
 			kept := *e
-			kept.Version = 1 // readMessage rejects version 0, and fileOf resets it
+			kept.Version = 1 // readMessage rejects version 0; fileOf restores the 0 after reading
 			if !yield(kept) {
 				return
 			}
@@ -216,9 +218,9 @@ func checkParts(records [][]byte) error {
 	return nil
 }
 
-// FromRecords rebuilds a limits file from the records of Journals.File or [Registry.FileRecords]. keep is as for
-// [ParseFor]. It returns an error if the records define no limit, since a node that had no file writes the same records
-// as one with an empty file.
+// FromRecords rebuilds a limits file from the records of Journals.File or [Registry.FileRecords]. keep can reject rules
+// that this node cannot enforce, as in [ParseFor]. It returns an error if the records define no limit, since a node
+// that had no file writes the same records as one with an empty file.
 func FromRecords(records [][]byte, onFailure Policy, keep func(*Rule) error) (*Set, error) {
 	if err := checkParts(records); err != nil {
 		return nil, fmt.Errorf("read a saved limits file: %w", err)

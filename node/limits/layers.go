@@ -12,15 +12,15 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file implements layers. A layer is a ban, a grant or a boost (temporary override) that a key has in addition to
-// its override. Each layer is a separate entry, so it is set, replicated and removed independently of the others. A
-// limits file never contains layers.
+// This file implements layers. A layer is a ban, a grant (extra tokens for a quota) or a temporary override that a key
+// has in addition to its override. Each layer is a separate entry, so it is set, replicated and removed independently
+// of the others. A limits file never contains layers.
 //
-// Unlike overrides, layers are applied when a check is resolved, and do not change the version of the rule. So a layer
-// needs no permanent tombstone: each node discards it once it has expired, and so has every entry that it replaced. See
-// Registry.Expire.
+// Unlike ordinary overrides, bans, grants and temporary overrides are applied when a check is resolved, and do not
+// change the version of the rule. So they need no permanent tombstone: each node discards one as soon as both it and
+// every entry that it replaced have expired. See Registry.Expire.
 
-// The kinds of layer, which are the values of ExtraTerms.Layer.
+// The values of ExtraTerms.Layer: the kinds of entry that a key can have in addition to its ordinary override.
 const (
 	Ban   = "ban"   // denies every check that takes tokens
 	Grant = "grant" // adds tokens to a quota
@@ -32,7 +32,8 @@ var layerKinds = [...]string{Ban, Grant, boost}
 // forever is the expiry time, in Unix nanoseconds, of something that never expires.
 const forever = math.MaxInt64
 
-// layer returns Ban, Grant or boost if the terms are those of such a layer, and "" for a limit or an override.
+// layer returns Ban, Grant or boost if the terms are those of a ban, a grant or a key's temporary overrides. It returns
+// "" for a limit or an ordinary override.
 func (t *Terms) layer() string {
 	if t.Extras == (Extras{}) {
 		return ""
@@ -40,7 +41,8 @@ func (t *Terms) layer() string {
 	return t.Extras.handle.Value().layer
 }
 
-// An entryKey identifies what an entry sets. Of two entries with the same entryKey, only the newer one is kept.
+// An entryKey identifies what an entry sets: a limit, or a key's override, ban, grant or temporary overrides. Of two
+// entries with the same entryKey, only the newer one is kept.
 type entryKey struct {
 	ID
 	layer string
@@ -54,7 +56,7 @@ type layer struct {
 	entry             Entry
 	hash              uint64
 	endsAt, keptUntil int64       // when it expires, and when it may be discarded
-	live              bool        // it had not expired when it was stored
+	live              bool        // the entry had not expired when it was stored
 	boosts            []boostRule // the temporary overrides, in the order in which they apply
 }
 
@@ -120,8 +122,8 @@ func (all *layers) store(y *layer) {
 	}
 }
 
-// layerOf returns the ban, grant or boost (depending on kind) that was set for exactly this key, even if it has
-// expired. It returns nil if there is none, or if l is nil.
+// layerOf returns the ban, grant or temporary overrides (depending on kind) that was set for exactly this key, even if
+// it has expired. It returns nil if there is none, or if l is nil.
 func (l *limit) layerOf(kind, key string) *layer {
 	if l == nil || l.layers == nil {
 		return nil
@@ -136,8 +138,8 @@ func (l *limit) layerEntry(kind, key string) *Entry {
 	return nil
 }
 
-// ownLayers returns the unexpired bans, grants or boosts (depending on kind) that were set for this key, or for its
-// digest while the limit was secret. It ignores those of enclosing networks.
+// ownLayers returns the unexpired bans, grants or temporary overrides (depending on kind) that were set for this key,
+// or for its digest while the limit hashed its keys (`secret: true`). It ignores those of enclosing networks.
 func (l *limit) ownLayers(kind, key string) (all []*layer) {
 	if l == nil || l.layers == nil {
 		return nil
@@ -231,7 +233,7 @@ func (l *limit) withLayers(r *Rule, key string) *Rule {
 	}
 	own.Rule.options = &own.options
 	if own.anchorDay == 0 && r.options != nil {
-		own.anchorDay = r.options.anchorDay // a temporary override keeps the key's billing day
+		own.anchorDay = r.options.anchorDay // a temporary override keeps the day on which the key's monthly quota resets
 	}
 	var ban *layer
 	l.matching(l.layers.table(Ban), key, func(y *layer) bool {
@@ -358,9 +360,9 @@ func (r *Registry) editLayers(by, kind string, id ID, edits func(l *limit) ([]En
 	})
 }
 
-// layerEdit returns the edit that sets or deletes a ban, a grant or a temporary override. Nodes keep the entry for
-// retention after its expiry, and at least as long as the entry that it replaces, since a node that has missed this
-// edit may still have that one.
+// layerEdit returns the edit that sets or deletes a ban, a grant or a temporary override. Nodes keep the entry for the
+// duration retention after its expiry, and at least as long as the entry that it replaces, since a node that has missed
+// this edit may still have that one.
 func (l *limit) layerEdit(id ID, x ExtraTerms, deleted bool, retention time.Duration) Entry {
 	kept := int64(forever)
 	if x.Expires != "" {
@@ -446,8 +448,8 @@ func (l *limit) layerKeys(key string) []string {
 }
 
 // layersToDelete returns the active bans or grants of a key, including those for the other form of a bearer token (with
-// or without the scheme). If the key is a digest, the other form cannot be computed. It is found by its version and
-// node instead, which only the edits of one command share.
+// or without the scheme). If the key is a digest, the other form cannot be computed. Its entry is found by version and
+// node instead, which are equal only for the edits of one command.
 func (l *limit) layersToDelete(kind, key string) (all []*layer) {
 	for _, key := range l.layerKeys(key) {
 		all = append(all, l.ownLayers(kind, key)...)

@@ -21,7 +21,7 @@ import (
 // clientBits is the length of the IPv6 prefix that identifies one client.
 const clientBits = 64
 
-// A subject is something for which an override, a ban or a grant can be set: a key, a group of equivalent keys, or a
+// A subject is something for which an override, a ban or a grant can be set: a key, all equivalent forms of a key, or a
 // network.
 type subject struct {
 	kind      subjectKind
@@ -38,8 +38,8 @@ const (
 	plainAddress                    // an IPv4 address written like 10.0.0.1, when the check spells it differently
 )
 
-// lookup returns the value that the table stores under the canonical spelling of a subject, or nil. It does not
-// allocate.
+// lookup returns the value that the table stores under the canonical spelling of the key or network s, or nil. It does
+// not allocate.
 func (t table[T]) lookup(s subject) *T {
 	var text [len("ffff:ffff:ffff:ffff::/64")]byte
 	switch s.kind {
@@ -51,7 +51,8 @@ func (t table[T]) lookup(s subject) *T {
 	return t.get(s.key)
 }
 
-// keyForms records which forms of key occur in a table, so that a check can skip the lookups for all other forms.
+// keyForms records which forms of key (networks, IP addresses, digests) occur in a table, so that a check can skip the
+// lookups for all other forms.
 type keyForms struct {
 	// lengths has the prefix lengths of the networks, for IPv4 and for IPv6, longest first. It is nil if there are no
 	// networks. It is shared between copies, so it is replaced instead of modified.
@@ -103,13 +104,14 @@ func (f *keyForms) hasNetworks() bool { return f.lengths != nil }
 func (f *keyForms) onlyExact() bool { return !f.aliases && !f.plain && !f.hasNetworks() }
 
 // subjects yields everything that may cover the key of a check, the most specific first: the key, its other forms, and
-// the networks that contain it. It skips the forms that do not occur according to f.
+// the networks that contain it. It skips the forms of key that, according to f, the table does not contain.
 func (l *limit) subjects(f *keyForms, key string) iter.Seq[subject] {
 	return func(yield func(subject) bool) {
 		if !yield(subject{kind: exactKey, key: key}) {
 			return
 		}
-		// A secret limit needs no such lookup, since its stored keys and those of its checks are all digests.
+		// Look for other spellings of the key by its digest. A limit that hashes its keys (Secret) can skip this, since
+		// its stored keys and those of its checks are digests already.
 		if f.aliases && !l.entry.Secret && !yield(subject{kind: aliasGroup, key: l.identity(key)}) {
 			return
 		}
@@ -139,8 +141,8 @@ func (f *keyForms) around(key string, yield func(subject) bool) {
 		return true
 	}
 	if seeksPlain && p.Addr().Is4() && p.IsSingleIP() {
-		// Among the spellings of one address the plain one comes last, so that an override spelled like the check's key
-		// wins.
+		// The check has spelled an IPv4 address like 10.0.0.1/32. Try the plain 10.0.0.1 after such spellings, so that
+		// an override spelled like the check's key wins.
 		if !yieldFrom(p.Bits()) || !yield(subject{kind: plainAddress, addresses: p}) {
 			return
 		}
@@ -237,8 +239,8 @@ func (l *limit) layerKey(key string) string {
 	return p.String()
 }
 
-// The rest of this file finds the overrides for the subjects of a key. A network has several spellings, such as
-// 10.20.0.0/16 and 10.20.0.7/16, and each spelling is stored as a separate override.
+// The rest of this file finds the overrides that cover a key, such as those of the networks that contain it. A network
+// has several spellings, such as 10.20.0.0/16 and 10.20.0.7/16, and each spelling is stored as a separate override.
 
 // networks indexes the overrides of a limit whose keys are networks. It is immutable once it has been built.
 type networks map[netip.Prefix]*networkOverrides
@@ -287,8 +289,8 @@ func (l *limit) find(key string) *Rule {
 	return l.findAround(key)
 }
 
-// findAround is the slow path of find, for a key without an exact override. It tries the key's other forms, then its
-// networks.
+// findAround is the slow path of find, for a key without an exact override. It tries the key's other spellings and its
+// digest, then the networks that contain it.
 func (l *limit) findAround(key string) *Rule {
 	for s := range l.subjects(&l.forms, key) {
 		switch s.kind {
@@ -312,8 +314,8 @@ func (l *limit) findAround(key string) *Rule {
 // covering returns all overrides that match a key, each once and the most specific first. The first one that is not
 // deleted applies.
 func (l *limit) covering(key string) (all []*override) {
-	// If the key is a network, its exact override gets no priority: it is ranked by age with the network's other
-	// spellings.
+	// If the key is a network, its exact override gets no priority: among all spellings of the network, the newest
+	// override wins.
 	_, isNetwork := networkOf(key)
 	for s := range l.subjects(&l.forms, key) {
 		switch {

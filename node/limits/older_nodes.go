@@ -20,13 +20,13 @@ import (
 // WindowsSince is the first version of the peer protocol that supports sliding windows.
 const WindowsSince = protocol.Windows
 
-// LayersSince is the first version of the peer protocol that supports layers: bans, grants and temporary overrides.
+// LayersSince is the first version of the peer protocol that supports bans, grants and temporary overrides.
 const LayersSince = protocol.Layers
 
 // KindsSince is the first version of the peer protocol that supports quotas and concurrency limits.
 const KindsSince = protocol.Quotas
 
-// SecretSince is the first version of the peer protocol that supports secret limits.
+// SecretSince is the first version of the peer protocol that supports limits whose keys are hashed (`secret: true`).
 const SecretSince = protocol.SecretLimits
 
 // KindNeeds returns the protocol version that introduces the kind of an inline limit.
@@ -158,7 +158,7 @@ func (r *Registry) checkMembersSupport(entries []Entry) error {
 		e := &entries[i]
 		v := e.needs()
 		if l := r.set.limits[e.Limit]; l != nil && e.Key == "" && !e.Deleted {
-			v = max(v, l.overridesNeed(&e.Terms, true)) // a change of the limit's kind may reactivate overrides
+			v = max(v, l.overridesNeed(&e.Terms, true)) // overrides of the limit's new kind, such as quota, apply again
 		}
 		if v > version {
 			version, newest = v, e
@@ -203,7 +203,7 @@ func (t *Terms) addFallback() {
 	}
 }
 
-// dropFallback undoes addFallback.
+// dropFallback removes the fields that addFallback has added for older releases.
 func (t *Terms) dropFallback() {
 	t.Deleted = t.Deleted && !t.inherits()
 	if t.Window != "" {
@@ -296,7 +296,7 @@ func olderNodesMayRefuse(field *Field, n *yaml.Node, written, canonical *Spec) b
 	switch v := field.Of(canonical); {
 	case v.Switch != nil:
 		return false
-	case !v.Given(): // an empty list or mapping
+	case !v.Given(): // the value is an empty list or mapping
 		return true
 	case field.Name == "notify_at":
 		return strings.Contains(*written.NotifyAt, ".")

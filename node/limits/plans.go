@@ -12,8 +12,8 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file validates the plans of a limit, and builds its catalog. A plan is a named set of parameters, such as free
-// or pro, that a check or an override selects. Rule.Choose applies it.
+// This file validates the plans of a limit, and prepares them for use in checks. A plan is a named set of parameters,
+// such as free or pro, that a check or an override selects. Rule.Choose applies it.
 
 const (
 	maxPlans     = 100
@@ -76,8 +76,8 @@ func planTerms(written *parsed[map[string]Spec], parent *Terms) (map[string]Term
 	return plans, nil
 }
 
-// asPlanOf returns the terms of a plan with this amount. A key keeps its bucket when its plan changes, so the plan must
-// have the same kind and period as its limit, parent.
+// asPlanOf validates the parameters a of a plan, and returns them as Terms. A key keeps its bucket when its plan
+// changes, so the plan must have the same kind and period as its limit, parent.
 func (a Amount) asPlanOf(parent *Terms) (Terms, error) {
 	if a == (Amount{}) {
 		return Terms{}, fmt.Errorf("has no numbers: expected %s or unlimited", parent.kindOf())
@@ -145,8 +145,8 @@ type planLimit struct {
 	text      string // the parameters as Set.Parameters describes them
 }
 
-// catalog builds the catalog of a limit. It returns nil if the limit has no plans, billing or thresholds, or if one of
-// these is invalid.
+// catalog prepares the plans, billing and usage thresholds of a limit for use in checks. It returns nil if the limit
+// has none of these, or if one is invalid.
 func (t *Terms) catalog() *catalog {
 	x := t.Extras.fields()
 	if x.plans == nil && x.keepUsage == nil && x.anchorDay == 0 && x.notifyAt == nil {
@@ -196,7 +196,7 @@ func (c *catalog) anchored() bool { return c != nil && c.billing.AnchorDay != 0 
 // checkOverride returns an error if the override t names a plan or a billing day that its limit does not offer, or has
 // another quota period. parent has the terms of that limit.
 func (c *catalog) checkOverride(t, parent *Terms) *fieldError {
-	if c != nil { // without a catalog any period stays valid, since earlier releases accepted that
+	if c != nil { // without plans, billing or thresholds any period is valid, as in earlier releases
 		if invalid := t.sharesPeriodOf(parent); invalid != nil {
 			return invalid
 		}

@@ -34,8 +34,8 @@ type RegistryConfig struct {
 	// or a whole limit if the ID's key is "", or all limits if its limit is "" too. Turn returns messages for Merge
 	// with the latest edits in that scope.
 	Turn func(ID) (messages [][]byte, end func(), err error)
-	// Isolated reports whether this node has yet to reach its cluster. Its edits are then provisional: they lose to
-	// edits of the cluster that it has not seen. Isolated must not call the registry.
+	// Isolated reports whether this node has yet to reach its cluster. Its edits then get low versions, so that they
+	// lose to edits of the cluster that it has not seen. Isolated must not call the registry.
 	Isolated func() bool
 	// Now returns the time that is used to date edits and to expire them. If this machine's clock is wrong, it should
 	// be the cluster's time.
@@ -71,7 +71,7 @@ type registryState struct {
 	previousLimits []Entry        // limits as they were before the limits file changed between two runs
 	removed        removedEntries // entries that were removed from the limits file between two runs
 	needsRewrite   bool           // the journal of edits must be rewritten instead of appended to
-	saveErr        error          // the write error because of which the journal lacks edits, or nil
+	saveErr        error          // why the journal lacks some edits, or nil if it has all
 	onError        func(error)    // is called when writing a journal fails; see Restore
 
 	fileDigest atomic.Pointer[fileDigest] // caches the last result of FileDigest
@@ -134,7 +134,8 @@ func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, 
 	return nil
 }
 
-// record is the part of edit that runs under the lock. It returns the edits, and the limits before and after them.
+// record validates and applies edits, which is the part of Registry.edit that runs under the lock. It returns the
+// edits, and the limits before and after them.
 func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry, error)) (proposed []Entry, before, after *Set, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,7 +194,7 @@ func (r *Registry) stamp(proposed []Entry, origin, by string, version uint64) {
 			e.Earlier = r.set.historyOf(e.ID)
 		}
 		if origin == FromFile && e.Origin == FromCommand {
-			continue // fileEdits has reissued a command's entry, which keeps its author and time
+			continue // a reload is re-sending an entry that a command has set, which keeps its author and time
 		}
 		e.Version = cmp.Or(e.Version, version)
 		e.Node = r.config.Node
@@ -234,7 +235,8 @@ func (r *Registry) install(entries []Entry) {
 	r.warnOfDeletions(entries)
 	before := r.set
 	r.publish(r.set.With(entries))
-	// When a limit becomes secret, the journal must be rewritten to remove its plaintext keys.
+	// When a limit begins to hash its keys (`secret: true`), the journal must be rewritten to remove its plaintext
+	// keys.
 	r.needsRewrite = r.needsRewrite || slices.ContainsFunc(entries, before.becomesSecret)
 	r.warnOfDormant(before, entries)
 	r.warnOfCredentials(before, entries)
@@ -323,8 +325,8 @@ func (r *Registry) warnOfDeletions(entries []Entry) {
 	}
 }
 
-// warnOfDormant logs a warning if overrides have become dormant (inactive), because their limit was removed or has
-// changed its kind.
+// warnOfDormant logs a warning if overrides have become inactive because their limit was removed or has changed its
+// kind.
 func (r *Registry) warnOfDormant(before *Set, entries []Entry) {
 	for _, e := range entries {
 		if e.Key != "" {
@@ -367,8 +369,8 @@ func (r *Registry) warnOfSpared(changes []Entry) {
 	}
 }
 
-// warnOfFileEdits logs the changes of a limits file that replace a command's entry, or that turn secret off and so
-// expose credentials. A half-written file can do both.
+// warnOfFileEdits logs the changes of a limits file that replace what a command has set, or that turn off the hashing
+// of keys (`secret`) and so expose credentials. A half-written file can do both.
 func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	var displacing []Entry
 	for _, e := range entries {
@@ -391,8 +393,8 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	}
 }
 
-// warnOfCredentials logs a warning if a command leaves a limit that identifies clients by a credential header without
-// secret. For files, the parser gives this warning.
+// warnOfCredentials logs a warning if a command sets a limit that identifies clients by a credential header, but does
+// not hash its keys (`secret: true`). For files, the parser gives this warning.
 func (r *Registry) warnOfCredentials(before *Set, entries []Entry) {
 	for _, e := range entries {
 		if e.Key != "" || e.Origin != FromCommand || r.set.lastWritten(e.ID).Version != e.Version {

@@ -13,8 +13,8 @@ import (
 )
 
 // Reload applies a new version of the limits file: each change since the file was last read becomes an edit. Entries
-// that have not changed in the file are left untouched, since a command may have edited them. An entry that a command
-// has set is never deleted, and is replaced only by terms that the file has not had before.
+// that have not changed in the file are left untouched, since a command may have edited them. An entry that an
+// operator's command has set is never deleted, and is replaced only by values that the file has not had before.
 //
 // Each node reads its own file, and some see a change a minute later than others. If another node has already made an
 // edit for the same change, this node does not repeat it, since a command may have followed that edit.
@@ -127,7 +127,7 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 	for _, change := range changes {
 		c := fileChange{edit: change, previous: inPreviousFile(change.ID)}
 		c.old, c.highest = replacedBy(change.ID)
-		if c.highest > 0 { // otherwise old comes from one of the two files, and has no history
+		if c.highest > 0 { // otherwise c.old was never edited, so it records no earlier file contents
 			c.edit.Earlier = c.old.history()
 		}
 		c.accidental = c.edit.isRemoval() || historyContains(c.edit.Earlier, &c.edit.Terms) || wasRemoved(&c.edit)
@@ -140,7 +140,7 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 		case c.yieldsToCommand(r.set):
 			plan.keepCommand(&c)
 		case c.deletesNothing(), c.isAlreadyApplied(inForce(change.ID)):
-			// No edit is needed.
+			// The change of the file has no effect, so no edit is needed.
 		default:
 			plan.apply(&c)
 		}
@@ -153,7 +153,7 @@ type fileChange struct {
 	edit     Entry  // the entry in the new file, or a deletion
 	previous *Entry // the entry in the previous file, or nil
 	old      *Entry // the entry in the registry that the edit would replace, or nil
-	highest  uint64 // the highest version of old and its aliases
+	highest  uint64 // the highest version stored under any spelling or the digest of the key
 	// accidental is set if the change removes the entry or returns to earlier terms, as a truncated or rolled-back file
 	// would.
 	accidental bool
@@ -162,8 +162,8 @@ type fileChange struct {
 // replacesCommand reports whether the change would replace an entry that a command has set or deleted.
 func (c *fileChange) replacesCommand() bool { return c.old != nil && c.old.Origin == FromCommand }
 
-// yieldsToCommand reports whether a command's entry stays in force, because the change may be an accident or has the
-// same terms.
+// yieldsToCommand reports whether a change of the limits file is dropped in favor of what a command has set. That
+// happens if the change may be an accident, such as a truncated file, or has the same values.
 func (c *fileChange) yieldsToCommand(current *Set) bool {
 	if !c.replacesCommand() || current.limits[c.edit.Limit].isRemoved() {
 		return false
@@ -187,12 +187,13 @@ func (c *fileChange) isAlreadyApplied(inForce *Entry) bool {
 	return inForce != nil && inForce.Terms == c.edit.Terms && inForce.Version > 0
 }
 
-// A reloadPlan collects the results of fileEdits.
+// A reloadPlan collects the results of a reload: the edits to apply, and in spared the changes of the limits file that
+// were dropped in favor of what commands have set.
 type reloadPlan struct {
 	registry      *Registry
 	edits, spared []Entry
 	// reissued has the IDs of the commands' entries that are already among the edits. Several changes lead to the same
-	// entry if its key has aliases.
+	// entry if they spell its key differently.
 	reissued map[ID]bool
 }
 
@@ -209,7 +210,7 @@ func (p *reloadPlan) restoreCommand(c *fileChange, command Entry) {
 	p.spared = append(p.spared, c.edit)
 }
 
-// keepCommand drops a change in favor of a command's entry.
+// keepCommand drops a change of the limits file in favor of the entry that a command has set.
 func (p *reloadPlan) keepCommand(c *fileChange) {
 	differs := c.old.Terms != c.edit.Terms
 	concernsFile := c.previous != nil || !c.edit.Deleted // false for an override that no file has had
@@ -219,8 +220,9 @@ func (p *reloadPlan) keepCommand(c *fileChange) {
 	if c.edit.Earlier == c.old.Earlier || p.reissued[c.old.ID] {
 		return
 	}
-	// The command's history lacks this node's previous file, because the command ran on a node with another file or an
-	// older release. Reissue its entry with the complete history.
+	// The command's entry lacks this node's previous file in its list of earlier file contents (Entry.Earlier), because
+	// the command ran on a node with another file or an older release. Send the entry again with the complete list, so
+	// that all nodes can detect a rollback.
 	p.reissued[c.old.ID] = true
 	command := *c.old
 	command.Earlier = c.edit.Earlier
@@ -228,8 +230,9 @@ func (p *reloadPlan) keepCommand(c *fileChange) {
 	p.edits = append(p.edits, command)
 }
 
-// apply turns a change into an edit. One that may be an accident gets a version just above the entry that it replaces,
-// so that it loses to a command that this node has not received yet. Registry.stamp assigns the other versions.
+// apply turns a change of the limits file into an edit. One that may be an accident, such as a rollback, gets a version
+// just above the entry that it replaces, so that it loses to a command that this node has not received yet.
+// Registry.stamp assigns the other versions.
 func (p *reloadPlan) apply(c *fileChange) {
 	e := &c.edit
 	if c.accidental && !c.replacesCommand() {
@@ -350,8 +353,9 @@ func (e *Entry) displacedBy(was *Entry) string {
 	return ""
 }
 
-// restoredBy returns the command's entry that the file edit e replaced, if the limits file has now been rolled back to
-// the terms that it had before e. file has the file's new terms. e may be nil.
+// restoredBy returns the entry that a command had set before the edit e from the limits file replaced it, if the limits
+// file has now been rolled back to the values that it had before e. file has the values that the file has now. e may be
+// nil.
 func (e *Entry) restoredBy(file *Terms, now func() time.Time) (command Entry, ok bool) {
 	if e == nil || e.Displaced == "" {
 		return Entry{}, false
@@ -370,8 +374,8 @@ func (r *Registry) rebaseOnCommand(e, was, present *Entry) {
 	if err != nil || terms == e.Terms {
 		return
 	}
-	// The merged entry still counts as a command's. Nodes that read the same file later find the file's terms in its
-	// history, and change nothing.
+	// The merged entry still counts as set by a command. Nodes that read the same file later find the file's values in
+	// the entry's Earlier, and change nothing.
 	e.Earlier = withFileTerms(e.Earlier, e)
 	e.Terms = terms
 	e.Origin = FromCommand
@@ -380,8 +384,8 @@ func (r *Registry) rebaseOnCommand(e, was, present *Entry) {
 	e.Version = present.Version + 1 + uint64(uint8(e.checksum()))
 }
 
-// alreadyRebased reports whether the limit present already contains everything that the file changes from was to e, as
-// it does after another node has run rebaseOnCommand.
+// alreadyRebased reports whether present, the limit in force, already contains all changes that the limits file has
+// made between was and e, because another node has merged them (see rebaseOnCommand).
 func (r *Registry) alreadyRebased(e, was, present *Entry) bool {
 	if e.Key != "" || was == nil || e.isRemoval() || present.Deleted {
 		return false
@@ -390,7 +394,8 @@ func (r *Registry) alreadyRebased(e, was, present *Entry) bool {
 	return err == nil && terms == present.Terms
 }
 
-// rebased returns the terms of the limit present with the changes applied that the file has made from was to e.
+// rebased applies the changes that the limits file has made between was and e to present, the limit in force, and
+// returns the result.
 func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	from := was.fields()
 	to := e.fields()
@@ -412,8 +417,8 @@ func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	return r.termsOf(e.Limit, s)
 }
 
-// rebasePlans returns the plans of present as JSON, with the changes applied that the file has made between from and
-// to. It returns nil if no plan is left.
+// rebasePlans applies the changes to plans that the limits file has made between from and to, to the plans of present,
+// the limit in force. It returns the result as JSON, or nil if no plan is left.
 func rebasePlans(from, to, present *Entry) *string {
 	before, after := from.Extras.plans(), to.Extras.plans()
 	plans := present.Extras.copyOfPlans()

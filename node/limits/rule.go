@@ -48,7 +48,7 @@ type Rule struct {
 	Unlimited bool   // every check is allowed, and Limit has no meaning unless the rule is Metered
 	OnFailure Policy
 	Shadow    bool // shadow mode: checks that Limit would deny are counted, but allowed
-	Secret    bool // keys are credentials: see Key
+	Secret    bool // keys are credentials, and are replaced with digests: see Rule.Key
 	// Needs is the version of the peer protocol that all members must support to enforce the rule, or 0 if any version
 	// does.
 	Needs uint8
@@ -69,8 +69,8 @@ type Rule struct {
 }
 
 // keepSince copies Since from the previous rule if a quota keeps its period, or a window its length. Buckets treat
-// Since as the time at which the period changed. If each edit updated it, idle keys would be charged again for usage
-// under an earlier period, or lose hits according to an earlier window length.
+// Since as the time at which the period changed. If every edit updated Since, idle keys would be charged again for
+// usage under an earlier period, or lose hits according to an earlier window length.
 func (r *Rule) keepSince(before *Rule) {
 	if before != nil && (r.Limit.IsQuota() || r.Limit.IsWindow()) && before.Limit.Kind() == r.Limit.Kind() {
 		r.Since = before.Since
@@ -114,7 +114,7 @@ func (r *Rule) addOptions(c *catalog, override *Extras) {
 	}
 }
 
-// setParameters sets the rule's parameters to those of a plan. The rule must have a catalog. For an unlimited plan, the
+// setParameters sets the rule's parameters to those of a plan. r.catalog() must not be nil. For an unlimited plan, the
 // limit's own quota is kept, so that usage is still counted.
 func (r *Rule) setParameters(t planLimit) {
 	r.Limit, r.Unlimited = t.limit, t.unlimited
@@ -183,8 +183,8 @@ func (r *Rule) granted() int64 {
 	return 0
 }
 
-// Apply copies the rule's parameters into the request t for a bucket. r and as are the results of Choose, or a rule
-// that needs no choice and the zero Choice.
+// Apply copies the rule's parameters into the request t for a bucket. r and as are the results of Choose. If the caller
+// has skipped Choose, as is the zero Choice.
 func (r *Rule) Apply(t *bucket.Take, as Choice) {
 	t.Limit = r.Limit
 	t.Version = r.Version
@@ -204,7 +204,7 @@ func (r *Rule) Apply(t *bucket.Take, as Choice) {
 // HasPlans reports whether the limit of the rule has plans.
 func (r *Rule) HasPlans() bool { return r.catalog() != nil && len(r.catalog().plans) > 0 }
 
-// Anchored reports whether the limit of the rule has billing days.
+// Anchored reports whether the limit of the rule has billing days (anchor_day), on which its monthly quota resets.
 func (r *Rule) Anchored() bool { return r.catalog().anchored() }
 
 // PlanFrom returns the canonical name of the header in which gateways send the plan, or "".
@@ -233,7 +233,8 @@ func (r *Rule) Limits() iter.Seq[bucket.Limit] {
 	}
 }
 
-// NotifyAt returns the thresholds of a quota in percent, in ascending order. The caller must not change them.
+// NotifyAt returns the percentages of a quota at which a key's usage causes an event, in ascending order. The caller
+// must not change them.
 func (r *Rule) NotifyAt() []int {
 	if c := r.catalog(); c != nil {
 		return c.notifyAt
@@ -267,8 +268,9 @@ func (l *limit) ruleOf(key string, before *Set) Rule {
 		version += o.entry.Version
 		since = max(since, o.entry.Time*int64(time.Second))
 	}
-	// The rules before and after an expiry have the same version. If an expiry raised it, an override that a later
-	// limits file extends would have the lower version, and buckets would ignore it.
+	// The rules before and after an expiry have the same version. Suppose an expiry raised the version, and a later
+	// limits file extended the override. Its rule would then have a lower version than the buckets, which would ignore
+	// it.
 	first := l.ruleAfter(0, covering, before.onFailure)
 	first.Version, first.Since = version, since
 	first.keepSince(before.resolveWithoutLayers(l.entry.Limit, key))
@@ -299,7 +301,8 @@ func (l *limit) ruleAfter(at int64, covering []*override, onFailure Policy) *Rul
 	return terms.ruleFor(&l.entry, l.catalog, onFailure)
 }
 
-// ruleFor builds the rule for the terms of a limit or an override. parent is the entry of the limit, and c its catalog.
+// ruleFor builds the rule for the terms of a limit or an override. parent is the entry of the limit, and c has its
+// plans and billing settings.
 func (t *Terms) ruleFor(parent *Entry, c *catalog, onFailure Policy) *Rule {
 	parameters := t
 	if t.inherits() {

@@ -11,9 +11,9 @@ import (
 )
 
 // Key returns the form of a key under which its bucket is forwarded, stored and shown: its canonical spelling, or its
-// digest if the limit is secret. Key is idempotent, so commands and trusted callers may name a secret key by its
-// digest. IP addresses and networks are not credentials and are never hashed, so that overrides for networks apply to
-// clients that send no header.
+// digest (SHA-256) if the limit is secret, which means that its keys are credentials. Key is idempotent, so commands
+// and trusted callers may name a secret key by its digest. IP addresses and networks are not credentials and are never
+// hashed, so that overrides for networks apply to clients that send no header.
 func (r *Rule) Key(key string) string {
 	if r.Identify == "" && !r.Secret {
 		return key
@@ -21,7 +21,8 @@ func (r *Rule) Key(key string) string {
 	return storedKey(r.Identify, r.Secret, key)
 }
 
-// storedKey implements Rule.Key for a limit that identifies clients by header, and that may be secret.
+// storedKey implements Rule.Key for a limit that identifies clients by header, and that hashes its keys if secret is
+// set.
 func storedKey(header string, secret bool, key string) string {
 	key = CanonicalValue(header, key)
 	if !secret || bucket.IsDigest(key) {
@@ -71,8 +72,8 @@ func CanonicalValue(header, value string) string {
 // credentialHeader matches the names of headers that usually carry a credential.
 var credentialHeader = regexp.MustCompile(`(?i)authorization|(^|-)auth$|(api|access|app|auth|subscription)[-_]?key|token|secret|password|cookie|session|jwt`)
 
-// secretAdvice returns a warning if a limit is not secret although its keys are probably credentials. Otherwise it
-// returns "".
+// secretAdvice returns a warning if a limit lacks `secret: true` although its keys are probably credentials. Otherwise
+// it returns "".
 func (t *Terms) secretAdvice() string {
 	if t.Secret || !credentialHeader.MatchString(t.Identify) {
 		return ""
@@ -95,11 +96,12 @@ func (l *limit) loggedKey(key string) string {
 	return storedKey(l.entry.Identify, true, key)
 }
 
-// The overrides of a secret limit are stored under the digests of their keys. When a limit becomes secret, each node
-// renames its own overrides and keeps their versions. This cannot be done with edits, because the tombstone for the old
-// key would replicate the credential and keep it forever.
+// The overrides of a secret limit (one whose keys are credentials) are stored under the digests of their keys. When a
+// limit becomes secret, each node renames its own overrides and keeps their versions. This cannot be done with edits,
+// because the tombstone for the old key would replicate the credential and keep it forever.
 
-// overrideKey returns the key under which a limit with these terms stores an override.
+// overrideKey returns the key under which a limit with these terms stores an override: the key's digest if the limit is
+// secret, and otherwise the key as written.
 func (t *Terms) overrideKey(key string) string {
 	if !t.Secret || key == "" {
 		return key
@@ -107,9 +109,9 @@ func (t *Terms) overrideKey(key string) string {
 	return storedKey(t.Identify, true, key)
 }
 
-// hashKeys moves the overrides of a limit that has become secret to the digests of their keys. Overrides for several
-// forms of one key are merged into one. It gets the highest version among them, so that receiving one of them again has
-// no effect.
+// hashKeys moves the overrides of a limit that has just got `secret: true` to the digests of their keys. Overrides for
+// several forms of one key are merged into one. It gets the highest version among them, so that receiving one of them
+// again has no effect.
 func (l *limit) hashKeys() {
 	for digest, keys := range l.aliases {
 		e := *l.newest(keys)
@@ -151,7 +153,8 @@ func (s *Set) withStoredKeys(entries []Entry) []Entry {
 	return all
 }
 
-// secretLimitsAfter returns, by name, the limits that entries refer to and that are secret once entries are applied.
+// secretLimitsAfter returns, by name, the limits that entries refer to and that hash their keys (`secret: true`) once
+// entries are applied.
 func (s *Set) secretLimitsAfter(entries []Entry) map[string]*Entry {
 	secret := map[string]*Entry{}
 	for i := range entries {
@@ -178,8 +181,8 @@ func (s *Set) secretLimitsAfter(entries []Entry) map[string]*Entry {
 	return secret
 }
 
-// deletesAlias reports whether entries may delete a key that has aliases. The deletion of one alias also deletes the
-// others, so entries may then contain duplicates.
+// deletesAlias reports whether entries may delete an override whose key is also stored in other forms, such as another
+// spelling or its digest. Deleting one form also deletes the others, so entries may then contain duplicates.
 func (s *Set) deletesAlias(entries []Entry) bool {
 	for i := range entries {
 		e := &entries[i]
@@ -194,13 +197,14 @@ func (s *Set) deletesAlias(entries []Entry) bool {
 	return false
 }
 
-// becomesSecret reports whether the entry e turns secret on for a limit that is not secret in s.
+// becomesSecret reports whether the entry e turns on the hashing of keys (`secret: true`) for a limit that lacks it in
+// s.
 func (s *Set) becomesSecret(e Entry) bool {
 	l := s.limits[e.Limit]
 	return e.Secret && l != nil && !l.entry.Secret
 }
 
-// hasPlaintextKey reports whether the entry e has an unhashed key although its limit is secret in s.
+// hasPlaintextKey reports whether the entry e has an unhashed key although its limit has `secret: true` in s.
 func (s *Set) hasPlaintextKey(e Entry) bool {
 	l := s.limits[e.Limit]
 	return l != nil && l.entry.overrideKey(e.Key) != e.Key
@@ -211,7 +215,8 @@ func (s *Set) hasPlaintextKey(e Entry) bool {
 // and only the newest one applies. A limit that is not secret stores all of them, since older nodes treat them as
 // separate overrides.
 
-// identity returns the digest of a key's canonical spelling, which is the same for all forms (aliases) of that key.
+// identity returns the digest of a key's canonical spelling, which is the same for all spellings of that key and for
+// its digest.
 func (l *limit) identity(key string) string { return storedKey(l.entry.Identify, true, key) }
 
 // isAlias reports whether a key differs from the form that Rule.Key gives to checks: it has a non-canonical spelling,
@@ -221,7 +226,7 @@ func (l *limit) isAlias(key string) bool {
 }
 
 // aliasesOf returns the keys of all overrides for the same client as key, such as other spellings or its digest. It
-// returns nil if none of them is an alias (see isAlias).
+// returns nil if the client has no override under a non-canonical form of its key (see isAlias).
 func (l *limit) aliasesOf(key string) []string {
 	if l.aliases == nil {
 		return nil
@@ -310,13 +315,13 @@ func (s *Set) aliasFinder() func(ID) *Entry {
 }
 
 // replacedFinder returns a function that finds the entry that an edit of an ID would replace, even an inactive override
-// or a tombstone, and the highest version among all forms of its key. Keys are normalized by the limit's header. A
-// deleted limit has none, so the header is taken from the first of files that has the limit. The function is not safe
-// for concurrent use.
+// or a tombstone, and the highest version among all forms of its key. How keys are normalized depends on the header by
+// which the limit identifies clients. A deleted limit no longer names one, so the header is taken from the first of
+// files that has the limit. The function is not safe for concurrent use.
 func (s *Set) replacedFinder(files ...*Set) func(ID) (present *Entry, highest uint64) {
 	type client struct {
 		entry   *Entry
-		rank    int // 1 if the entry is neither deleted nor superseded
+		rank    int // 1 unless the entry is deleted or loses to another spelling of its key
 		highest uint64
 	}
 	byIdentity := map[*limit]map[string]client{}

@@ -26,15 +26,15 @@ type limit struct {
 	clock           clock    // copy of Set.clock
 	rule            *Rule    // nil if the limit is deleted or was never defined
 	catalog         *catalog // plans, billing and thresholds; nil if the limit has none
-	lastWithBuckets *Entry   // the last definition that was neither unlimited nor blocked, or nil; see Set.Hidden
+	lastWithBuckets *Entry   // the last definition that neither allowed nor denied everything, or nil; see Set.Hidden
 	overrides       overrideTable
 	layers          *layers  // bans, grants and temporary overrides; nil if there are none
 	expires         int64    // lower bound for the next expiry of a command's override, in Unix nanoseconds; 0 if none
 	forms           keyForms // which forms of key, such as networks, occur among the overrides
 	networks        networks
 	aliases         map[string][]string // keys of overrides for the same client, by its digest; nil if there are none
-	superseded      map[string]bool     // true for the keys in aliases that lose to another key of the same client
-	requirements    map[requirement]int // number of overrides for each protocol requirement
+	superseded      map[string]bool     // keys whose override loses to that of another form of the same key
+	requirements    map[requirement]int // number of overrides that need each newer protocol version
 	digest          uint64              // XOR of the hashes of the limit and its overrides; see Registry.Digest
 }
 
@@ -127,7 +127,8 @@ func (l *limit) put(e *Entry) bool {
 	return true
 }
 
-// account adds an override to the limit's digest and protocol requirements if n is +1, and removes it if n is -1.
+// account adds an override to the limit's hash and to its counts by required protocol version if n is +1, and removes
+// it if n is -1.
 func (l *limit) account(o *override, n int) {
 	l.digest ^= o.hash
 	l.countRequirement(&o.entry, n)
@@ -171,7 +172,7 @@ func (l *limit) build(before *Set, changed []string) {
 }
 
 // isActive reports whether an override of the limit applies, ignoring its expiry. It does not if it was deleted, if
-// another form of its key has a newer override, or if the limit has since changed its kind.
+// another spelling or the digest of its key has a newer override, or if the limit has since changed its kind.
 func (l *limit) isActive(e *Entry) bool {
 	return !e.Deleted && !l.superseded[e.Key] && e.fits(&l.entry.Terms)
 }
@@ -189,7 +190,7 @@ func (s *Set) Override(name, key string) string {
 	return l.storedOverride(key)
 }
 
-// storedOverride is like Set.Override, but ignores boosts (the temporary overrides that commands set).
+// storedOverride is like Set.Override, but ignores the temporary overrides that commands set.
 func (l *limit) storedOverride(key string) string {
 	for _, o := range l.covering(key) {
 		if l.isActive(&o.entry) && o.entry.activeAt(l.clock.now(), &l.entry.Terms) != nil {
@@ -212,7 +213,7 @@ func (s *Set) Resolve(name, key string) *Rule {
 	return l.currentRule(key)
 }
 
-// resolveWithoutLayers is like Resolve, but ignores bans, grants and boosts (temporary overrides).
+// resolveWithoutLayers is like Resolve, but ignores bans, grants and the temporary overrides that commands set.
 func (s *Set) resolveWithoutLayers(name, key string) *Rule {
 	if l := s.limits[name]; l != nil && l.rule != nil {
 		return l.currentRule(key)
@@ -233,7 +234,7 @@ func (l *limit) currentRule(key string) *Rule {
 func (s *Set) Names() iter.Seq[string] { return slices.Values(s.names) }
 
 // allStored yields the limits and overrides in the order of Entries, but as they are stored: it includes expired
-// overrides, and leaves out boosts (the temporary overrides that commands set).
+// overrides, and leaves out the temporary overrides that commands set.
 func (s *Set) allStored() iter.Seq[*Entry] { return s.each(s.storedOf) }
 
 func (s *Set) each(entriesOf func(name string) iter.Seq[*Entry]) iter.Seq[*Entry] {
@@ -300,8 +301,8 @@ func (s *Set) lastWritten(id ID) *Entry {
 	return &l.entry
 }
 
-// stored returns the stored limit or active override with this ID, or nil. Unlike Find, it ignores expiry and boosts
-// (temporary overrides).
+// stored returns the stored limit or active override with this ID, or nil. Unlike Find, it ignores expiry and the
+// temporary overrides that commands set.
 func (s *Set) stored(id ID) *Entry {
 	e, l := s.lastWritten(id), s.limits[id.Limit]
 	if e == nil || l.rule == nil || !l.isActive(e) {
@@ -412,8 +413,8 @@ func (s *Set) Dormant() iter.Seq2[string, int] {
 	}
 }
 
-// locateDormant returns the ID to delete if id names a dormant (inactive) override, or a missing limit that still has
-// such overrides.
+// locateDormant returns the ID to delete if id names an override that is inactive because its limit is missing or has
+// another kind, or names a missing limit that still has overrides.
 func (s *Set) locateDormant(id ID) (ID, bool) {
 	l := s.limits[id.Limit]
 	for _, e := range s.dormant(id.Limit) {

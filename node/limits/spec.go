@@ -164,7 +164,7 @@ type Amount struct {
 	Window     *string // such as 5/15m
 }
 
-// Limit validates the amount, which must not be unlimited, and converts it to a bucket.Limit. The error names the
+// Limit validates the parameters, which must not be unlimited, and converts them to a bucket.Limit. The error names the
 // invalid field.
 func (a Amount) Limit() (bucket.Limit, error) {
 	if a.Rate != nil && a == (Amount{Rate: a.Rate, Burst: a.Burst}) {
@@ -177,8 +177,8 @@ func (a Amount) Limit() (bucket.Limit, error) {
 	return t.parseLimit(&t)
 }
 
-// terms validates the amount and returns it as Terms in canonical form. The error is a *fieldError if a single field is
-// wrong.
+// terms validates the parameters and returns them as Terms in canonical form. The error is a *fieldError if a single
+// field is wrong.
 func (a Amount) terms() (Terms, error) {
 	var given []string // names of the mutually exclusive fields that are set
 	for _, f := range []struct {
@@ -224,8 +224,8 @@ func (a Amount) terms() (Terms, error) {
 	return Terms{}, &fieldError{"rate", errors.New("is missing: " + ratesAllowed)}
 }
 
-// inheritRate copies the rate of the limit parent into the amount of an override or a plan that only has a burst. It
-// returns an error if that burst is positive and the limit is of another kind than a rate.
+// inheritRate copies the rate of the limit parent into the parameters of an override or a plan that only has a burst.
+// It returns an error if that burst is positive and the limit is of another kind than a rate.
 func (a *Amount) inheritRate(parent *Terms) error {
 	switch kind := parent.kindOf(); {
 	case a.Rate != nil || a.Quota != nil || a.Concurrent != nil || a.Window != nil:
@@ -325,7 +325,8 @@ func (s Spec) Amend(named []string, apply func(Spec) (Spec, error)) (Spec, error
 	}
 	if s.Expires != nil && onlyPermanentFields(named) {
 		amended, err := apply(permanent)
-		// Removing a plan that only the temporary override has ends a trial, so that update goes to the temporary one.
+		// A plan that only the temporary override has is a customer's trial. Removing it ends the trial, so that update
+		// goes to the temporary override.
 		endsTrial := slices.Contains(named, "plan") && s.Plan != nil && permanent.Plan == nil && amended.Plan == nil
 		if err != nil || !endsTrial {
 			if slices.Contains(named, "anchor_day") && s.hasParameters() {
@@ -349,8 +350,8 @@ func onlyPermanentFields(named []string) bool {
 	return !slices.ContainsFunc(named, func(name string) bool { return name != "plan" && name != "anchor_day" })
 }
 
-// reconcileExpiry decides what follows next, which is the override s after an update of the named fields. permanent has
-// the fields in s.Then.
+// reconcileExpiry completes a partial update of the override s, by deciding which override is in force and which
+// follows its expiry. next is s with the named fields updated, and permanent has the fields in s.Then.
 func (s Spec) reconcileExpiry(next, permanent Spec, named []string) Spec {
 	endsTemporary := s.Expires != nil && !next.hasParameters() && (s.hasParameters() || next.AnchorDay == nil)
 	switch {
@@ -377,7 +378,8 @@ func (s Spec) reconcileExpiry(next, permanent Spec, named []string) Spec {
 	return next
 }
 
-// isEmptyOverride reports whether an override has no fields other than expires and then, so that it changes nothing.
+// isEmptyOverride reports whether an override has no fields other than `expires` and `then`, so that it changes
+// nothing.
 func (s Spec) isEmptyOverride() bool { return s == Spec{Expires: s.Expires, Then: s.Then} }
 
 const null = "null"
@@ -433,7 +435,7 @@ func (s Spec) patched(patch *Spec, named []string) Spec {
 }
 
 // spec converts the terms back to a Spec with only the parameters, the plan and the billing day. That is all that a
-// plan or the field then can contain.
+// plan, or the override that follows a temporary one (field `then`), can contain.
 func (t *Terms) spec() (s Spec) {
 	x := t.Extras.Terms()
 	s.Unlimited = t.Unlimited

@@ -29,8 +29,8 @@ const maxPeerFileEdits = 8
 type message struct {
 	Edits     []Entry `json:"edits"`
 	Layers    []Entry `json:"layers,omitempty"` // bans, grants and temporary overrides, which encode moves out of Edits
-	Baselines []Entry `json:"offers,omitempty"` // limits from the sender's file; see Set.baselines
-	Hidden    []Entry `json:"hidden,omitempty"` // earlier definitions of blocked or unlimited limits; see Set.Hidden
+	Baselines []Entry `json:"offers,omitempty"` // limits from the sender's file, against which the receiver checks its own
+	Hidden    []Entry `json:"hidden,omitempty"` // earlier definitions of limits that now deny or allow everything
 }
 
 // encode returns the JSON of a message whose edits come from this set, in the form that older releases can read safely.
@@ -96,8 +96,9 @@ func (r *Registry) Digest() uint64 {
 	return digest
 }
 
-// sharesLayers reports whether all members support layers (bans, grants and temporary overrides). If not, layers are
-// left out of digests, or their tombstones would make the digests of older nodes differ permanently.
+// sharesLayers reports whether all members support bans, grants and separately stored temporary overrides. If not,
+// these are left out of Registry.Digest, since their tombstones would make the digests of older nodes differ
+// permanently.
 func (r *Registry) sharesLayers() bool { return len(r.config.Older(protocol.Layers)) == 0 }
 
 // EditsOf returns a message with the current edit of a limit. If the ID has a key, the message also has that key's
@@ -153,7 +154,8 @@ func (r *Registry) merge(m message) []Entry {
 		if e.layer() != "" {
 			continue
 		}
-		// This also covers FromNobody: removing the limit named default from a file gives an edit with that origin.
+		// Remember edits that come from other nodes' limits files, so that a reload here does not repeat them. That
+		// includes the origin FromNobody, which results when a file drops the limit named default.
 		if e.Origin != FromCommand {
 			peerEdits := append(r.peerFileEdits[e.ID], e.Terms)
 			r.peerFileEdits[e.ID] = peerEdits[max(0, len(peerEdits)-maxPeerFileEdits):]
@@ -178,9 +180,9 @@ func (s *Set) isNewer(e *Entry) bool {
 	return e.Extras.keptUntil() > s.Now().UnixNano() // do not bring back a ban or grant that is old enough to be discarded
 }
 
-// readMessage decodes and validates a message, and returns its layers (bans, grants and temporary overrides) in
-// m.Edits. It streams the entries and stops at the first invalid one: anyone who reaches the gossip port can send
-// messages, and decoding six million empty edits at once would take gigabytes.
+// readMessage decodes and validates a message, and returns its bans, grants and temporary overrides in m.Edits too. It
+// streams the entries and stops at the first invalid one: anyone who reaches the gossip port can send messages, and
+// decoding six million empty edits at once would take gigabytes.
 func (r *Registry) readMessage(data []byte) (m message, err error) {
 	var skipped []Entry
 	ofLaterKind, d := unknownKindDetector(), json.NewDecoder(bytes.NewReader(data))
@@ -314,12 +316,12 @@ func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	return set.encode(message{Edits: edits, Baselines: set.baselines()}), next
 }
 
-// The functions below keep hidden entries. A limit that denies or allows everything has no buckets, but charges,
-// refunds and releases must still reach the buckets that it had before. So its last definition with buckets, the hidden
-// entry, accompanies its edit in messages and journals, for nodes that start or join in the meantime.
+// A limit that denies or allows everything has no buckets, but charges, refunds and releases must still reach the
+// buckets that it had before. So the functions below keep its last definition with buckets (the hidden entry), which
+// accompanies its edit in messages and journals, for nodes that start or join in the meantime.
 //
-// The hidden entry cannot be a field of the edit. Older releases take an edit with an unknown field and no parameters
-// for a kind of limit from a later release, and skip it.
+// That earlier definition cannot be a field of the edit. Older releases take an edit with an unknown field and no
+// parameters for a kind of limit from a later release, and skip it.
 
 // Hidden returns the rule that a limit had before an edit blocked it or made it unlimited, or nil if there is none.
 // Charges, refunds and releases use it to reach the buckets from that time.
@@ -386,7 +388,7 @@ func (s *Set) hiddenBy(edits []Entry) (all []Entry) {
 // The rest of this file handles the edits of an isolated node, one that has not reached any other node since it
 // started. It cannot know whether it is the first node of a new cluster, or has restarted and cannot reach a cluster
 // that has edits. Refusing edits would block the first case, and ordinary edits would overwrite unseen ones in the
-// second. So its edits are provisional. They apply at once, and stay unless they would destroy something that the
+// second. So its edits are provisional: they apply at once, and stay unless they would destroy something that the
 // cluster has:
 //
 //   - Their versions are just above those that the node knows, so any unseen edit of the same entry wins.
@@ -394,35 +396,36 @@ func (s *Set) hiddenBy(edits []Entry) (all []Entry) {
 //   - A command cannot change the period of a quota that the cluster may have too, since the usage that this resets
 //     could not be restored.
 
-// provisional tracks the edits that a node has made while it was isolated from its cluster, so that they can be undone.
+// provisional tracks the edits that a node has made before it first reached its cluster, so that they can be undone.
 type provisional struct {
-	newest uint64 // version of the latest provisional edit; 0 if there is none
-	// undo has, by limit name, the entries that revert the provisional edits. The first entry of each list is for the
-	// limit itself, and the others are for its keys.
+	newest uint64 // version of the latest edit made before reaching the cluster; 0 if there is none
+	// undo has, by limit name, the entries that revert the edits made before reaching the cluster. The first entry of
+	// each list is for the limit itself, and the others are for its keys.
 	undo map[string][]Entry
-	// created has the names of the limits that provisional edits have created.
+	// created has the names of the limits that this node created before it reached the cluster.
 	created    map[string]bool
-	firstMerge time.Time // when edits from another node first arrived after a provisional edit
+	firstMerge time.Time // when edits from another node first arrived while undo had entries
 }
 
-// Isolated reports whether this node has yet to reach its cluster, which makes its edits provisional. See
-// RegistryConfig.Isolated.
+// Isolated reports whether this node has yet to reach its cluster. Until then, its edits lose to those that the cluster
+// already has. See RegistryConfig.Isolated.
 func (r *Registry) Isolated() bool { return r.config.Isolated != nil && r.config.Isolated() }
 
-// provisionalVersion returns the version for an edit on an isolated node, which is low enough to lose to the cluster's
-// edits. now is the Unix time in microseconds. The caller holds the lock.
+// provisionalVersion returns the version for an edit on a node that has yet to reach its cluster. It is low enough to
+// lose to the cluster's edits. now is the Unix time in microseconds. The caller holds the lock.
 func (r *Registry) provisionalVersion(now int64) uint64 {
-	// The cluster may have kept provisional edits from an earlier time, and those must win too. So the lowest version
-	// decreases as time passes, by enough for about a thousand edits per second. It is below every clock-based version
-	// since 1988.
+	// The cluster may have kept edits with such low versions from an earlier start of a node, and those must win too.
+	// So floor decreases as time passes, by enough for about a thousand edits per second. It is below every clock-based
+	// version since 1988.
 	floor := uint64(maxVersion/2-now) / 8
-	// Adding at least 2 leaves a free version for an undo. The hash gives concurrent edits on different nodes different
-	// versions.
+	// Adding at least 2 leaves a free version for the entry that may revert the previous edit. The hash gives
+	// concurrent edits on different nodes different versions.
 	return max(r.version, floor) + 2 + uint64(uint8(xxhash.Sum64String(r.config.Node)))
 }
 
-// refuseProvisionalPeriods returns an error if the node is isolated and the edits change the period of a quota that it
-// has not created itself. That could erase usage in the cluster that it has not reached. The caller holds the lock.
+// refuseProvisionalPeriods returns an error if the node has yet to reach its cluster, and the edits change the period
+// of a quota that it has not created itself. That could erase usage that the cluster has recorded. The caller holds the
+// lock.
 func (r *Registry) refuseProvisionalPeriods(proposed []Entry) error {
 	if !r.Isolated() {
 		return nil
@@ -442,8 +445,8 @@ func (r *Registry) refuseProvisionalPeriods(proposed []Entry) error {
 	return nil
 }
 
-// recordUndo stores the entries that would revert the edits of an isolated node. Call it before the edits are
-// installed. The caller holds the lock.
+// recordUndo stores the entries that would revert the edits of a node that has yet to reach its cluster. Call it before
+// the edits are installed. The caller holds the lock.
 func (r *Registry) recordUndo(proposed []Entry) {
 	p := &r.provisional
 	if p.undo == nil {
@@ -480,8 +483,8 @@ func (r *Registry) recordUndo(proposed []Entry) {
 	}
 }
 
-// warnOfOverruled logs the edits that this node made while it was isolated, and that are about to be replaced by
-// earlier edits from the cluster. The caller holds the lock.
+// warnOfOverruled logs the edits that this node made before it reached its cluster, and that are about to be replaced
+// by earlier edits from the cluster. The caller holds the lock.
 func (r *Registry) warnOfOverruled(newer []Entry) {
 	if r.provisional.newest == 0 {
 		return
@@ -501,16 +504,16 @@ func (r *Registry) warnOfOverruled(newer []Entry) {
 	}
 }
 
-// undoProvisional reverts the edits of limits that this node made while it was isolated, if the entries just merged
-// from the cluster depend on what they removed. It sends the reverting edits to all nodes.
+// undoProvisional reverts the edits of limits that this node made before it reached its cluster, if the entries just
+// merged from the cluster depend on what they removed. It sends the reverting edits to all nodes.
 func (r *Registry) undoProvisional(merged []Entry) {
 	if undone := r.merge(message{Edits: r.takeUndo(merged)}); len(undone) > 0 {
 		r.config.Tell(r.Set().messages(slices.Values(undone)))
 	}
 }
 
-// takeUndo returns the reverting entries that undoProvisional must apply now, and removes them from r.provisional so
-// that each is applied only once.
+// takeUndo returns the entries that revert edits made before this node reached its cluster, if the merged entries
+// conflict with those edits. It removes them from r.provisional, so that each is applied only once.
 func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -521,7 +524,7 @@ func (r *Registry) takeUndo(merged []Entry) (entries []Entry) {
 	if p.firstMerge.IsZero() {
 		p.firstMerge = time.Now()
 	}
-	if time.Since(p.firstMerge) > catchUpWindow { // give up, or every later merge would have to scan all overrides of these limits
+	if time.Since(p.firstMerge) > catchUpWindow { // stop checking, or each later merge would scan all overrides of these limits
 		p.undo = nil
 	}
 	hasKeys := map[string]bool{}

@@ -37,7 +37,7 @@ var (
 )
 
 // parseRatio parses a count per period, such as 100/minute. The error names the invalid part. If no part is recognized,
-// the error is the text allowed, which describes the valid forms.
+// the error has the text in the argument allowed, which describes the valid forms.
 func parseRatio(s, allowed string) (r ratio, err error) {
 	count, per, found := strings.Cut(s, "/")
 	if !found {
@@ -135,7 +135,7 @@ func parseCount(s string) (int64, error) {
 
 // namedPeriods maps the length that input.Duration returns for one unit, such as 31 days for a month, to that unit.
 var namedPeriods = map[time.Duration]period{
-	time.Millisecond:     {"", "", time.Millisecond}, // unnamed, since nodes parse only 1ms and not a bare ms
+	time.Millisecond:     {"", "", time.Millisecond}, // unnamed, since older nodes parse 100/1ms but not 100/ms
 	time.Second:          {"second", "s", time.Second},
 	time.Minute:          {"minute", "m", time.Minute},
 	time.Hour:            {"hour", "h", time.Hour},
@@ -306,7 +306,7 @@ func quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// These texts describe the valid quotas, slots and holds at the end of error messages.
+// These texts describe the valid quotas, concurrency slots and slot timeouts (hold) at the end of error messages.
 const (
 	quotasAllowed = "expected a quota such as 10000/day, with second, minute, hour, day, week, month, year or a duration such as 15m"
 	slotsAllowed  = "expected a whole number from 1 to 10000"
@@ -377,8 +377,8 @@ const (
 	lockoutAllowed = "expected a duration such as 15m, from 1ms to 36500d"
 )
 
-// parseHold parses the hold of a concurrency limit, the time after which an unreleased slot expires, such as 60s or "10
-// minutes".
+// parseHold parses the field `hold` of a concurrency limit, the time after which an unreleased slot expires, such as
+// 60s or "10 minutes".
 func parseHold(s string) (time.Duration, error) {
 	d, err := input.Duration(s)
 	if text := strings.TrimSpace(s); err != nil && isDigits(text) {

@@ -45,8 +45,9 @@ func (e *Entry) warnings(parent *Entry, now time.Time) []Fault {
 	return append(zoneWarnings(e.Quota, parent.Timezone, e != parent), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
 }
 
-// keepWarnings returns a warning if keep_usage is much longer than the one period for which usage is kept, or if it is
-// so short that its author probably took m for months instead of minutes.
+// keepWarnings checks keep_usage, the time for which a quota's previous period stays readable. It warns if that is much
+// longer than one period, which is all that is kept, or if it is so short that its author probably took m for months
+// instead of minutes.
 func keepWarnings(quota, keepUsage string) []Fault {
 	if keepUsage == "" {
 		return nil
@@ -293,8 +294,8 @@ func (s *Spec) endsPeriodOf(before *Spec, now time.Time) bool {
 	return false
 }
 
-// billedQuota returns the plain quota of a limit that has billing (keep_usage or anchor_day), without those settings.
-// For any other limit it returns the zero value.
+// billedQuota returns the quota of a limit that has billing settings (keep_usage or anchor_day), without those
+// settings. For any other limit it returns the zero value.
 func (s *Spec) billedQuota() bucket.Limit {
 	if s.Quota == nil || (s.KeepUsage == nil && s.AnchorDay == nil) {
 		return bucket.Limit{}
