@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -80,5 +81,21 @@ func TestTextIsParsedOnceAndThenForgotten(t *testing.T) {
 func TestParsedExtrasAreNoLargerThanTheirText(t *testing.T) {
 	if size, text := unsafe.Sizeof(parsedExtras{}), unsafe.Sizeof(ExtraTerms{}); size > text {
 		t.Errorf("the parsed form takes %d bytes, and the text form %d", size, text)
+	}
+}
+
+// Parsed values are shared by the whole process, so the exported API must not hand them out.
+func TestSetsDoNotShareThresholds(t *testing.T) {
+	thresholds := func() []int {
+		set, err := Parse([]byte("limits: [{name: api, quota: 100/day, notify_at: [80, 100]}]"), Allow)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { runtime.KeepAlive(set) })
+		return set.Resolve("api", "key").NotifyAt()
+	}
+	slices.Reverse(thresholds())
+	if got := thresholds(); !slices.Equal(got, []int{80, 100}) {
+		t.Errorf("after a caller has modified the thresholds of another set, they are %v", got)
 	}
 }

@@ -159,7 +159,7 @@ func (t *Terms) catalog() *catalog {
 	c := &catalog{
 		plans:    map[string]planLimit{},
 		planFrom: x.planFrom,
-		notifyAt: x.notifyAt.Value(),
+		notifyAt: slices.Clone(x.notifyAt.Value()), // Rule.NotifyAt hands it out, and the parsed slice is shared
 		billing:  bucket.Billing{AnchorDay: int(x.anchorDay), Keep: x.keepUsage.Value()},
 	}
 	c.base = withBilling(t.withOptions(t.bucketLimit(t)), c.billing)
