@@ -381,7 +381,7 @@ func parseOnce[T any](field, text string, parse func(string) (T, error)) *parsed
 			if p := stored.(weak.Pointer[parsed[T]]).Value(); p != nil {
 				return p
 			}
-			parsedTexts.CompareAndDelete(fieldText{field, text}, stored) // the value was garbage-collected, but its cleanup has not run yet
+			parsedTexts.CompareAndDelete(fieldText{field, text}, stored) // garbage-collected, but not yet cleaned up
 		}
 		p := &parsed[T]{text: strings.Clone(text)} // the text may be a slice of a large message
 		p.value, p.err = parse(p.text)

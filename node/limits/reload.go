@@ -417,8 +417,8 @@ func (r *Registry) rebased(e, was, present *Entry) (Terms, error) {
 	return r.termsOf(e.Limit, s)
 }
 
-// rebasePlans applies the changes to plans that the limits file has made between from and to, to the plans of present,
-// the limit in force. It returns the result as JSON, or nil if no plan is left.
+// rebasePlans takes the plans of present, the limit in force, and applies the changes that the limits file has made
+// between from and to. It returns the result as JSON, or nil if no plan is left.
 func rebasePlans(from, to, present *Entry) *string {
 	before, after := from.Extras.plans(), to.Extras.plans()
 	plans := present.Extras.copyOfPlans()
