@@ -49,7 +49,7 @@ func (s *Set) needs(editsOnly bool) int {
 	version := protocol.Rates
 	for _, l := range s.limits {
 		if l.layers != nil && l.layers.live > 0 {
-			version = protocol.Layers
+			version = max(version, protocol.Layers)
 		}
 		if l.rule == nil {
 			continue
